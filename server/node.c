@@ -276,7 +276,7 @@ void node_free(struct node *n)
     peers_free(n->peers);
     conns_free(n->conns);
     redis_free(n->redis);
-    run_free(n->run);
+    eval_free(n->run);
     auth_free(n->auth);
     watches_free(n->watches);
     leader_cache_free(n->leaders);

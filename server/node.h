@@ -136,7 +136,7 @@ struct crosses;
 struct deadlock;
 struct auth;
 struct redis;
-struct run;
+struct eval;
 struct stages;
 struct diag_collect;
 
@@ -210,7 +210,7 @@ struct node {
     struct times *times;             /* server/times.c: what time it is in them */
     struct auth *auth;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
-    struct run *run;     /* server/redis/eval/: NULL until a run is evaluated here */
+    struct eval *run;     /* server/redis/eval/: NULL until a run is evaluated here */
     struct request_pool *requests;
     struct rpc_decoder decoder; /* For the message at hand. */
 

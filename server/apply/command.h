@@ -44,7 +44,7 @@
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
  *              is any one of the group's: there its result is kept
- *   RUN, RUN_FREES  the body of server/apply/effect.h
+ *   RUN, EVAL_FREES  the body of server/apply/effect.h
  *   EXPIRE     u16 keys at most
  *   RECEIPT_SWEEP u16 rows to look at, at most; u16 key bytes, key of the first
  *   MAP_SET    u64 epoch that it replaces, u64 its own epoch, u32 map bytes, map

@@ -18,7 +18,7 @@
 struct apply_result;
 struct audit;
 struct principal;
-struct run_command;
+struct eval_command;
 
 /* ---- life ---- */
 
@@ -48,14 +48,14 @@ void audit_answered_tail(const struct request *req, struct kv_bytes tail);
 
 /* A Redis command that no group sees was judged: it needs `action` on `name`. These two
  * take the NULL of an open door; `command` is NULL for one that is not known. */
-void audit_command(const struct principal *g, const struct run_command *command,
+void audit_command(const struct principal *g, const struct eval_command *command,
                    uint32_t action, struct kv_bytes name, int code);
 /* Logs the audited keys of the Redis command `a`, which was refused with `code` before
  * it was sent to a group. `g` is NULL on a node without authentication. */
 void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
                            int code);
 /* A Redis command begins. Noted if it walks over keys that it does not name. */
-void audit_walk(const struct principal *g, const struct run_command *command, uint8_t db);
+void audit_walk(const struct principal *g, const struct eval_command *command, uint8_t db);
 
 /* The entry at `index` of meta has changed a user. Also without a door. */
 void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r);

@@ -291,10 +291,10 @@ static void unit_end(const struct unit *u, struct buf *b)
 
 static void walk_note(const struct unit *u, const char *command)
 {
-    char room[RUN_PREFIX_BYTES];
+    char room[EVAL_PREFIX_BYTES];
     bool is_of_all = strcmp(command, "flushall") == 0;
 
-    if (has_audited(u->permissions, run_prefix(is_of_all ? 0 : u->db, room))) {
+    if (has_audited(u->permissions, eval_prefix(is_of_all ? 0 : u->db, room))) {
         struct buf *b = audit_begin(u->audit, u->who, command);
 
         audit_put_number(b, "db", u->db);
@@ -306,7 +306,7 @@ static void walk_note(const struct unit *u, const char *command)
 static struct kv_bytes key_of(const struct unit *u, struct kv_bytes name,
                               char room[KV_KEY_BYTES_MAX])
 {
-    size_t prefix = run_prefix(u->db, room).len;
+    size_t prefix = eval_prefix(u->db, room).len;
     size_t len = KV_MIN(name.len, KV_KEY_BYTES_MAX - prefix);
 
     if (len > 0) {
@@ -326,18 +326,18 @@ static void key_note(const struct unit *u, const char *command, struct kv_bytes 
 /* Logs the records of an evaluation's audit report. */
 static void report_note(struct unit *u, struct kv_bytes report)
 {
-    uint32_t lost = run_audit_read_header(&report);
-    struct run_audit_record record;
+    uint32_t lost = eval_audit_read_header(&report);
+    struct eval_audit_record record;
 
-    while (run_audit_read_record(&report, &record)) {
+    while (eval_audit_read_record(&report, &record)) {
         char command[UINT8_MAX + 1];
 
         (void)snprintf(command, sizeof command, "%.*s", (int)record.command.len,
                        (const char *)record.command.data);
-        u->code = record.outcome == RUN_AUDIT_APPLIED  ? 0
-                  : record.outcome == RUN_AUDIT_FAILED ? KV_EBADREQUEST
+        u->code = record.outcome == EVAL_AUDIT_APPLIED  ? 0
+                  : record.outcome == EVAL_AUDIT_FAILED ? KV_EBADREQUEST
                                                        : KV_EDENIED;
-        if (record.outcome == RUN_AUDIT_DENIED_KEY) {
+        if (record.outcome == EVAL_AUDIT_DENIED_KEY) {
             refusal_count(u->audit, u->who, command, record.key, u->code);
         } else if (record.is_walk) {
             walk_note(u, command);
@@ -351,14 +351,14 @@ static void report_note(struct unit *u, struct kv_bytes report)
 /* Logs the keys that a command names. */
 static void command_note(const struct unit *u, struct resp_args a)
 {
-    const struct run_command *c = run_command_unwrap(&a);
+    const struct eval_command *c = eval_command_unwrap(&a);
     char room[KV_KEY_BYTES_MAX];
-    struct run_keys keys;
+    struct eval_keys keys;
 
     if (c == NULL || (c->flags & CMD_OURS) != 0) {
         return;
     }
-    keys = run_command_keys(c, a);
+    keys = eval_command_keys(c, a);
     if (u->code == KV_EDENIED) {
         refusal_count(u->audit, u->who, c->name,
                       keys.first < keys.end ? key_of(u, a.v[keys.first], room)
@@ -366,10 +366,10 @@ static void command_note(const struct unit *u, struct resp_args a)
                       u->code);
         return;
     }
-    if (run_command_walks(c)) {
+    if (eval_command_walks(c)) {
         walk_note(u, c->name);
     }
-    for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
+    for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
         struct kv_bytes key = key_of(u, a.v[i], room);
 
         if (is_audited(u->permissions, key)) {
@@ -388,7 +388,7 @@ static bool begins_with(struct kv_bytes text, const char *word)
  * executed: it is sent again, or is a MULTI whose watched keys changed. */
 static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
 {
-    const struct run_command *c = run_command_unwrap(&a);
+    const struct eval_command *c = eval_command_unwrap(&a);
     struct kv_bytes first = *io;
     struct resp_item item = {0};
     bool is_there = resp_next(&first, &item) && resp_skip(io);
@@ -401,7 +401,7 @@ static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
         begins_with(item.text, "UNKNOWN ")) {
         return KV_EUNKNOWN;
     }
-    return begins_with(item.text, RUN_ELSEWHERE) ? KV_EAGAIN
+    return begins_with(item.text, EVAL_ELSEWHERE) ? KV_EAGAIN
            : begins_with(item.text, "NOPERM ")   ? KV_EDENIED
                                                  : KV_EBADREQUEST;
 }
@@ -439,9 +439,9 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
 {
     struct unit u = {.audit = audit_of(req), .who = &req->note->who};
     struct kv_bytes body = req->rpc.value;
-    struct run_head head;
+    struct eval_head head;
 
-    if (!run_head_decode(body, &head)) {
+    if (!eval_head_decode(body, &head)) {
         return;
     }
     (void)user_by_name(req->rpc.options.by, &u.permissions);
@@ -451,16 +451,16 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
         report_note(&u, reply->at.audit);
     } else {
         commands_note(
-            &u, kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES), reply);
+            &u, kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES), reply);
     }
 }
 
-void audit_walk(const struct principal *g, const struct run_command *command, uint8_t db)
+void audit_walk(const struct principal *g, const struct eval_command *command, uint8_t db)
 {
     struct audit_who who;
     struct unit u = {.who = &who, .db = db};
 
-    if (g != NULL && run_command_walks(command) && principal_permissions(g, &u.permissions)) {
+    if (g != NULL && eval_command_walks(command) && principal_permissions(g, &u.permissions)) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
         walk_note(&u, command->name);
@@ -480,7 +480,7 @@ void audit_command_refused(const struct principal *g, struct resp_args a, uint8_
     }
 }
 
-void audit_command(const struct principal *g, const struct run_command *command,
+void audit_command(const struct principal *g, const struct eval_command *command,
                    uint32_t action, struct kv_bytes name, int code)
 {
     const char *did = command != NULL ? command->name : "?";

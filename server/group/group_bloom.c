@@ -48,7 +48,7 @@ static void sweep_ask(struct group *g, struct kv_bytes owner_key)
     struct buf body;
 
     buf_init(&body, 1024);
-    run_head_encode(&body, &(struct run_head){.flags = RUN_FREES});
+    eval_head_encode(&body, &(struct eval_head){.flags = EVAL_FREES});
     resp_command(&body, (struct resp_args){words, KV_ARRAY_COUNT(words)});
     rpc_request_init(&q, RPC_REDIS_WRITE, 0);
     q.value = buf_bytes(&body);
@@ -69,13 +69,13 @@ static int is_orphan(struct group *g, const struct row *owner, bool *out)
                  : state_get(g->st, ROW_KV, owner->value, &g->records_arena, &head);
 
     *out =
-        rc == KV_ENOTFOUND || (rc == 0 && !run_bloom_is_head(owner->key, head.value));
+        rc == KV_ENOTFOUND || (rc == 0 && !eval_bloom_is_head(owner->key, head.value));
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
 
 static int look(struct group *g)
 {
-    static const uint8_t end[] = {RUN_BLOOM_OWNER[0] + 1};
+    static const uint8_t end[] = {EVAL_BLOOM_OWNER[0] + 1};
     struct group_blooms *b = &g->blooms;
     bool begins = b->cursor_len == 0, more = false, is_lost = false;
     struct row *rows;

@@ -56,7 +56,7 @@ static int key_meets(const struct sight *s, uint8_t kind, struct kv_bytes key,
 }
 
 static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
-                     struct run_row *out)
+                     struct eval_row *out)
 {
     const struct sight *s = ctx;
     struct group *g = s->g;
@@ -87,12 +87,12 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
         rc = apply_ttl_find(&g->apply, key, arena, &ttl);
     }
     if (rc == 0) {
-        *out = (struct run_row){row.value, row.rev, ttl.until_ms};
+        *out = (struct eval_row){row.value, row.rev, ttl.until_ms};
     }
     return rc;
 }
 
-static int sight_range(void *ctx, struct run_range *io, struct arena *arena)
+static int sight_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
     const struct sight *s = ctx;
     struct range_bounds bounds;
@@ -137,7 +137,7 @@ static uint64_t sight_cpu_us(void *ctx)
     return env->ops->cpu_us(env);
 }
 
-static struct run_world world_of(struct sight *s)
+static struct eval_world world_of(struct sight *s)
 {
     struct group *g = s->g;
     struct node *n = g->node;
@@ -145,7 +145,7 @@ static struct run_world world_of(struct sight *s)
         s->writes ? raft_last(g->raft).time_ms : state_meta_get(g->st)->applied.time_ms;
     uint64_t now_ms = KV_MAX(group_time_ms(g), log_ms);
 
-    return (struct run_world){
+    return (struct eval_world){
         .get = sight_get,
         .range = sight_range,
         .listeners = sight_listeners,
@@ -168,9 +168,9 @@ static struct run_world world_of(struct sight *s)
     };
 }
 
-/* Evaluates, and keeps the answers in the request. The caller ends with run_rest(). */
-static int evaluate(struct group *g, struct request *req, struct run_world *w,
-                    struct run_result *out)
+/* Evaluates, and keeps the answers in the request. The caller ends with eval_rest(). */
+static int evaluate(struct group *g, struct request *req, struct eval_world *w,
+                    struct eval_result *out)
 {
     struct node *n = g->node;
     int rc;
@@ -180,8 +180,8 @@ static int evaluate(struct group *g, struct request *req, struct run_world *w,
     if (w->is_judged) {
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
-    rc = run_evaluate(n->run, w, req->run.body, out);
-    for (const struct run_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
+    rc = eval_evaluate(n->run, w, req->run.body, out);
+    for (const struct eval_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
          k = k->next_changed) {
         rc = key_meets(w->ctx, k->named.kind, k->named.name, true);
     }
@@ -243,7 +243,7 @@ void group_run_want(struct group *g, struct request *req)
     struct wanting w = {.g = g};
 
     if (warm_is_needed(g->node)) {
-        run_keys_each(req->run.body, &req->arena, key_want, &w);
+        eval_keys_each(req->run.body, &req->arena, key_want, &w);
     }
     req->warm = w.number;
 }
@@ -254,9 +254,9 @@ void group_run_serve(struct group *g, struct request *req, struct reply_result *
 {
     struct node *n = g->node;
     struct sight s = {.g = g, .req = req};
-    struct run_world w = world_of(&s);
-    struct run_result result;
-    int rc = n->run == NULL ? run_new(&n->run) : 0;
+    struct eval_world w = world_of(&s);
+    struct eval_result result;
+    int rc = n->run == NULL ? eval_new(&n->run) : 0;
 
     request_fetch_rest(req);
     if (!req->is_part && !apply_owns(&g->apply, req->slot)) {
@@ -270,7 +270,7 @@ void group_run_serve(struct group *g, struct request *req, struct reply_result *
         reply_result(req, reply);
     }
     if (n->run != NULL) {
-        run_rest(n->run);
+        eval_rest(n->run);
     }
 }
 
@@ -302,7 +302,7 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
 
 /* With all before it applied, a token's verdict is the one that its entry will meet. */
 static int fence_look(struct group *g, const struct request *req, struct command *c,
-                      struct run_world *w)
+                      struct eval_world *w)
 {
     enum fence_verdict verdict = FENCE_PASSES;
     int rc;
@@ -317,7 +317,7 @@ static int fence_look(struct group *g, const struct request *req, struct command
 }
 
 /* What has to outlive the evaluation. */
-static int keep(struct group *g, struct request *req, const struct run_result *result,
+static int keep(struct group *g, struct request *req, const struct eval_result *result,
                 raft_index index, struct command *c)
 {
     int rc = arena_copy(&req->arena, result->answers, &req->run.answers);
@@ -339,8 +339,8 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
     const struct rpc_options *o = &req->rpc.options;
     struct node *n = g->node;
     struct sight s = {.g = g, .req = req, .writes = true, .before = before};
-    struct run_world w = world_of(&s);
-    struct run_result result;
+    struct eval_world w = world_of(&s);
+    struct eval_result result;
     int rc;
 
     if (n->map.level < LEVEL_REDIS) { /* It came when this node had no map. */
@@ -360,11 +360,11 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
         w.stamp_ms = o->stamp;
     }
     rc = apply_owns(&g->apply, out->slot) ? fence_look(g, req, out, &w) : KV_ENOTFOUND;
-    rc = rc != 0 || n->run != NULL ? rc : run_new(&n->run);
+    rc = rc != 0 || n->run != NULL ? rc : eval_new(&n->run);
     if (rc == 0) {
         rc = evaluate(g, req, &w, &result);
         rc = rc != 0 ? rc : keep(g, req, &result, before + 1, out);
-        run_rest(n->run);
+        eval_rest(n->run);
     }
     if (rc == KV_EAGAIN) {
         g->runs.wait_for = before;

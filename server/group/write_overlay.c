@@ -4,7 +4,7 @@
 #include "common/base/err.h"
 #include "server/apply/fields.h"
 
-static size_t bytes_of(struct kv_bytes key, const struct run_row *row)
+static size_t bytes_of(struct kv_bytes key, const struct eval_row *row)
 {
     return sizeof(struct write_overlay_row) + key.len + row->value.len;
 }
@@ -19,7 +19,7 @@ static void forget(struct write_overlay *a, struct write_overlay_row *r)
 }
 
 /* A row of its own, in no list yet; NULL: no memory. */
-static struct write_overlay_row *copy_of(const struct run_key *k, raft_index index)
+static struct write_overlay_row *copy_of(const struct eval_key *k, raft_index index)
 {
     struct kv_bytes key = k->named.name;
     struct write_overlay_row *r = kv_mem_realloc(NULL, bytes_of(key, &k->row));
@@ -54,14 +54,14 @@ static void take(struct write_overlay *a, struct write_overlay_row *r)
     name_table_add(&a->rows, &r->named);
 }
 
-int write_overlay_put(struct write_overlay *a, const struct run_key *changed, raft_index index)
+int write_overlay_put(struct write_overlay *a, const struct eval_key *changed, raft_index index)
 {
     struct write_overlay_row *copies = NULL;
     int rc = 0;
 
     /* All are copied before one is replaced: the value that EXPIRE or RENAME writes
      * still lies in the row that it was read from. */
-    for (const struct run_key *k = changed; k != NULL && rc == 0; k = k->next_changed) {
+    for (const struct eval_key *k = changed; k != NULL && rc == 0; k = k->next_changed) {
         struct write_overlay_row *r = copy_of(k, index);
 
         if (r == NULL) {

@@ -17,7 +17,7 @@ struct write_overlay_row {
     struct write_overlay_row *older, *newer;
     raft_index index; /* Of its entry. */
     bool exists;
-    struct run_row row;
+    struct eval_row row;
 };
 
 /* Zeroed, it is empty. Indexes ascend from `oldest` on. */
@@ -29,7 +29,7 @@ struct write_overlay {
 
 /* Copies the rows that a run has changed; their values may lie in `a`, and are not
  * valid afterwards. 0, or KV_ENOMEM: only some of them. */
-KV_MUST_CHECK int write_overlay_put(struct write_overlay *a, const struct run_key *changed,
+KV_MUST_CHECK int write_overlay_put(struct write_overlay *a, const struct eval_key *changed,
                             raft_index index);
 /* Forgets the rows of entries up to `index`. */
 void write_overlay_drop(struct write_overlay *a, raft_index index);

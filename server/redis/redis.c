@@ -25,7 +25,7 @@ enum record {
 static void (*const frontend_commands[])(struct redis_call *c) = {
 #define AUTH_ROW(name, arity, flags, first, last, step, family, in_run, in_frontend) \
     redis_cmd_##in_frontend,
-    RUN_COMMANDS(AUTH_ROW)
+    EVAL_COMMANDS(AUTH_ROW)
 #undef AUTH_ROW
 };
 
@@ -34,7 +34,7 @@ static void (*const frontend_commands[])(struct redis_call *c) = {
 struct redis *redis_frontend(struct node *n)
 {
     struct redis *auth = n->redis;
-    char room[RUN_PREFIX_BYTES];
+    char room[EVAL_PREFIX_BYTES];
 
     if (auth != NULL) {
         return auth;
@@ -48,10 +48,10 @@ struct redis *redis_frontend(struct node *n)
     auth->bytes_max = n->config.memory_bytes_max / 8;
     auth->seed = n->env->ops->random(n->env);
     auth->scripts.seed = auth->channels.seed = auth->patterns.seed = auth->seed;
-    for (uint32_t db = 1; db < RUN_DATABASES; db++) {
-        auth->slots[db] = slot_of(run_prefix((uint8_t)db, room));
+    for (uint32_t db = 1; db < EVAL_DATABASES; db++) {
+        auth->slots[db] = slot_of(eval_prefix((uint8_t)db, room));
     }
-    auth->slots[RUN_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
+    auth->slots[EVAL_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
     arena_init(&auth->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
     buf_init(&auth->text, REDIS_ANSWER_BYTES_MAX);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
@@ -334,7 +334,7 @@ void redis_refuse_subcommand(struct redis_call *c)
         (const char *)c->a.v[1].data, c->command->name);
 }
 
-static bool is_keyed(const struct run_command *command)
+static bool is_keyed(const struct eval_command *command)
 {
     return frontend_commands[command - run_commands] == redis_cmd_keyed;
 }
@@ -343,14 +343,14 @@ static bool is_keyed(const struct run_command *command)
 static void unwrap(struct redis_call *c, uint32_t count)
 {
     c->a = (struct resp_args){c->a.v + count, c->a.count - count};
-    c->command = run_command_check(run_command_find(c->a.v[0]), c->a, c->out);
+    c->command = eval_command_check(eval_command_find(c->a.v[0]), c->a, c->out);
     c->is_write = true;
 }
 
 /* KVD FENCE lock token ..., KVD ONCE name ..., KVD REV key. False: it was refused. */
 static bool kvd_unwrap(struct redis_call *c)
 {
-    const struct run_command *kvd = c->command;
+    const struct eval_command *kvd = c->command;
     int64_t token;
 
     if (redis_sub_is(c, "fence", -5)) {
@@ -370,7 +370,7 @@ static bool kvd_unwrap(struct redis_call *c)
         unwrap(c, 3);
     } else if (c->command == kvd && redis_sub_is(c, "rev", 3)) {
         c->a = (struct resp_args){c->a.v + 1, 2};
-        c->command = run_command_find(kv_bytes_str("get")); /* It goes the same way. */
+        c->command = eval_command_find(kv_bytes_str("get")); /* It goes the same way. */
     }
     if (c->command != NULL && c->is_write && !is_keyed(c->command)) {
         resp_error(c->out, "ERR KVD FENCE and KVD ONCE take a command that has a key");
@@ -384,7 +384,7 @@ static void call(struct redis_call *c)
     struct redis_session *s = c->s;
 
     c->command =
-        run_command_check(run_command_again(&s->auth->last, c->a.v[0]), c->a, c->out);
+        eval_command_check(eval_command_again(&s->auth->last, c->a.v[0]), c->a, c->out);
     if (s->principal != NULL && !redis_admits(c)) {
         s->is_spoiled |= s->is_multi && !c->stays;
         if (!c->stays && c->command != NULL && strcmp(c->command->name, "exec") == 0) {
@@ -407,7 +407,7 @@ static void call(struct redis_call *c)
         return;
     }
     if ((c->command->flags & CMD_SCRIPT) != 0 && c->n->config.disable_scripts) {
-        resp_error(c->out, RUN_SCRIPTS_DISABLED);
+        resp_error(c->out, EVAL_SCRIPTS_DISABLED);
         s->is_spoiled = s->is_multi;
         return;
     }

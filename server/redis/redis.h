@@ -64,7 +64,7 @@ void redis_check(const struct node *n, bool is_quiet);
 
 /* Subscribers on all nodes that a message would reach. Adds what it costs. */
 uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work);
-/* Publishes what a run has: run_result.published. */
+/* Publishes what a run has: eval_result.published. */
 void redis_publish_all(struct node *n, struct kv_bytes published);
 /* Keys have changed: the newest batch. */
 void redis_on_batch(struct node *n, const struct history *h);

@@ -271,7 +271,7 @@ static uint32_t deliver(struct redis *auth, enum channel_kind kind,
     auth->turn_work += patterns_work(auth, name);
     for (ch = name_table_next(&auth->patterns, NULL); ch != NULL;
          ch = name_table_next(&auth->patterns, &ch->named)) {
-        if (!run_glob(ch->named.name, name)) {
+        if (!eval_glob(ch->named.name, name)) {
             continue;
         }
         count += ch->all;
@@ -291,7 +291,7 @@ void redis_deliver_of_keys(struct redis *auth, struct kv_bytes key,
         channel_deliver(auth, ch, key, name, message);
     }
     for (uint32_t i = 0; i < auth->key_patterns_count; i++) {
-        if (run_glob(auth->key_patterns[i]->named.name, name)) {
+        if (eval_glob(auth->key_patterns[i]->named.name, name)) {
             channel_deliver(auth, auth->key_patterns[i], key, name, message);
         }
     }
@@ -357,7 +357,7 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
         if (!resp_next(&body, &kind) || !resp_next(&body, &name) ||
             !resp_next(&body, &what) || kind.type != ':' || kind.number < 0 ||
             kind.number > CHANNEL_KINDS || name.type != '$' ||
-            name.text.len > RUN_CHANNEL_BYTES_MAX || what.number < 0 ||
+            name.text.len > EVAL_CHANNEL_BYTES_MAX || what.number < 0 ||
             what.number >
                 (what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX)) {
             rc = KV_EPROTO;
@@ -464,7 +464,7 @@ void redis_unsubscribe_all(struct redis_session *s)
 static bool may_subscribe(const struct redis_session *s, uint8_t kind,
                           struct kv_bytes name)
 {
-    struct kv_bytes permissions, head = run_glob_head(name, name.len);
+    struct kv_bytes permissions, head = eval_glob_head(name, name.len);
     struct user_right right;
 
     if (!principal_permissions(s->principal, &permissions)) {
@@ -515,11 +515,11 @@ static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t 
 
 static bool name_fits(struct redis_call *c, struct kv_bytes name)
 {
-    if (name.len > RUN_CHANNEL_BYTES_MAX) {
+    if (name.len > EVAL_CHANNEL_BYTES_MAX) {
         resp_error(c->out, "ERR a channel's name has %d bytes at most",
-                   RUN_CHANNEL_BYTES_MAX);
+                   EVAL_CHANNEL_BYTES_MAX);
     }
-    return name.len <= RUN_CHANNEL_BYTES_MAX;
+    return name.len <= EVAL_CHANNEL_BYTES_MAX;
 }
 
 static bool has_place(struct redis *auth, enum channel_kind kind, struct kv_bytes name)
@@ -612,12 +612,12 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
     for (const struct named *ch = name_table_next(all, NULL); ch != NULL;
          ch = name_table_next(all, ch)) {
         work += c->a.count == 2 ? 0 : c->a.v[2].len * ch->name.len;
-        if (work > 4 * (size_t)RUN_WORK_MAX) {
+        if (work > 4 * (size_t)EVAL_WORK_MAX) {
             buf_reset(c->out.buf);
             resp_error(c->out, "ERR the pattern is too long for so many channels");
             return;
         }
-        if (ch->kind == kind && (c->a.count == 2 || run_glob(c->a.v[2], ch->name)) &&
+        if (ch->kind == kind && (c->a.count == 2 || eval_glob(c->a.v[2], ch->name)) &&
             principal_may(c->s->principal, USER_WATCH, ch->name)) {
             resp_bulk(c->out, ch->name);
             count++;

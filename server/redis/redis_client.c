@@ -16,7 +16,7 @@ void redis_cmd_quit(struct redis_call *c)
 void redis_cmd_ping(struct redis_call *c)
 {
     if (c->a.count > 2) {
-        run_command_refuse_arity(c->a.v[0], c->out);
+        eval_command_refuse_arity(c->a.v[0], c->out);
     } else if (c->s->subscriptions.count > 0 && !c->s->is_3) {
         resp_list(c->out, RESP_ARRAY, 2);
         resp_str(c->out, "pong");
@@ -34,7 +34,7 @@ void redis_cmd_select(struct redis_call *c)
 
     if (!resp_parse_int(c->a.v[1], &db)) {
         resp_error(c->out, "ERR value is not an integer or out of range");
-    } else if (db < 0 || db >= RUN_DATABASES) {
+    } else if (db < 0 || db >= EVAL_DATABASES) {
         resp_error(c->out, "ERR DB index is out of range");
     } else {
         c->s->db = (uint8_t)db;

@@ -11,7 +11,7 @@
 /* The run that one of this slot cannot pass; NULL: there is none, and *out_is_full says
  * whether the session has enough under way. */
 static struct redis_part *in_the_way(const struct redis_session *s,
-                                     struct run_head head, bool *out_is_full)
+                                     struct eval_head head, bool *out_is_full)
 {
     uint32_t runs = 0;
     size_t bytes = 0;
@@ -21,7 +21,7 @@ static struct redis_part *in_the_way(const struct redis_session *s,
             continue;
         }
         if ((p->head.slot == head.slot ||
-             ((p->head.flags | head.flags) & RUN_LOOSE) != 0) &&
+             ((p->head.flags | head.flags) & EVAL_LOOSE) != 0) &&
             !KV_BUG(s->auth->node->config, K117)) {
             return p;
         }
@@ -34,10 +34,10 @@ static struct redis_part *in_the_way(const struct redis_session *s,
 }
 
 static bool may_join(const struct redis_call *c, const struct redis_part *p,
-                     struct run_head head)
+                     struct eval_head head)
 {
     return p->state == PART_OPEN && !p->is_alone && p->head.db == head.db &&
-           ((p->head.flags ^ head.flags) & RUN_RESP3) == 0 &&
+           ((p->head.flags ^ head.flags) & EVAL_RESP3) == 0 &&
            p->max_age_ms == c->s->max_age_ms && p->count < REDIS_PART_COMMANDS_MAX &&
            c->raw.len > 0 && p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
 }
@@ -60,7 +60,7 @@ static bool join(struct redis_session *s, struct redis_part *p)
     return true;
 }
 
-struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
+struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
                                    bool is_alone)
 {
     struct redis_session *s = c->s;
@@ -83,11 +83,11 @@ struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
     *(s->open == NULL ? &s->open : &s->open_last->next_open) = p;
     s->open_last = p->last_rider = p;
     p->head = head;
-    p->head.flags |= RUN_FREES;
+    p->head.flags |= EVAL_FREES;
     p->is_alone = is_alone;
     p->max_age_ms = s->max_age_ms;
     p->count = p->own = 1;
-    run_head_encode(&p->body, &head);
+    eval_head_encode(&p->body, &head);
     c->stays = false;
     return p;
 }
@@ -102,7 +102,7 @@ void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write)
 
 struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
 {
-    struct redis_part *p = redis_part_open(c, (struct run_head){.slot = slot}, true);
+    struct redis_part *p = redis_part_open(c, (struct eval_head){.slot = slot}, true);
 
     if (p != NULL) {
         p->join = JOIN_FETCH;
@@ -117,7 +117,7 @@ struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
 
 bool redis_slot_of(const struct redis_call *c, uint16_t *out)
 {
-    struct run_keys keys = run_command_keys(c->command, c->a);
+    struct eval_keys keys = eval_command_keys(c->command, c->a);
 
     if (c->s->db == 0 && keys.first == keys.end) {
         return false;
@@ -141,7 +141,7 @@ static bool spreads(const struct redis_call *c, uint16_t slot)
 }
 
 /* Key by key; where one has to wait, the command stays and goes on from there. */
-static void spread(struct redis_call *c, struct run_head head)
+static void spread(struct redis_call *c, struct eval_head head)
 {
     struct redis_session *s = c->s;
 
@@ -173,16 +173,16 @@ static void spread(struct redis_call *c, struct run_head head)
 
 void redis_cmd_keyed(struct redis_call *c)
 {
-    struct run_head head = {.db = c->s->db, .flags = c->s->is_3 ? RUN_RESP3 : 0};
+    struct eval_head head = {.db = c->s->db, .flags = c->s->is_3 ? EVAL_RESP3 : 0};
     struct redis_part *p;
 
     if (!redis_slot_of(c, &head.slot)) {
-        head.flags |= RUN_LOOSE;
+        head.flags |= EVAL_LOOSE;
     } else if (spreads(c, head.slot)) {
         spread(c, head);
         return;
     }
-    p = redis_part_open(c, head, c->token != 0 || (head.flags & RUN_LOOSE) != 0);
+    p = redis_part_open(c, head, c->token != 0 || (head.flags & EVAL_LOOSE) != 0);
     if (p == NULL) {
         return;
     }
@@ -196,6 +196,6 @@ void redis_cmd_keyed(struct redis_call *c)
     p->token = c->token;
     buf_append_bytes(&p->lock, c->lock);
     if (c->is_write && (c->command->flags & CMD_FREES) == 0) {
-        p->head.flags &= (uint8_t)~RUN_FREES;
+        p->head.flags &= (uint8_t)~EVAL_FREES;
     }
 }

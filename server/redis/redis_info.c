@@ -144,7 +144,7 @@ void redis_cmd_info(struct redis_call *c)
         redis_print(c->out.buf, "cluster_enabled:1\r\n");
     }
     if (section(c, "keyspace", "Keyspace")) {
-        for (uint32_t db = 0; db < RUN_DATABASES; db++) {
+        for (uint32_t db = 0; db < EVAL_DATABASES; db++) {
             if (keys[db] > 0) {
                 redis_print(c->out.buf, "db%u:keys=%llu,expires=0,avg_ttl=0\r\n", db,
                             (unsigned long long)keys[db]);
@@ -206,7 +206,7 @@ void redis_cmd_config(struct redis_call *c)
         for (uint32_t k = 2; k < c->a.count; k++) {
             if (resp_is(c->a.v[k], settings[i][0]) ||
                 (c->a.v[k].len < LINE_BYTES &&
-                 run_glob(c->a.v[k], kv_bytes_str(settings[i][0])))) {
+                 eval_glob(c->a.v[k], kv_bytes_str(settings[i][0])))) {
                 resp_str(c->out, settings[i][0]);
                 resp_str(c->out, settings[i][1]);
                 count++;
@@ -219,12 +219,12 @@ void redis_cmd_config(struct redis_call *c)
 
 /* ---- COMMAND ---- */
 
-static bool is_shown(const struct run_command *command)
+static bool is_shown(const struct eval_command *command)
 {
     return command != NULL && (command->flags & (CMD_OURS | CMD_REFUSED)) == 0;
 }
 
-static void command_describe(struct resp_out out, const struct run_command *command)
+static void command_describe(struct resp_out out, const struct eval_command *command)
 {
     bool moves = (command->flags & (CMD_SCRIPT | CMD_SOURCES | CMD_WRAPS)) != 0;
     const char *flag = (command->flags & CMD_W) != 0            ? "write"
@@ -252,17 +252,17 @@ static void command_describe(struct resp_out out, const struct run_command *comm
 static void command_keys(struct redis_call *c)
 {
     struct resp_args a = {c->a.v + 2, c->a.count - 2};
-    const struct run_command *command =
-        run_command_check(run_command_find(a.v[0]), a, c->out);
-    struct run_keys keys =
-        command == NULL ? (struct run_keys){0} : run_command_keys(command, a);
+    const struct eval_command *command =
+        eval_command_check(eval_command_find(a.v[0]), a, c->out);
+    struct eval_keys keys =
+        command == NULL ? (struct eval_keys){0} : eval_command_keys(command, a);
 
     if (command != NULL && keys.first == keys.end) {
         resp_error(c->out, "ERR The command has no key arguments");
     } else if (command != NULL) {
         size_t count = 0;
 
-        for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
+        for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
             resp_bulk(c->out, a.v[i]);
             count++;
         }
@@ -275,7 +275,7 @@ static void command_all(struct redis_call *c)
     bool counts = redis_sub_is(c, "count", 2);
     size_t count = 0;
 
-    for (const struct run_command *at = run_commands;
+    for (const struct eval_command *at = run_commands;
          at < run_commands + run_commands_count; at++) {
         count += is_shown(at);
         if (is_shown(at) && redis_sub_is(c, "list", 2)) {
@@ -299,8 +299,8 @@ void redis_cmd_command(struct redis_call *c)
     } else if (redis_sub_is(c, "info", -3)) {
         resp_list(c->out, RESP_ARRAY, c->a.count - 2);
         for (uint32_t i = 2; i < c->a.count; i++) {
-            if (is_shown(run_command_find(c->a.v[i]))) {
-                command_describe(c->out, run_command_find(c->a.v[i]));
+            if (is_shown(eval_command_find(c->a.v[i]))) {
+                command_describe(c->out, eval_command_find(c->a.v[i]));
             } else {
                 resp_nil(c->out);
             }

@@ -75,7 +75,7 @@ struct redis_part {
     bool tells;    /* Values. */
     bool is_alone; /* No neighbour joins it. */
     bool is_own;   /* As request_run.is_own. */
-    struct run_head head;
+    struct eval_head head;
     uint32_t count; /* Units of `body` that have no answer yet. */
     uint32_t own;   /* Of them, the first ones, whose answers come here. */
     uint32_t tries;
@@ -172,9 +172,9 @@ struct redis {
     size_t turn_messages;        /* Bytes for subscribers in this turn. */
     size_t turn_work;            /* About bytes, in this turn. */
     uint64_t commands;
-    const struct run_command *last; /* For run_command_again(). */
+    const struct eval_command *last; /* For eval_command_again(). */
     uint64_t seed;
-    uint16_t slots[RUN_DATABASES + 1]; /* Of the databases, and of REDIS_OWN_PREFIX. */
+    uint16_t slots[EVAL_DATABASES + 1]; /* Of the databases, and of REDIS_OWN_PREFIX. */
     struct arena scratch;              /* Of the command at hand, */
     struct buf text;                   /* and what it answers. */
     uint32_t inputs_count;
@@ -195,7 +195,7 @@ struct redis {
     uint32_t place_next;
     struct redis_walk *census;
     uint64_t census_next_ms;
-    uint64_t keys[RUN_DATABASES]; /* What the last one has counted. */
+    uint64_t keys[EVAL_DATABASES]; /* What the last one has counted. */
 
     struct name_table channels, patterns;
     size_t patterns_bytes;
@@ -213,7 +213,7 @@ struct redis {
 struct redis_call {
     struct node *n;
     struct redis_session *s;
-    const struct run_command *command;
+    const struct eval_command *command;
     struct resp_args a;   /* Its own name and arguments; */
     struct resp_args all; /* with KVD ONCE before them. */
     struct kv_bytes raw;  /* `all` as it came; empty: it was changed. */
@@ -274,7 +274,7 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply);
 
 /* The part whose body takes one more command, counted already. NULL: the call stays
  * until one has ended. */
-struct redis_part *redis_part_open(struct redis_call *c, struct run_head head,
+struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
                                    bool is_alone);
 /* A part whose answer comes back to the call as s->fetched; keys are rows' keys. */
 struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot);
@@ -344,7 +344,7 @@ void redis_answer_text(struct redis_call *c);
 
 #define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, in_frontend) \
     void redis_cmd_##in_frontend(struct redis_call *c);
-RUN_COMMANDS(REDIS_DECLARE) /* NOLINT(readability-redundant-declaration) */
+EVAL_COMMANDS(REDIS_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef REDIS_DECLARE
 
 #endif

@@ -29,14 +29,14 @@ void redis_multi_end(struct redis_session *s)
 static bool keys_fit(struct redis_call *c)
 {
     struct redis_session *s = c->s;
-    struct run_keys keys = run_command_keys(c->command, c->a);
+    struct eval_keys keys = eval_command_keys(c->command, c->a);
     uint16_t slot;
 
     if (!redis_slot_of(c, &slot)) {
         return true;
     }
     for (uint32_t i = keys.first; s->db == 0 && i < keys.end;
-         i = run_keys_next(keys, i)) {
+         i = eval_keys_next(keys, i)) {
         if (slot_of(c->a.v[i]) != slot) {
             return false;
         }
@@ -114,7 +114,7 @@ void redis_cmd_discard(struct redis_call *c)
 void redis_cmd_exec(struct redis_call *c)
 {
     struct redis_session *s = c->s;
-    struct run_head head = {
+    struct eval_head head = {
         .db = s->db, .slot = s->has_slot ? s->multi_slot : s->auth->slots[s->db]};
     char room[RESP_NUMBER_BYTES];
     struct redis_part *p;
@@ -131,7 +131,7 @@ void redis_cmd_exec(struct redis_call *c)
         return;
     }
     head.flags =
-        (s->is_3 ? RUN_RESP3 : 0) | (s->has_slot || s->db != 0 ? 0 : RUN_LOOSE);
+        (s->is_3 ? EVAL_RESP3 : 0) | (s->has_slot || s->db != 0 ? 0 : EVAL_LOOSE);
     p = redis_part_open(c, head, true);
     if (p == NULL) {
         return;
@@ -152,13 +152,13 @@ void redis_cmd_exec(struct redis_call *c)
 /* Argument `i` as its row's key, in the scratch arena; empty: no memory. */
 static struct kv_bytes row_key(struct redis_call *c, uint32_t i)
 {
-    char *key = arena_alloc(&c->s->auth->scratch, RUN_PREFIX_BYTES + c->a.v[i].len);
+    char *key = arena_alloc(&c->s->auth->scratch, EVAL_PREFIX_BYTES + c->a.v[i].len);
     size_t prefix;
 
     if (key == NULL) {
         return kv_bytes(NULL, 0);
     }
-    prefix = run_prefix(c->s->db, key).len;
+    prefix = eval_prefix(c->s->db, key).len;
     memcpy(key + prefix, c->a.v[i].data, c->a.v[i].len);
     return kv_bytes(key, prefix + c->a.v[i].len);
 }

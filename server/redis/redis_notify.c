@@ -9,7 +9,7 @@
 
 static const char *event_of(const struct history_change *change)
 {
-    const char *type = change->cause == HISTORY_PUT ? run_type_name(change->value) : "";
+    const char *type = change->cause == HISTORY_PUT ? eval_type_name(change->value) : "";
 
     return change->cause == HISTORY_EXPIRE ? "expired"
            : change->cause != HISTORY_PUT  ? "del"
@@ -34,13 +34,13 @@ static void change_tell(struct redis *auth, const struct history_change *change)
 {
     struct kv_bytes event = kv_bytes_str(event_of(change)), key;
     char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
-    uint8_t db = RUN_DATABASES - 1;
+    uint8_t db = EVAL_DATABASES - 1;
     size_t len;
 
-    while (!begins_with(change->key, run_prefix(db, name))) {
+    while (!begins_with(change->key, eval_prefix(db, name))) {
         db--;
     }
-    len = run_prefix(db, name).len;
+    len = eval_prefix(db, name).len;
     key = kv_bytes(change->key.data + len, change->key.len - len);
     len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
     memcpy(name + len, key.data, key.len);

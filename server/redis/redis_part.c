@@ -378,10 +378,10 @@ static bool part_corrects(struct node *n, struct redis_part *p,
         s->auth->lanes[p->group].skew_ms = (uint64_t)number - n->now_ms;
         return true;
     }
-    if ((p->head.flags & RUN_LOOSE) != 0 && reply->error == 0 &&
-        number_behind(reply->value, "-" RUN_ELSEWHERE, &number) && number < KV_SLOTS) {
+    if ((p->head.flags & EVAL_LOOSE) != 0 && reply->error == 0 &&
+        number_behind(reply->value, "-" EVAL_ELSEWHERE, &number) && number < KV_SLOTS) {
         p->head.slot = (uint16_t)number;
-        p->head.flags &= (uint8_t)~RUN_LOOSE;
+        p->head.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
     }
     p->tries = 0;
@@ -395,7 +395,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     uint32_t count =
         (uint32_t)KV_MIN(KV_MAX(reply->count, (uint64_t)1), (uint64_t)p->count);
     struct kv_bytes rest =
-        kv_bytes(p->body.data + RUN_HEAD_BYTES, p->body.len - RUN_HEAD_BYTES);
+        kv_bytes(p->body.data + EVAL_HEAD_BYTES, p->body.len - EVAL_HEAD_BYTES);
     uint64_t now_us = node_recent_us(n); /* reply.c has just read it. */
 
     redis_session_fetch(s);
@@ -428,8 +428,8 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         KV_ASSERT(resp_skip(&rest));
     }
     if (p->count > 0) {
-        memmove(p->body.data + RUN_HEAD_BYTES, rest.data, rest.len);
-        buf_rewind(&p->body, RUN_HEAD_BYTES + rest.len);
+        memmove(p->body.data + EVAL_HEAD_BYTES, rest.data, rest.len);
+        buf_rewind(&p->body, EVAL_HEAD_BYTES + rest.len);
     }
     part_end(p);
 }
@@ -473,7 +473,7 @@ static void part_send(struct redis_part *p)
 
     p->state = PART_SENT;
     buf_rewind(&p->body, 0);
-    run_head_encode(&p->body, &p->head);
+    eval_head_encode(&p->body, &p->head);
     p->body.len = len;
     if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
         struct rpc_error error;

@@ -88,14 +88,14 @@ static struct kv_bytes key_of_text(struct redis *auth, struct kv_bytes text,
                                    char room[SCRIPT_KEY_BYTES + 1])
 {
     memcpy(room, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
-    run_script_name(text, room + SCRIPT_PREFIX_BYTES);
+    eval_script_name(text, room + SCRIPT_PREFIX_BYTES);
     auth->turn_work += 2 * text.len;
     return kv_bytes(room, SCRIPT_KEY_BYTES);
 }
 
 static struct redis_part *fetch(struct redis_call *c)
 {
-    struct redis_part *p = redis_fetch(c, c->s->auth->slots[RUN_DATABASES]);
+    struct redis_part *p = redis_fetch(c, c->s->auth->slots[EVAL_DATABASES]);
 
     if (p != NULL) {
         p->is_own = true;
@@ -164,18 +164,18 @@ static uint64_t check_cpu_us(void *ctx)
 
 static bool compiles(struct redis_call *c, struct kv_bytes text)
 {
-    struct run_world w = {.ctx = c->n->env,
+    struct eval_world w = {.ctx = c->n->env,
                           .disable_scripts = c->n->config.disable_scripts,
                           .wall_ms = check_wall_ms,
                           .cpu_us =
                               c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
 
     c->s->auth->turn_work += 64 * text.len;
-    if (c->n->run == NULL && run_new(&c->n->run) != 0) {
+    if (c->n->run == NULL && eval_new(&c->n->run) != 0) {
         resp_error(c->out, "TRYAGAIN no memory for the script");
         return false;
     }
-    return run_script_check(c->n->run, &w, text, c->out);
+    return eval_script_check(c->n->run, &w, text, c->out);
 }
 
 static void script_load(struct redis_call *c)

@@ -14,7 +14,7 @@
 #include "server/request/quorum_rule.h"
 
 enum {
-    WALK_OWN = RUN_DATABASES, /* The door's own keys, as one more database. */
+    WALK_OWN = EVAL_DATABASES, /* The door's own keys, as one more database. */
     WALK_PLACE_BITS = 14,
     WALK_TICKET_BITS = 52 - WALK_PLACE_BITS, /* JavaScript keeps 53. */
     WALK_STEP_KEYS = 1000,
@@ -59,7 +59,7 @@ struct redis_walk {
     struct bound from, to;
     uint32_t db; /* Of the stretch at hand. */
 
-    uint64_t counts[RUN_DATABASES + 1]; /* WAIT: [0] replicas that hold all. */
+    uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] replicas that hold all. */
     struct buf found;                   /* Bulk strings. */
     bool is_through;
 };
@@ -99,14 +99,14 @@ static void bound_lower(struct bound *end, struct kv_bytes to)
 static void stretch_at(struct redis_walk *w, group_id group)
 {
     const struct node *n = w->auth->node;
-    char room[RUN_PREFIX_BYTES];
+    char room[EVAL_PREFIX_BYTES];
     struct bound behind;
 
     w->db = 0;
     w->to = w->high;
     for (uint32_t db = 1; db <= WALK_OWN; db++) {
         struct kv_bytes prefix = db == WALK_OWN ? kv_bytes_str(REDIS_OWN_PREFIX)
-                                                : run_prefix((uint8_t)db, room);
+                                                : eval_prefix((uint8_t)db, room);
 
         if (n->map.slots[w->auth->slots[db]] != group) {
             continue;
@@ -259,7 +259,7 @@ static void step_keys(struct redis_walk *w, struct buf *body)
     struct resp_out out = {.buf = body};
     char room[RESP_NUMBER_BYTES];
 
-    run_head_encode(body, &(struct run_head){.db = (uint8_t)w->db});
+    eval_head_encode(body, &(struct eval_head){.db = (uint8_t)w->db});
     resp_list(out, RESP_ARRAY, 6);
     resp_str(out, "kvd.keys");
     resp_bulk(out, bytes_of(&w->from));
@@ -292,7 +292,7 @@ static void step(struct redis_walk *w)
     if (w->kind == WALK_KEYS) {
         step_keys(w, &body);
     } else if (w->kind == WALK_WAIT) { /* Who holds this entry holds all before it. */
-        run_head_encode(&body, &(struct run_head){.flags = RUN_FREES});
+        eval_head_encode(&body, &(struct eval_head){.flags = EVAL_FREES});
         resp_command(&body, (struct resp_args){&ping, 1});
         q.options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);
         q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
@@ -394,7 +394,7 @@ static void walk_forget(struct redis_session *s)
 }
 
 static struct redis_walk *keys_walk_new(struct redis_call *c,
-                                        const struct run_scan *scan)
+                                        const struct eval_scan *scan)
 {
     struct redis_walk *w = walk_new(c, WALK_KEYS, 1u << c->s->db);
     struct kv_bytes match = scan->match, head;
@@ -402,8 +402,8 @@ static struct redis_walk *keys_walk_new(struct redis_call *c,
     if (w == NULL) {
         return NULL;
     }
-    w->low.len = run_prefix(c->s->db, (char *)w->low.bytes).len;
-    head = run_glob_head(match, KV_KEY_BYTES_MAX - w->low.len);
+    w->low.len = eval_prefix(c->s->db, (char *)w->low.bytes).len;
+    head = eval_glob_head(match, KV_KEY_BYTES_MAX - w->low.len);
     (void)fields_put_bytes(w->low.bytes + w->low.len, head);
     w->low.len += head.len;
     w->from = w->high = w->low;
@@ -434,12 +434,12 @@ static void keys_answer(struct redis_call *c)
 void redis_cmd_keys(struct redis_call *c)
 {
     struct kv_bytes words[] = {c->a.v[0], kv_bytes_str("match"), c->a.v[1]};
-    struct run_scan scan;
+    struct eval_scan scan;
     struct redis_walk *w;
 
     if (c->s->has_fetched) {
         keys_answer(c);
-    } else if (run_scan_options((struct resp_args){words, 3}, 1, c->out, &scan)) {
+    } else if (eval_scan_options((struct resp_args){words, 3}, 1, c->out, &scan)) {
         w = keys_walk_new(c, &scan);
         if (w != NULL) {
             w->wanted = UINT64_MAX;
@@ -451,7 +451,7 @@ void redis_cmd_keys(struct redis_call *c)
 /* One of the first thousand. */
 void redis_cmd_randomkey(struct redis_call *c)
 {
-    struct run_scan scan = {.match = kv_bytes_str("*"), .count = WALK_STEP_KEYS};
+    struct eval_scan scan = {.match = kv_bytes_str("*"), .count = WALK_STEP_KEYS};
     struct redis_walk *w = c->s->has_fetched ? c->s->walk : keys_walk_new(c, &scan);
     struct resp_item item = {0};
     struct kv_bytes rest;
@@ -538,7 +538,7 @@ void redis_cmd_scan(struct redis_call *c)
 {
     struct redis_place **at;
     struct redis_walk *w;
-    struct run_scan scan;
+    struct eval_scan scan;
     int64_t cursor;
 
     if (!resp_parse_int(c->a.v[1], &cursor) || cursor < 0) {
@@ -550,7 +550,7 @@ void redis_cmd_scan(struct redis_call *c)
         scan_answer(c, at);
         return;
     }
-    w = run_scan_options(c->a, 2, c->out, &scan) ? keys_walk_new(c, &scan) : NULL;
+    w = eval_scan_options(c->a, 2, c->out, &scan) ? keys_walk_new(c, &scan) : NULL;
     if (w == NULL) {
         return;
     }
@@ -595,7 +595,7 @@ void redis_census(struct redis_call *c, bool waits)
         (!waits && (auth->census != NULL || c->n->now_ms < auth->census_next_ms))) {
         return;
     }
-    w = walk_new(c, WALK_COUNT, (1u << RUN_DATABASES) - 1);
+    w = walk_new(c, WALK_COUNT, (1u << EVAL_DATABASES) - 1);
     if (w == NULL) {
         return;
     }
@@ -626,7 +626,7 @@ void redis_cmd_flush(struct redis_call *c)
     } else {
         w = walk_new(c, WALK_DELETE,
                      is_script                        ? 1u << WALK_OWN
-                     : resp_is(c->a.v[0], "flushall") ? (1u << RUN_DATABASES) - 1
+                     : resp_is(c->a.v[0], "flushall") ? (1u << EVAL_DATABASES) - 1
                                                       : 1u << c->s->db);
         if (w != NULL) {
             w->needs = is_script ? 0 : w->needs;

@@ -24,8 +24,8 @@ static int bloom_body(struct request *req)
     int rc;
 
     buf_init(&b, 2 * KV_REQUEST_BYTES_MAX);
-    run_head_encode(&b,
-                    &(struct run_head){.flags = RUN_RESP3, .slot = slot_of(q->key)});
+    eval_head_encode(&b,
+                    &(struct eval_head){.flags = EVAL_RESP3, .slot = slot_of(q->key)});
     resp_list(out, RESP_ARRAY, 2 + (reserves ? 2 : has_item ? 1 : q->items_count));
     resp_str(out, rpc_method_name(q->method));
     resp_bulk(out, q->key);
@@ -59,7 +59,7 @@ void eval_request_refuse_level(const struct node *n, struct request *req)
 void eval_request_submit(struct node *n, struct request *req)
 {
     const char *name = rpc_method_name(req->rpc.method);
-    struct run_head head;
+    struct eval_head head;
 
     req->run.body = req->rpc.value;
     if (is_of_nodes(req->rpc.method) && req->origin == REQ_FROM_CONN) {
@@ -73,11 +73,11 @@ void eval_request_submit(struct node *n, struct request *req)
         eval_request_refuse_level(n, req);
     } else if (!is_of_nodes(req->rpc.method) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
-    } else if (!run_head_decode(req->run.body, &head)) {
+    } else if (!eval_head_decode(req->run.body, &head)) {
         reply_error(req, KV_EBADREQUEST, "these are no commands");
     } else {
         req->slot = head.slot;
-        req->run.frees = (head.flags & RUN_FREES) != 0;
+        req->run.frees = (head.flags & EVAL_FREES) != 0;
         router_submit(n, req);
     }
 }

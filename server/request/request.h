@@ -74,7 +74,7 @@ struct request_run {
     uint32_t count;            /* Evaluated: so many commands, */
     struct kv_bytes answers;   /* with these answers, */
     struct kv_bytes published; /* and these messages for channels. */
-    struct kv_bytes audit;     /* As run_result.audit. */
+    struct kv_bytes audit;     /* As eval_result.audit. */
 };
 
 /* Where its time on this node went so far (server/stages.h). */

@@ -23,12 +23,12 @@ static uint64_t send_body(struct fake_run *f)
 {
     int rc;
 
-    run_keys_each(buf_bytes(&f->body), &f->arena, key_found, NULL);
+    eval_keys_each(buf_bytes(&f->body), &f->arena, key_found, NULL);
     f->world.seq++;
     f->world.stamp_ms = f->world.now_ms;
     rc = fake_run_body(f, buf_bytes(&f->body));
     KV_ASSERT(rc == 0 || rc == KV_EPROTO || rc == KV_ENOMEM);
-    buf_rewind(&f->body, RUN_HEAD_BYTES);
+    buf_rewind(&f->body, EVAL_HEAD_BYTES);
     fake_run_pass(f, 1);
     return f->result.work;
 }
@@ -43,10 +43,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     fake_run_open(&f);
     f.head =
-        (struct run_head){.db = (data[0] & 12) != 12, .flags = data[0] & RUN_RESP3};
+        (struct eval_head){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
     f.world.lane = data[0] & 2;
     f.slow_ms = 1; /* A script ends after some thousand instructions. */
-    run_head_encode(&f.body, &f.head);
+    eval_head_encode(&f.body, &f.head);
     for (size_t at = 1; at < len && work < WORK_MAX;) {
         const uint8_t *end = data[at] == '*' ? NULL : memchr(data + at, '\n', len - at);
         struct kv_bytes line =

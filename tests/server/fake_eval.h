@@ -24,15 +24,15 @@ enum {
 struct fake_row {
     uint8_t kind;
     struct kv_bytes key;
-    struct run_row row;
+    struct eval_row row;
     uint8_t *memory; /* Of key and value. */
 };
 
 struct fake_run {
-    struct run_world world;
-    struct run_head head;
-    struct run *run;
-    struct run_result result; /* The last one. */
+    struct eval_world world;
+    struct eval_head head;
+    struct eval *run;
+    struct eval_result result; /* The last one. */
     struct fake_row *rows;
     size_t count;
     struct buf body, text;
@@ -111,7 +111,7 @@ static inline void fake_run_write(struct fake_run *f, const struct effect *e)
 /* ---- the world ---- */
 
 static inline int fake_run_get(void *ctx, uint8_t kind, struct kv_bytes key,
-                               struct arena *arena, struct run_row *out)
+                               struct arena *arena, struct eval_row *out)
 {
     const struct fake_run *f = ctx;
     const struct fake_row *row = fake_run_find(f, kind, key);
@@ -123,7 +123,7 @@ static inline int fake_run_get(void *ctx, uint8_t kind, struct kv_bytes key,
     return arena_copy(arena, row->row.value, &out->value);
 }
 
-static inline int fake_run_range(void *ctx, struct run_range *io, struct arena *arena)
+static inline int fake_run_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
     const struct fake_run *f = ctx;
     size_t first = fake_run_place(f, io->kind, io->begin);
@@ -187,7 +187,7 @@ static inline void fake_run_open(struct fake_run *f)
     buf_init(&f->body, FAKE_RUN_BYTES_MAX);
     buf_init(&f->text, FAKE_RUN_BYTES_MAX);
     arena_init(&f->arena, 4096, 0);
-    KV_ASSERT(run_new(&f->run) == 0);
+    KV_ASSERT(eval_new(&f->run) == 0);
 }
 
 static inline void fake_run_close(struct fake_run *f)
@@ -199,7 +199,7 @@ static inline void fake_run_close(struct fake_run *f)
     buf_close(&f->body);
     buf_close(&f->text);
     arena_close(&f->arena);
-    run_free(f->run);
+    eval_free(f->run);
 }
 
 /* ---- runs ---- */
@@ -210,7 +210,7 @@ static inline void fake_run_apply(struct fake_run *f)
     struct effect e;
 
     KV_ASSERT(effects_are_valid(rest) && (f->world.may_write || rest.len == 0));
-    for (const struct run_key *k = f->result.changed; k != NULL; k = k->next_changed) {
+    for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         KV_ASSERT(effect_next(&rest, &e) && kv_bytes_equal(e.key, k->named.name));
         if (e.verb == EFFECT_PATCH) {
             const struct fake_row *old = fake_run_find(f, e.kind, e.key);
@@ -231,7 +231,7 @@ static inline void fake_run_apply(struct fake_run *f)
 /* Evaluates one body and applies what comes of it. */
 static inline int fake_run_body(struct fake_run *f, struct kv_bytes body)
 {
-    int rc = run_evaluate(f->run, &f->world, body, &f->result);
+    int rc = eval_evaluate(f->run, &f->world, body, &f->result);
     struct kv_bytes rest = f->result.answers;
 
     if (rc == 0) {
@@ -255,7 +255,7 @@ static inline KV_PRINTF(2, 3) void fake_run_add(struct fake_run *f, const char *
     KV_ASSERT(vsnprintf(line, sizeof line, format, args) < (int)sizeof line);
     va_end(args);
     if (f->body.len == 0) {
-        run_head_encode(&f->body, &f->head);
+        eval_head_encode(&f->body, &f->head);
     }
     KV_ASSERT(resp_line_convert(kv_bytes_str(line), &f->body));
 }
@@ -286,9 +286,9 @@ static inline void fake_run_print(struct buf *text, struct kv_bytes answers)
 static inline const char *fake_run_go(struct fake_run *f)
 {
     buf_reset(&f->text);
-    while (f->body.len > RUN_HEAD_BYTES) {
-        uint8_t *first = f->body.data + RUN_HEAD_BYTES;
-        struct kv_bytes rest = kv_bytes(first, f->body.len - RUN_HEAD_BYTES);
+    while (f->body.len > EVAL_HEAD_BYTES) {
+        uint8_t *first = f->body.data + EVAL_HEAD_BYTES;
+        struct kv_bytes rest = kv_bytes(first, f->body.len - EVAL_HEAD_BYTES);
         int rc = fake_run_body(f, buf_bytes(&f->body));
         struct resp_args a;
 
@@ -305,7 +305,7 @@ static inline const char *fake_run_go(struct fake_run *f)
         }
         arena_reset(&f->arena);
         memmove(first, rest.data, rest.len);
-        buf_rewind(&f->body, RUN_HEAD_BYTES + rest.len);
+        buf_rewind(&f->body, EVAL_HEAD_BYTES + rest.len);
     }
     buf_reset(&f->body);
     buf_append(&f->text, "", 1);

@@ -794,7 +794,7 @@ static inline int story_teardown(void **state)
     me = NULL;
     for (struct fake_node *f = world->nodes + 1; f <= world->nodes + 3; f++) {
         if (f->node != NULL && f->node->run != NULL) {
-            run_free(f->node->run);
+            eval_free(f->node->run);
             f->node->run = NULL;
         }
     }

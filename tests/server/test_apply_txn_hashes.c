@@ -26,7 +26,7 @@ enum size {
     MANY,  /* Rows at the limits of ranges. */
 };
 
-struct run {
+struct eval {
     enum size size;
     struct prng r;
     struct machine *m, *unasked; /* Nobody waits for the results of the second. */
@@ -36,14 +36,14 @@ struct run {
 
 static uint8_t room[KV_REQUEST_BYTES_MAX], fill[KV_VALUE_BYTES_MAX];
 
-static uint32_t below(struct run *x, uint32_t limit)
+static uint32_t below(struct eval *x, uint32_t limit)
 {
     return (uint32_t)prng_below(&x->r, limit);
 }
 
 /* ---- what came of it ---- */
 
-static void see(struct run *x, struct kv_bytes bytes, uint64_t number)
+static void see(struct eval *x, struct kv_bytes bytes, uint64_t number)
 {
     uint8_t le[8];
 
@@ -52,7 +52,7 @@ static void see(struct run *x, struct kv_bytes bytes, uint64_t number)
     x->seen = kv_hash64_seed(bytes.len > 0 ? bytes.data : le, bytes.len, x->seen);
 }
 
-static void see_result(struct run *x, const struct rpc_txn_result *r)
+static void see_result(struct eval *x, const struct rpc_txn_result *r)
 {
     see(x, r->value, r->rev);
     see(x, r->next, (uint64_t)r->number);
@@ -63,7 +63,7 @@ static void see_result(struct run *x, const struct rpc_txn_result *r)
     }
 }
 
-static void see_changes(struct run *x)
+static void see_changes(struct eval *x)
 {
     struct history_place place = history_newest(&x->m->history);
     struct history_change change;
@@ -77,7 +77,7 @@ static void see_changes(struct run *x)
     }
 }
 
-static void entry(struct run *x, const struct command *c)
+static void entry(struct eval *x, const struct command *c)
 {
     struct apply_result r = machine_run(x->m, c), other;
     uint8_t *payload = arena_alloc(&x->m->keep, command_bytes(c));
@@ -104,7 +104,7 @@ static void entry(struct run *x, const struct command *c)
 
 /* ---- random transactions; one draw in a statement, for a fixed order ---- */
 
-static struct kv_bytes key_at(struct run *x, uint32_t number)
+static struct kv_bytes key_at(struct eval *x, uint32_t number)
 {
     char *key = arena_alloc(&x->m->keep, 16);
 
@@ -112,7 +112,7 @@ static struct kv_bytes key_at(struct run *x, uint32_t number)
     return kv_bytes(key, KEY_BYTES);
 }
 
-static struct kv_bytes some_key(struct run *x)
+static struct kv_bytes some_key(struct eval *x)
 {
     static const uint32_t edges[] = {0, 995, 4995, 9995};
     uint32_t number = x->size == MANY ? edges[below(x, 4)] : 0;
@@ -120,7 +120,7 @@ static struct kv_bytes some_key(struct run *x)
     return key_at(x, number + below(x, x->size == LONG ? 24 : 10));
 }
 
-static struct kv_bytes some_value(struct run *x)
+static struct kv_bytes some_value(struct eval *x)
 {
     static const char *const values[] = {"1", "2", "-7", "", "9223372036854775806",
                                          "3"};
@@ -129,14 +129,14 @@ static struct kv_bytes some_value(struct run *x)
 }
 
 /* Rows of a half or a quarter of what may be read; seldom one byte more or less. */
-static struct kv_bytes long_value(struct run *x)
+static struct kv_bytes long_value(struct eval *x)
 {
     size_t len = TXN_RESULT_BYTES_MAX / (below(x, 4) == 0 ? 4u : 2u) - KEY_BYTES;
 
     return kv_bytes(fill, below(x, 8) == 0 ? len + 1 - below(x, 3) : len);
 }
 
-static struct rpc_txn_op some_op(struct run *x)
+static struct rpc_txn_op some_op(struct eval *x)
 {
     static const uint32_t limits[] = {0, 0, 1, 2, 3, 5, 5000, KV_RANGE_ITEMS_MAX};
     struct rpc_txn_op op = {.verb = (enum rpc_txn_verb)below(x, RPC_TXN_VERBS_COUNT)};
@@ -154,7 +154,7 @@ static struct rpc_txn_op some_op(struct run *x)
     return op;
 }
 
-static struct rpc_txn_compare some_compare(struct run *x)
+static struct rpc_txn_compare some_compare(struct eval *x)
 {
     /* The hashes are those of released versions, which have no numeric compare. */
     struct rpc_txn_compare c = {.what = (enum rpc_txn_what)below(x, RPC_TXN_NUMBER)};
@@ -168,14 +168,14 @@ static struct rpc_txn_compare some_compare(struct run *x)
     return c;
 }
 
-static void txn_entry(struct run *x, const struct rpc_txn *txn)
+static void txn_entry(struct eval *x, const struct rpc_txn *txn)
 {
     entry(x, &(struct command){.kind = COMMAND_KV_TXN,
                                .slot = slot_of(kv_bytes_str("a")),
                                .txn = body_of(txn, room)});
 }
 
-static void some_txn(struct run *x)
+static void some_txn(struct eval *x)
 {
     struct rpc_txn_op ops[2 * OPS_MAX] = {0};
     struct rpc_txn_compare compares[2] = {0};
@@ -205,7 +205,7 @@ static void some_txn(struct run *x)
 }
 
 /* Puts the keys that are missing or short. */
-static void stock_up(struct run *x)
+static void stock_up(struct eval *x)
 {
     struct rpc_txn_op ops[100] = {0};
     struct row row;
@@ -228,9 +228,9 @@ static void stock_up(struct run *x)
 }
 
 /* out: the hashes of the state, of its changes, and of what was seen. */
-static struct run run(enum size size, uint64_t seed, uint32_t rounds, uint64_t out[3])
+static struct eval run(enum size size, uint64_t seed, uint32_t rounds, uint64_t out[3])
 {
-    struct run x = {.size = size, .m = machine_new(), .unasked = machine_new()};
+    struct eval x = {.size = size, .m = machine_new(), .unasked = machine_new()};
 
     prng_init(&x.r, seed);
     machine_keep_history(x.m);
@@ -291,7 +291,7 @@ static void seeded_entries_give_the_hashes_that_they_gave(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint64_t got[3];
-        struct run x = run(rows[i].size, rows[i].seed, rows[i].rounds, got);
+        struct eval x = run(rows[i].size, rows[i].seed, rows[i].rounds, got);
 
         assert_true(x.done > 0 && x.failed > 0);
         assert_true(x.too_large > 0 || rows[i].size == SMALL);

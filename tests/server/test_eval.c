@@ -129,12 +129,12 @@ static void database_0_keeps_to_the_slot_of_the_run(void **state)
 {
     struct fake_run *f = *state;
 
-    f->head = (struct run_head){.slot = slot_of(kv_bytes_str("a"))};
+    f->head = (struct eval_head){.slot = slot_of(kv_bytes_str("a"))};
     says(f, "mset a 1 b 2 -> -CROSSSLOT...");
     says(f, "dbsize -> -CROSSSLOT...");
     says(f, "msetnx a 1 {a}b 2 -> :1");
-    f->head.flags = RUN_LOOSE;
-    says(f, "get b -> -" RUN_ELSEWHERE "3300");
+    f->head.flags = EVAL_LOOSE;
+    says(f, "get b -> -" EVAL_ELSEWHERE "3300");
 }
 
 /* ---- limits ---- */
@@ -242,12 +242,12 @@ static void a_unit_has_96_mib(void **state)
 static void a_body_has_a_database_a_slot_and_a_command(void **state)
 {
     static const struct {
-        struct run_head head;
+        struct eval_head head;
         const char *commands;
         int rc;
     } rows[] = {
-        {{RUN_DATABASES - 1, 0, KV_SLOTS - 1}, "*1\r\n$4\r\nping\r\n", 0},
-        {{RUN_DATABASES, 0, 0}, "*1\r\n$4\r\nping\r\n", KV_EPROTO},
+        {{EVAL_DATABASES - 1, 0, KV_SLOTS - 1}, "*1\r\n$4\r\nping\r\n", 0},
+        {{EVAL_DATABASES, 0, 0}, "*1\r\n$4\r\nping\r\n", KV_EPROTO},
         {{0, 0, KV_SLOTS}, "*1\r\n$4\r\nping\r\n", KV_EPROTO},
         {{0}, "", KV_EPROTO},
         {{0}, "*0\r\n", KV_EPROTO},
@@ -256,7 +256,7 @@ static void a_body_has_a_database_a_slot_and_a_command(void **state)
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         buf_reset(&f->body);
-        run_head_encode(&f->body, &rows[i].head);
+        eval_head_encode(&f->body, &rows[i].head);
         buf_append_bytes(&f->body, kv_bytes_str(rows[i].commands));
         assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), rows[i].rc);
     }
@@ -286,8 +286,8 @@ static void the_keys_of_a_body_are_named_as_rows_have_them(void **state)
         fake_run_add(f, "get ''");
         fake_run_add_with(f, "get", many_bytes(KV_KEY_BYTES_MAX - 5));
         fake_run_add_with(f, "get", many_bytes(KV_KEY_BYTES_MAX - 4));
-        run_keys_each(kv_bytes(f->body.data, 3), &f->arena, key_found, &f->text);
-        run_keys_each(buf_bytes(&f->body), &f->arena, key_found, &f->text);
+        eval_keys_each(kv_bytes(f->body.data, 3), &f->arena, key_found, &f->text);
+        eval_keys_each(buf_bytes(&f->body), &f->arena, key_found, &f->text);
         buf_append(&f->text, "", 1);
         assert_string_equal((const char *)f->text.data, keys[f->head.db]);
     }
@@ -347,7 +347,7 @@ static void a_long_answer_is_not_kept_but_that_it_was_done(void **state)
 {
     struct fake_run *f = *state;
 
-    fake_run_add_with(f, "set a", many_bytes(RUN_KEPT_BYTES_MAX));
+    fake_run_add_with(f, "set a", many_bytes(EVAL_KEPT_BYTES_MAX));
     says(f, "ping -> +OK +PONG");
     lane_is_at(f, 1);
     says(f, "getset a 1 -> xxx...");

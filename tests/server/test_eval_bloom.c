@@ -19,7 +19,7 @@ static uint32_t items(struct fake_run *f, const char *command, int64_t first,
     for (int64_t at = first; at < first + count; at += BATCH) {
         const char *answer;
 
-        run_head_encode(&f->body, &f->head);
+        eval_head_encode(&f->body, &f->head);
         resp_list(out, RESP_ARRAY, BATCH + 2);
         resp_str(out, command);
         resp_str(out, "f");
@@ -72,7 +72,7 @@ static void an_add_changes_one_row_of_bits_however_large_the_filter(void **state
 
     says(f, "bf.reserve f 0.001 100000000 -> +OK");
     for (int i = 0; i < 100; i++) {
-        const struct run_key *k;
+        const struct eval_key *k;
 
         fake_run_add(f, "bf.add f %d", i);
         answers_are(f, "bf.add", ":1");

@@ -165,7 +165,7 @@ static void each_command_is_in_a_transcript_or_refused_in_a_run(void **state)
     struct fake_run *f = *state;
 
     for (uint32_t i = 0; i < run_commands_count; i++) {
-        const struct run_command *c = &run_commands[i];
+        const struct eval_command *c = &run_commands[i];
 
         if (c->carry_out == NULL) {
             fake_run_add(f, "%s%.*s", c->name, 2 * (abs(c->arity) - 1), " 1 1 1 1");
@@ -215,7 +215,7 @@ static bool key_set_contains(const struct key_set *set, const struct key_set *su
 }
 
 static int recording_get(void *ctx, uint8_t kind, struct kv_bytes key,
-                         struct arena *arena, struct run_row *out)
+                         struct arena *arena, struct eval_row *out)
 {
     if (kind == ROW_KV) {
         key_set_add(&accessed, key);
@@ -228,10 +228,10 @@ static int recording_get(void *ctx, uint8_t kind, struct kv_bytes key,
 static void check_report(struct fake_run *f, const char *wrapper, const char *command)
 {
     struct key_set named = {"\n"}, reported = {"\n"};
-    const struct run_command *c =
-        run_command_find(kv_bytes(command, strcspn(command, " ")));
+    const struct eval_command *c =
+        eval_command_find(kv_bytes(command, strcspn(command, " ")));
     bool in_script = strncmp(wrapper, "eval", 4) == 0, has_walk = false, has_failed;
-    struct run_audit_record record;
+    struct eval_audit_record record;
     struct kv_bytes report;
 
     if (c == NULL || (c->flags & CMD_OURS) != 0) {
@@ -241,20 +241,20 @@ static void check_report(struct fake_run *f, const char *wrapper, const char *co
         fake_run_add(f, "kvd.exec 1");
     }
     fake_run_add(f, "%s %s", strcmp(wrapper, "multi") == 0 ? "" : wrapper, command);
-    run_keys_each(buf_bytes(&f->body), &f->arena, key_set_add, &named);
+    eval_keys_each(buf_bytes(&f->body), &f->arena, key_set_add, &named);
     accessed = (struct key_set){"\n"};
     assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
-    for (const struct run_key *k = f->result.changed; k != NULL; k = k->next_changed) {
+    for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         if (k->named.kind == ROW_KV) {
             key_set_add(&accessed, k->named.name);
         }
     }
     has_failed = f->result.answers.data[0] == '-';
     report = f->result.audit;
-    assert_int_equal(run_audit_read_header(&report), 0);
-    while (run_audit_read_record(&report, &record)) {
+    assert_int_equal(eval_audit_read_header(&report), 0);
+    while (eval_audit_read_record(&report, &record)) {
         assert_int_equal(record.outcome,
-                         has_failed ? RUN_AUDIT_FAILED : RUN_AUDIT_APPLIED);
+                         has_failed ? EVAL_AUDIT_FAILED : EVAL_AUDIT_APPLIED);
         has_walk |= record.is_walk;
         if (!record.is_walk) {
             assert_false(key_set_has(&reported, record.key));
@@ -262,7 +262,7 @@ static void check_report(struct fake_run *f, const char *wrapper, const char *co
         }
     }
     assert_int_equal(report.len, 0);
-    assert_int_equal(has_walk, run_command_walks(c));
+    assert_int_equal(has_walk, eval_command_walks(c));
     if (!has_walk && (!key_set_contains(&reported, &accessed) ||
                       !key_set_contains(&reported, &named) ||
                       !key_set_contains(in_script ? &accessed : &named, &reported))) {
@@ -315,18 +315,18 @@ static void the_table_is_ascending_and_each_name_is_found(void **state)
     for (uint32_t i = 0; i < run_commands_count; i++) {
         assert_true(i == 0 ||
                     strcmp(run_commands[i - 1].name, run_commands[i].name) < 0);
-        assert_ptr_equal(run_command_find(kv_bytes_str(run_commands[i].name)),
+        assert_ptr_equal(eval_command_find(kv_bytes_str(run_commands[i].name)),
                          &run_commands[i]);
     }
-    assert_null(run_command_find(kv_bytes_str("")));
-    assert_null(run_command_find(kv_bytes("get", 4)));
+    assert_null(eval_command_find(kv_bytes_str("")));
+    assert_null(eval_command_find(kv_bytes("get", 4)));
 }
 
 static void resp3_has_its_own_types(void **state)
 {
     struct fake_run *f = *state;
 
-    f->head.flags = RUN_RESP3;
+    f->head.flags = EVAL_RESP3;
     says(f, "hset h a 1; hgetall h; sadd s a; smembers s -> :1 %1 a 1 :1 ~1 a");
     says(f, "zadd z 1.5 a; zrange z 0 0 withscores -> :1 *1 *2 a ,1.5");
     says(f, "zscan z 0; zpopmin z; bf.add f a -> *2 0 *2 a 1.5 *2 a ,1.5 #t");
@@ -342,10 +342,10 @@ static void patterns_match_as_in_redis(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
-        assert_int_equal(run_glob(kv_bytes_str(cases[i][0]), kv_bytes_str(cases[i][1])),
+        assert_int_equal(eval_glob(kv_bytes_str(cases[i][0]), kv_bytes_str(cases[i][1])),
                          cases[i][2][0] == 'y');
     }
-    assert_false(run_glob(kv_bytes_str("*x*x*x*x*x*x*x*x*x*x*x*x*y"), many_bytes(480)));
+    assert_false(eval_glob(kv_bytes_str("*x*x*x*x*x*x*x*x*x*x*x*x*y"), many_bytes(480)));
 }
 
 int main(int argc, char **argv)

@@ -15,15 +15,15 @@ struct outcome {
 static void evaluate(struct fake_run *f, struct kv_bytes commands, const char *spelling,
                      struct outcome *out)
 {
-    struct run_result result;
+    struct eval_result result;
     struct buf body;
 
     buf_init(&body, FAKE_RUN_BYTES_MAX);
-    run_head_encode(&body, &f->head);
+    eval_head_encode(&body, &f->head);
     buf_append_bytes(&body, commands);
-    memcpy(body.data + RUN_HEAD_BYTES + 8, spelling, 3);
+    memcpy(body.data + EVAL_HEAD_BYTES + 8, spelling, 3);
     f->run->last = NULL;
-    out->rc = run_evaluate(f->run, &f->world, buf_bytes(&body), &result);
+    out->rc = eval_evaluate(f->run, &f->world, buf_bytes(&body), &result);
     out->is_short = f->run->last == NULL && result.count == 1 && result.work > 0;
     buf_init(&out->answers, FAKE_RUN_BYTES_MAX);
     assert_int_equal(buf_grow(&out->answers, 1), 0);
@@ -32,7 +32,7 @@ static void evaluate(struct fake_run *f, struct kv_bytes commands, const char *s
         assert_null(result.changed);
         buf_append_bytes(&out->answers, result.answers);
     }
-    run_rest(f->run);
+    eval_rest(f->run);
     buf_close(&body);
 }
 
@@ -72,8 +72,8 @@ static void each_kind_of_row_in_each_protocol_and_database(void **state)
     struct fake_run *f = *state;
 
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(dbs); i++) {
-        f->head = (struct run_head){.db = dbs[i / 2],
-                                    .flags = i % 2 == 0 ? 0 : RUN_RESP3,
+        f->head = (struct eval_head){.db = dbs[i / 2],
+                                    .flags = i % 2 == 0 ? 0 : EVAL_RESP3,
                                     .slot = slot_of(kv_bytes_str("a"))};
         f->world.may_write = true;
         fake_run_add_with(f, "set {a}large", many_bytes(KV_VALUE_BYTES_MAX));
@@ -106,7 +106,7 @@ static void keys_of_each_length(void **state)
         struct kv_bytes key = many_bytes(i / 2);
         size_t most = KV_KEY_BYTES_MAX - (i % 2) * strlen("{db1}");
 
-        f->head = (struct run_head){.db = i % 2, .slot = slot_of(key)};
+        f->head = (struct eval_head){.db = i % 2, .slot = slot_of(key)};
         assert_int_equal(agree(f, key), key.len > 0 && key.len <= most);
     }
 }

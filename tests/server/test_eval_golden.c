@@ -29,20 +29,20 @@ static bool malloc_fails(void)
 }
 
 static int failing_get(void *ctx, uint8_t kind, struct kv_bytes key,
-                       struct arena *arena, struct run_row *out)
+                       struct arena *arena, struct eval_row *out)
 {
     return reads_left > 0 && --reads_left == 0
                ? KV_EDAMAGED
                : fake_run_get(ctx, kind, key, arena, out);
 }
 
-static int failing_range(void *ctx, struct run_range *io, struct arena *arena)
+static int failing_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
     return reads_left > 0 && --reads_left == 0 ? KV_EDAMAGED
                                                : fake_run_range(ctx, io, arena);
 }
 
-static bool changes_are_equal(const struct run_key *a, const struct run_key *b)
+static bool changes_are_equal(const struct eval_key *a, const struct eval_key *b)
 {
     while (a != NULL && b != NULL && kv_bytes_equal(a->named.name, b->named.name) &&
            kv_bytes_equal(a->row.value, b->row.value)) {
@@ -56,21 +56,21 @@ static bool changes_are_equal(const struct run_key *a, const struct run_key *b)
 static void faults_try(struct reader *x, uint32_t *left, int error)
 {
     struct fake_run *f = &x->f;
-    struct run_result want, got;
+    struct eval_result want, got;
     bool has_failed = true;
 
     if (x->faults_max == 0 ||
-        run_evaluate(f->run, &f->world, buf_bytes(&f->body), &want) != 0) {
+        eval_evaluate(f->run, &f->world, buf_bytes(&f->body), &want) != 0) {
         return;
     }
     for (uint32_t nth = 1; has_failed && nth <= x->faults_max; nth++) {
-        struct run *r;
+        struct eval *r;
         int rc;
 
-        assert_int_equal(run_new(&r), 0);
+        assert_int_equal(eval_new(&r), 0);
         arena_init(&r->arena, 64, 0); /* Nearly all is taken by itself. */
         *left = nth;
-        rc = run_evaluate(r, &f->world, buf_bytes(&f->body), &got);
+        rc = eval_evaluate(r, &f->world, buf_bytes(&f->body), &got);
         has_failed = *left == 0;
         *left = 0;
         if (rc != 0 || (has_failed && error != KV_ENOMEM)) {
@@ -85,13 +85,13 @@ static void faults_try(struct reader *x, uint32_t *left, int error)
                      (unsigned long long)x->steps, (int)got.answers.len,
                      (const char *)got.answers.data);
         }
-        run_free(r);
+        eval_free(r);
     }
 }
 
-static void row_note(struct reader *x, const struct run_key *k)
+static void row_note(struct reader *x, const struct eval_key *k)
 {
-    size_t prefix = run_prefix(x->f.head.db, (char[RUN_PREFIX_BYTES]){0}).len;
+    size_t prefix = eval_prefix(x->f.head.db, (char[EVAL_PREFIX_BYTES]){0}).len;
     struct kv_bytes key = k->named.name;
 
     if (x->rows.len > 100) {
@@ -129,7 +129,7 @@ static void unit_go(struct reader *x, struct buf *out)
     }
     rest = f->result.answers;
     book_answer(out, &rest);
-    for (const struct run_key *k = f->result.changed; k != NULL; k = k->next_changed) {
+    for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         row_note(x, k);
     }
     for (rest = f->result.published; rest.len > 0;) {
@@ -151,7 +151,7 @@ static void commands_go(struct reader *x, struct kv_bytes rest, struct buf *out)
         rest.len = resp_is(a.v[0], "kvd.exec") ? 0 : rest.len;
         unit.len -= rest.len;
         buf_reset(&f->body);
-        run_head_encode(&f->body, &f->head);
+        eval_head_encode(&f->body, &f->head);
         buf_append_bytes(&f->body, unit);
         unit_go(x, out);
         buf_append(out, " ;", rest.len > 0 ? 2 : 0);
@@ -202,7 +202,7 @@ static void direct(struct reader *x, const char *line)
     if (book_is(w.v[0], ":db")) {
         f->head.db = (uint8_t)number;
     } else if (book_is(w.v[0], ":resp")) {
-        f->head.flags = number == 3 ? RUN_RESP3 : 0;
+        f->head.flags = number == 3 ? EVAL_RESP3 : 0;
     } else if (book_is(w.v[0], ":pass")) {
         fake_run_pass(f, number);
     } else if (book_is(w.v[0], ":row")) {

@@ -325,10 +325,10 @@ static struct request *run(bool writes, const char *key, const char *resp)
 {
     struct request *req =
         request_of(writes ? RPC_REDIS_WRITE : RPC_REDIS_READ, key, NULL);
-    uint8_t *room = room_in(req, RUN_HEAD_BYTES + strlen(resp));
+    uint8_t *room = room_in(req, EVAL_HEAD_BYTES + strlen(resp));
 
     (void)fields_put_bytes(fields_put_u16(room + 2, req->slot), kv_bytes_str(resp));
-    req->run.body = kv_bytes(room, RUN_HEAD_BYTES + strlen(resp));
+    req->run.body = kv_bytes(room, EVAL_HEAD_BYTES + strlen(resp));
     return req;
 }
 

@@ -340,8 +340,8 @@ static void a_channels_frame_has_its_limits(void **state)
         bool is_taken;
     } rows[] = {
         {0, 0, 0, true},
-        {2, RUN_CHANNEL_BYTES_MAX, KV_VALUE_BYTES_MAX, true},
-        {0, RUN_CHANNEL_BYTES_MAX + 1, 0, false},
+        {2, EVAL_CHANNEL_BYTES_MAX, KV_VALUE_BYTES_MAX, true},
+        {0, EVAL_CHANNEL_BYTES_MAX + 1, 0, false},
         {0, 1, KV_VALUE_BYTES_MAX + 1, false},
         {-1, 1, 1, false},
         {4, 1, 1, false},

@@ -510,7 +510,7 @@ static void every_command_answers_once(void **state)
 {
     struct net *net = *state;
 
-    for (const struct run_command *c = run_commands;
+    for (const struct eval_command *c = run_commands;
          c < run_commands + run_commands_count; c++) {
         struct net_client *client = net_connect(net, 1);
 
@@ -541,7 +541,7 @@ static void the_manual_lists_the_table(void **state)
     buf_init(&table, sizeof page);
     for (size_t i = 0; i < KV_ARRAY_COUNT(families); i++) {
         redis_print(&table, "| %s |", families[i]);
-        for (const struct run_command *c = run_commands;
+        for (const struct eval_command *c = run_commands;
              c < run_commands + run_commands_count; c++) {
             bool is_here = strcmp(c->family, families[i]) == 0;
 

@@ -41,7 +41,7 @@ static void no_command_reaches_another_users_keys(void **state)
     assert_asks(root, "select 1", "+OK");
     assert_asks(c, "select 1", "+OK");
     for (size_t i = 0; i < KV_ARRAY_COUNT(makes) * run_commands_count; i++) {
-        const struct run_command *command = &run_commands[i % run_commands_count];
+        const struct eval_command *command = &run_commands[i % run_commands_count];
         bool is_refused = false;
 
         if (command == run_commands) {

@@ -129,10 +129,10 @@ static void what_patterns_cost_a_message_has_a_bound(void **state)
 {
     struct net *net = *state;
     struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2);
-    const int fitting = 128 * 1024 / RUN_CHANNEL_BYTES_MAX;
+    const int fitting = 128 * 1024 / EVAL_CHANNEL_BYTES_MAX;
 
     for (int i = 0; i < fitting; i++) {
-        say(net, a, "psubscribe %0*d\n", RUN_CHANNEL_BYTES_MAX, i);
+        say(net, a, "psubscribe %0*d\n", EVAL_CHANNEL_BYTES_MAX, i);
     }
     for (int i = 0; i < fitting; i++) {
         assert_has(hear(net, a, 1), "*3 psubscribe");
@@ -141,7 +141,7 @@ static void what_patterns_cost_a_message_has_a_bound(void **state)
     assert_has(ask(net, b, "psubscribe one-more"), "131072 bytes together");
 
     say(net, b, "eval \"for i = 1, 100 do redis.call('publish', '%0*d', 'm') end\" 0\n",
-        RUN_CHANNEL_BYTES_MAX, 7);
+        EVAL_CHANNEL_BYTES_MAX, 7);
     assert_has(hear(net, b, 1), "nothing was changed");
     assert_asks(b, "eval \"return redis.call('publish', 'short', 'm')\" 0", ":0");
     net_run_ms(net, 100);

@@ -166,7 +166,7 @@ static void command_lists_the_table_and_time_is_the_walls(void **state)
 
     buf_init(&names, BOOK_BYTES);
     buf_init(&all, BOOK_BYTES);
-    for (const struct run_command *at = run_commands;
+    for (const struct eval_command *at = run_commands;
          at < run_commands + run_commands_count; at++) {
         if ((at->flags & (CMD_OURS | CMD_REFUSED)) == 0) {
             count++;

@@ -26,7 +26,7 @@ static void values_become_answers(void **state)
     gives(f, "return redis.error_reply('word')", "-ERR word");
     gives(f, "return redis.status_reply('a' .. string.char(13, 10) .. 'b')", "+a  b");
     gives(f, "return {{double = 1.5}, {map = {a = 1}}}", "*2 1.5 *2 a :1");
-    f->head.flags = RUN_RESP3;
+    f->head.flags = EVAL_RESP3;
     gives(f, "return {{double = 1.5}, {map = {a = 1}}, {set = {b = 1}}}",
           "*3 ,1.5 %1 a :1 ~1 b");
     gives(f, "redis.setresp(3) return {true, false}", "*2 #t #f");
@@ -136,7 +136,7 @@ static void the_shebang_line_is_checked_and_no_writes_is_enforced(void **state)
     says(f, "eval \"#!lua flags=no-writes\\nredis.call('publish', 'c', 1)\" 0 -> "
             "-ERR Write commands...");
     says(f, "kvd.exec 2; eval \"#!lua flags=no-writes\\n\" 0; incr k -> *2 _ :4");
-    assert_false(run_script_check(f->run, &f->world, kv_bytes_str("#!lua flags=x\n"),
+    assert_false(eval_script_check(f->run, &f->world, kv_bytes_str("#!lua flags=x\n"),
                                   (struct resp_out){.buf = &f->text}));
     gives(f,
           "local n = redis.REDIS_VERSION_NUM return redis.REDIS_VERSION == "
@@ -200,7 +200,7 @@ static void loops_in_c_check_the_cpu_time(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(scripts); i++) {
         gives(f, scripts[i], TOO_LONG);
     }
-    run_head_encode(&f->body, &f->head);
+    eval_head_encode(&f->body, &f->head);
     resp_list((struct resp_out){.buf = &f->body}, RESP_ARRAY, 3 + 2000);
     for (int i = 0; i < 3 + 2000; i++) {
         resp_str((struct resp_out){.buf = &f->body}, i == 0   ? "eval"
@@ -361,7 +361,7 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
         struct kv_bytes rest;
 
         buf_reset(&f->body);
-        run_head_encode(&f->body, &f->head);
+        eval_head_encode(&f->body, &f->head);
         resp_list(body, RESP_ARRAY, 3 + TEXTS);
         resp_str(body, "eval");
         resp_str(body, script);

@@ -444,7 +444,7 @@ static void a_call_of_a_filter_becomes_its_command(void **state)
         req->rpc.items_count = rows[i].items;
         eval_request_submit(self, req);
         buf_reset(&b);
-        run_head_encode(&b, &(struct run_head){.flags = RUN_RESP3, .slot = slot});
+        eval_head_encode(&b, &(struct eval_head){.flags = EVAL_RESP3, .slot = slot});
         buf_append_bytes(&b, kv_bytes_str(rows[i].command));
         assert_int_equal(req->run.body.len, b.len);
         assert_memory_equal(req->run.body.data, b.data, b.len);
@@ -464,7 +464,7 @@ static void commands_of_another_node_stay_as_they_are(void **state)
     self->map_known = true;
     self->map.level = LEVEL_REDIS;
     buf_init(&b, 4096);
-    run_head_encode(&b, &(struct run_head){.flags = RUN_FREES, .slot = 77});
+    eval_head_encode(&b, &(struct eval_head){.flags = EVAL_FREES, .slot = 77});
     buf_append_bytes(&b, kv_bytes_str("*2\r\n$3\r\ndel\r\n$1\r\nf\r\n"));
     req->rpc.value = buf_bytes(&b);
     eval_request_submit(self, req);

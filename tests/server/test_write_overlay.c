@@ -41,9 +41,9 @@ static bool was_refused(void)
 
 /* ---- rows ahead ---- */
 
-static struct run_key row_of(uint32_t i, const char *value)
+static struct eval_key row_of(uint32_t i, const char *value)
 {
-    return (struct run_key){.named = {.kind = i % 2 == 0 ? ROW_KV : ROW_BLOOM,
+    return (struct eval_key){.named = {.kind = i % 2 == 0 ? ROW_KV : ROW_BLOOM,
                                       .name = kv_bytes("abcd", 1 + i / 2)},
                             .row = {.value = kv_bytes_str(value), .until_ms = 70 + i},
                             .exists = value[0] != '\0'};
@@ -51,7 +51,7 @@ static struct run_key row_of(uint32_t i, const char *value)
 
 static const struct write_overlay_row *find(const struct write_overlay *a, uint32_t i)
 {
-    struct run_key k = row_of(i, "");
+    struct eval_key k = row_of(i, "");
 
     return name_table_find(&a->rows, k.named.kind, k.named.name);
 }
@@ -98,7 +98,7 @@ static void each_row_is_as_its_newest_entry_has_it_until_that_is_applied(void **
     prng_init(&p, 5);
     for (raft_index index = 10; index < 2000; index++) {
         raft_index applied = index - prng_below(&p, 10);
-        struct run_key keys[ROWS], *changed = NULL;
+        struct eval_key keys[ROWS], *changed = NULL;
         char values[ROWS][16] = {0};
 
         for (uint32_t i = 0; i < ROWS; i++) {
@@ -126,7 +126,7 @@ static void each_row_is_as_its_newest_entry_has_it_until_that_is_applied(void **
 
 static void two_rows_may_get_each_others_values(void **state)
 {
-    struct run_key keys[] = {row_of(0, "one"), row_of(2, "other")};
+    struct eval_key keys[] = {row_of(0, "one"), row_of(2, "other")};
     struct write_overlay a = {0};
 
     (void)state;

@@ -19,28 +19,28 @@ enum {
     RUN_SPARE_BYTES_MAX = 64 * 1024, /* Of a buffer, between runs. */
     RUN_ANSWER_BYTES_ENOUGH = 1024 * 1024,
     RUN_AUDIT_BYTES_ENOUGH = 64 * 1024,
-    RUN_RECEIPT_BYTES = RUN_KEPT_BYTES_MAX + 1024,
+    RUN_RECEIPT_BYTES = EVAL_KEPT_BYTES_MAX + 1024,
 };
 
 /* ---- life ---- */
 
-int run_new(struct run **out)
+int eval_new(struct eval **out)
 {
-    struct run *r = kv_mem_zalloc(sizeof *r);
+    struct eval *r = kv_mem_zalloc(sizeof *r);
 
     if (r == NULL) {
         return KV_ENOMEM;
     }
-    buf_init(&r->answers, RUN_ANSWER_BYTES_MAX);
-    buf_init(&r->effects, RUN_EFFECTS_BYTES_MAX);
-    buf_init(&r->published, RUN_EFFECTS_BYTES_MAX);
-    buf_init(&r->audit.report, RUN_AUDIT_BYTES_MAX);
+    buf_init(&r->answers, EVAL_ANSWER_BYTES_MAX);
+    buf_init(&r->effects, EVAL_EFFECTS_BYTES_MAX);
+    buf_init(&r->published, EVAL_EFFECTS_BYTES_MAX);
+    buf_init(&r->audit.report, EVAL_AUDIT_BYTES_MAX);
     arena_init(&r->arena, RUN_BLOCK_BYTES, RUN_MEMORY_MAX);
     *out = r;
     return 0;
 }
 
-void run_free(struct run *r)
+void eval_free(struct eval *r)
 {
     if (r != NULL) {
         buf_close(&r->answers);
@@ -61,7 +61,7 @@ static void buffer_rest(struct buf *b)
 }
 
 /* The audit report stays: it also covers a unit that was rolled back. */
-static void results_discard(struct run *r)
+static void results_discard(struct eval *r)
 {
     buffer_rest(&r->answers);
     buffer_rest(&r->effects);
@@ -69,13 +69,13 @@ static void results_discard(struct run *r)
     arena_reset(&r->arena);
 }
 
-void run_rest(struct run *r)
+void eval_rest(struct eval *r)
 {
     results_discard(r);
     buffer_rest(&r->audit.report);
 }
 
-void run_begin(struct run *r)
+void eval_begin(struct eval *r)
 {
     results_discard(r);
     r->keys = (struct name_table){.seed = r->world->seed, .arena = &r->arena};
@@ -84,19 +84,19 @@ void run_begin(struct run *r)
     r->changes = r->rows = r->filters = 0;
     r->may_write = r->world->may_write;
     r->in_script = false;
-    r->clock = (struct run_clock){.begin_work = r->work};
-    r->work_max = r->work + RUN_WORK_MAX;
+    r->clock = (struct eval_clock){.begin_work = r->work};
+    r->work_max = r->work + EVAL_WORK_MAX;
     r->error = 0;
     r->failure[0] = '\0';
 }
 
 /* ---- for commands ---- */
 
-void run_fail(struct run *r, const char *format, ...)
+void eval_fail(struct eval *r, const char *format, ...)
 {
     va_list args;
 
-    if (run_is_over(r)) {
+    if (eval_is_over(r)) {
         return;
     }
     va_start(args, format);
@@ -104,24 +104,24 @@ void run_fail(struct run *r, const char *format, ...)
     va_end(args);
 }
 
-bool run_spend(struct run *r, uint64_t work)
+bool eval_spend(struct eval *r, uint64_t work)
 {
     r->work += work;
     if (r->work > r->work_max && r->in_script) {
-        run_fail(r,
+        eval_fail(r,
                  "ERR the script takes more than %d ms of CPU time or %d million units "
                  "of work; nothing was changed, do it in smaller steps",
-                 RUN_CPU_US_MAX / 1000, RUN_WORK_MAX / 1000000);
+                 EVAL_CPU_US_MAX / 1000, EVAL_WORK_MAX / 1000000);
     } else if (r->work > r->work_max) {
-        run_fail(r,
+        eval_fail(r,
                  "ERR the command or MULTI takes more than %d million units of work; "
                  "nothing was changed, do it in smaller steps",
-                 RUN_WORK_MAX / 1000000);
+                 EVAL_WORK_MAX / 1000000);
     }
-    return !run_is_over(r);
+    return !eval_is_over(r);
 }
 
-void *run_alloc(struct run *r, size_t bytes)
+void *eval_alloc(struct eval *r, size_t bytes)
 {
     void *p = arena_alloc(&r->arena, bytes);
 
@@ -129,71 +129,71 @@ void *run_alloc(struct run *r, size_t bytes)
     return p;
 }
 
-void run_refuse(struct run *r, const char *error)
+void eval_refuse(struct eval *r, const char *error)
 {
     resp_line(r->out, '-', kv_bytes_str(error));
 }
 
-bool run_int(struct run *r, struct kv_bytes arg, int64_t *out)
+bool eval_int(struct eval *r, struct kv_bytes arg, int64_t *out)
 {
     if (!resp_parse_int(arg, out)) {
-        run_refuse(r, RUN_NOT_AN_INT);
+        eval_refuse(r, EVAL_NOT_AN_INT);
         return false;
     }
     return true;
 }
 
 /* Memory that is missing now is no limit: the same run may be sent again. */
-static void memory_check(struct run *r, const struct buf *b)
+static void memory_check(struct eval *r, const struct buf *b)
 {
     if (r->error == 0 && b->error != 0 && b->is_starved) {
         r->error = KV_ENOMEM;
     }
 }
 
-void run_score(struct run *r, struct resp_out out, double score)
+void eval_score(struct eval *r, struct resp_out out, double score)
 {
     if (out.buf->error == 0 &&
-        run_spend(r, resp_double_is_short(score) ? RUN_WORK_MEMBER : RUN_WORK_DIGITS)) {
+        eval_spend(r, resp_double_is_short(score) ? EVAL_WORK_MEMBER : EVAL_WORK_DIGITS)) {
         resp_double(out, score);
     }
 }
 
-static void answers_check(struct run *r)
+static void answers_check(struct eval *r)
 {
     memory_check(r, &r->answers);
     memory_check(r, &r->published);
     if (r->answers.error != 0 || r->published.error != 0) {
-        run_fail(r,
+        eval_fail(r,
                  "ERR the answer has more than %d bytes; nothing was changed, "
                  "ask for less at a time",
-                 RUN_ANSWER_BYTES_MAX);
+                 EVAL_ANSWER_BYTES_MAX);
     }
 }
 
-static void carry_out(struct run *r, const struct run_command *c, struct resp_args a)
+static void carry_out(struct eval *r, const struct eval_command *c, struct resp_args a)
 {
     size_t mark = buf_mark(&r->answers);
 
     if ((c->flags & CMD_W) != 0 && !r->may_write) {
-        run_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
+        eval_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
     } else {
-        run_audit_walk(r, c);
+        eval_audit_walk(r, c);
         c->carry_out(r, a);
     }
-    r->work += RUN_WORK_COMMAND + (r->answers.len - mark) / 2;
+    r->work += EVAL_WORK_COMMAND + (r->answers.len - mark) / 2;
     answers_check(r);
 }
 
-void run_call(struct run *r, struct resp_args a)
+void eval_call(struct eval *r, struct resp_args a)
 {
-    const struct run_command *c =
-        run_command_check(run_command_find(a.v[0]), a, r->out);
+    const struct eval_command *c =
+        eval_command_check(eval_command_find(a.v[0]), a, r->out);
 
     if (c != NULL &&
         (c->carry_out == NULL || (r->in_script && (c->flags & CMD_SCRIPT) != 0))) {
-        run_refuse(r, "ERR This Redis command is not allowed from script");
-    } else if (c != NULL && run_spend(r, 0)) {
+        eval_refuse(r, "ERR This Redis command is not allowed from script");
+    } else if (c != NULL && eval_spend(r, 0)) {
         carry_out(r, c, a);
     }
     answers_check(r);
@@ -201,7 +201,7 @@ void run_call(struct run *r, struct resp_args a)
 
 /* ---- MULTI ---- */
 
-static bool command_next(struct run *r, struct resp_args *out)
+static bool command_next(struct eval *r, struct resp_args *out)
 {
     int rc = resp_split(&r->rest, &r->arena, out);
 
@@ -210,11 +210,11 @@ static bool command_next(struct run *r, struct resp_args *out)
 }
 
 /* Has a key of WATCH another revision by now? */
-static bool is_overtaken(struct run *r, struct resp_args a)
+static bool is_overtaken(struct eval *r, struct resp_args a)
 {
     for (uint32_t i = 2; i + 1 < a.count; i += 2) {
         bool fits = a.v[i].len >= KV_KEY_BYTES_MIN && a.v[i].len <= KV_KEY_BYTES_MAX;
-        const struct run_key *k = fits ? run_row(r, ROW_KV, a.v[i]) : NULL;
+        const struct eval_key *k = fits ? eval_row(r, ROW_KV, a.v[i]) : NULL;
         int64_t rev;
 
         if (k == NULL || !resp_parse_int(a.v[i + 1], &rev) ||
@@ -226,7 +226,7 @@ static bool is_overtaken(struct run *r, struct resp_args a)
 }
 
 /* kvd.exec COUNT [row's key, revision]...: the rest of the body is one unit. */
-void run_cmd_exec(struct run *r, struct resp_args a)
+void eval_cmd_exec(struct eval *r, struct resp_args a)
 {
     struct resp_args next;
     int64_t count;
@@ -237,13 +237,13 @@ void run_cmd_exec(struct run *r, struct resp_args a)
         return;
     }
     resp_list(r->out, RESP_ARRAY, (size_t)count);
-    for (; count > 0 && !run_is_over(r) && command_next(r, &next); count--) {
+    for (; count > 0 && !eval_is_over(r) && command_next(r, &next); count--) {
         size_t mark = buf_mark(&r->answers);
 
-        run_audit_command_begin(r, next);
-        run_call(r, next);
-        if (!run_is_over(r) && r->answers.len > mark && r->answers.data[mark] == '-') {
-            run_fail(r, "EXECABORT Transaction discarded because of: %.*s",
+        eval_audit_command_begin(r, next);
+        eval_call(r, next);
+        if (!eval_is_over(r) && r->answers.len > mark && r->answers.data[mark] == '-') {
+            eval_fail(r, "EXECABORT Transaction discarded because of: %.*s",
                      (int)(r->answers.len - mark - 3),
                      (const char *)r->answers.data + mark + 1);
         }
@@ -253,31 +253,31 @@ void run_cmd_exec(struct run *r, struct resp_args a)
 
 /* ---- units ---- */
 
-static void unit(struct run *r)
+static void unit(struct eval *r)
 {
     size_t mark = buf_mark(&r->answers);
-    const struct run_command *c;
+    const struct eval_command *c;
     struct resp_args a;
 
-    r->work_max = r->work + RUN_WORK_MAX;
+    r->work_max = r->work + EVAL_WORK_MAX;
     r->audit.unit_mark = buf_mark(&r->audit.report);
     if (!command_next(r, &a)) {
         return;
     }
-    run_audit_command_begin(r, a);
-    c = run_command_again(&r->last, a.v[0]);
-    if (c == NULL || c->carry_out == NULL || !run_arity_fits(c, a)) {
-        run_call(r, a); /* Says why: the sender is of another version. */
+    eval_audit_command_begin(r, a);
+    c = eval_command_again(&r->last, a.v[0]);
+    if (c == NULL || c->carry_out == NULL || !eval_arity_fits(c, a)) {
+        eval_call(r, a); /* Says why: the sender is of another version. */
     } else {
         carry_out(r, c, a);
     }
-    run_audit_unit_end(r, mark);
+    eval_audit_unit_end(r, mark);
 }
 
 /* Carries out up to `most` units. Returns how many; r->failure is of the next one. */
-static uint32_t units(struct run *r, uint32_t most)
+static uint32_t units(struct eval *r, uint32_t most)
 {
-    uint64_t enough = r->work + RUN_WORK_ENOUGH;
+    uint64_t enough = r->work + EVAL_WORK_ENOUGH;
     uint32_t count = 0;
 
     do {
@@ -292,7 +292,7 @@ static uint32_t units(struct run *r, uint32_t most)
         if (r->failure[0] != '\0') {
             buf_rewind(&r->answers, mark);
             buf_rewind(&r->published, published);
-            run_refuse(r, r->failure);
+            eval_refuse(r, r->failure);
             r->failure[0] = '\0';
         }
         count++;
@@ -303,16 +303,16 @@ static uint32_t units(struct run *r, uint32_t most)
 }
 
 /* Encodes the changed rows from `first` on. Returns the bytes that they will have. */
-static size_t effects_encode(struct run *r, struct run_key *first)
+static size_t effects_encode(struct eval *r, struct eval_key *first)
 {
     size_t written = 0;
 
-    for (struct run_key *k = first; k != NULL && r->error == 0; k = k->next_changed) {
+    for (struct eval_key *k = first; k != NULL && r->error == 0; k = k->next_changed) {
         struct effect e = {.verb = k->exists ? EFFECT_PUT : EFFECT_DEL,
                            .kind = k->named.kind,
                            .key = k->named.name,
                            .until_ms = k->row.until_ms,
-                           .value = run_key_value(r, k)};
+                           .value = eval_key_value(r, k)};
 
         k->row.value = e.value;
         written += e.value.len;
@@ -323,30 +323,30 @@ static size_t effects_encode(struct run *r, struct run_key *first)
 }
 
 /* With room for a receipt. */
-static bool effects_fit(struct run *r)
+static bool effects_fit(struct eval *r)
 {
     return r->rows < EFFECTS_MAX &&
-           effects_encode(r, r->changed) <= RUN_WRITTEN_BYTES_MAX - RUN_RECEIPT_BYTES &&
+           effects_encode(r, r->changed) <= EVAL_WRITTEN_BYTES_MAX - RUN_RECEIPT_BYTES &&
            r->effects.error == 0 &&
-           r->effects.len <= RUN_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES;
+           r->effects.len <= EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES;
 }
 
 static struct kv_bytes commands_of(struct kv_bytes body)
 {
-    return kv_bytes(body.data + RUN_HEAD_BYTES, body.len - RUN_HEAD_BYTES);
+    return kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES);
 }
 
-static void begin(struct run *r, const struct run_head *head, struct kv_bytes body)
+static void begin(struct eval *r, const struct eval_head *head, struct kv_bytes body)
 {
-    run_begin(r);
+    eval_begin(r);
     (void)buf_grow(&r->answers, 1); /* So a mark in it is always an address. */
     r->head = *head;
-    r->out = (struct resp_out){&r->answers, (head->flags & RUN_RESP3) != 0};
+    r->out = (struct resp_out){&r->answers, (head->flags & EVAL_RESP3) != 0};
     r->rest = commands_of(body);
 }
 
 /* Returns the units that have an answer. */
-static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes body)
+static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes body)
 {
     char failure[sizeof r->failure];
     uint32_t most = step_size(RUN_UNITS_MAX);
@@ -355,11 +355,11 @@ static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes bo
         uint32_t count;
 
         begin(r, &head, body);
-        run_audit_begin(r);
+        eval_audit_begin(r);
         count = units(r, most);
         if (r->error == KV_ENOMEM && r->arena.taken_bytes > RUN_MEMORY_MAX / 2) {
             r->error = 0; /* It would be the same next time. */
-            run_fail(r,
+            eval_fail(r,
                      "ERR it needs more than %d MiB; nothing was changed, do it in "
                      "smaller steps",
                      RUN_MEMORY_MAX >> 20);
@@ -373,47 +373,47 @@ static uint32_t evaluate(struct run *r, struct run_head head, struct kv_bytes bo
         }
         most = r->failure[0] != '\0' ? count : count / 2;
     }
-    run_fail(r,
+    eval_fail(r,
              "ERR a command, MULTI or script changes at most %d keys and %d bytes; "
              "nothing was changed. For bulk loads: pipeline(transaction=False)",
-             EFFECTS_MAX - 1, RUN_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
-    run_audit_unit_end(r, 0);
+             EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
+    eval_audit_unit_end(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &head, body);
-    run_refuse(r, failure);
+    eval_refuse(r, failure);
     return 1;
 }
 
-static void refuse_fenced(struct run *r)
+static void refuse_fenced(struct eval *r)
 {
     struct resp_args a;
 
-    run_refuse(r, "FENCED the token is not the newest that was seen, or is not held "
+    eval_refuse(r, "FENCED the token is not the newest that was seen, or is not held "
                   "any more; take the lock again");
-    run_audit_begin(r);
+    eval_audit_begin(r);
     if (command_next(r, &a)) {
-        run_audit_command_begin(r, a);
-        run_audit_unit_end(r, 0);
+        eval_audit_command_begin(r, a);
+        eval_audit_unit_end(r, 0);
     }
 }
 
-int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
-                 struct run_result *out)
+int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes body,
+                 struct eval_result *out)
 {
-    struct run_head head;
+    struct eval_head head;
     uint32_t count = 1;
 
-    *out = (struct run_result){0};
-    if (!run_head_decode(body, &head)) {
+    *out = (struct eval_result){0};
+    if (!eval_head_decode(body, &head)) {
         return KV_EPROTO;
     }
     r->world = w;
     r->work = 0;
     buf_reset(&r->answers);
     buf_reset(&r->audit.report);
-    if (run_get_alone(r, &head, commands_of(body))) {
-        run_audit_begin(r);
-        *out = (struct run_result){.count = 1,
+    if (eval_get_alone(r, &head, commands_of(body))) {
+        eval_audit_begin(r);
+        *out = (struct eval_result){.count = 1,
                                    .answers = buf_bytes(&r->answers),
                                    .audit = buf_bytes(&r->audit.report),
                                    .work = r->work};
@@ -422,8 +422,8 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
     r->work = 0;
     prng_init(&r->prng, w->seed);
     begin(r, &head, body);
-    if (!run_receipt_repeat(r, &count)) {
-        struct run_key **end;
+    if (!eval_receipt_repeat(r, &count)) {
+        struct eval_key **end;
 
         if (w->is_fenced) {
             refuse_fenced(r);
@@ -431,10 +431,10 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
             count = evaluate(r, head, body);
         }
         end = r->changed_end;
-        run_receipt_keep(r, count);
+        eval_receipt_keep(r, count);
         (void)effects_encode(r, *end);
     }
-    *out = (struct run_result){.count = count,
+    *out = (struct eval_result){.count = count,
                                .answers = buf_bytes(&r->answers),
                                .effects = buf_bytes(&r->effects),
                                .changed = r->changed,
@@ -448,46 +448,46 @@ int run_evaluate(struct run *r, const struct run_world *w, struct kv_bytes body,
 
 /* ---- bodies ---- */
 
-void run_head_encode(struct buf *b, const struct run_head *h)
+void eval_head_encode(struct buf *b, const struct eval_head *h)
 {
-    uint8_t *p = buf_reserve(b, RUN_HEAD_BYTES);
+    uint8_t *p = buf_reserve(b, EVAL_HEAD_BYTES);
 
     if (p != NULL) {
         (void)fields_put_u16(fields_put_u8(fields_put_u8(p, h->db), h->flags), h->slot);
     }
 }
 
-bool run_head_decode(struct kv_bytes body, struct run_head *out)
+bool eval_head_decode(struct kv_bytes body, struct eval_head *out)
 {
     struct fields f = fields_of(body);
 
     out->db = fields_u8(&f);
     out->flags = fields_u8(&f);
     out->slot = fields_u16(&f);
-    return !f.bad && f.left > 0 && out->db < RUN_DATABASES && out->slot < KV_SLOTS;
+    return !f.bad && f.left > 0 && out->db < EVAL_DATABASES && out->slot < KV_SLOTS;
 }
 
-void run_keys_each(struct kv_bytes body, struct arena *arena,
+void eval_keys_each(struct kv_bytes body, struct arena *arena,
                    void (*found)(void *ctx, struct kv_bytes key), void *ctx)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
-    struct run_head head;
+    struct eval_head head;
     struct resp_args a;
     size_t prefix;
 
-    if (!run_head_decode(body, &head)) {
+    if (!eval_head_decode(body, &head)) {
         return;
     }
-    prefix = run_prefix(head.db, (char *)room).len;
+    prefix = eval_prefix(head.db, (char *)room).len;
     body = commands_of(body);
     for (uint32_t n = 0;
          n < RUN_UNITS_MAX && resp_split(&body, arena, &a) == 0 && a.count > 0; n++) {
-        const struct run_command *c = run_command_find(a.v[0]);
-        struct run_keys keys = c != NULL && run_arity_fits(c, a)
-                                   ? run_command_keys(c, a)
-                                   : (struct run_keys){0};
+        const struct eval_command *c = eval_command_find(a.v[0]);
+        struct eval_keys keys = c != NULL && eval_arity_fits(c, a)
+                                   ? eval_command_keys(c, a)
+                                   : (struct eval_keys){0};
 
-        for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
+        for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
             if (prefix + a.v[i].len > 0 && prefix + a.v[i].len <= sizeof room) {
                 (void)fields_put_bytes(room + prefix, a.v[i]);
                 found(ctx, kv_bytes(room, prefix + a.v[i].len));

@@ -1,6 +1,6 @@
 /* server/redis/eval/eval.h - a run: Redis commands of one slot, with nothing in between.
  *
- *   commands + rows as they are ──run_evaluate──► answers + rows as they are to be
+ *   commands + rows as they are ──eval_evaluate──► answers + rows as they are to be
  *
  * Evaluating changes nothing. Its caller logs the effects (server/apply/effect.h) and
  * gives the answers once they are applied; a run that only reads has none. A command,
@@ -20,50 +20,50 @@
 #include "storage/store.h"
 
 enum {
-    RUN_HEAD_BYTES = 4,
-    RUN_DATABASES = 16,
-    RUN_PREFIX_BYTES = 8, /* Holds "{db15}". */
+    EVAL_HEAD_BYTES = 4,
+    EVAL_DATABASES = 16,
+    EVAL_PREFIX_BYTES = 8, /* Holds "{db15}". */
 
     /* Work is counted, not timed; one is about a nanosecond. */
-    RUN_WORK_ENOUGH = 1000 * 1000,   /* No further unit begins. */
-    RUN_WORK_MAX = 25 * 1000 * 1000, /* Of a script or MULTI. */
-    RUN_CPU_US_MAX = 50 * 1000,      /* In scripts, this counts as RUN_WORK_MAX. */
-    RUN_SCRIPT_MEMORY_MAX = 16 * 1024 * 1024,
-    RUN_ANSWER_BYTES_MAX = 3 * 1024 * 1024,
-    RUN_EFFECTS_BYTES_MAX = KV_REQUEST_BYTES_MAX,
-    RUN_WRITTEN_BYTES_MAX = 16 * 1024 * 1024, /* Rows that the effects make. */
-    RUN_KEPT_BYTES_MAX = 64 * 1024,           /* An answer in a receipt. */
-    RUN_CHANNEL_BYTES_MAX = 512,
-    RUN_AUDIT_BYTES_MAX = 960 * 1024, /* With the answers, it fits into a response. */
+    EVAL_WORK_ENOUGH = 1000 * 1000,   /* No further unit begins. */
+    EVAL_WORK_MAX = 25 * 1000 * 1000, /* Of a script or MULTI. */
+    EVAL_CPU_US_MAX = 50 * 1000,      /* In scripts, this counts as EVAL_WORK_MAX. */
+    EVAL_SCRIPT_MEMORY_MAX = 16 * 1024 * 1024,
+    EVAL_ANSWER_BYTES_MAX = 3 * 1024 * 1024,
+    EVAL_EFFECTS_BYTES_MAX = KV_REQUEST_BYTES_MAX,
+    EVAL_WRITTEN_BYTES_MAX = 16 * 1024 * 1024, /* Rows that the effects make. */
+    EVAL_KEPT_BYTES_MAX = 64 * 1024,           /* An answer in a receipt. */
+    EVAL_CHANNEL_BYTES_MAX = 512,
+    EVAL_AUDIT_BYTES_MAX = 960 * 1024, /* With the answers, it fits into a response. */
 };
 
 /* Flags of a body. */
 enum {
-    RUN_RESP3 = 1,
-    RUN_LOOSE =
+    EVAL_RESP3 = 1,
+    EVAL_LOOSE =
         2, /* It names no key: the first one that it touches decides the slot. */
-    RUN_FREES = 4, /* It only deletes. */
+    EVAL_FREES = 4, /* It only deletes. */
 };
 
 /* What a loose run answers in the wrong slot; the right one follows. */
-#define RUN_ELSEWHERE "KVDSLOT "
+#define EVAL_ELSEWHERE "KVDSLOT "
 
-#define RUN_SCRIPTS_DISABLED \
+#define EVAL_SCRIPTS_DISABLED \
     "ERR scripts are disabled; to run them, start every node without --disable-scripts"
 
-struct run_head {
+struct eval_head {
     uint8_t db;
     uint8_t flags;
     uint16_t slot;
 };
 
-struct run_row {
+struct eval_row {
     struct kv_bytes value; /* Lives as long as the run's result. */
     uint64_t rev;
     uint64_t until_ms; /* 0: it does not end. */
 };
 
-struct run_range {
+struct eval_range {
     uint8_t kind;
     struct kv_bytes begin, end;
     uint32_t rows_max;
@@ -73,11 +73,11 @@ struct run_range {
 };
 
 /* All that a run may look at. An error of these functions ends the evaluation. */
-struct run_world {
+struct eval_world {
     /* 0, KV_ENOTFOUND, or an error. */
     int (*get)(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
-               struct run_row *out);
-    int (*range)(void *ctx, struct run_range *io, struct arena *arena);
+               struct eval_row *out);
+    int (*range)(void *ctx, struct eval_range *io, struct arena *arena);
     uint32_t (*listeners)(void *ctx, struct kv_bytes channel, uint64_t *io_work);
     uint64_t (*wall_ms)(void *ctx);
     /* Processor time of this thread; NULL: nobody measures. */
@@ -107,10 +107,10 @@ struct run_world {
 };
 
 /* A row that a run has looked at, as it is by now. */
-struct run_key {
+struct eval_key {
     struct named named; /* Kind and key of the row. */
-    struct run_key *next_changed;
-    struct run_row row;
+    struct eval_key *next_changed;
+    struct eval_row row;
     bool exists;
     bool is_changed;
     bool has_before; /* `before` is what the state will hold when the entry comes. */
@@ -122,96 +122,96 @@ struct run_key {
 };
 
 /* What came of it; valid until the next call. */
-struct run_result {
+struct eval_result {
     uint32_t count; /* Units that were carried out, the first ones; at least 1. */
     struct kv_bytes answers;
     struct kv_bytes effects;
-    const struct run_key *changed; /* The same as a list. */
+    const struct eval_key *changed; /* The same as a list. */
     struct kv_bytes published;     /* Bulk strings: a channel, its message, ... */
     struct kv_bytes audit;         /* The audit report; empty if there is none. */
     uint64_t work;
 };
 
-enum run_audit_outcome {
-    RUN_AUDIT_APPLIED,
-    RUN_AUDIT_FAILED,
-    RUN_AUDIT_DENIED,     /* The unit lacked a permission on another key. */
-    RUN_AUDIT_DENIED_KEY, /* The unit lacked a permission on this key. */
+enum eval_audit_outcome {
+    EVAL_AUDIT_APPLIED,
+    EVAL_AUDIT_FAILED,
+    EVAL_AUDIT_DENIED,     /* The unit lacked a permission on another key. */
+    EVAL_AUDIT_DENIED_KEY, /* The unit lacked a permission on this key. */
 };
 
 /* One record of an audit report. Both byte strings are views into the report. */
-struct run_audit_record {
-    enum run_audit_outcome outcome;
+struct eval_audit_record {
+    enum eval_audit_outcome outcome;
     bool is_walk; /* The command covers the whole database, and `key` is empty. */
     struct kv_bytes command, key;
 };
 
-struct run; /* Memory for evaluating, used again and again. */
+struct eval; /* Memory for evaluating, used again and again. */
 
 /* ---- life ---- */
 
-KV_MUST_CHECK int run_new(struct run **out);
-void run_free(struct run *r);
+KV_MUST_CHECK int eval_new(struct eval **out);
+void eval_free(struct eval *r);
 
 /* ---- work ---- */
 
 /* Returns 0; KV_EPROTO (no body); KV_ESESSION (it has ended at its sender, or its stamp
  * is so far from now_ms that its receipt may be forgotten); KV_ENOMEM; errors of the
  * world. out->work is set in any case. */
-KV_MUST_CHECK int run_evaluate(struct run *r, const struct run_world *w,
-                               struct kv_bytes body, struct run_result *out);
+KV_MUST_CHECK int eval_evaluate(struct eval *r, const struct eval_world *w,
+                               struct kv_bytes body, struct eval_result *out);
 /* The result is not needed any more: large buffers go back. */
-void run_rest(struct run *r);
+void eval_rest(struct eval *r);
 
 /* ---- audit reports (eval_audit.c) ---- */
 
 /* Removes the header from the report `*io`, and returns the number of records that did
  * not fit into the report. */
-uint32_t run_audit_read_header(struct kv_bytes *io);
+uint32_t eval_audit_read_header(struct kv_bytes *io);
 /* Removes the next record from `*io`. Returns false if no valid record follows. */
-KV_MUST_CHECK bool run_audit_read_record(struct kv_bytes *io,
-                                         struct run_audit_record *out);
+KV_MUST_CHECK bool eval_audit_read_record(struct kv_bytes *io,
+                                         struct eval_audit_record *out);
 
 /* ---- bodies and keys ---- */
 
-void run_head_encode(struct buf *b, const struct run_head *h);
-KV_MUST_CHECK bool run_head_decode(struct kv_bytes body, struct run_head *out);
+void eval_head_encode(struct buf *b, const struct eval_head *h);
+KV_MUST_CHECK bool eval_head_decode(struct kv_bytes body, struct eval_head *out);
 
 /* What stands before each key of a database: nothing, or "{db1}". A view into
  * `room`. */
-struct kv_bytes run_prefix(uint8_t db, char room[RUN_PREFIX_BYTES]);
+struct kv_bytes eval_prefix(uint8_t db, char room[EVAL_PREFIX_BYTES]);
 
 /* Calls `found` for the keys that a body names, as rows have them. */
-void run_keys_each(struct kv_bytes body, struct arena *arena,
+void eval_keys_each(struct kv_bytes body, struct arena *arena,
                    void (*found)(void *ctx, struct kv_bytes key), void *ctx);
 
 /* Does the text match a pattern with * ? [a-z] and \? Takes no longer than both lengths
  * multiplied. */
-bool run_glob(struct kv_bytes pattern, struct kv_bytes text);
+bool eval_glob(struct kv_bytes pattern, struct kv_bytes text);
 /* What every text that matches begins with; `most` bytes of it at most. */
-struct kv_bytes run_glob_head(struct kv_bytes pattern, size_t most);
+struct kv_bytes eval_glob_head(struct kv_bytes pattern, size_t most);
 
 /* "string", "hash", "set", "zset" or "MBbloom--" */
-const char *run_type_name(struct kv_bytes value);
+const char *eval_type_name(struct kv_bytes value);
 
 /* Options of SCAN. False: `out` has the error. */
-struct run_scan {
+struct eval_scan {
     struct kv_bytes match, type; /* "*" and empty without. */
     uint32_t count;
     bool no_values;
 };
-KV_MUST_CHECK bool run_scan_options(struct resp_args a, uint32_t first,
-                                    struct resp_out out, struct run_scan *scan);
+KV_MUST_CHECK bool eval_scan_options(struct resp_args a, uint32_t first,
+                                    struct resp_out out, struct eval_scan *scan);
 
 /* Does a script compile? If not, `out` has the error. */
-KV_MUST_CHECK bool run_script_check(struct run *r, const struct run_world *w,
+KV_MUST_CHECK bool eval_script_check(struct eval *r, const struct eval_world *w,
                                     struct kv_bytes text, struct resp_out out);
 /* Its name: 40 hex digits and a NUL. */
-void run_script_name(struct kv_bytes text, char out[41]);
+void eval_script_name(struct kv_bytes text, char out[41]);
 
 /* Rows of ROW_BLOOM whose keys begin with it name a filter's key as their value. */
-#define RUN_BLOOM_OWNER "o"
+#define EVAL_BLOOM_OWNER "o"
 /* Is `value` the head of the filter that has this owner's row? */
-bool run_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value);
+bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value);
 
 #endif

@@ -7,7 +7,7 @@
  * the Raft log. All integers are little-endian:
  *
  *   header  u32 number of records that did not fit
- *   record  u8 enum run_audit_outcome, u8 is_walk, u8 command bytes, u16 key bytes,
+ *   record  u8 enum eval_audit_outcome, u8 is_walk, u8 command bytes, u16 key bytes,
  *           command, key (with the database's prefix)
  */
 #include "common/base/err.h"
@@ -17,16 +17,16 @@
 enum {
     HEADER_BYTES = 4,
     RECORD_HEADER_BYTES = 5,
-    NAME_BYTES_MAX = KV_MAX((int)KV_KEY_BYTES_MAX, (int)RUN_CHANNEL_BYTES_MAX),
+    NAME_BYTES_MAX = KV_MAX((int)KV_KEY_BYTES_MAX, (int)EVAL_CHANNEL_BYTES_MAX),
 };
 
-_Static_assert(RUN_ANSWER_BYTES_MAX + RUN_AUDIT_BYTES_MAX + 1024 <=
+_Static_assert(EVAL_ANSWER_BYTES_MAX + EVAL_AUDIT_BYTES_MAX + 1024 <=
                    KV_RESPONSE_BYTES_MAX,
                "the replies and their report fit into one response");
 
 /* ---- reading ---- */
 
-uint32_t run_audit_read_header(struct kv_bytes *io)
+uint32_t eval_audit_read_header(struct kv_bytes *io)
 {
     struct fields f = fields_of(*io);
     uint32_t lost = fields_u32(&f);
@@ -35,7 +35,7 @@ uint32_t run_audit_read_header(struct kv_bytes *io)
     return lost;
 }
 
-bool run_audit_read_record(struct kv_bytes *io, struct run_audit_record *out)
+bool eval_audit_read_record(struct kv_bytes *io, struct eval_audit_record *out)
 {
     struct fields f = fields_of(*io);
     uint8_t outcome = fields_u8(&f);
@@ -45,10 +45,10 @@ bool run_audit_read_record(struct kv_bytes *io, struct run_audit_record *out)
     struct kv_bytes command = fields_bytes(&f, command_bytes, 1, UINT8_MAX);
     struct kv_bytes key = fields_bytes(&f, key_bytes, 0, NAME_BYTES_MAX);
 
-    if (f.bad || outcome > RUN_AUDIT_DENIED_KEY) {
+    if (f.bad || outcome > EVAL_AUDIT_DENIED_KEY) {
         return false;
     }
-    *out = (struct run_audit_record){(enum run_audit_outcome)outcome, is_walk, command,
+    *out = (struct eval_audit_record){(enum eval_audit_outcome)outcome, is_walk, command,
                                      key};
     *io = kv_bytes(f.at, f.left);
     return true;
@@ -56,9 +56,9 @@ bool run_audit_read_record(struct kv_bytes *io, struct run_audit_record *out)
 
 /* ---- writing ---- */
 
-void run_audit_begin(struct run *r)
+void eval_audit_begin(struct eval *r)
 {
-    const struct run_world *w = r->world;
+    const struct eval_world *w = r->world;
     struct kv_bytes all = kv_bytes(NULL, 0);
     uint8_t *header;
 
@@ -79,13 +79,13 @@ void run_audit_begin(struct run *r)
     r->audit.unit_mark = HEADER_BYTES;
 }
 
-static void record_append(struct run *r, struct run_audit_record record)
+static void record_append(struct eval *r, struct eval_audit_record record)
 {
     struct buf *report = &r->audit.report;
     size_t bytes = RECORD_HEADER_BYTES + record.command.len + record.key.len;
     uint8_t *p;
 
-    if (report->len + bytes > RUN_AUDIT_BYTES_MAX) {
+    if (report->len + bytes > EVAL_AUDIT_BYTES_MAX) {
         kv_put_u32le(report->data, kv_get_u32le(report->data) + 1);
         return;
     }
@@ -100,7 +100,7 @@ static void record_append(struct run *r, struct run_audit_record record)
 }
 
 /* Appends `record` unless the current command has one like it. */
-static void record_append_once(struct run *r, struct run_audit_record record)
+static void record_append_once(struct eval *r, struct eval_audit_record record)
 {
     struct kv_bytes name = record.is_walk ? record.command : record.key;
     struct named *item;
@@ -108,7 +108,7 @@ static void record_append_once(struct run *r, struct run_audit_record record)
     if (name_table_find(&r->audit.recorded, record.is_walk, name) != NULL) {
         return;
     }
-    item = run_alloc(r, sizeof *item + name.len);
+    item = eval_alloc(r, sizeof *item + name.len);
     if (item != NULL) {
         *item = (struct named){.kind = record.is_walk,
                                .name = kv_bytes(item + 1, name.len)};
@@ -118,33 +118,33 @@ static void record_append_once(struct run *r, struct run_audit_record record)
     }
 }
 
-static bool is_recording(const struct run *r)
+static bool is_recording(const struct eval *r)
 {
-    return r->audit.has_audited_keys && r->audit.command != NULL && !run_is_over(r);
+    return r->audit.has_audited_keys && r->audit.command != NULL && !eval_is_over(r);
 }
 
-void run_audit_key(struct run *r, struct kv_bytes key)
+void eval_audit_key(struct eval *r, struct kv_bytes key)
 {
     if (is_recording(r) && (user_actions_on(r->world->permissions, key) & USER_AUDIT) != 0) {
         record_append_once(
-            r, (struct run_audit_record){.command = kv_bytes_str(r->audit.command),
+            r, (struct eval_audit_record){.command = kv_bytes_str(r->audit.command),
                                          .key = key});
     }
 }
 
-void run_audit_walk(struct run *r, const struct run_command *c)
+void eval_audit_walk(struct eval *r, const struct eval_command *c)
 {
-    if (is_recording(r) && run_command_walks(c)) {
-        record_append_once(r, (struct run_audit_record){
+    if (is_recording(r) && eval_command_walks(c)) {
+        record_append_once(r, (struct eval_audit_record){
                                   .is_walk = true, .command = kv_bytes_str(c->name)});
     }
 }
 
-void run_audit_command_begin(struct run *r, struct resp_args a)
+void eval_audit_command_begin(struct eval *r, struct resp_args a)
 {
-    const struct run_command *c = r->world->is_judged ? run_command_unwrap(&a) : NULL;
+    const struct eval_command *c = r->world->is_judged ? eval_command_unwrap(&a) : NULL;
     uint8_t key[KV_KEY_BYTES_MAX];
-    struct run_keys keys;
+    struct eval_keys keys;
     size_t prefix;
 
     r->audit.command = c == NULL || (c->flags & CMD_OURS) != 0 ? NULL : c->name;
@@ -153,32 +153,32 @@ void run_audit_command_begin(struct run *r, struct resp_args a)
         return;
     }
     r->audit.recorded = (struct name_table){.seed = r->keys.seed, .arena = &r->arena};
-    prefix = run_prefix(r->head.db, (char *)key).len;
-    keys = run_command_keys(c, a);
-    for (uint32_t i = keys.first; i < keys.end; i = run_keys_next(keys, i)) {
+    prefix = eval_prefix(r->head.db, (char *)key).len;
+    keys = eval_command_keys(c, a);
+    for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
         struct kv_bytes name = a.v[i];
 
         name.len = KV_MIN(name.len, sizeof key - prefix);
         (void)fields_put_bytes(key + prefix, name);
-        run_audit_key(r, kv_bytes(key, prefix + name.len));
+        eval_audit_key(r, kv_bytes(key, prefix + name.len));
     }
 }
 
 /* Gives `outcome` to the current unit's records that have none yet. If `denied` is not
- * NULL, the last record with that key gets RUN_AUDIT_DENIED_KEY instead, and the result
+ * NULL, the last record with that key gets EVAL_AUDIT_DENIED_KEY instead, and the result
  * says whether there was such a record. */
-static bool outcomes_set(struct run *r, enum run_audit_outcome outcome,
+static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
                          const struct kv_bytes *denied)
 {
     struct buf *report = &r->audit.report;
     struct kv_bytes rest =
         kv_bytes(report->data + r->audit.unit_mark, report->len - r->audit.unit_mark);
     uint8_t *at = report->data + r->audit.unit_mark, *match = NULL;
-    struct run_audit_record record;
+    struct eval_audit_record record;
 
-    for (; run_audit_read_record(&rest, &record);
+    for (; eval_audit_read_record(&rest, &record);
          at = report->data + report->len - rest.len) {
-        if (record.outcome == RUN_AUDIT_APPLIED) {
+        if (record.outcome == EVAL_AUDIT_APPLIED) {
             *at = (uint8_t)outcome;
         }
         if (denied != NULL && !record.is_walk && kv_bytes_equal(record.key, *denied)) {
@@ -186,28 +186,28 @@ static bool outcomes_set(struct run *r, enum run_audit_outcome outcome,
         }
     }
     if (match != NULL) {
-        *match = RUN_AUDIT_DENIED_KEY;
+        *match = EVAL_AUDIT_DENIED_KEY;
     }
     return match != NULL;
 }
 
-void run_audit_denied(struct run *r, struct kv_bytes key)
+void eval_audit_denied(struct eval *r, struct kv_bytes key)
 {
-    if (r->audit.command != NULL && !run_is_over(r) &&
-        !outcomes_set(r, RUN_AUDIT_DENIED, &key)) {
+    if (r->audit.command != NULL && !eval_is_over(r) &&
+        !outcomes_set(r, EVAL_AUDIT_DENIED, &key)) {
         record_append(
-            r, (struct run_audit_record){.outcome = RUN_AUDIT_DENIED_KEY,
+            r, (struct eval_audit_record){.outcome = EVAL_AUDIT_DENIED_KEY,
                                          .command = kv_bytes_str(r->audit.command),
                                          .key = key});
     }
 }
 
-void run_audit_unit_end(struct run *r, size_t mark)
+void eval_audit_unit_end(struct eval *r, size_t mark)
 {
     bool is_error_reply = r->answers.len > mark && r->answers.data[mark] == '-';
 
     if (r->audit.report.len > r->audit.unit_mark &&
-        (run_is_over(r) || (is_error_reply && !r->audit.is_applied))) {
-        (void)outcomes_set(r, RUN_AUDIT_FAILED, NULL);
+        (eval_is_over(r) || (is_error_reply && !r->audit.is_applied))) {
+        (void)outcomes_set(r, EVAL_AUDIT_FAILED, NULL);
     }
 }

@@ -88,9 +88,9 @@ static bool filter_decode(struct kv_bytes value, struct filter *out)
            out->rate < 1 && object_type_of(value) == OBJECT_BLOOM;
 }
 
-static void filter_store(struct run *r, struct run_key *k, const struct filter *f)
+static void filter_store(struct eval *r, struct eval_key *k, const struct filter *f)
 {
-    uint8_t *p = run_key_room(r, k, BLOOM_HEAD_BYTES + f->count * BLOOM_LAYER_BYTES);
+    uint8_t *p = eval_key_room(r, k, BLOOM_HEAD_BYTES + f->count * BLOOM_LAYER_BYTES);
     uint64_t bits;
 
     if (p == NULL) {
@@ -106,15 +106,15 @@ static void filter_store(struct run *r, struct run_key *k, const struct filter *
     }
 }
 
-static struct run_key *owner_row(struct run *r, const uint8_t *id)
+static struct eval_key *owner_row(struct eval *r, const uint8_t *id)
 {
-    uint8_t key[1 + BLOOM_ID_BYTES] = RUN_BLOOM_OWNER;
+    uint8_t key[1 + BLOOM_ID_BYTES] = EVAL_BLOOM_OWNER;
 
     memcpy(key + 1, id, BLOOM_ID_BYTES);
-    return run_row(r, ROW_BLOOM, kv_bytes(key, sizeof key));
+    return eval_row(r, ROW_BLOOM, kv_bytes(key, sizeof key));
 }
 
-bool run_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
+bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
 {
     struct filter f;
 
@@ -123,10 +123,10 @@ bool run_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
 }
 
 /* The owner's row of a key that is a filter with its rows; else NULL. */
-static struct run_key *filter_find(struct run *r, const struct run_key *k,
+static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
                                    struct filter *out)
 {
-    struct run_key *owner = k->object == NULL && filter_decode(k->row.value, out)
+    struct eval_key *owner = k->object == NULL && filter_decode(k->row.value, out)
                                 ? owner_row(r, out->id)
                                 : NULL;
 
@@ -134,24 +134,24 @@ static struct run_key *filter_find(struct run *r, const struct run_key *k,
                                                                             : NULL;
 }
 
-static bool filter_read(struct run *r, const struct run_key *k, struct filter *out)
+static bool filter_read(struct eval *r, const struct eval_key *k, struct filter *out)
 {
     if (filter_find(r, k, out) == NULL) {
-        run_refuse(r, "ERR this key is only the head of a filter, as an export has it; "
+        eval_refuse(r, "ERR this key is only the head of a filter, as an export has it; "
                       "delete it and add the items again");
         return false;
     }
     return true;
 }
 
-void run_bloom_renamed(struct run *r, const struct run_key *from,
-                       const struct run_key *to)
+void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
+                       const struct eval_key *to)
 {
     struct filter f;
-    struct run_key *owner = filter_find(r, from, &f);
+    struct eval_key *owner = filter_find(r, from, &f);
 
     if (owner != NULL) {
-        run_key_put(r, owner, to->named.name);
+        eval_key_put(r, owner, to->named.name);
     }
 }
 
@@ -170,18 +170,18 @@ static void layer_add(struct filter *f, uint64_t capacity)
 }
 
 /* Gives a filter with one layer its id, and the key. */
-static bool filter_make(struct run *r, struct run_key *k, struct filter *f)
+static bool filter_make(struct eval *r, struct eval_key *k, struct filter *f)
 {
-    struct run_key *owner;
+    struct eval_key *owner;
 
     kv_put_u64be(f->id, r->world->rev);
     kv_put_u16le(f->id + 8, r->filters++);
     owner = owner_row(r, f->id);
     if (owner != NULL) {
-        run_key_put(r, owner, k->named.name);
+        eval_key_put(r, owner, k->named.name);
         filter_store(r, k, f);
     }
-    return !run_is_over(r);
+    return !eval_is_over(r);
 }
 
 /* ---- bits ---- */
@@ -197,25 +197,25 @@ static uint32_t draw(uint64_t *io_state, uint32_t below)
 }
 
 /* Are all bits of the item set in this layer? With `sets` they are afterwards. */
-static bool layer_has(struct run *r, const struct filter *f, uint32_t layer,
+static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
                       struct kv_bytes item, bool sets)
 {
     const struct layer *l = &f->layers[layer];
     uint64_t state = kv_hash64_seed(item.data, item.len, layer);
     uint32_t section = BLOOM_ROW_BITS / l->k;
     uint8_t key[BLOOM_KEY_BYTES] = {'r'};
-    struct run_key *row;
+    struct eval_key *row;
     uint8_t *room = NULL;
     bool has = true;
 
     memcpy(key + 1, f->id, BLOOM_ID_BYTES);
     key[1 + BLOOM_ID_BYTES] = (uint8_t)layer;
     kv_put_u32be(key + 2 + BLOOM_ID_BYTES, draw(&state, l->rows));
-    row = run_spend(r, 5 * RUN_WORK_MEMBER + item.len / 8)
-              ? run_row(r, ROW_BLOOM, kv_bytes(key, sizeof key))
+    row = eval_spend(r, 5 * EVAL_WORK_MEMBER + item.len / 8)
+              ? eval_row(r, ROW_BLOOM, kv_bytes(key, sizeof key))
               : NULL;
     if (row != NULL && sets) {
-        room = run_key_room(r, row, BLOOM_ROW_BYTES);
+        room = eval_key_room(r, row, BLOOM_ROW_BYTES);
     }
     if (row == NULL || row->row.value.len != BLOOM_ROW_BYTES) {
         return false;
@@ -231,7 +231,7 @@ static bool layer_has(struct run *r, const struct filter *f, uint32_t layer,
     return has;
 }
 
-static bool filter_has(struct run *r, const struct filter *f, struct kv_bytes item)
+static bool filter_has(struct eval *r, const struct filter *f, struct kv_bytes item)
 {
     for (uint32_t layer = f->count; layer > 0; layer--) {
         if (layer_has(r, f, layer - 1, item, false)) {
@@ -241,7 +241,7 @@ static bool filter_has(struct run *r, const struct filter *f, struct kv_bytes it
     return false;
 }
 
-static void filter_add(struct run *r, struct run_key *k, struct filter *f,
+static void filter_add(struct eval *r, struct eval_key *k, struct filter *f,
                        struct kv_bytes item)
 {
     const struct layer *last = &f->layers[f->count - 1];
@@ -252,7 +252,7 @@ static void filter_add(struct run *r, struct run_key *k, struct filter *f,
     }
     if (last->items == last->capacity) {
         if (f->expansion == 0 || f->count == BLOOM_LAYERS_MAX) {
-            run_refuse(r, f->expansion == 0
+            eval_refuse(r, f->expansion == 0
                               ? "ERR non scaling filter is full"
                               : "ERR the filter is full: it has 32 layers");
             return;
@@ -283,7 +283,7 @@ static const char *reserve_read(struct resp_args a, struct filter *f, int64_t *c
         if (resp_is(a.v[i], "nonscaling")) {
             scales = false;
         } else if (!resp_is(a.v[i], "expansion") || ++i == a.count) {
-            return RUN_SYNTAX_ERROR;
+            return EVAL_SYNTAX_ERROR;
         } else if (!resp_parse_int(a.v[i], &expansion) || expansion < 1 ||
                    expansion > BLOOM_EXPANSION_MAX) {
             return "ERR the expansion must be from 1 to 32768";
@@ -295,15 +295,15 @@ static const char *reserve_read(struct resp_args a, struct filter *f, int64_t *c
     return !scales && expansion > 0 ? "ERR Nonscaling filters cannot expand" : NULL;
 }
 
-void run_cmd_bf_reserve(struct run *r, struct resp_args a)
+void eval_cmd_bf_reserve(struct eval *r, struct resp_args a)
 {
     struct filter f = {0};
     int64_t capacity = 0;
     const char *error = reserve_read(a, &f, &capacity);
-    struct run_key *k = error == NULL ? run_key_of(r, a.v[1], OBJECT_BLOOM) : NULL;
+    struct eval_key *k = error == NULL ? eval_key_of(r, a.v[1], OBJECT_BLOOM) : NULL;
 
     if (error != NULL || (k != NULL && k->exists)) {
-        run_refuse(r, error != NULL ? error : "ERR item exists");
+        eval_refuse(r, error != NULL ? error : "ERR item exists");
     } else if (k != NULL) {
         layer_add(&f, (uint64_t)capacity);
         if (f.layers[0].capacity < (uint64_t)capacity) {
@@ -316,12 +316,12 @@ void run_cmd_bf_reserve(struct run *r, struct resp_args a)
 }
 
 /* BF.ADD, BF.MADD, BF.EXISTS, BF.MEXISTS */
-void run_cmd_bf_items(struct run *r, struct resp_args a)
+void eval_cmd_bf_items(struct eval *r, struct resp_args a)
 {
     struct filter f = {.rate = BLOOM_RATE_DEFAULT,
                        .expansion = BLOOM_EXPANSION_DEFAULT};
     bool adds = (a.v[0].data[a.v[0].len - 1] | 0x20) == 'd';
-    struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+    struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
 
     if (k == NULL || (k->exists && !filter_read(r, k, &f))) {
         return;
@@ -333,7 +333,7 @@ void run_cmd_bf_items(struct run *r, struct resp_args a)
     if ((a.v[0].data[3] | 0x20) == 'm') {
         resp_list(r->out, RESP_ARRAY, a.count - 2);
     }
-    for (uint32_t i = 2; i < a.count && !run_is_over(r); i++) {
+    for (uint32_t i = 2; i < a.count && !eval_is_over(r); i++) {
         if (adds) {
             filter_add(r, k, &f, a.v[i]);
         } else {
@@ -342,13 +342,13 @@ void run_cmd_bf_items(struct run *r, struct resp_args a)
     }
 }
 
-void run_cmd_bf_info(struct run *r, struct resp_args a)
+void eval_cmd_bf_info(struct eval *r, struct resp_args a)
 {
     static const char *const words[] = {"capacity", "size", "filters", "items",
                                         "expansion"};
     static const char *const names[] = {"Capacity", "Size", "Number of filters",
                                         "Number of items inserted", "Expansion rate"};
-    const struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+    const struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
     uint32_t first = 0, end = KV_ARRAY_COUNT(words);
     uint64_t values[KV_ARRAY_COUNT(words)] = {0};
     struct filter f;
@@ -358,7 +358,7 @@ void run_cmd_bf_info(struct run *r, struct resp_args a)
         first++;
     }
     if (k != NULL && (!k->exists || first == end)) {
-        run_refuse(r, k->exists ? "ERR Invalid information value" : "ERR not found");
+        eval_refuse(r, k->exists ? "ERR Invalid information value" : "ERR not found");
         return;
     }
     if (k == NULL || !filter_read(r, k, &f)) {
@@ -387,23 +387,23 @@ void run_cmd_bf_info(struct run *r, struct resp_args a)
 
 /* kvd.sweep OWNER: deletes some rows of a filter whose key is gone, the owner's
  * last. */
-void run_cmd_bf_sweep(struct run *r, struct resp_args a)
+void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
 {
     uint8_t begin[1 + BLOOM_ID_BYTES] = {'r'}, end[2 + BLOOM_ID_BYTES];
-    struct run_range range = {.kind = ROW_BLOOM,
+    struct eval_range range = {.kind = ROW_BLOOM,
                               .begin = kv_bytes(begin, sizeof begin),
                               .end = kv_bytes(end, sizeof end),
                               .rows_max = step_size(BLOOM_SWEEP_ROWS)};
-    struct run_key *owner =
+    struct eval_key *owner =
         a.v[1].len == sizeof begin ? owner_row(r, a.v[1].data + 1) : NULL;
-    const struct run_key *head = NULL;
+    const struct eval_key *head = NULL;
 
     resp_simple(r->out, "OK");
     if (owner != NULL && owner->row.value.len > 0) {
-        head = run_row(r, ROW_KV, owner->row.value);
+        head = eval_row(r, ROW_KV, owner->row.value);
     }
-    if (owner == NULL || !owner->exists || run_is_over(r) ||
-        (head != NULL && run_bloom_is_head(a.v[1], head->row.value))) {
+    if (owner == NULL || !owner->exists || eval_is_over(r) ||
+        (head != NULL && eval_bloom_is_head(a.v[1], head->row.value))) {
         return;
     }
     memcpy(begin + 1, a.v[1].data + 1, BLOOM_ID_BYTES);
@@ -411,16 +411,16 @@ void run_cmd_bf_sweep(struct run *r, struct resp_args a)
     end[sizeof begin] = 0xff;
     r->error = r->world->range(r->world->ctx, &range, &r->arena);
     for (uint32_t i = 0; r->error == 0 && i < range.count; i++) {
-        struct run_key *row = run_row(r, ROW_BLOOM, range.rows[i].key);
+        struct eval_key *row = eval_row(r, ROW_BLOOM, range.rows[i].key);
 
         if (row != NULL) {
-            run_key_del(r, row);
+            eval_key_del(r, row);
         }
     }
     if (range.more) {
-        run_key_put(r, owner, kv_bytes(NULL, 0));
+        eval_key_put(r, owner, kv_bytes(NULL, 0));
     } else {
-        run_key_del(r, owner);
+        eval_key_del(r, owner);
     }
 }
 
@@ -438,11 +438,11 @@ static struct kv_bytes part_key(const struct filter *f, uint32_t part,
 
 /* bf.dump KEY FROM+HEAD: some rows from part FROM on; nil: they are being deleted. They
  * are found by the head, as the key may have been renamed since it was read. */
-void run_cmd_bf_dump(struct run *r, struct resp_args a)
+void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
 {
     uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES], *parts, *p;
-    struct run_range range = {.kind = ROW_BLOOM, .rows_max = step_size(BLOOM_DUMP_ROWS)};
-    const struct run_key *owner;
+    struct eval_range range = {.kind = ROW_BLOOM, .rows_max = step_size(BLOOM_DUMP_ROWS)};
+    const struct eval_key *owner;
     struct filter f;
 
     if (a.v[2].len < 4 || kv_get_u32be(a.v[2].data) > BLOOM_LAYERS_MAX << 16 ||
@@ -459,7 +459,7 @@ void run_cmd_bf_dump(struct run *r, struct resp_args a)
     range.end = part_key(&f, f.count << 16, end);
     r->error = r->world->range(r->world->ctx, &range, &r->arena);
     parts =
-        r->error == 0 ? run_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1) : NULL;
+        r->error == 0 ? eval_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1) : NULL;
     if (parts == NULL) {
         return;
     }
@@ -490,9 +490,9 @@ static bool parts_fit(const struct filter *f, struct kv_bytes parts)
 
 /* bf.load KEY PARTS: sets these bits, too. A head without rows becomes a filter of this
  * group by it, with another id. */
-void run_cmd_bf_load(struct run *r, struct resp_args a)
+void eval_cmd_bf_load(struct eval *r, struct resp_args a)
 {
-    struct run_key *k = run_key_of(r, a.v[1], OBJECT_BLOOM);
+    struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
     struct kv_bytes parts = a.v[2];
     struct filter f;
 
@@ -500,17 +500,17 @@ void run_cmd_bf_load(struct run *r, struct resp_args a)
         return;
     }
     if (!k->exists || !filter_decode(k->row.value, &f) || !parts_fit(&f, parts)) {
-        run_refuse(r, "ERR the key holds no filter that these rows belong to");
+        eval_refuse(r, "ERR the key holds no filter that these rows belong to");
         return;
     }
     if (filter_find(r, k, &f) == NULL && !filter_make(r, k, &f)) {
         return;
     }
-    for (size_t at = 0; at < parts.len && !run_is_over(r); at += BLOOM_PART_BYTES) {
+    for (size_t at = 0; at < parts.len && !eval_is_over(r); at += BLOOM_PART_BYTES) {
         uint8_t key[BLOOM_KEY_BYTES];
-        struct run_key *row =
-            run_row(r, ROW_BLOOM, part_key(&f, kv_get_u32be(parts.data + at), key));
-        uint8_t *room = row != NULL ? run_key_room(r, row, BLOOM_ROW_BYTES) : NULL;
+        struct eval_key *row =
+            eval_row(r, ROW_BLOOM, part_key(&f, kv_get_u32be(parts.data + at), key));
+        uint8_t *room = row != NULL ? eval_key_room(r, row, BLOOM_ROW_BYTES) : NULL;
 
         for (size_t i = 0; room != NULL && i < BLOOM_ROW_BYTES; i++) {
             room[i] |= parts.data[at + 4 + i];

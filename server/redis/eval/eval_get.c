@@ -31,14 +31,14 @@ static struct kv_bytes name_of(struct kv_bytes commands)
     return kv_bytes(p + at + 2, len);
 }
 
-bool run_get_alone(struct run *r, const struct run_head *head, struct kv_bytes commands)
+bool eval_get_alone(struct eval *r, const struct eval_head *head, struct kv_bytes commands)
 {
-    const struct run_world *w = r->world;
-    struct resp_out out = {&r->answers, (head->flags & RUN_RESP3) != 0};
+    const struct eval_world *w = r->world;
+    struct resp_out out = {&r->answers, (head->flags & EVAL_RESP3) != 0};
     uint8_t room[KV_KEY_BYTES_MAX];
     struct kv_bytes key = name_of(commands);
-    size_t prefix = run_prefix(head->db, (char *)room).len;
-    struct run_row row;
+    size_t prefix = eval_prefix(head->db, (char *)room).len;
+    struct eval_row row;
     int rc;
 
     if (key.len == 0 || prefix + key.len > sizeof room || w->may_write ||
@@ -49,18 +49,18 @@ bool run_get_alone(struct run *r, const struct run_head *head, struct kv_bytes c
         (void)fields_put_bytes(room + prefix, key);
         key = kv_bytes(room, prefix + key.len);
     }
-    if (!run_may(r, USER_READ, key) || (w->is_judged && run_may(r, USER_AUDIT, key))) {
+    if (!eval_may(r, USER_READ, key) || (w->is_judged && eval_may(r, USER_AUDIT, key))) {
         return false;
     }
     rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);
     r->error = rc == KV_ENOTFOUND ? 0 : rc;
-    if (rc != 0 || run_row_has_ended(w, &row)) {
+    if (rc != 0 || eval_row_has_ended(w, &row)) {
         resp_nil(out);
     } else if (!object_has_magic(row.value)) {
         resp_bulk(out, row.value);
     } else {
         return false;
     }
-    r->work += RUN_WORK_COMMAND + RUN_WORK_ROW + r->answers.len * 3 / 4;
+    r->work += EVAL_WORK_COMMAND + EVAL_WORK_ROW + r->answers.len * 3 / 4;
     return true;
 }

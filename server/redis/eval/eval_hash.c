@@ -2,18 +2,18 @@
 #include "server/redis/eval/eval_internal.h"
 
 /* HSET, HMSET, HSETNX */
-void run_cmd_hset(struct run *r, struct resp_args a)
+void eval_cmd_hset(struct eval *r, struct resp_args a)
 {
     bool is_nx = resp_is(a.v[0], "hsetnx");
-    struct run_key *k;
+    struct eval_key *k;
     struct object *o;
     int64_t added = 0;
 
     if (a.count % 2 != 0) {
-        run_command_refuse_arity(a.v[0], r->out);
+        eval_command_refuse_arity(a.v[0], r->out);
         return;
     }
-    o = run_object(r, a.v[1], OBJECT_HASH, &k);
+    o = eval_object(r, a.v[1], OBJECT_HASH, &k);
     if (o == NULL) {
         return;
     }
@@ -27,7 +27,7 @@ void run_cmd_hset(struct run *r, struct resp_args a)
         }
     }
     if (added > 0 || !is_nx) {
-        run_object_changed(r, k);
+        eval_object_changed(r, k);
     }
     if (resp_is(a.v[0], "hmset")) {
         resp_simple(r->out, "OK");
@@ -37,9 +37,9 @@ void run_cmd_hset(struct run *r, struct resp_args a)
 }
 
 /* HGET, HMGET, HSTRLEN */
-void run_cmd_hget(struct run *r, struct resp_args a)
+void eval_cmd_hget(struct eval *r, struct resp_args a)
 {
-    struct object *o = run_object(r, a.v[1], OBJECT_HASH, NULL);
+    struct object *o = eval_object(r, a.v[1], OBJECT_HASH, NULL);
 
     if (o != NULL && resp_is(a.v[0], "hmget")) {
         resp_list(r->out, RESP_ARRAY, a.count - 2);
@@ -58,9 +58,9 @@ void run_cmd_hget(struct run *r, struct resp_args a)
 }
 
 /* HGETALL, HKEYS, HVALS */
-void run_cmd_hgetall(struct run *r, struct resp_args a)
+void eval_cmd_hgetall(struct eval *r, struct resp_args a)
 {
-    struct object *o = run_object(r, a.v[1], OBJECT_HASH, NULL);
+    struct object *o = eval_object(r, a.v[1], OBJECT_HASH, NULL);
     bool names = !resp_is(a.v[0], "hvals"), values = !resp_is(a.v[0], "hkeys");
     struct member **list;
 
@@ -79,7 +79,7 @@ void run_cmd_hgetall(struct run *r, struct resp_args a)
     }
 }
 
-static bool sum_of(struct run *r, struct kv_bytes old, struct resp_args a,
+static bool sum_of(struct eval *r, struct kv_bytes old, struct resp_args a,
                    struct kv_bytes *out)
 {
     int64_t number, delta;
@@ -87,23 +87,23 @@ static bool sum_of(struct run *r, struct kv_bytes old, struct resp_args a,
 
     if (resp_is(a.v[0], "hincrbyfloat")) {
         if (resp_parse_double(old, &valid)) {
-            return run_add_float(r, old, a.v[3], out);
+            return eval_add_float(r, old, a.v[3], out);
         }
-        run_refuse(r, "ERR hash value is not a float");
-    } else if (run_int(r, a.v[3], &delta)) {
+        eval_refuse(r, "ERR hash value is not a float");
+    } else if (eval_int(r, a.v[3], &delta)) {
         if (resp_parse_int(old, &number)) {
-            return run_add_int(r, number, delta, out);
+            return eval_add_int(r, number, delta, out);
         }
-        run_refuse(r, "ERR hash value is not an integer");
+        eval_refuse(r, "ERR hash value is not an integer");
     }
     return false;
 }
 
 /* HINCRBY, HINCRBYFLOAT */
-void run_cmd_hincrby(struct run *r, struct resp_args a)
+void eval_cmd_hincrby(struct eval *r, struct resp_args a)
 {
-    struct run_key *k;
-    struct object *o = run_object(r, a.v[1], OBJECT_HASH, &k);
+    struct eval_key *k;
+    struct object *o = eval_object(r, a.v[1], OBJECT_HASH, &k);
     struct member *old = o == NULL ? NULL : object_find(o, a.v[2]);
     struct kv_bytes sum;
 
@@ -112,7 +112,7 @@ void run_cmd_hincrby(struct run *r, struct resp_args a)
         return;
     }
     object_set(o, old, (struct member){.named.name = a.v[2], .value = sum});
-    run_object_changed(r, k);
+    eval_object_changed(r, k);
     if (resp_is(a.v[0], "hincrby")) {
         resp_line(r->out, ':', sum);
     } else {

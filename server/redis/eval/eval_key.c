@@ -3,29 +3,29 @@
 
 /* ---- times ---- */
 
-bool run_until(struct run *r, struct kv_bytes command, int64_t number,
-               struct run_time time, int64_t *out_until_ms)
+bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
+               struct eval_time time, int64_t *out_until_ms)
 {
-    const struct run_world *w = r->world;
+    const struct eval_world *w = r->world;
     int64_t now_ms = (int64_t)w->now_ms, ms;
     int64_t base_ms = time.is_absolute ? now_ms - (int64_t)w->wall_ms(w->ctx) : now_ms;
 
     if (number == INT64_MAX || __builtin_mul_overflow(number, time.unit_ms, &ms) ||
         __builtin_add_overflow(ms, base_ms, out_until_ms)) {
         resp_error(r->out, "ERR invalid expire time in '%s' command",
-                   run_command_find(command)->name);
+                   eval_command_find(command)->name);
         return false;
     }
     return true;
 }
 
-void run_key_ends(struct run *r, struct run_key *k, int64_t until_ms)
+void eval_key_ends(struct eval *r, struct eval_key *k, int64_t until_ms)
 {
     if (until_ms <= (int64_t)r->world->now_ms) {
-        run_key_del(r, k);
+        eval_key_del(r, k);
     } else {
         k->row.until_ms = (uint64_t)until_ms;
-        run_key_changed(r, k);
+        eval_key_changed(r, k);
     }
 }
 
@@ -33,7 +33,7 @@ struct conditions {
     bool nx, xx, gt, lt;
 };
 
-static bool conditions_read(struct run *r, struct resp_args a, struct conditions *c)
+static bool conditions_read(struct eval *r, struct resp_args a, struct conditions *c)
 {
     *c = (struct conditions){0};
     for (uint32_t i = 3; i < a.count; i++) {
@@ -51,32 +51,32 @@ static bool conditions_read(struct run *r, struct resp_args a, struct conditions
         *flag = true;
     }
     if (c->nx && (c->xx || c->gt || c->lt)) {
-        run_refuse(r, "ERR NX and XX, GT or LT options at the same time are not "
+        eval_refuse(r, "ERR NX and XX, GT or LT options at the same time are not "
                       "compatible");
         return false;
     }
     if (c->gt && c->lt) {
-        run_refuse(r, "ERR GT and LT options at the same time are not compatible");
+        eval_refuse(r, "ERR GT and LT options at the same time are not compatible");
         return false;
     }
     return true;
 }
 
 /* EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT */
-void run_cmd_expire(struct run *r, struct resp_args a)
+void eval_cmd_expire(struct eval *r, struct resp_args a)
 {
-    struct run_time time = {.unit_ms = (a.v[0].data[0] | 0x20) == 'p' ? 1 : 1000,
+    struct eval_time time = {.unit_ms = (a.v[0].data[0] | 0x20) == 'p' ? 1 : 1000,
                             .is_absolute = a.v[0].len > strlen("pexpire")};
     struct conditions c;
     int64_t number, until_ms, old_ms;
-    struct run_key *k;
+    struct eval_key *k;
     bool holds;
 
-    if (!conditions_read(r, a, &c) || !run_int(r, a.v[2], &number) ||
-        !run_until(r, a.v[0], number, time, &until_ms)) {
+    if (!conditions_read(r, a, &c) || !eval_int(r, a.v[2], &number) ||
+        !eval_until(r, a.v[0], number, time, &until_ms)) {
         return;
     }
-    k = run_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
+    k = eval_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
     if (k == NULL) {
         return;
     }
@@ -85,16 +85,16 @@ void run_cmd_expire(struct run *r, struct resp_args a)
                                       : !c.nx && (!c.gt || until_ms > old_ms) &&
                                             (!c.lt || until_ms < old_ms));
     if (holds) {
-        run_key_ends(r, k, until_ms);
+        eval_key_ends(r, k, until_ms);
     }
     resp_int(r->out, holds);
 }
 
 /* TTL, PTTL, EXPIRETIME, PEXPIRETIME */
-void run_cmd_ttl(struct run *r, struct resp_args a)
+void eval_cmd_ttl(struct eval *r, struct resp_args a)
 {
-    const struct run_world *w = r->world;
-    const struct run_key *k = run_key(r, a.v[1]);
+    const struct eval_world *w = r->world;
+    const struct eval_key *k = eval_key(r, a.v[1]);
     uint64_t ms;
 
     if (k == NULL) {
@@ -110,9 +110,9 @@ void run_cmd_ttl(struct run *r, struct resp_args a)
     resp_int(r->out, (int64_t)KV_MIN(ms, (uint64_t)INT64_MAX));
 }
 
-void run_cmd_persist(struct run *r, struct resp_args a)
+void eval_cmd_persist(struct eval *r, struct resp_args a)
 {
-    struct run_key *k = run_key_for(r, a.v[1], USER_WRITE);
+    struct eval_key *k = eval_key_for(r, a.v[1], USER_WRITE);
 
     if (k == NULL) {
         return;
@@ -120,35 +120,35 @@ void run_cmd_persist(struct run *r, struct resp_args a)
     resp_int(r->out, k->row.until_ms != 0);
     if (k->row.until_ms != 0) {
         k->row.until_ms = 0;
-        run_key_changed(r, k);
+        eval_key_changed(r, k);
     }
 }
 
 /* ---- keys ---- */
 
-static void count_keys(struct run *r, struct resp_args a, bool deletes)
+static void count_keys(struct eval *r, struct resp_args a, bool deletes)
 {
     int64_t count = 0;
 
-    for (uint32_t i = 1; i < a.count && run_spend(r, 0); i++) {
-        struct run_key *k = run_key_for(r, a.v[i], deletes ? USER_DELETE : USER_READ);
+    for (uint32_t i = 1; i < a.count && eval_spend(r, 0); i++) {
+        struct eval_key *k = eval_key_for(r, a.v[i], deletes ? USER_DELETE : USER_READ);
 
         if (k != NULL && k->exists) {
             count++;
             if (deletes) {
-                run_key_del(r, k);
+                eval_key_del(r, k);
             }
         }
     }
     resp_int(r->out, count);
 }
 
-void run_cmd_del(struct run *r, struct resp_args a)
+void eval_cmd_del(struct eval *r, struct resp_args a)
 {
     count_keys(r, a, true);
 }
 
-void run_cmd_exists(struct run *r, struct resp_args a)
+void eval_cmd_exists(struct eval *r, struct resp_args a)
 {
     count_keys(r, a, false);
 }
@@ -162,64 +162,64 @@ static const char *type_name(enum object_type type)
                                   : "string";
 }
 
-const char *run_type_name(struct kv_bytes value)
+const char *eval_type_name(struct kv_bytes value)
 {
     return type_name(object_type_of(value));
 }
 
-void run_cmd_type(struct run *r, struct resp_args a)
+void eval_cmd_type(struct eval *r, struct resp_args a)
 {
-    const struct run_key *k = run_key(r, a.v[1]);
+    const struct eval_key *k = eval_key(r, a.v[1]);
 
     if (k != NULL) {
-        resp_simple(r->out, k->exists ? type_name(run_key_type(r, k)) : "none");
+        resp_simple(r->out, k->exists ? type_name(eval_key_type(r, k)) : "none");
     }
 }
 
 /* MEMORY USAGE key: the bytes of its row. */
-void run_cmd_memory(struct run *r, struct resp_args a)
+void eval_cmd_memory(struct eval *r, struct resp_args a)
 {
-    struct run_key *k;
+    struct eval_key *k;
 
     if (a.count < 3 || !resp_is(a.v[1], "usage")) {
-        run_refuse(r, "ERR unknown subcommand: kvd has MEMORY USAGE key");
+        eval_refuse(r, "ERR unknown subcommand: kvd has MEMORY USAGE key");
         return;
     }
-    k = run_key(r, a.v[2]);
+    k = eval_key(r, a.v[2]);
     if (k != NULL && k->exists) {
-        resp_int(r->out, (int64_t)(k->named.name.len + run_key_value(r, k).len));
+        resp_int(r->out, (int64_t)(k->named.name.len + eval_key_value(r, k).len));
     } else {
         resp_nil(r->out);
     }
 }
 
-static void duplicate(struct run *r, struct run_key *from, struct run_key *to)
+static void duplicate(struct eval *r, struct eval_key *from, struct eval_key *to)
 {
     to->row.until_ms = from->row.until_ms;
-    run_key_put(r, to, run_key_value(r, from));
+    eval_key_put(r, to, eval_key_value(r, from));
     from->room = NULL; /* Both have these bytes now. */
     r->work += to->row.value.len / 4;
 }
 
 /* RENAME, RENAMENX */
-void run_cmd_rename(struct run *r, struct resp_args a)
+void eval_cmd_rename(struct eval *r, struct resp_args a)
 {
-    struct run_key *from = run_key(r, a.v[1]);
-    struct run_key *to = from == NULL ? NULL : run_key_for(r, a.v[2], USER_WRITE);
+    struct eval_key *from = eval_key(r, a.v[1]);
+    struct eval_key *to = from == NULL ? NULL : eval_key_for(r, a.v[2], USER_WRITE);
     bool is_nx = !resp_is(a.v[0], "rename"), moves;
 
     if (to == NULL) {
         return;
     }
     if (!from->exists) {
-        run_refuse(r, "ERR no such key");
+        eval_refuse(r, "ERR no such key");
         return;
     }
     moves = from != to && !(is_nx && to->exists);
     if (moves) {
-        run_bloom_renamed(r, from, to);
+        eval_bloom_renamed(r, from, to);
         duplicate(r, from, to);
-        run_key_del(r, from);
+        eval_key_del(r, from);
     }
     if (is_nx) {
         resp_int(r->out, moves);
@@ -228,21 +228,21 @@ void run_cmd_rename(struct run *r, struct resp_args a)
     }
 }
 
-void run_cmd_copy(struct run *r, struct resp_args a)
+void eval_cmd_copy(struct eval *r, struct resp_args a)
 {
-    struct run_key *from = run_key(r, a.v[1]);
-    struct run_key *to = from == NULL ? NULL : run_key_for(r, a.v[2], USER_WRITE);
+    struct eval_key *from = eval_key(r, a.v[1]);
+    struct eval_key *to = from == NULL ? NULL : eval_key_for(r, a.v[2], USER_WRITE);
     bool replaces = a.count == 4 && resp_is(a.v[3], "replace");
 
     if (to == NULL) {
         return;
     }
     if (a.count > 3 && !replaces) {
-        run_refuse(r, "ERR syntax error: kvd has COPY source destination [REPLACE]");
+        eval_refuse(r, "ERR syntax error: kvd has COPY source destination [REPLACE]");
     } else if (from == to) {
-        run_refuse(r, "ERR source and destination objects are the same");
-    } else if (from->exists && run_key_type(r, from) == OBJECT_BLOOM) {
-        run_refuse(r, "ERR a filter cannot be copied");
+        eval_refuse(r, "ERR source and destination objects are the same");
+    } else if (from->exists && eval_key_type(r, from) == OBJECT_BLOOM) {
+        eval_refuse(r, "ERR a filter cannot be copied");
     } else if (from->exists && (replaces || !to->exists)) {
         duplicate(r, from, to);
         resp_int(r->out, 1);
@@ -253,17 +253,17 @@ void run_cmd_copy(struct run *r, struct resp_args a)
 
 /* ---- without a key ---- */
 
-void run_cmd_ok(struct run *r, struct resp_args a)
+void eval_cmd_ok(struct eval *r, struct resp_args a)
 {
     (void)a;
     resp_simple(r->out, "OK");
 }
 
 /* PING, ECHO */
-void run_cmd_ping(struct run *r, struct resp_args a)
+void eval_cmd_ping(struct eval *r, struct resp_args a)
 {
     if (a.count > 2) {
-        run_command_refuse_arity(a.v[0], r->out);
+        eval_command_refuse_arity(a.v[0], r->out);
     } else if (a.count == 2) {
         resp_bulk(r->out, a.v[1]);
     } else {
@@ -271,7 +271,7 @@ void run_cmd_ping(struct run *r, struct resp_args a)
     }
 }
 
-void run_cmd_time(struct run *r, struct resp_args a)
+void eval_cmd_time(struct eval *r, struct resp_args a)
 {
     int64_t ms = (int64_t)r->world->wall_ms(r->world->ctx);
     char room[RESP_NUMBER_BYTES];
@@ -283,19 +283,19 @@ void run_cmd_time(struct run *r, struct resp_args a)
 }
 
 /* The message leaves when the effects are applied. */
-void run_cmd_publish(struct run *r, struct resp_args a)
+void eval_cmd_publish(struct eval *r, struct resp_args a)
 {
     struct resp_out published = {.buf = &r->published};
 
-    if (a.v[1].len > RUN_CHANNEL_BYTES_MAX) {
+    if (a.v[1].len > EVAL_CHANNEL_BYTES_MAX) {
         resp_error(r->out, "ERR a channel's name has %d bytes at most",
-                   RUN_CHANNEL_BYTES_MAX);
+                   EVAL_CHANNEL_BYTES_MAX);
     } else if (!r->may_write) {
-        run_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
-    } else if (run_needs(r, USER_WRITE, a.v[1])) {
+        eval_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
+    } else if (eval_needs(r, USER_WRITE, a.v[1])) {
         resp_bulk(published, a.v[1]);
         resp_bulk(published, a.v[2]);
-        r->work += 10 * RUN_WORK_ROW + a.v[2].len;
+        r->work += 10 * EVAL_WORK_ROW + a.v[2].len;
         resp_int(r->out, r->world->listeners(r->world->ctx, a.v[1], &r->work));
     }
 }

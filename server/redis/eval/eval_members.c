@@ -7,14 +7,14 @@ enum {
     RANDOM_WORK_DRAW = 250, /* A member from anywhere, and its answer. */
 };
 
-static struct object *object_for(struct run *r, struct resp_args a,
-                                 struct run_key **out_key)
+static struct object *object_for(struct eval *r, struct resp_args a,
+                                 struct eval_key **out_key)
 {
-    return run_object(r, a.v[1], (enum object_type)(a.v[0].data[0] | 0x20), out_key);
+    return eval_object(r, a.v[1], (enum object_type)(a.v[0].data[0] | 0x20), out_key);
 }
 
 /* HLEN, SCARD, ZCARD */
-void run_cmd_card(struct run *r, struct resp_args a)
+void eval_cmd_card(struct eval *r, struct resp_args a)
 {
     const struct object *o = object_for(r, a, NULL);
 
@@ -24,7 +24,7 @@ void run_cmd_card(struct run *r, struct resp_args a)
 }
 
 /* HEXISTS, SISMEMBER, SMISMEMBER */
-void run_cmd_has(struct run *r, struct resp_args a)
+void eval_cmd_has(struct eval *r, struct resp_args a)
 {
     struct object *o = object_for(r, a, NULL);
 
@@ -37,9 +37,9 @@ void run_cmd_has(struct run *r, struct resp_args a)
 }
 
 /* HDEL, SREM, ZREM */
-void run_cmd_remove(struct run *r, struct resp_args a)
+void eval_cmd_remove(struct eval *r, struct resp_args a)
 {
-    struct run_key *k;
+    struct eval_key *k;
     struct object *o = object_for(r, a, &k);
     int64_t count = 0;
 
@@ -55,16 +55,16 @@ void run_cmd_remove(struct run *r, struct resp_args a)
         }
     }
     if (count > 0) {
-        run_object_changed(r, k);
+        eval_object_changed(r, k);
     }
     resp_int(r->out, count);
 }
 
-static bool cursor_read(struct run *r, struct kv_bytes arg)
+static bool cursor_read(struct eval *r, struct kv_bytes arg)
 {
     for (size_t i = 0; i < arg.len; i++) {
         if (arg.data[i] < '0' || arg.data[i] > '9') {
-            run_refuse(r, "ERR invalid cursor");
+            eval_refuse(r, "ERR invalid cursor");
             return false;
         }
     }
@@ -72,10 +72,10 @@ static bool cursor_read(struct run *r, struct kv_bytes arg)
 }
 
 /* HSCAN, SSCAN, ZSCAN: all in one step, as Redis does for small ones. */
-void run_cmd_members_scan(struct run *r, struct resp_args a)
+void eval_cmd_members_scan(struct eval *r, struct resp_args a)
 {
-    struct run_scan scan;
-    struct object *o = cursor_read(r, a.v[2]) && run_scan_options(a, 3, r->out, &scan)
+    struct eval_scan scan;
+    struct object *o = cursor_read(r, a.v[2]) && eval_scan_options(a, 3, r->out, &scan)
                            ? object_for(r, a, NULL)
                            : NULL;
     struct resp_out plain = {.buf = r->out.buf};
@@ -90,14 +90,14 @@ void run_cmd_members_scan(struct run *r, struct resp_args a)
     resp_str(r->out, "0");
     mark = buf_mark(&r->answers);
     for (uint32_t i = 0;
-         i < o->count && run_spend(r, scan.match.len * list[i]->named.name.len); i++) {
-        if (!run_glob(scan.match, list[i]->named.name)) {
+         i < o->count && eval_spend(r, scan.match.len * list[i]->named.name.len); i++) {
+        if (!eval_glob(scan.match, list[i]->named.name)) {
             continue;
         }
         resp_bulk(plain, list[i]->named.name);
         count += o->type == OBJECT_SET || scan.no_values ? 1 : 2;
         if (o->type == OBJECT_ZSET) {
-            run_score(r, plain, list[i]->score);
+            eval_score(r, plain, list[i]->score);
         } else if (o->type == OBJECT_HASH && !scan.no_values) {
             resp_bulk(plain, list[i]->value);
         }
@@ -113,7 +113,7 @@ struct draw {
     bool pops;
 };
 
-static bool draw_read(struct run *r, struct resp_args a, struct draw *d)
+static bool draw_read(struct eval *r, struct resp_args a, struct draw *d)
 {
     *d = (struct draw){.count = 1, .pops = resp_is(a.v[0], "spop")};
     d->with_values =
@@ -121,23 +121,23 @@ static bool draw_read(struct run *r, struct resp_args a, struct draw *d)
         ((resp_is(a.v[0], "hrandfield") && resp_is(a.v[3], "withvalues")) ||
          (resp_is(a.v[0], "zrandmember") && resp_is(a.v[3], "withscores")));
     if (a.count > 3 && !d->with_values) {
-        run_refuse(r, RUN_SYNTAX_ERROR);
+        eval_refuse(r, EVAL_SYNTAX_ERROR);
         return false;
     }
     if (a.count > 2 && d->pops && !resp_parse_int(a.v[2], &d->count)) {
         d->count = -1;
-    } else if (a.count > 2 && !run_int(r, a.v[2], &d->count)) {
+    } else if (a.count > 2 && !eval_int(r, a.v[2], &d->count)) {
         return false;
     }
     if (d->count < (d->pops ? 0 : -RANDOM_COUNT_MAX)) {
-        run_refuse(r, d->pops ? "ERR value is out of range, must be positive"
+        eval_refuse(r, d->pops ? "ERR value is out of range, must be positive"
                               : "ERR value is out of range");
         return false;
     }
     return true;
 }
 
-static void draw_answer(struct run *r, const struct object *o, const struct member *m,
+static void draw_answer(struct eval *r, const struct object *o, const struct member *m,
                         bool with_values)
 {
     if (with_values && r->out.is_3) {
@@ -147,14 +147,14 @@ static void draw_answer(struct run *r, const struct object *o, const struct memb
     if (with_values && o->type == OBJECT_HASH) {
         resp_bulk(r->out, m->value);
     } else if (with_values) {
-        run_score(r, r->out, m->score);
+        eval_score(r, r->out, m->score);
     }
 }
 
 /* HRANDFIELD, SRANDMEMBER, ZRANDMEMBER, SPOP */
-void run_cmd_random(struct run *r, struct resp_args a)
+void eval_cmd_random(struct eval *r, struct resp_args a)
 {
-    struct run_key *k;
+    struct eval_key *k;
     struct draw d;
     struct object *o = draw_read(r, a, &d) ? object_for(r, a, &k) : NULL;
     struct member **list = o == NULL ? NULL : object_list(o);
@@ -173,7 +173,7 @@ void run_cmd_random(struct run *r, struct resp_args a)
         resp_nil(r->out);
     }
     for (uint32_t at = 0;
-         count > 0 && run_spend(r, d.count < 0 ? RANDOM_WORK_DRAW : RUN_WORK_MEMBER);
+         count > 0 && eval_spend(r, d.count < 0 ? RANDOM_WORK_DRAW : EVAL_WORK_MEMBER);
          at++) {
         struct member *m =
             list[d.count < 0 || a.count == 2 ? prng_below(&r->prng, all) : at];
@@ -188,6 +188,6 @@ void run_cmd_random(struct run *r, struct resp_args a)
         }
     }
     if (o->count < all) {
-        run_object_changed(r, k);
+        eval_object_changed(r, k);
     }
 }

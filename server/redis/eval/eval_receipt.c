@@ -26,7 +26,7 @@ struct receipt {
 };
 
 /* One whose time is over counts as none: an entry that deletes it may be on its way. */
-static bool receipt_read(const struct run *r, const struct run_key *k,
+static bool receipt_read(const struct eval *r, const struct eval_key *k,
                          struct receipt *out)
 {
     struct fields f = fields_of(k->row.value);
@@ -40,25 +40,25 @@ static bool receipt_read(const struct run *r, const struct run_key *k,
            out->until_ms >= r->world->gone_ms;
 }
 
-static void receipt_write(struct run *r, struct run_key *k, struct receipt rec)
+static void receipt_write(struct eval *r, struct eval_key *k, struct receipt rec)
 {
     uint8_t *value, *p;
 
-    rec.answers.len = rec.answers.len > RUN_KEPT_BYTES_MAX ? 0 : rec.answers.len;
-    value = run_alloc(r, RECEIPT_HEAD_BYTES + rec.answers.len);
+    rec.answers.len = rec.answers.len > EVAL_KEPT_BYTES_MAX ? 0 : rec.answers.len;
+    value = eval_alloc(r, RECEIPT_HEAD_BYTES + rec.answers.len);
     if (value != NULL) {
         p = fields_put_u64(fields_put_u8(value, RECEIPT_VERSION_RUN), rec.until_ms);
         p = fields_put_u32(fields_put_u64(p, rec.number), rec.count);
         p = fields_put_bytes(p, rec.answers);
-        run_key_put(r, k, kv_bytes(value, (size_t)(p - value)));
+        eval_key_put(r, k, kv_bytes(value, (size_t)(p - value)));
     }
 }
 
-static void receipt_answer(struct run *r, const struct receipt *rec)
+static void receipt_answer(struct eval *r, const struct receipt *rec)
 {
     buf_append_bytes(&r->answers, rec->answers);
     for (uint32_t i = 0; rec->answers.len == 0 && i < rec->count; i++) {
-        run_refuse(r,
+        eval_refuse(r,
                    "UNKNOWN it was done, but its answer was too long to be kept; read "
                    "the keys");
     }
@@ -66,18 +66,18 @@ static void receipt_answer(struct run *r, const struct receipt *rec)
 
 /* ---- lanes ---- */
 
-static struct run_key *lane_row(struct run *r)
+static struct eval_key *lane_row(struct eval *r)
 {
     uint8_t key[RECEIPT_KEY_HEAD_BYTES + 8] = {0xff, 0xff, 'l'};
 
     kv_put_u64be(key + RECEIPT_KEY_HEAD_BYTES, r->world->lane);
-    return run_row(r, ROW_RECEIPT, kv_bytes(key, sizeof key));
+    return eval_row(r, ROW_RECEIPT, kv_bytes(key, sizeof key));
 }
 
-bool run_receipt_repeat(struct run *r, uint32_t *out_count)
+bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 {
-    const struct run_world *w = r->world;
-    const struct run_key *k = w->lane == 0 ? NULL : lane_row(r);
+    const struct eval_world *w = r->world;
+    const struct eval_key *k = w->lane == 0 ? NULL : lane_row(r);
     struct receipt rec;
     bool is_there;
 
@@ -98,10 +98,10 @@ bool run_receipt_repeat(struct run *r, uint32_t *out_count)
     return r->error != 0;
 }
 
-void run_receipt_keep(struct run *r, uint32_t count)
+void eval_receipt_keep(struct eval *r, uint32_t count)
 {
-    const struct run_world *w = r->world;
-    struct run_key *k = w->lane == 0 || r->error != 0 ? NULL : lane_row(r);
+    const struct eval_world *w = r->world;
+    struct eval_key *k = w->lane == 0 || r->error != 0 ? NULL : lane_row(r);
     struct receipt rec = {.until_ms = KV_MAX(w->now_ms, w->stamp_ms) + w->retention_ms,
                           .number = w->seq,
                           .count = count,
@@ -119,10 +119,10 @@ void run_receipt_keep(struct run *r, uint32_t count)
 
 /* ---- KVD ---- */
 
-static uint64_t hash_of(const struct run *r, struct resp_args a)
+static uint64_t hash_of(const struct eval *r, struct resp_args a)
 {
     uint64_t hash = (uint64_t)r->head.db << 1 | r->out.is_3;
-    const struct run_command *c = run_command_find(a.v[0]);
+    const struct eval_command *c = eval_command_find(a.v[0]);
 
     if (r->world->is_judged) { /* Nobody is told what another was answered. */
         hash = kv_hash64_seed(r->world->user.data, r->world->user.len, hash);
@@ -136,7 +136,7 @@ static uint64_t hash_of(const struct run *r, struct resp_args a)
 }
 
 /* KVD ONCE name command... */
-static void once(struct run *r, struct kv_bytes name, struct resp_args a)
+static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
 {
     uint8_t key[RECEIPT_KEY_HEAD_BYTES + KV_IDEM_BYTES_MAX] = {
         (uint8_t)(r->head.slot >> 8), (uint8_t)r->head.slot, RECEIPT_ONCE};
@@ -146,7 +146,7 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
     size_t mark = buf_mark(&r->answers);
     uint32_t changes = r->changes;
     struct receipt old;
-    struct run_key *k;
+    struct eval_key *k;
 
     if (name.len == 0 || name.len > KV_IDEM_BYTES_MAX || resp_is(a.v[0], "kvd")) {
         resp_error(r->out, "ERR KVD ONCE takes a name of 1 to %d bytes, and a command",
@@ -156,12 +156,12 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
     if (r->world->is_judged &&
         (user_actions_within(r->world->permissions, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
          (USER_WRITE | USER_DELETE)) == 0) {
-        run_audit_denied(r, kv_bytes(NULL, 0));
-        run_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
+        eval_audit_denied(r, kv_bytes(NULL, 0));
+        eval_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
         return;
     }
     (void)fields_put_bytes(key + RECEIPT_KEY_HEAD_BYTES, name);
-    k = run_row(r, ROW_RECEIPT, kv_bytes(key, RECEIPT_KEY_HEAD_BYTES + name.len));
+    k = eval_row(r, ROW_RECEIPT, kv_bytes(key, RECEIPT_KEY_HEAD_BYTES + name.len));
     if (k == NULL) {
         return;
     }
@@ -170,31 +170,31 @@ static void once(struct run *r, struct kv_bytes name, struct resp_args a)
             receipt_answer(r, &old);
             r->audit.is_applied = true;
         } else {
-            run_refuse(r, "ERR this name was used for another command, or in another "
+            eval_refuse(r, "ERR this name was used for another command, or in another "
                           "protocol; nothing was changed");
         }
         return;
     }
-    run_call(r, a);
+    eval_call(r, a);
     rec.answers = kv_bytes(r->answers.data + mark, r->answers.len - mark);
-    if (!run_is_over(r) && rec.answers.len > 0 &&
+    if (!eval_is_over(r) && rec.answers.len > 0 &&
         (rec.answers.data[0] != '-' || r->changes != changes)) {
         receipt_write(r, k, rec);
     }
 }
 
-void run_cmd_kvd(struct run *r, struct resp_args a)
+void eval_cmd_kvd(struct eval *r, struct resp_args a)
 {
-    const struct run_key *k;
+    const struct eval_key *k;
 
     if (resp_is(a.v[1], "rev") && a.count == 3) {
-        k = run_key(r, a.v[2]);
+        k = eval_key(r, a.v[2]);
         if (k != NULL) {
             resp_int(r->out, (int64_t)k->row.rev);
         }
     } else if (resp_is(a.v[1], "once") && a.count > 3 && r->may_write) {
         once(r, a.v[2], (struct resp_args){a.v + 3, a.count - 3});
     } else {
-        run_refuse(r, "ERR here KVD takes REV key, or ONCE name command...");
+        eval_refuse(r, "ERR here KVD takes REV key, or ONCE name command...");
     }
 }

@@ -11,10 +11,10 @@ static bool set_add(struct object *o, struct kv_bytes name)
     return true;
 }
 
-void run_cmd_sadd(struct run *r, struct resp_args a)
+void eval_cmd_sadd(struct eval *r, struct resp_args a)
 {
-    struct run_key *k;
-    struct object *o = run_object(r, a.v[1], OBJECT_SET, &k);
+    struct eval_key *k;
+    struct object *o = eval_object(r, a.v[1], OBJECT_SET, &k);
     int64_t added = 0;
 
     if (o == NULL) {
@@ -24,15 +24,15 @@ void run_cmd_sadd(struct run *r, struct resp_args a)
         added += set_add(o, a.v[i]);
     }
     if (added > 0) {
-        run_object_changed(r, k);
+        eval_object_changed(r, k);
     }
     resp_int(r->out, added);
 }
 
-void run_cmd_smove(struct run *r, struct resp_args a)
+void eval_cmd_smove(struct eval *r, struct resp_args a)
 {
-    struct run_key *from_key, *to_key;
-    struct object *from = run_object(r, a.v[1], OBJECT_SET, &from_key), *to;
+    struct eval_key *from_key, *to_key;
+    struct object *from = eval_object(r, a.v[1], OBJECT_SET, &from_key), *to;
     struct member *m;
 
     if (from == NULL) {
@@ -42,16 +42,16 @@ void run_cmd_smove(struct run *r, struct resp_args a)
         resp_int(r->out, 0);
         return;
     }
-    to = run_object(r, a.v[2], OBJECT_SET, &to_key);
+    to = eval_object(r, a.v[2], OBJECT_SET, &to_key);
     if (to == NULL) {
         return;
     }
     m = object_find(from, a.v[3]);
     if (m != NULL && from != to) {
         object_remove(from, m);
-        run_object_changed(r, from_key);
+        eval_object_changed(r, from_key);
         (void)set_add(to, a.v[3]);
-        run_object_changed(r, to_key);
+        eval_object_changed(r, to_key);
     }
     resp_int(r->out, m != NULL);
 }
@@ -73,18 +73,18 @@ static void combine(struct object *result, struct object *other, char how)
 }
 
 /* SMEMBERS; SUNION, SINTER, SDIFF, and these with STORE */
-void run_cmd_sets(struct run *r, struct resp_args a)
+void eval_cmd_sets(struct eval *r, struct resp_args a)
 {
-    uint32_t first = (run_command_find(a.v[0])->flags & CMD_W) != 0 ? 2 : 1;
-    struct object *result = a.count == 2 ? run_object(r, a.v[1], OBJECT_SET, NULL)
-                                         : run_object_new(r, OBJECT_SET);
+    uint32_t first = (eval_command_find(a.v[0])->flags & CMD_W) != 0 ? 2 : 1;
+    struct object *result = a.count == 2 ? eval_object(r, a.v[1], OBJECT_SET, NULL)
+                                         : eval_object_new(r, OBJECT_SET);
     struct member **list;
-    struct run_key *k;
+    struct eval_key *k;
 
     for (uint32_t i = first; result != NULL && a.count > 2 && i < a.count; i++) {
-        struct object *other = run_object(r, a.v[i], OBJECT_SET, NULL);
+        struct object *other = eval_object(r, a.v[i], OBJECT_SET, NULL);
 
-        if (other == NULL || !run_spend(r, 0)) {
+        if (other == NULL || !eval_spend(r, 0)) {
             return;
         }
         combine(result, other, (char)(i == first ? 'u' : a.v[0].data[1] | 0x20));
@@ -94,9 +94,9 @@ void run_cmd_sets(struct run *r, struct resp_args a)
     }
     if (first == 2) {
         resp_int(r->out, result->count);
-        k = run_key_blind(r, a.v[1]);
+        k = eval_key_blind(r, a.v[1]);
         if (k != NULL) {
-            run_object_store(r, k, result);
+            eval_object_store(r, k, result);
         }
         return;
     }

@@ -10,34 +10,34 @@ enum {
     FLOAT_BYTES = 400, /* Any double, written without an exponent. */
 };
 
-static struct kv_bytes string_of(const struct run_key *k)
+static struct kv_bytes string_of(const struct eval_key *k)
 {
     return object_string(k->row.value);
 }
 
 /* Leaves its time as it is. */
-static void string_put(struct run *r, struct run_key *k, struct kv_bytes text)
+static void string_put(struct eval *r, struct eval_key *k, struct kv_bytes text)
 {
     uint8_t *value;
 
     if (!object_has_magic(text)) {
-        run_key_put(r, k, text);
+        eval_key_put(r, k, text);
         return;
     }
-    value = run_alloc(r, OBJECT_HEAD_BYTES + text.len);
+    value = eval_alloc(r, OBJECT_HEAD_BYTES + text.len);
     if (value != NULL) {
         (void)fields_put_bytes(object_head(value, OBJECT_STRING), text);
-        run_key_put(r, k, kv_bytes(value, OBJECT_HEAD_BYTES + text.len));
+        eval_key_put(r, k, kv_bytes(value, OBJECT_HEAD_BYTES + text.len));
     }
 }
 
-static void string_replace(struct run *r, struct run_key *k, struct kv_bytes text)
+static void string_replace(struct eval *r, struct eval_key *k, struct kv_bytes text)
 {
     k->row.until_ms = 0;
     string_put(r, k, text);
 }
 
-static void answer(struct run *r, const struct run_key *k)
+static void answer(struct eval *r, const struct eval_key *k)
 {
     if (k->exists) {
         resp_bulk(r->out, string_of(k));
@@ -48,22 +48,22 @@ static void answer(struct run *r, const struct run_key *k)
 
 /* ---- reading ---- */
 
-void run_cmd_get(struct run *r, struct resp_args a)
+void eval_cmd_get(struct eval *r, struct resp_args a)
 {
-    const struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+    const struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
 
     if (k != NULL) {
         answer(r, k);
     }
 }
 
-void run_cmd_mget(struct run *r, struct resp_args a)
+void eval_cmd_mget(struct eval *r, struct resp_args a)
 {
     resp_list(r->out, RESP_ARRAY, a.count - 1);
-    for (uint32_t i = 1; i < a.count && r->answers.error == 0 && run_spend(r, 0); i++) {
-        const struct run_key *k = run_key(r, a.v[i]);
+    for (uint32_t i = 1; i < a.count && r->answers.error == 0 && eval_spend(r, 0); i++) {
+        const struct eval_key *k = eval_key(r, a.v[i]);
 
-        if (k != NULL && run_key_type(r, k) == OBJECT_STRING) {
+        if (k != NULL && eval_key_type(r, k) == OBJECT_STRING) {
             answer(r, k);
         } else {
             resp_nil(r->out);
@@ -71,25 +71,25 @@ void run_cmd_mget(struct run *r, struct resp_args a)
     }
 }
 
-void run_cmd_strlen(struct run *r, struct resp_args a)
+void eval_cmd_strlen(struct eval *r, struct resp_args a)
 {
-    const struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+    const struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
 
     if (k != NULL) {
         resp_int(r->out, (int64_t)string_of(k).len);
     }
 }
 
-void run_cmd_getrange(struct run *r, struct resp_args a)
+void eval_cmd_getrange(struct eval *r, struct resp_args a)
 {
-    const struct run_key *k;
+    const struct eval_key *k;
     int64_t first, last, len;
     bool is_empty;
 
-    if (!run_int(r, a.v[2], &first) || !run_int(r, a.v[3], &last)) {
+    if (!eval_int(r, a.v[2], &first) || !eval_int(r, a.v[3], &last)) {
         return;
     }
-    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    k = eval_key_of(r, a.v[1], OBJECT_STRING);
     if (k == NULL) {
         return;
     }
@@ -111,29 +111,29 @@ struct set_options {
     int64_t until_ms;
 };
 
-static bool time_option(struct kv_bytes word, struct run_time *out)
+static bool time_option(struct kv_bytes word, struct eval_time *out)
 {
-    *out = (struct run_time){
+    *out = (struct eval_time){
         .unit_ms = resp_is(word, "ex") || resp_is(word, "exat") ? 1000 : 1,
         .is_absolute = resp_is(word, "exat") || resp_is(word, "pxat")};
     return out->unit_ms == 1000 || out->is_absolute || resp_is(word, "px");
 }
 
 /* A time that must be above 0. */
-static bool time_read(struct run *r, struct kv_bytes command, struct kv_bytes arg,
-                      struct run_time time, int64_t *out_until_ms)
+static bool time_read(struct eval *r, struct kv_bytes command, struct kv_bytes arg,
+                      struct eval_time time, int64_t *out_until_ms)
 {
     int64_t number;
 
-    return run_int(r, arg, &number) &&
-           run_until(r, command, number > 0 ? number : INT64_MAX, time, out_until_ms);
+    return eval_int(r, arg, &number) &&
+           eval_until(r, command, number > 0 ? number : INT64_MAX, time, out_until_ms);
 }
 
 /* Of SET, from 3 on, or of GETEX, from 2 on. */
-static bool options_read(struct run *r, struct resp_args a, uint32_t first,
+static bool options_read(struct eval *r, struct resp_args a, uint32_t first,
                          struct set_options *o)
 {
-    struct run_time time = {0}, next;
+    struct eval_time time = {0}, next;
     struct kv_bytes when = {0};
     bool is_set = first == 3, ok = true;
 
@@ -162,18 +162,18 @@ static bool options_read(struct run *r, struct resp_args a, uint32_t first,
     }
     if (!ok || o->nx + o->xx + o->has_ifeq > 1 ||
         o->has_time + o->keep + o->persist > 1) {
-        run_refuse(r, RUN_SYNTAX_ERROR);
+        eval_refuse(r, EVAL_SYNTAX_ERROR);
         return false;
     }
     return !o->has_time || time_read(r, a.v[0], when, time, &o->until_ms);
 }
 
-static void set(struct run *r, struct kv_bytes name, struct kv_bytes value,
+static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
                 const struct set_options *o)
 {
-    struct run_key *k = o->get || o->has_ifeq       ? run_key_of(r, name, OBJECT_STRING)
-                        : o->nx || o->xx || o->keep ? run_key_for(r, name, USER_WRITE)
-                                                    : run_key_blind(r, name);
+    struct eval_key *k = o->get || o->has_ifeq       ? eval_key_of(r, name, OBJECT_STRING)
+                        : o->nx || o->xx || o->keep ? eval_key_for(r, name, USER_WRITE)
+                                                    : eval_key_blind(r, name);
     bool holds;
 
     if (k == NULL) {
@@ -192,12 +192,12 @@ static void set(struct run *r, struct kv_bytes name, struct kv_bytes value,
         k->row.until_ms = o->keep ? k->row.until_ms : 0;
         string_put(r, k, value);
         if (o->has_time) {
-            run_key_ends(r, k, o->until_ms);
+            eval_key_ends(r, k, o->until_ms);
         }
     }
 }
 
-void run_cmd_set(struct run *r, struct resp_args a)
+void eval_cmd_set(struct eval *r, struct resp_args a)
 {
     struct set_options o;
 
@@ -206,9 +206,9 @@ void run_cmd_set(struct run *r, struct resp_args a)
     }
 }
 
-void run_cmd_setex(struct run *r, struct resp_args a)
+void eval_cmd_setex(struct eval *r, struct resp_args a)
 {
-    struct run_time time = {.unit_ms = resp_is(a.v[0], "setex") ? 1000 : 1};
+    struct eval_time time = {.unit_ms = resp_is(a.v[0], "setex") ? 1000 : 1};
     struct set_options o = {.has_time = true};
 
     if (time_read(r, a.v[0], a.v[2], time, &o.until_ms)) {
@@ -216,30 +216,30 @@ void run_cmd_setex(struct run *r, struct resp_args a)
     }
 }
 
-void run_cmd_getset(struct run *r, struct resp_args a)
+void eval_cmd_getset(struct eval *r, struct resp_args a)
 {
     set(r, a.v[1], a.v[2], &(struct set_options){.get = true});
 }
 
 /* MSET, MSETNX, SETNX */
-void run_cmd_mset(struct run *r, struct resp_args a)
+void eval_cmd_mset(struct eval *r, struct resp_args a)
 {
     bool is_nx = !resp_is(a.v[0], "mset");
-    struct run_key *k;
+    struct eval_key *k;
 
     if (a.count % 2 == 0) {
-        run_command_refuse_arity(a.v[0], r->out);
+        eval_command_refuse_arity(a.v[0], r->out);
         return;
     }
     for (uint32_t i = 1; is_nx && i < a.count; i += 2) {
-        k = run_spend(r, 0) ? run_key_for(r, a.v[i], USER_WRITE) : NULL;
+        k = eval_spend(r, 0) ? eval_key_for(r, a.v[i], USER_WRITE) : NULL;
         if (k == NULL || k->exists) {
             resp_int(r->out, 0);
             return;
         }
     }
-    for (uint32_t i = 1; i < a.count && run_spend(r, 0); i += 2) {
-        k = run_key_blind(r, a.v[i]);
+    for (uint32_t i = 1; i < a.count && eval_spend(r, 0); i += 2) {
+        k = eval_key_blind(r, a.v[i]);
         if (k != NULL) {
             string_replace(r, k, a.v[i + 1]);
         }
@@ -247,80 +247,80 @@ void run_cmd_mset(struct run *r, struct resp_args a)
     buf_append_bytes(&r->answers, kv_bytes_str(is_nx ? ":1\r\n" : "+OK\r\n"));
 }
 
-void run_cmd_getex(struct run *r, struct resp_args a)
+void eval_cmd_getex(struct eval *r, struct resp_args a)
 {
     struct set_options o;
-    struct run_key *k =
-        options_read(r, a, 2, &o) ? run_key_of(r, a.v[1], OBJECT_STRING) : NULL;
+    struct eval_key *k =
+        options_read(r, a, 2, &o) ? eval_key_of(r, a.v[1], OBJECT_STRING) : NULL;
 
     if (k == NULL) {
         return;
     }
     answer(r, k);
     if (k->exists && o.has_time) {
-        run_key_ends(r, k, o.until_ms);
+        eval_key_ends(r, k, o.until_ms);
     } else if (o.persist && k->row.until_ms != 0) {
         k->row.until_ms = 0;
-        run_key_changed(r, k);
+        eval_key_changed(r, k);
     }
 }
 
-void run_cmd_getdel(struct run *r, struct resp_args a)
+void eval_cmd_getdel(struct eval *r, struct resp_args a)
 {
-    struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+    struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
 
     if (k != NULL) {
         answer(r, k);
         if (k->exists) {
-            run_key_del(r, k);
+            eval_key_del(r, k);
         }
     }
 }
 
 /* DELEX key [IFEQ|IFNE value], DELIFEQ key value */
-void run_cmd_delex(struct run *r, struct resp_args a)
+void eval_cmd_delex(struct eval *r, struct resp_args a)
 {
     bool wants_other = a.count == 4 && resp_is(a.v[2], "ifne");
-    struct run_key *k;
+    struct eval_key *k;
     bool holds;
 
     if (a.count == 2) {
-        run_cmd_del(r, a);
+        eval_cmd_del(r, a);
         return;
     }
     if (resp_is(a.v[0], "delex") && !wants_other &&
         (a.count != 4 || !resp_is(a.v[2], "ifeq"))) {
-        run_refuse(r, RUN_SYNTAX_ERROR);
+        eval_refuse(r, EVAL_SYNTAX_ERROR);
         return;
     }
-    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    k = eval_key_of(r, a.v[1], OBJECT_STRING);
     if (k == NULL) {
         return;
     }
     holds = k->exists && kv_bytes_equal(string_of(k), a.v[a.count - 1]) != wants_other;
     if (holds) {
-        run_key_del(r, k);
+        eval_key_del(r, k);
     }
     resp_int(r->out, holds);
 }
 
 /* ---- parts of a string ---- */
 
-static void overwrite(struct run *r, struct run_key *k, uint64_t at,
+static void overwrite(struct eval *r, struct eval_key *k, uint64_t at,
                       struct kv_bytes text)
 {
     size_t len = string_of(k).len;
     uint8_t *room;
 
     if (at + text.len > KV_VALUE_BYTES_MAX) {
-        run_fail_too_large(r);
+        eval_fail_too_large(r);
         return;
     }
     if (len != k->row.value.len) {
-        run_key_put(r, k, string_of(k));
+        eval_key_put(r, k, string_of(k));
     }
     len = KV_MAX(len, at + text.len);
-    room = run_key_room(r, k, len);
+    room = eval_key_room(r, k, len);
     if (room != NULL) {
         (void)fields_put_bytes(room + at, text);
         if (object_has_magic(k->row.value)) {
@@ -331,28 +331,28 @@ static void overwrite(struct run *r, struct run_key *k, uint64_t at,
     }
 }
 
-void run_cmd_append(struct run *r, struct resp_args a)
+void eval_cmd_append(struct eval *r, struct resp_args a)
 {
-    struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+    struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
 
     if (k != NULL) {
         overwrite(r, k, string_of(k).len, a.v[2]);
     }
 }
 
-void run_cmd_setrange(struct run *r, struct resp_args a)
+void eval_cmd_setrange(struct eval *r, struct resp_args a)
 {
-    struct run_key *k;
+    struct eval_key *k;
     int64_t at;
 
-    if (!run_int(r, a.v[2], &at)) {
+    if (!eval_int(r, a.v[2], &at)) {
         return;
     }
     if (at < 0) {
-        run_refuse(r, "ERR offset is out of range");
+        eval_refuse(r, "ERR offset is out of range");
         return;
     }
-    k = run_key_of(r, a.v[1], OBJECT_STRING);
+    k = eval_key_of(r, a.v[1], OBJECT_STRING);
     if (k != NULL && a.v[3].len == 0) {
         resp_int(r->out, (int64_t)string_of(k).len);
     } else if (k != NULL) {
@@ -362,15 +362,15 @@ void run_cmd_setrange(struct run *r, struct resp_args a)
 
 /* ---- numbers ---- */
 
-bool run_add_int(struct run *r, int64_t a, int64_t b, struct kv_bytes *out)
+bool eval_add_int(struct eval *r, int64_t a, int64_t b, struct kv_bytes *out)
 {
-    char *room = run_alloc(r, RESP_NUMBER_BYTES);
+    char *room = eval_alloc(r, RESP_NUMBER_BYTES);
 
     if (room == NULL) {
         return false;
     }
     if (__builtin_add_overflow(a, b, &a)) {
-        run_refuse(r, "ERR increment or decrement would overflow");
+        eval_refuse(r, "ERR increment or decrement would overflow");
         return false;
     }
     *out = resp_print_int(a, room);
@@ -387,10 +387,10 @@ static long double float_of(struct kv_bytes text)
 }
 
 /* Adds with more digits than it prints, so that 0.1 and 0.2 make 0.3. */
-bool run_add_float(struct run *r, struct kv_bytes a, struct kv_bytes b,
+bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
                    struct kv_bytes *out)
 {
-    char *room = run_alloc(r, FLOAT_BYTES);
+    char *room = eval_alloc(r, FLOAT_BYTES);
     long double sum;
     double valid;
     size_t len;
@@ -399,12 +399,12 @@ bool run_add_float(struct run *r, struct kv_bytes a, struct kv_bytes b,
         return false;
     }
     if (!resp_parse_double(a, &valid) || !resp_parse_double(b, &valid)) {
-        run_refuse(r, RUN_NOT_A_FLOAT);
+        eval_refuse(r, EVAL_NOT_A_FLOAT);
         return false;
     }
     sum = float_of(a) + float_of(b);
     if (!isfinite((double)sum)) {
-        run_refuse(r, "ERR increment would produce NaN or Infinity");
+        eval_refuse(r, "ERR increment would produce NaN or Infinity");
         return false;
     }
     len = (size_t)snprintf(room, FLOAT_BYTES, "%.17Lf", sum);
@@ -417,36 +417,36 @@ bool run_add_float(struct run *r, struct kv_bytes a, struct kv_bytes b,
 }
 
 /* INCR, INCRBY, DECR, DECRBY */
-void run_cmd_incr(struct run *r, struct resp_args a)
+void eval_cmd_incr(struct eval *r, struct resp_args a)
 {
     bool is_down = (a.v[0].data[0] | 0x20) == 'd';
     int64_t delta = 1, number = 0;
     struct kv_bytes sum;
-    struct run_key *k;
+    struct eval_key *k;
 
-    if (a.count == 3 && !run_int(r, a.v[2], &delta)) {
+    if (a.count == 3 && !eval_int(r, a.v[2], &delta)) {
         return;
     }
     if (is_down && delta == INT64_MIN) {
-        run_refuse(r, "ERR decrement would overflow");
+        eval_refuse(r, "ERR decrement would overflow");
         return;
     }
-    k = run_key_of(r, a.v[1], OBJECT_STRING);
-    if (k != NULL && (!k->exists || run_int(r, string_of(k), &number)) &&
-        run_add_int(r, number, is_down ? -delta : delta, &sum)) {
+    k = eval_key_of(r, a.v[1], OBJECT_STRING);
+    if (k != NULL && (!k->exists || eval_int(r, string_of(k), &number)) &&
+        eval_add_int(r, number, is_down ? -delta : delta, &sum)) {
         k->row.until_ms = KV_BUG(*r->world, K118) ? 0 : k->row.until_ms;
         string_put(r, k, sum);
         resp_line(r->out, ':', sum);
     }
 }
 
-void run_cmd_incrbyfloat(struct run *r, struct resp_args a)
+void eval_cmd_incrbyfloat(struct eval *r, struct resp_args a)
 {
-    struct run_key *k = run_key_of(r, a.v[1], OBJECT_STRING);
+    struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
     struct kv_bytes sum;
 
     if (k != NULL &&
-        run_add_float(r, k->exists ? string_of(k) : kv_bytes_str("0"), a.v[2], &sum)) {
+        eval_add_float(r, k->exists ? string_of(k) : kv_bytes_str("0"), a.v[2], &sum)) {
         string_put(r, k, sum);
         resp_bulk(r->out, sum);
     }

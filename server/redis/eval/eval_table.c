@@ -10,12 +10,12 @@ enum {
     QUOTED_BYTES_MAX = 128, /* Of what an error repeats. */
 };
 
-#define run_cmd_none NULL
+#define eval_cmd_none NULL
 
-const struct run_command run_commands[] = {
+const struct eval_command run_commands[] = {
 #define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, in_frontend) \
-    {name, family, arity, first, last, step, flags, run_cmd_##in_run},
-    RUN_COMMANDS(COMMAND_ROW)
+    {name, family, arity, first, last, step, flags, eval_cmd_##in_run},
+    EVAL_COMMANDS(COMMAND_ROW)
 #undef COMMAND_ROW
 };
 
@@ -35,7 +35,7 @@ static int name_compare(struct kv_bytes name, const char *ours)
     return ours[name.len] == '\0' ? 0 : -1;
 }
 
-const struct run_command *run_command_find(struct kv_bytes name)
+const struct eval_command *eval_command_find(struct kv_bytes name)
 {
     uint32_t begin = 0, end = name.len > NAME_BYTES_MAX ? 0 : run_commands_count;
 
@@ -52,11 +52,11 @@ const struct run_command *run_command_find(struct kv_bytes name)
     return NULL;
 }
 
-const struct run_command *run_command_again(const struct run_command **io_last,
+const struct eval_command *eval_command_again(const struct eval_command **io_last,
                                             struct kv_bytes name)
 {
     if (*io_last == NULL || name_compare(name, (*io_last)->name) != 0) {
-        *io_last = run_command_find(name);
+        *io_last = eval_command_find(name);
     }
     return *io_last;
 }
@@ -79,29 +79,29 @@ static void refuse_unknown(struct resp_args a, struct resp_out out)
                quoted_len(a.v[0]), (const char *)a.v[0].data, first);
 }
 
-void run_command_refuse_arity(struct kv_bytes name, struct resp_out out)
+void eval_command_refuse_arity(struct kv_bytes name, struct resp_out out)
 {
     resp_error(out, "ERR wrong number of arguments for '%s' command",
-               run_command_find(name)->name);
+               eval_command_find(name)->name);
 }
 
-const struct run_command *run_command_check(const struct run_command *c,
+const struct eval_command *eval_command_check(const struct eval_command *c,
                                             struct resp_args a, struct resp_out out)
 {
     if (c == NULL || (c->flags & CMD_OURS) != 0) {
         refuse_unknown(a, out);
         return NULL;
     }
-    if (!run_arity_fits(c, a)) {
-        run_command_refuse_arity(a.v[0], out);
+    if (!eval_arity_fits(c, a)) {
+        eval_command_refuse_arity(a.v[0], out);
         return NULL;
     }
     return c;
 }
 
-const struct run_command *run_command_unwrap(struct resp_args *io)
+const struct eval_command *eval_command_unwrap(struct resp_args *io)
 {
-    const struct run_command *c;
+    const struct eval_command *c;
 
     if (io->count > 4 && resp_is(io->v[0], "kvd") && resp_is(io->v[1], "fence")) {
         *io = (struct resp_args){io->v + 4, io->count - 4};
@@ -109,8 +109,8 @@ const struct run_command *run_command_unwrap(struct resp_args *io)
     if (io->count > 3 && resp_is(io->v[0], "kvd") && resp_is(io->v[1], "once")) {
         *io = (struct resp_args){io->v + 3, io->count - 3};
     }
-    c = io->count > 0 ? run_command_find(io->v[0]) : NULL;
-    return c != NULL && run_arity_fits(c, *io) ? c : NULL;
+    c = io->count > 0 ? eval_command_find(io->v[0]) : NULL;
+    return c != NULL && eval_arity_fits(c, *io) ? c : NULL;
 }
 
 /* Returns the position after the keys that argument 2 counts, or 0 if that count is
@@ -124,24 +124,24 @@ static uint32_t counted_keys_end(struct resp_args a)
                : 0;
 }
 
-struct run_keys run_command_keys(const struct run_command *c, struct resp_args a)
+struct eval_keys eval_command_keys(const struct eval_command *c, struct resp_args a)
 {
-    struct run_keys keys = {.step = 1};
+    struct eval_keys keys = {.step = 1};
     uint32_t offset = a.count;
 
     if ((c->flags & CMD_WRAPS) != 0) {
-        c = run_command_unwrap(&a);
+        c = eval_command_unwrap(&a);
     }
     offset -= a.count;
     if (c == NULL) {
         return keys;
     }
     if ((c->flags & CMD_WRAPS) != 0 && a.count == 3 && resp_is(a.v[1], "rev")) {
-        keys = (struct run_keys){.first = 2, .end = 3, .step = 1};
+        keys = (struct eval_keys){.first = 2, .end = 3, .step = 1};
     } else if ((c->flags & CMD_SCRIPT) != 0 && counted_keys_end(a) != 0) {
-        keys = (struct run_keys){.first = 3, .end = counted_keys_end(a), .step = 1};
+        keys = (struct eval_keys){.first = 3, .end = counted_keys_end(a), .step = 1};
     } else if ((c->flags & CMD_SOURCES) != 0 && counted_keys_end(a) != 0) {
-        keys = (struct run_keys){
+        keys = (struct eval_keys){
             .first = 1, .end = counted_keys_end(a), .step = 1, .skip = offset + 2};
     } else if (c->key_first != 0 && (uint32_t)c->key_first < a.count) {
         keys.first = (uint32_t)c->key_first;

@@ -34,10 +34,10 @@ enum {
  *
  * Ascending by name. Arity and keys count as in COMMAND: the name is 0, a negative
  * arity is the least, a negative key counts from the end. The last two are functions of
- * server/redis/eval/ (run_cmd_...) and of server/redis/ (redis_cmd_...); `none`: MULTI and
+ * server/redis/eval/ (eval_cmd_...) and of server/redis/ (redis_cmd_...); `none`: MULTI and
  * scripts refuse it, `keyed`: it becomes a run. */
 /* clang-format off */
-#define RUN_COMMANDS(X) \
+#define EVAL_COMMANDS(X) \
     X("acl", -2, 0, 0, 0, 0, "server", none, acl) \
     X("append", 3, CMD_W, 1, 1, 1, "string", append, keyed) \
     X("asking", 1, 0, 0, 0, 0, "cluster", ok, ok) \
@@ -210,33 +210,33 @@ enum {
     X("zunionstore", -4, CMD_W|CMD_SOURCES, 1, 1, 1, "sorted-set", zstore, keyed)
 /* clang-format on */
 
-struct run;
+struct eval;
 
-struct run_command {
+struct eval_command {
     const char *name;
     const char *family;
     int8_t arity, key_first, key_last, key_step;
     uint16_t flags;
-    void (*carry_out)(struct run *r, struct resp_args a); /* NULL: not in a run. */
+    void (*carry_out)(struct eval *r, struct resp_args a); /* NULL: not in a run. */
 };
 
-extern const struct run_command run_commands[];
+extern const struct eval_command run_commands[];
 extern const uint32_t run_commands_count;
 
 /* In any case; NULL: there is none. */
-const struct run_command *run_command_find(struct kv_bytes name);
+const struct eval_command *eval_command_find(struct kv_bytes name);
 /* The same, with a look at the last one first: commands come in series. */
-const struct run_command *run_command_again(const struct run_command **io_last,
+const struct eval_command *eval_command_again(const struct eval_command **io_last,
                                             struct kv_bytes name);
 
 /* `c`, which was found by a's name, if a client may mean it. NULL: none of this name
  * and arity, and `out` has the error. */
-const struct run_command *run_command_check(const struct run_command *c,
+const struct eval_command *eval_command_check(const struct eval_command *c,
                                             struct resp_args a, struct resp_out out);
-void run_command_refuse_arity(struct kv_bytes name, struct resp_out out);
+void eval_command_refuse_arity(struct kv_bytes name, struct resp_out out);
 
 /* Does the command read or delete all keys of a database, as KEYS and FLUSHDB do? */
-static inline bool run_command_walks(const struct run_command *c)
+static inline bool eval_command_walks(const struct eval_command *c)
 {
     return (c->flags & CMD_WAITS) != 0 && (c->flags & (CMD_R | CMD_W)) != 0;
 }
@@ -244,18 +244,18 @@ static inline bool run_command_walks(const struct run_command *c)
 /* Returns the command that `*io` executes and leaves its arguments in `*io`: for
  * KVD FENCE and KVD ONCE the wrapped command. Returns NULL if that command is unknown
  * or has the wrong number of arguments. */
-const struct run_command *run_command_unwrap(struct resp_args *io);
+const struct eval_command *eval_command_unwrap(struct resp_args *io);
 
 /* The positions of a command's keys among its arguments. Iterate with
- *     for (i = keys.first; i < keys.end; i = run_keys_next(keys, i)) */
-struct run_keys {
+ *     for (i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) */
+struct eval_keys {
     uint32_t first, end, step;
     uint32_t skip; /* A position in the range that is no key; 0 if there is none. */
 };
 /* The number of arguments must fit the command. */
-struct run_keys run_command_keys(const struct run_command *c, struct resp_args a);
+struct eval_keys eval_command_keys(const struct eval_command *c, struct resp_args a);
 
-static inline uint32_t run_keys_next(struct run_keys keys, uint32_t i)
+static inline uint32_t eval_keys_next(struct eval_keys keys, uint32_t i)
 {
     return i + keys.step + (i + keys.step == keys.skip ? 1 : 0);
 }

@@ -8,7 +8,7 @@
 #include "server/apply/fields.h"
 #include "server/redis/eval/eval_internal.h"
 
-struct kv_bytes run_prefix(uint8_t db, char room[RUN_PREFIX_BYTES])
+struct kv_bytes eval_prefix(uint8_t db, char room[EVAL_PREFIX_BYTES])
 {
     size_t len = 3;
 
@@ -26,25 +26,25 @@ struct kv_bytes run_prefix(uint8_t db, char room[RUN_PREFIX_BYTES])
 
 /* ---- rights ---- */
 
-bool run_may(struct run *r, uint32_t actions, struct kv_bytes key)
+bool eval_may(struct eval *r, uint32_t actions, struct kv_bytes key)
 {
-    const struct run_world *w = r->world;
+    const struct eval_world *w = r->world;
 
     r->work += w->permissions.len / 8;
     return !w->is_judged || (user_actions_on(w->permissions, key) & actions) == actions;
 }
 
-bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
+bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key)
 {
-    const struct run_world *w = r->world;
+    const struct eval_world *w = r->world;
     char quoted[TEXT_QUOTE_BYTES];
 
-    if (run_may(r, actions, key)) {
-        run_audit_key(r, key);
+    if (eval_may(r, actions, key)) {
+        eval_audit_key(r, key);
         return r->error == 0;
     }
-    run_audit_denied(r, key);
-    run_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
+    eval_audit_denied(r, key);
+    eval_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
              (int)w->user.len, (const char *)w->user.data,
              user_action_word(actions & ~user_actions_on(w->permissions, key)),
              text_quote(key, quoted));
@@ -53,42 +53,42 @@ bool run_needs(struct run *r, uint32_t actions, struct kv_bytes key)
 
 /* ---- finding ---- */
 
-static bool row_read(struct run *r, struct run_key *k)
+static bool row_read(struct eval *r, struct eval_key *k)
 {
-    const struct run_world *w = r->world;
+    const struct eval_world *w = r->world;
     int rc = w->get(w->ctx, k->named.kind, k->named.name, &r->arena, &k->row);
 
     if (rc != 0 && rc != KV_ENOTFOUND) {
         r->error = rc;
         return false;
     }
-    k->exists = rc == 0 && !run_row_has_ended(w, &k->row);
+    k->exists = rc == 0 && !eval_row_has_ended(w, &k->row);
     if (!k->exists) {
-        k->row = (struct run_row){0};
+        k->row = (struct eval_row){0};
     }
     /* A key that is gone may or may not be deleted by the time of the entry. */
     k->has_before =
         k->exists ? k->named.kind != ROW_RECEIPT : k->named.kind == ROW_BLOOM;
     k->before = k->row.value;
     k->until_before_ms = k->row.until_ms;
-    r->work += RUN_WORK_ROW + k->row.value.len / 4;
+    r->work += EVAL_WORK_ROW + k->row.value.len / 4;
     return true;
 }
 
 /* `key` is borrowed for the call. */
-static struct run_key *row_find(struct run *r, uint8_t kind, struct kv_bytes key,
+static struct eval_key *row_find(struct eval *r, uint8_t kind, struct kv_bytes key,
                                 bool is_blind)
 {
-    struct run_key *k = name_table_find(&r->keys, kind, key);
+    struct eval_key *k = name_table_find(&r->keys, kind, key);
 
     if (k != NULL) {
         return k;
     }
-    k = run_alloc(r, sizeof *k + key.len);
+    k = eval_alloc(r, sizeof *k + key.len);
     if (k == NULL) {
         return NULL;
     }
-    *k = (struct run_key){.named = {.kind = kind, .name = kv_bytes(k + 1, key.len)}};
+    *k = (struct eval_key){.named = {.kind = kind, .name = kv_bytes(k + 1, key.len)}};
     (void)fields_put_bytes((uint8_t *)(k + 1), key);
     if (!is_blind && !row_read(r, k)) {
         return NULL;
@@ -97,62 +97,62 @@ static struct run_key *row_find(struct run *r, uint8_t kind, struct kv_bytes key
     return k;
 }
 
-struct run_key *run_row(struct run *r, uint8_t kind, struct kv_bytes key)
+struct eval_key *eval_row(struct eval *r, uint8_t kind, struct kv_bytes key)
 {
     return row_find(r, kind, key, false);
 }
 
-static bool is_in_slot(struct run *r, struct kv_bytes key)
+static bool is_in_slot(struct eval *r, struct kv_bytes key)
 {
     uint16_t slot = r->head.db == 0 ? slot_of(key) : r->head.slot;
 
     if (slot == r->head.slot) {
-        r->head.flags &= (uint8_t)~RUN_LOOSE;
+        r->head.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
     }
-    if ((r->head.flags & RUN_LOOSE) != 0) {
-        run_fail(r, RUN_ELSEWHERE "%u", slot);
+    if ((r->head.flags & EVAL_LOOSE) != 0) {
+        eval_fail(r, EVAL_ELSEWHERE "%u", slot);
         buf_rewind(&r->audit.report, r->audit.unit_mark); /* The unit is sent again. */
     } else {
-        run_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
+        eval_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
     }
     return false;
 }
 
-static struct run_key *key_find(struct run *r, struct kv_bytes name, uint32_t actions,
+static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t actions,
                                 bool is_blind)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
-    struct kv_bytes prefix = run_prefix(r->head.db, (char *)room);
+    struct kv_bytes prefix = eval_prefix(r->head.db, (char *)room);
     struct kv_bytes key = kv_bytes(room, prefix.len + name.len);
 
     if (key.len < KV_KEY_BYTES_MIN || key.len > KV_KEY_BYTES_MAX) {
-        run_fail(r, "ERR the key has %zu bytes; in database %u it may have %d to %zu",
+        eval_fail(r, "ERR the key has %zu bytes; in database %u it may have %d to %zu",
                  name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
         return NULL;
     }
     (void)fields_put_bytes(room + prefix.len, name);
-    return run_needs(r, actions, key) && is_in_slot(r, key)
+    return eval_needs(r, actions, key) && is_in_slot(r, key)
                ? row_find(r, ROW_KV, key, is_blind)
                : NULL;
 }
 
-struct run_key *run_key(struct run *r, struct kv_bytes name)
+struct eval_key *eval_key(struct eval *r, struct kv_bytes name)
 {
     return key_find(r, name, USER_READ, false);
 }
 
-struct run_key *run_key_for(struct run *r, struct kv_bytes name, uint32_t actions)
+struct eval_key *eval_key_for(struct eval *r, struct kv_bytes name, uint32_t actions)
 {
     return key_find(r, name, actions, false);
 }
 
-struct run_key *run_key_blind(struct run *r, struct kv_bytes name)
+struct eval_key *eval_key_blind(struct eval *r, struct kv_bytes name)
 {
     return key_find(r, name, USER_WRITE, true);
 }
 
-enum object_type run_key_type(struct run *r, const struct run_key *k)
+enum object_type eval_key_type(struct eval *r, const struct eval_key *k)
 {
     if (k->object != NULL) {
         return k->object->type;
@@ -161,35 +161,35 @@ enum object_type run_key_type(struct run *r, const struct run_key *k)
     return object_type_of(k->row.value);
 }
 
-struct run_key *run_key_of(struct run *r, struct kv_bytes name, enum object_type type)
+struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name, enum object_type type)
 {
-    struct run_key *k = run_key(r, name);
+    struct eval_key *k = eval_key(r, name);
 
-    if (k != NULL && k->exists && run_key_type(r, k) != type) {
-        run_refuse(r,
+    if (k != NULL && k->exists && eval_key_type(r, k) != type) {
+        eval_refuse(r,
                    "WRONGTYPE Operation against a key holding the wrong kind of value");
         return NULL;
     }
     return k;
 }
 
-struct kv_bytes run_key_value(struct run *r, struct run_key *k)
+struct kv_bytes eval_key_value(struct eval *r, struct eval_key *k)
 {
-    r->work += RUN_WORK_MEMBER;
+    r->work += EVAL_WORK_MEMBER;
     return k->exists && k->object != NULL && k->is_changed ? object_pack(k->object)
                                                            : k->row.value;
 }
 
 /* ---- changing ---- */
 
-void run_key_changed(struct run *r, struct run_key *k)
+void eval_key_changed(struct eval *r, struct eval_key *k)
 {
     bool has_new_end = k->row.until_ms != 0 && k->row.until_ms != k->until_before_ms;
 
     KV_ASSERT(r->may_write);
     r->changes++;
     if (r->world->is_judged && k->named.kind == ROW_KV) {
-        (void)run_needs(r,
+        (void)eval_needs(r,
                         (k->exists ? USER_WRITE : 0) |
                             (!k->exists || has_new_end ? USER_DELETE : 0),
                         k->named.name);
@@ -198,44 +198,44 @@ void run_key_changed(struct run *r, struct run_key *k)
     if (!k->is_changed) {
         k->is_changed = true;
         r->rows++;
-        r->work += RUN_WORK_ROW;
+        r->work += EVAL_WORK_ROW;
         *r->changed_end = k;
         r->changed_end = &k->next_changed;
     }
 }
 
-void run_fail_too_large(struct run *r)
+void eval_fail_too_large(struct eval *r)
 {
     r->changes++; /* A key that was to be replaced unseen is not what it seems. */
-    run_fail(r, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+    eval_fail(r, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 }
 
-void run_key_put(struct run *r, struct run_key *k, struct kv_bytes value)
+void eval_key_put(struct eval *r, struct eval_key *k, struct kv_bytes value)
 {
     if (value.len > KV_VALUE_BYTES_MAX) {
-        run_fail_too_large(r);
+        eval_fail_too_large(r);
         return;
     }
     k->exists = true;
     k->row.value = value;
     k->room = NULL;
     k->object = NULL;
-    run_key_changed(r, k);
+    eval_key_changed(r, k);
 }
 
-uint8_t *run_key_room(struct run *r, struct run_key *k, size_t bytes)
+uint8_t *eval_key_room(struct eval *r, struct eval_key *k, size_t bytes)
 {
     struct kv_bytes old = k->row.value;
     uint8_t *room = k->room;
 
     KV_ASSERT(bytes >= old.len);
     if (bytes > KV_VALUE_BYTES_MAX) {
-        run_fail_too_large(r);
+        eval_fail_too_large(r);
         return NULL;
     }
     if (room == NULL || bytes > k->room_bytes) {
         k->room_bytes = room == NULL ? bytes + 1 : 2 * bytes;
-        room = run_alloc(r, k->room_bytes);
+        room = eval_alloc(r, k->room_bytes);
         if (room == NULL) {
             return NULL;
         }
@@ -243,25 +243,25 @@ uint8_t *run_key_room(struct run *r, struct run_key *k, size_t bytes)
         r->work += bytes / 4;
     }
     memset(room + old.len, 0, bytes - old.len);
-    run_key_put(r, k, kv_bytes(room, bytes));
+    eval_key_put(r, k, kv_bytes(room, bytes));
     k->room = room;
     return room;
 }
 
-void run_key_del(struct run *r, struct run_key *k)
+void eval_key_del(struct eval *r, struct eval_key *k)
 {
     k->exists = false;
-    k->row = (struct run_row){0};
+    k->row = (struct eval_row){0};
     k->room = NULL;
     k->object = NULL;
-    run_key_changed(r, k);
+    eval_key_changed(r, k);
 }
 
 /* ---- objects ---- */
 
-struct object *run_object_new(struct run *r, enum object_type type)
+struct object *eval_object_new(struct eval *r, enum object_type type)
 {
-    struct object *o = run_alloc(r, sizeof *o);
+    struct object *o = eval_alloc(r, sizeof *o);
 
     if (o != NULL) {
         *o = (struct object){.type = type,
@@ -274,16 +274,16 @@ struct object *run_object_new(struct run *r, enum object_type type)
     return o;
 }
 
-struct object *run_object(struct run *r, struct kv_bytes name, enum object_type type,
-                          struct run_key **out_key)
+struct object *eval_object(struct eval *r, struct kv_bytes name, enum object_type type,
+                          struct eval_key **out_key)
 {
-    struct run_key *k = run_key_of(r, name, type);
+    struct eval_key *k = eval_key_of(r, name, type);
 
     if (k == NULL) {
         return NULL;
     }
     if (k->object == NULL || k->object->type != type) {
-        k->object = run_object_new(r, type);
+        k->object = eval_object_new(r, type);
         if (k->object != NULL && k->exists) {
             object_unpack(k->object, k->row.value);
         }
@@ -294,26 +294,26 @@ struct object *run_object(struct run *r, struct kv_bytes name, enum object_type 
     return r->error == 0 ? k->object : NULL;
 }
 
-void run_object_changed(struct run *r, struct run_key *k)
+void eval_object_changed(struct eval *r, struct eval_key *k)
 {
     if (k->object->count == 0) {
-        run_key_del(r, k);
+        eval_key_del(r, k);
         return;
     }
     k->exists = true;
-    run_key_changed(r, k);
+    eval_key_changed(r, k);
     if (k->object->bytes > KV_VALUE_BYTES_MAX) {
-        run_fail(r,
+        eval_fail(r,
                  "ERR a hash, set or sorted set holds %d bytes at most; nothing was "
                  "changed, spread it over several keys",
                  KV_VALUE_BYTES_MAX);
     }
 }
 
-void run_object_store(struct run *r, struct run_key *k, struct object *o)
+void eval_object_store(struct eval *r, struct eval_key *k, struct object *o)
 {
-    k->row = (struct run_row){0};
+    k->row = (struct eval_row){0};
     k->room = NULL;
     k->object = o;
-    run_object_changed(r, k);
+    eval_object_changed(r, k);
 }

@@ -49,7 +49,7 @@ static bool one_matches(struct kv_bytes p, size_t *io_at, uint8_t c)
 }
 
 /* Only the last star ever takes more: what an earlier one could take, it can too. */
-bool run_glob(struct kv_bytes pattern, struct kv_bytes text)
+bool eval_glob(struct kv_bytes pattern, struct kv_bytes text)
 {
     size_t p = 0, t = 0, star_p = 0, star_t = 0;
 
@@ -72,7 +72,7 @@ bool run_glob(struct kv_bytes pattern, struct kv_bytes text)
     return p == pattern.len;
 }
 
-struct kv_bytes run_glob_head(struct kv_bytes pattern, size_t most)
+struct kv_bytes eval_glob_head(struct kv_bytes pattern, size_t most)
 {
     size_t len = 0;
 
@@ -83,13 +83,13 @@ struct kv_bytes run_glob_head(struct kv_bytes pattern, size_t most)
     return kv_bytes(pattern.data, len);
 }
 
-bool run_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
-                      struct run_scan *scan)
+bool eval_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
+                      struct eval_scan *scan)
 {
     int64_t count = WALK_COUNT_DEFAULT;
     const char *error = NULL;
 
-    *scan = (struct run_scan){.match = kv_bytes_str("*")};
+    *scan = (struct eval_scan){.match = kv_bytes_str("*")};
     for (uint32_t i = first; i < a.count && error == NULL; i++) {
         bool has_value = i + 1 < a.count;
 
@@ -98,13 +98,13 @@ bool run_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
         } else if (has_value && resp_is(a.v[i], "type") && first == 2) {
             scan->type = a.v[++i];
         } else if (has_value && resp_is(a.v[i], "count")) {
-            error = !resp_parse_int(a.v[++i], &count) ? RUN_NOT_AN_INT
-                    : count < 1                       ? RUN_SYNTAX_ERROR
+            error = !resp_parse_int(a.v[++i], &count) ? EVAL_NOT_AN_INT
+                    : count < 1                       ? EVAL_SYNTAX_ERROR
                                                       : NULL;
         } else if (resp_is(a.v[i], "novalues") && resp_is(a.v[0], "hscan")) {
             scan->no_values = true;
         } else {
-            error = RUN_SYNTAX_ERROR;
+            error = EVAL_SYNTAX_ERROR;
         }
     }
     if (KV_MAX(scan->match.len, scan->type.len) > WALK_PATTERN_BYTES_MAX) {
@@ -117,28 +117,28 @@ bool run_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
     return error == NULL;
 }
 
-static bool row_matches(struct run *r, const struct run_scan *scan,
+static bool row_matches(struct eval *r, const struct eval_scan *scan,
                         struct kv_bytes name, struct kv_bytes value)
 {
-    const char *type = scan->type.len == 0 ? "" : run_type_name(value);
+    const char *type = scan->type.len == 0 ? "" : eval_type_name(value);
 
-    r->work += RUN_WORK_ROW / 2 + value.len / 4 + scan->match.len * name.len;
+    r->work += EVAL_WORK_ROW / 2 + value.len / 4 + scan->match.len * name.len;
     return strlen(type) == scan->type.len &&
            (scan->type.len == 0 ||
             strncasecmp(type, (const char *)scan->type.data, scan->type.len) == 0) &&
-           run_glob(scan->match, name);
+           eval_glob(scan->match, name);
 }
 
-static bool range_read(struct run *r, struct run_range *range)
+static bool range_read(struct eval *r, struct eval_range *range)
 {
     r->error = r->world->range(r->world->ctx, range, &r->arena);
     return r->error == 0;
 }
 
 /* The least key above `key`, in the arena. */
-static struct kv_bytes key_behind(struct run *r, struct kv_bytes key)
+static struct kv_bytes key_behind(struct eval *r, struct kv_bytes key)
 {
-    uint8_t *next = run_alloc(r, key.len + 1);
+    uint8_t *next = eval_alloc(r, key.len + 1);
 
     if (next == NULL) {
         return key;
@@ -151,16 +151,16 @@ static struct kv_bytes key_behind(struct run *r, struct kv_bytes key)
 
 /* kvd.keys BEGIN END COUNT PATTERN TYPE answers: keys looked at, where to go on (empty:
  * nowhere), and the names that match. */
-void run_cmd_walk(struct run *r, struct resp_args a)
+void eval_cmd_walk(struct eval *r, struct resp_args a)
 {
-    struct run_range range = {.kind = ROW_KV, .begin = a.v[1], .end = a.v[2]};
-    struct run_scan scan = {.match = a.v[4], .type = a.v[5]};
-    char room[RUN_PREFIX_BYTES];
-    size_t prefix = run_prefix(r->head.db, room).len, mark = buf_mark(&r->answers);
+    struct eval_range range = {.kind = ROW_KV, .begin = a.v[1], .end = a.v[2]};
+    struct eval_scan scan = {.match = a.v[4], .type = a.v[5]};
+    char room[EVAL_PREFIX_BYTES];
+    size_t prefix = eval_prefix(r->head.db, room).len, mark = buf_mark(&r->answers);
     uint32_t looked = 0, found = 0;
     int64_t count;
 
-    if (!run_int(r, a.v[3], &count)) {
+    if (!eval_int(r, a.v[3], &count)) {
         return;
     }
     count = KV_MAX(count, (int64_t)1);
@@ -168,7 +168,7 @@ void run_cmd_walk(struct run *r, struct resp_args a)
     if (!range_read(r, &range)) {
         return;
     }
-    for (; looked < range.count && (looked == 0 || r->work < RUN_WORK_ENOUGH);
+    for (; looked < range.count && (looked == 0 || r->work < EVAL_WORK_ENOUGH);
          looked++) {
         const struct row *row = &range.rows[looked];
         size_t skip = KV_MIN(prefix, row->key.len);
@@ -189,39 +189,39 @@ void run_cmd_walk(struct run *r, struct resp_args a)
 /* ---- inside a unit ---- */
 
 /* Looks at each key of the database that may match, so that r->keys has them all. */
-static bool database_read(struct run *r, struct kv_bytes match)
+static bool database_read(struct eval *r, struct kv_bytes match)
 {
-    uint8_t begin[KV_KEY_BYTES_MAX], end[RUN_PREFIX_BYTES];
-    struct run_range range = {
+    uint8_t begin[KV_KEY_BYTES_MAX], end[EVAL_PREFIX_BYTES];
+    struct eval_range range = {
         .kind = ROW_KV, .rows_max = step_size(WALK_ROWS), .more = true};
-    size_t prefix = run_prefix(r->head.db, (char *)begin).len;
-    struct kv_bytes head = run_glob_head(match, sizeof begin - prefix);
+    size_t prefix = eval_prefix(r->head.db, (char *)begin).len;
+    struct kv_bytes head = eval_glob_head(match, sizeof begin - prefix);
     size_t len = prefix + head.len;
 
     if (r->head.db == 0) {
-        run_fail(
+        eval_fail(
             r, "CROSSSLOT in database 0 a script or MULTI has one slot, not all keys; "
                "use one of the databases 1 to 15");
         return false;
     }
-    range.end = run_prefix(r->head.db, (char *)end);
+    range.end = eval_prefix(r->head.db, (char *)end);
     end[prefix - 1]++;
     (void)fields_put_bytes(begin + prefix, head);
     range.begin = kv_bytes(begin, len);
-    while (range.more && run_spend(r, 0) && range_read(r, &range)) {
-        for (uint32_t i = 0; i < range.count && !run_is_over(r); i++) {
+    while (range.more && eval_spend(r, 0) && range_read(r, &range)) {
+        for (uint32_t i = 0; i < range.count && !eval_is_over(r); i++) {
             struct kv_bytes key = range.rows[i].key;
 
             if (key.len < len || memcmp(key.data, begin, len) != 0) {
                 return true;
             }
-            (void)run_row(r, ROW_KV, key);
+            (void)eval_row(r, ROW_KV, key);
             r->work += range.rows[i].value.len / 4;
         }
         range.begin =
             range.more ? key_behind(r, range.rows[range.count - 1].key) : range.begin;
     }
-    return !run_is_over(r);
+    return !eval_is_over(r);
 }
 
 enum deed {
@@ -231,25 +231,25 @@ enum deed {
 };
 
 /* Returns how many keys match. */
-static size_t database_each(struct run *r, const struct run_scan *scan, enum deed deed)
+static size_t database_each(struct eval *r, const struct eval_scan *scan, enum deed deed)
 {
-    char room[RUN_PREFIX_BYTES];
-    size_t prefix = run_prefix(r->head.db, room).len, count = 0;
+    char room[EVAL_PREFIX_BYTES];
+    size_t prefix = eval_prefix(r->head.db, room).len, count = 0;
 
     if (!database_read(r, scan->match)) {
         return 0;
     }
-    for (struct run_key *k = name_table_next(&r->keys, NULL); k != NULL && run_spend(r, 0);
+    for (struct eval_key *k = name_table_next(&r->keys, NULL); k != NULL && eval_spend(r, 0);
          k = name_table_next(&r->keys, &k->named)) {
         struct kv_bytes key = k->named.name, name;
 
         if (k->named.kind != ROW_KV || !k->exists || key.len < prefix ||
-            !run_may(r, deed == DEED_DELETE ? USER_DELETE : USER_READ, key)) {
+            !eval_may(r, deed == DEED_DELETE ? USER_DELETE : USER_READ, key)) {
             continue;
         }
         name = kv_bytes(key.data + prefix, key.len - prefix);
         if (!row_matches(r, scan, name,
-                         scan->type.len > 0 ? run_key_value(r, k)
+                         scan->type.len > 0 ? eval_key_value(r, k)
                                             : kv_bytes(NULL, 0))) {
             continue;
         }
@@ -257,53 +257,53 @@ static size_t database_each(struct run *r, const struct run_scan *scan, enum dee
         if (deed == DEED_LIST) {
             resp_bulk(r->out, name);
         } else if (deed == DEED_DELETE) {
-            run_key_del(r, k);
+            eval_key_del(r, k);
         }
     }
     return count;
 }
 
-static void database_list(struct run *r, const struct run_scan *scan)
+static void database_list(struct eval *r, const struct eval_scan *scan)
 {
     size_t mark = buf_mark(&r->answers);
 
     resp_list_before(r->out, mark, RESP_ARRAY, database_each(r, scan, DEED_LIST));
 }
 
-void run_cmd_keys(struct run *r, struct resp_args a)
+void eval_cmd_keys(struct eval *r, struct resp_args a)
 {
     struct kv_bytes words[] = {a.v[0], kv_bytes_str("match"), a.v[1]};
-    struct run_scan scan;
+    struct eval_scan scan;
 
-    if (run_scan_options((struct resp_args){words, 3}, 1, r->out, &scan)) {
+    if (eval_scan_options((struct resp_args){words, 3}, 1, r->out, &scan)) {
         database_list(r, &scan);
     }
 }
 
 /* All in one step. */
-void run_cmd_scan(struct run *r, struct resp_args a)
+void eval_cmd_scan(struct eval *r, struct resp_args a)
 {
-    struct run_scan scan;
+    struct eval_scan scan;
 
-    if (run_scan_options(a, 2, r->out, &scan)) {
+    if (eval_scan_options(a, 2, r->out, &scan)) {
         resp_list(r->out, RESP_ARRAY, 2);
         resp_str(r->out, "0");
         database_list(r, &scan);
     }
 }
 
-void run_cmd_dbsize(struct run *r, struct resp_args a)
+void eval_cmd_dbsize(struct eval *r, struct resp_args a)
 {
-    struct run_scan all = {.match = kv_bytes_str("*")};
+    struct eval_scan all = {.match = kv_bytes_str("*")};
 
     (void)a;
     resp_int(r->out, (int64_t)database_each(r, &all, DEED_COUNT));
 }
 
-void run_cmd_flushdb(struct run *r, struct resp_args a)
+void eval_cmd_flushdb(struct eval *r, struct resp_args a)
 {
-    struct run_scan all = {.match = kv_bytes_str("*")};
+    struct eval_scan all = {.match = kv_bytes_str("*")};
 
     (void)database_each(r, &all, DEED_DELETE);
-    run_cmd_ok(r, a);
+    eval_cmd_ok(r, a);
 }

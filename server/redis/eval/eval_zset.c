@@ -3,10 +3,10 @@
 
 #include "server/redis/eval/eval_internal.h"
 
-static bool score_read(struct run *r, struct kv_bytes arg, double *out)
+static bool score_read(struct eval *r, struct kv_bytes arg, double *out)
 {
     if (!resp_parse_double(arg, out)) {
-        run_refuse(r, RUN_NOT_A_FLOAT);
+        eval_refuse(r, EVAL_NOT_A_FLOAT);
         return false;
     }
     return true;
@@ -19,7 +19,7 @@ struct add_options {
     uint32_t first; /* Argument: the first score. */
 };
 
-static bool add_options_read(struct run *r, struct resp_args a, struct add_options *o)
+static bool add_options_read(struct eval *r, struct resp_args a, struct add_options *o)
 {
     static const char *const words[] = {"nx", "xx", "gt", "lt", "ch", "incr"};
     bool *flags[] = {&o->nx, &o->xx, &o->gt, &o->lt, &o->ch, &o->incr};
@@ -35,7 +35,7 @@ static bool add_options_read(struct run *r, struct resp_args a, struct add_optio
         }
     }
     if (o->first == a.count || (a.count - o->first) % 2 != 0) {
-        error = RUN_SYNTAX_ERROR;
+        error = EVAL_SYNTAX_ERROR;
     } else if (o->nx && o->xx) {
         error = "ERR XX and NX options at the same time are not compatible";
     } else if (o->nx + o->gt + o->lt > 1) {
@@ -44,21 +44,21 @@ static bool add_options_read(struct run *r, struct resp_args a, struct add_optio
         error = "ERR INCR option supports a single increment-element pair";
     }
     for (uint32_t i = o->first; error == NULL && i < a.count; i += 2) {
-        error = resp_parse_double(a.v[i], &score) ? NULL : RUN_NOT_A_FLOAT;
+        error = resp_parse_double(a.v[i], &score) ? NULL : EVAL_NOT_A_FLOAT;
     }
     if (error != NULL) {
-        run_refuse(r, error);
+        eval_refuse(r, error);
     }
     return error == NULL;
 }
 
 /* ZADD, ZINCRBY */
-void run_cmd_zadd(struct run *r, struct resp_args a)
+void eval_cmd_zadd(struct eval *r, struct resp_args a)
 {
     struct add_options opt;
-    struct run_key *k;
+    struct eval_key *k;
     struct object *o =
-        add_options_read(r, a, &opt) ? run_object(r, a.v[1], OBJECT_ZSET, &k) : NULL;
+        add_options_read(r, a, &opt) ? eval_object(r, a.v[1], OBJECT_ZSET, &k) : NULL;
     int64_t added = 0, changed = 0;
     bool holds = false;
     double score = 0;
@@ -71,7 +71,7 @@ void run_cmd_zadd(struct run *r, struct resp_args a)
 
         score += opt.incr && old != NULL && !opt.nx ? old->score : 0;
         if (isnan(score)) {
-            run_refuse(r, "ERR resulting score is not a number (NaN)");
+            eval_refuse(r, "ERR resulting score is not a number (NaN)");
             return;
         }
         holds = old == NULL ? !opt.xx
@@ -85,7 +85,7 @@ void run_cmd_zadd(struct run *r, struct resp_args a)
         }
     }
     if (changed > 0) {
-        run_object_changed(r, k);
+        eval_object_changed(r, k);
     }
     if (!opt.incr) {
         resp_int(r->out, opt.ch ? changed : added);
@@ -99,9 +99,9 @@ void run_cmd_zadd(struct run *r, struct resp_args a)
 /* ---- one member ---- */
 
 /* ZSCORE, ZMSCORE */
-void run_cmd_zscore(struct run *r, struct resp_args a)
+void eval_cmd_zscore(struct eval *r, struct resp_args a)
 {
-    struct object *o = run_object(r, a.v[1], OBJECT_ZSET, NULL);
+    struct object *o = eval_object(r, a.v[1], OBJECT_ZSET, NULL);
 
     if (o != NULL && resp_is(a.v[0], "zmscore")) {
         resp_list(r->out, RESP_ARRAY, a.count - 2);
@@ -112,13 +112,13 @@ void run_cmd_zscore(struct run *r, struct resp_args a)
         if (m == NULL) {
             resp_nil(r->out);
         } else {
-            run_score(r, r->out, m->score);
+            eval_score(r, r->out, m->score);
         }
     }
 }
 
 /* ZRANK, ZREVRANK */
-void run_cmd_zrank(struct run *r, struct resp_args a)
+void eval_cmd_zrank(struct eval *r, struct resp_args a)
 {
     bool with_score = a.count == 4 && resp_is(a.v[3], "withscore");
     const struct member *m;
@@ -127,10 +127,10 @@ void run_cmd_zrank(struct run *r, struct resp_args a)
     uint32_t rank = 0;
 
     if (a.count > 3 && !with_score) {
-        run_refuse(r, RUN_SYNTAX_ERROR);
+        eval_refuse(r, EVAL_SYNTAX_ERROR);
         return;
     }
-    o = run_object(r, a.v[1], OBJECT_ZSET, NULL);
+    o = eval_object(r, a.v[1], OBJECT_ZSET, NULL);
     if (o == NULL) {
         return;
     }
@@ -176,19 +176,19 @@ struct range {
 
 static enum by by_of(struct kv_bytes command)
 {
-    const char *name = run_command_find(command)->name;
+    const char *name = eval_command_find(command)->name;
 
     return strstr(name, "lex") != NULL                                    ? BY_LEX
            : strstr(name, "score") != NULL || strcmp(name, "zcount") == 0 ? BY_SCORE
                                                                           : BY_RANK;
 }
 
-static bool bound_read(struct run *r, enum by by, struct kv_bytes arg, struct bound *b)
+static bool bound_read(struct eval *r, enum by by, struct kv_bytes arg, struct bound *b)
 {
     b->mark = (char)(arg.len > 0 ? arg.data[0] : 0);
     b->name = arg.len > 0 ? kv_bytes(arg.data + 1, arg.len - 1) : arg;
     if (by == BY_RANK) {
-        return run_int(r, arg, &b->rank);
+        return eval_int(r, arg, &b->rank);
     }
     if (by == BY_SCORE) {
         b->mark = b->mark == '(' ? '(' : '[';
@@ -199,7 +199,7 @@ static bool bound_read(struct run *r, enum by by, struct kv_bytes arg, struct bo
                (arg.len == 1 && (b->mark == '-' || b->mark == '+'))) {
         return true;
     }
-    run_refuse(r, by == BY_SCORE ? "ERR min or max is not a float"
+    eval_refuse(r, by == BY_SCORE ? "ERR min or max is not a float"
                                  : "ERR min or max not valid string range item");
     return false;
 }
@@ -245,15 +245,15 @@ static void range_place(struct object *o, struct range *g)
 }
 
 /* Reads arguments 2 and 3, and finds the members between them. */
-static struct object *range_find(struct run *r, struct resp_args a, struct range *g,
-                                 struct run_key **out_key)
+static struct object *range_find(struct eval *r, struct resp_args a, struct range *g,
+                                 struct eval_key **out_key)
 {
     uint32_t low = g->is_reverse && g->by != BY_RANK ? 3 : 2;
     struct object *o = NULL;
 
     if (bound_read(r, g->by, a.v[low], &g->low) &&
         bound_read(r, g->by, a.v[5 - low], &g->high)) {
-        o = run_object(r, a.v[1], OBJECT_ZSET, out_key);
+        o = eval_object(r, a.v[1], OBJECT_ZSET, out_key);
     }
     if (o != NULL) {
         range_place(o, g);
@@ -261,7 +261,7 @@ static struct object *range_find(struct run *r, struct resp_args a, struct range
     return o;
 }
 
-static void range_answer(struct run *r, struct object *o, const struct range *g,
+static void range_answer(struct eval *r, struct object *o, const struct range *g,
                          bool in_pairs)
 {
     struct member **list = object_list(o);
@@ -276,12 +276,12 @@ static void range_answer(struct run *r, struct object *o, const struct range *g,
         }
         resp_bulk(r->out, m->named.name);
         if (g->with_scores) {
-            run_score(r, r->out, m->score);
+            eval_score(r, r->out, m->score);
         }
     }
 }
 
-static void range_remove(struct run *r, struct run_key *k, const struct range *g)
+static void range_remove(struct eval *r, struct eval_key *k, const struct range *g)
 {
     struct member **list = object_list(k->object);
 
@@ -289,11 +289,11 @@ static void range_remove(struct run *r, struct run_key *k, const struct range *g
         object_remove(k->object, list[i]);
     }
     if (g->begin < g->end) {
-        run_object_changed(r, k);
+        eval_object_changed(r, k);
     }
 }
 
-static bool range_options_read(struct run *r, struct resp_args a, struct range *g)
+static bool range_options_read(struct eval *r, struct resp_args a, struct range *g)
 {
     bool is_plain = resp_is(a.v[0], "zrange");
     const char *error = NULL;
@@ -303,8 +303,8 @@ static bool range_options_read(struct run *r, struct resp_args a, struct range *
             g->with_scores = true;
         } else if (resp_is(a.v[i], "limit") && i + 2 < a.count) {
             g->has_limit = true;
-            if (!run_int(r, a.v[i + 1], &g->offset) ||
-                !run_int(r, a.v[i + 2], &g->limit)) {
+            if (!eval_int(r, a.v[i + 1], &g->offset) ||
+                !eval_int(r, a.v[i + 2], &g->limit)) {
                 return false;
             }
             i += 2;
@@ -314,7 +314,7 @@ static bool range_options_read(struct run *r, struct resp_args a, struct range *
                    (resp_is(a.v[i], "byscore") || resp_is(a.v[i], "bylex"))) {
             g->by = resp_is(a.v[i], "bylex") ? BY_LEX : BY_SCORE;
         } else {
-            error = RUN_SYNTAX_ERROR;
+            error = EVAL_SYNTAX_ERROR;
         }
     }
     if (error == NULL && g->has_limit && g->by == BY_RANK) {
@@ -324,13 +324,13 @@ static bool range_options_read(struct run *r, struct resp_args a, struct range *
         error = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
     }
     if (error != NULL) {
-        run_refuse(r, error);
+        eval_refuse(r, error);
     }
     return error == NULL;
 }
 
 /* ZRANGE, ZREVRANGE, and both BYSCORE and BYLEX */
-void run_cmd_zrange(struct run *r, struct resp_args a)
+void eval_cmd_zrange(struct eval *r, struct resp_args a)
 {
     struct range g = {.by = by_of(a.v[0]),
                       .is_reverse = (a.v[0].data[2] | 0x20) == 'e'};
@@ -351,10 +351,10 @@ void run_cmd_zrange(struct run *r, struct resp_args a)
 }
 
 /* ZCOUNT, ZLEXCOUNT; ZREMRANGEBYRANK, BYSCORE and BYLEX */
-void run_cmd_zcount(struct run *r, struct resp_args a)
+void eval_cmd_zcount(struct eval *r, struct resp_args a)
 {
     struct range g = {.by = by_of(a.v[0])};
-    struct run_key *k;
+    struct eval_key *k;
 
     if (range_find(r, a, &g, &k) == NULL) {
         return;
@@ -366,20 +366,20 @@ void run_cmd_zcount(struct run *r, struct resp_args a)
 }
 
 /* ZPOPMIN, ZPOPMAX */
-void run_cmd_zpop(struct run *r, struct resp_args a)
+void eval_cmd_zpop(struct eval *r, struct resp_args a)
 {
     struct range g = {.with_scores = true, .is_reverse = resp_is(a.v[0], "zpopmax")};
     int64_t count = 1;
-    struct run_key *k;
+    struct eval_key *k;
     struct object *o;
 
     if (a.count > 3 ||
         (a.count == 3 && (!resp_parse_int(a.v[2], &count) || count < 0))) {
-        run_refuse(r, a.count > 3 ? RUN_SYNTAX_ERROR
+        eval_refuse(r, a.count > 3 ? EVAL_SYNTAX_ERROR
                                   : "ERR value is out of range, must be positive");
         return;
     }
-    o = run_object(r, a.v[1], OBJECT_ZSET, &k);
+    o = eval_object(r, a.v[1], OBJECT_ZSET, &k);
     if (o == NULL) {
         return;
     }
@@ -398,17 +398,17 @@ struct mix {
     char how;         /* 'u' sum, 'i' min, 'a' max: the second letter. */
 };
 
-static bool mix_read(struct run *r, struct resp_args a, struct mix *o)
+static bool mix_read(struct eval *r, struct resp_args a, struct mix *o)
 {
     bool ok;
     int64_t sets;
 
-    if (!run_int(r, a.v[2], &sets)) {
+    if (!eval_int(r, a.v[2], &sets)) {
         return false;
     }
     if (sets < 1) {
         resp_error(r->out, "ERR at least 1 input key is needed for '%s' command",
-                   run_command_find(a.v[0])->name);
+                   eval_command_find(a.v[0])->name);
         return false;
     }
     ok = sets <= a.count - 3;
@@ -425,7 +425,7 @@ static bool mix_read(struct run *r, struct resp_args a, struct mix *o)
         }
     }
     if (!ok) {
-        run_refuse(r, RUN_SYNTAX_ERROR);
+        eval_refuse(r, EVAL_SYNTAX_ERROR);
     }
     return ok;
 }
@@ -465,26 +465,26 @@ static void store_intersect(struct object *result, struct object *other)
 }
 
 /* ZUNIONSTORE, ZINTERSTORE */
-void run_cmd_zstore(struct run *r, struct resp_args a)
+void eval_cmd_zstore(struct eval *r, struct resp_args a)
 {
     bool unites = resp_is(a.v[0], "zunionstore");
     struct mix opt;
     struct object *result =
-        mix_read(r, a, &opt) ? run_object_new(r, OBJECT_ZSET) : NULL;
-    struct run_key *k;
+        mix_read(r, a, &opt) ? eval_object_new(r, OBJECT_ZSET) : NULL;
+    struct eval_key *k;
 
     for (uint32_t i = 0; result != NULL && i < opt.sets; i++) {
         struct object *from;
         double weight = 1;
 
         if (opt.weights != 0 && !resp_parse_double(a.v[opt.weights + i], &weight)) {
-            run_refuse(r, "ERR weight value is not a float");
+            eval_refuse(r, "ERR weight value is not a float");
             return;
         }
-        k = run_spend(r, 0) ? run_key(r, a.v[3 + i]) : NULL;
+        k = eval_spend(r, 0) ? eval_key(r, a.v[3 + i]) : NULL;
         from = k == NULL ? NULL
-                         : run_object(r, a.v[3 + i],
-                                      run_key_type(r, k) == OBJECT_SET ? OBJECT_SET
+                         : eval_object(r, a.v[3 + i],
+                                      eval_key_type(r, k) == OBJECT_SET ? OBJECT_SET
                                                                        : OBJECT_ZSET,
                                       NULL);
         if (from == NULL) {
@@ -495,9 +495,9 @@ void run_cmd_zstore(struct run *r, struct resp_args a)
             store_intersect(result, from);
         }
     }
-    k = result == NULL ? NULL : run_key_blind(r, a.v[1]);
+    k = result == NULL ? NULL : eval_key_blind(r, a.v[1]);
     if (k != NULL) {
         resp_int(r->out, result->count);
-        run_object_store(r, k, result);
+        eval_object_store(r, k, result);
     }
 }

@@ -33,9 +33,9 @@ struct script *script_of(lua_State *lua)
  * system call, so it is read only when the wall clock has advanced. */
 static bool goes_on(struct script *s, uint64_t work)
 {
-    struct run *r = s->run;
-    struct run_clock *clock = &r->clock;
-    const struct run_world *w = r->world;
+    struct eval *r = s->run;
+    struct eval_clock *clock = &r->clock;
+    const struct eval_world *w = r->world;
     uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
 
     if (w->cpu_us != NULL && now_ms != clock->wall_ms && clock->wall_ms != 0) {
@@ -44,10 +44,10 @@ static bool goes_on(struct script *s, uint64_t work)
         clock->begin_cpu_us = clock->begin_cpu_us == 0 ? cpu_us : clock->begin_cpu_us;
         r->work =
             KV_MAX(r->work, clock->begin_work + (cpu_us - clock->begin_cpu_us) *
-                                                    (RUN_WORK_MAX / RUN_CPU_US_MAX));
+                                                    (EVAL_WORK_MAX / EVAL_CPU_US_MAX));
     }
     clock->wall_ms = now_ms;
-    return run_spend(r, work);
+    return eval_spend(r, work);
 }
 
 static void on_instructions(lua_State *lua, lua_Debug *where)
@@ -75,9 +75,9 @@ void script_poll(lua_State *lua)
 
 bool script_memory_check(struct script *s, size_t bytes)
 {
-    if (s->memory + bytes > RUN_SCRIPT_MEMORY_MAX) {
-        run_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
-                 RUN_SCRIPT_MEMORY_MAX >> 20);
+    if (s->memory + bytes > EVAL_SCRIPT_MEMORY_MAX) {
+        eval_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
+                 EVAL_SCRIPT_MEMORY_MAX >> 20);
         return false;
     }
     return true;
@@ -117,7 +117,7 @@ static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
         s->run->error = KV_ENOMEM;
         return NULL;
     }
-    s->run->work += bytes > old_bytes ? RUN_WORK_MEMBER + bytes / 4 : 0;
+    s->run->work += bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0;
     s->memory += bytes - old_bytes;
     return p == NULL && bytes > 0 ? old : p; /* Lua counts on shrinking. */
 }
@@ -139,7 +139,7 @@ static const char *script_read(lua_State *lua, void *ctx, size_t *out_len)
 
     (void)lua;
     *out_len = KV_MIN(s->text.len, (size_t)SCRIPT_READ_BYTES);
-    *out_len = goes_on(s, *out_len * RUN_WORK_MEMBER) ? *out_len : 0;
+    *out_len = goes_on(s, *out_len * EVAL_WORK_MEMBER) ? *out_len : 0;
     s->text = kv_bytes(at + *out_len, s->text.len - *out_len);
     return (const char *)at;
 }
@@ -205,7 +205,7 @@ static int script_failed(lua_State *lua)
     }
     text = lua_isstring(lua, -1) ? script_text(lua, -1)
                                  : kv_bytes_str("the script failed");
-    run_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ", (int)text.len,
+    eval_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ", (int)text.len,
              (const char *)text.data);
     return 0;
 }
@@ -238,21 +238,21 @@ static struct kv_bytes word_take(struct kv_bytes *io, const char *separators)
     return word;
 }
 
-static void shebang_refuse(struct run *r, const char *error, struct kv_bytes word)
+static void shebang_refuse(struct eval *r, const char *error, struct kv_bytes word)
 {
-    run_fail(r, "ERR %s: %.*s", error,
+    eval_fail(r, "ERR %s: %.*s", error,
              (int)KV_MIN(word.len, (size_t)SCRIPT_QUOTED_BYTES),
              (const char *)word.data);
 }
 
 /* Only no-writes has an effect. The other flags of Redis 7 concern states and modes of
  * a Redis server that kvd does not have. */
-static void flags_apply(struct run *r, struct kv_bytes flags)
+static void flags_apply(struct eval *r, struct kv_bytes flags)
 {
     static const char *const known[] = {"no-writes", "allow-oom", "allow-stale",
                                         "no-cluster", "allow-cross-slot-keys"};
 
-    while (flags.len > 0 && !run_is_over(r)) {
+    while (flags.len > 0 && !eval_is_over(r)) {
         struct kv_bytes flag = word_take(&flags, ",");
         size_t i = 0;
 
@@ -279,12 +279,12 @@ static void shebang_apply(struct script *s)
     }
     line = word_take(&rest, "\n");
     s->text = kv_bytes(s->text.data + line.len, s->text.len - line.len);
-    (void)run_spend(s->run, line.len * RUN_WORK_MEMBER);
+    (void)eval_spend(s->run, line.len * EVAL_WORK_MEMBER);
     word = word_take(&line, blanks);
     if (!kv_bytes_equal(word, kv_bytes_str("#!lua"))) {
         shebang_refuse(s->run, "Unexpected engine in script shebang", word);
     }
-    while (line.len > 0 && !run_is_over(s->run)) {
+    while (line.len > 0 && !eval_is_over(s->run)) {
         struct kv_bytes value = word = word_take(&line, blanks);
         struct kv_bytes option = word_take(&value, "=");
 
@@ -300,20 +300,20 @@ static void shebang_apply(struct script *s)
 
 static void script_run(struct script *s)
 {
-    struct run *r = s->run;
+    struct eval *r = s->run;
     lua_State *lua;
 
     if (r->world->disable_scripts) { /* Another node has forwarded the script. */
-        run_fail(r, RUN_SCRIPTS_DISABLED);
+        eval_fail(r, EVAL_SCRIPTS_DISABLED);
     }
     shebang_apply(s);
-    if (run_is_over(r)) {
+    if (eval_is_over(r)) {
         return;
     }
     lua = lua_newstate(script_alloc, s);
     r->in_script = true;
     if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
-        run_fail(r, "ERR the script failed for lack of memory; nothing was changed");
+        eval_fail(r, "ERR the script failed for lack of memory; nothing was changed");
     }
     s->lua = NULL;
     if (lua != NULL) {
@@ -323,17 +323,17 @@ static void script_run(struct script *s)
 }
 
 /* EVAL, EVAL_RO */
-void run_cmd_eval(struct run *r, struct resp_args a)
+void eval_cmd_eval(struct eval *r, struct resp_args a)
 {
     struct script s = {.run = r, .text = a.v[1], .args = {a.v + 3, a.count - 3}};
     bool may_write = r->may_write;
     int64_t keys;
 
-    if (!run_int(r, a.v[2], &keys)) {
+    if (!eval_int(r, a.v[2], &keys)) {
         return;
     }
     if (keys < 0 || keys > s.args.count) {
-        run_refuse(r, keys < 0
+        eval_refuse(r, keys < 0
                           ? "ERR Number of keys can't be negative"
                           : "ERR Number of keys can't be greater than number of args");
         return;
@@ -346,27 +346,27 @@ void run_cmd_eval(struct run *r, struct resp_args a)
 }
 
 /* The door has put the text in place of each name that it knows. */
-void run_cmd_evalsha(struct run *r, struct resp_args a)
+void eval_cmd_evalsha(struct eval *r, struct resp_args a)
 {
     (void)a;
-    run_refuse(r, "NOSCRIPT No matching script. Please use EVAL.");
+    eval_refuse(r, "NOSCRIPT No matching script. Please use EVAL.");
 }
 
-bool run_script_check(struct run *r, const struct run_world *w, struct kv_bytes text,
+bool eval_script_check(struct eval *r, const struct eval_world *w, struct kv_bytes text,
                       struct resp_out out)
 {
     struct script s = {.run = r, .text = text, .only_compiles = true};
 
     r->world = w;
-    run_begin(r);
+    eval_begin(r);
     script_run(&s);
-    if (run_is_over(r)) {
+    if (eval_is_over(r)) {
         resp_error(out, "%s", r->error != 0 ? "TRYAGAIN no memory for it" : r->failure);
     }
-    return !run_is_over(r);
+    return !eval_is_over(r);
 }
 
-void run_script_name(struct kv_bytes text, char out[41])
+void eval_script_name(struct kv_bytes text, char out[41])
 {
     (void)SHA1Data(text.data, text.len, out);
 }

@@ -49,7 +49,7 @@ static size_t measure(lua_State *lua, int depth)
     size_t bytes = 2 * (size_t)JSON_VALUE_BYTES;
 
     script_spend(lua,
-                 10 * RUN_WORK_MEMBER + (type == LUA_TSTRING   ? 6 * lua_objlen(lua, -1)
+                 10 * EVAL_WORK_MEMBER + (type == LUA_TSTRING   ? 6 * lua_objlen(lua, -1)
                                          : type == LUA_TNUMBER ? JSON_WORK_NUMBER
                                                                : 0));
     if (type == LUA_TSTRING) {

@@ -60,7 +60,7 @@ static void pattern_spend(lua_State *lua, struct kv_bytes pattern, size_t from,
 {
     script_spend(lua, PATTERN_WORK_STEP *
                           script_pattern_steps(pattern, text_arg(lua, 1), from, each,
-                                               RUN_WORK_MAX / PATTERN_WORK_STEP));
+                                               EVAL_WORK_MAX / PATTERN_WORK_STEP));
 }
 
 static int string_match(lua_State *lua)
@@ -144,7 +144,7 @@ static void open_string(lua_State *lua)
 
 static int table_compare(lua_State *lua)
 {
-    script_spend(lua, 2 * RUN_WORK_MEMBER);
+    script_spend(lua, 2 * EVAL_WORK_MEMBER);
     if (lua_isnil(lua, lua_upvalueindex(1))) {
         lua_pushboolean(lua, lua_lessthan(lua, 1, 2));
         return 1;

@@ -64,7 +64,7 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
 }
 
 /* The arguments on the stack, copied: keys keep views into them. */
-static struct resp_args call_args(lua_State *lua, struct run *r)
+static struct resp_args call_args(lua_State *lua, struct eval *r)
 {
     struct resp_args a = {.count = (uint32_t)lua_gettop(lua)};
     char room[RESP_NUMBER_BYTES];
@@ -73,8 +73,8 @@ static struct resp_args call_args(lua_State *lua, struct run *r)
         (void)luaL_error(
             lua, "Please specify at least one argument for this redis lib call");
     }
-    a.v = run_alloc(r, a.count * sizeof *a.v);
-    script_spend(lua, (uint64_t)a.count * RUN_WORK_MEMBER);
+    a.v = eval_alloc(r, a.count * sizeof *a.v);
+    script_spend(lua, (uint64_t)a.count * EVAL_WORK_MEMBER);
     for (int i = 1; i <= (int)a.count; i++) {
         struct kv_bytes text = lua_type(lua, i) == LUA_TNUMBER
                                    ? resp_print_double(lua_tonumber(lua, i), room)
@@ -85,11 +85,11 @@ static struct resp_args call_args(lua_State *lua, struct run *r)
                 lua, "Lua redis lib command arguments must be strings or integers");
         }
         if (text.len > KV_VALUE_BYTES_MAX) {
-            run_fail_too_large(r);
+            eval_fail_too_large(r);
         } else {
             r->error = arena_copy(&r->arena, text, &a.v[i - 1]);
         }
-        if (run_is_over(r) || text.len > RUN_WORK_ROW) {
+        if (eval_is_over(r) || text.len > EVAL_WORK_ROW) {
             script_spend(lua, text.len);
         }
     }
@@ -100,14 +100,14 @@ static struct resp_args call_args(lua_State *lua, struct run *r)
 static bool call(lua_State *lua)
 {
     struct script *s = script_of(lua);
-    struct run *r = s->run;
+    struct eval *r = s->run;
     struct resp_args a = call_args(lua, r);
     size_t mark = buf_mark(&r->answers);
     bool is_3 = r->out.is_3, ok;
     struct kv_bytes answer;
 
     r->out.is_3 = s->is_3;
-    run_call(r, a);
+    eval_call(r, a);
     r->out.is_3 = is_3;
     script_spend(lua, 0);
     answer = kv_bytes(r->answers.data + mark, r->answers.len - mark);
@@ -156,8 +156,8 @@ static int redis_sha1hex(lua_State *lua)
     char name[41];
 
     (void)luaL_checkstring(lua, 1);
-    script_spend(lua, RUN_WORK_ROW + 3 * script_text(lua, 1).len);
-    run_script_name(script_text(lua, 1), name);
+    script_spend(lua, EVAL_WORK_ROW + 3 * script_text(lua, 1).len);
+    eval_script_name(script_text(lua, 1), name);
     lua_pushstring(lua, name);
     return 1;
 }
@@ -249,7 +249,7 @@ static void answer_table(lua_State *lua, struct resp_out out, int depth)
     } else if (field_is(lua, "ok", LUA_TSTRING)) {
         resp_line(out, '+', script_text(lua, -1));
     } else if (field_is(lua, "double", LUA_TNUMBER)) {
-        run_score(script_of(lua)->run, out, lua_tonumber(lua, -1));
+        eval_score(script_of(lua)->run, out, lua_tonumber(lua, -1));
     } else if (field_is(lua, "map", LUA_TTABLE)) {
         resp_list_before(out, mark, RESP_MAP, answer_pairs(lua, depth, true));
     } else if (field_is(lua, "set", LUA_TTABLE)) {
@@ -297,5 +297,5 @@ void script_answer(lua_State *lua, int depth)
         }
     }
     lua_pop(lua, 1);
-    script_spend(lua, 4 * RUN_WORK_MEMBER + (out.buf->len - mark) / 8);
+    script_spend(lua, 4 * EVAL_WORK_MEMBER + (out.buf->len - mark) / 8);
 }
