@@ -220,7 +220,7 @@ static int build_auth(struct kv_client *c, const struct rpc_reply *reply,
                               .authorities = all->authorities,
                               .authorities_count = all->from.authorities_count,
                               .strangers = all->from.strangers};
-    out->auth = &all->info;
+    out->door = &all->info;
     return 0;
 }
 
@@ -594,8 +594,8 @@ const struct kv_result *kv_result_copy(const struct kv_result *from)
     if (from->cluster != NULL) {
         to->cluster = copy_cluster(&box->arena, from->cluster, &failed);
     }
-    if (from->auth != NULL) {
-        to->auth = copy_auth(&box->arena, from->auth, &failed);
+    if (from->door != NULL) {
+        to->door = copy_auth(&box->arena, from->door, &failed);
     }
     if (from->trace != NULL) {
         to->trace = copy_bytes(&box->arena, from->trace, sizeof *from->trace, &failed);

@@ -20,7 +20,7 @@ struct named {
 };
 
 /* Zeroed, it is empty. */
-struct names {
+struct name_table {
     struct named **chains; /* NULL: `few` is the only one. */
     struct named *few;
     uint32_t chains_count; /* 0 or a power of two. */
@@ -30,14 +30,14 @@ struct names {
 };
 
 /* Forgets all objects; they are their owner's. */
-void name_table_close(struct names *t);
+void name_table_close(struct name_table *t);
 
-void *name_table_find(const struct names *t, uint8_t kind, struct kv_bytes name);
+void *name_table_find(const struct name_table *t, uint8_t kind, struct kv_bytes name);
 /* Its name must not be there. */
-void name_table_add(struct names *t, struct named *item);
-void name_table_remove(struct names *t, struct named *item);
+void name_table_add(struct name_table *t, struct named *item);
+void name_table_remove(struct name_table *t, struct named *item);
 /* The one behind `item`, or the first for NULL; NULL behind the last. Ask before
  * removing `item`; adding changes the order. */
-void *name_table_next(const struct names *t, const struct named *item);
+void *name_table_next(const struct name_table *t, const struct named *item);
 
 #endif

@@ -113,8 +113,8 @@ static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev, bo
             const struct kv_result *r =
                 (mask & ~done & CLUSTER_BIT(i)) != 0 ? ask(c, i, kv_door()) : NULL;
 
-            if (r != NULL && r->auth->users_rev >= rev &&
-                (!fresh || r->auth->until_ms == c->auth.until_ms[i])) {
+            if (r != NULL && r->door->users_rev >= rev &&
+                (!fresh || r->door->until_ms == c->auth.until_ms[i])) {
                 done |= CLUSTER_BIT(i);
             }
             kv_result_free(r);

@@ -487,7 +487,7 @@ static int unlink_any(int dir_fd, const char *name, int flags)
     }
     pthread_mutex_lock(&g.lock);
     if (S_ISDIR(st.st_mode)) {
-        rc = undo_dir(path);
+        rc = undo_folder(path);
     } else {
         undo_keep(path);
         undo_name(LAYER_REMOVED, path, "");

@@ -31,7 +31,7 @@ enum {
 struct followed {
     ino_t ino;
     int read_fd; /* Where old content can be read: itself, or one of our own. */
-    bool directory;
+    bool folder;
     bool sync; /* Opened O_SYNC or O_DSYNC. */
 };
 
@@ -102,7 +102,7 @@ void undo_keep(const char *path);
 
 /* Removes an empty folder, for good: what happened to names in it is over.
  * 0, or -1 with errno. */
-int undo_dir(const char *path);
+int undo_folder(const char *path);
 
 /* A synchronous write, records [first, last], has returned; `before` is what
  * undo_last() said before it. */

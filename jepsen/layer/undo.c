@@ -226,7 +226,7 @@ static bool is_empty(const char *path)
 }
 
 /* It moves away, so that its inode stays in use as long as records name it. */
-int undo_dir(const char *path)
+int undo_folder(const char *path)
 {
     char kept[PATH_MAX + 32];
     struct layer_record r = {.kind = LAYER_DIR_GONE, .until = g.number};

@@ -148,7 +148,7 @@ struct reconcile {
     uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch by which the group was done. */
 };
 
-int reconcile_new(struct members **out)
+int reconcile_new(struct reconcile **out)
 {
     struct reconcile *m = kv_mem_zalloc(sizeof *m);
 

@@ -41,7 +41,7 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
 
 /* ---- the node's part ---- */
 
-KV_MUST_CHECK int reconcile_new(struct members **out);
+KV_MUST_CHECK int reconcile_new(struct reconcile **out);
 void reconcile_free(struct reconcile *m);
 
 /* Has this group, as the node's replica knows it, the members that the map wants? */

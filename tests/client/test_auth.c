@@ -373,15 +373,15 @@ static void the_auth_of_a_node_outlives_the_client(void **state)
     kv_free(c);
 
     assert_int_equal(r->error, 0);
-    assert_int_equal(r->auth->state, KV_DOOR_MOVING);
-    assert_int_equal(r->auth->users_rev, 7);
-    assert_int_equal(r->auth->until_ms, 8);
-    assert_int_equal(r->auth->authorities_count, 2);
-    assert_int_equal(r->auth->authorities[1].hash[0], 9);
-    assert_int_equal(r->auth->authorities[1].until_ms, 10);
-    assert_int_equal(r->auth->authorities[1].connections, 11);
-    assert_true(r->auth->authorities[1].signs_node);
-    assert_string_equal(r->auth->strangers, "10.0.0.7");
+    assert_int_equal(r->door->state, KV_DOOR_MOVING);
+    assert_int_equal(r->door->users_rev, 7);
+    assert_int_equal(r->door->until_ms, 8);
+    assert_int_equal(r->door->authorities_count, 2);
+    assert_int_equal(r->door->authorities[1].hash[0], 9);
+    assert_int_equal(r->door->authorities[1].until_ms, 10);
+    assert_int_equal(r->door->authorities[1].connections, 11);
+    assert_true(r->door->authorities[1].signs_node);
+    assert_string_equal(r->door->strangers, "10.0.0.7");
     kv_result_free(r);
 }
 

@@ -81,11 +81,11 @@ static void say_auth(uint32_t msgid, const struct rpc_at *at)
 
 static void check_auth(const struct kv_result *r)
 {
-    assert_true(r->auth->state == KV_DOOR_MOVING && r->auth->users_rev == 12);
-    assert_true(r->auth->until_ms == 13 && r->auth->authorities_count == 2);
-    assert_string_equal(r->auth->strangers, "a,b");
+    assert_true(r->door->state == KV_DOOR_MOVING && r->door->users_rev == 12);
+    assert_true(r->door->until_ms == 13 && r->door->authorities_count == 2);
+    assert_string_equal(r->door->strangers, "a,b");
     for (size_t i = 0; i < 2; i++) {
-        const struct kv_authority *a = &r->auth->authorities[i];
+        const struct kv_authority *a = &r->door->authorities[i];
 
         assert_memory_equal(a->hash, auth.authorities[i].hash, sizeof a->hash);
         assert_int_equal(a->until_ms, auth.authorities[i].until_ms);
@@ -138,7 +138,7 @@ static void check_change(const struct kv_result *r)
 {
     assert_true(r->epoch == 2 && r->level == 3 && r->replicas == 4 && r->bytes == 5);
     assert_view(r->told, "so it is");
-    assert_true(r->trace == NULL && r->auth == NULL && r->cluster == NULL);
+    assert_true(r->trace == NULL && r->door == NULL && r->cluster == NULL);
 }
 
 static void each_answer_outlives_its_client_whole(void **state)
@@ -244,7 +244,7 @@ static void whole_make(struct whole *w)
                               .ats = w->ats,
                               .ats_count = 2,
                               .cluster = &w->cluster,
-                              .auth = &w->auth,
+                              .door = &w->auth,
                               .trace = &w->trace};
 }
 
@@ -263,7 +263,7 @@ static void whole_check(const struct kv_result *r, const struct whole *w)
                                      r->value.data,
                                      r->next.data,
                                      r->told.data,
-                                     r->auth->strangers,
+                                     r->door->strangers,
                                      r->items[i].key.data,
                                      r->items[i].value.data,
                                      r->moves[i].state.data,
@@ -283,7 +283,7 @@ static void whole_check(const struct kv_result *r, const struct whole *w)
     }
     SAME(c->slots, slots);
     SAME(r->ats, ats);
-    SAME(r->auth->authorities, authorities);
+    SAME(r->door->authorities, authorities);
     SAME(r->trace, trace);
 }
 

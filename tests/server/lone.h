@@ -609,7 +609,7 @@ static inline int lone_begin(void **state)
     lone.env.ops = &lone_ops;
     lone.now_ms = 100000;
     lone.dials = 100;
-    lone.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(NEWS) | KIND(HASHES));
+    lone.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(STATUS) | KIND(HASHES));
     node_config_init(c);
     c->id = SELF;
     c->nodes_count = 3;

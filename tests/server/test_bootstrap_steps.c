@@ -378,10 +378,10 @@ static void starts_of_others_are_known_after_a_restart(void **state)
     said("info: peer=3 node=2 link=up host=h3 port=301\n"
          "link 2 to 3: HELLO epoch=20 formed older\n"
          "link 2 to 3: HELLO epoch=20 stored formed\n");
-    hello(2, .from = 3, .flags = USUAL | FLAG(DOUBT), .start = 4);
+    hello(2, .from = 3, .flags = USUAL | FLAG(ROLLBACK), .start = 4);
     pass(0);
     said("0 ms, notes folder\n");
-    hello(2, .from = 3, .flags = USUAL | FLAG(DOUBT), .start = 4);
+    hello(2, .from = 3, .flags = USUAL | FLAG(ROLLBACK), .start = 4);
     hello(2, .from = 3, .flags = USUAL, .start = 4);
     pass(0);
     said("");

@@ -443,7 +443,7 @@ static void each_second_all_hear_the_state_and_one_is_asked(void **state)
     state_comes(1, 2, 0, 0);
     state_comes(101, 2, 0, 0);
     from_now();
-    lone.shown |= KIND(STATE) | KIND(NEWS);
+    lone.shown |= KIND(STATE) | KIND(STATUS);
     pass(1001);
     said("601 ms, link 101 to 1: HELLO epoch=20 stored formed\n"
          "601 ms, link 101 to 1: STATE flags=0 r70:leader=2,term=1\n"

@@ -14,7 +14,7 @@
 
 static const uint64_t DAY_MS = 1000ull * DAY_S;
 static struct uv_tls *const tls = &edge.e.tls;
-static struct uv_handshakes *const handshakes = &edge.e.handshakes;
+static struct uv_handshakes *const pool = &edge.e.handshakes;
 static struct made ca, foreign;
 static struct tls_context *root;
 static uint64_t begin_ms; /* On the wall clock, when the certificates were made. */
@@ -290,9 +290,9 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
     assert_memory_equal(text, line, strlen(line));
     assert_null(strstr(text, "out of memory"));
     /* It is the first to go when room is needed. */
-    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT], 1);
-    assert_false(uv_handshakes_make_room(handshakes, UV_SOCK_CLIENT, 1));
-    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT], 0);
+    assert_int_equal(pool->counts[UV_SOCK_CLIENT], 1);
+    assert_false(uv_handshakes_make_room(pool, UV_SOCK_CLIENT, 1));
+    assert_int_equal(pool->counts[UV_SOCK_CLIENT], 0);
     principal_close(&g);
     rounds();
     counts_are(0, 1, 0, 0);
@@ -316,7 +316,7 @@ static void a_record_that_was_changed_ends_the_connection(void **state)
 
 static void the_waits_of_a_handshake_add_up(void **state)
 {
-    const struct uv_handshake *place = handshakes->places;
+    const struct uv_handshake *place = pool->places;
 
     (void)state;
     for (uint64_t i = 0; i < 2; i++) {
@@ -349,7 +349,7 @@ static void who_says_nothing_is_no_refusal(void **state)
     tls->auth = RPC_AUTH_OPTIONAL;
     EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 2);
     sweep_after(UV_HANDSHAKE_MS - 1);
-    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT] + handshakes->counts[UV_SOCK_LINK_IN],
+    assert_int_equal(pool->counts[UV_SOCK_CLIENT] + pool->counts[UV_SOCK_LINK_IN],
                      2);
     sweep_after(1);
     assert_int_equal(stub.conns_open, 1);
@@ -365,17 +365,17 @@ static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **
     int fds[5];
 
     (void)state;
-    rig.timer = &handshakes->retry;
+    rig.timer = &pool->retry;
     for (uint32_t i = 0; i < 3; i++) {
         fds[i] = dial(edge.client_port);
-        EDGE_UNTIL(&edge, handshakes->counts[UV_SOCK_CLIENT] == i + 1);
+        EDGE_UNTIL(&edge, pool->counts[UV_SOCK_CLIENT] == i + 1);
     }
-    assert_int_equal(handshakes->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    assert_int_equal(pool->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
     rig.now_ms += UV_HANDSHAKE_PATIENT_MS - 1;
     fds[3] = dial(edge.client_port);
     EDGE_UNTIL(&edge, edge.e.net.clients.blocked);
     assert_int_equal(rig.timer_ms, UV_HANDSHAKE_RETRY_MS);
-    assert_int_equal(handshakes->counts[UV_SOCK_CLIENT], 3);
+    assert_int_equal(pool->counts[UV_SOCK_CLIENT], 3);
     rig.now_ms++;
     EDGE_UNTIL(&edge, is_ended(fds[0]) && !edge.e.net.clients.blocked);
     fds[4] = dial(edge.client_port);
@@ -392,17 +392,17 @@ static void a_peer_dawdles_sooner_than_a_client(void **state)
     int fd = dial(edge.peer_port);
 
     (void)state;
-    EDGE_UNTIL(&edge, handshakes->counts[UV_SOCK_LINK_IN] == 1);
-    rig.timer = &handshakes->retry;
+    EDGE_UNTIL(&edge, pool->counts[UV_SOCK_LINK_IN] == 1);
+    rig.timer = &pool->retry;
     rig.now_ms += UV_HANDSHAKE_DAWDLE_MS - 1;
-    assert_true(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 2));
-    assert_false(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 1));
-    assert_int_equal(handshakes->counts[UV_SOCK_LINK_IN], 1);
+    assert_true(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 2));
+    assert_false(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
+    assert_int_equal(pool->counts[UV_SOCK_LINK_IN], 1);
     rig.now_ms++;
-    assert_false(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 1));
-    assert_int_equal(handshakes->counts[UV_SOCK_LINK_IN], 0);
+    assert_false(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
+    assert_int_equal(pool->counts[UV_SOCK_LINK_IN], 0);
     assert_int_equal(rig.timer_ms, 1);
-    assert_true(uv_handshakes_make_room(handshakes, UV_SOCK_LINK_IN, 1));
+    assert_true(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
     close(fd);
 }
 
@@ -412,15 +412,15 @@ static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
 
     (void)state;
     enter(&g[0], root, edge.client_port);
-    assert_int_equal(handshakes->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    assert_int_equal(pool->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
     principal_handshake(&g[1], root, edge.client_port);
     rounds();
     rig.now_ms += UV_HANDSHAKE_PATIENT_MS + 500;
     principal_send(&g[1]);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
-    assert_int_equal(handshakes->patient_ms, rig.now_ms + UV_HANDSHAKE_DAWDLE_MS);
+    assert_int_equal(pool->patient_ms, rig.now_ms + UV_HANDSHAKE_DAWDLE_MS);
     rounds();
-    assert_null(handshakes->steps.given);
+    assert_null(pool->steps.given);
     principal_close(&g[0]);
     principal_close(&g[1]);
 }

@@ -88,7 +88,7 @@ static bool ask_for(struct sim *s, const struct rpc_request *q)
     n = s->nodes[leader].node;
     s->cover.method[q->method]++;
     node_tick(n);
-    ask_group(n, NODE_META_GROUP, q, n->now_ms + ASK_MS, on_answer, s);
+    subrequest_group(n, NODE_META_GROUP, q, n->now_ms + ASK_MS, on_answer, s);
     node_group_touch(n, NODE_META_GROUP);
     world_turn_end(s, leader);
     return true;

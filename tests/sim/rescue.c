@@ -298,7 +298,7 @@ void rescue_run(struct sim *s)
 
     s->rescue = &r;
     disaster(s);
-    if (!sim_failed(s) && rescue_carry_out(s, r.left, is_whole)) {
+    if (!sim_failed(s) && rescue_simulate(s, r.left, is_whole)) {
         go_on(s, is_whole);
     } else {
         s->counts.rescues_refused++;

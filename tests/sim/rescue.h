@@ -31,6 +31,6 @@ void rescue_run(struct sim *s);
  * each of them. False: kvctl refuses, or the seed has failed.
  * io_left    by node; a folder that the cluster does without is taken off.
  * out_whole  by group: nothing that was acknowledged is missing, says the plan. */
-bool rescue_carry_out(struct sim *s, bool *io_left, bool *out_whole);
+bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole);
 
 #endif

@@ -255,7 +255,7 @@ static int errand_run(struct store *store, void *ctx)
     return rescue_carry_out(store, e->plan, e->wall_ms, e->text);
 }
 
-bool rescue_carry_out(struct sim *s, bool *io_left, bool *out_whole)
+bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole)
 {
     struct desk *d = kv_mem_zalloc(sizeof *d);
     bool is_planned;

@@ -255,8 +255,8 @@ static int login_find(struct change *c)
     if (status != CTL_OK) {
         return status;
     }
-    for (size_t i = 0; has_ca && i < r->auth->authorities_count; i++) {
-        const struct kv_authority *a = &r->auth->authorities[i];
+    for (size_t i = 0; has_ca && i < r->door->authorities_count; i++) {
+        const struct kv_authority *a = &r->door->authorities[i];
 
         ca = a->signs_node
                  ? ctl_text(ctl, "/?ca=%s", ctl_hex(ctl, a->hash, sizeof a->hash))

@@ -198,7 +198,7 @@ static int users_take(struct backup *b, bool writes)
     if (status != CTL_OK) {
         return status;
     }
-    has_users = r->error == 0 && r->auth->users_rev > 0;
+    has_users = r->error == 0 && r->door->users_rev > 0;
     kv_result_free(r);
     request.with_hashes = true;
     status = has_users ? backup_ask(b, request, KV_ERR_DENIED, &r) : CTL_OK;

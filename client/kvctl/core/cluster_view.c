@@ -43,16 +43,16 @@ static void on_node_auth(struct kv_client *client, const struct kv_result *r, vo
 
     view->code = r->error;
     view->has_auth =
-        r->auth != NULL &&
-        (r->auth->authorities_count == 0 ||
+        r->door != NULL &&
+        (r->door->authorities_count == 0 ||
          arena_copy(&view->ctl->arena,
-                    kv_bytes(r->auth->authorities,
-                             r->auth->authorities_count * sizeof *r->auth->authorities),
+                    kv_bytes(r->door->authorities,
+                             r->door->authorities_count * sizeof *r->door->authorities),
                     &copy) == 0);
     if (view->has_auth) {
-        view->auth = *r->auth;
+        view->auth = *r->door;
         view->auth.authorities = (const struct kv_authority *)(const void *)copy.data;
-        view->auth.strangers = ctl_escape(view->ctl, kv_str(r->auth->strangers));
+        view->auth.strangers = ctl_escape(view->ctl, kv_str(r->door->strangers));
     }
     kv_close(client, NULL, NULL);
 }
