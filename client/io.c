@@ -3,8 +3,8 @@
  * Calls that begin in a turn of the loop are written before it polls, or when it has
  * polled. Clients that were made beside each other (kv_options.beside: libkv has no
  * globals by which they could find each other) share this: where the system has
- * io_uring, one call reads all their connections and one writes them (common/io/stream.h).
- */
+ * io_uring, one call reads all their connections and one writes them
+ * (common/io/stream.h). */
 #include "client/client.h"
 
 #include <unistd.h>

@@ -907,7 +907,8 @@ struct kv_door_info {
     bool is_intermediate_first; /* until_ms is the expiry of an intermediate CA. */
 };
 
-/* Where the time of a request went on the node that carried it out (docs/troubleshooting.md). */
+/* Where the time of a request went on the node that carried it out
+ * (docs/troubleshooting.md). */
 struct kv_trace {
     uint32_t node;
     uint32_t asked;     /* The node that got it from this client. */

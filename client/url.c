@@ -199,7 +199,8 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
     return wrong;
 }
 
-/* A list without TLS, whose items may have schemes of their own (common/util/address.h). */
+/* A list without TLS, whose items may have schemes of their own
+ * (common/util/address.h). */
 static const char *plain_check(struct kv_bytes text)
 {
     if (text.len > 7 && memcmp(text.data, "rediss:", 7) == 0) {

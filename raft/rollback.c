@@ -106,13 +106,14 @@ static bool commit_counts(const struct raft *r)
 /* Do we hold all that our leader has committed? */
 static bool has_caught_up(const struct raft *r)
 {
-    return r->leader != 0 && raft_reply_match(r) >= r->rollback.commit && !r->impaired &&
-           commit_counts(r);
+    return r->leader != 0 && raft_reply_match(r) >= r->rollback.commit &&
+           !r->impaired && commit_counts(r);
 }
 
 bool raft_rollback_asks(const struct raft *r)
 {
-    return r->rollback.on && r->rollback.commit <= r->log.last.index && !commit_counts(r);
+    return r->rollback.on && r->rollback.commit <= r->log.last.index &&
+           !commit_counts(r);
 }
 
 /* Is no voter's log newer than ours? */

@@ -1,4 +1,5 @@
-/* rpc/feature_level.h - feature levels: a cluster writes only what all its nodes can read.
+/* rpc/feature_level.h - feature levels: a cluster writes only what all its nodes can
+ * read.
  *
  * Nodes of two versions work in one cluster while its nodes are restarted one by one.
  * So the cluster has a level, a number in its map, and nothing is written that a node
@@ -7,8 +8,7 @@
  * it speaks. An operator raises the level when all nodes speak it (kvctl cluster
  * upgrade); it is never lowered. A level that was released never changes.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_FEATURE_LEVEL_H
 #define KV_RPC_FEATURE_LEVEL_H
 
@@ -19,7 +19,7 @@
     X(LEVEL_FIRST, 1, "all that kvd 0.1.0 reads")                                     \
     X(LEVEL_MEMBERS, 2, "nodes are replaced: map with \"v\": 2, the frame MAP")       \
     X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame NEWS")         \
-    X(LEVEL_INITIAL_REV, 4, "groups begin at founding numbers; the entry REFOUND")        \
+    X(LEVEL_INITIAL_REV, 4, "groups begin at founding numbers; the entry REFOUND")    \
     X(LEVEL_REDIS, 5, "Redis clients, filters: the entries RUN, the frame CHANNELS")  \
     X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")   \
     X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load") \

@@ -67,7 +67,8 @@ static const char *map_check_nodes(const struct map *m)
     return NULL;
 }
 
-static const char *map_check_bootstrap_nodes(const struct map *m, const struct map_group *g)
+static const char *map_check_bootstrap_nodes(const struct map *m,
+                                             const struct map_group *g)
 {
     if (g->bootstrap_nodes_count < 1 || g->bootstrap_nodes_count > KV_REPLICAS_MAX) {
         return "a group needs 1 to 7 founders";

@@ -9,17 +9,16 @@
  *    "nodes":  [{"id", "host", "client", "peer", "http", "zone"}...]   ascending ids
  *    "groups": [{"id", "w", "replicas": [[replica, node]...]}...]}     ascending ids
  *
- * From feature level 2 on (rpc/feature_level.h) nodes are replaced, and "v" is 2. Then the map
- * has two more keys, "level" and "next", each node "incarnation" and "meta", and each
- * group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3, the map
- * has "copies", "w", "heal" and "last_node", each node "state", "reader" and "gone",
- * and each group "since". From level 7 on "v" is 4, and the map has "closed", "backup",
- * "drill" and "restore". From level 10 on "v" is 5, and the map has "copies_min".
- * Clients are always sent "v": 1, which all of them read, without nodes that are still
- * to come and have no replicas.
+ * From feature level 2 on (rpc/feature_level.h) nodes are replaced, and "v" is 2. Then
+ * the map has two more keys, "level" and "next", each node "incarnation" and "meta",
+ * and each group "founders": [replica...]. From level 3 on nodes come and go, "v" is 3,
+ * the map has "copies", "w", "heal" and "last_node", each node "state", "reader" and
+ * "gone", and each group "since". From level 7 on "v" is 4, and the map has "closed",
+ * "backup", "drill" and "restore". From level 10 on "v" is 5, and the map has
+ * "copies_min". Clients are always sent "v": 1, which all of them read, without nodes
+ * that are still to come and have no replicas.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_RPC_MAP_H
 #define KV_RPC_MAP_H
 

@@ -68,7 +68,7 @@ const struct method_row method_rows[RPC_METHODS_COUNT] = {
         .name_len = sizeof(wire) - 1,                  \
         .kind = RPC_KIND_##of,                         \
         .needs = RPC_NEEDS_##asks,                     \
-        .diag = (is),                                 \
+        .diag = (is),                                  \
         .params = {__VA_ARGS__},                       \
     },
     RPC_METHOD_MAP(METHOD_ROW)

@@ -113,7 +113,7 @@ void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      enum rpc_method method, struct kv_bytes answer)
 {
     static const char *const diag[] = {"capacity", "bytes", "layers", "count",
-                                        "expansion"};
+                                       "expansion"};
     bool is_info = method == RPC_BF_INFO;
     bool is_bare = method == RPC_BF_RESERVE || method == RPC_BF_LOAD;
     struct resp_item item;

@@ -77,26 +77,26 @@ _Static_assert(RPC_OPTIONS_COUNT <= 64, "each option has a bit");
 
 /* An option that was not given has its bit in `has` clear and the value below. */
 struct rpc_options {
-    uint64_t has;               /* RPC_OPT_BIT(...) of each option that was given. */
-    enum rpc_level level;       /* RPC_LINEARIZABLE */
-    bool forward;               /* true: the node may pass the request on. */
-    bool is_list;               /* None, as an empty array: see rpc_request_normalize(). */
-    uint32_t r;                 /* 0: replicas that a quorum read asks. */
-    uint32_t w;                 /* 0: replicas that must hold a write. */
-    uint32_t limit;             /* 0: items of a range, or keys of each group that
+    uint64_t has;          /* RPC_OPT_BIT(...) of each option that was given. */
+    enum rpc_level level;  /* RPC_LINEARIZABLE */
+    bool forward;          /* true: the node may pass the request on. */
+    bool is_list;          /* None, as an empty array: see rpc_request_normalize(). */
+    uint32_t r;            /* 0: replicas that a quorum read asks. */
+    uint32_t w;            /* 0: replicas that must hold a write. */
+    uint32_t limit;        /* 0: items of a range, or keys of each group that
                                  * a delrange deletes, at most. */
-    uint32_t deadline_ms;       /* 0: time left when the client sent it; else >= 1. */
-    uint32_t max_age_ms;        /* 0: bound of a stale read. */
-    uint32_t wait_ms;           /* 0 */
-    uint32_t ttl_ms;            /* 0: the key does not end; of locks: the default. */
-    uint64_t session;           /* 0 */
-    uint64_t seq;               /* 0 */
-    uint64_t ack;               /* 0: requests below it have ended; <= seq. */
-    uint32_t idem_ttl_ms;       /* 0: how long the result of `idem` is kept. */
-    uint64_t stamp;             /* 0: cluster time of the first sending, ms. */
-    uint64_t if_rev;            /* 0: the key's revision, or no such key. */
-    uint64_t fence_token;       /* 0 */
-    uint64_t fence_oldest;      /* 0: fence_token; else <= it (server/apply/lock.h). */
+    uint32_t deadline_ms;  /* 0: time left when the client sent it; else >= 1. */
+    uint32_t max_age_ms;   /* 0: bound of a stale read. */
+    uint32_t wait_ms;      /* 0 */
+    uint32_t ttl_ms;       /* 0: the key does not end; of locks: the default. */
+    uint64_t session;      /* 0 */
+    uint64_t seq;          /* 0 */
+    uint64_t ack;          /* 0: requests below it have ended; <= seq. */
+    uint32_t idem_ttl_ms;  /* 0: how long the result of `idem` is kept. */
+    uint64_t stamp;        /* 0: cluster time of the first sending, ms. */
+    uint64_t if_rev;       /* 0: the key's revision, or no such key. */
+    uint64_t fence_token;  /* 0 */
+    uint64_t fence_oldest; /* 0: fence_token; else <= it (server/apply/lock.h). */
     struct kv_bytes fence_lock; /* Empty: name of the lock of `fence`. */
     struct kv_bytes idem;       /* Empty. */
     struct kv_bytes token;      /* Empty: what the client has seen (rpc/token.h). */

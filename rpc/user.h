@@ -138,7 +138,7 @@ bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes 
 /* ---- cluster.door ---- */
 
 enum rpc_auth_state {
-    RPC_AUTH_OFF,   /* Without --tls. */
+    RPC_AUTH_OFF,      /* Without --tls. */
     RPC_AUTH_OPTIONAL, /* --tls and --insecure */
     RPC_AUTH_REQUIRED,
 };

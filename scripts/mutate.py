@@ -43,7 +43,7 @@ import time
 
 sys.dont_write_bytecode = True
 from mistakes import places
-from mutate_house import House, check_namespaces, make
+from mutate_build import House, check_namespaces, make
 from mutate_reach import OUT, SOURCES, Reach, folders, own_names, read, sources, tests_for
 
 LISTED = "tests/mutate.tsv"

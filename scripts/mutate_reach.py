@@ -19,10 +19,10 @@ import time
 import zlib
 
 from mistakes import probed
-from mutate_house import BUILD, run
+from mutate_build import BUILD, run
 
 OUT = f"{BUILD}/mutate"
-SOURCES = ("raft", "rpc", "net", "tls", "storage", "server", "client")
+SOURCES = ("common", "raft", "rpc", "storage", "server", "client")
 CHECKS = ("raft/check.c", "server/node_check.c", "server/group/group_check.c")  # They are tests themselves.
 LINES = 1024  # Of a file; tidy allows fewer.
 SEEDS = {"memory": ["--seeds", "1..60"], "lmdb": ["--seeds", "1..10", "--store", "lmdb"]}
@@ -57,20 +57,18 @@ def sources(wanted=""):
 
 def folders(file):
     """The folders below tests/ that test a source."""
-    return ["base", "raft"] if file.startswith("common/base/") else [file.split("/")[0]]
+    return ["common", "raft"] if file.startswith("common/base/") else [file.split("/")[0]]
 
 
 def own_names(file):
-    """Patterns of a file's own tests: by its name, by the table in tests/README.md; one runs all of kvctl's commands."""
+    """Patterns of a file's own tests: by its name, by tests/tested_by.tsv; one runs all of kvctl's commands."""
     stem, folder = os.path.basename(file)[:-2], folders(file)[0]
     names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in folders(file) for end in ("", "_*")]
-    for row in read("tests/README.md").splitlines():
-        if re.search(rf"^\|[^|]* {re.escape(file)}[, ]", row):
-            for match in re.finditer(r"(?:(\w+)/)?(test_\w*\*?)\.c", row.split("|")[2]):
-                folder = match.group(1) or folder
-                names.append(f"{folder}/{match.group(2)}")
-            names += [f"e2e/{script}" for script in re.findall(r"(\d\w+)\.sh", row.split("|")[2])]
-    return names + ["client/test_kvctl_book"] * ("/kvctl/" in file)
+    for row in read("tests/tested_by.tsv").splitlines():
+        source, _, tests = row.partition("\t")
+        if source == file:
+            names += [os.path.splitext(test)[0] for test in tests.split() if re.search(r"/(test_|\d)", test)]
+    return names + ["client/test_kvctl_golden"] * ("/kvctl/" in file)
 
 
 class Test:

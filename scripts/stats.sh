@@ -1,24 +1,29 @@
 #!/bin/bash
-# scripts/stats.sh - lines, comments, functions and asserts per folder (`make stats`).
-#
-# Aims: comments 12-20 %, at least two asserts per function in raft/ and storage/.
+# scripts/stats.sh - C files, lines, comments and assertions per directory (`make stats`).
 set -u
-printf '%-14s %6s %7s %9s %9s %10s %8s %8s\n' folder files lines comment% functions asserts/f longest public
-for folder in common/base raft rpc net tls storage server client jepsen tests; do
-  # common/base has its own row.
-  find "$folder" -mindepth 1 -path common/base -prune -o -name '*.[ch]' -print0 | xargs -0 -r awk -v folder="$folder" '
-    FNR == 1 { files++; inside = 0; comment = 0 }
-    { lines++ }
-    /\/\*/ { comment = 1 }
-    comment { comments++ }
-    /\*\// { comment = 0 }
-    /KV_ASSERT|KV_UNREACHABLE/ && !/define/ { asserts++ }
-    /^\{/ { inside = 1; start = FNR }
-    /^\}$/ && inside { functions++; inside = 0; if (FNR - start - 1 > longest) longest = FNR - start - 1 }
-    FILENAME ~ /\.h$/ && /^[a-z].*\(.*/ && !/static inline/ { public++ }
-    END {
-      if (files)
-        printf "%-14s %6d %7d %8.1f%% %9d %10.1f %8d %8d\n", folder, files, lines, 100 * comments / lines,
-          functions, functions ? asserts / functions : 0, longest, public
-    }'
-done
+find common raft rpc storage server client jepsen tests -name '*.[ch]' | sort | awk '
+  {
+    directory = $0
+    sub(/\/[^\/]*$/, "", directory)
+    if (!files[directory]++) order[++count] = directory
+    in_comment = 0
+    while ((getline line < $0) > 0) {
+      lines[directory]++
+      if (line ~ /\/\*/) in_comment = 1
+      comments[directory] += in_comment
+      if (line ~ /\*\//) in_comment = 0
+      asserts[directory] += line ~ /KV_ASSERT|KV_UNREACHABLE/ && line !~ /define/
+    }
+    close($0)
+  }
+  END {
+    printf "%-24s %6s %7s %9s %8s\n", "directory", "files", "lines", "comments", "asserts"
+    for (i = 1; i <= count; i++) {
+      d = order[i]
+      printf "%-24s %6d %7d %8.1f%% %8d\n", d, files[d], lines[d], 100 * comments[d] / lines[d], asserts[d] | "sort"
+      total[d ~ /^tests/ ? "tests" : "product"] += lines[d]
+    }
+    fflush()
+    close("sort")
+    printf "%d lines of product code (with jepsen/), %d lines of tests\n", total["product"], total["tests"]
+  }'

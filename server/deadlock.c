@@ -112,7 +112,8 @@ static void round_begin(struct node *n, struct deadlock *d)
     }
 }
 
-static void victim_end(struct node *n, struct deadlock *d, const struct wait_graph_victim *v)
+static void victim_end(struct node *n, struct deadlock *d,
+                       const struct wait_graph_victim *v)
 {
     uint8_t body[11 + KV_LOCK_NAME_BYTES_MAX + WAITS_TEXT_BYTES] = {DEADLOCK_END};
     uint8_t *p = fields_put_u16(fields_put_u64(body + 1, v->id), v->lock.len);
@@ -128,8 +129,8 @@ static void round_judge(struct node *n, struct deadlock *d)
 {
     /* Behind a door, names of locks are for those who have a right to them. */
     struct wait_graph_rounds rounds = {.before = buf_bytes(&d->before),
-                                  .now = buf_bytes(&d->now),
-                                  .names_all = n->auth == NULL};
+                                       .now = buf_bytes(&d->now),
+                                       .names_all = n->auth == NULL};
     struct wait_graph_victim *victims = NULL;
     struct arena arena;
     uint32_t count = 0;

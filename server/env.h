@@ -115,9 +115,9 @@ struct env_ops {
     void (*certificates)(struct env *e, struct rpc_auth *out);
     /* False: without --tls. May be NULL. */
     bool (*tls)(struct env *e, struct env_tls *out);
-    /* Fills in what only the machine can tell (rpc/admin/diagnostics.h): file system, free space,
-     * the clock's state, files, memory, io_uring. Texts live as long as `e`. May be
-     * NULL. */
+    /* Fills in what only the machine can tell (rpc/admin/diagnostics.h): file system,
+     * free space, the clock's state, files, memory, io_uring. Texts live as long as
+     * `e`. May be NULL. */
     void (*machine)(struct env *e, struct diag *out);
 
     /* ---- speaking ---- */

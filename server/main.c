@@ -399,7 +399,7 @@ static int kvd_rescue(struct kvd *k)
     }
     if (status == 0) {
         rc = rescue_carry_out(k->store, plan, k->env.env.ops->wall_ms(&k->env.env),
-                               text);
+                              text);
         fprintf(stderr, "kvd: %s%s\n", rc == KV_EINVAL ? "refused: " : "",
                 rc == 0 || rc == KV_EINVAL ? text : kv_err_text(rc));
         status = rc == 0 ? 0 : UV_ENV_EXIT_DATA;

@@ -176,23 +176,25 @@ struct node {
     uint32_t groups_cap;
     uint32_t groups_end; /* Groups that were ever opened have ids below it. */
 
-    struct disk *disk;       /* server/disk.c */
-    struct warm *warm;       /* server/warm.c */
-    struct peers *peers;     /* cluster/peers.c: links, hello, coalescing, forwards */
-    struct router *router;   /* request/router.c: waiting and forwarded requests */
-    struct conns *conns;     /* server/request/conn.c */
-    struct bootstrap *bootstrap; /* cluster/forming.c: who belongs to the cluster */
+    struct disk *disk;     /* server/disk.c */
+    struct warm *warm;     /* server/warm.c */
+    struct peers *peers;   /* cluster/peers.c: links, hello, coalescing, forwards */
+    struct router *router; /* request/router.c: waiting and forwarded requests */
+    struct conns *conns;   /* server/request/conn.c */
+    struct bootstrap *bootstrap;     /* cluster/forming.c: who belongs to the cluster */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
-    struct rollback_detect *directory;           /* server/cluster/rollback_detect.c: is the data a copy? */
-    struct balance *balance;         /* server/cluster/balance.c */
-    struct hash_check *agree;             /* cluster/agree.c: do replicas hold the same? */
-    struct reconcile *members;         /* server/cluster/reconcile.c: who votes */
-    struct moves *moves;             /* cluster/moves.c: replicas on their way */
-    struct status_broadcast *news;               /* cluster/news.c: groups that others lead */
-    struct node_lifecycle *node_lifecycle;           /* cluster/roster.c: who comes and who goes */
-    struct replica_gc *unwanted;       /* cluster/unwanted.c: replicas that go */
-    struct metrics *metrics;         /* server/admin/metrics.c */
-    struct diag_collect *gather;           /* admin/gather.c: NULL until somebody looks */
+    struct rollback_detect
+        *directory;          /* server/cluster/rollback_detect.c: is the data a copy? */
+    struct balance *balance; /* server/cluster/balance.c */
+    struct hash_check *agree;      /* cluster/agree.c: do replicas hold the same? */
+    struct reconcile *members;     /* server/cluster/reconcile.c: who votes */
+    struct moves *moves;           /* cluster/moves.c: replicas on their way */
+    struct status_broadcast *news; /* cluster/news.c: groups that others lead */
+    struct node_lifecycle
+        *node_lifecycle;          /* cluster/roster.c: who comes and who goes */
+    struct replica_gc *unwanted;  /* cluster/unwanted.c: replicas that go */
+    struct metrics *metrics;      /* server/admin/metrics.c */
+    struct diag_collect *gather;  /* admin/gather.c: NULL until somebody looks */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */
     struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */
@@ -210,7 +212,7 @@ struct node {
     struct times *times;             /* server/times.c: what time it is in them */
     struct auth *auth;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
-    struct eval *run;     /* server/redis/eval/: NULL until a run is evaluated here */
+    struct eval *run;    /* server/redis/eval/: NULL until a run is evaluated here */
     struct request_pool *requests;
     struct rpc_decoder decoder; /* For the message at hand. */
 
@@ -220,7 +222,7 @@ struct node {
     uint64_t expire_next_ms;            /* When their deadlines are looked at. */
     uint64_t start_ms;                  /* Of this process, for its age. */
     uint64_t stop_next_ms;              /* STOPPING: when to hand over again. */
-    uint64_t rescue_ms; /* When to propose a rescue's map again (cluster/refound.c). */
+    uint64_t rescue_ms;  /* When to propose a rescue's map again (cluster/refound.c). */
     size_t served_bytes; /* Values given to readers in this turn. */
     group_id served_last; /* By this group the last of them. */
     group_id unserved;    /* The first group whose readers got nothing; 0: none. */

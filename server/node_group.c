@@ -103,7 +103,8 @@ bool node_is_in_meta(const struct node *n, uint32_t node)
     raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
     struct desired_config wish;
 
-    return !meta_is_mapped(n) || !desired_config_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
+    return !meta_is_mapped(n) ||
+           !desired_config_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
            members_list_has(wish.voters, wish.voters_count, replica) ||
            members_list_has(wish.learners, wish.learners_count, replica);
 }
@@ -242,8 +243,9 @@ static bool may_be_needed(const struct node *n, const struct map_group *g)
 
     return n->map.level >= LEVEL_NODES && !reconcile_have_followed(n, g->id) &&
            n->store->ops->log_load(n->store, g->id, &log) == 0 &&
-           (log.last.pos.index > 0 || members_list_has(g->bootstrap_nodes, g->bootstrap_nodes_count,
-                                                       node_own_replica(n, g->id))) &&
+           (log.last.pos.index > 0 ||
+            members_list_has(g->bootstrap_nodes, g->bootstrap_nodes_count,
+                             node_own_replica(n, g->id))) &&
            n->store->ops->state_load(n->store, g->id, &state) == 0;
 }
 

@@ -19,7 +19,7 @@ struct syncs {
 
 struct stages {
     struct stages_histogram histograms[STAGES_KINDS][TRACE_STAGES];
-    uint64_t asked[STAGES_KINDS];                 /* By this node's own clients, */
+    uint64_t asked[STAGES_KINDS];                /* By this node's own clients, */
     struct diag_times asked_times[STAGES_KINDS]; /* and without ranges their times. */
     struct syncs syncs;
     struct stages_slow slowest[STAGES_SLOWEST]; /* In no order; total_us 0: free. */

@@ -347,7 +347,7 @@ static bool pass(struct judge *j)
 }
 
 int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena *arena,
-                struct wait_graph_victim **out, uint32_t *out_count)
+                            struct wait_graph_victim **out, uint32_t *out_count)
 {
     struct judge j = {.rounds = rounds};
     struct vertex *todo = NULL;

@@ -1,4 +1,5 @@
-/* server/wait_graph.h - which waits for locks can never end, and which of them to give up.
+/* server/wait_graph.h - which waits for locks can never end, and which of them to give
+ * up.
  *
  * Pure. A token comes back when all waits that have it in `under` have ended. A lock's
  * queue moves when one of its tokens comes back: each who is served gives his permit to
@@ -10,8 +11,7 @@
  * holder or a wait counts only if two rounds have it, the second asked after the first
  * was answered. Their numbers are never used twice: all stood between the two rounds.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_WAIT_GRAPH_H
 #define KV_SERVER_WAIT_GRAPH_H
 
@@ -40,7 +40,9 @@ struct wait_graph_victim {
 
 /* Finds the victims, in `arena`. Only a wait with a request becomes one: others could
  * not be told. 0 or KV_ENOMEM. Cost: n log n of the lists. */
-KV_MUST_CHECK int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena *arena,
-                              struct wait_graph_victim **out, uint32_t *out_count);
+KV_MUST_CHECK int wait_graph_find_victims(const struct wait_graph_rounds *rounds,
+                                          struct arena *arena,
+                                          struct wait_graph_victim **out,
+                                          uint32_t *out_count);
 
 #endif

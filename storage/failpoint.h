@@ -33,8 +33,9 @@
 /* X(name, kinds, where, what a crash there must leave) */
 #define FAILPOINT_MAP(X)                                                               \
     /* Opening a data directory. */                                                    \
-    X(open_lock, PLAIN, "datadir.c: the lock is taken", "nothing was changed")          \
-    X(open_new, PLAIN, "datadir.c: NEW lies in the folder", "the next start clears up") \
+    X(open_lock, PLAIN, "datadir.c: the lock is taken", "nothing was changed")         \
+    X(open_new, PLAIN, "datadir.c: NEW lies in the folder",                            \
+      "the next start clears up")                                                      \
     X(open_log, PLAIN, "store.c: the log is open", "a half directory is made anew")    \
     X(open_state, PLAIN, "store.c: the state is open",                                 \
       "a half directory is made anew")                                                 \
@@ -43,7 +44,7 @@
     X(open_identity_state, PLAIN, "identity.c: both know, no boot is counted",         \
       "a half identity is finished")                                                   \
     X(open_boot, PLAIN, "identity.c: the boot is counted", "boots may skip a number")  \
-    X(open_new_gone, PLAIN, "datadir.c: NEW is deleted, not yet synced",                \
+    X(open_new_gone, PLAIN, "datadir.c: NEW is deleted, not yet synced",               \
       "the directory is believed or made anew, nobody knew it")                        \
     X(open_snapshots, PLAIN, "store.c: snap/ is tidy", "files are received anew")      \
     X(open_verified, PLAIN, "store.c: the rows add up", "nothing was changed")         \
@@ -192,11 +193,11 @@
       "certainly not done, or unknown")                                                \
     X(forward_reply, PLAIN, "peers_forward.c: before its answer goes back",            \
       "unknown to the client, and done")                                               \
-    X(txn_voted, PLAIN, "group_txn.c: a part is locked, its vote not sent",          \
+    X(txn_voted, PLAIN, "group_txn.c: a part is locked, its vote not sent",            \
       "it votes again, or is dropped")                                                 \
-    X(txn_decided, PLAIN, "group_txn.c: decided, no part was told",                  \
+    X(txn_decided, PLAIN, "group_txn.c: decided, no part was told",                    \
       "the next leader tells them")                                                    \
-    X(txn_ended, PLAIN, "group_txn.c: a part has ended, unanswered",                 \
+    X(txn_ended, PLAIN, "group_txn.c: a part has ended, unanswered",                   \
       "it is carried out once")                                                        \
     /* A clean end. */                                                                 \
     X(stop, PLAIN, "node_stop.c: asked to stop", "as kill -9")                         \

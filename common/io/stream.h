@@ -1,13 +1,13 @@
-/* common/io/stream.h - TCP connections on a libuv loop that are read and written in batches.
+/* common/io/stream.h - TCP connections on a libuv loop that are read and written in
+ * batches.
  *
  * libuv's own streams cost one system call per socket and direction. Here libuv only
  * accepts or connects, through `tcp`. stream_open() then takes the socket over and
- * closes `tcp`; from then on a uv_poll_t reports readiness, and common/io/batch.h does the
- * I/O. Errors are libuv's codes. No callback runs inside a stream_*() call on a single
- * stream.
+ * closes `tcp`; from then on a uv_poll_t reports readiness, and common/io/batch.h does
+ * the I/O. Errors are libuv's codes. No callback runs inside a stream_*() call on a
+ * single stream.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_COMMON_IO_STREAM_H
 #define KV_COMMON_IO_STREAM_H
 

@@ -1,7 +1,7 @@
-/* common/tls/base64.h - base64 (RFC 4648, section 4) by libcrypto, with strict decoding.
+/* common/tls/base64.h - base64 (RFC 4648, section 4) by libcrypto, with strict
+ * decoding.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_TLS_BASE64_H
 #define KV_COMMON_TLS_BASE64_H
 

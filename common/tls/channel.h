@@ -5,9 +5,9 @@
  * What is to be sent is appended to `out`, also after an error: that is the alert.
  * Writing never says "try again".
  *
- * Threads:  a context's channels have its owner. tls_handshake() alone may run in another
- *           thread, beside calls for other channels.
- */
+ * Threads:  a context's channels have its owner. tls_handshake() alone may run in
+ * another
+ *           thread, beside calls for other channels. */
 #ifndef KV_COMMON_TLS_CHANNEL_H
 #define KV_COMMON_TLS_CHANNEL_H
 
@@ -15,7 +15,7 @@
 #include "common/tls/context.h"
 
 enum {
-    TLS_FIRST_BYTE = 0x16,           /* Of each handshake. */
+    TLS_FIRST_BYTE = 0x16,               /* Of each handshake. */
     TLS_HANDSHAKE_BYTES_MAX = 16 * 1024, /* Of a handshake, from a stranger. */
     TLS_EARLY_MS = 5 * 60 * 1000, /* A certificate counts so long before it begins. */
 };

@@ -541,7 +541,7 @@ static int hosts_check(const char *hosts, char *why)
 }
 
 int tls_make_dir(const char *authority_dir, const struct tls_order *order,
-                    const char *dir, char why[TLS_WHY_BYTES])
+                 const char *dir, char why[TLS_WHY_BYTES])
 {
     bool keeps_key = !order->wants_new_key && exists(dir, "tls.key");
     struct bundle authority = {0}, made = {0}, chain = {.count = 2};

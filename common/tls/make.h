@@ -59,9 +59,8 @@ KV_MUST_CHECK int tls_make_authority(const char *dir, const char *key_file,
 
 /* Writes the folder `dir`, signed with authority_dir/ca.key. It makes what is ordered,
  * also what kvd would refuse. */
-KV_MUST_CHECK int tls_make_dir(const char *authority_dir,
-                                  const struct tls_order *order, const char *dir,
-                                  char why[TLS_WHY_BYTES]);
+KV_MUST_CHECK int tls_make_dir(const char *authority_dir, const struct tls_order *order,
+                               const char *dir, char why[TLS_WHY_BYTES]);
 
 /* Leaves in dir/ca.crt only the authority of dir/ca.key. */
 KV_MUST_CHECK int tls_make_sole(const char *dir, char why[TLS_WHY_BYTES]);

@@ -1,7 +1,7 @@
-/* common/tls/tls_internal.h - what context.c, channel.c and trust.c share. Private to tls/.
+/* common/tls/tls_internal.h - what context.c, channel.c and trust.c share. Private to
+ * tls/.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_COMMON_TLS_TLS_INTERNAL_H
 #define KV_COMMON_TLS_TLS_INTERNAL_H
 

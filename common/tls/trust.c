@@ -1,4 +1,5 @@
-/* common/tls/trust.c - whether the other side's certificate counts, and the words if not. */
+/* common/tls/trust.c - whether the other side's certificate counts, and the words if
+ * not. */
 #include <stdarg.h>
 #include <stdio.h>
 

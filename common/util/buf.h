@@ -1,11 +1,11 @@
-/* common/util/buf.h - an output buffer that grows up to a cap and remembers its first error.
+/* common/util/buf.h - an output buffer that grows up to a cap and remembers its first
+ * error.
  *
- * Encoders append without looking and ask once, at the end: after an error the
- * buffer takes nothing more. What was complete before a message began can be kept
- * with buf_mark() and buf_rewind().
+ * Encoders append without looking and ask once, at the end: after an error the buffer
+ * takes nothing more. What was complete before a message began can be kept with
+ * buf_mark() and buf_rewind().
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_COMMON_UTIL_BUF_H
 #define KV_COMMON_UTIL_BUF_H
 

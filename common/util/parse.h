@@ -1,11 +1,11 @@
-/* common/util/parse.h - what people type or save in a file, in the forms in which they do.
+/* common/util/parse.h - what people type or save in a file, in the forms in which they
+ * do.
  *
  * Values come with line ends, quotes and units that mean nothing more; files with marks
  * of the program that saved them. All of that is understood here, once for flags,
  * variables and files of kvd and kvctl.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_UTIL_PARSE_H
 #define KV_COMMON_UTIL_PARSE_H
 

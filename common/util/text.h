@@ -1,7 +1,7 @@
-/* common/util/text.h - bounded text: bytes of strangers made printable, ids as hex digits.
+/* common/util/text.h - bounded text: bytes of strangers made printable, ids as hex
+ * digits.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_UTIL_TEXT_H
 #define KV_COMMON_UTIL_TEXT_H
 

@@ -102,8 +102,8 @@ static const struct kv_result *ask(struct cluster *c, uint32_t node,
 
 /* Those of the mask whose users have this revision at least, and with `fresh` whose
  * certificate is the last one. Each is asked once at least. */
-static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
-                           uint32_t timeout_ms)
+static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev,
+                              bool fresh, uint32_t timeout_ms)
 {
     uint64_t end_ms = now_ms() + timeout_ms;
     uint32_t done = 0;

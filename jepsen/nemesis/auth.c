@@ -127,8 +127,8 @@ static bool blame_node(struct nemesis_outcome *out, uint32_t node, const char *w
 
 /* Each of these nodes judges by the guest's row. True: one has let him in. */
 static bool principal_visits(struct nemesis *n, const struct nemesis_fault *f,
-                         uint32_t mask, struct kv_client **out_clients,
-                         struct nemesis_outcome *out)
+                             uint32_t mask, struct kv_client **out_clients,
+                             struct nemesis_outcome *out)
 {
     bool is_in = false;
 
@@ -201,13 +201,14 @@ static uint64_t principal_cut(struct nemesis *n, const struct nemesis_fault *f)
         principal.secret[sizeof SECRET_PREFIX] = '-';
         return auth_user_set(n->c, &principal, same, &f->principal_rev);
     }
-    return auth_user_set(n->c, &principal, strcmp(f->word, "rights") == 0 ? other : NULL,
+    return auth_user_set(n->c, &principal,
+                         strcmp(f->word, "rights") == 0 ? other : NULL,
                          &f->principal_rev);
 }
 
 /* He is connected when it goes. Neither that connection nor a new one may read. */
 static bool principal_leaves(struct nemesis *n, const struct nemesis_fault *f,
-                         struct kv_client **clients, struct nemesis_outcome *out)
+                             struct kv_client **clients, struct nemesis_outcome *out)
 {
     uint64_t rev = principal_cut(n, f);
     uint32_t mask = rev != 0 ? judging(n, rev) : 0;

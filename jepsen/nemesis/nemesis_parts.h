@@ -20,10 +20,10 @@ struct nemesis_fault {
     const struct nemesis_action *action;
     struct prng prng; /* Of its own choices. */
     char word[PLAN_WORD_BYTES];
-    uint32_t number;        /* In the plan. */
-    uint64_t at_ms;         /* When it was to begin. */
-    uint32_t mask;          /* Nodes that it concerns. */
-    bool begun;             /* And not ended. */
+    uint32_t number;            /* In the plan. */
+    uint64_t at_ms;             /* When it was to begin. */
+    uint32_t mask;              /* Nodes that it concerns. */
+    bool begun;                 /* And not ended. */
     struct auth_user principal; /* users */
     uint64_t principal_rev;     /* Of his row; 0: none is known to be written. */
 };

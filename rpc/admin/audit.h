@@ -1,4 +1,5 @@
-/* rpc/admin/audit.h - the audit log as kvd writes it and kvctl reads it: lines, and seals.
+/* rpc/admin/audit.h - the audit log as kvd writes it and kvctl reads it: lines, and
+ * seals.
  *
  * A node has two chains of lines, each in files of its own: audit/N.jsonl and
  * audit/admin-N.jsonl. A line is one object of JSON in ASCII:
@@ -13,8 +14,7 @@
  * A seal says where both chains stood, and is kept in the group meta. Little-endian:
  * u32 node, u64 incarnation of its folder, and for each chain u64 n, hash[16].
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_ADMIN_AUDIT_H
 #define KV_RPC_ADMIN_AUDIT_H
 
@@ -22,7 +22,7 @@
 
 #include "common/util/buf.h"
 
-#define AUDIT_DIR "audit"
+#define AUDIT_DIR    "audit"
 #define AUDIT_ENDING ".jsonl"
 
 enum audit_chain {

@@ -1,11 +1,11 @@
-/* rpc/admin/audit_check.h - holds the files of one chain against each other and its seals.
+/* rpc/admin/audit_check.h - holds the files of one chain against each other and its
+ * seals.
  *
  * The hashes show a line that was changed, removed or added. Who computes all hashes
  * behind it anew, or cuts off the end, is found by the next seal: then only the stretch
  * between two seals can be named. Behind the last seal he is not found.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_ADMIN_AUDIT_CHECK_H
 #define KV_RPC_ADMIN_AUDIT_CHECK_H
 

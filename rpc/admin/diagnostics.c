@@ -1,4 +1,5 @@
-/* rpc/admin/diagnostics.c - one table of names for each struct; writer and reader walk them. */
+/* rpc/admin/diagnostics.c - one table of names for each struct; writer and reader walk
+ * them. */
 #include "rpc/admin/diagnostics.h"
 
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* rpc/admin/diagnostics.h - all that nodes say of themselves, and the report that gathers it.
+/* rpc/admin/diagnostics.h - all that nodes say of themselves, and the report that
+ * gathers it.
  *
  * `cluster.facts` is answered with one report, as a bin: it has more items than a
  * response may. With `forward: false` only the asked node has facts in it.
@@ -11,8 +12,7 @@
  * ASCII; an encoder takes NULL for "", the decoder never gives NULL for a text. Times
  * that end in _at_ms are since 1970, all others are spans. The structs own nothing.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_ADMIN_DIAGNOSTICS_H
 #define KV_RPC_ADMIN_DIAGNOSTICS_H
 
@@ -85,11 +85,11 @@ struct diag_replica {
     uint64_t leader;    /* The node, as far as this one knows; 0: none. */
     uint64_t leader_ms; /* For how long that has been so. */
     uint64_t last, commit, applied;
-    uint64_t age_ms;  /* How old its state can be at most: raft_age_get(). */
-    bool is_unaged;   /* That is not known. */
-    bool is_damaged;  /* Impaired, or without its state. */
+    uint64_t age_ms;            /* How old its state can be at most: raft_age_get(). */
+    bool is_unaged;             /* That is not known. */
+    bool is_damaged;            /* Impaired, or without its state. */
     bool is_rollback_suspected; /* It does not vote for now. */
-    uint64_t bytes;   /* Of keys and values. */
+    uint64_t bytes;             /* Of keys and values. */
     /* The configuration in force here. The second half only while it is joint. */
     struct diag_ids voters, voters_old;
     uint64_t w, w_old; /* 0: the majority. */
@@ -122,11 +122,11 @@ struct diag {
     bool is_cow;    /* btrfs, and the files lack NOCOW. */
     uint64_t disk_bytes, disk_free_bytes; /* Of the file system. */
     uint64_t log_bytes, log_quota_bytes, state_bytes, state_quota_bytes;
-    bool is_full;             /* Ordinary writes are refused. */
-    bool is_reserve_gone;     /* The room that is kept for deletes is used up. */
+    bool is_full;            /* Ordinary writes are refused. */
+    bool is_reserve_gone;    /* The room that is kept for deletes is used up. */
     struct diag_times syncs; /* Commits to the log. */
-    uint64_t sync_p99_us;     /* Of late: a minute or so. */
-    uint64_t sync_slow_ms;    /* For how long that has been above DIAG_SYNC_SLOW_US. */
+    uint64_t sync_p99_us;    /* Of late: a minute or so. */
+    uint64_t sync_slow_ms;   /* For how long that has been above DIAG_SYNC_SLOW_US. */
     bool is_uring_off;
     uint64_t scrub_bytes_per_s, scrub_rounds, damages; /* Since its start. */
     uint64_t differing; /* Groups whose replicas hold different data. */
@@ -199,11 +199,11 @@ struct diag_note {
 
 struct diag_report {
     uint64_t cluster, epoch, level;
-    uint64_t asked;           /* The node that made the report, */
-    uint64_t wall_at_ms;      /* and its clock. */
-    uint64_t created_at_ms;   /* 0: before there were founding numbers. */
-    bool keeps_notes;         /* The cluster's level has them. */
-    bool is_restoring;        /* It is closed until a restore has ended. */
+    uint64_t asked;          /* The node that made the report, */
+    uint64_t wall_at_ms;     /* and its clock. */
+    uint64_t created_at_ms;  /* 0: before there were founding numbers. */
+    bool keeps_notes;        /* The cluster's level has them. */
+    bool is_restoring;       /* It is closed until a restore has ended. */
     struct diag_node *nodes; /* Ascending ids. */
     uint32_t nodes_count;
     const struct diag_group *groups; /* Ascending ids. */
@@ -220,7 +220,7 @@ void diag_encode(struct buf *b, const struct diag_report *r);
 /* Reads exactly one. All that it points to is in the arena, nothing in `bytes`.
  * Returns 0; KV_EPROTO (wrong types, too long lists, ids out of order); KV_ENOMEM. */
 KV_MUST_CHECK int diag_decode(struct kv_bytes bytes, struct arena *arena,
-                               struct diag_report *out);
+                              struct diag_report *out);
 
 /* NULL: there is none. */
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id);
@@ -233,7 +233,7 @@ uint64_t diag_note_at_ms(const struct diag_report *r, const char *name);
 
 /* The time below which `permille` of those lie that came since `before` (NULL: since
  * the start), interpolated within its bucket; 0: none came. */
-uint64_t diag_quantile_us(const struct diag_times *now,
-                           const struct diag_times *before, uint32_t permille);
+uint64_t diag_quantile_us(const struct diag_times *now, const struct diag_times *before,
+                          uint32_t permille);
 
 #endif

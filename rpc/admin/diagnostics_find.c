@@ -60,8 +60,8 @@ uint64_t diag_note_at_ms(const struct diag_report *r, const char *name)
     return 0;
 }
 
-uint64_t diag_quantile_us(const struct diag_times *now,
-                           const struct diag_times *before, uint32_t permille)
+uint64_t diag_quantile_us(const struct diag_times *now, const struct diag_times *before,
+                          uint32_t permille)
 {
     double counts[DIAG_BUCKETS], rank = 0;
 

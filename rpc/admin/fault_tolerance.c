@@ -1,4 +1,5 @@
-/* rpc/admin/fault_tolerance.c - tries which voters of a group may be missing, the fewest first. */
+/* rpc/admin/fault_tolerance.c - tries which voters of a group may be missing, the
+ * fewest first. */
 #include "rpc/admin/fault_tolerance.h"
 
 enum {
@@ -25,14 +26,14 @@ struct units {
 
 /* ---- one group, as all nodes see it ---- */
 
-static const struct diag_replica *replica_on(const struct diag_node *n,
-                                              uint64_t group)
+static const struct diag_replica *replica_on(const struct diag_node *n, uint64_t group)
 {
     return n != NULL && n->answer == DIAG_GIVEN ? diag_replica_find(&n->diag, group)
-                                                 : NULL;
+                                                : NULL;
 }
 
-const struct diag_replica *fault_tolerance_view(const struct diag_report *r, uint64_t group)
+const struct diag_replica *fault_tolerance_view(const struct diag_report *r,
+                                                uint64_t group)
 {
     const struct diag_replica *best = NULL;
     bool best_leads = false;
@@ -83,13 +84,14 @@ uint64_t fault_tolerance_leader(const struct diag_report *r, uint64_t group)
     return leader;
 }
 
-uint64_t fault_tolerance_behind(const struct diag_replica *view, const struct diag_replica *of)
+uint64_t fault_tolerance_behind(const struct diag_replica *view,
+                                const struct diag_replica *of)
 {
     return view->commit - KV_MIN(of->applied, view->commit);
 }
 
-bool fault_tolerance_lags(const struct diag_replica *view, const struct diag_replica *of,
-                uint64_t ms)
+bool fault_tolerance_lags(const struct diag_replica *view,
+                          const struct diag_replica *of, uint64_t ms)
 {
     uint64_t behind = fault_tolerance_behind(view, of);
 
@@ -127,15 +129,16 @@ static bool is_well(const struct diag_node *n, const struct diag_replica *view,
     const struct diag_replica *x = replica_on(n, view->group);
 
     return x != NULL && !n->diag.is_full && !n->diag.is_stopping && !x->is_damaged &&
-           !x->is_rollback_suspected && !fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) &&
+           !x->is_rollback_suspected &&
+           !fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) &&
            (leader == NULL || !diag_ids_have(leader->uncounted, n->id));
 }
 
 static void seats_fill(struct seats *s, const struct diag_report *r,
                        const struct diag_replica *view, uint64_t without)
 {
-    const struct diag_replica *leader =
-        replica_on(diag_node_find(r, fault_tolerance_leader(r, view->group)), view->group);
+    const struct diag_replica *leader = replica_on(
+        diag_node_find(r, fault_tolerance_leader(r, view->group)), view->group);
 
     *s = (struct seats){0};
     half_add(s, r, 0, view->voters, view->w);
@@ -241,7 +244,8 @@ static int32_t whole_of(struct diag_ids voters, uint64_t w)
 {
     uint64_t need = KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
 
-    return voters.count == 0 ? FAULT_TOLERANCE_NODES_MAX : (int32_t)(voters.count - need);
+    return voters.count == 0 ? FAULT_TOLERANCE_NODES_MAX
+                             : (int32_t)(voters.count - need);
 }
 
 static bool is_too_old(const struct diag_report *r, const struct diag_replica *view)
@@ -270,13 +274,14 @@ static bool has_zones(const struct diag_report *r)
     return false;
 }
 
-struct fault_tolerance fault_tolerance_find(const struct diag_report *r, uint64_t without)
+struct fault_tolerance fault_tolerance_find(const struct diag_report *r,
+                                            uint64_t without)
 {
     struct fault_tolerance out = {.is_known = true,
-                        .nodes = FAULT_TOLERANCE_NODES_MAX,
-                        .nodes_whole = FAULT_TOLERANCE_NODES_MAX,
-                        .has_zones = has_zones(r),
-                        .zones = FAULT_TOLERANCE_NODES_MAX};
+                                  .nodes = FAULT_TOLERANCE_NODES_MAX,
+                                  .nodes_whole = FAULT_TOLERANCE_NODES_MAX,
+                                  .has_zones = has_zones(r),
+                                  .zones = FAULT_TOLERANCE_NODES_MAX};
 
     for (uint32_t i = 0; i < r->groups_count; i++) {
         const struct diag_group *g = &r->groups[i];

@@ -1,4 +1,5 @@
-/* rpc/admin/health.c - collects findings, words their numbers, and puts the worst first. */
+/* rpc/admin/health.c - collects findings, words their numbers, and puts the worst
+ * first. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -89,7 +90,8 @@ const char *health_size(struct judge *j, uint64_t bytes)
     return health_text(j, "%s", text_size(bytes, text));
 }
 
-const char *health_verdict(const struct fault_tolerance *s, char out[HEALTH_VERDICT_BYTES])
+const char *health_verdict(const struct fault_tolerance *s,
+                           char out[HEALTH_VERDICT_BYTES])
 {
     if (!s->is_known) {
         out[0] = '\0';

@@ -45,7 +45,7 @@ struct health {
 /* Judges a report, decoded or made by hand; the result lives in the arena.
  * Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int health_check(const struct diag_report *r, struct arena *arena,
-                              struct health *out);
+                               struct health *out);
 
 /* May the node be stopped for a while? Only if the cluster is whole, and all groups go
  * on without it: then there is no finding. What is no reason to wait, as an old backup,
@@ -54,7 +54,8 @@ KV_MUST_CHECK int health_without(const struct diag_report *r, uint32_t node,
                                  struct arena *arena, struct health *out);
 
 /* "This cluster can lose 1 more node."; "": it is not known. Returns out. */
-const char *health_verdict(const struct fault_tolerance *s, char out[HEALTH_VERDICT_BYTES]);
+const char *health_verdict(const struct fault_tolerance *s,
+                           char out[HEALTH_VERDICT_BYTES]);
 
 /* An ignored --initial-cluster is HEALTH_WARN, because the cluster lacks nodes that its
  * operator counts on. Other ignored settings are HEALTH_NOTE. */

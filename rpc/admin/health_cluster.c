@@ -101,9 +101,8 @@ static void of_nodes(struct judge *j)
 /* ---- links ---- */
 
 /* NULL: `a` hears `b`, or it is too early to say. */
-static const struct diag_peer *missed(const struct judge *j,
-                                       const struct diag_node *a,
-                                       const struct diag_node *b)
+static const struct diag_peer *missed(const struct judge *j, const struct diag_node *a,
+                                      const struct diag_node *b)
 {
     const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
 
@@ -227,7 +226,8 @@ static bool is_behind(const struct judge *j, const struct diag_node *n, uint32_t
         leader != NULL ? diag_replica_find(&leader->diag, view->group) : NULL;
 
     if (j->is_strict) {
-        return x == NULL || x->leader == 0 || fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) ||
+        return x == NULL || x->leader == 0 ||
+               fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) ||
                (leading != NULL && diag_ids_have(leading->uncounted, n->id));
     }
     return x != NULL && fault_tolerance_lags(view, x, BEHIND_MS) &&
@@ -243,17 +243,19 @@ static void of_replicas(struct judge *j, const struct diag_node *n)
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         const struct diag_replica *view = j->views[i];
-        const struct diag_replica *x =
-            diag_replica_find(&n->diag, j->r->groups[i].id);
+        const struct diag_replica *x = diag_replica_find(&n->diag, j->r->groups[i].id);
 
-        is_rollback_suspected = is_rollback_suspected || (x != NULL && x->is_rollback_suspected);
+        is_rollback_suspected =
+            is_rollback_suspected || (x != NULL && x->is_rollback_suspected);
         if (x != NULL && x->is_damaged) {
             health_list_add(&damaged, x->group);
         } else if (view != NULL && j->leaders[i] != 0 &&
-                   (fault_tolerance_votes(view, n->id) || (n->is_reader && x != NULL)) &&
+                   (fault_tolerance_votes(view, n->id) ||
+                    (n->is_reader && x != NULL)) &&
                    is_behind(j, n, i)) {
             health_list_add(&behind, view->group);
-            most = KV_MAX(most, x != NULL ? fault_tolerance_behind(view, x) : view->commit);
+            most = KV_MAX(most,
+                          x != NULL ? fault_tolerance_behind(view, x) : view->commit);
         }
     }
     if (behind.count > 0) {

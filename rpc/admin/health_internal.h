@@ -23,8 +23,9 @@ struct judge {
     const struct diag_report *r;
     struct arena *arena;
     struct health *out;
-    const struct diag_replica **views; /* fault_tolerance_view() of each of r->groups, */
-    uint64_t *leaders;                  /* and fault_tolerance_leader(). */
+    const struct diag_replica *
+        *views;        /* fault_tolerance_view() of each of r->groups, */
+    uint64_t *leaders; /* and fault_tolerance_leader(). */
     /* Several nodes, all on loopback: somebody tries kvd out. What would endanger data
      * that matter is only a note there. */
     bool is_trial;

@@ -1,4 +1,5 @@
-/* rpc/admin/health_node.c - what a machine may lack: room, speed, time, certificates. */
+/* rpc/admin/health_node.c - what a machine may lack: room, speed, time,
+ * certificates. */
 #include "rpc/admin/health_internal.h"
 #include "rpc/user.h"
 
@@ -98,7 +99,7 @@ static void of_syncs(struct judge *j, const struct diag_node *n)
     health_add(
         j,
         (struct topic){n->diag.sync_slow_ms >= 10 * HEALTH_MINUTE_MS ? HEALTH_WARN
-                                                                      : HEALTH_NOTE,
+                                                                     : HEALTH_NOTE,
                        "disk-slow", n->id},
         "iostat -x 1; move it to another disk",
         "node %" PRIu64 ": a sync of its disk takes %" PRIu64 " ms (p99)%s", n->id,

@@ -1,4 +1,5 @@
-/* rpc/admin/health_operations.c - what an operator forgets: backups, upgrades, placement. */
+/* rpc/admin/health_operations.c - what an operator forgets: backups, upgrades,
+ * placement. */
 #include "rpc/admin/health_internal.h"
 #include "rpc/map.h"
 
@@ -69,8 +70,7 @@ static void of_note(struct judge *j, const char *name, uint64_t days,
 
 static const char *version_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_NO_MORE ? "an older kvd"
-                                      : hint_or_empty(n->diag.version);
+    return n->answer == DIAG_NO_MORE ? "an older kvd" : hint_or_empty(n->diag.version);
 }
 
 static uint64_t uptime_of(const struct diag_node *n)

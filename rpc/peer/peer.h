@@ -238,8 +238,9 @@ KV_MUST_CHECK int peer_hashes_decode(struct rpc_decoder *d, struct kv_bytes body
                                      uint32_t *out_count);
 
 enum {
-    PEER_STATUS_FOLLOWS = 1, /* The group is as the map of the frame's epoch wants it. */
-    PEER_STATUS_JOINT = 2,   /* Its former voters still count. */
+    PEER_STATUS_FOLLOWS =
+        1,                 /* The group is as the map of the frame's epoch wants it. */
+    PEER_STATUS_JOINT = 2, /* Its former voters still count. */
     PEER_STATUS_COPYING = 4, /* A replica that is to vote learns. */
     PEER_STATUS_WAITING = 8, /* It lets other groups be copied first. */
 };
@@ -268,7 +269,7 @@ struct peer_status {
 void peer_status_encode(struct buf *b, const struct peer_status *news);
 /* The groups lie in `arena`. */
 KV_MUST_CHECK int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body,
-                                   struct arena *arena, struct peer_status *out);
+                                     struct arena *arena, struct peer_status *out);
 
 /* An encoded map of up to KV_VALUE_BYTES_MAX, as it is one row; not looked into. */
 void peer_map_encode(struct buf *b, struct kv_bytes map);

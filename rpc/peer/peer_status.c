@@ -66,7 +66,7 @@ static bool group_decode(const msgpack_object *o, struct peer_status_group *g)
 }
 
 int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena *arena,
-                     struct peer_status *out)
+                       struct peer_status *out)
 {
     msgpack_object_array list;
     int rc = peer_unpack_list(d, body, NEWS_ITEMS, &list);

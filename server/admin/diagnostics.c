@@ -57,7 +57,7 @@ static struct diag_ids ids_of(struct making *m, const uint32_t *from, uint32_t c
 /* ---- replicas ---- */
 
 static struct diag_ids nodes_of(struct making *m, group_id group,
-                                 const raft_id *replicas, uint32_t count)
+                                const raft_id *replicas, uint32_t count)
 {
     uint32_t nodes[RAFT_REPLICAS_MAX];
 
@@ -68,7 +68,7 @@ static struct diag_ids nodes_of(struct making *m, group_id group,
 }
 
 static struct diag_ids uncounted_of(struct making *m, group_id group,
-                                     const struct raft_status *status)
+                                    const struct raft_status *status)
 {
     raft_id replicas[RAFT_REPLICAS_MAX];
     uint32_t count = 0;
@@ -142,9 +142,9 @@ static void peers_fill(struct making *m, struct diag *f)
         if (id != n->config.id) {
             peers[f->peers_count++] =
                 (struct diag_peer){.id = id,
-                                    .is_heard = peers_is_responsive(n, id),
-                                    .silent_ms = peers_silent_ms(n, id),
-                                    .trouble = peers_trouble(n, id)};
+                                   .is_heard = peers_is_responsive(n, id),
+                                   .silent_ms = peers_silent_ms(n, id),
+                                   .trouble = peers_trouble(n, id)};
         }
     }
     f->peers = peers;
@@ -218,9 +218,9 @@ static void slow_fill(struct making *m, struct diag *f)
     for (uint32_t i = 0; slow != NULL && i < count; i++) {
         slow[i] =
             (struct diag_slow){.ago_ms = m->node->now_ms - slowest[i].end_ms,
-                                .method = rpc_method_name(slowest[i].method),
-                                .group = slowest[i].group,
-                                .trace = text_of(m, kv_bytes_str(slowest[i].trace_id))};
+                               .method = rpc_method_name(slowest[i].method),
+                               .group = slowest[i].group,
+                               .trace = text_of(m, kv_bytes_str(slowest[i].trace_id))};
         for (uint32_t stage = 0; stage < TRACE_STAGES; stage++) {
             slow[i].us[stage] = slowest[i].us[stage];
         }
@@ -236,16 +236,16 @@ static void own_fill(struct making *m, struct diag *f)
 
     conns_stats_get(n->conns, &conns);
     *f = (struct diag){.id = n->config.id,
-                        .version = KV_VERSION_STRING,
-                        .level = n->map.level,
-                        .level_max = n->config.level_max,
-                        .epoch = n->map.epoch,
-                        .uptime_ms = n->now_ms - n->start_ms,
-                        .is_stopping = n->phase == NODE_STOPPING,
-                        .wants_to_lead = n->config.wants_to_lead,
-                        .wall_at_ms = n->env->ops->wall_ms(n->env),
-                        .connections = conns.open,
-                        .connections_max = n->config.max_connections};
+                       .version = KV_VERSION_STRING,
+                       .level = n->map.level,
+                       .level_max = n->config.level_max,
+                       .epoch = n->map.epoch,
+                       .uptime_ms = n->now_ms - n->start_ms,
+                       .is_stopping = n->phase == NODE_STOPPING,
+                       .wants_to_lead = n->config.wants_to_lead,
+                       .wall_at_ms = n->env->ops->wall_ms(n->env),
+                       .connections = conns.open,
+                       .connections_max = n->config.max_connections};
     if (n->env->ops->machine != NULL) {
         n->env->ops->machine(n->env, f);
     }
@@ -275,12 +275,12 @@ static void nodes_fill(struct making *m, uint32_t count, struct diag_report *r)
         const struct map_node *node = &n->map.nodes[r->nodes_count];
 
         r->nodes[r->nodes_count] = (struct diag_node){.id = node->id,
-                                                       .host = node->host,
-                                                       .zone = node->zone,
-                                                       .client_port = node->client_port,
-                                                       .http_port = node->http_port,
-                                                       .state = node->state,
-                                                       .is_reader = node->is_reader};
+                                                      .host = node->host,
+                                                      .zone = node->zone,
+                                                      .client_port = node->client_port,
+                                                      .http_port = node->http_port,
+                                                      .state = node->state,
+                                                      .is_reader = node->is_reader};
     }
     if (diag_node_find(r, n->config.id) != NULL) {
         return;
@@ -322,8 +322,8 @@ static void groups_fill(struct making *m, struct diag_report *r)
         if (g->id != NODE_META_GROUP) {
             groups[r->groups_count++] =
                 (struct diag_group){.id = g->id,
-                                     .slots = slots[g->id],
-                                     .wanted = ids_of(m, nodes, g->replicas_count)};
+                                    .slots = slots[g->id],
+                                    .wanted = ids_of(m, nodes, g->replicas_count)};
         }
     }
 }
@@ -340,13 +340,13 @@ static void moves_fill(struct making *m, struct diag_report *r)
 
         moves[r->moves_count++] =
             (struct diag_move){.group = told->group,
-                                .state = moves_state_word(move.state),
-                                .why = text_of(m, told->why),
-                                .age_ms = told->age_ms,
-                                .bytes = told->bytes,
-                                .copied = told->copied,
-                                .from = ids_of(m, told->from, told->from_count),
-                                .to = ids_of(m, told->to, told->to_count)};
+                               .state = moves_state_word(move.state),
+                               .why = text_of(m, told->why),
+                               .age_ms = told->age_ms,
+                               .bytes = told->bytes,
+                               .copied = told->copied,
+                               .from = ids_of(m, told->from, told->from_count),
+                               .to = ids_of(m, told->to, told->to_count)};
     }
     r->moves = moves;
 }
@@ -385,18 +385,18 @@ static void notes_fill(struct making *m, struct diag_report *out)
 }
 
 int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
-                     struct diag_report *out)
+                    struct diag_report *out)
 {
     struct making m = {.node = n, .arena = arena};
     struct diag_node *own;
 
     is_whole = is_whole && n->map_known;
     *out = (struct diag_report){.cluster = bootstrap_cluster_told(n),
-                                 .epoch = n->map.epoch,
-                                 .level = n->map.level,
-                                 .asked = n->config.id,
-                                 .wall_at_ms = n->env->ops->wall_ms(n->env),
-                                 .created_at_ms = created_at_ms(n)};
+                                .epoch = n->map.epoch,
+                                .level = n->map.level,
+                                .asked = n->config.id,
+                                .wall_at_ms = n->env->ops->wall_ms(n->env),
+                                .created_at_ms = created_at_ms(n)};
     nodes_fill(&m, is_whole ? n->map.nodes_count : 0, out);
     if (m.has_failed) {
         return KV_ENOMEM;

@@ -1,7 +1,7 @@
-/* server/admin/diagnostics.h - what this node knows by itself, in the form of rpc/admin/diagnostics.h.
+/* server/admin/diagnostics.h - what this node knows by itself, in the form of
+ * rpc/admin/diagnostics.h.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_DIAGNOSTICS_H
 #define KV_SERVER_ADMIN_DIAGNOSTICS_H
 
@@ -14,6 +14,6 @@
  * out       points into `arena` and into the node: encode it before the next event.
  * Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
-                                   struct diag_report *out);
+                                  struct diag_report *out);
 
 #endif

@@ -1,4 +1,5 @@
-/* server/admin/diagnostics_collect.c - rounds of cluster.facts, and the newest report. */
+/* server/admin/diagnostics_collect.c - rounds of cluster.facts, and the newest
+ * report. */
 #include "server/admin/diagnostics_collect.h"
 
 #include "common/base/err.h"
@@ -230,7 +231,8 @@ static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail
     }
 }
 
-bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id, struct kv_bytes tail)
+bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id,
+                        struct kv_bytes tail)
 {
     struct diag_collect *g = n->gather;
 
@@ -263,7 +265,7 @@ void diag_collect_request(struct node *n, struct request *req)
     g = gather_get(n);
     if (g == NULL || g->waiting.count >= DIAG_COLLECT_WAITING_MAX) {
         admission_reply(req, DIAG_COLLECT_WAITING_MAX,
-                   "too many wait for the nodes' facts; try again");
+                        "too many wait for the nodes' facts; try again");
         return;
     }
     if (!g->is_asking) {
@@ -279,8 +281,9 @@ void diag_collect_request(struct node *n, struct request *req)
     }
 }
 
-const struct diag_report *diag_collect_newest(struct node *n, enum diag_collect_looker who,
-                                         uint64_t *out_age_ms)
+const struct diag_report *diag_collect_newest(struct node *n,
+                                              enum diag_collect_looker who,
+                                              uint64_t *out_age_ms)
 {
     uint64_t now_ms = KV_MAX(n->now_ms, n->env->ops->now_ms(n->env));
     struct diag_collect *g = gather_get(n);

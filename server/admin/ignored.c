@@ -25,7 +25,8 @@ static bool was_member(const struct node *n, uint32_t node)
         last_initial = KV_MAX(last_initial, n->identity.peers[i].node);
     }
     /* A node that was admitted later does not know the initial nodes. */
-    return node <= n->map.last_node && (node > last_initial || bootstrap_replica(n) != 0);
+    return node <= n->map.last_node &&
+           (node > last_initial || bootstrap_replica(n) != 0);
 }
 
 static bool check_initial_cluster(const struct node *n, struct ignored_setting *out)

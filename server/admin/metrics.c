@@ -283,17 +283,16 @@ static void write_groups(struct node *n, struct buf *b)
             f->meta = group_state_meta(f->g);
         }
     }
-#define METRICS_GROUP_FAMILY(name, type, help, value)               \
-    family(b, name, type, help);                                    \
-    for (i = 0; i < count; i++) {                                   \
-        const struct group *g = diag[i].g;                         \
-        const struct raft_status st = diag[i].st;                  \
-        const struct group_stats gs = diag[i].gs;                  \
-        const struct state_meta *meta = diag[i].meta;              \
-                                                                    \
-        (void)g, (void)st, (void)gs, (void)meta;                    \
-        line(b, "kvd_%s{group=\"%u\"} %" PRIu64, name, diag[i].id, \
-             (uint64_t)(value));                                    \
+#define METRICS_GROUP_FAMILY(name, type, help, value)                                  \
+    family(b, name, type, help);                                                       \
+    for (i = 0; i < count; i++) {                                                      \
+        const struct group *g = diag[i].g;                                             \
+        const struct raft_status st = diag[i].st;                                      \
+        const struct group_stats gs = diag[i].gs;                                      \
+        const struct state_meta *meta = diag[i].meta;                                  \
+                                                                                       \
+        (void)g, (void)st, (void)gs, (void)meta;                                       \
+        line(b, "kvd_%s{group=\"%u\"} %" PRIu64, name, diag[i].id, (uint64_t)(value)); \
     }
     METRICS_GROUP_MAP(METRICS_GROUP_FAMILY)
 #undef METRICS_GROUP_FAMILY
@@ -542,7 +541,8 @@ static void write_auth(struct node *n, struct buf *b)
 /* is_gathered: the other nodes were asked. Else nothing is said of them. */
 static void write_spare(struct buf *b, const struct diag_report *r, bool is_gathered)
 {
-    struct fault_tolerance spare = is_gathered ? fault_tolerance_find(r, 0) : (struct fault_tolerance){0};
+    struct fault_tolerance spare =
+        is_gathered ? fault_tolerance_find(r, 0) : (struct fault_tolerance){0};
 
     family(b, "spare_nodes", "gauge",
            "Nodes that the cluster can still lose; -1: a group has too few already.");

@@ -82,7 +82,7 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
     const char *state = n->state < MAP_STATES_COUNT ? states[n->state] : "";
     const char *answer = n->answer == DIAG_GIVEN     ? "given"
                          : n->answer == DIAG_NO_MORE ? "old"
-                                                      : "none";
+                                                     : "none";
     json_t *o = json_object();
 
     tojson_set(&o, "id", tojson_uint(n->id));
@@ -115,7 +115,8 @@ static json_t *group_json(const struct diag_report *r, const struct diag_group *
         if (one != NULL) {
             tojson_append(&replicas,
                           json_pack("{so so sb}", "node", tojson_uint(r->nodes[i].id),
-                                    "behind", tojson_uint(fault_tolerance_behind(view, one)),
+                                    "behind",
+                                    tojson_uint(fault_tolerance_behind(view, one)),
                                     "damaged", one->is_damaged));
         }
     }

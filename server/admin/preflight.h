@@ -21,7 +21,7 @@ struct preflight {
     /* From the caller: */
     uint64_t files_short; /* The limit of open files, if it is too low; else 0. */
     bool is_deaf;         /* A port cannot be opened, and that was said. */
-    struct diag machine; /* Clock, open files, the file system of `dir`. */
+    struct diag machine;  /* Clock, open files, the file system of `dir`. */
 };
 
 /* Tries the data directory; sets all of *out. */

@@ -267,8 +267,7 @@ static int do_own_slots(struct apply *a, const struct command *c,
 
 /* The replicas that are lost may have given revisions that nobody here knows of: those
  * that come are above them by the time, or by a step where a clock is behind. */
-static int do_rescue(struct apply *a, const struct command *c,
-                      struct apply_result *out)
+static int do_rescue(struct apply *a, const struct command *c, struct apply_result *out)
 {
     uint64_t index = out->rev - a->rev_offset;
     uint64_t rev = KV_MAX(c->rev_least, out->rev + ((uint64_t)1 << INITIAL_REV_SHIFT));

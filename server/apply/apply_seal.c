@@ -1,7 +1,7 @@
 /* server/apply/apply_seal.c - seals of audit logs, as rows of the group meta.
  *
  *   u32be node                u64 how many it has had
- *   u32be node, u64be serial  a seal (rpc/admin/audit.h); the last AUDIT_SEALS_MAX are kept
+ *   u32be node, u64be serial  a seal; the last AUDIT_SEALS_MAX are kept
  */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"

@@ -146,7 +146,7 @@ enum {
     /* Data groups: which slots they own, once. */                                    \
     X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                     \
     /* Data groups whose majority was lost: revisions go on from higher up. */        \
-    X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)           \
+    X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
     /* Group meta. Urgent: a full disk must not keep rights alive. */                 \
     X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)           \
     /* Group meta: where a node's audit log stands. */                                \

@@ -1,8 +1,8 @@
 /* server/apply/effect.h - the body of a RUN: rows as they are to be, one after the
  * other.
  *
- * A run was evaluated at the leader (server/redis/eval/), so nothing is left to decide, and no
- * row comes twice. Each effect, little-endian:
+ * A run was evaluated at the leader (server/redis/eval/), so nothing is left to decide,
+ * and no row comes twice. Each effect, little-endian:
  *
  *   u8 verb, u8 kind of the row, u16 key bytes, key; then, but for DEL,
  *   u64 when a client's key ends (0: never), u32 bytes of the rest, and the rest:
@@ -14,8 +14,7 @@
  *
  * So a field of a large hash, or a few bits of a filter, take a few bytes of the log.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_APPLY_EFFECT_H
 #define KV_SERVER_APPLY_EFFECT_H
 

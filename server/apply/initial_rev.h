@@ -17,7 +17,8 @@
 
 enum {
     INITIAL_REV_SHIFT = 20,
-    INITIAL_REV_DAY_S = 354 * 24 * 3600, /* 2026-12-21: no kvd with this rule is older. */
+    INITIAL_REV_DAY_S =
+        354 * 24 * 3600, /* 2026-12-21: no kvd with this rule is older. */
     INITIAL_REV_YEARS_S = 20 * 365 * 24 * 3600,
 };
 

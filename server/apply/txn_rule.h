@@ -1,10 +1,9 @@
 /* server/apply/txn_rule.h - the decisions that carry a transaction over groups.
  *
- * tests/server/test_coordinator_model.c goes through every state with them, and shows for
- * each what breaks without it.
+ * tests/server/test_coordinator_model.c goes through every state with them, and shows
+ * for each what breaks without it.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_APPLY_TXN_RULE_H
 #define KV_SERVER_APPLY_TXN_RULE_H
 

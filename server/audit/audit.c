@@ -68,9 +68,9 @@ void audit_free(struct audit *a)
 
 struct audit_who audit_who_of(const struct principal *g)
 {
-    return (struct audit_who){principal_name(g),
-                              kv_bytes_str(principal_is_root(g) ? g->from.name.user : ""),
-                              kv_bytes_str(g->from.address)};
+    return (struct audit_who){
+        principal_name(g), kv_bytes_str(principal_is_root(g) ? g->from.name.user : ""),
+        kv_bytes_str(g->from.address)};
 }
 
 static void put_unless_empty(struct buf *b, const char *name, struct kv_bytes text)
@@ -309,8 +309,8 @@ static void seal_begin(struct audit *a)
     rpc_request_init(&q, RPC_AUDIT_SEAL, 0);
     q.value = kv_bytes(seal, sizeof seal);
     subrequest_group(n, NODE_META_GROUP, &q,
-              n->now_ms + (is_stopping(a) ? AUDIT_STOP_MS : 2 * AUDIT_STOP_MS),
-              seal_done, a);
+                     n->now_ms + (is_stopping(a) ? AUDIT_STOP_MS : 2 * AUDIT_STOP_MS),
+                     seal_done, a);
 }
 
 /* ---- time ---- */

@@ -55,7 +55,8 @@ void audit_command(const struct principal *g, const struct eval_command *command
 void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
                            int code);
 /* A Redis command begins. Noted if it walks over keys that it does not name. */
-void audit_walk(const struct principal *g, const struct eval_command *command, uint8_t db);
+void audit_walk(const struct principal *g, const struct eval_command *command,
+                uint8_t db);
 
 /* The entry at `index` of meta has changed a user. Also without a door. */
 void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r);

@@ -1,7 +1,7 @@
-/* server/audit/audit_internal.h - what the files of the audit log share. Private to them.
+/* server/audit/audit_internal.h - what the files of the audit log share. Private to
+ * them.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_AUDIT_AUDIT_INTERNAL_H
 #define KV_SERVER_AUDIT_AUDIT_INTERNAL_H
 

@@ -2,8 +2,8 @@
  *
  * When a request ends its guest may be gone, and so are the lists of a txn: what its
  * lines will say is copied into a note while it is let in. The keys and outcomes of
- * Redis commands come from the report of their evaluation (server/redis/eval/eval_audit.c).
- */
+ * Redis commands come from the report of their evaluation
+ * (server/redis/eval/eval_audit.c). */
 #include "server/audit/audit_internal.h"
 
 #include <stdio.h>
@@ -121,9 +121,9 @@ static void item_add(struct noting *x, struct audit_item item)
 static void item_consider(struct noting *x, struct audit_item item)
 {
     item.has_key = true;
-    if (item.has_end
-            ? (user_actions_within(x->permissions, item.key, item.end) & USER_AUDIT) != 0
-            : is_audited(x->permissions, item.key)) {
+    if (item.has_end ? (user_actions_within(x->permissions, item.key, item.end) &
+                        USER_AUDIT) != 0
+                     : is_audited(x->permissions, item.key)) {
         item_add(x, item);
     }
 }
@@ -336,7 +336,7 @@ static void report_note(struct unit *u, struct kv_bytes report)
                        (const char *)record.command.data);
         u->code = record.outcome == EVAL_AUDIT_APPLIED  ? 0
                   : record.outcome == EVAL_AUDIT_FAILED ? KV_EBADREQUEST
-                                                       : KV_EDENIED;
+                                                        : KV_EDENIED;
         if (record.outcome == EVAL_AUDIT_DENIED_KEY) {
             refusal_count(u->audit, u->who, command, record.key, u->code);
         } else if (record.is_walk) {
@@ -402,8 +402,8 @@ static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
         return KV_EUNKNOWN;
     }
     return begins_with(item.text, EVAL_ELSEWHERE) ? KV_EAGAIN
-           : begins_with(item.text, "NOPERM ")   ? KV_EDENIED
-                                                 : KV_EBADREQUEST;
+           : begins_with(item.text, "NOPERM ")    ? KV_EDENIED
+                                                  : KV_EBADREQUEST;
 }
 
 /* Logs a run that has no audit report, because the request failed, was answered from
@@ -450,17 +450,20 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
     if (reply->error == 0 && reply->at.audit.len > 0) {
         report_note(&u, reply->at.audit);
     } else {
-        commands_note(
-            &u, kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES), reply);
+        commands_note(&u,
+                      kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES),
+                      reply);
     }
 }
 
-void audit_walk(const struct principal *g, const struct eval_command *command, uint8_t db)
+void audit_walk(const struct principal *g, const struct eval_command *command,
+                uint8_t db)
 {
     struct audit_who who;
     struct unit u = {.who = &who, .db = db};
 
-    if (g != NULL && eval_command_walks(command) && principal_permissions(g, &u.permissions)) {
+    if (g != NULL && eval_command_walks(command) &&
+        principal_permissions(g, &u.permissions)) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
         walk_note(&u, command->name);
@@ -494,8 +497,8 @@ void audit_command(const struct principal *g, const struct eval_command *command
     who = audit_who_of(g);
     if (code != 0) {
         refusal_count(g->auth->audit, &who, did, name, code);
-    } else if (action == USER_ADMIN ||
-               (principal_permissions(g, &permissions) && is_audited(permissions, name))) {
+    } else if (action == USER_ADMIN || (principal_permissions(g, &permissions) &&
+                                        is_audited(permissions, name))) {
         b = audit_begin(g->auth->audit, &who, did);
         audit_put_string(b, action == USER_ADMIN ? "what" : "key", name);
         audit_put_outcome(b, 0);

@@ -98,7 +98,8 @@ static void surplus_say(struct telling *t, const struct user *one,
     struct user_right right;
 
     while (user_right_next(&rest, &right)) {
-        uint32_t actions = right.actions & ~actions_at(other->permissions, right.prefix);
+        uint32_t actions =
+            right.actions & ~actions_at(other->permissions, right.prefix);
 
         if (actions != 0) {
             right_say(t, actions, right.prefix);

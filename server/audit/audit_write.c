@@ -161,8 +161,8 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
     if (x->end.bytes == 0) {
         size_t mark = line_begin(x, x->w->wall_ms);
 
-        audit_put_opening(
-            &x->piece, &(struct audit_opening){x->w->node, x->w->directory, x->end.head});
+        audit_put_opening(&x->piece, &(struct audit_opening){
+                                         x->w->node, x->w->directory, x->end.head});
         line_end(x, mark);
     }
     count_tell(x, "audit.torn", "bytes", x->pen->torn_bytes);

@@ -236,7 +236,8 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
 /* ---- for whom it is done ---- */
 
 /* Gives the request option `by`. */
-static int sign(struct request *req, const struct asking *a, struct kv_bytes permissions)
+static int sign(struct request *req, const struct asking *a,
+                struct kv_bytes permissions)
 {
     size_t len = 1 + a->name.len + permissions.len;
     uint8_t *by = arena_alloc(&req->arena, len);
@@ -345,7 +346,8 @@ bool permissions_check(struct node *n, struct request *req)
         rc = rpc_error_set(&error, KV_EDENIED, "%s is for nodes",
                            req->rpc.options.by.len > 0 ? "option by"
                                                        : rpc_method_name(method));
-    } else if (n->auth != NULL && !(KV_BUG(n->config, K131) && req->principal == NULL)) {
+    } else if (n->auth != NULL &&
+               !(KV_BUG(n->config, K131) && req->principal == NULL)) {
         rc = principal_check(n, req, &error);
     }
     if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0 &&

@@ -46,7 +46,8 @@ int auth_new(struct node *n, struct auth **out)
 void auth_free(struct auth *d)
 {
     if (d != NULL) {
-        KV_ASSERT(d->principals[PRINCIPALS_OUTSIDE].count + d->principals[PRINCIPALS_INSIDE].count ==
+        KV_ASSERT(d->principals[PRINCIPALS_OUTSIDE].count +
+                      d->principals[PRINCIPALS_INSIDE].count ==
                   0);
         passwords_free(d->passwords);
         audit_free(d->audit);
@@ -134,7 +135,7 @@ static void fetch(struct auth *d)
     d->is_fetching = true;
     d->asked_rev = d->wanted_rev;
     subrequest_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * AUTH_FETCH_MS,
-              fetch_done, d);
+                     fetch_done, d);
 }
 
 void auth_heard(struct node *n, uint64_t users_rev)
@@ -203,8 +204,9 @@ uint64_t auth_deadline_ms(const struct node *n)
     first = may_fetch(d) ? KV_MIN(first, d->fetch_ms) : first;
     first = KV_MIN(first, audit_deadline_ms(d->audit));
     oldest = d->principals[PRINCIPALS_OUTSIDE].head;
-    return oldest != NULL ? KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS)
-                          : first;
+    return oldest != NULL
+               ? KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS)
+               : first;
 }
 
 void auth_on_job(struct node *n, struct disk_job *job)
@@ -309,7 +311,8 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
     struct auth *d = n->auth;
 
     if (d == NULL || !from->is_tls) {
-        return n->config.auth != RPC_AUTH_REQUIRED || from->is_loopback ? 0 : KV_EDENIED;
+        return n->config.auth != RPC_AUTH_REQUIRED || from->is_loopback ? 0
+                                                                        : KV_EDENIED;
     }
     if (user.len > 0) {
         int rc = auth_login(d, from, user, secret, &which, &error);

@@ -18,7 +18,8 @@ enum {
 
 enum principal_state {
     PRINCIPAL_ANONYMOUS,
-    PRINCIPAL_REFUSED, /* What he has sent behind that login must not be done for nobody. */
+    /* What he has sent behind that login must not be done for nobody. */
+    PRINCIPAL_REFUSED,
     PRINCIPAL_USER,
     PRINCIPAL_ROOT,
 };

@@ -39,8 +39,9 @@ static void list_join(struct principal *g, enum principal_place place)
 /* Who has gone waits for nothing, and takes nobody's room. */
 static void place_find(struct principal *g)
 {
-    enum principal_place place =
-        principal_is_outside(g) && g->conn != 0 ? PRINCIPALS_OUTSIDE : PRINCIPALS_INSIDE;
+    enum principal_place place = principal_is_outside(g) && g->conn != 0
+                                     ? PRINCIPALS_OUTSIDE
+                                     : PRINCIPALS_INSIDE;
 
     if (place != g->place) {
         list_leave(g);
@@ -90,7 +91,8 @@ static int room_check(const struct principal *g, const struct account *a,
                       struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
-    uint32_t others = d->principals[PRINCIPALS_INSIDE].count - (g->place == PRINCIPALS_INSIDE);
+    uint32_t others =
+        d->principals[PRINCIPALS_INSIDE].count - (g->place == PRINCIPALS_INSIDE);
     struct kv_bytes permissions = users_permissions(&d->users, a, d->permissions);
 
     if (a->connections_max != 0 &&
@@ -135,11 +137,13 @@ static void certificate_try(struct principal *g)
     } else {
         become(g, PRINCIPAL_USER, a);
     }
-    audit_login(d, &g->from, kv_bytes_str(principal_is_root(g) ? USER_ROOT : name->user),
+    audit_login(d, &g->from,
+                kv_bytes_str(principal_is_root(g) ? USER_ROOT : name->user),
                 "certificate", g->state == PRINCIPAL_REFUSED ? KV_EBUSY : 0);
 }
 
-struct principal *principal_new(struct node *n, uint64_t conn, const struct env_from *from)
+struct principal *principal_new(struct node *n, uint64_t conn,
+                                const struct env_from *from)
 {
     static const struct env_from plain = {.address = "127.0.0.1", .is_loopback = true};
     struct principal_list *outside = &n->auth->principals[PRINCIPALS_OUTSIDE];
@@ -192,7 +196,8 @@ void principal_closed(struct principal *g)
         return;
     }
     hello = g->hello != NULL ? wait_end(g) : NULL;
-    if (g->state == PRINCIPAL_ANONYMOUS && !principal_is_outside(g) && g->messages > 0) {
+    if (g->state == PRINCIPAL_ANONYMOUS && !principal_is_outside(g) &&
+        g->messages > 0) {
         passer_by_note(g);
     }
     if (g->account != NULL) {
@@ -232,11 +237,12 @@ bool principal_takes(struct principal *g, size_t bytes, bool is_whole)
     }
     g->messages += is_whole;
     g->bytes += (uint32_t)KV_MIN(bytes, (size_t)PRINCIPAL_INPUT_BYTES_MAX + 1);
-    return g->bytes <= PRINCIPAL_INPUT_BYTES_MAX && g->messages <= PRINCIPAL_MESSAGES_MAX;
+    return g->bytes <= PRINCIPAL_INPUT_BYTES_MAX &&
+           g->messages <= PRINCIPAL_MESSAGES_MAX;
 }
 
 int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes secret,
-                struct request *hello, struct rpc_error *out_error)
+                    struct request *hello, struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
     struct account *a = users_find(&d->users, user);
@@ -354,7 +360,8 @@ static void wake(struct principal *g, bool only_late)
 
 void principals_wake(struct auth *d, bool only_late)
 {
-    for (int place = PRINCIPALS_COUNT - 1; place >= 0 && d->waiting_count > 0; place--) {
+    for (int place = PRINCIPALS_COUNT - 1; place >= 0 && d->waiting_count > 0;
+         place--) {
         struct principal *g = d->principals[place].head;
 
         for (uint32_t left = d->principals[place].count; left > 0; left--) {
@@ -406,7 +413,7 @@ bool principal_waits(const struct principal *g)
 
 struct kv_bytes principal_name(const struct principal *g)
 {
-    return principal_is_root(g)                  ? kv_bytes_str(USER_ROOT)
+    return principal_is_root(g)              ? kv_bytes_str(USER_ROOT)
            : g != NULL && g->account != NULL ? g->account->item.name
                                              : kv_bytes(NULL, 0);
 }
@@ -501,7 +508,8 @@ bool principal_permissions(const struct principal *g, struct kv_bytes *out_permi
         *out_permissions = kv_bytes(NULL, 0);
         return principal_is_outside(g);
     }
-    *out_permissions = users_permissions(&g->auth->users, g->account, g->auth->permissions);
+    *out_permissions =
+        users_permissions(&g->auth->users, g->account, g->auth->permissions);
     return true;
 }
 
@@ -523,7 +531,8 @@ void auth_check(const struct node *n, bool is_quiet)
     for (int place = 0; d != NULL && place < PRINCIPALS_COUNT; place++) {
         uint32_t count = 0;
 
-        for (const struct principal *g = d->principals[place].head; g != NULL; g = g->next) {
+        for (const struct principal *g = d->principals[place].head; g != NULL;
+             g = g->next) {
             KV_ASSERT((place == PRINCIPALS_OUTSIDE) ==
                       (principal_is_outside(g) && g->conn != 0));
             KV_ASSERT((g->account != NULL) == (g->state == PRINCIPAL_USER));

@@ -28,7 +28,8 @@ struct principal;
 
 /* Only where n->door is. Closes the oldest stranger if there are too many. NULL: no
  * memory. */
-struct principal *principal_new(struct node *n, uint64_t conn, const struct env_from *from);
+struct principal *principal_new(struct node *n, uint64_t conn,
+                                const struct env_from *from);
 /* His conn has ended; it still has to release him. */
 void principal_closed(struct principal *g);
 /* A Redis session outlives its conn. */
@@ -43,8 +44,8 @@ bool principal_takes(struct principal *g, size_t bytes, bool is_whole);
 /* 0; an error for the client; KV_EAGAIN: a password is being hashed. Then `hello` is
  * held and comes to node_answer() again; without one the Redis session is woken. */
 KV_MUST_CHECK int principal_login(struct principal *g, struct kv_bytes user,
-                              struct kv_bytes secret, struct request *hello,
-                              struct rpc_error *out_error);
+                                  struct kv_bytes secret, struct request *hello,
+                                  struct rpc_error *out_error);
 /* He is what he was when he connected. */
 void principal_logout(struct principal *g);
 
@@ -52,9 +53,10 @@ void principal_logout(struct principal *g);
 
 /* 0: he is served. Else why not. `is_counted`: as one request of his limit. */
 KV_MUST_CHECK int principal_admit(struct principal *g, bool is_counted,
-                              struct rpc_error *out_error);
+                                  struct rpc_error *out_error);
 /* The same for a keepalive or release, which are counted apart. */
-KV_MUST_CHECK int principal_admit_lease(struct principal *g, struct rpc_error *out_error);
+KV_MUST_CHECK int principal_admit_lease(struct principal *g,
+                                        struct rpc_error *out_error);
 /* Is he behind a locked door without TLS? Then he gets one answer. */
 bool principal_is_plain(const struct principal *g);
 /* Has he to log in before he is served? */
@@ -66,8 +68,8 @@ void principal_fetch(const struct principal *g);
 /* Empty: he has not logged in. */
 struct kv_bytes principal_name(const struct principal *g);
 bool principal_is_root(const struct principal *g);
-/* False: he may everything. Else *out_permissions is what he may (rpc/user.h), valid until
- * the next call. */
+/* False: he may everything. Else *out_permissions is what he may (rpc/user.h), valid
+ * until the next call. */
 bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions);
 /* Has he all these actions on a key, or on the name of a lock or channel? */
 bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes key);

@@ -104,7 +104,7 @@ struct user users_row(const struct account *a)
 }
 
 struct kv_bytes users_permissions(const struct users *u, const struct account *a,
-                             uint8_t room[USER_BY_BYTES_MAX])
+                                  uint8_t room[USER_BY_BYTES_MAX])
 {
     size_t len = a->permissions.len;
 

@@ -10,7 +10,7 @@
 /* A user, and what he takes of this node. */
 struct account {
     struct user_item item;
-    struct kv_bytes permissions;         /* His own. */
+    struct kv_bytes permissions;    /* His own. */
     uint32_t likes_count;           /* Those that exist, */
     uint16_t likes[USER_LIKES_MAX]; /* by their places. */
     uint32_t connections, connections_max;
@@ -38,7 +38,7 @@ struct account *users_find(const struct users *u, struct kv_bytes name);
 struct user users_row(const struct account *a);
 /* His rights and those of whom he is like; `room` is used if there are such. */
 struct kv_bytes users_permissions(const struct users *u, const struct account *a,
-                             uint8_t room[USER_BY_BYTES_MAX]);
+                                  uint8_t room[USER_BY_BYTES_MAX]);
 /* Counts a request. False: he has had his share of this second. */
 bool users_spend(struct account *a, uint64_t now_ms);
 /* The same for a keepalive or release: his other requests do not use up their share. */

@@ -165,7 +165,8 @@ static uint64_t cluster_own(const struct node *n, const struct store_identity *i
 
 /* ---- who belongs to it ---- */
 
-bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation, uint64_t cluster)
+bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
+                    uint64_t cluster)
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
@@ -178,7 +179,7 @@ bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation, uint64_
 
 /* Once nodes are replaced the map knows better than what was stored at the forming. */
 static enum bootstrap_verdict map_met(const struct node *n, uint32_t node,
-                                    uint64_t incarnation)
+                                      uint64_t incarnation)
 {
     const struct map_node *m = map_node_find(&n->map, node);
 
@@ -189,7 +190,8 @@ static enum bootstrap_verdict map_met(const struct node *n, uint32_t node,
                                                                    : BOOTSTRAP_REPLACED;
 }
 
-enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node, uint64_t incarnation)
+enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
+                                     uint64_t incarnation)
 {
     struct bootstrap *f = n->bootstrap;
     const struct store_peer *p = peer_in(&n->identity, node);
@@ -215,7 +217,8 @@ enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node, uint64_t inc
         return BOOTSTRAP_FOREIGN;
     }
     if (f->is_taken && !f->joining) {
-        return BOOTSTRAP_STORING; /* Never done: so the others form no cluster either. */
+        /* Never done: so the others form no cluster either. */
+        return BOOTSTRAP_STORING;
     }
     f->wanted.peers[f->wanted.peers_count++] =
         (struct store_peer){.node = node, .incarnation = incarnation};

@@ -40,13 +40,13 @@ bool bootstrap_is_ours(const struct node *n, uint64_t cluster);
 /* A formed node tells the id of its cluster. False: this node has not stored that node,
  * or not this incarnation of it. */
 bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
-                  uint64_t cluster);
+                    uint64_t cluster);
 
 enum bootstrap_verdict {
     BOOTSTRAP_KNOWN,    /* This incarnation of the node is stored durably. */
     BOOTSTRAP_STORING,  /* It will be: peers_identity_stored() follows. */
     BOOTSTRAP_REPLACED, /* Another incarnation of that node is known: refuse it. */
-    BOOTSTRAP_FOREIGN, /* No node of this cluster. */
+    BOOTSTRAP_FOREIGN,  /* No node of this cluster. */
 };
 
 /* A map came that has this empty data folder in it: the cluster lets it in, in place of
@@ -69,7 +69,8 @@ uint64_t bootstrap_epoch(const struct node *n);
 bool bootstrap_is_blank(const struct node *n);
 
 /* A node said hello. */
-enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node, uint64_t incarnation);
+enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
+                                     uint64_t incarnation);
 
 /* Is this incarnation stored here since this node formed the cluster? */
 bool bootstrap_was_met(const struct node *n, uint32_t node, uint64_t incarnation);

@@ -138,7 +138,8 @@ static void group_at(const struct node *n, uint32_t i, struct peer_status_group 
     }
 }
 
-static bool votes(const struct node *n, const struct peer_status_group *g, uint32_t node)
+static bool votes(const struct node *n, const struct peer_status_group *g,
+                  uint32_t node)
 {
     return members_list_has(g->voters, g->voters_count,
                             node_replica_on(n, NODE_META_GROUP, node));

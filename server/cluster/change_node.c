@@ -46,7 +46,8 @@ static bool may_still_vote(const struct node *n, raft_id replica)
     for (uint32_t i = 0; i <= n->map.groups_count; i++) {
         struct peer_status_group g;
 
-        if (!status_broadcast_of_group(n, i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id, &g) ||
+        if (!status_broadcast_of_group(
+                n, i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id, &g) ||
             (g.flags & PEER_STATUS_JOINT) != 0 ||
             members_list_has(g.voters, g.voters_count, replica)) {
             return true;
@@ -488,9 +489,8 @@ enum answer change_ask_remove(const struct asked *a)
         }
         nodes[left++] = nodes[i];
         /* The disk of a leaving node can be lost before its replicas have moved. */
-        staying +=
-            node->state != MAP_LEAVING || (a->req->rpc.options.disk_is_gone &&
-                                           node->incarnation != RESCUE_NO_DIR);
+        staying += node->state != MAP_LEAVING || (a->req->rpc.options.disk_is_gone &&
+                                                  node->incarnation != RESCUE_NO_DIR);
         going += map_node_holds(node) || map_node_has_replicas(a->m, node->id);
         here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
     }

@@ -57,14 +57,15 @@ static void wish_of_meta(const struct map *map, const raft_id *voters,
     }
     for (const struct map_node *n = map->nodes; n < end; n++) {
         if (n->state == MAP_HERE && has_dir(n) && !is_in(out, n) &&
-            out->voters_count + out->learners_count < DESIRED_CONFIG_META_REPLICAS_MAX) {
+            out->voters_count + out->learners_count <
+                DESIRED_CONFIG_META_REPLICAS_MAX) {
             members_list_add(out->learners, &out->learners_count, n->meta);
         }
     }
 }
 
 bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
-             uint32_t voters_count, struct desired_config *out)
+                       uint32_t voters_count, struct desired_config *out)
 {
     const struct map_group *g = map_group_find(map, (uint16_t)group);
 

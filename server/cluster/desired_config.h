@@ -1,8 +1,7 @@
-/* server/cluster/desired_config.h - who shall vote and who shall learn in a group, by the map:
- * pure.
+/* server/cluster/desired_config.h - who shall vote and who shall learn in a group, by
+ * the map: pure.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_CLUSTER_DESIRED_CONFIG_H
 #define KV_SERVER_CLUSTER_DESIRED_CONFIG_H
 
@@ -28,7 +27,7 @@ struct desired_config {
 /* Fills in all but who is fit; `voters` are those of now. False: there is no such
  * group. */
 bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
-             uint32_t voters_count, struct desired_config *out);
+                       uint32_t voters_count, struct desired_config *out);
 
 bool members_list_has(const raft_id *ids, uint32_t count, raft_id id);
 /* Puts an id into an ascending list. */

@@ -47,8 +47,9 @@ struct agree_note {
 };
 
 struct agree_group {
-    struct agree_note notes[KV_NODES_MAX][HASH_CHECK_KEPT]; /* By position, newest first. */
-    uint64_t noted_ms;                                 /* Our newest one. */
+    struct agree_note notes[KV_NODES_MAX]
+                           [HASH_CHECK_KEPT]; /* By position, newest first. */
+    uint64_t noted_ms;                        /* Our newest one. */
     bool is_disputed;
 };
 

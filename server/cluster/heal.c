@@ -55,7 +55,8 @@ static bool is_needed(const struct node *n, uint32_t node)
         struct peer_status_group g;
 
         needed = map_replica_on_node(&n->map.groups[i], node) != 0 &&
-                 (!status_broadcast_of_group(n, n->map.groups[i].id, &g) || g.w == g.voters_count);
+                 (!status_broadcast_of_group(n, n->map.groups[i].id, &g) ||
+                  g.w == g.voters_count);
     }
     return needed;
 }
@@ -67,7 +68,8 @@ uint32_t heal_next(const struct node *n)
     uint32_t agree = 0;
 
     for (uint32_t i = 0; node != 0 && i < c->voters_count; i++) {
-        agree += status_broadcast_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
+        agree +=
+            status_broadcast_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
     }
     return agree > c->voters_count / 2 && heal_is_possible(&n->map, node) &&
                    !is_needed(n, node)

@@ -1,4 +1,5 @@
-/* server/cluster/leader_cache.c - keeps the newest word on each group's leader; tells it. */
+/* server/cluster/leader_cache.c - keeps the newest word on each group's leader; tells
+ * it. */
 #include "server/cluster/leader_cache.h"
 
 #include "common/base/arena.h"
@@ -130,7 +131,7 @@ void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_ter
 }
 
 void leader_cache_heard(struct node *n, uint32_t from, group_id group, uint32_t leader,
-                   raft_term term)
+                        raft_term term)
 {
     uint32_t known = n->leaders->groups[group].node;
 

@@ -1,5 +1,5 @@
-/* server/cluster/leader_cache.h - who leads which group, as far as this node has heard; and
- * clients that asked for it are told.
+/* server/cluster/leader_cache.h - who leads which group, as far as this node has heard;
+ * and clients that asked for it are told.
  *
  * A client whose leader has died without a word, or stands still, would find the next
  * one only when its own patience ends; so `hello` with {leaders: true} subscribes its
@@ -7,8 +7,7 @@
  * are gathered until the turn's end, and one that a slow client could not take goes
  * with the next; a turn serves at most LEADERS_TURN_CONNS connections.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_LEADER_CACHE_H
 #define KV_SERVER_CLUSTER_LEADER_CACHE_H
 
@@ -21,7 +20,7 @@ enum {
 
 /* Takes room for so many connections. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int leader_cache_new(struct node *n, uint32_t connections_max,
-                              struct leaders **out);
+                                   struct leaders **out);
 void leader_cache_free(struct leaders *ns);
 
 /* ---- who leads ---- */
@@ -32,7 +31,7 @@ uint32_t leader_cache_find(const struct node *n, group_id group);
 void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_term term);
 /* Another node says so. */
 void leader_cache_heard(struct node *n, uint32_t from, group_id group, uint32_t leader,
-                   raft_term term);
+                        raft_term term);
 /* `node` was asked and does not lead. It says that `other` does (0: it knows none). */
 void leader_cache_missed(struct node *n, group_id group, uint32_t node, uint32_t other);
 

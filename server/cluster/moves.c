@@ -223,8 +223,8 @@ static const char *trouble_of(const struct node *n, uint32_t node)
            : peers_blank(n, node) != 0 && !peers_is_up(n, node)
                ? "has an empty disk. Replace it"
            : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS ? "is down. Start it"
-           : status_broadcast_is_full(n, node)                     ? "is full. Free space"
-                                                       : NULL;
+           : status_broadcast_is_full(n, node) ? "is full. Free space"
+                                               : NULL;
 }
 
 /* False: none is known. */
@@ -253,8 +253,8 @@ static enum move_state state_of(const struct node *n, const struct peer_status_g
                                 struct move *out)
 {
     if (!is_led) {
-        out->told.still_ms =
-            (uint32_t)KV_MIN(status_broadcast_age_ms(n, g->group), (uint64_t)UINT32_MAX);
+        out->told.still_ms = (uint32_t)KV_MIN(status_broadcast_age_ms(n, g->group),
+                                              (uint64_t)UINT32_MAX);
     }
     if (out->told.still_ms >= MOVES_STUCK_MS && !is_led) {
         (void)snprintf(out->why, sizeof out->why,
@@ -269,9 +269,9 @@ static enum move_state state_of(const struct node *n, const struct peer_status_g
                        "no cause is known. Read the log of the group's leader");
         return MOVE_STUCK;
     }
-    return out->told.to_count == 0               ? MOVE_VOTING
+    return out->told.to_count == 0                 ? MOVE_VOTING
            : (g->flags & PEER_STATUS_COPYING) != 0 ? MOVE_COPYING
-                                                 : MOVE_WAITING;
+                                                   : MOVE_WAITING;
 }
 
 bool moves_next(const struct node *n, group_id *io_group, struct move *out)

@@ -4,10 +4,10 @@
  *   waiting ──its turn──► copying ──has caught up──► voting ──► no move any more
  *
  * A move is a group whose voters are not those that the map wants; nothing else is kept
- * of it. Its leader measures it, status_broadcast.h brings that to all, and any node can tell.
+ * of it. Its leader measures it, status_broadcast.h brings that to all, and any node
+ * can tell.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_MOVES_H
 #define KV_SERVER_CLUSTER_MOVES_H
 

@@ -12,7 +12,8 @@
 
 enum {
     NODE_LIFECYCLE_LOOK_MS = 200,
-    NODE_LIFECYCLE_AGAIN_MS = 2000, /* Until a map that was proposed is taken for lost. */
+    NODE_LIFECYCLE_AGAIN_MS =
+        2000, /* Until a map that was proposed is taken for lost. */
 };
 
 struct node_lifecycle {
@@ -185,5 +186,6 @@ void node_lifecycle_tick(struct node *n)
 
 uint64_t node_lifecycle_deadline_ms(const struct node *n)
 {
-    return n->phase == NODE_RUNNING && is_waiting(n) ? n->node_lifecycle->look_ms : UINT64_MAX;
+    return n->phase == NODE_RUNNING && is_waiting(n) ? n->node_lifecycle->look_ms
+                                                     : UINT64_MAX;
 }

@@ -5,9 +5,10 @@
  *
  * Addresses. Each node advertises its address in HELLO. Once that HELLO is accepted,
  * the receiver reports the address to clients, and the leader of `meta` writes it to
- * the cluster map (node_lifecycle.h). Until then --initial-cluster counts for an initial node
- * with its first data directory, and the map for all others. Addresses only decide
- * where to dial: whether a process is accepted as a node depends on its HELLO alone.
+ * the cluster map (node_lifecycle.h). Until then --initial-cluster counts for an
+ * initial node with its first data directory, and the map for all others. Addresses
+ * only decide where to dial: whether a process is accepted as a node depends on its
+ * HELLO alone.
  *
  * A node advertises --advertise, else its own entry of the configuration. There are two
  * exceptions, in which it keeps the host that the map has: the entry is a wildcard
@@ -17,8 +18,7 @@
  * A node keeps its place in the table as long as it is there, so that others may keep
  * something for each place.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_NODES_H
 #define KV_SERVER_CLUSTER_NODES_H
 

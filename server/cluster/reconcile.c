@@ -63,8 +63,8 @@ static void learners_next(const struct raft_config *now,
 }
 
 /* Voters: each replica that has caught up takes the place of one that is to leave. */
-static void voters_next(const struct raft_config *now, const struct desired_config *wish,
-                        struct raft_config *out)
+static void voters_next(const struct raft_config *now,
+                        const struct desired_config *wish, struct raft_config *out)
 {
     out->voters_count = 0;
     memset(out->voters, 0, sizeof out->voters);
@@ -107,7 +107,8 @@ static bool same(const raft_id *a, uint32_t a_count, const raft_id *b, uint32_t 
 }
 
 enum reconcile_step reconcile_next(const struct raft_config *now,
-                               const struct desired_config *wish, struct raft_config *out)
+                                   const struct desired_config *wish,
+                                   struct raft_config *out)
 {
     if (now->voters_old_count > 0) {
         return RECONCILE_WAIT;
@@ -248,7 +249,8 @@ bool reconcile_follow(const struct node *n, group_id group)
     struct desired_config wish;
 
     return n->map.level < LEVEL_MEMBERS || !wish_here(n, group, &wish) ||
-           reconcile_next(group_config(n->groups[group]), &wish, &next) == RECONCILE_DONE;
+           reconcile_next(group_config(n->groups[group]), &wish, &next) ==
+               RECONCILE_DONE;
 }
 
 bool reconcile_are_changing(const struct node *n, group_id group)

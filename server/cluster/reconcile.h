@@ -36,8 +36,8 @@ enum reconcile_step {
 };
 
 enum reconcile_step reconcile_next(const struct raft_config *now,
-                               const struct desired_config *wish,
-                               struct raft_config *out);
+                                   const struct desired_config *wish,
+                                   struct raft_config *out);
 
 /* ---- the node's part ---- */
 

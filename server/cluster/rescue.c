@@ -196,7 +196,7 @@ int rescue_order_read(struct kv_bytes text, struct rescue_order *out)
 /* ---- the next map ---- */
 
 uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id,
-                             uint32_t node)
+                            uint32_t node)
 {
     const struct map_node *mapped = map_node_find(m, node);
 
@@ -244,8 +244,8 @@ static void replica_place(const struct rescue_order *plan, struct map_node *node
 
 /* This node's log of the group goes on. A new group is one of which nobody has anything
  * any more: the node founds it again, alone, and the others learn from it. */
-static int group_place(const struct rescue_order *plan, const struct rescue_order_group *r,
-                       struct map *m)
+static int group_place(const struct rescue_order *plan,
+                       const struct rescue_order_group *r, struct map *m)
 {
     struct map_node *node = NULL;
     struct map_group *g = NULL;
@@ -273,7 +273,7 @@ static int group_place(const struct rescue_order *plan, const struct rescue_orde
 }
 
 int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
-                struct map *out)
+               struct map *out)
 {
     int rc = 0;
 
@@ -357,11 +357,12 @@ static void entry_add(struct rescue_write *w, struct raft_base *io_end, raft_ter
 
 /* As if this replica had led in that term, and won those that are left. A group that
  * begins anew does so by this clock: its numbers follow from its time. */
-static void log_continue(const struct rescue_order_group *g, const struct rescue_report_log *log,
-                         raft_id self, uint64_t wall_ms, struct rescue_write *out)
+static void log_continue(const struct rescue_order_group *g,
+                         const struct rescue_report_log *log, raft_id self,
+                         uint64_t wall_ms, struct rescue_write *out)
 {
     struct command rescue = {.kind = COMMAND_RESCUE,
-                              .rev_least = initial_rev_at(wall_ms)};
+                             .rev_least = initial_rev_at(wall_ms)};
     struct raft_config config = {.voters_count = g->voters_count};
     raft_term term = g->is_new ? log->term + 1 : g->term;
     struct raft_base end = log->end;
@@ -476,7 +477,7 @@ static int job_make(struct store *s, const struct rescue_order *plan,
 
 /* Is the plan for this folder, as it is now? */
 static int dir_look(struct store *s, const struct rescue_order *plan,
-                       const struct store_identity *id, char *text)
+                    const struct store_identity *id, char *text)
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
     bool is_left = false;
@@ -500,8 +501,8 @@ static int dir_look(struct store *s, const struct rescue_order *plan,
     return rc;
 }
 
-int rescue_carry_out(struct store *s, const struct rescue_order *plan,
-                      uint64_t wall_ms, char *text)
+int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t wall_ms,
+                     char *text)
 {
     struct map *next = kv_mem_zalloc(sizeof *next);
     struct rescue_job job = {0};
@@ -524,13 +525,14 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan,
         }
     }
     if (rc == 0) {
-        (void)snprintf(text, RESCUE_TEXT_BYTES,
-                       "node %u is ready, %u of its logs go on. Start it%s once all "
-                       "nodes that are left have carried out the plan",
-                       id.node, job.count,
-                       rollback_detect_would_suspect(s) /* It would wait for the lost ones. */
-                           ? " with --trust-data, as this folder is a copy,"
-                           : "");
+        (void)snprintf(
+            text, RESCUE_TEXT_BYTES,
+            "node %u is ready, %u of its logs go on. Start it%s once all "
+            "nodes that are left have carried out the plan",
+            id.node, job.count,
+            rollback_detect_would_suspect(s) /* It would wait for the lost ones. */
+                ? " with --trust-data, as this folder is a copy,"
+                : "");
     }
     kv_mem_free(job.writes);
     kv_mem_free(job.parts);

@@ -72,22 +72,22 @@ KV_MUST_CHECK int rescue_order_read(struct kv_bytes text, struct rescue_order *o
 /* The map that the plan leads to; `id` knows all incarnations of a cluster at level 1.
  * 0 or KV_EINVAL: the plan contradicts its own map. */
 KV_MUST_CHECK int rescue_map(const struct rescue_order *plan,
-                              const struct store_identity *id, struct map *out);
+                             const struct store_identity *id, struct map *out);
 
 /* Carries out this folder's part of the plan, at this wall clock. May be repeated after
  * a crash at any point.
  * text  at least RESCUE_TEXT_BYTES: what was done, or why not.
  * 0; KV_EINVAL: refused, nothing was changed; errors of the store. */
 KV_MUST_CHECK int rescue_carry_out(struct store *s, const struct rescue_order *plan,
-                                    uint64_t wall_ms, char *text);
+                                   uint64_t wall_ms, char *text);
 
 /* The noted map, in `arena`. 0, KV_ENOTFOUND, others. */
 KV_MUST_CHECK int rescue_note_read(struct store *s, struct arena *arena,
-                                    struct kv_bytes *out);
+                                   struct kv_bytes *out);
 
 /* The node's incarnation, as the map or, at level 1, a member's identity has it. */
 uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id,
-                             uint32_t node);
+                            uint32_t node);
 
 /* ---- the node's part ---- */
 

@@ -28,7 +28,8 @@ static int entry_read(struct store *s, group_id group, raft_index index,
     return rc != 0 ? rc : raft_record_decode(records[0], out);
 }
 
-int rescue_report_log_read(struct store *s, group_id group, struct rescue_report_log *out)
+int rescue_report_log_read(struct store *s, group_id group,
+                           struct rescue_report_log *out)
 {
     struct state_meta state = {0};
     struct log_state log;
@@ -39,12 +40,12 @@ int rescue_report_log_read(struct store *s, group_id group, struct rescue_report
 
     rc = rc != 0 ? rc : s->ops->state_load(s, group, &state);
     if (rc == KV_EDAMAGED && state.config.voters_count > 0) {
-        *out =
-            (struct rescue_report_log){.term = log.term,
-                                .end = {log.last.pos, log.last.hash, log.last.time_ms},
-                                .config = state.config,
-                                .is_damaged = state.rows_count != STATE_ROWS_DROPPED,
-                                .is_dropped = state.rows_count == STATE_ROWS_DROPPED};
+        *out = (struct rescue_report_log){
+            .term = log.term,
+            .end = {log.last.pos, log.last.hash, log.last.time_ms},
+            .config = state.config,
+            .is_damaged = state.rows_count != STATE_ROWS_DROPPED,
+            .is_dropped = state.rows_count == STATE_ROWS_DROPPED};
         return 0;
     }
     if (rc != 0) {

@@ -35,12 +35,13 @@ struct rescue_report_log {
 
 /* Reads it. 0, or an error of the store's verbs. */
 KV_MUST_CHECK int rescue_report_log_read(struct store *s, group_id group,
-                                  struct rescue_report_log *out);
+                                         struct rescue_report_log *out);
 
 /* The newest map that the log of `meta` leads to; with_note: or that waits to be
  * proposed there (server/cluster/rescue.h). 0, KV_ENOTFOUND, errors of the store and
  * of map_decode(). */
-KV_MUST_CHECK int rescue_report_map_read(struct store *s, bool with_note, struct map *out);
+KV_MUST_CHECK int rescue_report_map_read(struct store *s, bool with_note,
+                                         struct map *out);
 
 /* Appends the report. 0; KV_ENOTFOUND: no map, so this folder was never part of a
  * cluster; others. */

@@ -1,5 +1,5 @@
-/* server/cluster/rollback_detect.c - notes where the data folder lies, and ends the doubt about
- * it. */
+/* server/cluster/rollback_detect.c - notes where the data folder lies, and ends the
+ * doubt about it. */
 #include "server/cluster/rollback_detect.h"
 
 #include <stdio.h>
@@ -23,10 +23,10 @@ static const char note_name[] = "folder";
 
 struct rollback_detect {
     bool doubtful;
-    bool dirty;        /* The note has to be written. */
-    bool saving;       /* It is on its way to the disk. */
-    uint64_t save_ms;  /* The disk was full: not before. */
-    uint64_t tell_ms;  /* When to say again what it waits for. */
+    bool dirty;           /* The note has to be written. */
+    bool saving;          /* It is on its way to the disk. */
+    uint64_t save_ms;     /* The disk was full: not before. */
+    uint64_t tell_ms;     /* When to say again what it waits for. */
     bool rollback_stored; /* The note on the disk says doubtful. */
     uint32_t starts_count;
     struct dir_start {

@@ -1,9 +1,11 @@
-/* server/cluster/rollback_detect.h - is this data folder the newest that this node ever had?
+/* server/cluster/rollback_detect.h - is this data folder the newest that this node ever
+ * had?
  *
  * A folder that was copied, or put back out of a backup, may lack votes and
  * acknowledgements that were given since. The node notes where its folder lies
- * (storage/store.h: place); if that changes, its replicas are in doubt (raft/rollback.h).
- * They stay so, over restarts, until all of them have heard every other voter:
+ * (storage/store.h: place); if that changes, its replicas are in doubt
+ * (raft/rollback.h). They stay so, over restarts, until all of them have heard every
+ * other voter:
  *
  *   same place ───────────────────────────────────────────────────────────► trusted
  *   another place, or still in doubt ──► doubtful ──all have caught up────► trusted
@@ -13,8 +15,7 @@
  * machine, only the other nodes can tell. Each notes the newest start of every other
  * node, and tells a node that starts again with a number that was used.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_ROLLBACK_DETECT_H
 #define KV_SERVER_CLUSTER_ROLLBACK_DETECT_H
 

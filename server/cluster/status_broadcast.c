@@ -1,4 +1,5 @@
-/* server/cluster/status_broadcast.c - the frame NEWS, and the last one of each group and node. */
+/* server/cluster/status_broadcast.c - the frame NEWS, and the last one of each group
+ * and node. */
 #include "server/cluster/status_broadcast.h"
 
 #include "rpc/feature_level.h"
@@ -55,11 +56,12 @@ uint64_t status_broadcast_age_ms(const struct node *n, group_id group)
                : n->now_ms - KV_MAX(n->news->heard_ms[group], n->start_ms);
 }
 
-bool status_broadcast_of_group(const struct node *n, group_id group, struct peer_status_group *out)
+bool status_broadcast_of_group(const struct node *n, group_id group,
+                               struct peer_status_group *out)
 {
     const struct group *here = node_group(n, group);
-    bool is_fresh =
-        n->news->heard_ms[group] != 0 && status_broadcast_age_ms(n, group) < STATUS_BROADCAST_FRESH_MS;
+    bool is_fresh = n->news->heard_ms[group] != 0 &&
+                    status_broadcast_age_ms(n, group) < STATUS_BROADCAST_FRESH_MS;
 
     if (node_leads(n, group)) {
         of_replica(n, group, out);
@@ -104,7 +106,8 @@ uint32_t status_broadcast_missed(const struct node *n, uint32_t node)
 void status_broadcast_frame(struct node *n, struct peer *p)
 {
     struct peer_head head = peers_head(n, p->node, PEER_STATUS);
-    struct peer_status news = {.epoch = n->map.epoch, .is_full = disk_no_space(n->disk)};
+    struct peer_status news = {.epoch = n->map.epoch,
+                               .is_full = disk_no_space(n->disk)};
     size_t mark;
 
     if (n->map.level < LEVEL_NODES) {

@@ -27,11 +27,13 @@ void status_broadcast_free(struct status_broadcast *s);
 /* Appends this node's news for a peer; takes those of one. */
 struct peer;
 void status_broadcast_frame(struct node *n, struct peer *p);
-KV_MUST_CHECK int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body);
+KV_MUST_CHECK int status_broadcast_take(struct node *n, uint32_t from,
+                                        struct kv_bytes body);
 
 /* How a group is. True: its leader says so. False: as the replica here knows it, else
  * as it was told last; without voters if it never was. */
-bool status_broadcast_of_group(const struct node *n, group_id group, struct peer_status_group *out);
+bool status_broadcast_of_group(const struct node *n, group_id group,
+                               struct peer_status_group *out);
 /* For how long no leader of the group has been heard. */
 uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
 

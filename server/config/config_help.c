@@ -1,4 +1,5 @@
-/* server/config/config_help.c - --help, kvd(8) and kvd.conf(5), from the same tables. */
+/* server/config/config_help.c - --help, kvd(8) and kvd.conf(5), from the same
+ * tables. */
 #include "common/util/roff.h"
 #include "server/config/config_keys.h"
 

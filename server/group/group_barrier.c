@@ -105,9 +105,9 @@ bool group_moment_takes(struct group *g, struct request *req)
         return true;
     }
     g->stats.busy++;
-    admission_reply(req, writes->count,
-               "group %u: too many writes wait for the moment of a backup; try again",
-               g->id);
+    admission_reply(
+        req, writes->count,
+        "group %u: too many writes wait for the moment of a backup; try again", g->id);
     return true;
 }
 

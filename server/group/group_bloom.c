@@ -56,7 +56,7 @@ static void sweep_ask(struct group *g, struct kv_bytes owner_key)
         g->blooms.is_asking = true;
         /* Its number: the group may go before the answer. */
         subrequest_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
-                  (void *)(uintptr_t)g->id);
+                         (void *)(uintptr_t)g->id);
     }
     buf_close(&body);
 }

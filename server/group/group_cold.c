@@ -166,7 +166,7 @@ bool group_cold_take(struct group *g, struct request *req)
     if (rc != 0) {
         g->stats.busy++;
         admission_reply(req, g->reads_cold.count,
-                   "group %u: too many reads wait for the disk; try again", g->id);
+                        "group %u: too many reads wait for the disk; try again", g->id);
         return true;
     }
     if (warm_is_done(g->node, req->warm)) {

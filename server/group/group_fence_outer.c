@@ -24,7 +24,7 @@ struct kv_bytes group_fence_unverified_lock(const struct request *req)
     struct command_fence outer;
 
     return group_fence_outer_unverified(req, &outer) ? outer.lock
-                                                  : req->rpc.options.fence_lock;
+                                                     : req->rpc.options.fence_lock;
 }
 
 /* Older nodes refuse the option, and scripts that nest locks must keep working during

@@ -169,10 +169,10 @@ struct group_cross {
     struct txn_locks proposed; /* PREPAREs of this leader that are not applied; each
                                 * has its index as `rev`. */
     struct request_list parked;
-    bool may_go_on;        /* They are to be looked at. */
-    raft_term term;        /* Of the rest. */
+    bool may_go_on;           /* They are to be looked at. */
+    raft_term term;           /* Of the rest. */
     raft_index rollback_upto; /* Up to here may lie a DECIDE that nobody waits for. */
-    uint64_t scan_ms;      /* When decisions are looked for; UINT64_MAX: never. */
+    uint64_t scan_ms;         /* When decisions are looked for; UINT64_MAX: never. */
     uint64_t forget_ms;
     uint32_t forget_count;
     uint8_t *forget; /* Ids of decisions that all have heard. */

@@ -79,7 +79,8 @@ int group_lock_list(struct group *g, struct request *req, struct reply_result *o
         rc = page_append(g, req, bounds.begin, bounds.end, &page);
     } else {
         (void)user_by_name(o->by, &permissions);
-        rc = page_append_permitted(g, req, permissions, bounds.begin, bounds.end, &page);
+        rc =
+            page_append_permitted(g, req, permissions, bounds.begin, bounds.end, &page);
     }
     g->node->served_bytes += page.bytes;
     out->rows = page.rows;

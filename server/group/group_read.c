@@ -322,7 +322,7 @@ void group_read_answer(struct group *g, struct request *req)
     if (!reply_has_room(req)) {
         g->stats.busy++;
         admission_reply(req, g->reads_waiting,
-                   "too many answers were not read yet; read them and try again");
+                        "too many answers were not read yet; read them and try again");
         return;
     }
     if (group_token_is_older(g, req)) {

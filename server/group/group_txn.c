@@ -308,7 +308,7 @@ static void part_ask(struct group *g, struct prepared *p)
     p->is_asking = true;
     g->stats.txn_asked++;
     subrequest_group(g->node, p->part.id.group, &q, g->now_ms + CROSS_ASK_DEADLINE_MS,
-              question_done, question);
+                     question_done, question);
 }
 
 static void parts_look(struct group *g)

@@ -1,4 +1,5 @@
-/* server/group/group_txn_wait.c - requests that meet the lock of a transaction wait here.
+/* server/group/group_txn_wait.c - requests that meet the lock of a transaction wait
+ * here.
  *
  *   a write, before the log ──┐              ┌──its keys are free──► on its way again
  *   a linearizable read ──────┴──► parked ───┼──deadline──► TIMEOUT
@@ -9,9 +10,8 @@
  * starves. A lock that is overdue waits for a group in trouble; bars would not help
  * against it, and only stop others.
  *
- * Apply looks at the locks again: safety does not rest on what a leader holds back,
- * but for runs and reads.
- */
+ * Apply looks at the locks again: safety does not rest on what a leader holds back, but
+ * for runs and reads. */
 #include "common/util/text.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group_internal.h"
@@ -141,10 +141,11 @@ static void park(struct group *g, struct request *req)
 
     if (p->turn == 0 && g->cross.parked.count >= g->options.limits.queued_max) {
         g->stats.busy++;
-        admission_reply(req, g->cross.parked.count,
-                   "group %u: too many requests wait for keys that transactions hold; "
-                   "try again",
-                   g->id);
+        admission_reply(
+            req, g->cross.parked.count,
+            "group %u: too many requests wait for keys that transactions hold; "
+            "try again",
+            g->id);
         return;
     }
     if (p->turn == 0) { /* A DECIDE goes first: behind it, locks are given back. */

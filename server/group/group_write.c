@@ -62,7 +62,7 @@ static void write_refuse(struct group *g, struct request *req, int code,
     g->stats.busy++;
     if (code == KV_EBUSY) {
         admission_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
-                   why);
+                        why);
     } else {
         reply_error(req, code, "group %u: %s", g->id, why);
     }

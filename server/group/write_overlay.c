@@ -41,7 +41,8 @@ static struct write_overlay_row *copy_of(const struct eval_key *k, raft_index in
 
 static void take(struct write_overlay *a, struct write_overlay_row *r)
 {
-    struct write_overlay_row *old = name_table_find(&a->rows, r->named.kind, r->named.name);
+    struct write_overlay_row *old =
+        name_table_find(&a->rows, r->named.kind, r->named.name);
 
     if (old != NULL) {
         forget(a, old);
@@ -54,14 +55,16 @@ static void take(struct write_overlay *a, struct write_overlay_row *r)
     name_table_add(&a->rows, &r->named);
 }
 
-int write_overlay_put(struct write_overlay *a, const struct eval_key *changed, raft_index index)
+int write_overlay_put(struct write_overlay *a, const struct eval_key *changed,
+                      raft_index index)
 {
     struct write_overlay_row *copies = NULL;
     int rc = 0;
 
     /* All are copied before one is replaced: the value that EXPIRE or RENAME writes
      * still lies in the row that it was read from. */
-    for (const struct eval_key *k = changed; k != NULL && rc == 0; k = k->next_changed) {
+    for (const struct eval_key *k = changed; k != NULL && rc == 0;
+         k = k->next_changed) {
         struct write_overlay_row *r = copy_of(k, index);
 
         if (r == NULL) {

@@ -163,8 +163,9 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
         struct rpc_error error;
 
         admission_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
-                   FORWARD_VALUES_BYTES_MAX / 1024,
-                   "the link to the node that was asked is full; try again", &error);
+                        FORWARD_VALUES_BYTES_MAX / 1024,
+                        "the link to the node that was asked is full; try again",
+                        &error);
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
     }

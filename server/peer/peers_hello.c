@@ -442,7 +442,7 @@ bool hello_matches(const struct node *n, const struct link *l,
 /* An empty folder with a founder's flags speaks with the founding id, which a node that
  * came later may not know: it goes by the address. */
 static bool is_bootstrap_nodes_blank(const struct node *n, const struct peer_head *h,
-                              const struct peer_hello *hello)
+                                     const struct peer_hello *hello)
 {
     const struct node_address *a = node_address_find(n, h->from);
 
@@ -460,7 +460,8 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
 
     if ((h->flags & PEERS_FLAG_JOIN) != 0
             ? n->identity.cluster == 0
-            : !bootstrap_is_ours(n, h->cluster) && !is_bootstrap_nodes_blank(n, h, hello)) {
+            : !bootstrap_is_ours(n, h->cluster) &&
+                  !is_bootstrap_nodes_blank(n, h, hello)) {
         return REFUSAL_CLUSTER;
     }
     if (h->to != n->config.id || (l->peer != NULL && l->peer->node != h->from)) {

@@ -46,7 +46,7 @@ enum {
     /* It can give a new cluster an id of its own, and its nonce begins with the number
      * of its start (rollback_detect_nonce()). */
     PEERS_FLAG_OWN_ID = 0x0020,
-    PEERS_FLAG_OLDER = 0x0040, /* The receiver's data folder was further before. */
+    PEERS_FLAG_OLDER = 0x0040,    /* The receiver's data folder was further before. */
     PEERS_FLAG_ROLLBACK = 0x0080, /* The sender knows that, and has stored it. */
     /* The sender has no --replicas and supports LEVEL_AUTO_REPLICAS. Never set with
      * PEERS_FLAG_REFUSED, whose reason uses the same bit. */

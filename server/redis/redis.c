@@ -294,7 +294,8 @@ void redis_dropped(struct redis_session *s)
 /* What comes behind a stranger's command may be a user's, with other bounds. */
 static bool is_in_frontend(const struct redis_session *s)
 {
-    return s->principal != NULL && waiting_bytes(s) > 0 && principal_is_outside(s->principal);
+    return s->principal != NULL && waiting_bytes(s) > 0 &&
+           principal_is_outside(s->principal);
 }
 
 bool redis_is_full(const struct redis_session *s)

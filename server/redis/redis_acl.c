@@ -18,7 +18,8 @@ bool redis_admits(struct redis_call *c)
 {
     struct principal *g = c->s->principal;
     bool logs_in = c->command != NULL && (c->command->flags & CMD_LOGS_IN) != 0;
-    /* As for native clients, permissions_check() counts these apart from other requests. */
+    /* As for native clients, permissions_check() counts these apart from other
+     * requests. */
     bool is_counted = c->s->is_multi || !lane_is_of_lease(redis_lock_method(c->a));
     struct rpc_error error;
 
@@ -115,7 +116,7 @@ void redis_cmd_auth(struct redis_call *c)
 struct kv_bytes redis_user(const struct redis_session *s)
 {
     return principal_name(s->principal).len > 0 ? principal_name(s->principal)
-                                        : kv_bytes_str("default");
+                                                : kv_bytes_str("default");
 }
 
 /* ---- ACL ---- */

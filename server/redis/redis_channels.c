@@ -70,7 +70,8 @@ static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
 static void channel_release(struct redis *auth, struct channel *ch)
 {
     if (ch->all == 0) {
-        name_table_remove(table_of(auth, (enum channel_kind)ch->named.kind), &ch->named);
+        name_table_remove(table_of(auth, (enum channel_kind)ch->named.kind),
+                          &ch->named);
         auth->patterns_bytes -=
             ch->named.kind == CHANNEL_PATTERN ? ch->named.name.len : 0;
         kv_mem_free(ch->there);
@@ -486,8 +487,8 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
 
 void redis_reauthorize(struct redis_session *s)
 {
-    for (const struct named *sub = name_table_next(&s->subscriptions, NULL); sub != NULL;
-         sub = name_table_next(&s->subscriptions, sub)) {
+    for (const struct named *sub = name_table_next(&s->subscriptions, NULL);
+         sub != NULL; sub = name_table_next(&s->subscriptions, sub)) {
         if (!may_subscribe(s, sub->kind, sub->name)) {
             redis_finish(s, false); /* The protocol has no other way to say so. */
         }
@@ -524,7 +525,8 @@ static bool name_fits(struct redis_call *c, struct kv_bytes name)
 
 static bool has_place(struct redis *auth, enum channel_kind kind, struct kv_bytes name)
 {
-    const struct channel *ch = name_table_find(table_of(auth, kind), (uint8_t)kind, name);
+    const struct channel *ch =
+        name_table_find(table_of(auth, kind), (uint8_t)kind, name);
 
     return auth->subscriptions < REDIS_CHANNELS_MAX &&
            (kind != CHANNEL_PATTERN || ch != NULL ||
@@ -645,9 +647,10 @@ void redis_cmd_pubsub(struct redis_call *c)
                 name_table_find(&c->s->auth->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
-            resp_int(c->out, ch != NULL && principal_may(c->s->principal, USER_WATCH, c->a.v[i])
-                                 ? ch->all
-                                 : 0);
+            resp_int(c->out,
+                     ch != NULL && principal_may(c->s->principal, USER_WATCH, c->a.v[i])
+                         ? ch->all
+                         : 0);
         }
     } else {
         redis_refuse_subcommand(c);

@@ -175,8 +175,8 @@ struct redis {
     const struct eval_command *last; /* For eval_command_again(). */
     uint64_t seed;
     uint16_t slots[EVAL_DATABASES + 1]; /* Of the databases, and of REDIS_OWN_PREFIX. */
-    struct arena scratch;              /* Of the command at hand, */
-    struct buf text;                   /* and what it answers. */
+    struct arena scratch;               /* Of the command at hand, */
+    struct buf text;                    /* and what it answers. */
     uint32_t inputs_count;
     struct buf inputs[REDIS_SPARE_INPUTS]; /* Empty ones, for redis_session.in. */
 
@@ -342,7 +342,8 @@ void redis_answer_text(struct redis_call *c);
 
 /* ---- the commands of server/redis/eval/eval_table.h ---- */
 
-#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, in_frontend) \
+#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, \
+                      in_frontend)                                           \
     void redis_cmd_##in_frontend(struct redis_call *c);
 EVAL_COMMANDS(REDIS_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef REDIS_DECLARE

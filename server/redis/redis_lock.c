@@ -104,7 +104,8 @@ static void request_send(struct redis_call *c)
     if (call->request.method == RPC_LOCK_INFO) {
         subrequest_key(c->n, &call->request, call->deadline_ms, request_on_done, c->s);
     } else {
-        subrequest_as_user(c->n, c->s->principal, &call->request, request_on_done, c->s);
+        subrequest_as_user(c->n, c->s->principal, &call->request, request_on_done,
+                           c->s);
     }
 }
 
@@ -359,5 +360,6 @@ void redis_lock_cancel(struct redis_session *s)
     }
     request = call->request;
     request.options.wait_ms = 1;
-    subrequest_key(n, &request, n->now_ms + request.options.deadline_ms, cancel_on_done, NULL);
+    subrequest_key(n, &request, n->now_ms + request.options.deadline_ms, cancel_on_done,
+                   NULL);
 }

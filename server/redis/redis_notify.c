@@ -9,7 +9,8 @@
 
 static const char *event_of(const struct history_change *change)
 {
-    const char *type = change->cause == HISTORY_PUT ? eval_type_name(change->value) : "";
+    const char *type =
+        change->cause == HISTORY_PUT ? eval_type_name(change->value) : "";
 
     return change->cause == HISTORY_EXPIRE ? "expired"
            : change->cause != HISTORY_PUT  ? "del"
@@ -78,8 +79,8 @@ void redis_on_gap(struct node *n)
         return;
     }
     for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
-        for (const struct named *sub = name_table_next(&s->subscriptions, NULL); sub != NULL;
-             sub = name_table_next(&s->subscriptions, sub)) {
+        for (const struct named *sub = name_table_next(&s->subscriptions, NULL);
+             sub != NULL; sub = name_table_next(&s->subscriptions, sub)) {
             if (redis_is_of_keys(sub->name)) {
                 redis_finish(s, false);
             }

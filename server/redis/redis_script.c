@@ -165,10 +165,10 @@ static uint64_t check_cpu_us(void *ctx)
 static bool compiles(struct redis_call *c, struct kv_bytes text)
 {
     struct eval_world w = {.ctx = c->n->env,
-                          .disable_scripts = c->n->config.disable_scripts,
-                          .wall_ms = check_wall_ms,
-                          .cpu_us =
-                              c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
+                           .disable_scripts = c->n->config.disable_scripts,
+                           .wall_ms = check_wall_ms,
+                           .cpu_us =
+                               c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
 
     c->s->auth->turn_work += 64 * text.len;
     if (c->n->run == NULL && eval_new(&c->n->run) != 0) {
@@ -213,8 +213,9 @@ static void script_exists(struct redis_call *c)
         if (p != NULL) {
             redis_part_add(p, (struct resp_args){words, 2}, false);
         } else if (c->s->has_fetched) {
-            resp_int(c->out, (resp_next(&rest, &stored) && stored.number == 1) ||
-                                 name_table_find(&c->s->auth->scripts, 0, words[1]) != NULL);
+            resp_int(c->out,
+                     (resp_next(&rest, &stored) && stored.number == 1) ||
+                         name_table_find(&c->s->auth->scripts, 0, words[1]) != NULL);
         }
     }
 }

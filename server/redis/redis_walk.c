@@ -60,7 +60,7 @@ struct redis_walk {
     uint32_t db; /* Of the stretch at hand. */
 
     uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] replicas that hold all. */
-    struct buf found;                   /* Bulk strings. */
+    struct buf found;                    /* Bulk strings. */
     bool is_through;
 };
 

@@ -1,4 +1,5 @@
-/* server/request/admission.c - admits requests by lane, and words and counts refusals. */
+/* server/request/admission.c - admits requests by lane, and words and counts
+ * refusals. */
 #include "server/request/admission.h"
 
 #include <stdarg.h>
@@ -10,7 +11,7 @@
 #include "server/request/reply.h"
 
 void admission_error(struct node *n, enum lane lane, uint64_t length, const char *cause,
-                struct rpc_error *out)
+                     struct rpc_error *out)
 {
     request_pool_refusals(n->requests)[lane]++;
     (void)rpc_error_set(out, KV_EBUSY, "%u ms: %s", lane_wait_ms(lane, length), cause);
@@ -18,12 +19,13 @@ void admission_error(struct node *n, enum lane lane, uint64_t length, const char
 
 void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out)
 {
-    admission_error(n, lane, request_pool_bytes(n->requests) / 1024,
-               lane == LANE_BULK
-                   ? "the node is loaded, and large ranges, counts and range deletes "
-                     "give way; try again later"
-                   : "the node's memory for requests is used up; try again later",
-               out);
+    admission_error(
+        n, lane, request_pool_bytes(n->requests) / 1024,
+        lane == LANE_BULK
+            ? "the node is loaded, and large ranges, counts and range deletes "
+              "give way; try again later"
+            : "the node's memory for requests is used up; try again later",
+        out);
 }
 
 void admission_reply(struct request *req, uint64_t length, const char *format, ...)
@@ -40,7 +42,7 @@ void admission_reply(struct request *req, uint64_t length, const char *format, .
 }
 
 struct request *admission_admit(struct node *n, struct kv_bytes message,
-                           struct rpc_error *out_error)
+                                struct rpc_error *out_error)
 {
     enum lane lane = lane_of_message(message);
     struct request *req = NULL;

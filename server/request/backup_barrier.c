@@ -41,8 +41,8 @@ static void answer(struct node *n, struct moment *m)
         return;
     }
     if (r.found) {
-        r.value = kv_bytes(m->token, token_pack(token_fold(bootstrap_cluster(n)), m->revs,
-                                                KV_GROUPS_MAX, m->token));
+        r.value = kv_bytes(m->token, token_pack(token_fold(bootstrap_cluster(n)),
+                                                m->revs, KV_GROUPS_MAX, m->token));
     }
     reply_result(m->req, &r);
 }

@@ -1,5 +1,5 @@
-/* server/request/backup_barrier.h - cluster.moment: one revision of each group, such that all
- * keys together once were as these say, and no transaction is there in part.
+/* server/request/backup_barrier.h - cluster.moment: one revision of each group, such
+ * that all keys together once were as these say, and no transaction is there in part.
  *
  * The asked node goes through four rounds of `moment.hold`. Each asks all groups by a
  * linearizable read, and begins when the one before has all its answers.
@@ -23,8 +23,7 @@
  * A hold ends by itself at the deadline of its HOLD, and as long as it has lasted no
  * other one begins. Locks, leases and reads are never held.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_REQUEST_BACKUP_BARRIER_H
 #define KV_SERVER_REQUEST_BACKUP_BARRIER_H
 

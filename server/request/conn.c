@@ -42,8 +42,8 @@ struct conn {
     struct conn *next_dirty;                  /* List of this turn. */
     struct conn *prev_slow, *next_slow;       /* Unread output. */
     struct conn_rpc rpc;
-    struct redis_session *resp; /* NULL: it speaks MessagePack. */
-    struct principal *principal;        /* NULL: the node has no door. */
+    struct redis_session *resp;  /* NULL: it speaks MessagePack. */
+    struct principal *principal; /* NULL: the node has no door. */
     bool has_spoken;
     struct buf in;  /* Not paused: the message at hand, scanned. Paused: unscanned. */
     struct buf out; /* Replies of this turn. */
@@ -240,7 +240,8 @@ static bool conn_is_full(const struct conn *c)
         return redis_is_full(c->resp);
     }
     return c->inflight >= lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
-           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES || principal_waits(c->principal);
+           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES ||
+           principal_waits(c->principal);
 }
 
 /* Must the message that begins here wait? With all its requests open a conn is still
@@ -521,7 +522,8 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
 
         cs->stats.busy++;
         admission_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
-                   "the node's memory for input is used up; try again later", &error);
+                        "the node's memory for input is used up; try again later",
+                        &error);
         conn_refuse(cs, c, KV_EBUSY, error.text);
     } else if (c->in.len > 0) {
         conn_message(n, c, buf_bytes(&c->in));
@@ -548,7 +550,8 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
         }
         rc = c->resp != NULL ? redis_feed(c->resp, data, len, &part, &c->is_dropping)
                              : conn_rpc_feed(&c->rpc, data, len, &part);
-        if (c->principal != NULL && !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
+        if (c->principal != NULL &&
+            !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
             conn_break(n, c, "too much input before a login");
             return;
         }
@@ -588,7 +591,8 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     if (cs->table.count < cs->table.max) {
         c = kv_mem_zalloc(sizeof(*c));
     }
-    if (c != NULL && n->auth != NULL && (c->principal = principal_new(n, id, from)) == NULL) {
+    if (c != NULL && n->auth != NULL &&
+        (c->principal = principal_new(n, id, from)) == NULL) {
         kv_mem_free(c);
         c = NULL;
     }

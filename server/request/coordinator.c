@@ -249,8 +249,8 @@ static void share_drop(struct share *s)
         s->is_sent = false;
         rpc_request_init(&q, RPC_TXN_END, 0);
         q.value = part_encode(&p, bytes);
-        subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_PATIENCE_MS, nobody_hears,
-                  NULL);
+        subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_PATIENCE_MS,
+                         nobody_hears, NULL);
     }
 }
 

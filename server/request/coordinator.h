@@ -1,4 +1,5 @@
-/* server/request/coordinator.h - a transaction over groups, at its first group's leader.
+/* server/request/coordinator.h - a transaction over groups, at its first group's
+ * leader.
  *
  *   kv.txn ──► txn.prepare elsewhere ──all votes──► txn.decide ──► txn.end ──► done
  *      ▲          └──a lock, or silence──┐              └──a lock──┐
@@ -18,9 +19,8 @@
  * A read is of one moment if no group has changed or locked its keys between the two
  * rounds. After three failures it takes locks.
  *
- * Threads:  loop thread.
- * Source:   minitransactions of Sinfonia, SOSP 2007; wait-die, TODS 1978.
- */
+ * Threads:  loop thread. Source:   minitransactions of Sinfonia, SOSP 2007; wait-die,
+ * TODS 1978. */
 #ifndef KV_SERVER_REQUEST_COORDINATOR_H
 #define KV_SERVER_REQUEST_COORDINATOR_H
 

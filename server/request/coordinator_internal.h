@@ -1,7 +1,7 @@
-/* server/request/coordinator_internal.h - what coordinator.c and coordinator_split.c share. Private to them.
+/* server/request/coordinator_internal.h - what coordinator.c and coordinator_split.c
+ * share. Private to them.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_REQUEST_COORDINATOR_INTERNAL_H
 #define KV_SERVER_REQUEST_COORDINATOR_INTERNAL_H
 

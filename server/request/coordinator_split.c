@@ -1,5 +1,5 @@
-/* server/request/coordinator_split.c - a transaction falls into the shares of its groups, and
- * their results make one answer. */
+/* server/request/coordinator_split.c - a transaction falls into the shares of its
+ * groups, and their results make one answer. */
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"

@@ -86,7 +86,8 @@ static void count_step(struct count *c)
             q.begin = p->next_len > 0 ? kv_bytes(p->next, p->next_len) : whole->begin;
             p->is_asked = true;
             c->asked++;
-            subrequest_group(c->node, p->group, &q, c->parent->deadline_ms, part_done, p);
+            subrequest_group(c->node, p->group, &q, c->parent->deadline_ms, part_done,
+                             p);
         }
     }
     c->is_asking = false;

@@ -233,7 +233,8 @@ void delrange_submit(struct node *n, struct request *req)
     d->is_asking = true;
     for (uint32_t i = 0; i < d->parts_count; i++) {
         d->asked++;
-        subrequest_group(n, d->parts[i].group, &q, req->deadline_ms, part_done, &d->parts[i]);
+        subrequest_group(n, d->parts[i].group, &q, req->deadline_ms, part_done,
+                         &d->parts[i]);
     }
     d->is_asking = false;
     answer(d);

@@ -25,7 +25,7 @@ static int bloom_body(struct request *req)
 
     buf_init(&b, 2 * KV_REQUEST_BYTES_MAX);
     eval_head_encode(&b,
-                    &(struct eval_head){.flags = EVAL_RESP3, .slot = slot_of(q->key)});
+                     &(struct eval_head){.flags = EVAL_RESP3, .slot = slot_of(q->key)});
     resp_list(out, RESP_ARRAY, 2 + (reserves ? 2 : has_item ? 1 : q->items_count));
     resp_str(out, rpc_method_name(q->method));
     resp_bulk(out, q->key);

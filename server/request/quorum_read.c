@@ -429,7 +429,7 @@ void quorum_submit(struct node *n, struct request *req)
     }
     if (q == NULL) {
         admission_reply(req, request_pool_count(n->requests),
-                   "too many quorum reads are under way; try again");
+                        "too many quorum reads are under way; try again");
         return;
     }
     request_move(req, REQ_WAITING);

@@ -384,7 +384,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         struct rpc_error error;
 
         admission_error(n, g->parent->lane, n->ranges->bytes / 1024, RANGE_BUSY_TEXT,
-                   &error);
+                        &error);
         range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len)); /* Others get on. */
     } else if (g->parent != NULL) {
         g->has_items = true;

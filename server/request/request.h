@@ -42,7 +42,7 @@ enum request_origin {
     REQ_FROM_CONN,     /* A client's connection of this node. */
     REQ_FROM_PEER,     /* Another node forwarded it. */
     REQ_FROM_INTERNAL, /* This node itself (server/request/subrequest.h). */
-    REQ_FROM_REDIS,     /* A Redis client of this node (server/redis/). */
+    REQ_FROM_REDIS,    /* A Redis client of this node (server/redis/). */
 };
 
 enum {
@@ -196,8 +196,8 @@ KV_MUST_CHECK int request_new_in(struct request_pool *p, enum lane lane,
 bool request_fits_lane(const struct request *req);
 /* Gives it back; reply.c only. Must be REQ_REPLIED and in no list. */
 void request_free(struct request *req);
-/* It has its turn soon (common/base/prefetch.h): the request itself, which may be NULL; and
- * later, when that has come, what it points to. */
+/* It has its turn soon (common/base/prefetch.h): the request itself, which may be NULL;
+ * and later, when that has come, what it points to. */
 void request_fetch(const struct request *req);
 void request_fetch_rest(const struct request *req);
 /* Requests in use. */

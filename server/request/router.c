@@ -113,7 +113,7 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
 
     if (r->waiting[list].count >= lane_bound(lane, n->config.waiting_max)) {
         admission_reply(req, r->waiting[list].count,
-                   "too many requests wait for a leader; try again later");
+                        "too many requests wait for a leader; try again later");
         return;
     }
     stages_enter(req, TRACE_QUEUE, node_recent_us(n));

@@ -82,19 +82,19 @@ static void ask(struct node *n, const group_id *group, const struct rpc_request 
 }
 
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
-               uint64_t deadline_ms, request_done *done, void *owner)
+                      uint64_t deadline_ms, request_done *done, void *owner)
 {
     ask(n, &group, q, deadline_ms, done, owner);
 }
 
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
-             request_done *done, void *owner)
+                    request_done *done, void *owner)
 {
     ask(n, NULL, q, deadline_ms, done, owner);
 }
 
-void subrequest_as_user(struct node *n, struct principal *principal, const struct rpc_request *q,
-                 request_done *done, void *owner)
+void subrequest_as_user(struct node *n, struct principal *principal,
+                        const struct rpc_request *q, request_done *done, void *owner)
 {
     struct request *req = ask_begin(n, q, done, owner);
 

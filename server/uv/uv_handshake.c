@@ -1,4 +1,5 @@
-/* server/uv/uv_handshake.c - first bytes, handshakes by turns, and records that come in. */
+/* server/uv/uv_handshake.c - first bytes, handshakes by turns, and records that come
+ * in. */
 #include "server/uv/uv_handshake.h"
 
 #include <netinet/in.h>
@@ -93,7 +94,8 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
     socklen_t len = sizeof info;
     uv_os_fd_t fd;
 
-    if (kind == UV_SOCK_CLIENT && uv_env_now_ms(net->e) < net->e->handshakes.patient_ms) {
+    if (kind == UV_SOCK_CLIENT &&
+        uv_env_now_ms(net->e) < net->e->handshakes.patient_ms) {
         return UV_HANDSHAKE_PATIENT_MS;
     }
     /* Of a listener these two say how many wait to be accepted, and how many may. */
@@ -115,12 +117,14 @@ static uint64_t waited_ms(const struct uv_handshake *place, uint64_t now_ms)
 
 static bool dawdles(const struct uv_handshake *place, uint64_t now_ms, uint64_t most_ms)
 {
-    return waited_ms(place, now_ms) >= most_ms || place->steps >= UV_HANDSHAKE_DAWDLE_STEPS;
+    return waited_ms(place, now_ms) >= most_ms ||
+           place->steps >= UV_HANDSHAKE_DAWDLE_STEPS;
 }
 
 void uv_handshake_overdue(struct uv_sock *s, uint64_t now_ms)
 {
-    if (s->phase == UV_SOCK_SHAKING && !dawdles(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
+    if (s->phase == UV_SOCK_SHAKING &&
+        !dawdles(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
         uv_sock_deadline(s, now_ms + UV_HANDSHAKE_MS - waited_ms(s->handshake, now_ms));
     } else {
         give_up(s);
@@ -134,7 +138,8 @@ static void on_retry(uv_timer_t *timer)
     uv_net_accept_again(&all->e->net);
 }
 
-bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind, uint32_t max)
+bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
+                             uint32_t max)
 {
     uint32_t places_count =
         kind == UV_SOCK_CLIENT ? UV_HANDSHAKE_PLACES : UV_HANDSHAKE_PEER_PLACES;
@@ -163,8 +168,8 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind, 
         return true;
     }
     /* A socket that was closed is free only when libuv has said so. */
-    (void)uv_timer_start(&all->retry, on_retry, oldest != NULL ? 1 : UV_HANDSHAKE_RETRY_MS,
-                         0);
+    (void)uv_timer_start(&all->retry, on_retry,
+                         oldest != NULL ? 1 : UV_HANDSHAKE_RETRY_MS, 0);
     return false;
 }
 

@@ -1,15 +1,14 @@
-/* server/uv/uv_handshake.h - from a socket's first byte to the moment that it is known who
- * is there; then its records, opened.
+/* server/uv/uv_handshake.h - from a socket's first byte to the moment that it is known
+ * who is there; then its records, opened.
  *
- * Bytes of a handshake wait for a step (uv_handshake_worker.h): ports by turns, and of a port the
- * one whose bytes came last, as its client has surely not given up.
+ * Bytes of a handshake wait for a step (uv_handshake_worker.h): ports by turns, and of
+ * a port the one whose bytes came last, as its client has surely not given up.
  *
  * Each port has its places. When they are taken, the oldest one who dawdles makes room.
  * While all only wait for us, newcomers stay in the kernel's backlog: a crowd of honest
  * clients loses no connection, and a flood at one port closes no other.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_UV_UV_HANDSHAKE_H
 #define KV_SERVER_UV_UV_HANDSHAKE_H
 
@@ -44,7 +43,8 @@ struct uv_handshake {
 
 struct uv_handshakes {
     struct uv_env *e;
-    struct uv_handshake *places; /* UV_HANDSHAKE_PLACES for each kind; NULL: without --tls. */
+    struct uv_handshake
+        *places; /* UV_HANDSHAKE_PLACES for each kind; NULL: without --tls. */
     uint32_t counts[UV_SOCK_KINDS_COUNT];
     uint64_t patient_ms; /* Until then a full backlog is no flood. */
     uint64_t tickets;
@@ -64,7 +64,8 @@ void uv_handshakes_close(struct uv_handshakes *all);
 
 /* May one more be accepted, where `max` sockets of this kind may be? If not,
  * uv_net_accept_again() is called soon. */
-bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind, uint32_t max);
+bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
+                             uint32_t max);
 
 /* With --tls in place of uv_sock_open(): it is connected. */
 void uv_handshake_begin(struct uv_sock *s);

@@ -23,10 +23,12 @@ static void thread_main(void *arg)
     }
 }
 
-static void batch_give(struct uv_handshake_worker *s, struct uv_handshake_worker_batch *b)
+static void batch_give(struct uv_handshake_worker *s,
+                       struct uv_handshake_worker_batch *b)
 {
     KV_ASSERT(b->count == 0);
-    while (b->count < UV_HANDSHAKE_WORKER_BATCH && s->choose(s->ctx, &b->steps[b->count])) {
+    while (b->count < UV_HANDSHAKE_WORKER_BATCH &&
+           s->choose(s->ctx, &b->steps[b->count])) {
         buf_init(&b->steps[b->count++].out, OUT_BYTES_MAX);
     }
     s->given = b->count > 0 ? b : NULL;
@@ -86,7 +88,7 @@ void uv_handshake_worker_forget(struct uv_handshake_worker *s, const void *owner
 /* ---- life ---- */
 
 int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
-                   bool (*choose)(void *ctx, struct uv_step *out), void *ctx)
+                              bool (*choose)(void *ctx, struct uv_step *out), void *ctx)
 {
     *s = (struct uv_handshake_worker){.choose = choose, .ctx = ctx};
     KV_ASSERT(uv_sem_init(&s->go, 0) == 0 && uv_sem_init(&s->done, 0) == 0);

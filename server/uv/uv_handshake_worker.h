@@ -20,7 +20,8 @@
 #include "common/tls/channel.h"
 
 enum {
-    UV_HANDSHAKE_WORKER_BATCH = 16, /* Some 5 ms of the thread; finishing them is one turn. */
+    UV_HANDSHAKE_WORKER_BATCH =
+        16, /* Some 5 ms of the thread; finishing them is one turn. */
 };
 
 struct uv_step {
@@ -45,7 +46,8 @@ struct uv_handshake_worker {
     bool (*choose)(void *ctx, struct uv_step *out); /* False: nobody waits. */
     void *ctx;
     struct uv_handshake_worker_batch batches[2];
-    struct uv_handshake_worker_batch *given; /* The thread's until `done`; NULL: it rests. */
+    struct uv_handshake_worker_batch
+        *given; /* The thread's until `done`; NULL: it rests. */
     uv_thread_t thread;
     uv_sem_t go, done;
     uv_async_t async;
@@ -53,9 +55,9 @@ struct uv_handshake_worker {
 };
 
 /* 0, or KV_ENOMEM: no thread is to be had. */
-KV_MUST_CHECK int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
-                                 bool (*choose)(void *ctx, struct uv_step *out),
-                                 void *ctx);
+KV_MUST_CHECK int uv_handshake_worker_start(
+    struct uv_handshake_worker *s, uv_loop_t *loop,
+    bool (*choose)(void *ctx, struct uv_step *out), void *ctx);
 /* Waits for the thread; nothing is finished any more. A zeroed one is fine. The loop
  * must run once more before `s` may go. */
 void uv_handshake_worker_stop(struct uv_handshake_worker *s);

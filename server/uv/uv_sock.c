@@ -419,8 +419,9 @@ static void on_written(struct stream *stream, int status)
     if (s->phase == UV_SOCK_CLOSING) {
         return;
     }
-    uv_sock_deadline(
-        s, s->phase == UV_SOCK_SHAKING ? uv_env_now_ms(s->net->e) + UV_HANDSHAKE_MS : 0);
+    uv_sock_deadline(s, s->phase == UV_SOCK_SHAKING
+                            ? uv_env_now_ms(s->net->e) + UV_HANDSHAKE_MS
+                            : 0);
     if (status != 0) {
         uv_sock_close(s);
         return;

@@ -75,7 +75,7 @@ struct uv_sock {
     bool is_redialed;
     uint16_t port; /* Where a dial goes. */
 
-    struct tls *tls;        /* NULL: plain. */
+    struct tls *tls;                /* NULL: plain. */
     struct uv_handshake *handshake; /* NULL: it has no place there. */
 
     struct buf out;    /* Gathered in this turn, or while `writing`. */

@@ -52,7 +52,8 @@ void watches_prev_wanted(struct node *n);
 /* Does one here want them? */
 bool watches_want_prev(const struct node *n);
 /* Ends the watches of a client that he may not have any more. */
-void watches_reauthorize(struct node *n, uint64_t conn, const struct principal *principal);
+void watches_reauthorize(struct node *n, uint64_t conn,
+                         const struct principal *principal);
 /* A client has gone. */
 void watches_conn_closed(struct node *n, uint64_t conn);
 /* Turn end, before conns_flush(): writes what clients have room for. */

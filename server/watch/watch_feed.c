@@ -135,14 +135,15 @@ void watches_on_reset(struct node *n, struct group *g)
     }
 }
 
-void watches_reauthorize(struct node *n, uint64_t conn, const struct principal *principal)
+void watches_reauthorize(struct node *n, uint64_t conn,
+                         const struct principal *principal)
 {
     struct watch *w = idmap_find(&n->watches->by_conn, conn);
     uint32_t needs = rpc_method_needs(RPC_KV_WATCH);
     struct kv_bytes permissions;
 
-    for (w = w != NULL && principal_permissions(principal, &permissions) ? w : NULL; w != NULL;
-         w = w->next_of_conn) {
+    for (w = w != NULL && principal_permissions(principal, &permissions) ? w : NULL;
+         w != NULL; w = w->next_of_conn) {
         uint32_t has = w->node.is_key
                            ? user_actions_on(permissions, w->node.begin)
                            : user_actions_over(permissions, w->node.begin, w->node.end);

@@ -81,7 +81,7 @@ syscalls_one() {
     END { print "" }' "$work/strace"
 }
 
-nm -A --defined-only "$BIN"/lib{base,raft,rpc,storage,server}.a > "$work/symbols" 2> /dev/null
+nm -A --defined-only "$BIN"/lib{base,util,raft,rpc,storage,server}.a > "$work/symbols" 2> /dev/null
 up "$nodes" > "$work/up.out" 2>&1 || { cat "$work/up.out"; exit 1; }
 ctl bench --fill --keys "$keys" --bytes "$bytes" --duration 1s > /dev/null || exit 1
 sleep 4 # What was filled is checkpointed once nothing has changed for a second.

@@ -40,9 +40,9 @@ static inline uint64_t *fact_number(struct diag *f, const char *name, char **res
                 FACT(swap_bytes),      FACT(auth),        FACT(damages)};
 #undef FACT
     struct diag_times *times = strcmp(name, "gets") == 0    ? &f->gets
-                                : strcmp(name, "puts") == 0  ? &f->puts
-                                : strcmp(name, "syncs") == 0 ? &f->syncs
-                                                             : NULL;
+                               : strcmp(name, "puts") == 0  ? &f->puts
+                               : strcmp(name, "syncs") == 0 ? &f->syncs
+                                                            : NULL;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         if (strcmp(name, rows[i].name) == 0) {

@@ -404,7 +404,8 @@ static inline struct kv_bytes row_parse(char *rest)
             int status =
                 permissions_parse(&model.ctl, (const char *)bytes_of(w).data, &right);
 
-            status = status != CTL_OK ? status : permissions_allow(&model.ctl, &u, right);
+            status =
+                status != CTL_OK ? status : permissions_allow(&model.ctl, &u, right);
             KV_ASSERT(status == CTL_OK);
         }
     }

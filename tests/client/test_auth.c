@@ -353,7 +353,7 @@ static void says_auth(struct buf *b, const struct rpc_request *q)
     const struct rpc_at at = {.node = 1};
     const struct rpc_auth auth = {
         RPC_AUTH_OPTIONAL, 7, 8, 2,    {{.until_ms = 1}, {{9}, 10, 11, true}},
-        "10.0.0.7",      0, 0, false};
+        "10.0.0.7",        0, 0, false};
 
     rpc_reply_auth(b, q->msgid, &at, &auth);
 }

@@ -1,9 +1,8 @@
 /* tests/client/test_kvctl_care.c - runs the files of tests/scenarios/kvctl_care.
  *
- * As test_kvctl_golden.c, for the commands that need a cluster which remembers, files and
- * a clock: backup, restore, user, audit. README.md there says how they are written.
- * KV_REWRITE=1 writes what happened into the files instead of comparing.
- */
+ * As test_kvctl_golden.c, for the commands that need a cluster which remembers, files
+ * and a clock: backup, restore, user, audit. README.md there says how they are written.
+ * KV_REWRITE=1 writes what happened into the files instead of comparing. */
 #include "tests/client/kvctl_model.h"
 
 #include <ftw.h>

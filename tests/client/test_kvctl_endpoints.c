@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_endpoints.c - how kvctl finds the nodes; what it says of them. */
+/* tests/client/test_kvctl_endpoints.c - how kvctl finds the nodes; what it says of
+ * them. */
 #include "tests/client/kvctl_box.h"
 
 static void nobody_to_connect_to_exits_3(void **state)
@@ -108,7 +109,7 @@ static void endpoints_write(const char *path, const char *text)
 static void finds_the_endpoints_beside_its_build_dir(void **state)
 {
     static const char *const directories[] = {"top", "top/build", "top/cluster",
-                                          "top/scripts", "cluster"};
+                                              "top/scripts", "cluster"};
     struct box *box = *state;
     char program[512];
     char advice[512];

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_endpoints_choice.c - which nodes kvctl would ask, as whom, and
- * what it hands on to commands. Nothing is asked. */
+/* tests/client/test_kvctl_endpoints_choice.c - which nodes kvctl would ask, as whom,
+ * and what it hands on to commands. Nothing is asked. */
 #include "tests/client/kvctl_desk.h"
 
 static int choice_print(struct ctl *ctl, int status)

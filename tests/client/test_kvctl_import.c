@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_import.c - files as people and programs write them, and what
- * `import` reads in them: client/kvctl/backup/import_encoding.c, import_json.c, record.c. */
+ * `import` reads in them: client/kvctl/backup/import_encoding.c, import_json.c,
+ * record.c. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -37,8 +37,8 @@ static int opens(struct ctl *ctl)
     int status = local_open(&local, ctl, &options);
 
     if (status == CTL_OK) {
-        printf("%s in %s\n%s\n%s\nbound%s\n", local.kvd, local.directory, local.endpoints,
-               local.cluster, ports.bound.bytes);
+        printf("%s in %s\n%s\n%s\nbound%s\n", local.kvd, local.directory,
+               local.endpoints, local.cluster, ports.bound.bytes);
     }
     return closed(status);
 }

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_local_directory.c - which folders are swept, and which never. */
+/* tests/client/test_kvctl_local_directory.c - which folders are swept, and which
+ * never. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -438,11 +438,10 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
     part_says(box, dir_print, "get 'a\nb'",
               "! kvctl: \"a\\nb\" cannot be the name of a context; see: kvctl context\n"
               "= 2\n");
-    assert_int_equal(
-        desk_part_run(box, textf("get %s", repeated('n', 200)), dir_print), CTL_OK);
-    assert_int_equal(
-        desk_part_run(box, textf("get %s", repeated('n', 201)), dir_print),
-        CTL_USAGE);
+    assert_int_equal(desk_part_run(box, textf("get %s", repeated('n', 200)), dir_print),
+                     CTL_OK);
+    assert_int_equal(desk_part_run(box, textf("get %s", repeated('n', 201)), dir_print),
+                     CTL_USAGE);
     part_says(box, dir_print, "get ~/a", "| BOX/home/a, free: ~/a\n");
     file_write("~/a", "");
     part_says(box, dir_print, "get ~/a", "| ~/a, free: ~/a\n");

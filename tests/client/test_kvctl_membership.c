@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_membership.c - what kvctl says when the cluster is not changed.
+/* tests/client/test_kvctl_membership.c - what kvctl says when the cluster is not
+ * changed.
  *
  * tests/scenarios/kvctl/045_members.txt has the commands themselves. */
 #include "tests/client/kvctl_box.h"

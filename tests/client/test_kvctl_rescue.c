@@ -30,7 +30,8 @@ static void report(struct net *net, uint32_t node)
     net_kill(net, node);
     assert_int_equal(mem_store_reopen(net->nodes[node].store), 0);
     buf_init(&b, REPORT_BYTES_MAX);
-    assert_int_equal(rescue_report_print(mem_store_base(net->nodes[node].store), &b), 0);
+    assert_int_equal(rescue_report_print(mem_store_base(net->nodes[node].store), &b),
+                     0);
     (void)snprintf(name, sizeof name, "n%u.json", node);
     file = fopen(name, "we");
     assert_non_null(file);
@@ -61,7 +62,7 @@ static int carry_out(struct net *net, uint32_t node, const struct rescue_order *
 {
     assert_int_equal(mem_store_reopen(net->nodes[node].store), 0);
     return rescue_carry_out(mem_store_base(net->nodes[node].store), plan, wall_ms,
-                             text);
+                            text);
 }
 
 static void rescued(struct net *net, uint32_t node, const struct rescue_order *plan)
@@ -362,8 +363,8 @@ static void a_plan_fits_what_was_reported_only(void **state)
     net_kill(net, 1);
     assert_int_equal(carry_out(net, 1, plan, text), KV_EINVAL);
     assert_non_null(strstr(text, "has changed since its report"));
-    assert_int_equal(rescue_report_map_read(mem_store_base(net->nodes[1].store), true, map),
-                     0);
+    assert_int_equal(
+        rescue_report_map_read(mem_store_base(net->nodes[1].store), true, map), 0);
     assert_int_equal(map->epoch, 1);
     assert_int_equal(carry_out(net, 2, plan, text), KV_EINVAL);
     assert_non_null(strstr(text, "without this folder's report"));

@@ -153,7 +153,7 @@ static inline void made_write_key(const char *dir, const char *name, struct made
 
 /* A whole folder: it believes `believed`, and has a new certificate from `by`. */
 static inline void made_dir(const char *dir, struct made believed, struct made by,
-                               struct wish wish)
+                            struct wish wish)
 {
     struct made m = made_new(&by, wish);
 

@@ -1,4 +1,5 @@
-/* tests/common/test_batch.c - each case runs with io_uring and with plain system calls. */
+/* tests/common/test_batch.c - each case runs with io_uring and with plain system
+ * calls. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -289,9 +289,9 @@ static void between_nodes_the_uri_counts_and_time_does_not(void **state)
     says(&server, "not a node's");
 
     made_dir("n", ca, ca,
-                (struct wish){.names = NODE_1, .from_s = -900, .until_s = -60});
+             (struct wish){.names = NODE_1, .from_s = -900, .until_s = -60});
     made_dir("m", ca, ca,
-                (struct wish){.names = "URI:kvd://prod/node/2", .from_s = DAY_S});
+             (struct wish){.names = "URI:kvd://prod/node/2", .from_s = DAY_S});
     node_read_again();
     assert_true(dial((struct tls_source){.dir = "m", .node = 2}, NULL));
     assert_int_equal(tls_peer(server.tls)->node, 2);

@@ -1,4 +1,5 @@
-/* tests/common/test_context.c - a folder is taken as a whole, or one line says why not. */
+/* tests/common/test_context.c - a folder is taken as a whole, or one line says why
+ * not. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -148,7 +149,7 @@ static void a_node_starts_below_a_company_and_after_its_end(void **state)
 
     (void)state;
     made_dir("n", below, below,
-                (struct wish){.names = NODE_1, .from_s = -9, .until_s = -5});
+             (struct wish){.names = NODE_1, .from_s = -9, .until_s = -5});
     assert_true(diag_read().authorities[0].signs_own);
     made_free(below);
 }

@@ -1,4 +1,5 @@
-/* tests/common/test_err.c - every error of the list has a text, a name and an outcome. */
+/* tests/common/test_err.c - every error of the list has a text, a name and an
+ * outcome. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>

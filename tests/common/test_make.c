@@ -1,4 +1,5 @@
-/* tests/common/test_make.c - what is made is what a context takes, and no key is lost. */
+/* tests/common/test_make.c - what is made is what a context takes, and no key is
+ * lost. */
 #include <ftw.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -23,7 +24,8 @@ static int setup(void **state)
     struct timespec now;
 
     (void)state;
-    (void)snprintf(directory, sizeof directory, "%s/make-XXXXXX", tmp == NULL ? "/tmp" : tmp);
+    (void)snprintf(directory, sizeof directory, "%s/make-XXXXXX",
+                   tmp == NULL ? "/tmp" : tmp);
     assert_true(mkdtemp(directory) != NULL && chdir(directory) == 0);
     assert_int_equal(clock_gettime(CLOCK_REALTIME, &now), 0);
     now_ms = (uint64_t)now.tv_sec * 1000;
@@ -153,13 +155,11 @@ static void wrong_files_and_hosts_are_named(void **state)
     refused(tls_make_cluster("new", "prod", wrong + 1, 1, now_ms, why),
             "\"a b\" is no");
     assert_int_equal(access("new", F_OK), -1);
-    refused(tls_make_dir("dir", &o, "no/such", why),
-            "cannot make the folder no/such");
+    refused(tls_make_dir("dir", &o, "no/such", why), "cannot make the folder no/such");
     assert_int_equal(rename("dir/root/tls.key", "dir/ca.key"), 0);
     refused(tls_make_dir("dir", &o, "shop", why), "key of no certificate");
     assert_int_equal(truncate("dir/ca.key", 100), 0);
-    refused(tls_make_dir("dir", &o, "shop", why),
-            "dir/ca.key holds no complete key");
+    refused(tls_make_dir("dir", &o, "shop", why), "dir/ca.key holds no complete key");
     assert_int_equal(
         truncate("dir/node1/tls.crt", stat_of("dir/node1/tls.crt").st_size - 99), 0);
     refused(tls_order_read("dir/node1", &o, why), "is truncated");

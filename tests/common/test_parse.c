@@ -1,4 +1,5 @@
-/* tests/common/test_parse.c - what people type and save, in the forms in which they do. */
+/* tests/common/test_parse.c - what people type and save, in the forms in which they
+ * do. */
 #include "tests/rpc/rpc_test.h"
 
 #include "common/util/parse.h"

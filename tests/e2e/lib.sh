@@ -208,7 +208,7 @@ done_testing() {
 copy_tree() {
   local part
   mkdir -p "$1/build"
-  for part in Makefile scripts raft rpc net tls storage server client jepsen tests README.md; do
+  for part in Makefile scripts common raft rpc storage server client jepsen tests README.md; do
     [ ! -e $part ] || cp -a "$checkout/$part" "$1/"
   done
   for part in "$built"/*; do

@@ -855,7 +855,8 @@ bool net_is_ready(struct net *net, void *ctx)
             return false;
         }
         for (g = 1; g <= n->map.groups_count; g++) {
-            if (leader_cache_find(n, g) == 0 || net_leader(net, g) != leaders_find(n, g)) {
+            if (leader_cache_find(n, g) == 0 ||
+                net_leader(net, g) != leader_cache_find(n, g)) {
                 return false;
             }
         }

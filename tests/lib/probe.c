@@ -137,7 +137,8 @@ int __wrap__cmocka_run_group_tests(const char *name, const struct CMUnitTest *te
         if (wanted[0] == 0 || strstr(wanted, word) != NULL) {
             chosen[n] = tests[i];
             setups[n] = tests[i].setup_func;
-            chosen[n++].setup_func = directory[0] != 0 ? case_begin : tests[i].setup_func;
+            chosen[n++].setup_func =
+                directory[0] != 0 ? case_begin : tests[i].setup_func;
         }
     }
     if (directory[0] != 0) {

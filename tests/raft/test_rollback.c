@@ -1,4 +1,5 @@
-/* tests/raft/test_rollback.c - a disk that is an older copy: the doubt ends by itself. */
+/* tests/raft/test_rollback.c - a disk that is an older copy: the doubt ends by
+ * itself. */
 #include "tests/raft/raft_test.h"
 
 static void rollback(struct raft_cluster *c, raft_id id)

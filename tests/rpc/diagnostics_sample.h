@@ -1,10 +1,10 @@
-/* tests/rpc/diagnostics_sample.h - the report of a cluster in which all is well, to be spoilt.
+/* tests/rpc/diagnostics_sample.h - the report of a cluster in which all is well, to be
+ * spoilt.
  *
  * Node i is nodes[i - 1]; group g has its voters on the nodes from g + 1 on, and the
  * first of them leads. A program has one world at a time.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_TESTS_RPC_DIAGNOSTICS_SAMPLE_H
 #define KV_TESTS_RPC_DIAGNOSTICS_SAMPLE_H
 
@@ -53,28 +53,28 @@ static inline void world_node_make(uint32_t id, uint32_t nodes)
         .answer = DIAG_GIVEN,
         .trip_ms = 2,
         .diag = {.id = id,
-                  .version = "0.2.0",
-                  .level = 7,
-                  .level_max = 7,
-                  .uptime_ms = 30 * WORLD_DAY_MS,
-                  .machine = id,
-                  .fs = "ext4",
-                  .disk_bytes = 100 * WORLD_GB,
-                  .disk_free_bytes = 69 * WORLD_GB,
-                  .log_quota_bytes = 40 * WORLD_GB,
-                  .state_quota_bytes = 40 * WORLD_GB,
-                  .sync_p99_us = 900,
-                  .scrub_bytes_per_s = 8000000,
-                  .scrub_rounds = 9,
-                  .files_max = 5000,
-                  .connections_max = 4000,
-                  .memory_bytes = WORLD_GB,
-                  .auth = RPC_AUTH_REQUIRED,
-                  .tls_cluster = "prod",
-                  .cert_until_at_ms = WORLD_NOW_MS + 341 * WORLD_DAY_MS,
-                  .authority_until_at_ms = WORLD_NOW_MS + 3000 * WORLD_DAY_MS,
-                  .peers = world.peers[id - 1],
-                  .replicas = world.replicas[id - 1]}};
+                 .version = "0.2.0",
+                 .level = 7,
+                 .level_max = 7,
+                 .uptime_ms = 30 * WORLD_DAY_MS,
+                 .machine = id,
+                 .fs = "ext4",
+                 .disk_bytes = 100 * WORLD_GB,
+                 .disk_free_bytes = 69 * WORLD_GB,
+                 .log_quota_bytes = 40 * WORLD_GB,
+                 .state_quota_bytes = 40 * WORLD_GB,
+                 .sync_p99_us = 900,
+                 .scrub_bytes_per_s = 8000000,
+                 .scrub_rounds = 9,
+                 .files_max = 5000,
+                 .connections_max = 4000,
+                 .memory_bytes = WORLD_GB,
+                 .auth = RPC_AUTH_REQUIRED,
+                 .tls_cluster = "prod",
+                 .cert_until_at_ms = WORLD_NOW_MS + 341 * WORLD_DAY_MS,
+                 .authority_until_at_ms = WORLD_NOW_MS + 3000 * WORLD_DAY_MS,
+                 .peers = world.peers[id - 1],
+                 .replicas = world.replicas[id - 1]}};
     for (uint32_t other = 1; other <= nodes; other++) {
         if (other != id) {
             world.peers[id - 1][world_diag(id)->peers_count++] =
@@ -91,17 +91,17 @@ static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t co
     world.notes[0] = (struct diag_note){"backup", WORLD_NOW_MS - WORLD_DAY_MS};
     world.notes[1] = (struct diag_note){"drill", WORLD_NOW_MS - 9 * WORLD_DAY_MS};
     world.r = (struct diag_report){.cluster = 0xc1,
-                                    .level = 7,
-                                    .asked = 1,
-                                    .wall_at_ms = WORLD_NOW_MS,
-                                    .created_at_ms = WORLD_NOW_MS - 200 * WORLD_DAY_MS,
-                                    .keeps_notes = true,
-                                    .nodes = world.nodes,
-                                    .nodes_count = nodes,
-                                    .groups = world.groups,
-                                    .groups_count = groups,
-                                    .notes = world.notes,
-                                    .notes_count = 2};
+                                   .level = 7,
+                                   .asked = 1,
+                                   .wall_at_ms = WORLD_NOW_MS,
+                                   .created_at_ms = WORLD_NOW_MS - 200 * WORLD_DAY_MS,
+                                   .keeps_notes = true,
+                                   .nodes = world.nodes,
+                                   .nodes_count = nodes,
+                                   .groups = world.groups,
+                                   .groups_count = groups,
+                                   .notes = world.notes,
+                                   .notes_count = 2};
     for (uint32_t id = 1; id <= nodes; id++) {
         world_node_make(id, nodes);
     }

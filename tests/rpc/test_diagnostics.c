@@ -1,4 +1,5 @@
-/* tests/rpc/test_diagnostics.c - reports as bytes: there and back, later names, junk. */
+/* tests/rpc/test_diagnostics.c - reports as bytes: there and back, later names,
+ * junk. */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "common/base/err.h"
@@ -114,8 +115,8 @@ static void passes_over_later_names_and_misses_none(void **state)
     (void)state;
     assert_int_equal(
         diag_decode(LITERAL("\x83\xa3new\x91\x80\xa5"
-                             "asked\x02\xa5nodes\x92\x92\xa1x\xa2id\x92\xc0\x07"),
-                     &arena, &got),
+                            "asked\x02\xa5nodes\x92\x92\xa1x\xa2id\x92\xc0\x07"),
+                    &arena, &got),
         0);
     assert_int_equal(got.asked, 2);
     assert_int_equal(got.nodes_count, 1);
@@ -267,12 +268,12 @@ static void what_is_empty_is_left_out_of_maps_but_not_of_rows(void **state)
     static const struct diag_group groups[] = {{0}, {4, 5, {wanted, 2}}};
     static const struct diag_note note = {NULL, 7};
     const struct diag_report r = {.epoch = 1,
-                                   .asked = 3,
-                                   .is_restoring = true,
-                                   .groups = groups,
-                                   .groups_count = 2,
-                                   .notes = &note,
-                                   .notes_count = 1};
+                                  .asked = 3,
+                                  .is_restoring = true,
+                                  .groups = groups,
+                                  .groups_count = 2,
+                                  .notes = &note,
+                                  .notes_count = 1};
     struct diag_node node = {.diag = {.version = "", .fs = "x"}};
 
     (void)state;
@@ -365,10 +366,10 @@ static void of_the_lists_of_a_node_only_replicas_ascend(void **state)
     static const struct diag_replica replicas[] = {{.group = 3}, {.group = 2}};
     static const struct diag_slow slow[DIAG_SLOW_MAX + 1];
     struct diag_node node = {.diag = {.peers = peers,
-                                        .peers_count = 2,
-                                        .slow = slow,
-                                        .slow_count = DIAG_SLOW_MAX + 1,
-                                        .replicas = replicas}};
+                                      .peers_count = 2,
+                                      .slow = slow,
+                                      .slow_count = DIAG_SLOW_MAX + 1,
+                                      .replicas = replicas}};
     const struct diag_report r = {.nodes = &node, .nodes_count = 1};
 
     (void)state;
@@ -418,7 +419,7 @@ static void ids_columns_and_buckets_have_a_greatest_number(void **state)
     }
     assert_int_equal(
         diag_decode(LITERAL("\x81\xa5nodes\x92\x92\xa2id\xa2id\x92\x01\x01"), &arena,
-                     &got),
+                    &got),
         KV_EPROTO);
 }
 
@@ -467,9 +468,9 @@ static void finds_each_item_of_a_list_and_no_other(void **state)
     }
     for (uint32_t count = 0; count < 9; count++) {
         const struct diag f = {.peers = peers,
-                                .peers_count = count,
-                                .replicas = replicas,
-                                .replicas_count = count};
+                               .peers_count = count,
+                               .replicas = replicas,
+                               .replicas_count = count};
         const struct diag_report r = {.nodes = nodes, .nodes_count = count};
 
         for (uint64_t id = 0; id < 19; id++) {

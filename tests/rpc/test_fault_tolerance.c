@@ -1,4 +1,5 @@
-/* tests/rpc/test_fault_tolerance.c - the number of spare nodes, by hand and by brute force. */
+/* tests/rpc/test_fault_tolerance.c - the number of spare nodes, by hand and by brute
+ * force. */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "rpc/admin/fault_tolerance.h"
@@ -19,7 +20,8 @@ static void a_whole_cluster_can_lose_a_minority_of_each_group(void **state)
     for (uint32_t copies = 1; copies <= KV_REPLICAS_MAX; copies++) {
         world_make(9, 12, copies);
         assert_int_equal(spare_now(), spare_of[copies]);
-        assert_int_equal(fault_tolerance_find(&world.r, 0).nodes_whole, spare_of[copies]);
+        assert_int_equal(fault_tolerance_find(&world.r, 0).nodes_whole,
+                         spare_of[copies]);
         assert_int_equal(fault_tolerance_find(&world.r, 4).nodes, spare_of[copies] - 1);
     }
 }

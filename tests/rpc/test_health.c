@@ -120,8 +120,7 @@ static void a_node_is_down(void **state)
     world_kill(2, 4999);
     FINDS("note node-down");
     world_kill(2, 65000);
-    world_diag(3)->uptime_ms =
-        world_deafen(3, 2, 2000)->silent_ms; /* Started since. */
+    world_diag(3)->uptime_ms = world_deafen(3, 2, 2000)->silent_ms; /* Started since. */
     FINDS("warn node-down");
     SAYS("node 2 is down for 1 min");
     assert_int_equal(advice.findings[0].node, 2);

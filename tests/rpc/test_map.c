@@ -180,7 +180,8 @@ static void the_largest_map_fits(void **state)
         m->groups[g].id = (uint16_t)(RING_NO_GROUP - KV_GROUPS_MAX + g);
         m->groups[g].w = KV_REPLICAS_MAX;
         m->groups[g].since = UINT64_MAX;
-        m->groups[g].replicas_count = m->groups[g].bootstrap_nodes_count = KV_REPLICAS_MAX;
+        m->groups[g].replicas_count = m->groups[g].bootstrap_nodes_count =
+            KV_REPLICAS_MAX;
         for (uint32_t r = 0; r < KV_REPLICAS_MAX; r++) {
             m->groups[g].bootstrap_nodes[r] = UINT32_MAX - 1 - r;
             m->groups[g].replicas[r] =
@@ -477,10 +478,11 @@ static void refuses_maps_that_cannot_be(void **state)
 static void refuses_maps_of_level_2_that_cannot_be(void **state)
 {
     static void (*const breaks[])(struct map *) = {
-        break_incarnation_none, break_meta_none,       break_meta_twice,
-        break_meta_at_next,     break_replica_at_next, break_next_none,
-        break_bootstrap_nodes_none,    break_bootstrap_node_zero,    break_bootstrap_node_twice,
-        break_bootstrap_node_at_next,
+        break_incarnation_none,     break_meta_none,
+        break_meta_twice,           break_meta_at_next,
+        break_replica_at_next,      break_next_none,
+        break_bootstrap_nodes_none, break_bootstrap_node_zero,
+        break_bootstrap_node_twice, break_bootstrap_node_at_next,
     };
     struct fixture *f = *state;
 

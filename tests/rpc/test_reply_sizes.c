@@ -653,8 +653,8 @@ static void map_sample(struct map *m)
     m->heal_ms = 20;
     m->nodes_count = m->groups_count = 1;
     m->nodes[0] = (struct map_node){1, 2, 3, 4, "h", "z", 5, 6, 0, true, 0};
-    m->groups[0] =
-        (struct map_group){.id = 1, .w = 2, .replicas_count = 1, .bootstrap_nodes_count = 1};
+    m->groups[0] = (struct map_group){
+        .id = 1, .w = 2, .replicas_count = 1, .bootstrap_nodes_count = 1};
     m->groups[0].replicas[0] = (struct map_replica){3, 4};
     m->groups[0].bootstrap_nodes[0] = 3;
 }

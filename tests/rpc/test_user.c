@@ -65,9 +65,9 @@ static void a_range_has_what_each_of_its_keys_has(void **state)
 
         buf_reset(&permissions);
         for (uint64_t left = prng_below(&prng, 12); left > 0; left--) {
-            user_right_append(
-                &permissions, (struct user_right){(uint16_t)(1 + prng_below(&prng, 7)),
-                                             word(prng_below(&prng, 21), rooms[0])});
+            user_right_append(&permissions, (struct user_right){
+                                                (uint16_t)(1 + prng_below(&prng, 7)),
+                                                word(prng_below(&prng, 21), rooms[0])});
         }
         begin = word(prng_below(&prng, 85), rooms[0]);
         end = word(round % 4 == 0 ? 0 : prng_below(&prng, 85), rooms[1]);
@@ -170,7 +170,8 @@ static void a_row_has_the_form_that_the_header_shows(void **state)
     assert_int_equal(u.likes_count, 2);
     assert_bytes(u.likes[0], LITERAL("x"));
     assert_bytes(u.likes[1], LITERAL("yz"));
-    assert_int_equal(user_actions_on(u.permissions, LITERAL("p/")), USER_READ | USER_WRITE);
+    assert_int_equal(user_actions_on(u.permissions, LITERAL("p/")),
+                     USER_READ | USER_WRITE);
     assert_int_equal(user_actions_on(u.permissions, LITERAL("p.")), 0);
     assert_int_equal(user_actions_on(u.permissions, kv_bytes("p/", 1)), 0);
     buf_init(&b, 1024);

@@ -1,8 +1,7 @@
-/* tests/server/admin_parts.h - the parts of a node that admin.c, diagnostics.c and metrics.c
- * ask, each with answers that a test sets. No two numbers are alike.
+/* tests/server/admin_parts.h - the parts of a node that admin.c, diagnostics.c and
+ * metrics.c ask, each with answers that a test sets. No two numbers are alike.
  *
- * The linker takes these and not the real ones. To be included by one .c file.
- */
+ * The linker takes these and not the real ones. To be included by one .c file. */
 #ifndef KV_TESTS_SERVER_ADMIN_PARTS_H
 #define KV_TESTS_SERVER_ADMIN_PARTS_H
 
@@ -105,7 +104,8 @@ SAYS(uint32_t, ignored_find(const struct node *n,
                             struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 SAYS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
 SAYS(uint64_t, bootstrap_cluster_told(const struct node *n), 0xc2)
-SAYS(bool, rollback_detect_is_suspected(const struct node *n), parts.is_rollback_suspected)
+SAYS(bool, rollback_detect_is_suspected(const struct node *n),
+     parts.is_rollback_suspected)
 SAYS(uint32_t, hash_check_disputed(const struct node *n), 201)
 SAYS(uint32_t, balance_leading(const struct node *n), 202)
 SAYS(uint64_t, balance_transfers(const struct node *n), 203)
@@ -115,7 +115,8 @@ SAYS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 SAYS(const char *, moves_state_word(enum move_state state),
      MOVE_STATE_MAP(PARTS_WORD) "")
 SAYS(const struct diag_report *,
-     diag_collect_newest(struct node *n, enum diag_collect_looker who, uint64_t *out_age_ms),
+     diag_collect_newest(struct node *n, enum diag_collect_looker who,
+                         uint64_t *out_age_ms),
      (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
 
 bool moves_next(const struct node *n, group_id *io_group, struct move *out)

@@ -1,11 +1,10 @@
-/* tests/server/eval_golden.h - transcripts in files: what is asked, and all that comes of
- * it.
+/* tests/server/eval_golden.h - transcripts in files: what is asked, and all that comes
+ * of it.
  *
  * A line that begins with neither a blank nor # is a step, and the indented lines
  * behind it are its whole output. In a step, <3*k# > stands for "k0 k1 k2 ", and " ; "
  * is between commands that travel together. In output, a long row of one byte reads
- * <500*x>. With KV_REWRITE=1 the output is written anew; read it before you keep it.
- */
+ * <500*x>. With KV_REWRITE=1 the output is written anew; read it before you keep it. */
 #ifndef KV_TESTS_SERVER_EVAL_GOLDEN_H
 #define KV_TESTS_SERVER_EVAL_GOLDEN_H
 

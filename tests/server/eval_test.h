@@ -1,4 +1,5 @@
-/* tests/server/eval_test.h - for tests of server/redis/eval/: a world each, and transcripts. */
+/* tests/server/eval_test.h - for tests of server/redis/eval/: a world each, and
+ * transcripts. */
 #ifndef KV_TESTS_SERVER_EVAL_TEST_H
 #define KV_TESTS_SERVER_EVAL_TEST_H
 

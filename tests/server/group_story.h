@@ -21,18 +21,18 @@
 #define KV_TESTS_SERVER_GROUP_STORY_H
 
 /* These of fake_node.h say nothing; others take their places below. */
-#define hash_check_forget        plain_agree_forget
-#define conn_reply_end      plain_conn_reply_end
-#define conn_reply_has_room plain_conn_reply_has_room
-#define coordinator_is_open       plain_cross_is_open
-#define coordinator_is_outdated   plain_cross_is_outdated
-#define coordinator_resume        plain_cross_resume
-#define coordinator_term_heard    plain_cross_term_heard
-#define deadlock_tell       plain_deadlock_tell
-#define leader_cache_find        plain_leaders_find
-#define peers_fetch_entry   plain_peers_fetch_entry
-#define router_submit       plain_router_submit
-#define watches_on_reset    plain_watches_on_reset
+#define hash_check_forget       plain_agree_forget
+#define conn_reply_end          plain_conn_reply_end
+#define conn_reply_has_room     plain_conn_reply_has_room
+#define coordinator_is_open     plain_cross_is_open
+#define coordinator_is_outdated plain_cross_is_outdated
+#define coordinator_resume      plain_cross_resume
+#define coordinator_term_heard  plain_cross_term_heard
+#define deadlock_tell           plain_deadlock_tell
+#define leader_cache_find       plain_leaders_find
+#define peers_fetch_entry       plain_peers_fetch_entry
+#define router_submit           plain_router_submit
+#define watches_on_reset        plain_watches_on_reset
 #include "server/request/router.h"
 #include "tests/server/fake_env.h"
 #undef hash_check_forget

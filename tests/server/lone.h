@@ -187,7 +187,7 @@ static inline void say_frame(const struct peer_frame *f)
         say_quorum(f);
         break;
     default:
-        say("%s", f->head.kind == PEER_STATUS       ? "NEWS"
+        say("%s", f->head.kind == PEER_STATUS     ? "NEWS"
                   : f->head.kind == PEER_CHANNELS ? "CHANNELS"
                                                   : "HASHES");
     }

@@ -29,7 +29,8 @@ enum {
 /* ---- a cluster of some of the net's nodes ---- */
 
 /* `founders` nodes that run, of `nodes` that there can be. */
-static inline struct net *make(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t replicas)
+static inline struct net *make(uint32_t nodes, uint32_t bootstrap_nodes,
+                               uint32_t replicas)
 {
     struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = replicas};
     struct net *net = net_new(&o);

@@ -447,8 +447,10 @@ static inline struct map_group *wants(group_id id, const char *nodes)
         &m->groups[old != NULL ? (uint32_t)(old - m->groups) : m->groups_count++];
     raft_id ids[RAFT_REPLICAS_MAX];
 
-    *g = (struct map_group){
-        .id = (uint16_t)id, .since = 5, .bootstrap_nodes_count = 1, .bootstrap_nodes = {11}};
+    *g = (struct map_group){.id = (uint16_t)id,
+                            .since = 5,
+                            .bootstrap_nodes_count = 1,
+                            .bootstrap_nodes = {11}};
     g->replicas_count = (uint8_t)replicas_of(nodes, ids);
     for (uint32_t i = 0; i < g->replicas_count; i++) {
         g->replicas[i] = (struct map_replica){ids[i], ids[i] - 10};
@@ -589,8 +591,8 @@ static inline int scene_begin(void **state)
     arena_init(&scene.links.arena_out, 4096, 0);
     return rpc_decoder_init(&scene.links.decoder) | hash_check_new(&self->agree) |
            balance_new(&self->balance) | reconcile_new(&self->members) |
-           moves_new(&self->moves) | status_broadcast_new(&self->news) | node_lifecycle_new(&self->node_lifecycle) |
-           replica_gc_new(&self->unwanted);
+           moves_new(&self->moves) | status_broadcast_new(&self->news) |
+           node_lifecycle_new(&self->node_lifecycle) | replica_gc_new(&self->unwanted);
 }
 
 static inline int scene_end(void **state)

@@ -554,7 +554,8 @@ static void a_replica_says_what_its_group_says(void **state)
     one = &own(false)->replicas[1];
     ARE("3 103 7 345 104 106 107 102 110 3 2 0 0 0", one->group, one->term, one->leader,
         one->leader_ms, one->last, one->commit, one->applied, one->age_ms, one->bytes,
-        one->w, one->w_old, one->is_unaged, one->is_damaged, one->is_rollback_suspected);
+        one->w, one->w_old, one->is_unaged, one->is_damaged,
+        one->is_rollback_suspected);
     ids_are(one->voters, "5 7 9");
     ids_are(one->voters_old, "2 5");
     ids_are(one->uncounted, "1 3 6");
@@ -565,7 +566,8 @@ static void a_replica_says_what_its_group_says(void **state)
         g->stats.state_lost = i == 1;
         g->halted = i == 2 ? KV_EIO : 0;
         one = &own(false)->replicas[1];
-        ARE("0 1 1 1", one->age_ms, one->is_unaged, one->is_damaged, one->is_rollback_suspected);
+        ARE("0 1 1 1", one->age_ms, one->is_unaged, one->is_damaged,
+            one->is_rollback_suspected);
     }
 }
 

@@ -1,5 +1,5 @@
-/* tests/server/test_admission.c - whole nodes under floods: who hears BUSY, and who does
- * not. */
+/* tests/server/test_admission.c - whole nodes under floods: who hears BUSY, and who
+ * does not. */
 #include <stdlib.h>
 
 #include "server/node_parts.h"

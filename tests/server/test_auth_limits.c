@@ -656,7 +656,8 @@ static void a_blank_in_a_prefix_does_not_read_as_its_end(void **state)
 
     buf_init(&permissions, 100);
     buf_init(&row, 200);
-    user_right_append(&permissions, (struct user_right){USER_READ, kv_bytes_str("a b\"")});
+    user_right_append(&permissions,
+                      (struct user_right){USER_READ, kv_bytes_str("a b\"")});
     user_encode(&row, &(struct user){.permissions = buf_bytes(&permissions)});
     net_request_of(&q, RPC_USER_SET);
     q.key = kv_bytes_str("ann");

@@ -1,4 +1,5 @@
-/* tests/server/test_backup_barrier.c - cluster.moment and a leader's hold, at whole nodes. */
+/* tests/server/test_backup_barrier.c - cluster.moment and a leader's hold, at whole
+ * nodes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* tests/server/test_bootstrap_steps.c - one node forms a cluster or joins one, notes its
- * map and doubts its folder: all that it stores and says, in order. */
+/* tests/server/test_bootstrap_steps.c - one node forms a cluster or joins one, notes
+ * its map and doubts its folder: all that it stores and says, in order. */
 #include "server/cluster/rollback_detect.h"
 #include "tests/server/lone.h"
 
@@ -49,7 +49,8 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
          "link 101 to 1: HELLO epoch=0 stored formed\n"
          "link 1 to 3: HELLO epoch=0 stored formed\n"
          "waits: the first cluster map: a majority of the nodes must be up\n");
-    assert_int_not_equal(bootstrap_cluster_told(self), bootstrap_initial_id(&lone.config));
+    assert_int_not_equal(bootstrap_cluster_told(self),
+                         bootstrap_initial_id(&lone.config));
     assert_int_equal(start(), 0); /* Without a warning. */
     said("0 ms, link 102 dials h1:101\n");
 }
@@ -385,7 +386,8 @@ static void starts_of_others_are_known_after_a_restart(void **state)
     hello(2, .from = 3, .flags = USUAL, .start = 4);
     pass(0);
     said("");
-    assert_int_equal(rollback_detect_nonce(self, (uint64_t)0xabcdef0122 << 24), 0x2abcdef0123);
+    assert_int_equal(rollback_detect_nonce(self, (uint64_t)0xabcdef0122 << 24),
+                     0x2abcdef0123);
 }
 
 /* Whatever goes through all groups of a node ends with that one. */

@@ -1,5 +1,5 @@
-/* tests/server/test_change_checks.c - each answer to an operator, word for word, and the
- * map that follows from it. */
+/* tests/server/test_change_checks.c - each answer to an operator, word for word, and
+ * the map that follows from it. */
 #include "server/cluster/change_internal.h"
 #include "tests/server/scene.h"
 

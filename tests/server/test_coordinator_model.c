@@ -1,4 +1,5 @@
-/* tests/server/test_coordinator_model.c - every state of a few transactions over groups.
+/* tests/server/test_coordinator_model.c - every state of a few transactions over
+ * groups.
  *
  * The promises (cross_model.h has the steps): a transaction is carried out in all of
  * its groups or in none, once, and meets in each what was there at its moment;
@@ -7,8 +8,7 @@
  * nothing is locked.
  *
  * Each scene is walked with all rules; then each rule is left out, and its harm must
- * come. KV_MODEL_SHOW=1 prints the steps that lead to it.
- */
+ * come. KV_MODEL_SHOW=1 prints the steps that lead to it. */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>

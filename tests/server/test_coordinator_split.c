@@ -1,4 +1,5 @@
-/* tests/server/test_coordinator_split.c - the way of a transaction, and its one answer. */
+/* tests/server/test_coordinator_split.c - the way of a transaction, and its one
+ * answer. */
 #include "tests/server/cross_test.h"
 
 #include "rpc/feature_level.h"
@@ -235,8 +236,8 @@ static void permissions_count_for_each_key_and_parts_are_for_nodes(void **state)
     char permissions[100];
 
     tags_find(net);
-    (void)snprintf(permissions, sizeof permissions, "rw:%s rw:%s r:%s", key("A"), key("B"),
-                   key("C"));
+    (void)snprintf(permissions, sizeof permissions, "rw:%s rw:%s r:%s", key("A"),
+                   key("B"), key("C"));
     user_put(net, "ann", permissions);
     assert_ends(begin_on(come_as(net, 3, "ann"), txn("incr A1 1 incr B1 2 get C1")),
                 "then 1 2 -");

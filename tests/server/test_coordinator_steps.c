@@ -1,5 +1,5 @@
-/* tests/server/test_coordinator_steps.c - a transaction over groups at its first group's
- * leader; the other groups are the test. Each question to them, and when. */
+/* tests/server/test_coordinator_steps.c - a transaction over groups at its first
+ * group's leader; the other groups are the test. Each question to them, and when. */
 #include "server/request/coordinator.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
@@ -54,7 +54,8 @@ static void goes_on(void)
 
 static bool is_open(uint64_t number)
 {
-    return coordinator_is_open(self, &(struct try_id){FAR, 1, self->boot_nonce + number});
+    return coordinator_is_open(self,
+                               &(struct try_id){FAR, 1, self->boot_nonce + number});
 }
 
 static void all_vote_and_then_all_are_told(void **state)

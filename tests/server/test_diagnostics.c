@@ -60,7 +60,8 @@ static void the_report_has_the_map_and_each_replica(void **state)
         assert_true(replica->applied > 0 && replica->applied == replica->last);
         assert_true(diag_ids_have(replica->voters, 3));
         assert_int_equal(replica->uncounted.count, 0);
-        assert_false(replica->is_damaged || replica->is_rollback_suspected || replica->is_unaged);
+        assert_false(replica->is_damaged || replica->is_rollback_suspected ||
+                     replica->is_unaged);
     }
     assert_int_equal(slots, KV_SLOTS);
     assert_true(f->r.created_at_ms > 0);

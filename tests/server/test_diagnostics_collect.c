@@ -1,4 +1,5 @@
-/* tests/server/test_diagnostics_collect.c - cluster.facts at whole nodes, and the newest report. */
+/* tests/server/test_diagnostics_collect.c - cluster.facts at whole nodes, and the
+ * newest report. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +18,7 @@ struct fixture {
     struct rpc_decoder decoder;
     struct arena arena;
     struct diag_report r; /* The last one, */
-    uint64_t took_ms;      /* which came after so long. */
+    uint64_t took_ms;     /* which came after so long. */
 };
 
 static int setup(void **state)
@@ -222,7 +223,7 @@ static void before_there_is_a_cluster_a_node_speaks_of_itself(void **state)
 /* ---- the newest report ---- */
 
 static const struct diag_report *look(struct net *net, enum diag_collect_looker who,
-                                       uint64_t *out_age_ms)
+                                      uint64_t *out_age_ms)
 {
     return diag_collect_newest(net->nodes[1].node, who, out_age_ms);
 }

@@ -1,4 +1,5 @@
-/* tests/server/test_eval_bloom.c - filters: their error rates measured; rows; sweeps. */
+/* tests/server/test_eval_bloom.c - filters: their error rates measured; rows;
+ * sweeps. */
 #include "tests/server/eval_test.h"
 
 #include "server/redis/eval/object.h"

@@ -281,10 +281,11 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
     struct buf permissions;
 
     buf_init(&permissions, 64);
-    user_right_append(&permissions, (struct user_right){.actions = USER_ALL | USER_AUDIT,
-                                                   .prefix = kv_bytes_str("{db")});
+    user_right_append(&permissions,
+                      (struct user_right){.actions = USER_ALL | USER_AUDIT,
+                                          .prefix = kv_bytes_str("{db")});
     user_right_append(&permissions, (struct user_right){.actions = USER_WRITE,
-                                                   .prefix = kv_bytes_str("abc")});
+                                                        .prefix = kv_bytes_str("abc")});
     for (size_t w = 0; w < KV_ARRAY_COUNT(wrappers); w++) {
         fake_run_close(f);
         fake_run_open(f);
@@ -342,10 +343,12 @@ static void patterns_match_as_in_redis(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
-        assert_int_equal(eval_glob(kv_bytes_str(cases[i][0]), kv_bytes_str(cases[i][1])),
-                         cases[i][2][0] == 'y');
+        assert_int_equal(
+            eval_glob(kv_bytes_str(cases[i][0]), kv_bytes_str(cases[i][1])),
+            cases[i][2][0] == 'y');
     }
-    assert_false(eval_glob(kv_bytes_str("*x*x*x*x*x*x*x*x*x*x*x*x*y"), many_bytes(480)));
+    assert_false(
+        eval_glob(kv_bytes_str("*x*x*x*x*x*x*x*x*x*x*x*x*y"), many_bytes(480)));
 }
 
 int main(int argc, char **argv)

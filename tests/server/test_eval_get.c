@@ -73,8 +73,8 @@ static void each_kind_of_row_in_each_protocol_and_database(void **state)
 
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(dbs); i++) {
         f->head = (struct eval_head){.db = dbs[i / 2],
-                                    .flags = i % 2 == 0 ? 0 : EVAL_RESP3,
-                                    .slot = slot_of(kv_bytes_str("a"))};
+                                     .flags = i % 2 == 0 ? 0 : EVAL_RESP3,
+                                     .slot = slot_of(kv_bytes_str("a"))};
         f->world.may_write = true;
         fake_run_add_with(f, "set {a}large", many_bytes(KV_VALUE_BYTES_MAX));
         (void)fake_run_go(f);

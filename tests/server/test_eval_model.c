@@ -1,13 +1,12 @@
 /* tests/server/test_eval_model.c - every order of a few events around runs.
  *
  * A run is evaluated at the leader, and only its effects are logged
- * (server/group/group_eval.c). The promise: when its entry is applied, those effects are
- * what the run would have done there and then, and a numbered run has them once.
+ * (server/group/group_eval.c). The promise: when its entry is applied, those effects
+ * are what the run would have done there and then, and a numbered run has them once.
  *
  * The model has one key, two numbered INCRs that may each arrive twice, a plain put, a
  * time to live that ends, a core that refuses a proposal, and leaders that change. It
- * walks every order of these, with all rules and then without each.
- */
+ * walks every order of these, with all rules and then without each. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdbool.h>

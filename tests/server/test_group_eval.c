@@ -1,4 +1,5 @@
-/* tests/server/test_group_eval.c - runs at leaders that change, beside other entries. */
+/* tests/server/test_group_eval.c - runs at leaders that change, beside other
+ * entries. */
 #include "server/group/group_internal.h"
 #include "tests/server/redis_test.h"
 

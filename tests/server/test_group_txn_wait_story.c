@@ -1,5 +1,5 @@
-/* tests/server/test_group_txn_wait_story.c - who waits for the keys of a transaction, in
- * which order, for how long, and what it is told. */
+/* tests/server/test_group_txn_wait_story.c - who waits for the keys of a transaction,
+ * in which order, for how long, and what it is told. */
 #include "tests/server/group_story.h"
 
 /* Try 50 holds a and b for writing, c for reading, since revision 1004. */

@@ -65,7 +65,7 @@ static bool are_same(struct net *net, void *ctx)
 static void one_of_three_takes_over_what_the_others_hold(void **state)
 {
     (void)state;
-    step_size_set(2);                              /* A note behind every second entry. */
+    step_size_set(2);                            /* A note behind every second entry. */
     for (uint32_t node = 1; node <= 3; node++) { /* One of them leads. */
         struct net *net = net_ready(3, 1);
 

@@ -1,4 +1,5 @@
-/* tests/server/test_leader_cache_rules.c - whose word on a leader counts; who hears it. */
+/* tests/server/test_leader_cache_rules.c - whose word on a leader counts; who hears
+ * it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -57,7 +57,8 @@ static bool node_is_settled(struct net *net, const struct node *n, uint64_t epoc
                                            : node_replica_on(n, g, n->config.id) != 0;
 
         is = (node_group(n, g) != NULL) == wanted && reconcile_have_followed(n, g) &&
-             leader_cache_find(n, g) != 0 && leader_cache_find(n, g) == net_leader(net, g);
+             leader_cache_find(n, g) != 0 &&
+             leader_cache_find(n, g) == net_leader(net, g);
     }
     for (uint32_t i = 0; is && i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
@@ -425,7 +426,8 @@ static bool has_noted(struct net *net, void *ctx)
     bool has;
 
     assert_non_null(m);
-    has = rescue_report_map_read(mem_store_base(net->nodes[w->node].store), true, m) == 0 &&
+    has = rescue_report_map_read(mem_store_base(net->nodes[w->node].store), true, m) ==
+              0 &&
           m->epoch == w->epoch;
     kv_mem_free(m);
     return has;

@@ -245,7 +245,8 @@ static void map_has(group_id id, const char *nodes, const char *bootstrap_nodes)
         g->replicas[g->replicas_count++] = (struct map_replica){10 + node, node};
     }
     for (; *bootstrap_nodes != '\0'; bootstrap_nodes++) {
-        g->bootstrap_nodes[g->bootstrap_nodes_count++] = 10 + (raft_id)(*bootstrap_nodes - '0');
+        g->bootstrap_nodes[g->bootstrap_nodes_count++] =
+            10 + (raft_id)(*bootstrap_nodes - '0');
     }
 }
 

@@ -1,5 +1,5 @@
-/* tests/server/test_node_lifecycle.c - what a node does unasked, and exactly when: nodes come
- * and go, replicas are given up and compared, leaders go home. */
+/* tests/server/test_node_lifecycle.c - what a node does unasked, and exactly when:
+ * nodes come and go, replicas are given up and compared, leaders go home. */
 #include "tests/server/scene.h"
 
 enum {
@@ -9,7 +9,8 @@ enum {
 
 static void has_followed(group_id id)
 {
-    hears_of("123", (struct peer_status_group){.group = id, .flags = PEER_STATUS_FOLLOWS});
+    hears_of("123",
+             (struct peer_status_group){.group = id, .flags = PEER_STATUS_FOLLOWS});
 }
 
 /* ---- who comes and who goes ---- */

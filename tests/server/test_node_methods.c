@@ -1,4 +1,5 @@
-/* tests/server/test_node_methods.c - each method is answered; what a node answers itself. */
+/* tests/server/test_node_methods.c - each method is answered; what a node answers
+ * itself. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -68,11 +68,11 @@ static void texts_come_back_as_they_were(void **state)
     struct diag_move move = {.state = NASTY, .why = NASTY};
     struct diag_note note = {.name = NASTY};
     struct diag_report r = {.nodes = &node,
-                             .nodes_count = 1,
-                             .moves = &move,
-                             .moves_count = 1,
-                             .notes = &note,
-                             .notes_count = 1};
+                            .nodes_count = 1,
+                            .moves = &move,
+                            .moves_count = 1,
+                            .notes = &note,
+                            .notes_count = 1};
     struct health_finding finding = {.id = NASTY, .what = NASTY, .command = NASTY};
     json_t *json = written(
         &r, &(struct health){.findings = &finding, .count = 1, .verdict = NASTY});
@@ -122,8 +122,8 @@ static void text_that_is_not_utf8_keeps_its_bytes_as_code_points(void **state)
 static void large_numbers_do_not_become_negative(void **state)
 {
     json_t *json = written(&(struct diag_report){.cluster = UINT64_MAX,
-                                                  .epoch = INT64_MAX,
-                                                  .wall_at_ms = UINT64_MAX},
+                                                 .epoch = INT64_MAX,
+                                                 .wall_at_ms = UINT64_MAX},
                            &(struct health){0});
 
     (void)state;
@@ -145,7 +145,7 @@ static void a_failed_allocation_gives_an_error_or_the_whole_document(void **stat
 {
     struct diag_slow slow = {0};
     struct diag_node node = {.answer = DIAG_GIVEN,
-                              .diag = {.slow = &slow, .slow_count = 1}};
+                             .diag = {.slow = &slow, .slow_count = 1}};
     struct diag_report r = {.nodes = &node, .nodes_count = 1};
     struct buf whole, b;
     unsigned count;
@@ -199,15 +199,15 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
          .answer = DIAG_GIVEN,
          .clock_ms = -3,
          .diag = {.id = 2,
-                   .replicas = replicas + 1,
-                   .replicas_count = 1,
-                   .peers = peers,
-                   .peers_count = 2}},
+                  .replicas = replicas + 1,
+                  .replicas_count = 1,
+                  .peers = peers,
+                  .peers_count = 2}},
         {.id = 3, .answer = DIAG_NO_MORE},
         {.id = 4, .host = "d", .client_port = 7410, .state = MAP_AWAY},
     };
     const struct diag_group groups[] = {{.id = 7, .slots = 5},
-                                         {.id = 8, .wanted = {all + 3, 1}}};
+                                        {.id = 8, .wanted = {all + 3, 1}}};
     struct diag_report r = {
         .nodes = nodes, .nodes_count = 4, .groups = groups, .groups_count = 2};
     json_t *json = written(
@@ -240,52 +240,52 @@ static void each_fact_has_its_name_and_place(void **state)
     const struct diag_peer peers[] = {
         {.id = 4, .is_heard = true}, {.id = 6}, {.id = 8, .is_heard = true}};
     const struct diag_slow slow[] = {{31, "get", 32, {33, 34, 35, 36, 37}, "t"},
-                                      {.ago_ms = 38}};
+                                     {.ago_ms = 38}};
     struct diag_node node = {.id = 4,
-                              .host = "h",
-                              .zone = "z",
-                              .client_port = 11,
-                              .http_port = 12,
-                              .state = MAP_LEAVING,
-                              .is_reader = true,
-                              .answer = DIAG_GIVEN,
-                              .clock_ms = 13,
-                              .diag = {.version = "v",
-                                        .uptime_ms = 14,
-                                        .peers = peers,
-                                        .peers_count = 3,
-                                        .fs = "f",
-                                        .disk_bytes = 15,
-                                        .disk_free_bytes = 16,
-                                        .log_bytes = 17,
-                                        .state_bytes = 18,
-                                        .is_full = true,
-                                        .sync_p99_us = 19,
-                                        .memory_bytes = 20,
-                                        .connections = 21,
-                                        .reads = 22,
-                                        .writes = 23,
-                                        .gets = {{24, [13] = 25}},
-                                        .puts = {{26}},
-                                        .read_stages = {27, {2, 3, 4, 5, 6}},
-                                        .write_stages = {28, {7}},
-                                        .slow = slow,
-                                        .slow_count = 2}};
+                             .host = "h",
+                             .zone = "z",
+                             .client_port = 11,
+                             .http_port = 12,
+                             .state = MAP_LEAVING,
+                             .is_reader = true,
+                             .answer = DIAG_GIVEN,
+                             .clock_ms = 13,
+                             .diag = {.version = "v",
+                                      .uptime_ms = 14,
+                                      .peers = peers,
+                                      .peers_count = 3,
+                                      .fs = "f",
+                                      .disk_bytes = 15,
+                                      .disk_free_bytes = 16,
+                                      .log_bytes = 17,
+                                      .state_bytes = 18,
+                                      .is_full = true,
+                                      .sync_p99_us = 19,
+                                      .memory_bytes = 20,
+                                      .connections = 21,
+                                      .reads = 22,
+                                      .writes = 23,
+                                      .gets = {{24, [13] = 25}},
+                                      .puts = {{26}},
+                                      .read_stages = {27, {2, 3, 4, 5, 6}},
+                                      .write_stages = {28, {7}},
+                                      .slow = slow,
+                                      .slow_count = 2}};
     const struct diag_move moves[] = {
         {41, "s", "w", 42, 43, 44, {ids, 1}, {ids + 1, 2}}};
     const struct diag_note notes[] = {{"a", 51}, {"b", 52}};
     const struct diag_report r = {.cluster = 0xab,
-                                   .epoch = 61,
-                                   .level = 62,
-                                   .asked = 63,
-                                   .wall_at_ms = 64,
-                                   .is_restoring = true,
-                                   .nodes = &node,
-                                   .nodes_count = 1,
-                                   .moves = moves,
-                                   .moves_count = 1,
-                                   .notes = notes,
-                                   .notes_count = 2};
+                                  .epoch = 61,
+                                  .level = 62,
+                                  .asked = 63,
+                                  .wall_at_ms = 64,
+                                  .is_restoring = true,
+                                  .nodes = &node,
+                                  .nodes_count = 1,
+                                  .moves = moves,
+                                  .moves_count = 1,
+                                  .notes = notes,
+                                  .notes_count = 2};
     const struct health_finding findings[] = {{HEALTH_WARN, "i", 71, "x", "c"},
                                               {HEALTH_NOTE, "j", 72, "y", ""}};
     const struct health advice = {.findings = findings,

@@ -45,7 +45,8 @@ static void a_plain_client_hears_one_sentence(void **state)
 
 static void a_stranger_has_bounds(void **state)
 {
-    static const uint8_t begun[PRINCIPAL_INPUT_BYTES_MAX + 1] = {0x94, 0, 1, 0xc6, 0, 1};
+    static const uint8_t begun[PRINCIPAL_INPUT_BYTES_MAX + 1] = {0x94, 0, 1,
+                                                                 0xc6, 0, 1};
     struct net *net = *state;
     struct net_client *slow = come(net, 1, NULL), *large = come(net, 1, NULL);
     struct net_client *chatty = come(net, 1, NULL), *root = come(net, 1, "root");

@@ -1,4 +1,5 @@
-/* tests/server/test_reconcile.c - every way from one set of voters to the wanted one. */
+/* tests/server/test_reconcile.c - every way from one set of voters to the wanted
+ * one. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

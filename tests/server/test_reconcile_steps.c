@@ -1,5 +1,5 @@
-/* tests/server/test_reconcile_steps.c - a leader brings its group to what the map wants,
- * step by step; what it tells of that, and what others make of it. */
+/* tests/server/test_reconcile_steps.c - a leader brings its group to what the map
+ * wants, step by step; what it tells of that, and what others make of it. */
 #include "server/cluster/rollback_detect.h"
 #include "tests/server/scene.h"
 
@@ -351,11 +351,11 @@ static void two_large_groups_at_a_time_are_copied(void **state)
 static void stands_for(uint32_t still_ms)
 {
     hears_of("123", (struct peer_status_group){.group = FAR,
-                                             .flags = PEER_STATUS_COPYING,
-                                             .bytes = 900,
-                                             .copied = 300,
-                                             .age_ms = 77777,
-                                             .still_ms = still_ms});
+                                               .flags = PEER_STATUS_COPYING,
+                                               .bytes = 900,
+                                               .copied = 300,
+                                               .age_ms = 77777,
+                                               .still_ms = still_ms});
     say_moves();
 }
 
@@ -456,7 +456,8 @@ static void news_are_fresh_for_a_while(void **state)
     news_are(FAR, true);
     assert_int_equal(status_broadcast_missed(self, 3), 4);
     assert_true(status_broadcast_is_full(self, 3));
-    assert_false(status_broadcast_is_full(self, 1) || status_broadcast_is_full(self, SELF) ||
+    assert_false(status_broadcast_is_full(self, 1) ||
+                 status_broadcast_is_full(self, SELF) ||
                  status_broadcast_is_full(self, 9));
     self->nodes[2].id = 9; /* Another node has its place. */
     assert_false(status_broadcast_is_full(self, 9));

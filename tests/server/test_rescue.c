@@ -185,7 +185,8 @@ static void the_next_map_has_no_lost_disk(void **state)
         assert_int_equal(map_replica_on_node(&m->groups[0], i + 1), m->nodes[i].meta);
     }
     assert_int_equal(m->groups[0].bootstrap_nodes_count, 3);
-    assert_int_equal(m->groups[1].bootstrap_nodes_count, 1); /* It begins anew, there. */
+    assert_int_equal(m->groups[1].bootstrap_nodes_count,
+                     1); /* It begins anew, there. */
     assert_int_equal(m->groups[1].bootstrap_nodes[0], 1);
     assert_int_equal(m->groups[1].w, 0);
 

@@ -1,4 +1,5 @@
-/* tests/server/test_rescue_report.c - kvd --report, of a folder whose logs are made up. */
+/* tests/server/test_rescue_report.c - kvd --report, of a folder whose logs are made
+ * up. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,8 +1,7 @@
 /* tests/server/test_rounds.c - rounds of questions, ms by ms: for deadlocks, for facts.
  *
- * server/deadlock.c and server/admin/diagnostics_collect.c are real; groups, other nodes and the
- * clock are the test. This is node 2 of 1 to 4.
- */
+ * server/deadlock.c and server/admin/diagnostics_collect.c are real; groups, other
+ * nodes and the clock are the test. This is node 2 of 1 to 4. */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/admin/diagnostics.h"
@@ -106,7 +105,7 @@ bool group_is_leader(const struct group *g)
 }
 
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
-               uint64_t deadline_ms, request_done *done, void *owner)
+                      uint64_t deadline_ms, request_done *done, void *owner)
 {
     assert_int_equal(q->method, RPC_LOCK_WAITS);
     assert_int_equal(deadline_ms, n->now_ms + 1000);
@@ -149,7 +148,7 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
 
 /* Not whole: of this node alone. */
 int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
-                     struct diag_report *out)
+                    struct diag_report *out)
 {
     *out = (struct diag_report){.nodes_count = is_whole ? n->map.nodes_count : 1};
     out->nodes = arena_zalloc(arena, NODES * sizeof *out->nodes);
@@ -295,7 +294,8 @@ static int teardown(void **state)
     rpc_decoder_close(&self->decoder);
     said("");
     assert_true(self->deadlock == NULL && self->gather == NULL);
-    assert_int_equal(deadlock_deadline_ms(self) & diag_collect_deadline_ms(self), UINT64_MAX);
+    assert_int_equal(deadlock_deadline_ms(self) & diag_collect_deadline_ms(self),
+                     UINT64_MAX);
     return 0;
 }
 

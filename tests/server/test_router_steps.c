@@ -459,13 +459,13 @@ static void reads_get_the_level_of_their_connection(void **state)
 static void the_status_is_what_this_node_knows(void **state)
 {
     struct peer_status_group g = {.group = 2,
-                                .flags = PEER_STATUS_COPYING,
-                                .bytes = 900,
-                                .copied = 300,
-                                .age_ms = 70000,
-                                .still_ms = 65000,
-                                .voters_count = 2,
-                                .voters = {1, 2}};
+                                  .flags = PEER_STATUS_COPYING,
+                                  .bytes = 900,
+                                  .copied = 300,
+                                  .age_ms = 70000,
+                                  .still_ms = 65000,
+                                  .voters_count = 2,
+                                  .voters = {1, 2}};
 
     (void)state;
     lone.map.groups[1].w = 2;
@@ -473,8 +473,9 @@ static void the_status_is_what_this_node_knows(void **state)
     lone.map.groups_count = 2;
     led();
     pass(STATUS_BROADCAST_FRESH_MS - 1);
-    peer_status_encode(&lone.body, &(struct peer_status){
-                                     .epoch = EPOCH, .groups_count = 1, .groups = &g});
+    peer_status_encode(
+        &lone.body,
+        &(struct peer_status){.epoch = EPOCH, .groups_count = 1, .groups = &g});
     frame(101, PEER_STATUS, 0);
     pass(1);
     ask("cluster.status []");

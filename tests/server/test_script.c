@@ -137,7 +137,7 @@ static void the_shebang_line_is_checked_and_no_writes_is_enforced(void **state)
             "-ERR Write commands...");
     says(f, "kvd.exec 2; eval \"#!lua flags=no-writes\\n\" 0; incr k -> *2 _ :4");
     assert_false(eval_script_check(f->run, &f->world, kv_bytes_str("#!lua flags=x\n"),
-                                  (struct resp_out){.buf = &f->text}));
+                                   (struct resp_out){.buf = &f->text}));
     gives(f,
           "local n = redis.REDIS_VERSION_NUM return redis.REDIS_VERSION == "
           "('%d.%d.%d'):format(n / 65536, n / 256 % 256, n % 256)",

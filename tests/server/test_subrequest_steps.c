@@ -1,8 +1,9 @@
-/* tests/server/test_subrequest_steps.c - who asks other groups for a request's sake, with what
- * and until when: index_read.c, lock_view.c; and the bodies of eval_request.c.
+/* tests/server/test_subrequest_steps.c - who asks other groups for a request's sake,
+ * with what and until when: index_read.c, lock_view.c; and the bodies of
+ * eval_request.c.
  *
- * Groups, the router and ask.c are stand-ins that say what they get. A request is
- * known by its msgid. */
+ * Groups, the router and ask.c are stand-ins that say what they get. A request is known
+ * by its msgid. */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/node_parts.h"
@@ -60,7 +61,7 @@ static void asked(const struct rpc_request *q, uint64_t deadline_ms, request_don
 }
 
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
-               uint64_t deadline_ms, request_done *done, void *owner)
+                      uint64_t deadline_ms, request_done *done, void *owner)
 {
     (void)n;
     assert_true(q->begin.len > 0 && kv_bytes_equal(q->begin, q->end)); /* No keys. */
@@ -69,7 +70,7 @@ void subrequest_group(struct node *n, group_id group, const struct rpc_request *
 }
 
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
-             request_done *done, void *owner)
+                    request_done *done, void *owner)
 {
     (void)n;
     say("ask %u, key %.*s", w.asks_count, TEXT(q->key));

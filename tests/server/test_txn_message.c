@@ -1,4 +1,5 @@
-/* tests/server/test_txn_message.c - parts and votes: their bytes, their limits, their sums. */
+/* tests/server/test_txn_message.c - parts and votes: their bytes, their limits, their
+ * sums. */
 #include "tests/server/txn_test.h"
 
 #include "common/base/err.h"

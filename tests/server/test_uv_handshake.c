@@ -116,10 +116,10 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
     all->steps.is_open = false; /* Nobody is woken. */
     for (uint32_t i = 0; i < 4; i++) {
         principal_init(&g[i], i == 0 ? node : root,
-                   i == 0 ? edge.peer_port : edge.client_port);
+                       i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
-        ids[i] =
-            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES : i - 1].sock->id;
+        ids[i] = all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES : i - 1]
+                     .sock->id;
     }
     all->steps.is_open = true;
     uv_handshake_worker_wake(&all->steps);
@@ -155,7 +155,8 @@ static void who_is_closed_during_his_step_hears_nothing(void **state)
 static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    struct uv_handshake *place = &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES];
+    struct uv_handshake *place =
+        &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES];
     struct principal g;
 
     (void)state;
@@ -218,7 +219,8 @@ static void in_a_flood_the_oldest_makes_room(void **state)
 static void a_crowd_that_gets_through_is_no_flood(void **state)
 {
     struct uv_handshakes *all = &edge.e.handshakes;
-    struct uv_handshake *places = &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_PLACES];
+    struct uv_handshake *places =
+        &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_PLACES];
     int fds[UV_HANDSHAKE_PLACES];
     uv_os_fd_t listener;
     struct principal g;
@@ -305,7 +307,8 @@ static void a_removed_authority_ends_only_its_connections(void **state)
 
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(&edge.e.tls);
-    EDGE_UNTIL(&edge, principal_pump(&goes)->has_ended && principal_pump(&late)->has_ended);
+    EDGE_UNTIL(&edge,
+               principal_pump(&goes)->has_ended && principal_pump(&late)->has_ended);
     principal_say(&stays, "still here");
     EDGE_UNTIL(&edge, principal_has(&stays, "still here"));
     assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
@@ -349,15 +352,16 @@ static void http_waits_for_the_auth_and_keeps_the_order(void **state)
     stub.auth_rc = KV_EAGAIN;
     principal_handshake(&g, root, edge.http_port);
     principal_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
-                  "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
-                  "authorization: basic YW5uOmE6Yg==\r\n\r\n"
-                  "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
+                      "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
+                      "authorization: basic YW5uOmE6Yg==\r\n\r\n"
+                      "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
     EDGE_UNTIL(&edge, principal_has(&g, "path=/livez") && stub.auth_asks >= 3);
     assert_string_equal(stub.login, "ann/a:b");
-    assert_false(principal_has(&g, "path=/metrics") || principal_has(&g, "path=/readyz"));
+    assert_false(principal_has(&g, "path=/metrics") ||
+                 principal_has(&g, "path=/readyz"));
     stub.auth_rc = 0;
-    EDGE_UNTIL(&edge,
-               principal_has(&g, "path=/metrics query=x") && principal_has(&g, "path=/readyz"));
+    EDGE_UNTIL(&edge, principal_has(&g, "path=/metrics query=x") &&
+                          principal_has(&g, "path=/readyz"));
 
     stub.auth_rc = KV_EDENIED;
     principal_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");

@@ -53,8 +53,8 @@ static void secure(void)
 
     made_enter();
     made_dir("n", ca, ca,
-                (struct wish){.names = "URI:kvd://prod/node/1,DNS:localhost",
-                              .until_s = 99 * DAY_S});
+             (struct wish){.names = "URI:kvd://prod/node/1,DNS:localhost",
+                           .until_s = 99 * DAY_S});
     made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
     made_free(ca);
     root = made_context((struct tls_source){.dir = "root"});

@@ -173,7 +173,7 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
     /* New files are judged at once. */
     rig.wall_ms = begin_ms;
     made_dir("n", ca, ca,
-                (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
+             (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
     uv_tls_reload(tls);
     (void)logged();
     sweep_after(UV_TLS_LOOK_MS);
@@ -349,8 +349,7 @@ static void who_says_nothing_is_no_refusal(void **state)
     tls->auth = RPC_AUTH_OPTIONAL;
     EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 2);
     sweep_after(UV_HANDSHAKE_MS - 1);
-    assert_int_equal(pool->counts[UV_SOCK_CLIENT] + pool->counts[UV_SOCK_LINK_IN],
-                     2);
+    assert_int_equal(pool->counts[UV_SOCK_CLIENT] + pool->counts[UV_SOCK_LINK_IN], 2);
     sweep_after(1);
     assert_int_equal(stub.conns_open, 1);
     assert_int_equal(stub.links_open + stub.links_closed, 0);

@@ -98,11 +98,12 @@ static uint32_t judged(const struct world *before, const struct world *now,
     world_write(before, &a);
     world_write(now, &b);
     arena_reset(&arena);
-    assert_int_equal(wait_graph_find_victims(&(struct wait_graph_rounds){.before = buf_bytes(&a),
-                                                        .now = buf_bytes(&b),
-                                                        .names_all = names_all},
-                                 &arena, &victims, &count),
-                     0);
+    assert_int_equal(
+        wait_graph_find_victims(&(struct wait_graph_rounds){.before = buf_bytes(&a),
+                                                            .now = buf_bytes(&b),
+                                                            .names_all = names_all},
+                                &arena, &victims, &count),
+        0);
     buf_close(&a);
     buf_close(&b);
     return count;
@@ -275,9 +276,9 @@ static uint32_t judged_rings(uint32_t locks, uint32_t size, struct arena *a)
         rpc_wait_append(&b, &w);
     }
     rc = wait_graph_find_victims(&(struct wait_graph_rounds){.before = buf_bytes(&b),
-                                            .now = buf_bytes(&b),
-                                            .names_all = true},
-                     a, &victims, &count);
+                                                             .now = buf_bytes(&b),
+                                                             .names_all = true},
+                                 a, &victims, &count);
     buf_close(&b);
     return rc == 0 ? count : UINT32_MAX;
 }

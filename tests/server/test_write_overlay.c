@@ -1,5 +1,6 @@
-/* tests/server/test_write_overlay.c - what a group keeps beside its log: rows that runs wrote
- * ahead, and what these, leases, records and a history do when memory is refused. */
+/* tests/server/test_write_overlay.c - what a group keeps beside its log: rows that runs
+ * wrote ahead, and what these, leases, records and a history do when memory is
+ * refused. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -44,9 +45,9 @@ static bool was_refused(void)
 static struct eval_key row_of(uint32_t i, const char *value)
 {
     return (struct eval_key){.named = {.kind = i % 2 == 0 ? ROW_KV : ROW_BLOOM,
-                                      .name = kv_bytes("abcd", 1 + i / 2)},
-                            .row = {.value = kv_bytes_str(value), .until_ms = 70 + i},
-                            .exists = value[0] != '\0'};
+                                       .name = kv_bytes("abcd", 1 + i / 2)},
+                             .row = {.value = kv_bytes_str(value), .until_ms = 70 + i},
+                             .exists = value[0] != '\0'};
 }
 
 static const struct write_overlay_row *find(const struct write_overlay *a, uint32_t i)
@@ -79,7 +80,8 @@ static void expect_like(const struct write_overlay *a, const struct model *m)
         }
     }
     assert_int_equal(a->bytes, bytes);
-    for (const struct write_overlay_row *r = a->oldest; r != NULL; r = r->newer, count--) {
+    for (const struct write_overlay_row *r = a->oldest; r != NULL;
+         r = r->newer, count--) {
         assert_ptr_equal(r->older, older);
         assert_true(older == NULL || older->index <= r->index);
         older = r;

@@ -69,7 +69,8 @@ static inline struct principal *principal_pump(struct principal *g)
     return g;
 }
 
-static inline void principal_init(struct principal *g, struct tls_context *c, uint16_t port)
+static inline void principal_init(struct principal *g, struct tls_context *c,
+                                  uint16_t port)
 {
     bool is_node = port == edge.peer_port;
 
@@ -83,7 +84,8 @@ static inline void principal_init(struct principal *g, struct tls_context *c, ui
 }
 
 /* Its last message of the handshake is not sent yet. */
-static inline void principal_handshake(struct principal *g, struct tls_context *c, uint16_t port)
+static inline void principal_handshake(struct principal *g, struct tls_context *c,
+                                       uint16_t port)
 {
     principal_init(g, c, port);
     EDGE_UNTIL(&edge, g->end.rc == 0 || principal_pump(g)->end.rc == 0);

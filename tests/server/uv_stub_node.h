@@ -275,7 +275,7 @@ static inline void sock_check(const struct uv_sock *s)
     uint64_t most_ms = s->writing                      ? s->net->slow_ms
                        : s->phase == UV_SOCK_DIALING   ? UV_NET_DIAL_MS
                        : s->phase == UV_SOCK_LINGERING ? UV_SOCK_LINGER_MS
-                       : s->handshake != NULL              ? UV_HANDSHAKE_MS
+                       : s->handshake != NULL          ? UV_HANDSHAKE_MS
                                                        : 0;
 
     assert_true(s->magic == UV_SOCK_MAGIC);
@@ -289,8 +289,10 @@ static inline void sock_check(const struct uv_sock *s)
     assert_true(s->writing || s->queued == s->out.len);
     assert_true(!s->writing || s->stream.unsent.len <= s->stalled_bytes);
     assert_int_equal(s->in_links, s->kind != UV_SOCK_CLIENT &&
-                                      s->phase != UV_SOCK_DIALING && s->handshake == NULL);
-    assert_true(s->handshake == NULL || (s->handshake->sock == s && s->phase != UV_SOCK_OPEN));
+                                      s->phase != UV_SOCK_DIALING &&
+                                      s->handshake == NULL);
+    assert_true(s->handshake == NULL ||
+                (s->handshake->sock == s && s->phase != UV_SOCK_OPEN));
 }
 
 static inline void edge_check(struct edge *edge)

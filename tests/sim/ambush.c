@@ -107,7 +107,8 @@ void ambush_event(struct sim *s, struct ambush *a)
         is_end ? kv_bytes(a->end, sizeof a->end) : kv_bytes(a->prepare, a->prepare_len);
     n = s->nodes[node].node;
     node_tick(n);
-    subrequest_group(n, a->group, &q, n->now_ms + AMBUSH_ECHO_DEADLINE_MS, echo_done, a);
+    subrequest_group(n, a->group, &q, n->now_ms + AMBUSH_ECHO_DEADLINE_MS, echo_done,
+                     a);
     node_group_touch(n, a->group);
     world_turn_end(s, node);
 }

@@ -63,7 +63,7 @@ struct env_from auth_sim_ordinary(struct sim *s, uint32_t node)
 }
 
 const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
-                                  struct env_from *room)
+                                     struct env_from *room)
 {
     struct sim_node *peer = &s->nodes[l->peer_node];
 

@@ -11,7 +11,8 @@
 #include "tests/sim/tables.h"
 
 enum {
-    AUTH_SIM_NEVER_CUT = 1000000000, /* The moment of a certificate that no cut reaches. */
+    AUTH_SIM_NEVER_CUT =
+        1000000000, /* The moment of a certificate that no cut reaches. */
 };
 
 void auth_sim_init(struct sim *s);
@@ -26,7 +27,7 @@ struct env_from auth_sim_certificate(uint32_t name, uint64_t made);
 struct env_from auth_sim_ordinary(struct sim *s, uint32_t node);
 /* The other end of this link, in `room`; NULL: there are no doors. */
 const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
-                                  struct env_from *room);
+                                     struct env_from *room);
 
 /* ---- nodes that are cut ---- */
 

@@ -386,7 +386,7 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t kind)
     const struct node *n = s->nodes[node].node;
     uint32_t needed = kind <= PEER_QUORUM_ANSWER ? LEVEL_FIRST
                       : kind <= PEER_HASHES      ? LEVEL_MEMBERS
-                      : kind <= PEER_STATUS        ? LEVEL_NODES
+                      : kind <= PEER_STATUS      ? LEVEL_NODES
                                                  : LEVEL_REDIS;
 
     if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {

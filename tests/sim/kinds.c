@@ -73,7 +73,8 @@ static const struct client_kind *kind_among(struct sim_client *c, uint32_t clien
         return kinds[KINDS_backup].kind;
     }
     if (rest != all && (rest == 0 || c->number < KINDS_PRINCIPALS_MIN)) {
-        return c->number % 4 == 3 ? &kind_principals_redis : kinds[KINDS_principals].kind;
+        return c->number % 4 == 3 ? &kind_principals_redis
+                                  : kinds[KINDS_principals].kind;
     }
     if (mask != rest && (mask == 0 || ask_chance(c, 2))) {
         return kinds[KINDS_redis].kind;

@@ -16,9 +16,9 @@
 enum {
     KINDS_OVER_MS = 3500,
     KINDS_PRINCIPALS_MIN = 4, /* The first clients of a seed with guests. */
-    KINDS_SAVERS = 2,     /* The last ones of a seed with backups. */
-    KINDS_FLOODERS = 4,   /* Behind those, in a seed with a flood: every other locks. */
-    KINDS_FILLERS = 3,    /* Behind those, in a seed with fill tokens. */
+    KINDS_SAVERS = 2,         /* The last ones of a seed with backups. */
+    KINDS_FLOODERS = 4, /* Behind those, in a seed with a flood: every other locks. */
+    KINDS_FILLERS = 3,  /* Behind those, in a seed with fill tokens. */
     KINDS_CROSSERS = 7, /* The last of all, in a seed with transactions over groups. */
 };
 
@@ -50,18 +50,18 @@ struct client_kind {
 };
 
 /* X(name for --kinds, its table) */
-#define KINDS_MAP(X)       \
-    X(plain, kind_plain)   \
-    X(once, kind_once)     \
-    X(bank, kind_bank)     \
-    X(watch, kind_watch)   \
-    X(lock, kind_lock)     \
-    X(ends, kind_ends)     \
-    X(redis, kind_redis)   \
+#define KINDS_MAP(X)               \
+    X(plain, kind_plain)           \
+    X(once, kind_once)             \
+    X(bank, kind_bank)             \
+    X(watch, kind_watch)           \
+    X(lock, kind_lock)             \
+    X(ends, kind_ends)             \
+    X(redis, kind_redis)           \
     X(principals, kind_principals) \
-    X(backup, kind_backup) \
-    X(flood, kind_flood)   \
-    X(fill, kind_fill)     \
+    X(backup, kind_backup)         \
+    X(flood, kind_flood)           \
+    X(fill, kind_fill)             \
     X(cross, kind_cross)
 
 enum kinds_number {

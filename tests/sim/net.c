@@ -308,7 +308,8 @@ void net_event(struct sim *s, struct sim_event *ev)
     memory_enter(&s->nodes[ev->node].memory_in);
     switch (ev->kind) {
     case EV_LINK_OPEN:
-        node_link_open(s->nodes[ev->node].node, ev->id, true, auth_sim_link(s, l, &room));
+        node_link_open(s->nodes[ev->node].node, ev->id, true,
+                       auth_sim_link(s, l, &room));
         break;
     case EV_LINK_DATA:
         node_link_data(s->nodes[ev->node].node, ev->id, ev->data, ev->len);

@@ -36,12 +36,13 @@ static void principal_come(struct sim *s, struct sim_client *c, struct env_from 
         who->way = TABLES_CERTIFICATE;
         who->name = dice < 5 ? TABLES_ROOT : principals_draw(c, TABLES_USERS);
         who->made = principals_is_admin(c) ? AUTH_SIM_NEVER_CUT
-                    : ask_chance(c, 4) ? prng_below(&c->prng, s->moment + 1)
-                                       : s->moment;
+                    : ask_chance(c, 4)     ? prng_below(&c->prng, s->moment + 1)
+                                           : s->moment;
         *out = auth_sim_certificate(who->name, who->made);
     }
     snprintf(out->address, sizeof out->address, "10.%u.%u.%u", 1 + c->number,
-             g->guesses / PRINCIPALS_GUESSES / 256, g->guesses / PRINCIPALS_GUESSES % 256);
+             g->guesses / PRINCIPALS_GUESSES / 256,
+             g->guesses / PRINCIPALS_GUESSES % 256);
     g->logs_in = dice >= 40 && !ask_chance(c, 6);
     g->moves_on = g->is_watching = false;
 }
@@ -176,7 +177,8 @@ static void request_end(struct sim *s, struct sim_client *c, int error)
     ask_finish(s, c, error == 0 ? LINEAR_OK : ask_outcome(error), error);
 }
 
-static void principal_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
+static void principal_answer(struct sim *s, struct sim_client *c,
+                             const struct rpc_reply *r)
 {
     struct sim_principal *g = c->own;
 
@@ -209,7 +211,8 @@ static void principal_answer(struct sim *s, struct sim_client *c, const struct r
 }
 
 /* What it tells is judged by the table that its node had when it was sent. */
-static void principal_notice(struct sim *s, struct sim_client *c, struct kv_bytes message)
+static void principal_notice(struct sim *s, struct sim_client *c,
+                             struct kv_bytes message)
 {
     struct sim_principal *g = c->own;
     uint64_t sent_us = s->now_us - s->swarm.delay_us_min - 1;
@@ -303,10 +306,12 @@ static void principal_open(struct sim *s, struct sim_client *c)
 }
 
 const struct client_kind kind_principals = {.open = principal_open,
-                                        .come = principal_come,
-                                        .choose = principal_choose,
-                                        .answer = principal_answer,
-                                        .notice = principal_notice};
+                                            .come = principal_come,
+                                            .choose = principal_choose,
+                                            .answer = principal_answer,
+                                            .notice = principal_notice};
 
-const struct client_kind kind_principals_redis = {
-    .open = principal_open, .come = principal_come, .choose = principal_choose, .hear = principal_hear};
+const struct client_kind kind_principals_redis = {.open = principal_open,
+                                                  .come = principal_come,
+                                                  .choose = principal_choose,
+                                                  .hear = principal_hear};

@@ -1,10 +1,9 @@
 /* tests/sim/principals.h - what the files of the kind `guests` share.
  *
- * Whoever makes a request notes what it needs by docs/security.md; tables.h says whether
- * the answer may be what it is. Guests have keys of their own.
+ * Whoever makes a request notes what it needs by docs/security.md; tables.h says
+ * whether the answer may be what it is. Guests have keys of their own.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_TESTS_SIM_PRINCIPALS_H
 #define KV_TESTS_SIM_PRINCIPALS_H
 

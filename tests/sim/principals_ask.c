@@ -83,7 +83,8 @@ static void range_new(struct wish *w, uint32_t actions)
 {
     uint32_t first = actions == USER_DELETE;
     uint32_t from = first + principals_draw(w->c, TABLES_PLACES - first);
-    uint32_t to = ask_chance(w->c, 3) ? TABLES_PLACES : from + 1 + principals_draw(w->c, 4);
+    uint32_t to =
+        ask_chance(w->c, 3) ? TABLES_PLACES : from + 1 + principals_draw(w->c, 4);
 
     range_need(w, actions, from, KV_MIN(to, (uint32_t)TABLES_PLACES), &w->q.begin,
                &w->q.end);
@@ -219,10 +220,14 @@ static void wish_key(struct wish *w)
         enum rpc_method method;
         uint32_t actions;
     } rows[] = {
-        {RPC_KV_GET, USER_READ},        {RPC_KV_PUT, USER_WRITE},
-        {RPC_KV_PUT, USER_WRITE},       {RPC_KV_DEL, USER_DELETE},
-        {RPC_KV_GETSET, PRINCIPALS_CHANGE}, {RPC_KV_INCR, PRINCIPALS_CHANGE},
-        {RPC_KV_CAS, PRINCIPALS_CHANGE},    {RPC_KV_CAS, USER_READ | USER_DELETE},
+        {RPC_KV_GET, USER_READ},
+        {RPC_KV_PUT, USER_WRITE},
+        {RPC_KV_PUT, USER_WRITE},
+        {RPC_KV_DEL, USER_DELETE},
+        {RPC_KV_GETSET, PRINCIPALS_CHANGE},
+        {RPC_KV_INCR, PRINCIPALS_CHANGE},
+        {RPC_KV_CAS, PRINCIPALS_CHANGE},
+        {RPC_KV_CAS, USER_READ | USER_DELETE},
     };
     uint32_t pick = principals_draw(w->c, KV_ARRAY_COUNT(rows));
     enum rpc_method method = rows[pick].method;
@@ -255,7 +260,8 @@ static struct rpc_txn_op op_new(struct wish *w)
 
     if (op.verb == RPC_TXN_RANGE) {
         uint32_t from = principals_draw(w->c, PRINCIPALS_TAG_PLACES - 1);
-        uint32_t to = from + 1 + principals_draw(w->c, PRINCIPALS_TAG_PLACES - 1 - from);
+        uint32_t to =
+            from + 1 + principals_draw(w->c, PRINCIPALS_TAG_PLACES - 1 - from);
 
         range_need(w, USER_READ, tagged[w->tag][from], tagged[w->tag][to], &op.key,
                    &op.value);
@@ -273,8 +279,8 @@ static struct rpc_txn_op op_new(struct wish *w)
 
 static void wish_txn(struct wish *w, struct buf *packed)
 {
-    struct rpc_txn_compare compare = {.what = principals_draw(w->c, RPC_TXN_WHATS_COUNT),
-                                      .rev = 1};
+    struct rpc_txn_compare compare = {
+        .what = principals_draw(w->c, RPC_TXN_WHATS_COUNT), .rev = 1};
     struct rpc_txn_op ops[2];
     struct rpc_txn txn = {.compares = &compare, .ops = {&ops[0], &ops[1]}};
 

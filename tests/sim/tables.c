@@ -155,7 +155,8 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
     for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {
         if (d->actions[i] != 0) {
             user_right_append(
-                &permissions, (struct user_right){d->actions[i], kv_bytes_str(prefixes[i])});
+                &permissions,
+                (struct user_right){d->actions[i], kv_bytes_str(prefixes[i])});
         }
     }
     if (d->is_admin) {

@@ -7,7 +7,7 @@ if [ -z "$format" ] || [[ $("$format" --version) != *"version 14."* ]]; then
   echo "ok 1 # SKIP clang-format 14 is not installed; other versions format differently"
   exit 0
 fi
-bad=$(find raft rpc net tls storage server client jepsen tests -name '*.[ch]' -print0 2> /dev/null |
+bad=$(find common raft rpc storage server client jepsen tests -name '*.[ch]' -print0 2> /dev/null |
   xargs -0 -r -n 20 -P "$(nproc)" "$format" --dry-run 2>&1 |
   sed -n 's/^\([^: ]*\):[0-9]*:[0-9]*: warning: code should be clang-formatted.*/\1/p' | sort | uniq -c)
 if [ -z "$bad" ]; then

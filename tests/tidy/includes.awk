@@ -1,5 +1,5 @@
-# includes.awk - which file may include which (the table of docs and tests/tidy/README.md).
-# Reads C files, prints "file:line: what is wrong". Never up, never sideways.
+# includes.awk - which file may include which (docs/architecture.md).
+# Reads C files, prints "file:line: what is wrong".
 
 # Is `name` one of the words of `list`? A word that ends in / is a prefix.
 function listed(name, list,    n, words, i) {
@@ -15,29 +15,29 @@ function listed(name, list,    n, words, i) {
 BEGIN {
     raft_public = "raft/raft.h raft/record.h raft/types.h"
     base = "common/base/"
+    util = base " common/util/"
     may["common/base"] = base
+    may["common"] = "common/"
     may["raft"] = base " raft/"
-    may["rpc"] = base " rpc/ " raft_public
-    may["net"] = base " net/"
-    may["tls"] = base " tls/ common/util/buf.h common/util/text.h"
-    may["storage"] = base " storage/ " raft_public
-    may["server"] = base " server/ rpc/ net/ tls/ storage/store.h storage/state.h " \
+    may["rpc"] = util " rpc/ " raft_public
+    may["storage"] = util " storage/ " raft_public
+    may["server"] = "common/ server/ rpc/ storage/store.h storage/state.h " \
                     "storage/failpoint.h " raft_public
-    may["server/apply"] = base " server/apply/ rpc/ storage/store.h storage/state.h " \
+    may["server/apply"] = util " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
-    may["server/redis/eval"] = base " server/redis/eval/ server/apply/ rpc/ storage/store.h"
-    may["client"] = base " client/ rpc/ net/ tls/"
-    may["jepsen"] = base " jepsen/ rpc/ tls/ client/kv.h"
+    may["server/redis/eval"] = util " server/redis/eval/ server/apply/ rpc/ storage/store.h"
+    may["client"] = "common/ client/ rpc/"
+    may["jepsen"] = "common/ jepsen/ rpc/ client/kv.h"
 
     # A library's header, and the only files that may include it.
     only["xxhash.h"] = "common/base/hash.c"
     only["isa-l/crc.h"] = "common/base/crc32c.c"
-    only["lmdb.h"] = "storage/ tests/storage/ tests/bench/bench_log.c tests/bench/bench_limits.c"
-    only["uv.h"] = "net/ server/main.c server/uv/ client/ jepsen/ tests/"
+    only["lmdb.h"] = "storage/ tests/storage/ tests/bench/bench_limits.c"
+    only["uv.h"] = "common/io/ server/main.c server/uv/ client/ jepsen/ tests/"
     only["uv/version.h"] = only["uv.h"]
-    only["liburing.h"] = "common/io/batch.c tests/net/"
+    only["liburing.h"] = "common/io/batch.c tests/common/"
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
-    only["openssl"] = "tls/ tests/"
+    only["openssl"] = "common/tls/ tests/"
     only["lua.h"] = "server/redis/eval/script tests/"
     only["llhttp.h"] = "server/uv/ tests/"
     only["jansson.h"] = "server/ client/kvctl/ jepsen/ tests/"
@@ -50,10 +50,10 @@ BEGIN {
 }
 
 FNR == 1 {
-    folder = FILENAME
-    sub(/\/[^\/]*$/, "", folder)
-    if (!(folder in may)) {
-        sub(/\/.*/, "", folder) # A wing may include what its house may.
+    directory = FILENAME
+    sub(/\/[^\/]*$/, "", directory)
+    if (!(directory in may)) {
+        sub(/\/.*/, "", directory) # A subdirectory has the rules of its top-level directory.
     }
 }
 
@@ -62,10 +62,12 @@ FNR == 1 {
     name = part[2]
     if (name !~ /\// || name ~ /\.\./) {
         print FILENAME ":" FNR ": \"" name "\": write the path from the repository root"
-    } else if (folder == "jepsen" && name == "rpc/resp.h") {
+    } else if (directory == "jepsen" && name == "rpc/resp.h") {
         print FILENAME ":" FNR ": jepsen/ uses hiredis, not the server's " name
-    } else if (folder in may && !listed(name, may[folder])) {
-        print FILENAME ":" FNR ": " folder "/ may not include " name
+    } else if (FILENAME ~ /^(client|rpc)\/[^\/]*$/ && name ~ /^(rpc|client)\/.*\//) {
+        print FILENAME ":" FNR ": libkv may not include " name
+    } else if (directory in may && !listed(name, may[directory])) {
+        print FILENAME ":" FNR ": " directory "/ may not include " name
     } else if (FILENAME ~ /^client\/kv\.h$/) {
         print FILENAME ":" FNR ": kv.h is installed alone, it may not include " name
     }
@@ -91,7 +93,7 @@ FNR == 1 {
         if (!found) {
             print FILENAME ":" FNR ": " name " belongs to " only[name] " only"
         }
-    } else if (folder == "raft" && !listed(name, pure)) {
+    } else if (directory == "raft" && !listed(name, pure)) {
         print FILENAME ":" FNR ": the core may not include <" name ">"
     }
 }

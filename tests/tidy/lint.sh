@@ -28,7 +28,7 @@ c_files() {
   if [ -n "${LINT_SINCE:-}" ] && git rev-parse -q --verify "$LINT_SINCE^{commit}" > /dev/null; then
     git diff --name-only --diff-filter=d "$LINT_SINCE" -- '*.c'
   else
-    find raft rpc net tls storage server client jepsen tests -name '*.c'
+    find common raft rpc storage server client jepsen tests -name '*.c'
   fi | grep -v '/rival_etcd\.c$'
 }
 

@@ -28,7 +28,7 @@ say() {
 fresh() {
   rm -rf "$work/tree"
   mkdir -p "$work/tree"
-  (cd "$tree" && cp -r --parents raft rpc net tls storage server client jepsen tests scripts .ci "$work/tree" 2> /dev/null)
+  (cd "$tree" && cp -r --parents common raft rpc storage server client jepsen tests scripts .ci "$work/tree" 2> /dev/null)
 }
 
 tidy() {
@@ -66,7 +66,17 @@ plant_object() {
   say $? "$1: $5"
 }
 
-echo "1..62"
+# plant_call CALLER CALLEE: builds both files with a call between them and runs the check.
+plant_call() {
+  rm -rf "$work/calls"
+  mkdir -p "$work/calls/$(dirname "$1")" "$work/calls/$(dirname "$2")"
+  echo 'void zz_callee(void); void zz_caller(void) { zz_callee(); }' > "$work/calls/$1"
+  echo 'void zz_callee(void) {}' > "$work/calls/$2"
+  gcc -c "$work/calls/$1" -o "$work/calls/${1%.c}.o" && gcc -c "$work/calls/$2" -o "$work/calls/${2%.c}.o" &&
+    TIDY_ROOT=$work/calls BIN=$work/calls "$here/tidy.sh" layers
+}
+
+echo "1..67"
 fresh
 touch "$work/tree/raft/README.md" "$work/tree/tests/README.md"
 plant includes raft/zz.c '#include "storage/store.h"\n' 'may not include' 'the core looks up to storage'
@@ -88,6 +98,15 @@ plant includes server/zz.c '#include <lmdb.h>\n' 'belongs to' 'LMDB outside stor
 plant includes rpc/zz.c '#include <xxhash.h>\n' 'belongs to' 'xxhash outside base/hash'
 plant includes storage/zz.c '#include <msgpack.h>\n' 'belongs to' 'msgpack in storage'
 spare includes server/uv/zz.c '#include <uv.h>\n#include "server/env.h"\n' 'the seam may include libuv'
+plant includes client/zz.c '#include "rpc/admin/health.h"\n' 'may not include' 'libkv includes the health checks'
+plant_call server/group/zz.c server/redis/zz.c | grep -q '^server/group/zz.c:1: upward call .* zz_callee'
+say $? "layers: a group calls the Redis front end"
+plant_call server/redis/zz.c server/group/zz.c > /dev/null
+say $? "layers: the Redis front end may call a group"
+plant_call client/kvctl/backup/zz.c client/kvctl/auth/zz.c | grep -q '^client/kvctl/backup/zz.c:1: calls zz_callee'
+say $? "layers: one command family of kvctl calls another"
+plant_call client/kvctl/backup/zz.c client/kvctl/core/zz.c > /dev/null
+say $? "layers: a command family may call core/"
 if [ -f "$bin/libraft.a" ]; then
   plant_object purity libraft.a 'zz_planted.o: reaches time' '#include <time.h>\nlong zz(void);long zz(void){return time(0);}\n' 'the core reads a clock'
   plant_object purity libraft.a 'zz_planted.o: reaches malloc' '#include <stdlib.h>\nvoid*zz(void);void*zz(void){return malloc(9);}\n' 'the core allocates'
@@ -126,7 +145,10 @@ plant size raft/zz.c "void f(void)\n{\n$(seq 71 | sed 's/.*/    x();/')\n}\n" 'f
 spare size raft/zz.c "void f(void)\n{\n$(seq 70 | sed 's/.*/    x();/')\n}\n" 'a function of 70 lines'
 plant head raft/zz.h '/* raft/zy.h - copied */\n#ifndef KV_RAFT_ZZ_H\n' 'begin with' 'another path in the first line'
 plant head raft/zz.h '/* raft/zz.h - x */\n#ifndef ZZ_H\n' 'guard' 'another guard'
-plant readmes raft/zz.c 'int x;\n' '(README|is not in)' 'a file that its README does not list'
+mkdir "$work/tree/server/zz" && touch "$work/tree/server/zz/zz.c"
+tidy readmes | grep -q '^server/zz:1: has no README.md'
+say $? "readmes: a source directory without a README"
+rm -r "$work/tree/server/zz"
 plant paths raft/zz/README.md 'see `raft/nothing.c`\n' 'does not exist' 'a README that names a file that is gone'
 spare paths raft/zz/README.md 'see `raft/raft.h`, `raft/zz/README.md` and `tests/zz_<file>.c`\n' 'paths that exist, and patterns'
 plant mirror rpc/zz.c 'int x;\n' 'has no tests/rpc/test_zz.c' 'a source without a test'
@@ -149,5 +171,5 @@ grep -q '^scripts/zz.sh:2:.*SC2086' "$work/out" && grep -q '^not ok 1' "$work/ou
 say $? "lint: a word that is not quoted"
 grep -q 'raft/zz.c:6:.*NullDereference' "$work/out" && grep -q '^not ok 2' "$work/out"
 say $? "lint: a null pointer that is read"
-[ $n -eq 62 ] || echo "# planned 62, did $n"
+[ $n -eq 67 ] || echo "# planned 67, did $n"
 exit $failed

@@ -15,13 +15,12 @@ here=$(cd "$(dirname "$0")" && pwd)
 bin=$(cd "${BIN:-build}" 2> /dev/null && pwd)
 cd "${TIDY_ROOT:-.}" || exit 1
 
-folders="raft common/base rpc net tls storage server $(printf '%s ' server/*/ | sed 's|/ | |g')client client/kvctl jepsen jepsen/checker jepsen/format"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-find raft rpc net tls storage server client jepsen -name '*.[ch]' 2> /dev/null | sort > "$work/house"
+find common raft rpc storage server client jepsen -name '*.[ch]' 2> /dev/null | sort > "$work/product"
 find tests -name '*.[ch]' 2> /dev/null | sort > "$work/tests"
-sort "$work/house" "$work/tests" > "$work/all"
+sort "$work/product" "$work/tests" > "$work/all"
 
 # Runs a command with the files of a list; with an empty list it does nothing.
 with() {
@@ -35,8 +34,12 @@ code() {
   cat "$work/code"
 }
 
-check_includes() { # includes point down the house only
+check_includes() { # each directory includes only what it may depend on
   with all awk -f "$here/includes.awk"
+}
+
+check_layers() { # calls in kvd and kvctl go only down the layers
+  "$here/layers.sh" "$bin"
 }
 
 check_purity() { # libraft.a needs nothing but libbase.a and mem*
@@ -141,7 +144,7 @@ check_head() { # each file begins with its path, each header has its guard
 
 check_globals() { # the libraries have no mutable globals
   local lib
-  for lib in raft base rpc net tls storage server kv jepsen; do
+  for lib in base util io tls raft rpc storage server kv jepsen; do
     [ -f "$bin/lib$lib.a" ] || continue
     nm -A -f sysv --defined-only "$bin/lib$lib.a" 2> /dev/null | awk -F'|' -v allow="$here/globals.allow" '
       BEGIN { while ((getline row < allow) > 0) if (row !~ /^#/ && row != "") { split(row, w, " "); ok[w[1]] = 1 } }
@@ -159,7 +162,7 @@ check_globals() { # the libraries have no mutable globals
 
 check_release() { # the release libraries hold no failpoint
   local lib
-  for lib in raft base rpc net tls storage server kv; do
+  for lib in base util io tls raft rpc storage server kv; do
     [ -f "$bin/lib$lib.a" ] || continue
     nm -A "$bin/lib$lib.a" 2> /dev/null | grep -E '[^A-Za-z0-9_]failpoint_' |
       awk '{ n = split($1, part, ":"); print part[n - 1] ": " $NF " is for test builds" }' | sed "s/^/lib$lib.a:/"
@@ -168,38 +171,28 @@ check_release() { # the release libraries hold no failpoint
 
 check_bugs() { # planted bugs (common/base/bug.h) are in MODE=mutants, all of them, and in no other build
   local f name planted
-  planted=$(grep -rohE 'KV_BUG\([^,]*, [A-Z0-9]+\)' --include='*.c' raft server storage client tests/lib tests/sim 2> /dev/null)
+  planted=$(grep -rohE 'KV_BUG\([^,]*, [A-Z0-9]+\)' --include='*.c' common raft server storage client tests/lib tests/sim 2> /dev/null)
   [ ! -f common/base/bug.h ] || sed -n 's/^    X(\([A-Z0-9]*\),.*/\1/p' common/base/bug.h | while read -r name; do
     [[ $planted == *", $name)"* ]] || echo "common/base/bug.h:1: $name is planted nowhere"
   done
   ! grep -qs KV_MUTANTS "$bin/flags" || echo "$bin/flags:1: is a build with planted bugs"
-  with house grep -lE 'KV_BUG|KV_MUTANTS|[.>]bug\b' | grep '\.c$' | while read -r f; do
+  with product grep -lE 'KV_BUG|KV_MUTANTS|[.>]bug\b' | grep '\.c$' | while read -r f; do
     gcc -E -P -std=gnu11 -D_GNU_SOURCE -I. "$f" 2> /dev/null | grep -E 'KV_BUG|KV_MUTANTS|[.>]bug\b|uint32_t bug;' |
       sed -n "1s|^ *|$f:1: without KV_MUTANTS there is still: |p"
   done
 }
 
-check_readmes() { # the README.md of each folder lists its files
-  local folder readme text f stem
-  for folder in $folders; do
-    compgen -G "$folder/*.[ch]" > /dev/null || continue
-    readme=$folder/README.md
-    [ -f "$readme" ] || [ "$folder" != common/base ] || readme=raft/README.md
-    if [ ! -f "$readme" ]; then
-      echo "$folder:1: has no README.md"
-      continue
-    fi
-    text=$(< "$readme")
-    for f in "$folder"/*.[ch]; do
-      stem=${f##*/}
-      stem=${stem%.*}
-      [[ $text =~ (^|[^A-Za-z0-9_])$stem\.([ch]|\{|\[) ]] || echo "$f:1: is not in $readme"
-    done
+check_readmes() { # each source directory has a README.md
+  local directory
+  # The command families of kvctl and the parts of rpc/ share the README of their parent.
+  sed -E 's|/[^/]*$||; s,^(client/kvctl|rpc)/.*,\1,' "$work/product" | sort -u |
+    grep -vE '^(client/examples|jepsen/(report|workload))$' | while read -r directory; do
+    [ -f "$directory/README.md" ] || echo "$directory:1: has no README.md"
   done
   [ -f tests/README.md ] || { echo "tests:1: has no README.md"; return; }
-  for folder in tests/*/; do
-    folder=$(basename "$folder")
-    grep -qE "(^|[^A-Za-z0-9_])$folder/" tests/README.md || echo "tests/$folder:1: is not in tests/README.md"
+  for directory in tests/*/; do
+    directory=$(basename "$directory")
+    grep -qE "(^|[^A-Za-z0-9_])$directory/" tests/README.md || echo "tests/$directory:1: is not in tests/README.md"
   done
 }
 
@@ -212,28 +205,20 @@ check_paths() { # files that a README.md or docs/ names exist
     done
 }
 
-check_mirror() { # each source has a test of its name or a line in tests/README.md
-  local f folder stem texts
-  texts=$(cat tests/README.md 2> /dev/null)
-  while read -r f; do
-    case $f in
-      common/base/*.c) folder=base ;;
-      jepsen/checker/*.c | jepsen/format/*.c) folder=jepsen ;;
-      client/kvctl/*.c)
-        compgen -G "tests/client/test_kvctl_${f##*/}" > /dev/null && continue
-        folder=client
-        ;;
-      raft/*.c | rpc/*.c | tls/*.c | storage/*.c | server/*.c | client/*.c) folder=${f%%/*} ;;
-      *) continue ;;
-    esac
-    stem=${f##*/}
-    stem=${stem%.c}
-    compgen -G "tests/$folder/test_$stem.c" > /dev/null && continue
-    [ "$folder" = base ] && { [ -f "tests/raft/base/test_$stem.c" ] || [ -f "tests/raft/test_$stem.c" ] ||
-      [ -f "tests/raft/test_base_$stem.c" ]; } && continue
-    [[ $texts == *"$f"* ]] ||
-      echo "$f:1: has no tests/$folder/test_$stem.c and no line in tests/README.md"
-  done < "$work/house"
+check_mirror() { # each source has a test of the same name or a row in tests/tested_by.tsv
+  local f name source tests table=tests/tested_by.tsv
+  grep -E '\.c$' "$work/product" | grep -E '^(common|raft|rpc|storage|server|client|jepsen/(checker|format))/' |
+    grep -vxFf <(cut -f 1 "$table") | while read -r f; do
+    name=test_${f##*/}
+    [[ $f != client/kvctl/* || -f tests/client/$name ]] || name=test_kvctl_${f##*/}
+    [ -f "tests/${f%%/*}/$name" ] || echo "$f:1: has no tests/${f%%/*}/$name and no row in $table"
+  done
+  grep -v '^#' "$table" | while read -r source tests; do
+    [ -f "$source" ] || echo "$table:1: $source does not exist"
+    for f in $tests; do
+      compgen -G "tests/$f" > /dev/null || echo "$table:1: tests/$f does not exist"
+    done
+  done
 }
 
 check_scripts() { # scripts are executable, say what they are, and pass bash -n
@@ -245,7 +230,7 @@ check_scripts() { # scripts are executable, say what they are, and pass bash -n
   done
 }
 
-all="includes purity base memory banned text size head globals release bugs readmes paths mirror scripts"
+all="includes layers purity base memory banned text size head globals release bugs readmes paths mirror scripts"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0

@@ -51,7 +51,8 @@ void cert_init(struct ctl *ctl, struct cert *out)
     while (len > 1 && dir[len - 1] == '/') {
         len--;
     }
-    *out = (struct cert){.ctl = ctl, .directories = json_array(), .lines = json_array()};
+    *out =
+        (struct cert){.ctl = ctl, .directories = json_array(), .lines = json_array()};
     out->dir = ctl_text(ctl, "%.*s", (int)len, dir);
     out->typed = ctl_quoted(ctl, out->dir);
     name = strrchr(out->dir, '/') != NULL ? strrchr(out->dir, '/') + 1 : out->dir;

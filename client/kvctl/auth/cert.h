@@ -21,8 +21,8 @@ struct cert {
     const char *dir;
     const char *typed; /* `dir` for a shell. */
     char cluster[TLS_WORD_BYTES_MAX + 1];
-    struct tls_signers signers; /* As ca.crt was at the beginning. */
-    json_t *directories, *lines;    /* For -o json: what was made, and said. */
+    struct tls_signers signers;  /* As ca.crt was at the beginning. */
+    json_t *directories, *lines; /* For -o json: what was made, and said. */
 };
 
 /* Of the command line's second word. key_file: as for tls_signers_read(). cert_end() is

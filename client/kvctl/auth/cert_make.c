@@ -126,8 +126,7 @@ static void starts_say(struct cert *c, const struct place *places, uint32_t coun
 }
 
 /* The context that root gets; *out_dir stays NULL if none is wanted. */
-static int context_choose(struct cert *c, const char **out_name,
-                          const char **out_dir)
+static int context_choose(struct cert *c, const char **out_name, const char **out_dir)
 {
     struct ctl *ctl = c->ctl;
     const char *given = ctl->values[CTL_OPT_CONTEXT];

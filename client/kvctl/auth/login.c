@@ -1,4 +1,5 @@
-/* client/kvctl/auth/login.c - secrets from terminal and files; `login` and `context`. */
+/* client/kvctl/auth/login.c - secrets from terminal and files; `login` and
+ * `context`. */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>

@@ -157,7 +157,7 @@ int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right)
 }
 
 int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
-                  bool *out_had)
+                       bool *out_had)
 {
     uint32_t before, at;
     int status;

@@ -22,7 +22,7 @@ uint32_t permissions_actions_parse(const char *text, size_t len);
 int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right);
 /* *out_had: some of it stood there, with just this prefix. */
 int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
-                  bool *out_had);
+                       bool *out_had);
 
 /* "read write pay/" */
 const char *permissions_one_text(struct ctl *ctl, struct user_right right);

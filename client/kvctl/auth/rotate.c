@@ -1,12 +1,12 @@
-/* client/kvctl/auth/rotate.c - `cert rotate`: a new authority, while everything goes on.
+/* client/kvctl/auth/rotate.c - `cert rotate`: a new authority, while everything goes
+ * on.
  *
  *   step   ca.crt      signs       is done when
  *   1      old, new    old         ca-next.key is there; with --new: ca.key
  *   2      old, new    new         each folder is signed by the new one
  *   3      new         new
  *
- * The files alone say which step is next, so a run that broke off is run again.
- */
+ * The files alone say which step is next, so a run that broke off is run again. */
 #include <errno.h>
 #include <stdio.h>
 #include <strings.h>

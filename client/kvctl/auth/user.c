@@ -45,7 +45,8 @@ static int arguments_take(struct change *c, bool also_reserved)
     int status = user_name_check(c->name, also_reserved);
 
     for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
-        status = permissions_parse(ctl, ctl->words[i], &c->permissions[c->permissions_count++]);
+        status = permissions_parse(ctl, ctl->words[i],
+                                   &c->permissions[c->permissions_count++]);
     }
     if (status == CTL_OK && span != NULL &&
         (!parse_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
@@ -179,9 +180,9 @@ static int edit_revoke(struct change *c)
                 CTL_NO, "%s has no right written as %s; nothing was done. He has: %s",
                 c->name, c->ctl->words[2 + i], permissions_text(c->ctl, &before));
         }
-        status = status != CTL_OK
-                     ? status
-                     : permissions_revoke(c->ctl, &c->found.user, c->permissions[i], &still);
+        status = status != CTL_OK ? status
+                                  : permissions_revoke(c->ctl, &c->found.user,
+                                                       c->permissions[i], &still);
         if (status != CTL_OK) {
             return status;
         }

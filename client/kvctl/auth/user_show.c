@@ -1,4 +1,5 @@
-/* client/kvctl/auth/user_show.c - `user list`, `user can`, and a user as text and JSON. */
+/* client/kvctl/auth/user_show.c - `user list`, `user can`, and a user as text and
+ * JSON. */
 #include <stdio.h>
 
 #include "client/kvctl/auth/user.h"

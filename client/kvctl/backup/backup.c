@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup.c - `backup` and `backup verify`: words, and what they print. */
+/* client/kvctl/backup/backup.c - `backup` and `backup verify`: words, and what they
+ * print. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

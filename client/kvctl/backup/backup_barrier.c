@@ -1,8 +1,9 @@
-/* client/kvctl/backup/backup_barrier.c - the revisions up to which a backup holds changes.
+/* client/kvctl/backup/backup_barrier.c - the revisions up to which a backup holds
+ * changes.
  *
  * Below LEVEL_CROSS no transaction has two groups, and any revisions will do that are
- * read close together. From there on the nodes find them (server/request/backup_barrier.h).
- */
+ * read close together. From there on the nodes find them
+ * (server/request/backup_barrier.h). */
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"

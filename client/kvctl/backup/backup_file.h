@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup_file.h - a backup as JSON lines: written, and read with checks.
+/* client/kvctl/backup/backup_file.h - a backup as JSON lines: written, and read with
+ * checks.
  *
  *   {"kvd":"backup","v":1,"level":6,"id":"9f3c..","cluster":"0216..","began":"..Z"}
  *   {"key":"user/1","value":"ann","rev":12,"until":1797735641207}   `until` if it ends
@@ -11,11 +12,10 @@
  *
  * The last line of a key counts. What is no text stands in base64, under NAME_b64. A
  * check is a chain: XXH3 of each line without its end, with the hash of the line before
- * as the seed. That of the end covers its own line up to the comma before "check". So
- * a BOM, CRLF and empty lines do no harm, and any other change is noticed.
+ * as the seed. That of the end covers its own line up to the comma before "check". So a
+ * BOM, CRLF and empty lines do no harm, and any other change is noticed.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_FILE_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_FILE_H
 

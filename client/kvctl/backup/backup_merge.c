@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup_merge.c - which changes are written, held back, or dropped. */
+/* client/kvctl/backup/backup_merge.c - which changes are written, held back, or
+ * dropped. */
 #include "client/kvctl/backup/backup_merge.h"
 
 #include "common/base/bug.h"

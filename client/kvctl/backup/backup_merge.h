@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup_merge.h - a scan and a watch become the keys of one moment.
+/* client/kvctl/backup/backup_merge.h - a scan and a watch become the keys of one
+ * moment.
  *
  *   UNPLACED ──told──► BETWEEN ──page_begin──► PAGE ──page_end──► MOMENT
  *                         ▲──────────more────────┘                  │ moment
@@ -12,9 +13,7 @@
  *
  * Decides only: it asks nobody and writes nothing.
  *
- * Used by:  backup_take.c, tests/sim/backup.c.
- * Threads:  one owner at a time.
- */
+ * Used by:  backup_take.c, tests/sim/backup.c. Threads:  one owner at a time. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_MERGE_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_MERGE_H
 

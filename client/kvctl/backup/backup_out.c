@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup_out.c - FILE.part, names in a folder, pipes that stand still. */
+/* client/kvctl/backup/backup_out.c - FILE.part, names in a folder, pipes that stand
+ * still. */
 #include "client/kvctl/backup/backup_out.h"
 
 #include <dirent.h>

@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup_out.h - where a backup goes: a file, a folder of them, a pipe.
+/* client/kvctl/backup/backup_out.h - where a backup goes: a file, a folder of them, a
+ * pipe.
  *
  * A file is written as FILE.part, which is locked, and takes FILE's place when it is
  * whole and synced: what fails leaves the old one alone. A pipe that takes nothing
@@ -6,8 +7,7 @@
  *
  * Functions that return int give CTL_OK, or a status after a message.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 
@@ -23,11 +23,11 @@ struct backup_out {
     struct buf text; /* To be appended to; `sent` bytes of it are out. */
     size_t sent;
     size_t unsynced;
-    int fd;             /* -1: none. */
-    bool may_block;     /* It is no regular file. */
-    bool is_file;       /* With a name of its own, once it is whole. */
-    const char *path;   /* That name; in a folder from backup_out_end() on. */
-    const char *part;   /* The file that is written; NULL: there is none, or no more. */
+    int fd;           /* -1: none. */
+    bool may_block;   /* It is no regular file. */
+    bool is_file;     /* With a name of its own, once it is whole. */
+    const char *path; /* That name; in a folder from backup_out_end() on. */
+    const char *part; /* The file that is written; NULL: there is none, or no more. */
     const char *directory; /* If the name is ours to choose; ends with a slash. */
     uint64_t cluster;
 };

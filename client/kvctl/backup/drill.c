@@ -1,8 +1,8 @@
-/* client/kvctl/backup/drill.c - `backup drill`: a restore for practice, into a node here.
+/* client/kvctl/backup/drill.c - `backup drill`: a restore for practice, into a node
+ * here.
  *
  * It needs no cluster, and touches none but for the note. The node runs without TLS, so
- * the rows of users are checked, and not put.
- */
+ * the rows of users are checked, and not put. */
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -45,8 +45,8 @@ static int room_check(const struct drill *d)
                      CTL_REFUSED,
                      "a drill of %s needs %llu MB in %s, which has %llu. Set TMPDIR "
                      "to a folder with more room",
-                     d->source.name, (unsigned long long)wanted / MB + 1,
-                     source_dir(), (unsigned long long)has / MB);
+                     d->source.name, (unsigned long long)wanted / MB + 1, source_dir(),
+                     (unsigned long long)has / MB);
 }
 
 static int node_fill(struct drill *d)
@@ -86,7 +86,8 @@ static bool note_leave(struct drill *d)
            is_noted;
 }
 
-static void report(struct drill *d, const char *directory, uint64_t took_ms, bool is_gone)
+static void report(struct drill *d, const char *directory, uint64_t took_ms,
+                   bool is_gone)
 {
     bool is_noted = note_leave(d);
 

@@ -1,8 +1,8 @@
-/* client/kvctl/backup/import_backup.c - `import` of a backup, into a cluster that lives.
+/* client/kvctl/backup/import_backup.c - `import` of a backup, into a cluster that
+ * lives.
  *
  * Each key is put as it was at the backup's moment. Nothing is deleted, and users stay
- * as they are.
- */
+ * as they are. */
 #include "client/kvctl/backup/restore.h"
 
 struct mending {

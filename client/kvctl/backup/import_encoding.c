@@ -1,4 +1,5 @@
-/* client/kvctl/backup/import_encoding.c - a file's bytes as UTF-8, or what else it is. */
+/* client/kvctl/backup/import_encoding.c - a file's bytes as UTF-8, or what else it
+ * is. */
 #include "client/kvctl/backup/import.h"
 #include "common/util/parse.h"
 

@@ -1,9 +1,9 @@
-/* client/kvctl/backup/import_json.c - JSON objects one behind the other, in whatever layout.
+/* client/kvctl/backup/import_json.c - JSON objects one behind the other, in whatever
+ * layout.
  *
  * It finds where an object begins and ends, and stops where none can go on: so a line
  * that lacks its brace does not swallow those behind it. What is in an object is read
- * by jansson, which says what is wrong with it.
- */
+ * by jansson, which says what is wrong with it. */
 #include "client/kvctl/backup/import.h"
 
 enum {

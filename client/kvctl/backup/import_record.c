@@ -187,7 +187,7 @@ static bool says_nothing(const json_t *value)
 
 /* An object without a key is of another shape: how jq makes lines of it. */
 static const char *shape_hint(struct ctl *ctl, const json_t *object,
-                                enum objects_list list, const char *name)
+                              enum objects_list list, const char *name)
 {
     const json_t *value = json_object_get(object, name);
 

@@ -1,12 +1,12 @@
-/* client/kvctl/backup/io.c - `export`: keys and values as JSON lines, which `import` reads.
+/* client/kvctl/backup/io.c - `export`: keys and values as JSON lines, which `import`
+ * reads.
  *
  *   {"key":"user/1","value":"ann","rev":12}
  *   {"key":"code","value":"4711","rev":7,"ttl_ms":2951}      what is left of it
  *   {"key_b64":"/w==","value_b64":"AAE="}       what is not UTF-8
  *
  * An export goes page by page: each group's part of a page is of one moment, the pages
- * are not.
- */
+ * are not. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>

@@ -1,8 +1,8 @@
-/* client/kvctl/backup/notes.h - what kvctl leaves in the cluster: when the last backup was,
- * and that a restore is under way.
+/* client/kvctl/backup/notes.h - what kvctl leaves in the cluster: when the last backup
+ * was, and that a restore is under way.
  *
- * All need an open client (ctl_open()), and return CTL_OK or a status after a message.
- */
+ * All need an open client (ctl_open()), and return CTL_OK or a status after a
+ * message. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_NOTES_H
 #define KV_CLIENT_KVCTL_BACKUP_NOTES_H
 

@@ -1,11 +1,11 @@
-/* client/kvctl/backup/restore.c - `restore`: an empty cluster becomes what a backup holds.
+/* client/kvctl/backup/restore.c - `restore`: an empty cluster becomes what a backup
+ * holds.
  *
  *   check the file ─► look ─► close ─► look again ─► keys ─► compare ─► users ─► open
  *
  * The first look spares a living cluster the closing. Whatever fails behind the second
  * one leaves the cluster closed, so that nobody meets half a restore; the same command
- * goes on, and only `--abandon` with the backup's id opens it as it is.
- */
+ * goes on, and only `--abandon` with the backup's id opens it as it is. */
 #include <stdio.h>
 #include <unistd.h>
 #include <uv.h>

@@ -1,12 +1,12 @@
-/* client/kvctl/backup/restore.h - a backup on its way back: `restore`, `drill`, `import`.
+/* client/kvctl/backup/restore.h - a backup on its way back: `restore`, `drill`,
+ * `import`.
  *
  *   source ──► keys as of the moment ──► putter ──► cluster ──► read back, compared
  *
  * A source is read to its end, with all checks, before its first key is handed out.
  * Functions that return int give CTL_OK, or a status after a message.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 #define KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 

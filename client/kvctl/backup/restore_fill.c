@@ -1,10 +1,10 @@
-/* client/kvctl/backup/restore_fill.c - all keys of a backup into a cluster, and the proof.
+/* client/kvctl/backup/restore_fill.c - all keys of a backup into a cluster, and the
+ * proof.
  *
  *   keys that stay ──► all are read back: number and sum ──► keys that end
  *
  * Those that end come last, so that the restore takes little of their time; each is
- * read back by itself, as a sum of them would not hold still.
- */
+ * read back by itself, as a sum of them would not hold still. */
 #include "client/kvctl/backup/restore.h"
 
 struct fill {

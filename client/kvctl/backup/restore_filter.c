@@ -1,9 +1,9 @@
 /* client/kvctl/backup/restore_filter.c - the bits of Bloom filters, behind their keys.
  *
- * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading sets bits and
- * never clears one, so it may be done twice; the first load gives the head another id.
- * Bits go only where the backup's head stands: a filter that lives on is left alone.
- */
+ * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading sets
+ * bits and never clears one, so it may be done twice; the first load gives the head
+ * another id. Bits go only where the backup's head stands: a filter that lives on is
+ * left alone. */
 #include "client/kvctl/backup/restore.h"
 #include "common/base/hash.h"
 

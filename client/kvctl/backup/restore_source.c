@@ -1,4 +1,5 @@
-/* client/kvctl/backup/restore_source.c - a backup, checked whole, then told key by key. */
+/* client/kvctl/backup/restore_source.c - a backup, checked whole, then told key by
+ * key. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>

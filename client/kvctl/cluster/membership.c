@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/membership.c - `cluster ...`, `node ...`: what an operator changes. */
+/* client/kvctl/cluster/membership.c - `cluster ...`, `node ...`: what an operator
+ * changes. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>

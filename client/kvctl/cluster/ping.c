@@ -1,9 +1,8 @@
-/* client/kvctl/cluster/ping.c - kvctl ping: real reads through each endpoint, and what libkv
- * makes of them.
+/* client/kvctl/cluster/ping.c - kvctl ping: real reads through each endpoint, and what
+ * libkv makes of them.
  *
  * Each endpoint has a client of its own, since one client would leave those that do not
- * serve. They all read at the same time.
- */
+ * serve. They all read at the same time. */
 #include "client/kvctl/core/ctl.h"
 
 #include <stdio.h>

@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/rescue.c - `rescue plan`: reports in, a plan for `kvd --rescue` out. */
+/* client/kvctl/cluster/rescue.c - `rescue plan`: reports in, a plan for `kvd --rescue`
+ * out. */
 #include "client/kvctl/cluster/rescue.h"
 
 #include <errno.h>

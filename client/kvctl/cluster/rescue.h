@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/rescue.h - what becomes of groups whose majority is lost: the decision.
+/* client/kvctl/cluster/rescue.h - what becomes of groups whose majority is lost: the
+ * decision.
  *
  * Each node that is left has a report (kvd --report). The newest map of all says which
  * replicas count; two that were replaced are no majority. A group that has a majority,
@@ -8,8 +9,7 @@
  * as only W is missed, theirs go on as well, in lower terms: then every majority has
  * all that was acknowledged.
  *
- * Threads:  any; pure. Lists and texts belong to the caller.
- */
+ * Threads:  any; pure. Lists and texts belong to the caller. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_RESCUE_H
 #define KV_CLIENT_KVCTL_CLUSTER_RESCUE_H
 

@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/set_w.c - `cluster set-w`: how many replicas must hold a write. */
+/* client/kvctl/cluster/set_w.c - `cluster set-w`: how many replicas must hold a
+ * write. */
 #include <stdio.h>
 
 #include "client/kvctl/core/ctl.h"

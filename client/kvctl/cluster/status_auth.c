@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/status_auth.c - what `status` says of the context, doors and certificates. */
+/* client/kvctl/cluster/status_auth.c - what `status` says of the context, doors and
+ * certificates. */
 #include <stdio.h>
 
 #include "client/kvctl/core/context.h"

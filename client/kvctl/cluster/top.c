@@ -1,8 +1,8 @@
-/* client/kvctl/cluster/top.c - `kvctl top`: a report each second, from whichever node answers.
+/* client/kvctl/cluster/top.c - `kvctl top`: a report each second, from whichever node
+ * answers.
  *
  * It keeps one connection, since a login costs more than a report. On a terminal it has
- * a screen of its own, and goes on while nobody answers.
- */
+ * a screen of its own, and goes on while nobody answers. */
 #include "client/kvctl/cluster/top.h"
 
 #include <inttypes.h>
@@ -215,7 +215,7 @@ static bool sample_take(struct top *t, uint64_t cluster)
         ask(t);
         has_report = t->result != NULL && t->result->error == 0 &&
                      diag_decode(kv_bytes(t->result->value.data, t->result->value.len),
-                                  &next.arena, &next.report) == 0;
+                                 &next.arena, &next.report) == 0;
         if (has_report && next.report.cluster != cluster && next.report.cluster != 0) {
             t->met_other_cluster = true;
         } else if (has_report && next.report.cluster == cluster) {

@@ -20,8 +20,7 @@ struct top_row {
 };
 
 struct top_row top_row_of(const struct diag_report *now,
-                          const struct diag_report *before,
-                          const struct diag_node *n);
+                          const struct diag_report *before, const struct diag_node *n);
 
 /* Prints in ctl's format, with at most rows_max nodes in a table; uses its arena. */
 void top_show(struct ctl *ctl, const struct diag_report *now,

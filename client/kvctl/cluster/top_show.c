@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/top_show.c - rates and times out of two reports, as a table or JSON. */
+/* client/kvctl/cluster/top_show.c - rates and times out of two reports, as a table or
+ * JSON. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -53,8 +54,7 @@ struct top_row top_row_of(const struct diag_report *now,
             row.behind = KV_MAX(row.behind, fault_tolerance_behind(view, x));
         }
     }
-    row.has_rates =
-        n->answer == DIAG_GIVEN && was != NULL && was->answer == DIAG_GIVEN;
+    row.has_rates = n->answer == DIAG_GIVEN && was != NULL && was->answer == DIAG_GIVEN;
     old = f->uptime_ms < old->uptime_ms ? &at_start : old;
     if (row.has_rates) {
         uint64_t ms = KV_MAX(f->uptime_ms - old->uptime_ms, 1);
@@ -74,7 +74,7 @@ static const char *state_of(const struct diag_node *n)
 {
     return n->answer == DIAG_GIVEN     ? "up"
            : n->answer == DIAG_NO_MORE ? "says no more"
-                                        : "no answer";
+                                       : "no answer";
 }
 
 /* ---- JSON ---- */

@@ -1,9 +1,9 @@
-/* client/kvctl/coord/cache.c - kvctl cache: of all who want a command's output, one runs it.
+/* client/kvctl/coord/cache.c - kvctl cache: of all who want a command's output, one
+ * runs it.
  *
  * The token is short and renewed while the command runs: so the command may take any
  * time, and a kvctl that was killed is replaced soon. A stale value is refreshed by a
- * process of its own, which holds none of the caller's streams.
- */
+ * process of its own, which holds none of the caller's streams. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>

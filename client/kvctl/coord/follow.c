@@ -1,9 +1,9 @@
-/* client/kvctl/coord/follow.c - the command follow: all numbered keys of a feed, in order.
+/* client/kvctl/coord/follow.c - the command follow: all numbered keys of a feed, in
+ * order.
  *
  * Of the followers of a group one has its lease; the others wait for that to end. It
  * reads ranges behind the group's offset, and moves the offset behind each command, in
- * one transaction with what the command has noted. A watch only wakes it.
- */
+ * one transaction with what the command has noted. A watch only wakes it. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>

@@ -1,11 +1,10 @@
-/* client/kvctl/coord/job.h - what `queue` and `follow` share: calls that outlast faults,
- * pages of jobs, watches that wake, and a command under a lease.
+/* client/kvctl/coord/job.h - what `queue` and `follow` share: calls that outlast
+ * faults, pages of jobs, watches that wake, and a command under a lease.
  *
  * Leases and watches only say when to try. Who may end a job is decided by a compare in
  * the transaction that ends it; job_rule.h has the keys.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_COORD_JOB_H
 #define KV_CLIENT_KVCTL_COORD_JOB_H
 

@@ -1,9 +1,9 @@
-/* client/kvctl/coord/job_run.c - a job's lease, its command, and what that notes for the end.
+/* client/kvctl/coord/job_run.c - a job's lease, its command, and what that notes for
+ * the end.
  *
  * `kvctl txn --at-end` appends its words, each with a NUL, to a file in the memory of
  * the kvctl that runs the command. KVCTL_AT_END names it as PID:DESCRIPTOR:INODE, so
- * that what is left over of an earlier command cannot write into a later one's.
- */
+ * that what is left over of an earlier command cannot write into a later one's. */
 #include "client/kvctl/coord/job.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
-/* client/kvctl/coord/lock.c - the commands lock, sem and election: a command under a lock.
+/* client/kvctl/coord/lock.c - the commands lock, sem and election: a command under a
+ * lock.
  *
  * The command runs while kvctl keeps the lease alive. If no node confirms the lease,
  * the command is stopped early enough to be gone when the lease ends (child.h). The
@@ -6,8 +7,7 @@
  * its place back.
  *
  * KVCTL_UNDER tells a kvctl within the command which locks are held around it:
- * TOKEN:NAME in hex, with commas between.
- */
+ * TOKEN:NAME in hex, with commas between. */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
-/* client/kvctl/coord/locks.h - `kvctl locks`: lists held locks, and releases a stuck one.
+/* client/kvctl/coord/locks.h - `kvctl locks`: lists held locks, and releases a stuck
+ * one.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_COORD_LOCKS_H
 #define KV_CLIENT_KVCTL_COORD_LOCKS_H
 

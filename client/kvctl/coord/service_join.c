@@ -1,11 +1,10 @@
-/* client/kvctl/coord/service_join.c - `service join`: a key that lives while an instance
- * does.
+/* client/kvctl/coord/service_join.c - `service join`: a key that lives while an
+ * instance does.
  *
  * Three times per time to live the check is begun, and the key is touched; a key that
  * has gone is put again. All behind the first put names the key's revision: so an
  * instance that ends does not take away the one that has followed it at the same
- * address.
- */
+ * address. */
 #include <fcntl.h>
 #include <signal.h>
 #include <spawn.h>

@@ -1,5 +1,5 @@
-/* client/kvctl/core/cluster_view.c - asks all nodes at once, and takes the best view of each group.
- * */
+/* client/kvctl/core/cluster_view.c - asks all nodes at once, and takes the best view of
+ * each group. */
 #include "client/kvctl/core/cluster_view.h"
 
 #include <stdio.h>

@@ -194,7 +194,7 @@ struct ctl {
     const char *tls_dir;        /* Its folder. */
     bool is_secret_typed;       /* Or from --secret-file: no other run can find it. */
     const char *endpoints_from; /* Where they were found, for messages. */
-    const char *cluster_dir; /* Above the cluster/ that says them, or NULL. */
+    const char *cluster_dir;    /* Above the cluster/ that says them, or NULL. */
     struct kv_client *client;   /* Opened by ctl_open(). */
     struct ctl_loop *loop;      /* Where signals end calls; NULL: they end us. */
     int ended_by;               /* The signal that ended this run; 0: none. */

@@ -1,5 +1,5 @@
-/* client/kvctl/core/endpoints.c - which nodes to ask, as whom, and what to do when they are
- * down. */
+/* client/kvctl/core/endpoints.c - which nodes to ask, as whom, and what to do when they
+ * are down. */
 #include "client/kvctl/core/ctl.h"
 
 #include <errno.h>

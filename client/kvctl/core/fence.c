@@ -1,4 +1,5 @@
-/* client/kvctl/core/fence.c - reads --fence and the variables of fence.h into requests. */
+/* client/kvctl/core/fence.c - reads --fence and the variables of fence.h into
+ * requests. */
 #include "client/kvctl/core/fence.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
-/* client/kvctl/core/installed.c - id, join, listen, initial-cluster, tls and insecure. */
+/* client/kvctl/core/installed.c - id, join, listen, initial-cluster, tls and
+ * insecure. */
 #include "client/kvctl/core/installed.h"
 
 #include <stdio.h>

@@ -1,10 +1,9 @@
 /* client/kvctl/core/installed.h - where the node of a kvd.conf takes clients.
  *
- * Reads the few settings that say so, as server/config/config_file.c does; what is wrong
- * with the others is for kvd to say.
+ * Reads the few settings that say so, as server/config/config_file.c does; what is
+ * wrong with the others is for kvd to say.
  *
- * Threads:  any; pure.
- */
+ * Threads:  any; pure. */
 #ifndef KV_CLIENT_KVCTL_CORE_INSTALLED_H
 #define KV_CLIENT_KVCTL_CORE_INSTALLED_H
 

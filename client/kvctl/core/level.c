@@ -1,4 +1,5 @@
-/* client/kvctl/core/level.c - levels of reads: of one, of all runs; what answers say. */
+/* client/kvctl/core/level.c - levels of reads: of one, of all runs; what answers
+ * say. */
 #include "client/kvctl/core/ctl.h"
 
 #include <stdio.h>

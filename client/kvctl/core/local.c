@@ -369,8 +369,8 @@ int local_run(struct local *l)
         int error = local_start(l, id);
 
         if (error != 0) {
-            return ctl_fail(CTL_DATA, "cannot start node %u in %s: %s", id, l->directory,
-                            strerror(error));
+            return ctl_fail(CTL_DATA, "cannot start node %u in %s: %s", id,
+                            l->directory, strerror(error));
         }
     }
     while (next <= l->options.nodes) {

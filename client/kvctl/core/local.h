@@ -57,7 +57,7 @@ struct local {
     struct ctl *ctl;
     struct local_options options;
     const char *kvd;       /* The program. */
-    const char *directory;    /* Has nI/data and nI/log; NULL: there is none yet. */
+    const char *directory; /* Has nI/data and nI/log; NULL: there is none yet. */
     const char *endpoints; /* Of all nodes. */
     const char *cluster;   /* Their --initial-cluster. */
     int lock;              /* The folder; -1: none. */

@@ -1,9 +1,9 @@
-/* client/kvctl/core/local_directory.c - the folder of local nodes, and leftovers of others.
+/* client/kvctl/core/local_directory.c - the folder of local nodes, and leftovers of
+ * others.
  *
  * A folder is a leftover if it is this user's, nobody locks it, and its file `mark` has
  * its own name and inode: so a copy is none, nor one that was renamed or is kept. The
- * mark is written behind the lock, and deleted last.
- */
+ * mark is written behind the lock, and deleted last. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -163,8 +163,8 @@ static int kept_take(struct local *l)
         l->lock = open(directory, DIR_FLAGS);
     }
     if (l->lock < 0) {
-        return ctl_fail(CTL_USAGE, "--keep %s: %s. Name a new or empty folder", directory,
-                        strerror(errno));
+        return ctl_fail(CTL_USAGE, "--keep %s: %s. Name a new or empty folder",
+                        directory, strerror(errno));
     }
     if (flock(l->lock, LOCK_EX | LOCK_NB) != 0 || !is_empty(directory)) {
         return ctl_fail(CTL_USAGE,

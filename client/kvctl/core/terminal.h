@@ -1,4 +1,5 @@
-/* client/kvctl/core/terminal.h - keeps control characters in data away from the terminal.
+/* client/kvctl/core/terminal.h - keeps control characters in data away from the
+ * terminal.
  *
  * Keys, values, names and error texts come from other users and from servers. If stdout
  * or stderr is a terminal, the stream is replaced by a filter (fopencookie(3)), so that
@@ -7,8 +8,7 @@
  * valid; other controls and bytes that are not UTF-8 are shown as \xNN. Pipes and files
  * are never filtered.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_CORE_TERMINAL_H
 #define KV_CLIENT_KVCTL_CORE_TERMINAL_H
 

@@ -1,5 +1,5 @@
-/* client/kvctl/core/token.c - session tokens from run to run: a file with one line of hex.
- */
+/* client/kvctl/core/token.c - session tokens from run to run: a file with one line of
+ * hex. */
 #include "client/kvctl/core/ctl.h"
 
 #include <errno.h>

@@ -47,8 +47,9 @@ static uint64_t now(const struct demo *d)
 
 static struct demo_view view_of(const struct demo *d)
 {
-    struct demo_view v = {
-        .directory = d->local.directory, .nodes_count = d->nodes_count, .chosen = d->chosen};
+    struct demo_view v = {.directory = d->local.directory,
+                          .nodes_count = d->nodes_count,
+                          .chosen = d->chosen};
 
     demo_nodes_view(&d->nodes, &v);
     demo_load_view(&d->load, &v);

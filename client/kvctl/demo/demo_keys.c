@@ -1,4 +1,5 @@
-/* client/kvctl/demo/demo_keys.c - what the demo is told: by --script, and by a terminal. */
+/* client/kvctl/demo/demo_keys.c - what the demo is told: by --script, and by a
+ * terminal. */
 #include "client/kvctl/demo/demo_keys.h"
 
 #include <stdio.h>

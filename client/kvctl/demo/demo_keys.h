@@ -1,7 +1,7 @@
-/* client/kvctl/demo/demo_keys.h - what the demo is told: by --script, and by a terminal.
+/* client/kvctl/demo/demo_keys.h - what the demo is told: by --script, and by a
+ * terminal.
  *
- * Pure.
- */
+ * Pure. */
 #ifndef KV_CLIENT_KVCTL_DEMO_DEMO_KEYS_H
 #define KV_CLIENT_KVCTL_DEMO_DEMO_KEYS_H
 

@@ -1,11 +1,11 @@
-/* client/kvctl/demo/demo_ledger.h - what the demo's cluster has promised, and what it lost.
+/* client/kvctl/demo/demo_ledger.h - what the demo's cluster has promised, and what it
+ * lost.
  *
  * Writes go round a fixed number of keys, so a demo may run for ever. No write is
  * covered up by the next: that one is done only if the key still has the revision of
  * the one before. For the same reason a write that arrives late does no harm.
  *
- * Pure. A key is taken by one caller at a time.
- */
+ * Pure. A key is taken by one caller at a time. */
 #ifndef KV_CLIENT_KVCTL_DEMO_DEMO_LEDGER_H
 #define KV_CLIENT_KVCTL_DEMO_DEMO_LEDGER_H
 

@@ -1,4 +1,5 @@
-/* client/kvctl/demo/demo_nodes.c - the nodes of the demo: their faults, and how they are. */
+/* client/kvctl/demo/demo_nodes.c - the nodes of the demo: their faults, and how they
+ * are. */
 #include "client/kvctl/demo/demo_nodes.h"
 
 enum {

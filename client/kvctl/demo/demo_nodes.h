@@ -1,7 +1,7 @@
-/* client/kvctl/demo/demo_nodes.h - the nodes of the demo: their faults, and how they are.
+/* client/kvctl/demo/demo_nodes.h - the nodes of the demo: their faults, and how they
+ * are.
  *
- * Threads:  that of the loop.
- */
+ * Threads:  that of the loop. */
 #ifndef KV_CLIENT_KVCTL_DEMO_DEMO_NODES_H
 #define KV_CLIENT_KVCTL_DEMO_DEMO_NODES_H
 

@@ -1,4 +1,5 @@
-/* client/kvctl/demo/partition_proxy.c - a proxy between local nodes that can cut one off. */
+/* client/kvctl/demo/partition_proxy.c - a proxy between local nodes that can cut one
+ * off. */
 #include "client/kvctl/demo/partition_proxy.h"
 
 #include "common/base/bytes.h"

@@ -1,12 +1,12 @@
-/* client/kvctl/demo/partition_proxy.h - a proxy between local nodes that can cut one off, without root.
+/* client/kvctl/demo/partition_proxy.h - a proxy between local nodes that can cut one
+ * off, without root.
  *
  * It listens where the nodes look for each other, and knows who calls by the first
  * frame. A cut is silence, as with a pulled cable: bytes are dropped, and nobody is
  * told. Connections that have lost bytes are closed when the cut ends. Clients do not
  * pass through here.
  *
- * Threads:  that of the loop.
- */
+ * Threads:  that of the loop. */
 #ifndef KV_CLIENT_KVCTL_DEMO_PARTITION_PROXY_H
 #define KV_CLIENT_KVCTL_DEMO_PARTITION_PROXY_H
 

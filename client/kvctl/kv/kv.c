@@ -1,4 +1,5 @@
-/* client/kvctl/kv/kv.c - the commands on keys: put get getset del cas incr range count. */
+/* client/kvctl/kv/kv.c - the commands on keys: put get getset del cas incr range
+ * count. */
 #include "client/kvctl/core/ctl.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
-/* client/kvctl/kv/watch.c - the command watch: changes as lines, or runs of a command. */
+/* client/kvctl/kv/watch.c - the command watch: changes as lines, or runs of a
+ * command. */
 #include "client/kvctl/core/child.h"
 
 #include <errno.h>

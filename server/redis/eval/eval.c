@@ -108,15 +108,16 @@ bool eval_spend(struct eval *r, uint64_t work)
 {
     r->work += work;
     if (r->work > r->work_max && r->in_script) {
-        eval_fail(r,
-                 "ERR the script takes more than %d ms of CPU time or %d million units "
-                 "of work; nothing was changed, do it in smaller steps",
-                 EVAL_CPU_US_MAX / 1000, EVAL_WORK_MAX / 1000000);
+        eval_fail(
+            r,
+            "ERR the script takes more than %d ms of CPU time or %d million units "
+            "of work; nothing was changed, do it in smaller steps",
+            EVAL_CPU_US_MAX / 1000, EVAL_WORK_MAX / 1000000);
     } else if (r->work > r->work_max) {
         eval_fail(r,
-                 "ERR the command or MULTI takes more than %d million units of work; "
-                 "nothing was changed, do it in smaller steps",
-                 EVAL_WORK_MAX / 1000000);
+                  "ERR the command or MULTI takes more than %d million units of work; "
+                  "nothing was changed, do it in smaller steps",
+                  EVAL_WORK_MAX / 1000000);
     }
     return !eval_is_over(r);
 }
@@ -154,7 +155,8 @@ static void memory_check(struct eval *r, const struct buf *b)
 void eval_score(struct eval *r, struct resp_out out, double score)
 {
     if (out.buf->error == 0 &&
-        eval_spend(r, resp_double_is_short(score) ? EVAL_WORK_MEMBER : EVAL_WORK_DIGITS)) {
+        eval_spend(r,
+                   resp_double_is_short(score) ? EVAL_WORK_MEMBER : EVAL_WORK_DIGITS)) {
         resp_double(out, score);
     }
 }
@@ -165,9 +167,9 @@ static void answers_check(struct eval *r)
     memory_check(r, &r->published);
     if (r->answers.error != 0 || r->published.error != 0) {
         eval_fail(r,
-                 "ERR the answer has more than %d bytes; nothing was changed, "
-                 "ask for less at a time",
-                 EVAL_ANSWER_BYTES_MAX);
+                  "ERR the answer has more than %d bytes; nothing was changed, "
+                  "ask for less at a time",
+                  EVAL_ANSWER_BYTES_MAX);
     }
 }
 
@@ -244,8 +246,8 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
         eval_call(r, next);
         if (!eval_is_over(r) && r->answers.len > mark && r->answers.data[mark] == '-') {
             eval_fail(r, "EXECABORT Transaction discarded because of: %.*s",
-                     (int)(r->answers.len - mark - 3),
-                     (const char *)r->answers.data + mark + 1);
+                      (int)(r->answers.len - mark - 3),
+                      (const char *)r->answers.data + mark + 1);
         }
     }
     r->rest.len = 0;
@@ -326,7 +328,8 @@ static size_t effects_encode(struct eval *r, struct eval_key *first)
 static bool effects_fit(struct eval *r)
 {
     return r->rows < EFFECTS_MAX &&
-           effects_encode(r, r->changed) <= EVAL_WRITTEN_BYTES_MAX - RUN_RECEIPT_BYTES &&
+           effects_encode(r, r->changed) <=
+               EVAL_WRITTEN_BYTES_MAX - RUN_RECEIPT_BYTES &&
            r->effects.error == 0 &&
            r->effects.len <= EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES;
 }
@@ -360,9 +363,9 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         if (r->error == KV_ENOMEM && r->arena.taken_bytes > RUN_MEMORY_MAX / 2) {
             r->error = 0; /* It would be the same next time. */
             eval_fail(r,
-                     "ERR it needs more than %d MiB; nothing was changed, do it in "
-                     "smaller steps",
-                     RUN_MEMORY_MAX >> 20);
+                      "ERR it needs more than %d MiB; nothing was changed, do it in "
+                      "smaller steps",
+                      RUN_MEMORY_MAX >> 20);
         }
         if (r->error != 0 || (r->failure[0] == '\0' && effects_fit(r))) {
             return count;
@@ -374,9 +377,9 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         most = r->failure[0] != '\0' ? count : count / 2;
     }
     eval_fail(r,
-             "ERR a command, MULTI or script changes at most %d keys and %d bytes; "
-             "nothing was changed. For bulk loads: pipeline(transaction=False)",
-             EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
+              "ERR a command, MULTI or script changes at most %d keys and %d bytes; "
+              "nothing was changed. For bulk loads: pipeline(transaction=False)",
+              EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
     eval_audit_unit_end(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &head, body);
@@ -389,7 +392,7 @@ static void refuse_fenced(struct eval *r)
     struct resp_args a;
 
     eval_refuse(r, "FENCED the token is not the newest that was seen, or is not held "
-                  "any more; take the lock again");
+                   "any more; take the lock again");
     eval_audit_begin(r);
     if (command_next(r, &a)) {
         eval_audit_command_begin(r, a);
@@ -398,7 +401,7 @@ static void refuse_fenced(struct eval *r)
 }
 
 int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes body,
-                 struct eval_result *out)
+                  struct eval_result *out)
 {
     struct eval_head head;
     uint32_t count = 1;
@@ -414,9 +417,9 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
     if (eval_get_alone(r, &head, commands_of(body))) {
         eval_audit_begin(r);
         *out = (struct eval_result){.count = 1,
-                                   .answers = buf_bytes(&r->answers),
-                                   .audit = buf_bytes(&r->audit.report),
-                                   .work = r->work};
+                                    .answers = buf_bytes(&r->answers),
+                                    .audit = buf_bytes(&r->audit.report),
+                                    .work = r->work};
         return r->error != 0 ? r->error : r->answers.error;
     }
     r->work = 0;
@@ -435,12 +438,12 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
         (void)effects_encode(r, *end);
     }
     *out = (struct eval_result){.count = count,
-                               .answers = buf_bytes(&r->answers),
-                               .effects = buf_bytes(&r->effects),
-                               .changed = r->changed,
-                               .published = buf_bytes(&r->published),
-                               .audit = buf_bytes(&r->audit.report),
-                               .work = r->work};
+                                .answers = buf_bytes(&r->answers),
+                                .effects = buf_bytes(&r->effects),
+                                .changed = r->changed,
+                                .published = buf_bytes(&r->published),
+                                .audit = buf_bytes(&r->audit.report),
+                                .work = r->work};
     return r->error != 0                                         ? r->error
            : r->answers.error != 0 || r->audit.report.error != 0 ? KV_ENOMEM
                                                                  : r->effects.error;
@@ -468,7 +471,7 @@ bool eval_head_decode(struct kv_bytes body, struct eval_head *out)
 }
 
 void eval_keys_each(struct kv_bytes body, struct arena *arena,
-                   void (*found)(void *ctx, struct kv_bytes key), void *ctx)
+                    void (*found)(void *ctx, struct kv_bytes key), void *ctx)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
     struct eval_head head;
@@ -484,8 +487,8 @@ void eval_keys_each(struct kv_bytes body, struct arena *arena,
          n < RUN_UNITS_MAX && resp_split(&body, arena, &a) == 0 && a.count > 0; n++) {
         const struct eval_command *c = eval_command_find(a.v[0]);
         struct eval_keys keys = c != NULL && eval_arity_fits(c, a)
-                                   ? eval_command_keys(c, a)
-                                   : (struct eval_keys){0};
+                                    ? eval_command_keys(c, a)
+                                    : (struct eval_keys){0};
 
         for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
             if (prefix + a.v[i].len > 0 && prefix + a.v[i].len <= sizeof room) {

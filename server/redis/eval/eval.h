@@ -1,16 +1,16 @@
-/* server/redis/eval/eval.h - a run: Redis commands of one slot, with nothing in between.
+/* server/redis/eval/eval.h - a run: Redis commands of one slot, with nothing in
+ * between.
  *
  *   commands + rows as they are ──eval_evaluate──► answers + rows as they are to be
  *
  * Evaluating changes nothing. Its caller logs the effects (server/apply/effect.h) and
- * gives the answers once they are applied; a run that only reads has none. A command,
- * a script or a MULTI is a unit: it has all of its effects, or none. A run ends early
+ * gives the answers once they are applied; a run that only reads has none. A command, a
+ * script or a MULTI is a unit: it has all of its effects, or none. A run ends early
  * when it has worked or said enough for one turn; its sender then sends the rest.
  *
  * A body is u8 database, u8 flags, u16le slot, and then the commands in RESP.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_EVAL_H
 #define KV_SERVER_REDIS_EVAL_EVAL_H
 
@@ -127,8 +127,8 @@ struct eval_result {
     struct kv_bytes answers;
     struct kv_bytes effects;
     const struct eval_key *changed; /* The same as a list. */
-    struct kv_bytes published;     /* Bulk strings: a channel, its message, ... */
-    struct kv_bytes audit;         /* The audit report; empty if there is none. */
+    struct kv_bytes published;      /* Bulk strings: a channel, its message, ... */
+    struct kv_bytes audit;          /* The audit report; empty if there is none. */
     uint64_t work;
 };
 
@@ -159,7 +159,7 @@ void eval_free(struct eval *r);
  * is so far from now_ms that its receipt may be forgotten); KV_ENOMEM; errors of the
  * world. out->work is set in any case. */
 KV_MUST_CHECK int eval_evaluate(struct eval *r, const struct eval_world *w,
-                               struct kv_bytes body, struct eval_result *out);
+                                struct kv_bytes body, struct eval_result *out);
 /* The result is not needed any more: large buffers go back. */
 void eval_rest(struct eval *r);
 
@@ -170,7 +170,7 @@ void eval_rest(struct eval *r);
 uint32_t eval_audit_read_header(struct kv_bytes *io);
 /* Removes the next record from `*io`. Returns false if no valid record follows. */
 KV_MUST_CHECK bool eval_audit_read_record(struct kv_bytes *io,
-                                         struct eval_audit_record *out);
+                                          struct eval_audit_record *out);
 
 /* ---- bodies and keys ---- */
 
@@ -183,7 +183,7 @@ struct kv_bytes eval_prefix(uint8_t db, char room[EVAL_PREFIX_BYTES]);
 
 /* Calls `found` for the keys that a body names, as rows have them. */
 void eval_keys_each(struct kv_bytes body, struct arena *arena,
-                   void (*found)(void *ctx, struct kv_bytes key), void *ctx);
+                    void (*found)(void *ctx, struct kv_bytes key), void *ctx);
 
 /* Does the text match a pattern with * ? [a-z] and \? Takes no longer than both lengths
  * multiplied. */
@@ -201,11 +201,11 @@ struct eval_scan {
     bool no_values;
 };
 KV_MUST_CHECK bool eval_scan_options(struct resp_args a, uint32_t first,
-                                    struct resp_out out, struct eval_scan *scan);
+                                     struct resp_out out, struct eval_scan *scan);
 
 /* Does a script compile? If not, `out` has the error. */
 KV_MUST_CHECK bool eval_script_check(struct eval *r, const struct eval_world *w,
-                                    struct kv_bytes text, struct resp_out out);
+                                     struct kv_bytes text, struct resp_out out);
 /* Its name: 40 hex digits and a NUL. */
 void eval_script_name(struct kv_bytes text, char out[41]);
 

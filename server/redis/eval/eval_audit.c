@@ -48,8 +48,8 @@ bool eval_audit_read_record(struct kv_bytes *io, struct eval_audit_record *out)
     if (f.bad || outcome > EVAL_AUDIT_DENIED_KEY) {
         return false;
     }
-    *out = (struct eval_audit_record){(enum eval_audit_outcome)outcome, is_walk, command,
-                                     key};
+    *out = (struct eval_audit_record){(enum eval_audit_outcome)outcome, is_walk,
+                                      command, key};
     *io = kv_bytes(f.at, f.left);
     return true;
 }
@@ -66,7 +66,8 @@ void eval_audit_begin(struct eval *r)
     r->audit.command = NULL;
     r->audit.unit_mark = 0;
     r->audit.has_audited_keys =
-        w->is_judged && (user_actions_within(w->permissions, all, all) & USER_AUDIT) != 0;
+        w->is_judged &&
+        (user_actions_within(w->permissions, all, all) & USER_AUDIT) != 0;
     if (!w->is_judged) {
         return;
     }
@@ -125,10 +126,11 @@ static bool is_recording(const struct eval *r)
 
 void eval_audit_key(struct eval *r, struct kv_bytes key)
 {
-    if (is_recording(r) && (user_actions_on(r->world->permissions, key) & USER_AUDIT) != 0) {
+    if (is_recording(r) &&
+        (user_actions_on(r->world->permissions, key) & USER_AUDIT) != 0) {
         record_append_once(
             r, (struct eval_audit_record){.command = kv_bytes_str(r->audit.command),
-                                         .key = key});
+                                          .key = key});
     }
 }
 
@@ -165,8 +167,8 @@ void eval_audit_command_begin(struct eval *r, struct resp_args a)
 }
 
 /* Gives `outcome` to the current unit's records that have none yet. If `denied` is not
- * NULL, the last record with that key gets EVAL_AUDIT_DENIED_KEY instead, and the result
- * says whether there was such a record. */
+ * NULL, the last record with that key gets EVAL_AUDIT_DENIED_KEY instead, and the
+ * result says whether there was such a record. */
 static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
                          const struct kv_bytes *denied)
 {
@@ -197,8 +199,8 @@ void eval_audit_denied(struct eval *r, struct kv_bytes key)
         !outcomes_set(r, EVAL_AUDIT_DENIED, &key)) {
         record_append(
             r, (struct eval_audit_record){.outcome = EVAL_AUDIT_DENIED_KEY,
-                                         .command = kv_bytes_str(r->audit.command),
-                                         .key = key});
+                                          .command = kv_bytes_str(r->audit.command),
+                                          .key = key});
     }
 }
 

@@ -1,4 +1,5 @@
-/* server/redis/eval/eval_bloom.c - Bloom filters: split blocks of one row each, in layers.
+/* server/redis/eval/eval_bloom.c - Bloom filters: split blocks of one row each, in
+ * layers.
  *
  * An item's hash picks one row of a layer. The row is split into k sections, and the
  * item has one bit in each. So an add changes one row however large the filter is, and
@@ -15,8 +16,7 @@
  * key ends or is replaced like any other; its rows are swept later (group_bloom.c).
  *
  * Source: Putze, Sanders, Singler: Cache-, Hash- and Space-Efficient Bloom Filters;
- * Almeida et al.: Scalable Bloom Filters.
- */
+ * Almeida et al.: Scalable Bloom Filters. */
 #include <math.h>
 
 #include "common/base/hash.h"
@@ -124,11 +124,11 @@ bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
 
 /* The owner's row of a key that is a filter with its rows; else NULL. */
 static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
-                                   struct filter *out)
+                                    struct filter *out)
 {
     struct eval_key *owner = k->object == NULL && filter_decode(k->row.value, out)
-                                ? owner_row(r, out->id)
-                                : NULL;
+                                 ? owner_row(r, out->id)
+                                 : NULL;
 
     return owner != NULL && kv_bytes_equal(owner->row.value, k->named.name) ? owner
                                                                             : NULL;
@@ -137,15 +137,16 @@ static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
 static bool filter_read(struct eval *r, const struct eval_key *k, struct filter *out)
 {
     if (filter_find(r, k, out) == NULL) {
-        eval_refuse(r, "ERR this key is only the head of a filter, as an export has it; "
-                      "delete it and add the items again");
+        eval_refuse(r,
+                    "ERR this key is only the head of a filter, as an export has it; "
+                    "delete it and add the items again");
         return false;
     }
     return true;
 }
 
 void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
-                       const struct eval_key *to)
+                        const struct eval_key *to)
 {
     struct filter f;
     struct eval_key *owner = filter_find(r, from, &f);
@@ -253,8 +254,8 @@ static void filter_add(struct eval *r, struct eval_key *k, struct filter *f,
     if (last->items == last->capacity) {
         if (f->expansion == 0 || f->count == BLOOM_LAYERS_MAX) {
             eval_refuse(r, f->expansion == 0
-                              ? "ERR non scaling filter is full"
-                              : "ERR the filter is full: it has 32 layers");
+                               ? "ERR non scaling filter is full"
+                               : "ERR the filter is full: it has 32 layers");
             return;
         }
         layer_add(f, KV_MAX(last->capacity * f->expansion, (uint64_t)1));
@@ -391,9 +392,9 @@ void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
 {
     uint8_t begin[1 + BLOOM_ID_BYTES] = {'r'}, end[2 + BLOOM_ID_BYTES];
     struct eval_range range = {.kind = ROW_BLOOM,
-                              .begin = kv_bytes(begin, sizeof begin),
-                              .end = kv_bytes(end, sizeof end),
-                              .rows_max = step_size(BLOOM_SWEEP_ROWS)};
+                               .begin = kv_bytes(begin, sizeof begin),
+                               .end = kv_bytes(end, sizeof end),
+                               .rows_max = step_size(BLOOM_SWEEP_ROWS)};
     struct eval_key *owner =
         a.v[1].len == sizeof begin ? owner_row(r, a.v[1].data + 1) : NULL;
     const struct eval_key *head = NULL;
@@ -441,7 +442,8 @@ static struct kv_bytes part_key(const struct filter *f, uint32_t part,
 void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
 {
     uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES], *parts, *p;
-    struct eval_range range = {.kind = ROW_BLOOM, .rows_max = step_size(BLOOM_DUMP_ROWS)};
+    struct eval_range range = {.kind = ROW_BLOOM,
+                               .rows_max = step_size(BLOOM_DUMP_ROWS)};
     const struct eval_key *owner;
     struct filter f;
 
@@ -458,8 +460,8 @@ void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
     range.begin = part_key(&f, KV_MIN(kv_get_u32be(a.v[2].data), f.count << 16), begin);
     range.end = part_key(&f, f.count << 16, end);
     r->error = r->world->range(r->world->ctx, &range, &r->arena);
-    parts =
-        r->error == 0 ? eval_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1) : NULL;
+    parts = r->error == 0 ? eval_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1)
+                          : NULL;
     if (parts == NULL) {
         return;
     }

@@ -31,7 +31,8 @@ static struct kv_bytes name_of(struct kv_bytes commands)
     return kv_bytes(p + at + 2, len);
 }
 
-bool eval_get_alone(struct eval *r, const struct eval_head *head, struct kv_bytes commands)
+bool eval_get_alone(struct eval *r, const struct eval_head *head,
+                    struct kv_bytes commands)
 {
     const struct eval_world *w = r->world;
     struct resp_out out = {&r->answers, (head->flags & EVAL_RESP3) != 0};
@@ -49,7 +50,8 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head, struct kv_byte
         (void)fields_put_bytes(room + prefix, key);
         key = kv_bytes(room, prefix + key.len);
     }
-    if (!eval_may(r, USER_READ, key) || (w->is_judged && eval_may(r, USER_AUDIT, key))) {
+    if (!eval_may(r, USER_READ, key) ||
+        (w->is_judged && eval_may(r, USER_AUDIT, key))) {
         return false;
     }
     rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);

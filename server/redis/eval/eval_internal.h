@@ -1,10 +1,10 @@
-/* server/redis/eval/eval_internal.h - what the commands of a run share. Private to server/redis/eval/.
+/* server/redis/eval/eval_internal.h - what the commands of a run share. Private to
+ * server/redis/eval/.
  *
  * A command checks its arguments, then changes keys, and writes one answer. A function
  * that returns NULL or false has said why, or ended the unit: its caller just returns.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_EVAL_INTERNAL_H
 #define KV_SERVER_REDIS_EVAL_EVAL_INTERNAL_H
 
@@ -31,8 +31,8 @@ struct eval_audit {
     bool has_audited_keys; /* The user has the audit permission on some prefix. */
     const char *command;   /* The client's command; NULL for a node's own command. */
     struct name_table recorded; /* The keys that have a record for `command`. */
-    size_t unit_mark;      /* The offset of the current unit's first record. */
-    bool is_applied;       /* The command took effect even if its reply is an error. */
+    size_t unit_mark;           /* The offset of the current unit's first record. */
+    bool is_applied; /* The command took effect even if its reply is an error. */
 };
 
 /* The CPU time of a run's scripts (script.c). */
@@ -117,12 +117,12 @@ void eval_audit_unit_end(struct eval *r, size_t mark);
 
 /* True: `commands` were one GET, and r has its answer or its error. */
 bool eval_get_alone(struct eval *r, const struct eval_head *head,
-                   struct kv_bytes commands);
+                    struct kv_bytes commands);
 
 /* ---- eval_view.c ---- */
 
 static inline bool eval_row_has_ended(const struct eval_world *w,
-                                     const struct eval_row *row)
+                                      const struct eval_row *row)
 {
     return row->until_ms != 0 && row->until_ms <= w->gone_ms;
 }
@@ -141,7 +141,8 @@ struct eval_key *eval_key_blind(struct eval *r, struct kv_bytes name);
 /* For a command that tells only whether it is there, and so needs no right to read. */
 struct eval_key *eval_key_for(struct eval *r, struct kv_bytes name, uint32_t actions);
 /* As eval_key(), if it is of this type or missing. */
-struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name, enum object_type type);
+struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name,
+                             enum object_type type);
 enum object_type eval_key_type(struct eval *r, const struct eval_key *k);
 /* Its row's value as of now, packed if it is an object. */
 struct kv_bytes eval_key_value(struct eval *r, struct eval_key *k);
@@ -157,7 +158,7 @@ void eval_fail_too_large(struct eval *r);
 
 /* The members of a key of this type; none if it is missing. */
 struct object *eval_object(struct eval *r, struct kv_bytes name, enum object_type type,
-                          struct eval_key **out_key);
+                           struct eval_key **out_key);
 /* Members were changed; without any the key goes. */
 void eval_object_changed(struct eval *r, struct eval_key *k);
 /* The key becomes this object, and does not end. */
@@ -174,26 +175,27 @@ struct eval_time {
 };
 /* When a key ends that is given this time; now_ms or less: at once. */
 KV_MUST_CHECK bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
-                             struct eval_time time, int64_t *out_until_ms);
+                              struct eval_time time, int64_t *out_until_ms);
 void eval_key_ends(struct eval *r, struct eval_key *k, int64_t until_ms);
 
 /* ---- eval_string.c ---- */
 
 /* The sum as text, in the arena. */
 KV_MUST_CHECK bool eval_add_int(struct eval *r, int64_t a, int64_t b,
-                               struct kv_bytes *out);
+                                struct kv_bytes *out);
 KV_MUST_CHECK bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
-                                 struct kv_bytes *out);
+                                  struct kv_bytes *out);
 
 /* ---- eval_bloom.c ---- */
 
 /* The filter of `from` belongs to `to` from now on. */
 void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
-                       const struct eval_key *to);
+                        const struct eval_key *to);
 
 /* ---- the commands of eval_table.h ---- */
 
-#define EVAL_DECLARE(name, arity, flags, first, last, step, family, in_run, in_frontend) \
+#define EVAL_DECLARE(name, arity, flags, first, last, step, family, in_run, \
+                     in_frontend)                                           \
     void eval_cmd_##in_run(struct eval *r, struct resp_args a);
 EVAL_COMMANDS(EVAL_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef EVAL_DECLARE

@@ -1,10 +1,11 @@
-/* server/redis/eval/eval_key.c - keys of any type and their times; commands without a key. */
+/* server/redis/eval/eval_key.c - keys of any type and their times; commands without a
+ * key. */
 #include "server/redis/eval/eval_internal.h"
 
 /* ---- times ---- */
 
 bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
-               struct eval_time time, int64_t *out_until_ms)
+                struct eval_time time, int64_t *out_until_ms)
 {
     const struct eval_world *w = r->world;
     int64_t now_ms = (int64_t)w->now_ms, ms;
@@ -52,7 +53,7 @@ static bool conditions_read(struct eval *r, struct resp_args a, struct condition
     }
     if (c->nx && (c->xx || c->gt || c->lt)) {
         eval_refuse(r, "ERR NX and XX, GT or LT options at the same time are not "
-                      "compatible");
+                       "compatible");
         return false;
     }
     if (c->gt && c->lt) {
@@ -66,7 +67,7 @@ static bool conditions_read(struct eval *r, struct resp_args a, struct condition
 void eval_cmd_expire(struct eval *r, struct resp_args a)
 {
     struct eval_time time = {.unit_ms = (a.v[0].data[0] | 0x20) == 'p' ? 1 : 1000,
-                            .is_absolute = a.v[0].len > strlen("pexpire")};
+                             .is_absolute = a.v[0].len > strlen("pexpire")};
     struct conditions c;
     int64_t number, until_ms, old_ms;
     struct eval_key *k;

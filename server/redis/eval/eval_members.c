@@ -1,5 +1,5 @@
-/* server/redis/eval/eval_members.c - what hashes, sets and sorted sets have in common. The
- * first letter of a command says which it is for. */
+/* server/redis/eval/eval_members.c - what hashes, sets and sorted sets have in common.
+ * The first letter of a command says which it is for. */
 #include "server/redis/eval/eval_internal.h"
 
 enum {
@@ -131,7 +131,7 @@ static bool draw_read(struct eval *r, struct resp_args a, struct draw *d)
     }
     if (d->count < (d->pops ? 0 : -RANDOM_COUNT_MAX)) {
         eval_refuse(r, d->pops ? "ERR value is out of range, must be positive"
-                              : "ERR value is out of range");
+                               : "ERR value is out of range");
         return false;
     }
     return true;

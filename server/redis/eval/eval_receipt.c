@@ -1,12 +1,12 @@
-/* server/redis/eval/eval_receipt.c - exactly once: a run keeps its answer beside its effects.
+/* server/redis/eval/eval_receipt.c - exactly once: a run keeps its answer beside its
+ * effects.
  *
  * Rows of ROW_RECEIPT, forgotten like the others (server/apply/apply_receipt.h):
  *
  *   key    0xff 0xff 'l', u64be lane     the last run of a lane in this group
  *          u16be slot, 'o', name         KVD ONCE
  *   value  u8 version (2), u64 until ms, u64 seq or hash of the command, u32 units,
- *          the answers; none where they were too long to keep
- */
+ *          the answers; none where they were too long to keep */
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/apply/apply_receipt.h"
@@ -59,8 +59,8 @@ static void receipt_answer(struct eval *r, const struct receipt *rec)
     buf_append_bytes(&r->answers, rec->answers);
     for (uint32_t i = 0; rec->answers.len == 0 && i < rec->count; i++) {
         eval_refuse(r,
-                   "UNKNOWN it was done, but its answer was too long to be kept; read "
-                   "the keys");
+                    "UNKNOWN it was done, but its answer was too long to be kept; read "
+                    "the keys");
     }
 }
 
@@ -154,7 +154,8 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
         return;
     }
     if (r->world->is_judged &&
-        (user_actions_within(r->world->permissions, kv_bytes(NULL, 0), kv_bytes(NULL, 0)) &
+        (user_actions_within(r->world->permissions, kv_bytes(NULL, 0),
+                             kv_bytes(NULL, 0)) &
          (USER_WRITE | USER_DELETE)) == 0) {
         eval_audit_denied(r, kv_bytes(NULL, 0));
         eval_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
@@ -171,7 +172,7 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
             r->audit.is_applied = true;
         } else {
             eval_refuse(r, "ERR this name was used for another command, or in another "
-                          "protocol; nothing was changed");
+                           "protocol; nothing was changed");
         }
         return;
     }

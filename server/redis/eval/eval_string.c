@@ -60,7 +60,8 @@ void eval_cmd_get(struct eval *r, struct resp_args a)
 void eval_cmd_mget(struct eval *r, struct resp_args a)
 {
     resp_list(r->out, RESP_ARRAY, a.count - 1);
-    for (uint32_t i = 1; i < a.count && r->answers.error == 0 && eval_spend(r, 0); i++) {
+    for (uint32_t i = 1; i < a.count && r->answers.error == 0 && eval_spend(r, 0);
+         i++) {
         const struct eval_key *k = eval_key(r, a.v[i]);
 
         if (k != NULL && eval_key_type(r, k) == OBJECT_STRING) {
@@ -171,9 +172,9 @@ static bool options_read(struct eval *r, struct resp_args a, uint32_t first,
 static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
                 const struct set_options *o)
 {
-    struct eval_key *k = o->get || o->has_ifeq       ? eval_key_of(r, name, OBJECT_STRING)
-                        : o->nx || o->xx || o->keep ? eval_key_for(r, name, USER_WRITE)
-                                                    : eval_key_blind(r, name);
+    struct eval_key *k = o->get || o->has_ifeq ? eval_key_of(r, name, OBJECT_STRING)
+                         : o->nx || o->xx || o->keep ? eval_key_for(r, name, USER_WRITE)
+                                                     : eval_key_blind(r, name);
     bool holds;
 
     if (k == NULL) {
@@ -388,7 +389,7 @@ static long double float_of(struct kv_bytes text)
 
 /* Adds with more digits than it prints, so that 0.1 and 0.2 make 0.3. */
 bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
-                   struct kv_bytes *out)
+                    struct kv_bytes *out)
 {
     char *room = eval_alloc(r, FLOAT_BYTES);
     long double sum;

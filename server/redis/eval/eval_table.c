@@ -13,7 +13,8 @@ enum {
 #define eval_cmd_none NULL
 
 const struct eval_command run_commands[] = {
-#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, in_frontend) \
+#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, \
+                    in_frontend)                                           \
     {name, family, arity, first, last, step, flags, eval_cmd_##in_run},
     EVAL_COMMANDS(COMMAND_ROW)
 #undef COMMAND_ROW
@@ -53,7 +54,7 @@ const struct eval_command *eval_command_find(struct kv_bytes name)
 }
 
 const struct eval_command *eval_command_again(const struct eval_command **io_last,
-                                            struct kv_bytes name)
+                                              struct kv_bytes name)
 {
     if (*io_last == NULL || name_compare(name, (*io_last)->name) != 0) {
         *io_last = eval_command_find(name);
@@ -86,7 +87,7 @@ void eval_command_refuse_arity(struct kv_bytes name, struct resp_out out)
 }
 
 const struct eval_command *eval_command_check(const struct eval_command *c,
-                                            struct resp_args a, struct resp_out out)
+                                              struct resp_args a, struct resp_out out)
 {
     if (c == NULL || (c->flags & CMD_OURS) != 0) {
         refuse_unknown(a, out);

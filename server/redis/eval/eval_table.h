@@ -34,8 +34,8 @@ enum {
  *
  * Ascending by name. Arity and keys count as in COMMAND: the name is 0, a negative
  * arity is the least, a negative key counts from the end. The last two are functions of
- * server/redis/eval/ (eval_cmd_...) and of server/redis/ (redis_cmd_...); `none`: MULTI and
- * scripts refuse it, `keyed`: it becomes a run. */
+ * server/redis/eval/ (eval_cmd_...) and of server/redis/ (redis_cmd_...); `none`: MULTI
+ * and scripts refuse it, `keyed`: it becomes a run. */
 /* clang-format off */
 #define EVAL_COMMANDS(X) \
     X("acl", -2, 0, 0, 0, 0, "server", none, acl) \
@@ -227,12 +227,12 @@ extern const uint32_t run_commands_count;
 const struct eval_command *eval_command_find(struct kv_bytes name);
 /* The same, with a look at the last one first: commands come in series. */
 const struct eval_command *eval_command_again(const struct eval_command **io_last,
-                                            struct kv_bytes name);
+                                              struct kv_bytes name);
 
 /* `c`, which was found by a's name, if a client may mean it. NULL: none of this name
  * and arity, and `out` has the error. */
 const struct eval_command *eval_command_check(const struct eval_command *c,
-                                            struct resp_args a, struct resp_out out);
+                                              struct resp_args a, struct resp_out out);
 void eval_command_refuse_arity(struct kv_bytes name, struct resp_out out);
 
 /* Does the command read or delete all keys of a database, as KEYS and FLUSHDB do? */

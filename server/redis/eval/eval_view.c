@@ -45,9 +45,9 @@ bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key)
     }
     eval_audit_denied(r, key);
     eval_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
-             (int)w->user.len, (const char *)w->user.data,
-             user_action_word(actions & ~user_actions_on(w->permissions, key)),
-             text_quote(key, quoted));
+              (int)w->user.len, (const char *)w->user.data,
+              user_action_word(actions & ~user_actions_on(w->permissions, key)),
+              text_quote(key, quoted));
     return false;
 }
 
@@ -77,7 +77,7 @@ static bool row_read(struct eval *r, struct eval_key *k)
 
 /* `key` is borrowed for the call. */
 static struct eval_key *row_find(struct eval *r, uint8_t kind, struct kv_bytes key,
-                                bool is_blind)
+                                 bool is_blind)
 {
     struct eval_key *k = name_table_find(&r->keys, kind, key);
 
@@ -120,7 +120,7 @@ static bool is_in_slot(struct eval *r, struct kv_bytes key)
 }
 
 static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t actions,
-                                bool is_blind)
+                                 bool is_blind)
 {
     uint8_t room[KV_KEY_BYTES_MAX];
     struct kv_bytes prefix = eval_prefix(r->head.db, (char *)room);
@@ -128,7 +128,7 @@ static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t 
 
     if (key.len < KV_KEY_BYTES_MIN || key.len > KV_KEY_BYTES_MAX) {
         eval_fail(r, "ERR the key has %zu bytes; in database %u it may have %d to %zu",
-                 name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
+                  name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
         return NULL;
     }
     (void)fields_put_bytes(room + prefix.len, name);
@@ -161,13 +161,14 @@ enum object_type eval_key_type(struct eval *r, const struct eval_key *k)
     return object_type_of(k->row.value);
 }
 
-struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name, enum object_type type)
+struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name,
+                             enum object_type type)
 {
     struct eval_key *k = eval_key(r, name);
 
     if (k != NULL && k->exists && eval_key_type(r, k) != type) {
-        eval_refuse(r,
-                   "WRONGTYPE Operation against a key holding the wrong kind of value");
+        eval_refuse(
+            r, "WRONGTYPE Operation against a key holding the wrong kind of value");
         return NULL;
     }
     return k;
@@ -190,9 +191,9 @@ void eval_key_changed(struct eval *r, struct eval_key *k)
     r->changes++;
     if (r->world->is_judged && k->named.kind == ROW_KV) {
         (void)eval_needs(r,
-                        (k->exists ? USER_WRITE : 0) |
-                            (!k->exists || has_new_end ? USER_DELETE : 0),
-                        k->named.name);
+                         (k->exists ? USER_WRITE : 0) |
+                             (!k->exists || has_new_end ? USER_DELETE : 0),
+                         k->named.name);
     }
     k->row.rev = k->exists ? r->world->rev : 0;
     if (!k->is_changed) {
@@ -275,7 +276,7 @@ struct object *eval_object_new(struct eval *r, enum object_type type)
 }
 
 struct object *eval_object(struct eval *r, struct kv_bytes name, enum object_type type,
-                          struct eval_key **out_key)
+                           struct eval_key **out_key)
 {
     struct eval_key *k = eval_key_of(r, name, type);
 
@@ -304,9 +305,9 @@ void eval_object_changed(struct eval *r, struct eval_key *k)
     eval_key_changed(r, k);
     if (k->object->bytes > KV_VALUE_BYTES_MAX) {
         eval_fail(r,
-                 "ERR a hash, set or sorted set holds %d bytes at most; nothing was "
-                 "changed, spread it over several keys",
-                 KV_VALUE_BYTES_MAX);
+                  "ERR a hash, set or sorted set holds %d bytes at most; nothing was "
+                  "changed, spread it over several keys",
+                  KV_VALUE_BYTES_MAX);
     }
 }
 

@@ -1,5 +1,5 @@
-/* server/redis/eval/eval_walk.c - keys by pattern: a step of the door's walks, and a whole
- * database inside a script or MULTI. */
+/* server/redis/eval/eval_walk.c - keys by pattern: a step of the door's walks, and a
+ * whole database inside a script or MULTI. */
 #include <strings.h>
 
 #include "common/base/step_size.h"
@@ -84,7 +84,7 @@ struct kv_bytes eval_glob_head(struct kv_bytes pattern, size_t most)
 }
 
 bool eval_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
-                      struct eval_scan *scan)
+                       struct eval_scan *scan)
 {
     int64_t count = WALK_COUNT_DEFAULT;
     const char *error = NULL;
@@ -231,7 +231,8 @@ enum deed {
 };
 
 /* Returns how many keys match. */
-static size_t database_each(struct eval *r, const struct eval_scan *scan, enum deed deed)
+static size_t database_each(struct eval *r, const struct eval_scan *scan,
+                            enum deed deed)
 {
     char room[EVAL_PREFIX_BYTES];
     size_t prefix = eval_prefix(r->head.db, room).len, count = 0;
@@ -239,8 +240,8 @@ static size_t database_each(struct eval *r, const struct eval_scan *scan, enum d
     if (!database_read(r, scan->match)) {
         return 0;
     }
-    for (struct eval_key *k = name_table_next(&r->keys, NULL); k != NULL && eval_spend(r, 0);
-         k = name_table_next(&r->keys, &k->named)) {
+    for (struct eval_key *k = name_table_next(&r->keys, NULL);
+         k != NULL && eval_spend(r, 0); k = name_table_next(&r->keys, &k->named)) {
         struct kv_bytes key = k->named.name, name;
 
         if (k->named.kind != ROW_KV || !k->exists || key.len < prefix ||

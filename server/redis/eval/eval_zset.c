@@ -200,7 +200,7 @@ static bool bound_read(struct eval *r, enum by by, struct kv_bytes arg, struct b
         return true;
     }
     eval_refuse(r, by == BY_SCORE ? "ERR min or max is not a float"
-                                 : "ERR min or max not valid string range item");
+                                  : "ERR min or max not valid string range item");
     return false;
 }
 
@@ -376,7 +376,7 @@ void eval_cmd_zpop(struct eval *r, struct resp_args a)
     if (a.count > 3 ||
         (a.count == 3 && (!resp_parse_int(a.v[2], &count) || count < 0))) {
         eval_refuse(r, a.count > 3 ? EVAL_SYNTAX_ERROR
-                                  : "ERR value is out of range, must be positive");
+                                   : "ERR value is out of range, must be positive");
         return;
     }
     o = eval_object(r, a.v[1], OBJECT_ZSET, &k);
@@ -484,9 +484,9 @@ void eval_cmd_zstore(struct eval *r, struct resp_args a)
         k = eval_spend(r, 0) ? eval_key(r, a.v[3 + i]) : NULL;
         from = k == NULL ? NULL
                          : eval_object(r, a.v[3 + i],
-                                      eval_key_type(r, k) == OBJECT_SET ? OBJECT_SET
-                                                                       : OBJECT_ZSET,
-                                      NULL);
+                                       eval_key_type(r, k) == OBJECT_SET ? OBJECT_SET
+                                                                         : OBJECT_ZSET,
+                                       NULL);
         if (from == NULL) {
             return;
         }

@@ -1,5 +1,5 @@
-/* server/redis/eval/object.h - hashes, sets and sorted sets: packed in a key's value, unpacked
- * for a run.
+/* server/redis/eval/object.h - hashes, sets and sorted sets: packed in a key's value,
+ * unpacked for a run.
  *
  * A value that is no plain string begins with OBJECT_MAGIC and a type. So DEL, times to
  * live, watches, ranges and exports know nothing of types. Behind that head:
@@ -13,8 +13,7 @@
  * Lengths have 7 bits a byte, lowest first. What does not parse is a plain string. No
  * count stands in front: a change leaves both ends of the value as they were.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_OBJECT_H
 #define KV_SERVER_REDIS_EVAL_OBJECT_H
 

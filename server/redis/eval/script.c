@@ -1,4 +1,5 @@
-/* server/redis/eval/script.c - EVAL: a Lua state is made, bounded, used once and closed. */
+/* server/redis/eval/script.c - EVAL: a Lua state is made, bounded, used once and
+ * closed. */
 #include "server/redis/eval/script.h"
 
 #include <sha1.h>
@@ -77,7 +78,7 @@ bool script_memory_check(struct script *s, size_t bytes)
 {
     if (s->memory + bytes > EVAL_SCRIPT_MEMORY_MAX) {
         eval_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
-                 EVAL_SCRIPT_MEMORY_MAX >> 20);
+                  EVAL_SCRIPT_MEMORY_MAX >> 20);
         return false;
     }
     return true;
@@ -205,8 +206,8 @@ static int script_failed(lua_State *lua)
     }
     text = lua_isstring(lua, -1) ? script_text(lua, -1)
                                  : kv_bytes_str("the script failed");
-    eval_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ", (int)text.len,
-             (const char *)text.data);
+    eval_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ",
+              (int)text.len, (const char *)text.data);
     return 0;
 }
 
@@ -241,8 +242,8 @@ static struct kv_bytes word_take(struct kv_bytes *io, const char *separators)
 static void shebang_refuse(struct eval *r, const char *error, struct kv_bytes word)
 {
     eval_fail(r, "ERR %s: %.*s", error,
-             (int)KV_MIN(word.len, (size_t)SCRIPT_QUOTED_BYTES),
-             (const char *)word.data);
+              (int)KV_MIN(word.len, (size_t)SCRIPT_QUOTED_BYTES),
+              (const char *)word.data);
 }
 
 /* Only no-writes has an effect. The other flags of Redis 7 concern states and modes of
@@ -334,8 +335,8 @@ void eval_cmd_eval(struct eval *r, struct resp_args a)
     }
     if (keys < 0 || keys > s.args.count) {
         eval_refuse(r, keys < 0
-                          ? "ERR Number of keys can't be negative"
-                          : "ERR Number of keys can't be greater than number of args");
+                           ? "ERR Number of keys can't be negative"
+                           : "ERR Number of keys can't be greater than number of args");
         return;
     }
     s.keys_count = (uint32_t)keys;
@@ -353,7 +354,7 @@ void eval_cmd_evalsha(struct eval *r, struct resp_args a)
 }
 
 bool eval_script_check(struct eval *r, const struct eval_world *w, struct kv_bytes text,
-                      struct resp_out out)
+                       struct resp_out out)
 {
     struct script s = {.run = r, .text = text, .only_compiles = true};
 

@@ -1,4 +1,5 @@
-/* server/redis/eval/script_json.c - cjson.encode and cjson.decode within a script's limits.
+/* server/redis/eval/script_json.c - cjson.encode and cjson.decode within a script's
+ * limits.
  *
  * lua-cjson allocates its buffers with malloc(), exits if that fails, and cannot be
  * interrupted. The cost of encoding follows from the value, so encode checks the limits
@@ -8,8 +9,7 @@
  * takes quadratic time (script.h). Raising an error from Lua's allocator would stop the
  * library but leak its buffer. The decoder here therefore replaces the library's. It
  * accepts the same texts, including the numbers of strtod() and any bytes in strings;
- * tests/server/test_script.c compares the two.
- */
+ * tests/server/test_script.c compares the two. */
 #include <ctype.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -49,9 +49,9 @@ static size_t measure(lua_State *lua, int depth)
     size_t bytes = 2 * (size_t)JSON_VALUE_BYTES;
 
     script_spend(lua,
-                 10 * EVAL_WORK_MEMBER + (type == LUA_TSTRING   ? 6 * lua_objlen(lua, -1)
-                                         : type == LUA_TNUMBER ? JSON_WORK_NUMBER
-                                                               : 0));
+                 10 * EVAL_WORK_MEMBER + (type == LUA_TSTRING ? 6 * lua_objlen(lua, -1)
+                                          : type == LUA_TNUMBER ? JSON_WORK_NUMBER
+                                                                : 0));
     if (type == LUA_TSTRING) {
         return JSON_VALUE_BYTES + escaped_bytes(script_text(lua, -1));
     }

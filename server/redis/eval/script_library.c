@@ -1,5 +1,6 @@
-/* server/redis/eval/script_library.c - what a script finds: Lua's libraries, less what leaves
- * the state, and with a meter before each function that could take long by itself. */
+/* server/redis/eval/script_library.c - what a script finds: Lua's libraries, less what
+ * leaves the state, and with a meter before each function that could take long by
+ * itself. */
 #include "server/redis/eval/script.h"
 
 #include <lua-cjson.h>

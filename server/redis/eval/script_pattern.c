@@ -1,11 +1,11 @@
-/* server/redis/eval/script_pattern.c - how long a Lua pattern takes, found out by trying it.
+/* server/redis/eval/script_pattern.c - how long a Lua pattern takes, found out by
+ * trying it.
  *
  * Lua's matcher backtracks in C, where no hook can stop it, and has no bound on its
- * depth. This one tries the same ways in the same order, but counts and gives up.
- * A pattern that is malformed matches at that point: Lua raises its error there.
+ * depth. This one tries the same ways in the same order, but counts and gives up. A
+ * pattern that is malformed matches at that point: Lua raises its error there.
  *
- * Source: Lua 5.1 Reference Manual, 5.4.1.
- */
+ * Source: Lua 5.1 Reference Manual, 5.4.1. */
 #include <ctype.h>
 
 #include "server/redis/eval/script.h"

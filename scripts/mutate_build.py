@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-# scripts/mutate_house.py - compiles, links and runs programs with one source changed; for scripts/mutate.py.
+# scripts/mutate_build.py - compiles, links and runs programs with one source changed; for scripts/mutate.py.
 #
 # How things are built is asked of make. A program with a mistake may delete or kill what it
 # should not, and nodes outlive a script that is ended. So each runs in namespaces of its own:

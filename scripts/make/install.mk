@@ -1,0 +1,71 @@
+# scripts/make/install.mk - installation and packages.
+
+# Manual pages and completion: the programs print them from the tables of their --help.
+MADE := $(addprefix $(O)/share/,kvd.8 kvd.conf.5 kvctl.1 kvctl.bash kvctl.zsh kvctl.fish)
+$(O)/share/kvd.%: $(O)/kvd
+	$(Q)mkdir -p $(@D) && $< $(if $(filter 8,$*),--man,--man-conf) > $@
+$(O)/share/kvctl.%: $(O)/kvctl
+	$(Q)mkdir -p $(@D) && $< $(if $(filter 1,$*),help --man,completion $*) > $@
+
+# What is installed, each as MODE:FILE:FOLDER's variable:NAME there.
+SHARED := 644:$(O)/share/kvd.8:MANDIR:man8/kvd.8 644:$(O)/share/kvd.conf.5:MANDIR:man5/kvd.conf.5 \
+  644:$(O)/share/kvctl.1:MANDIR:man1/kvctl.1 644:$(O)/share/kvctl.zsh:ZSHDIR:_kvctl \
+  644:$(O)/share/kvctl.bash:DATADIR:bash-completion/completions/kvctl \
+  644:$(O)/share/kvctl.fish:DATADIR:fish/vendor_completions.d/kvctl.fish \
+  $(foreach f,$(wildcard ops/alerts*.yml),644:$(f):DATADIR:kvd/$(notdir $(f))) \
+  $(foreach f,$(wildcard ops/*.py),755:$(f):DATADIR:kvd/$(notdir $(f)))
+SERVICE := $(foreach f,$(wildcard ops/*.service ops/*.timer),644:$(f):UNITDIR:$(notdir $(f))) \
+  755:ops/restart.sh:PREFIX:lib/kvd/restart 644:ops/sysusers.conf:PREFIX:lib/sysusers.d/kvd.conf
+part = $(word $(1),$(subst :, ,$(2)))
+place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
+put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
+
+.PHONY: install install-service uninstall dist deb deb-test debian-test
+install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
+	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
+	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
+	$(Q)install -m 644 $(LIBKV) '$(DESTDIR)$(LIBDIR)/'
+	$(Q)install -m 755 $(LIBKV_LINK) '$(DESTDIR)$(LIBDIR)/libkv.so.$(VERSION)'
+	$(Q)ln -sf libkv.so.$(VERSION) '$(DESTDIR)$(LIBDIR)/libkv.so.$(SOVERSION)'
+	$(Q)ln -sf libkv.so.$(SOVERSION) '$(DESTDIR)$(LIBDIR)/libkv.so'
+	$(Q)install -m 644 client/kv.h '$(DESTDIR)$(INCDIR)/kv.h'
+	$(Q)sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' -e 's|@INCDIR@|$(INCDIR)|' \
+	  -e 's|@VERSION@|$(VERSION)|' scripts/libkv.pc.in > '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
+	$(Q)$(call put,$(SHARED))
+	$(Q)[ -n '$(DESTDIR)' ] || [ "$$(id -u)" -ne 0 ] || ldconfig
+
+install-service: install ## the same, and systemd's units, the user kvd, /etc/kvd/kvd.conf
+	$(Q)$(call put,$(SERVICE))
+	$(Q)sed -i -e 's|=/usr/bin/|=$(BINDIR)/|' -e 's|=/usr/lib/kvd/|=$(PREFIX)/lib/kvd/|' \
+	  -e 's|=PATH=/usr/bin:|=PATH=$(BINDIR):|' $(foreach f,$(SERVICE),$(call place,$(f)))
+	$(Q)install -D -m 755 ops/needrestart.sh '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
+	$(Q)[ -e '$(DESTDIR)/etc/kvd/kvd.conf' ] || install -D -m 644 ops/kvd.conf '$(DESTDIR)/etc/kvd/kvd.conf'
+	$(Q)[ -n '$(DESTDIR)' ] || { systemd-sysusers '$(PREFIX)/lib/sysusers.d/kvd.conf' && \
+	  { [ ! -d /run/systemd/system ] || systemctl daemon-reload; } && \
+	  echo 'Start it: systemctl enable --now kvd    After a new version: systemctl start kvd-restart'; }
+
+uninstall: ## remove what install and install-service put there, but for settings and data
+	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
+	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
+	$(Q)rmdir '$(DESTDIR)$(DATADIR)/kvd' '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
+	$(Q)rm -f '$(DESTDIR)$(BINDIR)/kvd' '$(DESTDIR)$(BINDIR)/kvctl' '$(DESTDIR)$(INCDIR)/kv.h' \
+	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \
+	  '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
+
+dist: ## pack the sources: $(BUILD)/kvd-VERSION.tar.gz
+	@BUILD='$(BUILD)' scripts/package.sh dist '$(VERSION)'
+
+# The package's own make is not to hear of this one's variables.
+deb: ## Debian packages in $(BUILD)/deb: kvd, kvctl, libkv0, libkv-dev
+	@scripts/deps.sh deb
+	@env -i PATH="$$PATH" HOME="$$HOME" TMPDIR="$${TMPDIR:-/tmp}" BUILD='$(BUILD)' JOBS='$(JOBS)' \
+	  scripts/package.sh deb '$(VERSION)'
+
+deb-test: ## build them, then install, upgrade, remove and purge them in a fresh root
+	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/e2e/deb.sh
+
+debian-test: ## README's commands in an empty Debian root (DEBIAN=13); FULL=1: also make test and make deb
+	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n debian-$(or $(DEBIAN),13) -t 3600 -j 1 \
+	  $(foreach u,sudo $(if $(FULL),root),'tests/e2e/debian.sh $(or $(DEBIAN),13) $(u) $(if $(FULL),full,smoke)')

@@ -1,0 +1,195 @@
+# scripts/make/test.mk - test programs and the targets that run them.
+
+# ---- tests: tests/<directory>/test_*.c, linked with what that directory may know ------
+
+TEST_SRC := $(wildcard tests/*/test_*.c tests/*/*/test_*.c)
+TEST_BIN := $(patsubst %.c,$(O)/%,$(TEST_SRC))
+$(call obj,$(TEST_SRC) $(TESTLIB_SRC) $(FIXTURE_SRC)): | need-cmocka need-lmdb need-jansson
+# Most tests take longer to optimize than to run. These spend their time in their own code.
+TEST_OPTIMIZED := %/test_random.c %/test_cross_model.c %/test_journal.c %/test_linear_search.c \
+  %/test_quorum_rule.c tests/sim/%
+$(call obj,$(filter-out $(TEST_OPTIMIZED),$(TEST_SRC) $(FIXTURE_SRC))): private TEST_CFLAGS := -O0 -g1 \
+  -Wno-maybe-uninitialized -Wno-unknown-warning-option
+
+TEST_DEPS_common  := $(LIBTEST) $(LIBIO) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBUTIL) $(LIBBASE)
+TEST_LIBS_common  := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) -lpthread
+TEST_DEPS_raft    := $(LIBTEST) $(LIBRAFT) $(LIBBASE)
+TEST_DEPS_rpc     := $(LIBTEST) $(LIBRPC) $(LIBRAFT) $(LIBUTIL) $(LIBBASE)
+TEST_LIBS_rpc     := $(LIBS_msgpack)
+TEST_DEPS_storage := $(LIBTEST) $(LIBSTORAGE) $(LIBRAFT) $(LIBUTIL) $(LIBBASE)
+TEST_LIBS_storage := $(LIBS_lmdb) -lpthread
+TEST_DEPS_client  := $(LIBTEST) $(LIBCLIENT) $(PRODUCT)
+TEST_LIBS_client  := $(PRODUCT_LIBS) -lm
+TEST_DEPS_jepsen  := $(LIBTEST) $(LIBJEPSEN) $(LIBCLIENT) $(PRODUCT)
+TEST_LIBS_jepsen  := $(PRODUCT_LIBS) $(JEPSEN_LIBS)
+# Tests of jepsen run real nodes.
+$(filter $(O)/tests/jepsen/%,$(TEST_BIN)): | $(O)/kvd $(LIBLAYER)
+TEST_DEPS_other   := $(LIBSIM) $(LIBTEST) $(PRODUCT)
+TEST_LIBS_other   := $(PRODUCT_LIBS)
+
+# $(1) a test's source; its directory is the word after tests/.
+test_dir = $(word 2,$(subst /, ,$(1)))
+test_kind = $(or $(filter common raft rpc storage client jepsen,$(call test_dir,$(1))),other)
+# Tests of kvctl's parts need its objects, all but the one with main().
+KVCTL_PARTS := $(call obj,$(filter-out client/kvctl/main.c,$(KVCTL_SRC)))
+# Not for jepsen's tests: both it and tests/lib have a net_cut(), and lld takes the other.
+QUICK_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
+# held.o comes first, and by name: nothing asks the archive for it.
+define test_rule
+$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,tests/lib/held.c) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS)) \
+  $(TEST_DEPS_$(call test_kind,$(1)))
+	$$(call link,$(if $(filter tests/jepsen/%,$(1)),,$(QUICK_LINKER)) $(LIBS_cmocka) $(LIBS_isal) $(TEST_LIBS_$(call test_kind,$(1))))
+endef
+$(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
+# A test that includes tests/lib/NAME_fixture.h links all of tests/lib/NAME_fixture*.c.
+define fixture_rule
+$(patsubst %.c,$(O)/%,$(shell grep -l '^\#include "$(1).h"' $(TEST_SRC))): $(call obj,$(wildcard $(1)*.c))
+endef
+$(foreach f,$(basename $(wildcard tests/lib/*_fixture.h)),$(eval $(call fixture_rule,$(f))))
+# What these tests put something in front of.
+$(O)/tests/client/test_time: private LDFLAGS += -Wl,--wrap=uv_hrtime,--wrap=uv_timer_start
+$(O)/tests/client/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
+  arena_alloc arena_zalloc arena_copy rpc_decoder_init rpc_reply_decode \
+  $(addprefix uv_,loop_init random tcp_init tcp_connect getaddrinfo) \
+  $(addprefix stream_,open read_start try_write))
+$(O)/tests/storage/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
+  arena_alloc model_record)
+
+# T=raft: tests/raft/**; T=raft/log or T=log: test_log. Nothing found is an error.
+T_SRC := $(if $(T),$(filter tests/$(T)/% $(foreach d,$(sort $(dir $(TEST_SRC))),\
+  $(d)test_$(notdir $(T)).c $(d)$(notdir $(T)).c),$(TEST_SRC)),$(TEST_SRC))
+T_SRC := $(if $(findstring /,$(T)),$(filter tests/$(T)/% tests/$(dir $(T))%,$(T_SRC)),$(T_SRC))
+IS_SCENARIO := tests/scenarios/% %/test_scenario.c %/test_scenarios.c
+UNIT_SRC := $(filter-out $(IS_SCENARIO),$(T_SRC))
+# ThreadSanitizer looks for races; other tests have one thread.
+ifeq ($(MODE)$(T),tsan)
+  UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) \
+    $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
+    $(filter-out %/test_linear_search.c %/test_append.c %_steps.c,$(UNIT_SRC)))
+endif
+# `make test` runs UNITS=quick. UNITS=slow adds what that lacks: the tests that start real
+# nodes, and the storage sweeps in full.
+UNIT_NODES  := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
+UNIT_SWEEPS := $(addprefix tests/storage/test_,crash.c damage.c fault.c)
+ifeq ($(UNITS),quick)
+  UNIT_SRC := $(filter-out $(UNIT_NODES),$(UNIT_SRC))
+else ifeq ($(UNITS),slow)
+  UNIT_SRC := $(filter $(UNIT_NODES) $(UNIT_SWEEPS),$(UNIT_SRC))
+endif
+# The longest ones come first, so that none of them runs alone at the end.
+UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))
+UNIT_BIN := $(patsubst %.c,$(O)/%,$(UNIT_LONG) $(filter-out $(UNIT_LONG),$(UNIT_SRC)))
+SCENARIO_BIN := $(patsubst %.c,$(O)/%,$(filter $(IS_SCENARIO),$(T_SRC)))
+
+# One more than there are processors: tests with real nodes wait for most of their time.
+JOBS_WAITING := $(shell echo $$(($(JOBS) + 1)))
+# Ten scripts have ports of their own (tests/e2e/lib.sh).
+JOBS_E2E := $(shell echo $$(($(JOBS) < 10 ? $(JOBS) + 1 : 10)))
+RUNG := LADDER='$(or $(LADDER),$(BUILD)/ladder.tsv)' JOBS='$(JOBS)' CASE='$(C)' scripts/rung.sh -o '$(O)'
+# The name of a stage; scripts/ladder.sh passes its own as STAGE.
+in_mode = $(or $(STAGE),$(if $(filter release debug,$(MODE)),$(1),$(1)-$(MODE)))
+
+.PHONY: tests unit-programs unit scenario rewrite sim
+tests: $(TEST_BIN) ## build the test programs without running them
+
+unit-programs: $(UNIT_BIN)
+
+unit: $(UNIT_BIN) ## run unit tests; T=directory or T=directory/file, C=case
+	@$(RUNG) -j $(JOBS_WAITING) -n $(call in_mode,unit) $(UNIT_BIN)
+
+scenario: $(SCENARIO_BIN) ## run the scenario files
+	@$(RUNG) -n $(call in_mode,scenario) $(SCENARIO_BIN)
+
+GOLDEN_BIN := $(filter %_golden %/test_kvctl_care,$(TEST_BIN))
+rewrite: $(SCENARIO_BIN) $(GOLDEN_BIN) ## rewrite the expected output in scenario files; explain each change
+	@for t in $^; do KV_REWRITE=1 $$t || exit 1; done; git diff --stat -- tests
+
+sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS with real stores
+	@KVSIM=$(O)/kvsim SIM_FIRST=$(SIM_FIRST) SIM_SEEDS=$(SIM_SEEDS) $(RUNG) -n $(call in_mode,sim) -t 3600 \
+	  scripts/sim.sh $(if $(filter release debug,$(MODE)),'env SIM_ARGS=--store=lmdb SIM_TIME=20s SIM_SEEDS=$(SIM_LMDB_SEEDS) scripts/sim.sh')
+
+.PHONY: asan tsan mutants mutants-quick mutants-unit mutate unreached
+asan: ## unit, scenario and short sim with AddressSanitizer and UBSan
+	+@rc=0; for g in unit scenario sim; do $(SUB) MODE=asan $$g || rc=1; done; exit $$rc
+
+tsan: ## unit tests that have threads, with ThreadSanitizer
+	+@$(SUB) MODE=tsan unit
+
+mutants-unit: ## bugs planted by sed, one at a time: each must fail its unit test
+	@BUILD='$(BUILD)' $(RUNG) -n mutants-unit -j 1 scripts/mutants.sh
+
+MUTATE = BUILD='$(BUILD)' scripts/mutate.py --jobs '$(JOBS_WAITING)' $(if $(QUICK),--quick) $(if $(T),'$(T)')
+mutate: ## COUNT=40 small mistakes, one at a time: which ones do tests notice? (T= SEED= ONLY=number QUICK=1)
+	@$(MUTATE) $(if $(COUNT),--count '$(COUNT)') $(if $(SEED),--seed '$(SEED)') $(if $(ONLY),--only '$(ONLY)')
+
+unreached: ## the statements that no test reaches (T= QUICK=1)
+	@$(MUTATE) --unreached
+
+MUTANTS := $(O)/kvmutants
+MUTANTS_FOR := tests/sim/mutants.tsv $(O)/tests/raft/test_random
+MUTANTS_NEED := $(MUTANTS) $(O)/kvsim $(O)/tests/raft/test_random $(O)/tests/raft/test_paper
+ifeq ($(MODE),mutants)
+mutants: $(MUTANTS_NEED) ## real systems' bugs, built in: seeds until a simulator notices each
+	@$(MUTANTS) --runs $(MUTANT_RUNS) --seeds $(MUTANT_SEEDS) $(if $(T),--bug $(T)) $(MUTANTS_FOR)
+mutants-quick: $(MUTANTS_NEED) ## the same, each killed once; failures repeat and shrink
+	@$(RUNG) -n mutants -t 3600 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_FOR)' \
+	  'tests/sim/failure.sh $(O)/kvsim B10 B43 K24'
+else
+mutants mutants-quick:
+	+@$(SUB) MODE=mutants MUTANT_RUNS='$(MUTANT_RUNS)' MUTANT_SEEDS='$(MUTANT_SEEDS)' $@
+endif
+
+FUZZ_SRC := $(wildcard tests/fuzz/fuzz_*.c)
+FUZZ_BIN := $(patsubst %.c,$(O)/%,$(FUZZ_SRC))
+define fuzz_rule
+$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS) $(LIBCLIENT)) $(LIBTEST) $(LIBJEPSEN) $(PRODUCT)
+	$$(call link,-fsanitize=fuzzer $(PRODUCT_LIBS) -lm)
+endef
+$(foreach f,$(FUZZ_SRC),$(eval $(call fuzz_rule,$(f))))
+.PHONY: fuzz fuzzers
+ifeq ($(MODE),fuzz)
+fuzzers: $(FUZZ_BIN)
+fuzz: $(FUZZ_BIN) ## run each fuzzer for FUZZ_SECONDS over its corpus (T=name picks one)
+	@FUZZ_SECONDS='$(FUZZ_SECONDS)' FUZZ_WORK='$(BUILD)/fuzz/work' $(RUNG) -n fuzz \
+	  -t $$(( $(FUZZ_SECONDS) + 600 )) \
+	  $(foreach f,$(if $(T),$(filter %/fuzz_$(T),$(FUZZ_BIN)),$(FUZZ_BIN)),'scripts/fuzz.sh $(f)')
+else
+fuzz fuzzers:
+	+@$(SUB) MODE=fuzz FUZZ_SECONDS='$(FUZZ_SECONDS)' $@
+endif
+
+E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
+E2E_LONG := tests/e2e/010_% tests/e2e/150_%
+.PHONY: e2e released canary-check
+e2e: all ## real processes on loopback: tests/e2e/[0-9]*.sh (T='020 03' picks by number)
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -j $(JOBS_E2E) \
+	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) \
+	  $(filter $(E2E_LONG),$(E2E_SRC)) $(filter-out $(E2E_LONG),$(E2E_SRC))
+
+released: ## build the released versions from the git history, for the mixed-version tests
+	@for v in 0.1.0 0.2.0; do BUILD='$(BUILD)' tests/e2e/released.sh build $$v || [ $$? -eq 77 ] || exit 1; done
+
+canary-check:
+	@BUILD='$(BUILD)' $(RUNG) -n hermetic 'tests/e2e/canary.sh check'
+
+.PHONY: partition-test
+partition-test: ## build kvjepsen and run a one-minute partition test on five nodes
+	@scripts/deps.sh build
+	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
+	$(O)/kvjepsen --workload register --nemesis partition --time 60 --rate-min 20 --no-progress
+
+.PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
+jepsen: all ## partition tests on real processes: a matrix of short cells (T=name picks)
+	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) \
+	  $(foreach c,$(shell scripts/jepsen.sh names '$(T)'),'scripts/jepsen.sh cells ^$(c)$$')
+
+jepsen-long: all ## the same as a swarm for HOURS=1, seeds printed
+	@BIN='$(O)' scripts/jepsen.sh long '$(HOURS)'
+
+jepsen-panic: all ## nodes of a debug build end at failpoints while clients work
+	+@$(SUB) MODE=debug server
+	@BIN='$(O)' KVD='$(BUILD)/debug/kvd' scripts/jepsen.sh panics '$(T)'
+
+jepsen-bugs: all ## planted bugs that kvjepsen has to find; T=K03 picks
+	+@$(SUB) MODE=mutants server
+	@BIN='$(O)' KVD='$(BUILD)/mutants/kvd' scripts/jepsen-bugs.sh $(T)
