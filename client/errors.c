@@ -1,5 +1,6 @@
 /* client/errors.c - what libkv says about errors: codes, words, one-line texts. */
 #include "client/client.h"
+#include "common/util/encoding.h"
 
 #include <stdio.h>
 
@@ -76,7 +77,6 @@ const char *kv_errname(int error)
 /* Quotes a key so that any bytes stay on one line; `out` has room for 4 bytes each. */
 static void key_quote(struct kv_bytes key, char *out)
 {
-    static const char digits[] = "0123456789abcdef";
     size_t i;
 
     *out++ = '"';
@@ -89,8 +89,7 @@ static void key_quote(struct kv_bytes key, char *out)
         }
         *out++ = '\\';
         *out++ = 'x';
-        *out++ = digits[c >> 4];
-        *out++ = digits[c & 15];
+        out = encoding_hex(kv_bytes(&c, 1), out);
     }
     if (i < key.len) {
         memcpy(out, "...", 3);

@@ -2,8 +2,8 @@
 #include "client/url.h"
 
 #include "common/tls/secret.h"
+#include "common/util/encoding.h"
 
-static const char digits[] = "0123456789abcdef";
 /* What files and shells leave around a text. */
 static const char around[] = " \t\r\n\"'";
 
@@ -66,16 +66,6 @@ static struct kv_bytes trimmed(struct kv_bytes text)
     return end_trimmed(text);
 }
 
-/* Two hex digits; -1: they are none. */
-static int hex_byte(const uint8_t *at)
-{
-    const char *high = memchr(digits, lower(at[0]), sizeof digits - 1);
-    const char *low = memchr(digits, lower(at[1]), sizeof digits - 1);
-
-    return high == NULL || low == NULL ? -1
-                                       : (int)((high - digits) * 16 + (low - digits));
-}
-
 /* ---- reading ---- */
 
 /* Returns NULL, `too_long`, or what else is wrong. */
@@ -88,7 +78,7 @@ static const char *decode(struct kv_bytes text, char *out, size_t room,
         int c = text.data[i];
 
         if (c == '%') {
-            c = text.len - i > 2 ? hex_byte(text.data + i + 1) : -1;
+            c = text.len - i > 2 ? encoding_hex_byte(text.data + i + 1) : -1;
             i += 2;
         }
         if (c <= 0) {
@@ -133,7 +123,7 @@ static bool hash_parse(struct kv_bytes text, uint8_t out[TLS_HASH_BYTES])
         return false;
     }
     for (size_t i = 0; i < sizeof hash; i++) {
-        int byte = hex_byte(text.data + 2 * i);
+        int byte = encoding_hex_byte(text.data + 2 * i);
 
         if (byte < 0) {
             return false;
@@ -245,8 +235,10 @@ static void text_append(struct buf *out, const char *text)
 
 static void hex_append(struct buf *out, uint8_t byte)
 {
-    buf_append(out, &digits[byte >> 4], 1);
-    buf_append(out, &digits[byte & 15], 1);
+    char digits[2];
+
+    (void)encoding_hex(kv_bytes(&byte, 1), digits);
+    buf_append(out, digits, sizeof digits);
 }
 
 /* Letters, digits and what is in `kept` stay as they are. */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
+#include "common/util/encoding.h"
 
 enum {
     RESP_ARGS_MAX = 1024 * 1024,             /* More are not RESP, */
@@ -204,14 +205,6 @@ bool resp_line_is_foreign(struct kv_bytes line)
            (line.len >= 9 && memcmp(line.data + line.len - 9, " HTTP/", 6) == 0);
 }
 
-static int hex_value(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    return (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10 : -1;
-}
-
 /* The byte that stands behind a backslash at *io_at; steps to the escape's last one. */
 static uint8_t line_escape(struct kv_bytes line, size_t *io_at)
 {
@@ -219,10 +212,9 @@ static uint8_t line_escape(struct kv_bytes line, size_t *io_at)
     const uint8_t *p = line.data + ++*io_at;
     const char *known = memchr(from, *p, sizeof from - 1);
 
-    if (*p == 'x' && *io_at + 2 < line.len && hex_value(p[1]) >= 0 &&
-        hex_value(p[2]) >= 0) {
+    if (*p == 'x' && *io_at + 2 < line.len && encoding_hex_byte(p + 1) >= 0) {
         *io_at += 2;
-        return (uint8_t)(hex_value(p[1]) * 16 + hex_value(p[2]));
+        return (uint8_t)encoding_hex_byte(p + 1);
     }
     return known == NULL ? *p : (uint8_t)to[known - from];
 }

@@ -1,6 +1,8 @@
 /* rpc/txn.c - compares and operations of kv.txn, checked and packed. */
 #include "rpc/txn.h"
 
+#include "common/util/encoding.h"
+#include "common/util/text.h"
 #include "rpc/msg.h"
 #include "rpc/pack.h"
 #include "rpc/unpack.h"
@@ -70,17 +72,14 @@ _Static_assert(KV_TXN_OPS_MAX <= 256, "a place has two hex digits");
 struct kv_bytes rpc_txn_numbered(struct kv_bytes prefix, uint64_t rev, uint32_t place,
                                  uint8_t room[KV_KEY_BYTES_MAX])
 {
-    static const uint8_t digits[] = "0123456789abcdef";
-    uint8_t *p = room + prefix.len;
+    char *number = (char *)room + prefix.len;
+    uint8_t last = (uint8_t)place;
 
     KV_ASSERT(prefix.len > 0 && prefix.len <= RPC_TXN_PREFIX_BYTES_MAX);
     KV_ASSERT(place < KV_TXN_OPS_MAX);
     memcpy(room, prefix.data, prefix.len);
-    for (int shift = 60; shift >= 0; shift -= 4) {
-        *p++ = digits[rev >> shift & 15];
-    }
-    *p++ = digits[place >> 4];
-    *p = digits[place & 15];
+    (void)text_hex64(rev, number);
+    (void)encoding_hex(kv_bytes(&last, 1), number + TEXT_HEX64_BYTES - 1);
     return kv_bytes(room, prefix.len + RPC_TXN_NUMBER_BYTES);
 }
 

@@ -4,12 +4,11 @@
 #include <stdio.h>
 
 #include "common/base/check.h"
+#include "common/util/encoding.h"
 
 enum {
     TEXT_QUOTE_MAX = 32
 };
-
-static const char text_digits[] = "0123456789abcdef";
 
 const char *text_quote(struct kv_bytes bytes, char out[TEXT_QUOTE_BYTES])
 {
@@ -33,8 +32,10 @@ const char *text_quote(struct kv_bytes bytes, char out[TEXT_QUOTE_BYTES])
 
 const char *text_hex64(uint64_t value, char out[TEXT_HEX64_BYTES])
 {
-    for (int i = 0; i < 16; i++) {
-        out[i] = text_digits[(value >> (60 - 4 * i)) & 15];
+    for (size_t i = 0; i < 8; i++) {
+        uint8_t byte = (uint8_t)(value >> (56 - 8 * i));
+
+        (void)encoding_hex(kv_bytes(&byte, 1), out + 2 * i);
     }
     out[16] = '\0';
     return out;

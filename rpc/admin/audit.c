@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "common/util/encoding.h"
 #include "common/util/text.h"
 
 #define LINE_HEAD "{\"n\":"
@@ -19,8 +20,6 @@ enum {
     DIGITS_MAX = 19,
     FIELD_BYTES = 96,
 };
-
-static const char hex_digits[] = "0123456789abcdef";
 
 /* ---- numbers and hashes as text ---- */
 
@@ -38,25 +37,19 @@ static size_t number_parse(struct kv_bytes text, uint64_t *out)
 
 static struct kv_bytes hash_print(const uint8_t *hash, char out[HEX_BYTES])
 {
-    for (size_t i = 0; i < AUDIT_HASH_BYTES; i++) {
-        out[2 * i] = hex_digits[hash[i] >> 4];
-        out[2 * i + 1] = hex_digits[hash[i] & 15];
-    }
+    (void)encoding_hex(kv_bytes(hash, AUDIT_HASH_BYTES), out);
     return kv_bytes(out, HEX_BYTES);
 }
 
+/* Accepts only the lower-case form that hash_print() writes. */
 static bool hash_parse(const uint8_t *text, uint8_t out[AUDIT_HASH_BYTES])
 {
-    for (size_t i = 0; i < HEX_BYTES; i++) {
-        const char *digit = memchr(hex_digits, text[i], 16);
+    char printed[HEX_BYTES];
 
-        if (digit == NULL) {
-            return false;
-        }
-        out[i / 2] =
-            (uint8_t)((i % 2 == 0 ? 0 : out[i / 2] << 4) | (digit - hex_digits));
+    for (size_t i = 0; i < AUDIT_HASH_BYTES; i++) {
+        out[i] = (uint8_t)encoding_hex_byte(text + 2 * i);
     }
-    return true;
+    return kv_bytes_equal(hash_print(out, printed), kv_bytes(text, HEX_BYTES));
 }
 
 static struct audit_head head_behind(const struct audit_head *head,
@@ -133,9 +126,9 @@ void audit_put_text(struct buf *b, struct kv_bytes text)
         if (c == '"') {
             put(b, "\\\"");
         } else if (c < ' ' || c > '~' || c == '\\') {
-            const char escaped[] = {'\\', '\\', 'x', hex_digits[c >> 4],
-                                    hex_digits[c & 15]};
+            char escaped[5] = {'\\', '\\', 'x'};
 
+            (void)encoding_hex(kv_bytes(&c, 1), escaped + 3);
             buf_append(b, escaped, sizeof escaped);
         } else {
             buf_append(b, &c, 1);

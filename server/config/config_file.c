@@ -1,8 +1,4 @@
-/* server/config/config_file.c - the same settings from an INI file.
- *
- * Read here and not by a library: people indent, quote and comment, and a value that is
- * taken for another one moves a node's data.
- */
+/* server/config/config_file.c - reads the settings from an INI file. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,6 +6,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/util/ini.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
 #include "server/config/config_keys.h"
@@ -43,46 +40,23 @@ static int cluster_append(struct ini *f, const char *id, const char *value)
     return 0;
 }
 
-/* Where a comment begins that stands behind a value: a ; or # with a blank before it.
- * NULL: there is none. */
-static char *comment_find(char *value)
-{
-    char quote = '\0';
-
-    for (char *p = value; *p != '\0'; p++) {
-        bool is_first = p == value || p[-1] == ' ' || p[-1] == '\t';
-
-        if (quote != '\0') {
-            quote = *p == quote ? '\0' : quote;
-        } else if (is_first && (*p == '"' || *p == '\'') && strchr(p + 1, *p) != NULL) {
-            quote = *p;
-        } else if (is_first && (*p == ';' || *p == '#')) {
-            return p;
-        }
-    }
-    return NULL;
-}
-
 /* Takes the comment off a value. If a folder exists that has the # in its name, that
  * folder is meant. A # that may belong to the name of a new folder is an error. */
-static int comment_take(struct ini *f, const struct config_key *key, char *value)
+static int comment_take(struct ini *f, const struct config_key *key, char *value,
+                        char *comment)
 {
-    char *comment = comment_find(value);
     bool is_path = key->type == CONFIG_PATH;
 
     if (is_path && access(value, F_OK) == 0) {
         return 0;
     }
-    if (is_path && comment != NULL && *comment == '#' &&
-        strchr("# \t", comment[1]) == NULL) {
+    if (is_path && *comment == '#' && strchr("# \t", comment[1]) == NULL) {
         return config_fail(f->error, f->error_bytes,
                            "%s: is \"%.80s\" a comment? Put a blank behind the #; or "
                            "quotes around the path, if it belongs to it",
                            key->name, comment);
     }
-    if (comment != NULL) {
-        *comment = '\0';
-    }
+    *comment = '\0';
     if (is_path && !parse_is_utf8(kv_bytes_str(value))) {
         return config_fail(
             f->error, f->error_bytes,
@@ -92,7 +66,7 @@ static int comment_take(struct ini *f, const struct config_key *key, char *value
 }
 
 /* One "name = value". A number as the name is a node, in whatever section. */
-static int ini_set(struct ini *f, const char *name, char *value)
+static int ini_set(struct ini *f, const char *name, char *value, size_t comment_at)
 {
     const struct config_key *key = config_key_find(name);
     size_t i;
@@ -105,7 +79,7 @@ static int ini_set(struct ini *f, const char *name, char *value)
         return config_key_unknown("", name, f->error, f->error_bytes);
     }
     i = (size_t)(key - config_keys);
-    rc = comment_take(f, key, value);
+    rc = comment_take(f, key, value, value + comment_at);
     if (rc != 0) {
         return rc;
     }
@@ -144,34 +118,25 @@ static char *text_copy(struct kv_bytes text, char *out)
     return out;
 }
 
-/* One line without blanks around it; `room` has as many bytes as it, and two more. */
-static int ini_line(struct ini *f, struct kv_bytes line, char *room)
+/* `room` must be two bytes longer than the line. */
+static int line_apply(struct ini *f, const struct ini_line *line, char *room)
 {
-    size_t mark = 0;
-    char *name;
-
-    if (line.len == 0 || line.data[0] == '#' || line.data[0] == ';') {
+    if (line->kind == INI_SECTION) {
+        return ini_section(f, text_copy(line->name, room));
+    }
+    if (line->kind == INI_SETTING) {
+        return ini_set(f, text_copy(line->name, room),
+                       text_copy(line->value, room + line->name.len + 1),
+                       line->comment_at);
+    }
+    if (line->kind == INI_BLANK) {
         return 0;
     }
-    if (line.data[0] == '[') {
-        return ini_section(
-            f, text_copy(parse_trim(kv_bytes(line.data + 1, line.len - 1)), room));
-    }
-    while (mark < line.len && line.data[mark] != '=' && line.data[mark] != ':') {
-        mark++;
-    }
-    if (mark == line.len || mark == 0 || line.data[0] == '{' || line.data[0] == '<') {
-        return config_fail(
-            f->error, f->error_bytes,
-            "\"%.*s\" is not \"key = value\"; write for example: id = 1, "
-            "or # in front of a comment",
-            (int)KV_MIN(line.len, (size_t)60), (const char *)line.data);
-    }
-    name = text_copy(parse_bare(kv_bytes(line.data, mark)), room);
-    return ini_set(
-        f, name,
-        text_copy(parse_trim(kv_bytes(line.data + mark + 1, line.len - mark - 1)),
-                  room + strlen(name) + 1));
+    return config_fail(f->error, f->error_bytes,
+                       "\"%.*s\" is not \"key = value\"; write for example: id = 1, "
+                       "or # in front of a comment",
+                       (int)KV_MIN(line->text.len, (size_t)60),
+                       (const char *)line->text.data);
 }
 
 int config_ini_parse(const char *text, size_t len, const char *name, struct config *c,
@@ -180,6 +145,8 @@ int config_ini_parse(const char *text, size_t len, const char *name, struct conf
     char cause[CONFIG_ERROR_BYTES] = "";
     struct ini f = {.config = c, .error = cause, .error_bytes = sizeof cause};
     struct buf lines;
+    struct kv_bytes rest;
+    struct ini_line line;
     char *room = kv_mem_zalloc(2 * len + 2);
     int rc = 0;
 
@@ -190,14 +157,10 @@ int config_ini_parse(const char *text, size_t len, const char *name, struct conf
         rc = config_fail(cause, sizeof cause, "cannot be read: out of memory");
     }
     c->cluster[0] = '\0';
-    for (size_t i = 0; rc == 0 && i < lines.len;) {
-        const uint8_t *line = lines.data + i;
-        const uint8_t *end = memchr(line, '\n', lines.len - i);
-        size_t line_len = end == NULL ? lines.len - i : (size_t)(end - line);
-
+    rest = kv_bytes(lines.data, lines.len);
+    while (rc == 0 && ini_next(&rest, &line)) {
         f.line++;
-        rc = ini_line(&f, parse_trim(kv_bytes(line, line_len)), room);
-        i += line_len + 1;
+        rc = line_apply(&f, &line, room);
     }
     buf_close(&lines);
     kv_mem_free(room);

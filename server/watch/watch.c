@@ -1,5 +1,6 @@
 /* server/watch/watch.c - watches come and go; where they stand. */
 #include "common/base/err.h"
+#include "common/util/encoding.h"
 #include "rpc/slot.h"
 #include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
@@ -325,13 +326,7 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
         return true;
     }
     len = token_make(bootstrap_cluster(n), part->group, floor, token);
-    for (size_t i = 0; i < len; i++) {
-        static const char digits[] = "0123456789abcdef";
-
-        hex[2 * i] = digits[token[i] >> 4];
-        hex[2 * i + 1] = digits[token[i] & 15];
-    }
-    hex[2 * len] = '\0';
+    *encoding_hex(kv_bytes(token, len), hex) = '\0';
     reply_error(
         req, KV_ECOMPACTED,
         "node %u keeps what group %u changed behind revision %llu, position %s; "

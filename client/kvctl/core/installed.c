@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/util/ini.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
 
@@ -31,27 +32,16 @@ static uint32_t id_read(struct kv_bytes text)
 static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
                          struct kv_bytes *value)
 {
-    while (text->len > 0) {
-        const uint8_t *newline = memchr(text->data, '\n', text->len);
-        size_t len = newline == NULL ? text->len : (size_t)(newline - text->data) + 1;
-        struct kv_bytes line = parse_trim(kv_bytes(text->data, len)), bare;
-        size_t mark = 0, end, at = 0;
+    struct ini_line line;
 
-        *text = kv_bytes(text->data + len, text->len - len);
-        while (mark < line.len && strchr("=:#;", line.data[mark]) == NULL) {
-            mark++;
-        }
-        if (mark == line.len || (line.data[mark] != '=' && line.data[mark] != ':')) {
+    while (ini_next(text, &line)) {
+        struct kv_bytes bare = line.name;
+        size_t at = 0;
+
+        if (line.kind != INI_SETTING) {
             continue;
         }
-        for (end = mark + 1; end < line.len; end++) {
-            if (strchr("#;", line.data[end]) != NULL &&
-                strchr(" \t", line.data[end - 1]) != NULL) {
-                break;
-            }
-        }
-        *value = parse_bare(kv_bytes(line.data + mark + 1, end - mark - 1));
-        bare = parse_bare(kv_bytes(line.data, mark));
+        *value = parse_bare(kv_bytes(line.value.data, line.comment_at));
         for (size_t i = 0; i < bare.len && at < NAME_BYTES - 1; i++) {
             if (at > 0 || bare.data[i] != '-') {
                 name[at++] =

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "common/util/encoding.h"
 #include "common/util/parse.h"
 #include "common/tls/base64.h"
 
@@ -34,7 +35,6 @@ const char *ctl_text(struct ctl *ctl, const char *format, ...)
  * from p and sets *out_len to how many it wrote. left >= 1. */
 static size_t escape_next(const uint8_t *p, size_t left, char *out, size_t *out_len)
 {
-    static const char digits[] = "0123456789abcdef";
     size_t len = parse_char_len(p, left);
     bool is_control = len == 1 && (p[0] < 0x20 || p[0] == 0x7f || p[0] == '\\');
 
@@ -48,8 +48,7 @@ static size_t escape_next(const uint8_t *p, size_t left, char *out, size_t *out_
     }
     out[0] = '\\';
     out[1] = 'x';
-    out[2] = digits[p[0] >> 4];
-    out[3] = digits[p[0] & 15];
+    (void)encoding_hex(kv_bytes(p, 1), out + 2);
     *out_len = 4;
     return 1;
 }

@@ -8,6 +8,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "common/util/encoding.h"
 #include "common/util/parse.h"
 
 enum {
@@ -106,10 +107,8 @@ static bool line_write(int fd, const char *line, size_t len)
 /* Other runs may have written the file since this one read it: what they saw stays. */
 static int token_merge_into(struct ctl *ctl, int fd)
 {
-    static const char digits[] = "0123456789abcdef";
     int status = token_take(ctl, fd);
     struct kv_view token = kv_token(ctl->client);
-    const uint8_t *bytes = token.data;
     char *line = arena_alloc(&ctl->arena, 2 * token.len + 1);
 
     if (status != CTL_OK) {
@@ -118,11 +117,7 @@ static int token_merge_into(struct ctl *ctl, int fd)
     if (line == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    for (size_t i = 0; i < token.len; i++) {
-        line[2 * i] = digits[bytes[i] >> 4];
-        line[2 * i + 1] = digits[bytes[i] & 15];
-    }
-    line[2 * token.len] = '\n';
+    *encoding_hex(kv_bytes(token.data, token.len), line) = '\n';
     if (ctl_has(ctl, CTL_OPT_EXPLAIN)) {
         fprintf(stderr, "token=%s bytes=%zu\n", ctl->values[CTL_OPT_TOKEN], token.len);
     }

@@ -10,6 +10,7 @@
 #include "client/kvctl/core/ctl.h"
 
 #include "client/kvctl/core/terminal.h"
+#include "common/util/encoding.h"
 
 enum {
     SCAN_PROGRESS_MS = 200,
@@ -63,28 +64,17 @@ size_t ctl_prefix_end(const char *prefix, uint8_t *out)
     return len;
 }
 
-/* -1: it is none. */
-static int hex_digit(char c)
-{
-    char small = (char)(c | 0x20);
-
-    return c >= '0' && c <= '9'           ? c - '0'
-           : small >= 'a' && small <= 'f' ? small - 'a' + 10
-                                          : -1;
-}
-
 size_t ctl_hex_read(struct kv_view text, uint8_t *out)
 {
     const char *p = text.data;
 
     for (size_t i = 0; i < text.len; i += 2) {
-        int high = hex_digit(p[i]);
-        int low = i + 1 < text.len ? hex_digit(p[i + 1]) : -1;
+        int byte = i + 1 < text.len ? encoding_hex_byte(p + i) : -1;
 
-        if (high < 0 || low < 0) {
+        if (byte < 0) {
             return 0;
         }
-        out[i / 2] = (uint8_t)(high << 4 | low);
+        out[i / 2] = (uint8_t)byte;
     }
     return text.len / 2;
 }

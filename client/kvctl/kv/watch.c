@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "common/util/encoding.h"
 #include "common/util/parse.h"
 
 enum {
@@ -41,18 +42,12 @@ struct run {
 
 static const char *hex_of(struct arena *a, struct kv_view bytes)
 {
-    static const char digits[] = "0123456789abcdef";
-    const uint8_t *from = bytes.data;
     char *text = arena_alloc(a, 2 * bytes.len + 1);
 
     if (text == NULL) {
         return "";
     }
-    for (size_t i = 0; i < bytes.len; i++) {
-        text[2 * i] = digits[from[i] >> 4];
-        text[2 * i + 1] = digits[from[i] & 15];
-    }
-    text[2 * bytes.len] = '\0';
+    *encoding_hex(kv_bytes(bytes.data, bytes.len), text) = '\0';
     return text;
 }
 
