@@ -751,17 +751,30 @@ static inline struct kv_request kv_user_list(struct kv_view name)
     return kv_request_make(KV_OP_USER_LIST, name);
 }
 
-/* -> door, of the answering node */
-static inline struct kv_request kv_door(void)
+/* The authentication and TLS status of the answering node. -> door */
+static inline struct kv_request kv_auth_status(void)
 {
     return kv_request_make(KV_OP_DOOR, kv_nil());
 }
 
-/* The answering node asks all others, for 300 ms at most; with no_forward none.
+/* Another name for kv_auth_status(). */
+static inline struct kv_request kv_door(void)
+{
+    return kv_auth_status();
+}
+
+/* Diagnostics of all nodes. The answering node waits up to 300 ms for the others; with
+ * no_forward it reports only its own.
  * -> value: the report, as MessagePack (docs/protocol.md) */
-static inline struct kv_request kv_facts(void)
+static inline struct kv_request kv_diagnostics(void)
 {
     return kv_request_make(KV_OP_FACTS, kv_nil());
+}
+
+/* Another name for kv_diagnostics(). */
+static inline struct kv_request kv_facts(void)
+{
+    return kv_diagnostics();
 }
 
 /* -> cluster with groups' leaders, terms and positions */

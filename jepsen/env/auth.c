@@ -111,7 +111,7 @@ static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev,
     for (;;) {
         for (uint32_t i = 1; i <= c->nodes; i++) {
             const struct kv_result *r =
-                (mask & ~done & CLUSTER_BIT(i)) != 0 ? ask(c, i, kv_door()) : NULL;
+                (mask & ~done & CLUSTER_BIT(i)) != 0 ? ask(c, i, kv_auth_status()) : NULL;
 
             if (r != NULL && r->door->users_rev >= rev &&
                 (!fresh || r->door->until_ms == c->auth.until_ms[i])) {

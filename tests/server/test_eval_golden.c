@@ -275,7 +275,7 @@ static void chapter(void **state)
     {                                        \
 #name, chapter, NULL, NULL, (char[]) \
         {                                    \
-            "run/" file                      \
+            "eval/" file                     \
         }                                    \
     }
 

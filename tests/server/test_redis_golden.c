@@ -434,8 +434,8 @@ static void chapter(void **state)
     struct reader x = {0};
     void *net = NULL;
 
-    (void)(strncmp(name, "door/", 5) != 0 ? setup(&net)
-           : book_is(name, "door/moving") ? setup_moving(&net)
+    (void)(strncmp(name, "auth/", 5) != 0 ? setup(&net)
+           : book_is(name, "auth/moving") ? setup_moving(&net)
                                           : setup_locked(&net));
     x.net = net;
     book_read(name, step, &x);
@@ -456,8 +456,8 @@ REDIS_TESTS_MAIN(CHAPTER(a_client_tells_of_itself, "redis/client"),
                  CHAPTER(transactions_and_scripts_keep_to_a_slot, "redis/units"),
                  CHAPTER(subscribers_hear_what_they_have_named, "redis/channels"),
                  CHAPTER(walks_keep_to_their_keys, "redis/walks"),
-                 CHAPTER(principals_come_and_are_shown_out, "door/guests"),
-                 CHAPTER(refusals_say_what_is_lacking, "door/rights"),
-                 CHAPTER(redis_clients_are_judged_and_noted, "door/redis"),
-                 CHAPTER(requests_and_changes_of_users_are_noted, "door/audit"),
-                 CHAPTER(a_moving_auth_names_its_strangers, "door/moving"))
+                 CHAPTER(principals_come_and_are_shown_out, "auth/principals"),
+                 CHAPTER(refusals_say_what_is_lacking, "auth/permissions"),
+                 CHAPTER(redis_clients_are_judged_and_noted, "auth/redis"),
+                 CHAPTER(requests_and_changes_of_users_are_noted, "auth/audit"),
+                 CHAPTER(a_moving_auth_names_its_strangers, "auth/moving"))

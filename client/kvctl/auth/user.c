@@ -251,7 +251,7 @@ static int login_find(struct change *c)
                    access(ctl_text(ctl, "%s/ca.crt", ctl->tls_dir), F_OK) == 0);
     const struct kv_result *r;
     const char *ca = "";
-    int status = ctl_call(ctl, kv_door(), &r);
+    int status = ctl_call(ctl, kv_auth_status(), &r);
 
     if (status != CTL_OK) {
         return status;

@@ -192,7 +192,7 @@ static int users_take(struct backup *b, bool writes)
     const struct kv_result *r;
     struct user_item item;
     struct kv_bytes table;
-    int status = backup_ask(b, kv_door(), KV_ERR_BAD_REQUEST, &r);
+    int status = backup_ask(b, kv_auth_status(), KV_ERR_BAD_REQUEST, &r);
     bool has_users, is_whole = true;
 
     if (status != CTL_OK) {

@@ -16,7 +16,7 @@ enum {
 /* The result is the caller's to free; NULL: there is no memory. */
 static const struct kv_result *ask(const struct node_view *v, bool is_alone)
 {
-    struct kv_request request = kv_facts();
+    struct kv_request request = kv_diagnostics();
     const struct kv_result *r;
     struct kv_options options;
     struct kv_client *client;

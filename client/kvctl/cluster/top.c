@@ -184,7 +184,7 @@ static void ask(struct top *t)
             return;
         }
     }
-    t->is_asking = kv_start(t->client, kv_facts(), on_diag, t) == 0;
+    t->is_asking = kv_start(t->client, kv_diagnostics(), on_diag, t) == 0;
     while (t->is_asking && !t->quits) {
         turn(t, KEYS_MS);
     }

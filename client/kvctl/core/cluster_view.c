@@ -163,7 +163,7 @@ static void auth_sim_ask(struct node_view *views, size_t count)
     for (size_t i = 0; i < count; i++) {
         struct node_view *v = &views[i];
 
-        if (v->is_up && kv_start(v->client, kv_door(), on_node_auth, v) != 0) {
+        if (v->is_up && kv_start(v->client, kv_auth_status(), on_node_auth, v) != 0) {
             kv_close(v->client, NULL, NULL);
         }
     }
