@@ -1,0 +1,70 @@
+#!/bin/bash
+# tests/e2e/061_public_names.sh - every name in tests/data/public_names.txt still exists.
+. "$(dirname "$0")/lib.sh"
+plan 11
+
+# missing KIND COMMAND...: prints the released names of KIND that COMMAND does not print.
+missing() {
+  local kind=$1
+  shift
+  sed -n "s/^$kind //p" tests/data/public_names.txt | tr ' ' '\n' > "$work/names"
+  [ -s "$work/names" ] || echo "no names of the kind $kind"
+  "$@" | grep -oE '[[:alnum:]_./-]+' | grep -vxFf - "$work/names"
+}
+
+# Seven parameters are too many for every method, so no request is carried out.
+methods() {
+  PYTHONPATH=$e2e "$python" - "$(client_port 1)" "$work/names" << 'END'
+import sys, rpc
+for method in open(sys.argv[2]).read().split():
+    try:
+        rpc.Conn(int(sys.argv[1])).call(method, *[None] * 7)
+    except rpc.RpcError as error:
+        if "unknown method" not in str(error):
+            print(method)
+END
+}
+
+redis_commands() {
+  "$python" - "$(client_port 1)" "$work/names" << 'END'
+import socket, sys
+for name in open(sys.argv[2], "rb").read().split():
+    with socket.create_connection(("127.0.0.1", int(sys.argv[1])), timeout=60) as conn:
+        conn.sendall(name + b"\r\n")
+        if b"unknown command" not in conn.makefile("rb").readline():
+            print(name.decode())
+END
+}
+
+commands() {
+  local name
+  while read -r name; do
+    "$BIN/kvctl" help "$name" > /dev/null 2>&1 && echo "$name"
+  done < "$work/names"
+}
+
+routes() {
+  local path
+  while read -r path; do
+    curl -sS -o /dev/null -w '%{http_code}' -H 'Accept: text/html' "http://127.0.0.1:$(http_port 1)$path" |
+      grep -qx '200\|400' && echo "$path"
+  done < "$work/names"
+}
+
+# tests/server/test_metrics.c compares this list with the metrics that a node reports.
+metrics() { sed 's/^/kvd_/' tests/server/metrics.txt; }
+options() { "$BIN/kvctl" help && "$BIN/kvctl" completion bash; }
+targets() { make -qpRr help 2> /dev/null | sed -n 's/^\([a-z0-9-]*\):.*/\1/p'; }
+
+ok "a node starts" up 1
+is "kv.h declares its names" "" missing header cc -E -dD -P client/kv.h
+is "libkv.so exports its symbols" "" missing symbol nm -D --defined-only "$BIN/libkv.so"
+is "the node knows the methods" "" missing method methods
+is "the node knows the Redis commands" "" missing redis redis_commands
+is "kvctl has its commands" "" missing command commands
+is "kvctl has its options" "" missing option options
+is "kvd has its settings" "" missing setting "$BIN/kvd" --help
+is "kvd has its metrics" "" missing metric metrics
+is "the HTTP port serves its paths" "" missing route routes
+is "make has its targets" "" missing target targets
+done_testing
