@@ -7,7 +7,7 @@ $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,client/kvctl/bench/hist.c) $(LIBTEST) 
 endef
 $(foreach b,$(BENCH_SRC),$(eval $(call bench_rule,$(b))))
 
-bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover and throughput (tests/bench)
+bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover time and throughput
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/run.sh
 
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
@@ -17,49 +17,49 @@ $(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c) $(LIBIO) $(LIBR
 	$(call link,$(LIBS_nghttp2) $(LIBS_uring))
 
 .PHONY: bench bench-tls bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
-bench-limits: $(O)/tests/bench/bench_limits ## what the machine can do: sync, LMDB commits, loopback echo (SECONDS=1 ROUNDS=5)
+bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB commit and loopback rates (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
-bench-versus: deps-bench all $(O)/kvrival ## kvd, etcd and redis in turn, same work (ROUNDS=5 SECONDS_EACH=5)
+bench-versus: deps-bench all $(O)/kvrival ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
-bench-redis: deps-bench all $(O)/kvrival ## kvd by RESP, kvd by MessagePack and redis in turn (ROUNDS=41 SECONDS_EACH=0.25)
+bench-redis: deps-bench all $(O)/kvrival ## compare kvd's Redis protocol with its native protocol and with Redis (ROUNDS=41 SECONDS_EACH=0.25)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 
 $(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/bench/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 bench-door: bench-tls
-bench-tls: all $(O)/kvstorm ## TLS and users on and off in turn; memory per idle connection (ROUNDS=15 SECONDS_EACH=1)
+bench-tls: all $(O)/kvstorm ## measure the cost of TLS and authentication (ROUNDS=15 SECONDS_EACH=1); also: bench-door
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/tls.sh
 
-bench-storm: all $(O)/kvstorm ## 4,096 clients log in at once while 64 write (ROUNDS=5 CLIENTS=4096)
+bench-storm: all $(O)/kvstorm ## measure a reconnect storm while 64 clients write (ROUNDS=5 CLIENTS=4096)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/storm.sh
 
 $(O)/kvcross: $(call obj,tests/bench/cross.c client/kvctl/bench/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
 .PHONY: bench-cross
-bench-cross: all $(O)/kvcross ## transactions over groups beside puts: latency, rate, a hot key (ROUNDS=5 MS_EACH=1000)
+bench-cross: all $(O)/kvcross ## measure cross-group transactions: latency, throughput and a hot key (ROUNDS=5 MS_EACH=1000)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/cross.sh
 
-bench-failover: deps-bench all $(O)/kvrival ## longest time without a write when a leader goes, kvd and etcd (RUNS=10 HOW="kill pause stop")
+bench-failover: deps-bench all $(O)/kvrival ## measure the write outage after a leader fails, for kvd and etcd (RUNS=10 HOW="kill pause stop")
 	@BUILD='$(BUILD)' BIN='$(O)' SYSTEMS='kvd etcd' tests/bench/failover.sh '$(or $(RUNS),10)' $(or $(HOW),kill pause stop)
 
-bench-hour: all ## three nodes under full load for SECONDS=3600; fails at a spurious election
+bench-hour: all ## run three nodes at full load for SECONDS=3600; fails on a spurious election
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/hour.sh '$(or $(SECONDS),3600)'
 
-bench-stalls: all ## what writers notice of checkpoints, snapshots and restarts (ROUNDS=5 SECONDS_EACH=6)
+bench-stalls: all ## measure write latency during checkpoints, snapshots and restarts (ROUNDS=5 SECONDS_EACH=6)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/stalls.sh
 
-bench-replace: all ## how long until a lost disk is mended, idle and under load (KEYS=100000)
+bench-replace: all ## measure the time to replace a lost disk, idle and under load (KEYS=100000)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/replace.sh
 
-bench-backup: all ## puts during a backup, beside those before it
+bench-backup: all ## compare put throughput before and during a backup
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/backup.sh
 
-bench-growth: all ## puts and bytes written with more keys, groups, nodes (KEYS="100000 1000000 10000000" SVG=file)
+bench-growth: all ## measure throughput and write amplification with more keys, groups and nodes (KEYS="100000 1000000 10000000" SVG=file)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/growth.sh
 
-bench-profile: all ## where a request's microseconds go, over all nodes (SHAPES="put:64:1 ...")
+bench-profile: all ## profile the CPU time per request on all nodes (SHAPES="put:64:1 ...")
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/profile.sh $(SHAPES)

@@ -1,4 +1,4 @@
-# scripts/make/build.mk - the libraries and programs.
+# scripts/make/build.mk - libraries and programs.
 
 # ---- sources --------------------------------------------------------------------
 
@@ -54,7 +54,7 @@ LIBRARIES := $(PRODUCT) $(LIBCLIENT) $(LIBKV) $(LIBKV_SO) $(LIBJEPSEN)
 # ---- what to build --------------------------------------------------------------
 
 .PHONY: all server client
-all: $(LIBRARIES) $(PROGRAMS) ## build everything of MODE (release by default)
+all: $(LIBRARIES) $(PROGRAMS) ## build all programs and libraries (MODE=release by default)
 
 server: $(filter %/kvd,$(PROGRAMS)) ## build kvd
 

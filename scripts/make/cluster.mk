@@ -10,16 +10,16 @@ deps: ## install the Debian packages and tools for building and for all tests
 deps-build:
 	@scripts/deps.sh build
 
-deps-bench: ## what bench-versus compares with: etcd, redis, and nghttp2 to talk to etcd
+deps-bench: ## install etcd, Redis and nghttp2 for the comparisons
 	@BUILD='$(BUILD)' scripts/deps.sh test bench etcd
 
-up: ## start a cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; REPLICAS=N (default 3; 5 from five nodes on); SECURE=1: TLS, logins; LEAD=N: node N leads
+up: ## start or grow a local cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; REPLICAS=N (default 3; 5 with five or more nodes); SECURE=1 enables TLS and authentication; LEAD=N puts all leaders on node N
 	@scripts/deps.sh up
 	+@$(SUB) $(PARALLEL) server client
 	@$(CLUSTER) up
 
-down: ## stop the cluster, keep its data
+down: ## stop the local cluster and keep its data
 	@$(CLUSTER) down
 
-wipe: ## stop the cluster and delete its data
+wipe: ## stop the local cluster and delete its data
 	@$(CLUSTER) wipe

@@ -34,7 +34,7 @@ install: server client $(MADE) ## install programs, libkv, manual pages, complet
 	$(Q)$(call put,$(SHARED))
 	$(Q)[ -n '$(DESTDIR)' ] || [ "$$(id -u)" -ne 0 ] || ldconfig
 
-install-service: install ## the same, and systemd's units, the user kvd, /etc/kvd/kvd.conf
+install-service: install ## install, and add the systemd units, the user kvd and /etc/kvd/kvd.conf
 	$(Q)$(call put,$(SERVICE))
 	$(Q)sed -i -e 's|=/usr/bin/|=$(BINDIR)/|' -e 's|=/usr/lib/kvd/|=$(PREFIX)/lib/kvd/|' \
 	  -e 's|=PATH=/usr/bin:|=PATH=$(BINDIR):|' $(foreach f,$(SERVICE),$(call place,$(f)))
@@ -44,7 +44,7 @@ install-service: install ## the same, and systemd's units, the user kvd, /etc/kv
 	  { [ ! -d /run/systemd/system ] || systemctl daemon-reload; } && \
 	  echo 'Start it: systemctl enable --now kvd    After a new version: systemctl start kvd-restart'; }
 
-uninstall: ## remove what install and install-service put there, but for settings and data
+uninstall: ## remove the installed files, except the configuration and the data
 	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
 	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
 	$(Q)rmdir '$(DESTDIR)$(DATADIR)/kvd' '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
@@ -52,20 +52,20 @@ uninstall: ## remove what install and install-service put there, but for setting
 	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \
 	  '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
 
-dist: ## pack the sources: $(BUILD)/kvd-VERSION.tar.gz
+dist: ## create the source archive $(BUILD)/kvd-VERSION.tar.gz
 	@BUILD='$(BUILD)' scripts/package.sh dist '$(VERSION)'
 
 # The package's own make is not to hear of this one's variables.
-deb: ## Debian packages in $(BUILD)/deb: kvd, kvctl, libkv0, libkv-dev
+deb: ## build the Debian packages kvd, kvctl, libkv0 and libkv-dev in $(BUILD)/deb
 	@scripts/deps.sh deb
 	@env -i PATH="$$PATH" HOME="$$HOME" TMPDIR="$${TMPDIR:-/tmp}" BUILD='$(BUILD)' JOBS='$(JOBS)' \
 	  scripts/package.sh deb '$(VERSION)'
 
-deb-test: ## build them, then install, upgrade, remove and purge them in a fresh root
+deb-test: ## install, upgrade, remove and purge the Debian packages in an empty root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
 	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/e2e/deb.sh
 
-debian-test: ## README's commands in an empty Debian root (DEBIAN=13); FULL=1: also make test and make deb
+debian-test: ## run README's commands in an empty Debian root (DEBIAN=13); FULL=1 adds make test and make deb
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test
 	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n debian-$(or $(DEBIAN),13) -t 3600 -j 1 \
 	  $(foreach u,sudo $(if $(FULL),root),'tests/e2e/debian.sh $(or $(DEBIAN),13) $(u) $(if $(FULL),full,smoke)')

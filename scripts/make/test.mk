@@ -1,4 +1,4 @@
-# scripts/make/test.mk - test programs and the targets that run them.
+# scripts/make/test.mk - tests.
 
 # ---- tests: tests/<directory>/test_*.c, linked with what that directory may know ------
 
@@ -97,11 +97,11 @@ unit-programs: $(UNIT_BIN)
 unit: $(UNIT_BIN) ## run unit tests; T=directory or T=directory/file, C=case
 	@$(RUNG) -j $(JOBS_WAITING) -n $(call in_mode,unit) $(UNIT_BIN)
 
-scenario: $(SCENARIO_BIN) ## run the scenario files
+scenario: $(SCENARIO_BIN) ## run the Raft scenario files
 	@$(RUNG) -n $(call in_mode,scenario) $(SCENARIO_BIN)
 
 GOLDEN_BIN := $(filter %_golden %/test_kvctl_care,$(TEST_BIN))
-rewrite: $(SCENARIO_BIN) $(GOLDEN_BIN) ## rewrite the expected output in scenario files; explain each change
+rewrite: $(SCENARIO_BIN) $(GOLDEN_BIN) ## regenerate the expected output in the golden files
 	@for t in $^; do KV_REWRITE=1 $$t || exit 1; done; git diff --stat -- tests
 
 sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS with real stores
@@ -109,29 +109,29 @@ sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS wi
 	  scripts/sim.sh $(if $(filter release debug,$(MODE)),'env SIM_ARGS=--store=lmdb SIM_TIME=20s SIM_SEEDS=$(SIM_LMDB_SEEDS) scripts/sim.sh')
 
 .PHONY: asan tsan mutants mutants-quick mutants-unit mutate unreached
-asan: ## unit, scenario and short sim with AddressSanitizer and UBSan
+asan: ## run unit tests, scenarios and the simulator with AddressSanitizer and UBSan
 	+@rc=0; for g in unit scenario sim; do $(SUB) MODE=asan $$g || rc=1; done; exit $$rc
 
-tsan: ## unit tests that have threads, with ThreadSanitizer
+tsan: ## run the multithreaded unit tests with ThreadSanitizer
 	+@$(SUB) MODE=tsan unit
 
-mutants-unit: ## bugs planted by sed, one at a time: each must fail its unit test
+mutants-unit: ## plant each bug of tests/mutants.tsv and check that its unit test fails
 	@BUILD='$(BUILD)' $(RUNG) -n mutants-unit -j 1 scripts/mutants.sh
 
 MUTATE = BUILD='$(BUILD)' scripts/mutate.py --jobs '$(JOBS_WAITING)' $(if $(QUICK),--quick) $(if $(T),'$(T)')
-mutate: ## COUNT=40 small mistakes, one at a time: which ones do tests notice? (T= SEED= ONLY=number QUICK=1)
+mutate: ## run mutation testing with COUNT=40 random mutations (T= SEED= ONLY=number QUICK=1)
 	@$(MUTATE) $(if $(COUNT),--count '$(COUNT)') $(if $(SEED),--seed '$(SEED)') $(if $(ONLY),--only '$(ONLY)')
 
-unreached: ## the statements that no test reaches (T= QUICK=1)
+unreached: ## list the statements that no test reaches (T= QUICK=1)
 	@$(MUTATE) --unreached
 
 MUTANTS := $(O)/kvmutants
 MUTANTS_FOR := tests/sim/mutants.tsv $(O)/tests/raft/test_random
 MUTANTS_NEED := $(MUTANTS) $(O)/kvsim $(O)/tests/raft/test_random $(O)/tests/raft/test_paper
 ifeq ($(MODE),mutants)
-mutants: $(MUTANTS_NEED) ## real systems' bugs, built in: seeds until a simulator notices each
+mutants: $(MUTANTS_NEED) ## check that the simulators detect each planted bug (tests/sim/MUTANTS.md)
 	@$(MUTANTS) --runs $(MUTANT_RUNS) --seeds $(MUTANT_SEEDS) $(if $(T),--bug $(T)) $(MUTANTS_FOR)
-mutants-quick: $(MUTANTS_NEED) ## the same, each killed once; failures repeat and shrink
+mutants-quick: $(MUTANTS_NEED) ## detect each planted bug once, and check that failures reproduce and shrink
 	@$(RUNG) -n mutants -t 3600 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_FOR)' \
 	  'tests/sim/failure.sh $(O)/kvsim B10 B43 K24'
 else
@@ -161,7 +161,7 @@ endif
 E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
 E2E_LONG := tests/e2e/010_% tests/e2e/150_%
 .PHONY: e2e released canary-check
-e2e: all ## real processes on loopback: tests/e2e/[0-9]*.sh (T='020 03' picks by number)
+e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number)
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -j $(JOBS_E2E) \
 	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) \
 	  $(filter $(E2E_LONG),$(E2E_SRC)) $(filter-out $(E2E_LONG),$(E2E_SRC))
@@ -179,17 +179,17 @@ partition-test: ## build kvjepsen and run a one-minute partition test on five no
 	$(O)/kvjepsen --workload register --nemesis partition --time 60 --rate-min 20 --no-progress
 
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
-jepsen: all ## partition tests on real processes: a matrix of short cells (T=name picks)
+jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)
 	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) \
 	  $(foreach c,$(shell scripts/jepsen.sh names '$(T)'),'scripts/jepsen.sh cells ^$(c)$$')
 
-jepsen-long: all ## the same as a swarm for HOURS=1, seeds printed
+jepsen-long: all ## run random combinations of faults for HOURS=1
 	@BIN='$(O)' scripts/jepsen.sh long '$(HOURS)'
 
-jepsen-panic: all ## nodes of a debug build end at failpoints while clients work
+jepsen-panic: all ## crash the nodes of a debug build at failpoints while clients run
 	+@$(SUB) MODE=debug server
 	@BIN='$(O)' KVD='$(BUILD)/debug/kvd' scripts/jepsen.sh panics '$(T)'
 
-jepsen-bugs: all ## planted bugs that kvjepsen has to find; T=K03 picks
+jepsen-bugs: all ## check that kvjepsen detects planted bugs (T=K03 selects one)
 	+@$(SUB) MODE=mutants server
 	@BIN='$(O)' KVD='$(BUILD)/mutants/kvd' scripts/jepsen-bugs.sh $(T)
