@@ -12,7 +12,8 @@
 # one copy, so that each test is run once without a bug.
 #
 # Env: BUILD (build): its debug objects are copied, so that little is built again.
-#      MUTANTS_SINCE, a commit: only bugs whose file or test changed after it.
+#      MUTANTS_SINCE, a commit: only new bugs, bugs that no longer apply, and bugs whose
+#      file or test changed after that commit (scripts/changed.py).
 set -u
 list=tests/mutants.tsv
 work=$(mktemp -d)
@@ -27,14 +28,14 @@ trap finish EXIT
 trap 'exit 143' TERM INT HUP
 
 mapfile -t rows < <(grep -v '^#' "$list" | awk -F'\t' -v want=" $* " 'NF >= 4 && (want == "  " || index(want, " " $1 " "))')
-if [ -n "${MUTANTS_SINCE:-}" ] && changes=$(git diff --name-only "$MUTANTS_SINCE" 2> /dev/null); then
-  new_rows=$(git diff "$MUTANTS_SINCE" -- "$list" | sed -n 's/^+//p')
+if [ -n "${MUTANTS_SINCE:-}" ] && changes=$(scripts/changed.py "$MUTANTS_SINCE"); then
+  old_names=$(git show "$MUTANTS_SINCE:$list" | cut -f 1)
   mapfile -t rows < <(for row in "${rows[@]}"; do
-    IFS=$'\t' read -r _ file _ test _ <<< "$row"
+    IFS=$'\t' read -r name file expression test _ <<< "$row"
     test=${test#scenario } stem=${test##*/}
     # A test is a directory (raft) or one file in it (server/watch, server/test_watch).
     if grep -qE "^($file$|tests/(scenarios/)?$test/|tests/${test%/*}/test_${stem#test_}\.c$)" <<< "$changes" ||
-      grep -qxF -e "$row" <<< "$new_rows"; then
+      ! grep -qxF -e "$name" <<< "$old_names" || sed -E "$expression" "$file" | cmp -s - "$file"; then
       echo "$row"
     fi
   done)

@@ -4,7 +4,7 @@
 # .shellcheckrc and .clang-tidy say which checks are on. Headers are seen through the
 # C files that include them.
 # Env: LINT_FLAGS, the compiler's flags, quoted for a shell; TIDY_ROOT (.), the tree;
-#      LINT_SINCE, a commit: only C files that changed since then, where git knows it.
+#      LINT_SINCE, a commit: only the C files that scripts/changed.py prints for it.
 set -u
 cd "${TIDY_ROOT:-.}" || exit 1
 failed=0
@@ -25,11 +25,9 @@ lint() {
 
 # rival_etcd.c wants a library that only `make bench-versus` needs.
 c_files() {
-  if [ -n "${LINT_SINCE:-}" ] && git rev-parse -q --verify "$LINT_SINCE^{commit}" > /dev/null; then
-    git diff --name-only --diff-filter=d "$LINT_SINCE" -- '*.c'
-  else
+  if [ -z "${LINT_SINCE:-}" ] || ! scripts/changed.py "$LINT_SINCE"; then
     find common raft rpc storage server client jepsen tests -name '*.c'
-  fi | grep -v '/rival_etcd\.c$'
+  fi | grep '\.c$' | grep -v '/rival_etcd\.c$'
 }
 
 echo "1..2"

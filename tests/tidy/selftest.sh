@@ -76,7 +76,7 @@ plant_call() {
     TIDY_ROOT=$work/calls BIN=$work/calls "$here/tidy.sh" layers
 }
 
-echo "1..67"
+echo "1..68"
 fresh
 touch "$work/tree/raft/README.md" "$work/tree/tests/README.md"
 plant includes raft/zz.c '#include "storage/store.h"\n' 'may not include' 'the core looks up to storage'
@@ -159,6 +159,17 @@ say $? "readmes: a test folder that tests/README.md does not list"
 "$tree/scripts/mistakes.py" > "$work/out"
 say $? "mutate: the mistakes that it makes in a little text$(sed 's/^/; /' "$work/out" | tr -d '\n')"
 
+mkdir "$work/git"
+(
+  cd "$work/git" && git init -q || exit
+  echo 'int f(int a, int b) { return g("x", a) + b; }' | tee renamed.c swapped.c number.c > type.c
+  git add . && git -c user.name=test -c user.email=test@example.org commit -q -m first
+  echo 'int h(int c, int b) { /* A comment. */ return g("y" "z", c) + b; }' > renamed.c
+  sed -i 's/a) + b/b) + a/' swapped.c && sed -i 's/+ b/+ 1/' number.c && sed -i 's/int/char/g' type.c
+  [ "$("$tree/scripts/changed.py" HEAD | xargs)" = "number.c swapped.c type.c" ]
+)
+say $? "changed.py: prints changed code, but not changed names, strings or comments"
+
 # lint says what it finds on a line of its own, and then `not ok`.
 rm -rf "$work/tree"
 mkdir -p "$work/tree/raft" "$work/tree/scripts"
@@ -171,5 +182,5 @@ grep -q '^scripts/zz.sh:2:.*SC2086' "$work/out" && grep -q '^not ok 1' "$work/ou
 say $? "lint: a word that is not quoted"
 grep -q 'raft/zz.c:6:.*NullDereference' "$work/out" && grep -q '^not ok 2' "$work/out"
 say $? "lint: a null pointer that is read"
-[ $n -eq 67 ] || echo "# planned 67, did $n"
+[ $n -eq 68 ] || echo "# planned 68, did $n"
 exit $failed
