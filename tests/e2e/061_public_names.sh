@@ -43,6 +43,14 @@ commands() {
   done < "$work/names"
 }
 
+options() {
+  local option
+  "$BIN/kvctl" completion bash
+  for option in --help --version; do
+    "$BIN/kvctl" $option > /dev/null && echo $option
+  done
+}
+
 routes() {
   local path
   while read -r path; do
@@ -53,7 +61,6 @@ routes() {
 
 # tests/server/test_metrics.c compares this list with the metrics that a node reports.
 metrics() { sed 's/^/kvd_/' tests/server/metrics.txt; }
-options() { "$BIN/kvctl" help && "$BIN/kvctl" completion bash; }
 targets() { make -qpRr help 2> /dev/null | sed -n 's/^\([a-z0-9-]*\):.*/\1/p'; }
 
 ok "a node starts" up 1
