@@ -1,17 +1,19 @@
 /* client/kvctl/args.c - the command line: commands, options before or behind them,
  * and "did you mean". */
-#include "client/kvctl/core/ctl.h"
-
-#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 #include <unistd.h>
 
+#include "client/kvctl/auth/commands.h"
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/secret.h"
 #include "client/kvctl/help.h"
+#include "client/kvctl/kvctl.h"
 #include "common/util/address.h"
-#include "rpc/limits.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
 
@@ -38,11 +40,6 @@ static const struct option_row {
 static const ctl_bits options_global =
     CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(HELP) |
     CTL_BIT(VERSION) | CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
-
-const char *ctl_option_name(enum ctl_option option)
-{
-    return option_rows[option].name;
-}
 
 /* ---- did you mean ---- */
 
@@ -199,13 +196,6 @@ static int unknown_option(const char *name, size_t len)
 
 /* ---- values of options ---- */
 
-uint32_t ctl_time_parse(const char *text)
-{
-    uint64_t ms = 0;
-
-    return parse_time(text, 1000, &ms) && ms <= KV_TTL_MS_MAX ? (uint32_t)ms : 0;
-}
-
 static int format_parse(struct ctl *ctl, const char *text, const char *from)
 {
     if (strcasecmp(text, "simple") == 0) {
@@ -219,23 +209,6 @@ static int format_parse(struct ctl *ctl, const char *text, const char *from)
                         text);
     }
     return CTL_OK;
-}
-
-bool ctl_number_parse(const char *text, uint64_t most, uint64_t *out)
-{
-    unsigned long long value;
-    char *end = NULL;
-
-    if (text[0] < '0' || text[0] > '9') {
-        return false;
-    }
-    errno = 0;
-    value = strtoull(text, &end, 10);
-    if (errno != 0 || *end != '\0' || value > most) {
-        return false;
-    }
-    *out = value;
-    return true;
 }
 
 static int numbers_check(struct ctl *ctl)
@@ -395,35 +368,6 @@ static int command_check(struct ctl *ctl)
                         command->words);
     }
     return CTL_OK;
-}
-
-int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count)
-{
-    const char *command = ctl->command->name;
-    const char *names = "";
-    size_t i = 0;
-
-    for (; i < count && strcmp(ctl->words[0], words[i].name) != 0; i++) {
-        names = ctl_text(ctl, "%s%s%s", names, i > 0 ? ", " : "", words[i].name);
-    }
-    if (i == count) {
-        return ctl_fail(CTL_USAGE, "%s has no command \"%s\"; it has: %s", command,
-                        ctl->words[0], names);
-    }
-    for (uint32_t o = 0; o < CTL_OPTIONS_COUNT; o++) {
-        if (((ctl->given & ctl->command->options & ~words[i].options) >> o & 1) != 0) {
-            return ctl_fail(CTL_USAGE, "%s %s has no option --%s; see: kvctl help %s",
-                            command, words[i].name, option_rows[o].name, command);
-        }
-    }
-    if (ctl->words_count < words[i].words_min ||
-        ctl->words_count > words[i].words_max) {
-        return ctl_fail(CTL_USAGE, "%s; usage: kvctl %s %s",
-                        ctl->words_count < words[i].words_min ? "an argument is missing"
-                                                              : "too many arguments",
-                        command, words[i].usage);
-    }
-    return words[i].run(ctl);
 }
 
 int ctl_args_parse(struct ctl *ctl, int argc, char **argv)

@@ -1,8 +1,13 @@
 /* client/kvctl/commands.c - each command with its words, options and help. */
-#include "client/kvctl/auth/audit.h"
-#include "client/kvctl/core/ctl.h"
-#include "client/kvctl/coord/locks.h"
-#include "client/kvctl/coord/service.h"
+#include "client/kvctl/auth/commands.h"
+#include "client/kvctl/backup/commands.h"
+#include "client/kvctl/bench/commands.h"
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/demo/commands.h"
+#include "client/kvctl/help.h"
+#include "client/kvctl/kv/commands.h"
+#include "client/kvctl/kvctl.h"
 
 #define OPTIONS_WRITE                                                  \
     (CTL_BIT(W) | CTL_BIT(TOKEN) | CTL_BIT(IDEM) | CTL_BIT(IDEM_TTL) | \

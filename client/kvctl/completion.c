@@ -6,7 +6,9 @@
  */
 #include <stdio.h>
 
+#include "client/kvctl/core/out.h"
 #include "client/kvctl/help.h"
+#include "client/kvctl/kvctl.h"
 
 #define SMALL "abcdefghijklmnopqrstuvwxyz"
 

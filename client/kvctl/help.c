@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/kvctl.h"
 #include "common/util/suggest.h"
 
 enum {

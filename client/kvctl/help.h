@@ -39,6 +39,11 @@ enum {
  * unused ones NULL. Returns NULL if the word is not a topic. */
 const char *const *help_topic_find(const char *word);
 
+int ctl_help(struct ctl *ctl);
+int ctl_version(struct ctl *ctl);
+int ctl_completion(struct ctl *ctl);
+void ctl_help_print(const struct ctl_command *command);
+
 /* man.c: kvctl(1). */
 void help_man_print(void);
 

@@ -1,5 +1,5 @@
 /* client/kvctl/main.c - kvctl's main(), and nothing else: tests link the rest. */
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/kvctl.h"
 
 int main(int argc, char **argv)
 {

@@ -1,5 +1,6 @@
 /* client/kvctl/man.c - kvctl(1), from the tables of commands and options. */
 #include "client/kvctl/help.h"
+#include "client/kvctl/kvctl.h"
 #include "common/util/roff.h"
 
 static const struct roff_row variables[] = {

@@ -1,12 +1,14 @@
 /* client/kvctl/run.c - one run of kvctl: arguments in, one command, an exit status. */
-#include "client/kvctl/core/ctl.h"
-
 #include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
+#include "client/kvctl/core/token.h"
+#include "client/kvctl/kvctl.h"
 #include "common/util/parse.h"
 
 /* Closed standard streams: their numbers must not go to sockets. What is opened in

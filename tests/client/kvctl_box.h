@@ -19,7 +19,8 @@
 
 #include <jansson.h>
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/kvctl.h"
 #include "common/base/arena.h"
 #include "tests/client/probe.h"
 

@@ -24,6 +24,7 @@
 #include <sys/syscall.h>
 
 #include "client/kvctl/core/context.h"
+#include "client/kvctl/core/loop.h"
 #include "common/tls/make.h"
 
 #define DESK_BEGIN_MS UINT64_C(1900000000000) /* 2030-03-17 17:46:40 */

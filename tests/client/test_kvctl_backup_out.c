@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "client/kvctl/backup/backup_out.h"
+#include "client/kvctl/core/out.h"
 
 enum {
     WORDS = 100 * 1000,

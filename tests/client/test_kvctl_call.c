@@ -4,6 +4,7 @@
 
 #include <sys/mman.h>
 
+#include "client/kvctl/core/call.h"
 #include "common/base/arena.h"
 #include "rpc/event.h"
 

@@ -5,6 +5,7 @@
 #include <ftw.h>
 #include <netinet/in.h>
 
+#include "client/kvctl/core/secret.h"
 #include "common/tls/make.h"
 
 static int one_remove(const char *path, const struct stat *s, int kind, struct FTW *at)

@@ -2,6 +2,8 @@
  * and what it hands on to commands. Nothing is asked. */
 #include "tests/client/kvctl_desk.h"
 
+#include "client/kvctl/core/endpoints.h"
+
 static int choice_print(struct ctl *ctl, int status)
 {
     const char *variables[2];

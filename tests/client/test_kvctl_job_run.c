@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "client/kvctl/coord/job.h"
+#include "client/kvctl/core/loop.h"
 #include "rpc/pack.h"
 
 enum {

@@ -2,6 +2,8 @@
  * and ends. */
 #include "tests/client/kvctl_nodes.h"
 
+#include "client/kvctl/core/call.h"
+
 static struct local_options options;
 static struct local local;
 static bool has_loop;

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/core/local.h"
+#include "client/kvctl/core/out.h"
 
 static struct ctl ctl;
 static char parent[64];

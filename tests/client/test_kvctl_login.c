@@ -2,6 +2,8 @@
  * and keep; secrets from files; where contexts are. */
 #include "tests/client/kvctl_desk.h"
 
+#include "client/kvctl/core/secret.h"
+
 static char auth_dir[300];
 
 static void auth_lock(struct box *box)

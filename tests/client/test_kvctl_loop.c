@@ -1,6 +1,9 @@
 /* tests/client/test_kvctl_loop.c - turns, signals, and calls that a signal ends. */
 #include "tests/client/kvctl_box.h"
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
+
 enum {
     LONG_MS = 3600 * 1000,
 };

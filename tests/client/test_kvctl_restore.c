@@ -3,6 +3,8 @@
 #include "tests/client/kvctl_box.h"
 
 #include "client/kvctl/backup/restore.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
 #include "rpc/reply.h"
 
 enum {

@@ -4,6 +4,8 @@
  * goes on from has one byte more. */
 #include "tests/client/kvctl_box.h"
 
+#include "client/kvctl/core/scan.h"
+
 enum {
     KEYS = 6,
     KEY_BYTES = 480,

@@ -2,6 +2,8 @@
  * certificates. */
 #include "tests/client/kvctl_desk.h"
 
+#include "client/kvctl/cluster/status_auth.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
 #include "rpc/pack.h"
 

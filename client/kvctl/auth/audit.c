@@ -4,15 +4,16 @@
  * The seals are fetched before the lines are read: what a running node has sealed by
  * then is in its files.
  */
-#include "client/kvctl/auth/audit.h"
-
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "rpc/admin/audit_check.h"
+#include "client/kvctl/auth/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/out.h"
 #include "common/tls/secret.h"
+#include "rpc/admin/audit_check.h"
 
 enum {
     READ_BYTES = 64 * 1024,

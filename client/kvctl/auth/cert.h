@@ -12,6 +12,7 @@
 #define KV_CLIENT_KVCTL_AUTH_CERT_H
 
 #include "client/kvctl/core/context.h"
+#include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
 
 #define NAME_RULE "1 to 64 of a-z 0-9 . _ @ -"

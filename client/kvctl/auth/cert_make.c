@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/auth/cert.h"
+#include "client/kvctl/auth/commands.h"
 #include "common/util/parse.h"
 
 enum {

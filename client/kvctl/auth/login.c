@@ -1,105 +1,21 @@
-/* client/kvctl/auth/login.c - secrets from terminal and files; `login` and
- * `context`. */
+/* client/kvctl/auth/login.c - the commands `login` and `context`. */
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
-#include <termios.h>
 #include <unistd.h>
 
-#include "client/kvctl/core/context.h"
+#include "client/kvctl/auth/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
-#include "common/util/address.h"
-#include "common/util/parse.h"
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/secret.h"
 #include "common/tls/make.h"
-#include "common/tls/secret.h"
+#include "common/util/address.h"
 
 enum {
     USUAL_PORT = 7410,
 };
-
-/* ---- secrets ---- */
-
-static int argument_refuse(void)
-{
-    return ctl_fail(CTL_USAGE,
-                    "a secret on the command line can be read by everybody on "
-                    "this machine; use kvctl login, or KVCTL_ENDPOINTS");
-}
-
-/* By its looks, so that it holds for a URL that is wrong in other ways, too. */
-int ctl_secret_refuse(const char *word)
-{
-    const char *scheme = word == NULL ? NULL : strstr(word, "://");
-    const char *rest = scheme != NULL ? scheme + 3 : word;
-    const char *colon = rest == NULL ? NULL : strchr(rest, ':');
-    const char *query = rest == NULL ? NULL : strstr(rest, "?ca=");
-    const char *at = colon == NULL ? NULL : strchr(colon, '@');
-
-    return at != NULL && (query == NULL || at < query) ? argument_refuse() : CTL_OK;
-}
-
-/* Blanks may be part of a password; around a secret that was made they come from the
- * mouse. Wipes `text`. */
-static int secret_keep(char *text, const char *from, char *out)
-{
-    struct kv_bytes bare = parse_bare(kv_bytes_str(text));
-    struct kv_bytes secret = secret_is_made(bare) ? bare : kv_bytes_str(text);
-    const char *wrong = secret.len == 0                      ? "is empty"
-                        : secret.len > USER_SECRET_BYTES_MAX ? "has more than 256 bytes"
-                        : memchr(secret.data, '\n', secret.len)
-                            ? "has more than one line"
-                            : NULL;
-
-    if (wrong == NULL) {
-        memcpy(out, secret.data, secret.len);
-        out[secret.len] = '\0';
-    }
-    secret_wipe(text, strlen(text));
-    return wrong == NULL
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE, "%s %s; it must be the secret alone", from, wrong);
-}
-
-int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
-{
-    char *text = file_text(ctl, path);
-    const char *from = strcmp(path, "-") == 0 ? "stdin" : path;
-
-    if (text == NULL) {
-        return secret_is_made(kv_bytes_str(path)) &&
-                       strlen(path) == SECRET_TEXT_BYTES - 1
-                   ? argument_refuse()
-                   : ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from,
-                              strerror(errno));
-    }
-    return secret_keep(text, from, out);
-}
-
-/* Ctrl-C ends the line like Enter, so that the terminal gets its echo back. */
-int ctl_secret_ask(const char *prompt, char *out)
-{
-    char line[4096] = "";
-    struct termios before, quiet;
-    ssize_t len;
-
-    if (tcgetattr(STDIN_FILENO, &before) != 0) {
-        return ctl_fail(CTL_DATA, "cannot ask at the terminal: %s", strerror(errno));
-    }
-    quiet = before;
-    quiet.c_lflag = (quiet.c_lflag | ICANON) & ~(tcflag_t)(ECHO | ISIG);
-    quiet.c_cc[VEOL] = before.c_cc[VINTR];
-    (void)tcsetattr(STDIN_FILENO, TCSANOW, &quiet);
-    (void)fputs(prompt, stderr);
-    len = read(STDIN_FILENO, line, sizeof line - 1);
-    (void)tcsetattr(STDIN_FILENO, TCSANOW, &before);
-    (void)fputc('\n', stderr);
-    if (len > 0 && (cc_t)line[len - 1] == before.c_cc[VINTR]) {
-        (void)raise(SIGINT);
-        secret_wipe(line, sizeof line);
-    }
-    line[strcspn(line, "\r\n")] = '\0';
-    return secret_keep(line, "what was typed", out);
-}
 
 /* ---- login ---- */
 

@@ -10,7 +10,7 @@
 #ifndef KV_CLIENT_KVCTL_AUTH_PERMISSIONS_H
 #define KV_CLIENT_KVCTL_AUTH_PERMISSIONS_H
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/out.h"
 #include "rpc/user.h"
 
 /* One word. Without actions the prefix is the name behind like:. */

@@ -14,6 +14,7 @@
 
 #include "client/kvctl/auth/cert.h"
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/endpoints.h"
 #include "common/util/parse.h"
 
 #define NEXT_KEY "ca-next.key"

@@ -6,9 +6,13 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "common/util/parse.h"
+#include "client/kvctl/auth/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/secret.h"
 #include "common/tls/make.h"
 #include "common/tls/secret.h"
+#include "common/util/parse.h"
 
 enum {
     SECRET_DAYS_MAX = 100 * 365,

@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "client/kvctl/auth/user.h"
+#include "client/kvctl/core/call.h"
 
 enum {
     NS_PER_MS = 1000 * 1000,

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/auth/user.h"
+#include "client/kvctl/core/call.h"
 
 /* ---- reading ---- */
 

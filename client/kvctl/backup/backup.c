@@ -7,7 +7,10 @@
 #include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
+#include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/notes.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
 
 enum {
     KEEP_MAX = 1000 * 1000,

@@ -3,6 +3,8 @@
 #include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
 
 enum {
     ASK_PAUSE_PAGES = 6, /* A pause lasts as long as so many pages. */

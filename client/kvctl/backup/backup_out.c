@@ -16,6 +16,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kvctl/core/out.h"
+
 enum {
     THIN_FILES_MAX = 1024 * 1024,
     OUT_SYNC_BYTES = 8 * 1024 * 1024, /* A node may share the disk: no great heap. */

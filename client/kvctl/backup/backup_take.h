@@ -11,6 +11,8 @@
 #include "client/kvctl/backup/backup_file.h"
 #include "client/kvctl/backup/backup_merge.h"
 #include "client/kvctl/backup/backup_out.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
 
 enum {
     BACKUP_RESTART = -1, /* In place of a status: the try was in vain. */

@@ -8,9 +8,13 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/core/local.h"
+#include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/notes.h"
 #include "client/kvctl/backup/restore.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/local.h"
+#include "client/kvctl/core/loop.h"
 
 enum {
     DRILL_TIMEOUT_MS = 60 * 1000, /* Of each call to that node. */

@@ -12,8 +12,12 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/import.h"
 #include "client/kvctl/backup/restore.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/loop.h"
 #include "common/util/parse.h"
 
 enum {

@@ -9,7 +9,7 @@
 #ifndef KV_CLIENT_KVCTL_BACKUP_IMPORT_H
 #define KV_CLIENT_KVCTL_BACKUP_IMPORT_H
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/out.h"
 
 /* ---- import_encoding.c ---- */
 

@@ -5,6 +5,10 @@
  * as they are. */
 #include "client/kvctl/backup/restore.h"
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/loop.h"
+
 struct mending {
     struct source source;
     struct putter putter;

@@ -15,7 +15,11 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/backup/commands.h"
+#include "client/kvctl/core/level.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
 #include "client/kvctl/core/ttl.h"
 #include "common/base/step_size.h"
 

@@ -4,7 +4,10 @@
 #include <stdlib.h>
 #include <uv.h>
 
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
 
 enum {
     LOOK_AGAIN_MS = 20,

@@ -10,8 +10,11 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/notes.h"
 #include "client/kvctl/backup/restore.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
 #include "rpc/feature_level.h"
 
 enum {

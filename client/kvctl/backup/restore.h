@@ -11,7 +11,8 @@
 #define KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 
 #include "client/kvctl/backup/backup_file.h"
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
 
 /* ---- restore_later.c: which line of a key is its last; pure ---- */
 

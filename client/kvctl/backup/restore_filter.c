@@ -5,6 +5,8 @@
  * another id. Bits go only where the backup's head stands: a filter that lives on is
  * left alone. */
 #include "client/kvctl/backup/restore.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
 #include "common/base/hash.h"
 
 #define FILTER_MAGIC          \

@@ -7,6 +7,8 @@
 #include <uv.h>
 
 #include "client/kvctl/backup/restore.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
 #include "common/base/hash.h"
 
 enum {

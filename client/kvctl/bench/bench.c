@@ -1,11 +1,13 @@
 /* client/kvctl/bench/bench.c - kvctl bench: options in, load_run(), numbers out. */
-#include "client/kvctl/core/ctl.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/bench/commands.h"
 #include "client/kvctl/bench/load.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
 #include "common/util/parse.h"
 

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/call.h"
 #include "common/util/text.h"
 
 enum {

@@ -6,6 +6,7 @@
 #define KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/out.h"
 #include "rpc/admin/health.h"
 
 /* Asks one of the nodes that are up for the report, and those that it has not heard for

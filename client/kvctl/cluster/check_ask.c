@@ -6,6 +6,7 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/check.h"
+#include "client/kvctl/core/endpoints.h"
 
 enum {
     ASK_MS = 2000,     /* For one node, */

@@ -2,6 +2,11 @@
 #include <stdio.h>
 
 #include "client/kvctl/cluster/check.h"
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/cluster/moves.h"
+#include "client/kvctl/cluster/status_auth.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/endpoints.h"
 #include "common/util/text.h"
 
 /* Groups that the node leads, and groups of which it is a voter. */

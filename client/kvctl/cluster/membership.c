@@ -5,11 +5,14 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/out.h"
+#include "common/tls/make.h"
 #include "common/util/address.h"
 #include "rpc/admin/health.h"
 #include "rpc/limits.h"
-#include "common/tls/make.h"
 
 enum {
     LOOK_MS = 200, /* Between looks while it waits. */

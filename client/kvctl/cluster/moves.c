@@ -1,7 +1,12 @@
 /* client/kvctl/cluster/moves.c - `moves`: replicas on their way. */
+#include "client/kvctl/cluster/moves.h"
+
 #include <stdio.h>
 
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/text.h"
 
 static bool is(const struct kv_move *m, const char *state)

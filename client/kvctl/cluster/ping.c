@@ -3,11 +3,13 @@
  *
  * Each endpoint has a client of its own, since one client would leave those that do not
  * serve. They all read at the same time. */
-#include "client/kvctl/core/ctl.h"
-
 #include <stdio.h>
 #include <uv.h>
 
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/address.h"
 
 enum {

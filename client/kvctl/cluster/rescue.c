@@ -7,12 +7,13 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/out.h"
 #include "common/base/hash.h"
 #include "common/util/buf.h"
-#include "rpc/limits.h"
-#include "common/util/text.h"
 #include "common/util/parse.h"
+#include "common/util/text.h"
+#include "rpc/limits.h"
 
 enum {
     REPORT_FILE_BYTES_MAX = 64 * 1024 * 1024,

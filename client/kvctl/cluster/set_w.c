@@ -2,7 +2,9 @@
  * write. */
 #include <stdio.h>
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/out.h"
 
 enum {
     SET_W_MAX = 16,

@@ -1,9 +1,12 @@
 /* client/kvctl/cluster/status_auth.c - what `status` says of the context, doors and
  * certificates. */
+#include "client/kvctl/cluster/status_auth.h"
+
 #include <stdio.h>
 
-#include "client/kvctl/core/context.h"
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
 
 enum {

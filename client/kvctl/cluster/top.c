@@ -13,6 +13,10 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/check.h"
+#include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/terminal.h"
 #include "common/util/address.h"
 

@@ -11,9 +11,14 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/child.h"
-#include "rpc/limits.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/parse.h"
+#include "rpc/limits.h"
 
 enum {
     CACHE_FILL_MS = 5000,

@@ -9,6 +9,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/out.h"
+
 enum {
     FOLLOW_PAGE = 64,
     FOLLOW_PAUSE_MS = 200, /* Behind a run that did not count. */

@@ -8,6 +8,12 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+
 enum {
     JOB_LEASE_MS_DEFAULT = 30 * 1000,
     JOB_LEASE_MS_MIN = 1000,

@@ -137,9 +137,6 @@ int job_run(struct jobs *j, const struct job *job, uint64_t try_number,
 /* Carries out j->at_end and `own` as one, if the lease is ours. */
 int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded);
 
-/* `txn --at-end`: notes the words for the kvctl that runs this command. */
-int job_at_end_note(struct ctl *ctl);
-
 /* ---- queue_work.c ---- */
 
 int queue_work(struct ctl *ctl);

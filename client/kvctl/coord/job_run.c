@@ -7,16 +7,17 @@
 #include "client/kvctl/coord/job.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/kvctl/core/child.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/kv/commands.h"
 #include "rpc/limits.h"
 
 enum {
@@ -115,70 +116,6 @@ uint64_t job_keep(struct jobs *j)
 }
 
 /* ---- what is noted for the end ---- */
-
-static bool write_all(int file, struct kv_view bytes)
-{
-    size_t written = 0;
-
-    while (written < bytes.len) {
-        ssize_t len =
-            write(file, (const char *)bytes.data + written, bytes.len - written);
-
-        if (len <= 0) {
-            return false;
-        }
-        written += (size_t)len;
-    }
-    return true;
-}
-
-/* The file that KVCTL_AT_END names; -1: there is none. */
-static int notes_open(void)
-{
-    const char *text = getenv("KVCTL_AT_END");
-    unsigned long long parts[3] = {0};
-    char path[JOB_VARIABLE_BYTES];
-    struct stat st;
-
-    for (size_t i = 0; text != NULL && i < KV_ARRAY_COUNT(parts); i++) {
-        char *end = NULL;
-
-        parts[i] = strtoull(text, &end, 10);
-        text = *end == ':' ? end + 1 : NULL;
-    }
-    (void)snprintf(path, sizeof path, "/proc/%llu/fd/%llu", parts[0], parts[1]);
-    return stat(path, &st) == 0 && st.st_ino == parts[2] && S_ISREG(st.st_mode) &&
-                   st.st_nlink == 0
-               ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC)
-               : -1;
-}
-
-int job_at_end_note(struct ctl *ctl)
-{
-    size_t len = 0;
-    char *bytes;
-    bool is_written;
-    int file;
-
-    for (int i = 0; i < ctl->words_count; i++) {
-        len += strlen(ctl->words[i]) + 1;
-    }
-    bytes = arena_alloc(&ctl->arena, len);
-    if (bytes == NULL) {
-        return ctl_fail(CTL_DATA, "out of memory");
-    }
-    for (size_t i = 0, at = 0; at < len; at += strlen(ctl->words[i++]) + 1) {
-        memcpy(bytes + at, ctl->words[i], strlen(ctl->words[i]) + 1);
-    }
-    file = notes_open();
-    if (file < 0) {
-        return ctl_fail(CTL_USAGE, "--at-end is for a command that kvctl queue work or "
-                                   "kvctl follow is running; see: kvctl help queue");
-    }
-    is_written = write_all(file, kv_mem(bytes, len));
-    (void)close(file);
-    return is_written ? CTL_OK : ctl_fail(CTL_DATA, "no room to note the transaction");
-}
 
 /* Makes j->at_end of the file. */
 static int notes_read(struct jobs *j, int file)

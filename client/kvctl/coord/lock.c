@@ -16,10 +16,15 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/child.h"
+#include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
-#include "rpc/waits.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/suggest.h"
+#include "rpc/waits.h"
 
 enum {
     LOCK_TTL_MS_DEFAULT = 10000,

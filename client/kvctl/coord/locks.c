@@ -2,14 +2,17 @@
  *
  * The list is read in pages: lock.list gives the names, and one lock.info per name, all
  * in flight together, gives the holders. It is therefore not a snapshot. */
-#include "client/kvctl/coord/locks.h"
-
 #include <stdio.h>
 #include <uv.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
 #include "common/base/step_size.h"
-#include "rpc/limits.h"
 #include "common/util/text.h"
+#include "rpc/limits.h"
 
 enum {
     LOCKS_PAGE = 256,

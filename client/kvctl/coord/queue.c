@@ -4,6 +4,10 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/kv/commands.h"
 #include "rpc/txn.h"
 
 enum {

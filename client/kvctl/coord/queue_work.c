@@ -11,6 +11,8 @@
 
 #include <stdio.h>
 
+#include "client/kvctl/core/out.h"
+
 enum {
     WORK_TRIES_DEFAULT = 5,
     WORK_TRIES_MAX = 1000 * 1000,

@@ -6,10 +6,16 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/child.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
 #include "common/util/buf.h"
-#include "rpc/limits.h"
 #include "common/util/text.h"
+#include "rpc/limits.h"
 
 enum {
     SERVICE_NAME_BYTES_MAX = 128,

@@ -9,8 +9,6 @@
 
 #include "client/kvctl/core/ctl.h"
 
-int ctl_service(struct ctl *ctl);
-
 /* "{svc/web}/" of the second word, and the command behind "--" (NULL: none), before
  * which `words` must stand. CTL_OK, or CTL_USAGE after a message. */
 int service_words(struct ctl *ctl, int words, const char **out_prefix,

@@ -13,8 +13,13 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/core/child.h"
 #include "client/kvctl/coord/service.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/child.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/text.h"
 
 enum {

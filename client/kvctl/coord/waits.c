@@ -1,9 +1,11 @@
 /* client/kvctl/coord/waits.c - looking at locks: who waits, and who leads next. */
-#include "client/kvctl/core/ctl.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/kvctl/coord/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/text.h"
 #include "rpc/waits.h"
 

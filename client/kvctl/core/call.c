@@ -1,36 +1,25 @@
 /* client/kvctl/core/call.c - the client, calls, errors as one line. */
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/call.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <uv.h>
 
+#include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/level.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/token.h"
 #include "common/util/address.h"
 #include "common/util/parse.h"
 
 enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
-    MESSAGE_BYTES = 8192,
     CONNECT_MS = 1000,
     RETRY_PAUSE_MS = 200,
     NS_PER_MS = 1000 * 1000,
 };
-
-void ctl_say(const char *format, ...)
-{
-    char text[MESSAGE_BYTES];
-    char shown[MESSAGE_BYTES];
-    va_list args;
-
-    (void)fflush(stdout);
-    va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    parse_escape(text, shown, sizeof shown);
-    (void)fprintf(stderr, "kvctl: %s\n", shown);
-}
 
 /* ---- the client ---- */
 
@@ -190,7 +179,7 @@ static const char *said_of(struct ctl *ctl, const char *text, const char *endpoi
 
 static void refusal_print(struct ctl *ctl, const struct kv_result *result)
 {
-    char shown[MESSAGE_BYTES];
+    char shown[CTL_MESSAGE_BYTES];
 
     parse_escape(said_of(ctl, result->text, result->endpoint), shown, sizeof shown);
     (void)fflush(stdout);

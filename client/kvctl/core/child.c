@@ -29,6 +29,8 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/core/out.h"
+
 enum {
     CHILD_NOT_FOUND = 127, /* The exit status, as in a shell. */
     GRACE_MS_MAX = 5000,

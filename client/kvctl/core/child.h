@@ -16,6 +16,8 @@
 #ifndef KV_CLIENT_KVCTL_CORE_CHILD_H
 #define KV_CLIENT_KVCTL_CORE_CHILD_H
 
+#include <sys/types.h>
+
 #include "client/kvctl/core/ctl.h"
 
 enum {
@@ -63,6 +65,10 @@ void ctl_child_stop(const struct ctl_child *c, uint64_t latest_ms);
 /* The time between SIGTERM and SIGKILL: 5 s, but at most a fifth of a lease. A holder
  * must call ctl_child_stop() so long before its lease ends. */
 uint32_t ctl_child_grace_ms(uint32_t lease_ms);
+
+/* fork() for a process that will exec. The child never runs kvctl's signal handlers,
+ * which would swallow a signal that arrives before the exec. */
+pid_t ctl_fork(void);
 
 /* Closes every file descriptor from `first` up. */
 void ctl_close_from(int first);

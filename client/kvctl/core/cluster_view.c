@@ -5,6 +5,9 @@
 #include <stdio.h>
 #include <uv.h>
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/out.h"
 #include "common/util/address.h"
 
 enum {

@@ -69,19 +69,9 @@ int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth_again(struct ctl *ctl, struct status *s);
 
-/* status_auth.c. What `status` says of contexts, doors and certificates. */
-void auth_head_print(struct ctl *ctl);
-void auth_lines_print(struct ctl *ctl, const struct status *s);
-void auth_json_add(struct ctl *ctl, json_t *out);
-void auth_json_node_add(const struct node_view *v, json_t *out);
-
 /* Adds the moves, if a node has said that there are any and tells them in time. The
  * result, or NULL, is the caller's to free. */
 const struct kv_result *view_moves(struct status *s);
-
-/* moves.c. "STUCK for 3 min: node 4 is full. Free space, or: ..." */
-bool view_is_stuck(const struct kv_move *m);
-const char *view_stuck_text(struct ctl *ctl, const struct kv_move *m);
 
 /* NULL: there is none with this id. */
 const struct node_view *view_node(const struct status *s, uint32_t node);

@@ -10,9 +10,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/util/parse.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
 #include "common/tls/secret.h"
+#include "common/util/parse.h"
 
 enum {
     FILE_BYTES_MAX = 64 * 1024,

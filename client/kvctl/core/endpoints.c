@@ -1,6 +1,6 @@
 /* client/kvctl/core/endpoints.c - which nodes to ask, as whom, and what to do when they
  * are down. */
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/endpoints.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -11,11 +11,13 @@
 
 #include "client/kvctl/core/context.h"
 #include "client/kvctl/core/installed.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/secret.h"
+#include "common/tls/make.h"
+#include "common/tls/secret.h"
 #include "common/util/address.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
-#include "common/tls/make.h"
-#include "common/tls/secret.h"
 
 enum {
     ENDPOINTS_FILE_MAX = 8192,

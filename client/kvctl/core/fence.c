@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "client/kvctl/core/out.h"
+
 struct fence {
     struct kv_held held;
     uint64_t oldest; /* Of a semaphore; 0: the token. */

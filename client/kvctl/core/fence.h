@@ -29,6 +29,10 @@ const char *ctl_held_format(struct ctl *ctl, struct kv_held held);
  * it. */
 const char *ctl_outer_fences_variable(struct ctl *ctl);
 
+/* Adds the fences of --fence and of all enclosing locks to a request on keys. A read
+ * gets only the innermost one. Returns CTL_OK, or a status after a message. */
+int ctl_fence(struct ctl *ctl, struct kv_request *request);
+
 /* Returns the number of fences that ctl_fence() could not add to `request` because it
  * is a read, and points *out_fences at them. */
 size_t ctl_outer_fences_for_read(const struct ctl *ctl,

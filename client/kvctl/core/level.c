@@ -1,10 +1,12 @@
 /* client/kvctl/core/level.c - levels of reads: of one, of all runs; what answers
  * say. */
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/level.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
+
+#include "client/kvctl/core/out.h"
 
 enum {
     READ_QUORUM_MAX = 16,

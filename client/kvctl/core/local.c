@@ -13,6 +13,10 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/core/child.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+
 enum {
     PORT_BASE = 15000,
     PORT_STEP = 100,

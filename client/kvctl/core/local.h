@@ -15,6 +15,8 @@
 #ifndef KV_CLIENT_KVCTL_CORE_LOCAL_H
 #define KV_CLIENT_KVCTL_CORE_LOCAL_H
 
+#include <sys/types.h>
+
 #include "client/kvctl/core/ctl.h"
 
 #define LOCAL_HOST "127.0.0.1"

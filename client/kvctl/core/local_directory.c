@@ -17,6 +17,7 @@
 
 #include "client/kvctl/core/context.h"
 #include "client/kvctl/core/local.h"
+#include "client/kvctl/core/out.h"
 
 enum {
     MARK_BYTES = 512,

@@ -5,11 +5,13 @@
  * is under way; the command cleans up, and kvctl ends by that signal, as if it had
  * never been caught: so a shell script that ran it ends as well.
  */
+#include "client/kvctl/core/loop.h"
+
 #include <signal.h>
 #include <stdio.h>
 #include <uv.h>
 
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/out.h"
 
 enum {
     LOOP_SIGNALS = 4,

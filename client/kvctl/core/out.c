@@ -1,16 +1,31 @@
-/* client/kvctl/core/out.c - what goes to stdout: JSON, escaped bytes, tables. */
-#include "client/kvctl/core/ctl.h"
+/* client/kvctl/core/out.c - output: messages, escaped bytes, JSON and tables. */
+#include "client/kvctl/core/out.h"
 
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <time.h>
 
+#include "client/kvctl/core/level.h"
+#include "common/tls/base64.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
-#include "common/tls/base64.h"
 
 /* ---- texts ---- */
+
+void ctl_say(const char *format, ...)
+{
+    char text[CTL_MESSAGE_BYTES];
+    char shown[CTL_MESSAGE_BYTES];
+    va_list args;
+
+    (void)fflush(stdout);
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    parse_escape(text, shown, sizeof shown);
+    (void)fprintf(stderr, "kvctl: %s\n", shown);
+}
 
 const char *ctl_text(struct ctl *ctl, const char *format, ...)
 {

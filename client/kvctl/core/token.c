@@ -1,6 +1,6 @@
 /* client/kvctl/core/token.c - session tokens from run to run: a file with one line of
  * hex. */
-#include "client/kvctl/core/ctl.h"
+#include "client/kvctl/core/token.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -8,6 +8,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "client/kvctl/core/out.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 

@@ -1,6 +1,8 @@
 /* client/kvctl/core/ttl.c - repeats a read whose TTLs were capped. */
 #include "client/kvctl/core/ttl.h"
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/out.h"
 #include "rpc/feature_level.h"
 
 static bool has_capped_ttl(const struct kv_result *r)

@@ -4,6 +4,9 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/demo/commands.h"
 #include "client/kvctl/demo/demo_keys.h"
 #include "client/kvctl/demo/demo_load.h"
 #include "client/kvctl/demo/demo_nodes.h"

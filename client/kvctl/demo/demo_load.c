@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <uv.h>
 
+#include "client/kvctl/core/loop.h"
+
 enum {
     /* Not as many as go: the demo may run beside other work. */
     WRITES_PER_MS = 2,

@@ -2,6 +2,9 @@
  * are. */
 #include "client/kvctl/demo/demo_nodes.h"
 
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+
 enum {
     SILENT_MS = 2000,
     LOG_BYTES_MAX = 4 * 1024 * 1024,

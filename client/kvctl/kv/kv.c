@@ -1,13 +1,16 @@
 /* client/kvctl/kv/kv.c - the commands on keys: put get getset del cas incr range
  * count. */
-#include "client/kvctl/core/ctl.h"
-
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/level.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
 #include "client/kvctl/core/ttl.h"
+#include "client/kvctl/kv/commands.h"
 #include "common/base/step_size.h"
 
 enum {

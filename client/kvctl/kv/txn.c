@@ -1,12 +1,18 @@
 /* client/kvctl/kv/txn.c - the command txn: a transaction word by word. */
-#include "client/kvctl/coord/job.h"
-
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/kv/commands.h"
 
 enum {
     TXN_ITEMS_MAX = 128, /* Of each list. */
+    TXN_PATH_BYTES = 96,
 };
 
 /* The words on their way into lists. */
@@ -370,6 +376,73 @@ static void bytewise_warn(struct ctl *ctl, const struct kv_txn *txn)
     }
 }
 
+/* ---- --at-end ---- */
+
+static bool write_all(int file, struct kv_view bytes)
+{
+    size_t written = 0;
+
+    while (written < bytes.len) {
+        ssize_t len =
+            write(file, (const char *)bytes.data + written, bytes.len - written);
+
+        if (len <= 0) {
+            return false;
+        }
+        written += (size_t)len;
+    }
+    return true;
+}
+
+/* The file that KVCTL_AT_END names; -1: there is none. */
+static int notes_open(void)
+{
+    const char *text = getenv("KVCTL_AT_END");
+    unsigned long long parts[3] = {0};
+    char path[TXN_PATH_BYTES];
+    struct stat st;
+
+    for (size_t i = 0; text != NULL && i < KV_ARRAY_COUNT(parts); i++) {
+        char *end = NULL;
+
+        parts[i] = strtoull(text, &end, 10);
+        text = *end == ':' ? end + 1 : NULL;
+    }
+    (void)snprintf(path, sizeof path, "/proc/%llu/fd/%llu", parts[0], parts[1]);
+    return stat(path, &st) == 0 && st.st_ino == parts[2] && S_ISREG(st.st_mode) &&
+                   st.st_nlink == 0
+               ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC)
+               : -1;
+}
+
+/* Passes the arguments to the worker. coord/job_run.c has the file's format. */
+static int at_end_note(struct ctl *ctl)
+{
+    size_t len = 0;
+    char *bytes;
+    bool is_written;
+    int file;
+
+    for (int i = 0; i < ctl->words_count; i++) {
+        len += strlen(ctl->words[i]) + 1;
+    }
+    bytes = arena_alloc(&ctl->arena, len);
+    if (bytes == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    for (size_t i = 0, at = 0; at < len; at += strlen(ctl->words[i++]) + 1) {
+        memcpy(bytes + at, ctl->words[i], strlen(ctl->words[i]) + 1);
+    }
+    file = notes_open();
+    if (file < 0) {
+        return ctl_fail(CTL_USAGE, "--at-end is for a command that kvctl queue work or "
+                                   "kvctl follow is running; see: kvctl help queue");
+    }
+    is_written = write_all(file, kv_mem(bytes, len));
+    (void)close(file);
+    return is_written ? CTL_OK : ctl_fail(CTL_DATA, "no room to note the transaction");
+}
+
 /* --at-end: the job's worker carries it out. */
 static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
 {
@@ -379,7 +452,7 @@ static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
                         "txn --at-end takes if and then, but no else and no "
                         "other option: a compare that is false fails the try");
     }
-    return job_at_end_note(ctl);
+    return at_end_note(ctl);
 }
 
 int ctl_txn(struct ctl *ctl)

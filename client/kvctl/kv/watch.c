@@ -1,13 +1,16 @@
 /* client/kvctl/kv/watch.c - the command watch: changes as lines, or runs of a
  * command. */
-#include "client/kvctl/core/child.h"
-
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/child.h"
+#include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/kv/commands.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 

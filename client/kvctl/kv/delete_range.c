@@ -1,111 +1,18 @@
-/* client/kvctl/kv/scan.c - what commands over many keys share, and deleting a range.
- *
- * They go step by step: each has the timeout for itself, progress is shown to people,
- * and an interrupted run says where to go on.
- */
+/* client/kvctl/kv/delete_range.c - `del --prefix` and `del --range`, step by step. */
 #include <stdio.h>
-#include <unistd.h>
 #include <uv.h>
 
-#include "client/kvctl/core/ctl.h"
-
-#include "client/kvctl/core/terminal.h"
-#include "common/util/encoding.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/out.h"
+#include "client/kvctl/core/scan.h"
+#include "client/kvctl/kv/commands.h"
+#include "common/base/bytes.h"
 
 enum {
-    SCAN_PROGRESS_MS = 200,
     SCAN_KEY_MAX = 480,
     NS_PER_MS = 1000 * 1000,
 };
-
-/* ---- progress ---- */
-
-static void progress_print(const struct ctl_progress *p)
-{
-    terminal_control(STDERR_FILENO, "\r");
-    fprintf(stderr, "%llu %s", (unsigned long long)p->count, p->what);
-    if (p->percent > 0) {
-        fprintf(stderr, " (%d %%)", p->percent);
-    }
-}
-
-void ctl_progress_show(struct ctl_progress *p, uint64_t count)
-{
-    uint64_t now_ms = uv_hrtime() / NS_PER_MS;
-
-    p->count = count;
-    if (isatty(STDERR_FILENO) && now_ms >= p->shown_ms + SCAN_PROGRESS_MS) {
-        p->shown_ms = now_ms;
-        progress_print(p);
-    }
-}
-
-void ctl_progress_end(const struct ctl_progress *p)
-{
-    if (p->shown_ms != 0) {
-        progress_print(p);
-        (void)fputc('\n', stderr);
-    }
-}
-
-/* ---- bounds ---- */
-
-size_t ctl_prefix_end(const char *prefix, uint8_t *out)
-{
-    size_t len = strlen(prefix);
-
-    memcpy(out, prefix, len);
-    while (len > 0 && out[len - 1] == 0xff) {
-        len--;
-    }
-    if (len > 0) {
-        out[len - 1]++;
-    }
-    return len;
-}
-
-size_t ctl_hex_read(struct kv_view text, uint8_t *out)
-{
-    const char *p = text.data;
-
-    for (size_t i = 0; i < text.len; i += 2) {
-        int byte = i + 1 < text.len ? encoding_hex_byte(p + i) : -1;
-
-        if (byte < 0) {
-            return 0;
-        }
-        out[i / 2] = (uint8_t)byte;
-    }
-    return text.len / 2;
-}
-
-size_t ctl_unescape(const char *text, uint8_t *out, size_t room)
-{
-    size_t len = 0;
-
-    for (const char *p = text; *p != '\0' && len < room; len++) {
-        if (p[0] == '\\' && p[1] == 'x' &&
-            ctl_hex_read(kv_mem(p + 2, strnlen(p + 2, 2)), out + len) == 1) {
-            p += 4;
-        } else {
-            out[len] = (uint8_t)*p++;
-        }
-    }
-    return len;
-}
-
-void ctl_go_on(struct ctl *ctl, const struct ctl_progress *p, const char *done,
-               struct kv_view from)
-{
-    fprintf(stderr, "kvctl: %llu keys are %s; go on with: --from '",
-            (unsigned long long)p->count, done);
-    for (const char *c = ctl_escape(ctl, from); *c != '\0'; c++) {
-        fprintf(stderr, *c == '\'' ? "\\x27" : "%c", *c); /* It would end the word. */
-    }
-    fprintf(stderr, "'\n");
-}
-
-/* ---- del --range, del --prefix ---- */
 
 /* Where a range delete stands. */
 struct scan_del {

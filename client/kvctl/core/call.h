@@ -1,0 +1,32 @@
+/* client/kvctl/core/call.h - opens the client, sends requests and reports their errors.
+ *
+ * Threads:  one. */
+#ifndef KV_CLIENT_KVCTL_CORE_CALL_H
+#define KV_CLIENT_KVCTL_CORE_CALL_H
+
+#include "client/kvctl/core/ctl.h"
+
+/* Resolves the endpoints, opens ctl->client and starts the timeout. Returns CTL_OK, or
+ * an exit status after a message. */
+int ctl_open(struct ctl *ctl);
+
+/* Returns the remaining timeout, or 0 if it has elapsed. */
+uint32_t ctl_left_ms(const struct ctl *ctl);
+
+/* Sends a request with the fences and write options of the command line, opening the
+ * client if necessary. Returns CTL_OK and a successful result, which the caller must
+ * free, or an exit status after a message. */
+int ctl_call(struct ctl *ctl, struct kv_request request,
+             const struct kv_result **out_result);
+
+/* Is this an error that repeating the call cannot fix? Long-running commands exit on
+ * these errors and retry after all others. */
+bool ctl_error_is_final(int error);
+
+/* Prints the message for KV_ERR_OTHER_CLUSTER. Returns CTL_CONNECT. */
+int ctl_other_cluster_fail(void);
+
+/* Prints the message for a failed result and returns its exit status. */
+int ctl_result_fail(struct ctl *ctl, const struct kv_result *result);
+
+#endif

@@ -1,0 +1,24 @@
+/* client/kvctl/kvctl.h - kvctl's top level: the command line and the command table.
+ *
+ * Threads:  one. */
+#ifndef KV_CLIENT_KVCTL_KVCTL_H
+#define KV_CLIENT_KVCTL_KVCTL_H
+
+#include "client/kvctl/core/ctl.h"
+
+/* Runs kvctl and returns its exit status. */
+int ctl_run(int argc, char **argv);
+
+/* Parses the command line into `ctl`. Returns CTL_OK, or CTL_USAGE after a message. */
+int ctl_args_parse(struct ctl *ctl, int argc, char **argv);
+
+/* All commands, in the order of `kvctl help`. The last entry's name is NULL. */
+extern const struct ctl_command ctl_commands[];
+
+/* Returns NULL if there is no command of this name. */
+const struct ctl_command *ctl_command_find(const char *name);
+
+/* Reports an unknown command and suggests the intended one. Returns CTL_USAGE. */
+int ctl_command_unknown(const char *word);
+
+#endif
