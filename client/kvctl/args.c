@@ -25,21 +25,7 @@ enum {
     GROUP_MAX = 1023,
 };
 
-static const struct option_row {
-    const char *name;
-    const char *help;
-    char letter;
-    bool has_value;
-} option_rows[CTL_OPTIONS_COUNT] = {
-#define CTL_OPTION_ROW(bit, name, letter, has_value, help) \
-    [CTL_OPT_##bit] = {name, help, letter, has_value},
-    CTL_OPTION_MAP(CTL_OPTION_ROW)
-#undef CTL_OPTION_ROW
-};
-
-static const ctl_bits options_global =
-    CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(HELP) |
-    CTL_BIT(VERSION) | CTL_BIT(CONTEXT) | CTL_BIT(SECRET_FILE);
+static const ctl_bits options_global = HELP_GLOBAL | CTL_BIT(HELP) | CTL_BIT(VERSION);
 
 /* ---- did you mean ---- */
 
@@ -50,7 +36,7 @@ static const struct {
 } command_others[] = {
     {" set add insert store write save create update upsert ", "put KEY VALUE"},
     {" setex psetex expire pexpire lease ", "put --ttl 10s KEY VALUE"},
-    {" ttl pttl ", "get -o json KEY (its field ttl_ms)"},
+    {" ttl pttl ", "get -o json KEY (see the field ttl_ms)"},
     {" kv ", "put KEY VALUE, get KEY, del KEY"},
     {" read fetch show cat print find exists getkey ", "get KEY"},
     {" delete rm remove unlink unset erase drop deleterange ", "del KEY"},
@@ -95,7 +81,7 @@ static const struct {
     {" consistency ", "level LEVEL"},
     {" secret pass askpass auth ", "secret-file FILE"},
     {" user username tls cacert ca ", "endpoints 'kvds://USER@HOST:PORT/?ca=FILE'"},
-    {" cert certs-dir tls-dir profile ", "context NAME|FOLDER/"},
+    {" cert certs-dir tls-dir profile ", "context NAME|DIR/"},
     {" prev-kv ", "prev"},
     {" recurse recursive ", "prefix P"},
 };
@@ -131,28 +117,26 @@ int ctl_command_unknown(const char *word)
     if (address_parse(kv_bytes_str(word), host, &port) == NULL) {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\" is an address where a command must stand; endpoints are "
-            "one word: --endpoints HOST:PORT,HOST:PORT",
+            "\"%s\" is an address, not a command; pass all endpoints as one "
+            "argument: --endpoints HOST:PORT,HOST:PORT",
             word);
     }
     if (strncmp(word, "\xe2\x80\x93", 3) == 0 ||
         strncmp(word, "\xe2\x80\x94", 3) == 0) {
-        return ctl_fail(
-            CTL_USAGE,
-            "\"%s\" begins with a long dash, as text editors make them; type "
-            "--%s",
-            word, word + 3);
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" begins with a typographic dash; use two hyphens: --%s",
+                        word, word + 3);
     }
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         if (strcasecmp(c->name, word) == 0) {
-            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; here it is: kvctl %s",
-                            word, c->name);
+            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
+                            c->name);
         }
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(command_others); i++) {
         if (suggest_one_of(word, command_others[i].names)) {
-            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; here it is: kvctl %s",
-                            word, command_others[i].ours);
+            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
+                            command_others[i].ours);
         }
     }
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
@@ -179,12 +163,12 @@ static int unknown_option(const char *name, size_t len)
     (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, WORDS_BYTES_MAX), name);
     for (size_t i = 0; i < KV_ARRAY_COUNT(option_others); i++) {
         if (suggest_one_of(word, option_others[i].names)) {
-            return ctl_fail(CTL_USAGE, "unknown option --%s; here it is: --%s", word,
+            return ctl_fail(CTL_USAGE, "unknown option --%s; use: --%s", word,
                             option_others[i].ours);
         }
     }
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        nearer(word, option_rows[i].name, &best, &meant);
+        nearer(word, ctl_option_syntax[i].name, &best, &meant);
     }
     if (meant != NULL) {
         return ctl_fail(CTL_USAGE, "unknown option --%s; did you mean: --%s", word,
@@ -218,30 +202,34 @@ static int numbers_check(struct ctl *ctl)
     if (ctl_has(ctl, CTL_OPT_LIMIT) && ctl->command->run != ctl_user) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_LIMIT], INT_MAX, &number) ||
             number == 0) {
-            return ctl_fail(
-                CTL_USAGE, "\"%s\" is not a number of items; write it like: --limit 10",
-                ctl->values[CTL_OPT_LIMIT]);
+            return ctl_fail(CTL_USAGE,
+                            "\"%s\" is not a valid limit; use a positive integer, such "
+                            "as: --limit 10",
+                            ctl->values[CTL_OPT_LIMIT]);
         }
         ctl->limit = (uint32_t)number;
     }
     if (ctl_has(ctl, CTL_OPT_W) && ctl->command->run != ctl_cluster) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_W], WRITE_QUORUM_MAX, &number) ||
             number == 0) {
-            return ctl_fail(CTL_USAGE,
-                            "\"%s\" is not a number of replicas; write it like: --w 3",
-                            ctl->values[CTL_OPT_W]);
+            return ctl_fail(
+                CTL_USAGE,
+                "\"%s\" is not a valid replica count; use 1 to 16, such as: --w 3",
+                ctl->values[CTL_OPT_W]);
         }
         ctl->w = (uint32_t)number;
     }
     if (ctl_has(ctl, CTL_OPT_IF_REV) &&
         !ctl_number_parse(ctl->values[CTL_OPT_IF_REV], UINT64_MAX, &ctl->if_rev)) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a revision; kvctl get -o json shows it",
+                        "\"%s\" is not a valid revision; find a key's revision with: "
+                        "kvctl get -o json KEY",
                         ctl->values[CTL_OPT_IF_REV]);
     }
     if (ctl_has(ctl, CTL_OPT_GROUP) && ctl->command->run != ctl_follow) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_GROUP], GROUP_MAX, &number)) {
-            return ctl_fail(CTL_USAGE, "\"%s\" is not a group; see: kvctl status",
+            return ctl_fail(CTL_USAGE,
+                            "\"%s\" is not a valid group ID; see: kvctl status",
                             ctl->values[CTL_OPT_GROUP]);
         }
         ctl->group = (uint32_t)number;
@@ -274,7 +262,8 @@ static int values_check(struct ctl *ctl)
     }
     if (ctl->timeout_ms == 0 || ctl->timeout_ms > TIMEOUT_MS_MAX) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a time up to 7d; write it like: --timeout 5s",
+                        "\"%s\" is not a valid timeout; use a duration up to 7d, "
+                        "such as: --timeout 5s",
                         ctl->values[CTL_OPT_TIMEOUT]);
     }
     return numbers_check(ctl);
@@ -286,8 +275,8 @@ static int values_check(struct ctl *ctl)
 static int option_find(const char *name, size_t len)
 {
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        if (strlen(option_rows[i].name) == len &&
-            memcmp(option_rows[i].name, name, len) == 0) {
+        if (strlen(ctl_option_syntax[i].name) == len &&
+            memcmp(ctl_option_syntax[i].name, name, len) == 0) {
             return i;
         }
     }
@@ -297,7 +286,7 @@ static int option_find(const char *name, size_t len)
 static int letter_find(char letter)
 {
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        if (option_rows[i].letter == letter) {
+        if (ctl_option_syntax[i].letter == letter) {
             return i;
         }
     }
@@ -325,10 +314,10 @@ static int option_parse(struct ctl *ctl, int argc, char **argv, int *at)
                                   text);
     }
     ctl->given |= (ctl_bits)1 << found;
-    if (!option_rows[found].has_value) {
+    if (!ctl_option_syntax[found].has_value) {
         return name[len] == '\0' ? CTL_OK
                                  : ctl_fail(CTL_USAGE, "option --%s takes no value",
-                                            option_rows[found].name);
+                                            ctl_option_syntax[found].name);
     }
     if (name[len] != '\0') {
         ctl->values[found] = name + len + (is_long || name[len] == '=' ? 1 : 0);
@@ -336,7 +325,7 @@ static int option_parse(struct ctl *ctl, int argc, char **argv, int *at)
     }
     if (*at + 1 == argc) {
         return ctl_fail(CTL_USAGE, "option --%s needs a value; see: kvctl help",
-                        option_rows[found].name);
+                        ctl_option_syntax[found].name);
     }
     ctl->values[found] = argv[++*at];
     return CTL_OK;
@@ -356,7 +345,7 @@ static int command_check(struct ctl *ctl)
     for (int i = 0; foreign != 0 && i < CTL_OPTIONS_COUNT; i++) {
         if ((foreign & ((ctl_bits)1 << i)) != 0) {
             return ctl_fail(CTL_USAGE, "%s has no option --%s; see: kvctl help %s",
-                            command->name, option_rows[i].name, command->name);
+                            command->name, ctl_option_syntax[i].name, command->name);
         }
     }
     if (ctl->words_count < command->words_min ||
@@ -404,7 +393,7 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
         ctl->words_count = 0;
     } else if (name == NULL && !ctl_has(ctl, CTL_OPT_HELP)) {
         ctl_help_print(NULL);
-        return ctl_fail(CTL_USAGE, "a command is missing; begin with: kvctl status");
+        return ctl_fail(CTL_USAGE, "no command given; try: kvctl status");
     }
     ctl->command = name == NULL ? NULL : ctl_command_find(name);
     if (name != NULL && ctl->command == NULL) {

@@ -1,4 +1,6 @@
-/* client/kvctl/commands.c - each command with its words, options and help. */
+/* client/kvctl/commands.c - the command table: syntax, help text and entry points.
+ *
+ * Help lines have at most 78 columns. help_options.c describes the options. */
 #include "client/kvctl/auth/commands.h"
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/bench/commands.h"
@@ -17,372 +19,534 @@
     (CTL_BIT(FENCE) | CTL_BIT(TOKEN) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) | \
      CTL_BIT(EXPLAIN))
 
+/* Sections of `kvctl help`. The commands of a section must be adjacent. */
+static const char keys[] = "keys, transactions and watches";
+static const char coord[] = "locks and coordination";
+static const char cluster[] = "cluster administration";
+static const char security[] = "security";
+static const char backup[] = "backup and migration";
+static const char tools[] = "testing and help";
+
 const struct ctl_command ctl_commands[] = {
-    {"put", "KEY VALUE|-", "set a key",
+    {keys, "put", "KEY VALUE|-", "set the value of a key",
+     "Sets KEY to VALUE, or to the bytes of stdin if VALUE is -. A key has up to 480\n"
+     "bytes and a value up to 1 MiB. The write replaces any earlier TTL. Exit status\n"
+     "1 if --if-rev does not match.\n",
      "  kvctl put greeting hello\n"
-     "  kvctl put config - < file      the value comes from stdin, any bytes\n"
-     "  kvctl put -- KEY --VALUE       -- ends the options\n"
-     "  kvctl put --w 3 greeting hello done when 3 replicas hold it\n"
-     "  kvctl put --if-rev 12 greeting hi  status 1 if somebody wrote since\n"
-     "  kvctl put --ttl 10s greeting hi    ends after that, unless written again\n",
+     "  kvctl put config - < file\n"
+     "  kvctl put --ttl 10s greeting hi    # expires after 10 seconds\n"
+     "  kvctl put --if-rev 12 greeting hi  # only if unchanged since revision 12\n"
+     "  kvctl put -- offset --5            # a value that looks like an option\n",
      CTL_BIT(TTL) | CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_put},
-    {"getset", "KEY VALUE|-", "set a key, print what it held",
-     "  kvctl getset owner me\n"
-     "Exit status 1 when there was no such key: it is set all the same.\n",
-     CTL_BIT(TTL) | CTL_BIT(IF_REV) | CTL_BIT(RAW) | OPTIONS_FENCED, 2, 2, ctl_getset},
-    {"get", "KEY", "print the value of a key",
+    {keys, "get", "KEY", "print the value of a key",
+     "Prints the value and a newline. With -o json, also prints the revision and the\n"
+     "remaining TTL. Exit status 1 if the key does not exist.\n",
      "  kvctl get greeting\n"
-     "  kvctl get --raw blob > file    exactly the bytes, no newline\n"
-     "  kvctl get --level quorum --explain greeting     without the leader\n"
-     "  kvctl get --level stale --max-age 1s greeting   from the node that is asked\n"
-     "  kvctl get --level session --token seen greeting what `seen` says, at least\n"
-     "Exit status 1 when there is no such key.\n",
+     "  kvctl get --raw blob > file                      # the exact bytes\n"
+     "  kvctl get --level quorum --explain greeting      # works without a leader\n"
+     "  kvctl get --level stale --max-age 1s greeting    # from any recent replica\n"
+     "  kvctl get --level session --token seen greeting  # never older than before\n",
      OPTIONS_READ | CTL_BIT(R) | CTL_BIT(RAW) | CTL_BIT(TRACE), 1, 1, ctl_get},
-    {"del", "KEY | --prefix P | --range BEGIN END", "delete a key, or many",
+    {keys, "getset", "KEY VALUE|-", "set a key and print its previous value",
+     "Sets KEY to VALUE, or to the bytes of stdin if VALUE is -, and prints the\n"
+     "value that it replaced. Exit status 1 if the key did not exist; it is set\n"
+     "anyway. Exit status 1 also if --if-rev does not match; then nothing is set.\n",
+     "  kvctl getset owner ann\n",
+     CTL_BIT(TTL) | CTL_BIT(IF_REV) | CTL_BIT(RAW) | OPTIONS_FENCED, 2, 2, ctl_getset},
+    {keys, "del", "KEY | --prefix P | --range BEGIN END",
+     "delete a key, a prefix or a range of keys",
+     "A prefix or range is not deleted atomically, but in steps of up to 1,000 keys\n"
+     "per Raft group, and --timeout applies to each step. kvctl then prints the\n"
+     "number of deleted keys or, if interrupted, the --from option that resumes.\n"
+     "Exit status 1 if nothing was deleted.\n",
      "  kvctl del greeting\n"
      "  kvctl del --prefix user/\n"
-     "  kvctl del --range a b                  keys from a on, b not included\n"
-     "  kvctl del --range a b --from aaz       goes on where one ended\n"
-     "Many keys are deleted in steps, 1,000 of each group at a time, and not at one\n"
-     "moment; prints how many they were. --timeout is for each step.\n"
-     "Exit status 1 when there was no such key.\n",
+     "  kvctl del --range a b             # from a up to, but excluding, b\n"
+     "  kvctl del --range a b --from aaz  # resume an interrupted deletion\n",
      CTL_BIT(IF_REV) | CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) |
          OPTIONS_FENCED,
      0, 2, ctl_del},
-    {"touch", "KEY TIME|never", "give a key another time to live",
+    {keys, "touch", "KEY TIME|never", "set or remove the TTL of a key",
+     "Makes KEY expire after TIME (at most 30d), or never. The value and revision do\n"
+     "not change, and watches receive no event. Exit status 1 if the key does not\n"
+     "exist or --if-rev does not match.\n",
      "  kvctl touch greeting 10s\n"
-     "Value and revision stay, and no watch wakes. Exit status 1 when there is no\n"
-     "such key.\n",
+     "  kvctl touch greeting never\n",
      CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_touch},
-    {"cas", "KEY EXPECTED NEW", "set a key if it holds the expected value",
+    {keys, "cas", "KEY EXPECTED NEW",
+     "set a key if it has the expected value (compare-and-swap)",
+     "Either EXPECTED or NEW may be - to read it from stdin. Exit status 1 if the\n"
+     "comparison fails; then nothing changes.\n",
      "  kvctl cas greeting hello hi\n"
-     "  kvctl cas --absent greeting hello    only if there is no such key\n"
-     "  kvctl cas --delete greeting hello    deletes it if it holds hello\n"
-     "EXPECTED or NEW may be - for stdin. Exit status 1 when it held something else.\n",
+     "  kvctl cas --absent greeting hello  # create the key if it is missing\n"
+     "  kvctl cas --delete greeting hello  # delete the key if its value is hello\n",
      CTL_BIT(ABSENT) | CTL_BIT(DELETE) | OPTIONS_FENCED, 2, 3, ctl_cas},
-    {"incr", "KEY [DELTA]", "add to a number, print the sum",
+    {keys, "incr", "KEY [DELTA]", "add to an integer value and print the result",
+     "Atomically adds DELTA (default: 1) to a signed 64-bit decimal value. A missing\n"
+     "key counts as 0.\n",
      "  kvctl incr counter\n"
      "  kvctl incr counter -5\n"
-     "  kvctl incr visits --idem order-4711    again: the same answer, added once\n"
-     "A key that does not exist counts as 0.\n",
+     "  kvctl incr visits --idem order-4711  # adds once, even if repeated\n",
      OPTIONS_FENCED, 1, 2, ctl_incr},
-    {"range", "[BEGIN [END]]", "list keys in order, END not included",
+    {keys, "range", "[BEGIN [END]]", "list keys and values in key order",
+     "Lists the keys from BEGIN up to, but excluding, END (default: all keys). Each\n"
+     "line has the key, a tab and the value. Unprintable bytes are shown as \\xNN\n"
+     "unless --raw is given.\n",
      "  kvctl range\n"
      "  kvctl range a b --limit 10\n"
-     "  kvctl range --prefix user/\n"
-     "Prints KEY, a tab, VALUE; unprintable bytes as \\xNN unless --raw.\n",
+     "  kvctl range --prefix user/ --keys-only\n",
      OPTIONS_READ | CTL_BIT(PREFIX) | CTL_BIT(LIMIT) | CTL_BIT(KEYS_ONLY) |
          CTL_BIT(RAW),
      0, 2, ctl_range},
-    {"count", "[BEGIN [END]]", "print how many keys there are, END not included",
+    {keys, "count", "[BEGIN [END]]", "count the keys in a range",
+     "Counts the keys from BEGIN up to, but excluding, END (default: all keys). The\n"
+     "servers do the counting, so no keys are transferred.\n",
      "  kvctl count\n"
-     "  kvctl count --prefix user/\n"
-     "The servers count: no key is sent.\n",
+     "  kvctl count --prefix user/\n",
      OPTIONS_READ | CTL_BIT(PREFIX), 0, 2, ctl_count},
-    {"txn", "[if ...] [then ...] [else ...]", "compare and change keys at once",
+    {keys, "txn", "[if ...] [then ...] [else ...]",
+     "run a conditional transaction on several keys",
+     "If all comparisons are true, applies the \"then\" operations, otherwise the\n"
+     "\"else\" operations. The whole transaction is atomic. Prints one result per\n"
+     "operation. Exit status 1 if a comparison was false.\n"
+     "\n"
+     "Write \"if\" before each comparison. OP is =, !=, '<', '>', '<=' or '>='.\n"
+     "  if value KEY OP VALUE        compare the value bytewise\n"
+     "  if number KEY OP INTEGER     compare the value as an integer; a missing key\n"
+     "                               counts as 0, and any other text makes the\n"
+     "                               comparison false\n"
+     "  if rev KEY OP N              compare the revision; 0 for a missing key\n"
+     "  if exists KEY = true|false   test whether the key exists\n"
+     "  if lease KEY OP MS           compare the remaining TTL in ms; 0 if none\n"
+     "  if lock NAME = TOKEN         test that the lock is held with this fencing\n"
+     "                               token; must be the first comparison\n"
+     "\n"
+     "Write \"then\" or \"else\" before each operation.\n"
+     "  get KEY                      read a key\n"
+     "  put KEY VALUE [ttl TIME]     set a key\n"
+     "  del KEY                      delete a key\n"
+     "  incr KEY DELTA               add to an integer value\n"
+     "  range BEGIN END              read a range; BEGIN and END need the same {tag}\n"
+     "  add PREFIX VALUE [ttl TIME]  create a key named PREFIX plus a sequence\n"
+     "                               number\n"
+     "\n"
+     "The keys may belong to any Raft groups. Keys with the same {tag} share a hash\n"
+     "slot, so their transaction takes one round of consensus instead of three.\n",
      "  kvctl txn then put ann 100 then put bob 50\n"
-     "  kvctl txn if value ann = 100 then incr ann -30 then incr bob 30 else get ann\n"
-     "  kvctl txn if number ann '>=' 30 then incr ann -30    only if ann has enough\n"
-     "  kvctl txn then get ann then get bob            both of one moment\n"
-     "  kvctl txn --one-slot then put {a}x 1 then incr {a}n 5\n"
-     "Each item begins with its word:\n"
-     "  if value KEY OP VALUE | if rev KEY OP N | if exists KEY = true|false\n"
-     "  if number KEY OP INTEGER | if lock NAME = TOKEN | if lease KEY OP MS\n"
-     "  then|else  get KEY | put KEY VALUE [ttl 10s] | del KEY | incr KEY DELTA |\n"
-     "             range BEGIN END | add PREFIX VALUE [ttl 10s]\n"
-     "OP is = != '<' '>' '<=' or '>='. Where all that stands behind `if` is true,\n"
-     "what stands behind `then` is carried out, else what stands behind `else`; all\n"
-     "of it at one moment, or nothing. Any keys will do; those of one {tag} take one\n"
-     "round, not three. BEGIN and END need one {tag}, and `if lock` stands first.\n"
-     "`value` compares bytes. `number` compares integers: a missing key counts as 0,\n"
-     "and a value that is not an integer makes the compare false.\n"
-     "Prints one line per operation. Exit status 1 when a compare was false.\n",
+     "  kvctl txn then get ann then get bob  # read both atomically\n"
+     "  kvctl txn if number ann '>=' 30 then incr ann -30 then incr bob 30\n"
+     "  kvctl txn if exists ann = false then put ann 0 else get ann\n"
+     "  kvctl txn --one-slot then put {a}x 1 then incr {a}n 5\n",
      OPTIONS_FENCED | CTL_BIT(AT_END) | CTL_BIT(ONE_SLOT), 3, CTL_WORDS_MAX, ctl_txn},
-    {"cache", "KEY --ttl 5m -- COMMAND...",
-     "print a command's output; one of all runs it",
-     "  kvctl cache rates --ttl 5m -- ./fetch.sh\n"
-     "  kvctl cache rates --ttl 5m --stale 1h -- ./fetch.sh   the old output at once\n"
-     "  kvctl del rates                                       the next one runs it\n"
-     "Others wait while the command runs; status 1 when --wait is over. A command\n"
-     "that fails stores nothing, and kvctl has its status. Up to 1 MiB is kept.\n",
-     CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
-    {"queue", "push|work|list|dead|retry|drop NAME ...", "hand out jobs to workers",
-     "  kvctl queue push mail hello        prints the job's ID; - is stdin\n"
-     "  kvctl queue work mail --lease 30s --tries 5 -- ./send.sh\n"
-     "  kvctl queue list mail              how many are ready, at work, later, dead\n"
-     "  kvctl queue dead mail              those whose tries are used up\n"
-     "  kvctl queue retry mail --all       or some IDs; the same for drop\n"
-     "The command reads the job from stdin. It gets KVCTL_JOB, alike in all tries,\n"
-     "and KVCTL_TRY. Status 0 ends the job. It may run more than once; what it notes\n"
-     "with kvctl txn --at-end is done once. One signal lets it finish, two end it.\n",
+    {keys, "watch", "KEY | --prefix P | --range BEGIN END [-- COMMAND...]",
+     "print changes to keys, or run a command for each change",
+     "Prints one line per change until interrupted, and reconnects when a node\n"
+     "fails. --timeout applies only to the first response. Resuming from a position\n"
+     "never misses a change, but may repeat some. Exit status 4 if no node still has\n"
+     "the changes after that position.\n"
+     "\n"
+     "With COMMAND, runs it once per change, with the value on stdin and with\n"
+     "KVCTL_EVENT, KVCTL_KEY, KVCTL_REV and KVCTL_POS set. KVCTL_VALUE and\n"
+     "KVCTL_PREV are set if they are smaller than 64 KiB and contain no NUL byte. If\n"
+     "COMMAND fails, kvctl exits with its status.\n",
+     "  kvctl watch greeting\n"
+     "  kvctl watch --prefix user/\n"
+     "  kvctl watch --count 3 --pos greeting  # exit after 3 changes\n"
+     "  kvctl watch --from 01ab... greeting   # resume at a position from --pos\n"
+     "  kvctl watch greeting -- ./reload\n",
+     CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) | CTL_BIT(PREV) | CTL_BIT(ONLY) |
+         CTL_BIT(POS) | CTL_BIT(COUNT),
+     0, CTL_WORDS_MAX, ctl_watch},
+    {coord, "lock", "NAME -- COMMAND...",
+     "run a command while holding a distributed lock",
+     "Acquires the lock, runs COMMAND and renews the lease until COMMAND and all its\n"
+     "descendants have exited. If the lease cannot be renewed, they receive SIGTERM\n"
+     "before it expires and SIGKILL when it expires. \"kvctl lock info NAME\" shows\n"
+     "the holder, with exit status 1 if there is none.\n"
+     "\n"
+     "COMMAND receives the fencing token as KVCTL_FENCE=NAME:TOKEN, which other\n"
+     "kvctl commands use as --fence. Their requests are rejected with exit status 4\n"
+     "once the key's group has seen a newer token of this lock or an enclosing one.\n"
+     "Nested locks detect deadlocks through KVCTL_UNDER; the last waiter to join the\n"
+     "cycle gives up.\n"
+     "\n"
+     "kvctl exits with the status of COMMAND, but with 143 instead of 0 if the lock\n"
+     "was lost. Exit status 1 if --wait elapses or after a deadlock. See\n"
+     "docs/locks.md.\n",
+     "  kvctl lock backup -- ./backup.sh\n"
+     "  kvctl lock backup --wait 0 -- ./backup.sh  # fail if the lock is held\n"
+     "  kvctl lock info backup\n",
+     CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_lock},
+    {coord, "sem", "NAME N -- COMMAND...",
+     "run a command while holding one of N semaphore permits",
+     "At most N commands (1 to 512) hold the semaphore at a time. Leases, fencing\n"
+     "tokens and exit statuses are those of \"kvctl lock\". \"kvctl sem info NAME\"\n"
+     "shows the holders.\n",
+     "  kvctl sem cpu 4 -- make\n"
+     "  kvctl sem info cpu\n",
+     CTL_BIT(TTL) | CTL_BIT(WAIT), 2, CTL_WORDS_MAX, ctl_sem},
+    {coord, "election", "NAME [VALUE -- COMMAND...]",
+     "run a command while elected leader, advertising VALUE",
+     "Campaigns in the election NAME and runs COMMAND while it is the leader. Other\n"
+     "clients can read the leader's VALUE, such as its address. Leases, fencing\n"
+     "tokens and exit statuses are those of \"kvctl lock\". With only NAME, shows\n"
+     "the current leader, with exit status 1 if there is none.\n",
+     "  kvctl election web 10.0.0.7:80 -- ./serve\n"
+     "  kvctl election web           # show the leader\n"
+     "  kvctl election web --follow  # print each new leader\n",
+     CTL_BIT(TTL) | CTL_BIT(WAIT) | CTL_BIT(FOLLOW) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX,
+     ctl_election},
+    {coord, "locks", "[PREFIX] | release NAME [TOKEN]",
+     "list held locks, or force the release of a lock",
+     "Lists the held locks, semaphores and elections whose names begin with PREFIX,\n"
+     "with holder, fencing token, remaining lease and waiters. Shows only those for\n"
+     "which you have the lock permission. --timeout applies to each page of the\n"
+     "list.\n"
+     "\n"
+     "After \"release\", the former holder's fenced writes are rejected and its\n"
+     "\"kvctl lock\" stops its command. Exit status 1 if nothing was released.\n",
+     "  kvctl locks\n"
+     "  kvctl locks deploy/ -o json      # one JSON object per line\n"
+     "  kvctl locks release deploy 4711  # only if still held with this token\n"
+     "  kvctl locks release deploy       # whoever holds the lock\n",
+     0, 0, 3, ctl_locks},
+    {coord, "waits", "", "show which clients are waiting for which locks",
+     "Lists the waiters of all locks, semaphores and elections, longest wait first.\n",
+     "  kvctl waits\n", 0, 0, 0, ctl_waits},
+    {coord, "queue", "push|work|list|dead|retry|drop NAME ...",
+     "push jobs to a work queue, run workers and manage failed jobs",
+     "  push NAME VALUE|-        add a job and print its ID; - reads stdin\n"
+     "  work NAME -- COMMAND...  run COMMAND for one job after another\n"
+     "  list NAME                count ready, running, delayed and dead jobs\n"
+     "  dead NAME                list dead jobs, which have failed all attempts\n"
+     "  retry NAME ID...|--all   return dead jobs to the queue\n"
+     "  drop NAME ID...|--all    delete dead jobs\n"
+     "\n"
+     "COMMAND reads the job from stdin. KVCTL_JOB is the job's ID and KVCTL_TRY the\n"
+     "number of the attempt. Exit status 0 completes the job. A job can run more\n"
+     "than once, but a \"kvctl txn --at-end\" in COMMAND is applied exactly once,\n"
+     "together with the completion. After one signal the worker finishes its current\n"
+     "job and exits; a second signal stops the job. See docs/recipes.md.\n"
+     "\n"
+     "--w, --fence, --idem, --idem-ttl and --ttl apply only to push.\n",
+     "  kvctl queue push mail hello\n"
+     "  kvctl queue work mail --lease 1m --tries 3 -- ./send.sh\n"
+     "  kvctl queue retry mail --all\n",
      CTL_BIT(LEASE) | CTL_BIT(TRIES) | CTL_BIT(BACKOFF) | CTL_BIT(DRAIN) |
          CTL_BIT(COUNT) | CTL_BIT(ALL) | CTL_BIT(TTL) | CTL_BIT(IDEM) |
          CTL_BIT(IDEM_TTL) | CTL_BIT(FENCE) | CTL_BIT(W),
      1, CTL_WORDS_MAX, ctl_queue},
-    {"follow", "NAME [--group G -- COMMAND...]", "read all that is pushed, in order",
-     "  kvctl follow orders                prints all, then what comes; --from ID\n"
-     "  kvctl follow orders --group billing -- ./project.sh\n"
-     "Each group goes on behind its own offset; one follower of it runs, others wait.\n"
-     "The command is run as by queue work. If it fails, follow ends with its status,\n"
-     "and the next one begins with the same job. Nothing is deleted.\n",
+    {coord, "follow", "NAME [--group G -- COMMAND...]",
+     "read the jobs of a queue in order, without removing them",
+     "Prints the existing jobs of queue NAME and then each new one.\n"
+     "\n"
+     "With --group, resumes after the consumer group's stored offset and runs\n"
+     "COMMAND for each job, as \"kvctl queue work\" does. One follower per group is\n"
+     "active and the others stand by. If COMMAND fails, kvctl exits with its status,\n"
+     "and the next follower starts with the same job.\n",
+     "  kvctl follow orders\n"
+     "  kvctl follow orders --group billing -- ./project.sh\n",
      CTL_BIT(GROUP) | CTL_BIT(LEASE) | CTL_BIT(DRAIN) | CTL_BIT(COUNT) | CTL_BIT(FROM),
      1, CTL_WORDS_MAX, ctl_follow},
-    {"lock", "NAME -- COMMAND...", "run a command under a lock",
-     "  kvctl lock backup -- ./backup.sh        waits as long as somebody answers\n"
-     "  kvctl lock backup --wait 0 -- true      not at all; status 1 when it is held\n"
-     "  kvctl lock info backup                  who holds it\n"
-     "The command gets KVCTL_FENCE=NAME:TOKEN, which kvctl get, put... take as\n"
-     "--fence: they are refused (status 4) once a newer holder of this lock, or of\n"
-     "one around it, was seen. The lock is held until the command and all that it\n"
-     "started have exited. Before the lock is lost they get SIGTERM, and SIGKILL\n"
-     "when the lease ends. kvctl has the command's status; 143 instead of 0 if the\n"
-     "lock was lost. See docs/commands.md.\n"
-     "A lock within the command knows of this one by KVCTL_UNDER: of those that wait\n"
-     "for each other, the last that came ends with status 1, and says why.\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_lock},
-    {"sem", "NAME N -- COMMAND...", "the same, for up to N commands at a time",
-     "  kvctl sem cpu 4 -- make\n"
-     "  kvctl sem info cpu\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT), 2, CTL_WORDS_MAX, ctl_sem},
-    {"election", "NAME [VALUE -- COMMAND...]", "the same, and VALUE is shown",
-     "  kvctl election web 10.0.0.7:80 -- ./serve   runs while it leads\n"
-     "  kvctl election web                          who leads\n"
-     "  kvctl election web --follow                 and who leads next\n",
-     CTL_BIT(TTL) | CTL_BIT(WAIT) | CTL_BIT(FOLLOW) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX,
-     ctl_election},
-    {"locks", "[PREFIX] | release NAME [TOKEN]", "list held locks, or release one",
-     "  kvctl locks                      with holder, token, lease and waiters\n"
-     "  kvctl locks deploy/ -o json      names that begin with deploy/; a line each\n"
-     "  kvctl locks release deploy 4711  only if it is still held with this token\n"
-     "  kvctl locks release deploy       whoever holds it now\n"
-     "Includes semaphores and elections, if you have the lock permission for them.\n"
-     "After a release the holder's fenced writes are refused, and its kvctl lock\n"
-     "stops the command. Exit status 1 when there was nothing to release. --timeout\n"
-     "is for each page of the list.\n",
-     0, 0, 3, ctl_locks},
-    {"waits", "", "show who waits for which lock",
-     "  kvctl waits\n"
-     "  kvctl waits -o json\n"
-     "Locks, semaphores and elections of all groups, the longest wait first.\n",
-     0, 0, 0, ctl_waits},
-    {"service", "join NAME ADDRESS | list NAME | follow NAME",
-     "say where a service runs, and find it",
-     "  kvctl service join web 10.0.0.7:80 --ttl 15s -- ./server    while that runs\n"
+    {coord, "service", "join NAME ADDRESS | list NAME | follow NAME",
+     "register service instances and discover them",
+     "  join NAME ADDRESS [-- COMMAND...]  register an instance until COMMAND or\n"
+     "                                     kvctl exits\n"
+     "  list NAME                          list the instances; exit status 1 if\n"
+     "                                     there are none\n"
+     "  follow NAME [-- COMMAND...]        print the list whenever it changes, or\n"
+     "                                     pass it to COMMAND on stdin\n"
+     "\n"
+     "An instance is removed when it exits, when --check has failed three times in a\n"
+     "row, or when its registration has not been renewed for --ttl. See\n"
+     "docs/recipes.md.\n",
+     "  kvctl service join web 10.0.0.7:80 -- ./server\n"
      "  kvctl service join web 10.0.0.7:80 --check 'curl -fs localhost/health'\n"
-     "  kvctl service list web\n"
-     "  kvctl service follow web -- ./reload.sh    each new list on its stdin\n"
-     "An instance is gone when it ends, when its check has failed three times, or\n"
-     "--ttl (15s) after it was last heard. See docs/services.md.\n",
+     "  kvctl service follow web -- ./reload.sh\n",
      CTL_BIT(TTL) | CTL_BIT(CHECK) | CTL_BIT(COUNT), 1, CTL_WORDS_MAX, ctl_service},
-    {"status", "", "show nodes and groups",
+    {coord, "cache", "KEY --ttl 5m -- COMMAND...",
+     "print a command's cached output, running it on a cache miss",
+     "Prints the value of KEY. If KEY is missing, one client runs COMMAND and stores\n"
+     "its output (up to 1 MiB) while the other clients wait. If COMMAND fails,\n"
+     "nothing is stored and kvctl exits with its status. Exit status 1 if --wait\n"
+     "elapses.\n",
+     "  kvctl cache rates --ttl 5m -- ./fetch.sh\n"
+     "  kvctl cache rates --ttl 5m --stale 1h -- ./fetch.sh\n"
+     "  kvctl del rates  # invalidate the cached output\n",
+     CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
+    {cluster, "status", "", "show the state of all nodes and Raft groups",
+     "Exit status 1 if the cluster needs attention, for example because a node does\n"
+     "not respond, a group has no leader or a replica move is stuck.\n",
      "  kvctl status\n"
-     "  kvctl status -o json\n"
-     "Exit status 1 when a node does not answer, a group has no leader, or a move is\n"
-     "stuck.\n",
+     "  kvctl status -o json\n",
      0, 0, 0, ctl_status},
-    {"check", "", "say what needs doing, and how",
+    {cluster, "check", "", "run health checks and suggest a fix for each finding",
+     "Exit status 1 if a finding needs an operator's action. See docs/monitoring.md.\n",
      "  kvctl check\n"
-     "  kvctl check --all          also what is in order\n"
-     "  kvctl check --without 2    would all groups go on without node 2?\n"
-     "Exit status 1 when somebody has to do something.\n",
+     "  kvctl check --without 2  # is it safe to stop node 2?\n",
      CTL_BIT(ALL) | CTL_BIT(WITHOUT), 0, 0, ctl_check},
-    {"top", "", "show what each node does, every second",
+    {cluster, "top", "", "show live request rates and latencies for each node",
+     "Refreshes every second. Prints one sample and exits if the output is JSON or\n"
+     "is not a terminal, unless --count is given.\n",
      "  kvctl top\n"
-     "  kvctl top --count 10   ten tables, one below the other\n"
-     "  kvctl top -o json      once, as always without a terminal\n",
+     "  kvctl top --count 10\n",
      CTL_BIT(COUNT), 0, 0, ctl_top},
-    {"ring", "[KEY]", "show where keys live",
-     "  kvctl ring             each group's share of the ring\n"
-     "  kvctl ring greeting    slot, group and replicas of a key\n",
+    {cluster, "ping", "[KEY]",
+     "test reads through each endpoint and show their latency",
+     "Reads KEY (default: ping) through each endpoint; the key need not exist. Each\n"
+     "read may take a fifth of --timeout. This detects a partitioned node, which\n"
+     "accepts connections but cannot serve reads. Exit status 4 if an endpoint does\n"
+     "not serve reads, and 3 if none is reachable.\n",
+     "  kvctl ping\n"
+     "  kvctl ping shop/a --count 100\n",
+     CTL_BIT(COUNT) | CTL_BIT(FOLLOW), 0, 1, ctl_ping},
+    {cluster, "ring", "[KEY]", "show the hash ring, or the group and replicas of a key",
+     "Without KEY, shows each Raft group's share of the consistent hash ring. With\n"
+     "KEY, shows its hash slot, group and replicas. See docs/sharding.md.\n",
+     "  kvctl ring\n"
+     "  kvctl ring greeting\n",
      0, 0, 1, ctl_ring},
-    {"cluster", "set-w W | set-replicas N | set-heal TIME | upgrade",
-     "change what holds for the whole cluster",
-     "  kvctl cluster set-w 3              of every group that owns keys\n"
-     "  kvctl cluster set-w 2 --group 1    of one\n"
-     "  kvctl cluster set-w majority\n"
-     "W can be the majority of a group's voters up to all of them. A quorum read asks\n"
-     "N-W+1 of them. With W = N one node that is down stops the group's writes.\n"
-     "  kvctl cluster set-replicas 5       of each group; --wait 10m, --dry-run\n"
-     "  kvctl cluster set-replicas 5 --w majority    where W was set by hand\n"
-     "Until it is set, the number of replicas follows the nodes: 3 from three nodes\n"
-     "on, 5 from five. A cluster that an older kvd formed keeps its number.\n"
-     "  kvctl cluster set-heal 30m         then others take what a silent node has\n"
-     "  kvctl cluster set-heal off\n"
-     "It heals with three replicas or more, a node to spare, and W below all; not\n"
-     "while a second node is down, or the node is all of its zone.\n"
-     "  kvctl cluster upgrade              to what all nodes speak, after a new kvd\n"
-     "  kvctl cluster upgrade --without 3  though node 3 is down for good\n"
-     "There is no way back: no older kvd can read what is written from then on.\n",
+    {cluster, "cluster", "set-w W | set-replicas N | set-heal TIME | upgrade",
+     "change write quorum, replication, healing or feature level",
+     "  set-w W|majority   Set the write quorum, from a majority (the default) up to\n"
+     "                     all N voters of a group. A quorum read needs N-W+1\n"
+     "                     replicas. With W = N, one failed node blocks the group's\n"
+     "                     writes.\n"
+     "  set-replicas N     Fix the number of replicas per group. By default it\n"
+     "                     follows the cluster's size: 3 from three nodes, 5 from\n"
+     "                     five. A cluster bootstrapped by kvd 0.2.0 or older keeps\n"
+     "                     its number.\n"
+     "  set-heal TIME|off  Rebuild a node's replicas on other nodes once it has been\n"
+     "                     down for TIME (default: off). Needs at least three\n"
+     "                     replicas, more nodes than replicas, and W < N. Does not\n"
+     "                     act while a second node is down, or for a zone's only\n"
+     "                     node.\n"
+     "  upgrade            Raise the feature level to the highest that all nodes\n"
+     "                     support, after installing a new kvd. This is\n"
+     "                     irreversible: an older kvd cannot read the data\n"
+     "                     afterwards.\n"
+     "\n"
+     "See docs/membership.md and docs/upgrading.md.\n",
+     "  kvctl cluster set-w 3\n"
+     "  kvctl cluster set-w majority --group 1\n"
+     "  kvctl cluster set-replicas 5 --wait 10m\n"
+     "  kvctl cluster set-heal 30m\n"
+     "  kvctl cluster upgrade --without 3  # node 3 is permanently down\n",
      CTL_BIT(GROUP) | CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT) | CTL_BIT(WAIT) | CTL_BIT(W),
      1, 2, ctl_cluster},
-    {"node", "add [NODE] | remove NODE... | replace NODE",
-     "let nodes come, go, or have a new disk",
-     "  kvctl node add --listen 10.0.0.4:7410    prints how to start it there\n"
-     "  kvctl node remove 2 --wait 10m     others take what it has, then it ends\n"
-     "  kvctl node replace 3               node 3 was started with an empty data-dir\n"
-     "  kvctl node replace 3 --wait 10m    until all is copied\n"
-     "  kvctl node replace 3 --with 10.0.0.9:7410    on another machine\n"
-     "The other nodes copy its data to it; it votes once it has all. The lost disk is\n"
-     "refused from then on.\n",
+    {cluster, "node", "add [NODE] | remove NODE... | replace NODE",
+     "add or remove a node, or replace its lost disk",
+     "  add [NODE]      Add a node at --listen, with the ID NODE if given, and print\n"
+     "                  the kvd command line that starts it.\n"
+     "  remove NODE...  Move the node's replicas to other nodes; the node then\n"
+     "                  exits.\n"
+     "  replace NODE    Admit a node that was restarted with an empty data\n"
+     "                  directory. It votes once it has copied its replicas. Its old\n"
+     "                  disk is rejected from then on.\n"
+     "\n"
+     "See docs/membership.md.\n",
+     "  kvctl node add --listen 10.0.0.4:7410\n"
+     "  kvctl node remove 2 --wait 10m\n"
+     "  kvctl node replace 3\n"
+     "  kvctl node replace 3 --with 10.0.0.9:7410  # on another machine\n",
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
          CTL_BIT(READER) | CTL_BIT(WITH) | CTL_BIT(DISK_IS_GONE),
      1, 1 + CTL_LEAVERS_MAX, ctl_node},
-    {"moves", "[cancel JOB]", "show replicas on their way to other nodes",
+    {cluster, "moves", "[cancel JOB]", "show or cancel replica moves between nodes",
+     "Lists the replica moves in progress. Exit status 1 if a move is stuck.\n",
      "  kvctl moves\n"
-     "  kvctl moves --wait 10m     until there are none\n"
-     "  kvctl moves cancel r4      group 4 stays where it is\n"
-     "Exit status 1 when one is stuck.\n",
+     "  kvctl moves --wait 10m  # wait until all moves are complete\n"
+     "  kvctl moves cancel r4   # leave the replicas of group 4 in place\n",
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), 0, 2, ctl_moves},
-    {"rescue", "plan REPORT...", "go on though a majority is lost for good",
-     "Stop all nodes. On each that is left, then here, then there again:\n"
-     "  kvd --data-dir DIR --report > n1.json\n"
+    {cluster, "rescue", "plan REPORT...",
+     "recover from permanent quorum loss (may lose writes)",
+     "Stop all nodes and write a report on each surviving node. \"rescue plan\"\n"
+     "reads the reports, prints a plan to stdout, and explains on stderr which\n"
+     "writes may be lost. Then apply the plan on each surviving node. See\n"
+     "docs/recovery.md.\n",
+     "  kvd --data-dir DIR --report > n1.json  # on each surviving node\n"
      "  kvctl rescue plan --lost 2,3 n1.json > plan\n"
-     "  kvd --data-dir DIR --rescue plan\n"
-     "The plan says on stderr what may be missing. See docs/recovery.md.\n",
+     "  kvd --data-dir DIR --rescue plan       # on each surviving node\n",
      CTL_BIT(LOST), 2, CTL_WORDS_MAX, ctl_rescue},
-    {"user", "add|del|list|allow|revoke|can|secret|cut|limit ...",
-     "say who may do what",
-     "  kvctl user add shop all:shop/ read:rates/    prints his secret, once\n"
-     "  kvctl user add ann admin --password          asks for it, or reads stdin\n"
-     "  kvctl user add web all:web/ --no-login       a role; others get like:web\n"
-     "  kvctl user allow shop read,watch:pay/        and back: revoke\n"
-     "  kvctl user can shop write pay/7              status 1 if he cannot\n"
-     "  kvctl user secret shop --for 30d   the old ones end in 24 h, or --now\n"
-     "  kvctl user cut shop                his secrets and certificates end now;\n"
-     "                                     also: cut root, cut node/3\n"
-     "  kvctl user limit shop --limit 1000/s --connections 50    0: no limit\n"
-     "A right is ACTIONS:PREFIX, admin, or like:USER. Actions are read, write, "
-     "delete,\n"
-     "lock, watch, all of these, and audit, which notes what he does there. all: with\n"
-     "no prefix is for every key; \\xNN is any byte. It returns when each node that "
-     "is\n"
-     "up has the change; status 5 if one has not after 5 s.\n",
+    {security, "user", "add|del|list|allow|revoke|can|secret|cut|limit ...",
+     "manage users, roles, permissions and rate limits",
+     "  add USER [PERMISSION...]   create a user and print its secret, once\n"
+     "  del USER                   delete a user\n"
+     "  list [USER]                show users and their permissions\n"
+     "  allow USER PERMISSION...   grant permissions\n"
+     "  revoke USER PERMISSION...  revoke permissions\n"
+     "  can USER [ACTION KEY]      test a permission; exit status 1 if denied\n"
+     "  secret USER                issue a new secret; the old ones expire within 24\n"
+     "                             hours\n"
+     "  cut USER|root|node/N       revoke all secrets and certificates immediately\n"
+     "  limit USER                 set --limit or --connections\n"
+     "\n"
+     "A PERMISSION is ACTIONS:PREFIX, admin, or like:USER to inherit from a user or\n"
+     "role. ACTIONS is a comma-separated list of read, write, delete, lock, watch,\n"
+     "all (these five) and audit (log the user's requests on the prefix). An empty\n"
+     "PREFIX covers all keys, and \\xNN stands for any byte.\n"
+     "\n"
+     "A change returns when every running node has applied it. Exit status 5 if a\n"
+     "node has not done so after 5 seconds. See docs/security.md.\n",
+     "  kvctl user add shop all:shop/ read:rates/\n"
+     "  kvctl user add ann admin --password\n"
+     "  kvctl user add web all:web/ --no-login  # a role; grant it as like:web\n"
+     "  kvctl user allow shop read,watch:pay/\n"
+     "  kvctl user can shop write pay/7\n"
+     "  kvctl user secret shop --for 30d\n"
+     "  kvctl user limit shop --limit 1000/s --connections 50\n",
      CTL_BIT(FOR) | CTL_BIT(NO_LOGIN) | CTL_BIT(PASSWORD) | CTL_BIT(LIMIT) |
          CTL_BIT(CONNECTIONS) | CTL_BIT(NOW),
      1, CTL_WORDS_MAX, ctl_user},
-    {"login", "URL", "log in, and keep that as a context",
-     "  kvctl login 'kvds://shop@10.0.0.1:7410/?ca=9c1e...'    as user add prints it\n"
-     "  kvctl login 'kvds://shop@db1:7410/?ca=ca.crt' --secret-file - --context shop\n"
-     "It asks for the secret, tries it, and keeps it in ~/.config/kvctl/ (0600).\n",
+    {security, "login", "URL",
+     "log in to a cluster and save the credentials as a context",
+     "Prompts for the secret, verifies it with the cluster, and stores it in\n"
+     "~/.config/kvctl/ with mode 0600. The new context becomes the current one;\n"
+     "--context sets its name (default: USER@HOST). \"kvctl user add\" prints the\n"
+     "URL.\n",
+     "  kvctl login 'kvds://shop@10.0.0.1:7410/?ca=9c1e...'\n"
+     "  kvctl login 'kvds://shop@db1:7410/?ca=ca.crt' --secret-file -\n",
      0, 1, 1, ctl_login},
-    {"context", "[NAME | del NAME]", "list or change where kvctl goes, and as whom",
-     "  kvctl context             lists them; * is the current one\n"
-     "  kvctl context prod        or none, or a folder: prod/user-shop\n"
-     "  kvctl context del prod    forgets it, with its secret or key\n"
-     "The first of these counts: --endpoints, KVCTL_ENDPOINTS, --context,\n"
-     "KVCTL_CONTEXT, a local cluster/, the current context, /etc/kvd/kvd.conf. With\n"
-     "--context, endpoints that are among its own choose the node that is asked.\n",
+    {security, "context", "[NAME | del NAME]",
+     "list, select or delete saved endpoints and credentials",
+     "A context is a directory with a cluster's endpoints and the credentials for\n"
+     "it. NAME is a context in ~/.config/kvctl/, a path that contains a slash, or\n"
+     "none.\n"
+     "\n"
+     "kvctl takes its endpoints from the first of these sources: --endpoints,\n"
+     "KVCTL_ENDPOINTS, --context, KVCTL_CONTEXT, the file cluster/endpoints of a\n"
+     "local cluster, the current context, /etc/kvd/kvd.conf. If both endpoints and a\n"
+     "context are given, the context's credentials are used only if all the\n"
+     "endpoints belong to that context.\n",
+     "  kvctl context                 # list contexts; * marks the current one\n"
+     "  kvctl context prod            # select a context\n"
+     "  kvctl context prod/user-shop  # select a certificate directory\n"
+     "  kvctl context del prod        # delete a context and its secret or key\n",
      0, 0, 2, ctl_context},
-    {"cert", "create|node|user|root|renew|rotate DIR ...", "make certificates",
-     "  kvctl cert create prod 10.0.0.1 10.0.0.2 10.0.0.3    all that a cluster needs\n"
-     "  kvctl cert node prod 4 10.0.0.4+db4.example    one more node, or other names\n"
-     "  kvctl cert user prod shop          a login for a year; run user add before it\n"
-     "  kvctl cert root prod --for ann     every right, for 7 days; --ttl up to 31d\n"
-     "  kvctl cert renew prod              all that is in prod/; or: node1 root\n"
-     "  kvctl cert rotate prod             a new authority: one of three steps per "
-     "run\n"
-     "DIR is a folder here; create names the cluster after it, and writes a context\n"
-     "(--context NAME, or none). Its hosts may have ports: HOST:CLIENT[:PEER]. Each\n"
-     "certificate has a new key; the one before is kept in DIR/old/.\n",
+    {security, "cert", "create|node|user|root|renew|rotate DIR ...",
+     "create a CA, and issue, renew or rotate TLS certificates",
+     "  create DIR HOST...     create a CA and certificates for root and for one\n"
+     "                         node per HOST\n"
+     "  node DIR NODE [HOST]   issue a certificate for a node\n"
+     "  user DIR USER          issue a client certificate; run \"kvctl user add\"\n"
+     "                         first\n"
+     "  root DIR               issue a client certificate with all permissions\n"
+     "  renew DIR [SUBDIR...]  renew the named certificates (default: all)\n"
+     "  rotate DIR             replace the CA in three steps, one per run\n"
+     "\n"
+     "DIR is the local directory of the CA. \"create\" names the cluster after DIR\n"
+     "and saves a context for root; --context sets that context's name, or none\n"
+     "skips it. Write a HOST as NAME[:CLIENT_PORT[:PEER_PORT]], and join several\n"
+     "names of one node with +. Each certificate gets a new key, and the previous\n"
+     "key moves to DIR/old/. See docs/security.md.\n",
+     "  kvctl cert create prod 10.0.0.1 10.0.0.2 10.0.0.3\n"
+     "  kvctl cert node prod 4 10.0.0.4+db4.example\n"
+     "  kvctl cert user prod shop\n"
+     "  kvctl cert root prod --for ann\n"
+     "  kvctl cert renew prod node1 root\n",
      CTL_BIT(TTL) | CTL_BIT(FOR) | CTL_BIT(NOW) | CTL_BIT(NEW) | CTL_BIT(YES), 1,
      CTL_WORDS_MAX, ctl_cert},
-    {"audit", "check DIR", "see that a node's audit log is as it was written",
-     "  kvctl audit check /var/lib/kvd    its data folder, or a copy of its audit/\n"
-     "Holds the lines against their hashes, and against the seals in the cluster; so "
-     "it\n"
-     "needs an administrator. Status 1: it names the first line that was changed,\n"
-     "removed or added, or the file that is missing.\n",
-     0, 1, 2, ctl_audit},
-    {"backup", "FILE|DIR/|- | verify FILE | drill FILE",
-     "save all keys and users as of one moment",
-     "  kvctl backup kvd.jsonl           what fails leaves the old file alone\n"
-     "  kvctl backup backups/ --keep 7   a new file there; older ones go\n"
+    {security, "audit", "check DIR",
+     "verify that a node's audit log has not been tampered with",
+     "DIR is a node's data directory or a copy of its audit/ subdirectory. Verifies\n"
+     "the log's hash chain and compares it with the hashes that the node has stored\n"
+     "in the cluster, which requires the admin permission. Exit status 1 if a line\n"
+     "was changed, removed or added, or a file is missing; the message names the\n"
+     "first such line or file.\n",
+     "  kvctl audit check /var/lib/kvd\n", 0, 1, 2, ctl_audit},
+    {backup, "backup", "FILE|DIR/|- | verify FILE | drill FILE",
+     "write, verify or test a point-in-time backup",
+     "  FILE         back up all keys and users; a failed backup leaves an existing\n"
+     "               FILE unchanged\n"
+     "  DIR/         back up to a new file in DIR\n"
+     "  -            back up to stdout\n"
+     "  verify FILE  check that a backup is complete and undamaged; exit status 7 if\n"
+     "               it is not\n"
+     "  drill FILE   restore a backup into a temporary local node and compare the\n"
+     "               keys\n"
+     "\n"
+     "The cluster keeps accepting writes during a backup. --timeout applies to each\n"
+     "page of keys. See docs/backup.md.\n",
+     "  kvctl backup kvd.jsonl\n"
+     "  kvctl backup backups/ --keep 7\n"
      "  kvctl backup - | zstd > kvd.jsonl.zst\n"
-     "  kvctl backup verify kvd.jsonl    is it whole? Status 7 if not\n"
-     "  kvctl backup drill kvd.jsonl     restores it into a node here, and compares\n"
-     "Writes go on meanwhile. --timeout is for each page. See docs/backup.md.\n",
+     "  kvctl backup verify kvd.jsonl\n",
      CTL_BIT(FAST) | CTL_BIT(KEEP), 1, 2, ctl_backup},
-    {"restore", "FILE|-", "fill an empty cluster from a backup",
+    {backup, "restore", "FILE|-", "restore a backup into an empty cluster",
+     "The cluster rejects other clients until the restore is complete. Repeat the\n"
+     "command to resume an interrupted restore. --timeout applies to each request\n"
+     "and defaults to 30s. Exit status 4 if the cluster already has keys. See\n"
+     "docs/backup.md.\n",
      "  kvctl restore kvd.jsonl\n"
-     "The cluster is closed to all others until it is whole. If kvctl ends before,\n"
-     "the same command goes on. Status 4 if the cluster has keys.\n"
-     "  kvctl restore --abandon    says how to give up one that has begun\n"
-     "See docs/restore.md.\n",
+     "  kvctl restore --abandon  # show how to abandon an unfinished restore\n",
      CTL_BIT(FLIGHT) | CTL_BIT(ABANDON), 0, 1, ctl_restore},
-    {"export", "[PREFIX]", "print keys and values as JSON lines",
+    {backup, "export", "[PREFIX]", "print keys and values as JSON lines",
+     "Exports all keys, or those that begin with PREFIX. Bytes that are not UTF-8\n"
+     "appear in base64 as key_b64 and value_b64. An export is not a snapshot:\n"
+     "concurrent writes may or may not be included. --timeout applies to each page\n"
+     "of keys.\n",
      "  kvctl export > all.jsonl\n"
-     "  kvctl export user/ --from user/7 >> users.jsonl    goes on where one ended\n"
-     "Bytes that are not UTF-8 are key_b64, value_b64. Each page is read by itself:\n"
-     "what is written meanwhile may be in it or not. --timeout is for each page.\n"
-     "  kvctl export --level stale > rest.jsonl    without a majority: what is left\n",
+     "  kvctl export user/ --from user/7 >> users.jsonl  # resume an export\n"
+     "  kvctl export --level stale > rest.jsonl          # works without a quorum\n",
      CTL_BIT(FENCE) | CTL_BIT(FROM) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) |
          CTL_BIT(EXPLAIN),
      0, 1, ctl_export},
-    {"import", "FILE|- [PREFIX]", "put keys from JSON, a backup, etcd or Consul",
+    {backup, "import", "FILE|- [PREFIX]",
+     "load keys from JSON lines, a backup, or an etcd or Consul dump",
+     "Imports all keys of FILE (- is stdin), or those that begin with PREFIX. A JSON\n"
+     "line looks like {\"key\":\"user/1\",\"value\":\"ann\",\"ttl_ms\":2000}. ttl_ms\n"
+     "is optional, and key_b64 and value_b64 take any bytes in base64.\n"
+     "\n"
+     "Lines with the same key are applied in order. The import stops at the first\n"
+     "line that fails, or at Ctrl-C, and prints how to resume. --timeout applies to\n"
+     "each put.\n",
      "  kvctl import all.jsonl\n"
-     "  kvctl import all.jsonl --skip 1200    goes on where one ended, as it was told\n"
-     "  kvctl import kvd.jsonl user/ --missing    what somebody deleted there\n"
+     "  kvctl import all.jsonl --skip 1200      # resume an interrupted import\n"
+     "  kvctl import kvd.jsonl user/ --missing  # recover deleted keys\n"
      "  consul kv export | kvctl import -\n"
-     "  etcdctl get --prefix '' -w json | kvctl import -\n"
-     "A line looks like: {\"key\":\"user/1\",\"value\":\"ann\",\"ttl_ms\":2000}\n"
-     "Only key and value are needed; key_b64 and value_b64 take any bytes.\n"
-     "Keeps --flight puts (64) under way. Lines of the same key are done in their\n"
-     "order. It ends at the first line that cannot be done, or by Ctrl-C, and says\n"
-     "which are. --timeout is for each put.\n",
+     "  etcdctl get --prefix '' -w json | kvctl import -\n",
      CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT) | CTL_BIT(MISSING) |
          CTL_BIT(LEASED),
      1, 2, ctl_import},
-    {"ping", "[KEY]", "show which endpoints serve, and how fast",
-     "  kvctl ping\n"
-     "  kvctl ping shop/a --count 100\n"
-     "  kvctl ping --follow              a line whenever one changes\n"
-     "Reads KEY (ping; it need not exist) 5 times through each endpoint; a read has a\n"
-     "fifth of --timeout. A node that is cut off answers, but does not serve.\n"
-     "Exit status 4 when one does not serve, 3 when none is reached.\n",
-     CTL_BIT(COUNT) | CTL_BIT(FOLLOW), 0, 1, ctl_ping},
-    {"bench", "", "measure the cluster under load",
-     "  kvctl bench                                          64 clients, puts\n"
+    {tools, "bench", "", "measure throughput and latency under load",
+     "By default the load is a closed loop: each client keeps --flight requests in\n"
+     "flight. With --rate it is an open loop: requests are due at random (Poisson)\n"
+     "times, and latency includes any delay after the due time.\n"
+     "\n"
+     "The keys begin with bench/ and are not deleted afterwards. Ctrl-C stops early\n"
+     "and prints the results. Exit status 4, 5 or 6 if no request succeeded.\n",
+     "  kvctl bench\n"
      "  kvctl bench --mix get=9,put=1 --fill --flight 16\n"
-     "  kvctl bench --mix get=1 --spread zipfian --rate 20000 --duration 30s\n"
-     "Closed loop: each client keeps --flight calls under way. With --rate, calls\n"
-     "are due at times of their own and latency counts from there, also for those\n"
-     "that had to wait. Keys begin with bench/ and stay. Ctrl-C ends it early, with\n"
-     "numbers. Without --session on, a write has no number.\n"
-     "Exit status 4, 5 or 6 when no call was done.\n",
+     "  kvctl bench --mix get=1 --spread zipfian --rate 20000 --duration 30s\n",
      CTL_BIT(MIX) | CTL_BIT(CLIENTS) | CTL_BIT(FLIGHT) | CTL_BIT(RATE) |
          CTL_BIT(DURATION) | CTL_BIT(COUNT) | CTL_BIT(WARMUP) | CTL_BIT(KEYS) |
          CTL_BIT(SPREAD) | CTL_BIT(BYTES) | CTL_BIT(FILL) | CTL_BIT(ROUTING) |
          CTL_BIT(SEED) | CTL_BIT(SESSION),
      0, 0, ctl_bench},
-    {"watch", "KEY | --prefix P | --range BEGIN END [-- COMMAND...]",
-     "print changes of keys as they happen",
-     "  kvctl watch greeting                    one key\n"
-     "  kvctl watch --prefix user/              all keys that begin with user/\n"
-     "  kvctl watch --range a b                 keys from a on, b not included\n"
-     "  kvctl watch --count 3 --pos greeting    ends after 3 changes\n"
-     "  kvctl watch --from 01ab... greeting     goes on where --pos said\n"
-     "  kvctl watch greeting -- ./reload        runs a command for each change\n"
-     "The command reads the value from stdin, any bytes, and gets KVCTL_EVENT,\n"
-     "KVCTL_KEY, KVCTL_REV, KVCTL_POS; KVCTL_VALUE and KVCTL_PREV where they are text\n"
-     "of less than 64 KiB. When it fails the watch ends with its status. Positions\n"
-     "are behind what was told in full: going on from one misses nothing.\n"
-     "It goes on by itself when nodes die. Exit status 4 when no node keeps what came\n"
-     "behind the position any more. --timeout is for the first answer only.\n",
-     CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) | CTL_BIT(PREV) | CTL_BIT(ONLY) |
-         CTL_BIT(POS) | CTL_BIT(COUNT),
-     0, CTL_WORDS_MAX, ctl_watch},
-    {"demo", "", "run five nodes that you may kill, pause and cut off",
+    {tools, "demo", "",
+     "run a local cluster under load and inject faults interactively",
+     "Starts a temporary cluster on this machine and shows it in the terminal. Keys:\n"
+     "  1-5  select a node\n"
+     "  k    kill the node\n"
+     "  p    pause the node\n"
+     "  c    partition the node from the others\n"
+     "  b    bring the node back\n"
+     "  a    bring all nodes back\n"
+     "  q    quit\n"
+     "\n"
+     "Exit status 1 if an acknowledged write was lost. See docs/demo.md.\n",
      "  kvctl demo\n"
-     "  kvctl demo --nodes 3 --script 'k2 3s b2 p1 3s a q'\n"
-     "1-5 choose a node; k kills it, p pauses it, c cuts it off, b brings it back;\n"
-     "a brings all back, q ends. Exit status 1 if an acknowledged write was lost.\n",
+     "  kvctl demo --nodes 3 --script 'k2 3s b2 p1 3s a q'\n",
      CTL_BIT(NODES) | CTL_BIT(SCRIPT) | CTL_BIT(KEEP), 0, 0, ctl_demo},
-    {"completion", "bash|zsh|fish", "print what lets a shell complete commands",
+    {tools, "completion", "bash|zsh|fish",
+     "print a completion script for bash, zsh or fish", "",
      "  source <(kvctl completion bash)\n", 0, 1, 1, ctl_completion},
-    {"help", "[COMMAND]", "show this, or more on a command",
+    {tools, "help", "[COMMAND]", "list all commands, or explain a command or topic",
+     "Topics such as tls, auth, ttl, lease and replication show the relevant\n"
+     "commands.\n",
      "  kvctl help put\n"
-     "  kvctl help tls    or another topic: auth, ttl, backup, lease, replication\n",
+     "  kvctl help tls\n",
      CTL_BIT(MAN), 0, 1, ctl_help},
-    {"version", "", "print the version", "", 0, 0, 0, ctl_version},
-    {NULL, NULL, NULL, NULL, 0, 0, 0, NULL},
+    {tools, "version", "", "print the version of kvctl", "", "", 0, 0, 0, ctl_version},
+    {0},
 };

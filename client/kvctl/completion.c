@@ -1,8 +1,7 @@
-/* client/kvctl/completion.c - what lets bash, zsh and fish complete kvctl's words, from
- * the tables of commands and options.
+/* client/kvctl/completion.c - generates completion scripts for bash, zsh and fish.
  *
- * The scripts ask no cluster and run nothing: they offer commands, the word behind a
- * command, its options, their values where these are few, and files.
+ * The scripts contact no cluster and run no program. They complete commands,
+ * subcommands, options, enumerated option values and file names.
  */
 #include <stdio.h>
 
@@ -10,7 +9,7 @@
 #include "client/kvctl/help.h"
 #include "client/kvctl/kvctl.h"
 
-#define SMALL "abcdefghijklmnopqrstuvwxyz"
+#define LOWERCASE "abcdefghijklmnopqrstuvwxyz"
 
 static const char *const choices[CTL_OPTIONS_COUNT] = {
     [CTL_OPT_OUTPUT] = "simple json table",
@@ -20,14 +19,14 @@ static const char *const choices[CTL_OPTIONS_COUNT] = {
     [CTL_OPT_ONLY] = "put del",
 };
 
-/* ---- what the tables say ---- */
+/* ---- reading the tables ---- */
 
 static const char *joined(struct ctl *ctl, const char *list, const char *word)
 {
     return ctl_text(ctl, "%s%s%s", list, list[0] != '\0' ? " " : "", word);
 }
 
-/* The words that may stand behind a command: those in small letters of its usage. */
+/* Returns a command's subcommands, which are the lowercase words of its usage line. */
 static const char *words_of(struct ctl *ctl, const struct ctl_command *command)
 {
     const char *list = "";
@@ -40,7 +39,7 @@ static const char *words_of(struct ctl *ctl, const struct ctl_command *command)
     for (const char *p = command->words; *p != '\0'; p += strspn(p, " []|")) {
         size_t len = strcspn(p, " []|");
 
-        if (len > 0 && *p != '-' && strspn(p, SMALL "-") == len) {
+        if (len > 0 && *p != '-' && strspn(p, LOWERCASE "-") == len) {
             list = joined(ctl, list, ctl_text(ctl, "%.*s", (int)len, p));
         }
         p += len;
@@ -54,33 +53,42 @@ static bool names_files(const char *usage)
            strstr(usage, "REPORT") != NULL;
 }
 
-static bool takes_file(struct ctl *ctl, const struct help_option *o)
+static bool takes_file(const struct help_option *o)
 {
-    return names_files(ctl_text(ctl, "%.*s", (int)help_option_value(o).len, o->help));
+    return o != NULL && names_files(o->value);
 }
 
-/* "--output -o", or with another mark between them. */
-static const char *spellings(struct ctl *ctl, const struct help_option *o, char between)
+/* Returns the first clause of an option's help, which fits in a completion menu. */
+static const char *brief_text(struct ctl *ctl, const struct help_option *o)
 {
-    return o->letter == 0 ? ctl_text(ctl, "--%s", o->name)
-                          : ctl_text(ctl, "--%s%c-%c", o->name, between, o->letter);
+    int len = (int)strcspn(o->text, ";(");
+
+    return ctl_text(ctl, "%.*s", len - (o->text[len] == '('), o->text);
 }
 
-/* All options that take a value. */
+/* Returns an option's long and short form, separated by `between`: "--output|-o". */
+static const char *spellings(struct ctl *ctl, int option, char between)
+{
+    const struct ctl_option_syntax *s = &ctl_option_syntax[option];
+
+    return s->letter == 0 ? ctl_text(ctl, "--%s", s->name)
+                          : ctl_text(ctl, "--%s%c-%c", s->name, between, s->letter);
+}
+
+/* Returns the spellings of all options that take a value. */
 static const char *valued(struct ctl *ctl, char between)
 {
     const char *list = "";
 
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        if (help_options[i].has_value) {
-            list = ctl_text(ctl, "%s%c%s", list, between,
-                            spellings(ctl, &help_options[i], between));
+        if (ctl_option_syntax[i].has_value) {
+            list = ctl_text(ctl, "%s%c%s", list, between, spellings(ctl, i, between));
         }
     }
     return list + (list[0] != '\0');
 }
 
-/* Text between single quotes; fish takes a backslash there as an escape. */
+/* Prints text in single quotes. Only fish treats a backslash there as an escape. */
 static void quoted_print(const char *text, bool is_fish)
 {
     putchar('\'');
@@ -96,23 +104,23 @@ static void quoted_print(const char *text, bool is_fish)
 
 /* ---- bash and zsh ---- */
 
-/* A `case` over the option in $option: it sets `offers` and `files`. */
+/* Prints a `case` that sets $offers and $files for the value of $option. */
 static void values_print(struct ctl *ctl)
 {
     printf("    case $option in\n");
     for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        const char *names = spellings(ctl, &help_options[i], '|');
+        const char *names = spellings(ctl, i, '|');
 
         if (choices[i] != NULL) {
             printf("      %s) offers=(%s) ;;\n", names, choices[i]);
-        } else if (takes_file(ctl, &help_options[i])) {
+        } else if (takes_file(help_option_find(NULL, i))) {
             printf("      %s) files=1 ;;\n", names);
         }
     }
     printf("    esac\n");
 }
 
-/* "NAME", or for zsh "NAME:what it is". */
+/* Prints a candidate: "NAME" for bash, "NAME:description" for zsh. */
 static void offer_print(struct ctl *ctl, const char *name, const char *text,
                         bool is_zsh)
 {
@@ -120,17 +128,18 @@ static void offer_print(struct ctl *ctl, const char *name, const char *text,
     quoted_print(is_zsh ? ctl_text(ctl, "%s:%s", name, text) : name, false);
 }
 
-static void options_print(struct ctl *ctl, ctl_bits bits, bool is_zsh)
+static void options_print(struct ctl *ctl, const struct ctl_command *command,
+                          bool is_zsh)
 {
-    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        if (help_has(bits, i)) {
-            offer_print(ctl, ctl_text(ctl, "--%s", help_options[i].name),
-                        help_option_text(&help_options[i]), is_zsh);
-        }
+    for (const struct help_option *o = NULL;
+         (o = help_option_next(command, o)) != NULL;) {
+        offer_print(ctl, ctl_text(ctl, "--%s", ctl_option_syntax[o->option].name),
+                    brief_text(ctl, o), is_zsh);
     }
 }
 
-/* What both shells do with `before`, the words between kvctl and `now`. */
+/* Prints the code that bash and zsh share. It computes $offers and $files from $now,
+ * the word being completed, and $before, the words between kvctl and $now. */
 static void offers_print(struct ctl *ctl, bool is_zsh)
 {
     printf("  local word command='' option='' count=0 files=0\n"
@@ -151,16 +160,16 @@ static void offers_print(struct ctl *ctl, bool is_zsh)
            valued(ctl, '|'));
     values_print(ctl);
     printf("  elif [[ $now == -* ]]; then\n    offers=(");
-    options_print(ctl, HELP_GLOBAL, is_zsh);
+    options_print(ctl, NULL, is_zsh);
     printf(" )\n    case $command in\n");
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         printf("      %s) offers+=(", c->name);
-        options_print(ctl, c->options, is_zsh);
+        options_print(ctl, c, is_zsh);
         printf(" ) ;;\n");
     }
     printf("    esac\n  elif ((count == 0)); then\n    offers=(");
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
-        offer_print(ctl, c->name, c->help, is_zsh);
+        offer_print(ctl, c->name, c->summary, is_zsh);
     }
     printf(" )\n  else\n    case $command in\n");
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
@@ -172,8 +181,8 @@ static void offers_print(struct ctl *ctl, bool is_zsh)
 
 static void bash_print(struct ctl *ctl)
 {
-    /* COMP_WORDS is cut at each colon, and addresses have them. */
-    printf("# bash completes kvctl; made by: kvctl completion bash\n"
+    /* Split COMP_LINE ourselves: COMP_WORDS breaks addresses at each colon. */
+    printf("# bash completion for kvctl; generated by: kvctl completion bash\n"
            "_kvctl() {\n"
            "  local line=${COMP_LINE:0:COMP_POINT} now=${2-}\n"
            "  local -a before\n"
@@ -198,7 +207,7 @@ static void bash_print(struct ctl *ctl)
 static void zsh_print(struct ctl *ctl)
 {
     printf("#compdef kvctl\n"
-           "# zsh completes kvctl; made by: kvctl completion zsh\n"
+           "# zsh completion for kvctl; generated by: kvctl completion zsh\n"
            "_kvctl() {\n"
            "  local now=${words[CURRENT]} result=1\n"
            "  local -a before\n"
@@ -215,32 +224,30 @@ static void zsh_print(struct ctl *ctl)
 
 /* ---- fish ---- */
 
-static void fish_options_print(struct ctl *ctl, const char *when, ctl_bits bits)
+static void fish_options_print(struct ctl *ctl, const char *when,
+                               const struct ctl_command *command)
 {
-    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        const struct help_option *o = &help_options[i];
+    for (const struct help_option *o = NULL;
+         (o = help_option_next(command, o)) != NULL;) {
+        const struct ctl_option_syntax *s = &ctl_option_syntax[o->option];
 
-        if (!help_has(bits, i)) {
-            continue;
+        printf("complete -c kvctl%s -l %s", when, s->name);
+        if (s->letter != 0) {
+            printf(" -s %c", s->letter);
         }
-        printf("complete -c kvctl%s -l %s", when, o->name);
-        if (o->letter != 0) {
-            printf(" -s %c", o->letter);
+        if (choices[o->option] != NULL) {
+            printf(" -a '%s'", choices[o->option]);
         }
-        if (choices[i] != NULL) {
-            printf(" -a '%s'", choices[i]);
-        }
-        printf("%s -d ", takes_file(ctl, o) ? " -r -F" : o->has_value ? " -x" : "");
-        quoted_print(help_option_text(o), true);
+        printf("%s -d ", takes_file(o) ? " -r -F" : s->has_value ? " -x" : "");
+        quoted_print(brief_text(ctl, o), true);
         putchar('\n');
     }
 }
 
 static void fish_print(struct ctl *ctl)
 {
-    printf("# fish completes kvctl; made by: kvctl completion fish\n"
-           "# Do the words so far, without options and each behind a blank, fit "
-           "the pattern?\n"
+    printf("# fish completion for kvctl; generated by: kvctl completion fish\n"
+           "# Matches the non-option words so far, each after a space, to a regex.\n"
            "function __kvctl_at\n"
            "    set -l line ''\n"
            "    set -l is_value 0\n"
@@ -257,13 +264,13 @@ static void fish_print(struct ctl *ctl)
            "end\n"
            "complete -c kvctl -f\n",
            valued(ctl, ' '));
-    fish_options_print(ctl, "", HELP_GLOBAL);
+    fish_options_print(ctl, "", NULL);
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         const char *when = ctl_text(ctl, " -n '__kvctl_at \" %s( .*)?\"'", c->name);
         const char *words = words_of(ctl, c);
 
         printf("complete -c kvctl -n '__kvctl_at \"\"' -a %s -d ", c->name);
-        quoted_print(c->help, true);
+        quoted_print(c->summary, true);
         putchar('\n');
         if (words[0] != '\0') {
             printf("complete -c kvctl -n '__kvctl_at \" %s\"' -a '%s'\n", c->name,
@@ -272,7 +279,7 @@ static void fish_print(struct ctl *ctl)
         if (names_files(c->words)) {
             printf("complete -c kvctl%s -F\n", when);
         }
-        fish_options_print(ctl, when, c->options);
+        fish_options_print(ctl, when, c);
     }
 }
 
@@ -287,11 +294,9 @@ int ctl_completion(struct ctl *ctl)
     } else if (strcmp(shell, "fish") == 0) {
         fish_print(ctl);
     } else {
-        return ctl_fail(
-            CTL_USAGE,
-            "there is no completion for \"%s\"; write: kvctl completion bash, "
-            "zsh or fish",
-            ctl_escape(ctl, kv_str(shell)));
+        return ctl_fail(CTL_USAGE,
+                        "unsupported shell \"%s\"; use one of: bash, zsh, fish",
+                        ctl_escape(ctl, kv_str(shell)));
     }
     return CTL_OK;
 }

@@ -8,15 +8,31 @@
 #include "common/util/suggest.h"
 
 enum {
-    HELP_COLUMN = 30, /* Where the texts begin. */
+    HELP_COLUMN = 23, /* Where the text of an option begins. */
+    HELP_WIDTH = 79,
 };
 
-const struct help_option help_options[CTL_OPTIONS_COUNT] = {
-#define CTL_HELP_ROW(bit, name, letter, has_value, help) \
-    {name, help, letter, has_value},
-    CTL_OPTION_MAP(CTL_HELP_ROW)
-#undef CTL_HELP_ROW
+const char *const help_statuses[CTL_DATA + 1] = {
+    [CTL_OK] = "success",
+    [CTL_NO] = "not found, or the condition is false",
+    [CTL_USAGE] = "invalid arguments",
+    [CTL_CONNECT] = "cannot connect to any endpoint",
+    [CTL_REFUSED] = "the request failed and was not applied",
+    [CTL_UNKNOWN] =
+        "the outcome is unknown, or fewer than --w replicas confirmed the write",
+    [CTL_AUTH] = "authentication failed or permission denied",
+    [CTL_DATA] = "damaged data or I/O error",
 };
+
+const char help_conventions[] =
+    "Options may come before or after the command; -- ends the options. TIME is a\n"
+    "number with the unit ms, s, m, h or d, such as 500ms or 1.5h; the default unit\n"
+    "is seconds. Results go to stdout and all messages to stderr.\n"
+    "\n"
+    "If neither endpoints nor a context are given, kvctl tries these in order: the\n"
+    "file cluster/endpoints of a local cluster (next to the build directory, then\n"
+    "in the current directory), the current context, and the node configured in\n"
+    "/etc/kvd/kvd.conf or $KVD_CONF.\n";
 
 /* Subjects that are not commands, by their usual names. */
 static const struct help_topic {
@@ -54,77 +70,81 @@ const char *const *help_topic_find(const char *word)
     return NULL;
 }
 
-struct kv_bytes help_option_value(const struct help_option *o)
+/* Prints `text` from HELP_COLUMN on, wrapped at spaces. */
+static void wrapped_print(int column, const char *text)
 {
-    const char *end = o->has_value ? strstr(o->help, "  ") : NULL;
+    while (*text != '\0') {
+        int len = (int)strnlen(text, HELP_WIDTH - HELP_COLUMN);
 
-    return kv_bytes(o->help, end == NULL ? 0 : (size_t)(end - o->help));
+        while (text[len] != ' ' && text[len] != '\0') {
+            len--;
+            KV_ASSERT(len > 0);
+        }
+        printf("%*s%.*s\n", HELP_COLUMN - column, "", len, text);
+        text += len + (text[len] == ' ');
+        column = 0;
+    }
 }
 
-const char *help_option_text(const struct help_option *o)
+static void options_print(const struct ctl_command *command)
 {
-    const char *text = o->help + help_option_value(o).len;
+    for (const struct help_option *o = NULL;
+         (o = help_option_next(command, o)) != NULL;) {
+        const struct ctl_option_syntax *s = &ctl_option_syntax[o->option];
+        int column = s->letter != 0 ? printf("  -%c, ", s->letter) : printf("  ");
 
-    return text + strspn(text, " ");
+        column += printf("--%s %s", s->name, o->value);
+        wrapped_print(column, o->text);
+    }
 }
 
-static void options_print(ctl_bits bits)
+static void command_print(const struct ctl_command *c)
 {
-    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        const struct help_option *o = &help_options[i];
+    printf("usage: kvctl [OPTIONS] %s%s%s\n%s: %s\n", c->name,
+           c->words[0] != '\0' ? " " : "", c->words, c->name, c->summary);
+    if (c->details[0] != '\0') {
+        printf("\n%s", c->details);
+    }
+    if (c->examples[0] != '\0') {
+        printf("\nexamples:\n%s", c->examples);
+    }
+    if (c->options != 0) {
+        printf("\noptions:\n");
+        options_print(c);
+    }
+    printf("\noptions for all commands (see: kvctl help):\n ");
+    for (const struct help_option *o = NULL; (o = help_option_next(NULL, o)) != NULL;) {
+        printf(" --%s", ctl_option_syntax[o->option].name);
+    }
+    printf("\n");
+}
 
-        if (!help_has(bits, i)) {
-            continue;
+static void overview_print(void)
+{
+    printf("usage: kvctl [OPTIONS] COMMAND [ARGUMENTS]\n"
+           "kvctl reads and writes keys in a kvd cluster and administers the cluster.\n"
+           "For the arguments and options of a command, run: kvctl help COMMAND\n");
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        if (c == ctl_commands || c->section != c[-1].section) {
+            printf("\ncommands for %s:\n", c->section);
         }
-        if (o->letter != 0) {
-            printf("  -%c, --%-10s %s\n", o->letter, o->name, o->help);
-        } else {
-            printf("  --%-14s %s\n", o->name, o->help);
-        }
+        printf("  %-10s  %s\n", c->name, c->summary);
+    }
+    printf("\noptions for all commands:\n");
+    options_print(NULL);
+    printf("\n%s\nexit status:\n", help_conventions);
+    for (int i = CTL_OK; i <= CTL_DATA; i++) {
+        printf("  %d  %s\n", i, help_statuses[i]);
     }
 }
 
 void ctl_help_print(const struct ctl_command *command)
 {
     if (command != NULL) {
-        printf("usage: kvctl [OPTIONS] %s%s%s\n%s: %s\n", command->name,
-               command->words[0] != '\0' ? " " : "", command->words, command->name,
-               command->help);
-        if (command->more[0] != '\0') {
-            printf("\n%s", command->more);
-        }
-        printf("\noptions, before or behind the command:\n");
-        options_print(command->options | HELP_GLOBAL);
-        return;
+        command_print(command);
+    } else {
+        overview_print();
     }
-    printf("kvctl reads and writes keys of a kvd cluster, and shows how it is.\n\n"
-           "  kvctl put greeting hello\n"
-           "  kvctl get greeting\n"
-           "  kvctl status\n\n"
-           "commands (more: kvctl help COMMAND):\n");
-    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
-        int len = printf("  %-8s %s", c->name, c->words);
-
-        if (len >= HELP_COLUMN) {
-            printf("\n");
-            len = 0;
-        }
-        printf("%*s%s\n", HELP_COLUMN - len, "", c->help);
-    }
-    printf("\noptions, before or behind the command; -- ends them:\n");
-    options_print(HELP_GLOBAL);
-    printf(
-        "\nWithout endpoints or a context it reads cluster/endpoints beside its build\n"
-        "folder, then below the current folder: a local cluster writes its nodes "
-        "there.\n"
-        "Else the current context counts: kvctl context. Else the node of this "
-        "machine,\n"
-        "by /etc/kvd/kvd.conf (KVD_CONF).\n\n"
-        "exit status:\n"
-        "  0 done                          4 certainly not applied\n"
-        "  1 not found, condition false    5 outcome unknown, --w not reached\n"
-        "  2 wrong usage                   6 not allowed\n"
-        "  3 cannot connect                7 data or I/O error\n");
 }
 
 /* Prints the help of a topic's first command, and names the others. */

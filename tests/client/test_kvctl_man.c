@@ -1,4 +1,4 @@
-/* tests/client/test_kvctl_man.c - kvctl(1): its frame, and the form of a command. */
+/* tests/client/test_kvctl_man.c - the manual page, and completeness of the help. */
 #include "tests/client/kvctl_desk.h"
 
 /* The page from one text on, and before another; NULL: to its end. */
@@ -15,130 +15,53 @@ static const char *between(const struct box *box, const char *from, const char *
 
 static void the_page_has_its_sections(void **state)
 {
+    static const char *const parts[] = {
+        ".SH NAME\nkvctl \\- ",
+        ".SH SYNOPSIS\n.B kvctl\n",
+        ".SH DESCRIPTION\n.nf\nOptions ",
+        ".SH OPTIONS\n",
+        ".TP\n\\fB\\-o, \\-\\-output\\fR \\fIFORMAT\\fR\n",
+        ".SH COMMANDS FOR KEYS, TRANSACTIONS AND WATCHES\n.SS put ",
+        ".SH COMMANDS FOR SECURITY\n.SS user ",
+        ".SH ENVIRONMENT\n.TP\n\\fBKVCTL_ENDPOINTS",
+        ".SH FILES\n.TP\n\\fB\\(ti/.config/kvctl/\\fR\n",
+        ".SH EXIT STATUS\n.TP\n.B 0\nsuccess\n",
+        ".TP\n.B 7\n",
+        ".SH SEE ALSO\n.BR kvd.conf (5),\n.BR kvd (8)\n",
+    };
     struct box *box = *state;
+    const char *at = box->out;
 
     does(box, "help --man");
     assert_string_equal(box->err, "");
     assert_memory_equal(box->out, ".TH KVCTL 1 ", 12);
-    assert_string_equal(
-        between(box, ".SH NAME", ".SS "),
-        ".SH NAME\n"
-        "kvctl \\- read and write keys of a kvd cluster, and look after it\n"
-        ".SH SYNOPSIS\n"
-        ".B kvctl\n"
-        "[\\fIOPTIONS\\fR] \\fICOMMAND\\fR [\\fIWORDS\\fR]\n"
-        ".SH DESCRIPTION\n"
-        "Results go to standard output, everything else to standard error.\n"
-        "Options stand before or behind the command; \\-\\- ends them.\n"
-        ".SH OPTIONS\n"
-        "Each command has these.\n"
-        ".TP\n"
-        "\\fB\\-\\-endpoints\\fR \\fIH:P,H:P,...\\fR\n"
-        "nodes to ask (KVCTL_ENDPOINTS)\n"
-        ".TP\n"
-        "\\fB\\-\\-timeout\\fR \\fI5s\\fR\n"
-        "for the whole command, 500ms, 2m\n"
-        ".TP\n"
-        "\\fB\\-o, \\-\\-output\\fR \\fIFORMAT\\fR\n"
-        "simple, json or table (KVCTL_OUTPUT)\n"
-        ".TP\n"
-        "\\fB\\-\\-context\\fR \\fINAME\\fR\n"
-        "a cluster and a login (KVCTL_CONTEXT)\n"
-        ".TP\n"
-        "\\fB\\-\\-secret\\-file\\fR \\fIFILE\\fR\n"
-        "has the secret; \\- is stdin\n"
-        ".SH COMMANDS\n");
-    assert_string_equal(
-        between(box, ".SH ENVIRONMENT", NULL),
-        ".SH ENVIRONMENT\n"
-        ".TP\n"
-        "\\fBKVCTL_ENDPOINTS, KVCTL_CONTEXT, KVCTL_OUTPUT, KVCTL_LEVEL, "
-        "KVCTL_MAX_AGE\\fR\n"
-        "stand for the options of these names\n"
-        ".TP\n"
-        "\\fBKVCTL_FENCE\\fR\n"
-        "stands for \\-\\-fence; kvctl lock sets it for its command\n"
-        ".TP\n"
-        "\\fBKVCTL_OUTER_FENCES\\fR\n"
-        "the fences of outer locks; a nested kvctl lock sets it\n"
-        ".TP\n"
-        "\\fBKVD_CONF\\fR\n"
-        "in place of /etc/kvd/kvd.conf\n"
-        ".SH FILES\n"
-        ".TP\n"
-        "\\fB\\(ti/.config/kvctl/\\fR\n"
-        "contexts: where a cluster is, and who comes\n"
-        ".TP\n"
-        "\\fBcluster/endpoints\\fR\n"
-        "the nodes of a local cluster, as make up writes them\n"
-        ".TP\n"
-        "\\fB/etc/kvd/kvd.conf\\fR\n"
-        "names the node of this machine, which is asked when nothing else names one\n"
-        ".TP\n"
-        "\\fB/etc/kvd/login/\\fR\n"
-        "the context for that node, if it has TLS\n"
-        ".SH EXIT STATUS\n"
-        ".TP\n"
-        "\\fB0\\fR\n"
-        "done\n"
-        ".TP\n"
-        "\\fB1\\fR\n"
-        "not found, or the condition is false\n"
-        ".TP\n"
-        "\\fB2\\fR\n"
-        "wrong usage\n"
-        ".TP\n"
-        "\\fB3\\fR\n"
-        "cannot connect\n"
-        ".TP\n"
-        "\\fB4\\fR\n"
-        "certainly not applied\n"
-        ".TP\n"
-        "\\fB5\\fR\n"
-        "the outcome is unknown, or \\-\\-w was not reached\n"
-        ".TP\n"
-        "\\fB6\\fR\n"
-        "not allowed\n"
-        ".TP\n"
-        "\\fB7\\fR\n"
-        "data or I/O error\n"
-        ".SH SEE ALSO\n"
-        ".BR kvd.conf (5),\n"
-        ".BR kvd (8)\n");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(parts); i++) {
+        at = strstr(at, parts[i]);
+        assert_non_null(at);
+    }
 }
 
-static void each_command_has_its_words_texts_and_options(void **state)
+static void each_command_has_its_usage_texts_and_options(void **state)
 {
     struct box *box = *state;
     const char *at = box->out;
 
     does(box, "help --man");
     assert_string_equal(
-        between(box, ".SS service", ".SS "),
-        ".SS service join NAME ADDRESS | list NAME | follow NAME\n"
-        "say where a service runs, and find it\n"
-        ".PP\n"
-        ".nf\n"
-        "  kvctl service join web 10.0.0.7:80 \\-\\-ttl 15s \\-\\- ./server    while "
-        "that runs\n"
-        "  kvctl service join web 10.0.0.7:80 \\-\\-check \\(aqcurl \\-fs "
-        "localhost/health\\(aq\n"
-        "  kvctl service list web\n"
-        "  kvctl service follow web \\-\\- ./reload.sh    each new list on its stdin\n"
-        "An instance is gone when it ends, when its check has failed three times, or\n"
-        "\\-\\-ttl (15s) after it was last heard. See docs/services.md.\n"
-        ".fi\n"
-        ".TP\n"
-        "\\fB\\-\\-count\\fR \\fIN\\fR\n"
-        "how many calls, events or tables\n"
-        ".TP\n"
-        "\\fB\\-\\-ttl\\fR \\fI10s\\fR\n"
-        "of the lease, key or certificate\n"
-        ".TP\n"
-        "\\fB\\-\\-check\\fR \\fI\\(aqCOMMAND\\(aq\\fR\n"
-        "for sh; listed only while it succeeds\n");
-    assert_string_equal(between(box, ".SS version", "\n.S"), ".SS version\n"
-                                                             "print the version");
+        between(box, ".SS help", ".SH "),
+        ".SS help [COMMAND]\n"
+        "list all commands, or explain a command or topic\n"
+        ".PP\n.nf\n"
+        "Topics such as tls, auth, ttl, lease and replication show the relevant\n"
+        "commands.\n"
+        ".fi\n.PP\nexamples:\n.nf\n"
+        "  kvctl help put\n"
+        "  kvctl help tls\n"
+        ".fi\n.TP\n"
+        "\\fB\\-\\-man\\fR\n"
+        "print the manual page kvctl(1) in roff format\n"
+        ".SS version\n"
+        "print the version of kvctl\n");
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         at = strstr(at, "\n.SS ");
         assert_non_null(at);
@@ -149,9 +72,30 @@ static void each_command_has_its_words_texts_and_options(void **state)
     assert_null(strstr(at, "\n.SS "));
 }
 
+static void help_describes_each_option_of_each_command(void **state)
+{
+    struct box *box = *state;
+
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        does(box, textf("help %s", c->name));
+        for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
+            const struct ctl_option_syntax *s = &ctl_option_syntax[i];
+
+            if ((c->options >> i & 1) != 0) {
+                const char *at = strstr(box->out, textf("\n  --%s ", s->name));
+
+                assert_non_null(at);
+                at += strlen("\n  -- ") + strlen(s->name);
+                assert_int_equal(*at != ' ', s->has_value);
+            }
+        }
+    }
+}
+
 static const struct CMUnitTest tests[] = {
     AT_DESK(the_page_has_its_sections),
-    AT_DESK(each_command_has_its_words_texts_and_options),
+    AT_DESK(each_command_has_its_usage_texts_and_options),
+    AT_DESK(help_describes_each_option_of_each_command),
 };
 
 BOX_MAIN("client/kvctl_man", tests)

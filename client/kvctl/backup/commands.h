@@ -1,4 +1,4 @@
-/* client/kvctl/backup/commands.h - entry points of the backup and migration commands. */
+/* client/kvctl/backup/commands.h - entry points of the backup commands. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_COMMANDS_H
 #define KV_CLIENT_KVCTL_BACKUP_COMMANDS_H
 

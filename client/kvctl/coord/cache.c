@@ -58,7 +58,7 @@ static int time_take(const struct ctl *ctl, enum ctl_option option, uint32_t *ou
         (!parse_time(ctl->values[option], 1000, &ms) || ms > KV_TTL_MS_MAX)) {
         return ctl_fail(CTL_USAGE,
                         "\"%s\" is not a time up to 30d; write it like: --%s 5m",
-                        ctl->values[option], ctl_option_name(option));
+                        ctl->values[option], ctl_option_syntax[option].name);
     }
     *out = (uint32_t)ms;
     return CTL_OK;

@@ -39,7 +39,7 @@ int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t leas
                 CTL_USAGE,
                 "\"%s\" is not a time from %ums to 30d; write it like: --%s "
                 "10s",
-                ctl->values[option], least_ms, ctl_option_name(option));
+                ctl->values[option], least_ms, ctl_option_syntax[option].name);
         }
     }
     return CTL_OK;

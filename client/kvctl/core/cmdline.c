@@ -9,16 +9,11 @@
 #include "common/util/parse.h"
 #include "rpc/limits.h"
 
-static const char *const option_names[CTL_OPTIONS_COUNT] = {
-#define CTL_OPTION_NAME(bit, name, letter, has_value, help) name,
-    CTL_OPTION_MAP(CTL_OPTION_NAME)
-#undef CTL_OPTION_NAME
+const struct ctl_option_syntax ctl_option_syntax[CTL_OPTIONS_COUNT] = {
+#define CTL_OPTION_ROW(bit, name, letter, has_value) {name, letter, has_value},
+    CTL_OPTION_MAP(CTL_OPTION_ROW)
+#undef CTL_OPTION_ROW
 };
-
-const char *ctl_option_name(enum ctl_option option)
-{
-    return option_names[option];
-}
 
 int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count)
 {
@@ -30,13 +25,13 @@ int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count)
         names = ctl_text(ctl, "%s%s%s", names, i > 0 ? ", " : "", words[i].name);
     }
     if (i == count) {
-        return ctl_fail(CTL_USAGE, "%s has no command \"%s\"; it has: %s", command,
-                        ctl->words[0], names);
+        return ctl_fail(CTL_USAGE, "%s has no subcommand \"%s\"; use one of: %s",
+                        command, ctl->words[0], names);
     }
     for (uint32_t o = 0; o < CTL_OPTIONS_COUNT; o++) {
         if (((ctl->given & ctl->command->options & ~words[i].options) >> o & 1) != 0) {
             return ctl_fail(CTL_USAGE, "%s %s has no option --%s; see: kvctl help %s",
-                            command, words[i].name, option_names[o], command);
+                            command, words[i].name, ctl_option_syntax[o].name, command);
         }
     }
     if (ctl->words_count < words[i].words_min ||

@@ -40,11 +40,13 @@ enum {
 };
 
 struct ctl_command {
+    const char *section; /* Of `kvctl help`. */
     const char *name;
-    const char *words; /* What the usage line says behind the name. */
-    const char *help;  /* One line. */
-    const char *more;  /* Examples and details, with newlines. */
-    ctl_bits options;  /* CTL_BIT() of those that it has besides the global ones. */
+    const char *words;    /* The arguments, as the usage line shows them. */
+    const char *summary;  /* One line without a newline. */
+    const char *details;  /* Lines that each end in a newline; may be "". */
+    const char *examples; /* Indented lines that each end in a newline; may be "". */
+    ctl_bits options;     /* Accepted in addition to the global options. */
     int words_min;
     int words_max;
     int (*run)(struct ctl *ctl); /* Returns an enum ctl_exit. */
