@@ -1,12 +1,10 @@
-/* rpc/feature_level.h - feature levels: a cluster writes only what all its nodes can
- * read.
+/* rpc/feature_level.h - feature levels, which make rolling upgrades safe.
  *
- * Nodes of two versions work in one cluster while its nodes are restarted one by one.
- * So the cluster has a level, a number in its map, and nothing is written that a node
- * of this level would not understand: each new entry, row, frame and key of the map has
- * its line below. A kvd reads all levels up to its newest, and says in HELLO which ones
- * it speaks. An operator raises the level when all nodes speak it (kvctl cluster
- * upgrade); it is never lowered. A level that was released never changes.
+ * The cluster map holds the cluster's feature level, and no node writes anything that a
+ * node at that level cannot read. Every new log entry, row, frame or map key belongs to
+ * a level below. A kvd reads all levels up to LEVEL_NEWEST and announces its range in
+ * HELLO. Once all nodes support a level, `kvctl cluster upgrade` raises the cluster to
+ * it. The level is never lowered, and a released level never changes.
  *
  * Threads:  any. */
 #ifndef KV_RPC_FEATURE_LEVEL_H
@@ -14,7 +12,7 @@
 
 #include <stdint.h>
 
-/* X(name, level, what it brings) */
+/* X(name, level, description) */
 #define LEVEL_MAP(X)                                                                  \
     X(LEVEL_FIRST, 1, "all that kvd 0.1.0 reads")                                     \
     X(LEVEL_MEMBERS, 2, "nodes are replaced: map with \"v\": 2, the frame MAP")       \

@@ -1,4 +1,4 @@
-/* rpc/resp.c - commands: found in a stream, split, and their arguments read. */
+/* rpc/resp.c - scans and splits RESP commands, and parses their arguments. */
 #include "rpc/resp.h"
 
 #include <errno.h>
@@ -9,8 +9,8 @@
 #include "common/util/encoding.h"
 
 enum {
-    RESP_ARGS_MAX = 1024 * 1024,             /* More are not RESP, */
-    RESP_BULK_BYTES_MAX = 512 * 1024 * 1024, /* and neither is this. */
+    RESP_ARGS_MAX = 1024 * 1024,             /* Larger counts are protocol errors. */
+    RESP_BULK_BYTES_MAX = 512 * 1024 * 1024, /* Larger lengths are protocol errors. */
     RESP_ARG_BYTES_MIN = 6,                  /* $0\r\n\r\n */
     SHORT_DIGITS_MAX = 5,                    /* Such a number is within every limit. */
 };
@@ -48,7 +48,7 @@ static int scan_go(struct resp_scan *s, enum scan_state to)
     return to == AT_BEGIN ? 0 : KV_EAGAIN;
 }
 
-/* One byte of a count or length. */
+/* Consumes one byte of a count or length. */
 static int scan_number(struct resp_scan *s, uint8_t byte)
 {
     bool is_count = s->state == IN_COUNT;
@@ -123,7 +123,7 @@ static int scan_byte(struct resp_scan *s, uint8_t byte)
     KV_UNREACHABLE();
 }
 
-/* A short count or length behind `type`, with its CR LF; 0: it is anything else. */
+/* Parses `type`, a short positive number and CRLF at *io_at. Returns 0 on mismatch. */
 static size_t short_number(struct kv_bytes in, uint8_t type, size_t *io_at)
 {
     size_t at = *io_at + 1, number = 0;
@@ -139,7 +139,7 @@ static size_t short_number(struct kv_bytes in, uint8_t type, size_t *io_at)
     return at + 2 <= in.len && memcmp(in.data + at, "\r\n", 2) == 0 ? number : 0;
 }
 
-/* The length of an ordinary command that has come whole, as most do; else 0. */
+/* Fast path: returns the length of a complete, ordinary command, otherwise 0. */
 static size_t whole_bytes(struct kv_bytes in)
 {
     size_t at = 0, count = short_number(in, '*', &at);
@@ -182,7 +182,7 @@ int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
     return rc;
 }
 
-/* ---- lines ---- */
+/* ---- inline commands ---- */
 
 static bool is_blank(uint8_t c)
 {
@@ -205,7 +205,7 @@ bool resp_line_is_foreign(struct kv_bytes line)
            (line.len >= 9 && memcmp(line.data + line.len - 9, " HTTP/", 6) == 0);
 }
 
-/* The byte that stands behind a backslash at *io_at; steps to the escape's last one. */
+/* Decodes the escape whose backslash is at *io_at, and advances to its last byte. */
 static uint8_t line_escape(struct kv_bytes line, size_t *io_at)
 {
     static const char from[] = "nrtba", to[] = "\n\r\t\b\a";
@@ -219,7 +219,8 @@ static uint8_t line_escape(struct kv_bytes line, size_t *io_at)
     return known == NULL ? *p : (uint8_t)to[known - from];
 }
 
-/* Reads the word at *io_at. False: its quote is not closed, or something follows it. */
+/* Reads the word at *io_at. Returns false if a quote is unclosed or is followed by
+ * something other than white space. */
 static bool line_word(struct kv_bytes line, size_t *io_at, struct buf *word)
 {
     uint8_t quote = 0;
@@ -272,7 +273,7 @@ bool resp_line_convert(struct kv_bytes line, struct buf *out)
 
 /* ---- arguments ---- */
 
-/* As resp_next(), for an item of this type; its head is most often a short number. */
+/* Like resp_next() for an item of `type`, with a fast path for short lengths. */
 static bool split_next(struct kv_bytes *io, uint8_t type, struct resp_item *out)
 {
     size_t at = 0, number = short_number(*io, type, &at);

@@ -1,17 +1,14 @@
-/* rpc/resp.h - the protocol of Redis: commands found and split, answers written and
- * read.
+/* rpc/resp.h - parser and encoder for the Redis serialization protocol (RESP).
  *
- *   command  *2\r\n $3\r\nGET\r\n $1\r\nk\r\n     or inline, as people type: GET k\r\n
- *   answer   +simple  -error  :int  $bulk  *array; in RESP3 also _nil ,double #bool
+ *   command  *2\r\n $3\r\nGET\r\n $1\r\nk\r\n     or inline: GET k\r\n
+ *   reply    +simple  -error  :int  $bulk  *array; in RESP3 also _nil ,double #bool
  *            %map ~set >push =verbatim
  *
- * The scanner judges a stream without keeping any of it, so a command that is too large
- * costs no memory and the connection lives on. Answers are written once for both
- * versions: what RESP2 lacks becomes what its clients expect instead.
+ * The scanner validates a stream without buffering it, so an oversized command costs no
+ * memory and the connection stays usable. The reply functions serve both protocol
+ * versions: under RESP2 they write the usual substitute for each RESP3 type.
  *
- * Threads:  any.
- * Source:   Redis serialization protocol specification.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_RESP_H
 #define KV_RPC_RESP_H
 
@@ -27,29 +24,28 @@ enum {
 
 struct resp_scan {
     uint8_t state;
-    bool is_negative, has_digits; /* Of the number at hand. */
-    bool is_inline;               /* The command at hand is a line of words. */
-    bool is_too_large;            /* It is, or one of its arguments. */
+    bool is_negative, has_digits; /* State of the number being parsed. */
+    bool is_inline;               /* The current command is an inline command. */
+    bool is_too_large;            /* The command or an argument exceeds its limit. */
     uint32_t args_left;
-    uint32_t number; /* That is being read; then bytes left of the argument. */
-    uint64_t seen;   /* Bytes of the command at hand. */
-    const char *why; /* After KV_EPROTO; static. */
+    uint32_t number; /* The number being parsed, then the argument bytes remaining. */
+    uint64_t seen;   /* Bytes of the current command so far. */
+    const char *why; /* A static error text, set with KV_EPROTO. */
 };
 
-/* May a connection that begins with this byte speak RESP? */
+/* Returns true if `byte` can be the first byte of a RESP connection. */
 bool resp_begins(uint8_t byte);
 
-/* Takes the next bytes of a stream; a zeroed scan is at its beginning.
- * Returns 0: a command ends after *out_used of them; KV_EAGAIN: all were taken;
- * KV_EPROTO. */
+/* Scans the next bytes of a stream; start with a zeroed `s`. Returns 0 if a command
+ * ends after *out_used bytes, KV_EAGAIN if all bytes were consumed, or KV_EPROTO. */
 KV_MUST_CHECK int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
                                  size_t *out_used);
 
-/* Is this line of HTTP or of a proxy? A page in a browser can send such lines to any
- * port, and commands of its choice behind them. */
+/* Returns true for a line of HTTP or the PROXY protocol. This guards against
+ * cross-protocol attacks, in which a web page sends commands inside an HTTP request. */
 bool resp_line_is_foreign(struct kv_bytes line);
 
-/* Appends the words of a line as a command. False: a quote is not closed. */
+/* Appends an inline command as a RESP array. Returns false for unbalanced quotes. */
 KV_MUST_CHECK bool resp_line_convert(struct kv_bytes line, struct buf *out);
 
 struct resp_args {
@@ -57,35 +53,35 @@ struct resp_args {
     uint32_t count;
 };
 
-/* Takes one command off the front of *io; it may have no arguments at all.
- * 0, KV_EPROTO, KV_ENOMEM. */
+/* Removes one command, possibly empty, from *io. Allocates out->v in `arena`. Returns
+ * 0, KV_EPROTO or KV_ENOMEM. */
 KV_MUST_CHECK int resp_split(struct kv_bytes *io, struct arena *arena,
                              struct resp_args *out);
 
-/* Appends a command. */
+/* Appends a command as a RESP array. */
 void resp_command(struct buf *b, struct resp_args args);
 
-/* Is the argument this word, in any case? `word` is in lower case. */
+/* Compares `arg` with the lower-case `word`, ignoring the case of `arg`. */
 bool resp_is(struct kv_bytes arg, const char *word);
 
-/* Reads a number as Redis does: no plus, no zeroes in front, no blanks. */
+/* Parses an integer as Redis does: no plus sign, leading zeros or spaces. */
 KV_MUST_CHECK bool resp_parse_int(struct kv_bytes text, int64_t *out);
-/* The same for doubles; inf is one, nan is none. */
+/* Parses a double. Accepts inf and rejects nan. */
 KV_MUST_CHECK bool resp_parse_double(struct kv_bytes text, double *out);
-/* The shortest text that reads back as the number; a view into `room`. */
+/* These return the shortest text that round-trips, as a view into `scratch`. */
 struct kv_bytes resp_print_int(int64_t number, char room[RESP_NUMBER_BYTES]);
 struct kv_bytes resp_print_double(double number, char room[RESP_NUMBER_BYTES]);
-/* Has it few digits? Others take a microsecond or two to print. */
+/* Returns true if the number has a fast printing path. Others take 1 to 2 us. */
 bool resp_double_is_short(double number);
 
-/* ---- answers: errors stay in the buffer ---- */
+/* ---- replies: errors are recorded in the buffer ---- */
 
 struct resp_out {
     struct buf *buf;
     bool is_3; /* RESP3 */
 };
 
-/* Line breaks in a simple string or an error become blanks: text stays text. */
+/* Writes one line. CR and LF in `text` become spaces, so it cannot inject replies. */
 void resp_line(struct resp_out o, char type, struct kv_bytes text);
 void resp_simple(struct resp_out o, const char *text);
 void resp_error(struct resp_out o, const char *format, ...) KV_PRINTF(2, 3);
@@ -100,25 +96,25 @@ void resp_nil_array(struct resp_out o);
 
 enum resp_list {
     RESP_ARRAY = '*',
-    RESP_MAP = '%', /* `count` is of pairs. */
+    RESP_MAP = '%', /* `count` is the number of pairs. */
     RESP_SET = '~',
     RESP_PUSH = '>',
 };
 void resp_list(struct resp_out o, enum resp_list kind, size_t count);
-/* The same in front of the items that were written since buf_mark(). */
+/* Inserts a list header before the items written since `mark` (see buf_mark()). */
 void resp_list_before(struct resp_out o, size_t mark, enum resp_list kind,
                       size_t count);
 
-/* One line of an answer, with the bytes of a bulk string. */
+/* A scalar reply, or the header of a list. */
 struct resp_item {
-    char type;            /* Its first byte; '_' also for the nils of RESP2. */
-    int64_t number;       /* Of an int or bool; the count of a list. */
-    struct kv_bytes text; /* Of the others. */
+    char type;            /* The type byte; '_' also for RESP2 nils. */
+    int64_t number;       /* The value of an int or bool, or the count of a list. */
+    struct kv_bytes text; /* The value of any other type. */
 };
 
-/* Takes one item off the front of *io. False: there is no whole one. */
+/* Removes one item from *io. Returns false if it is incomplete or malformed. */
 KV_MUST_CHECK bool resp_next(struct kv_bytes *io, struct resp_item *out);
-/* Takes a whole answer off, with all that it holds. */
+/* Removes one reply, including its nested items, from *io. */
 KV_MUST_CHECK bool resp_skip(struct kv_bytes *io);
 
 #endif

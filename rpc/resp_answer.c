@@ -1,4 +1,4 @@
-/* rpc/resp_answer.c - answers, written for RESP2 or RESP3, and read again. */
+/* rpc/resp_answer.c - writes and parses RESP2 and RESP3 replies. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,8 +26,8 @@ struct kv_bytes resp_print_int(int64_t number, char room[RESP_NUMBER_BYTES])
     return kv_bytes(room + at, RESP_NUMBER_BYTES - at);
 }
 
-/* The number as digits with so many of them behind the point; -1: it has too many.
- * Dividing two doubles that are exact rounds as reading the text does. */
+/* Finds digits / 10^places equal to `number` and returns places, or -1 if too many
+ * digits are needed. Dividing two exact doubles rounds the same way as strtod(). */
 static int short_digits(double number, int64_t *out_digits)
 {
     double size = number < 0 ? -number : number, scale = 1;

@@ -1,12 +1,11 @@
-/* rpc/trace.c - traceparents checked; the field added to, the option taken out of, a
- * message that is encoded already. */
+/* rpc/trace.c - validates traceparents and edits encoded messages in place. */
 #include "rpc/trace.h"
 
 #include "rpc/msg.h"
 #include "rpc/pack.h"
 #include "rpc/scan.h"
 
-/* First bytes of MessagePack's items. */
+/* MessagePack type bytes. */
 enum {
     FIXMAP = 0x80,
     FIXMAP_FULL = 0x8f,
@@ -29,7 +28,7 @@ const char *rpc_trace_stage_word(enum trace_stage stage)
 
 /* ---- traceparent ---- */
 
-/* Small hex digits; an id must have one that is not 0. */
+/* Checks for lower-case hex digits. An id must not be all zeros. */
 static bool is_hex(const uint8_t *text, size_t len, bool is_id)
 {
     bool is_zero = true;
@@ -95,7 +94,7 @@ static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)
     return taken;
 }
 
-/* Takes the head of an array or map; returns its count. */
+/* Consumes the header of an array or map and returns its count. */
 static uint32_t take_head(struct kv_bytes *io_rest)
 {
     uint8_t first = take(io_rest, 1).data[0];
@@ -126,7 +125,7 @@ static struct kv_bytes take_item(struct kv_bytes *io_rest)
     return take(io_rest, used);
 }
 
-/* Goes to the last item of the array that begins here. */
+/* Advances to the last item of the array at *io_rest. */
 static void enter_last(struct kv_bytes *io_rest)
 {
     for (uint32_t left = take_head(io_rest); left > 1; left--) {
@@ -140,8 +139,8 @@ void rpc_option_strip(struct buf *b, struct kv_bytes message, const char *name)
     struct kv_bytes rest = message;
     uint32_t pairs;
 
-    enter_last(&rest); /* The parameters, */
-    enter_last(&rest); /* and their options. */
+    enter_last(&rest); /* The parameters. */
+    enter_last(&rest); /* The options. */
     buf_append(b, message.data, message.len - rest.len);
     pairs = take_head(&rest);
     KV_ASSERT(pairs > 0);

@@ -1,4 +1,4 @@
-/* rpc/user.c - rows read strictly; rights as prefixes. */
+/* rpc/user.c - encodes and validates user rows, and evaluates prefix permissions. */
 #include "rpc/user.h"
 
 enum {
@@ -7,7 +7,7 @@ enum {
     USER_SECRET_BYTES = 9 + USER_SALT_BYTES + USER_HASH_BYTES,
 };
 
-/* The next `len` bytes; NULL: there are fewer. */
+/* Consumes `len` bytes and returns their address, or NULL if fewer are left. */
 static const uint8_t *take(struct kv_bytes *io, size_t len)
 {
     const uint8_t *at = io->data;
@@ -221,7 +221,7 @@ void user_item_append(struct buf *b, const struct user_item *item)
     buf_append_bytes(b, item->row);
 }
 
-/* ---- who may what ---- */
+/* ---- permission checks ---- */
 
 uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
 {

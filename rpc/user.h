@@ -1,17 +1,16 @@
-/* rpc/user.h - users, their rights, and what a node says of its door.
+/* rpc/user.h - users, permissions and a node's authentication status.
  *
- * A user is a name and a row; a role is a user without a way to log in. Little-endian:
+ * A user is a name and a row. A role is a user without credentials. Little-endian:
  *
  *   row    u8 1, u64 certificates_from_ms, u32 connections_max, u32 per_s_max,
  *          u8 n, each: u8 kind, u64 until_ms, salt[16], hash[32]       secrets
- *          u8 n, each: u8 bytes, name                                  whom he is like
- *          to its end, each: u16 actions, u16 bytes, prefix            rights
- *   table  ascending by name, each: u8 bytes, name, u64 revision, u32 bytes, row
+ *          u8 n, each: u8 length, name                                 roles
+ *          until the end, each: u16 actions, u16 length, prefix        permissions
+ *   table  sorted by name, each: u8 length, name, u64 revision, u32 length, row
  *
- * The rows "root" and "node/3" only say from when on their certificates count.
+ * Rows named "root" or "node/N" only revoke certificates, through certificates_from_ms.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_USER_H
 #define KV_RPC_USER_H
 
@@ -22,11 +21,11 @@
 
 #define USER_ROOT        "root"
 #define USER_NODE_PREFIX "node/"
-#define USER_NEVER       UINT64_MAX /* certificates_from_ms: none counts. */
+#define USER_NEVER       UINT64_MAX /* In certificates_from_ms: reject all. */
 
 enum {
     USER_NAME_BYTES_MAX = 64,
-    USER_SECRET_BYTES_MAX = 256, /* Of what a login brings. */
+    USER_SECRET_BYTES_MAX = 256, /* Limit on the secret in a login request. */
     USER_PASSWORD_CHARS_MIN = 12,
     USER_SECRETS_MAX = 4,
     USER_LIKES_MAX = 8,
@@ -35,8 +34,8 @@ enum {
     USER_SALT_BYTES = 16,
     USER_HASH_BYTES = 32,
     USERS_MAX = 10000,
-    USERS_BYTES_MAX = 3 * 1024 * 1024, /* Of the table: it travels in one answer. */
-    /* Of option `by`: u8 bytes, a name, and for a run all rights of that user. */
+    USERS_BYTES_MAX = 3 * 1024 * 1024, /* The whole table must fit in one reply. */
+    /* Option `by`: u8 length, name and, for a Redis command batch, the permissions. */
     USER_BY_BYTES_MAX = (USER_LIKES_MAX + 2) * USER_ROW_BYTES_MAX,
 };
 
@@ -50,8 +49,8 @@ enum {
     X(USER_ADMIN, 32, "admin")  \
     X(USER_AUDIT, 64, "audit")
 
-/* USER_ADMIN has the empty prefix, and brings no other action with it. USER_AUDIT
- * allows nothing: what is done there is noted. */
+/* USER_ADMIN requires the empty prefix and implies no other action. USER_AUDIT grants
+ * nothing; it enables audit logging for the prefix. */
 enum user_action {
 #define USER_ACTION_ENUM(name, bit, word) name = (bit),
     USER_ACTION_MAP(USER_ACTION_ENUM)
@@ -65,32 +64,31 @@ enum user_secret_kind {
     USER_SECRET_PASSWORD = 2, /* secret_hash_password() */
 };
 
-/* user.list gives each hash as zeroes. To user.set they mean: keep the secret that has
- * this salt. */
+/* user.list returns zeroed hashes. In user.set, a zeroed hash keeps the existing secret
+ * that has the same salt. */
 struct user_secret {
     uint8_t kind;
-    uint64_t until_ms; /* Since 1970; 0: it does not end. */
+    uint64_t until_ms; /* Expiry in Unix ms; 0 for none. */
     uint8_t salt[USER_SALT_BYTES];
     uint8_t hash[USER_HASH_BYTES];
 };
 
-/* A row, decoded; bytes are views. */
+/* A decoded row. Its kv_bytes are borrowed from the encoded row. */
 struct user {
-    uint64_t certificates_from_ms;       /* Older ones do not count. */
-    uint32_t connections_max, per_s_max; /* At each node; 0: no limit. */
+    uint64_t certificates_from_ms;       /* Certificates issued earlier are rejected. */
+    uint32_t connections_max, per_s_max; /* Per node; 0 for no limit. */
     uint32_t secrets_count, likes_count;
     struct user_secret secrets[USER_SECRETS_MAX];
-    struct kv_bytes
-        likes[USER_LIKES_MAX]; /* Their own rights count, not their likes. */
+    struct kv_bytes likes[USER_LIKES_MAX]; /* Roles. Inheritance is not transitive. */
     struct kv_bytes permissions;
 };
 
 struct user_right {
     uint16_t actions;
-    struct kv_bytes prefix; /* Empty: all keys. */
+    struct kv_bytes prefix; /* Empty for all keys. */
 };
 
-/* One user of a table. */
+/* An entry of the user table. */
 struct user_item {
     struct kv_bytes name, row;
     uint64_t rev;
@@ -98,44 +96,46 @@ struct user_item {
 
 /* ---- rows and tables ---- */
 
-/* 1 to 64 of a-z0-9._@-, and not "root". */
+/* A valid name has 1 to 64 characters from a-z0-9._@- and is not "root". */
 bool user_name_is_valid(struct kv_bytes name);
-/* "root" or "node/N". */
+/* Returns true for "root" and "node/N". */
 bool user_name_is_reserved(struct kv_bytes name);
 
-/* False: it is no row, or beyond a limit above. */
+/* Returns false if the row is malformed or exceeds a limit. */
 bool user_decode(struct kv_bytes row, struct user *out);
 void user_encode(struct buf *b, const struct user *u);
 
-/* Take the first one off the front. False: there is none, or it is not whole. */
+/* These remove the first element. They return false if no complete element is left. */
 bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out);
 bool user_item_next(struct kv_bytes *io_table, struct user_item *out);
 void user_right_append(struct buf *b, struct user_right right);
 void user_item_append(struct buf *b, const struct user_item *item);
 
-/* The name in option `by`, and the rights behind it (may be NULL). */
+/* Splits option `by` into the name and the permissions. `out_permissions` may be
+ * NULL. */
 struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_permissions);
 
-/* Of the lowest bit: "read". */
+/* Returns the name of the lowest action in the mask, such as "read". */
 const char *user_action_word(uint32_t actions);
 
-/* ---- who may what; rights of several users are put one behind the other ---- */
+/* ---- permission checks; the lists of a user and its roles may be concatenated ---- */
 
-/* The actions that are allowed on a key. */
+/* Returns the actions allowed on `key`. */
 uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key);
-/* Those allowed on every key from `begin` to below `end`; an empty end is none. */
+/* Returns the actions allowed on every key in [begin, end). Empty `end`: unbounded. */
 uint32_t user_actions_over(struct kv_bytes permissions, struct kv_bytes begin,
                            struct kv_bytes end);
-/* Those allowed on some key of it. */
+/* Returns the actions allowed on at least one key in [begin, end). */
 uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
                              struct kv_bytes end);
-/* Does `from` lie under a prefix that allows `action`? Then *out_until is the first key
- * behind the widest such; else where the next such prefix begins. It lies in `room` or
- * in the rights; empty: there is no such key. */
+/* Returns true if a prefix allows `action` on `from`; *out_until is then the first key
+ * after the shortest such prefix. Otherwise *out_until is the next prefix that allows
+ * `action`. It points into `scratch` or `permissions`, and is empty if there is no such
+ * key. */
 bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
                   uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
 
-/* ---- cluster.door ---- */
+/* ---- authentication status, the reply to cluster.door ---- */
 
 enum rpc_auth_state {
     RPC_AUTH_OFF,      /* Without --tls. */
@@ -149,20 +149,20 @@ enum {
 };
 
 struct rpc_authority {
-    uint8_t hash[32]; /* Of its key (common/tls/context.h). */
+    uint8_t hash[32]; /* The CA's key hash (common/tls/context.h). */
     uint64_t until_ms;
-    uint32_t connections; /* Links and clients here that it has vouched for. */
-    bool signs_node;      /* It vouches for this node. */
+    uint32_t connections; /* This node's peer and client connections under this CA. */
+    bool signs_node;      /* The CA signed this node's certificate. */
 };
 
 struct rpc_auth {
     enum rpc_auth_state state;
-    uint64_t users_rev; /* Of the table that this node judges by. */
-    uint64_t until_ms;  /* Of the node's certificate. */
+    uint64_t users_rev; /* Revision of the user table that this node enforces. */
+    uint64_t until_ms;  /* Expiry of the node's certificate. */
     uint32_t authorities_count;
     struct rpc_authority authorities[RPC_AUTH_AUTHORITIES_MAX];
-    /* RPC_AUTH_OPTIONAL: addresses that are served without a login, with commas; behind
-     * one that has gone: " 95 s ago". */
+    /* RPC_AUTH_OPTIONAL: comma-separated addresses of unauthenticated clients. A
+     * disconnected client has a suffix such as " 95 s ago". */
     char strangers[RPC_AUTH_ANONYMOUS_BYTES];
     /* As in struct tls_warnings; 0 from an older node. */
     uint64_t warn_ms;

@@ -1,4 +1,4 @@
-/* rpc/waits.c - writes and reads `under` and lists of waits. */
+/* rpc/waits.c - encodes and decodes option `under` and lock wait lists. */
 #include "rpc/waits.h"
 
 enum {
@@ -14,7 +14,7 @@ uint8_t *rpc_under_put(uint8_t *p, const struct rpc_under *one)
     return p + RPC_UNDER_HEAD_BYTES + one->lock.len;
 }
 
-/* Cuts `len` bytes, which are there, off the front. */
+/* Consumes `len` bytes, which the caller has checked are available. */
 static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)
 {
     struct kv_bytes front = kv_bytes(io_rest->data, len);

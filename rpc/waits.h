@@ -1,20 +1,19 @@
-/* rpc/waits.h - who waits for which lock, as bytes: option `under`, and lists of waits.
+/* rpc/waits.h - encodings for deadlock detection: option `under` and wait lists.
  *
- * Little-endian. `under` is, for each lock: u64 token, u16 bytes of the name, the name.
- * A list is records: that of a lock, then all its holders, then some of its waiters.
+ * All integers are little-endian. `under` lists the locks that a waiter holds, each as
+ * u64 token, u16 length, name. A wait list has a record for each lock, followed by
+ * records for all its holders and some of its waiters (see docs/locks.md):
  *
- *   0  u8   kind: 1 lock, 2 holder, 3 waiter, 4 the list was cut
- *   1  u8   waiter: 1 while a request waits for the answer
- *   2  u16  lock: permits; waiter: place
- *   4  u32  waiter: ms since the leader has known of it
- *   8  u64  holder: token; waiter: revision of its arrival
- *  16  u16  bytes of text: the lock's name; of a claim its value, else its owner, cut
- *  18  u16  bytes of the waiter's `under`
- *  20  ...  text, under
+ *   0  u8   kind: 1 lock, 2 holder, 3 waiter, 4 the list is truncated
+ *   1  u8   waiter: 1 while a request is waiting for the grant
+ *   2  u16  lock: permits; waiter: queue position
+ *   4  u32  waiter: ms since the leader learned of it
+ *   8  u64  holder: token; waiter: revision at which it was queued
+ *   16 u16  length of text: the lock's name, or else the value or owner, truncated
+ *   18 u16  length of the waiter's `under`
+ *   20 ...  text, under
  *
- * Threads:  any.
- * Source:   docs/locks.md.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_WAITS_H
 #define KV_RPC_WAITS_H
 
@@ -34,9 +33,9 @@ struct rpc_under {
     uint64_t token;
 };
 
-/* Writes one, and returns where the next goes. */
+/* Writes one element at `p` and returns the address after it. */
 uint8_t *rpc_under_put(uint8_t *p, const struct rpc_under *one);
-/* Takes the first one off *io_rest. False: there is no whole one. */
+/* Removes the first element. Returns false if no complete element is left. */
 bool rpc_under_next(struct kv_bytes *io_rest, struct rpc_under *out);
 
 enum rpc_wait_kind {
@@ -46,7 +45,7 @@ enum rpc_wait_kind {
     RPC_WAIT_CUT,
 };
 
-/* One record; its bytes are views. */
+/* A decoded record. Its kv_bytes are borrowed from the list. */
 struct rpc_wait {
     enum rpc_wait_kind kind;
     bool is_asked;
@@ -58,7 +57,7 @@ struct rpc_wait {
 };
 
 void rpc_wait_append(struct buf *b, const struct rpc_wait *w);
-/* Takes the first one off *io_rest. False: there is no whole one. */
+/* Removes the first record. Returns false if no complete record is left. */
 bool rpc_wait_next(struct kv_bytes *io_rest, struct rpc_wait *out);
 
 #endif

@@ -1,4 +1,4 @@
-/* common/base/crc32c.c - CRC32C by ISA-L. libkv does not contain this file. */
+/* common/base/crc32c.c - CRC32C using ISA-L. Not linked into libkv. */
 #include "common/base/crc.h"
 
 #include <isa-l/crc.h>

@@ -1,11 +1,9 @@
-/* common/base/prefetch.h - asks for memory before it is needed.
+/* common/base/prefetch.h - software prefetch of an object into the CPU cache.
  *
- * What belongs to one connection or request has left the processor's caches when its
- * turn comes again. Read field by field, each line of it is waited for by itself; asked
- * for together, or one request ahead, they come side by side.
+ * The state of a connection or request is usually evicted between two uses. Reading it
+ * field by field takes one cache miss after another; a prefetch overlaps the misses.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_BASE_PREFETCH_H
 #define KV_COMMON_BASE_PREFETCH_H
 
@@ -16,10 +14,10 @@
 
 enum {
     FETCH_LINE_BYTES = 64,
-    FETCH_BYTES_MAX = 1280, /* What is longer is read in order: processors see that. */
+    FETCH_BYTES_MAX = 1280, /* The hardware prefetcher handles longer objects. */
 };
 
-/* Only a hint: nothing is read, so any address will do, NULL too. */
+/* Only a hint: `object` is not dereferenced, so it may be invalid or NULL. */
 static inline void kv_prefetch(const void *object, size_t bytes)
 {
     uintptr_t at = (uintptr_t)object, end = at + KV_MIN(bytes, (size_t)FETCH_BYTES_MAX);

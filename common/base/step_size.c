@@ -1,4 +1,4 @@
-/* common/base/step_size.c - the size of all steps, in test builds. */
+/* common/base/step_size.c - the step size limit of test builds. */
 #include "common/base/step_size.h"
 
 #ifdef KV_DEBUG_CHECKS
@@ -6,7 +6,7 @@
 
 #include "common/base/check.h"
 
-static uint32_t portion_begun; /* KV_PORTION. */
+static uint32_t portion_begun; /* KV_PORTION, or 0. */
 static uint32_t portion_most;
 
 void step_size_set(uint32_t most)

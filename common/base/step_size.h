@@ -1,25 +1,23 @@
-/* common/base/step_size.h - how much one step takes of work that goes on step by step.
+/* common/base/step_size.h - batch and page sizes that test builds can reduce.
  *
- * Pages, batches and turns are sizes that nobody may notice: what comes out is the same
- * for each of them. Write such a size as portion(256). A test build takes less at a
- * time when it is told to, so that every test becomes one of the seams between steps:
+ * Write step_size(256) for a size that must not affect results. Test builds can cap all
+ * such sizes, so that ordinary tests cross batch boundaries:
  *
- *     KV_PORTION=1 make unit T=server        1, 2, 3, ...: the most of every step
+ *     KV_PORTION=1 make unit T=server
  *
- * The simulator gives some seeds a portion of their own.
+ * The simulator sets its own cap for some seeds.
  *
- * Threads:  any; step_size_set() before there are others.
- */
+ * Threads:  any; call step_size_set() before other threads start. */
 #ifndef KV_COMMON_BASE_STEP_SIZE_H
 #define KV_COMMON_BASE_STEP_SIZE_H
 
 #include <stdint.h>
 
 #ifdef KV_DEBUG_CHECKS
-/* From now on each step takes `most` at most; 0: what KV_PORTION says, or the usual. */
+/* Caps every step at `most`. 0 restores the cap from KV_PORTION, if any. */
 void step_size_set(uint32_t most);
 
-/* How much the next step takes, where `usual` is what users get. At least 1. */
+/* Returns the production size `usual`, reduced to the current cap. */
 uint32_t step_size(uint32_t usual);
 #else
 static inline void step_size_set(uint32_t most)

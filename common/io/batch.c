@@ -22,8 +22,7 @@ static void plain_run(enum batch_kind kind, struct batch_op *op)
     }
 }
 
-/* libkv.a is built without io_uring, so that the libraries that programs must link with
- * it stay the same as in earlier releases. */
+/* libkv.a is built without io_uring, so that programs need not link with liburing. */
 #ifdef KV_WITHOUT_URING
 
 bool batch_open(struct batch *b)

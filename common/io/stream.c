@@ -12,7 +12,7 @@
 #include "common/base/prefetch.h"
 
 enum {
-    READS_MAX = 32, /* Of one stream in an iteration of the loop. */
+    READS_MAX = 32, /* Per stream and event loop iteration. */
     /* Between pieces, so that they use different sets of the CPU cache. */
     PIECE_GAP_BYTES = 7 * FETCH_LINE_BYTES,
 };
@@ -263,7 +263,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
     }
 }
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
 int stream_init(struct stream *s, struct stream_set *set, uv_loop_t *loop, void *data)
 {

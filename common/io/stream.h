@@ -29,7 +29,8 @@ struct stream_ops {
     /* `count` bytes arrived, which are borrowed during the call. A negative count is
      * UV_EOF or an error, and stops reading. */
     void (*on_read)(struct stream *s, const uint8_t *data, ssize_t count);
-    /* Ends a stream_write() with 0 or an error; UV_ECANCELED precedes on_closed(). */
+    /* Completes a stream_write() with 0 or an error, or UV_ECANCELED before
+     * on_closed(). */
     void (*on_written)(struct stream *s, int status);
     /* libuv no longer refers to the stream: it may be freed or initialized again. */
     void (*on_closed)(struct stream *s);
@@ -40,7 +41,7 @@ struct stream_set {
     const struct stream_ops *ops;
     struct batch batch;
     uint8_t *buffer; /* STREAM_READ_BYTES, for one stream at a time. */
-    uint8_t *pieces; /* One for each stream of a batch; NULL without io_uring. */
+    uint8_t *pieces; /* A read buffer per batched stream; NULL without io_uring. */
     size_t piece_bytes;
     struct stream *readable[BATCH_OPS_MAX];
     uint32_t readable_count;
@@ -48,7 +49,7 @@ struct stream_set {
 };
 
 struct stream {
-    void *data;             /* The owner's. */
+    void *data;             /* For the owner's use. */
     struct stream_set *set; /* Not used after stream_close(). */
     const struct stream_ops *ops;
     int fd;          /* -1 unless the stream is open. */

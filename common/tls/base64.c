@@ -39,7 +39,7 @@ bool base64_decode(struct kv_bytes text, uint8_t *to, size_t room, size_t *out_l
             return false;
         }
     }
-    /* EVP_DecodeBlock() also writes a byte for each "=", for which `to` has no room. */
+    /* EVP_DecodeBlock() also writes a byte for each "=", which may not fit in `to`. */
     head = digits / 4 * 4;
     if (head > 0 && EVP_DecodeBlock(to, text.data, (int)head) < 0) {
         return false;

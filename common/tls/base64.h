@@ -16,9 +16,9 @@
 /* Writes BASE64_LEN(bytes.len) characters and a NUL. bytes.len is below 1 GiB. */
 void base64_encode(struct kv_bytes bytes, char *out_text);
 
-/* Decodes `text` into `to`, which has `room` bytes. Returns false if the result does
- * not fit, if the padding is missing or misplaced, or if any character, including white
- * space, is outside the alphabet. */
+/* Decodes `text` into `to`, which holds `capacity` bytes. Returns false if the result
+ * does not fit, if the padding is missing or misplaced, or if any character, including
+ * white space, is outside the alphabet. */
 KV_MUST_CHECK bool base64_decode(struct kv_bytes text, uint8_t *to, size_t room,
                                  size_t *out_len);
 

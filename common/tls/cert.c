@@ -1,4 +1,4 @@
-/* common/tls/cert.c - times, URI and hosts of a certificate. */
+/* common/tls/cert.c - reads the validity period, URI and hosts of a certificate. */
 #include "common/tls/cert.h"
 
 #include <arpa/inet.h>
@@ -99,7 +99,7 @@ static struct kv_bytes bytes_of(const ASN1_STRING *text)
     return kv_bytes(ASN1_STRING_get0_data(text), (size_t)ASN1_STRING_length(text));
 }
 
-/* The common name in the letters of a user's name: it goes into the audit. */
+/* Maps the common name to the user name alphabet, because it enters the audit log. */
 static void person_of(const X509 *cert, char out[TLS_WORD_BYTES_MAX + 1])
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
@@ -186,7 +186,7 @@ bool cert_is_for(X509 *cert, const char *host)
     if (cert_host_is_address(host)) {
         return X509_check_ip_asc(cert, host, 0) == 1;
     }
-    /* To OpenSSL a dot in front means any name below. */
+    /* OpenSSL would treat a leading dot as a match for any subdomain. */
     return host[0] != '\0' && host[0] != '.' &&
            X509_check_host(cert, host, strlen(host),
                            X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |

@@ -1,9 +1,8 @@
-/* common/tls/channel.c - OpenSSL between the caller's bytes.
+/* common/tls/channel.c - runs libssl over the caller's buffers.
  *
- * Our BIO reads from the piece that was received and writes into the caller's buffer;
- * OpenSSL's memory BIO would copy once more each way. OpenSSL does not read ahead, so
- * what follows the handshake stays with the caller.
- */
+ * A custom BIO reads directly from the received bytes and appends to the caller's
+ * output buffer, which saves a copy in each direction over a memory BIO. Read-ahead is
+ * off, so bytes that follow the handshake stay with the caller. */
 #include <stdio.h>
 
 #include <openssl/err.h>
@@ -15,9 +14,10 @@
 #include "common/base/step_size.h"
 #include "common/tls/tls_internal.h"
 
-/* Protocols (ALPN), each behind its length. A client that adds the second was given a
- * CA, and is shown public.crt only if it lists its CAs and the node's is not among
- * them. Unless it also adds the third, it knows only the hash of the CA's key. */
+/* Length-prefixed ALPN names. A client adds "kvd-node" if it was given a CA; the node
+ * then presents public.crt only if the client lists its CAs and the node's CA is not
+ * among them. The client adds "kvd-ca" if it has the CA certificate, not only a
+ * hash. */
 #define ALPN_CLIENT    "\003kvd"
 #define ALPN_NODE_FACE "\010kvd-node"
 #define ALPN_HAS_ROOT  "\006kvd-ca"
@@ -26,9 +26,9 @@
 #define ALPN_HTTP_OLD  "\010http/1.0"
 
 enum {
-    RECORD_BYTES_MIN = 512, /* A client may ask for records as short as this. */
-    RECORD_ADDS_BYTES = 29, /* In TLS 1.2; 22 in 1.3. */
-    KEY_UPDATE_BYTES = 64,  /* It may be owed, and then goes first. */
+    RECORD_BYTES_MIN = 512, /* The smallest maximum record size a client can request. */
+    RECORD_ADDS_BYTES = 29, /* Overhead in TLS 1.2; 22 in TLS 1.3. */
+    KEY_UPDATE_BYTES = 64,  /* A pending KeyUpdate precedes the data. */
     /* Sent under one key: a third of the limit for AES-GCM (RFC 8446, section 5.5). */
     KEY_KIB_MAX = 1 << 27,
     CREDIT_BYTES_MAX = TLS_KEY_UPDATES_MAX * TLS_KEY_UPDATE_COST_BYTES,
@@ -106,9 +106,9 @@ static long wire_control(BIO *bio, int command, long number, void *pointer)
     return command == BIO_CTRL_FLUSH;
 }
 
-/* ---- what a client's first message decides ---- */
+/* ---- ClientHello callbacks ---- */
 
-/* Where `protocol` stands in the list, behind its length; or NULL. */
+/* Returns the address of `protocol` in `list`, after its length byte, or NULL. */
 static const uint8_t *alpn_find(struct kv_bytes list, const char *protocol)
 {
     size_t len = strlen(protocol);
@@ -142,7 +142,7 @@ static int on_alpn(SSL *ssl, const uint8_t **out, uint8_t *out_len, const uint8_
     return SSL_TLSEXT_ERR_OK;
 }
 
-/* on_alpn() comes only after the certificate was chosen. */
+/* Reads the ALPN list early: on_alpn() runs after the certificate is selected. */
 /* NOLINTNEXTLINE(readability-non-const-parameter) */
 static int on_hello(SSL *ssl, int *alert, void *unused)
 {
@@ -202,7 +202,7 @@ static int on_face(SSL *ssl, void *unused)
 
     (void)unused;
     if (t->wants_root && t->context->root != NULL && !t->shows_root) {
-        t->shows_root = true; /* A client may have to say hello twice. */
+        t->shows_root = true; /* This callback runs again after a HelloRetryRequest. */
         return SSL_add1_chain_cert(ssl, t->context->root) == 1;
     }
     if ((t->role != TLS_SERVES_CLIENTS && t->role != TLS_SERVES_HTTP) || host == NULL ||
@@ -214,7 +214,7 @@ static int on_face(SSL *ssl, void *unused)
     return SSL_use_cert_and_key(ssl, face->cert, face->key, face->chain, 1);
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
 bool tls_channels_prepare(struct tls_context *c)
 {
@@ -267,8 +267,8 @@ static bool take_role(struct tls *t)
     return offer(t, offers[t->context->trust]);
 }
 
-/* Certificates know neither the zone of an address nor the dot at the end of a name.
- * What is too long for a name becomes the empty one, which no certificate has. */
+/* Returns the length of `host` without an IPv6 zone or trailing dot, which certificates
+ * do not contain. An overlong host yields 0 and so matches no certificate. */
 static size_t host_len(const char *host)
 {
     size_t len = strcspn(host, "%");
@@ -325,7 +325,7 @@ void tls_free(struct tls *t)
     kv_mem_free(t);
 }
 
-/* ---- work ---- */
+/* ---- handshake and records ---- */
 
 static void call_begin(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 {
@@ -334,8 +334,8 @@ static void call_begin(struct tls *t, struct kv_bytes *io_in, struct buf *out)
     t->is_dry = false;
 }
 
-/* After a call of OpenSSL that did not succeed. SSL_get_error() is not asked: it
- * believes errors that other code of this thread has left behind. */
+/* Classifies a failed libssl call. Avoids SSL_get_error(), which is misled by errors
+ * that other code has left in this thread's error queue. */
 static int call_failed(struct tls *t)
 {
     if (t->out->error != 0) {
@@ -389,7 +389,7 @@ size_t tls_sealed_bytes(size_t len)
     return len + (len / RECORD_BYTES_MIN + 1) * RECORD_ADDS_BYTES + KEY_UPDATE_BYTES;
 }
 
-/* Schedules a key update for the next write if the sending key is used up. */
+/* Schedules a key update for the next write if the sending key is at its limit. */
 static bool key_update_if_due(struct tls *t)
 {
     if (t->sent_bytes / 1024 < step_size(KEY_KIB_MAX) ||
@@ -462,7 +462,7 @@ struct kv_bytes tls_refusal(void)
     return kv_bytes(alert, sizeof alert);
 }
 
-/* ---- looking in ---- */
+/* ---- accessors ---- */
 
 const char *tls_why(const struct tls *t)
 {

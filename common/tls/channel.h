@@ -1,13 +1,12 @@
-/* common/tls/channel.h - one TLS connection: bytes in, bytes out, no socket.
+/* common/tls/channel.h - one TLS connection over byte buffers, without a socket.
  *
  *   tls_new ──► tls_handshake until it is done ──► tls_open and tls_seal ──► tls_free
  *
- * What is to be sent is appended to `out`, also after an error: that is the alert.
- * Writing never says "try again".
+ * Functions append the bytes to send to `out`. Send them after an error too: they
+ * contain the alert. A write never returns KV_EAGAIN.
  *
- * Threads:  a context's channels have its owner. tls_handshake() alone may run in
- * another
- *           thread, beside calls for other channels. */
+ * Threads:  a channel belongs to the owner of its context. Only tls_handshake() may run
+ * on another thread, concurrently with calls for other channels. */
 #ifndef KV_COMMON_TLS_CHANNEL_H
 #define KV_COMMON_TLS_CHANNEL_H
 
@@ -15,59 +14,59 @@
 #include "common/tls/context.h"
 
 enum {
-    TLS_FIRST_BYTE = 0x16,               /* Of each handshake. */
-    TLS_HANDSHAKE_BYTES_MAX = 16 * 1024, /* Of a handshake, from a stranger. */
-    TLS_EARLY_MS = 5 * 60 * 1000, /* A certificate counts so long before it begins. */
+    TLS_FIRST_BYTE = 0x16,               /* The record type that starts a handshake. */
+    TLS_HANDSHAKE_BYTES_MAX = 16 * 1024, /* Limit on input to the accepting side. */
+    TLS_EARLY_MS = 5 * 60 * 1000,        /* Clock skew allowed before notBefore. */
 };
 
 enum tls_role {
-    TLS_SERVES_CLIENTS, /* A certificate is asked for, and may be missing. */
+    TLS_SERVES_CLIENTS, /* Requests a client certificate, which is optional. */
     TLS_SERVES_HTTP,
-    /* Both must have a node's certificate; its time does not count. */
+    /* Between nodes, both sides need a node certificate. Validity dates are ignored. */
     TLS_SERVES_NODES,
     TLS_DIALS_NODE,
-    TLS_IS_CLIENT, /* The node's certificate must be for `host`. */
+    TLS_IS_CLIENT, /* The node's certificate must match `host`. */
 };
 
 struct tls;
 
-/* host  TLS_IS_CLIENT: a name or a numeric address; else NULL. 0 or KV_ENOMEM. */
+/* Creates a channel that holds a reference to `c`. `host` is the node's name or IP
+ * address for TLS_IS_CLIENT, otherwise NULL. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int tls_new(struct tls_context *c, enum tls_role role, const char *host,
                           struct tls **out);
 void tls_free(struct tls *t);
 
-/* Takes bytes off the front of *io_in; whoever dials begins with none. 0: done, and
- * what is left of *io_in is for tls_open(). KV_EAGAIN: all were taken, more are needed.
- * KV_EDENIED: see tls_why(). KV_ENOMEM. */
+/* Advances the handshake, consuming bytes from *io_in. The connecting side starts with
+ * empty input. Returns 0 when done (pass the remaining input to tls_open()), KV_EAGAIN
+ * if more input is needed, KV_EDENIED (see tls_why()) or KV_ENOMEM. */
 KV_MUST_CHECK int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out);
 
-/* Bytes that sealing `len` makes, at most. */
+/* Returns an upper bound on the output of tls_seal() for `len` bytes. */
 size_t tls_sealed_bytes(size_t len);
-/* All of it; after an error the connection is over. */
+/* Encrypts all of `plain`. After an error the connection is unusable. */
 KV_MUST_CHECK int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out);
-/* Takes bytes off the front of *io_in, and gives up to `room` plain ones. To be called
- * until *out_len is 0: then all were taken. KV_ECLOSED: the other side has said
- * goodbye. KV_EDENIED: see tls_why(); a client hears here that its certificate was
- * refused. */
+/* Decrypts up to `capacity` bytes from *io_in. Call it until *out_len is 0; all input
+ * is then consumed. Returns 0, KV_ENOMEM, KV_ECLOSED after close_notify, or KV_EDENIED
+ * (see tls_why()), which is also how a client learns that its certificate was
+ * rejected. */
 KV_MUST_CHECK int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to,
                            size_t room, size_t *out_len, struct buf *out);
 void tls_goodbye(struct tls *t, struct buf *out);
-/* It has its turn soon (common/base/prefetch.h). NULL is fine. */
+/* Prefetches the channel's hot fields. `t` may be NULL. */
 void tls_fetch(const struct tls *t);
 
-/* What a port without TLS answers to TLS_FIRST_BYTE: an alert. */
+/* Returns the alert that a plaintext port sends in reply to TLS_FIRST_BYTE. */
 struct kv_bytes tls_refusal(void);
 
-/* After KV_EDENIED: one line for a person. */
+/* Returns a one-line explanation of KV_EDENIED. */
 const char *tls_why(const struct tls *t);
 
-/* After the handshake: whose certificate the other side has shown. until_ms is the
- * earliest expiry in its chain. */
+/* Returns the peer's identity after the handshake. until_ms is the earliest expiry in
+ * its chain. */
 const struct tls_name *tls_peer(const struct tls *t);
-/* The hash of the authority that has vouched for it; NULL: it has shown none. */
+/* Returns the key hash of the peer's CA; NULL if the peer sent no certificate. */
 const uint8_t *tls_peer_authority(const struct tls *t);
-/* TLS_IS_CLIENT: appends that authority's certificate as PEM. False: it is not
- * known. */
+/* Appends the certificate of the peer's CA as PEM. Returns false if it is unknown. */
 bool tls_peer_authority_pem(const struct tls *t, struct buf *out);
 
 #endif

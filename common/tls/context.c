@@ -1,4 +1,4 @@
-/* common/tls/context.c - reads the files, and checks that they belong together. */
+/* common/tls/context.c - loads certificate files and checks their consistency. */
 #include <errno.h>
 #include <limits.h>
 #include <stdarg.h>
@@ -15,12 +15,12 @@
 #include "common/tls/pem.h"
 
 enum {
-    SECURITY_LEVEL_MIN = 2, /* 112 bits: RSA from 2048 on, no SHA-1. */
+    SECURITY_LEVEL_MIN = 2, /* 112 bits: RSA of at least 2048 bits, no SHA-1. */
     CIPHER_NAMES_BYTES = 4096,
     CA_NAMES_BYTES_MAX = TLS_HANDSHAKE_BYTES_MAX / 4,
 };
 
-/* One making of a context. */
+/* The state of one tls_context_new() call. */
 struct load {
     const struct tls_source *source;
     struct tls_context *context;
@@ -112,8 +112,8 @@ static uint64_t lifetime_ms(const X509 *cert)
     return cert_until_ms(cert) - KV_MIN(cert_from_ms(cert), cert_until_ms(cert));
 }
 
-/* How long before its expiry `cert` is warned of. A CA's certificate is given at least
- * the period of `leaf`, whose renewal is not due by then. */
+/* Returns how long before the expiry of `cert` warnings start. A CA certificate gets at
+ * least the warning period of `leaf`. */
 static uint64_t warn_ms_of(const X509 *cert, const X509 *leaf)
 {
     const uint64_t most_ms = UINT64_C(60) * 24 * 3600 * 1000;
@@ -123,8 +123,8 @@ static uint64_t warn_ms_of(const X509 *cert, const X509 *leaf)
 }
 
 /* Finds the earliest expiry of a certificate and its intermediate CAs, and how long
- * before that the first warning is due. A root does not count: the other side uses
- * its own copy. */
+ * before that the first warning is due. Ignores the root, because the peer uses its own
+ * copy. */
 static void face_expiry(const struct tls_face *face, const X509 *anchor,
                         uint64_t *out_until_ms, uint64_t *out_warn_ms)
 {
@@ -156,7 +156,7 @@ static void own_expiry(struct load *l)
     }
 }
 
-/* ---- authorities ---- */
+/* ---- trusted CAs ---- */
 
 static int authority_add(struct load *l, const char *name, X509 *cert)
 {
@@ -242,9 +242,9 @@ static int authorities_load(struct load *l)
     return SSL_CTX_set_default_verify_paths(l->context->ssl) == 1 ? 0 : KV_ENOMEM;
 }
 
-/* ---- who we are ---- */
+/* ---- own certificates ---- */
 
-/* Notes who signs our certificate, and makes that chain the one to be shown. */
+/* Records which CA signed tls.crt, and adopts the verified chain for handshakes. */
 static int chain_adopt(struct load *l, X509_STORE_CTX *store)
 {
     struct tls_info *diag = &l->context->diag;
@@ -328,9 +328,9 @@ static bool issuers_have_begun(STACK_OF(X509) * chain)
     return true;
 }
 
-/* A renewed CA certificate may lie beside its predecessor while both are valid. The
- * chain is kept until the next reload, so it must be the one that lasts longest.
- * Takes `store` and returns it, or a better one. */
+/* A CA certificate and its renewal may both be valid. The chain is kept until the next
+ * reload, so choose the one that expires last. Takes ownership of `store` and returns
+ * it or a replacement. */
 static X509_STORE_CTX *chain_prefer_renewed(struct load *l, int purpose,
                                             X509_STORE_CTX *store)
 {
@@ -364,7 +364,7 @@ static int chain_check(struct load *l, int purpose)
     if (is_valid) {
         store = chain_prefer_renewed(l, purpose, store);
         rc = chain_adopt(l, store);
-    } else if (l->source->node != 0) { /* The nodes' ca.crt decides, not a client's. */
+    } else if (l->source->node != 0) { /* A client's chain is verified by the node. */
         rc = chain_refuse(l, store);
     }
     X509_STORE_CTX_free(store);
@@ -396,8 +396,8 @@ static int name_check(struct load *l)
     return 0;
 }
 
-/* Reading a certificate is the dearest part of a handshake. One that signs itself is of
- * use only to clients that know no more than its hash. */
+/* Removes a self-signed root from the chain, because parsing certificates dominates
+ * handshake cost. Only clients that pin the CA by hash need the root. */
 static void root_set_aside(struct load *l)
 {
     X509 *last = sk_X509_value(l->own.chain, sk_X509_num(l->own.chain) - 1);
@@ -460,7 +460,7 @@ static int faces_load(struct load *l)
     return rc;
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
 /* Keeps those of the system's TLS 1.2 cipher suites that use ECDHE and an AEAD. If
  * there are none, TLS 1.2 is disabled. */
@@ -497,9 +497,9 @@ static bool policy_tighten(SSL_CTX *ssl)
     return ciphers_restrict(ssl);
 }
 
-/* No tickets and no cache: a resumed session passes over the checks of certificates.
- * Without RELEASE_BUFFERS an idle connection takes three times the memory.
- * Records are not padded, because tls_sealed_bytes() must bound their size. */
+/* Disables tickets and the session cache, because resumption skips certificate checks.
+ * Without RELEASE_BUFFERS an idle connection takes three times the memory. Records are
+ * not padded, because tls_sealed_bytes() must bound their size. */
 static bool settings_make(SSL_CTX *ssl)
 {
     (void)SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |

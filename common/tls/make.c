@@ -1,4 +1,4 @@
-/* common/tls/make.c - over libcrypto. */
+/* common/tls/make.c - generates keys and certificates with libcrypto. */
 #include "common/tls/make.h"
 
 #include <arpa/inet.h>
@@ -28,12 +28,12 @@ enum {
 
 static const char *const hosts_own[] = {"localhost", "127.0.0.1", "::1"};
 
-/* The certificates of a file, and a key. */
+/* The certificates of one file, and optionally a private key. */
 struct bundle {
     X509 *all[TLS_AUTHORITIES_MAX];
     uint32_t count;
     EVP_PKEY *key;
-    X509 *own; /* Of those in `all` with that key, the one that expires last. */
+    X509 *own; /* The certificate in `all` that matches `key` and expires last. */
 };
 
 static KV_PRINTF(3, 4) int fail(char *why, int rc, const char *format, ...)
@@ -49,7 +49,7 @@ static KV_PRINTF(3, 4) int fail(char *why, int rc, const char *format, ...)
 
 /* ---- files ---- */
 
-/* One that is too long becomes a path that the system refuses. */
+/* An overlong path is truncated to PATH_MAX bytes, which system calls reject. */
 static const char *path_of(const char *dir, const char *name, char out[PATH_MAX + 1])
 {
     (void)snprintf(out, PATH_MAX + 1, "%s/%s", dir, name);
@@ -108,7 +108,7 @@ int tls_make_file(const char *dir, const char *name, struct kv_bytes bytes,
     return 0;
 }
 
-/* Writes the key if there is one, else the certificates. */
+/* Writes the bundle's key if it has one, otherwise its certificates. */
 static int pem_write(const char *dir, const char *name, const struct bundle *b,
                      char *why)
 {
@@ -149,7 +149,7 @@ static void bundle_close(struct bundle *b)
     *b = (struct bundle){0};
 }
 
-/* key_file may be NULL. The bundle is to be closed after an error, too. */
+/* `key_file` may be NULL. The caller closes the bundle, also after an error. */
 static int bundle_read(const char *dir, const char *name, const char *key_file,
                        struct bundle *out, char *why)
 {
@@ -188,7 +188,7 @@ static int bundle_read(const char *dir, const char *name, const char *key_file,
                       dir, key_file, name);
 }
 
-/* ---- what a certificate says ---- */
+/* ---- reading certificates ---- */
 
 static bool key_hash(const EVP_PKEY *key, uint8_t out[TLS_HASH_BYTES])
 {
@@ -215,7 +215,7 @@ static void subject_get(const X509 *x, int nid, char out[TLS_WORD_BYTES_MAX + 1]
     }
 }
 
-/* Leaves `out` as it is for an authority that was not made here. */
+/* Reads the cluster name. Leaves `out` unchanged if kvd did not create this CA. */
 static void cluster_get(const X509 *authority, char out[TLS_WORD_BYTES_MAX + 1])
 {
     char common[TLS_WORD_BYTES_MAX + 1];
@@ -242,7 +242,7 @@ int tls_signers_read(const char *dir, const char *key_file, struct tls_signers *
             rc = fail(why, KV_EINVAL, "%s/ca.crt has a key of an unknown kind", dir);
             break;
         }
-        /* A certificate and its renewal are one authority. */
+        /* A certificate and its renewal count as one CA. */
         while (a < out->all + out->count && memcmp(a->hash, hash, sizeof hash) != 0) {
             a++;
         }
@@ -318,7 +318,7 @@ int tls_order_read(const char *dir, struct tls_order *out, char why[TLS_WHY_BYTE
     return rc;
 }
 
-/* ---- certificates ---- */
+/* ---- creating certificates ---- */
 
 static bool host_is_address(const char *host)
 {
@@ -356,7 +356,7 @@ static bool host_add(GENERAL_NAMES *names, const char *host)
     return name_add(names, host_is_address(host) ? GEN_IPADD : GEN_DNS, host);
 }
 
-/* Takes the next host off a list. One that is too long is cut to one that is wrong. */
+/* Removes the next host from a list. An overlong host stays invalid when truncated. */
 static bool host_next(const char **io_list, char out[HOST_BYTES + 1])
 {
     size_t len = strcspn(*io_list, "+");
@@ -420,7 +420,8 @@ static bool subject_set(X509 *x, const char *organization, const char *common)
     return is_done;
 }
 
-/* What all have. Of `name` the cluster and the times count. issuer NULL: x itself. */
+/* Sets the fields common to all certificates. Uses the cluster and validity period of
+ * `name`. A NULL `issuer` creates a self-signed CA. */
 static bool certificate_begin(X509 *x, EVP_PKEY *key, const struct tls_name *name,
                               const char *common, X509 *issuer)
 {
@@ -447,7 +448,7 @@ static bool certificate_begin(X509 *x, EVP_PKEY *key, const struct tls_name *nam
     return is_done;
 }
 
-/* Two authorities of one cluster have two names. */
+/* The subject includes the key hash, so that two CAs of a cluster differ in name. */
 static bool authority_fill(X509 *x, EVP_PKEY *key, const char *cluster, uint64_t now_ms)
 {
     struct tls_name name = {.from_ms = now_ms,
@@ -491,7 +492,7 @@ static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_order *order,
            X509_sign(x, authority->key, EVP_sha256()) > 0;
 }
 
-/* ---- folders ---- */
+/* ---- directories ---- */
 
 int tls_make_authority(const char *dir, const char *key_file, const char *cluster,
                        uint64_t now_ms, char why[TLS_WHY_BYTES])
@@ -518,8 +519,8 @@ int tls_make_authority(const char *dir, const char *key_file, const char *cluste
     if (rc == 0 && !exists(dir, ".gitignore")) {
         rc = tls_make_file(dir, ".gitignore", kv_bytes_str("*\n"), false, why);
     }
-    /* A certificate without its key vouches for nobody; the other way round is
-     * stuck. */
+    /* Write the certificate first. After a crash, a certificate without its key is
+     * harmless, but a key without its certificate would block a retry. */
     rc = rc != 0 ? rc : pem_write(dir, "ca.crt", &b, why);
     rc = rc != 0 ? rc : pem_write(dir, key_file, &made, why);
     bundle_close(&made);

@@ -1,14 +1,13 @@
-/* common/tls/make.h - keys and certificates, made and written into folders.
+/* common/tls/make.h - creates keys, certificates and their directories.
  *
- *   prod/ca.key            signs
- *   prod/ca.crt            its certificate; two while the authority is rotated
- *   prod/node1/, root/     ca.crt, tls.crt, tls.key: what common/tls/context.h reads
+ *   prod/ca.key            the CA's private key
+ *   prod/ca.crt            the CA certificate; two during a CA rotation
+ *   prod/node1/, root/     ca.crt, tls.crt and tls.key, for common/tls/context.h
  *
- * Keys are P-256, 0600, in folders of 0700. A file is replaced at one moment or not at
- * all. Functions with `why` return 0, or KV_EINVAL or KV_EIO and one line there.
+ * Keys are P-256 with mode 0600, in directories with mode 0700. Each file is replaced
+ * atomically. Functions with `why` return 0, or KV_EINVAL or KV_EIO with a message.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_TLS_MAKE_H
 #define KV_COMMON_TLS_MAKE_H
 
@@ -25,61 +24,62 @@ enum {
     TLS_HOSTS_BYTES = 2048,
 };
 
-/* A certificate that is to be made, or was. */
+/* The parameters of a certificate. */
 struct tls_order {
-    /* Times count in whole seconds. until_ms 0: the days above. An empty cluster: that
-     * of the authority. */
+    /* Times are rounded down to seconds. An until_ms of 0 selects the default lifetime
+     * above; an empty cluster selects the CA's cluster. */
     struct tls_name name;
-    /* TLS_NODE: "10.0.0.1+db1.example"; localhost, 127.0.0.1 and ::1 come by
-     * themselves. */
+    /* TLS_NODE: "10.0.0.1+db1.example". localhost, 127.0.0.1 and ::1 are always
+     * added. */
     char hosts[TLS_HOSTS_BYTES];
-    bool wants_new_key;             /* Else a tls.key that is there stays. */
-    uint8_t signer[TLS_HASH_BYTES]; /* Read only: the last of its chain. */
+    bool wants_new_key;             /* Otherwise an existing tls.key is reused. */
+    uint8_t signer[TLS_HASH_BYTES]; /* Output: key hash of the chain's last entry. */
 };
 
-/* What a folder's ca.crt holds. */
+/* The CAs in a directory's ca.crt. */
 struct tls_signers {
-    char cluster[TLS_WORD_BYTES_MAX + 1]; /* "": none of them was made here. */
+    char cluster[TLS_WORD_BYTES_MAX + 1]; /* "" if kvd created none of the CAs. */
     uint32_t count;
-    struct tls_authority all[TLS_AUTHORITIES_MAX]; /* signs_own: the key is its. */
+    struct tls_authority all[TLS_AUTHORITIES_MAX]; /* signs_own: matches `key_file`. */
 };
 
-/* ---- making ---- */
+/* ---- creating ---- */
 
-/* All for a cluster: the authority, node1/ to nodeN/ and root/, valid from now_ms on.
- * hosts  `count` of them, each as in tls_order; NULL: all are on this machine. */
+/* Creates a CA and the directories node1 to nodeN and root, valid from now_ms. `hosts`
+ * has `count` lists in the format of tls_order.hosts, or is NULL for a local
+ * cluster. */
 KV_MUST_CHECK int tls_make_cluster(const char *dir, const char *cluster,
                                    const char *const *hosts, uint32_t count,
                                    uint64_t now_ms, char why[TLS_WHY_BYTES]);
 
-/* Writes dir/key_file, which must not exist, and adds its certificate to dir/ca.crt. */
+/* Creates a CA: writes dir/key_file, which must not exist, and extends dir/ca.crt. */
 KV_MUST_CHECK int tls_make_authority(const char *dir, const char *key_file,
                                      const char *cluster, uint64_t now_ms,
                                      char why[TLS_WHY_BYTES]);
 
-/* Writes the folder `dir`, signed with authority_dir/ca.key. It makes what is ordered,
- * also what kvd would refuse. */
+/* Issues a certificate signed by authority_dir/ca.key and writes it into `dir`. Does
+ * not check that kvd would accept the certificate. */
 KV_MUST_CHECK int tls_make_dir(const char *authority_dir, const struct tls_order *order,
                                const char *dir, char why[TLS_WHY_BYTES]);
 
-/* Leaves in dir/ca.crt only the authority of dir/ca.key. */
+/* Removes from dir/ca.crt every CA except that of dir/ca.key. */
 KV_MUST_CHECK int tls_make_sole(const char *dir, char why[TLS_WHY_BYTES]);
 
-/* Writes dir/name, and makes the folder if its parent is there. */
+/* Writes dir/name atomically. Creates `dir`, but not its parents. */
 KV_MUST_CHECK int tls_make_file(const char *dir, const char *name,
                                 struct kv_bytes bytes, bool is_secret,
                                 char why[TLS_WHY_BYTES]);
 
-/* ---- looking in ---- */
+/* ---- reading ---- */
 
-/* An address, or a name that a certificate can have. */
+/* Returns true for an IP address or a DNS name that is valid in a SAN. */
 bool tls_host_is_valid(const char *host);
 
-/* What dir/tls.crt was made from. */
+/* Recovers the parameters of dir/tls.crt. */
 KV_MUST_CHECK int tls_order_read(const char *dir, struct tls_order *out,
                                  char why[TLS_WHY_BYTES]);
 
-/* key_file  in dir, or NULL. */
+/* Reads dir/ca.crt. `key_file` names a CA key in `dir`, or is NULL. */
 KV_MUST_CHECK int tls_signers_read(const char *dir, const char *key_file,
                                    struct tls_signers *out, char why[TLS_WHY_BYTES]);
 

@@ -1,9 +1,9 @@
-/* common/tls/name.c - the URI, read and written. */
+/* common/tls/name.c - parses and prints kvd:// identity URIs. */
 #include "common/tls/name.h"
 
 #include <stdio.h>
 
-/* Takes `word` off the front. */
+/* Consumes `word` if *io_text starts with it. */
 static bool take(struct kv_bytes *io_text, const char *word)
 {
     size_t len = strlen(word);
@@ -31,7 +31,7 @@ static bool take_word(struct kv_bytes *io_text, char out[TLS_WORD_BYTES_MAX + 1]
     return true;
 }
 
-/* No zero in front: a node has one URI. */
+/* Rejects leading zeros, so that each node has exactly one URI. */
 static bool read_number(struct kv_bytes text, uint32_t *out)
 {
     uint64_t number = 0;

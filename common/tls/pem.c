@@ -175,7 +175,7 @@ static int fail_no_key(const struct file *f)
 
 /* ---- PEM ---- */
 
-/* Keeps OpenSSL from asking at the terminal. */
+/* Keeps OpenSSL from prompting on the terminal. */
 /* NOLINTNEXTLINE(readability-non-const-parameter) */
 static int no_passphrase(char *to, int room, int is_writing, void *unused)
 {

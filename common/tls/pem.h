@@ -1,11 +1,10 @@
-/* common/tls/pem.h - reads certificate and key files. Private to tls/.
+/* common/tls/pem.h - reads certificate and key files. Private to common/tls.
  *
  * Every function returns 0, or an error with one line in `why`: KV_EIO if the file
- * cannot be read, KV_EINVAL if its content is wrong, or KV_ENOMEM. The line calls the
- * file `name`. For a file in another format it gives the command that converts it.
+ * cannot be read, KV_EINVAL if its content is invalid, or KV_ENOMEM. The message refers
+ * to the file as `name`, and gives a conversion command for other formats.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_TLS_PEM_H
 #define KV_COMMON_TLS_PEM_H
 

@@ -1,9 +1,9 @@
-/* common/tls/secret.c - over libcrypto. */
+/* common/tls/secret.c - generates and hashes secrets with libcrypto. */
 #include "common/tls/secret.h"
 
 #include <string.h>
 
-/* The plain functions of SHA-256 take no memory, so they cannot fail. */
+/* The deprecated SHA256_*() functions do not allocate, so they cannot fail. */
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/crypto.h>
 #include <openssl/evp.h>

@@ -1,7 +1,6 @@
-/* common/tls/secret.h - secrets and passwords: made, hashed, compared, wiped.
+/* common/tls/secret.h - generates, hashes, compares and wipes secrets and passwords.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_TLS_SECRET_H
 #define KV_COMMON_TLS_SECRET_H
 
@@ -19,20 +18,20 @@ enum {
     SECRET_TEXT_BYTES = 37, /* The prefix, 32 letters and digits (190 bits), a NUL. */
 };
 
-/* False: the system has no chance to give. */
+/* Both return false if the system's random number generator fails. */
 KV_MUST_CHECK bool secret_random(uint8_t *out, size_t len);
 KV_MUST_CHECK bool secret_make(char out[SECRET_TEXT_BYTES]);
-/* Does it begin like one that secret_make() has made? Then it is no password. */
+/* Returns true if `text` starts with SECRET_PREFIX, and so is not a password. */
 bool secret_is_made(struct kv_bytes text);
 
-/* SHA-256 of one behind the other. For a made secret: of its salt and its text. */
+/* Computes the SHA-256 of `first` followed by `second`, such as a salt and a secret. */
 void secret_hash(struct kv_bytes first, struct kv_bytes second,
                  uint8_t out[SECRET_HASH_BYTES]);
-/* scrypt with N 2^14, r 8, p 1: some 70 ms and 16 MiB. False: no memory. */
+/* Runs scrypt (N=2^14, r=8, p=1): about 70 ms and 16 MiB. False if out of memory. */
 KV_MUST_CHECK bool secret_hash_password(const uint8_t salt[SECRET_SALT_BYTES],
                                         struct kv_bytes password,
                                         uint8_t out[SECRET_HASH_BYTES]);
-/* In a time that does not depend on where they differ. */
+/* Compares in constant time. */
 bool secret_equal(const uint8_t a[SECRET_HASH_BYTES],
                   const uint8_t b[SECRET_HASH_BYTES]);
 void secret_wipe(void *data, size_t len);

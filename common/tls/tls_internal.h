@@ -1,5 +1,4 @@
-/* common/tls/tls_internal.h - what context.c, channel.c and trust.c share. Private to
- * tls/.
+/* common/tls/tls_internal.h - state shared by context.c, channel.c and trust.c.
  *
  * Threads:  one owner at a time. */
 #ifndef KV_COMMON_TLS_TLS_INTERNAL_H
@@ -24,20 +23,20 @@ enum tls_trust {
     TLS_TRUSTS_SYSTEM,
 };
 
-/* A certificate, what stands between it and an authority, and its key. */
+/* A certificate with its intermediate CAs and its private key. */
 struct tls_face {
-    X509 *cert; /* NULL: there is none. */
+    X509 *cert; /* NULL if absent. */
     STACK_OF(X509) * chain;
     EVP_PKEY *key;
 };
 
 struct tls_context {
-    uint32_t holders; /* Its maker and its channels. */
+    uint32_t holders; /* The creator and each channel hold one reference. */
     SSL_CTX *ssl;
     BIO_METHOD *wire;
     enum tls_trust trust;
     uint8_t ca_hash[TLS_HASH_BYTES]; /* TLS_TRUSTS_HASH */
-    X509 *root; /* Ends our chain and signs itself: it is shown only on demand. */
+    X509 *root; /* Our self-signed root; sent only to clients that lack it. */
     struct tls_face public_face;
     struct tls_info diag;
 };
@@ -46,32 +45,32 @@ struct tls {
     struct tls_context *context;
     SSL *ssl;
     enum tls_role role;
-    int error;             /* Once it is not 0, every call returns it. */
+    int error;             /* Sticky: later calls return it. */
     uint64_t sent_bytes;   /* Since the last key update that this side scheduled. */
-    uint32_t credit_bytes; /* Pays for the peer's key updates. */
+    uint32_t credit_bytes; /* The allowance for the peer's key updates. */
 
-    /* During a call: */
+    /* Valid during one call: */
     struct kv_bytes *in;
     struct buf *out;
-    bool is_dry; /* OpenSSL wanted more than `in` had. */
+    bool is_dry; /* libssl has consumed `in` and needs more. */
 
-    size_t shaken_bytes;  /* Taken by tls_handshake(). */
-    bool wants_node_face; /* A client that knows the cluster's authority, */
-    bool wants_root;      /* and lacks its certificate. */
+    size_t shaken_bytes;  /* Consumed by tls_handshake(). */
+    bool wants_node_face; /* The client was given a CA or its hash. */
+    bool wants_root;      /* The client has only the hash. */
     bool shows_root;
     struct tls_name peer;
-    X509 *authority; /* It has vouched for the other side; or NULL. */
+    X509 *authority; /* The CA that verified the peer, or NULL. */
     uint8_t authority_hash[TLS_HASH_BYTES];
     char why[TLS_WHY_BYTES];
-    char host[]; /* TLS_IS_CLIENT; else "". */
+    char host[]; /* Empty except for TLS_IS_CLIENT. */
 };
 
-/* channel.c: gives a new context its BIO and its callbacks. False: no memory. */
+/* Installs the BIO method and callbacks of a new context. False if out of memory. */
 KV_MUST_CHECK bool tls_channels_prepare(struct tls_context *c);
 
-/* trust.c: OpenSSL's question whether the other side's chain counts. */
+/* The certificate verification callback for libssl. */
 int tls_trust_judge(X509_STORE_CTX *store, void *unused);
-/* Fills t->why from OpenSSL's errors, unless the judge has. */
+/* Fills t->why from OpenSSL's error queue, unless verification has already set it. */
 void tls_trust_explain(struct tls *t);
 
 #endif

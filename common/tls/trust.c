@@ -1,5 +1,4 @@
-/* common/tls/trust.c - whether the other side's certificate counts, and the words if
- * not. */
+/* common/tls/trust.c - verifies the peer's certificate and explains TLS failures. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -13,7 +12,8 @@ static bool is_between_nodes(const struct tls *t)
     return t->role == TLS_SERVES_NODES || t->role == TLS_DIALS_NODE;
 }
 
-/* Says "the certificate of HOST ...", and returns `code`, which picks the alert. */
+/* Sets t->why and returns `code`, which selects the alert. kvctl matches the prefix
+ * "the certificate of ". */
 KV_PRINTF(3, 4) static int refuse(struct tls *t, int code, const char *format, ...)
 {
     int len =
@@ -62,8 +62,9 @@ static int refuse_chain(struct tls *t, int code)
         "include that CA's certificate");
 }
 
-/* Of what the node has sent, the authority whose key has our hash. Whatever else that
- * certificate says, the node's must be signed with this key. */
+/* Trusts the certificate in the node's chain whose key has the pinned hash. Whatever
+ * its other fields contain, the node's certificate must then be signed with that
+ * key. */
 static bool trust_by_hash(const struct tls *t, X509_STORE_CTX *store,
                           STACK_OF(X509) * trusted)
 {
@@ -90,7 +91,7 @@ static int judge_chain(struct tls *t, X509_STORE_CTX *store)
 
     if (t->context->trust != TLS_TRUSTS_SYSTEM) {
         X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
-        cert_verify_at_any_time(store); /* See judge_times(). */
+        cert_verify_at_any_time(store); /* judge_times() checks the dates. */
     }
     if (t->context->trust == TLS_TRUSTS_HASH) {
         trusted = sk_X509_new_null();
@@ -138,7 +139,7 @@ static int judge_name(struct tls *t, const X509 *cert, struct tls_name *out)
     const char *wrong = cert_name(cert, out);
     char uri[TLS_URI_BYTES];
 
-    /* The system's CAs certify only host names, and so does the CA of a public.crt. */
+    /* System CAs, and the CA of a public.crt, certify only host names. */
     if (t->context->trust == TLS_TRUSTS_SYSTEM ||
         (t->role == TLS_IS_CLIENT && t->context->trust == TLS_TRUSTS_FILE &&
          wrong != NULL && !cert_has_uri(cert))) {
@@ -221,7 +222,7 @@ int tls_trust_judge(X509_STORE_CTX *store, void *unused)
     return code == X509_V_OK;
 }
 
-/* ---- what the other side has refused, or done wrong ---- */
+/* ---- alerts and protocol errors ---- */
 
 static void explain_ended(struct tls *t, const char *who)
 {
@@ -262,7 +263,7 @@ static const char *words_of(const struct tls *t, int reason)
     case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE:
     case SSL_R_WRONG_VERSION_NUMBER:
         if (t->authority != NULL) {
-            return NULL; /* It has shown a certificate. */
+            return NULL; /* The peer sent a certificate, so it does speak TLS. */
         }
         if (t->role == TLS_IS_CLIENT) {
             return "does not speak TLS: it runs without --tls. If that is right, write "

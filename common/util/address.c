@@ -1,4 +1,4 @@
-/* common/util/address.c - see address.h. */
+/* common/util/address.c - parses and prints "host:port". */
 #include "common/util/address.h"
 
 #include <arpa/inet.h>
@@ -11,7 +11,7 @@ enum {
     LABEL_BYTES_MAX = 63, /* RFC 1035, 2.3.4 */
 };
 
-/* Takes "http://" and a slash at the end away. Returns NULL or what is wrong. */
+/* Strips a plaintext scheme and trailing slashes. Returns NULL or an error text. */
 static const char *scheme_take(struct kv_bytes *text)
 {
     static const char *const plain[] = {"http", "tcp", "kv", "kvd"};

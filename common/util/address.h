@@ -1,10 +1,8 @@
-/* common/util/address.h - "host:port" as people write it, and as we print it.
+/* common/util/address.h - parses and prints "host:port".
  *
- * What address_print() writes address_parse() reads. A name may have all that DNS
- * allows.
+ * address_parse() accepts the output of address_print(), and any valid DNS name.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_UTIL_ADDRESS_H
 #define KV_COMMON_UTIL_ADDRESS_H
 
@@ -16,20 +14,19 @@
 #include "common/base/check.h"
 
 enum {
-    ADDRESS_HOST_BYTES = 255, /* A name of 253 characters, a dot behind it, the NUL. */
-    ADDRESS_TEXT_BYTES = ADDRESS_HOST_BYTES + 8, /* And "[]:65535". */
+    ADDRESS_HOST_BYTES = 255, /* 253 characters, a trailing dot and the NUL. */
+    ADDRESS_TEXT_BYTES = ADDRESS_HOST_BYTES + 8, /* Adds "[]:65535". */
 };
 
-/* Reads "host:port", "[v6]:port", with a scheme in front such as http:// where it means
- * the same, a slash behind, or quotes around it.
- * out_host  without brackets.
- * Returns NULL, or what is wrong, to be written behind the text: "has no port". */
+/* Parses "host:port" or "[v6]:port". Ignores surrounding quotes, trailing slashes and
+ * the schemes http, tcp, kv and kvd. `out_host` has no brackets. Returns NULL, or a
+ * static error text to print after the address, such as "has no port". */
 KV_MUST_CHECK const char *address_parse(struct kv_bytes text,
                                         char out_host[ADDRESS_HOST_BYTES],
                                         uint16_t *out_port);
 
-/* Takes the next address off a list: between them are commas, semicolons, blanks, line
- * ends or quotes. False when none is left. */
+/* Removes the next address from `list`. Commas, semicolons, white space and quotes are
+ * separators. Returns false if no address is left. */
 bool address_next(struct kv_bytes *list, struct kv_bytes *out);
 
 /* Returns the loopback address of the same family if `host` is a wildcard address

@@ -1,4 +1,4 @@
-/* common/util/name_table.c - chains, twice as many when they hold one object each. */
+/* common/util/name_table.c - a chained hash table that doubles at load factor 1. */
 #include "common/util/name_table.h"
 
 #include "common/base/hash.h"

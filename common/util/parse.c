@@ -1,4 +1,4 @@
-/* common/util/parse.c - see parse.h. */
+/* common/util/parse.c - parsing of user input: quotes, encodings and units. */
 #include "common/util/parse.h"
 
 #include <stdio.h>
@@ -8,17 +8,17 @@
 #include "common/base/check.h"
 #include "common/util/suggest.h"
 
-/* ---- around a value ---- */
+/* ---- white space and quotes ---- */
 
-/* Blanks that are more than one byte: no-break space, byte-order mark, zero width. */
+/* No-break space, byte-order mark and zero-width space in UTF-8. */
 static const char *const wide_blanks[] = {"\xc2\xa0", "\xef\xbb\xbf", "\xe2\x80\x8b"};
 
 static const char *const quotes[][2] = {
     {"\"", "\""},
     {"'", "'"},
-    {"\xe2\x80\x9c", "\xe2\x80\x9d"}, /* 66 above, 99 above, */
-    {"\xe2\x80\x9e", "\xe2\x80\x9c"}, /* 99 below, 66 above, */
-    {"\xe2\x80\x98", "\xe2\x80\x99"}, /* 6 above, 9 above. */
+    {"\xe2\x80\x9c", "\xe2\x80\x9d"}, /* U+201C, U+201D */
+    {"\xe2\x80\x9e", "\xe2\x80\x9c"}, /* U+201E, U+201C */
+    {"\xe2\x80\x98", "\xe2\x80\x99"}, /* U+2018, U+2019 */
 };
 
 static bool begins(struct kv_bytes text, const char *with)
@@ -35,7 +35,7 @@ static bool ends(struct kv_bytes text, const char *with)
     return text.len >= len && memcmp(text.data + text.len - len, with, len) == 0;
 }
 
-/* Bytes of the blank at one end of the text, 0 when there is none. */
+/* Returns the length of the white space character at one end of `text`, or 0. */
 static size_t blank_len(struct kv_bytes text, bool at_end)
 {
     if (text.len > 0 && text.data[at_end ? text.len - 1 : 0] <= ' ') {
@@ -77,7 +77,7 @@ struct kv_bytes parse_bare(struct kv_bytes text)
     return text;
 }
 
-/* ---- files ---- */
+/* ---- encodings ---- */
 
 size_t parse_char_len(const uint8_t *p, size_t left)
 {
@@ -239,11 +239,11 @@ bool parse_home(const char *path, const char *home, char *out, size_t out_bytes)
 /* ---- numbers with units ---- */
 
 struct unit {
-    const char *names; /* With a blank around each. */
+    const char *names; /* Each name is surrounded by spaces. */
     uint64_t factor;
 };
 
-/* The factor of the unit that begins at `text`, and where it ends. 0: there is none. */
+/* Consumes the unit at *text and returns its factor, or 0 if there is no known unit. */
 static uint64_t unit_find(const struct unit *units, size_t count, const char **text)
 {
     char word[16] = "";
@@ -265,7 +265,7 @@ static uint64_t unit_find(const struct unit *units, size_t count, const char **t
     return 0;
 }
 
-/* Adds up numbers with their units; one without counts `bare`, 0: there must be one. */
+/* Sums numbers with units, as in "1m30s". A lone number is multiplied by `bare`. */
 static bool amount_parse(const char *text, const struct unit *units, size_t count,
                          uint64_t bare, uint64_t *out)
 {
@@ -291,7 +291,7 @@ static bool amount_parse(const char *text, const struct unit *units, size_t coun
         factor = unit_find(units, count, (const char **)&end);
         is_bare = factor == 0;
         if (is_bare && text != begin) {
-            return false; /* 1m30: of what? */
+            return false; /* "1m30" is ambiguous. */
         }
         text = end;
         sum += value * (double)(is_bare ? bare : factor);
@@ -314,7 +314,7 @@ bool parse_size(const char *text, uint64_t *out_bytes)
         {" t tb tib ", UINT64_C(1) << 40},
     };
 
-    /* 1.000 alone is a thousand to some and one to others. */
+    /* Reject "1.000" without a unit: the dot may be a thousands separator. */
     return (strchr(text, '.') == NULL || text[strspn(text, " +.0123456789")] != '\0') &&
            amount_parse(text, units, KV_ARRAY_COUNT(units), 1, out_bytes);
 }

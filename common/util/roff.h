@@ -1,7 +1,6 @@
-/* common/util/roff.h - texts of --help as lines of a manual page, for kvd and kvctl.
+/* common/util/roff.h - writes the help texts of kvd and kvctl as man pages.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_UTIL_ROFF_H
 #define KV_COMMON_UTIL_ROFF_H
 
@@ -9,14 +8,14 @@
 
 #include "common/base/bytes.h"
 
-/* The first lines of a page. The day is that of the release. */
+/* Writes the page header. The date is the release date. */
 static inline void roff_head(FILE *to, const char *title, int section)
 {
     fprintf(to, ".TH %s %d 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n",
             title, section);
 }
 
-/* Writes text so that it is shown as it is, and can be copied from the page. */
+/* Escapes `text` so that it is rendered verbatim and can be copied from the page. */
 static inline void roff_bytes(FILE *to, struct kv_bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
@@ -34,14 +33,13 @@ static inline void roff_bytes(FILE *to, struct kv_bytes text)
     }
 }
 
-/* A line of running text. */
 static inline void roff_line(FILE *to, const char *text)
 {
     roff_bytes(to, kv_bytes_str(text));
     fputc('\n', to);
 }
 
-/* Lines that stay as they are; each has its newline. */
+/* Writes preformatted lines. `text` must end with a newline. */
 static inline void roff_block(FILE *to, const char *text)
 {
     fputs(".nf\n", to);
@@ -49,7 +47,7 @@ static inline void roff_block(FILE *to, const char *text)
     fputs(".fi\n", to);
 }
 
-/* An item of a list: `before` and `name` in bold, what stands for a value, the text. */
+/* Writes a list item: `before` and `name` in bold, `value` in italics, then `text`. */
 static inline void roff_item(FILE *to, const char *before, const char *name,
                              struct kv_bytes value, const char *text)
 {
@@ -67,7 +65,7 @@ struct roff_row {
     const char *text;
 };
 
-/* A section that is a list. */
+/* Writes a section that consists of a list. */
 static inline void roff_list(FILE *to, const char *title, const struct roff_row *rows,
                              size_t count)
 {

@@ -1,4 +1,4 @@
-/* common/util/suggest.c - see suggest.h. */
+/* common/util/suggest.c - word lookup and edit distance. */
 #include "common/util/suggest.h"
 
 #include <limits.h>

@@ -1,21 +1,20 @@
-/* common/util/suggest.h - which known word a mistyped one was meant to be.
+/* common/util/suggest.h - word matching for "did you mean" suggestions.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_COMMON_UTIL_SUGGEST_H
 #define KV_COMMON_UTIL_SUGGEST_H
 
 #include <stdbool.h>
 
 enum {
-    WORDS_BYTES_MAX = 32, /* Longer words are no typos of ours. */
+    WORDS_BYTES_MAX = 32,
 };
 
-/* Is the word, in capitals or not, one of the words? They have a blank around each. */
+/* Searches `words`, such as " get put ", for `word`. Ignores case. */
 bool suggest_one_of(const char *word, const char *words);
 
-/* Edits (insert, delete, replace, swap neighbours) between two words; INT_MAX when one
- * has more than WORDS_BYTES_MAX. */
+/* Returns the edit distance, counting insertions, deletions, substitutions and adjacent
+ * transpositions; INT_MAX if a word is longer than WORDS_BYTES_MAX. */
 int suggest_distance(const char *a, const char *b);
 
 #endif

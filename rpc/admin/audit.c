@@ -1,8 +1,7 @@
-/* rpc/admin/audit.c - names of files, lines and seals, written and read.
+/* rpc/admin/audit.c - encodes and parses audit file names, lines and seals.
  *
- * Fields are found by their text. That is safe because every quote inside a string has
- * a backslash before it: no key can look like `,"rev":`.
- */
+ * Fields are located by substring search. That is safe because quotes inside strings
+ * are escaped, so no logged key can contain `,"rev":`. */
 #include "rpc/admin/audit.h"
 
 #include <stdio.h>
@@ -23,7 +22,7 @@ enum {
 
 /* ---- numbers and hashes as text ---- */
 
-/* Returns how many digits it has at the front; 0: none, too many, or a zero first. */
+/* Returns the number of digits parsed; 0 for none, too many or a leading zero. */
 static size_t number_parse(struct kv_bytes text, uint64_t *out)
 {
     size_t len = 0;
@@ -234,7 +233,7 @@ bool audit_line_follows(struct kv_bytes line, const struct audit_head *head,
     return said.n == next.n && memcmp(said.hash, next.hash, sizeof next.hash) == 0;
 }
 
-/* The line from the value of a field on; empty: it has none. */
+/* Returns the rest of the line starting at the field's value; empty if it is absent. */
 static struct kv_bytes field_find(struct kv_bytes line, const char *name)
 {
     char text[FIELD_BYTES];

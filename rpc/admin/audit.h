@@ -1,18 +1,18 @@
-/* rpc/admin/audit.h - the audit log as kvd writes it and kvctl reads it: lines, and
- * seals.
+/* rpc/admin/audit.h - the format of the audit log, written by kvd and read by kvctl.
  *
- * A node has two chains of lines, each in files of its own: audit/N.jsonl and
- * audit/admin-N.jsonl. A line is one object of JSON in ASCII:
+ * A node keeps two hash chains, in audit/N.jsonl and audit/admin-N.jsonl. Each line is
+ * one JSON object in ASCII:
  *
  *   {"n":812,"t":"2026-12-26T09:41:07.123Z",...,"h":"9f3c..."}
  *
- * n counts the lines of a chain from 1. h is the first half of SHA-256 over the h
- * before it, as its 32 digits, and the line up to `,"h":`. The first line of a file
- * says whose it is, and the h before it: so a file can be checked when older ones are
- * gone.
+ * n numbers the lines of a chain from 1. h is the first half of the SHA-256 of the
+ * previous h (as 32 hex digits) and the line up to `,"h":`. A file's first line names
+ * the node and the previous h, so the file can be verified after older files are
+ * deleted.
  *
- * A seal says where both chains stood, and is kept in the group meta. Little-endian:
- * u32 node, u64 incarnation of its folder, and for each chain u64 n, hash[16].
+ * A seal records the heads of both chains and is stored in the `meta` group. Its format
+ * is little-endian: u32 node, u64 data directory incarnation, and per chain u64 n,
+ * hash[16].
  *
  * Threads:  any. */
 #ifndef KV_RPC_ADMIN_AUDIT_H
@@ -26,25 +26,26 @@
 #define AUDIT_ENDING ".jsonl"
 
 enum audit_chain {
-    AUDIT_USE,   /* Logins, refusals, requests on audited prefixes. */
-    AUDIT_ADMIN, /* Changes of users, requests of administrators. */
+    AUDIT_USE,   /* Logins, denied requests, requests on audited prefixes. */
+    AUDIT_ADMIN, /* User changes and administrative requests. */
     AUDIT_CHAINS,
 };
 
 enum {
     AUDIT_HASH_BYTES = 16,
     AUDIT_SEAL_BYTES = 12 + AUDIT_CHAINS * (8 + AUDIT_HASH_BYTES),
-    AUDIT_SEALS_MAX = 1024,            /* Of one node. */
-    AUDIT_LINE_BYTES_MAX = 256 * 1024, /* All rights of a user go, as many come. */
+    AUDIT_SEALS_MAX = 1024, /* Per node. */
+    /* Fits the replacement of all of a user's permissions. */
+    AUDIT_LINE_BYTES_MAX = 256 * 1024,
     AUDIT_FILE_BYTES = 16 * 1024 * 1024,
-    AUDIT_NAME_BYTES = 40, /* Of a file, with a NUL. */
+    AUDIT_NAME_BYTES = 40, /* A file name and its NUL. */
 };
 
-/* secret_hash() of common/tls/secret.h. */
+/* The type of secret_hash() in common/tls/secret.h, which rpc/ may not include. */
 typedef void audit_sha256(struct kv_bytes first, struct kv_bytes second,
                           uint8_t out[32]);
 
-/* The last line of a chain; zeroed: it has none. */
+/* The last line of a chain; zeroed for an empty chain. */
 struct audit_head {
     uint64_t n;
     uint8_t hash[AUDIT_HASH_BYTES];
@@ -56,7 +57,7 @@ struct audit_seal {
     struct audit_head heads[AUDIT_CHAINS];
 };
 
-/* What the first line of a file says. */
+/* The contents of a file's first line. */
 struct audit_opening {
     uint32_t node;
     uint64_t directory;
@@ -65,48 +66,48 @@ struct audit_opening {
 
 /* ---- files ---- */
 
-/* So many of a chain are kept. */
+/* Returns how many files of a chain are retained. */
 uint32_t audit_files_max(enum audit_chain chain);
-/* What stands before the number. */
+/* Returns the part of a file name that precedes the number. */
 const char *audit_stem(enum audit_chain chain);
-/* Returns out. */
+/* Writes the name of file `number`. Returns `out`. */
 const char *audit_file_name(enum audit_chain chain, uint64_t number,
                             char out[AUDIT_NAME_BYTES]);
-/* Its number; 0: it is no file of this chain. */
+/* Returns the number in a file name, or 0 if the file is not part of the chain. */
 uint64_t audit_file_number(enum audit_chain chain, const char *name);
 
-/* ---- writing: each field begins with its comma ---- */
+/* ---- writing: each field starts with a comma ---- */
 
-/* Inside a string. What is not printable ASCII, and a backslash, reads \xNN. */
+/* Appends string contents. Backslashes and unprintable bytes decode to \xNN. */
 void audit_put_text(struct buf *b, struct kv_bytes text);
 void audit_put_string(struct buf *b, const char *name, struct kv_bytes text);
 void audit_put_number(struct buf *b, const char *name, uint64_t number);
 void audit_put_bool(struct buf *b, const char *name, bool value);
-/* `ms` since 1970. */
+/* Appends a Unix time in ms as an RFC 3339 string. */
 void audit_put_time(struct buf *b, const char *name, uint64_t ms);
 void audit_put_opening(struct buf *b, const struct audit_opening *o);
 
-/* Begins the line behind `head`; returns the mark for audit_line_end(). */
+/* Starts the line after `head`. Returns the mark for audit_line_end(). */
 size_t audit_line_begin(struct buf *b, const struct audit_head *head);
-/* Ends it, with its newline; unless the buffer has an error it is *io_head now. */
+/* Appends the hash and newline. Advances *io_head unless the buffer has an error. */
 void audit_line_end(struct buf *b, size_t mark, audit_sha256 *sha256,
                     struct audit_head *io_head);
 
 /* ---- reading: lines without their newline ---- */
 
-/* What it says of itself. False: it has not the form of a line. */
+/* Reads the line's n and h without verifying them. Returns false if malformed. */
 bool audit_line_parse(struct kv_bytes line, struct audit_head *out);
-/* Is it the one behind `head`? */
+/* Returns true if the line's n and h make it the successor of `head`. */
 bool audit_line_follows(struct kv_bytes line, const struct audit_head *head,
                         audit_sha256 *sha256);
-/* False: it has no such number. */
+/* Reads a numeric field. Returns false if it is absent or invalid. */
 bool audit_line_number(struct kv_bytes line, const char *name, uint64_t *out);
 bool audit_opening_parse(struct kv_bytes line, struct audit_opening *out);
 
 /* ---- seals ---- */
 
 void audit_seal_encode(const struct audit_seal *seal, uint8_t out[AUDIT_SEAL_BYTES]);
-/* Takes the first one off the front. False: there is no whole one. */
+/* Removes the first seal from *io_seals. Returns false if no complete seal is left. */
 bool audit_seal_next(struct kv_bytes *io_seals, struct audit_seal *out);
 
 #endif

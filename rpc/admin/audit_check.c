@@ -1,4 +1,4 @@
-/* rpc/admin/audit_check.c - one pass over the lines, up to the first that is wrong. */
+/* rpc/admin/audit_check.c - verifies a chain in one pass, up to the first fault. */
 #include "rpc/admin/audit_check.h"
 
 #include <stdarg.h>
@@ -8,13 +8,13 @@ struct walk {
     const struct audit_check *c;
     struct audit_verdict *v;
     char name[AUDIT_NAME_BYTES];
-    unsigned long long line; /* Of the file, from 1. */
+    unsigned long long line; /* Within the file, from 1. */
     struct audit_head head;
-    uint64_t seal_n; /* The next line that a seal names. */
+    uint64_t seal_n; /* The next n that a seal covers. */
     bool has_seal;
 };
 
-/* Returns false. */
+/* Records the finding and returns false. */
 KV_PRINTF(2, 3) static bool found(struct walk *w, const char *format, ...)
 {
     va_list args;
@@ -39,7 +39,7 @@ static bool line_next(struct kv_bytes *io, struct kv_bytes *out)
 
 /* ---- seals ---- */
 
-/* Holds the head against the seals that name it, and finds the next that is named. */
+/* Compares the current head with its seals, and finds the next sealed line. */
 static bool seals_agree(struct walk *w)
 {
     struct kv_bytes rest = w->c->seals;
@@ -72,7 +72,7 @@ static bool seals_agree(struct walk *w)
 
 /* ---- lines ---- */
 
-/* This line does not follow. The one behind it tells what has happened. */
+/* Diagnoses a line that breaks the chain, using the next line to identify the cause. */
 static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes rest)
 {
     unsigned long long due = w->head.n + 1;
@@ -99,7 +99,7 @@ static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes res
     return found(w, "%s line %llu: was changed (n=%llu)", w->name, w->line, due);
 }
 
-/* The oldest file that is left says where the chain stood before it. */
+/* Takes the initial head from the first line of the oldest retained file. */
 static bool chain_begin(struct walk *w, struct kv_bytes line, uint64_t number)
 {
     struct audit_opening o;

@@ -1,9 +1,8 @@
-/* rpc/admin/audit_check.h - holds the files of one chain against each other and its
- * seals.
+/* rpc/admin/audit_check.h - verifies one audit chain against its hashes and seals.
  *
- * The hashes show a line that was changed, removed or added. Who computes all hashes
- * behind it anew, or cuts off the end, is found by the next seal: then only the stretch
- * between two seals can be named. Behind the last seal he is not found.
+ * The hashes reveal a changed, removed or added line. If an attacker recomputes all
+ * later hashes or truncates the chain, the next seal reveals that, but only narrows it
+ * to the lines between two seals. Such tampering after the last seal is not detected.
  *
  * Threads:  any. */
 #ifndef KV_RPC_ADMIN_AUDIT_CHECK_H
@@ -19,19 +18,19 @@ struct audit_check {
     enum audit_chain chain;
     uint32_t node;
     uint64_t directory;
-    struct kv_bytes seals; /* All of that node. */
-    uint64_t newest;       /* The highest number of a file; 0: there is none. */
+    struct kv_bytes seals; /* All seals of the node. */
+    uint64_t newest;       /* The highest file number; 0 if there are no files. */
     audit_sha256 *sha256;
-    /* A whole file, valid until the next call. False: it is not there. */
+    /* Reads a whole file, valid until the next call. Returns false if it is missing. */
     bool (*read)(void *ctx, const char *name, struct kv_bytes *out);
     void *ctx;
 };
 
 struct audit_verdict {
-    uint64_t first_n, last_n; /* Lines that are right; 0: none. */
-    uint64_t sealed_n;        /* The last one that a seal vouches for; 0: none. */
-    bool is_torn;             /* Half a line follows: it is being written, or was. */
-    char finding[AUDIT_FINDING_BYTES]; /* The first thing that is wrong, or "". */
+    uint64_t first_n, last_n; /* The range of verified lines; 0 if none. */
+    uint64_t sealed_n;        /* The last line confirmed by a seal; 0 if none. */
+    bool is_torn;             /* The chain ends in a partially written line. */
+    char finding[AUDIT_FINDING_BYTES]; /* The first fault, or "". */
 };
 
 void audit_check(const struct audit_check *c, struct audit_verdict *out);

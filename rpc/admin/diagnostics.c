@@ -1,5 +1,4 @@
-/* rpc/admin/diagnostics.c - one table of names for each struct; writer and reader walk
- * them. */
+/* rpc/admin/diagnostics.c - the table-driven encoder and decoder of reports. */
 #include "rpc/admin/diagnostics.h"
 
 #include <stddef.h>
@@ -19,9 +18,9 @@ enum kind {
     KIND_FLAG,
     KIND_TEXT,
     KIND_IDS,
-    KIND_NUMBERS, /* `most` of them, in place. */
+    KIND_NUMBERS, /* An inline array of `most` numbers. */
     KIND_STRUCT,
-    KIND_LIST, /* A pointer to structs, and at `count_at` how many; up to `most`. */
+    KIND_LIST, /* A pointer to at most `most` structs; their count is at `count_at`. */
 };
 
 struct field {
@@ -36,15 +35,15 @@ struct shape {
     const struct field *fields;
     size_t bytes;
     uint32_t count;
-    bool ascends; /* In a list, by its first field. */
+    bool ascends; /* A list must be sorted by the first field. */
 };
 
 enum {
-    COLUMNS_MAX = 255, /* Of a list, with those of later versions. */
+    COLUMNS_MAX = 255, /* Per list, including columns added by later versions. */
     ITEMS_MAX = 1024 * 1024,
 };
 
-/* ---- the names ---- */
+/* ---- field tables: member names are wire names, unless NAMED() is used ---- */
 
 #define FIELD(type, field, its_kind) \
     .name = #field, .at = offsetof(struct type, field), .kind = KIND_##its_kind
@@ -52,7 +51,6 @@ enum {
     {                            \
         FIELD(type, field, kind) \
     }
-/* A field whose name on the wire differs from the name of its member. */
 #define NAMED(type, field, its_kind, wire_name) \
     .name = (wire_name), .at = offsetof(struct type, field), .kind = KIND_##its_kind
 #define NUMBERS(type, field, count)                  \
@@ -362,7 +360,8 @@ static void texts_empty(const struct shape *s, void *base)
     }
 }
 
-/* *out is NULL for a name of a later version. False: it is no name, or came before. */
+/* Sets *out to the field, or to NULL if the name is unknown. Returns false if the name
+ * is not a string or is a duplicate. */
 static bool field_find(const struct shape *s, const msgpack_object *name,
                        uint64_t *io_seen, const struct field **out)
 {
@@ -450,7 +449,7 @@ static int struct_read(const struct shape *s, const msgpack_object *o,
 static int value_read(const struct field *f, const msgpack_object *o,
                       struct arena *arena, void *base);
 
-/* list: the names, then `count` rows. */
+/* `list` holds the column names, followed by `count` rows. */
 static int rows_read(const struct shape *s, const msgpack_object *list, uint32_t count,
                      struct arena *arena, void *rows)
 {

@@ -1,4 +1,4 @@
-/* rpc/admin/diagnostics_find.c - looking into a report. */
+/* rpc/admin/diagnostics_find.c - lookups and quantiles over a diagnostics report. */
 #include "rpc/admin/diagnostics.h"
 
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id)

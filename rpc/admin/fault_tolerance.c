@@ -1,30 +1,30 @@
-/* rpc/admin/fault_tolerance.c - tries which voters of a group may be missing, the
- * fewest first. */
+/* rpc/admin/fault_tolerance.c - searches each group for the smallest failure that stops
+ * it. */
 #include "rpc/admin/fault_tolerance.h"
 
 enum {
     SEATS_MAX = RAFT_REPLICAS_MAX,
-    /* Nodes are not asked in the same moment: a replica whose state is younger than
-     * this only seems to be behind. */
+    /* Nodes are not sampled simultaneously, so a replica whose state is younger than
+     * this only appears to lag. */
     FRESH_MS = 1000,
 };
 
-/* The voters of a group. Sets of them are bits, by their place in `nodes`. */
+/* The voters of a group. Subsets are bit masks over the indexes of `nodes`. */
 struct seats {
-    const struct diag_node *nodes[SEATS_MAX]; /* NULL: no node has that disk. */
+    const struct diag_node *nodes[SEATS_MAX]; /* NULL: the voter's disk was replaced. */
     uint32_t count;
     uint32_t half[2], need[2];
-    uint32_t well;             /* Those that count. */
-    uint32_t hears[SEATS_MAX]; /* Itself too. */
+    uint32_t well;             /* The voters that count toward a quorum. */
+    uint32_t hears[SEATS_MAX]; /* Reachable voters, including the voter itself. */
 };
 
-/* What fails together: a node, or a zone. */
+/* Failure domains: the voters on each node, or in each zone. */
 struct units {
     uint32_t seats[SEATS_MAX];
     uint32_t count;
 };
 
-/* ---- one group, as all nodes see it ---- */
+/* ---- the merged view of a group ---- */
 
 static const struct diag_replica *replica_on(const struct diag_node *n, uint64_t group)
 {
@@ -42,7 +42,8 @@ const struct diag_replica *fault_tolerance_view(const struct diag_report *r,
         const struct diag_replica *x = replica_on(&r->nodes[i], group);
         bool leads = x != NULL && x->leader == r->nodes[i].id;
 
-        if (x == NULL || x->voters.count == 0) { /* A new one knows nothing yet. */
+        /* A new replica has no configuration. */
+        if (x == NULL || x->voters.count == 0) {
             continue;
         }
         if (best == NULL || (x->commit != best->commit ? x->commit > best->commit
@@ -102,7 +103,7 @@ bool fault_tolerance_lags(const struct diag_replica *view,
            (behind > 0 && of->age_ms > ms);
 }
 
-/* ---- its seats ---- */
+/* ---- voters ---- */
 
 static void half_add(struct seats *s, const struct diag_report *r, uint32_t half,
                      struct diag_ids voters, uint64_t w)
@@ -114,7 +115,7 @@ static void half_add(struct seats *s, const struct diag_report *r, uint32_t half
         while (seat < s->count && (n == NULL || s->nodes[seat] != n)) {
             seat++;
         }
-        if (seat < SEATS_MAX) { /* Else it is needed, and does not count. */
+        if (seat < SEATS_MAX) { /* An excess voter is treated as failed. */
             s->nodes[seat] = n;
             s->count = KV_MAX(s->count, seat + 1);
             s->half[half] |= 1u << seat;
@@ -191,14 +192,15 @@ static struct units units_of(const struct seats *s, bool by_zone)
     return u;
 }
 
-/* ---- trying ---- */
+/* ---- search ---- */
 
 static bool is_enough(const struct seats *s, uint32_t set, uint32_t half)
 {
     return (uint32_t)__builtin_popcount(set & s->half[half]) >= s->need[half];
 }
 
-/* Who is on its way out is not relied on to lead. */
+/* Returns true if a live voter reaches a quorum in both halves of the configuration. A
+ * voter that is only in the old half is not considered as a leader. */
 static bool goes_on(const struct seats *s, uint32_t alive)
 {
     for (uint32_t i = 0; i < s->count; i++) {
@@ -211,7 +213,7 @@ static bool goes_on(const struct seats *s, uint32_t alive)
     return false;
 }
 
-/* Whichever `more` of the units from `first` on fail? */
+/* Returns true if the group survives the loss of any `more` domains from `first` on. */
 static bool survives(const struct seats *s, const struct units *u, uint32_t alive,
                      uint32_t first, int32_t more)
 {
@@ -226,7 +228,7 @@ static bool survives(const struct seats *s, const struct units *u, uint32_t aliv
     return true;
 }
 
-/* Lowers *io_spare to what this group can lose. True: it was higher. */
+/* Lowers *io_spare to this group's fault tolerance. Returns true if it changed. */
 static bool lowers(const struct seats *s, bool by_zone, int32_t *io_spare)
 {
     struct units u = units_of(s, by_zone);

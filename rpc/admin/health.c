@@ -1,5 +1,4 @@
-/* rpc/admin/health.c - collects findings, words their numbers, and puts the worst
- * first. */
+/* rpc/admin/health.c - collects, formats and sorts the findings of health checks. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -19,7 +18,7 @@ const char *health_severity_word(enum health_severity severity)
     return words[severity];
 }
 
-/* ---- words ---- */
+/* ---- formatting ---- */
 
 static const char *text_make(struct judge *j, const char *format, va_list args)
     KV_PRINTF(2, 0);
@@ -144,7 +143,8 @@ static bool is_alike(const struct health_finding *a, const struct health_finding
     return a->severity == b->severity && strcmp(a->id, b->id) == 0;
 }
 
-/* Appends the finding, or how many like it are left out, or nothing. */
+/* Appends finding `at` to `shown`. After HEALTH_EACH_MAX findings of one kind, a single
+ * summary replaces the rest. */
 static void finding_show(struct judge *j, uint32_t at, struct health_finding *shown)
 {
     struct health_finding f = j->findings[at];
@@ -164,7 +164,7 @@ static void finding_show(struct judge *j, uint32_t at, struct health_finding *sh
     }
 }
 
-/* ---- from beginning to end ---- */
+/* ---- entry points ---- */
 
 static int judge_begin(struct judge *j, const struct diag_report *r,
                        struct arena *arena, struct health *out)

@@ -1,9 +1,8 @@
-/* rpc/admin/health.h - from the facts of all nodes to what somebody has to do.
+/* rpc/admin/health.h - health checks: derives findings from a diagnostics report.
  *
- * `kvctl check` and the page show the same, since both call this.
+ * `kvctl check` and the web page both use these functions, so their results agree.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_RPC_ADMIN_HEALTH_H
 #define KV_RPC_ADMIN_HEALTH_H
 
@@ -11,60 +10,59 @@
 #include "rpc/admin/fault_tolerance.h"
 
 enum health_severity {
-    HEALTH_OK,   /* It was looked at, and is in order. */
-    HEALTH_NOTE, /* Worth knowing; nobody has to act. */
-    HEALTH_WARN, /* Somebody has to do something, */
-    HEALTH_BAD,  /* and now: requests fail, or data is in danger. */
+    HEALTH_OK,   /* The check passed. */
+    HEALTH_NOTE, /* Informational; no action is needed. */
+    HEALTH_WARN, /* Needs action. */
+    HEALTH_BAD,  /* Needs action now: requests fail or data is at risk. */
 };
 
 enum {
-    HEALTH_EACH_MAX =
-        8, /* Findings with one id; one more says how many are left out. */
+    HEALTH_EACH_MAX = 8, /* Findings per id; the rest are summarized. */
     HEALTH_VERDICT_BYTES = 96,
 };
 
-/* The texts are printable ASCII, but may hold what a node or an operator chose. */
+/* The texts are printable ASCII, but may contain strings from nodes or operators. */
 struct health_finding {
     enum health_severity severity;
-    const char *id;      /* "node-down": stays as it is, for programs. */
-    uint32_t node;       /* That it is about; 0: none, or several. */
-    const char *what;    /* A sentence without a full stop. */
-    const char *command; /* What to type or do; "": nothing. */
+    const char *id;      /* A stable identifier for programs, such as "node-down". */
+    uint32_t node;       /* The affected node; 0 for none or several. */
+    const char *what;    /* The condition, without a final period. */
+    const char *command; /* The remedy, or "". */
 };
 
 struct health {
-    const struct health_finding *findings; /* The worst first, those in order last. */
+    const struct health_finding *findings; /* By descending severity. */
     uint32_t count;
     enum health_severity worst;
     struct fault_tolerance spare;
-    const char *verdict; /* "This cluster can lose 1 more node."; "": not known. */
-    uint32_t down;       /* Nodes that gave no answer, and that nobody hears. */
-    uint32_t leaderless; /* Groups. */
+    const char *verdict; /* See health_verdict(). */
+    uint32_t down;       /* Nodes that did not answer and that no peer reaches. */
+    uint32_t leaderless; /* Groups without a leader. */
 };
 
-/* Judges a report, decoded or made by hand; the result lives in the arena.
- * Returns 0 or KV_ENOMEM. */
+/* Runs all checks. The result is allocated in `arena`. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int health_check(const struct diag_report *r, struct arena *arena,
                                struct health *out);
 
-/* May the node be stopped for a while? Only if the cluster is whole, and all groups go
- * on without it: then there is no finding. What is no reason to wait, as an old backup,
- * is left out. `spare` and `verdict` are those without the node. */
+/* Checks whether `node` can be stopped temporarily. There are no findings if the
+ * cluster is healthy and all groups stay available without the node. Skips unrelated
+ * checks, such as backup age. `spare` and `verdict` assume that the node is down. */
 KV_MUST_CHECK int health_without(const struct diag_report *r, uint32_t node,
                                  struct arena *arena, struct health *out);
 
-/* "This cluster can lose 1 more node."; "": it is not known. Returns out. */
+/* Writes a sentence such as "This cluster can lose 1 more node.", or "" if the fault
+ * tolerance is unknown. Returns `out`. */
 const char *health_verdict(const struct fault_tolerance *s,
                            char out[HEALTH_VERDICT_BYTES]);
 
 /* An ignored --initial-cluster is HEALTH_WARN, because the cluster lacks nodes that its
- * operator counts on. Other ignored settings are HEALTH_NOTE. */
+ * operator expects. Other ignored settings are HEALTH_NOTE. */
 enum health_severity health_of_ignored(const struct diag_ignored *setting);
 
 /* Returns true for 127.0.0.0/8, ::1 and localhost. */
 bool health_is_loopback(const char *host);
 
-/* "ok", "note", "warn", "bad" */
+/* Returns "ok", "note", "warn" or "bad". */
 const char *health_severity_word(enum health_severity severity);
 
 #endif

@@ -1,13 +1,13 @@
-/* rpc/admin/health_cluster.c - are all nodes, links, leaders and replicas there? */
+/* rpc/admin/health_cluster.c - health checks of nodes, links, leaders and replicas. */
 #include "rpc/admin/health_internal.h"
 #include "rpc/map.h"
 
 enum {
     BEHIND_MS = 30000,
-    START_MS = 1000, /* A node has tried all others so long after its start. */
+    START_MS = 1000, /* By this uptime a node has tried to reach all peers. */
 };
 
-/* Of what passes by itself, as a rule. */
+/* Returns the severity of a condition that normally clears by itself. */
 static enum health_severity passing(const struct judge *j)
 {
     return j->is_strict ? HEALTH_WARN : HEALTH_NOTE;
@@ -15,10 +15,10 @@ static enum health_severity passing(const struct judge *j)
 
 /* ---- nodes ---- */
 
-/* What the others say of one node. */
+/* What the other nodes report about one node. */
 struct hearsay {
     bool is_heard;
-    bool is_told; /* Somebody says anything. */
+    bool is_told; /* At least one node lists it as a peer. */
     uint64_t silent_ms;
     const char *trouble;
 };
@@ -39,7 +39,7 @@ static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
         h.is_heard = h.is_heard || p->is_heard;
         h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
         h.trouble = h.trouble[0] != '\0' ? h.trouble : hint_or_empty(p->trouble);
-        /* One that has started since only knows how long it has waited. */
+        /* A node that started during the outage knows only a lower bound. */
         if (f->uptime_ms > START_MS && p->silent_ms < f->uptime_ms - START_MS) {
             exact_ms = KV_MIN(exact_ms, p->silent_ms);
         }
@@ -51,7 +51,7 @@ static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
 static void of_silent_node(struct judge *j, const struct diag_node *n)
 {
     struct hearsay h = hearsay_of(j->r, n->id);
-    /* It may be restarted just now; that is not waited for if it was the last spare. */
+    /* A short outage may be a restart. Tolerate it only if another node may fail. */
     bool is_new = h.is_told && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
@@ -100,7 +100,7 @@ static void of_nodes(struct judge *j)
 
 /* ---- links ---- */
 
-/* NULL: `a` hears `b`, or it is too early to say. */
+/* Returns the entry of `a` for peer `b` if that link is considered down, else NULL. */
 static const struct diag_peer *missed(const struct judge *j, const struct diag_node *a,
                                       const struct diag_node *b)
 {
@@ -131,7 +131,7 @@ static void of_links(struct judge *j)
         for (uint32_t k = 0; k < count; k++) {
             const struct diag_peer *p = missed(j, a, &r->nodes[k]);
 
-            /* A link is named once, by the first of its ends that misses it. */
+            /* Report each link once, from the first endpoint that sees it down. */
             if (p != NULL && runs[k] && (k > i || missed(j, &r->nodes[k], a) == NULL)) {
                 health_list_add(&others, p->id);
                 trouble = trouble[0] != '\0' ? trouble : hint_or_empty(p->trouble);
@@ -155,7 +155,7 @@ static void of_links(struct judge *j)
 
 /* ---- groups ---- */
 
-/* Might a node that is too old to say so hold the group? */
+/* Returns true if a node that is too old to send diagnostics may host the group. */
 static bool is_hidden(const struct judge *j, const struct diag_group *g)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
@@ -192,7 +192,7 @@ static bool all_have_majorities(const struct judge *j)
 static void of_leaders(struct judge *j)
 {
     struct health_list without = {0};
-    /* While all groups have a majority, an election is under way. */
+    /* If all groups have a majority, an election is merely in progress. */
     bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
     uint32_t led = 0;
 
@@ -279,7 +279,7 @@ static void of_replicas(struct judge *j, const struct diag_node *n)
     }
 }
 
-/* ---- work under way ---- */
+/* ---- moves and restores ---- */
 
 static void of_work(struct judge *j)
 {
@@ -323,7 +323,7 @@ void health_of_cluster(struct judge *j)
     of_work(j);
 }
 
-/* ---- what may still fail ---- */
+/* ---- fault tolerance ---- */
 
 void health_of_spare(struct judge *j)
 {

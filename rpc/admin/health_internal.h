@@ -1,9 +1,8 @@
-/* rpc/admin/health_internal.h - what the files of the advice share.
+/* rpc/admin/health_internal.h - state and helpers shared by the health checks.
  *
- * Private to rpc/. Want of memory is remembered, and looked at once, at the end.
+ * An allocation failure is recorded in the state and reported once, at the end.
  *
- * Threads:  one owner at a time.
- */
+ * Threads:  one owner at a time. */
 #ifndef KV_RPC_ADMIN_HEALTH_INTERNAL_H
 #define KV_RPC_ADMIN_HEALTH_INTERNAL_H
 
@@ -16,7 +15,7 @@
 
 enum {
     HEALTH_FINDINGS_MAX = 384,
-    HEALTH_SILENT_MS = 5000, /* Then a node is down, or a link broken. */
+    HEALTH_SILENT_MS = 5000, /* After this silence a node or link is down. */
 };
 
 struct judge {
@@ -24,25 +23,25 @@ struct judge {
     struct arena *arena;
     struct health *out;
     const struct diag_replica *
-        *views;        /* fault_tolerance_view() of each of r->groups, */
-    uint64_t *leaders; /* and fault_tolerance_leader(). */
-    /* Several nodes, all on loopback: somebody tries kvd out. What would endanger data
-     * that matter is only a note there. */
+        *views;        /* fault_tolerance_view() of each of r->groups. */
+    uint64_t *leaders; /* fault_tolerance_leader() of each of r->groups. */
+    /* A test cluster of several nodes, all on loopback. Risks to data are only
+     * notes. */
     bool is_trial;
-    bool is_strict; /* For health_without(): nothing is given time to pass. */
+    bool is_strict; /* For health_without(): transient conditions are warnings. */
     bool is_starved;
-    struct health_finding *findings; /* In the order of their making. */
+    struct health_finding *findings; /* In order of creation. */
     uint32_t count;
 };
 
-/* What a finding is, without its words. */
+/* A finding without its texts. */
 struct topic {
     enum health_severity severity;
     const char *id;
     uint64_t node;
 };
 
-/* Numbers for a sentence: "nodes 1 2", "groups meta 3 4 and 9 more". */
+/* Ids to print in a finding: "nodes 1 2", "groups meta 3 4 and 9 more". */
 struct health_list {
     uint64_t first[8];
     uint32_t count;
@@ -56,7 +55,7 @@ static inline void health_list_add(struct health_list *l, uint64_t id)
     l->count++;
 }
 
-/* The node of a topic. */
+/* Returns the list's only id, or 0 if it has none or several. */
 static inline uint64_t health_list_one(const struct health_list *l)
 {
     return l->count == 1 ? l->first[0] : 0;
@@ -69,26 +68,26 @@ static inline const char *hint_or_empty(const char *text)
 
 /* ---- health.c ---- */
 
-/* These give texts in the arena; "" without memory. */
+/* These return strings in the arena, or "" if it is exhausted. */
 const char *health_text(struct judge *j, const char *format, ...) KV_PRINTF(2, 3);
 const char *health_nodes(struct judge *j, const struct health_list *l);
 const char *health_groups(struct judge *j, const struct health_list *l);
 const char *health_span(struct judge *j, uint64_t ms);
 const char *health_size(struct judge *j, uint64_t bytes);
 
-/* `command` must outlive the advice. */
+/* Adds a finding. `command` is not copied and must outlive the result. */
 void health_add(struct judge *j, struct topic t, const char *command,
                 const char *format, ...) KV_PRINTF(4, 5);
-/* Says that it is in order, unless there is a finding with this id. */
+/* Adds a HEALTH_OK finding, unless there is already a finding with this id. */
 void health_ok(struct judge *j, const char *id, const char *format, ...)
     KV_PRINTF(3, 4);
 
-/* ---- health_cluster.c: is everything there? ---- */
+/* ---- health_cluster.c: nodes, links, leaders, replicas ---- */
 
 void health_of_cluster(struct judge *j);
 void health_of_spare(struct judge *j);
 
-/* ---- health_node.c: disks, clocks, limits, doors ---- */
+/* ---- health_node.c: disks, clocks, limits, certificates, authentication ---- */
 
 void health_of_machines(struct judge *j);
 

@@ -1,5 +1,4 @@
-/* rpc/admin/health_node.c - what a machine may lack: room, speed, time,
- * certificates. */
+/* rpc/admin/health_node.c - health checks of disks, limits, clocks and TLS. */
 #include "rpc/admin/health_internal.h"
 #include "rpc/user.h"
 
@@ -10,10 +9,10 @@ enum {
     FILES_LEAST = 4096,
     SWAP_BYTES = 16 * 1024 * 1024,
     CERTIFICATE_DAYS = 60,
-    SCRUB_TIMES = 4, /* As long as its pace says that a round takes. */
+    SCRUB_TIMES = 4, /* Warn when a pass takes this multiple of its expected time. */
 };
 
-/* The nodes that gave facts, and of which something is true. */
+/* Returns the nodes whose diagnostics satisfy the predicate. */
 static struct health_list nodes_that(const struct judge *j,
                                      bool (*is_so)(const struct diag *f))
 {
@@ -27,7 +26,7 @@ static struct health_list nodes_that(const struct judge *j,
     return l;
 }
 
-/* One finding for all of them, if there are any. */
+/* Adds one finding for all nodes that satisfy the predicate, if there are any. */
 static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct diag *),
                    const char *what, const char *command)
 {
@@ -52,7 +51,7 @@ static uint32_t percent(uint64_t part, uint64_t whole)
 
 /* ---- disks ---- */
 
-/* Returns how full it is. */
+/* Returns the higher of disk usage and quota usage, in percent. */
 static uint32_t of_room(struct judge *j, const struct diag_node *n)
 {
     const struct diag *f = &n->diag;
@@ -207,7 +206,7 @@ static void of_limits(struct judge *j, const struct diag_node *n)
                    "node %" PRIu64 " may open only %" PRIu64 " files", n->id,
                    f->files_max);
     }
-    /* A few pages that are never used again may lie there. */
+    /* A few idle pages in swap are harmless. */
     if (f->swap_bytes > SWAP_BYTES && f->swap_bytes > f->memory_bytes / 10) {
         health_add(j, (struct topic){unless_trial(j), "swap", n->id},
                    "add memory, or forbid it: MemorySwapMax=0",
@@ -228,7 +227,7 @@ static bool is_unsynced(const struct diag *f)
     return f->is_clock_unsynced;
 }
 
-/* Only what the trips cannot explain counts. */
+/* Reports only the skew that exceeds the measurement error of half a round trip. */
 static void of_clocks(struct judge *j)
 {
     const struct diag_node *ahead = NULL, *late = NULL, *first = NULL;
@@ -272,7 +271,7 @@ static void of_clocks(struct judge *j)
         is_unsynced, "the clock is not synchronised", "timedatectl set-ntp true");
 }
 
-/* ---- doors ---- */
+/* ---- certificates and authentication ---- */
 
 struct certificate {
     const char *name;
@@ -282,7 +281,7 @@ struct certificate {
     uint64_t warn_ms; /* 0 from an older node. */
 };
 
-/* Returns what is left of it; UINT64_MAX: there is none. */
+/* Returns the remaining validity in ms, or UINT64_MAX if there is no certificate. */
 static uint64_t of_certificate(struct judge *j, struct certificate c)
 {
     uint64_t now_ms = j->r->wall_at_ms;
@@ -303,7 +302,7 @@ static uint64_t of_certificate(struct judge *j, struct certificate c)
     return c.until_at_ms - now_ms;
 }
 
-/* It stands in a command, so it must be nothing but a word. */
+/* Returns the cluster name if it is safe to paste into a shell command, else "DIR". */
 static const char *folder_of(const struct diag *f)
 {
     const char *name = hint_or_empty(f->tls_cluster);
@@ -368,8 +367,8 @@ static bool admits_strangers(const struct diag *f)
     return f->auth == RPC_AUTH_OPTIONAL;
 }
 
-/* Nodes believe each other, so one open door is everybody's. Where no node has --tls,
- * the operator has said --insecure, and knows. */
+/* Nodes trust each other, so one node without authentication exposes the cluster. If no
+ * node has --tls, the operator chose --insecure deliberately and gets only a note. */
 static void of_auth(struct judge *j)
 {
     struct topic t = {HEALTH_WARN, "door-open", 0};

@@ -1,5 +1,4 @@
-/* rpc/admin/health_operations.c - what an operator forgets: backups, upgrades,
- * placement. */
+/* rpc/admin/health_operations.c - health checks of backups, upgrades and placement. */
 #include "rpc/admin/health_internal.h"
 #include "rpc/map.h"
 
@@ -37,7 +36,7 @@ static uint64_t since(const struct diag_report *r, uint64_t at_ms)
     return r->wall_at_ms - KV_MIN(at_ms, r->wall_at_ms);
 }
 
-/* How old the cluster is at least. */
+/* Returns the cluster's age, or a lower bound if its creation time is unknown. */
 static uint64_t cluster_age_ms(const struct diag_report *r)
 {
     uint64_t ms = 0;
@@ -78,7 +77,7 @@ static uint64_t uptime_of(const struct diag_node *n)
     return n->answer == DIAG_NO_MORE ? UINT64_MAX : n->diag.uptime_ms;
 }
 
-/* Two versions have run side by side for as long as the younger of two such nodes. */
+/* Two nodes have run different versions for at least the shorter of their uptimes. */
 static void of_versions(struct judge *j)
 {
     const struct diag_node *a = NULL, *b = NULL, *any = NULL;
@@ -127,7 +126,7 @@ static void of_level(struct judge *j)
 {
     uint64_t most = UINT64_MAX, ms = UINT64_MAX;
 
-    for (uint32_t i = 0; i < j->r->nodes_count; i++) { /* Without facts: 0. */
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) { /* level_max is 0 if unknown. */
         most = KV_MIN(most, j->r->nodes[i].diag.level_max);
         ms = KV_MIN(ms, j->r->nodes[i].diag.uptime_ms);
     }
@@ -145,9 +144,9 @@ static void of_level(struct judge *j)
     health_ok(j, "level", "level %" PRIu64, j->r->level);
 }
 
-/* ---- who has what ---- */
+/* ---- placement ---- */
 
-/* The mean is over nodes that could lead, and rounded up: groups are not divided. */
+/* Compares each node's leaderships with the rounded-up mean over all voting nodes. */
 static void of_balance(struct judge *j)
 {
     uint32_t voters = 0, mean;
@@ -173,7 +172,7 @@ static void of_balance(struct judge *j)
             leads += n->diag.replicas[k].leader == n->id &&
                      n->diag.replicas[k].leader_ms >= 10 * HEALTH_MINUTE_MS;
         }
-        /* Nobody takes groups over who has only just come. */
+        /* A recently started node has not had time to take over leaderships. */
         for (uint32_t k = 0; k < j->r->nodes_count; k++) {
             const struct diag_node *other = &j->r->nodes[k];
 
@@ -201,7 +200,7 @@ static bool share_zone(const struct diag_node *a, const struct diag_node *b)
 
 typedef bool share_fn(const struct diag_node *a, const struct diag_node *b);
 
-/* Groups of several voters that all share it. */
+/* Returns the groups with several voters that all share a machine or zone. */
 static struct health_list groups_that(const struct judge *j, share_fn *share)
 {
     struct health_list l = {0};
@@ -224,7 +223,7 @@ static struct health_list groups_that(const struct judge *j, share_fn *share)
     return l;
 }
 
-/* Where the whole cluster is in one place, its operator knows. */
+/* A cluster that is entirely in one place is assumed to be deliberate: only a note. */
 static void of_place(struct judge *j, const char *id, share_fn *share,
                      const char *place)
 {
@@ -245,7 +244,7 @@ static void of_place(struct judge *j, const char *id, share_fn *share,
     }
 }
 
-/* A note and no warning: three replicas on five nodes can be a deliberate choice. */
+/* Only a note, because three replicas on five nodes can be a deliberate choice. */
 static void of_replication_factor(struct judge *j)
 {
     uint32_t nodes = 0, copies = 0;

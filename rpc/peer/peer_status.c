@@ -1,4 +1,5 @@
-/* rpc/peer/peer_status.c - the body of NEWS: how the groups are that a node leads. */
+/* rpc/peer/peer_status.c - the PEER_STATUS body: the state of the groups a node
+ * leads. */
 #include "common/base/err.h"
 #include "rpc/pack.h"
 #include "rpc/peer/peer.h"
