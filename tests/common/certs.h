@@ -1,8 +1,7 @@
-/* tests/common/certs.h - certificates made with OpenSSL itself, odd ones too, and two
- * channels that shake hands in memory.
+/* tests/common/certs.h - fixture: valid and invalid certificates built directly with
+ * OpenSSL, and a pair of channels connected in memory.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_TESTS_COMMON_CERTS_H
 #define KV_TESTS_COMMON_CERTS_H
 
@@ -29,11 +28,11 @@ struct made {
 };
 
 struct wish {
-    const char *names;       /* As OpenSSL writes them: "URI:kvd://...,DNS:db1" */
+    const char *names;       /* In OpenSSL's syntax: "URI:kvd://...,DNS:db1" */
     struct kv_bytes raw_uri; /* The only name, in place of `names`. */
     const char *common_name;
     const char *usage;    /* NULL: server and client. */
-    long from_s, until_s; /* From now; until_s 0: in a week. */
+    long from_s, until_s; /* Relative to now; an until_s of 0 means one week. */
     bool is_authority;
 };
 
@@ -61,7 +60,7 @@ static inline void made_name_raw(X509 *cert, struct kv_bytes uri)
     GENERAL_NAMES_free(names);
 }
 
-/* by NULL: it signs itself. */
+/* Creates a certificate signed by `by`, or self-signed if `by` is NULL. */
 static inline struct made made_new(const struct made *by, struct wish wish)
 {
     struct made m = {X509_new(), EVP_EC_gen("P-256")};
@@ -103,7 +102,7 @@ static inline struct made made_authority(void)
     return made_new(NULL, (struct wish){.is_authority = true, .until_s = 900 * DAY_S});
 }
 
-/* A copy of an authority's certificate with the same key and other dates. */
+/* Returns a copy of a CA certificate with the same key and different dates. */
 static inline struct made made_redated(struct made m, struct made by, long from_s,
                                        long until_s)
 {
@@ -134,7 +133,7 @@ static inline FILE *made_open(const char *dir, const char *name, const char *mod
     return file;
 }
 
-/* mode  "w", or "a" to add it. */
+/* `mode` is "w", or "a" to append. */
 static inline void made_write_cert(const char *dir, const char *name, const char *mode,
                                    struct made m)
 {
@@ -151,7 +150,7 @@ static inline void made_write_key(const char *dir, const char *name, struct made
     KV_ASSERT(fclose(file) == 0);
 }
 
-/* A whole folder: it believes `believed`, and has a new certificate from `by`. */
+/* Writes a directory that trusts `believed` and has a new certificate from `by`. */
 static inline void made_dir(const char *dir, struct made believed, struct made by,
                             struct wish wish)
 {
@@ -163,7 +162,7 @@ static inline void made_dir(const char *dir, struct made believed, struct made b
     made_free(m);
 }
 
-/* Goes into a new folder; made_leave() removes it. */
+/* Changes into a new temporary directory, which made_leave() removes. */
 static inline void made_enter(void)
 {
     const char *tmp = getenv("TMPDIR");
@@ -201,11 +200,11 @@ static inline struct tls_context *made_context(struct tls_source source)
     return c;
 }
 
-/* ---- two ends ---- */
+/* ---- endpoints ---- */
 
 struct end {
     struct tls *tls;
-    struct buf out; /* What the other end has not taken yet. */
+    struct buf out; /* Bytes that the peer has not consumed yet. */
     int rc;
 };
 
@@ -231,7 +230,7 @@ static inline void end_drop(struct end *e, size_t len)
     }
 }
 
-/* `to` goes on with its handshake, on at most `len` bytes of what `from` has sent. */
+/* Advances the handshake of `to` with at most `len` bytes of the output of `from`. */
 static inline void end_step(struct end *to, struct end *from, size_t len)
 {
     struct kv_bytes in = kv_bytes(from->out.data, KV_MIN(len, from->out.len));
@@ -244,7 +243,7 @@ static inline void end_step(struct end *to, struct end *from, size_t len)
     }
 }
 
-/* Appends to `plain` all that `from` has sent; returns what tls_open() said last. */
+/* Decrypts all output of `from` into `plain`. Returns the last tls_open() result. */
 static inline int end_open(struct end *to, struct end *from, struct buf *plain)
 {
     struct kv_bytes in = buf_bytes(&from->out);
@@ -261,7 +260,7 @@ static inline int end_open(struct end *to, struct end *from, struct buf *plain)
     return rc;
 }
 
-/* In TLS 1.3 a client is done before the server has judged it: so it listens, too. */
+/* A TLS 1.3 client finishes before the server verifies it, so it also reads alerts. */
 static inline void ends_handshake(struct end *client, struct end *server)
 {
     struct buf plain;

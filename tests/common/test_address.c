@@ -1,4 +1,4 @@
-/* tests/common/test_address.c - "host:port" as people write it, and as we print it. */
+/* tests/common/test_address.c - parsing and printing of "host:port". */
 #include "tests/rpc/rpc_test.h"
 
 #include "common/util/address.h"
@@ -102,7 +102,7 @@ static void ports_are_from_1_to_65535(void **state)
     assert_null(address_parse(kv_bytes_str("h:00080"), host, &port));
     assert_int_equal(port, 80);
     assert_non_null(address_parse(kv_bytes_str("h:000080"), host, &port));
-    for (int byte = 0x21; byte < 256; byte++) { /* In each place of a port. */
+    for (int byte = 0x21; byte < 256; byte++) { /* At each position of a port. */
         for (int at = 2; at < 5 && strchr("0123456789:/", byte) == NULL; at++) {
             (void)snprintf(text, sizeof text, "h:123");
             text[at] = (char)byte;
@@ -111,8 +111,8 @@ static void ports_are_from_1_to_65535(void **state)
     }
 }
 
-/* What DNS or IPv6 has in a name; never what parts addresses from their neighbours. */
-/* What stands before the address is none of it. */
+/* Hosts may contain DNS and IPv6 characters, but no list or URL separators. */
+/* The parser must not read the bytes before the address. */
 static void an_address_of_slashes_ends_at_its_beginning(void **state)
 {
     char host[ADDRESS_HOST_BYTES];
@@ -154,7 +154,7 @@ static void a_name_may_be_as_long_as_dns_allows(void **state)
     text[63] = 'a';
     assert_non_null(address_parse(kv_bytes_str(text), host, &port));
     text[63] = text[250] = '.';
-    text[253] = '.'; /* Behind the root. */
+    text[253] = '.'; /* The trailing dot of the DNS root. */
     memcpy(text + 254, ":1", 3);
     assert_null(address_parse(kv_bytes_str(text), host, &port));
     assert_int_equal(strlen(host), 254);

@@ -1,5 +1,4 @@
-/* tests/common/test_channel.c - two ends in memory: who gets in, and bytes in any
- * portions. */
+/* tests/common/test_channel.c - handshakes and certificate verification in memory. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,7 +41,7 @@ static void ends_close(void)
 static int teardown(void **state)
 {
     (void)state;
-    tls_context_free(node); /* First: channels keep it alive. */
+    tls_context_free(node); /* Freed first: channels hold a reference. */
     ends_close();
     made_free(ca);
     made_free(foreign);
@@ -73,7 +72,7 @@ static bool dial(struct tls_source source, const char *host)
     return client.rc == 0 && server.rc == 0;
 }
 
-/* With a certificate, also one that no context of ours would read. */
+/* Connects with a certificate, even one that tls_context_new() would reject. */
 static bool come(struct made by, struct wish wish, enum tls_role role)
 {
     struct made m = made_new(&by, wish);
@@ -231,7 +230,7 @@ static void a_hash_names_the_authority(void **state)
     assert_memory_equal(pem.data, "-----BEGIN CERTIFICATE", 22);
     buf_close(&pem);
 
-    /* To show the authority's certificate is not to be signed by it. */
+    /* Presenting the CA's certificate does not prove being signed by it. */
     begin((struct tls_source){.ca_hash = hash}, "localhost", TLS_SERVES_CLIENTS);
     sk_X509_push(chain, foreign.cert);
     sk_X509_push(chain, ca.cert);
@@ -447,7 +446,7 @@ static void refuses_an_expired_ca_certificate_without_a_renewal(void **state)
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
-/* How many certificates the node shows to this client. */
+/* Returns how many certificates the node presents to this client. */
 static int shown_to(struct tls_source source, const char *host)
 {
     assert_true(dial(source, host));
@@ -459,7 +458,7 @@ static void the_root_is_shown_only_to_who_lacks_it(void **state)
     const uint8_t *hash = tls_context_info(node)->authorities[0].hash;
 
     (void)state;
-    for (int i = 0; i < 2; i++) { /* Showing it once changes nothing for the next. */
+    for (int i = 0; i < 2; i++) { /* One handshake must not affect the next. */
         assert_int_equal(shown_to(with_file, "localhost"), 1);
         assert_int_equal(shown_to((struct tls_source){.dir = "n", .node = 1}, NULL), 1);
         assert_int_equal(shown_to((struct tls_source){.ca_hash = hash}, "localhost"),

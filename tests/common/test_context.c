@@ -1,5 +1,4 @@
-/* tests/common/test_context.c - a folder is taken as a whole, or one line says why
- * not. */
+/* tests/common/test_context.c - loading a certificate directory, and its errors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,4 @@
-/* tests/common/test_make.c - what is made is what a context takes, and no key is
- * lost. */
+/* tests/common/test_make.c - generated certificates load, and keys are preserved. */
 #include <ftw.h>
 #include <setjmp.h>
 #include <stdarg.h>

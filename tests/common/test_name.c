@@ -1,4 +1,4 @@
-/* tests/common/test_name.c - URIs that are ours, and those that only look so. */
+/* tests/common/test_name.c - valid and invalid kvd:// identity URIs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* tests/common/test_name_table.c - the table against a plain array. */
+/* tests/common/test_name_table.c - compares the hash table with a plain array. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +13,7 @@ enum {
     ITEMS = 300,
 };
 
-/* Two items at a time have one name, and another kind. */
+/* Items come in pairs with the same name and different kinds. */
 static void compare(struct name_table *t, uint32_t count)
 {
     static struct named items[ITEMS];

@@ -1,5 +1,4 @@
-/* tests/common/test_parse.c - what people type and save, in the forms in which they
- * do. */
+/* tests/common/test_parse.c - quotes, encodings, escapes, sizes and durations. */
 #include "tests/rpc/rpc_test.h"
 
 #include "common/util/parse.h"
@@ -79,7 +78,7 @@ static void a_file_reads_the_same_from_every_editor(void **state)
 
 /* ---- characters ---- */
 
-/* RFC 3629, section 4: which second bytes follow a first one. The others are tails. */
+/* RFC 3629, section 4: the valid second bytes for each first byte. */
 static const struct {
     uint8_t first[2];
     uint8_t second[2];
@@ -132,7 +131,7 @@ static void utf8_is_what_its_specification_says(void **state)
     }
 }
 
-/* Every character, in both orders of bytes, and as UTF-8. */
+/* Covers every code point, in both byte orders and in UTF-8. */
 static void utf16_and_utf8_have_the_same_characters(void **state)
 {
     (void)state;
@@ -156,7 +155,7 @@ static void utf16_and_utf8_have_the_same_characters(void **state)
                 p[i] = (uint8_t)(i % 2 == high ? units[i / 2] >> 8 : units[i / 2]);
             }
             if (len == 2) {
-                p[2 + high] = 'x'; /* No second half. */
+                p[2 + high] = 'x'; /* No low surrogate. */
             }
             assert_int_equal(parse_utf16_next(kv_bytes(p, 4), high, &got), len);
             assert_int_equal(got, code);
@@ -175,7 +174,7 @@ static void a_text_is_utf8_if_all_its_characters_are(void **state)
 
     (void)state;
     for (size_t len = 0; len < sizeof text;
-         len++) { /* What is behind does not count. */
+         len++) { /* Bytes past the end are ignored. */
         assert_int_equal(parse_is_utf8(kv_bytes(text, len)),
                          len <= 1 || len == 3 || len == 6 || len == 10);
     }
@@ -204,7 +203,7 @@ static void line_ends_are_counted_right(void **state)
     buf_close(&out);
 }
 
-/* ---- for people ---- */
+/* ---- messages and units ---- */
 
 static void control_bytes_are_shown(void **state)
 {
@@ -233,7 +232,7 @@ static void control_bytes_are_shown(void **state)
     }
 }
 
-/* Each name of a unit, in small and capital letters, with and without a blank. */
+/* Covers upper and lower case, with and without a space. */
 static void each_name_of_a_unit_is_known(void **state)
 {
     static const struct {

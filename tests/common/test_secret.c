@@ -1,4 +1,4 @@
-/* tests/common/test_secret.c - secrets have their form, and hashes never change. */
+/* tests/common/test_secret.c - the format of secrets, and fixed hash vectors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* tests/common/test_step_size.c - no step takes more than a test lets it. */
+/* tests/common/test_step_size.c - the step size limit and KV_PORTION. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,7 +24,7 @@ static void no_step_takes_more_than_it_may(void **state)
     step_size_set(0);
 }
 
-/* The program starts itself, as those do that run with small steps. */
+/* Re-executes this program, because KV_PORTION is read at startup. */
 static void the_environment_says_it_for_a_whole_run(void **state)
 {
     static const char *const values[] = {"0", "3", "300"};

@@ -1,4 +1,4 @@
-/* tests/common/test_suggest.c - which known word a mistyped one was meant to be. */
+/* tests/common/test_suggest.c - word lookup and edit distance. */
 #include "tests/rpc/rpc_test.h"
 
 #include <limits.h>
@@ -20,7 +20,7 @@ static void words_are_as_far_apart_as_edits(void **state)
     (void)state;
     assert_int_equal(suggest_distance("put", "put"), 0);
     assert_int_equal(suggest_distance("putt", "put"), 1);
-    assert_int_equal(suggest_distance("ptu", "put"), 1); /* Neighbours swapped. */
+    assert_int_equal(suggest_distance("ptu", "put"), 1); /* A transposition. */
     assert_int_equal(suggest_distance("statsu", "status"), 1);
     assert_int_equal(suggest_distance("", "get"), 3);
     assert_int_equal(suggest_distance("kitten", "sitting"), 3);
@@ -29,7 +29,7 @@ static void words_are_as_far_apart_as_edits(void **state)
     assert_int_equal(suggest_distance("abc", "bca"), 2);
 }
 
-/* Both ways, and up to the greatest length. */
+/* Checks both argument orders, up to the maximum length. */
 static void a_distance_is_at_most_the_longer_word(void **state)
 {
     char a[WORDS_BYTES_MAX + 2] = "";

@@ -56,7 +56,7 @@ struct pair {
     SSL *ssl;
 };
 
-/* Ours to libssl, and what it has written to theirs.out. */
+/* Passes our output to libssl, and collects libssl's output in theirs.out. */
 static void carry(struct pair *p)
 {
     uint8_t room[4096];
@@ -71,7 +71,7 @@ static void carry(struct pair *p)
     }
 }
 
-/* As a server libssl sends its tickets, as a proxy would. */
+/* As a server, libssl sends session tickets, as a proxy would. */
 static void pair_init(struct pair *p, const char *suite, bool we_serve, uint8_t shorter)
 {
     SSL_CTX *c = SSL_CTX_new(TLS_method());
@@ -106,7 +106,7 @@ static void pair_close(struct pair *p)
     buf_close(&p->theirs.out);
 }
 
-/* Returns what we have sent for `len` bytes. */
+/* Exchanges `len` bytes in each direction. Returns the size of our ciphertext. */
 static size_t both_ways(struct pair *p, size_t len)
 {
     static uint8_t got[LONG_BYTES];

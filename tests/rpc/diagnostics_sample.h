@@ -1,8 +1,8 @@
-/* tests/rpc/diagnostics_sample.h - the report of a cluster in which all is well, to be
- * spoilt.
+/* tests/rpc/diagnostics_sample.h - fixture: a healthy cluster's report, for tests to
+ * modify.
  *
- * Node i is nodes[i - 1]; group g has its voters on the nodes from g + 1 on, and the
- * first of them leads. A program has one world at a time.
+ * Node i is nodes[i - 1]. Group g has its voters on the nodes from g + 1 on, and the
+ * first voter leads. There is one global report, `world`.
  *
  * Threads:  one. */
 #ifndef KV_TESTS_RPC_DIAGNOSTICS_SAMPLE_H
@@ -83,8 +83,8 @@ static inline void world_node_make(uint32_t id, uint32_t nodes)
     }
 }
 
-/* groups: with `meta`. shift: the old half of a joint configuration lies so many nodes
- * further on; 0: there is none. */
+/* `groups` includes `meta`. A nonzero `shift` creates joint configurations whose old
+ * voters are that many nodes further on. */
 static inline void world_make_joint(uint32_t nodes, uint32_t groups, uint32_t copies,
                                     uint32_t shift)
 {
@@ -134,7 +134,7 @@ static inline void world_make(uint32_t nodes, uint32_t groups, uint32_t copies)
     world_make_joint(nodes, groups, copies, 0);
 }
 
-/* One way only. */
+/* Breaks a link in one direction. */
 static inline struct diag_peer *world_deafen(uint32_t node, uint32_t to, uint64_t ms)
 {
     struct diag_peer *p = &world.peers[node - 1][to - (to > node ? 2 : 1)];
@@ -149,7 +149,7 @@ static inline void world_mute(uint32_t node, enum diag_answer answer)
     *world_diag(node) = (struct diag){0};
 }
 
-/* The next voter that is up leads what it led. */
+/* Stops a node. The next live voter takes over each of its leaderships. */
 static inline void world_kill(uint32_t node, uint64_t ms)
 {
     world_mute(node, DIAG_NONE);

@@ -1,11 +1,10 @@
-/* tests/rpc/request_sizes.h - how large each parameter and option of a request may be.
+/* tests/rpc/request_sizes.h - the size limits of every request parameter and option.
  *
  * The numbers come from rpc/limits.h and docs/protocol.md, never from the decoder. The
- * tables of rpc/msg.h, request.h and txn.h say which fields there are; the compiler
- * names one that is missing here.
+ * fields are those of the tables in rpc/msg.h, request.h and txn.h; the compiler
+ * reports any that is missing here.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_TESTS_RPC_REQUEST_SIZES_H
 #define KV_TESTS_RPC_REQUEST_SIZES_H
 
@@ -16,9 +15,9 @@
 #include "rpc/pack.h"
 #include "rpc/waits.h"
 
-/* How a size becomes bytes of a message. */
+/* How a size is encoded in a message. */
 enum as {
-    AS_BYTES, /* So many. */
+    AS_BYTES, /* A string of that length. */
     AS_INT,
     AS_MINUS, /* -1, whatever the size. */
     AS_DELTA, /* An int of 64 bits, counted from INT64_MIN. */
@@ -30,14 +29,14 @@ enum as {
     AS_UNDER,    /* So many locks, with the longest names. */
     AS_BEGIN,    /* [so many bytes, ""] */
     AS_END,      /* ["", so many bytes] */
-    AS_COMPARES, /* So many items. */
+    AS_COMPARES, /* That many items. */
     AS_OPS,
-    AS_ITEMS, /* So many, for a filter. */
+    AS_ITEMS, /* That many Bloom filter items. */
     AS_ITEM,  /* ["", so many bytes] */
 };
 
 struct field {
-    const char *name; /* As error texts say it. */
+    const char *name; /* As it appears in error messages. */
     enum as as;
     uint64_t least;
     uint64_t most;
@@ -64,7 +63,7 @@ enum {
 
 /* ---- what fields may hold ---- */
 
-/* The forms of a parameter; those that it does not have are without a name. */
+/* Lists the forms of a parameter. Unused entries have no name. */
 static inline void param_sizes(enum rpc_method method, enum method_param param,
                                struct field out[FORMS_MAX])
 {
@@ -263,7 +262,7 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
     return FLAG("");
 }
 
-/* What else a request with this option must have. */
+/* Adds the options that the given options require. */
 static inline uint64_t needs(enum rpc_method method, uint64_t options)
 {
 #define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
@@ -291,7 +290,7 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
 
 /* ---- the items of a txn ---- */
 
-/* Behind the name of an operation; those that it does not have are without a name. */
+/* Lists the arguments after an operation's name. Unused entries have no name. */
 static inline void op_sizes(enum rpc_txn_verb verb, struct field out[ITEM_FIELDS])
 {
     memset(out, 0, ITEM_FIELDS * sizeof *out);
@@ -362,7 +361,7 @@ static inline struct kv_bytes bytes_of(uint64_t len)
     return kv_bytes(fill, len);
 }
 
-/* `size` may be one more or one less than the field may have. */
+/* `size` may be one outside the field's limits. */
 static inline void pack_field(struct buf *b, const struct field *f, uint64_t size)
 {
     switch (f->as) {
@@ -438,7 +437,7 @@ static inline void pack_field(struct buf *b, const struct field *f, uint64_t siz
     fail_msg("no such kind of field");
 }
 
-/* Any size that the field may have; of bytes and lists seldom more than a few. */
+/* Returns a random valid size. Strings and lists are usually short. */
 static inline uint64_t random_size(struct prng *p, const struct field *f)
 {
     uint64_t most = f->least + (prng_below(p, 200) == 0 ? 3000 : 20);

@@ -1,10 +1,8 @@
-/* tests/rpc/spoil.h - a message in which one value has another type.
+/* tests/rpc/spoil.h - changes the type of one value in a message.
  *
- * Decoders read many fields in a row; a test that spoils each of them in turn notices
- * whichever is not checked.
+ * Corrupting each value in turn finds any field whose type a decoder does not check.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_TESTS_RPC_SPOIL_H
 #define KV_TESTS_RPC_SPOIL_H
 
@@ -14,8 +12,8 @@ enum {
     SPOIL_FIELD_BYTES = 32
 };
 
-/* Counts *io_left down over the values of `o` and spoils the one at 0. True: done.
- * field  gets the key that it stands behind in the outermost map; or NULL. */
+/* Decrements *io_left for each value in `o` and corrupts the value at 0. Returns true
+ * once done. `field`, unless NULL, receives that value's key in the outermost map. */
 static inline bool spoil_in(msgpack_object *o, uint32_t *io_left, char *field)
 {
     const msgpack_object no_map = {.type = MSGPACK_OBJECT_MAP};
@@ -48,8 +46,8 @@ static inline bool spoil_in(msgpack_object *o, uint32_t *io_left, char *field)
     return false;
 }
 
-/* Writes the message to `out` with its n-th value spoiled; keys of maps count as well.
- * False: it has fewer. field: "" for a key, and for what is in no map. */
+/* Writes the message with its n-th value corrupted, counting map keys. Returns false if
+ * it has fewer values. `field` is "" for a key and for a value outside any map. */
 static inline bool spoil(struct kv_bytes message, uint32_t n, struct buf *out,
                          char field[SPOIL_FIELD_BYTES])
 {

@@ -1,5 +1,4 @@
-/* tests/rpc/test_audit.c - the form of lines, and what a check says of each
- * tampering. */
+/* tests/rpc/test_audit.c - the audit line format and the detection of tampering. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,8 +10,8 @@
 #include "rpc/admin/audit_check.h"
 
 enum {
-    FILES = 6, /* Of the chain that keeps 4. */
-    LINES = 5, /* Of each. */
+    FILES = 6, /* The admin chain retains 4. */
+    LINES = 5, /* Per file. */
     NODE = 3,
     FOLDER = 0xf01d,
 };
@@ -34,7 +33,7 @@ struct log {
     struct audit_verdict verdict;
 };
 
-/* Line n=`forged` says something else, and all hashes fit. */
+/* Line n=`forged` gets different contents, with consistent hashes. */
 static void log_write(struct log *l, uint64_t forged)
 {
     struct audit_head head = {0};
@@ -121,7 +120,7 @@ static void assert_finds(struct log *l, const char *format, ...)
     }
 }
 
-/* Where a line begins; they count from 1. */
+/* Returns the offset of a line, counted from 1. */
 static size_t line_at(const struct buf *b, int line)
 {
     size_t at = 0;
@@ -143,7 +142,7 @@ static void splice(struct buf *b, size_t begin, size_t end, struct kv_bytes with
     buf_append(b, all, with.len + len);
 }
 
-/* ---- the form ---- */
+/* ---- format ---- */
 
 static void any_bytes_become_printable_text_inside_one_string(void **state)
 {
@@ -369,7 +368,7 @@ static void numbers_are_read_strictly(void **state)
 {
     static const struct {
         const char *line;
-        uint64_t n; /* 0: it is no line. */
+        uint64_t n; /* 0 if the line is invalid. */
         bool is_opening;
     } rows[] = {
         {"{\"n\":1" TAIL, 1, false},
@@ -485,7 +484,7 @@ static void files_of_others_and_torn_files_are_named(void **state)
     audit_check(&c, &l->verdict);
     assert_string_equal(l->verdict.finding,
                         "admin-3.jsonl: is no file of this folder of node 3");
-    seal(l, 10, FOLDER); /* What the oldest file begins behind. */
+    seal(l, 10, FOLDER); /* The head before the oldest file. */
     buf_reset(&l->files[FILES]);
     assert_string_equal(finding(l), "");
     assert_true(l->verdict.sealed_n == 10 && l->verdict.last_n == 25);
@@ -501,7 +500,7 @@ static void files_of_others_and_torn_files_are_named(void **state)
                         "admin-3.jsonl line 1: was changed, removed or added");
 }
 
-/* The line behind it shows that none was added or removed. */
+/* The next line shows that no line was added or removed. */
 static void a_changed_number_is_a_changed_line(void **state)
 {
     struct log *l = *state;
@@ -512,7 +511,7 @@ static void a_changed_number_is_a_changed_line(void **state)
         assert_string_equal(finding(l), "admin-4.jsonl line 3: was changed (n=18)");
     }
     log_write(l, 0);
-    b->data[line_at(b, LINES) + 10]++; /* No line stands behind this one. */
+    b->data[line_at(b, LINES) + 10]++; /* The last line. */
     assert_string_equal(finding(l), "admin-4.jsonl line 5: was changed (n=20)");
 }
 

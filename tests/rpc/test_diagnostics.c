@@ -1,5 +1,4 @@
-/* tests/rpc/test_diagnostics.c - reports as bytes: there and back, later names,
- * junk. */
+/* tests/rpc/test_diagnostics.c - report round trips, unknown fields and bad input. */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "common/base/err.h"
@@ -37,7 +36,7 @@ static void there_and_back(void)
     assert_int_equal(diag_decode(buf_bytes(&bytes), &arena, &got), 0);
 }
 
-/* Every number and flag is 1 in each byte, so one that the table lacks comes back 0. */
+/* Sets every byte to 1, so a member that is missing from the table decodes as 0. */
 static void no_field_of_a_node_is_lost(void **state)
 {
     struct diag *f = world_diag(1);
@@ -217,7 +216,7 @@ static void finds_quantiles_of_what_came_since(void **state)
     assert_int_equal(diag_quantile_us(&endless, NULL, 500), 10000000);
 }
 
-/* With KV_WRITE_SEEDS=1 it is written anew. */
+/* KV_WRITE_SEEDS=1 regenerates the seed. */
 static void the_seed_of_the_fuzzer_is_a_report(void **state)
 {
     const char *path = "tests/fuzz/corpus/diagnostics/joint";
@@ -243,7 +242,7 @@ static void the_seed_of_the_fuzzer_is_a_report(void **state)
     assert_int_equal(fault_tolerance_find(&got, 0).nodes_whole, 1);
 }
 
-/* ---- the form, and its limits ---- */
+/* ---- format and limits ---- */
 
 static int decoded(void)
 {
@@ -453,7 +452,7 @@ static void texts_are_cut_and_made_printable(void **state)
     assert_int_equal(bytes.len, 2 * len);
 }
 
-/* What stands behind the end of a list is not found. */
+/* Elements past a list's count must not be found. */
 static void finds_each_item_of_a_list_and_no_other(void **state)
 {
     struct diag_replica replicas[9];

@@ -1,4 +1,4 @@
-/* tests/rpc/test_fault.c - messages that there is no memory for. */
+/* tests/rpc/test_fault.c - decoding when allocations fail. */
 #include "tests/rpc/rpc_test.h"
 
 #include "rpc/map.h"
@@ -7,7 +7,7 @@
 #include "tests/lib/fault_malloc.h"
 
 static uint32_t taken;
-static uint32_t fail_at; /* 0: there always is. */
+static uint32_t fail_at; /* 0: no allocation fails. */
 
 static bool malloc_fails(void)
 {
@@ -15,7 +15,7 @@ static bool malloc_fails(void)
 }
 
 enum {
-    PARTS = 2000 /* More than a decoder has room for from the start. */
+    PARTS = 2000 /* Exceeds a decoder's initial capacity. */
 };
 
 static void parts_put(struct buf *b)
@@ -26,7 +26,7 @@ static void parts_put(struct buf *b)
     }
 }
 
-/* Whoever asked is told what happened to his request, and the next one is read. */
+/* The error carries the request's msgid, and the next request is decoded normally. */
 static void a_request_without_memory_has_its_number(void **state)
 {
     struct rpc_decoder d;

@@ -1,5 +1,4 @@
-/* tests/rpc/test_fault_tolerance.c - the number of spare nodes, by hand and by brute
- * force. */
+/* tests/rpc/test_fault_tolerance.c - fixed cases, and a comparison with brute force. */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "rpc/admin/fault_tolerance.h"
@@ -101,13 +100,13 @@ static void believes_the_replica_that_knows_most(void **state)
     assert_int_equal(fault_tolerance_leader(&world.r, 0), 0);
 }
 
-/* ---- against every set of nodes ---- */
+/* ---- brute force ---- */
 
-/* Sets of nodes are bits by id. */
+/* Node sets are bit masks indexed by id. */
 struct truth {
     uint32_t nodes, groups, copies, shift;
     uint32_t well;
-    uint32_t deaf[8]; /* Either way. */
+    uint32_t deaf[8]; /* Links that are down in either direction. */
     uint32_t w[8];
     uint32_t zone[8];
 };

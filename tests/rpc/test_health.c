@@ -1,4 +1,4 @@
-/* tests/rpc/test_health.c - each finding, just off and just on. */
+/* tests/rpc/test_health.c - each health check on both sides of its threshold. */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "rpc/admin/health.h"
@@ -22,7 +22,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-/* All that is not in order: "warn backup, note level". */
+/* Lists all findings that are not ok: "warn backup, note level". */
 static const char *listed(void)
 {
     static char text[1024];
@@ -120,7 +120,8 @@ static void a_node_is_down(void **state)
     world_kill(2, 4999);
     FINDS("note node-down");
     world_kill(2, 65000);
-    world_diag(3)->uptime_ms = world_deafen(3, 2, 2000)->silent_ms; /* Started since. */
+    /* Restarted since. */
+    world_diag(3)->uptime_ms = world_deafen(3, 2, 2000)->silent_ms;
     FINDS("warn node-down");
     SAYS("node 2 is down for 1 min");
     assert_int_equal(advice.findings[0].node, 2);
@@ -475,7 +476,7 @@ static void many_of_one_kind_are_counted(void **state)
 static void a_node_may_stop_only_in_a_whole_cluster(void **state)
 {
     (void)state;
-    world.r.notes_count = 0; /* No reason to wait. */
+    world.r.notes_count = 0; /* Does not block a stop. */
     assert_string_equal(found_without(2), "");
     assert_string_equal(advice.verdict,
                         "The cluster is whole, and goes on without node 2.");
@@ -484,7 +485,7 @@ static void a_node_may_stop_only_in_a_whole_cluster(void **state)
     assert_string_equal(advice.verdict, "Do not stop node 2 now.");
     world_make(2, 3, 2);
     assert_string_equal(found_without(2), "warn needed");
-    world_make(5, 5, 5); /* All would go on. */
+    world_make(5, 5, 5); /* All groups would stay available. */
     (void)world_deafen(4, 5, 1);
     assert_string_equal(found_without(2), "warn link-down");
     world_make(5, 5, 5);

@@ -1,4 +1,4 @@
-/* tests/rpc/test_health_text.c - findings as a whole: node, sentence and command. */
+/* tests/rpc/test_health_text.c - the node, text and remedy of each finding. */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "common/base/err.h"
@@ -152,12 +152,12 @@ static void a_silent_node_is_told_as_the_others_know_it(void **state)
     assert_int_equal(advice.down, 0);
     world.nodes[1].state = MAP_HERE;
     (void)world_deafen(3, 2, 9000);
-    world_diag(3)->uptime_ms = 10000; /* It has never heard it. */
+    world_diag(3)->uptime_ms = 10000; /* It has never reached node 2. */
     FINDS("node-down", "warn 2 node 2 is down for 50 s" LOST("replace"));
     world_diag(3)->uptime_ms++;
     FINDS("node-down", "warn 2 node 2 is down for 9 s" LOST("replace"));
     for (uint32_t id = 1; id <= 5; id++) {
-        world_diag(id)->uptime_ms = 700; /* None of them has. */
+        world_diag(id)->uptime_ms = 700; /* No node has reached it. */
     }
     FINDS("node-down", "warn 2 node 2 is down for 50 s" LOST("replace"));
     for (uint32_t id = 1; id <= 5; id++) {
@@ -182,7 +182,7 @@ static void each_broken_link_is_named_once(void **state)
                        "warn 5 node 5 does not hear node 4, which runs" NETWORK);
     world_deafen(2, 1, 5000)->trouble = "first";
     world_deafen(2, 4, 5000)->trouble = "second";
-    world_mute(4, DIAG_NONE); /* Others hear it. */
+    world_mute(4, DIAG_NONE); /* Its peers still reach it. */
     FINDS("link-down",
           "warn 2 node 2 does not hear nodes 1 4, which run: first -> see the logs of "
           "both\nwarn 5 node 5 does not hear node 4, which runs" NETWORK);
@@ -294,7 +294,7 @@ static void a_stop_waits_for_each_replica(void **state)
                         "groups go on without node 3 -> kvctl status\n");
     world_make(4, 1, 3);
     world_kill(4, 9000);
-    world.nodes[3].state = MAP_JOINING; /* A note is no reason to wait. */
+    world.nodes[3].state = MAP_JOINING; /* A note does not block a stop. */
     assert_string_equal(found_without(3), "");
     assert_int_equal(advice.worst, HEALTH_OK);
 }
@@ -415,7 +415,8 @@ static void each_unfit_file_system_has_its_words(void **state)
         "container -> move it to a volume\n"
         "warn 8 node 8: the data folder is on btrfs without NOCOW, which slows syncs "
         "-> stop the node, and copy its files into an empty folder with: chattr +C\n");
-    for (uint32_t nodes = 1; nodes <= 2; nodes++) { /* One alone is no trial. */
+    /* One node is not a test cluster. */
+    for (uint32_t nodes = 1; nodes <= 2; nodes++) {
         world_make(nodes, 2, 1);
         all_on_loopback();
         world_diag(1)->fs = "tmpfs";
@@ -577,7 +578,7 @@ static void names_nodes_without_auth(void **state)
                        "writes all keys -> kvctl help cert\n");
 }
 
-/* ---- care ---- */
+/* ---- operations ---- */
 
 static void loopback_is_an_address_or_localhost(void **state)
 {
@@ -606,7 +607,7 @@ static void loopback_is_an_address_or_localhost(void **state)
 static void a_backup_is_due_by_the_age_of_the_cluster(void **state)
 {
     (void)state;
-    world.notes[0].at_ms = WORLD_NOW_MS + 5000; /* By another clock. */
+    world.notes[0].at_ms = WORLD_NOW_MS + 5000; /* Written by a skewed clock. */
     world.r.notes_count = 1;
     FINDS("backup", "ok 0 the last backup is 0.0 s old\n");
     FINDS("drill", "warn 0 there has been no drill yet -> kvctl backup drill FILE\n");
@@ -711,7 +712,7 @@ static void replicas_in_one_place_are_named_by_group(void **state)
     world_make(3, 3, 2);
     world.nodes[1].zone = world.nodes[2].zone = "b";
     FINDS("one-zone", "warn 0 all replicas of group 1 are in one zone" ZONES);
-    world_mute(2, DIAG_NONE); /* Then the map says where they are. */
+    world_mute(2, DIAG_NONE); /* The map then supplies the voters. */
     world_mute(3, DIAG_NONE);
     FINDS("one-zone", "warn 0 all replicas of group 1 are in one zone" ZONES);
     world_make(3, 3, 2);
@@ -723,7 +724,7 @@ static void replicas_in_one_place_are_named_by_group(void **state)
     FINDS("one-machine", "note 0 all nodes are on one machine, and fail with it\n");
 }
 
-/* ---- many, and no memory ---- */
+/* ---- many findings, and allocation failures ---- */
 
 static void one_more_than_eight_is_shown_itself(void **state)
 {

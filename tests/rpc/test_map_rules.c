@@ -1,4 +1,5 @@
-/* tests/rpc/test_map_rules.c - each rule of a map: at its limit, and one beyond. */
+/* tests/rpc/test_map_rules.c - each validation rule of the map, at and past its
+ * limit. */
 #include "tests/rpc/rpc_test.h"
 
 #include <stddef.h>
@@ -13,7 +14,7 @@ enum {
 
 static struct map m;
 
-/* As many nodes, groups and replicas as there may be. */
+/* Fills the map with the maximum number of nodes, groups and replicas. */
 static void fill(void)
 {
     map_init(&m, 0xc1);

@@ -1,8 +1,8 @@
-/* tests/rpc/test_reply_sizes.c - each method's reply with the least and the greatest
- * that it can say.
+/* tests/rpc/test_reply_sizes.c - round trips of each method's smallest and largest
+ * reply.
  *
- * What a client understood is encoded once more, and must give the same bytes. The
- * compiler names a new method that has no reply here. */
+ * Each decoded reply is encoded again and must yield the same bytes. The compiler
+ * reports a method that has no reply here. */
 #include "tests/rpc/spoil.h"
 
 #include "rpc/feature_level.h"
@@ -25,7 +25,7 @@ struct said {
     uint32_t leaders[KV_GROUPS_MAX];
     struct rpc_txn_result results[KV_TXN_OPS_MAX];
     struct rpc_move moves[KV_GROUPS_MAX];
-    struct rpc_cluster cluster; /* Who is silent. */
+    struct rpc_cluster cluster; /* Lists the unreachable nodes. */
     struct rpc_auth auth;
     uint32_t moves_count;
     uint32_t each_count; /* Of a filter: items that were asked for, less one, */
@@ -66,7 +66,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-/* ---- what servers can say ---- */
+/* ---- sample replies ---- */
 
 /* The items reach KV_RANGE_BYTES_MAX only with the last one, which is the largest. */
 static void greatest_items(struct fixture *f, struct said *s)
@@ -142,7 +142,7 @@ static void greatest_lists(struct fixture *f, struct said *s)
     }
 }
 
-/* Everything at its greatest; each method says what it has. */
+/* Sets every field to its maximum; each method encodes the fields that it has. */
 static void greatest(struct fixture *f, struct said *s)
 {
     const struct kv_bytes token = kv_bytes(f->fill, KV_TOKEN_BYTES_MAX);
@@ -203,7 +203,7 @@ static void greatest(struct fixture *f, struct said *s)
     greatest_lists(f, s);
 }
 
-/* Each field has a number of its own, so that none can stand for another. */
+/* Gives each field a distinct value, to detect swapped fields. */
 static void numbered(struct said *s)
 {
     s->r = (struct rpc_reply){
@@ -291,7 +291,7 @@ static void session_settle(struct said *s, int method)
     s->r.session = method == RPC_SESSION_OPEN ? KV_MAX(s->r.session, 1) : 0;
 }
 
-/* ---- there and back ---- */
+/* ---- round trips ---- */
 
 static void encode_range(struct buf *b, enum rpc_method method, const struct said *s)
 {
@@ -403,7 +403,7 @@ static void encode_bloom(struct buf *b, enum rpc_method method, const struct rpc
     buf_close(&answer);
 }
 
-/* One with tries went over groups. */
+/* A reply with `tries` is from a cross-group transaction. */
 static void encode_txn(struct buf *b, enum rpc_method method, const struct rpc_at *at,
                        const struct said *s)
 {
@@ -431,10 +431,10 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     struct rpc_at at = r->at;
 
     buf_reset(b);
-    at.token = r->token; /* What stands beside `at` of reads and writes. */
+    at.token = r->token; /* The field next to `at` in reads and writes. */
     at.replicas = r->replicas;
     at.repeated = r->repeated;
-    s->ats[0].token = r->token; /* The first of several says it as well. */
+    s->ats[0].token = r->token; /* The first element repeats the token. */
     s->ats[0].replicas = r->replicas;
     s->ats[0].repeated = r->repeated;
     switch (method) {
@@ -613,7 +613,7 @@ static void expect_the_same_back(struct fixture *f, enum rpc_method method)
     }
 }
 
-/* ---- as docs/protocol.md has them ---- */
+/* ---- the documented format ---- */
 
 /* {"a"=>"b"} as {a:'b'}, which is easier to read in a C string. */
 static const char *result_of(const struct buf *b)
@@ -643,7 +643,7 @@ static const char *result_of(const struct buf *b)
     return out;
 }
 
-/* One node and one group; clients hear nothing of what level 2 has brought. */
+/* One node and one group. Clients are not sent the fields of feature level 2. */
 static void map_sample(struct map *m)
 {
     map_init(m, 13);
@@ -659,7 +659,7 @@ static void map_sample(struct map *m)
     m->groups[0].bootstrap_nodes[0] = 3;
 }
 
-/* The next line of the file is the reply's text; true when it is not. */
+/* Returns true if the file's next line differs from the reply's text. */
 static bool differs(FILE *file, const char *method, const char *result)
 {
     char want[1024];
@@ -673,7 +673,7 @@ static bool differs(FILE *file, const char *method, const char *result)
     return true;
 }
 
-/* Each method has two lines: the least that it can say, and a number in each field. */
+/* Each method has two lines: its minimal reply, and one with every field set. */
 static void every_reply_is_as_documented(void **state)
 {
     struct fixture *f = *state;
@@ -687,7 +687,8 @@ static void every_reply_is_as_documented(void **state)
             memset(&f->sent, 0, sizeof f->sent);
             f->sent.r.pos = kv_bytes_str("p");
             if (m == RPC_REDIS_READ || m == RPC_REDIS_WRITE) {
-                f->sent.r.value = kv_bytes_str("_"); /* A run answers something. */
+                /* A command batch always has a reply. */
+                f->sent.r.value = kv_bytes_str("_");
             }
             f->sent.ats_count = 1;
             f->map.nodes_count = f->map.groups_count = i;
@@ -726,7 +727,7 @@ static void every_reply_comes_back_as_it_was(void **state)
     }
 }
 
-/* What clients pass over, whatever it is. */
+/* Returns true for fields that clients ignore, whatever their type. */
 static bool is_passed_over(enum rpc_method method, const char *field)
 {
     static const char *const names[] = {"features", "clock",  "nodes",    "v",

@@ -1,4 +1,4 @@
-/* tests/rpc/test_resp.c - the scanner, lines, numbers, writers and the reader. */
+/* tests/rpc/test_resp.c - the RESP scanner, inline commands, numbers and replies. */
 #include "tests/rpc/rpc_test.h"
 
 #include "common/base/err.h"
@@ -44,7 +44,7 @@ static void a_command_is_found_wherever_the_stream_is_cut(void **state)
     assert_false(resp_begins(0x94) || resp_begins(0x16));
 }
 
-/* What has come whole takes a short way through the scanner. */
+/* A complete command takes the scanner's fast path. */
 static void at_once_is_as_byte_by_byte_whatever_a_byte_is(void **state)
 {
     static const char whole[] = "*2\r\n$3\r\nGET\r\n$11\r\n0\r\n34567890\r\n*1\r\n";

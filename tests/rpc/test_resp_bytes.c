@@ -1,4 +1,4 @@
-/* tests/rpc/test_resp_bytes.c - RESP with each byte, and at its limits. */
+/* tests/rpc/test_resp_bytes.c - RESP with every byte value, and at its size limits. */
 #include "tests/rpc/rpc_test.h"
 
 #include <ctype.h>
@@ -86,7 +86,7 @@ static void each_refusal_has_its_words_and_its_place(void **state)
     }
 }
 
-/* Of arguments that are short enough for the quick way, whole or not. */
+/* Uses arguments that are short enough for the fast path. */
 static void a_command_is_too_large_by_one_byte(void **state)
 {
     enum {
@@ -166,7 +166,7 @@ static void each_byte_may_stand_behind_a_backslash(void **state)
     expect_word(kv_bytes_str("'\"'"), "\"", 1);
 }
 
-/* What stands behind the line would close its quote. */
+/* The byte after the line would close its quote. */
 static void nothing_behind_a_line_belongs_to_it(void **state)
 {
     static const char *const lines[] = {"\"\\x41\"", "\"\\\"\"", "'\\''"};
@@ -208,7 +208,7 @@ static void only_the_first_word_and_the_last_make_a_line_foreign(void **state)
 static void a_command_has_bulk_strings_only(void **state)
 {
     static const struct {
-        const char *in, *again; /* NULL: it is none. */
+        const char *in, *again; /* NULL if the input is invalid. */
     } rows[] = {
         {"*0\r\n", "*0\r\n"},
         {"*-1\r\n", "*0\r\n"},

@@ -1,4 +1,4 @@
-/* tests/rpc/test_trace.c - traceparents; the option taken out, the field added. */
+/* tests/rpc/test_trace.c - traceparents, and editing the `trace` option and field. */
 #include "tests/rpc/rpc_test.h"
 
 #include "rpc/msg.h"

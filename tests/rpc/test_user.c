@@ -1,4 +1,4 @@
-/* tests/rpc/test_user.c - rows at their limits; ranges against asking key by key. */
+/* tests/rpc/test_user.c - user row limits; range permissions against per-key checks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,8 +14,7 @@ enum {
     WORDS = 1 + 4 + 16 + 64 + 256,
 };
 
-/* Neighbours, so that no key lies between two of them unless it begins with the
- * first. */
+/* Adjacent byte values, so any key between two test keys has the first as a prefix. */
 static const uint8_t letters[LETTERS] = {0x00, 0xfd, 0xfe, 0xff};
 
 /* Shorter ones first. */
@@ -39,7 +38,7 @@ static void assert_range(struct kv_bytes permissions, struct kv_bytes begin,
         struct kv_bytes key = word(i / 2, room);
 
         if (i % 2 == 1 && key.len > 0 && room[key.len - 1] == 0) {
-            room[key.len - 1] = 1; /* For all the bytes that are no letters. */
+            room[key.len - 1] = 1; /* Represents all bytes outside `letters`. */
         }
         if (kv_bytes_compare(begin, key) <= 0 &&
             (end.len == 0 || kv_bytes_compare(key, end) < 0)) {

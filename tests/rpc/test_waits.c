@@ -1,4 +1,4 @@
-/* tests/rpc/test_waits.c - `under` and records of waits: there and back, and cut. */
+/* tests/rpc/test_waits.c - round trips and truncation of `under` and wait records. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
