@@ -184,7 +184,7 @@ int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
 
 /* ---- inline commands ---- */
 
-static bool is_blank(uint8_t c)
+static bool is_space(uint8_t c)
 {
     return c == ' ' || c == '\t' || c == '\r' || c == '\n';
 }
@@ -193,10 +193,10 @@ bool resp_line_is_foreign(struct kv_bytes line)
 {
     size_t first = 0;
 
-    while (line.len > 0 && is_blank(line.data[line.len - 1])) {
+    while (line.len > 0 && is_space(line.data[line.len - 1])) {
         line.len--;
     }
-    while (first < line.len && !is_blank(line.data[first])) {
+    while (first < line.len && !is_space(line.data[first])) {
         first++;
     }
     return resp_is(kv_bytes(line.data, first), "post") ||
@@ -226,7 +226,7 @@ static bool line_word(struct kv_bytes line, size_t *io_at, struct buf *word)
     uint8_t quote = 0;
     size_t at = *io_at;
 
-    for (; at < line.len && (quote != 0 || !is_blank(line.data[at])); at++) {
+    for (; at < line.len && (quote != 0 || !is_space(line.data[at])); at++) {
         uint8_t c = line.data[at];
 
         if (quote == 0 && (c == '"' || c == '\'')) {
@@ -235,7 +235,7 @@ static bool line_word(struct kv_bytes line, size_t *io_at, struct buf *word)
         }
         if (quote != 0 && c == quote) {
             *io_at = at + 1;
-            return at + 1 == line.len || is_blank(line.data[at + 1]);
+            return at + 1 == line.len || is_space(line.data[at + 1]);
         }
         if (c == '\\' && at + 1 < line.len &&
             (quote == '"' || (quote == '\'' && line.data[at + 1] == '\''))) {
@@ -256,7 +256,7 @@ bool resp_line_convert(struct kv_bytes line, struct buf *out)
 
     buf_init(&word, line.len + 1);
     while (ok && at < line.len) {
-        if (is_blank(line.data[at])) {
+        if (is_space(line.data[at])) {
             at++;
             continue;
         }
@@ -359,16 +359,16 @@ bool resp_parse_int(struct kv_bytes text, int64_t *out)
 
 bool resp_parse_double(struct kv_bytes text, double *out)
 {
-    char room[400];
+    char scratch[400];
     char *end;
 
-    if (text.len == 0 || text.len >= sizeof room || text.data[0] <= ' ') {
+    if (text.len == 0 || text.len >= sizeof scratch || text.data[0] <= ' ') {
         return false;
     }
-    memcpy(room, text.data, text.len);
-    room[text.len] = '\0';
+    memcpy(scratch, text.data, text.len);
+    scratch[text.len] = '\0';
     errno = 0;
-    *out = strtod(room, &end);
-    return end == room + text.len && !isnan(*out) &&
+    *out = strtod(scratch, &end);
+    return end == scratch + text.len && !isnan(*out) &&
            !(errno == ERANGE && (isinf(*out) || *out == 0));
 }

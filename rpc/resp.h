@@ -69,8 +69,8 @@ KV_MUST_CHECK bool resp_parse_int(struct kv_bytes text, int64_t *out);
 /* Parses a double. Accepts inf and rejects nan. */
 KV_MUST_CHECK bool resp_parse_double(struct kv_bytes text, double *out);
 /* These return the shortest text that round-trips, as a view into `scratch`. */
-struct kv_bytes resp_print_int(int64_t number, char room[RESP_NUMBER_BYTES]);
-struct kv_bytes resp_print_double(double number, char room[RESP_NUMBER_BYTES]);
+struct kv_bytes resp_print_int(int64_t number, char scratch[RESP_NUMBER_BYTES]);
+struct kv_bytes resp_print_double(double number, char scratch[RESP_NUMBER_BYTES]);
 /* Returns true if the number has a fast printing path. Others take 1 to 2 us. */
 bool resp_double_is_short(double number);
 

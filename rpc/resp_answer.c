@@ -11,19 +11,19 @@ enum {
 
 /* ---- numbers ---- */
 
-struct kv_bytes resp_print_int(int64_t number, char room[RESP_NUMBER_BYTES])
+struct kv_bytes resp_print_int(int64_t number, char scratch[RESP_NUMBER_BYTES])
 {
     uint64_t left = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
     size_t at = RESP_NUMBER_BYTES;
 
     do {
-        room[--at] = (char)('0' + left % 10);
+        scratch[--at] = (char)('0' + left % 10);
         left /= 10;
     } while (left > 0);
     if (number < 0) {
-        room[--at] = '-';
+        scratch[--at] = '-';
     }
-    return kv_bytes(room + at, RESP_NUMBER_BYTES - at);
+    return kv_bytes(scratch + at, RESP_NUMBER_BYTES - at);
 }
 
 /* Finds digits / 10^places equal to `number` and returns places, or -1 if too many
@@ -54,38 +54,38 @@ bool resp_double_is_short(double number)
 }
 
 static struct kv_bytes print_point(int64_t digits, int places,
-                                   char room[RESP_NUMBER_BYTES])
+                                   char scratch[RESP_NUMBER_BYTES])
 {
     int64_t left = digits < 0 ? -digits : digits;
     size_t at = RESP_NUMBER_BYTES;
 
     for (; left > 0 || places >= 0; left /= 10) {
-        room[--at] = (char)('0' + left % 10);
+        scratch[--at] = (char)('0' + left % 10);
         if (--places == 0) {
-            room[--at] = '.';
+            scratch[--at] = '.';
         }
     }
     if (digits < 0) {
-        room[--at] = '-';
+        scratch[--at] = '-';
     }
-    return kv_bytes(room + at, RESP_NUMBER_BYTES - at);
+    return kv_bytes(scratch + at, RESP_NUMBER_BYTES - at);
 }
 
-struct kv_bytes resp_print_double(double number, char room[RESP_NUMBER_BYTES])
+struct kv_bytes resp_print_double(double number, char scratch[RESP_NUMBER_BYTES])
 {
     int64_t whole = 0;
     int places = short_digits(number, &whole);
 
     if (places >= 0) {
-        return print_point(whole, places, room);
+        return print_point(whole, places, scratch);
     }
     for (int digits = 15; digits <= 17; digits++) {
-        (void)snprintf(room, RESP_NUMBER_BYTES, "%.*g", digits, number);
-        if (strtod(room, NULL) == number) {
+        (void)snprintf(scratch, RESP_NUMBER_BYTES, "%.*g", digits, number);
+        if (strtod(scratch, NULL) == number) {
             break;
         }
     }
-    return kv_bytes_str(room);
+    return kv_bytes_str(scratch);
 }
 
 /* ---- writing ---- */
@@ -107,9 +107,9 @@ void resp_line(struct resp_out o, char type, struct kv_bytes text)
 
 static void number_line(struct resp_out o, char type, int64_t number)
 {
-    char room[RESP_NUMBER_BYTES];
+    char scratch[RESP_NUMBER_BYTES];
 
-    resp_line(o, type, resp_print_int(number, room));
+    resp_line(o, type, resp_print_int(number, scratch));
 }
 
 void resp_simple(struct resp_out o, const char *text)
@@ -147,8 +147,8 @@ void resp_str(struct resp_out o, const char *text)
 
 void resp_double(struct resp_out o, double number)
 {
-    char room[RESP_NUMBER_BYTES];
-    struct kv_bytes text = resp_print_double(number, room);
+    char scratch[RESP_NUMBER_BYTES];
+    struct kv_bytes text = resp_print_double(number, scratch);
 
     if (o.is_3) {
         resp_line(o, ',', text);

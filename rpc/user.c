@@ -235,7 +235,7 @@ uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
 }
 
 bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
-                  uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
+                  uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
 {
     struct kv_bytes next = {0};
     struct user_right right;
@@ -260,19 +260,19 @@ bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes 
         len--;
     }
     if (len > 0) {
-        memmove(room, from.data, len);
-        room[len - 1]++;
+        memmove(scratch, from.data, len);
+        scratch[len - 1]++;
     }
-    *out_until = kv_bytes(room, len);
+    *out_until = kv_bytes(scratch, len);
     return true;
 }
 
 static bool covers(struct kv_bytes permissions, struct kv_bytes at, struct kv_bytes end,
                    uint32_t action)
 {
-    uint8_t room[KV_KEY_BYTES_MAX];
+    uint8_t scratch[KV_KEY_BYTES_MAX];
 
-    while (user_stretch(permissions, action, at, room, &at)) {
+    while (user_stretch(permissions, action, at, scratch, &at)) {
         if (at.len == 0 || (end.len > 0 && kv_bytes_compare(at, end) >= 0)) {
             return true;
         }

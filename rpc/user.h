@@ -133,7 +133,7 @@ uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
  * `action`. It points into `scratch` or `permissions`, and is empty if there is no such
  * key. */
 bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
-                  uint8_t room[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
+                  uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
 
 /* ---- authentication status, the reply to cluster.door ---- */
 

@@ -14,13 +14,14 @@
 
 enum {
     FETCH_LINE_BYTES = 64,
-    FETCH_BYTES_MAX = 1280, /* The hardware prefetcher handles longer objects. */
+    PREFETCH_BYTES_MAX = 1280, /* The hardware prefetcher handles longer objects. */
 };
 
 /* Only a hint: `object` is not dereferenced, so it may be invalid or NULL. */
 static inline void kv_prefetch(const void *object, size_t bytes)
 {
-    uintptr_t at = (uintptr_t)object, end = at + KV_MIN(bytes, (size_t)FETCH_BYTES_MAX);
+    uintptr_t at = (uintptr_t)object,
+              end = at + KV_MIN(bytes, (size_t)PREFETCH_BYTES_MAX);
 
     for (; object != NULL && at < end; at = (at | (FETCH_LINE_BYTES - 1)) + 1) {
         __builtin_prefetch((const void *)at); /* NOLINT(performance-no-int-to-ptr) */

@@ -6,24 +6,24 @@
 
 #include "common/base/check.h"
 
-static uint32_t portion_begun; /* KV_PORTION, or 0. */
-static uint32_t portion_most;
+static uint32_t cap_from_env; /* KV_PORTION, or 0. */
+static uint32_t cap;
 
 void step_size_set(uint32_t most)
 {
-    portion_most = most == 0 ? portion_begun : most;
+    cap = most == 0 ? cap_from_env : most;
 }
 
 uint32_t step_size(uint32_t usual)
 {
-    return portion_most == 0 ? usual : KV_MIN(usual, portion_most);
+    return cap == 0 ? usual : KV_MIN(usual, cap);
 }
 
-__attribute__((constructor)) static void portion_begin(void)
+__attribute__((constructor)) static void cap_init(void)
 {
     const char *text = getenv("KV_PORTION");
 
-    portion_begun = text == NULL ? 0 : (uint32_t)strtoul(text, NULL, 10);
+    cap_from_env = text == NULL ? 0 : (uint32_t)strtoul(text, NULL, 10);
     step_size_set(0);
 }
 #endif

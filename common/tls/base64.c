@@ -21,7 +21,7 @@ static bool is_in_alphabet(uint8_t c)
            c == '+' || c == '/';
 }
 
-bool base64_decode(struct kv_bytes text, uint8_t *to, size_t room, size_t *out_len)
+bool base64_decode(struct kv_bytes text, uint8_t *to, size_t capacity, size_t *out_len)
 {
     size_t digits = 0, len, head;
     uint8_t last[3];
@@ -30,7 +30,7 @@ bool base64_decode(struct kv_bytes text, uint8_t *to, size_t room, size_t *out_l
         digits++;
     }
     len = digits * 3 / 4;
-    if (text.len != BASE64_LEN(len) || digits % 4 == 1 || len > room ||
+    if (text.len != BASE64_LEN(len) || digits % 4 == 1 || len > capacity ||
         text.len >= INPUT_BYTES_MAX) {
         return false;
     }

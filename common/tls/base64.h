@@ -19,7 +19,7 @@ void base64_encode(struct kv_bytes bytes, char *out_text);
 /* Decodes `text` into `to`, which holds `capacity` bytes. Returns false if the result
  * does not fit, if the padding is missing or misplaced, or if any character, including
  * white space, is outside the alphabet. */
-KV_MUST_CHECK bool base64_decode(struct kv_bytes text, uint8_t *to, size_t room,
+KV_MUST_CHECK bool base64_decode(struct kv_bytes text, uint8_t *to, size_t capacity,
                                  size_t *out_len);
 
 #endif

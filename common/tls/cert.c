@@ -100,7 +100,7 @@ static struct kv_bytes bytes_of(const ASN1_STRING *text)
 }
 
 /* Maps the common name to the user name alphabet, because it enters the audit log. */
-static void person_of(const X509 *cert, char out[TLS_WORD_BYTES_MAX + 1])
+static void common_name_read(const X509 *cert, char out[TLS_WORD_BYTES_MAX + 1])
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
     int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
@@ -115,7 +115,7 @@ static void person_of(const X509 *cert, char out[TLS_WORD_BYTES_MAX + 1])
         uint8_t c = text.data[i];
 
         c = c >= 'A' && c <= 'Z' ? (uint8_t)(c - 'A' + 'a') : c;
-        out[i] = (char)(tls_name_has_letter(c) ? c : '_');
+        out[i] = (char)(tls_name_allows_char(c) ? c : '_');
     }
     out[len] = '\0';
 }
@@ -167,7 +167,7 @@ const char *cert_name(const X509 *cert, struct tls_name *out)
         if (name.until_ms > name.from_ms + TLS_ROOT_DAYS_MAX * DAY_MS) {
             return "is root's, and valid for more than 31 days";
         }
-        person_of(cert, name.user);
+        common_name_read(cert, name.user);
     }
     *out = name;
     return NULL;
@@ -215,8 +215,8 @@ static bool host_of(const GENERAL_NAME *name, char out[CERT_HOSTS_BYTES])
         uint8_t c = text.data[i];
 
         out[i] =
-            (char)(tls_name_has_letter(c) || (c >= 'A' && c <= 'Z') || c == '*' ? c
-                                                                                : '?');
+            (char)(tls_name_allows_char(c) || (c >= 'A' && c <= 'Z') || c == '*' ? c
+                                                                                 : '?');
     }
     out[text.len] = '\0';
     return true;

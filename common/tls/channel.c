@@ -19,7 +19,7 @@
  * among them. The client adds "kvd-ca" if it has the CA certificate, not only a
  * hash. */
 #define ALPN_CLIENT    "\003kvd"
-#define ALPN_NODE_FACE "\010kvd-node"
+#define ALPN_NODE_CERT "\010kvd-node"
 #define ALPN_HAS_ROOT  "\006kvd-ca"
 #define ALPN_PEER      "\010kvd-peer"
 #define ALPN_HTTP      "\010http/1.1"
@@ -68,15 +68,15 @@ static void on_message(int is_sent, int version, int type, const void *data, siz
 
 /* ---- the BIO ---- */
 
-static int wire_read(BIO *bio, char *to, size_t room, size_t *out_len)
+static int wire_read(BIO *bio, char *to, size_t capacity, size_t *out_len)
 {
     struct tls *t = BIO_get_data(bio);
-    size_t len = t->in != NULL && t->error == 0 ? KV_MIN(room, t->in->len) : 0;
+    size_t len = t->in != NULL && t->error == 0 ? KV_MIN(capacity, t->in->len) : 0;
 
     BIO_clear_retry_flags(bio);
     *out_len = len;
     if (len == 0) {
-        t->is_dry = true;
+        t->needs_input = true;
         BIO_set_retry_read(bio);
         return 0;
     }
@@ -158,9 +158,9 @@ static int on_hello(SSL *ssl, int *alert, void *unused)
         len > 2) {
         struct kv_bytes protocols = kv_bytes(list + 2, len - 2);
 
-        t->wants_node_face = alpn_find(protocols, ALPN_NODE_FACE) != NULL;
+        t->wants_node_cert = alpn_find(protocols, ALPN_NODE_CERT) != NULL;
         t->wants_root =
-            t->wants_node_face && alpn_find(protocols, ALPN_HAS_ROOT) == NULL;
+            t->wants_node_cert && alpn_find(protocols, ALPN_HAS_ROOT) == NULL;
     }
     return SSL_CLIENT_HELLO_SUCCESS;
 }
@@ -194,24 +194,24 @@ static bool may_trust_node(SSL *ssl)
     return may_trust;
 }
 
-static int on_face(SSL *ssl, void *unused)
+static int on_cert_select(SSL *ssl, void *unused)
 {
     struct tls *t = SSL_get_app_data(ssl);
-    const struct tls_face *face = &t->context->public_face;
+    const struct tls_keypair *keypair = &t->context->public_keypair;
     const char *host = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
 
     (void)unused;
-    if (t->wants_root && t->context->root != NULL && !t->shows_root) {
-        t->shows_root = true; /* This callback runs again after a HelloRetryRequest. */
+    if (t->wants_root && t->context->root != NULL && !t->sends_root) {
+        t->sends_root = true; /* This callback runs again after a HelloRetryRequest. */
         return SSL_add1_chain_cert(ssl, t->context->root) == 1;
     }
     if ((t->role != TLS_SERVES_CLIENTS && t->role != TLS_SERVES_HTTP) || host == NULL ||
-        face->cert == NULL || !cert_is_for(face->cert, host) ||
-        (t->wants_node_face && may_trust_node(ssl))) {
+        keypair->cert == NULL || !cert_is_for(keypair->cert, host) ||
+        (t->wants_node_cert && may_trust_node(ssl))) {
         return 1;
     }
     SSL_certs_clear(ssl);
-    return SSL_use_cert_and_key(ssl, face->cert, face->key, face->chain, 1);
+    return SSL_use_cert_and_key(ssl, keypair->cert, keypair->key, keypair->chain, 1);
 }
 
 /* ---- setup ---- */
@@ -219,10 +219,10 @@ static int on_face(SSL *ssl, void *unused)
 bool tls_channels_prepare(struct tls_context *c)
 {
     SSL_CTX_set_msg_callback(c->ssl, on_message);
-    SSL_CTX_set_cert_verify_callback(c->ssl, tls_trust_judge, NULL);
+    SSL_CTX_set_cert_verify_callback(c->ssl, tls_trust_verify, NULL);
     SSL_CTX_set_alpn_select_cb(c->ssl, on_alpn, NULL);
     SSL_CTX_set_client_hello_cb(c->ssl, on_hello, NULL);
-    SSL_CTX_set_cert_cb(c->ssl, on_face, NULL);
+    SSL_CTX_set_cert_cb(c->ssl, on_cert_select, NULL);
     c->wire = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kvd");
     return c->wire != NULL && BIO_meth_set_read_ex(c->wire, wire_read) == 1 &&
            BIO_meth_set_write_ex(c->wire, wire_write) == 1 &&
@@ -239,8 +239,8 @@ static bool offer(struct tls *t, const char *protocols)
 static bool take_role(struct tls *t)
 {
     static const char *const offers[] = {
-        [TLS_TRUSTS_FILE] = ALPN_CLIENT ALPN_NODE_FACE ALPN_HAS_ROOT,
-        [TLS_TRUSTS_HASH] = ALPN_CLIENT ALPN_NODE_FACE,
+        [TLS_TRUSTS_FILE] = ALPN_CLIENT ALPN_NODE_CERT ALPN_HAS_ROOT,
+        [TLS_TRUSTS_HASH] = ALPN_CLIENT ALPN_NODE_CERT,
         [TLS_TRUSTS_SYSTEM] = ALPN_CLIENT,
     };
 
@@ -287,7 +287,7 @@ int tls_new(struct tls_context *c, enum tls_role role, const char *host,
     BIO *bio;
 
     KV_ASSERT((role == TLS_IS_CLIENT) == (host != NULL));
-    KV_ASSERT(role == TLS_IS_CLIENT || c->diag.own.kind == TLS_NODE);
+    KV_ASSERT(role == TLS_IS_CLIENT || c->info.own.kind == TLS_NODE);
     if (t == NULL) {
         return KV_ENOMEM;
     }
@@ -297,7 +297,7 @@ int tls_new(struct tls_context *c, enum tls_role role, const char *host,
     t->role = role;
     t->credit_bytes = CREDIT_BYTES_MAX;
     t->context = c;
-    c->holders++;
+    c->refs++;
     t->ssl = SSL_new(c->ssl);
     bio = t->ssl != NULL ? BIO_new(c->wire) : NULL;
     if (bio != NULL) {
@@ -331,7 +331,7 @@ static void call_begin(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 {
     t->in = io_in;
     t->out = out;
-    t->is_dry = false;
+    t->needs_input = false;
 }
 
 /* Classifies a failed libssl call. Avoids SSL_get_error(), which is misled by errors
@@ -340,7 +340,7 @@ static int call_failed(struct tls *t)
 {
     if (t->out->error != 0) {
         t->error = KV_ENOMEM;
-    } else if (t->is_dry) {
+    } else if (t->needs_input) {
         return t->error != 0 ? t->error : KV_EAGAIN;
     } else if (SSL_is_init_finished(t->ssl) == 1 &&
                (SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN) != 0) {
@@ -356,8 +356,8 @@ static int call_failed(struct tls *t)
 int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 {
     bool dials = t->role == TLS_IS_CLIENT || t->role == TLS_DIALS_NODE;
-    size_t room = dials ? SIZE_MAX : TLS_HANDSHAKE_BYTES_MAX - t->shaken_bytes;
-    size_t len = KV_MIN(io_in->len, room);
+    size_t capacity = dials ? SIZE_MAX : TLS_HANDSHAKE_BYTES_MAX - t->handshake_bytes;
+    size_t len = KV_MIN(io_in->len, capacity);
     struct kv_bytes piece = kv_bytes(io_in->data, len);
     int rc;
 
@@ -368,10 +368,10 @@ int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
     rc = SSL_do_handshake(t->ssl) == 1 ? 0 : call_failed(t);
     t->in = NULL;
     if (len > piece.len) {
-        t->shaken_bytes += len - piece.len;
+        t->handshake_bytes += len - piece.len;
         *io_in = kv_bytes(piece.data, io_in->len - (len - piece.len));
     }
-    if (rc == KV_EAGAIN && len == room) {
+    if (rc == KV_EAGAIN && len == capacity) {
         (void)snprintf(t->why, sizeof t->why, "its handshake is longer than %d bytes",
                        TLS_HANDSHAKE_BYTES_MAX);
         rc = t->error = KV_EDENIED;
@@ -381,7 +381,7 @@ int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
 
 void tls_fetch(const struct tls *t)
 {
-    kv_prefetch(t, offsetof(struct tls, shaken_bytes));
+    kv_prefetch(t, offsetof(struct tls, handshake_bytes));
 }
 
 size_t tls_sealed_bytes(size_t len)
@@ -414,21 +414,22 @@ int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out)
     call_begin(t, NULL, out);
     if (plain.len > 0 && (!key_update_if_due(t) ||
                           SSL_write_ex(t->ssl, plain.data, plain.len, &len) != 1)) {
-        t->is_dry = false;
+        t->needs_input = false;
         return call_failed(t);
     }
     return 0;
 }
 
-int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t room,
+int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t capacity,
              size_t *out_len, struct buf *out)
 {
     size_t len = 0, more;
 
-    KV_ASSERT(room > 0);
+    KV_ASSERT(capacity > 0);
     call_begin(t, io_in, out);
-    while (t->error == 0 && len < room && (io_in->len > 0 || SSL_pending(t->ssl) > 0)) {
-        if (SSL_read_ex(t->ssl, to + len, room - len, &more) == 1) {
+    while (t->error == 0 && len < capacity &&
+           (io_in->len > 0 || SSL_pending(t->ssl) > 0)) {
+        if (SSL_read_ex(t->ssl, to + len, capacity - len, &more) == 1) {
             len += more;
         } else if (call_failed(t) == KV_EAGAIN) {
             break;

@@ -50,7 +50,7 @@ KV_MUST_CHECK int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out
  * (see tls_why()), which is also how a client learns that its certificate was
  * rejected. */
 KV_MUST_CHECK int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to,
-                           size_t room, size_t *out_len, struct buf *out);
+                           size_t capacity, size_t *out_len, struct buf *out);
 void tls_goodbye(struct tls *t, struct buf *out);
 /* Prefetches the channel's hot fields. `t` may be NULL. */
 void tls_fetch(const struct tls *t);

@@ -24,7 +24,7 @@ enum {
 struct load {
     const struct tls_source *source;
     struct tls_context *context;
-    struct tls_face own;
+    struct tls_keypair own;
     const X509 *anchor; /* The last of own.chain, if that is in ca.crt; else NULL. */
     char *why;
 };
@@ -47,7 +47,7 @@ static const char *path_of(const char *dir, const char *name, char out[PATH_MAX]
     return out;
 }
 
-static bool is_there(const char *dir, const char *name)
+static bool file_exists(const char *dir, const char *name)
 {
     char path[PATH_MAX];
 
@@ -57,7 +57,7 @@ static bool is_there(const char *dir, const char *name)
 /* Translates the result of reading a file with pem.h. */
 static int read_result(struct load *l, const char *name, int rc)
 {
-    if (rc == KV_EIO && l->source->node != 0 && !is_there(l->source->dir, name)) {
+    if (rc == KV_EIO && l->source->node != 0 && !file_exists(l->source->dir, name)) {
         return wrong(l,
                      "%s is missing; copy the folder node%u that kvctl cert create has "
                      "made",
@@ -72,34 +72,34 @@ static int key_read(struct load *l, const char *name, EVP_PKEY **out)
     struct stat st;
 
     if (stat(path_of(l->source->dir, name, path), &st) == 0) {
-        l->context->diag.is_key_readable |= (st.st_mode & S_IROTH) != 0;
+        l->context->info.is_key_readable |= (st.st_mode & S_IROTH) != 0;
     }
     return read_result(l, name, pem_key_read(path, name, out, l->why));
 }
 
-static void face_close(struct tls_face *face)
+static void keypair_close(struct tls_keypair *keypair)
 {
-    X509_free(face->cert);
-    sk_X509_pop_free(face->chain, X509_free);
-    EVP_PKEY_free(face->key);
+    X509_free(keypair->cert);
+    sk_X509_pop_free(keypair->chain, X509_free);
+    EVP_PKEY_free(keypair->key);
 }
 
-static int face_read(struct load *l, const char *cert_file, const char *key_file,
-                     struct tls_face *face)
+static int keypair_read(struct load *l, const char *cert_file, const char *key_file,
+                        struct tls_keypair *keypair)
 {
     char path[PATH_MAX];
     int rc = read_result(l, cert_file,
                          pem_chain_read(path_of(l->source->dir, cert_file, path),
-                                        cert_file, &face->chain, l->why));
+                                        cert_file, &keypair->chain, l->why));
 
     if (rc == 0) {
-        face->cert = sk_X509_shift(face->chain);
-        rc = key_read(l, key_file, &face->key);
+        keypair->cert = sk_X509_shift(keypair->chain);
+        rc = key_read(l, key_file, &keypair->key);
     }
-    if (rc == 0 && X509_check_private_key(face->cert, face->key) != 1) {
+    if (rc == 0 && X509_check_private_key(keypair->cert, keypair->key) != 1) {
         rc = wrong(l, "%s is not the key of %s; copy both again", key_file, cert_file);
     }
-    if (rc == 0 && EVP_PKEY_get_security_bits(face->key) < 112) {
+    if (rc == 0 && EVP_PKEY_get_security_bits(keypair->key) < 112) {
         rc = wrong(l, "%s is too weak; take P-256, or RSA from 2048 bits on", key_file);
     }
     return rc;
@@ -125,19 +125,19 @@ static uint64_t warn_ms_of(const X509 *cert, const X509 *leaf)
 /* Finds the earliest expiry of a certificate and its intermediate CAs, and how long
  * before that the first warning is due. Ignores the root, because the peer uses its own
  * copy. */
-static void face_expiry(const struct tls_face *face, const X509 *anchor,
-                        uint64_t *out_until_ms, uint64_t *out_warn_ms)
+static void keypair_expiry(const struct tls_keypair *keypair, const X509 *anchor,
+                           uint64_t *out_until_ms, uint64_t *out_warn_ms)
 {
     uint64_t until_ms = UINT64_MAX, warn_at_ms = UINT64_MAX;
 
-    for (int i = -1; i < sk_X509_num(face->chain); i++) {
-        X509 *cert = i < 0 ? face->cert : sk_X509_value(face->chain, i);
+    for (int i = -1; i < sk_X509_num(keypair->chain); i++) {
+        X509 *cert = i < 0 ? keypair->cert : sk_X509_value(keypair->chain, i);
         uint64_t ms = cert_until_ms(cert);
 
         if (i < 0 || (cert != anchor && X509_self_signed(cert, 0) != 1)) {
             until_ms = KV_MIN(until_ms, ms);
             warn_at_ms =
-                KV_MIN(warn_at_ms, ms - KV_MIN(ms, warn_ms_of(cert, face->cert)));
+                KV_MIN(warn_at_ms, ms - KV_MIN(ms, warn_ms_of(cert, keypair->cert)));
         }
     }
     *out_until_ms = until_ms;
@@ -146,13 +146,13 @@ static void face_expiry(const struct tls_face *face, const X509 *anchor,
 
 static void own_expiry(struct load *l)
 {
-    struct tls_info *diag = &l->context->diag;
+    struct tls_info *info = &l->context->info;
 
-    face_expiry(&l->own, l->anchor, &diag->own.until_ms, &diag->warnings.own_ms);
-    diag->warnings.is_intermediate_first =
-        diag->own.until_ms < cert_until_ms(l->own.cert);
+    keypair_expiry(&l->own, l->anchor, &info->own.until_ms, &info->warnings.own_ms);
+    info->warnings.is_intermediate_first =
+        info->own.until_ms < cert_until_ms(l->own.cert);
     if (l->anchor != NULL) {
-        diag->warnings.authority_ms = warn_ms_of(l->anchor, l->own.cert);
+        info->warnings.authority_ms = warn_ms_of(l->anchor, l->own.cert);
     }
 }
 
@@ -160,7 +160,7 @@ static void own_expiry(struct load *l)
 
 static int authority_add(struct load *l, const char *name, X509 *cert)
 {
-    struct tls_info *diag = &l->context->diag;
+    struct tls_info *info = &l->context->info;
     struct tls_authority one = {.until_ms = cert_until_ms(cert)};
 
     if (l->source->node != 0 && X509_check_ca(cert) != 1) {
@@ -171,15 +171,15 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
         X509_STORE_add_cert(SSL_CTX_get_cert_store(l->context->ssl), cert) != 1) {
         return KV_ENOMEM;
     }
-    for (uint32_t i = 0; i < diag->authorities_count; i++) {
-        if (memcmp(diag->authorities[i].hash, one.hash, sizeof one.hash) == 0) {
-            diag->authorities[i].until_ms =
-                KV_MAX(diag->authorities[i].until_ms, one.until_ms);
+    for (uint32_t i = 0; i < info->authorities_count; i++) {
+        if (memcmp(info->authorities[i].hash, one.hash, sizeof one.hash) == 0) {
+            info->authorities[i].until_ms =
+                KV_MAX(info->authorities[i].until_ms, one.until_ms);
             return 0;
         }
     }
-    if (diag->authorities_count < TLS_AUTHORITIES_MAX) {
-        diag->authorities[diag->authorities_count++] = one;
+    if (info->authorities_count < TLS_AUTHORITIES_MAX) {
+        info->authorities[info->authorities_count++] = one;
     } else if (l->source->node != 0) {
         return wrong(l,
                      "%s holds more than %d authorities, and each could make itself "
@@ -227,7 +227,7 @@ static int authorities_load(struct load *l)
     const struct tls_source *s = l->source;
     char path[PATH_MAX];
 
-    if (s->node != 0 || (s->dir != NULL && is_there(s->dir, "ca.crt"))) {
+    if (s->node != 0 || (s->dir != NULL && file_exists(s->dir, "ca.crt"))) {
         return authorities_read(l, path_of(s->dir, "ca.crt", path), "ca.crt");
     }
     if (s->ca_file != NULL) {
@@ -247,7 +247,7 @@ static int authorities_load(struct load *l)
 /* Records which CA signed tls.crt, and adopts the verified chain for handshakes. */
 static int chain_adopt(struct load *l, X509_STORE_CTX *store)
 {
-    struct tls_info *diag = &l->context->diag;
+    struct tls_info *info = &l->context->info;
     STACK_OF(X509) *chain = X509_STORE_CTX_get1_chain(store);
     uint8_t hash[TLS_HASH_BYTES];
 
@@ -256,11 +256,11 @@ static int chain_adopt(struct load *l, X509_STORE_CTX *store)
         sk_X509_pop_free(chain, X509_free);
         return KV_ENOMEM;
     }
-    for (uint32_t i = 0; i < diag->authorities_count; i++) {
-        diag->authorities[i].signs_own =
-            memcmp(diag->authorities[i].hash, hash, sizeof hash) == 0;
-        if (diag->authorities[i].signs_own) {
-            diag->authorities[i].until_ms =
+    for (uint32_t i = 0; i < info->authorities_count; i++) {
+        info->authorities[i].signs_own =
+            memcmp(info->authorities[i].hash, hash, sizeof hash) == 0;
+        if (info->authorities[i].signs_own) {
+            info->authorities[i].until_ms =
                 cert_chain_until_ms(chain, sk_X509_num(chain) - 1);
         }
     }
@@ -373,7 +373,7 @@ static int chain_check(struct load *l, int purpose)
 
 static int name_check(struct load *l)
 {
-    struct tls_name *own = &l->context->diag.own;
+    struct tls_name *own = &l->context->info.own;
     const char *what = cert_name(l->own.cert, own);
     uint32_t node = l->source->node;
     char uri[TLS_URI_BYTES];
@@ -398,7 +398,7 @@ static int name_check(struct load *l)
 
 /* Removes a self-signed root from the chain, because parsing certificates dominates
  * handshake cost. Only clients that pin the CA by hash need the root. */
-static void root_set_aside(struct load *l)
+static void root_detach(struct load *l)
 {
     X509 *last = sk_X509_value(l->own.chain, sk_X509_num(l->own.chain) - 1);
 
@@ -409,7 +409,7 @@ static void root_set_aside(struct load *l)
 
 static int own_load(struct load *l)
 {
-    int rc = face_read(l, "tls.crt", "tls.key", &l->own);
+    int rc = keypair_read(l, "tls.crt", "tls.key", &l->own);
 
     if (rc == 0) {
         rc = name_check(l);
@@ -423,7 +423,7 @@ static int own_load(struct load *l)
     if (rc == 0) {
         own_expiry(l);
     }
-    root_set_aside(l);
+    root_detach(l);
     if (rc == 0 && SSL_CTX_use_cert_and_key(l->context->ssl, l->own.cert, l->own.key,
                                             l->own.chain, 1) != 1) {
         const char *reason = ERR_reason_error_string(ERR_peek_last_error());
@@ -434,27 +434,28 @@ static int own_load(struct load *l)
     return rc;
 }
 
-static int faces_load(struct load *l)
+static int keypairs_load(struct load *l)
 {
     const struct tls_source *s = l->source;
     struct tls_context *c = l->context;
     int rc = 0;
 
-    if (s->node != 0 || is_there(s->dir, "tls.crt") || is_there(s->dir, "tls.key")) {
+    if (s->node != 0 || file_exists(s->dir, "tls.crt") ||
+        file_exists(s->dir, "tls.key")) {
         rc = own_load(l);
     }
     if (rc != 0 || s->node == 0) {
         return rc;
     }
-    if (is_there(s->dir, "public.crt") != is_there(s->dir, "public.key")) {
+    if (file_exists(s->dir, "public.crt") != file_exists(s->dir, "public.key")) {
         return wrong(l,
                      "there is only one of public.crt and public.key; copy the other");
     }
-    if (is_there(s->dir, "public.crt")) {
-        rc = face_read(l, "public.crt", "public.key", &c->public_face);
+    if (file_exists(s->dir, "public.crt")) {
+        rc = keypair_read(l, "public.crt", "public.key", &c->public_keypair);
         if (rc == 0) {
-            face_expiry(&c->public_face, NULL, &c->diag.public_until_ms,
-                        &c->diag.warnings.public_ms);
+            keypair_expiry(&c->public_keypair, NULL, &c->info.public_until_ms,
+                           &c->info.warnings.public_ms);
         }
     }
     return rc;
@@ -528,7 +529,7 @@ static int load(struct load *l)
     }
     rc = authorities_load(l);
     if (rc == 0 && dir != NULL) {
-        rc = faces_load(l);
+        rc = keypairs_load(l);
     }
     if (rc == 0 && !tls_channels_prepare(l->context)) {
         rc = KV_ENOMEM;
@@ -546,10 +547,10 @@ int tls_context_new(const struct tls_source *source, struct tls_context **out,
     why[0] = '\0';
     l.context = kv_mem_zalloc(sizeof *l.context);
     if (l.context != NULL) {
-        l.context->holders = 1;
+        l.context->refs = 1;
         rc = load(&l);
     }
-    face_close(&l.own);
+    keypair_close(&l.own);
     ERR_clear_error();
     if (rc != 0) {
         if (rc == KV_ENOMEM) {
@@ -564,17 +565,17 @@ int tls_context_new(const struct tls_source *source, struct tls_context **out,
 
 void tls_context_free(struct tls_context *c)
 {
-    if (c == NULL || --c->holders > 0) {
+    if (c == NULL || --c->refs > 0) {
         return;
     }
     SSL_CTX_free(c->ssl);
     BIO_meth_free(c->wire);
     X509_free(c->root);
-    face_close(&c->public_face);
+    keypair_close(&c->public_keypair);
     kv_mem_free(c);
 }
 
 const struct tls_info *tls_context_info(const struct tls_context *c)
 {
-    return &c->diag;
+    return &c->info;
 }

@@ -19,7 +19,7 @@ static bool take_word(struct kv_bytes *io_text, char out[TLS_WORD_BYTES_MAX + 1]
 {
     size_t len = 0;
 
-    while (len < io_text->len && tls_name_has_letter(io_text->data[len])) {
+    while (len < io_text->len && tls_name_allows_char(io_text->data[len])) {
         len++;
     }
     if (len == 0 || len > TLS_WORD_BYTES_MAX) {
@@ -49,7 +49,7 @@ static bool read_number(struct kv_bytes text, uint32_t *out)
     return number <= UINT32_MAX;
 }
 
-bool tls_name_has_letter(uint8_t c)
+bool tls_name_allows_char(uint8_t c)
 {
     return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '_' ||
            c == '@' || c == '-';

@@ -45,7 +45,7 @@ struct tls_warnings {
 };
 
 /* Returns true if `c` is allowed in a cluster or user name. */
-bool tls_name_has_letter(uint8_t c);
+bool tls_name_allows_char(uint8_t c);
 /* Parses a URI and zeroes the validity period. Returns false unless it is a kvd URI. */
 bool tls_name_parse(struct kv_bytes uri, struct tls_name *out);
 /* Writes the URI, or "" for TLS_NOBODY. */

@@ -177,10 +177,10 @@ static int fail_no_key(const struct file *f)
 
 /* Keeps OpenSSL from prompting on the terminal. */
 /* NOLINTNEXTLINE(readability-non-const-parameter) */
-static int no_passphrase(char *to, int room, int is_writing, void *unused)
+static int no_passphrase(char *to, int capacity, int is_writing, void *unused)
 {
     (void)to;
-    (void)room;
+    (void)capacity;
     (void)is_writing;
     (void)unused;
     return -1;

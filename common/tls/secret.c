@@ -30,13 +30,13 @@ bool secret_make(char out[SECRET_TEXT_BYTES])
 
     memcpy(out, SECRET_PREFIX, sizeof SECRET_PREFIX);
     while (len < SECRET_TEXT_BYTES - 1) {
-        uint8_t chance;
+        uint8_t byte;
 
-        if (!secret_random(&chance, 1)) {
+        if (!secret_random(&byte, 1)) {
             return false;
         }
-        if ((chance & 63u) < sizeof digits - 1) {
-            out[len++] = digits[chance & 63];
+        if ((byte & 63u) < sizeof digits - 1) {
+            out[len++] = digits[byte & 63];
         }
     }
     out[len] = '\0';

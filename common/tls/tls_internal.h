@@ -24,21 +24,21 @@ enum tls_trust {
 };
 
 /* A certificate with its intermediate CAs and its private key. */
-struct tls_face {
+struct tls_keypair {
     X509 *cert; /* NULL if absent. */
     STACK_OF(X509) * chain;
     EVP_PKEY *key;
 };
 
 struct tls_context {
-    uint32_t holders; /* The creator and each channel hold one reference. */
+    uint32_t refs; /* The creator and each channel hold one reference. */
     SSL_CTX *ssl;
     BIO_METHOD *wire;
     enum tls_trust trust;
     uint8_t ca_hash[TLS_HASH_BYTES]; /* TLS_TRUSTS_HASH */
     X509 *root; /* Our self-signed root; sent only to clients that lack it. */
-    struct tls_face public_face;
-    struct tls_info diag;
+    struct tls_keypair public_keypair;
+    struct tls_info info;
 };
 
 struct tls {
@@ -52,12 +52,12 @@ struct tls {
     /* Valid during one call: */
     struct kv_bytes *in;
     struct buf *out;
-    bool is_dry; /* libssl has consumed `in` and needs more. */
+    bool needs_input; /* libssl has consumed `in` and needs more. */
 
-    size_t shaken_bytes;  /* Consumed by tls_handshake(). */
-    bool wants_node_face; /* The client was given a CA or its hash. */
-    bool wants_root;      /* The client has only the hash. */
-    bool shows_root;
+    size_t handshake_bytes; /* Consumed by tls_handshake(). */
+    bool wants_node_cert;   /* The client was given a CA or its hash. */
+    bool wants_root;        /* The client has only the hash. */
+    bool sends_root;
     struct tls_name peer;
     X509 *authority; /* The CA that verified the peer, or NULL. */
     uint8_t authority_hash[TLS_HASH_BYTES];
@@ -69,7 +69,7 @@ struct tls {
 KV_MUST_CHECK bool tls_channels_prepare(struct tls_context *c);
 
 /* The certificate verification callback for libssl. */
-int tls_trust_judge(X509_STORE_CTX *store, void *unused);
+int tls_trust_verify(X509_STORE_CTX *store, void *unused);
 /* Fills t->why from OpenSSL's error queue, unless verification has already set it. */
 void tls_trust_explain(struct tls *t);
 

@@ -84,14 +84,14 @@ static bool trust_by_hash(const struct tls *t, X509_STORE_CTX *store,
     return false;
 }
 
-static int judge_chain(struct tls *t, X509_STORE_CTX *store)
+static int verify_chain(struct tls *t, X509_STORE_CTX *store)
 {
     STACK_OF(X509) *trusted = NULL;
     int code = X509_V_OK;
 
     if (t->context->trust != TLS_TRUSTS_SYSTEM) {
         X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
-        cert_verify_at_any_time(store); /* judge_times() checks the dates. */
+        cert_verify_at_any_time(store); /* verify_dates() checks the dates. */
     }
     if (t->context->trust == TLS_TRUSTS_HASH) {
         trusted = sk_X509_new_null();
@@ -106,7 +106,7 @@ static int judge_chain(struct tls *t, X509_STORE_CTX *store)
     return code;
 }
 
-static int judge_times(struct tls *t, STACK_OF(X509) * chain)
+static int verify_dates(struct tls *t, STACK_OF(X509) * chain)
 {
     uint64_t now_ms = cert_now_ms();
     char day[CERT_DAY_BYTES];
@@ -133,9 +133,9 @@ static int judge_times(struct tls *t, STACK_OF(X509) * chain)
     return X509_V_OK;
 }
 
-static int judge_name(struct tls *t, const X509 *cert, struct tls_name *out)
+static int verify_identity(struct tls *t, const X509 *cert, struct tls_name *out)
 {
-    const struct tls_name *own = &t->context->diag.own;
+    const struct tls_name *own = &t->context->info.own;
     const char *wrong = cert_name(cert, out);
     char uri[TLS_URI_BYTES];
 
@@ -161,7 +161,7 @@ static int judge_name(struct tls *t, const X509 *cert, struct tls_name *out)
     return X509_V_OK;
 }
 
-static int judge_host(struct tls *t, X509 *cert, const struct tls_name *name)
+static int verify_host(struct tls *t, X509 *cert, const struct tls_name *name)
 {
     char shown[CERT_HOSTS_BYTES], given[CERT_HOSTS_BYTES];
 
@@ -179,23 +179,23 @@ static int judge_host(struct tls *t, X509 *cert, const struct tls_name *name)
                   given, given[0] != '\0' ? "+" : "", t->host);
 }
 
-static int judge(struct tls *t, X509_STORE_CTX *store)
+static int verify_peer(struct tls *t, X509_STORE_CTX *store)
 {
     X509 *cert = X509_STORE_CTX_get0_cert(store), *authority;
     struct tls_name name = {.kind = TLS_NOBODY};
     STACK_OF(X509) * chain;
-    int code = judge_chain(t, store);
+    int code = verify_chain(t, store);
 
     if (code != X509_V_OK) {
         return code;
     }
     chain = X509_STORE_CTX_get0_chain(store);
-    code = judge_name(t, cert, &name);
+    code = verify_identity(t, cert, &name);
     if (code == X509_V_OK && !is_between_nodes(t)) {
-        code = judge_times(t, chain);
+        code = verify_dates(t, chain);
     }
     if (code == X509_V_OK && t->role == TLS_IS_CLIENT) {
-        code = judge_host(t, cert, &name);
+        code = verify_host(t, cert, &name);
     }
     if (code != X509_V_OK) {
         return code;
@@ -211,11 +211,11 @@ static int judge(struct tls *t, X509_STORE_CTX *store)
     return X509_V_OK;
 }
 
-int tls_trust_judge(X509_STORE_CTX *store, void *unused)
+int tls_trust_verify(X509_STORE_CTX *store, void *unused)
 {
     const SSL *ssl =
         X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
-    int code = judge(SSL_get_app_data(ssl), store);
+    int code = verify_peer(SSL_get_app_data(ssl), store);
 
     (void)unused;
     X509_STORE_CTX_set_error(store, code);
@@ -224,9 +224,9 @@ int tls_trust_judge(X509_STORE_CTX *store, void *unused)
 
 /* ---- alerts and protocol errors ---- */
 
-static void explain_ended(struct tls *t, const char *who)
+static void explain_expired(struct tls *t, const char *who)
 {
-    const struct tls_name *own = &t->context->diag.own;
+    const struct tls_name *own = &t->context->info.own;
     char day[CERT_DAY_BYTES];
 
     cert_day(own->until_ms, day);
@@ -237,7 +237,7 @@ static void explain_ended(struct tls *t, const char *who)
                        who, day);
         return;
     }
-    if (t->context->diag.warnings.is_intermediate_first) {
+    if (t->context->info.warnings.is_intermediate_first) {
         (void)snprintf(t->why, sizeof t->why,
                        "%.80s refuses our certificate: an intermediate CA in tls.crt "
                        "expired on %s; replace it with the renewed one",
@@ -255,7 +255,7 @@ static void explain_ended(struct tls *t, const char *who)
                    own->kind == TLS_USER ? own->user : "");
 }
 
-static const char *words_of(const struct tls *t, int reason)
+static const char *reason_text(const struct tls *t, int reason)
 {
     bool dials = t->role == TLS_IS_CLIENT || t->role == TLS_DIALS_NODE;
 
@@ -309,13 +309,13 @@ void tls_trust_explain(struct tls *t)
     int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
     const char *theirs = ERR_reason_error_string(error);
     const char *who = t->role == TLS_IS_CLIENT ? t->host : "it";
-    const char *words = words_of(t, reason);
+    const char *words = reason_text(t, reason);
 
     if (t->why[0] != '\0') {
         return;
     }
     if (reason == SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED) {
-        explain_ended(t, who);
+        explain_expired(t, who);
     } else if (words != NULL) {
         (void)snprintf(t->why, sizeof t->why, "%.100s %s", who, words);
     } else {

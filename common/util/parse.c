@@ -11,7 +11,7 @@
 /* ---- white space and quotes ---- */
 
 /* No-break space, byte-order mark and zero-width space in UTF-8. */
-static const char *const wide_blanks[] = {"\xc2\xa0", "\xef\xbb\xbf", "\xe2\x80\x8b"};
+static const char *const wide_spaces[] = {"\xc2\xa0", "\xef\xbb\xbf", "\xe2\x80\x8b"};
 
 static const char *const quotes[][2] = {
     {"\"", "\""},
@@ -36,14 +36,14 @@ static bool ends(struct kv_bytes text, const char *with)
 }
 
 /* Returns the length of the white space character at one end of `text`, or 0. */
-static size_t blank_len(struct kv_bytes text, bool at_end)
+static size_t space_len(struct kv_bytes text, bool at_end)
 {
     if (text.len > 0 && text.data[at_end ? text.len - 1 : 0] <= ' ') {
         return 1;
     }
-    for (size_t i = 0; i < KV_ARRAY_COUNT(wide_blanks); i++) {
-        if (at_end ? ends(text, wide_blanks[i]) : begins(text, wide_blanks[i])) {
-            return strlen(wide_blanks[i]);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(wide_spaces); i++) {
+        if (at_end ? ends(text, wide_spaces[i]) : begins(text, wide_spaces[i])) {
+            return strlen(wide_spaces[i]);
         }
     }
     return 0;
@@ -53,10 +53,10 @@ struct kv_bytes parse_trim(struct kv_bytes text)
 {
     size_t len;
 
-    while ((len = blank_len(text, false)) > 0) {
+    while ((len = space_len(text, false)) > 0) {
         text = kv_bytes(text.data + len, text.len - len);
     }
-    while ((len = blank_len(text, true)) > 0) {
+    while ((len = space_len(text, true)) > 0) {
         text.len -= len;
     }
     return text;

@@ -51,8 +51,8 @@ static bool hash_parse(const uint8_t *text, uint8_t out[AUDIT_HASH_BYTES])
     return kv_bytes_equal(hash_print(out, printed), kv_bytes(text, HEX_BYTES));
 }
 
-static struct audit_head head_behind(const struct audit_head *head,
-                                     struct kv_bytes text, audit_sha256 *sha256)
+static struct audit_head head_after(const struct audit_head *head, struct kv_bytes text,
+                                    audit_sha256 *sha256)
 {
     struct audit_head next = {.n = head->n + 1};
     char before[HEX_BYTES];
@@ -197,7 +197,7 @@ void audit_line_end(struct buf *b, size_t mark, audit_sha256 *sha256,
     if (b->error != 0) {
         return;
     }
-    next = head_behind(io_head, kv_bytes(b->data + mark, b->len - mark), sha256);
+    next = head_after(io_head, kv_bytes(b->data + mark, b->len - mark), sha256);
     put(b, HASH_HEAD);
     buf_append_bytes(b, hash_print(next.hash, hash));
     put(b, "\"}\n");
@@ -224,13 +224,13 @@ bool audit_line_parse(struct kv_bytes line, struct audit_head *out)
 bool audit_line_follows(struct kv_bytes line, const struct audit_head *head,
                         audit_sha256 *sha256)
 {
-    struct audit_head said, next;
+    struct audit_head parsed, next;
 
-    if (!audit_line_parse(line, &said)) {
+    if (!audit_line_parse(line, &parsed)) {
         return false;
     }
-    next = head_behind(head, kv_bytes(line.data, line.len - TAIL_BYTES), sha256);
-    return said.n == next.n && memcmp(said.hash, next.hash, sizeof next.hash) == 0;
+    next = head_after(head, kv_bytes(line.data, line.len - TAIL_BYTES), sha256);
+    return parsed.n == next.n && memcmp(parsed.hash, next.hash, sizeof next.hash) == 0;
 }
 
 /* Returns the rest of the line starting at the field's value; empty if it is absent. */

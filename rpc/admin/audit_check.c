@@ -76,14 +76,14 @@ static bool seals_agree(struct walk *w)
 static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes rest)
 {
     unsigned long long due = w->head.n + 1;
-    struct audit_head said = {0}, behind = {0};
+    struct audit_head parsed = {0}, following = {0};
     struct kv_bytes next = {0};
-    bool is_line = audit_line_parse(line, &said);
+    bool is_line = audit_line_parse(line, &parsed);
 
-    if (!line_next(&rest, &next) || !audit_line_parse(next, &behind)) {
-        behind.n = 0;
+    if (!line_next(&rest, &next) || !audit_line_parse(next, &following)) {
+        following.n = 0;
     }
-    if (is_line && said.n + 1 == due && behind.n != due + 1) {
+    if (is_line && parsed.n + 1 == due && following.n != due + 1) {
         return found(w,
                      "%s line %llu: was added, or the one before it: both are n=%llu",
                      w->name, w->line, due - 1);
@@ -91,10 +91,10 @@ static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes res
     if (audit_line_follows(next, &w->head, w->c->sha256)) {
         return found(w, "%s line %llu: was added", w->name, w->line);
     }
-    if (is_line && said.n > due && behind.n != due + 1) {
+    if (is_line && parsed.n > due && following.n != due + 1) {
         return found(w, "%s line %llu: before it %llu %s removed, from n=%llu on",
-                     w->name, w->line, said.n - due,
-                     said.n - due == 1 ? "line was" : "lines were", due);
+                     w->name, w->line, parsed.n - due,
+                     parsed.n - due == 1 ? "line was" : "lines were", due);
     }
     return found(w, "%s line %llu: was changed (n=%llu)", w->name, w->line, due);
 }

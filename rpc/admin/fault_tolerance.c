@@ -3,24 +3,25 @@
 #include "rpc/admin/fault_tolerance.h"
 
 enum {
-    SEATS_MAX = RAFT_REPLICAS_MAX,
+    VOTERS_MAX = RAFT_REPLICAS_MAX,
     /* Nodes are not sampled simultaneously, so a replica whose state is younger than
      * this only appears to lag. */
     FRESH_MS = 1000,
 };
 
 /* The voters of a group. Subsets are bit masks over the indexes of `nodes`. */
-struct seats {
-    const struct diag_node *nodes[SEATS_MAX]; /* NULL: the voter's disk was replaced. */
+struct voter_set {
+    const struct diag_node
+        *nodes[VOTERS_MAX]; /* NULL: the voter's disk was replaced. */
     uint32_t count;
     uint32_t half[2], need[2];
-    uint32_t well;             /* The voters that count toward a quorum. */
-    uint32_t hears[SEATS_MAX]; /* Reachable voters, including the voter itself. */
+    uint32_t healthy;             /* The voters that count toward a quorum. */
+    uint32_t reaches[VOTERS_MAX]; /* Reachable voters, including the voter itself. */
 };
 
 /* Failure domains: the voters on each node, or in each zone. */
-struct units {
-    uint32_t seats[SEATS_MAX];
+struct domains {
+    uint32_t members[VOTERS_MAX];
     uint32_t count;
 };
 
@@ -56,7 +57,7 @@ const struct diag_replica *fault_tolerance_view(const struct diag_report *r,
     return best;
 }
 
-static bool says_it_hears(const struct diag_node *n, uint64_t other)
+static bool reports_link_up(const struct diag_node *n, uint64_t other)
 {
     const struct diag_peer *p = diag_peer_find(&n->diag, other);
 
@@ -77,7 +78,7 @@ uint64_t fault_tolerance_leader(const struct diag_report *r, uint64_t group)
         }
         named = diag_node_find(r, x->leader);
         if (named == n || (named != NULL && named->answer != DIAG_GIVEN &&
-                           says_it_hears(n, x->leader))) {
+                           reports_link_up(n, x->leader))) {
             leader = x->leader;
             term = x->term;
         }
@@ -105,27 +106,27 @@ bool fault_tolerance_lags(const struct diag_replica *view,
 
 /* ---- voters ---- */
 
-static void half_add(struct seats *s, const struct diag_report *r, uint32_t half,
+static void half_add(struct voter_set *s, const struct diag_report *r, uint32_t half,
                      struct diag_ids voters, uint64_t w)
 {
     for (uint32_t i = 0; i < voters.count; i++) {
         const struct diag_node *n = diag_node_find(r, voters.ids[i]);
-        uint32_t seat = 0;
+        uint32_t index = 0;
 
-        while (seat < s->count && (n == NULL || s->nodes[seat] != n)) {
-            seat++;
+        while (index < s->count && (n == NULL || s->nodes[index] != n)) {
+            index++;
         }
-        if (seat < SEATS_MAX) { /* An excess voter is treated as failed. */
-            s->nodes[seat] = n;
-            s->count = KV_MAX(s->count, seat + 1);
-            s->half[half] |= 1u << seat;
+        if (index < VOTERS_MAX) { /* An excess voter is treated as failed. */
+            s->nodes[index] = n;
+            s->count = KV_MAX(s->count, index + 1);
+            s->half[half] |= 1u << index;
         }
     }
     s->need[half] = (uint32_t)KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
 }
 
-static bool is_well(const struct diag_node *n, const struct diag_replica *view,
-                    const struct diag_replica *leader)
+static bool is_healthy(const struct diag_node *n, const struct diag_replica *view,
+                       const struct diag_replica *leader)
 {
     const struct diag_replica *x = replica_on(n, view->group);
 
@@ -135,13 +136,13 @@ static bool is_well(const struct diag_node *n, const struct diag_replica *view,
            (leader == NULL || !diag_ids_have(leader->uncounted, n->id));
 }
 
-static void seats_fill(struct seats *s, const struct diag_report *r,
-                       const struct diag_replica *view, uint64_t without)
+static void voter_set_fill(struct voter_set *s, const struct diag_report *r,
+                           const struct diag_replica *view, uint64_t without)
 {
     const struct diag_replica *leader = replica_on(
         diag_node_find(r, fault_tolerance_leader(r, view->group)), view->group);
 
-    *s = (struct seats){0};
+    *s = (struct voter_set){0};
     half_add(s, r, 0, view->voters, view->w);
     if (view->voters_old.count > 0) {
         half_add(s, r, 1, view->voters_old, view->w_old);
@@ -149,18 +150,18 @@ static void seats_fill(struct seats *s, const struct diag_report *r,
     for (uint32_t i = 0; i < s->count; i++) {
         const struct diag_node *n = s->nodes[i];
 
-        if (n == NULL || n->id == without || !is_well(n, view, leader)) {
+        if (n == NULL || n->id == without || !is_healthy(n, view, leader)) {
             continue;
         }
-        s->hears[i] = 1u << i;
+        s->reaches[i] = 1u << i;
         for (uint32_t k = 0; k < i; k++) {
-            if ((s->well >> k & 1) != 0 && says_it_hears(n, s->nodes[k]->id) &&
-                says_it_hears(s->nodes[k], n->id)) {
-                s->hears[i] |= 1u << k;
-                s->hears[k] |= 1u << i;
+            if ((s->healthy >> k & 1) != 0 && reports_link_up(n, s->nodes[k]->id) &&
+                reports_link_up(s->nodes[k], n->id)) {
+                s->reaches[i] |= 1u << k;
+                s->reaches[k] |= 1u << i;
             }
         }
-        s->well |= 1u << i;
+        s->healthy |= 1u << i;
     }
 }
 
@@ -174,39 +175,39 @@ static bool share_zone(const struct diag_node *a, const struct diag_node *b)
     return has_zone(a) && has_zone(b) && strcmp(a->zone, b->zone) == 0;
 }
 
-static struct units units_of(const struct seats *s, bool by_zone)
+static struct domains domains_of(const struct voter_set *s, bool by_zone)
 {
-    struct units u = {0};
-    uint32_t left = s->well;
+    struct domains u = {0};
+    uint32_t left = s->healthy;
 
     for (uint32_t i = 0; i < s->count; i++) {
         if ((left >> i & 1) == 0) {
             continue;
         }
-        u.seats[u.count] = 1u << i;
+        u.members[u.count] = 1u << i;
         for (uint32_t k = i + 1; by_zone && k < s->count; k++) {
-            u.seats[u.count] |= share_zone(s->nodes[i], s->nodes[k]) ? 1u << k : 0;
+            u.members[u.count] |= share_zone(s->nodes[i], s->nodes[k]) ? 1u << k : 0;
         }
-        left &= ~u.seats[u.count++];
+        left &= ~u.members[u.count++];
     }
     return u;
 }
 
 /* ---- search ---- */
 
-static bool is_enough(const struct seats *s, uint32_t set, uint32_t half)
+static bool is_enough(const struct voter_set *s, uint32_t set, uint32_t half)
 {
     return (uint32_t)__builtin_popcount(set & s->half[half]) >= s->need[half];
 }
 
 /* Returns true if a live voter reaches a quorum in both halves of the configuration. A
  * voter that is only in the old half is not considered as a leader. */
-static bool goes_on(const struct seats *s, uint32_t alive)
+static bool is_available(const struct voter_set *s, uint32_t alive)
 {
     for (uint32_t i = 0; i < s->count; i++) {
         if (((alive & s->half[0]) >> i & 1) != 0 &&
-            is_enough(s, s->hears[i] & alive, 0) &&
-            is_enough(s, s->hears[i] & alive, 1)) {
+            is_enough(s, s->reaches[i] & alive, 0) &&
+            is_enough(s, s->reaches[i] & alive, 1)) {
             return true;
         }
     }
@@ -214,35 +215,36 @@ static bool goes_on(const struct seats *s, uint32_t alive)
 }
 
 /* Returns true if the group survives the loss of any `more` domains from `first` on. */
-static bool survives(const struct seats *s, const struct units *u, uint32_t alive,
+static bool survives(const struct voter_set *s, const struct domains *u, uint32_t alive,
                      uint32_t first, int32_t more)
 {
     if (more == 0) {
-        return goes_on(s, alive);
+        return is_available(s, alive);
     }
     for (uint32_t i = first; i < u->count; i++) {
-        if (!survives(s, u, alive & ~u->seats[i], i + 1, more - 1)) {
+        if (!survives(s, u, alive & ~u->members[i], i + 1, more - 1)) {
             return false;
         }
     }
     return true;
 }
 
-/* Lowers *io_spare to this group's fault tolerance. Returns true if it changed. */
-static bool lowers(const struct seats *s, bool by_zone, int32_t *io_spare)
+/* Lowers *io_tolerance to this group's fault tolerance. Returns true if it changed. */
+static bool tolerance_lower(const struct voter_set *s, bool by_zone,
+                            int32_t *io_tolerance)
 {
-    struct units u = units_of(s, by_zone);
+    struct domains u = domains_of(s, by_zone);
 
-    for (int32_t lost = 0; lost <= *io_spare; lost++) {
-        if (!survives(s, &u, s->well, 0, lost)) {
-            *io_spare = lost - 1;
+    for (int32_t lost = 0; lost <= *io_tolerance; lost++) {
+        if (!survives(s, &u, s->healthy, 0, lost)) {
+            *io_tolerance = lost - 1;
             return true;
         }
     }
     return false;
 }
 
-static int32_t whole_of(struct diag_ids voters, uint64_t w)
+static int32_t tolerance_if_healthy(struct diag_ids voters, uint64_t w)
 {
     uint64_t need = KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
 
@@ -289,23 +291,24 @@ struct fault_tolerance fault_tolerance_find(const struct diag_report *r,
         const struct diag_group *g = &r->groups[i];
         const struct diag_replica unseen = {.group = g->id, .voters = g->wanted};
         const struct diag_replica *view = fault_tolerance_view(r, g->id);
-        struct seats s;
+        struct voter_set s;
 
         view = view != NULL ? view : &unseen;
         if (is_too_old(r, view)) {
             return (struct fault_tolerance){0};
         }
-        seats_fill(&s, r, view, without);
-        s.well = view != &unseen ? s.well : 0;
-        if (lowers(&s, false, &out.nodes)) {
+        voter_set_fill(&s, r, view, without);
+        s.healthy = view != &unseen ? s.healthy : 0;
+        if (tolerance_lower(&s, false, &out.nodes)) {
             out.group = (uint32_t)g->id;
         }
-        if (out.has_zones && lowers(&s, true, &out.zones)) {
+        if (out.has_zones && tolerance_lower(&s, true, &out.zones)) {
             out.zones_group = (uint32_t)g->id;
         }
-        out.nodes_whole = KV_MIN(out.nodes_whole, whole_of(view->voters, view->w));
         out.nodes_whole =
-            KV_MIN(out.nodes_whole, whole_of(view->voters_old, view->w_old));
+            KV_MIN(out.nodes_whole, tolerance_if_healthy(view->voters, view->w));
+        out.nodes_whole = KV_MIN(out.nodes_whole,
+                                 tolerance_if_healthy(view->voters_old, view->w_old));
     }
     out.zones = out.has_zones ? out.zones : 0;
     return r->groups_count > 0 ? out : (struct fault_tolerance){0};

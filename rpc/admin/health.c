@@ -20,9 +20,9 @@ const char *health_severity_word(enum health_severity severity)
 
 /* ---- formatting ---- */
 
-static const char *text_make(struct judge *j, const char *format, va_list args)
+static const char *text_make(struct checker *j, const char *format, va_list args)
     KV_PRINTF(2, 0);
-static const char *text_make(struct judge *j, const char *format, va_list args)
+static const char *text_make(struct checker *j, const char *format, va_list args)
 {
     char text[SENTENCE_BYTES];
     struct kv_bytes copy;
@@ -32,13 +32,13 @@ static const char *text_make(struct judge *j, const char *format, va_list args)
         *at = (char)(*at >= ' ' && *at <= '~' ? *at : '?');
     }
     if (arena_copy(j->arena, kv_bytes(text, strlen(text) + 1), &copy) != 0) {
-        j->is_starved = true;
+        j->is_out_of_memory = true;
         return "";
     }
     return (const char *)copy.data;
 }
 
-const char *health_text(struct judge *j, const char *format, ...)
+const char *health_text(struct checker *j, const char *format, ...)
 {
     const char *text;
     va_list args;
@@ -49,7 +49,7 @@ const char *health_text(struct judge *j, const char *format, ...)
     return text;
 }
 
-static const char *list_text(struct judge *j, const struct health_list *l,
+static const char *list_text(struct checker *j, const struct health_list *l,
                              const char *noun)
 {
     const uint32_t shown = KV_MIN(l->count, (uint32_t)KV_ARRAY_COUNT(l->first));
@@ -63,17 +63,17 @@ static const char *list_text(struct judge *j, const struct health_list *l,
                             : text;
 }
 
-const char *health_nodes(struct judge *j, const struct health_list *l)
+const char *health_nodes(struct checker *j, const struct health_list *l)
 {
     return list_text(j, l, "node");
 }
 
-const char *health_groups(struct judge *j, const struct health_list *l)
+const char *health_groups(struct checker *j, const struct health_list *l)
 {
     return list_text(j, l, "group");
 }
 
-const char *health_span(struct judge *j, uint64_t ms)
+const char *health_span(struct checker *j, uint64_t ms)
 {
     char text[TEXT_AMOUNT_BYTES];
 
@@ -82,7 +82,7 @@ const char *health_span(struct judge *j, uint64_t ms)
                : health_text(j, "%s", text_span(ms, text));
 }
 
-const char *health_size(struct judge *j, uint64_t bytes)
+const char *health_size(struct checker *j, uint64_t bytes)
 {
     char text[TEXT_AMOUNT_BYTES];
 
@@ -108,7 +108,7 @@ const char *health_verdict(const struct fault_tolerance *s,
 
 /* ---- findings ---- */
 
-void health_add(struct judge *j, struct topic t, const char *command,
+void health_add(struct checker *j, struct topic t, const char *command,
                 const char *format, ...)
 {
     va_list args;
@@ -123,7 +123,7 @@ void health_add(struct judge *j, struct topic t, const char *command,
     va_end(args);
 }
 
-void health_ok(struct judge *j, const char *id, const char *format, ...)
+void health_ok(struct checker *j, const char *id, const char *format, ...)
 {
     va_list args;
 
@@ -145,7 +145,7 @@ static bool is_alike(const struct health_finding *a, const struct health_finding
 
 /* Appends finding `at` to `shown`. After HEALTH_EACH_MAX findings of one kind, a single
  * summary replaces the rest. */
-static void finding_show(struct judge *j, uint32_t at, struct health_finding *shown)
+static void finding_show(struct checker *j, uint32_t at, struct health_finding *shown)
 {
     struct health_finding f = j->findings[at];
     uint32_t before = 0, all = 0;
@@ -166,11 +166,11 @@ static void finding_show(struct judge *j, uint32_t at, struct health_finding *sh
 
 /* ---- entry points ---- */
 
-static int judge_begin(struct judge *j, const struct diag_report *r,
-                       struct arena *arena, struct health *out)
+static int checker_begin(struct checker *j, const struct diag_report *r,
+                         struct arena *arena, struct health *out)
 {
     *out = (struct health){.verdict = ""};
-    *j = (struct judge){
+    *j = (struct checker){
         .r = r,
         .arena = arena,
         .out = out,
@@ -192,7 +192,7 @@ static int judge_begin(struct judge *j, const struct diag_report *r,
     return 0;
 }
 
-static int judge_end(struct judge *j, enum health_severity least)
+static int checker_end(struct checker *j, enum health_severity least)
 {
     struct health_finding *shown =
         arena_alloc(j->arena, (j->count + 1) * sizeof *shown);
@@ -208,14 +208,14 @@ static int judge_end(struct judge *j, enum health_severity least)
         }
     }
     j->out->findings = shown;
-    return j->is_starved ? KV_ENOMEM : 0;
+    return j->is_out_of_memory ? KV_ENOMEM : 0;
 }
 
 int health_check(const struct diag_report *r, struct arena *arena, struct health *out)
 {
     char verdict[HEALTH_VERDICT_BYTES];
-    struct judge j;
-    int rc = judge_begin(&j, r, arena, out);
+    struct checker j;
+    int rc = checker_begin(&j, r, arena, out);
 
     if (rc != 0) {
         return rc;
@@ -223,17 +223,17 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
     out->spare = fault_tolerance_find(r, 0);
     out->verdict = health_text(&j, "%s", health_verdict(&out->spare, verdict));
     health_of_cluster(&j);
-    health_of_spare(&j);
+    health_of_fault_tolerance(&j);
     health_of_machines(&j);
     health_of_operations(&j);
-    return judge_end(&j, HEALTH_OK);
+    return checker_end(&j, HEALTH_OK);
 }
 
 int health_without(const struct diag_report *r, uint32_t node, struct arena *arena,
                    struct health *out)
 {
-    struct judge j;
-    int rc = judge_begin(&j, r, arena, out);
+    struct checker j;
+    int rc = checker_begin(&j, r, arena, out);
 
     if (rc != 0) {
         return rc;
@@ -257,5 +257,5 @@ int health_without(const struct diag_report *r, uint32_t node, struct arena *are
                           node)
             : health_text(&j, "Do not stop node %u now.", node);
     out->worst = out->worst < HEALTH_WARN ? HEALTH_OK : out->worst;
-    return judge_end(&j, HEALTH_WARN);
+    return checker_end(&j, HEALTH_WARN);
 }

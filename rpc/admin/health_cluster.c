@@ -8,7 +8,7 @@ enum {
 };
 
 /* Returns the severity of a condition that normally clears by itself. */
-static enum health_severity passing(const struct judge *j)
+static enum health_severity transient_severity(const struct checker *j)
 {
     return j->is_strict ? HEALTH_WARN : HEALTH_NOTE;
 }
@@ -16,16 +16,16 @@ static enum health_severity passing(const struct judge *j)
 /* ---- nodes ---- */
 
 /* What the other nodes report about one node. */
-struct hearsay {
+struct peer_reports {
     bool is_heard;
-    bool is_told; /* At least one node lists it as a peer. */
+    bool is_reported; /* At least one node lists it as a peer. */
     uint64_t silent_ms;
     const char *trouble;
 };
 
-static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
+static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t id)
 {
-    struct hearsay h = {.trouble = ""};
+    struct peer_reports h = {.trouble = ""};
     uint64_t exact_ms = UINT64_MAX;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
@@ -35,10 +35,10 @@ static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
         if (p == NULL) {
             continue;
         }
-        h.is_told = true;
+        h.is_reported = true;
         h.is_heard = h.is_heard || p->is_heard;
         h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
-        h.trouble = h.trouble[0] != '\0' ? h.trouble : hint_or_empty(p->trouble);
+        h.trouble = h.trouble[0] != '\0' ? h.trouble : text_or_empty(p->trouble);
         /* A node that started during the outage knows only a lower bound. */
         if (f->uptime_ms > START_MS && p->silent_ms < f->uptime_ms - START_MS) {
             exact_ms = KV_MIN(exact_ms, p->silent_ms);
@@ -48,15 +48,16 @@ static struct hearsay hearsay_of(const struct diag_report *r, uint64_t id)
     return h;
 }
 
-static void of_silent_node(struct judge *j, const struct diag_node *n)
+static void of_silent_node(struct checker *j, const struct diag_node *n)
 {
-    struct hearsay h = hearsay_of(j->r, n->id);
+    struct peer_reports h = peer_reports_of(j->r, n->id);
     /* A short outage may be a restart. Tolerate it only if another node may fail. */
-    bool is_new = h.is_told && h.silent_ms < HEALTH_SILENT_MS &&
+    bool is_new = h.is_reported && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
     if (h.is_heard) {
-        health_add(j, (struct topic){passing(j), "no-answer", n->id}, "kvctl check",
+        health_add(j, (struct topic){transient_severity(j), "no-answer", n->id},
+                   "kvctl check",
                    "node %" PRIu64 " is heard, but has not answered in time", n->id);
         return;
     }
@@ -67,18 +68,21 @@ static void of_silent_node(struct judge *j, const struct diag_node *n)
         return;
     }
     j->out->down++;
-    health_add(j, (struct topic){is_new ? passing(j) : HEALTH_WARN, "node-down", n->id},
+    health_add(j,
+               (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
+                              n->id},
                health_text(j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64,
-                           hint_or_empty(n->host),
+                           text_or_empty(n->host),
                            n->state == MAP_HERE && !n->is_reader ? "replace" : "remove",
                            n->id),
-               "node %" PRIu64 " is down%s%s%s%s%s", n->id, h.is_told ? " for " : "",
-               h.is_told ? health_span(j, h.silent_ms) : "",
+               "node %" PRIu64 " is down%s%s%s%s%s", n->id,
+               h.is_reported ? " for " : "",
+               h.is_reported ? health_span(j, h.silent_ms) : "",
                n->state == MAP_AWAY ? "; others hold its replicas" : "",
                h.trouble[0] != '\0' ? ": " : "", h.trouble);
 }
 
-static void of_nodes(struct judge *j)
+static void of_nodes(struct checker *j)
 {
     uint32_t answers = 0;
 
@@ -91,7 +95,7 @@ static void of_nodes(struct judge *j)
         }
         answers++;
         if (n->diag.is_stopping) {
-            health_add(j, (struct topic){passing(j), "stopping", n->id}, "",
+            health_add(j, (struct topic){transient_severity(j), "stopping", n->id}, "",
                        "node %" PRIu64 " is stopping", n->id);
         }
     }
@@ -101,7 +105,8 @@ static void of_nodes(struct judge *j)
 /* ---- links ---- */
 
 /* Returns the entry of `a` for peer `b` if that link is considered down, else NULL. */
-static const struct diag_peer *missed(const struct judge *j, const struct diag_node *a,
+static const struct diag_peer *missed(const struct checker *j,
+                                      const struct diag_node *a,
                                       const struct diag_node *b)
 {
     const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
@@ -112,15 +117,15 @@ static const struct diag_peer *missed(const struct judge *j, const struct diag_n
                : NULL;
 }
 
-static void of_links(struct judge *j)
+static void of_links(struct checker *j)
 {
     const struct diag_report *r = j->r;
     bool runs[KV_NODES_MAX];
     uint32_t count = KV_MIN(r->nodes_count, (uint32_t)KV_NODES_MAX), asked = 0;
 
     for (uint32_t i = 0; i < count; i++) {
-        runs[i] =
-            r->nodes[i].answer != DIAG_NONE || hearsay_of(r, r->nodes[i].id).is_heard;
+        runs[i] = r->nodes[i].answer != DIAG_NONE ||
+                  peer_reports_of(r, r->nodes[i].id).is_heard;
         asked += r->nodes[i].diag.peers_count > 0;
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -134,7 +139,7 @@ static void of_links(struct judge *j)
             /* Report each link once, from the first endpoint that sees it down. */
             if (p != NULL && runs[k] && (k > i || missed(j, &r->nodes[k], a) == NULL)) {
                 health_list_add(&others, p->id);
-                trouble = trouble[0] != '\0' ? trouble : hint_or_empty(p->trouble);
+                trouble = trouble[0] != '\0' ? trouble : text_or_empty(p->trouble);
             }
         }
         if (others.count > 0) {
@@ -156,7 +161,7 @@ static void of_links(struct judge *j)
 /* ---- groups ---- */
 
 /* Returns true if a node that is too old to send diagnostics may host the group. */
-static bool is_hidden(const struct judge *j, const struct diag_group *g)
+static bool is_hidden(const struct checker *j, const struct diag_group *g)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
@@ -170,7 +175,7 @@ static bool is_hidden(const struct judge *j, const struct diag_group *g)
 }
 
 /* Returns true if more than half of the voters of each group have answered. */
-static bool all_have_majorities(const struct judge *j)
+static bool all_have_majorities(const struct checker *j)
 {
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         struct diag_ids voters =
@@ -189,7 +194,7 @@ static bool all_have_majorities(const struct judge *j)
     return true;
 }
 
-static void of_leaders(struct judge *j)
+static void of_leaders(struct checker *j)
 {
     struct health_list without = {0};
     /* If all groups have a majority, an election is merely in progress. */
@@ -217,7 +222,7 @@ static void of_leaders(struct judge *j)
     }
 }
 
-static bool is_behind(const struct judge *j, const struct diag_node *n, uint32_t at)
+static bool is_behind(const struct checker *j, const struct diag_node *n, uint32_t at)
 {
     const struct diag_replica *view = j->views[at];
     const struct diag_replica *x = diag_replica_find(&n->diag, view->group);
@@ -235,7 +240,7 @@ static bool is_behind(const struct judge *j, const struct diag_node *n, uint32_t
             fault_tolerance_behind(view, x) >= FAULT_TOLERANCE_BEHIND_ENTRIES);
 }
 
-static void of_replicas(struct judge *j, const struct diag_node *n)
+static void of_replicas(struct checker *j, const struct diag_node *n)
 {
     struct health_list behind = {0}, damaged = {0};
     bool is_rollback_suspected = false;
@@ -281,23 +286,23 @@ static void of_replicas(struct judge *j, const struct diag_node *n)
 
 /* ---- moves and restores ---- */
 
-static void of_work(struct judge *j)
+static void of_work(struct checker *j)
 {
     struct health_list moving = {0};
 
     for (uint32_t i = 0; i < j->r->moves_count; i++) {
         const struct diag_move *m = &j->r->moves[i];
 
-        if (strcmp(hint_or_empty(m->state), "stuck") != 0) {
+        if (strcmp(text_or_empty(m->state), "stuck") != 0) {
             health_list_add(&moving, m->group);
         } else {
             health_add(j, (struct topic){HEALTH_WARN, "move-stuck", 0}, "kvctl moves",
                        "move r%" PRIu64 " is stuck: %s", m->group,
-                       hint_or_empty(m->why));
+                       text_or_empty(m->why));
         }
     }
     if (moving.count > 0) {
-        health_add(j, (struct topic){passing(j), "moving", 0}, "kvctl moves",
+        health_add(j, (struct topic){transient_severity(j), "moving", 0}, "kvctl moves",
                    "replicas of %s are moving", health_groups(j, &moving));
     }
     if (j->r->is_restoring) {
@@ -307,7 +312,7 @@ static void of_work(struct judge *j)
     }
 }
 
-void health_of_cluster(struct judge *j)
+void health_of_cluster(struct checker *j)
 {
     of_nodes(j);
     of_links(j);
@@ -325,7 +330,7 @@ void health_of_cluster(struct judge *j)
 
 /* ---- fault tolerance ---- */
 
-void health_of_spare(struct judge *j)
+void health_of_fault_tolerance(struct checker *j)
 {
     const struct fault_tolerance *s = &j->out->spare;
     const char *group = health_groups(j, &(struct health_list){{s->group}, 1});

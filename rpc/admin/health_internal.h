@@ -18,7 +18,7 @@ enum {
     HEALTH_SILENT_MS = 5000, /* After this silence a node or link is down. */
 };
 
-struct judge {
+struct checker {
     const struct diag_report *r;
     struct arena *arena;
     struct health *out;
@@ -29,7 +29,7 @@ struct judge {
      * notes. */
     bool is_trial;
     bool is_strict; /* For health_without(): transient conditions are warnings. */
-    bool is_starved;
+    bool is_out_of_memory;
     struct health_finding *findings; /* In order of creation. */
     uint32_t count;
 };
@@ -61,7 +61,7 @@ static inline uint64_t health_list_one(const struct health_list *l)
     return l->count == 1 ? l->first[0] : 0;
 }
 
-static inline const char *hint_or_empty(const char *text)
+static inline const char *text_or_empty(const char *text)
 {
     return text != NULL ? text : "";
 }
@@ -69,31 +69,31 @@ static inline const char *hint_or_empty(const char *text)
 /* ---- health.c ---- */
 
 /* These return strings in the arena, or "" if it is exhausted. */
-const char *health_text(struct judge *j, const char *format, ...) KV_PRINTF(2, 3);
-const char *health_nodes(struct judge *j, const struct health_list *l);
-const char *health_groups(struct judge *j, const struct health_list *l);
-const char *health_span(struct judge *j, uint64_t ms);
-const char *health_size(struct judge *j, uint64_t bytes);
+const char *health_text(struct checker *j, const char *format, ...) KV_PRINTF(2, 3);
+const char *health_nodes(struct checker *j, const struct health_list *l);
+const char *health_groups(struct checker *j, const struct health_list *l);
+const char *health_span(struct checker *j, uint64_t ms);
+const char *health_size(struct checker *j, uint64_t bytes);
 
 /* Adds a finding. `command` is not copied and must outlive the result. */
-void health_add(struct judge *j, struct topic t, const char *command,
+void health_add(struct checker *j, struct topic t, const char *command,
                 const char *format, ...) KV_PRINTF(4, 5);
 /* Adds a HEALTH_OK finding, unless there is already a finding with this id. */
-void health_ok(struct judge *j, const char *id, const char *format, ...)
+void health_ok(struct checker *j, const char *id, const char *format, ...)
     KV_PRINTF(3, 4);
 
 /* ---- health_cluster.c: nodes, links, leaders, replicas ---- */
 
-void health_of_cluster(struct judge *j);
-void health_of_spare(struct judge *j);
+void health_of_cluster(struct checker *j);
+void health_of_fault_tolerance(struct checker *j);
 
 /* ---- health_node.c: disks, clocks, limits, certificates, authentication ---- */
 
-void health_of_machines(struct judge *j);
+void health_of_machines(struct checker *j);
 
 /* ---- health_operations.c: backups, versions, placement ---- */
 
-void health_of_operations(struct judge *j);
+void health_of_operations(struct checker *j);
 /* Returns true if only its own machine can reach the node. */
 bool health_is_local(const struct diag_node *n);
 bool health_share_machine(const struct diag_node *a, const struct diag_node *b);

@@ -13,13 +13,13 @@ enum {
 };
 
 /* Returns the nodes whose diagnostics satisfy the predicate. */
-static struct health_list nodes_that(const struct judge *j,
-                                     bool (*is_so)(const struct diag *f))
+static struct health_list nodes_that(const struct checker *j,
+                                     bool (*matches)(const struct diag *f))
 {
     struct health_list l = {0};
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        if (j->r->nodes[i].answer == DIAG_GIVEN && is_so(&j->r->nodes[i].diag)) {
+        if (j->r->nodes[i].answer == DIAG_GIVEN && matches(&j->r->nodes[i].diag)) {
             health_list_add(&l, j->r->nodes[i].id);
         }
     }
@@ -27,10 +27,11 @@ static struct health_list nodes_that(const struct judge *j,
 }
 
 /* Adds one finding for all nodes that satisfy the predicate, if there are any. */
-static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct diag *),
-                   const char *what, const char *command)
+static void add_for_nodes(struct checker *j, struct topic t,
+                          bool (*matches)(const struct diag *), const char *what,
+                          const char *command)
 {
-    struct health_list l = nodes_that(j, is_so);
+    struct health_list l = nodes_that(j, matches);
 
     t.node = health_list_one(&l);
     if (l.count > 0) {
@@ -38,7 +39,7 @@ static void say_of(struct judge *j, struct topic t, bool (*is_so)(const struct d
     }
 }
 
-static enum health_severity unless_trial(const struct judge *j)
+static enum health_severity unless_trial(const struct checker *j)
 {
     return j->is_trial ? HEALTH_NOTE : HEALTH_WARN;
 }
@@ -52,7 +53,7 @@ static uint32_t percent(uint64_t part, uint64_t whole)
 /* ---- disks ---- */
 
 /* Returns the higher of disk usage and quota usage, in percent. */
-static uint32_t of_room(struct judge *j, const struct diag_node *n)
+static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
 {
     const struct diag *f = &n->diag;
     uint32_t disk = percent(f->disk_bytes - KV_MIN(f->disk_free_bytes, f->disk_bytes),
@@ -83,7 +84,7 @@ static uint32_t of_room(struct judge *j, const struct diag_node *n)
     return KV_MAX(disk, quota);
 }
 
-static void of_syncs(struct judge *j, const struct diag_node *n)
+static void of_syncs(struct checker *j, const struct diag_node *n)
 {
     struct health_list led = {0};
 
@@ -110,7 +111,7 @@ static void of_syncs(struct judge *j, const struct diag_node *n)
 
 static bool is_on(const struct diag *f, const char *fs)
 {
-    return strcmp(hint_or_empty(f->fs), fs) == 0;
+    return strcmp(text_or_empty(f->fs), fs) == 0;
 }
 
 static bool is_on_network(const struct diag *f)
@@ -133,26 +134,28 @@ static bool is_cow(const struct diag *f)
     return f->is_cow;
 }
 
-static void of_file_systems(struct judge *j)
+static void of_file_systems(struct checker *j)
 {
     struct topic t = {unless_trial(j), "file-system", 0};
 
-    say_of(j, t, is_on_network,
-           "the data folder is on a network file system, where a sync may promise "
-           "more than it does",
-           "move it to a local disk");
-    say_of(j, t, is_in_memory,
-           "the data folder is in memory, and ends with the machine",
-           "move it to a disk");
-    say_of(j, t, is_on_overlay,
-           "the data folder is on an overlay, and ends with its container",
-           "move it to a volume");
-    say_of(j, t, is_cow, "the data folder is on btrfs without NOCOW, which slows syncs",
-           "stop the node, and copy its files into an empty folder with: chattr +C");
+    add_for_nodes(
+        j, t, is_on_network,
+        "the data folder is on a network file system, where a sync may promise "
+        "more than it does",
+        "move it to a local disk");
+    add_for_nodes(j, t, is_in_memory,
+                  "the data folder is in memory, and ends with the machine",
+                  "move it to a disk");
+    add_for_nodes(j, t, is_on_overlay,
+                  "the data folder is on an overlay, and ends with its container",
+                  "move it to a volume");
+    add_for_nodes(
+        j, t, is_cow, "the data folder is on btrfs without NOCOW, which slows syncs",
+        "stop the node, and copy its files into an empty folder with: chattr +C");
     health_ok(j, "file-system", "file systems are fit");
 }
 
-static void of_damage(struct judge *j, const struct diag_node *n)
+static void of_damage(struct checker *j, const struct diag_node *n)
 {
     const struct diag *f = &n->diag;
     double round_ms = 1000 * ((double)f->log_bytes + (double)f->state_bytes) /
@@ -187,7 +190,7 @@ static bool never_scrubs(const struct diag *f)
 
 /* ---- limits ---- */
 
-static void of_limits(struct judge *j, const struct diag_node *n)
+static void of_limits(struct checker *j, const struct diag_node *n)
 {
     const struct diag *f = &n->diag;
     const char *raise = "raise its limit: LimitNOFILE, or ulimit -n";
@@ -228,7 +231,7 @@ static bool is_unsynced(const struct diag *f)
 }
 
 /* Reports only the skew that exceeds the measurement error of half a round trip. */
-static void of_clocks(struct judge *j)
+static void of_clocks(struct checker *j)
 {
     const struct diag_node *ahead = NULL, *late = NULL, *first = NULL;
     double ahead_ms = 0, late_ms = 0, low = 0, high = 0;
@@ -236,22 +239,22 @@ static void of_clocks(struct judge *j)
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
-        double ms = (double)n->clock_ms, rollback = (double)n->trip_ms / 2;
+        double ms = (double)n->clock_ms, error_ms = (double)n->trip_ms / 2;
 
         if (n->answer != DIAG_GIVEN) {
             continue;
         }
-        low = first == NULL || ms - rollback < low ? ms - rollback : low;
-        high = first == NULL || ms + rollback > high ? ms + rollback : high;
+        low = first == NULL || ms - error_ms < low ? ms - error_ms : low;
+        high = first == NULL || ms + error_ms > high ? ms + error_ms : high;
         first = first == NULL ? n : first;
         is_one_machine = is_one_machine && health_share_machine(first, n);
-        if (ahead == NULL || ms - rollback > ahead_ms) {
+        if (ahead == NULL || ms - error_ms > ahead_ms) {
             ahead = n;
-            ahead_ms = ms - rollback;
+            ahead_ms = ms - error_ms;
         }
-        if (late == NULL || ms + rollback < late_ms) {
+        if (late == NULL || ms + error_ms < late_ms) {
             late = n;
-            late_ms = ms + rollback;
+            late_ms = ms + error_ms;
         }
     }
     if (ahead != NULL && late != NULL && ahead_ms - late_ms > (double)CLOCKS_MS) {
@@ -265,7 +268,7 @@ static void of_clocks(struct judge *j)
     } else if (j->r->nodes_count > 1) {
         health_ok(j, "clocks", "clocks within %.0f ms", KV_MAX(high - low, 1));
     }
-    say_of(
+    add_for_nodes(
         j,
         (struct topic){is_one_machine ? HEALTH_NOTE : HEALTH_WARN, "clock-unsynced", 0},
         is_unsynced, "the clock is not synchronised", "timedatectl set-ntp true");
@@ -282,7 +285,7 @@ struct certificate {
 };
 
 /* Returns the remaining validity in ms, or UINT64_MAX if there is no certificate. */
-static uint64_t of_certificate(struct judge *j, struct certificate c)
+static uint64_t of_certificate(struct checker *j, struct certificate c)
 {
     uint64_t now_ms = j->r->wall_at_ms;
 
@@ -303,16 +306,16 @@ static uint64_t of_certificate(struct judge *j, struct certificate c)
 }
 
 /* Returns the cluster name if it is safe to paste into a shell command, else "DIR". */
-static const char *folder_of(const struct diag *f)
+static const char *cert_dir_of(const struct diag *f)
 {
-    const char *name = hint_or_empty(f->tls_cluster);
+    const char *name = text_or_empty(f->tls_cluster);
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                               "0123456789._-");
 
     return len > 0 && name[len] == '\0' && name[0] != '-' ? name : "DIR";
 }
 
-static void of_certificates(struct judge *j)
+static void of_certificates(struct checker *j)
 {
     struct certificate authority = {.name = "the authority's certificate"};
     uint64_t least = UINT64_MAX, left;
@@ -322,7 +325,7 @@ static void of_certificates(struct judge *j)
         uint64_t id = j->r->nodes[i].id;
         struct certificate own = {
             health_text(j, "the certificate of node %" PRIu64, id),
-            health_text(j, "kvctl cert renew %s", folder_of(f)), f->cert_until_at_ms,
+            health_text(j, "kvctl cert renew %s", cert_dir_of(f)), f->cert_until_at_ms,
             id, f->cert_warn_ms};
 
         if (f->is_intermediate_first) {
@@ -342,7 +345,7 @@ static void of_certificates(struct judge *j)
              f->authority_until_at_ms < authority.until_at_ms)) {
             authority.until_at_ms = f->authority_until_at_ms;
             authority.warn_ms = f->authority_warn_ms;
-            authority.command = health_text(j, "kvctl cert rotate %s", folder_of(f));
+            authority.command = health_text(j, "kvctl cert rotate %s", cert_dir_of(f));
         }
     }
     left = of_certificate(j, authority);
@@ -362,14 +365,14 @@ static bool lacks_tls(const struct diag *f)
     return f->auth == RPC_AUTH_OFF;
 }
 
-static bool admits_strangers(const struct diag *f)
+static bool admits_anonymous(const struct diag *f)
 {
     return f->auth == RPC_AUTH_OPTIONAL;
 }
 
 /* Nodes trust each other, so one node without authentication exposes the cluster. If no
  * node has --tls, the operator chose --insecure deliberately and gets only a note. */
-static void of_auth(struct judge *j)
+static void of_auth(struct checker *j)
 {
     struct topic t = {HEALTH_WARN, "door-open", 0};
     bool is_local = true;
@@ -378,10 +381,10 @@ static void of_auth(struct judge *j)
         is_local = is_local && health_is_local(&j->r->nodes[i]);
     }
     if (nodes_that(j, has_tls).count > 0) {
-        say_of(j, t, lacks_tls, "the door is open, there is no --tls",
-               "start it with --tls DIR --insecure");
-        say_of(j, t, admits_strangers, "the door is open, there is --insecure",
-               "once all have --tls and everybody logs in, start it without");
+        add_for_nodes(j, t, lacks_tls, "the door is open, there is no --tls",
+                      "start it with --tls DIR --insecure");
+        add_for_nodes(j, t, admits_anonymous, "the door is open, there is --insecure",
+                      "once all have --tls and everybody logs in, start it without");
         health_ok(j, t.id, "doors are locked");
     } else if (!is_local) {
         health_add(
@@ -390,7 +393,7 @@ static void of_auth(struct judge *j)
     }
 }
 
-void health_of_machines(struct judge *j)
+void health_of_machines(struct checker *j)
 {
     uint32_t full = 0, given = 0;
 
@@ -398,10 +401,10 @@ void health_of_machines(struct judge *j)
         const struct diag_node *n = &j->r->nodes[i];
 
         if (n->answer == DIAG_GIVEN) {
-            uint32_t room = of_room(j, n);
+            uint32_t usage = of_disk_space(j, n);
 
             given++;
-            full = KV_MAX(full, room);
+            full = KV_MAX(full, usage);
             of_syncs(j, n);
             of_damage(j, n);
             of_limits(j, n);
@@ -416,13 +419,14 @@ void health_of_machines(struct judge *j)
     of_auth(j);
     health_ok(j, "disk-slow", "no disk is slow");
     of_file_systems(j);
-    say_of(j, (struct topic){HEALTH_BAD, "differing", 0}, sees_differences,
-           "replicas of a group hold different data",
-           "the logs name them: state=differs");
-    say_of(j, (struct topic){HEALTH_NOTE, "scrubber", 0}, never_scrubs,
-           "the scrubber is off, so damage is found late", "set --scrub-bytes-per-s");
-    say_of(j, (struct topic){HEALTH_NOTE, "io-uring", 0}, lacks_uring,
-           "io_uring is off, so writes take a little longer", "");
+    add_for_nodes(j, (struct topic){HEALTH_BAD, "differing", 0}, sees_differences,
+                  "replicas of a group hold different data",
+                  "the logs name them: state=differs");
+    add_for_nodes(j, (struct topic){HEALTH_NOTE, "scrubber", 0}, never_scrubs,
+                  "the scrubber is off, so damage is found late",
+                  "set --scrub-bytes-per-s");
+    add_for_nodes(j, (struct topic){HEALTH_NOTE, "io-uring", 0}, lacks_uring,
+                  "io_uring is off, so writes take a little longer", "");
     health_ok(j, "damage-found", "no damage found");
     health_ok(j, "open-files", "enough open files");
     health_ok(j, "swap", "no node swaps");

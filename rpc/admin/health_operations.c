@@ -9,7 +9,7 @@ enum {
 
 bool health_is_loopback(const char *host)
 {
-    host = hint_or_empty(host);
+    host = text_or_empty(host);
     return (strncmp(host, "127.", 4) == 0 &&
             host[strspn(host, "0123456789.")] == '\0') ||
            strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
@@ -25,7 +25,7 @@ bool health_share_machine(const struct diag_node *a, const struct diag_node *b)
     if (a->diag.machine != 0 && b->diag.machine != 0) {
         return a->diag.machine == b->diag.machine;
     }
-    return strcmp(hint_or_empty(a->host), hint_or_empty(b->host)) == 0 ||
+    return strcmp(text_or_empty(a->host), text_or_empty(b->host)) == 0 ||
            (health_is_loopback(a->host) && health_is_loopback(b->host));
 }
 
@@ -47,7 +47,7 @@ static uint64_t cluster_age_ms(const struct diag_report *r)
     return r->created_at_ms != 0 ? since(r, r->created_at_ms) : ms;
 }
 
-static void of_note(struct judge *j, const char *name, uint64_t days,
+static void of_note(struct checker *j, const char *name, uint64_t days,
                     const char *command)
 {
     uint64_t at_ms = diag_note_at_ms(j->r, name);
@@ -69,7 +69,7 @@ static void of_note(struct judge *j, const char *name, uint64_t days,
 
 static const char *version_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_NO_MORE ? "an older kvd" : hint_or_empty(n->diag.version);
+    return n->answer == DIAG_NO_MORE ? "an older kvd" : text_or_empty(n->diag.version);
 }
 
 static uint64_t uptime_of(const struct diag_node *n)
@@ -78,7 +78,7 @@ static uint64_t uptime_of(const struct diag_node *n)
 }
 
 /* Two nodes have run different versions for at least the shorter of their uptimes. */
-static void of_versions(struct judge *j)
+static void of_versions(struct checker *j)
 {
     const struct diag_node *a = NULL, *b = NULL, *any = NULL;
     struct health_list old = {0};
@@ -122,7 +122,7 @@ static void of_versions(struct judge *j)
     }
 }
 
-static void of_level(struct judge *j)
+static void of_level(struct checker *j)
 {
     uint64_t most = UINT64_MAX, ms = UINT64_MAX;
 
@@ -147,15 +147,15 @@ static void of_level(struct judge *j)
 /* ---- placement ---- */
 
 /* Compares each node's leaderships with the rounded-up mean over all voting nodes. */
-static void of_balance(struct judge *j)
+static void of_balance(struct checker *j)
 {
     uint32_t voters = 0, mean;
-    bool is_wished = false;
+    bool has_preferred = false;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
 
-        is_wished |=
+        has_preferred |=
             n->diag.wants_to_lead && !n->is_reader && n->diag.replicas_count > 0;
         voters += n->answer != DIAG_NONE && !n->is_reader &&
                   (n->answer == DIAG_NO_MORE || n->diag.replicas_count > 0);
@@ -189,19 +189,19 @@ static void of_balance(struct judge *j)
         }
     }
     health_ok(j, "leaders-uneven",
-              is_wished ? "leaders follow --lead" : "leaders are spread");
+              has_preferred ? "leaders follow --lead" : "leaders are spread");
 }
 
 static bool share_zone(const struct diag_node *a, const struct diag_node *b)
 {
-    return hint_or_empty(a->zone)[0] != '\0' &&
-           strcmp(a->zone, hint_or_empty(b->zone)) == 0;
+    return text_or_empty(a->zone)[0] != '\0' &&
+           strcmp(a->zone, text_or_empty(b->zone)) == 0;
 }
 
 typedef bool share_fn(const struct diag_node *a, const struct diag_node *b);
 
 /* Returns the groups with several voters that all share a machine or zone. */
-static struct health_list groups_that(const struct judge *j, share_fn *share)
+static struct health_list groups_that(const struct checker *j, share_fn *share)
 {
     struct health_list l = {0};
 
@@ -224,7 +224,7 @@ static struct health_list groups_that(const struct judge *j, share_fn *share)
 }
 
 /* A cluster that is entirely in one place is assumed to be deliberate: only a note. */
-static void of_place(struct judge *j, const char *id, share_fn *share,
+static void of_place(struct checker *j, const char *id, share_fn *share,
                      const char *place)
 {
     struct health_list l = groups_that(j, share);
@@ -245,7 +245,7 @@ static void of_place(struct judge *j, const char *id, share_fn *share,
 }
 
 /* Only a note, because three replicas on five nodes can be a deliberate choice. */
-static void of_replication_factor(struct judge *j)
+static void of_replication_factor(struct checker *j)
 {
     uint32_t nodes = 0, copies = 0;
 
@@ -274,7 +274,7 @@ enum health_severity health_of_ignored(const struct diag_ignored *setting)
     return strcmp(setting->name, "initial-cluster") == 0 ? HEALTH_WARN : HEALTH_NOTE;
 }
 
-static void of_settings(struct judge *j, const struct diag_node *n)
+static void of_settings(struct checker *j, const struct diag_node *n)
 {
     struct health_list foreign = {0};
 
@@ -296,7 +296,7 @@ static void of_settings(struct judge *j, const struct diag_node *n)
     }
 }
 
-void health_of_operations(struct judge *j)
+void health_of_operations(struct checker *j)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         of_settings(j, &j->r->nodes[i]);

@@ -7,24 +7,25 @@
 #include "rpc/unpack.h"
 
 enum {
-    NEWS_ITEMS = 4,
+    STATUS_ITEMS = 4,
     GROUP_ITEMS = 8,
 };
 
-_Static_assert((1 + GROUP_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX + 1 + NEWS_ITEMS <=
+_Static_assert((1 + GROUP_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX + 1 +
+                       STATUS_ITEMS <=
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
-void peer_status_encode(struct buf *b, const struct peer_status *news)
+void peer_status_encode(struct buf *b, const struct peer_status *status)
 {
-    KV_ASSERT(news->groups_count <= KV_GROUPS_MAX);
-    pack_array(b, NEWS_ITEMS);
-    pack_uint(b, news->epoch);
-    pack_uint(b, news->missed);
-    pack_bool(b, news->is_full);
-    pack_array(b, news->groups_count);
-    for (uint32_t i = 0; i < news->groups_count; i++) {
-        const struct peer_status_group *g = &news->groups[i];
+    KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
+    pack_array(b, STATUS_ITEMS);
+    pack_uint(b, status->epoch);
+    pack_uint(b, status->missed);
+    pack_bool(b, status->is_full);
+    pack_array(b, status->groups_count);
+    for (uint32_t i = 0; i < status->groups_count; i++) {
+        const struct peer_status_group *g = &status->groups[i];
 
         pack_array(b, GROUP_ITEMS);
         pack_uint(b, g->group);
@@ -70,12 +71,12 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
                        struct peer_status *out)
 {
     msgpack_object_array list;
-    int rc = peer_unpack_list(d, body, NEWS_ITEMS, &list);
+    int rc = peer_unpack_list(d, body, STATUS_ITEMS, &list);
 
     if (rc != 0) {
         return rc;
     }
-    if (list.size != NEWS_ITEMS ||
+    if (list.size != STATUS_ITEMS ||
         !unpack_uint(&list.ptr[0], UINT64_MAX, &out->epoch) ||
         !unpack_u32(&list.ptr[1], UINT32_MAX, &out->missed) ||
         !unpack_bool(&list.ptr[2], &out->is_full) ||

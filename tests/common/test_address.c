@@ -42,7 +42,7 @@ static void what_is_printed_is_read_back(void **state)
     assert_string_equal(address_print("::1", 80, text), "[::1]:80");
 }
 
-static void what_is_wrong_is_named(void **state)
+static void explains_invalid_addresses(void **state)
 {
     static const struct {
         const char *text;
@@ -111,9 +111,8 @@ static void ports_are_from_1_to_65535(void **state)
     }
 }
 
-/* Hosts may contain DNS and IPv6 characters, but no list or URL separators. */
 /* The parser must not read the bytes before the address. */
-static void an_address_of_slashes_ends_at_its_beginning(void **state)
+static void does_not_read_before_an_address_of_slashes(void **state)
 {
     char host[ADDRESS_HOST_BYTES];
     uint16_t port;
@@ -123,7 +122,8 @@ static void an_address_of_slashes_ends_at_its_beginning(void **state)
     assert_non_null(address_parse(kv_bytes("h:80////" + 6, 0), host, &port));
 }
 
-static void names_have_no_marks_of_lists_and_urls(void **state)
+/* Hosts may contain DNS and IPv6 characters, but no list or URL separators. */
+static void rejects_separators_in_host_names(void **state)
 {
     char host[ADDRESS_HOST_BYTES];
     uint16_t port;
@@ -163,7 +163,7 @@ static void a_name_may_be_as_long_as_dns_allows(void **state)
     assert_non_null(address_parse(kv_bytes_str(text), host, &port));
 }
 
-static void a_list_has_any_marks_between_its_addresses(void **state)
+static void splits_a_list_at_any_separator(void **state)
 {
     static const char *const same[] = {"a:1,b:2",        "\"a:1, b:2\",\r\n",
                                        "a:1;b:2;",       "'a:1' 'b:2'",
@@ -185,12 +185,12 @@ static void a_list_has_any_marks_between_its_addresses(void **state)
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(the_same_address_is_read_in_all_its_forms),
     cmocka_unit_test(what_is_printed_is_read_back),
-    cmocka_unit_test(what_is_wrong_is_named),
+    cmocka_unit_test(explains_invalid_addresses),
     cmocka_unit_test(ports_are_from_1_to_65535),
-    cmocka_unit_test(names_have_no_marks_of_lists_and_urls),
-    cmocka_unit_test(an_address_of_slashes_ends_at_its_beginning),
+    cmocka_unit_test(rejects_separators_in_host_names),
+    cmocka_unit_test(does_not_read_before_an_address_of_slashes),
     cmocka_unit_test(a_name_may_be_as_long_as_dns_allows),
-    cmocka_unit_test(a_list_has_any_marks_between_its_addresses),
+    cmocka_unit_test(splits_a_list_at_any_separator),
 };
 
 TEST_MAIN("rpc/address", tests)

@@ -8,7 +8,7 @@
 
 #include "common/tls/base64.h"
 
-static void encodes_and_decodes_within_the_exact_room(void **state)
+static void round_trips_with_exact_capacity(void **state)
 {
     static const char *const rows[][2] = {
         {"", ""},
@@ -62,7 +62,7 @@ static void rejects_bad_padding_and_foreign_characters(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(encodes_and_decodes_within_the_exact_room),
+        cmocka_unit_test(round_trips_with_exact_capacity),
         cmocka_unit_test(rejects_bad_padding_and_foreign_characters),
     };
 

@@ -125,7 +125,7 @@ static void bytes_may_come_one_by_one(void **state)
     assert_memory_equal(got, "hello", 5);
 }
 
-static void a_request_behind_the_handshake_stays_for_open(void **state)
+static void keeps_data_that_follows_the_handshake(void **state)
 {
     static uint8_t big[300000];
     struct buf plain;
@@ -152,7 +152,7 @@ static void a_request_behind_the_handshake_stays_for_open(void **state)
     buf_close(&plain);
 }
 
-static void a_changed_byte_ends_it_for_good(void **state)
+static void a_corrupt_byte_fails_the_channel_permanently(void **state)
 {
     struct buf plain;
 
@@ -187,7 +187,7 @@ static void garbage_and_endless_handshakes_are_refused(void **state)
     says(&client, "localhost does not speak TLS");
 }
 
-static void a_client_demands_authority_host_and_a_nodes_uri(void **state)
+static void a_client_verifies_ca_host_and_node_uri(void **state)
 {
     struct made user =
         made_new(&ca, (struct wish){.names = "URI:kvd://prod/user/a,DNS:localhost"});
@@ -214,7 +214,7 @@ static void a_client_demands_authority_host_and_a_nodes_uri(void **state)
     made_free(user);
 }
 
-static void a_hash_names_the_authority(void **state)
+static void a_client_pins_the_ca_by_hash(void **state)
 {
     struct made forged = made_new(&foreign, (struct wish){.names = NODE_1});
     STACK_OF(X509) *chain = sk_X509_new_null();
@@ -245,7 +245,7 @@ static void a_hash_names_the_authority(void **state)
     assert_false(dial((struct tls_source){.ca_hash = hash}, "localhost"));
 }
 
-static void a_clients_certificate_counts_only_if_all_is_right(void **state)
+static void rejects_invalid_client_certificates(void **state)
 {
     const char *root = "URI:kvd://prod/root";
     const struct {
@@ -280,7 +280,7 @@ static void a_clients_certificate_counts_only_if_all_is_right(void **state)
     assert_string_equal(tls_peer(server.tls)->user, "ann_b");
 }
 
-static void between_nodes_the_uri_counts_and_time_does_not(void **state)
+static void nodes_verify_the_uri_but_not_the_dates(void **state)
 {
     (void)state;
     assert_false(
@@ -298,7 +298,7 @@ static void between_nodes_the_uri_counts_and_time_does_not(void **state)
     says(&client, "ended on");
 }
 
-static void the_public_face_is_for_those_who_do_not_know_the_cluster(void **state)
+static void presents_public_crt_to_clients_without_the_ca(void **state)
 {
     struct made face = made_new(&foreign, (struct wish){.names = "DNS:localhost"});
 
@@ -453,7 +453,7 @@ static int shown_to(struct tls_source source, const char *host)
     return sk_X509_num(SSL_get_peer_cert_chain(client.tls->ssl));
 }
 
-static void the_root_is_shown_only_to_who_lacks_it(void **state)
+static void sends_the_root_only_to_clients_that_lack_it(void **state)
 {
     const uint8_t *hash = tls_context_info(node)->authorities[0].hash;
 
@@ -470,19 +470,19 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(bytes_may_come_one_by_one),
-        T(a_request_behind_the_handshake_stays_for_open),
-        T(a_changed_byte_ends_it_for_good),
+        T(keeps_data_that_follows_the_handshake),
+        T(a_corrupt_byte_fails_the_channel_permanently),
         T(garbage_and_endless_handshakes_are_refused),
-        T(a_client_demands_authority_host_and_a_nodes_uri),
-        T(a_hash_names_the_authority),
+        T(a_client_verifies_ca_host_and_node_uri),
+        T(a_client_pins_the_ca_by_hash),
         T(a_login_expires_with_its_intermediate_ca),
         T(a_ca_file_selects_the_certificate_that_it_can_verify),
         T(uses_the_renewal_of_a_ca_certificate),
         T(refuses_an_expired_ca_certificate_without_a_renewal),
-        T(the_root_is_shown_only_to_who_lacks_it),
-        T(a_clients_certificate_counts_only_if_all_is_right),
-        T(between_nodes_the_uri_counts_and_time_does_not),
-        T(the_public_face_is_for_those_who_do_not_know_the_cluster),
+        T(sends_the_root_only_to_clients_that_lack_it),
+        T(rejects_invalid_client_certificates),
+        T(nodes_verify_the_uri_but_not_the_dates),
+        T(presents_public_crt_to_clients_without_the_ca),
     };
 
     if (argc > 1) {

@@ -66,7 +66,7 @@ static off_t size_of(const char *path)
     return st.st_size;
 }
 
-static void diag_name_the_node_and_who_signs_it(void **state)
+static void info_names_the_node_and_its_ca(void **state)
 {
     struct tls_info diag;
 
@@ -105,7 +105,7 @@ static void a_file_that_is_cut_at_any_byte_is_refused(void **state)
     refused("tls.crt holds no certificate");
 }
 
-static void parts_that_do_not_fit_are_named(void **state)
+static void explains_mismatched_files(void **state)
 {
     (void)state;
     made_write_key("n", "tls.key", foreign);
@@ -129,7 +129,7 @@ static void parts_that_do_not_fit_are_named(void **state)
     refused("no authority's");
 }
 
-static void a_bundle_of_authorities_is_refused(void **state)
+static void rejects_too_many_cas(void **state)
 {
     (void)state;
     for (int i = 0; i < TLS_AUTHORITIES_MAX; i++) {
@@ -141,7 +141,7 @@ static void a_bundle_of_authorities_is_refused(void **state)
     refused("more than 4 authorities");
 }
 
-static void a_node_starts_below_a_company_and_after_its_end(void **state)
+static void loads_intermediate_cas_and_expired_certificates(void **state)
 {
     struct made below =
         made_new(&ca, (struct wish){.is_authority = true, .common_name = "below"});
@@ -352,14 +352,14 @@ static void names_the_format_of_each_file_and_its_conversion(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(diag_name_the_node_and_who_signs_it),
+        T(info_names_the_node_and_its_ca),
         T(a_file_that_is_cut_at_any_byte_is_refused),
-        T(parts_that_do_not_fit_are_named),
-        T(a_bundle_of_authorities_is_refused),
+        T(explains_mismatched_files),
+        T(rejects_too_many_cas),
         T(names_a_missing_intermediate),
         T(expiry_covers_intermediates_and_follows_the_lifetime),
         T(names_the_format_of_each_file_and_its_conversion),
-        T(a_node_starts_below_a_company_and_after_its_end),
+        T(loads_intermediate_cas_and_expired_certificates),
     };
 
     if (argc > 1) {

@@ -72,7 +72,7 @@ static void refused(int rc, const char *part)
     }
 }
 
-static void a_cluster_is_whole_and_not_backdated(void **state)
+static void a_cluster_is_complete_and_not_backdated(void **state)
 {
     struct tls_info node = diag_of("dir/node2", 2), root = diag_of("dir/root", 0);
     struct tls_signers signers;
@@ -91,7 +91,7 @@ static void a_cluster_is_whole_and_not_backdated(void **state)
     assert_int_equal(stat_of("dir/.gitignore").st_size, 2);
 }
 
-static void an_order_is_read_back(void **state)
+static void reads_back_certificate_parameters(void **state)
 {
     struct tls_order o = {.name = {.kind = TLS_ROOT, .user = "ann", .from_ms = now_ms}};
 
@@ -121,7 +121,7 @@ static void a_key_stays_unless_a_new_one_is_wanted(void **state)
     (void)diag_of("dir/node1", 1);
 }
 
-static void a_second_authority_comes_and_the_first_goes(void **state)
+static void adds_a_second_ca_and_removes_the_first(void **state)
 {
     struct tls_signers both, sole;
     struct tls_order o;
@@ -169,10 +169,10 @@ static void wrong_files_and_hosts_are_named(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CASE(a_cluster_is_whole_and_not_backdated),
-        CASE(an_order_is_read_back),
+        CASE(a_cluster_is_complete_and_not_backdated),
+        CASE(reads_back_certificate_parameters),
         CASE(a_key_stays_unless_a_new_one_is_wanted),
-        CASE(a_second_authority_comes_and_the_first_goes),
+        CASE(adds_a_second_ca_and_removes_the_first),
         CASE(wrong_files_and_hosts_are_named),
     };
 

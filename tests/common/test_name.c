@@ -40,7 +40,7 @@ static void each_kind_is_read_and_written_back(void **state)
     }
 }
 
-static void anything_else_is_nobodys(void **state)
+static void rejects_other_uris(void **state)
 {
     static const char *const uris[] = {
         "",
@@ -82,7 +82,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_kind_is_read_and_written_back),
-        cmocka_unit_test(anything_else_is_nobodys),
+        cmocka_unit_test(rejects_other_uris),
     };
 
     if (argc > 1) {

@@ -9,7 +9,7 @@ static void assert_bytes(struct kv_bytes got, const char *want)
     assert_memory_equal(got.data, want, got.len);
 }
 
-static void a_value_is_bare_without_blanks_and_one_pair_of_quotes(void **state)
+static void strips_white_space_and_one_pair_of_quotes(void **state)
 {
     static const char *const same[] = {
         "a b",
@@ -350,7 +350,7 @@ static void a_tilde_is_the_home_dir(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(a_value_is_bare_without_blanks_and_one_pair_of_quotes),
+    cmocka_unit_test(strips_white_space_and_one_pair_of_quotes),
     cmocka_unit_test(a_file_reads_the_same_from_every_editor),
     cmocka_unit_test(utf8_is_what_its_specification_says),
     cmocka_unit_test(utf16_and_utf8_have_the_same_characters),

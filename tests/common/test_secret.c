@@ -8,7 +8,7 @@
 
 #include "common/tls/secret.h"
 
-static void made_secrets_use_all_their_letters(void **state)
+static void generated_secrets_use_the_whole_alphabet(void **state)
 {
     char text[SECRET_TEXT_BYTES];
     bool is_seen[256] = {0};
@@ -48,7 +48,7 @@ static void hashes_are_sha256_and_scrypt(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(made_secrets_use_all_their_letters),
+        cmocka_unit_test(generated_secrets_use_the_whole_alphabet),
         cmocka_unit_test(hashes_are_sha256_and_scrypt),
     };
 

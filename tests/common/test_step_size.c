@@ -25,7 +25,7 @@ static void no_step_takes_more_than_it_may(void **state)
 }
 
 /* Re-executes this program, because KV_PORTION is read at startup. */
-static void the_environment_says_it_for_a_whole_run(void **state)
+static void the_environment_sets_the_cap(void **state)
 {
     static const char *const values[] = {"0", "3", "300"};
     static const int want[] = {100, 3, 100};
@@ -51,7 +51,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_step_takes_more_than_it_may),
-        cmocka_unit_test(the_environment_says_it_for_a_whole_run),
+        cmocka_unit_test(the_environment_sets_the_cap),
     };
 
     if (argc > 1 && strcmp(argv[1], "--print") == 0) {

@@ -13,7 +13,7 @@ enum {
     FILES = 6, /* The admin chain retains 4. */
     LINES = 5, /* Per file. */
     NODE = 3,
-    FOLDER = 0xf01d,
+    DIRECTORY = 0xf01d,
 };
 
 /* Stands in for SHA-256, which tests/e2e/335_audit.sh computes. */
@@ -46,7 +46,7 @@ static void log_write(struct log *l, uint64_t forged)
 
             if (i == 0) {
                 audit_put_opening(&l->files[f],
-                                  &(struct audit_opening){NODE, FOLDER, head});
+                                  &(struct audit_opening){NODE, DIRECTORY, head});
             }
             audit_put_bool(&l->files[f], "ok", head.n + 1 != forged);
             audit_line_end(&l->files[f], mark, hash, &head);
@@ -97,7 +97,7 @@ static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
 
 static const char *finding(struct log *l)
 {
-    struct audit_check c = {AUDIT_ADMIN, NODE, FOLDER,    buf_bytes(&l->seals),
+    struct audit_check c = {AUDIT_ADMIN, NODE, DIRECTORY, buf_bytes(&l->seals),
                             FILES,       hash, file_read, l};
 
     while (c.newest > 0 && l->is_gone[c.newest]) {
@@ -191,7 +191,7 @@ static void only_its_own_names_are_files_of_a_chain(void **state)
     assert_int_equal(audit_file_number(AUDIT_ADMIN, "admin-17.jsonl"), 17);
 }
 
-static void no_part_of_a_line_is_one(void **state)
+static void rejects_truncated_lines(void **state)
 {
     const struct buf *b = &((struct log *)*state)->files[2];
     size_t len = line_at(b, 2) - 1;
@@ -202,20 +202,20 @@ static void no_part_of_a_line_is_one(void **state)
         assert_false(audit_opening_parse(kv_bytes(b->data + i + 1, len - i - 1), &o));
     }
     assert_true(audit_opening_parse(kv_bytes(b->data, len), &o));
-    assert_true(o.node == NODE && o.directory == FOLDER && o.before.n == LINES);
+    assert_true(o.node == NODE && o.directory == DIRECTORY && o.before.n == LINES);
 }
 
 /* ---- the check ---- */
 
-static void what_was_left_alone_is_right(void **state)
+static void accepts_an_untouched_chain(void **state)
 {
     struct log *l = *state;
 
-    seal(l, 4, FOLDER); /* Its file is gone. */
-    seal(l, 22, FOLDER);
-    seal(l, 22, FOLDER);
+    seal(l, 4, DIRECTORY); /* Its file is gone. */
+    seal(l, 22, DIRECTORY);
+    seal(l, 22, DIRECTORY);
     l->heads[25].hash[0]++;
-    seal(l, 25, FOLDER + 1);
+    seal(l, 25, DIRECTORY + 1);
     buf_append(&l->files[FILES], "{\"n\":3", 6);
 
     assert_string_equal(finding(l), "");
@@ -229,7 +229,7 @@ static void each_changed_byte_is_found_in_its_line(void **state)
 {
     struct log *l = *state;
 
-    seal(l, 30, FOLDER);
+    seal(l, 30, DIRECTORY);
     for (int f = 3; f <= FILES; f++) {
         struct buf *b = &l->files[f];
         int line = 1;
@@ -281,7 +281,7 @@ static void missing_files_are_named(void **state)
         assert_finds(l, "admin-%d.jsonl: is missing", f);
         l->is_gone[f] = false;
     }
-    seal(l, 30, FOLDER);
+    seal(l, 30, DIRECTORY);
     l->is_gone[2] = false;
     l->is_gone[FILES] = true;
     assert_finds(l, "admin-5.jsonl line 6: was removed with all behind it, or "
@@ -294,11 +294,11 @@ static void seals_find_what_the_hashes_cannot(void **state)
 {
     struct log *l = *state;
 
-    seal(l, 9, FOLDER);
+    seal(l, 9, DIRECTORY);
     assert_finds(l, "admin-6.jsonl: no line that was sealed is left");
-    seal(l, 13, FOLDER);
-    seal(l, 22, FOLDER);
-    seal(l, 28, FOLDER);
+    seal(l, 13, DIRECTORY);
+    seal(l, 22, DIRECTORY);
+    seal(l, 28, DIRECTORY);
     log_write(l, 29);
     assert_string_equal(finding(l), "");
     buf_rewind(&l->files[FILES], line_at(&l->files[FILES], 3));
@@ -331,7 +331,7 @@ static void a_line_has_the_form_that_the_header_shows(void **state)
 
     buf_append(b, "x", 1);
     mark = audit_line_begin(b, &head);
-    audit_put_opening(b, &(struct audit_opening){NODE, FOLDER, head});
+    audit_put_opening(b, &(struct audit_opening){NODE, DIRECTORY, head});
     audit_put_bool(b, "yes", true);
     audit_put_bool(b, "no", false);
     audit_put_time(b, "t", 59999);
@@ -348,7 +348,7 @@ static void a_line_has_the_form_that_the_header_shows(void **state)
     assert_memory_equal(head.hash, sum, sizeof head.hash);
 }
 
-static void a_line_without_room_does_not_move_the_head(void **state)
+static void a_line_that_does_not_fit_keeps_the_head(void **state)
 {
     const size_t whole = strlen("{\"n\":42" TAIL "\n");
 
@@ -446,9 +446,9 @@ static void a_young_chain_is_checked_from_its_first_line(void **state)
         assert_int_equal(l->verdict.last_n, newest * LINES);
         assert_false(l->verdict.is_torn);
     }
-    seal(l, 0, FOLDER);
+    seal(l, 0, DIRECTORY);
     assert_string_equal(finding(l), "");
-    seal(l, 1, FOLDER);
+    seal(l, 1, DIRECTORY);
     assert_string_equal(finding(l), "");
     assert_int_equal(l->verdict.sealed_n, 1);
     log_write(l, 1);
@@ -472,7 +472,7 @@ static void a_young_chain_is_checked_from_its_first_line(void **state)
 static void files_of_others_and_torn_files_are_named(void **state)
 {
     struct log *l = *state;
-    struct audit_check c = {AUDIT_ADMIN, NODE + 1, FOLDER,    {0},
+    struct audit_check c = {AUDIT_ADMIN, NODE + 1, DIRECTORY, {0},
                             FILES,       hash,     file_read, l};
     struct buf *b = &l->files[4];
 
@@ -480,11 +480,11 @@ static void files_of_others_and_torn_files_are_named(void **state)
     assert_string_equal(l->verdict.finding,
                         "admin-3.jsonl: is no file of this folder of node 4");
     c.node = NODE;
-    c.directory = FOLDER + 1;
+    c.directory = DIRECTORY + 1;
     audit_check(&c, &l->verdict);
     assert_string_equal(l->verdict.finding,
                         "admin-3.jsonl: is no file of this folder of node 3");
-    seal(l, 10, FOLDER); /* The head before the oldest file. */
+    seal(l, 10, DIRECTORY); /* The head before the oldest file. */
     buf_reset(&l->files[FILES]);
     assert_string_equal(finding(l), "");
     assert_true(l->verdict.sealed_n == 10 && l->verdict.last_n == 25);
@@ -522,14 +522,14 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(any_bytes_become_printable_text_inside_one_string),
         TEST(only_its_own_names_are_files_of_a_chain),
-        TEST(no_part_of_a_line_is_one),
-        TEST(what_was_left_alone_is_right),
+        TEST(rejects_truncated_lines),
+        TEST(accepts_an_untouched_chain),
         TEST(each_changed_byte_is_found_in_its_line),
         TEST(removed_and_added_lines_are_named),
         TEST(missing_files_are_named),
         TEST(seals_find_what_the_hashes_cannot),
         TEST(a_line_has_the_form_that_the_header_shows),
-        TEST(a_line_without_room_does_not_move_the_head),
+        TEST(a_line_that_does_not_fit_keeps_the_head),
         TEST(numbers_are_read_strictly),
         TEST(a_seal_has_the_form_that_the_header_shows),
         TEST(a_young_chain_is_checked_from_its_first_line),

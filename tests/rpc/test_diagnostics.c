@@ -98,18 +98,18 @@ static void lists_come_back(void **state)
 
 static void the_largest_report_fits_into_an_answer(void **state)
 {
-    struct health advice;
+    struct health health;
 
     (void)state;
     world_make_joint(KV_NODES_MAX, KV_GROUPS_MAX, KV_REPLICAS_MAX, KV_REPLICAS_MAX);
     there_and_back();
     print_message("%zu bytes\n", bytes.len);
     assert_true(bytes.len < KV_RESPONSE_BYTES_MAX / 2); /* Ids may be longer. */
-    assert_int_equal(health_check(&got, &arena, &advice), 0);
-    assert_int_equal(advice.spare.nodes, 3);
+    assert_int_equal(health_check(&got, &arena, &health), 0);
+    assert_int_equal(health.spare.nodes, 3);
 }
 
-static void passes_over_later_names_and_misses_none(void **state)
+static void skips_unknown_fields_and_tolerates_missing_ones(void **state)
 {
     (void)state;
     assert_int_equal(
@@ -150,10 +150,10 @@ static void refuses_what_is_no_report(void **state)
     }
 }
 
-static void what_is_decoded_can_be_judged(void **state)
+static void a_decoded_report_can_be_checked(void **state)
 {
     uint32_t judged = 0;
-    struct health advice;
+    struct health health;
     struct prng p;
 
     (void)state;
@@ -167,8 +167,8 @@ static void what_is_decoded_can_be_judged(void **state)
         arena_reset(&arena);
         bytes.data[at] = (uint8_t)(prng_next(&p) >> (56 + prng_below(&p, 8)));
         if (diag_decode(buf_bytes(&bytes), &arena, &got) == 0) {
-            assert_int_equal(health_check(&got, &arena, &advice), 0);
-            assert_int_equal(health_without(&got, 2, &arena, &advice), 0);
+            assert_int_equal(health_check(&got, &arena, &health), 0);
+            assert_int_equal(health_without(&got, 2, &arena, &health), 0);
             judged++;
         } else {
             bytes.data[at] = was;
@@ -180,9 +180,9 @@ static void what_is_decoded_can_be_judged(void **state)
     assert_true(judged > 1000);
 }
 
-static void says_when_memory_is_missing(void **state)
+static void reports_allocation_failures(void **state)
 {
-    struct health advice;
+    struct health health;
     int rc = KV_ENOMEM;
 
     (void)state;
@@ -193,9 +193,9 @@ static void says_when_memory_is_missing(void **state)
 
         arena_init(&small, 64, most);
         rc = diag_decode(buf_bytes(&bytes), &small, &got);
-        rc = rc != 0 ? rc : health_check(&got, &small, &advice);
+        rc = rc != 0 ? rc : health_check(&got, &small, &health);
         if (rc == 0) {
-            assert_string_equal(advice.verdict, "This cluster can lose 1 more node.");
+            assert_string_equal(health.verdict, "This cluster can lose 1 more node.");
         }
         arena_close(&small);
     }
@@ -515,10 +515,10 @@ static const struct CMUnitTest tests[] = {
     CASE(no_field_of_a_node_is_lost),
     CASE(lists_come_back),
     CASE(the_largest_report_fits_into_an_answer),
-    CASE(passes_over_later_names_and_misses_none),
+    CASE(skips_unknown_fields_and_tolerates_missing_ones),
     CASE(refuses_what_is_no_report),
-    CASE(what_is_decoded_can_be_judged),
-    CASE(says_when_memory_is_missing),
+    CASE(a_decoded_report_can_be_checked),
+    CASE(reports_allocation_failures),
     CASE(finds_quantiles_of_what_came_since),
     CASE(the_seed_of_the_fuzzer_is_a_report),
     CASE(what_is_empty_is_left_out_of_maps_but_not_of_rows),

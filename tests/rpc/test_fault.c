@@ -27,7 +27,7 @@ static void parts_put(struct buf *b)
 }
 
 /* The error carries the request's msgid, and the next request is decoded normally. */
-static void a_request_without_memory_has_its_number(void **state)
+static void an_allocation_failure_keeps_the_msgid(void **state)
 {
     struct rpc_decoder d;
     struct rpc_request q;
@@ -61,7 +61,7 @@ static void a_request_without_memory_has_its_number(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_request_without_memory_has_its_number),
+        cmocka_unit_test(an_allocation_failure_keeps_the_msgid),
     };
 
     if (argc > 1) {

@@ -11,7 +11,7 @@ static int32_t spare_now(void)
     return s.nodes;
 }
 
-static void a_whole_cluster_can_lose_a_minority_of_each_group(void **state)
+static void a_healthy_cluster_can_lose_a_minority_of_each_group(void **state)
 {
     static const int32_t spare_of[] = {0, 0, 0, 1, 1, 2, 2, 3};
 
@@ -38,7 +38,7 @@ static void names_the_first_group_that_allows_no_more(void **state)
     assert_int_equal(s.nodes_whole, 1);
 }
 
-static void a_replica_that_is_not_well_does_not_count(void **state)
+static void an_unhealthy_replica_does_not_count(void **state)
 {
     static const uint32_t second[] = {2};
 
@@ -73,7 +73,7 @@ static void is_not_known_while_a_voter_is_too_old(void **state)
     assert_false(fault_tolerance_find(&(struct diag_report){0}, 0).is_known);
 }
 
-static void a_group_that_nobody_tells_of_is_lost(void **state)
+static void an_unreported_group_is_unavailable(void **state)
 {
     (void)state;
     world_make(3, 3, 1);
@@ -82,7 +82,7 @@ static void a_group_that_nobody_tells_of_is_lost(void **state)
     assert_int_equal(fault_tolerance_find(&world.r, 0).group, 1);
 }
 
-static void believes_the_replica_that_knows_most(void **state)
+static void uses_the_most_up_to_date_replica(void **state)
 {
     (void)state;
     world_make(3, 1, 3);
@@ -191,7 +191,7 @@ static struct truth truth_draw(struct prng *p)
     return t;
 }
 
-static void says_what_brute_force_finds(void **state)
+static void agrees_with_brute_force(void **state)
 {
     uint32_t seen[5] = {0};
     struct prng p;
@@ -227,13 +227,13 @@ static void copes_with_the_largest_cluster(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(a_whole_cluster_can_lose_a_minority_of_each_group),
+    cmocka_unit_test(a_healthy_cluster_can_lose_a_minority_of_each_group),
     cmocka_unit_test(names_the_first_group_that_allows_no_more),
-    cmocka_unit_test(a_replica_that_is_not_well_does_not_count),
+    cmocka_unit_test(an_unhealthy_replica_does_not_count),
     cmocka_unit_test(is_not_known_while_a_voter_is_too_old),
-    cmocka_unit_test(a_group_that_nobody_tells_of_is_lost),
-    cmocka_unit_test(believes_the_replica_that_knows_most),
-    cmocka_unit_test(says_what_brute_force_finds),
+    cmocka_unit_test(an_unreported_group_is_unavailable),
+    cmocka_unit_test(uses_the_most_up_to_date_replica),
+    cmocka_unit_test(agrees_with_brute_force),
     cmocka_unit_test(copes_with_the_largest_cluster),
 };
 

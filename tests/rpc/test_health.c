@@ -5,7 +5,7 @@
 #include "rpc/map.h"
 
 static struct arena arena;
-static struct health advice;
+static struct health health;
 
 static int set_up(void **state)
 {
@@ -29,35 +29,35 @@ static const char *listed(void)
     size_t len = 0;
 
     text[0] = '\0';
-    for (uint32_t i = 0; i < advice.count; i++) {
-        const struct health_finding *f = &advice.findings[i];
+    for (uint32_t i = 0; i < health.count; i++) {
+        const struct health_finding *f = &health.findings[i];
 
         if (f->severity != HEALTH_OK) {
-            assert_true(f->severity <= advice.worst);
+            assert_true(f->severity <= health.worst);
             len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s",
                                     len > 0 ? ", " : "",
                                     health_severity_word(f->severity), f->id);
             assert_true(len < sizeof text);
         }
     }
-    assert_true((len == 0) == (advice.worst == HEALTH_OK));
+    assert_true((len == 0) == (health.worst == HEALTH_OK));
     return text;
 }
 
 static const char *found(void)
 {
-    assert_int_equal(health_check(&world.r, &arena, &advice), 0);
+    assert_int_equal(health_check(&world.r, &arena, &health), 0);
     return listed();
 }
 
 static const char *found_without(uint32_t node)
 {
-    assert_int_equal(health_without(&world.r, node, &arena, &advice), 0);
+    assert_int_equal(health_without(&world.r, node, &arena, &health), 0);
     return listed();
 }
 
 #define FINDS(want) assert_string_equal(found(), want)
-#define SAYS(want)  assert_string_equal(advice.findings[0].what, want)
+#define SAYS(want)  assert_string_equal(health.findings[0].what, want)
 
 static void ignored_settings_and_other_clusters_are_found(void **state)
 {
@@ -78,15 +78,15 @@ static void ignored_settings_and_other_clusters_are_found(void **state)
     SAYS("node 1 refuses connections from nodes 4 5 of another cluster");
 }
 
-static void a_healthy_cluster_has_only_things_in_order(void **state)
+static void a_healthy_cluster_passes_all_checks(void **state)
 {
     (void)state;
     FINDS("");
-    assert_true(advice.count >= 16);
-    assert_string_equal(advice.verdict, "This cluster can lose 1 more node.");
+    assert_true(health.count >= 16);
+    assert_string_equal(health.verdict, "This cluster can lose 1 more node.");
     world_make(5, 9, 5);
     FINDS("");
-    assert_string_equal(advice.verdict, "This cluster can lose 2 more nodes.");
+    assert_string_equal(health.verdict, "This cluster can lose 2 more nodes.");
 }
 
 static void a_trial_on_one_machine_has_only_notes(void **state)
@@ -105,10 +105,10 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
         f->disk_free_bytes = 5 * WORLD_GB;
     }
     (void)found();
-    assert_int_equal(advice.worst, HEALTH_NOTE);
+    assert_int_equal(health.worst, HEALTH_NOTE);
     world_diag(1)->disk_free_bytes = WORLD_GB / 2;
     (void)found();
-    assert_int_equal(advice.worst, HEALTH_WARN);
+    assert_int_equal(health.worst, HEALTH_WARN);
 }
 
 static void a_node_is_down(void **state)
@@ -124,10 +124,10 @@ static void a_node_is_down(void **state)
     world_diag(3)->uptime_ms = world_deafen(3, 2, 2000)->silent_ms;
     FINDS("warn node-down");
     SAYS("node 2 is down for 1 min");
-    assert_int_equal(advice.findings[0].node, 2);
-    assert_int_equal(advice.down, 1);
+    assert_int_equal(health.findings[0].node, 2);
+    assert_int_equal(health.down, 1);
     assert_string_equal(
-        advice.findings[0].command,
+        health.findings[0].command,
         "start kvd on db2.example; if it is lost: kvctl node replace 2");
     world.nodes[1].state = MAP_AWAY;
     FINDS("warn node-down");
@@ -136,7 +136,7 @@ static void a_node_is_down(void **state)
     FINDS("note node-awaited");
 }
 
-static void one_does_not_hear_another(void **state)
+static void a_link_is_down(void **state)
 {
     (void)state;
     (void)world_deafen(3, 1, 4999);
@@ -154,12 +154,12 @@ static void no_other_node_may_fail(void **state)
     (void)state;
     world_kill(3, 100);
     FINDS("warn node-down, warn no-spare");
-    assert_string_equal(advice.findings[1].what,
+    assert_string_equal(health.findings[1].what,
                         "no other node may fail: group meta would stop");
-    assert_string_equal(advice.verdict, "This cluster cannot lose another node.");
+    assert_string_equal(health.verdict, "This cluster cannot lose another node.");
     world_diag(2)->is_stopping = true;
     FINDS("bad no-spare, warn node-down, note stopping");
-    assert_string_equal(advice.verdict, "This cluster has too few healthy nodes.");
+    assert_string_equal(health.verdict, "This cluster has too few healthy nodes.");
     world_make(1, 9, 1);
     FINDS("note no-spare");
 }
@@ -175,7 +175,7 @@ static void groups_have_no_leader(void **state)
     }
     FINDS("bad no-leader");
     SAYS("groups meta 1 2 3 4 5 6 7 and 1 more have no leader, and cannot be written");
-    assert_int_equal(advice.leaderless, 9);
+    assert_int_equal(health.leaderless, 9);
 }
 
 static void a_replica_is_behind(void **state)
@@ -228,7 +228,7 @@ static void versions_differ(void **state)
     SAYS("several versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
     world_mute(2, DIAG_NO_MORE);
     FINDS("warn versions, note says-no-more");
-    assert_string_equal(advice.verdict, "");
+    assert_string_equal(health.verdict, "");
 }
 
 static void a_higher_level_is_possible(void **state)
@@ -273,7 +273,7 @@ static void backup_and_drill_are_old(void **state)
     world.r.wall_at_ms += WORLD_DAY_MS;
     FINDS("warn backup, warn drill");
     SAYS("the last backup is 9 days old");
-    assert_string_equal(advice.findings[0].command, "kvctl backup FILE");
+    assert_string_equal(health.findings[0].command, "kvctl backup FILE");
     world.r.notes_count = 0;
     FINDS("warn backup");
     world.r.created_at_ms = WORLD_NOW_MS;
@@ -347,7 +347,7 @@ static void a_file_system_is_unfit(void **state)
     FINDS("warn file-system");
 }
 
-static void the_system_is_tight(void **state)
+static void system_limits_are_low(void **state)
 {
     struct diag *f = world_diag(3);
 
@@ -368,7 +368,7 @@ static void the_system_is_tight(void **state)
     FINDS("note open-files, note io-uring");
 }
 
-static void a_certificate_ends(void **state)
+static void a_certificate_expires(void **state)
 {
     struct diag *f = world_diag(2);
 
@@ -378,12 +378,12 @@ static void a_certificate_ends(void **state)
     f->cert_until_at_ms--;
     FINDS("warn certificate");
     SAYS("the certificate of node 2 ends in 60 days");
-    assert_string_equal(advice.findings[0].command, "kvctl cert renew prod");
+    assert_string_equal(health.findings[0].command, "kvctl cert renew prod");
     f->authority_until_at_ms = WORLD_NOW_MS;
     f->public_until_at_ms = WORLD_NOW_MS + 1;
     f->tls_cluster = "a; b";
     FINDS("bad certificate, warn certificate, warn certificate");
-    assert_string_equal(advice.findings[0].command, "kvctl cert rotate DIR");
+    assert_string_equal(health.findings[0].command, "kvctl cert rotate DIR");
 }
 
 static void each_certificate_has_its_warning_period(void **state)
@@ -468,21 +468,21 @@ static void many_of_one_kind_are_counted(void **state)
         world_diag(id)->damages = 1;
     }
     (void)found();
-    assert_string_equal(advice.findings[HEALTH_EACH_MAX].what,
+    assert_string_equal(health.findings[HEALTH_EACH_MAX].what,
                         "and 12 more of this kind");
-    assert_int_equal(advice.findings[HEALTH_EACH_MAX + 1].severity, HEALTH_OK);
+    assert_int_equal(health.findings[HEALTH_EACH_MAX + 1].severity, HEALTH_OK);
 }
 
-static void a_node_may_stop_only_in_a_whole_cluster(void **state)
+static void a_node_may_stop_only_in_a_healthy_cluster(void **state)
 {
     (void)state;
     world.r.notes_count = 0; /* Does not block a stop. */
     assert_string_equal(found_without(2), "");
-    assert_string_equal(advice.verdict,
+    assert_string_equal(health.verdict,
                         "The cluster is whole, and goes on without node 2.");
     world_kill(3, 1);
     assert_string_equal(found_without(2), "warn node-down, warn needed");
-    assert_string_equal(advice.verdict, "Do not stop node 2 now.");
+    assert_string_equal(health.verdict, "Do not stop node 2 now.");
     world_make(2, 3, 2);
     assert_string_equal(found_without(2), "warn needed");
     world_make(5, 5, 5); /* All groups would stay available. */
@@ -504,11 +504,11 @@ static void a_node_may_stop_only_in_a_whole_cluster(void **state)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static const struct CMUnitTest tests[] = {
-    CASE(a_healthy_cluster_has_only_things_in_order),
+    CASE(a_healthy_cluster_passes_all_checks),
     CASE(ignored_settings_and_other_clusters_are_found),
     CASE(a_trial_on_one_machine_has_only_notes),
     CASE(a_node_is_down),
-    CASE(one_does_not_hear_another),
+    CASE(a_link_is_down),
     CASE(no_other_node_may_fail),
     CASE(groups_have_no_leader),
     CASE(a_replica_is_behind),
@@ -521,15 +521,15 @@ static const struct CMUnitTest tests[] = {
     CASE(a_disk_fills_up),
     CASE(a_disk_is_slow),
     CASE(a_file_system_is_unfit),
-    CASE(the_system_is_tight),
-    CASE(a_certificate_ends),
+    CASE(system_limits_are_low),
+    CASE(a_certificate_expires),
     CASE(each_certificate_has_its_warning_period),
     CASE(auth_is_off_somewhere),
     CASE(data_are_damaged),
     CASE(the_scrubber_does_not_finish),
     CASE(work_is_in_flight),
     CASE(many_of_one_kind_are_counted),
-    CASE(a_node_may_stop_only_in_a_whole_cluster),
+    CASE(a_node_may_stop_only_in_a_healthy_cluster),
 };
 
 TEST_MAIN("rpc/advice", tests)

@@ -6,7 +6,7 @@
 #include "rpc/map.h"
 
 static struct arena arena;
-static struct health advice;
+static struct health health;
 static char text[8192];
 
 /* The findings with this id (NULL: all), a line each: "warn 2 what -> command". */
@@ -15,8 +15,8 @@ static const char *listed(const char *id)
     size_t len = 0;
 
     text[0] = '\0';
-    for (uint32_t i = 0; i < advice.count; i++) {
-        const struct health_finding *f = &advice.findings[i];
+    for (uint32_t i = 0; i < health.count; i++) {
+        const struct health_finding *f = &health.findings[i];
 
         if (id == NULL || strcmp(f->id, id) == 0) {
             len += (size_t)snprintf(text + len, sizeof text - len, "%s%s%s %u %s%s%s\n",
@@ -32,14 +32,14 @@ static const char *listed(const char *id)
 static const char *found(const char *id)
 {
     arena_reset(&arena);
-    assert_int_equal(health_check(&world.r, &arena, &advice), 0);
+    assert_int_equal(health_check(&world.r, &arena, &health), 0);
     return listed(id);
 }
 
 static const char *found_without(uint32_t node)
 {
     arena_reset(&arena);
-    assert_int_equal(health_without(&world.r, node, &arena, &advice), 0);
+    assert_int_equal(health_without(&world.r, node, &arena, &health), 0);
     return listed(NULL);
 }
 
@@ -67,7 +67,7 @@ static void all_on_loopback(void)
     }
 }
 
-static void all_that_is_in_order_is_named(void **state)
+static void lists_all_passed_checks(void **state)
 {
     (void)state;
     world_diag(2)->disk_free_bytes = 58 * WORLD_GB;
@@ -91,7 +91,7 @@ static void all_that_is_in_order_is_named(void **state)
                 "leaders-uneven: ok 0 leaders are spread\n");
 }
 
-static void what_cannot_be_known_is_not_called_in_order(void **state)
+static void omits_checks_that_lack_data(void **state)
 {
     (void)state;
     world_make(1, 1, 1);
@@ -126,7 +126,7 @@ static void what_cannot_be_known_is_not_called_in_order(void **state)
 #define LOST(verb) \
     " -> start kvd on db2.example; if it is lost: kvctl node " verb " 2\n"
 
-static void a_silent_node_is_told_as_the_others_know_it(void **state)
+static void describes_a_silent_node_from_peer_reports(void **state)
 {
     (void)state;
     world_make(5, 5, 5);
@@ -149,7 +149,7 @@ static void a_silent_node_is_told_as_the_others_know_it(void **state)
     world.nodes[1].state = MAP_JOINING;
     FINDS("node-awaited", "note 2 node 2 was added, and has not come yet -> start it, "
                           "or: kvctl node remove 2\n");
-    assert_int_equal(advice.down, 0);
+    assert_int_equal(health.down, 0);
     world.nodes[1].state = MAP_HERE;
     (void)world_deafen(3, 2, 9000);
     world_diag(3)->uptime_ms = 10000; /* It has never reached node 2. */
@@ -219,7 +219,7 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
 
 #define CATCH_UP " -> kvctl top; if it does not catch up, see its disk and its log\n"
 
-static void replicas_that_are_not_well_are_listed_by_node(void **state)
+static void lists_unhealthy_replicas_by_node(void **state)
 {
     struct diag_replica *x;
 
@@ -267,12 +267,12 @@ static void a_stop_waits_for_each_replica(void **state)
     world_replica(4, 1)->applied -= 2;
     world_replica(4, 1)->age_ms = 5000;
     assert_string_equal(found_without(2), "");
-    assert_int_equal(advice.worst, HEALTH_OK);
+    assert_int_equal(health.worst, HEALTH_OK);
     world_replica(4, 1)->age_ms++;
     assert_string_equal(found_without(2),
                         "behind: warn 4 node 4 is behind in group 1, by up "
                         "to 2 entries" CATCH_UP);
-    assert_int_equal(advice.worst, HEALTH_WARN);
+    assert_int_equal(health.worst, HEALTH_WARN);
     world_make(5, 5, 5);
     world_replica(2, 1)->uncounted = (struct diag_ids){four, 1};
     assert_string_equal(found_without(3),
@@ -296,7 +296,7 @@ static void a_stop_waits_for_each_replica(void **state)
     world_kill(4, 9000);
     world.nodes[3].state = MAP_JOINING; /* A note does not block a stop. */
     assert_string_equal(found_without(3), "");
-    assert_int_equal(advice.worst, HEALTH_OK);
+    assert_int_equal(health.worst, HEALTH_OK);
 }
 
 static void work_in_flight_has_its_commands(void **state)
@@ -394,7 +394,7 @@ static void a_slow_disk_names_the_groups_that_wait(void **state)
                        "to group 1 wait for it" IOSTAT);
 }
 
-static void each_unfit_file_system_has_its_words(void **state)
+static void explains_each_unsuitable_file_system(void **state)
 {
     static const char *const all[] = {"nfs",   "cifs",    "ceph",  "9p", "tmpfs",
                                       "ramfs", "overlay", "btrfs", NULL};
@@ -457,7 +457,7 @@ static void damage_and_the_scrubber(void **state)
 
 #define RAISE " -> raise its limit: LimitNOFILE, or ulimit -n\n"
 
-static void limits_are_told_with_their_numbers(void **state)
+static void reports_limits_with_their_values(void **state)
 {
     struct diag *f = world_diag(3);
 
@@ -483,7 +483,7 @@ static void limits_are_told_with_their_numbers(void **state)
                   "add memory, or forbid it: MemorySwapMax=0\n");
 }
 
-static void clocks_are_compared_without_their_trips(void **state)
+static void clock_skew_excludes_round_trip_time(void **state)
 {
     static const struct {
         int64_t clock_ms[3];
@@ -527,7 +527,7 @@ static void clocks_are_compared_without_their_trips(void **state)
           "note 3 node 3: the clock is not synchronised -> timedatectl set-ntp true\n");
 }
 
-static void the_certificate_that_ends_first_counts(void **state)
+static void reports_the_earliest_certificate_expiry(void **state)
 {
     static const char *const no_words[] = {NULL, "", "-rf", "a b", "a/b"};
 
@@ -740,7 +740,7 @@ static void one_more_than_eight_is_shown_itself(void **state)
                         "note 8 node 8 is stopping\nnote 0 and 2 more of this kind\n");
 }
 
-static void the_worst_counts_when_there_is_no_room_for_it(void **state)
+static void a_dropped_finding_still_sets_the_severity(void **state)
 {
     static struct diag_move moves[HEALTH_FINDINGS_MAX];
 
@@ -752,10 +752,10 @@ static void the_worst_counts_when_there_is_no_room_for_it(void **state)
     world.r.moves_count = HEALTH_FINDINGS_MAX;
     world_diag(1)->differing = 1;
     assert_non_null(strstr(found("move-stuck"), "warn 0 and 372 more of this kind\n"));
-    assert_int_equal(advice.worst, HEALTH_BAD);
+    assert_int_equal(health.worst, HEALTH_BAD);
 }
 
-static void health_is_whole_or_says_that_memory_was_missing(void **state)
+static void succeeds_completely_or_reports_no_memory(void **state)
 {
     static char whole[sizeof text];
 
@@ -771,8 +771,8 @@ static void health_is_whole_or_says_that_memory_was_missing(void **state)
 
             assert_int_equal(rc, KV_ENOMEM);
             arena_init(&small, 64, most);
-            rc = node == 0 ? health_check(&world.r, &small, &advice)
-                           : health_without(&world.r, node, &small, &advice);
+            rc = node == 0 ? health_check(&world.r, &small, &health)
+                           : health_without(&world.r, node, &small, &health);
             if (rc == 0) {
                 assert_string_equal(listed(NULL), whole);
             }
@@ -784,22 +784,22 @@ static void health_is_whole_or_says_that_memory_was_missing(void **state)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static const struct CMUnitTest tests[] = {
-    CASE(all_that_is_in_order_is_named),
-    CASE(what_cannot_be_known_is_not_called_in_order),
-    CASE(a_silent_node_is_told_as_the_others_know_it),
+    CASE(lists_all_passed_checks),
+    CASE(omits_checks_that_lack_data),
+    CASE(describes_a_silent_node_from_peer_reports),
     CASE(each_broken_link_is_named_once),
     CASE(a_group_without_a_leader_may_be_with_an_older_node),
-    CASE(replicas_that_are_not_well_are_listed_by_node),
+    CASE(lists_unhealthy_replicas_by_node),
     CASE(a_stop_waits_for_each_replica),
     CASE(work_in_flight_has_its_commands),
     CASE(what_may_still_fail_is_counted),
     CASE(disk_or_quota_whichever_is_fuller),
     CASE(a_slow_disk_names_the_groups_that_wait),
-    CASE(each_unfit_file_system_has_its_words),
+    CASE(explains_each_unsuitable_file_system),
     CASE(damage_and_the_scrubber),
-    CASE(limits_are_told_with_their_numbers),
-    CASE(clocks_are_compared_without_their_trips),
-    CASE(the_certificate_that_ends_first_counts),
+    CASE(reports_limits_with_their_values),
+    CASE(clock_skew_excludes_round_trip_time),
+    CASE(reports_the_earliest_certificate_expiry),
     CASE(names_nodes_without_auth),
     CASE(loopback_is_an_address_or_localhost),
     CASE(a_backup_is_due_by_the_age_of_the_cluster),
@@ -808,8 +808,8 @@ static const struct CMUnitTest tests[] = {
     CASE(a_low_replication_factor_is_a_note),
     CASE(replicas_in_one_place_are_named_by_group),
     CASE(one_more_than_eight_is_shown_itself),
-    CASE(the_worst_counts_when_there_is_no_room_for_it),
-    CASE(health_is_whole_or_says_that_memory_was_missing),
+    CASE(a_dropped_finding_still_sets_the_severity),
+    CASE(succeeds_completely_or_reports_no_memory),
 };
 
 TEST_MAIN("rpc/advice_words", tests)

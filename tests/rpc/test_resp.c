@@ -94,7 +94,7 @@ static void hostile_lengths_are_refused(void **state)
     }
 }
 
-static void what_is_too_large_is_passed_over_but_no_endless_line(void **state)
+static void skips_oversized_commands_but_rejects_endless_lines(void **state)
 {
     static char filler[KV_VALUE_BYTES_MAX + 1];
     struct resp_scan s = {0};
@@ -287,7 +287,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_command_is_found_wherever_the_stream_is_cut),
         cmocka_unit_test(at_once_is_as_byte_by_byte_whatever_a_byte_is),
         cmocka_unit_test(hostile_lengths_are_refused),
-        cmocka_unit_test(what_is_too_large_is_passed_over_but_no_endless_line),
+        cmocka_unit_test(skips_oversized_commands_but_rejects_endless_lines),
         cmocka_unit_test(lines_are_split_with_their_quotes),
         cmocka_unit_test(lines_of_http_and_proxies_are_foreign),
         cmocka_unit_test(only_whole_commands_are_split),

@@ -47,7 +47,7 @@ static void each_byte_begins_what_it_may(void **state)
     }
 }
 
-static void each_refusal_has_its_words_and_its_place(void **state)
+static void each_error_has_its_text_and_offset(void **state)
 {
     static const char count[] = "invalid multibulk length",
                       bulk[] = "invalid bulk length", end[] = "expected CR LF";
@@ -136,7 +136,7 @@ static void expect_word(struct kv_bytes line, const void *word, size_t len)
     assert_true(kv_bytes_equal(item.text, kv_bytes(word, len)));
 }
 
-static void each_byte_may_stand_behind_a_backslash(void **state)
+static void any_byte_may_follow_a_backslash(void **state)
 {
     (void)state;
     for (int c = 0; c < 256; c++) {
@@ -167,7 +167,7 @@ static void each_byte_may_stand_behind_a_backslash(void **state)
 }
 
 /* The byte after the line would close its quote. */
-static void nothing_behind_a_line_belongs_to_it(void **state)
+static void does_not_read_past_the_line(void **state)
 {
     static const char *const lines[] = {"\"\\x41\"", "\"\\\"\"", "'\\''"};
 
@@ -360,10 +360,10 @@ static void a_head_goes_before_its_own_items(void **state)
 
 static const struct CMUnitTest tests[] = {
     CASE(each_byte_begins_what_it_may),
-    CASE(each_refusal_has_its_words_and_its_place),
+    CASE(each_error_has_its_text_and_offset),
     CASE(a_command_is_too_large_by_one_byte),
-    CASE(each_byte_may_stand_behind_a_backslash),
-    CASE(nothing_behind_a_line_belongs_to_it),
+    CASE(any_byte_may_follow_a_backslash),
+    CASE(does_not_read_past_the_line),
     CASE(only_the_first_word_and_the_last_make_a_line_foreign),
     CASE(a_command_has_bulk_strings_only),
     CASE(numbers_come_back_as_they_were),

@@ -5,7 +5,7 @@
 
 #define PARENT "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01"
 
-static void only_a_whole_traceparent_is_one(void **state)
+static void rejects_malformed_traceparents(void **state)
 {
     static const char *const wrong[] = {
         "",
@@ -121,7 +121,7 @@ static void the_field_is_added_to_the_last_response(void **state)
     rpc_decoder_close(&d);
 }
 
-static void an_error_and_a_result_without_room_stay_as_they_are(void **state)
+static void leaves_errors_and_full_buffers_unchanged(void **state)
 {
     struct rpc_error error;
     struct buf b;
@@ -144,7 +144,7 @@ static void an_error_and_a_result_without_room_stay_as_they_are(void **state)
     buf_close(&b);
 }
 
-static void only_a_small_map_with_room_for_a_key_gets_the_field(void **state)
+static void adds_the_field_only_to_a_fixmap_that_is_not_full(void **state)
 {
     const struct {
         struct kv_bytes response;
@@ -194,12 +194,12 @@ static void one_digit_anywhere_makes_an_id(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(only_a_whole_traceparent_is_one),
+    cmocka_unit_test(rejects_malformed_traceparents),
     cmocka_unit_test(the_option_is_a_bool_or_a_traceparent),
     cmocka_unit_test(the_option_is_taken_out_however_it_was_written),
     cmocka_unit_test(the_field_is_added_to_the_last_response),
-    cmocka_unit_test(an_error_and_a_result_without_room_stay_as_they_are),
-    cmocka_unit_test(only_a_small_map_with_room_for_a_key_gets_the_field),
+    cmocka_unit_test(leaves_errors_and_full_buffers_unchanged),
+    cmocka_unit_test(adds_the_field_only_to_a_fixmap_that_is_not_full),
     cmocka_unit_test(one_digit_anywhere_makes_an_id),
 };
 

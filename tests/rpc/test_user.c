@@ -179,7 +179,7 @@ static void a_row_has_the_form_that_the_header_shows(void **state)
     buf_close(&b);
 }
 
-static void a_row_that_breaks_a_rule_is_none(void **state)
+static void rejects_invalid_rows(void **state)
 {
 #define LIKES "\1a\1a\1a\1a\1a\1a\1a\1a"
     const struct {
@@ -279,7 +279,7 @@ static void option_by_has_a_name_and_then_permissions(void **state)
     assert_string_equal(user_action_word(0), "");
 }
 
-static void each_byte_is_judged_in_names_of_users_and_nodes(void **state)
+static void validates_each_byte_of_user_and_node_names(void **state)
 {
     (void)state;
     for (int c = 0; c < 256; c++) {
@@ -298,7 +298,7 @@ static void each_byte_is_judged_in_names_of_users_and_nodes(void **state)
     assert_true(user_name_is_reserved(kv_bytes("node/123", 6)));
 }
 
-static void a_stretch_ends_behind_its_widest_prefix_or_at_the_next(void **state)
+static void a_span_ends_after_its_widest_prefix_or_at_the_next(void **state)
 {
     static const char *const prefixes[] = {"m", "dd", "d", "g", "x\xff", "\xff"};
     static const struct {
@@ -336,12 +336,12 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_row_comes_back_and_is_read_only_whole),
         cmocka_unit_test(names_are_plain),
         cmocka_unit_test(a_row_has_the_form_that_the_header_shows),
-        cmocka_unit_test(a_row_that_breaks_a_rule_is_none),
+        cmocka_unit_test(rejects_invalid_rows),
         cmocka_unit_test(rows_and_prefixes_have_a_greatest_length),
         cmocka_unit_test(a_table_is_read_item_by_item_and_only_whole),
         cmocka_unit_test(option_by_has_a_name_and_then_permissions),
-        cmocka_unit_test(each_byte_is_judged_in_names_of_users_and_nodes),
-        cmocka_unit_test(a_stretch_ends_behind_its_widest_prefix_or_at_the_next),
+        cmocka_unit_test(validates_each_byte_of_user_and_node_names),
+        cmocka_unit_test(a_span_ends_after_its_widest_prefix_or_at_the_next),
     };
 
     if (argc > 1) {
