@@ -14,15 +14,15 @@
 
 /* X(name, level, description) */
 #define LEVEL_MAP(X)                                                                  \
-    X(LEVEL_FIRST, 1, "all that kvd 0.1.0 reads")                                     \
-    X(LEVEL_MEMBERS, 2, "nodes are replaced: map with \"v\": 2, the frame MAP")       \
-    X(LEVEL_NODES, 3, "nodes come and go: map with \"v\": 3, the frame NEWS")         \
-    X(LEVEL_INITIAL_REV, 4, "groups begin at founding numbers; the entry REFOUND")    \
+    X(LEVEL_FIRST, 1, "everything that kvd 0.1.0 reads")                              \
+    X(LEVEL_MEMBERS, 2, "node replacement: map with \"v\": 2, the frame MAP")         \
+    X(LEVEL_NODES, 3, "adding, removing nodes: map with \"v\": 3, the frame STATUS")  \
+    X(LEVEL_INITIAL_REV, 4, "initial revisions of groups; the rescue entry")          \
     X(LEVEL_REDIS, 5, "Redis clients, filters: the entries RUN, the frame CHANNELS")  \
     X(LEVEL_USERS, 6, "users: entries USER_SET, AUDIT_SEAL; user.fetch; option by")   \
     X(LEVEL_NOTES, 7, "backups: map with \"v\": 4; option restore; bf.dump, bf.load") \
-    X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, waits of locks")      \
-    X(LEVEL_CROSS, 9, "transactions over all keys: the entries TXN_*, methods txn.*") \
+    X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, lock wait lists")     \
+    X(LEVEL_CROSS, 9, "cross-group transactions: the entries TXN_*, methods txn.*")   \
     X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")     \
     X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")
 

@@ -58,7 +58,7 @@ static const char *map_check_nodes(const struct map *m)
             return "a node needs an incarnation, and a replica of meta below next";
         }
         if (n->gone != 0 && (n->gone >= m->next || map_node_of_meta(m, n->gone) != 0)) {
-            return "a number that is gone must be below next, and no node's";
+            return "a lost replica's number must be below next and not in use";
         }
         if (n->state >= MAP_STATES_COUNT) {
             return "a node's state is unknown";
@@ -71,15 +71,15 @@ static const char *map_check_bootstrap_nodes(const struct map *m,
                                              const struct map_group *g)
 {
     if (g->bootstrap_nodes_count < 1 || g->bootstrap_nodes_count > KV_REPLICAS_MAX) {
-        return "a group needs 1 to 7 founders";
+        return "a group needs 1 to 7 bootstrap replicas";
     }
     for (uint32_t i = 0; i < g->bootstrap_nodes_count; i++) {
         if (g->bootstrap_nodes[i] == 0 || g->bootstrap_nodes[i] >= m->next) {
-            return "a founder's number must be >= 1 and below next";
+            return "a bootstrap replica's number must be >= 1 and below next";
         }
         for (uint32_t j = 0; j < i; j++) {
             if (g->bootstrap_nodes[j] == g->bootstrap_nodes[i]) {
-                return "a group names a founder twice";
+                return "a group names a bootstrap replica twice";
             }
         }
     }

@@ -689,7 +689,7 @@ static int decode_error(const msgpack_object *o, struct rpc_reply *out)
 
     if (!unpack_bytes(o, &text)) {
         out->error = KV_EUNKNOWN;
-        out->error_text = kv_bytes_str("the server sent an error that is not a text");
+        out->error_text = kv_bytes_str("the server sent an error that is not a string");
         out->error_detail = out->error_text;
         return 0;
     }

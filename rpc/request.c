@@ -72,7 +72,7 @@ static int option_u64(const struct request_parse *p, uint32_t option,
 {
     if (!unpack_uint(o, UINT64_MAX, out)) {
         return rpc_error_set(p->error, KV_EBADREQUEST,
-                             "%s: option %s must be an int, not negative",
+                             "%s: option %s must be a non-negative int",
                              request_name(p), option_names[option]);
     }
     if (option == RPC_OPT_long_ttl_ms && (*out == 0 || *out > KV_LONG_TTL_MS_MAX)) {
@@ -144,7 +144,8 @@ static int option_fence(const struct request_parse *p, const msgpack_object *o)
          options->fence_oldest == 0 || options->fence_oldest > options->fence_token)) {
         return rpc_error_set(
             p->error, KV_EBADREQUEST,
-            "%s: option fence: the oldest token must be from 1 to the token",
+            "%s: option fence: the oldest token must be between 1 and the fencing "
+            "token",
             request_name(p));
     }
     if (!unpack_bytes(&o->via.array.ptr[0], &options->fence_lock) ||
@@ -183,7 +184,7 @@ static int option_under(const struct request_parse *p, const msgpack_object *o)
     if (!ok) {
         return rpc_error_set(
             p->error, KV_EBADREQUEST,
-            "%s: option under must be up to %d of [lock, token], with a "
+            "%s: option under must be an array of up to %d [lock, token] pairs, with a "
             "lock of 1 to %d bytes and a token of at least 1",
             request_name(p), RPC_UNDER_MAX, KV_LOCK_NAME_BYTES_MAX);
     }
@@ -393,8 +394,8 @@ static int request_option(const struct request_parse *p, const msgpack_object_kv
 
     if (!unpack_bytes(&pair->key, &name)) {
         return rpc_error_set(p->error, KV_EBADREQUEST,
-                             "%s: names of options must be str, got %s",
-                             request_name(p), unpack_type_name(&pair->key));
+                             "%s: option names must be str, got %s", request_name(p),
+                             unpack_type_name(&pair->key));
     }
     if (!option_find(name, &option)) {
         /* hello takes what it does not know: later clients introduce themselves. */
@@ -429,7 +430,7 @@ static int request_once(const struct request_parse *p)
     const char *why = NULL;
 
     if ((o->has & (BIT(session) | BIT(idem))) == (BIT(session) | BIT(idem))) {
-        why = "takes session or idem, not both";
+        why = "options session and idem are mutually exclusive";
     } else if ((o->has & BIT(session)) != 0 && o->session == 0) {
         why = "option session must not be 0";
     } else if ((o->has & BIT(session)) != 0 && (o->has & BIT(seq)) == 0) {
@@ -437,11 +438,11 @@ static int request_once(const struct request_parse *p)
     } else if ((o->has & (BIT(seq) | BIT(ack))) != 0 && (o->has & BIT(session)) == 0) {
         why = "options seq and ack need session";
     } else if ((o->has & BIT(ack)) != 0 && o->ack > o->seq) {
-        why = "option ack must not be above seq";
+        why = "option ack must not exceed seq";
     } else if ((o->has & (BIT(session) | BIT(idem))) != 0 &&
                (o->has & BIT(stamp)) == 0) {
-        why = "options session and idem need stamp: the cluster's time of the first "
-              "sending, in ms";
+        why = "options session and idem need stamp: the cluster time of the first "
+              "attempt, in ms";
     } else if ((o->has & BIT(idem_ttl_ms)) != 0 && (o->has & BIT(idem)) == 0) {
         why = "option idem_ttl_ms needs idem";
     } else if ((o->has & BIT(stamp)) != 0 &&
@@ -485,13 +486,13 @@ int rpc_options_refuse(const struct rpc_options *options, uint32_t levels,
     for (uint32_t i = 0; i < RPC_OPTIONS_COUNT; i++) {
         if ((options->has & RPC_OPTIONS_RESERVED & RPC_OPT_BIT(i)) != 0) {
             return rpc_error_set(out_error, KV_EBADREQUEST,
-                                 "option %s is not served by this version",
+                                 "option %s is not supported by this version",
                                  option_names[i]);
         }
     }
     if ((levels & (1u << options->level)) == 0) {
         return rpc_error_set(out_error, KV_EBADREQUEST,
-                             "level %s is not served by this version",
+                             "consistency level %s is not supported by this version",
                              rpc_level_name(options->level));
     }
     return 0;
@@ -543,7 +544,7 @@ static int request_delta(const struct request_parse *p, const msgpack_object *o)
     if (!unpack_int(o, &p->q->delta)) {
         return rpc_error_set(
             p->error, KV_EBADREQUEST,
-            "%s: parameter 2 (delta) must be an int of 64 bits, got %s",
+            "%s: parameter 2 (delta) must be a signed 64-bit int, got %s",
             request_name(p), unpack_type_name(o));
     }
     return 0;
@@ -563,7 +564,7 @@ static int request_token(const struct request_parse *p, const msgpack_object *o)
 {
     if (!unpack_uint(o, UINT64_MAX, &p->q->token)) {
         return rpc_error_set(p->error, KV_EBADREQUEST,
-                             "%s: parameter 2 (token) must be an int, not negative",
+                             "%s: parameter 2 (token) must be a non-negative int",
                              request_name(p));
     }
     return 0;
@@ -581,10 +582,11 @@ static int request_lock_check(const struct request_parse *p)
                              KV_LOCK_TTL_MS_MIN);
     }
     if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE && o->owner.len == 0) {
-        return rpc_error_set(p->error, KV_EBADREQUEST,
-                             "%s: option owner is needed: a name that no other holder "
-                             "has, the same when asking again",
-                             request_name(p));
+        return rpc_error_set(
+            p->error, KV_EBADREQUEST,
+            "%s: option owner is required: a name that is unique among holders and "
+            "unchanged on retries",
+            request_name(p));
     }
     if (q->method == RPC_LOCK_REVOKE && q->token == 0) {
         return rpc_error_set(p->error, KV_EBADREQUEST,
@@ -598,10 +600,10 @@ static int request_lock_check(const struct request_parse *p)
     }
     if (rpc_method_lock(q->method) == RPC_LOCK_INFO &&
         (o->has & (BIT(wait_ms) | BIT(after))) == BIT(wait_ms)) {
-        return rpc_error_set(p->error, KV_EBADREQUEST,
-                             "%s: option wait_ms needs after: the last_token that is "
-                             "known, or 0",
-                             request_name(p));
+        return rpc_error_set(
+            p->error, KV_EBADREQUEST,
+            "%s: option wait_ms needs option after: the latest known last_token, or 0",
+            request_name(p));
     }
     if ((o->has & BIT(value)) != 0) {
         q->value = o->value;
@@ -614,9 +616,10 @@ static int request_set_w(const struct request_parse *p, const msgpack_object *o,
                          uint32_t most, uint32_t *out)
 {
     if (!unpack_u32(o, most, out)) {
-        return rpc_error_set(p->error, KV_EBADREQUEST,
-                             "%s: parameters must be a group, 0 to %d, and W, 0 to %d",
-                             request_name(p), KV_GROUPS_MAX - 1, KV_QUORUM_MAX);
+        return rpc_error_set(
+            p->error, KV_EBADREQUEST,
+            "%s: the parameters must be a group (0 to %d) and W (0 to %d)",
+            request_name(p), KV_GROUPS_MAX - 1, KV_QUORUM_MAX);
     }
     return 0;
 }
@@ -676,7 +679,7 @@ static int request_watch(const struct request_parse *p)
         why = "option prefix needs a key, not [begin, end]";
     } else if (q->is_range && q->end.len > 0 &&
                kv_bytes_compare(q->begin, q->end) >= 0) {
-        why = "no key lies in this range";
+        why = "the range is empty: begin must sort before end";
     } else if (!q->is_range && !q->options.prefix && q->key.len == 0) {
         why = "parameter 1 (key) is empty";
     }
@@ -716,9 +719,10 @@ static int request_items(const struct request_parse *p, const msgpack_object *o,
     int rc = 0;
 
     if (count == 0 || count > KV_BLOOM_ITEMS_MAX) {
-        return rpc_error_set(p->error, count == 0 ? KV_EBADREQUEST : KV_ETOOLARGE,
-                             "%s: parameter 2 (items) must be an array of 1 to %d",
-                             request_name(p), KV_BLOOM_ITEMS_MAX);
+        return rpc_error_set(
+            p->error, count == 0 ? KV_EBADREQUEST : KV_ETOOLARGE,
+            "%s: parameter 2 (items) must be an array of 1 to %d items",
+            request_name(p), KV_BLOOM_ITEMS_MAX);
     }
     items = msgpack_zone_malloc(p->decoder->zone, count * sizeof *items);
     if (items == NULL) {

@@ -158,7 +158,8 @@ static int scan_open(struct scan *s, uint64_t count)
         return scan_refuse(s, KV_ETOOLARGE, "too many items");
     }
     if (count + s->pending + s->seen > s->limits.bytes_max) {
-        return scan_refuse(s, KV_ETOOLARGE, "more items declared than a message holds");
+        return scan_refuse(s, KV_ETOOLARGE,
+                           "more items declared than fit in a message");
     }
     s->left[s->depth++] = (uint32_t)count;
     s->pending += (uint32_t)count;
@@ -172,7 +173,7 @@ static int scan_head(struct scan *s, const uint8_t *head)
     enum scan_class class = scan_parse(head, &count);
 
     if (class == SCAN_EXT) {
-        return scan_refuse(s, KV_EPROTO, "ext types are not used here");
+        return scan_refuse(s, KV_EPROTO, "ext types are not supported");
     }
     if (class == SCAN_NEVER) {
         return scan_refuse(s, KV_EPROTO, "byte c1 is not MessagePack");
@@ -188,7 +189,7 @@ static int scan_head(struct scan *s, const uint8_t *head)
         return scan_open(s, count);
     }
     if (count + s->pending + s->seen > s->limits.bytes_max) {
-        return scan_refuse(s, KV_ETOOLARGE, "longer than a message may be");
+        return scan_refuse(s, KV_ETOOLARGE, "the message exceeds the size limit");
     }
     s->skip = (uint32_t)count;
     return 0;
@@ -265,7 +266,8 @@ int scan_feed(struct scan *s, const uint8_t *data, size_t len, size_t *out_used)
                 return scan_refuse(s, KV_EPROTO, "not a MessagePack-RPC message");
             }
             if (s->seen >= s->limits.bytes_max) {
-                return scan_refuse(s, KV_ETOOLARGE, "longer than a message may be");
+                return scan_refuse(s, KV_ETOOLARGE,
+                                   "the message exceeds the size limit");
             }
             head = scan_gather(s, data, len, &at);
             if (head == NULL) {

@@ -102,25 +102,25 @@ static bool refuse(struct item *it, int code, const char *wrong)
 static bool item_key(struct item *it, uint32_t i, struct kv_bytes *out)
 {
     if (!unpack_bytes(&it->fields[i], out) || out->len < KV_KEY_BYTES_MIN) {
-        return refuse(it, KV_EBADREQUEST, "its key must be bin or str, not empty");
+        return refuse(it, KV_EBADREQUEST, "the key must be a non-empty bin or str");
     }
     return out->len <= KV_KEY_BYTES_MAX ||
-           refuse(it, KV_ETOOLARGE, "its key has more than 480 bytes");
+           refuse(it, KV_ETOOLARGE, "the key has more than 480 bytes");
 }
 
 static bool item_value(struct item *it, uint32_t i, struct kv_bytes *out)
 {
     if (!unpack_bytes(&it->fields[i], out)) {
-        return refuse(it, KV_EBADREQUEST, "its value must be bin or str");
+        return refuse(it, KV_EBADREQUEST, "the value must be bin or str");
     }
     return out->len <= KV_VALUE_BYTES_MAX ||
-           refuse(it, KV_ETOOLARGE, "its value has more than 1048576 bytes");
+           refuse(it, KV_ETOOLARGE, "the value has more than 1048576 bytes");
 }
 
 static bool item_begin(struct item *it, const msgpack_object *o)
 {
     if (o->type != MSGPACK_OBJECT_ARRAY || o->via.array.size == 0) {
-        return refuse(it, KV_EBADREQUEST, "it must be an array");
+        return refuse(it, KV_EBADREQUEST, "the item must be an array");
     }
     it->fields = o->via.array.ptr;
     it->count = o->via.array.size;
@@ -130,13 +130,14 @@ static bool item_begin(struct item *it, const msgpack_object *o)
 static bool compare_lock(struct item *it, struct rpc_txn_compare *out)
 {
     if (out->key.len > KV_LOCK_NAME_BYTES_MAX) {
-        return refuse(it, KV_ETOOLARGE, "its lock has more than 256 bytes");
+        return refuse(it, KV_ETOOLARGE, "the lock name has more than 256 bytes");
     }
     if (out->test != RPC_TXN_EQ && out->test != RPC_TXN_NE) {
-        return refuse(it, KV_EBADREQUEST, "a lock is compared by = and != only");
+        return refuse(it, KV_EBADREQUEST, "lock supports only = and !=");
     }
     return (unpack_uint(&it->fields[3], UINT64_MAX, &out->rev) && out->rev > 0) ||
-           refuse(it, KV_EBADREQUEST, "a lock is compared with a token, at least 1");
+           refuse(it, KV_EBADREQUEST,
+                  "the operand of lock must be a token of at least 1");
 }
 
 static bool compare_number(struct item *it, struct rpc_txn_compare *out)
@@ -144,7 +145,8 @@ static bool compare_number(struct item *it, struct rpc_txn_compare *out)
     int64_t number;
 
     if (!unpack_int(&it->fields[3], &number)) {
-        return refuse(it, KV_EBADREQUEST, "a number must be a signed int of 64 bits");
+        return refuse(it, KV_EBADREQUEST,
+                      "the operand of number must be a signed 64-bit int");
     }
     out->rev = (uint64_t)number;
     return true;
@@ -160,7 +162,7 @@ static bool compare_read(struct item *it, const msgpack_object *o,
         return false;
     }
     if (it->count != 4) {
-        return refuse(it, KV_EBADREQUEST, "it must be [what, key, op, operand]");
+        return refuse(it, KV_EBADREQUEST, "the item must be [what, key, op, operand]");
     }
     if (!unpack_bytes(&it->fields[0], &name) || !rpc_txn_what_find(name, &out->what)) {
         return refuse(it, KV_EBADREQUEST,
@@ -177,10 +179,12 @@ static bool compare_read(struct item *it, const msgpack_object *o,
         return item_value(it, 3, &out->value);
     case RPC_TXN_REV:
         return unpack_uint(&it->fields[3], UINT64_MAX, &out->rev) ||
-               refuse(it, KV_EBADREQUEST, "a rev must be an int, not negative");
+               refuse(it, KV_EBADREQUEST,
+                      "the operand of rev must be a non-negative int");
     case RPC_TXN_LEASE:
         return unpack_uint(&it->fields[3], UINT64_MAX, &out->rev) ||
-               refuse(it, KV_EBADREQUEST, "a lease must be an int of ms, not negative");
+               refuse(it, KV_EBADREQUEST,
+                      "the operand of lease must be a non-negative int, in ms");
     case RPC_TXN_NUMBER:
         return compare_number(it, out);
     case RPC_TXN_LOCK:
@@ -190,22 +194,22 @@ static bool compare_read(struct item *it, const msgpack_object *o,
         break;
     }
     if (out->test != RPC_TXN_EQ && out->test != RPC_TXN_NE) {
-        return refuse(it, KV_EBADREQUEST, "exists is compared by = and != only");
+        return refuse(it, KV_EBADREQUEST, "exists supports only = and !=");
     }
     return unpack_bool(&it->fields[3], &out->exists) ||
-           refuse(it, KV_EBADREQUEST, "exists is compared with true or false");
+           refuse(it, KV_EBADREQUEST, "the operand of exists must be true or false");
 }
 
 static bool range_read(struct item *it, struct rpc_txn_op *out)
 {
     if (!unpack_bytes(&it->fields[2], &out->value) || out->value.len == 0 ||
         out->value.len > KV_KEY_BYTES_MAX) {
-        return refuse(it, KV_EBADREQUEST, "its end must be 1 to 480 bytes");
+        return refuse(it, KV_EBADREQUEST, "the range end must be 1 to 480 bytes");
     }
     return it->count == 3 ||
            (unpack_u32(&it->fields[3], KV_RANGE_ITEMS_MAX, &out->limit) &&
             out->limit > 0) ||
-           refuse(it, KV_EBADREQUEST, "its limit must be an int from 1 to 10000");
+           refuse(it, KV_EBADREQUEST, "the limit must be an int from 1 to 10000");
 }
 
 static bool put_read(struct item *it, struct rpc_txn_op *out)
@@ -214,7 +218,7 @@ static bool put_read(struct item *it, struct rpc_txn_op *out)
            (it->count == 3 ||
             (unpack_u32(&it->fields[3], KV_TTL_MS_MAX, &out->ttl_ms) &&
              out->ttl_ms > 0) ||
-            refuse(it, KV_EBADREQUEST, "its ttl_ms must be an int from 1 to 30 days"));
+            refuse(it, KV_EBADREQUEST, "ttl_ms must be an int from 1 ms to 30 days"));
 }
 
 static bool verb_has_ttl(enum rpc_txn_verb verb)
@@ -236,11 +240,11 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
     }
     if (!unpack_bytes(&it->fields[0], &name) || !rpc_txn_verb_find(name, &out->verb)) {
         return refuse(it, KV_EBADREQUEST,
-                      "it must be get, put, del, incr, range or add");
+                      "the operation must be get, put, del, incr, range or add");
     }
     if (it->count != fields[out->verb] &&
         !((out->verb == RPC_TXN_RANGE || verb_has_ttl(out->verb)) && it->count == 4)) {
-        return refuse(it, KV_EBADREQUEST, "it has a wrong number of arguments");
+        return refuse(it, KV_EBADREQUEST, "wrong number of arguments");
     }
     if (!item_key(it, 1, &out->key)) {
         return false;
@@ -251,7 +255,7 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
         return put_read(it, out);
     case RPC_TXN_INCR:
         return unpack_int(&it->fields[2], &out->delta) ||
-               refuse(it, KV_EBADREQUEST, "its delta must be an int of 64 bits");
+               refuse(it, KV_EBADREQUEST, "the delta must be a signed 64-bit int");
     case RPC_TXN_RANGE:
         return range_read(it, out);
     case RPC_TXN_GET:

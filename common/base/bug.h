@@ -48,12 +48,12 @@
       "hashicorp/raft 441bd09")                                                       \
     X(B23, "half of an even number of voters elects", "hashicorp/raft 163a55f")       \
     X(B24, "learners count in the quorum", "hashicorp/raft#308")                      \
-    X(B25, "who does not vote campaigns", "etcd-io/raft db54973")                     \
-    X(B26, "who was cut off raises the term", "etcd#9241")                            \
+    X(B25, "a non-voter campaigns", "etcd-io/raft db54973")                           \
+    X(B26, "a partitioned node raises the term", "etcd#9241")                         \
     X(B27, "pre-votes of lower terms are not answered", "etcd#8243")                  \
     X(B28, "a leader of an older term is not told", "etcd#8501")                      \
     X(B29, "a leader without its quorum stays", "Cloudflare 2020")                    \
-    X(B31, "who installs a snapshot campaigns", "etcd-io/raft f1f74e0")               \
+    X(B31, "a node campaigns while installing a snapshot", "etcd-io/raft f1f74e0")    \
     X(B32, "a short message truncates the log", "RedisLabs/raft 396f7b7")             \
     X(B33, "an ack names more than was proven", "NuRaft 972f02d")                     \
     X(B34, "a rejection moves the match index", "CCF, NSDI 2025")                     \
@@ -65,7 +65,7 @@
     X(B40, "the commit index at a restart lies before what is applied",               \
       "etcd-io/raft 8ecce32")                                                         \
     X(B41, "rows and applied index in two transactions", "etcd 3.5")                  \
-    X(B42, "term and vote are not synced", "etcd-io/raft 0675f3d")                    \
+    X(B42, "term and vote are not fsynced", "etcd-io/raft 0675f3d")                   \
     X(B43, "an interrupted reset of the log is not finished", "redisraft#43")         \
     X(B44, "a snapshot that comes late is installed", "etcd#18055")                   \
     X(B45, "a new term forgets the snapshot being installed",                         \
@@ -83,27 +83,27 @@
     X(K03, "a leader counts itself before its disk", "diss. 10.2.1")                  \
     X(K04, "replicated time goes back", "")                                           \
     X(K05, "a read is served before its index is applied", "")                        \
-    X(K06, "a read joins a round that is under way", "")                              \
+    X(K06, "a read joins a round that is in flight", "")                              \
     X(K07, "a heartbeat's reply goes to another group", "")                           \
     X(K08, "a lost forward is sent again", "")                                        \
     X(K09, "entries are applied before they are committed", "")                       \
-    X(K10, "a snapshot drops acknowledged entries behind it", "")                     \
+    X(K10, "a snapshot drops acknowledged entries after it", "")                      \
     X(K11, "a checkpoint runs ahead of the durable log", "")                          \
-    X(K12, "a job's end stands for writes queued behind it", "")                      \
+    X(K12, "a job's completion covers writes queued after it", "")                    \
     X(K13, "entries that replace others count as durable", "")                        \
     X(K14, "a vote without comparing logs", "")                                       \
     X(K15, "conflicting entries are kept", "")                                        \
-    X(K16, "the log is committed without a sync", "nats-server#7564")                 \
+    X(K16, "the log is committed without fsync", "nats-server#7564")                  \
     X(K17, "a leader answers reads alone, and stays", "etcd#741")                     \
-    X(K31, "a quorum read does not look at pending entries", "")                      \
+    X(K31, "a quorum read ignores pending entries", "")                               \
     X(K32, "a quorum read believes the highest revision", "")                         \
     X(K33, "answers of an outdated configuration are counted", "")                    \
     X(K34, "a new R is believed before its W is committed", "")                       \
     X(K35, "W is lowered without both quorums", "")                                   \
     X(K36, "a write is acknowledged before w replicas hold it", "")                   \
-    X(K37, "if_rev is not looked at", "")                                             \
-    X(K39, "a key that is overwritten keeps its time to live", "")                    \
-    X(K38, "a pending range delete is not looked at", "")                             \
+    X(K37, "if_rev is ignored", "")                                                   \
+    X(K39, "an overwritten key keeps its TTL", "")                                    \
+    X(K38, "a pending range delete is ignored", "")                                   \
     X(K21, "a session read does not wait for what the token names", "")               \
     X(K22, "the age of a stale read is always 0", "")                                 \
     X(K24, "a write's result is not kept", "")                                        \
@@ -111,9 +111,9 @@
     X(K26, "a request below the floor is applied", "")                                \
     X(K27, "a cas that did not swap is forgotten", "")                                \
     X(K28, "records are forgotten before their time", "")                             \
-    X(K40, "a read's fence is not looked at", "")                                     \
+    X(K40, "a read's fence is ignored", "")                                           \
     X(K41, "a higher token is let in and not noted", "")                              \
-    X(K42, "a keepalive is acknowledged though the end is proposed", "")              \
+    X(K42, "a keepalive is acknowledged after expiry is proposed", "")                \
     X(K43, "a new leader's leases have run out already", "")                          \
     X(K44, "a token is given again after a release", "")                              \
     X(K45, "a token that nobody was given is believed", "")                           \
@@ -126,16 +126,16 @@
     X(K56, "a disk that is an older copy is believed", "")                            \
     X(K57, "an older copy votes before it has caught up", "")                         \
     X(K58, "a group's time follows its leader's wall clock", "")                      \
-    X(K81, "a replica that came later believes to be a founder", "")                  \
+    X(K81, "a replica added later acts as a bootstrap replica", "")                   \
     X(K82, "a replica's number comes twice", "")                                      \
     X(K83, "a replica votes before it has caught up", "")                             \
     X(K84, "an old map undoes a change of members", "")                               \
-    X(K85, "a frame above the cluster's level is sent", "")                           \
+    X(K85, "a frame above the cluster's feature level is sent", "")                   \
     X(K87, "a rescue without a new offset", "")                                       \
     X(K92, "a map alone, however old, makes a node forget a voter", "")               \
-    X(K93, "a blank disk opens its predecessor's replica", "")                        \
-    X(K94, "a blank disk forms a cluster", "")                                        \
-    X(K95, "the level is raised above what a node speaks", "")                        \
+    X(K93, "an empty disk opens its predecessor's replica", "")                       \
+    X(K94, "an empty disk bootstraps a cluster", "")                                  \
+    X(K95, "the feature level is raised above what a node supports", "")              \
     X(K96, "a new disk believes maps from before it was let in", "")                  \
     X(K101, "a vote before its PREPARE is committed", "")                             \
     X(K102, "linearizable reads pass locks", "")                                      \
@@ -144,9 +144,9 @@
     X(K105, "what a part only reads is not locked", "")                               \
     X(K106, "a decision is forgotten before its last END", "")                        \
     X(K107, "DECIDE keeps no receipt", "")                                            \
-    X(K108, "a key that is locked ends by its time", "")                              \
-    X(K109, "END does not look at the revision", "")                                  \
-    X(K110, "a read over groups does not look a second time", "")                     \
+    X(K108, "a locked key expires", "")                                               \
+    X(K109, "END ignores the revision", "")                                           \
+    X(K110, "a cross-group read skips its second pass", "")                           \
     X(K111, "locks are lost with a snapshot or restart", "")                          \
     X(K112, "the younger transaction waits", "")                                      \
     X(K161, "a deposed leader calls a newer try void", "")                            \
@@ -154,49 +154,49 @@
     X(K163, "a try is void while its DECIDE is in the log", "")                       \
     X(K164, "Redis commands pass locks", "")                                          \
     X(K115, "a fill token survives a change of term", "")                             \
-    X(K114, "keepalives share the lane of a flood", "etcd")                           \
+    X(K114, "keepalives share a priority class with a flood", "etcd")                 \
     X(K116, "a replica skips an entry's effect", "etcd 3.5")                          \
     X(K117, "a command overtakes one of its slot", "")                                \
-    X(K118, "INCR takes a key's time away", "")                                       \
-    X(K119, "a run that is sent again is done again", "")                             \
-    X(K120, "a run does not wait for a put of its key", "")                           \
-    X(K121, "EXEC does not look at what is watched", "")                              \
-    X(K122, "a run does not see the run before it", "")                               \
+    X(K118, "INCR clears a key's TTL", "")                                            \
+    X(K119, "a resent command batch is executed again", "")                           \
+    X(K120, "a command batch does not wait for a put of its key", "")                 \
+    X(K121, "EXEC ignores watched keys", "")                                          \
+    X(K122, "a command batch does not see the previous batch", "")                    \
     X(K123, "a new leader evaluates before it has applied", "")                       \
-    X(K124, "a run that may be done is told as not done", "")                         \
+    X(K124, "a batch with unknown outcome is reported as not applied", "")            \
     X(K125, "answers leave as they come, not in order", "")                           \
     X(K113, "a wait counts as soon as one round has it", "")                          \
     X(K156, "a semaphore stands still when one of its holders does", "")              \
-    X(K157, "who only queues behind a deadlock is its victim", "")                    \
-    X(K158, "some groups do not tell meta of their waits", "")                        \
+    X(K157, "a waiter outside a deadlock becomes its victim", "")                     \
+    X(K158, "some groups do not report their waits to meta", "")                      \
     X(K126, "any revision of a lock's group passes for its token", "")                \
     X(K127, "an empty end is an empty range", "")                                     \
     X(K128, "a transaction is not checked inside", "")                                \
-    X(K129, "a fence needs no right", "")                                             \
-    X(K130, "a watch outlives its right", "")                                         \
-    X(K131, "a request without a guest may everything", "")                           \
+    X(K129, "a fence needs no permission", "")                                        \
+    X(K130, "a watch outlives its permission", "")                                    \
+    X(K131, "a request without a principal has all permissions", "")                  \
     X(K132, "a forward is checked at neither node", "")                               \
-    X(K133, "a restarted node judges by its stored users", "")                        \
+    X(K133, "a restarted node authorizes from its stored users", "")                  \
     X(K134, "a password that was seen outlives its row", "")                          \
-    X(K135, "a script has the leader's rights", "")                                   \
-    X(K136, "users are made while the door is open", "")                              \
+    X(K135, "a script has the leader's permissions", "")                              \
+    X(K136, "users are created without authentication", "")                           \
     X(K137, "a node that is cut comes back", "")                                      \
-    X(K138, "who fails to log in may everything", "")                                 \
+    X(K138, "a failed login grants all permissions", "")                              \
     X(K159, "a full queue of writes refuses a release", "")                           \
-    X(K160, "a keepalive finds no room to wait for a leader", "")                     \
-    X(K140, "a backup's pages do not name what the watch has told", "")               \
+    X(K160, "a keepalive has no capacity to wait for a leader", "")                   \
+    X(K140, "a backup's pages do not name what the watch reported", "")               \
     X(K141, "a backup drops changes that come during a page", "")                     \
-    X(K142, "a backup does not wait for the watch to pass its moment", "")            \
-    X(K143, "a backup holds changes from behind its moment", "")                      \
-    X(K144, "a backup's moment is not confirmed", "")                                 \
-    X(K170, "a moment does not wait for decisions to be carried out", "")             \
-    X(K171, "transactions are decided during a moment", "")                           \
-    X(K172, "a moment counts although a hold has ended", "")                          \
-    X(K173, "a group goes on while others are read for a moment", "")                 \
-    X(K174, "a moment does not wait for what is in the log", "")                      \
-    X(K153, "a del ends no fill token", "")                                           \
+    X(K142, "a backup does not wait for the watch to pass its barrier", "")           \
+    X(K143, "a backup holds changes from after its barrier", "")                      \
+    X(K144, "a backup barrier is not confirmed", "")                                  \
+    X(K170, "a backup barrier does not wait for decisions to be applied", "")         \
+    X(K171, "transactions are decided during a backup barrier", "")                   \
+    X(K172, "a backup barrier counts although a hold has expired", "")                \
+    X(K173, "a group resumes while others are read for a barrier", "")                \
+    X(K174, "a backup barrier does not wait for what is in the log", "")              \
+    X(K153, "a del invalidates no fill token", "")                                    \
     X(K154, "a fill token is given before a write is applied", "")                    \
-    X(K155, "a range delete ends no fill token", "")                                  \
+    X(K155, "a range delete invalidates no fill token", "")                           \
     X(K150, "keys are numbered by the clock", "")                                     \
     X(K151, "the adds of one transaction have one number", "")                        \
     X(K152, "a repeated kv.add names another key", "")

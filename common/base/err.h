@@ -26,37 +26,35 @@ enum kv_outcome {
     X(KV_ETOOLARGE, -19998, TOO_LARGE, NOT_DONE,                                      \
       "a key, value or request is too large")                                         \
     X(KV_EBADQUORUM, -19997, BAD_QUORUM, NOT_DONE, "W + R must be greater than N")    \
-    X(KV_ECROSSSLOT, -19996, CROSS_SLOT, NOT_DONE, "the keys lie in different slots") \
-    X(KV_EFENCED, -19995, FENCED, NOT_DONE, "a newer holder of the lock was seen")    \
+    X(KV_ECROSSSLOT, -19996, CROSS_SLOT, NOT_DONE, "the keys are in different slots") \
+    X(KV_EFENCED, -19995, FENCED, NOT_DONE, "the fencing token is stale")             \
     X(KV_ESESSION, -19994, SESSION_EXPIRED, NOT_DONE, "the session has expired")      \
-    X(KV_ENOTLEADER, -19993, NOT_LEADER, NOT_DONE,                                    \
-      "this node does not lead the group")                                            \
+    X(KV_ENOTLEADER, -19993, NOT_LEADER, NOT_DONE, "this node is not the leader")     \
     X(KV_ENOLEADER, -19992, NO_LEADER, NOT_DONE, "the group has no leader")           \
-    X(KV_ETIMEOUT, -19991, TIMEOUT, NOT_DONE,                                         \
-      "deadline passed before anything was done")                                     \
+    X(KV_ETIMEOUT, -19991, TIMEOUT, NOT_DONE, "timed out; nothing was applied")       \
     X(KV_EBUSY, -19990, BUSY, NOT_DONE, "a queue or memory budget is full")           \
     X(KV_ENOSPACE, -19989, NO_SPACE, NOT_DONE, "the disk or the quota is full")       \
     X(KV_EDAMAGED, -19988, DAMAGED, NOT_DONE, "stored data failed its checksum")      \
-    X(KV_ECOMPACTED, -19987, COMPACTED, NOT_DONE, "that position is no longer kept")  \
+    X(KV_ECOMPACTED, -19987, COMPACTED, NOT_DONE, "that position was compacted")      \
     X(KV_EOVERFLOW, -19986, OVERFLOW, NOT_DONE, "the result does not fit")            \
-    X(KV_EDENIED, -19985, DENIED, NOT_DONE, "not allowed")                            \
+    X(KV_EDENIED, -19985, DENIED, NOT_DONE, "access denied")                          \
     X(KV_EUNKNOWN, -19984, UNKNOWN, UNKNOWN, "the outcome of the write is unknown")
 
-/* The same for errors inside the house. They have no word and are never sent: they are
+/* The same for internal errors. They have no word and are never sent: they are
  * translated before they leave a node. */
-#define KV_ERR_HOUSE_MAP(X)                                                           \
-    X(KV_ENOMEM, -19979, , NOT_DONE, "out of memory, or an arena's cap is reached")   \
-    X(KV_EINVAL, -19978, , NOT_DONE, "invalid argument or configuration")             \
-    X(KV_EAGAIN, -19977, , NOT_DONE, "incomplete: more bytes or calls are needed")    \
-    X(KV_EPROTO, -19976, , NOT_DONE, "bytes that break the protocol")                 \
-    X(KV_ENOTFOUND, -19975, , NOT_DONE, "no such object")                             \
-    X(KV_EEXIST, -19974, , NOT_DONE, "the object exists already")                     \
-    X(KV_EIO, -19973, , UNKNOWN, "an operating system call failed on disk or socket") \
-    X(KV_ECORRUPT, -19972, , UNKNOWN, "an invariant of stored data is broken")        \
-    X(KV_ELOST, -19971, , NOT_DONE,                                                   \
-      "the node's identity or data was lost or replaced")                             \
-    X(KV_ECONNECT, -19970, , NOT_DONE, "cannot connect")                              \
-    X(KV_ECLOSED, -19969, , UNKNOWN, "the connection or object was closed")           \
+#define KV_ERR_HOUSE_MAP(X)                                                        \
+    X(KV_ENOMEM, -19979, , NOT_DONE, "out of memory, or at a memory limit")        \
+    X(KV_EINVAL, -19978, , NOT_DONE, "invalid argument or configuration")          \
+    X(KV_EAGAIN, -19977, , NOT_DONE, "incomplete: more bytes or calls are needed") \
+    X(KV_EPROTO, -19976, , NOT_DONE, "protocol violation")                         \
+    X(KV_ENOTFOUND, -19975, , NOT_DONE, "no such object")                          \
+    X(KV_EEXIST, -19974, , NOT_DONE, "the object already exists")                  \
+    X(KV_EIO, -19973, , UNKNOWN, "disk or socket I/O error")                       \
+    X(KV_ECORRUPT, -19972, , UNKNOWN, "stored data is inconsistent")               \
+    X(KV_ELOST, -19971, , NOT_DONE,                                                \
+      "the node's identity or data was lost or replaced")                          \
+    X(KV_ECONNECT, -19970, , NOT_DONE, "cannot connect")                           \
+    X(KV_ECLOSED, -19969, , UNKNOWN, "the connection or object was closed")        \
     X(KV_EFORMAT, -19968, , NOT_DONE, "unknown format version, kind or type")
 
 #define KV_ERR_MAP(X)  \

@@ -165,7 +165,7 @@ const char *cert_name(const X509 *cert, struct tls_name *out)
     name.until_ms = cert_until_ms(cert);
     if (name.kind == TLS_ROOT) {
         if (name.until_ms > name.from_ms + TLS_ROOT_DAYS_MAX * DAY_MS) {
-            return "is root's, and valid for more than 31 days";
+            return "identifies root but is valid for more than 31 days";
         }
         common_name_read(cert, name.user);
     }

@@ -59,10 +59,11 @@ static void on_message(int is_sent, int version, int type, const void *data, siz
         t->credit_bytes -= TLS_KEY_UPDATE_COST_BYTES;
         return;
     }
-    (void)snprintf(t->why, sizeof t->why,
-                   "the other side sent too many TLS key updates; the limit is %d, "
-                   "plus one per %d bytes of traffic",
-                   TLS_KEY_UPDATES_MAX, TLS_KEY_UPDATE_COST_BYTES);
+    (void)snprintf(
+        t->why, sizeof t->why,
+        "the peer sent too many TLS key updates; the limit is %d, plus one per %d "
+        "bytes of traffic",
+        TLS_KEY_UPDATES_MAX, TLS_KEY_UPDATE_COST_BYTES);
     t->error = KV_EDENIED;
 }
 
@@ -372,7 +373,8 @@ int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
         *io_in = kv_bytes(piece.data, io_in->len - (len - piece.len));
     }
     if (rc == KV_EAGAIN && len == capacity) {
-        (void)snprintf(t->why, sizeof t->why, "its handshake is longer than %d bytes",
+        (void)snprintf(t->why, sizeof t->why,
+                       "the peer's handshake is longer than %d bytes",
                        TLS_HANDSHAKE_BYTES_MAX);
         rc = t->error = KV_EDENIED;
     }

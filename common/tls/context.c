@@ -58,10 +58,9 @@ static bool file_exists(const char *dir, const char *name)
 static int read_result(struct load *l, const char *name, int rc)
 {
     if (rc == KV_EIO && l->source->node != 0 && !file_exists(l->source->dir, name)) {
-        return wrong(l,
-                     "%s is missing; copy the folder node%u that kvctl cert create has "
-                     "made",
-                     name, l->source->node);
+        return wrong(
+            l, "%s is missing; copy the directory node%u created by kvctl cert create",
+            name, l->source->node);
     }
     return rc == KV_EIO ? KV_EINVAL : rc;
 }
@@ -97,10 +96,12 @@ static int keypair_read(struct load *l, const char *cert_file, const char *key_f
         rc = key_read(l, key_file, &keypair->key);
     }
     if (rc == 0 && X509_check_private_key(keypair->cert, keypair->key) != 1) {
-        rc = wrong(l, "%s is not the key of %s; copy both again", key_file, cert_file);
+        rc = wrong(l, "%s does not match %s; copy both files again", key_file,
+                   cert_file);
     }
     if (rc == 0 && EVP_PKEY_get_security_bits(keypair->key) < 112) {
-        rc = wrong(l, "%s is too weak; take P-256, or RSA from 2048 bits on", key_file);
+        rc = wrong(l, "%s is too weak; use P-256, or RSA with at least 2048 bits",
+                   key_file);
     }
     return rc;
 }
@@ -164,8 +165,8 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
     struct tls_authority one = {.until_ms = cert_until_ms(cert)};
 
     if (l->source->node != 0 && X509_check_ca(cert) != 1) {
-        return wrong(l, "%s holds a certificate that is no authority's; copy it again",
-                     name);
+        return wrong(
+            l, "%s contains a certificate that is not a CA; copy the file again", name);
     }
     if (!cert_key_hash(cert, one.hash) ||
         X509_STORE_add_cert(SSL_CTX_get_cert_store(l->context->ssl), cert) != 1) {
@@ -181,10 +182,11 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
     if (info->authorities_count < TLS_AUTHORITIES_MAX) {
         info->authorities[info->authorities_count++] = one;
     } else if (l->source->node != 0) {
-        return wrong(l,
-                     "%s holds more than %d authorities, and each could make itself "
-                     "root; keep only this cluster's",
-                     name, TLS_AUTHORITIES_MAX);
+        return wrong(
+            l,
+            "%s contains more than %d CAs, and each could issue a root login; keep "
+            "only this cluster's CA",
+            name, TLS_AUTHORITIES_MAX);
     }
     return 0;
 }
@@ -289,10 +291,11 @@ static int chain_refuse(struct load *l, const X509_STORE_CTX *store)
                      "Otherwise add it to ca.crt",
                      issuer);
     }
-    return wrong(l,
-                 "no authority in ca.crt vouches for tls.crt (%s); copy the whole "
-                 "folder again",
-                 X509_verify_cert_error_string(code));
+    return wrong(
+        l,
+        "tls.crt cannot be verified against ca.crt (%s); copy the whole directory "
+        "again",
+        X509_verify_cert_error_string(code));
 }
 
 /* Verifies tls.crt, preferring issuers that are valid at at_ms. Returns NULL if memory
@@ -379,19 +382,19 @@ static int name_check(struct load *l)
     char uri[TLS_URI_BYTES];
 
     if (what != NULL) {
-        return wrong(l, "tls.crt %s; kvctl cert makes a right one", what);
+        return wrong(l, "tls.crt %s; issue a new one with kvctl cert", what);
     }
     if (node != 0 && own->kind != TLS_NODE) {
         tls_name_print(own, uri);
         return wrong(l,
-                     "tls.crt is that of %s, not a node's; copy the folder of node %u",
+                     "tls.crt identifies %s, not a node; copy the directory of node %u",
                      uri, node);
     }
     if (node != 0 && own->node != node) {
-        return wrong(l,
-                     "tls.crt is that of node %u, and --id says %u; copy the folder of "
-                     "node %u",
-                     own->node, node, node);
+        return wrong(
+            l,
+            "tls.crt identifies node %u, but --id is %u; copy the directory of node %u",
+            own->node, node, node);
     }
     return 0;
 }
@@ -428,8 +431,8 @@ static int own_load(struct load *l)
                                             l->own.chain, 1) != 1) {
         const char *reason = ERR_reason_error_string(ERR_peek_last_error());
 
-        rc = wrong(l, "tls.crt cannot be used (%s); kvctl cert makes a right one",
-                   reason != NULL ? reason : "OpenSSL refuses it");
+        rc = wrong(l, "tls.crt cannot be used (%s); issue a new one with kvctl cert",
+                   reason != NULL ? reason : "rejected by OpenSSL");
     }
     return rc;
 }
@@ -448,8 +451,7 @@ static int keypairs_load(struct load *l)
         return rc;
     }
     if (file_exists(s->dir, "public.crt") != file_exists(s->dir, "public.key")) {
-        return wrong(l,
-                     "there is only one of public.crt and public.key; copy the other");
+        return wrong(l, "only one of public.crt and public.key exists; copy the other");
     }
     if (file_exists(s->dir, "public.crt")) {
         rc = keypair_read(l, "public.crt", "public.key", &c->public_keypair);
@@ -520,8 +522,10 @@ static int load(struct load *l)
     int rc;
 
     if (dir != NULL && (stat(dir, &st) != 0 || !S_ISDIR(st.st_mode))) {
-        return wrong(l, "there is no such folder, or it is closed to this user; kvctl "
-                        "cert create makes one");
+        return wrong(
+            l,
+            "the directory does not exist or is not accessible; create it with: kvctl "
+            "cert create");
     }
     l->context->ssl = SSL_CTX_new(TLS_method());
     if (l->context->ssl == NULL || !settings_make(l->context->ssl)) {
@@ -554,7 +558,7 @@ int tls_context_new(const struct tls_source *source, struct tls_context **out,
     ERR_clear_error();
     if (rc != 0) {
         if (rc == KV_ENOMEM) {
-            (void)wrong(&l, "there is no memory for the certificates");
+            (void)wrong(&l, "out of memory while loading certificates");
         }
         tls_context_free(l.context);
         return rc;

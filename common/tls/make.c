@@ -84,7 +84,8 @@ int tls_make_file(const char *dir, const char *name, struct kv_bytes bytes,
     int fd, rc = 0;
 
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        return fail(why, KV_EIO, "cannot make the folder %s: %s", dir, strerror(errno));
+        return fail(why, KV_EIO, "cannot create the directory %s: %s", dir,
+                    strerror(errno));
     }
     (void)path_of(dir, ".draft-XXXXXX", draft);
     fd = mkostemp(draft, O_CLOEXEC);
@@ -183,8 +184,8 @@ static int bundle_read(const char *dir, const char *name, const char *key_file,
     return out->key == NULL || out->own != NULL
                ? rc
                : fail(why, KV_EINVAL,
-                      "%s/%s is the key of no certificate in %s; are they of two "
-                      "clusters?",
+                      "%s/%s matches no certificate in %s; check that both belong to "
+                      "the same cluster",
                       dir, key_file, name);
 }
 
@@ -239,7 +240,7 @@ int tls_signers_read(const char *dir, const char *key_file, struct tls_signers *
 
         cluster_get(b.all[i], out->cluster);
         if (!key_hash(X509_get0_pubkey(b.all[i]), hash)) {
-            rc = fail(why, KV_EINVAL, "%s/ca.crt has a key of an unknown kind", dir);
+            rc = fail(why, KV_EINVAL, "%s/ca.crt has an unsupported key type", dir);
             break;
         }
         /* A certificate and its renewal count as one CA. */
@@ -308,7 +309,8 @@ int tls_order_read(const char *dir, struct tls_order *out, char why[TLS_WHY_BYTE
         out->name.until_ms = cert_until_ms(b.all[0]);
         (void)key_hash(X509_get0_pubkey(b.all[b.count - 1]), out->signer);
     } else if (rc == 0) {
-        rc = fail(why, KV_EINVAL, "%s/tls.crt names no node or user of kvd", dir);
+        rc = fail(why, KV_EINVAL, "%s/tls.crt does not identify a kvd node or user",
+                  dir);
     }
     if (out->name.kind == TLS_ROOT) {
         subject_get(b.all[0], NID_commonName, out->name.user);
@@ -501,11 +503,11 @@ int tls_make_authority(const char *dir, const char *key_file, const char *cluste
     int rc = exists(dir, "ca.crt") ? bundle_read(dir, "ca.crt", NULL, &b, why) : 0;
 
     if (rc == 0 && exists(dir, key_file)) {
-        rc = fail(why, KV_EINVAL, "%s/%s exists, and no key is written over another",
-                  dir, key_file);
+        rc = fail(why, KV_EINVAL, "%s/%s exists; refusing to overwrite a key", dir,
+                  key_file);
     } else if (rc == 0 && b.count == TLS_AUTHORITIES_MAX) {
-        rc = fail(why, KV_EINVAL, "%s/ca.crt has %d authorities, and no room for more",
-                  dir, TLS_AUTHORITIES_MAX);
+        rc = fail(why, KV_EINVAL, "%s/ca.crt has reached the limit of %d CAs", dir,
+                  TLS_AUTHORITIES_MAX);
     } else if (rc == 0) {
         X509 *x = X509_new();
 
@@ -513,7 +515,7 @@ int tls_make_authority(const char *dir, const char *key_file, const char *cluste
         made.key = EVP_EC_gen("P-256");
         if (x == NULL || made.key == NULL ||
             !authority_fill(x, made.key, cluster, now_ms)) {
-            rc = fail(why, KV_EIO, "cannot make an authority for %s", dir);
+            rc = fail(why, KV_EIO, "cannot create a CA in %s", dir);
         }
     }
     if (rc == 0 && !exists(dir, ".gitignore")) {
@@ -534,7 +536,7 @@ static int hosts_check(const char *hosts, char *why)
 
     while (host_next(&hosts, host)) {
         if (!tls_host_is_valid(host)) {
-            return fail(why, KV_EINVAL, "\"%s\" is no address and no name of a host",
+            return fail(why, KV_EINVAL, "\"%s\" is not a valid IP address or host name",
                         host);
         }
     }
@@ -559,7 +561,7 @@ int tls_make_dir(const char *authority_dir, const struct tls_order *order,
     chain.all[1] = authority.own;
     if (rc == 0 && (chain.all[0] == NULL || made.key == NULL ||
                     !leaf_fill(chain.all[0], made.key, order, &authority))) {
-        rc = fail(why, KV_EINVAL, "cannot make a certificate for %s with %s/ca.key",
+        rc = fail(why, KV_EINVAL, "cannot issue a certificate for %s with %s/ca.key",
                   dir, authority_dir);
     }
     EVP_PKEY_free(authority.key);

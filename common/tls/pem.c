@@ -151,7 +151,7 @@ static int fail_no_cert(const struct file *f)
     if (has_text(f, "PRIVATE KEY-----") || is_der_key(f)) {
         return fail(f, KV_EINVAL, "is a private key; a certificate is required");
     }
-    return fail(f, KV_EINVAL, "holds no certificate in PEM format; copy it again");
+    return fail(f, KV_EINVAL, "contains no certificate in PEM format; copy it again");
 }
 
 static int fail_no_key(const struct file *f)
@@ -170,7 +170,7 @@ static int fail_no_key(const struct file *f)
         (has_text(f, "-----BEGIN CERTIFICATE-----") && !has_text(f, "PRIVATE KEY"))) {
         return fail(f, KV_EINVAL, "is a certificate; a private key is required");
     }
-    return fail(f, KV_EINVAL, "holds no complete key in PEM format; copy it again");
+    return fail(f, KV_EINVAL, "contains no complete key in PEM format; copy it again");
 }
 
 /* ---- PEM ---- */

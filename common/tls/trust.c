@@ -19,7 +19,7 @@ KV_PRINTF(3, 4) static int refuse(struct tls *t, int code, const char *format, .
     int len =
         t->role == TLS_IS_CLIENT
             ? snprintf(t->why, sizeof t->why, "the certificate of %.100s ", t->host)
-            : snprintf(t->why, sizeof t->why, "its certificate ");
+            : snprintf(t->why, sizeof t->why, "the peer's certificate ");
     va_list args;
 
     va_start(args, format);
@@ -40,26 +40,27 @@ static int refuse_chain(struct tls *t, int code)
         break;
     default:
         return refuse(t, code == X509_V_OK ? X509_V_ERR_UNSPECIFIED : code,
-                      "does not count: %s", X509_verify_cert_error_string(code));
+                      "is invalid: %s", X509_verify_cert_error_string(code));
     }
     code = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
     if (t->context->trust == TLS_TRUSTS_SYSTEM) {
         return refuse(
             t, code,
-            "is signed by no authority of this system. Name the cluster's: "
+            "is not signed by a system CA; give the cluster's CA with "
             "kvds://HOST:PORT/?ca=FILE. If an intermediate CA issued it, the node's "
             "file must include that CA's certificate");
     }
     if (t->context->trust == TLS_TRUSTS_HASH) {
-        return refuse(t, code,
-                      "is not signed by the authority that ca= names: another cluster, "
-                      "or it has a new authority. Ask for its present URL");
+        return refuse(
+            t, code,
+            "is not signed by the CA in ca=: this is another cluster, or its CA was "
+            "rotated; get the cluster's current URL");
     }
     return refuse(
         t, code,
-        "is signed by no authority in ca.crt: of another cluster, or one side "
-        "lacks the present ca.crt. If an intermediate CA issued it, its file must "
-        "include that CA's certificate");
+        "is not signed by a CA in ca.crt: it is from another cluster, or one side has "
+        "an old ca.crt. If an intermediate CA issued it, its file must include that "
+        "CA's certificate");
 }
 
 /* Trusts the certificate in the node's chain whose key has the pinned hash. Whatever
@@ -113,20 +114,21 @@ static int verify_dates(struct tls *t, STACK_OF(X509) * chain)
 
     for (int i = 0; i < sk_X509_num(chain); i++) {
         const X509 *cert = sk_X509_value(chain, i);
-        const char *whose = i == 0 ? "" : "has an authority that ";
+        const char *whose = i == 0 ? "" : "is signed by a CA that ";
 
         if (cert_until_ms(cert) < now_ms) {
             cert_day(cert_until_ms(cert), day);
-            return refuse(t, X509_V_ERR_CERT_HAS_EXPIRED,
-                          "%sended on %s. If this clock is right: kvctl cert %s", whose,
-                          day, i == 0 ? "renew" : "rotate");
+            return refuse(
+                t, X509_V_ERR_CERT_HAS_EXPIRED,
+                "%sexpired on %s; if the local clock is correct, run: kvctl cert %s",
+                whose, day, i == 0 ? "renew" : "rotate");
         }
         if (cert_from_ms(cert) > now_ms + TLS_EARLY_MS) {
             cert_day(cert_from_ms(cert), day);
             return refuse(
                 t, X509_V_ERR_CERT_NOT_YET_VALID,
-                "%sbegins only later, on %s: this clock is behind, or that of "
-                "its maker was ahead",
+                "%sis not valid before %s; check the local clock and the issuer's "
+                "clock",
                 whose, day);
         }
     }
@@ -147,16 +149,16 @@ static int verify_identity(struct tls *t, const X509 *cert, struct tls_name *out
         return X509_V_OK;
     }
     if (wrong != NULL) {
-        return refuse(t, X509_V_ERR_CERT_REJECTED, "%s; kvctl cert makes a right one",
-                      wrong);
+        return refuse(t, X509_V_ERR_CERT_REJECTED,
+                      "%s; issue a new one with kvctl cert", wrong);
     }
     if (own->kind != TLS_NOBODY && strcmp(own->cluster, out->cluster) != 0) {
-        return refuse(t, X509_V_ERR_CERT_REJECTED, "is of the cluster %s, ours of %s",
+        return refuse(t, X509_V_ERR_CERT_REJECTED, "belongs to cluster %s, not to %s",
                       out->cluster, own->cluster);
     }
     if (out->kind != TLS_NODE && (is_between_nodes(t) || t->role == TLS_IS_CLIENT)) {
         tls_name_print(out, uri);
-        return refuse(t, X509_V_ERR_CERT_REJECTED, "is that of %s, not a node's", uri);
+        return refuse(t, X509_V_ERR_CERT_REJECTED, "identifies %s, not a node", uri);
     }
     return X509_V_OK;
 }
@@ -170,11 +172,12 @@ static int verify_host(struct tls *t, X509 *cert, const struct tls_name *name)
     }
     cert_hosts(cert, shown, given);
     if (name->kind != TLS_NODE) {
-        return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH, "is for %s. Use such a name",
+        return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH,
+                      "is valid for %s; connect to a host that it names",
                       shown[0] != '\0' ? shown : "no host");
     }
     return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH,
-                  "is for %s. Make one that names it: kvctl cert node %s %u %s%s%s",
+                  "is valid for %s; add this host with: kvctl cert node %s %u %s%s%s",
                   shown[0] != '\0' ? shown : "no host", name->cluster, name->node,
                   given, given[0] != '\0' ? "+" : "", t->host);
 }
@@ -202,7 +205,7 @@ static int verify_peer(struct tls *t, X509_STORE_CTX *store)
     }
     authority = sk_X509_value(chain, sk_X509_num(chain) - 1);
     if (!cert_key_hash(authority, t->authority_hash) || X509_up_ref(authority) != 1) {
-        return refuse(t, X509_V_ERR_OUT_OF_MEM, "cannot be checked: no memory");
+        return refuse(t, X509_V_ERR_OUT_OF_MEM, "cannot be verified: out of memory");
     }
     X509_free(t->authority);
     t->authority = authority;
@@ -231,28 +234,31 @@ static void explain_expired(struct tls *t, const char *who)
 
     cert_day(own->until_ms, day);
     if (own->until_ms > cert_now_ms()) {
-        (void)snprintf(t->why, sizeof t->why,
-                       "%.80s says that our certificate or its CA's has expired, but "
-                       "ours is valid until %s; check ca.crt and the clock there",
-                       who, day);
+        (void)snprintf(
+            t->why, sizeof t->why,
+            "%.80s reports that our certificate or its CA has expired, but ours is "
+            "valid until %s; check ca.crt and the clock there",
+            who, day);
         return;
     }
     if (t->context->info.warnings.is_intermediate_first) {
-        (void)snprintf(t->why, sizeof t->why,
-                       "%.80s refuses our certificate: an intermediate CA in tls.crt "
-                       "expired on %s; replace it with the renewed one",
-                       who, day);
+        (void)snprintf(
+            t->why, sizeof t->why,
+            "%.80s rejected our certificate: an intermediate CA in tls.crt expired on "
+            "%s; replace it with the renewed one",
+            who, day);
         return;
     }
-    (void)snprintf(t->why, sizeof t->why,
-                   "%.80s says that our certificate has ended; it is valid until %s. "
-                   "Make a new one: kvctl cert %s %s%s%s",
-                   who, day,
-                   own->kind == TLS_ROOT   ? "root"
-                   : own->kind == TLS_USER ? "user"
-                                           : "renew",
-                   own->cluster, own->kind == TLS_USER ? " " : "",
-                   own->kind == TLS_USER ? own->user : "");
+    (void)snprintf(
+        t->why, sizeof t->why,
+        "%.80s rejected our certificate, which expired on %s; issue a new one with: "
+        "kvctl cert %s %s%s%s",
+        who, day,
+        own->kind == TLS_ROOT   ? "root"
+        : own->kind == TLS_USER ? "user"
+                                : "renew",
+        own->cluster, own->kind == TLS_USER ? " " : "",
+        own->kind == TLS_USER ? own->user : "");
 }
 
 static const char *reason_text(const struct tls *t, int reason)
@@ -266,32 +272,32 @@ static const char *reason_text(const struct tls *t, int reason)
             return NULL; /* The peer sent a certificate, so it does speak TLS. */
         }
         if (t->role == TLS_IS_CLIENT) {
-            return "does not speak TLS: it runs without --tls. If that is right, write "
-                   "kvd:// for kvds://. If not, compare both sides' openssl.cnf";
+            return "does not speak TLS; if it runs without --tls, use kvd:// instead "
+                   "of kvds://, otherwise compare both sides' openssl.cnf";
         }
         return dials ? "does not speak TLS: it runs without --tls" : NULL;
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-        return "does not know the authority of our certificate: it is of another "
-               "cluster, or one side lacks the present ca.crt. If an intermediate CA "
-               "issued ours, append that CA's certificate to tls.crt";
+        return "does not trust the CA of our certificate: it is in another cluster, or "
+               "one side has an old ca.crt. If an intermediate CA issued ours, append "
+               "that CA's certificate to tls.crt";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
-        return dials
-                   ? "refuses our certificate; its log says why"
-                   : "refuses our certificate, which may lack the name that it dialled";
+        return dials ? "rejected our certificate; see its log for the reason"
+                     : "rejected our certificate, which may lack the host name that it "
+                       "connected to";
     case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
     case SSL_R_TLSV1_ALERT_NO_APPLICATION_PROTOCOL:
-        return "serves something else at this port; compare its ports for clients, "
-               "peers and HTTP";
+        return "serves another protocol on this port; check its client, peer and HTTP "
+               "ports";
     case SSL_R_NO_APPLICATION_PROTOCOL:
-        return "asks for a protocol that this port does not serve (ALPN)";
+        return "requested a protocol that this port does not serve (ALPN)";
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-        return "has no certificate, and this port is for nodes";
+        return "sent no certificate; this port accepts only nodes";
     case SSL_R_UNSUPPORTED_PROTOCOL:
     case SSL_R_VERSION_TOO_LOW:
-        return "speaks a version of TLS that is too old: clients need 1.2, nodes 1.3, "
-               "and openssl.cnf may require more";
+        return "uses a TLS version that is too old: clients need 1.2, nodes 1.3, and "
+               "openssl.cnf may require more";
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
     case SSL_R_NO_SHARED_CIPHER:
     case SSL_R_NO_SHARED_GROUPS:
@@ -308,6 +314,7 @@ void tls_trust_explain(struct tls *t)
     unsigned long error = ERR_peek_last_error();
     int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
     const char *theirs = ERR_reason_error_string(error);
+    /* server/uv/uv_handshake.c matches the prefix "it does not speak TLS". */
     const char *who = t->role == TLS_IS_CLIENT ? t->host : "it";
     const char *words = reason_text(t, reason);
 
@@ -320,6 +327,6 @@ void tls_trust_explain(struct tls *t)
         (void)snprintf(t->why, sizeof t->why, "%.100s %s", who, words);
     } else {
         (void)snprintf(t->why, sizeof t->why, "TLS with %.100s failed: %s", who,
-                       theirs != NULL ? theirs : "bytes that break the protocol");
+                       theirs != NULL ? theirs : "protocol violation");
     }
 }

@@ -24,8 +24,7 @@ static const char *scheme_take(struct kv_bytes *text)
                     strncasecmp((const char *)text->data, plain[i], len) == 0;
     }
     if (!is_plain) {
-        return "asks for a protocol that kvd does not speak (it has no TLS); write "
-               "HOST:PORT";
+        return "has a URL scheme that is not supported here; write HOST:PORT";
     }
     if (mark != NULL) {
         *text = kv_bytes(mark + 3, text->len - len - 3);
@@ -57,7 +56,7 @@ static const char *host_check(struct kv_bytes host, bool is_bracketed)
             return "has more than 63 characters between two dots";
         }
     }
-    return host.len < ADDRESS_HOST_BYTES ? NULL : "has a name that is too long";
+    return host.len < ADDRESS_HOST_BYTES ? NULL : "has a host name that is too long";
 }
 
 static bool port_read(struct kv_bytes text, uint16_t *out)
@@ -105,7 +104,7 @@ const char *address_parse(struct kv_bytes text, char out_host[ADDRESS_HOST_BYTES
         return wrong;
     }
     if (!port_read(kv_bytes(colon + 1, (size_t)(end - colon - 1)), out_port)) {
-        return "has no port from 1 to 65535 behind the colon";
+        return "has no port from 1 to 65535 after the colon";
     }
     memcpy(out_host, host.data, host.len);
     out_host[host.len] = '\0';

@@ -59,12 +59,13 @@ static bool seals_agree(struct walk *w)
         }
     }
     if (differs) {
-        return found(w,
-                     "%s line %llu: does not fit its seal; one of the lines n=%llu to "
-                     "n=%llu was changed, removed or added, and the hashes made anew",
-                     w->name, w->line,
-                     (unsigned long long)KV_MAX(w->v->sealed_n + 1, w->v->first_n),
-                     (unsigned long long)w->head.n);
+        return found(
+            w,
+            "%s line %llu: does not match its seal; one of the lines n=%llu to n=%llu "
+            "was changed, removed or added, and the hashes were recomputed",
+            w->name, w->line,
+            (unsigned long long)KV_MAX(w->v->sealed_n + 1, w->v->first_n),
+            (unsigned long long)w->head.n);
     }
     w->v->sealed_n = is_named ? w->head.n : w->v->sealed_n;
     return true;
@@ -84,15 +85,15 @@ static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes res
         following.n = 0;
     }
     if (is_line && parsed.n + 1 == due && following.n != due + 1) {
-        return found(w,
-                     "%s line %llu: was added, or the one before it: both are n=%llu",
-                     w->name, w->line, due - 1);
+        return found(
+            w, "%s line %llu: was added, or the previous line was: both have n=%llu",
+            w->name, w->line, due - 1);
     }
     if (audit_line_follows(next, &w->head, w->c->sha256)) {
         return found(w, "%s line %llu: was added", w->name, w->line);
     }
     if (is_line && parsed.n > due && following.n != due + 1) {
-        return found(w, "%s line %llu: before it %llu %s removed, from n=%llu on",
+        return found(w, "%s line %llu: %llu %s removed before it, starting at n=%llu",
                      w->name, w->line, parsed.n - due,
                      parsed.n - due == 1 ? "line was" : "lines were", due);
     }
@@ -118,7 +119,8 @@ static bool is_ours(struct walk *w, struct kv_bytes line)
 
     return (audit_opening_parse(line, &o) && o.node == w->c->node &&
             o.directory == w->c->directory) ||
-           found(w, "%s: is no file of this folder of node %u", w->name, w->c->node);
+           found(w, "%s: does not belong to this data directory of node %u", w->name,
+                 w->c->node);
 }
 
 static bool file_check(struct walk *w, uint64_t number)
@@ -144,7 +146,7 @@ static bool file_check(struct walk *w, uint64_t number)
     }
     w->v->is_torn = rest.len > 0;
     if (number < w->c->newest && (rest.len > 0 || w->line == 1)) {
-        return found(w, "%s line %llu: was cut off", w->name, w->line);
+        return found(w, "%s line %llu: was truncated", w->name, w->line);
     }
     return true;
 }
@@ -167,17 +169,19 @@ void audit_check(const struct audit_check *c, struct audit_verdict *out)
     }
     (void)audit_file_name(c->chain, c->newest + 1, next);
     if (w.seal_n != UINT64_MAX && c->newest == 0) {
-        (void)found(&w, "%s: is missing, or a later one: n=%llu is sealed", next,
+        (void)found(&w, "%s: is missing, or a later file is: n=%llu is sealed", next,
                     (unsigned long long)w.seal_n);
     } else if (w.seal_n != UINT64_MAX) {
-        (void)found(&w,
-                    "%s line %llu: was removed with all behind it, or %s is missing: "
-                    "n=%llu is sealed",
-                    w.name, w.line, next, (unsigned long long)w.seal_n);
+        (void)found(
+            &w,
+            "%s line %llu: was removed with all later lines, or %s is missing: n=%llu "
+            "is sealed",
+            w.name, w.line, next, (unsigned long long)w.seal_n);
     } else if (w.has_seal && out->sealed_n == 0) {
-        (void)found(&w,
-                    "%s: no line that was sealed is left; the files were replaced, or "
-                    "all were written while the node could not reach meta",
-                    w.name);
+        (void)found(
+            &w,
+            "%s: no sealed line remains; the files were replaced, or all were written "
+            "while the node could not reach the meta group",
+            w.name);
     }
 }

@@ -243,17 +243,18 @@ int health_without(const struct diag_report *r, uint32_t node, struct arena *are
     health_of_cluster(&j);
     if (!out->spare.is_known) {
         health_add(&j, (struct topic){HEALTH_WARN, "needed", node}, "kvctl status",
-                   "the nodes cannot say whether all groups go on without node %u",
+                   "cannot determine whether all groups stay available without node %u",
                    node);
     } else if (out->spare.nodes < 0) {
         health_add(&j, (struct topic){HEALTH_WARN, "needed", node}, "kvctl status",
-                   "%s would stop without node %u",
+                   "%s would lose quorum without node %u",
                    health_groups(&j, &(struct health_list){{out->spare.group}, 1}),
                    node);
     }
     out->verdict =
         out->worst < HEALTH_WARN
-            ? health_text(&j, "The cluster is whole, and goes on without node %u.",
+            ? health_text(&j,
+                          "The cluster is healthy and stays available without node %u.",
                           node)
             : health_text(&j, "Do not stop node %u now.", node);
     out->worst = out->worst < HEALTH_WARN ? HEALTH_OK : out->worst;

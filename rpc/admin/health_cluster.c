@@ -56,15 +56,16 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
     if (h.is_heard) {
-        health_add(j, (struct topic){transient_severity(j), "no-answer", n->id},
-                   "kvctl check",
-                   "node %" PRIu64 " is heard, but has not answered in time", n->id);
+        health_add(
+            j, (struct topic){transient_severity(j), "no-answer", n->id}, "kvctl check",
+            "node %" PRIu64 " is connected to peers but did not answer in time", n->id);
         return;
     }
     if (n->state == MAP_JOINING) {
-        health_add(j, (struct topic){HEALTH_NOTE, "node-awaited", n->id},
-                   health_text(j, "start it, or: kvctl node remove %" PRIu64, n->id),
-                   "node %" PRIu64 " was added, and has not come yet", n->id);
+        health_add(
+            j, (struct topic){HEALTH_NOTE, "node-awaited", n->id},
+            health_text(j, "start the node, or run: kvctl node remove %" PRIu64, n->id),
+            "node %" PRIu64 " was added but has not joined yet", n->id);
         return;
     }
     j->out->down++;
@@ -78,7 +79,7 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
                "node %" PRIu64 " is down%s%s%s%s%s", n->id,
                h.is_reported ? " for " : "",
                h.is_reported ? health_span(j, h.silent_ms) : "",
-               n->state == MAP_AWAY ? "; others hold its replicas" : "",
+               n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "",
                h.trouble[0] != '\0' ? ": " : "", h.trouble);
 }
 
@@ -143,18 +144,17 @@ static void of_links(struct checker *j)
             }
         }
         if (others.count > 0) {
-            health_add(
-                j, (struct topic){HEALTH_WARN, "link-down", a->id},
-                trouble[0] != '\0'
-                    ? "see the logs of both"
-                    : "look at the network and firewalls between their peer ports",
-                "node %" PRIu64 " does not hear %s, which run%s%s%s", a->id,
-                health_nodes(j, &others), others.count == 1 ? "s" : "",
-                trouble[0] != '\0' ? ": " : "", trouble);
+            health_add(j, (struct topic){HEALTH_WARN, "link-down", a->id},
+                       trouble[0] != '\0'
+                           ? "check the logs of both nodes"
+                           : "check the network and firewalls between their peer ports",
+                       "node %" PRIu64 " cannot reach %s, which %s running%s%s", a->id,
+                       health_nodes(j, &others), others.count == 1 ? "is" : "are",
+                       trouble[0] != '\0' ? ": " : "", trouble);
         }
     }
     if (asked > 1) {
-        health_ok(j, "link-down", "nodes that run hear each other");
+        health_ok(j, "link-down", "all running nodes are connected");
     }
 }
 
@@ -211,12 +211,14 @@ static void of_leaders(struct checker *j)
     }
     j->out->leaderless = without.count;
     if (without.count > 0) {
-        health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
-                   lacks_majority ? "start the nodes that are down; if most are lost "
-                                    "for good: kvctl help rescue"
-                                  : "kvctl status",
-                   "%s %s no leader, and cannot be written", health_groups(j, &without),
-                   without.count == 1 ? "has" : "have");
+        health_add(
+            j, (struct topic){HEALTH_BAD, "no-leader", 0},
+            lacks_majority
+                ? "start the nodes that are down; on permanent quorum loss: kvctl help "
+                  "rescue"
+                : "kvctl status",
+            "%s %s no leader and cannot accept writes", health_groups(j, &without),
+            without.count == 1 ? "has" : "have");
     } else if (led > 0) {
         health_ok(j, "no-leader", "%u groups have a leader", led);
     }
@@ -265,22 +267,23 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
     }
     if (behind.count > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "behind", n->id},
-                   "kvctl top; if it does not catch up, see its disk and its log",
+                   "kvctl top; if the node does not catch up, check its disk and log",
                    "node %" PRIu64 " is behind in %s, by up to %" PRIu64 " entries",
                    n->id, health_groups(j, &behind), most);
     }
     if (damaged.count > 0) {
         health_add(j, (struct topic){HEALTH_BAD, "damaged", n->id},
-                   "others mend it, if they run; see its log, and test its disk",
+                   "running replicas repair it; check the node's log and test its disk",
                    "node %" PRIu64 " has damaged data in %s", n->id,
                    health_groups(j, &damaged));
     }
     if (is_rollback_suspected) {
-        health_add(j, (struct topic){HEALTH_WARN, "doubtful", n->id},
-                   "start all other nodes",
-                   "node %" PRIu64 ": its data folder was copied or put back; it votes "
-                   "again once it has heard all others",
-                   n->id);
+        health_add(
+            j, (struct topic){HEALTH_WARN, "doubtful", n->id}, "start all other nodes",
+            "node %" PRIu64
+            ": suspected rollback of its data directory; it cannot vote until it has "
+            "reached all other nodes",
+            n->id);
     }
 }
 
@@ -307,8 +310,8 @@ static void of_work(struct checker *j)
     }
     if (j->r->is_restoring) {
         health_add(j, (struct topic){HEALTH_WARN, "restoring", 0},
-                   "if none runs, go on with it: kvctl restore FILE",
-                   "the cluster is closed until its restore has ended");
+                   "if no restore is running, resume it: kvctl restore FILE",
+                   "the cluster is closed until its restore completes");
     }
 }
 
@@ -341,24 +344,26 @@ void health_of_fault_tolerance(struct checker *j)
     if (s->nodes < 0) {
         health_add(
             j, (struct topic){HEALTH_BAD, "no-spare", 0}, "kvctl status",
-            "%s has too few healthy voters (down, cut off, behind, damaged or full)",
+            "%s has too few healthy voters (down, unreachable, behind, damaged or "
+            "full)",
             group);
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "no-spare", 0},
-                   "stop no node until the others are back: kvctl status",
-                   "no other node may fail: %s would stop", group);
+                   "do not stop a node until the others recover: kvctl status",
+                   "no fault tolerance left: one more failure can stop %s", group);
     } else if (s->nodes == 0) {
         health_add(
             j, (struct topic){HEALTH_NOTE, "no-spare", 0},
             j->r->nodes_count < 3 ? "kvctl help node" : "kvctl help cluster",
-            "no node may fail: that takes 3 replicas, and a W below their number");
+            "no fault tolerance: it requires at least 3 replicas and W below the "
+            "replica count");
     }
     if (s->has_zones && s->zones == 0 && s->nodes > 0) {
         health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0}, "kvctl ring",
-                   "no zone may fail: %s would stop",
+                   "no zone fault tolerance: one zone failure can stop %s",
                    health_groups(j, &(struct health_list){{s->zones_group}, 1}));
     } else if (s->has_zones && s->zones > 0) {
-        health_ok(j, "no-spare-zone", "%d zone%s may fail", s->zones,
+        health_ok(j, "no-spare-zone", "can lose %d zone%s", s->zones,
                   s->zones == 1 ? "" : "s");
     }
 }

@@ -62,12 +62,12 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
                             percent(f->state_bytes, f->state_quota_bytes));
     const char *help = quota > disk
                            ? "delete keys, or raise --quota-bytes and --map-bytes"
-                           : "free or add space there, or delete keys";
+                           : "free or add disk space, or delete keys";
 
     if (f->is_full || f->is_reserve_gone) {
         health_add(j, (struct topic){HEALTH_BAD, "disk-full", n->id}, help,
                    "node %" PRIu64 " is full%s%s", n->id,
-                   f->is_full ? ", and refuses writes" : "",
+                   f->is_full ? " and rejects writes" : "",
                    f->is_reserve_gone ? "; no reserve is left for deletes" : "");
     } else if (quota > FULL_PERCENT && quota > disk) {
         health_add(j, (struct topic){HEALTH_WARN, "disk-full", n->id}, help,
@@ -78,8 +78,8 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
                                       ? HEALTH_WARN
                                       : unless_trial(j),
                                   "disk-full", n->id},
-                   help, "node %" PRIu64 ": its disk is %u %% full, %s are free", n->id,
-                   disk, health_size(j, f->disk_free_bytes));
+                   help, "node %" PRIu64 ": disk is %u %% full, %s free", n->id, disk,
+                   health_size(j, f->disk_free_bytes));
     }
     return KV_MAX(disk, quota);
 }
@@ -101,11 +101,11 @@ static void of_syncs(struct checker *j, const struct diag_node *n)
         (struct topic){n->diag.sync_slow_ms >= 10 * HEALTH_MINUTE_MS ? HEALTH_WARN
                                                                      : HEALTH_NOTE,
                        "disk-slow", n->id},
-        "iostat -x 1; move it to another disk",
-        "node %" PRIu64 ": a sync of its disk takes %" PRIu64 " ms (p99)%s", n->id,
+        "check iostat -x 1; move the data directory to a faster disk",
+        "node %" PRIu64 ": fsync takes %" PRIu64 " ms (p99)%s", n->id,
         n->diag.sync_p99_us / 1000,
         led.count > 0
-            ? health_text(j, "; writes to %s wait for it", health_groups(j, &led))
+            ? health_text(j, "; this delays writes to %s", health_groups(j, &led))
             : "");
 }
 
@@ -140,19 +140,20 @@ static void of_file_systems(struct checker *j)
 
     add_for_nodes(
         j, t, is_on_network,
-        "the data folder is on a network file system, where a sync may promise "
-        "more than it does",
+        "the data directory is on a network file system, where fsync may not be "
+        "durable",
         "move it to a local disk");
     add_for_nodes(j, t, is_in_memory,
-                  "the data folder is in memory, and ends with the machine",
+                  "the data directory is in memory and will not survive a reboot",
                   "move it to a disk");
     add_for_nodes(j, t, is_on_overlay,
-                  "the data folder is on an overlay, and ends with its container",
+                  "the data directory is on an overlay and is lost with the container",
                   "move it to a volume");
     add_for_nodes(
-        j, t, is_cow, "the data folder is on btrfs without NOCOW, which slows syncs",
-        "stop the node, and copy its files into an empty folder with: chattr +C");
-    health_ok(j, "file-system", "file systems are fit");
+        j, t, is_cow, "the data directory is on btrfs without NOCOW, which slows fsync",
+        "stop the node and copy its files into an empty directory marked with chattr "
+        "+C");
+    health_ok(j, "file-system", "file systems are suitable");
 }
 
 static void of_damage(struct checker *j, const struct diag_node *n)
@@ -163,17 +164,17 @@ static void of_damage(struct checker *j, const struct diag_node *n)
 
     if (f->damages > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "damage-found", n->id},
-                   "see its log, and test its disk and memory",
+                   "check the node's log; test its disk and memory",
                    "node %" PRIu64 " has found %" PRIu64
-                   " damaged record%s since its start",
+                   " damaged record%s since startup",
                    n->id, f->damages, f->damages == 1 ? "" : "s");
     }
     if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 &&
         f->uptime_ms > HEALTH_DAY_MS &&
         (double)f->uptime_ms > (double)SCRUB_TIMES * round_ms) {
         health_add(j, (struct topic){HEALTH_WARN, "scrubber", n->id},
-                   "see its log; raise --scrub-bytes-per-s",
-                   "node %" PRIu64 ": the scrubber has not read everything once in %s",
+                   "check the node's log; raise --scrub-bytes-per-s",
+                   "node %" PRIu64 ": the scrubber has not completed a pass in %s",
                    n->id, health_span(j, f->uptime_ms));
     }
 }
@@ -193,7 +194,7 @@ static bool never_scrubs(const struct diag *f)
 static void of_limits(struct checker *j, const struct diag_node *n)
 {
     const struct diag *f = &n->diag;
-    const char *raise = "raise its limit: LimitNOFILE, or ulimit -n";
+    const char *raise = "raise the limit with LimitNOFILE or ulimit -n";
 
     if (percent(f->files_open, f->files_max) > FULL_PERCENT) {
         health_add(j, (struct topic){HEALTH_WARN, "open-files", n->id}, raise,
@@ -201,7 +202,7 @@ static void of_limits(struct checker *j, const struct diag_node *n)
                    f->files_open, f->files_max);
     } else if (percent(f->connections, f->connections_max) > FULL_PERCENT) {
         health_add(j, (struct topic){HEALTH_WARN, "open-files", n->id},
-                   "raise --max-connections, and its limit of open files",
+                   "raise --max-connections and the open file limit",
                    "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " connections", n->id,
                    f->connections, f->connections_max);
     } else if (f->files_max > 0 && f->files_max < FILES_LEAST) {
@@ -212,9 +213,9 @@ static void of_limits(struct checker *j, const struct diag_node *n)
     /* A few idle pages in swap are harmless. */
     if (f->swap_bytes > SWAP_BYTES && f->swap_bytes > f->memory_bytes / 10) {
         health_add(j, (struct topic){unless_trial(j), "swap", n->id},
-                   "add memory, or forbid it: MemorySwapMax=0",
-                   "node %" PRIu64 " has %s in swap, and stalls when it needs them",
-                   n->id, health_size(j, f->swap_bytes));
+                   "add memory, or disable swap with MemorySwapMax=0",
+                   "node %" PRIu64 " has %s in swap, which causes stalls", n->id,
+                   health_size(j, f->swap_bytes));
     }
 }
 
@@ -259,9 +260,9 @@ static void of_clocks(struct checker *j)
     }
     if (ahead != NULL && late != NULL && ahead_ms - late_ms > (double)CLOCKS_MS) {
         health_add(j, (struct topic){HEALTH_WARN, "clocks", 0},
-                   "timedatectl, on both machines",
-                   "the clock of node %" PRIu64 " is %s ahead of that of node %" PRIu64
-                   ": keys and locks may end early",
+                   "run timedatectl on both machines",
+                   "the clock of node %" PRIu64 " is %s ahead of node %" PRIu64
+                   ": keys and locks may expire early",
                    ahead->id,
                    health_span(j, (uint64_t)KV_MIN(ahead_ms - late_ms, 1e18)),
                    late->id);
@@ -271,7 +272,7 @@ static void of_clocks(struct checker *j)
     add_for_nodes(
         j,
         (struct topic){is_one_machine ? HEALTH_NOTE : HEALTH_WARN, "clock-unsynced", 0},
-        is_unsynced, "the clock is not synchronised", "timedatectl set-ntp true");
+        is_unsynced, "the clock is not synchronized", "timedatectl set-ntp true");
 }
 
 /* ---- certificates and authentication ---- */
@@ -294,13 +295,13 @@ static uint64_t of_certificate(struct checker *j, struct certificate c)
     }
     if (c.until_at_ms <= now_ms) {
         health_add(j, (struct topic){HEALTH_BAD, "certificate", c.node}, c.command,
-                   "%s has ended", c.name);
+                   "%s has expired", c.name);
         return 0;
     }
     if (c.until_at_ms - now_ms <=
         (c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * HEALTH_DAY_MS)) {
         health_add(j, (struct topic){HEALTH_WARN, "certificate", c.node}, c.command,
-                   "%s ends in %s", c.name, health_span(j, c.until_at_ms - now_ms));
+                   "%s expires in %s", c.name, health_span(j, c.until_at_ms - now_ms));
     }
     return c.until_at_ms - now_ms;
 }
@@ -317,7 +318,7 @@ static const char *cert_dir_of(const struct diag *f)
 
 static void of_certificates(struct checker *j)
 {
-    struct certificate authority = {.name = "the authority's certificate"};
+    struct certificate authority = {.name = "the CA certificate"};
     uint64_t least = UINT64_MAX, left;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
@@ -331,7 +332,7 @@ static void of_certificates(struct checker *j)
         if (f->is_intermediate_first) {
             own.name =
                 health_text(j, "an intermediate CA certificate of node %" PRIu64, id);
-            own.command = "put its renewal into tls.crt";
+            own.command = "put the renewed CA certificate into tls.crt";
         }
         left = of_certificate(j, own);
         least = KV_MIN(least, left);
@@ -350,7 +351,7 @@ static void of_certificates(struct checker *j)
     }
     left = of_certificate(j, authority);
     if (KV_MIN(least, left) != UINT64_MAX) {
-        health_ok(j, "certificate", "certificates %s",
+        health_ok(j, "certificate", "certificates valid for %s",
                   health_span(j, KV_MIN(least, left)));
     }
 }
@@ -381,15 +382,18 @@ static void of_auth(struct checker *j)
         is_local = is_local && health_is_local(&j->r->nodes[i]);
     }
     if (nodes_that(j, has_tls).count > 0) {
-        add_for_nodes(j, t, lacks_tls, "the door is open, there is no --tls",
-                      "start it with --tls DIR --insecure");
-        add_for_nodes(j, t, admits_anonymous, "the door is open, there is --insecure",
-                      "once all have --tls and everybody logs in, start it without");
-        health_ok(j, t.id, "doors are locked");
+        add_for_nodes(j, t, lacks_tls, "authentication is off (no --tls)",
+                      "restart with --tls DIR --insecure");
+        add_for_nodes(
+            j, t, admits_anonymous, "authentication is optional (--insecure)",
+            "once all nodes have --tls and all clients log in, restart without "
+            "--insecure");
+        health_ok(j, t.id, "authentication is required");
     } else if (!is_local) {
         health_add(
             j, (struct topic){HEALTH_NOTE, t.id, 0}, "kvctl help cert",
-            "the door is open: whoever reaches a node reads and writes all keys");
+            "authentication is off: anyone who reaches a node can read and write all "
+            "keys");
     }
 }
 
@@ -421,13 +425,13 @@ void health_of_machines(struct checker *j)
     of_file_systems(j);
     add_for_nodes(j, (struct topic){HEALTH_BAD, "differing", 0}, sees_differences,
                   "replicas of a group hold different data",
-                  "the logs name them: state=differs");
+                  "search the logs for state=differs");
     add_for_nodes(j, (struct topic){HEALTH_NOTE, "scrubber", 0}, never_scrubs,
-                  "the scrubber is off, so damage is found late",
+                  "the scrubber is off, so damage is detected late",
                   "set --scrub-bytes-per-s");
     add_for_nodes(j, (struct topic){HEALTH_NOTE, "io-uring", 0}, lacks_uring,
-                  "io_uring is off, so writes take a little longer", "");
+                  "io_uring is off, so writes are slightly slower", "");
     health_ok(j, "damage-found", "no damage found");
-    health_ok(j, "open-files", "enough open files");
-    health_ok(j, "swap", "no node swaps");
+    health_ok(j, "open-files", "open file limits are sufficient");
+    health_ok(j, "swap", "no node is swapping");
 }

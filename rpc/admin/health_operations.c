@@ -106,7 +106,8 @@ static void of_versions(struct checker *j)
     if (old.count > 0) {
         health_add(j,
                    (struct topic){HEALTH_NOTE, "says-no-more", health_list_one(&old)},
-                   "kvctl status", "%s: up, but kvd there is too old to say more",
+                   "kvctl status",
+                   "%s: up, but this kvd version is too old to report diagnostics",
                    health_nodes(j, &old));
     }
     if (a != NULL && b != NULL) {
@@ -114,7 +115,7 @@ static void of_versions(struct checker *j)
                    (struct topic){longest > HEALTH_DAY_MS ? HEALTH_WARN : HEALTH_NOTE,
                                   "versions", 0},
                    "restart the older nodes with the new kvd, one at a time",
-                   "several versions for %s: node %" PRIu64 " runs %s, node %" PRIu64
+                   "mixed versions for %s: node %" PRIu64 " runs %s, node %" PRIu64
                    " %s",
                    health_span(j, longest), a->id, version_of(a), b->id, version_of(b));
     } else if (any != NULL) {
@@ -138,10 +139,10 @@ static void of_level(struct checker *j)
             j,
             (struct topic){ms > HEALTH_DAY_MS ? HEALTH_WARN : HEALTH_NOTE, "level", 0},
             "kvctl cluster upgrade",
-            "the cluster has level %" PRIu64 "; %" PRIu64 " is possible", j->r->level,
-            most);
+            "the cluster is at feature level %" PRIu64 "; %" PRIu64 " is available",
+            j->r->level, most);
     }
-    health_ok(j, "level", "level %" PRIu64, j->r->level);
+    health_ok(j, "level", "feature level %" PRIu64, j->r->level);
 }
 
 /* ---- placement ---- */
@@ -183,13 +184,13 @@ static void of_balance(struct checker *j)
         }
         if (leads > 2 * mean && !n->diag.wants_to_lead) {
             health_add(j, (struct topic){HEALTH_WARN, "leaders-uneven", n->id},
-                       "kvctl top: the others may be too slow to take over",
+                       "kvctl top; the other nodes may be too slow to take over",
                        "node %" PRIu64 " leads %u of %u groups", n->id, leads,
                        j->r->groups_count);
         }
     }
     health_ok(j, "leaders-uneven",
-              has_preferred ? "leaders follow --lead" : "leaders are spread");
+              has_preferred ? "leaders follow --lead" : "leaders are balanced");
 }
 
 static bool share_zone(const struct diag_node *a, const struct diag_node *b)
@@ -236,7 +237,7 @@ static void of_place(struct checker *j, const char *id, share_fn *share,
     }
     if (l.count > 0 && is_all) {
         health_add(j, (struct topic){HEALTH_NOTE, id, 0}, "",
-                   "all nodes are %s, and fail with it", place);
+                   "all nodes are %s, a single point of failure", place);
     } else if (l.count > 0) {
         health_add(j, (struct topic){HEALTH_WARN, id, 0},
                    "give each machine or site its own --zone; see: kvctl ring",

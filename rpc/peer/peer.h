@@ -30,7 +30,7 @@
  *                      the first three
  *   HASHES             [[group, index, hash]...], from LEVEL_MEMBERS on
  *   MAP                [map (bin)], rpc/map.h; to nodes that speak LEVEL_MEMBERS
- *   NEWS               [epoch, missed, is_full, [[group, flags, w, bytes, copied,
+ *   STATUS             [epoch, missed, is_full, [[group, flags, w, bytes, copied,
  *                      age_ms, still_ms, [voter...]]...]], from LEVEL_NODES on
  *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c; from
  *                      LEVEL_REDIS on

@@ -64,9 +64,9 @@ static void explains_invalid_addresses(void **state)
         {"[]:1", "has no host"},
         {"[:1", "is not HOST:PORT"},
         {"]:1", "is not HOST:PORT"},
-        {"https://h:1", "TLS"},
-        {"htt://h:1", "TLS"},
-        {"://h:1", "TLS"},
+        {"https://h:1", "URL scheme"},
+        {"htt://h:1", "URL scheme"},
+        {"://h:1", "URL scheme"},
         {"http://h:1/v1", "1 to 65535"},
         {"a b:1", "is not HOST:PORT"},
         {"u@h:1", "is not HOST:PORT"},
@@ -193,4 +193,4 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(splits_a_list_at_any_separator),
 };
 
-TEST_MAIN("rpc/address", tests)
+TEST_MAIN("common/address", tests)

@@ -66,5 +66,5 @@ int main(void)
         cmocka_unit_test(rejects_bad_padding_and_foreign_characters),
     };
 
-    return cmocka_run_group_tests_name("tls/base64", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/base64", tests, NULL, NULL);
 }

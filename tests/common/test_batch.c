@@ -157,5 +157,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("net/batch", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/batch", tests, NULL, NULL);
 }

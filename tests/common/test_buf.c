@@ -107,4 +107,4 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(survives_a_length_that_would_overflow),
 };
 
-TEST_MAIN("rpc/buf", tests)
+TEST_MAIN("common/buf", tests)

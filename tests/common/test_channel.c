@@ -196,21 +196,21 @@ static void a_client_verifies_ca_host_and_node_uri(void **state)
     assert_false(dial(with_file, "10.0.0.9"));
     assert_string_equal(
         tls_why(client.tls),
-        "the certificate of 10.0.0.9 is for 10.0.0.1 localhost. Make one "
-        "that names it: kvctl cert node prod 1 10.0.0.1+10.0.0.9");
+        "the certificate of 10.0.0.9 is valid for 10.0.0.1 localhost; add this host "
+        "with: kvctl cert node prod 1 10.0.0.1+10.0.0.9");
     assert_false(dial(with_file, ""));
     assert_false(dial(with_file, "holder")); /* Its common name. */
     assert_false(dial((struct tls_source){0}, "localhost"));
-    says(&client, "no authority of this system");
+    says(&client, "not signed by a system CA");
     made_write_cert("c", "ca.crt", "w", foreign);
     assert_false(dial((struct tls_source){.dir = "c"}, "localhost"));
-    says(&client, "no authority in ca.crt");
+    says(&client, "not signed by a CA in ca.crt");
 
     begin(with_file, "localhost", TLS_SERVES_CLIENTS);
     assert_int_equal(
         SSL_use_cert_and_key(server.tls->ssl, user.cert, user.key, NULL, 1), 1);
     ends_handshake(&client, &server);
-    says(&client, "kvd://prod/user/a, not a node's");
+    says(&client, "kvd://prod/user/a, not a node");
     made_free(user);
 }
 
@@ -237,7 +237,7 @@ static void a_client_pins_the_ca_by_hash(void **state)
     assert_int_equal(
         SSL_use_cert_and_key(server.tls->ssl, forged.cert, forged.key, chain, 1), 1);
     ends_handshake(&client, &server);
-    says(&client, "that ca= names");
+    says(&client, "the CA in ca=");
     sk_X509_free(chain);
     made_free(forged);
 
@@ -252,14 +252,14 @@ static void rejects_invalid_client_certificates(void **state)
         struct wish wish;
         const char *why;
     } rows[] = {
-        {{.names = root, .from_s = -900, .until_s = -60}, "ended on"},
-        {{.names = root, .from_s = 900}, "begins only later"},
+        {{.names = root, .from_s = -900, .until_s = -60}, "expired on"},
+        {{.names = root, .from_s = 900}, "is not valid before"},
         {{.names = root, .until_s = 31 * DAY_S + 1}, "more than 31 days"},
-        {{.names = "URI:kvd://test/root"}, "is of the cluster test"},
+        {{.names = "URI:kvd://test/root"}, "belongs to cluster test"},
         {{.names = "URI:kvd://prod/user/a,URI:kvd://prod/root"}, "more than one"},
         {{.raw_uri = kv_bytes("kvd://prod/root\0x", 17)}, "has no URI"},
         {{.common_name = "kvd://prod/root"}, "has no URI"},
-        {{.names = root, .usage = "serverAuth"}, "does not count"},
+        {{.names = root, .usage = "serverAuth"}, "is invalid"},
     };
 
     (void)state;
@@ -268,7 +268,7 @@ static void rejects_invalid_client_certificates(void **state)
         says(&server, rows[i].why);
     }
     assert_false(come(foreign, (struct wish){.names = root}, TLS_SERVES_HTTP));
-    says(&client, "does not know the authority of our certificate");
+    says(&client, "does not trust the CA of our certificate");
 
     assert_true(come(ca,
                      (struct wish){.names = "URI:https://x,URI:kvd://prod/root",
@@ -285,7 +285,7 @@ static void nodes_verify_the_uri_but_not_the_dates(void **state)
     (void)state;
     assert_false(
         come(ca, (struct wish){.names = "URI:kvd://prod/root"}, TLS_SERVES_NODES));
-    says(&server, "not a node's");
+    says(&server, "not a node");
 
     made_dir("n", ca, ca,
              (struct wish){.names = NODE_1, .from_s = -900, .until_s = -60});
@@ -295,7 +295,7 @@ static void nodes_verify_the_uri_but_not_the_dates(void **state)
     assert_true(dial((struct tls_source){.dir = "m", .node = 2}, NULL));
     assert_int_equal(tls_peer(server.tls)->node, 2);
     assert_false(dial(with_file, "localhost"));
-    says(&client, "ended on");
+    says(&client, "expired on");
 }
 
 static void presents_public_crt_to_clients_without_the_ca(void **state)
@@ -437,7 +437,7 @@ static void refuses_an_expired_ca_certificate_without_a_renewal(void **state)
     made_write_cert("n", "ca.crt", "w", old);
     node_read_again();
     assert_false(dial(with_file, "localhost"));
-    says(&client, "has an authority that ended on");
+    says(&client, "is signed by a CA that expired on");
     assert_false(dial((struct tls_source){.dir = "c"}, "localhost"));
     says(&client, "check ca.crt and the clock there");
     assert_true(dial((struct tls_source){.dir = "n", .node = 1}, NULL));
@@ -488,5 +488,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("tls/channel", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/channel", tests, NULL, NULL);
 }

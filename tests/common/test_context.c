@@ -99,25 +99,25 @@ static void a_file_that_is_cut_at_any_byte_is_refused(void **state)
     made_write_cert("n", "ca.crt", "w", ca);
     for (off_t len = size_of("n/tls.key") - 2; len >= 0; len--) {
         assert_int_equal(truncate("n/tls.key", len), 0);
-        refused("tls.key holds no complete key");
+        refused("tls.key contains no complete key");
     }
     assert_int_equal(truncate("n/tls.crt", 0), 0);
-    refused("tls.crt holds no certificate");
+    refused("tls.crt contains no certificate");
 }
 
 static void explains_mismatched_files(void **state)
 {
     (void)state;
     made_write_key("n", "tls.key", foreign);
-    refused("tls.key is not the key of tls.crt");
+    refused("tls.key does not match tls.crt");
     assert_int_equal(unlink("n/tls.key"), 0);
     refused("tls.key is missing");
     made_dir("n", ca, foreign, (struct wish){.names = NODE_1});
     refused("tls.crt needs the certificate of its issuer, /CN=authority.");
     made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/2"});
-    refused("tls.crt is that of node 2, and --id says 1; copy the folder of node 1");
+    refused("tls.crt identifies node 2, but --id is 1; copy the directory of node 1");
     made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
-    refused("is that of kvd://prod/root, not a node's");
+    refused("identifies kvd://prod/root, not a node");
     made_dir("n", ca, ca, (struct wish){.names = "DNS:db1"});
     refused("tls.crt has no URI");
     made_dir("n", ca, ca, (struct wish){.names = NODE_1, .usage = "serverAuth"});
@@ -126,7 +126,7 @@ static void explains_mismatched_files(void **state)
     made_write_cert("n", "public.crt", "w", foreign);
     refused("only one of public.crt and public.key");
     assert_int_equal(rename("n/tls.crt", "n/ca.crt"), 0);
-    refused("no authority's");
+    refused("is not a CA");
 }
 
 static void rejects_too_many_cas(void **state)
@@ -138,7 +138,7 @@ static void rejects_too_many_cas(void **state)
         made_write_cert("n", "ca.crt", "a", more);
         made_free(more);
     }
-    refused("more than 4 authorities");
+    refused("more than 4 CAs");
 }
 
 static void loads_intermediate_cas_and_expired_certificates(void **state)
@@ -365,5 +365,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("tls/context", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/context", tests, NULL, NULL);
 }

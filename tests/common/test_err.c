@@ -102,5 +102,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("base/err", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/err", tests, NULL, NULL);
 }

@@ -56,5 +56,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("base/hash", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/hash", tests, NULL, NULL);
 }

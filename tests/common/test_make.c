@@ -152,13 +152,15 @@ static void wrong_files_and_hosts_are_named(void **state)
         assert_false(tls_host_is_valid(wrong[i]));
     }
     refused(tls_make_cluster("new", "prod", wrong + 1, 1, now_ms, why),
-            "\"a b\" is no");
+            "\"a b\" is not a valid");
     assert_int_equal(access("new", F_OK), -1);
-    refused(tls_make_dir("dir", &o, "no/such", why), "cannot make the folder no/such");
+    refused(tls_make_dir("dir", &o, "no/such", why),
+            "cannot create the directory no/such");
     assert_int_equal(rename("dir/root/tls.key", "dir/ca.key"), 0);
-    refused(tls_make_dir("dir", &o, "shop", why), "key of no certificate");
+    refused(tls_make_dir("dir", &o, "shop", why), "matches no certificate");
     assert_int_equal(truncate("dir/ca.key", 100), 0);
-    refused(tls_make_dir("dir", &o, "shop", why), "dir/ca.key holds no complete key");
+    refused(tls_make_dir("dir", &o, "shop", why),
+            "dir/ca.key contains no complete key");
     assert_int_equal(
         truncate("dir/node1/tls.crt", stat_of("dir/node1/tls.crt").st_size - 99), 0);
     refused(tls_order_read("dir/node1", &o, why), "is truncated");
@@ -179,5 +181,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("tls/make", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/make", tests, NULL, NULL);
 }

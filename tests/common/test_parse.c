@@ -363,4 +363,4 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(a_tilde_is_the_home_dir),
 };
 
-TEST_MAIN("rpc/typed", tests)
+TEST_MAIN("common/parse", tests)

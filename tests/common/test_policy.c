@@ -172,5 +172,5 @@ int main(void)
         cmocka_unit_test(uses_the_higher_security_level),
     };
 
-    return cmocka_run_group_tests_name("tls/policy", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("common/policy", tests, NULL, NULL);
 }

@@ -58,4 +58,4 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(a_distance_is_at_most_the_longer_word),
 };
 
-TEST_MAIN("rpc/words", tests)
+TEST_MAIN("common/suggest", tests)

@@ -77,4 +77,4 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(knows_a_name),
 };
 
-TEST_MAIN("rpc/text", tests)
+TEST_MAIN("common/text", tests)

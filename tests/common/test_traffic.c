@@ -360,5 +360,5 @@ int main(void)
 
     KV_ASSERT(CRYPTO_set_mem_functions(counted_malloc, counted_realloc, counted_free) ==
               1);
-    return cmocka_run_group_tests_name("tls/traffic", tests, setup, teardown);
+    return cmocka_run_group_tests_name("common/traffic", tests, setup, teardown);
 }

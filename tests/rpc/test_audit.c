@@ -252,9 +252,9 @@ static void removed_and_added_lines_are_named(void **state)
     for (int line = 1; line < LINES; line++) {
         log_write(l, 0);
         splice(b, line_at(b, line), line_at(b, line + 1), kv_bytes_str(""));
-        assert_finds(l,
-                     "admin-4.jsonl line %d: before it 1 line was removed, from n=%d",
-                     line, 15 + line);
+        assert_finds(
+            l, "admin-4.jsonl line %d: 1 line was removed before it, starting at n=%d",
+            line, 15 + line);
         log_write(l, 0);
         splice(b, line_at(b, line), line_at(b, line), kv_bytes_str("{}\n"));
         assert_finds(l, "admin-4.jsonl line %d: was added", line);
@@ -262,14 +262,15 @@ static void removed_and_added_lines_are_named(void **state)
         splice(b, line_at(b, line), line_at(b, line),
                kv_bytes(b->data + line_at(b, line),
                         line_at(b, line + 1) - line_at(b, line)));
-        assert_finds(l, "admin-4.jsonl line %d: was added, or the one before",
+        assert_finds(l, "admin-4.jsonl line %d: was added, or the previous line",
                      line + 1);
     }
     log_write(l, 0);
     buf_rewind(b, line_at(b, 3));
-    assert_finds(l, "admin-5.jsonl line 1: before it 3 lines were removed, from n=18");
+    assert_finds(
+        l, "admin-5.jsonl line 1: 3 lines were removed before it, starting at n=18");
     buf_rewind(b, 0);
-    assert_finds(l, "admin-4.jsonl line 1: was cut off");
+    assert_finds(l, "admin-4.jsonl line 1: was truncated");
 }
 
 static void missing_files_are_named(void **state)
@@ -284,8 +285,10 @@ static void missing_files_are_named(void **state)
     seal(l, 30, DIRECTORY);
     l->is_gone[2] = false;
     l->is_gone[FILES] = true;
-    assert_finds(l, "admin-5.jsonl line 6: was removed with all behind it, or "
-                    "admin-6.jsonl is missing");
+    assert_finds(
+        l,
+        "admin-5.jsonl line 6: was removed with all later lines, or admin-6.jsonl is "
+        "missing");
     memset(l->is_gone, true, sizeof l->is_gone);
     assert_finds(l, "admin-1.jsonl: is missing");
 }
@@ -295,17 +298,18 @@ static void seals_find_what_the_hashes_cannot(void **state)
     struct log *l = *state;
 
     seal(l, 9, DIRECTORY);
-    assert_finds(l, "admin-6.jsonl: no line that was sealed is left");
+    assert_finds(l, "admin-6.jsonl: no sealed line remains");
     seal(l, 13, DIRECTORY);
     seal(l, 22, DIRECTORY);
     seal(l, 28, DIRECTORY);
     log_write(l, 29);
     assert_string_equal(finding(l), "");
     buf_rewind(&l->files[FILES], line_at(&l->files[FILES], 3));
-    assert_finds(l, "admin-6.jsonl line 3: was removed with all behind it");
+    assert_finds(l, "admin-6.jsonl line 3: was removed with all later lines");
     log_write(l, 17);
-    assert_finds(l, "admin-5.jsonl line 2: does not fit its seal; one of the lines "
-                    "n=14 to n=22 ");
+    assert_finds(
+        l, "admin-5.jsonl line 2: does not match its seal; one of the lines n=14 to "
+           "n=22 ");
 }
 
 /* ---- byte by byte ---- */
@@ -454,17 +458,17 @@ static void a_young_chain_is_checked_from_its_first_line(void **state)
     log_write(l, 1);
     memset(l->is_gone, false, sizeof l->is_gone);
     l->is_gone[5] = l->is_gone[6] = true;
-    assert_string_equal(finding(l),
-                        "admin-1.jsonl line 1: does not fit its seal; one of the lines "
-                        "n=1 to n=1 was changed, removed or added, and the hashes made "
-                        "anew");
+    assert_string_equal(
+        finding(l),
+        "admin-1.jsonl line 1: does not match its seal; one of the lines n=1 to n=1 "
+        "was changed, removed or added, and the hashes were recomputed");
     splice(&l->files[1], 0, line_at(&l->files[1], 3), kv_bytes_str(""));
     assert_string_equal(
         finding(l),
-        "admin-1.jsonl line 1: before it 2 lines were removed, from n=1 on");
+        "admin-1.jsonl line 1: 2 lines were removed before it, starting at n=1");
     memset(l->is_gone, true, sizeof l->is_gone);
     assert_string_equal(finding(l),
-                        "admin-1.jsonl: is missing, or a later one: n=1 is sealed");
+                        "admin-1.jsonl: is missing, or a later file is: n=1 is sealed");
     buf_reset(&l->seals);
     assert_string_equal(finding(l), "");
 }
@@ -477,24 +481,26 @@ static void files_of_others_and_torn_files_are_named(void **state)
     struct buf *b = &l->files[4];
 
     audit_check(&c, &l->verdict);
-    assert_string_equal(l->verdict.finding,
-                        "admin-3.jsonl: is no file of this folder of node 4");
+    assert_string_equal(
+        l->verdict.finding,
+        "admin-3.jsonl: does not belong to this data directory of node 4");
     c.node = NODE;
     c.directory = DIRECTORY + 1;
     audit_check(&c, &l->verdict);
-    assert_string_equal(l->verdict.finding,
-                        "admin-3.jsonl: is no file of this folder of node 3");
+    assert_string_equal(
+        l->verdict.finding,
+        "admin-3.jsonl: does not belong to this data directory of node 3");
     seal(l, 10, DIRECTORY); /* The head before the oldest file. */
     buf_reset(&l->files[FILES]);
     assert_string_equal(finding(l), "");
     assert_true(l->verdict.sealed_n == 10 && l->verdict.last_n == 25);
     splice(b, 0, 0, kv_bytes(b->data, line_at(b, 2)));
-    assert_string_equal(finding(l),
-                        "admin-4.jsonl line 2: was added, or the one before "
-                        "it: both are n=16");
+    assert_string_equal(
+        finding(l),
+        "admin-4.jsonl line 2: was added, or the previous line was: both have n=16");
     log_write(l, 0);
     buf_append(b, "{", 1);
-    assert_string_equal(finding(l), "admin-4.jsonl line 6: was cut off");
+    assert_string_equal(finding(l), "admin-4.jsonl line 6: was truncated");
     splice(&l->files[3], 0, line_at(&l->files[3], 2), kv_bytes_str(""));
     assert_string_equal(finding(l),
                         "admin-3.jsonl line 1: was changed, removed or added");

@@ -531,4 +531,4 @@ static const struct CMUnitTest tests[] = {
     CASE(a_quantile_lies_between_the_bounds_of_its_bucket),
 };
 
-TEST_MAIN("rpc/facts", tests)
+TEST_MAIN("rpc/diagnostics", tests)

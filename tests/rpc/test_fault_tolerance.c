@@ -237,4 +237,4 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(copes_with_the_largest_cluster),
 };
 
-TEST_MAIN("rpc/spare", tests)
+TEST_MAIN("rpc/fault_tolerance", tests)

@@ -131,7 +131,7 @@ static void a_node_is_down(void **state)
         "start kvd on db2.example; if it is lost: kvctl node replace 2");
     world.nodes[1].state = MAP_AWAY;
     FINDS("warn node-down");
-    SAYS("node 2 is down for 1 min; others hold its replicas");
+    SAYS("node 2 is down for 1 min; its replicas were moved to other nodes");
     world.nodes[1].state = MAP_JOINING;
     FINDS("note node-awaited");
 }
@@ -143,10 +143,10 @@ static void a_link_is_down(void **state)
     FINDS("warn no-spare");
     (void)world_deafen(3, 1, 5000);
     FINDS("warn link-down, warn no-spare");
-    SAYS("node 3 does not hear node 1, which runs");
+    SAYS("node 3 cannot reach node 1, which is running");
     world_deafen(1, 3, 5000)->trouble = "its certificate has ended";
     FINDS("warn link-down, warn no-spare");
-    SAYS("node 1 does not hear node 3, which runs: its certificate has ended");
+    SAYS("node 1 cannot reach node 3, which is running: its certificate has ended");
 }
 
 static void no_other_node_may_fail(void **state)
@@ -154,8 +154,9 @@ static void no_other_node_may_fail(void **state)
     (void)state;
     world_kill(3, 100);
     FINDS("warn node-down, warn no-spare");
-    assert_string_equal(health.findings[1].what,
-                        "no other node may fail: group meta would stop");
+    assert_string_equal(
+        health.findings[1].what,
+        "no fault tolerance left: one more failure can stop group meta");
     assert_string_equal(health.verdict, "This cluster cannot lose another node.");
     world_diag(2)->is_stopping = true;
     FINDS("bad no-spare, warn node-down, note stopping");
@@ -169,12 +170,13 @@ static void groups_have_no_leader(void **state)
     (void)state;
     world_replica(2, 4)->leader = 0;
     FINDS("bad no-leader");
-    SAYS("group 4 has no leader, and cannot be written");
+    SAYS("group 4 has no leader and cannot accept writes");
     for (uint32_t g = 0; g < 9; g++) {
         world_replica(g % 3 + 1, g)->leader = 0;
     }
     FINDS("bad no-leader");
-    SAYS("groups meta 1 2 3 4 5 6 7 and 1 more have no leader, and cannot be written");
+    SAYS(
+        "groups meta 1 2 3 4 5 6 7 and 1 more have no leader and cannot accept writes");
     assert_int_equal(health.leaderless, 9);
 }
 
@@ -225,7 +227,7 @@ static void versions_differ(void **state)
     FINDS("note versions");
     world_diag(2)->uptime_ms++;
     FINDS("warn versions");
-    SAYS("several versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
+    SAYS("mixed versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
     world_mute(2, DIAG_NO_MORE);
     FINDS("warn versions, note says-no-more");
     assert_string_equal(health.verdict, "");
@@ -294,7 +296,7 @@ static void clocks_differ(void **state)
     FINDS("");
     world_diag(1)->is_clock_unsynced = world_diag(3)->is_clock_unsynced = true;
     FINDS("warn clock-unsynced");
-    SAYS("nodes 1 3: the clock is not synchronised");
+    SAYS("nodes 1 3: the clock is not synchronized");
 }
 
 static void a_disk_fills_up(void **state)
@@ -307,7 +309,7 @@ static void a_disk_fills_up(void **state)
     FINDS("");
     f->disk_free_bytes = 19 * WORLD_GB;
     FINDS("warn disk-full");
-    SAYS("node 2: its disk is 81 % full, 19 GB are free");
+    SAYS("node 2: disk is 81 % full, 19 GB free");
     f->state_bytes = 36 * WORLD_GB;
     FINDS("warn disk-full");
     SAYS("node 2 has used 90 % of its quota");
@@ -328,8 +330,7 @@ static void a_disk_is_slow(void **state)
     FINDS("note disk-slow");
     world_diag(2)->sync_slow_ms++;
     FINDS("warn disk-slow");
-    SAYS("node 2: a sync of its disk takes 84 ms (p99); writes to groups 1 4 7 wait "
-         "for it");
+    SAYS("node 2: fsync takes 84 ms (p99); this delays writes to groups 1 4 7");
 }
 
 static void a_file_system_is_unfit(void **state)
@@ -377,7 +378,7 @@ static void a_certificate_expires(void **state)
     FINDS("");
     f->cert_until_at_ms--;
     FINDS("warn certificate");
-    SAYS("the certificate of node 2 ends in 60 days");
+    SAYS("the certificate of node 2 expires in 60 days");
     assert_string_equal(health.findings[0].command, "kvctl cert renew prod");
     f->authority_until_at_ms = WORLD_NOW_MS;
     f->public_until_at_ms = WORLD_NOW_MS + 1;
@@ -398,7 +399,7 @@ static void each_certificate_has_its_warning_period(void **state)
     f->cert_warn_ms++;
     f->is_intermediate_first = true;
     FINDS("warn certificate");
-    SAYS("an intermediate CA certificate of node 2 ends in 7 days");
+    SAYS("an intermediate CA certificate of node 2 expires in 7 days");
     f->authority_warn_ms++;
     f->public_warn_ms++;
     FINDS("warn certificate, warn certificate, warn certificate");
@@ -479,7 +480,7 @@ static void a_node_may_stop_only_in_a_healthy_cluster(void **state)
     world.r.notes_count = 0; /* Does not block a stop. */
     assert_string_equal(found_without(2), "");
     assert_string_equal(health.verdict,
-                        "The cluster is whole, and goes on without node 2.");
+                        "The cluster is healthy and stays available without node 2.");
     world_kill(3, 1);
     assert_string_equal(found_without(2), "warn node-down, warn needed");
     assert_string_equal(health.verdict, "Do not stop node 2 now.");
@@ -532,4 +533,4 @@ static const struct CMUnitTest tests[] = {
     CASE(a_node_may_stop_only_in_a_healthy_cluster),
 };
 
-TEST_MAIN("rpc/advice", tests)
+TEST_MAIN("rpc/health", tests)

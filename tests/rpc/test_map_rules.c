@@ -74,9 +74,10 @@ static const char ids[] = "node ids must be >= 1 and ascend",
                   same[] = "two nodes have the same replica of meta",
                   meta[] =
                       "a node needs an incarnation, and a replica of meta below next",
-                  gone[] = "a number that is gone must be below next, and no node's",
-                  bootstrap_nodes[] = "a group needs 1 to 7 founders",
-                  bootstrap_node[] = "a founder's number must be >= 1 and below next",
+                  gone[] = "a lost replica's number must be below next and not in use",
+                  bootstrap_nodes[] = "a group needs 1 to 7 bootstrap replicas",
+                  bootstrap_node[] =
+                      "a bootstrap replica's number must be >= 1 and below next",
                   group_w[] =
                       "a group's w must be 0 or from the majority to the number "
                       "of replicas",
@@ -131,8 +132,8 @@ static const struct {
      bootstrap_nodes},
     {F(LAST.bootstrap_nodes[0]), 1, 0, bootstrap_node},
     {F(LAST.bootstrap_nodes[6]), NEXT - 1, NEXT, bootstrap_node},
-    {F(LAST.bootstrap_nodes[6]), 29, 30, "a group names a founder twice"},
-    {F(LAST.bootstrap_nodes[1]), 29, 30, "a group names a founder twice"},
+    {F(LAST.bootstrap_nodes[6]), 29, 30, "a group names a bootstrap replica twice"},
+    {F(LAST.bootstrap_nodes[1]), 29, 30, "a group names a bootstrap replica twice"},
 };
 
 static void each_number_has_its_bounds(void **state)

@@ -183,7 +183,7 @@ static void takes_strange_errors_for_unknown(void **state)
         } else {
             assert_true(kv_bytes_equal(
                 f->r.error_text,
-                kv_bytes_str("the server sent an error that is not a text")));
+                kv_bytes_str("the server sent an error that is not a string")));
             assert_true(kv_bytes_equal(f->r.error_detail, f->r.error_text));
         }
     }

@@ -313,7 +313,8 @@ static void watches_are_of_a_key_a_prefix_or_a_range(void **state)
     pack_array(&f->b, 2);
     pack_bin(&f->b, BYTES("b"));
     pack_bin(&f->b, BYTES("a"));
-    expect_refusal(f, KV_EBADREQUEST, "kv.watch: no key lies in this range");
+    expect_refusal(f, KV_EBADREQUEST,
+                   "kv.watch: the range is empty: begin must sort before end");
     begin(f, "kv.watch", 2);
     pack_array(&f->b, 2);
     pack_bin(&f->b, BYTES("a"));
@@ -356,12 +357,12 @@ static void refuses_wrong_types_with_number_and_name(void **state)
     pack_str(&f->b, "k");
     pack_str(&f->b, "1");
     expect_refusal(f, KV_EBADREQUEST,
-                   "kv.incr: parameter 2 (delta) must be an int of 64 bits, got str");
+                   "kv.incr: parameter 2 (delta) must be a signed 64-bit int, got str");
     begin(f, "kv.incr", 2);
     pack_str(&f->b, "k");
     pack_uint(&f->b, (uint64_t)INT64_MAX + 1);
     expect_refusal(f, KV_EBADREQUEST,
-                   "kv.incr: parameter 2 (delta) must be an int of 64 bits, got int");
+                   "kv.incr: parameter 2 (delta) must be a signed 64-bit int, got int");
     begin(f, "kv.cas", 3);
     pack_str(&f->b, "k");
     pack_bool(&f->b, true);
@@ -419,7 +420,8 @@ static void refuses_options_with_their_name(void **state)
     pack_uint(&f->b, 8);
     expect_refusal(
         f, KV_EBADREQUEST,
-        "kv.get: option fence: the oldest token must be from 1 to the token");
+        "kv.get: option fence: the oldest token must be between 1 and the fencing "
+        "token");
     begin_option(f, "kv.get", "token");
     pack_int(&f->b, 1);
     expect_refusal(f, KV_EBADREQUEST,
@@ -427,7 +429,7 @@ static void refuses_options_with_their_name(void **state)
     begin_option(f, "kv.del", "session");
     pack_int(&f->b, -5);
     expect_refusal(f, KV_EBADREQUEST,
-                   "kv.del: option session must be an int, not negative");
+                   "kv.del: option session must be a non-negative int");
     begin_option(f, "kv.get", "session");
     pack_int(&f->b, 5);
     expect_refusal(f, KV_EBADREQUEST, "kv.get takes no option session");
@@ -440,7 +442,7 @@ static void refuses_options_with_their_name(void **state)
     pack_map(&f->b, 1);
     pack_uint(&f->b, 1);
     pack_uint(&f->b, 1);
-    expect_refusal(f, KV_EBADREQUEST, "kv.get: names of options must be str, got int");
+    expect_refusal(f, KV_EBADREQUEST, "kv.get: option names must be str, got int");
 }
 
 /* kv.del with int options: names and values in turn, up to a NULL. */
@@ -481,20 +483,20 @@ static void options_of_exactly_once_need_each_other(void **state)
         {{"seq", "stamp"}, {1, 7}, "options seq and ack need session"},
         {{"session", "seq", "stamp", "ack"},
          {1, 4, 7, 5},
-         "option ack must not be above seq"},
+         "option ack must not exceed seq"},
         {{"session", "seq"},
          {1, 4},
-         "options session and idem need stamp: the cluster's time of the first "
-         "sending, in ms"},
+         "options session and idem need stamp: the cluster time of the first attempt, "
+         "in ms"},
         {{"idem"},
          {0},
-         "options session and idem need stamp: the cluster's time of the first "
-         "sending, in ms"},
+         "options session and idem need stamp: the cluster time of the first attempt, "
+         "in ms"},
         {{"idem_ttl_ms"}, {5}, "option idem_ttl_ms needs idem"},
         {{"stamp"}, {5}, "option stamp needs session or idem"},
         {{"idem", "session", "seq", "stamp"},
          {0, 1, 1, 1},
-         "takes session or idem, not both"},
+         "options session and idem are mutually exclusive"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
@@ -540,13 +542,15 @@ static void refuses_what_this_version_does_not_carry_out(void **state)
     assert_int_equal(decode(f), 0);
     assert_int_equal(rpc_options_refuse(&f->q.options, levels, &f->error),
                      KV_EBADREQUEST);
-    assert_string_equal(f->error.text, "option wait_ms is not served by this version");
+    assert_string_equal(f->error.text,
+                        "option wait_ms is not supported by this version");
     begin_option(f, "kv.get", "level");
     pack_str(&f->b, "quorum");
     assert_int_equal(decode(f), 0);
     assert_int_equal(rpc_options_refuse(&f->q.options, levels, &f->error),
                      KV_EBADREQUEST);
-    assert_string_equal(f->error.text, "level quorum is not served by this version");
+    assert_string_equal(f->error.text,
+                        "consistency level quorum is not supported by this version");
     begin_option(f, "kv.get", "level");
     pack_str(&f->b, "stale");
     assert_int_equal(decode(f), 0);
