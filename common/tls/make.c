@@ -322,21 +322,13 @@ int tls_order_read(const char *dir, struct tls_order *out, char why[TLS_WHY_BYTE
 
 /* ---- creating certificates ---- */
 
-static bool host_is_address(const char *host)
-{
-    struct in6_addr address;
-
-    return inet_pton(AF_INET, host, &address) == 1 ||
-           inet_pton(AF_INET6, host, &address) == 1;
-}
-
 bool tls_host_is_valid(const char *host)
 {
     const char *name = strncmp(host, "*.", 2) == 0 ? host + 2 : host;
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz"
                               "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
 
-    return host_is_address(host) ||
+    return cert_host_is_address(host) ||
            (name[len] == '\0' && strlen(host) < HOST_BYTES && name[0] != '.' &&
             name[0] != '-' && strstr(name, "..") == NULL &&
             strspn(name, "0123456789.") < len);
@@ -355,7 +347,7 @@ static bool name_add(GENERAL_NAMES *names, int type, const char *text)
 
 static bool host_add(GENERAL_NAMES *names, const char *host)
 {
-    return name_add(names, host_is_address(host) ? GEN_IPADD : GEN_DNS, host);
+    return name_add(names, cert_host_is_address(host) ? GEN_IPADD : GEN_DNS, host);
 }
 
 /* Removes the next host from a list. An overlong host stays invalid when truncated. */
