@@ -9,8 +9,6 @@ enum {
     RESP_ERROR_BYTES = 512,
 };
 
-/* ---- numbers ---- */
-
 struct kv_bytes resp_print_int(int64_t number, char scratch[RESP_NUMBER_BYTES])
 {
     uint64_t left = number < 0 ? 0 - (uint64_t)number : (uint64_t)number;
@@ -87,8 +85,6 @@ struct kv_bytes resp_print_double(double number, char scratch[RESP_NUMBER_BYTES]
     }
     return kv_bytes_str(scratch);
 }
-
-/* ---- writing ---- */
 
 void resp_line(struct resp_out o, char type, struct kv_bytes text)
 {
@@ -208,8 +204,6 @@ void resp_list_before(struct resp_out o, size_t mark, enum resp_list kind, size_
     memmove(o.buf->data + mark + len, o.buf->data + mark, end - mark);
     memcpy(o.buf->data + mark, head, len);
 }
-
-/* ---- reading ---- */
 
 static bool is_list(char type)
 {

@@ -26,8 +26,6 @@ const char *rpc_trace_stage_word(enum trace_stage stage)
     return words[stage];
 }
 
-/* ---- traceparent ---- */
-
 /* Checks for lower-case hex digits. An id must not be all zeros. */
 static bool is_hex(const uint8_t *text, size_t len, bool is_id)
 {
@@ -50,8 +48,6 @@ bool rpc_trace_parent_is_valid(struct kv_bytes text)
            is_hex(t + TRACE_ID_AT, TRACE_ID_BYTES, true) && t[35] == '-' &&
            is_hex(t + 36, 16, true) && t[52] == '-' && is_hex(t + 53, 2, false);
 }
-
-/* ---- the result ---- */
 
 void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
 {
@@ -82,8 +78,6 @@ void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
         b->data[map_at]++;
     }
 }
-
-/* ---- the request ---- */
 
 static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)
 {

@@ -41,8 +41,6 @@ static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
            (prefix.len == 0 || memcmp(key.data, prefix.data, prefix.len) == 0);
 }
 
-/* ---- names ---- */
-
 bool user_name_is_valid(struct kv_bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
@@ -92,8 +90,6 @@ const char *user_action_word(uint32_t actions)
 #undef USER_ACTION_WORD
     return "";
 }
-
-/* ---- rows ---- */
 
 bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out)
 {
@@ -220,8 +216,6 @@ void user_item_append(struct buf *b, const struct user_item *item)
     append_number(b, item->row.len, 4);
     buf_append_bytes(b, item->row);
 }
-
-/* ---- permission checks ---- */
 
 uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
 {

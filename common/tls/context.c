@@ -58,9 +58,10 @@ static bool file_exists(const char *dir, const char *name)
 static int read_result(struct load *l, const char *name, int rc)
 {
     if (rc == KV_EIO && l->source->node != 0 && !file_exists(l->source->dir, name)) {
-        return wrong(
-            l, "%s is missing; copy the directory node%u created by kvctl cert create",
-            name, l->source->node);
+        return wrong(l,
+                     "%s is missing; copy the directory node%u created by kvctl "
+                     "cert create",
+                     name, l->source->node);
     }
     return rc == KV_EIO ? KV_EINVAL : rc;
 }
@@ -182,11 +183,10 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
     if (info->authorities_count < TLS_AUTHORITIES_MAX) {
         info->authorities[info->authorities_count++] = one;
     } else if (l->source->node != 0) {
-        return wrong(
-            l,
-            "%s contains more than %d CAs, and each could issue a root login; keep "
-            "only this cluster's CA",
-            name, TLS_AUTHORITIES_MAX);
+        return wrong(l,
+                     "%s contains more than %d CAs, and each could issue a root "
+                     "login; keep only this cluster's CA",
+                     name, TLS_AUTHORITIES_MAX);
     }
     return 0;
 }
@@ -291,11 +291,10 @@ static int chain_refuse(struct load *l, const X509_STORE_CTX *store)
                      "Otherwise add it to ca.crt",
                      issuer);
     }
-    return wrong(
-        l,
-        "tls.crt cannot be verified against ca.crt (%s); copy the whole directory "
-        "again",
-        X509_verify_cert_error_string(code));
+    return wrong(l,
+                 "tls.crt cannot be verified against ca.crt (%s); copy the "
+                 "whole directory again",
+                 X509_verify_cert_error_string(code));
 }
 
 /* Verifies tls.crt, preferring issuers that are valid at at_ms. Returns NULL if memory
@@ -391,10 +390,10 @@ static int name_check(struct load *l)
                      uri, node);
     }
     if (node != 0 && own->node != node) {
-        return wrong(
-            l,
-            "tls.crt identifies node %u, but --id is %u; copy the directory of node %u",
-            own->node, node, node);
+        return wrong(l,
+                     "tls.crt identifies node %u, but --id is %u; copy the "
+                     "directory of node %u",
+                     own->node, node, node);
     }
     return 0;
 }
@@ -522,10 +521,8 @@ static int load(struct load *l)
     int rc;
 
     if (dir != NULL && (stat(dir, &st) != 0 || !S_ISDIR(st.st_mode))) {
-        return wrong(
-            l,
-            "the directory does not exist or is not accessible; create it with: kvctl "
-            "cert create");
+        return wrong(l, "the directory does not exist or is not accessible; create "
+                        "it with: kvctl cert create");
     }
     l->context->ssl = SSL_CTX_new(TLS_method());
     if (l->context->ssl == NULL || !settings_make(l->context->ssl)) {

@@ -40,8 +40,6 @@ KV_PRINTF(3, 4) static int fail(const struct file *f, int rc, const char *format
     return rc;
 }
 
-/* ---- bytes ---- */
-
 static int file_fill(struct file *f, int fd)
 {
     struct stat st;
@@ -93,8 +91,6 @@ static int file_close(struct file *f, int rc)
     ERR_clear_error();
     return rc == KV_ENOMEM ? fail(f, rc, "cannot be read: out of memory") : rc;
 }
-
-/* ---- other formats ---- */
 
 static bool has_text(const struct file *f, const char *text)
 {
@@ -172,8 +168,6 @@ static int fail_no_key(const struct file *f)
     }
     return fail(f, KV_EINVAL, "contains no complete key in PEM format; copy it again");
 }
-
-/* ---- PEM ---- */
 
 /* Keeps OpenSSL from prompting on the terminal. */
 /* NOLINTNEXTLINE(readability-non-const-parameter) */

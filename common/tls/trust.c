@@ -44,23 +44,20 @@ static int refuse_chain(struct tls *t, int code)
     }
     code = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
     if (t->context->trust == TLS_TRUSTS_SYSTEM) {
-        return refuse(
-            t, code,
-            "is not signed by a system CA; give the cluster's CA with "
-            "kvds://HOST:PORT/?ca=FILE. If an intermediate CA issued it, the node's "
-            "file must include that CA's certificate");
+        return refuse(t, code,
+                      "is not signed by a system CA; give the cluster's CA with "
+                      "kvds://HOST:PORT/?ca=FILE. If an intermediate CA issued it, the "
+                      "node's file must include that CA's certificate");
     }
     if (t->context->trust == TLS_TRUSTS_HASH) {
-        return refuse(
-            t, code,
-            "is not signed by the CA in ca=: this is another cluster, or its CA was "
-            "rotated; get the cluster's current URL");
+        return refuse(t, code,
+                      "is not signed by the CA in ca=: this is another cluster, or its "
+                      "CA was rotated; get the cluster's current URL");
     }
-    return refuse(
-        t, code,
-        "is not signed by a CA in ca.crt: it is from another cluster, or one side has "
-        "an old ca.crt. If an intermediate CA issued it, its file must include that "
-        "CA's certificate");
+    return refuse(t, code,
+                  "is not signed by a CA in ca.crt: it is from another cluster, or "
+                  "one side has an old ca.crt. If an intermediate CA issued it, its "
+                  "file must include that CA's certificate");
 }
 
 /* Trusts the certificate in the node's chain whose key has the pinned hash. Whatever
@@ -234,31 +231,28 @@ static void explain_expired(struct tls *t, const char *who)
 
     cert_day(own->until_ms, day);
     if (own->until_ms > cert_now_ms()) {
-        (void)snprintf(
-            t->why, sizeof t->why,
-            "%.80s reports that our certificate or its CA has expired, but ours is "
-            "valid until %s; check ca.crt and the clock there",
-            who, day);
+        (void)snprintf(t->why, sizeof t->why,
+                       "%.80s reports that our certificate or its CA has expired, but "
+                       "ours is valid until %s; check ca.crt and the clock there",
+                       who, day);
         return;
     }
     if (t->context->info.warnings.is_intermediate_first) {
-        (void)snprintf(
-            t->why, sizeof t->why,
-            "%.80s rejected our certificate: an intermediate CA in tls.crt expired on "
-            "%s; replace it with the renewed one",
-            who, day);
+        (void)snprintf(t->why, sizeof t->why,
+                       "%.80s rejected our certificate: an intermediate CA in tls.crt "
+                       "expired on %s; replace it with the renewed one",
+                       who, day);
         return;
     }
-    (void)snprintf(
-        t->why, sizeof t->why,
-        "%.80s rejected our certificate, which expired on %s; issue a new one with: "
-        "kvctl cert %s %s%s%s",
-        who, day,
-        own->kind == TLS_ROOT   ? "root"
-        : own->kind == TLS_USER ? "user"
-                                : "renew",
-        own->cluster, own->kind == TLS_USER ? " " : "",
-        own->kind == TLS_USER ? own->user : "");
+    (void)snprintf(t->why, sizeof t->why,
+                   "%.80s rejected our certificate, which expired on %s; issue a new "
+                   "one with: kvctl cert %s %s%s%s",
+                   who, day,
+                   own->kind == TLS_ROOT   ? "root"
+                   : own->kind == TLS_USER ? "user"
+                                           : "renew",
+                   own->cluster, own->kind == TLS_USER ? " " : "",
+                   own->kind == TLS_USER ? own->user : "");
 }
 
 static const char *reason_text(const struct tls *t, int reason)
@@ -277,9 +271,9 @@ static const char *reason_text(const struct tls *t, int reason)
         }
         return dials ? "does not speak TLS: it runs without --tls" : NULL;
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-        return "does not trust the CA of our certificate: it is in another cluster, or "
-               "one side has an old ca.crt. If an intermediate CA issued ours, append "
-               "that CA's certificate to tls.crt";
+        return "does not trust the CA of our certificate: it is in another "
+               "cluster, or one side has an old ca.crt. If an intermediate CA "
+               "issued ours, append that CA's certificate to tls.crt";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
@@ -288,16 +282,16 @@ static const char *reason_text(const struct tls *t, int reason)
                        "connected to";
     case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
     case SSL_R_TLSV1_ALERT_NO_APPLICATION_PROTOCOL:
-        return "serves another protocol on this port; check its client, peer and HTTP "
-               "ports";
+        return "serves another protocol on this port; check its client, peer and "
+               "HTTP ports";
     case SSL_R_NO_APPLICATION_PROTOCOL:
         return "requested a protocol that this port does not serve (ALPN)";
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
         return "sent no certificate; this port accepts only nodes";
     case SSL_R_UNSUPPORTED_PROTOCOL:
     case SSL_R_VERSION_TOO_LOW:
-        return "uses a TLS version that is too old: clients need 1.2, nodes 1.3, and "
-               "openssl.cnf may require more";
+        return "uses a TLS version that is too old: clients need 1.2, nodes 1.3, "
+               "and openssl.cnf may require more";
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
     case SSL_R_NO_SHARED_CIPHER:
     case SSL_R_NO_SHARED_GROUPS:

@@ -8,8 +8,6 @@
 #include "common/base/check.h"
 #include "common/util/suggest.h"
 
-/* ---- white space and quotes ---- */
-
 /* No-break space, byte-order mark and zero-width space in UTF-8. */
 static const char *const wide_spaces[] = {"\xc2\xa0", "\xef\xbb\xbf", "\xe2\x80\x8b"};
 
@@ -76,8 +74,6 @@ struct kv_bytes parse_bare(struct kv_bytes text)
     }
     return text;
 }
-
-/* ---- encodings ---- */
 
 size_t parse_char_len(const uint8_t *p, size_t left)
 {
@@ -196,8 +192,6 @@ bool parse_decode(struct kv_bytes file, struct buf *out)
     return true;
 }
 
-/* ---- messages ---- */
-
 void parse_escape(const char *text, char *out, size_t out_bytes)
 {
     size_t len = 0;
@@ -222,8 +216,6 @@ void parse_escape(const char *text, char *out, size_t out_bytes)
     out[len] = '\0';
 }
 
-/* ---- paths ---- */
-
 bool parse_home(const char *path, const char *home, char *out, size_t out_bytes)
 {
     int len;
@@ -235,8 +227,6 @@ bool parse_home(const char *path, const char *home, char *out, size_t out_bytes)
     len = snprintf(out, out_bytes, "%s%s", home, path + 1);
     return len > 0 && (size_t)len < out_bytes;
 }
-
-/* ---- numbers with units ---- */
 
 struct unit {
     const char *names; /* Each name is surrounded by spaces. */

@@ -37,8 +37,6 @@ static bool line_next(struct kv_bytes *io, struct kv_bytes *out)
     return true;
 }
 
-/* ---- seals ---- */
-
 /* Compares the current head with its seals, and finds the next sealed line. */
 static bool seals_agree(struct walk *w)
 {
@@ -59,19 +57,17 @@ static bool seals_agree(struct walk *w)
         }
     }
     if (differs) {
-        return found(
-            w,
-            "%s line %llu: does not match its seal; one of the lines n=%llu to n=%llu "
-            "was changed, removed or added, and the hashes were recomputed",
-            w->name, w->line,
-            (unsigned long long)KV_MAX(w->v->sealed_n + 1, w->v->first_n),
-            (unsigned long long)w->head.n);
+        return found(w,
+                     "%s line %llu: does not match its seal; one of the lines "
+                     "n=%llu to n=%llu was changed, removed or added, and the "
+                     "hashes were recomputed",
+                     w->name, w->line,
+                     (unsigned long long)KV_MAX(w->v->sealed_n + 1, w->v->first_n),
+                     (unsigned long long)w->head.n);
     }
     w->v->sealed_n = is_named ? w->head.n : w->v->sealed_n;
     return true;
 }
-
-/* ---- lines ---- */
 
 /* Diagnoses a line that breaks the chain, using the next line to identify the cause. */
 static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes rest)
@@ -85,9 +81,10 @@ static bool line_blame(struct walk *w, struct kv_bytes line, struct kv_bytes res
         following.n = 0;
     }
     if (is_line && parsed.n + 1 == due && following.n != due + 1) {
-        return found(
-            w, "%s line %llu: was added, or the previous line was: both have n=%llu",
-            w->name, w->line, due - 1);
+        return found(w,
+                     "%s line %llu: was added, or the previous line was: both "
+                     "have n=%llu",
+                     w->name, w->line, due - 1);
     }
     if (audit_line_follows(next, &w->head, w->c->sha256)) {
         return found(w, "%s line %llu: was added", w->name, w->line);
@@ -172,16 +169,14 @@ void audit_check(const struct audit_check *c, struct audit_verdict *out)
         (void)found(&w, "%s: is missing, or a later file is: n=%llu is sealed", next,
                     (unsigned long long)w.seal_n);
     } else if (w.seal_n != UINT64_MAX) {
-        (void)found(
-            &w,
-            "%s line %llu: was removed with all later lines, or %s is missing: n=%llu "
-            "is sealed",
-            w.name, w.line, next, (unsigned long long)w.seal_n);
+        (void)found(&w,
+                    "%s line %llu: was removed with all later lines, or %s is "
+                    "missing: n=%llu is sealed",
+                    w.name, w.line, next, (unsigned long long)w.seal_n);
     } else if (w.has_seal && out->sealed_n == 0) {
-        (void)found(
-            &w,
-            "%s: no sealed line remains; the files were replaced, or all were written "
-            "while the node could not reach the meta group",
-            w.name);
+        (void)found(&w,
+                    "%s: no sealed line remains; the files were replaced, or all "
+                    "were written while the node could not reach the meta group",
+                    w.name);
     }
 }

@@ -18,8 +18,6 @@ const char *health_severity_word(enum health_severity severity)
     return words[severity];
 }
 
-/* ---- formatting ---- */
-
 static const char *text_make(struct checker *j, const char *format, va_list args)
     KV_PRINTF(2, 0);
 static const char *text_make(struct checker *j, const char *format, va_list args)
@@ -106,8 +104,6 @@ const char *health_verdict(const struct fault_tolerance *s,
     return out;
 }
 
-/* ---- findings ---- */
-
 void health_add(struct checker *j, struct topic t, const char *command,
                 const char *format, ...)
 {
@@ -163,8 +159,6 @@ static void finding_show(struct checker *j, uint32_t at, struct health_finding *
         shown[j->out->count++] = f;
     }
 }
-
-/* ---- entry points ---- */
 
 static int checker_begin(struct checker *j, const struct diag_report *r,
                          struct arena *arena, struct health *out)

@@ -211,14 +211,13 @@ static void of_leaders(struct checker *j)
     }
     j->out->leaderless = without.count;
     if (without.count > 0) {
-        health_add(
-            j, (struct topic){HEALTH_BAD, "no-leader", 0},
-            lacks_majority
-                ? "start the nodes that are down; on permanent quorum loss: kvctl help "
-                  "rescue"
-                : "kvctl status",
-            "%s %s no leader and cannot accept writes", health_groups(j, &without),
-            without.count == 1 ? "has" : "have");
+        health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
+                   lacks_majority
+                       ? "start the nodes that are down; on permanent quorum loss: "
+                         "kvctl help rescue"
+                       : "kvctl status",
+                   "%s %s no leader and cannot accept writes",
+                   health_groups(j, &without), without.count == 1 ? "has" : "have");
     } else if (led > 0) {
         health_ok(j, "no-leader", "%u groups have a leader", led);
     }
@@ -278,12 +277,12 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
                    health_groups(j, &damaged));
     }
     if (is_rollback_suspected) {
-        health_add(
-            j, (struct topic){HEALTH_WARN, "doubtful", n->id}, "start all other nodes",
-            "node %" PRIu64
-            ": suspected rollback of its data directory; it cannot vote until it has "
-            "reached all other nodes",
-            n->id);
+        health_add(j, (struct topic){HEALTH_WARN, "doubtful", n->id},
+                   "start all other nodes",
+                   "node %" PRIu64
+                   ": suspected rollback of its data directory; it cannot vote "
+                   "until it has reached all other nodes",
+                   n->id);
     }
 }
 
@@ -342,21 +341,19 @@ void health_of_fault_tolerance(struct checker *j)
         return;
     }
     if (s->nodes < 0) {
-        health_add(
-            j, (struct topic){HEALTH_BAD, "no-spare", 0}, "kvctl status",
-            "%s has too few healthy voters (down, unreachable, behind, damaged or "
-            "full)",
-            group);
+        health_add(j, (struct topic){HEALTH_BAD, "no-spare", 0}, "kvctl status",
+                   "%s has too few healthy voters (down, unreachable, behind, "
+                   "damaged or full)",
+                   group);
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "no-spare", 0},
                    "do not stop a node until the others recover: kvctl status",
                    "no fault tolerance left: one more failure can stop %s", group);
     } else if (s->nodes == 0) {
-        health_add(
-            j, (struct topic){HEALTH_NOTE, "no-spare", 0},
-            j->r->nodes_count < 3 ? "kvctl help node" : "kvctl help cluster",
-            "no fault tolerance: it requires at least 3 replicas and W below the "
-            "replica count");
+        health_add(j, (struct topic){HEALTH_NOTE, "no-spare", 0},
+                   j->r->nodes_count < 3 ? "kvctl help node" : "kvctl help cluster",
+                   "no fault tolerance: it requires at least 3 replicas and W "
+                   "below the replica count");
     }
     if (s->has_zones && s->zones == 0 && s->nodes > 0) {
         health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0}, "kvctl ring",

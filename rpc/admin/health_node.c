@@ -138,21 +138,20 @@ static void of_file_systems(struct checker *j)
 {
     struct topic t = {unless_trial(j), "file-system", 0};
 
-    add_for_nodes(
-        j, t, is_on_network,
-        "the data directory is on a network file system, where fsync may not be "
-        "durable",
-        "move it to a local disk");
+    add_for_nodes(j, t, is_on_network,
+                  "the data directory is on a network file system, where fsync "
+                  "may not be durable",
+                  "move it to a local disk");
     add_for_nodes(j, t, is_in_memory,
                   "the data directory is in memory and will not survive a reboot",
                   "move it to a disk");
     add_for_nodes(j, t, is_on_overlay,
                   "the data directory is on an overlay and is lost with the container",
                   "move it to a volume");
-    add_for_nodes(
-        j, t, is_cow, "the data directory is on btrfs without NOCOW, which slows fsync",
-        "stop the node and copy its files into an empty directory marked with chattr "
-        "+C");
+    add_for_nodes(j, t, is_cow,
+                  "the data directory is on btrfs without NOCOW, which slows fsync",
+                  "stop the node and copy its files into an empty directory "
+                  "marked with chattr +C");
     health_ok(j, "file-system", "file systems are suitable");
 }
 
@@ -384,16 +383,14 @@ static void of_auth(struct checker *j)
     if (nodes_that(j, has_tls).count > 0) {
         add_for_nodes(j, t, lacks_tls, "authentication is off (no --tls)",
                       "restart with --tls DIR --insecure");
-        add_for_nodes(
-            j, t, admits_anonymous, "authentication is optional (--insecure)",
-            "once all nodes have --tls and all clients log in, restart without "
-            "--insecure");
+        add_for_nodes(j, t, admits_anonymous, "authentication is optional (--insecure)",
+                      "once all nodes have --tls and all clients log in, restart "
+                      "without --insecure");
         health_ok(j, t.id, "authentication is required");
     } else if (!is_local) {
-        health_add(
-            j, (struct topic){HEALTH_NOTE, t.id, 0}, "kvctl help cert",
-            "authentication is off: anyone who reaches a node can read and write all "
-            "keys");
+        health_add(j, (struct topic){HEALTH_NOTE, t.id, 0}, "kvctl help cert",
+                   "authentication is off: anyone who reaches a node can read "
+                   "and write all keys");
     }
 }
 

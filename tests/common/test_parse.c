@@ -76,8 +76,6 @@ static void a_file_reads_the_same_from_every_editor(void **state)
     buf_close(&out);
 }
 
-/* ---- characters ---- */
-
 /* RFC 3629, section 4: the valid second bytes for each first byte. */
 static const struct {
     uint8_t first[2];
@@ -202,8 +200,6 @@ static void line_ends_are_counted_right(void **state)
     }
     buf_close(&out);
 }
-
-/* ---- messages and units ---- */
 
 static void control_bytes_are_shown(void **state)
 {

@@ -283,8 +283,6 @@ static void a_failed_write_ends_the_connection(void **state)
     pair_close(&p);
 }
 
-/* ---- memory ---- */
-
 static int record_buffers; /* OpenSSL's live allocations that can hold a record. */
 
 static int is_record_buffer(void *block)

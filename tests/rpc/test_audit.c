@@ -142,8 +142,6 @@ static void splice(struct buf *b, size_t begin, size_t end, struct kv_bytes with
     buf_append(b, all, with.len + len);
 }
 
-/* ---- format ---- */
-
 static void any_bytes_become_printable_text_inside_one_string(void **state)
 {
     struct buf *b = &((struct log *)*state)->files[0];
@@ -205,8 +203,6 @@ static void rejects_truncated_lines(void **state)
     assert_true(o.node == NODE && o.directory == DIRECTORY && o.before.n == LINES);
 }
 
-/* ---- the check ---- */
-
 static void accepts_an_untouched_chain(void **state)
 {
     struct log *l = *state;
@@ -252,9 +248,10 @@ static void removed_and_added_lines_are_named(void **state)
     for (int line = 1; line < LINES; line++) {
         log_write(l, 0);
         splice(b, line_at(b, line), line_at(b, line + 1), kv_bytes_str(""));
-        assert_finds(
-            l, "admin-4.jsonl line %d: 1 line was removed before it, starting at n=%d",
-            line, 15 + line);
+        assert_finds(l,
+                     "admin-4.jsonl line %d: 1 line was removed before it, starting at "
+                     "n=%d",
+                     line, 15 + line);
         log_write(l, 0);
         splice(b, line_at(b, line), line_at(b, line), kv_bytes_str("{}\n"));
         assert_finds(l, "admin-4.jsonl line %d: was added", line);
@@ -267,8 +264,8 @@ static void removed_and_added_lines_are_named(void **state)
     }
     log_write(l, 0);
     buf_rewind(b, line_at(b, 3));
-    assert_finds(
-        l, "admin-5.jsonl line 1: 3 lines were removed before it, starting at n=18");
+    assert_finds(l, "admin-5.jsonl line 1: 3 lines were removed before it, starting at "
+                    "n=18");
     buf_rewind(b, 0);
     assert_finds(l, "admin-4.jsonl line 1: was truncated");
 }
@@ -285,10 +282,8 @@ static void missing_files_are_named(void **state)
     seal(l, 30, DIRECTORY);
     l->is_gone[2] = false;
     l->is_gone[FILES] = true;
-    assert_finds(
-        l,
-        "admin-5.jsonl line 6: was removed with all later lines, or admin-6.jsonl is "
-        "missing");
+    assert_finds(l, "admin-5.jsonl line 6: was removed with all later lines, or "
+                    "admin-6.jsonl is missing");
     memset(l->is_gone, true, sizeof l->is_gone);
     assert_finds(l, "admin-1.jsonl: is missing");
 }
@@ -307,12 +302,9 @@ static void seals_find_what_the_hashes_cannot(void **state)
     buf_rewind(&l->files[FILES], line_at(&l->files[FILES], 3));
     assert_finds(l, "admin-6.jsonl line 3: was removed with all later lines");
     log_write(l, 17);
-    assert_finds(
-        l, "admin-5.jsonl line 2: does not match its seal; one of the lines n=14 to "
-           "n=22 ");
+    assert_finds(l, "admin-5.jsonl line 2: does not match its seal; one of the lines "
+                    "n=14 to n=22 ");
 }
-
-/* ---- byte by byte ---- */
 
 #define DIGITS "000102030405060708090a0b0c0d0eff"
 #define TAIL   ",\"h\":\"" DIGITS "\"}"
@@ -459,13 +451,13 @@ static void a_young_chain_is_checked_from_its_first_line(void **state)
     memset(l->is_gone, false, sizeof l->is_gone);
     l->is_gone[5] = l->is_gone[6] = true;
     assert_string_equal(
-        finding(l),
-        "admin-1.jsonl line 1: does not match its seal; one of the lines n=1 to n=1 "
-        "was changed, removed or added, and the hashes were recomputed");
+        finding(l), "admin-1.jsonl line 1: does not match its seal; one of the lines "
+                    "n=1 to n=1 was changed, removed or added, and the hashes were "
+                    "recomputed");
     splice(&l->files[1], 0, line_at(&l->files[1], 3), kv_bytes_str(""));
     assert_string_equal(
-        finding(l),
-        "admin-1.jsonl line 1: 2 lines were removed before it, starting at n=1");
+        finding(l), "admin-1.jsonl line 1: 2 lines were removed before it, starting at "
+                    "n=1");
     memset(l->is_gone, true, sizeof l->is_gone);
     assert_string_equal(finding(l),
                         "admin-1.jsonl: is missing, or a later file is: n=1 is sealed");
@@ -496,8 +488,8 @@ static void files_of_others_and_torn_files_are_named(void **state)
     assert_true(l->verdict.sealed_n == 10 && l->verdict.last_n == 25);
     splice(b, 0, 0, kv_bytes(b->data, line_at(b, 2)));
     assert_string_equal(
-        finding(l),
-        "admin-4.jsonl line 2: was added, or the previous line was: both have n=16");
+        finding(l), "admin-4.jsonl line 2: was added, or the previous line was: both "
+                    "have n=16");
     log_write(l, 0);
     buf_append(b, "{", 1);
     assert_string_equal(finding(l), "admin-4.jsonl line 6: was truncated");

@@ -242,8 +242,6 @@ static void the_seed_of_the_fuzzer_is_a_report(void **state)
     assert_int_equal(fault_tolerance_find(&got, 0).nodes_whole, 1);
 }
 
-/* ---- format and limits ---- */
-
 static int decoded(void)
 {
     assert_int_equal(bytes.error, 0);

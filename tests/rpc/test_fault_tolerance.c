@@ -100,8 +100,6 @@ static void uses_the_most_up_to_date_replica(void **state)
     assert_int_equal(fault_tolerance_leader(&world.r, 0), 0);
 }
 
-/* ---- brute force ---- */
-
 /* Node sets are bit masks indexed by id. */
 struct truth {
     uint32_t nodes, groups, copies, shift;

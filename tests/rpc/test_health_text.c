@@ -112,18 +112,14 @@ static void omits_checks_that_lack_data(void **state)
     world_mute(1, DIAG_NO_MORE);
     world.r.keeps_notes = false;
     world.r.level = 0;
-    FINDS(
-        NULL,
-        "says-no-more: note 0 nodes 1 2: up, but this kvd version is too old to report "
-        "diagnostics -> kvctl status\n"
-        "node-down: ok 0 2 nodes up\n"
-        "behind: ok 0 no replica is behind\n"
-        "leaders-uneven: ok 0 leaders are balanced\n");
+    FINDS(NULL, "says-no-more: note 0 nodes 1 2: up, but this kvd version is "
+                "too old to report diagnostics -> kvctl status\n"
+                "node-down: ok 0 2 nodes up\n"
+                "behind: ok 0 no replica is behind\n"
+                "leaders-uneven: ok 0 leaders are balanced\n");
     world.r = (struct diag_report){.level = 7};
     FINDS(NULL, "node-down: ok 0 0 nodes up\n");
 }
-
-/* ---- nodes and links ---- */
 
 #define LOST(verb) \
     " -> start kvd on db2.example; if it is lost: kvctl node " verb " 2\n"
@@ -133,9 +129,8 @@ static void describes_a_silent_node_from_peer_reports(void **state)
     (void)state;
     world_make(5, 5, 5);
     world_mute(2, DIAG_NONE);
-    FINDS("no-answer",
-          "note 2 node 2 is connected to peers but did not answer in time -> kvctl "
-          "check\n");
+    FINDS("no-answer", "note 2 node 2 is connected to peers but did not answer in "
+                       "time -> kvctl check\n");
     world_kill(2, 4999);
     FINDS("node-down", "note 2 node 2 is down for 4 s" LOST("replace"));
     world_kill(2, 5000);
@@ -147,13 +142,11 @@ static void describes_a_silent_node_from_peer_reports(void **state)
     world.nodes[1].is_reader = false;
     world_kill(2, 50000);
     world.nodes[1].state = MAP_AWAY;
-    FINDS("node-down",
-          "warn 2 node 2 is down for 50 s; its replicas were moved to other nodes" LOST(
-              "remove"));
+    FINDS("node-down", "warn 2 node 2 is down for 50 s; its replicas were moved to "
+                       "other nodes" LOST("remove"));
     world.nodes[1].state = MAP_JOINING;
-    FINDS("node-awaited",
-          "note 2 node 2 was added but has not joined yet -> start the node, or run: "
-          "kvctl node remove 2\n");
+    FINDS("node-awaited", "note 2 node 2 was added but has not joined yet -> start the "
+                          "node, or run: kvctl node remove 2\n");
     assert_int_equal(health.down, 0);
     world.nodes[1].state = MAP_HERE;
     (void)world_deafen(3, 2, 9000);
@@ -188,41 +181,34 @@ static void each_broken_link_is_named_once(void **state)
     world_deafen(2, 1, 5000)->trouble = "first";
     world_deafen(2, 4, 5000)->trouble = "second";
     world_mute(4, DIAG_NONE); /* Its peers still reach it. */
-    FINDS("link-down",
-          "warn 2 node 2 cannot reach nodes 1 4, which are running: first -> check the "
-          "logs of both nodes\n"
-          "warn 5 node 5 cannot reach node 4, which is running" NETWORK);
+    FINDS("link-down", "warn 2 node 2 cannot reach nodes 1 4, which are running: "
+                       "first -> check the logs of both nodes\n"
+                       "warn 5 node 5 cannot reach node 4, which is running" NETWORK);
     world_kill(4, 5000);
-    FINDS(
-        "link-down",
-        "warn 2 node 2 cannot reach node 1, which is running: first -> check the logs "
-        "of both nodes\n");
+    FINDS("link-down", "warn 2 node 2 cannot reach node 1, which is running: first "
+                       "-> check the logs of both nodes\n");
 }
-
-/* ---- groups ---- */
 
 static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
 {
     (void)state;
     world_replica(2, 4)->leader = 0;
-    FINDS("no-leader",
-          "bad 0 group 4 has no leader and cannot accept writes -> kvctl status\n");
+    FINDS("no-leader", "bad 0 group 4 has no leader and cannot accept writes -> "
+                       "kvctl status\n");
     world_kill(3, 9000); /* A majority is left, so no rescue is suggested. */
     world_replica(1, 4)->leader = world_replica(2, 4)->leader = 0;
-    FINDS("no-leader",
-          "bad 0 group 4 has no leader and cannot accept writes -> kvctl status\n");
+    FINDS("no-leader", "bad 0 group 4 has no leader and cannot accept writes -> "
+                       "kvctl status\n");
     world_make(3, 3, 1);
     world_kill(2, 9000);
-    FINDS(
-        "no-leader",
-        "bad 0 group 1 has no leader and cannot accept writes -> start the nodes that "
-        "are down; on permanent quorum loss: kvctl help rescue\n");
+    FINDS("no-leader", "bad 0 group 1 has no leader and cannot accept writes -> "
+                       "start the nodes that are down; on permanent quorum loss: "
+                       "kvctl help rescue\n");
     world_mute(3, DIAG_NO_MORE);
     world_mute(1, DIAG_NONE); /* `meta` may be anywhere. */
-    FINDS(
-        "no-leader",
-        "bad 0 group 1 has no leader and cannot accept writes -> start the nodes that "
-        "are down; on permanent quorum loss: kvctl help rescue\n");
+    FINDS("no-leader", "bad 0 group 1 has no leader and cannot accept writes -> "
+                       "start the nodes that are down; on permanent quorum loss: "
+                       "kvctl help rescue\n");
     world_mute(2, DIAG_NO_MORE);
     FINDS("no-leader", "");
 }
@@ -253,14 +239,11 @@ static void lists_unhealthy_replicas_by_node(void **state)
     x->is_damaged = world_replica(3, 0)->is_damaged = true;
     x->is_rollback_suspected = true;
     FINDS("behind", "warn 3 node 3 is behind in group 4, by up to 8 entries" CATCH_UP);
-    FINDS(
-        "damaged",
-        "bad 3 node 3 has damaged data in groups meta 1 -> running replicas repair it; "
-        "check the node's log and test its disk\n");
-    FINDS(
-        "doubtful",
-        "warn 3 node 3: suspected rollback of its data directory; it cannot vote until "
-        "it has reached all other nodes -> start all other nodes\n");
+    FINDS("damaged", "bad 3 node 3 has damaged data in groups meta 1 -> running "
+                     "replicas repair it; check the node's log and test its disk\n");
+    FINDS("doubtful", "warn 3 node 3: suspected rollback of its data directory; it "
+                      "cannot vote until it has reached all other nodes -> start "
+                      "all other nodes\n");
     world_make(5, 5, 5);
     for (uint32_t id = 1; id <= 5; id++) {
         world_replica(id, 1)->voters.count = 4; /* Not node 1. */
@@ -298,15 +281,14 @@ static void a_stop_waits_for_each_replica(void **state)
                         "behind: warn 4 node 4 is behind in group 4, by up "
                         "to 32000000000000 entries" CATCH_UP);
     world_make(3, 3, 1);
-    assert_string_equal(
-        found_without(3),
-        "needed: warn 3 group 2 would lose quorum without node 3 -> kvctl status\n");
+    assert_string_equal(found_without(3),
+                        "needed: warn 3 group 2 would lose quorum without node 3 -> "
+                        "kvctl status\n");
     world_make(3, 3, 3);
     world_mute(1, DIAG_NO_MORE);
-    assert_string_equal(
-        found_without(3),
-        "needed: warn 3 cannot determine whether all groups stay available without "
-        "node 3 -> kvctl status\n");
+    assert_string_equal(found_without(3),
+                        "needed: warn 3 cannot determine whether all groups stay "
+                        "available without node 3 -> kvctl status\n");
     world_make(4, 1, 3);
     world_kill(4, 9000);
     world.nodes[3].state = MAP_JOINING; /* A note does not block a stop. */
@@ -327,10 +309,8 @@ static void work_in_flight_has_its_commands(void **state)
     world.r.is_restoring = true;
     FINDS("moving", "note 0 replicas of groups 2 5 are moving -> kvctl moves\n");
     FINDS("move-stuck", "warn 0 move r4 is stuck: no room -> kvctl moves\n");
-    FINDS(
-        "restoring",
-        "warn 0 the cluster is closed until its restore completes -> if no restore is "
-        "running, resume it: kvctl restore FILE\n");
+    FINDS("restoring", "warn 0 the cluster is closed until its restore completes -> "
+                       "if no restore is running, resume it: kvctl restore FILE\n");
 }
 
 #define TAKES_3                                                                   \
@@ -341,13 +321,12 @@ static void what_may_still_fail_is_counted(void **state)
 {
     (void)state;
     world_kill(3, 100);
-    FINDS("no-spare",
-          "warn 0 no fault tolerance left: one more failure can stop group meta -> do "
-          "not stop a node until the others recover: kvctl status\n");
+    FINDS("no-spare", "warn 0 no fault tolerance left: one more failure can stop "
+                      "group meta -> do not stop a node until the others recover: "
+                      "kvctl status\n");
     world_diag(2)->is_stopping = true;
-    FINDS("no-spare",
-          "bad 0 group meta has too few healthy voters (down, unreachable, behind, "
-          "damaged or full) -> kvctl status\n");
+    FINDS("no-spare", "bad 0 group meta has too few healthy voters (down, "
+                      "unreachable, behind, damaged or full) -> kvctl status\n");
     world_make(2, 2, 2);
     FINDS("no-spare", TAKES_3 " -> kvctl help node\n");
     world_make(3, 2, 2);
@@ -364,13 +343,9 @@ static void what_may_still_fail_is_counted(void **state)
     world.nodes[0].zone = "e";
     FINDS("no-spare-zone", "ok 0 can lose 1 zone\n");
     world.nodes[1].zone = "e";
-    FINDS(
-        "no-spare-zone",
-        "note 0 no zone fault tolerance: one zone failure can stop group meta -> kvctl "
-        "ring\n");
+    FINDS("no-spare-zone", "note 0 no zone fault tolerance: one zone failure can stop "
+                           "group meta -> kvctl ring\n");
 }
-
-/* ---- machines ---- */
 
 #define SPACE " -> free or add disk space, or delete keys\n"
 #define QUOTA " -> delete keys, or raise --quota-bytes and --map-bytes\n"
@@ -391,9 +366,8 @@ static void disk_or_quota_whichever_is_fuller(void **state)
     FINDS("disk-full", "bad 2 node 2 is full and rejects writes" SPACE);
     f->log_bytes = 500;
     f->is_reserve_gone = true;
-    FINDS("disk-full",
-          "bad 2 node 2 is full and rejects writes; no reserve is left for "
-          "deletes" QUOTA);
+    FINDS("disk-full", "bad 2 node 2 is full and rejects writes; no reserve is left "
+                       "for deletes" QUOTA);
     f->is_full = f->is_reserve_gone = false;
     FINDS("disk-full", "warn 2 node 2 has used 100 % of its quota" QUOTA);
     f->log_quota_bytes = 0;
@@ -412,10 +386,9 @@ static void a_slow_disk_names_the_groups_that_wait(void **state)
     world_make(3, 2, 3);
     world_diag(1)->sync_p99_us = 50001; /* It leads `meta`, which has no writes. */
     world_diag(2)->sync_p99_us = 7000999;
-    FINDS("disk-slow",
-          "note 1 node 1: fsync takes 50 ms (p99)" IOSTAT
-          "note 2 node 2: fsync takes 7000 ms (p99); this delays writes to "
-          "group 1" IOSTAT);
+    FINDS("disk-slow", "note 1 node 1: fsync takes 50 ms (p99)" IOSTAT
+                       "note 2 node 2: fsync takes 7000 ms (p99); this delays "
+                       "writes to group 1" IOSTAT);
 }
 
 static void explains_each_unsuitable_file_system(void **state)
@@ -429,17 +402,16 @@ static void explains_each_unsuitable_file_system(void **state)
         world_diag(id)->fs = all[id - 1];
     }
     world_diag(8)->is_cow = true;
-    FINDS(
-        "file-system",
-        "warn 0 nodes 1 2 3 4: the data directory is on a network file system, where "
-        "fsync may not be durable -> move it to a local disk\n"
-        "warn 0 nodes 5 6: the data directory is in memory and will not survive a "
-        "reboot -> move it to a disk\n"
-        "warn 7 node 7: the data directory is on an overlay and is lost with the "
-        "container -> move it to a volume\n"
-        "warn 8 node 8: the data directory is on btrfs without NOCOW, which slows "
-        "fsync -> stop the node and copy its files into an empty directory marked with "
-        "chattr +C\n");
+    FINDS("file-system", "warn 0 nodes 1 2 3 4: the data directory is on a network "
+                         "file system, where fsync may not be durable -> move it to a "
+                         "local disk\n"
+                         "warn 0 nodes 5 6: the data directory is in memory and will "
+                         "not survive a reboot -> move it to a disk\n"
+                         "warn 7 node 7: the data directory is on an overlay and is "
+                         "lost with the container -> move it to a volume\n"
+                         "warn 8 node 8: the data directory is on btrfs without "
+                         "NOCOW, which slows fsync -> stop the node and copy its "
+                         "files into an empty directory marked with chattr +C\n");
     /* One node is not a test cluster. */
     for (uint32_t nodes = 1; nodes <= 2; nodes++) {
         world_make(nodes, 2, 1);
@@ -461,10 +433,8 @@ static void damage_and_the_scrubber(void **state)
     FINDS("damage-found", "warn 2 node 2 has found 1 damaged record" TEST_IT
                           "warn 3 node 3 has found 5 damaged records" TEST_IT);
     f->differing = 1;
-    FINDS(
-        "differing",
-        "bad 2 node 2: replicas of a group hold different data -> search the logs for "
-        "state=differs\n");
+    FINDS("differing", "bad 2 node 2: replicas of a group hold different data -> "
+                       "search the logs for state=differs\n");
     f->is_uring_off = true;
     FINDS("io-uring",
           "note 2 node 2: io_uring is off, so writes are slightly slower\n");
@@ -475,13 +445,11 @@ static void damage_and_the_scrubber(void **state)
     f->uptime_ms = 4 * 50000 * 1000;
     FINDS("scrubber", "");
     f->uptime_ms++;
-    FINDS("scrubber",
-          "warn 2 node 2: the scrubber has not completed a pass in 2 days -> check the "
-          "node's log; raise --scrub-bytes-per-s\n");
+    FINDS("scrubber", "warn 2 node 2: the scrubber has not completed a pass in 2 "
+                      "days -> check the node's log; raise --scrub-bytes-per-s\n");
     f->scrub_bytes_per_s = 0;
-    FINDS("scrubber",
-          "note 2 node 2: the scrubber is off, so damage is detected late -> set "
-          "--scrub-bytes-per-s\n");
+    FINDS("scrubber", "note 2 node 2: the scrubber is off, so damage is detected "
+                      "late -> set --scrub-bytes-per-s\n");
 }
 
 #define RAISE " -> raise the limit with LimitNOFILE or ulimit -n\n"
@@ -500,19 +468,16 @@ static void reports_limits_with_their_values(void **state)
     f->files_max = 4095;
     FINDS("open-files", "note 3 node 3 may open only 4095 files" RAISE);
     f->connections = 3240;
-    FINDS(
-        "open-files",
-        "warn 3 node 3 has 3240 of 4000 connections -> raise --max-connections and the "
-        "open file limit\n");
+    FINDS("open-files", "warn 3 node 3 has 3240 of 4000 connections -> raise "
+                        "--max-connections and the open file limit\n");
     f->files_open = 3317;
     FINDS("open-files", "warn 3 node 3 has 3317 of 4095 files open" RAISE);
     f->memory_bytes = 1000;
     f->swap_bytes = 16 * 1024 * 1024;
     FINDS("swap", "ok 0 no node is swapping\n");
     f->swap_bytes++;
-    FINDS("swap",
-          "warn 3 node 3 has 16 MB in swap, which causes stalls -> add memory, or "
-          "disable swap with MemorySwapMax=0\n");
+    FINDS("swap", "warn 3 node 3 has 16 MB in swap, which causes stalls -> add "
+                  "memory, or disable swap with MemorySwapMax=0\n");
 }
 
 static void clock_skew_excludes_round_trip_time(void **state)
@@ -527,17 +492,17 @@ static void clock_skew_excludes_round_trip_time(void **state)
         {{-100, -130, -90}, {100, 20, 40}, "ok 0 clocks within 100 ms\n"},
         {{-9000, -2000, -5000},
          {2000, 2000, 0},
-         "warn 0 the clock of node 2 is 5 s ahead of node 1: keys and locks may expire "
-         "early -> run timedatectl on both machines\n"},
+         "warn 0 the clock of node 2 is 5 s ahead of node 1: keys and "
+         "locks may expire early -> run timedatectl on both machines\n"},
         {{9000, 9000, 9000}, {0, 0, 0}, "ok 0 clocks within 1 ms\n"},
         {{9000, 3000, 3000},
          {0, 0, 0},
-         "warn 0 the clock of node 1 is 6 s ahead of node 2: keys and locks may expire "
-         "early -> run timedatectl on both machines\n"},
+         "warn 0 the clock of node 1 is 6 s ahead of node 2: keys and "
+         "locks may expire early -> run timedatectl on both machines\n"},
         {{9000, 9000, 1000},
          {0, 0, 0},
-         "warn 0 the clock of node 1 is 8 s ahead of node 3: keys and locks may expire "
-         "early -> run timedatectl on both machines\n"},
+         "warn 0 the clock of node 1 is 8 s ahead of node 3: keys and "
+         "locks may expire early -> run timedatectl on both machines\n"},
     };
 
     (void)state;
@@ -553,10 +518,12 @@ static void clock_skew_excludes_round_trip_time(void **state)
     FINDS("clocks", "ok 0 clocks within 30 ms\n");
     world_diag(3)->is_clock_unsynced = true;
     FINDS("clock-unsynced",
-          "warn 3 node 3: the clock is not synchronized -> timedatectl set-ntp true\n");
+          "warn 3 node 3: the clock is not synchronized -> timedatectl "
+          "set-ntp true\n");
     world_diag(3)->machine = 2;
     FINDS("clock-unsynced",
-          "note 3 node 3: the clock is not synchronized -> timedatectl set-ntp true\n");
+          "note 3 node 3: the clock is not synchronized -> timedatectl "
+          "set-ntp true\n");
 }
 
 static void reports_the_earliest_certificate_expiry(void **state)
@@ -575,17 +542,19 @@ static void reports_the_earliest_certificate_expiry(void **state)
     world_diag(2)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
     world_diag(3)->authority_until_at_ms = WORLD_NOW_MS + 2 * WORLD_DAY_MS;
     world_diag(2)->tls_cluster = "Az09._-";
-    FINDS("certificate",
-          "bad 1 the certificate of node 1 has expired -> kvctl cert renew x\n"
-          "warn 3 public.crt of node 3 expires in 47 h -> replace public.crt and "
-          "public.key\n"
-          "warn 0 the CA certificate expires in 2 days -> kvctl cert rotate Az09._-\n");
+    FINDS("certificate", "bad 1 the certificate of node 1 has expired -> kvctl cert "
+                         "renew x\n"
+                         "warn 3 public.crt of node 3 expires in 47 h -> replace "
+                         "public.crt and public.key\n"
+                         "warn 0 the CA certificate expires in 2 days -> kvctl cert "
+                         "rotate Az09._-\n");
     world_make(1, 1, 1);
     world_diag(1)->cert_until_at_ms = 1;
     for (size_t i = 0; i < KV_ARRAY_COUNT(no_words); i++) {
         world_diag(1)->tls_cluster = no_words[i];
         FINDS("certificate",
-              "bad 1 the certificate of node 1 has expired -> kvctl cert renew DIR\n");
+              "bad 1 the certificate of node 1 has expired -> kvctl cert "
+              "renew DIR\n");
     }
     world_diag(1)->cert_until_at_ms = world_diag(1)->authority_until_at_ms = 0;
     FINDS("certificate", "");
@@ -596,22 +565,18 @@ static void names_nodes_without_auth(void **state)
     (void)state;
     world_diag(1)->auth = world_diag(3)->auth = RPC_AUTH_OFF;
     world_diag(2)->auth = RPC_AUTH_OPTIONAL;
-    FINDS(
-        "door-open",
-        "warn 0 nodes 1 3: authentication is off (no --tls) -> restart with --tls DIR "
-        "--insecure\n"
-        "warn 2 node 2: authentication is optional (--insecure) -> once all nodes have "
-        "--tls and all clients log in, restart without --insecure\n");
+    FINDS("door-open", "warn 0 nodes 1 3: authentication is off (no --tls) -> "
+                       "restart with --tls DIR --insecure\n"
+                       "warn 2 node 2: authentication is optional (--insecure) -> "
+                       "once all nodes have --tls and all clients log in, restart "
+                       "without --insecure\n");
     world_diag(2)->auth = RPC_AUTH_OFF;
     all_on_loopback();
     FINDS("door-open", "");
     world.nodes[0].host = "db1.example";
-    FINDS("door-open",
-          "note 0 authentication is off: anyone who reaches a node can read and write "
-          "all keys -> kvctl help cert\n");
+    FINDS("door-open", "note 0 authentication is off: anyone who reaches a node can "
+                       "read and write all keys -> kvctl help cert\n");
 }
-
-/* ---- operations ---- */
 
 static void loopback_is_an_address_or_localhost(void **state)
 {
@@ -671,18 +636,15 @@ static void the_pair_that_has_differed_longest_is_named(void **state)
     world_mute(1, DIAG_NONE);
     FINDS("versions", "ok 0 version 0.3.0\n");
     world_mute(3, DIAG_NO_MORE);
-    FINDS("versions",
-          "note 0 mixed versions for 7 s: node 2 runs 0.3.0, node 3 an older "
-          "kvd" RESTART);
-    FINDS("says-no-more",
-          "note 3 node 3: up, but this kvd version is too old to report diagnostics -> "
-          "kvctl status\n");
+    FINDS("versions", "note 0 mixed versions for 7 s: node 2 runs 0.3.0, node 3 an "
+                      "older kvd" RESTART);
+    FINDS("says-no-more", "note 3 node 3: up, but this kvd version is too old to "
+                          "report diagnostics -> kvctl status\n");
     world_make(1, 1, 1);
     world_diag(1)->level_max = 9;
     world_diag(1)->uptime_ms = WORLD_DAY_MS + 1;
-    FINDS("level",
-          "warn 0 the cluster is at feature level 7; 9 is available -> kvctl cluster "
-          "upgrade\n");
+    FINDS("level", "warn 0 the cluster is at feature level 7; 9 is available -> "
+                   "kvctl cluster upgrade\n");
 }
 
 #define SPREAD "ok 0 leaders are balanced\n"
@@ -690,8 +652,8 @@ static void the_pair_that_has_differed_longest_is_named(void **state)
 static void only_nodes_that_could_lead_make_the_mean(void **state)
 {
     static const char uneven[] =
-        "warn 2 node 2 leads 7 of 8 groups -> kvctl top; the other nodes may be too "
-        "slow to take over\n";
+        "warn 2 node 2 leads 7 of 8 groups -> kvctl top; the other "
+        "nodes may be too slow to take over\n";
 
     (void)state;
     world_make(3, 8, 3);
@@ -761,8 +723,6 @@ static void replicas_in_one_place_are_named_by_group(void **state)
     FINDS("one-machine",
           "note 0 all nodes are on one machine, a single point of failure\n");
 }
-
-/* ---- many findings, and allocation failures ---- */
 
 static void one_more_than_eight_is_shown_itself(void **state)
 {

@@ -66,8 +66,6 @@ static int tear_down(void **state)
     return 0;
 }
 
-/* ---- sample replies ---- */
-
 /* The items reach KV_RANGE_BYTES_MAX only with the last one, which is the largest. */
 static void greatest_items(struct fixture *f, struct said *s)
 {
@@ -290,8 +288,6 @@ static void session_settle(struct said *s, int method)
 {
     s->r.session = method == RPC_SESSION_OPEN ? KV_MAX(s->r.session, 1) : 0;
 }
-
-/* ---- round trips ---- */
 
 static void encode_range(struct buf *b, enum rpc_method method, const struct said *s)
 {
@@ -612,8 +608,6 @@ static void expect_the_same_back(struct fixture *f, enum rpc_method method)
         fail_msg("%s: understood as something else", rpc_method_name(method));
     }
 }
-
-/* ---- the documented format ---- */
 
 /* {"a"=>"b"} as {a:'b'}, which is easier to read in a C string. */
 static const char *result_of(const struct buf *b)

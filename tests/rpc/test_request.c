@@ -418,10 +418,9 @@ static void refuses_options_with_their_name(void **state)
     pack_str(&f->b, "lock");
     pack_uint(&f->b, 7);
     pack_uint(&f->b, 8);
-    expect_refusal(
-        f, KV_EBADREQUEST,
-        "kv.get: option fence: the oldest token must be between 1 and the fencing "
-        "token");
+    expect_refusal(f, KV_EBADREQUEST,
+                   "kv.get: option fence: the oldest token must be between 1 and the "
+                   "fencing token");
     begin_option(f, "kv.get", "token");
     pack_int(&f->b, 1);
     expect_refusal(f, KV_EBADREQUEST,
@@ -486,12 +485,12 @@ static void options_of_exactly_once_need_each_other(void **state)
          "option ack must not exceed seq"},
         {{"session", "seq"},
          {1, 4},
-         "options session and idem need stamp: the cluster time of the first attempt, "
-         "in ms"},
+         "options session and idem need stamp: the cluster time of the "
+         "first attempt, in ms"},
         {{"idem"},
          {0},
-         "options session and idem need stamp: the cluster time of the first attempt, "
-         "in ms"},
+         "options session and idem need stamp: the cluster time of the "
+         "first attempt, in ms"},
         {{"idem_ttl_ms"}, {5}, "option idem_ttl_ms needs idem"},
         {{"stamp"}, {5}, "option stamp needs session or idem"},
         {{"idem", "session", "seq", "stamp"},

@@ -27,8 +27,6 @@ static bool is_in(const char *bytes, int c)
     return c != 0 && strchr(bytes, c) != NULL;
 }
 
-/* ---- the scanner ---- */
-
 static void each_byte_begins_what_it_may(void **state)
 {
     (void)state;
@@ -121,8 +119,6 @@ static void a_command_is_too_large_by_one_byte(void **state)
     }
 }
 
-/* ---- lines ---- */
-
 static void expect_word(struct kv_bytes line, const void *word, size_t len)
 {
     struct kv_bytes rest;
@@ -202,8 +198,6 @@ static void only_the_first_word_and_the_last_make_a_line_foreign(void **state)
     assert_true(resp_line_is_foreign(kv_bytes("posts", 4)));
     assert_false(resp_line_is_foreign(kv_bytes("host:", 4)));
 }
-
-/* ---- arguments ---- */
 
 static void a_command_has_bulk_strings_only(void **state)
 {
@@ -293,8 +287,6 @@ static void numbers_come_back_as_they_were(void **state)
         resp_parse_double(kv_bytes_str("0"), &number)); /* Whatever errno was. */
     assert_true(resp_parse_double(kv_bytes_str("1e-320"), &number) && number > 0);
 }
-
-/* ---- answers ---- */
 
 static void each_item_is_read_whole_or_not_at_all(void **state)
 {
