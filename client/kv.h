@@ -1,4 +1,4 @@
-/* client/kv.h - libkv, the C client of kvd: this header is its reference.
+/* client/kv.h - libkv, the C client library of kvd. This header is the API reference.
  *
  *     struct kv_client *c = NULL;
  *     int error = kv_open("127.0.0.1:7410,127.0.0.1:7420", &c);
@@ -7,26 +7,34 @@
  *     kv_result_free(r);
  *     kv_free(c);
  *
- * A request is a value that kv_get(), kv_put() ... make; kv_wait() carries it out and
- * blocks, kv_start() carries it out on your libuv loop and calls you back. A call has
- * one deadline over everything that happens for it, and ends in one of three
- * outcomes that are never mixed up: done, certainly not done, unknown. What fails is
- * tried again until the deadline unless retries are off, also a write whose outcome is
- * unknown: the client numbers its writes, and the server knows one again that it did
- * (options.sessions). Without sessions such a write is never sent again.
+ * kv_get(), kv_put() and the other constructors build a request, which is a plain
+ * value. kv_wait() executes a request and blocks. kv_start() executes it on your libuv
+ * loop and invokes a callback. One execution of a request is a "call". "Result:" in a
+ * constructor's comment lists the fields of struct kv_result that the call fills in.
  *
- * Threads:  A kv_client is not thread-safe: use one per thread or lock around it;
- *           different clients may be used from different threads at once.
- * Fork:     a child may go on using a client with a private loop (kv_open()). It gets
- *           its own session and connections, and keeps the session token. The parent's
- *           descriptors stay open, unused, until the child closes them or calls exec.
- *           A client on your own loop belongs to the parent, and so do its calls and
- *           watches: in a child new calls get KV_ERR_INVALID, and results say nothing
- *           about the parent's calls. Free it there and create a new one.
- * Memory:   the library copies what you pass in, before the call returns.
- * Limits:   key 1 to 480 bytes, value up to 1 MiB, 1,024 requests under way per
- *           connection, one connection per node.
- */
+ * A call has one deadline, which covers connecting, redirects and retries, and ends
+ * with one of three outcomes: applied, certainly not applied, or unknown. By default
+ * failed attempts are retried until the deadline. That includes writes whose outcome is
+ * unknown: the client numbers its writes, and the server deduplicates them (see
+ * options.sessions). Without a session or an idempotency key, such a write is never
+ * resent.
+ *
+ * Threads: A client is not thread-safe. Use one per thread, or protect it with a mutex.
+ * Different clients may be used concurrently.
+ *
+ * Fork: A child process may keep using a client that has a private loop (kv_open()). It
+ * gets its own session and connections, and keeps the session token. The parent's
+ * descriptors stay open, unused, until the child closes them or calls exec. A client on
+ * your own loop belongs to the parent, and so do its calls and watches. In a child, new
+ * calls fail with KV_ERR_INVALID, and results say nothing about the parent's calls.
+ * Free the client there and create a new one.
+ *
+ * Memory: The library copies its arguments before a function returns. A request only
+ * borrows the memory it points to, which must stay valid until kv_start() or kv_wait()
+ * returns.
+ *
+ * Limits: A key has 1 to 480 bytes and a value up to 1 MiB. A client opens one
+ * connection per node, with up to 1,024 requests in flight on each. */
 #ifndef KV_H
 #define KV_H
 
@@ -47,17 +55,17 @@ extern "C" {
 
 /* ---- errors and outcomes ---- */
 
-/* What is known about a write when its call has ended. A failed read is always
- * KV_NOT_DONE: it changed nothing. */
+/* What is known about a write after its call has completed. A failed read is always
+ * KV_NOT_DONE, because it changes nothing. */
 enum kv_result_outcome {
-    KV_DONE = 0,     /* Carried out; the result says how. Only with error 0. */
-    KV_NOT_DONE = 1, /* Certainly not applied, now or later: may be tried again. */
-    KV_UNKNOWN = 2,  /* Applied, or not, or yet to be: look before you try again. */
+    KV_DONE = 0,     /* The request was executed. Implies error 0. */
+    KV_NOT_DONE = 1, /* It was not applied and never will be; retrying is safe. */
+    KV_UNKNOWN = 2,  /* It may have been applied, or may be later; check first. */
 };
 
-/* kv_result.error, and what functions return. 0 is success. */
+/* The values of kv_result.error and of functions that return int. 0 means success. */
 enum kv_error {
-    /* Answers of the server. */
+    /* Errors that the server reports; docs/protocol.md describes them. */
     KV_ERR_BAD_REQUEST = -19999,
     KV_ERR_TOO_LARGE = -19998,
     KV_ERR_BAD_QUORUM = -19997,
@@ -66,35 +74,35 @@ enum kv_error {
     KV_ERR_SESSION_EXPIRED = -19994,
     KV_ERR_NOT_LEADER = -19993,
     KV_ERR_NO_LEADER = -19992,
-    KV_ERR_TIMEOUT = -19991, /* The deadline passed before anything was done. */
-    KV_ERR_BUSY = -19990,    /* A queue is full, on the server or here. */
+    KV_ERR_TIMEOUT = -19991, /* The deadline passed, and nothing was applied. */
+    KV_ERR_BUSY = -19990,    /* A queue is full on the server or in the client. */
     KV_ERR_NO_SPACE = -19989,
     KV_ERR_DAMAGED = -19988,
     KV_ERR_COMPACTED = -19987,
     KV_ERR_OVERFLOW = -19986,
     KV_ERR_DENIED = -19985,
     KV_ERR_UNKNOWN = -19984, /* The outcome of the write is unknown. */
-    /* Found out on this side. */
+    /* Errors that the client detects. */
     KV_ERR_NO_MEMORY = -19979,
-    KV_ERR_INVALID = -19978,  /* An argument or option is wrong. */
-    KV_ERR_PROTOCOL = -19976, /* The server sent what is not its protocol. */
+    KV_ERR_INVALID = -19978,  /* An argument or option is invalid. */
+    KV_ERR_PROTOCOL = -19976, /* The server sent a malformed message. */
     KV_ERR_IO = -19973,
     KV_ERR_CONNECT = -19970, /* No endpoint can be reached. */
     KV_ERR_CLOSED = -19969,  /* The connection broke, or the client was closed. */
-    /* The endpoints lead to another cluster; see kv_report_other_cluster(). */
+    /* The endpoints belong to another cluster; see kv_report_other_cluster(). */
     KV_ERR_OTHER_CLUSTER = -19950,
 };
 
-/* Returns a static one-line text for any code, foreign ones included. */
+/* Returns a static one-line description of an error code, even of an unknown code. */
 KV_API const char *kv_strerror(int error);
 
-/* Returns the code's word, "BUSY"; "ERROR" for foreign ones. Static. */
+/* Returns the static name of an error code, such as "BUSY", or "ERROR" if unknown. */
 KV_API const char *kv_errname(int error);
 
-/* ---- bytes ---- */
+/* ---- byte strings ---- */
 
-/* Somebody else's bytes. `data` NULL means nil (kv_cas); an empty value is a `data`
- * that is not NULL with `len` 0. */
+/* A borrowed byte string. If `data` is NULL the view is nil, which means "no value"
+ * (see kv_cas()). An empty value has a non-NULL `data` and a `len` of 0. */
 struct kv_view {
     const void *data;
     size_t len;
@@ -123,6 +131,8 @@ static inline struct kv_view kv_nil(void)
 
 /* ---- requests ---- */
 
+/* The operation of a request. Most have a constructor below, which documents them.
+ * Build the others with kv_request_make(). */
 enum kv_op {
     KV_OP_GET = 1,
     KV_OP_PUT,
@@ -130,95 +140,109 @@ enum kv_op {
     KV_OP_CAS,
     KV_OP_INCR,
     KV_OP_RANGE,
-    KV_OP_STATUS, /* How the groups are, as the answering node sees it. */
-    KV_OP_MAP,    /* Nodes, groups, replicas and who owns which slot. */
-    KV_OP_TXN,    /* Compares, then one of two lists of operations. */
-    KV_OP_LOCK,   /* Takes a lock, a permit of a semaphore, or a campaign. */
+    KV_OP_STATUS,
+    KV_OP_MAP,
+    KV_OP_TXN,
+    KV_OP_LOCK,
     KV_OP_LOCK_KEEPALIVE,
     KV_OP_LOCK_RELEASE,
     KV_OP_LOCK_INFO,
-    KV_OP_GETSET,       /* Sets a key, and answers what it held. */
-    KV_OP_SET_W,        /* An operator changes the write quorum of a group. */
-    KV_OP_DELRANGE,     /* Deletes the first keys of a range. */
-    KV_OP_COUNT,        /* How many keys a range has. */
-    KV_OP_UPGRADE,      /* An operator raises the cluster's feature level. */
-    KV_OP_REPLACE,      /* An empty disk takes the place of a node's lost one. */
-    KV_OP_NODE_ADD,     /* Another node may join. */
-    KV_OP_NODE_REMOVE,  /* A node gives its replicas to others, and leaves. */
-    KV_OP_SET_REPLICAS, /* How many replicas each group has. */
-    KV_OP_SET_HEAL,     /* When the replicas of a silent node are made elsewhere. */
-    KV_OP_REPLACE_WITH, /* Another machine takes the place of a node. */
-    KV_OP_MOVES,        /* Replicas on their way. */
+    KV_OP_GETSET,
+    KV_OP_SET_W,
+    KV_OP_DELRANGE,
+    KV_OP_COUNT,
+    KV_OP_UPGRADE,
+    KV_OP_REPLACE,
+    KV_OP_NODE_ADD,
+    KV_OP_NODE_REMOVE,
+    KV_OP_SET_REPLICAS,
+    KV_OP_SET_HEAL,
+    KV_OP_REPLACE_WITH,
+    KV_OP_MOVES,
     KV_OP_MOVE_CANCEL,
-    KV_OP_USER_SET, /* An administrator makes, changes or deletes a user. */
+    KV_OP_USER_SET,
     KV_OP_USER_LIST,
-    KV_OP_DOOR, /* What the answering node says of its certificates and logins. */
-    KV_OP_AUDIT_SEALS, /* -> value: the seals of the audit log of request.node */
-    KV_OP_FACTS,       /* What each node says of itself. */
-    /* What kvctl backup and restore are made of; docs/protocol.md has their bytes. */
-    KV_OP_NOTE,  /* value: "backup", "drill" or "restore"; lock_token: when, ms. */
-    KV_OP_CLOSE, /* lock_token: an id. From then on only this client gets at keys. */
-    KV_OP_OPEN,  /* lock_token: that id. */
-    KV_OP_FILTER_DUMP, /* key; value: from which part, and its head. -> value */
-    KV_OP_FILTER_LOAD, /* key; value: parts. */
-    KV_OP_ADD,         /* Writes a numbered key. */
-    KV_OP_WAITS,       /* -> value: who waits for which lock (docs/locks.md) */
-    KV_OP_TOUCH,       /* Gives a key another time to live. */
-    KV_OP_MOMENT, /* delta: writes wait so many ms at most. -> found, value: a token */
-    KV_OP_LOCK_LIST,   /* Lists the names of held locks. */
-    KV_OP_LOCK_REVOKE, /* Takes a lock away from its holder. */
+    KV_OP_DOOR,        /* See kv_auth_status(). */
+    KV_OP_AUDIT_SEALS, /* Result: value (the audit log seals of request.node). */
+    KV_OP_FACTS,       /* See kv_diagnostics(). */
+    /* kvctl backup and kvctl restore use the next five operations and KV_OP_MOMENT;
+     * docs/protocol.md defines their encodings. KV_OP_NOTE records that the event in
+     * `value` ("backup", "drill" or "restore") took place at `lock_token` (Unix ms). */
+    KV_OP_NOTE,
+    KV_OP_CLOSE, /* Reserves all keys for this client; `lock_token` is a restore id. */
+    KV_OP_OPEN,  /* Undoes KV_OP_CLOSE; `lock_token` is the same id. */
+    /* Reads parts of the Bloom filter `key`. `value` holds the first part's number and
+     * the filter's header. Result: value. */
+    KV_OP_FILTER_DUMP,
+    KV_OP_FILTER_LOAD, /* Loads the parts in `value` into the Bloom filter `key`. */
+    KV_OP_ADD,
+    KV_OP_WAITS, /* Result: value (the wait-for graph of locks; see docs/locks.md). */
+    KV_OP_TOUCH,
+    /* Takes a backup barrier, which blocks writes for at most `delta` ms. Result:
+     * found, value (a session token). */
+    KV_OP_MOMENT,
+    KV_OP_LOCK_LIST,
+    KV_OP_LOCK_REVOKE,
 };
 
-/* Bits of kv_request.change. */
+/* Flags for kv_request.change. */
 enum {
-    /* replace: nothing will ever run on the old disk again, so that writes with a W of
-     * all need not wait for it. If something does, it may answer quorum reads with old
-     * values. */
+    /* For a replace or remove: promises that no node will run on the old disk again, so
+     * that writes whose W is all replicas need not wait for it. If a node does run on
+     * it, that node may answer quorum reads with stale values. */
     KV_CHANGE_DISK_IS_GONE = 1,
-    KV_CHANGE_READER = 2, /* node_add: it learns all groups, and never votes. */
-    KV_CHANGE_FILL = 4,   /* get, put: made by kv_get_fill() and its kin. */
-    /* txn: made by kv_transact_one_slot(). */
+    /* For kv_node_add(): the node is a non-voting replica of every group. */
+    KV_CHANGE_READER = 2,
+    KV_CHANGE_FILL = 4, /* Set by kv_get_fill(), kv_keep_fill(), kv_put_fill(). */
+    /* Set by kv_transact_one_slot(). */
     KV_CHANGE_ONE_SLOT = 8,
-    /* put: set by kv_with_ttl(). get, range: the result has TTLs of 64 bits; read them
-     * with kv_result_ttl_ms() and kv_item_ttl_ms(). Without this bit they are capped at
-     * UINT32_MAX ms, about 49 days. Needs feature level 11. */
+    /* On a put, kv_with_ttl() sets this flag. On a get or range, it requests 64-bit
+     * TTLs; read them with kv_result_ttl_ms() and kv_item_ttl_ms(). Without it, TTLs
+     * are capped at UINT32_MAX ms, about 49 days. Needs feature level 11. */
     KV_CHANGE_LONG_TTL = 16,
-    KV_CHANGE_OUTER_FENCES = 32, /* Writes: made by kv_outer_fences(). */
+    KV_CHANGE_OUTER_FENCES = 32, /* Set by kv_outer_fences(). */
 };
 
-/* How fresh a read must be. */
+/* The consistency level of a read. */
 enum kv_level {
-    KV_LEVEL_DEFAULT = 0,  /* options.level; if that is 0, too: linearizable. */
-    KV_LEVEL_LINEARIZABLE, /* Sees every write acknowledged before it began. */
-    KV_LEVEL_QUORUM,       /* The same, of one key, without the leader. */
-    KV_LEVEL_SESSION,      /* Never older than what this client has seen, from any
-                            * replica; see kv_token(). */
-    KV_LEVEL_STALE,        /* Whatever the replica has; see max_age_ms. */
+    KV_LEVEL_DEFAULT = 0,  /* Uses options.level, which defaults to linearizable. */
+    KV_LEVEL_LINEARIZABLE, /* Sees every write acknowledged before the read began. */
+    KV_LEVEL_QUORUM,       /* Gives the same guarantee for one key, without a leader. */
+    /* Reads from any replica, but never returns data older than what this client has
+     * already seen; see kv_token(). */
+    KV_LEVEL_SESSION,
+    KV_LEVEL_STALE, /* Reads from any replica; max_age_ms limits staleness. */
 };
 
 /* ---- transactions ---- */
 
+/* The property of a key that a comparison tests. */
 enum kv_what {
-    KV_WHAT_VALUE = 0, /* Of a key that does not exist: differs from every value. */
-    KV_WHAT_REV,       /* Of a key that does not exist: 0. */
+    KV_WHAT_VALUE = 0, /* The value. A missing key differs from every value. */
+    KV_WHAT_REV,       /* The revision. A missing key has revision 0. */
     KV_WHAT_EXISTS,
-    KV_WHAT_LOCK,  /* Key: a lock's name. EQ: it is held with the token `rev`; NE: it is
-                   * not. It must have the slot of the first compare: put it first. */
-    KV_WHAT_LEASE, /* Ms that are left of the key's time to live (operand: `rev`);
-                    * 0: it has none. */
+    /* `key` is a lock name. KV_TEST_EQ is true if the lock is held with the token in
+     * `rev`, and KV_TEST_NE if it is not. The lock must be in the same slot as the
+     * transaction's first comparison, so put it first. */
+    KV_WHAT_LOCK,
+    /* The remaining TTL in ms, or 0 without a TTL. The operand is `rev`. */
+    KV_WHAT_LEASE,
     KV_WHAT_NUMBER, /* See kv_compare_number(). */
 };
 
+/* Values are ordered bytewise. KV_WHAT_EXISTS and KV_WHAT_LOCK allow only KV_TEST_EQ
+ * and KV_TEST_NE. */
 enum kv_test {
     KV_TEST_EQ = 0,
     KV_TEST_NE,
-    KV_TEST_LT, /* Values: bytewise. Not for KV_WHAT_EXISTS and KV_WHAT_LOCK. */
+    KV_TEST_LT,
     KV_TEST_GT,
     KV_TEST_LE,
     KV_TEST_GE,
 };
 
-/* Each uses the operand of its `what`. */
+/* One condition of a transaction. `what` selects the operand: `value`, `rev` or
+ * `exists`. */
 struct kv_compare {
     enum kv_what what;
     enum kv_test test;
@@ -244,8 +268,9 @@ static inline struct kv_compare kv_compare_number(struct kv_view key, enum kv_te
     return compare;
 }
 
-/* KV_OP_GET, PUT, DEL, INCR, RANGE or ADD; fields as in struct kv_request. A range's
- * bounds must begin with the same {tag}. */
+/* One operation of a transaction: KV_OP_GET, PUT, DEL, INCR, RANGE or ADD. The fields
+ * mean the same as in struct kv_request. Both bounds of a range must begin with the
+ * same {tag}. */
 struct kv_txn_op {
     enum kv_op op;
     struct kv_view key;
@@ -255,67 +280,75 @@ struct kv_txn_op {
     uint32_t ttl_ms;
 };
 
-/* The keys may be of any slots and groups. At most 128 of each list. */
+/* A transaction. Its keys may be in any slots and groups. Each list has at most 128
+ * entries. */
 struct kv_txn {
     const struct kv_compare *compares;
-    const struct kv_txn_op *then;      /* Carried out if all compares are true, */
-    const struct kv_txn_op *otherwise; /* else these. */
+    const struct kv_txn_op *then;      /* Executed if all comparisons are true. */
+    const struct kv_txn_op *otherwise; /* Executed if any comparison is false. */
     size_t compares_count;
     size_t then_count;
     size_t otherwise_count;
 };
 
-/* Made by the functions below; then the options may be set. 0 means "default". */
+/* A request. Build it with one of the constructors below, then set any options. A field
+ * that is 0 has its default. */
 struct kv_request {
     enum kv_op op;
-    struct kv_view key;      /* range: where it begins, included. */
-    struct kv_view value;    /* put, cas: the new value. range: the end, excluded. */
-    struct kv_view expected; /* cas */
-    int64_t delta;           /* incr */
-    const struct kv_txn
-        *txn; /* txn; with all that it points to, until the call began. */
+    struct kv_view key;       /* For a range, the first key (inclusive). */
+    struct kv_view value;     /* The new value. For a range, the end (exclusive). */
+    struct kv_view expected;  /* For cas, the value that the key must have. */
+    int64_t delta;            /* For incr, the amount to add. */
+    const struct kv_txn *txn; /* For kv_transact(); borrowed, with its lists. */
 
-    uint32_t deadline_ms; /* Total for the call; 0: that of the client. */
-    enum kv_level level;  /* get, range */
-    uint32_t max_age_ms;  /* KV_LEVEL_SESSION, STALE: a replica that may be older
-                           * leaves the answer to the leader; 0: any age. */
-    uint32_t r;       /* KV_LEVEL_QUORUM: replicas that have to answer; 0: as many as
-                           * it takes. KV_ERR_BAD_QUORUM: too few, or too many. */
-    uint32_t limit;   /* range: items at most; 0: the server's default. */
-    bool with_ttl;    /* range: items say what is left of their time to live. */
-    bool trace;       /* Reads and writes of keys: -> trace; see kv_trace_parent(). */
-    bool with_hashes; /* user_list: those of the secrets, not zeroes. */
-    /* Writes: how many replicas must hold it durably, if more than the group's W; 0: W.
-     * If they are fewer at the deadline, the write is done, and `replicas` of the
-     * result says how many hold it. set_w: the new W; 0: the majority. */
+    uint32_t deadline_ms; /* Time limit of the call; 0 uses options.deadline_ms. */
+    enum kv_level level;  /* Consistency level of a get or range. */
+    /* For KV_LEVEL_SESSION and KV_LEVEL_STALE: if the replica may be staler than this,
+     * the leader answers instead. 0 accepts any age. */
+    uint32_t max_age_ms;
+    /* For KV_LEVEL_QUORUM: the number of replicas that must answer. 0 uses the smallest
+     * safe number. Too few or too many give KV_ERR_BAD_QUORUM. */
+    uint32_t r;
+    uint32_t limit;   /* Maximum items of a range; 0 uses the server's default. */
+    bool with_ttl;    /* A range also returns each item's remaining TTL. */
+    bool trace;       /* A read or write fills result.trace; see kv_trace_parent(). */
+    bool with_hashes; /* kv_user_list() returns the secrets' hashes, not zeroes. */
+    /* For a write: the number of replicas that must store it durably, if more than the
+     * group's write quorum W. 0 uses W. If fewer have stored it at the deadline, the
+     * write still succeeds, and result.replicas gives their number. For kv_set_w(): the
+     * new W. */
     uint32_t w;
-    uint32_t group; /* set_w */
-    /* put del getset: only if the key has this revision; 0: if it does not exist.
-     * -> swapped; if it is false, nothing was changed, and rev is the current one. */
+    uint32_t group; /* The group of kv_set_w() and kv_move_cancel(). */
+    /* With has_if_rev, a put, del or getset applies only if the key has this revision;
+     * 0 requires a missing key. If the condition fails, result.swapped is false and
+     * result.rev is the current revision. */
     uint64_t if_rev;
     bool has_if_rev;
-    bool no_forward; /* The node that is asked must answer by itself. */
-    bool dry_run;    /* What changes the cluster: only say what would be done. */
-    uint8_t change;  /* KV_CHANGE_... */
-    uint32_t node;   /* upgrade, replace, node_add, node_remove */
+    bool no_forward; /* The contacted node must not forward the request. */
+    bool dry_run;    /* A cluster change only reports what it would do. */
+    uint8_t change;  /* KV_CHANGE_* flags. */
+    uint32_t node;   /* The node that a cluster change refers to. */
 
-    struct kv_view owner; /* lock: names who asks; differs for each holder. */
-    uint32_t permits;     /* lock: of a semaphore; 0 and 1: a lock. */
-    uint32_t ttl_ms;      /* lock: of its lease; 0: 10 seconds. put, getset: the key
-                           * ends after that, up to 30 days; 0: it does not. Each write
-                           * of the key, also incr and cas, ends an earlier one. */
-    uint32_t wait_ms;     /* lock: how long to stand in the queue, within deadline_ms;
-                           * 0: not at all. */
-    uint64_t lock_token;  /* keepalive, release; 0 in release: by owner. */
+    struct kv_view owner; /* For a lock, identifies the holder; must be unique. */
+    uint32_t permits;     /* Permits of a semaphore; 0 or 1 means a plain lock. */
+    /* For a lock: the lease duration; 0 means 10 seconds. For put, getset and add: the
+     * key's TTL, up to 30 days; 0 means none. Every write of a key, including incr and
+     * cas, removes its previous TTL. */
+    uint32_t ttl_ms;
+    /* For a lock: the time to wait in the queue, within deadline_ms; 0 is none. */
+    uint32_t wait_ms;
+    /* The token for keepalive and release. 0 releases by `owner`. */
+    uint64_t lock_token;
 
-    /* get put del cas incr range txn: refused (KV_ERR_FENCED) if a newer holder of the
-     * lock was seen. An empty name: no fence. */
+    /* A fence for get, put, del, cas, incr, range and txn: the request fails with
+     * KV_ERR_FENCED if the key's group has seen a newer token of the lock `fence_lock`.
+     * An empty name means no fence. */
     struct kv_view fence_lock;
     uint64_t fence_token;
-    uint64_t fence_oldest; /* Of a semaphore: what kv_lock() said; 0: fence_token. */
-    /* Writes: a name of your choice, 1 to 255 bytes. For idem_ttl_ms (0: 5 minutes; at
-     * most a day) a write of this name is done once at most, even if several clients
-     * send it. */
+    uint64_t fence_oldest; /* For a semaphore, result.oldest; 0 uses fence_token. */
+    /* The idempotency key of a write, 1 to 255 bytes. Within idem_ttl_ms (default 5
+     * minutes, at most one day), a write with this key is applied at most once, even if
+     * several clients send it. */
     struct kv_view idem;
     uint32_t idem_ttl_ms;
 };
@@ -330,13 +363,13 @@ static inline struct kv_request kv_request_make(enum kv_op op, struct kv_view ke
     return request;
 }
 
-/* -> found, value, rev */
+/* Reads a key. Result: found, value, rev, ttl_ms. */
 static inline struct kv_request kv_get(struct kv_view key)
 {
     return kv_request_make(KV_OP_GET, key);
 }
 
-/* -> rev */
+/* Sets a key. Result: rev. */
 static inline struct kv_request kv_put(struct kv_view key, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_PUT, key);
@@ -359,9 +392,10 @@ static inline struct kv_request kv_with_ttl(struct kv_request put, uint64_t ttl_
     return put;
 }
 
-/* What kv_fill() is made of (docs/cache.md). A get; if the key is missing, or ends
- * within early_ms, the first who asks is given a token for fill_ms. Others get the old
- * value, or wait request.wait_ms for the new one. -> found, value, ttl_ms, token */
+/* The read that kv_fill() is built on (docs/recipes.md). If the key is missing or
+ * expires within early_ms, the first caller receives a fill token that is valid for
+ * fill_ms. Other callers get the old value or, if there is none, wait up to
+ * request.wait_ms for the new one. Result: found, value, ttl_ms, token. */
 static inline struct kv_request kv_get_fill(struct kv_view key, uint32_t fill_ms,
                                             uint32_t early_ms)
 {
@@ -373,7 +407,8 @@ static inline struct kv_request kv_get_fill(struct kv_view key, uint32_t fill_ms
     return request;
 }
 
-/* The token stands for another fill_ms; 0 gives it back. -> token; 0: it has ended */
+/* Renews a fill token for another fill_ms, or releases it if fill_ms is 0. Result:
+ * token (0 if the token is no longer valid). */
 static inline struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
                                              uint32_t fill_ms)
 {
@@ -383,7 +418,8 @@ static inline struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
     return request;
 }
 
-/* A put, only while the token stands. -> swapped (not known with `repeated`), rev */
+/* Sets a key only if the fill token is still valid. Result: swapped (unknown if
+ * `repeated` is set), rev. */
 static inline struct kv_request kv_put_fill(struct kv_view key, struct kv_view value,
                                             uint64_t token)
 {
@@ -394,8 +430,8 @@ static inline struct kv_request kv_put_fill(struct kv_view key, struct kv_view v
     return request;
 }
 
-/* Sets the key. -> rev; found, value: what it held before (kv_nil() with `repeated`:
- * that is not kept) */
+/* Sets a key and returns its previous value. Result: rev, found, value. If `repeated`
+ * is set, value is nil, because the server does not store it for retries. */
 static inline struct kv_request kv_getset(struct kv_view key, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_GETSET, key);
@@ -404,8 +440,9 @@ static inline struct kv_request kv_getset(struct kv_view key, struct kv_view val
     return request;
 }
 
-/* The key ends in ttl_ms, up to 30 days; 0: never. Its value and revision stay, and no
- * watch hears of it. -> swapped (false: no such key, or not if_rev), rev of the key */
+/* Sets a key's TTL, up to 30 days; 0 removes the TTL. The value and revision do not
+ * change, and only watches with the option `ttl` get an event. Result: swapped (false
+ * if the key is missing or if_rev does not match), rev. */
 static inline struct kv_request kv_touch(struct kv_view key, uint32_t ttl_ms)
 {
     struct kv_request request = kv_request_make(KV_OP_TOUCH, key);
@@ -414,15 +451,15 @@ static inline struct kv_request kv_touch(struct kv_view key, uint32_t ttl_ms)
     return request;
 }
 
-/* -> deleted, rev */
+/* Deletes a key. Result: deleted, rev. */
 static inline struct kv_request kv_del(struct kv_view key)
 {
     return kv_request_make(KV_OP_DEL, key);
 }
 
-/* Sets `value` if the key holds `expected`. kv_nil() as expected: if the key does not
- * exist; kv_nil() as value: deletes it.
- * -> swapped, rev; if not swapped: found and value are the current ones */
+/* Compare-and-swap: sets the key to `value` if it holds `expected`. A nil `expected`
+ * requires a missing key, and a nil `value` deletes the key. Result: swapped, rev. If
+ * swapped is false, found and value describe the key's current state. */
 static inline struct kv_request kv_cas(struct kv_view key, struct kv_view expected,
                                        struct kv_view value)
 {
@@ -433,7 +470,8 @@ static inline struct kv_request kv_cas(struct kv_view key, struct kv_view expect
     return request;
 }
 
-/* The value is a decimal int64; no key counts as 0. -> number, rev */
+/* Adds `delta` to the key's value, a decimal int64. A missing key counts as 0. Result:
+ * number, rev. */
 static inline struct kv_request kv_incr(struct kv_view key, int64_t delta)
 {
     struct kv_request request = kv_request_make(KV_OP_INCR, key);
@@ -442,9 +480,10 @@ static inline struct kv_request kv_incr(struct kv_view key, int64_t delta)
     return request;
 }
 
-/* Writes a new key: `prefix`, which has a {tag} and up to 462 bytes, and 18 hex digits
- * that grow with each commit. Who reads on behind the last key that he saw misses none.
- * May have ttl_ms. -> value: the key, also with `repeated`; rev */
+/* Creates a sequential key: `prefix`, which must contain a {tag} and has up to 462
+ * bytes, followed by 18 hex digits that increase in commit order. A reader that
+ * continues after the last key it saw therefore misses none. The request may have a
+ * ttl_ms. Result: value (the new key, even if `repeated` is set), rev. */
 static inline struct kv_request kv_add(struct kv_view prefix, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_ADD, prefix);
@@ -453,10 +492,10 @@ static inline struct kv_request kv_add(struct kv_view prefix, struct kv_view val
     return request;
 }
 
-/* Keys in [begin, end), bytewise order; empty: from the first, to the last. Each group
- * answers for itself, so the keys are not those of one moment. If they must be, get
- * them in kv_transact(), or give them one {tag} and read their range there.
- * -> items, more, next */
+/* Reads the keys in [begin, end) in bytewise order. An empty bound is unlimited. Each
+ * group answers separately, so the result is not a snapshot. For a snapshot, get the
+ * keys in kv_transact(), or give them the same {tag} and read their range there.
+ * Result: items, more, next. */
 static inline struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_RANGE, begin);
@@ -465,8 +504,9 @@ static inline struct kv_request kv_range(struct kv_view begin, struct kv_view en
     return request;
 }
 
-/* How many keys there are in [begin, end), bounds as in kv_range(); none is sent. A key
- * that is written or deleted meanwhile may be counted or not. -> number */
+/* Counts the keys in [begin, end) without transferring them; bounds are as in
+ * kv_range(). A key that is written or deleted concurrently may or may not be counted.
+ * Result: number. */
 static inline struct kv_request kv_count(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_COUNT, begin);
@@ -475,10 +515,11 @@ static inline struct kv_request kv_count(struct kv_view begin, struct kv_view en
     return request;
 }
 
-/* One step of a range that is deleted, bounds as in kv_range(): of each group the first
- * `limit` keys in it (0: 1,000), or as many as have 1 MiB. The groups' parts are not
- * one moment. With `more`, go on at `next`. KV_UNKNOWN: some of it may be done.
- * -> number (keys deleted), more, next */
+/* Deletes one batch of the keys in [begin, end); bounds are as in kv_range(). Each
+ * group deletes its first `limit` keys (default 1,000), up to 1 MiB of data. The
+ * deletion is not atomic across groups, and after KV_UNKNOWN it may be partly applied.
+ * If `more` is set, continue at `next`. Result: number (of deleted keys), more,
+ * next. */
 static inline struct kv_request kv_delrange(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_DELRANGE, begin);
@@ -487,14 +528,17 @@ static inline struct kv_request kv_delrange(struct kv_view begin, struct kv_view
     return request;
 }
 
-/* Compares and operations, atomic and isolated: nothing else happens in between, and
- * all of a list is carried out, or nothing, in whatever groups the keys are. One that
- * only compares and reads, without idem, w and fence, is a read: never KV_UNKNOWN.
- * -> succeeded, results; rev and at: of the first key's group; ats, tries, waited_ms
- * Errors besides the usual: KV_ERR_CROSS_SLOT (a range or an add without a {tag};
- * several slots below feature level 9); KV_ERR_BAD_REQUEST (incr of a value that is no
- * number), KV_ERR_OVERFLOW, KV_ERR_TOO_LARGE (it reads more than 2 MiB): nothing was
- * changed then. */
+/* Evaluates the comparisons and executes one list of operations, atomically and in
+ * isolation, even across groups. A transaction that only compares and reads, and has no
+ * idem, w or fence, counts as a read and is never KV_UNKNOWN. Result: succeeded,
+ * results, ats, tries, waited_ms; rev and at refer to the first key's group.
+ *
+ * These additional errors leave all keys unchanged:
+ *   KV_ERR_CROSS_SLOT   a range or add has no {tag}, or the keys are in several slots
+ *                       below feature level 9
+ *   KV_ERR_BAD_REQUEST  an incr found a value that is not a number
+ *   KV_ERR_OVERFLOW     the result of an incr does not fit in an int64
+ *   KV_ERR_TOO_LARGE    the transaction reads more than 2 MiB */
 static inline struct kv_request kv_transact(const struct kv_txn *txn)
 {
     struct kv_request request = kv_request_make(KV_OP_TXN, kv_nil());
@@ -503,8 +547,8 @@ static inline struct kv_request kv_transact(const struct kv_txn *txn)
     return request;
 }
 
-/* The same, but keys of several slots get KV_ERR_CROSS_SLOT: for a hot path that must
- * stay one round of one group. */
+/* Like kv_transact(), but fails with KV_ERR_CROSS_SLOT if the keys are in several
+ * slots. Use it on a hot path that must stay at one consensus round in one group. */
 static inline struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
 {
     struct kv_request request = kv_transact(txn);
@@ -513,12 +557,15 @@ static inline struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
     return request;
 }
 
-/* Takes a lock, or waits for it (wait_ms). A second request of the same owner finds the
- * token, or the place in the queue, so this is sent again until the deadline. Held:
- * count ttl_ms from before you called, and keep the lock alive before they are over.
- * KV_UNKNOWN: the lock may be held, or a place in the queue. Ask again as the same
- * owner, release it by owner, or let its lease run out. A `place` is kept for ttl_ms.
- * -> held, token, oldest, ttl_ms; not held: place in the queue (0: none) */
+/* Acquires a lock, or waits up to request.wait_ms for it. A repeated request from the
+ * same owner finds the existing token or queue position, so the library retries until
+ * the deadline. Count the lease, ttl_ms, from before the call, and renew it with
+ * kv_lock_keepalive() before it expires.
+ *
+ * After KV_UNKNOWN the owner may hold the lock or a queue position. Repeat the request
+ * with the same owner, release by owner, or let the lease expire. A queue position is
+ * kept for ttl_ms. Result: held, token, oldest, ttl_ms; if not held, place (the queue
+ * position, or 0 if not queued). */
 static inline struct kv_request kv_lock(struct kv_view name, struct kv_view owner)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK, name);
@@ -533,9 +580,10 @@ struct kv_held {
     uint64_t token;
 };
 
-/* Adds to a kv_lock(): these, up to 16, stay held until it has this one. If that closes
- * a ring, one wait of the ring ends: not held, place 0, and `told` says why. Release
- * yours then. `held` is read until the call began. */
+/* Declares up to 16 locks that the caller keeps while a kv_lock() waits, for deadlock
+ * detection. If the waits form a cycle, the server aborts one of them: held is false,
+ * place is 0, and `told` explains the deadlock. That caller should then release its
+ * locks. The request borrows `held`. */
 static inline struct kv_request kv_under(struct kv_request lock,
                                          const struct kv_held *held, size_t count)
 {
@@ -545,9 +593,9 @@ static inline struct kv_request kv_under(struct kv_request lock,
 }
 
 /* Adds up to 16 more fences to a write that has `fence_lock`, for nested locks. The
- * write is refused (KV_ERR_FENCED) if a newer holder of any of the locks was seen.
- * `held` is read until the call began. Below feature level 11 these fences are
- * ignored, and only `fence_lock` is checked. */
+ * write fails with KV_ERR_FENCED if a newer holder of any of the locks was seen. The
+ * request borrows `held`. Below feature level 11 these fences are ignored, and only
+ * `fence_lock` is checked. */
 static inline struct kv_request kv_outer_fences(struct kv_request request,
                                                 const struct kv_held *held,
                                                 size_t count)
@@ -557,7 +605,7 @@ static inline struct kv_request kv_outer_fences(struct kv_request request,
     return request;
 }
 
-/* -> ttl_ms; KV_ERR_FENCED: it is lost */
+/* Renews a lock's lease. KV_ERR_FENCED means the lock is lost. Result: ttl_ms. */
 static inline struct kv_request kv_lock_keepalive(struct kv_view name, uint64_t token)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_KEEPALIVE, name);
@@ -566,7 +614,7 @@ static inline struct kv_request kv_lock_keepalive(struct kv_view name, uint64_t 
     return request;
 }
 
-/* -> released */
+/* Releases a lock. Result: released. */
 static inline struct kv_request kv_lock_release(struct kv_view name, uint64_t token)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_RELEASE, name);
@@ -576,10 +624,10 @@ static inline struct kv_request kv_lock_release(struct kv_view name, uint64_t to
 }
 
 /* Releases the lock for the holder with this token, then raises the lock's fence in
- * every group, so that no group accepts the token any more. Another holder of the lock
- * is not affected. Of a semaphore, only its own group is certain to refuse the token.
- * Safe to repeat. Needs feature level 11.
- * -> released (false: the token was not held, or an earlier attempt released it) */
+ * every group, so that no group accepts the token any more. Other holders are not
+ * affected. For a semaphore, only its own group is certain to refuse the token. Safe to
+ * repeat. Needs feature level 11. Result: released (false if the token was not held, or
+ * an earlier attempt released it). */
 static inline struct kv_request kv_lock_revoke(struct kv_view name, uint64_t token)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_REVOKE, name);
@@ -591,7 +639,7 @@ static inline struct kv_request kv_lock_revoke(struct kv_view name, uint64_t tok
 /* Lists the held locks, semaphores and elections whose names are in [begin, end), with
  * bounds and `limit` as in kv_range(). Names for which the user lacks the lock
  * permission are omitted. kv_lock_info() gives the holders. Needs feature level 11.
- * -> items (key: name), more, next */
+ * Result: items (key is the name), more, next. */
 static inline struct kv_request kv_lock_list(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_LIST, begin);
@@ -600,15 +648,17 @@ static inline struct kv_request kv_lock_list(struct kv_view begin, struct kv_vie
     return request;
 }
 
-/* -> items (key: owner, value: what it shows, rev: token, ttl_ms: the remaining lease),
- * permits, waiting, token: the last that was given, 0 while nobody holds it */
+/* Describes a lock. Result: permits, waiting, token (the last one issued, or 0 if the
+ * lock is free), and one item per holder: key is the owner, value is the value that the
+ * holder published, rev is its token, and ttl_ms is its remaining lease. */
 static inline struct kv_request kv_lock_info(struct kv_view name)
 {
     return kv_request_make(KV_OP_LOCK_INFO, name);
 }
 
-/* The same, as soon as `token` is another than `after`, or else after wait_ms: 1 to
- * 45,000. Ask again with the token of the result. */
+/* Long-polls a lock: like kv_lock_info(), but completes as soon as result.token differs
+ * from `after`, or else after wait_ms (1 to 45,000). To keep following the lock, repeat
+ * the call with the returned token. */
 static inline struct kv_request kv_lock_next(struct kv_view name, uint64_t after,
                                              uint32_t wait_ms)
 {
@@ -616,14 +666,16 @@ static inline struct kv_request kv_lock_next(struct kv_view name, uint64_t after
 
     request.lock_token = after;
     request.wait_ms = wait_ms;
-    request.deadline_ms = 3 * wait_ms + 3000; /* A third of it is no silence yet. */
+    /* The client gives up on a node that is silent for a third of the deadline. */
+    request.deadline_ms = 3 * wait_ms + 3000;
     return request;
 }
 
-/* Changes W, the replicas of a group that must hold a write before it is acknowledged:
- * from the majority to all of them; 0: the majority. Done when both the old and the new
- * W hold the change. With W = all, one node that is down stops the group's writes.
- * -> w. KV_ERR_BAD_QUORUM: a W that cannot be. */
+/* Sets a group's write quorum W, the number of replicas that must store a write before
+ * it is acknowledged. W ranges from a majority to all replicas; 0 means a majority. The
+ * call completes when both the old and the new quorum have stored the change. If W is
+ * all replicas, one node that is down blocks the group's writes. An invalid W gives
+ * KV_ERR_BAD_QUORUM. Result: w. */
 static inline struct kv_request kv_set_w(uint32_t group, uint32_t w)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_W, kv_nil());
@@ -633,9 +685,9 @@ static inline struct kv_request kv_set_w(uint32_t group, uint32_t w)
     return request;
 }
 
-/* Raises the cluster's feature level to the highest that all its nodes speak; `without`
- * is a node that is down and need not be asked, 0: all are. A level is never lowered.
- * -> level, epoch */
+/* Raises the cluster's feature level to the highest that all nodes support. `without`
+ * is a node that is down and should not be consulted, or 0 to consult all. The feature
+ * level is never lowered. Result: level, epoch. */
 static inline struct kv_request kv_upgrade(uint32_t without)
 {
     struct kv_request request = kv_request_make(KV_OP_UPGRADE, kv_nil());
@@ -644,9 +696,9 @@ static inline struct kv_request kv_upgrade(uint32_t without)
     return request;
 }
 
-/* Lets in the empty disk that node `node` was started with; its data is copied there
- * behind this call. Again: the same.
- * -> replicas that are made anew, level, epoch */
+/* Admits the empty data directory that `node` was started with, in place of its lost
+ * one. The data is copied in the background after the call completes. Safe to repeat.
+ * Result: replicas (the number to rebuild), level, epoch. */
 static inline struct kv_request kv_replace(uint32_t node)
 {
     struct kv_request request = kv_request_make(KV_OP_REPLACE, kv_nil());
@@ -655,8 +707,8 @@ static inline struct kv_request kv_replace(uint32_t node)
     return request;
 }
 
-/* The same for a node that is to run elsewhere; `secret` and `address` as in
- * kv_node_add(). */
+/* Like kv_replace(), for a node that will run on another machine. `secret` and
+ * `address` are as in kv_node_add(). */
 static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
                                                 struct kv_view address)
 {
@@ -668,12 +720,12 @@ static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
     return request;
 }
 
-/* Lets another node join, under a number that no node has, or with 0 one that none ever
- * had: kvd is started there with `--join NODE.SECRET@...` (kvctl node add prints the
- * line). `secret` is any number from 1 to 2^32 - 1 that is hard to guess, in hex digits
- * there; `address` is where clients will reach the node, "host:port". Again with the
- * same secret: the same. -> level, epoch, value (a sentence on the replication factor;
- * nil from older servers) */
+/* Allows a new node to join. `node` is an unused id, or 0 for an id that no node ever
+ * had. `secret` is a number from 1 to 2^32 - 1 that is hard to guess. `address` is the
+ * "host:port" at which clients will reach the node. Then start kvd there with `--join
+ * NODE.SECRET@...`, with the secret in hex (kvctl node add prints the command). Safe to
+ * repeat with the same secret. Result: level, epoch, value (a sentence about the
+ * replication factor; nil from older servers). */
 static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
                                             struct kv_view address)
 {
@@ -685,10 +737,10 @@ static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
     return request;
 }
 
-/* The node's replicas are made anew on others, behind this call; then it leaves the
- * cluster, and its process ends. Again, while it is there: the same. `value` may name
- * more nodes that leave with it: "3,4".
- * -> replicas that are made anew, level, epoch */
+/* Removes a node. After the call completes, its replicas are rebuilt on other nodes;
+ * then it leaves the cluster and its process exits. request.value may list more nodes
+ * to remove with it, as in "3,4". Safe to repeat while the node is a member. Result:
+ * replicas (the number to rebuild), level, epoch. */
 static inline struct kv_request kv_node_remove(uint32_t node)
 {
     struct kv_request request = kv_request_make(KV_OP_NODE_REMOVE, kv_nil());
@@ -697,9 +749,9 @@ static inline struct kv_request kv_node_remove(uint32_t node)
     return request;
 }
 
-/* Each group gets so many replicas, behind this call. Where W was set by hand, `w` has
- * to say what it shall be.
- * -> replicas that are made anew, level, epoch */
+/* Sets the replication factor of every group. Replicas are added or removed in the
+ * background. If W was set with kv_set_w(), request.w must give the new W. Result:
+ * replicas (the number to build), level, epoch. */
 static inline struct kv_request kv_set_replicas(uint32_t count)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_REPLICAS, kv_nil());
@@ -708,8 +760,8 @@ static inline struct kv_request kv_set_replicas(uint32_t count)
     return request;
 }
 
-/* The replicas of a node that is silent for so long, a second at least, are made
- * elsewhere; 0: never. -> level, epoch */
+/* Sets how long a node may be unreachable before its replicas are rebuilt on other
+ * nodes: at least 1,000 ms, or 0 for never. Result: level, epoch. */
 static inline struct kv_request kv_set_heal(uint32_t ms)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_HEAL, kv_nil());
@@ -718,14 +770,14 @@ static inline struct kv_request kv_set_heal(uint32_t ms)
     return request;
 }
 
-/* -> moves, as the answering node knows them */
+/* Lists the replica moves that the answering node knows of. Result: moves. */
 static inline struct kv_request kv_moves(void)
 {
     return kv_request_make(KV_OP_MOVES, kv_nil());
 }
 
-/* The group keeps the voters that it has; nodes among them that were to leave stay.
- * -> level, epoch */
+/* Cancels a group's replica move. The group keeps its current voters, and any of them
+ * that were being removed stay in the cluster. Result: level, epoch. */
 static inline struct kv_request kv_move_cancel(uint32_t group)
 {
     struct kv_request request = kv_request_make(KV_OP_MOVE_CANCEL, kv_nil());
@@ -734,8 +786,9 @@ static inline struct kv_request kv_move_cancel(uint32_t group)
     return request;
 }
 
-/* Writes a user's row (docs/protocol.md); kv_nil() deletes him. With if_rev only if the
- * row has that revision, 0: if there is none. -> swapped, rev */
+/* Writes a user's record, encoded as in docs/protocol.md; a nil `row` deletes the user.
+ * With if_rev, applies only if the record has that revision (0: if the user does not
+ * exist). Result: swapped, rev. */
 static inline struct kv_request kv_user_set(struct kv_view name, struct kv_view row)
 {
     struct kv_request request = kv_request_make(KV_OP_USER_SET, name);
@@ -744,46 +797,47 @@ static inline struct kv_request kv_user_set(struct kv_view name, struct kv_view 
     return request;
 }
 
-/* The users that the answering node judges by; an empty name: all of them.
- * -> value: their table (docs/protocol.md), rev: its revision */
+/* Reads a user, or all users if `name` is empty, from the answering node's user table.
+ * Result: value (the table, see docs/protocol.md), rev (its revision). */
 static inline struct kv_request kv_user_list(struct kv_view name)
 {
     return kv_request_make(KV_OP_USER_LIST, name);
 }
 
-/* The authentication and TLS status of the answering node. -> door */
+/* Reads the authentication and TLS status of the answering node. Result: door. */
 static inline struct kv_request kv_auth_status(void)
 {
     return kv_request_make(KV_OP_DOOR, kv_nil());
 }
 
-/* Another name for kv_auth_status(). */
+/* An alias for kv_auth_status(). */
 static inline struct kv_request kv_door(void)
 {
     return kv_auth_status();
 }
 
-/* Diagnostics of all nodes. The answering node waits up to 300 ms for the others; with
- * no_forward it reports only its own.
- * -> value: the report, as MessagePack (docs/protocol.md) */
+/* Collects the diagnostics of all nodes. The answering node waits up to 300 ms for the
+ * others; with no_forward it reports only its own. Result: value (the report, as
+ * MessagePack; see docs/protocol.md). */
 static inline struct kv_request kv_diagnostics(void)
 {
     return kv_request_make(KV_OP_FACTS, kv_nil());
 }
 
-/* Another name for kv_diagnostics(). */
+/* An alias for kv_diagnostics(). */
 static inline struct kv_request kv_facts(void)
 {
     return kv_diagnostics();
 }
 
-/* -> cluster with groups' leaders, terms and positions */
+/* Reads the cluster's status as the answering node sees it. Result: cluster, with each
+ * group's leader, term and log indexes. */
 static inline struct kv_request kv_status(void)
 {
     return kv_request_make(KV_OP_STATUS, kv_nil());
 }
 
-/* -> cluster with replicas and slots */
+/* Reads the cluster map. Result: cluster, with nodes, replicas and slot owners. */
 static inline struct kv_request kv_map(void)
 {
     return kv_request_make(KV_OP_MAP, kv_nil());
@@ -791,22 +845,24 @@ static inline struct kv_request kv_map(void)
 
 /* ---- results ---- */
 
-/* Where and when a result was true. */
+/* The group and revision at which a result was valid. */
 struct kv_at {
     uint32_t group;
-    uint32_t node; /* That answered. */
+    uint32_t node; /* The node that answered. */
     uint64_t rev;
     uint64_t term;
     enum kv_level level;
-    uint64_t age_ms; /* session, stale: everything older is in it; 0 otherwise. */
+    /* For session and stale reads, the result includes every write acknowledged at
+     * least this long ago. Otherwise 0. */
+    uint64_t age_ms;
 };
 
 struct kv_item {
     struct kv_view key;
     struct kv_view value;
     uint64_t rev;
-    uint32_t ttl_ms;      /* range with with_ttl: until it ends; 0: it does not. */
-    uint32_t ttl_ms_high; /* With KV_CHANGE_LONG_TTL: the upper 32 bits of ttl_ms. */
+    uint32_t ttl_ms;      /* Remaining TTL, if with_ttl was set; 0 means none. */
+    uint32_t ttl_ms_high; /* With KV_CHANGE_LONG_TTL, the upper 32 bits of the TTL. */
 };
 
 static inline uint64_t kv_item_ttl_ms(const struct kv_item *item)
@@ -814,7 +870,8 @@ static inline uint64_t kv_item_ttl_ms(const struct kv_item *item)
     return (uint64_t)item->ttl_ms_high << 32 | item->ttl_ms;
 }
 
-/* What came of one operation of a transaction; fields as in struct kv_result. */
+/* The result of one operation of a transaction. The fields mean the same as in struct
+ * kv_result. */
 struct kv_txn_result {
     bool found;
     bool deleted;
@@ -832,164 +889,183 @@ struct kv_node {
     const char *host;
     uint16_t client_port;
     uint16_t peer_port;
-    uint16_t http_port; /* 0: none. */
-    const char *zone;   /* "" without. */
+    uint16_t http_port; /* 0 if the node has no HTTP port. */
+    const char *zone;   /* "" if the node has no zone. */
 };
 
+/* A Raft group. Here and in struct kv_cluster, "status" and "map" mark the fields that
+ * only kv_status() or only kv_map() fills in. */
 struct kv_group {
-    uint32_t id;           /* 0 is `meta`, which owns no keys. */
-    uint32_t leader;       /* Node id; 0: not known. */
-    uint32_t w;            /* Replicas that must hold a write; 0: the majority. */
-    uint64_t term;         /* status */
-    uint64_t commit;       /* status */
-    uint64_t applied;      /* status: on the answering node; 0: no replica there. */
-    uint32_t slots_count;  /* map: slots that the group owns. */
-    const uint32_t *nodes; /* Those of its replicas (map) or voters (status). */
+    uint32_t id;     /* Group 0 is `meta`, which owns no keys. */
+    uint32_t leader; /* The leader's node id, or 0 if unknown. */
+    uint32_t w;      /* The write quorum; 0 means a majority. */
+    uint64_t term;   /* status: the current term. */
+    uint64_t commit; /* status: the commit index. */
+    /* status: the answering node's applied index, or 0 if that node has no replica. */
+    uint64_t applied;
+    uint32_t slots_count;  /* map: the number of slots that the group owns. */
+    const uint32_t *nodes; /* Node ids of the replicas (map) or voters (status). */
     size_t nodes_count;
 };
 
-/* Both lists ascend by id. */
+/* The cluster. `nodes` and `groups` are sorted by id. */
 struct kv_cluster {
-    uint64_t id;                 /* 0 while the cluster is not formed. */
-    uint64_t epoch;              /* Of the map; grows with every change. */
-    uint32_t node;               /* That answered. */
-    const struct kv_node *nodes; /* status: may be empty. */
+    uint64_t id;                 /* 0 until the cluster has bootstrapped. */
+    uint64_t epoch;              /* The map's version; every change raises it. */
+    uint32_t node;               /* The node that answered. */
+    const struct kv_node *nodes; /* May be empty for status. */
     size_t nodes_count;
     const struct kv_group *groups;
     size_t groups_count;
-    const uint16_t *slots;   /* map: KV_SLOTS_COUNT group ids, 65535: no owner. */
-    uint32_t level;          /* status: feature level, */
-    uint32_t level_max;      /* and the highest that all nodes speak; 0: not known. */
-    uint32_t differing;      /* status: groups whose replicas hold different data. */
-    uint32_t moving;         /* status: groups of the answering node, `meta` too, whose
-                            * voters do not follow the map yet. */
-    const uint32_t *joining; /* status: nodes that were added and have not come yet, */
+    /* map: the owning group of each of the KV_SLOTS_COUNT slots, or 65535 for none. */
+    const uint16_t *slots;
+    uint32_t level; /* status: the cluster's feature level. */
+    /* status: the highest feature level that all nodes support, or 0 if unknown. */
+    uint32_t level_max;
+    uint32_t differing; /* status: the number of groups whose replicas have diverged. */
+    /* status: the number of groups on the answering node, including `meta`, whose
+     * voters do not match the map yet. */
+    uint32_t moving;
+    /* status: nodes that were added but have not joined yet. */
+    const uint32_t *joining;
     size_t joining_count;
-    const uint32_t *leaving; /* and those that give their replicas away. */
+    const uint32_t *leaving; /* status: nodes that are being removed. */
     size_t leaving_count;
-    const uint32_t *away; /* status: nodes whose replicas were made elsewhere, */
+    /* status: unreachable nodes whose replicas were rebuilt on other nodes. */
+    const uint32_t *away;
     size_t away_count;
-    const uint32_t *readers; /* that learn all and never vote, */
+    /* status: nodes that are non-voting replicas of every group. */
+    const uint32_t *readers;
     size_t readers_count;
-    const uint32_t *silent;   /* and that the answering node does not hear, */
-    const uint32_t *silent_s; /* each for so many seconds. */
+    /* status: nodes from which the answering node receives nothing. */
+    const uint32_t *silent;
+    const uint32_t *silent_s; /* status: for how many seconds each has been silent. */
     size_t silent_count;
-    uint32_t heal_ms; /* status: see kv_set_heal(). */
+    uint32_t heal_ms; /* status: the setting of kv_set_heal(). */
 };
 
-/* A group whose voters change. */
+/* A replica move: a change of one group's voters that is in progress. */
 struct kv_move {
     uint32_t group;
-    uint32_t from[7]; /* Nodes that lose their vote; lost disks are none. */
-    uint32_t to[7];   /* Nodes that get one. */
+    uint32_t from[7]; /* Nodes that lose their vote, not counting lost disks. */
+    uint32_t to[7];   /* Nodes that become voters. */
     uint32_t from_count;
     uint32_t to_count;
-    uint32_t age_ms;      /* Since the group's leader began it, */
-    uint32_t still_ms;    /* and since it last got on. */
-    uint64_t bytes;       /* Of the group's keys and values, */
-    uint64_t copied;      /* and of those at the slowest new replica. */
-    struct kv_view state; /* "waiting", "copying", "voting" or "stuck" */
-    struct kv_view why;   /* stuck: the cause and what helps. */
+    uint32_t age_ms;      /* Time since the group's leader started the move. */
+    uint32_t still_ms;    /* Time since the move last made progress. */
+    uint64_t bytes;       /* Size of the group's keys and values. */
+    uint64_t copied;      /* Bytes that the slowest new replica has received. */
+    struct kv_view state; /* "waiting", "copying", "voting" or "stuck". */
+    struct kv_view why;   /* If stuck, the cause and the remedy. */
 };
 
+/* A node's authentication mode. */
 enum kv_door_state {
-    KV_DOOR_OPEN,   /* kvd runs without --tls. */
-    KV_DOOR_MOVING, /* With --tls and --insecure. */
-    KV_DOOR_LOCKED,
+    KV_DOOR_OPEN,   /* Authentication is off: kvd runs without --tls. */
+    KV_DOOR_MOVING, /* It is optional: kvd runs with --tls and --insecure. */
+    KV_DOOR_LOCKED, /* It is required: kvd runs with --tls alone. */
 };
 
-/* A certificate authority that a node believes. */
+/* A certificate authority (CA) that a node trusts. */
 struct kv_authority {
-    uint8_t hash[32];     /* SHA-256 of its public key. */
-    uint64_t until_ms;    /* Since 1970. */
-    uint32_t connections; /* Of nodes and clients there that it has vouched for. */
-    bool signs_node;      /* It vouches for that node. */
+    uint8_t hash[32];  /* The SHA-256 of the CA's public key. */
+    uint64_t until_ms; /* When the CA's certificate expires, in Unix ms. */
+    /* The node's peer and client connections that this CA verified. */
+    uint32_t connections;
+    bool signs_node; /* This CA issued the node's own certificate. */
 };
 
+/* The result of kv_auth_status(). */
 struct kv_door_info {
     enum kv_door_state state;
-    uint64_t users_rev; /* Of the table of users that the node judges by. */
-    uint64_t until_ms;  /* When its certificate ends, since 1970. */
+    uint64_t users_rev; /* The revision of the node's user table. */
+    uint64_t until_ms;  /* When the node's certificate expires, in Unix ms. */
     const struct kv_authority *authorities;
     size_t authorities_count;
-    const char *strangers; /* KV_DOOR_MOVING: some addresses that come without a login,
-                            * with commas; else "". */
-    /* How long before the expiry of its certificate, and of its CA's, the node warns.
-     * 0 from an older node. */
+    /* For KV_DOOR_MOVING, a comma-separated sample of the addresses of unauthenticated
+     * clients. Otherwise "". */
+    const char *strangers;
+    /* How long before its certificate, and its CA's certificate, expires the node
+     * starts to warn. Older nodes report 0. */
     uint64_t warn_ms, authority_warn_ms;
     bool is_intermediate_first; /* until_ms is the expiry of an intermediate CA. */
 };
 
-/* Where the time of a request went on the node that carried it out
+/* Where a request spent its time on the node that executed it, in microseconds
  * (docs/troubleshooting.md). */
 struct kv_trace {
     uint32_t node;
-    uint32_t asked;     /* The node that got it from this client. */
-    uint32_t queue_us;  /* It waited for its turn, or for a leader, */
-    uint32_t disk_us;   /* for that node's disk, */
-    uint32_t peers_us;  /* for other nodes, */
-    uint32_t apply_us;  /* until the log was applied, */
-    uint32_t answer_us; /* and until its answer was made. */
+    uint32_t asked;     /* The node to which this client sent the request. */
+    uint32_t queue_us;  /* Waiting in a queue, or for a leader. */
+    uint32_t disk_us;   /* Waiting for the executing node's disk. */
+    uint32_t peers_us;  /* Waiting for other nodes. */
+    uint32_t apply_us;  /* Waiting until the log was applied. */
+    uint32_t answer_us; /* Building the response. */
 };
 
 enum {
     KV_SLOTS_COUNT = 16384
 };
 
-/* One struct serves all requests; fields that a request does not fill are 0. */
+/* The result of any request. Fields that do not apply to the request are 0. */
 struct kv_result {
     enum kv_op op;
-    int error;                      /* 0 or KV_ERR_*. */
-    enum kv_result_outcome outcome; /* See there. */
-    const char *text;     /* On error one line: what, which object, cause, next step;
-                       * otherwise "". */
-    bool found;           /* get; cas not swapped: the key exists. */
-    bool deleted;         /* del */
-    bool swapped;         /* cas; put, del, getset with if_rev. */
-    bool more;            /* range, delrange: there are more items, from `next` on. */
-    struct kv_view value; /* get, getset, cas; nil if not found. */
-    int64_t number;       /* incr: the new value; delrange: keys deleted; count. */
-    uint64_t rev;         /* Compares within a key. */
-    uint32_t replicas;    /* A write with w: that hold it, at least; look at it. */
-    uint32_t w;           /* set_w: what W is now. */
-    bool held;            /* lock */
-    bool released;        /* release */
-    uint64_t token;       /* lock: only grows for this lock. kv_get_fill(). */
-    uint64_t oldest;      /* lock: the oldest token that is held, of a semaphore. */
-    uint32_t ttl_ms;      /* lock, keepalive; get: left of its time, 0: no end, or not
-                           * known (KV_LEVEL_QUORUM). */
-    uint32_t place;       /* lock, not held: 1 is the next. */
-    uint32_t waiting;     /* info */
-    uint32_t permits;     /* info; 0: nobody holds it. */
-    const struct kv_item *items; /* range, ascending keys; info. */
+    int error;                      /* 0 or a KV_ERR_* code. */
+    enum kv_result_outcome outcome; /* Whether a write was applied. */
+    /* After an error, one line with the operation, object, cause and next step.
+     * Otherwise "". */
+    const char *text;
+    bool found;           /* The key exists (get, getset, or a cas that failed). */
+    bool deleted;         /* A del removed a key. */
+    bool swapped;         /* The condition of a cas or of if_rev was met. */
+    bool more;            /* A range or delrange has more keys, from `next` on. */
+    struct kv_view value; /* The value for get, getset and cas; nil if not found. */
+    int64_t number;       /* The new value (incr) or key count (count, delrange). */
+    uint64_t rev;         /* The revision; it grows with every write of the key. */
+    /* For a write with `w`, how many replicas are known to store it. Check this field:
+     * it may be less than `w`. */
+    uint32_t replicas;
+    uint32_t w;    /* For kv_set_w(), the write quorum now in effect. */
+    bool held;     /* The lock was acquired. */
+    bool released; /* The lock was released. */
+    /* A lock's fencing token, which increases with each holder, or a fill token. */
+    uint64_t token;
+    uint64_t oldest; /* For a semaphore, the oldest token that is held. */
+    /* For lock and keepalive, the lease. For get, the remaining TTL; 0 means none, or
+     * unknown at KV_LEVEL_QUORUM. */
+    uint32_t ttl_ms;
+    uint32_t place;   /* The position in a lock's queue; 1 is next. */
+    uint32_t waiting; /* For kv_lock_info(), the number of waiters. */
+    uint32_t permits; /* For kv_lock_info(), the permits; 0 if the lock is free. */
+    const struct kv_item *items; /* A range's keys, ascending, or a lock's holders. */
     size_t items_count;
-    struct kv_view next;                 /* With `more`: where the next one begins. */
-    bool succeeded;                      /* txn: all compares were true. */
-    const struct kv_txn_result *results; /* txn: of the list that was carried out. */
+    struct kv_view next; /* If `more` is set, the key to continue at. */
+    bool succeeded;      /* All comparisons of the transaction were true. */
+    const struct kv_txn_result *results; /* One per operation that was executed. */
     size_t results_count;
-    struct kv_at at;                  /* The first of `ats`. */
-    const struct kv_at *ats;          /* One per group that answered. */
-    size_t ats_count;                 /* 0 on error. */
-    const struct kv_cluster *cluster; /* status, map; NULL otherwise. */
-    bool
-        repeated; /* A write: an earlier sending did it, this is what came of it then. A
-                    * txn then has no results, a getset not the value before; a cas that
-                    * did not swap has a value only while that is the current one. */
-    uint32_t sendings;           /* How often the request went out: 0, 1, ... */
-    const char *endpoint;        /* "host:port" asked last; "" for none. */
-    uint32_t level;              /* upgrade, replace: the cluster's feature level, */
-    uint64_t epoch;              /* the epoch of its map, */
-    uint64_t bytes;              /* what is copied for it, */
-    struct kv_view told;         /* and all that as a sentence. lock: a deadlock. */
-    const struct kv_move *moves; /* moves */
+    struct kv_at at;         /* A copy of ats[0]. */
+    const struct kv_at *ats; /* One entry per group that answered. */
+    size_t ats_count;        /* 0 after an error. */
+    /* For kv_status() and kv_map(); otherwise NULL. */
+    const struct kv_cluster *cluster;
+    /* An earlier attempt applied the write, and this is its stored result. A
+     * transaction then has no `results`, a getset has no previous value, and a failed
+     * cas has a value only if that value is still current. */
+    bool repeated;
+    uint32_t sendings;           /* How many times the request was sent; may be 0. */
+    const char *endpoint;        /* The "host:port" contacted last, or "". */
+    uint32_t level;              /* After a cluster change, the feature level. */
+    uint64_t epoch;              /* After a cluster change, the map's epoch. */
+    uint64_t bytes;              /* The amount of data that the change copies. */
+    struct kv_view told;         /* Describes a cluster change or a deadlock. */
+    const struct kv_move *moves; /* For kv_moves(). */
     size_t moves_count;
-    const struct kv_door_info *door; /* door; NULL otherwise. */
-    const struct kv_trace *trace;    /* With request.trace; NULL otherwise. */
-    uint32_t tries;     /* txn over groups: how often the server began it; else 0. */
-    uint32_t waited_ms; /* The same: before the last of those began. */
-    uint32_t runs;      /* kv_atomic(): how often the body ran. */
-    uint32_t
-        ttl_ms_high; /* get with KV_CHANGE_LONG_TTL: the upper 32 bits of ttl_ms. */
+    const struct kv_door_info *door; /* For kv_auth_status(); otherwise NULL. */
+    const struct kv_trace *trace;    /* NULL unless request.trace was set. */
+    uint32_t tries;     /* The server's attempts at a cross-group transaction, or 0. */
+    uint32_t waited_ms; /* The time until the last of those attempts began. */
+    uint32_t runs;      /* For kv_atomic(), how many times the body ran. */
+    uint32_t ttl_ms_high; /* With KV_CHANGE_LONG_TTL, the upper 32 bits of the TTL. */
 };
 
 static inline uint64_t kv_result_ttl_ms(const struct kv_result *result)
@@ -997,20 +1073,23 @@ static inline uint64_t kv_result_ttl_ms(const struct kv_result *result)
     return (uint64_t)result->ttl_ms_high << 32 | result->ttl_ms;
 }
 
-/* ---- a client ---- */
+/* ---- clients ---- */
 
 struct kv_client;
-struct uv_loop_s; /* uv_loop_t of <uv.h>. */
+struct uv_loop_s; /* libuv's uv_loop_t. */
 
 enum kv_routing {
-    KV_ROUTE_LEADER = 0,   /* Learn the map; ask the leader of the key's group. */
-    KV_ROUTE_ENDPOINTS = 1 /* Ask only the endpoints given; they forward. */
+    KV_ROUTE_LEADER = 0, /* Fetch the map, and send to the leader of the key's group. */
+    KV_ROUTE_ENDPOINTS = 1 /* Send only to the given endpoints, which forward. */
 };
 
 enum kv_sessions {
-    KV_SESSIONS_ON = 0, /* Writes are sent again until their outcome is known. Costs
-                         * a fifth of the throughput of small puts at full load. */
-    KV_SESSIONS_OFF = 1 /* Not if it is unknown. retries 0 does that, too. */
+    /* Writes are numbered, and retried until their outcome is known. At full load this
+     * costs a fifth of the throughput of small puts. */
+    KV_SESSIONS_ON = 0,
+    /* A write whose outcome is unknown is not retried unless it has an idempotency key.
+     * Setting options.retries to 0 also turns sessions off. */
+    KV_SESSIONS_OFF = 1
 };
 
 enum kv_log_level {
@@ -1023,201 +1102,226 @@ enum {
     KV_RETRIES_UNLIMITED = -1
 };
 
-/* The pause before a retry, where T is 20 ms at first and doubles up to 500. */
+/* How the delay before a retry is randomized. The backoff T starts at 20 ms and doubles
+ * up to 500 ms. */
 enum kv_jitter {
-    KV_JITTER_FULL,         /* 1 ms to T. */
-    KV_JITTER_EQUAL,        /* T / 2 to T. */
-    KV_JITTER_DECORRELATED, /* 10 ms to three times the last pause, 500 at most. */
-    KV_JITTER_NONE,         /* T: clients that fail together come back together. */
+    KV_JITTER_FULL,         /* Between 1 ms and T. This is the default. */
+    KV_JITTER_EQUAL,        /* Between T / 2 and T. */
+    KV_JITTER_DECORRELATED, /* Between 10 ms and 3 times the last delay, up to 500. */
+    KV_JITTER_NONE,         /* Exactly T; clients that fail together retry together. */
 };
 
 #define KV_HEDGE_AUTO UINT32_MAX
 
 struct kv_options {
-    size_t size;             /* Of this struct: kv_options_init() sets it. */
-    const char *endpoints;   /* Some nodes, or a URL: see kv_new(). */
-    struct uv_loop_s *loop;  /* Yours, for kv_start(); NULL: a private one, for
-                             * kv_wait(). */
-    uint32_t deadline_ms;    /* Total per call: 5000. */
-    uint32_t connect_ms;     /* For one attempt to connect: 1000. */
-    int32_t retries;         /* Tries after the first, even if no node was reached:
-                              * KV_RETRIES_UNLIMITED (until the deadline); 0: one try,
-                              * and its outcome is yours. */
-    uint32_t connect_rounds; /* A call that cannot be sent ends when every endpoint has
-                              * failed so often; 0: it tries until the deadline. */
+    size_t size;           /* Set by kv_options_init(). */
+    const char *endpoints; /* A list of nodes, or a URL; see kv_new(). */
+    /* Your loop, for kv_start(). NULL creates a private loop, for kv_wait(). */
+    struct uv_loop_s *loop;
+    uint32_t deadline_ms; /* Time limit of each call; the default is 5000. */
+    uint32_t connect_ms;  /* Time limit of a connection attempt; the default is 1000. */
+    /* The maximum number of attempts after the first, including those that reach no
+     * node. The default, KV_RETRIES_UNLIMITED, retries until the deadline. With 0, a
+     * call reports the outcome of its only attempt. */
+    int32_t retries;
+    /* A call that cannot be sent fails after this many failed connection attempts per
+     * endpoint. The default, 0, keeps trying until the deadline. */
+    uint32_t connect_rounds;
     enum kv_routing routing;
-    uint64_t seed; /* For jitter; 0: chosen. */
-    /* One line of text, without a newline; NULL: silence. */
+    uint64_t seed; /* Seeds the retry jitter; with 0 the library chooses. */
+    /* Receives log lines, without a newline. NULL disables logging. */
     void (*log)(void *ctx, enum kv_log_level level, const char *line);
     void *log_ctx;
     enum kv_sessions sessions;
-    /* Another client on your loop: both are read and written together (Linux, with
-     * io_uring) and share buffers and the map, which saves time and memory if a program
-     * has many clients. Their TLS connections start a few at a time, and
-     * `connect_ms` counts from then. Either may go first. NULL: by itself. */
+    /* Another client on your loop to share I/O with, or NULL. Such clients batch their
+     * reads and writes (with io_uring on Linux) and share buffers and the cluster map,
+     * which saves time and memory in a program with many clients. Their TLS connections
+     * start a few at a time, and `connect_ms` counts from each start. The clients may
+     * be freed in any order. */
     struct kv_client *beside;
-    /* Of gets and ranges that have KV_LEVEL_DEFAULT, as in struct kv_request. A read
-     * that cannot have it (ranges: quorum; fences: all) is linearizable. */
+    /* Defaults for gets and ranges that have KV_LEVEL_DEFAULT; see struct kv_request. A
+     * read that does not support the level is linearizable: a range at KV_LEVEL_QUORUM,
+     * and any read with a fence. */
     enum kv_level level;
     uint32_t max_age_ms;
     uint32_t r;
-    /* Who logs in, and his secret or password; they go before those of the URL. NULL or
-     * "": not given. Only with TLS. */
+    /* The user name and its secret or password. They override those in the URL, and
+     * require TLS. NULL or "" means not set. */
     const char *user;
     const char *secret;
-    /* A folder: its ca.crt names the authorities, before the URL's `ca`; its tls.crt
-     * and tls.key log in by themselves. It may lack either. Makes "host:port" use
+    /* A directory of certificates. Its ca.crt lists the trusted CAs and overrides the
+     * URL's `ca`. Its tls.crt and tls.key are a client certificate, which logs in
+     * without a secret. Either may be absent. With tls_dir, "host:port" endpoints use
      * TLS. */
     const char *tls_dir;
     enum kv_jitter jitter;
-    /* A get or range without an answer after so long is also sent to another node, and
-     * the first answer counts; one in twenty at most. 0: never; KV_HEDGE_AUTO: when it
-     * takes longer than 95 % of the recent ones. */
+    /* Hedged reads: a get or range that has no response after this time is also sent to
+     * a second node, and the first response wins. At most one read in twenty is hedged.
+     * The default, 0, disables hedging. KV_HEDGE_AUTO uses the 95th percentile of
+     * recent reads. */
     uint32_t hedge_ms;
 };
 
-/* Sets the defaults: write kv_options_init(&options). The function of that name is for
- * programs whose struct ends before `user`. */
+/* kv_options_init(&options) sets the defaults. It is a macro that passes the struct's
+ * size. The function of the same name exists for programs that were compiled when the
+ * struct ended before `user`. */
 KV_API void kv_options_init_sized(struct kv_options *options, size_t size);
 KV_API void kv_options_init(struct kv_options *options);
 #define kv_options_init(options) \
     kv_options_init_sized((options), sizeof(struct kv_options))
 
-/* Makes a client; connects to no node until there is something to send. An open
- * connection keeps your loop alive until kv_close() or kv_free().
+/* Creates a client, which the caller must release with kv_close() or kv_free(). The
+ * client connects when it has a request to send. An open connection keeps your loop
+ * alive until the client is released. options->endpoints has one of these forms:
  *
  *   host:port,[v6]:port    kvd://host:port,host:port                    without TLS
  *   kvds://[user[:secret]@]host:port,host:port[/?ca=FILE or HASH]       with TLS
  *
- * User, secret and FILE are percent-encoded. HASH is 64 hex digits: the SHA-256 of the
- * authority's public key. Without `ca` and tls_dir the system's authorities count. Each
- * node's certificate must be for the host that is dialled, also those of the map. A
- * secret goes out over TLS only. A call ends with KV_ERR_DENIED when two nodes have
- * refused the login, or the only one that can be reached.
+ * The user, secret and FILE are percent-encoded. HASH is the SHA-256 of the CA's public
+ * key, as 64 hex digits. Without `ca` or tls_dir, the system's CAs are trusted. Every
+ * node's certificate must match the host that the client connects to, including hosts
+ * from the cluster map. A secret is only ever sent over TLS. A call fails with
+ * KV_ERR_DENIED once two nodes, or the only reachable node, have rejected the login.
  *
- * Returns 0; KV_ERR_INVALID (endpoints or certificates are wrong, and options->log is
- * told how; or options->size is not from kv_options_init()); KV_ERR_NO_MEMORY;
- * KV_ERR_IO. */
+ * Returns 0, KV_ERR_NO_MEMORY, KV_ERR_IO or KV_ERR_INVALID. The last means that an
+ * option is out of range, that kv_options_init() was not called, or that the endpoints
+ * or certificates are invalid, in which case options->log receives the reason. */
 KV_API int kv_new(const struct kv_options *options, struct kv_client **out_client);
 
-/* kv_new() with a private loop and defaults, for blocking calls. */
+/* Calls kv_new() with the default options and a private loop, for blocking calls. */
 KV_API int kv_open(const char *endpoints, struct kv_client **out_client);
 
-/* A client only ever uses the cluster that answered it first. If its endpoints lead to
- * another cluster later, as after a restore, calls fail with KV_ERR_CONNECT and watches
- * keep trying. After this function, both end with KV_ERR_OTHER_CLUSTER instead, when no
- * node of the first cluster can be reached. Retrying does not help: locks, revisions
- * and watch positions are invalid there, so discard them and make a new client. */
+/* A client only ever uses the cluster that answered it first. If its endpoints later
+ * belong to another cluster, as after a restore, calls fail with KV_ERR_CONNECT and
+ * watches keep retrying. After this function has been called, both fail with
+ * KV_ERR_OTHER_CLUSTER instead when no node of the first cluster can be reached.
+ * Retrying does not help: locks, revisions and watch positions are invalid in the other
+ * cluster, so discard them and create a new client. */
 KV_API void kv_report_other_cluster(struct kv_client *client);
 
-/* The result and all that it points to are valid until the callback returns. The
- * callback may start calls, and close or free the client; it must not run the loop. */
+/* Receives the result of a call. The result and everything it points to are valid until
+ * the callback returns; kv_result_copy() makes a lasting copy. The callback may start
+ * calls and may close or free the client, but it must not run the loop. */
 typedef void (*kv_callback)(struct kv_client *client, const struct kv_result *result,
                             void *ctx);
 
-/* Starts a call on your loop (KV_ERR_INVALID with a private one). Your program must
- * ignore SIGPIPE, as for everything that libuv writes; kv_wait() sees to that itself.
+/* Starts a call on your loop. Calls that start before the loop next polls are sent
+ * together. Your program must ignore SIGPIPE, as with any libuv program that writes to
+ * sockets; kv_wait() handles SIGPIPE itself.
  *
- * Returns 0: `callback` will be called exactly once, from the loop, never before
- * kv_start() has returned: also when the connection breaks, the deadline passes or the
- * client is closed or freed. Otherwise the call was not begun, is certainly not done,
- * and `callback` will not be called: KV_ERR_INVALID, KV_ERR_TOO_LARGE, KV_ERR_BUSY (too
- * many calls under way), KV_ERR_CLOSED (after kv_close()), KV_ERR_NO_MEMORY;
- * kv_last_error() has the text.
+ * If kv_start() returns 0, the loop invokes `callback` exactly once, and never before
+ * kv_start() has returned. That holds even if the connection breaks, the deadline
+ * passes, or the client is closed or freed.
  *
- * Calls are sent as your loop turns: what begins before it polls goes out together. */
+ * Otherwise nothing was sent, `callback` is not invoked, and kv_last_error() describes
+ * the error: KV_ERR_INVALID (which includes a client with a private loop),
+ * KV_ERR_TOO_LARGE, KV_ERR_BUSY (too many calls in flight), KV_ERR_CLOSED (after
+ * kv_close()) or KV_ERR_NO_MEMORY. */
 KV_API int kv_start(struct kv_client *client, struct kv_request request,
                     kv_callback callback, void *ctx);
 
-/* Carries out a call and waits for its end; only for a client with a private loop
- * (KV_ERR_INVALID otherwise).
- * Returns the result, never NULL, also on errors: give it to kv_result_free(). It is a
- * copy that outlives the client. */
+/* Executes a request and blocks until it completes. The client must have a private
+ * loop; otherwise the result is KV_ERR_INVALID. Never returns NULL, even on errors. The
+ * caller owns the result, which may outlive the client, and must free it with
+ * kv_result_free(). */
 KV_API const struct kv_result *kv_wait(struct kv_client *client,
                                        struct kv_request request);
 
-/* A copy of a result that a callback was given, to be kept; never NULL. */
+/* Copies a result, so that it outlives its callback. Free the copy with
+ * kv_result_free(). Never returns NULL: without memory, the copy is a KV_ERR_NO_MEMORY
+ * result. */
 KV_API const struct kv_result *kv_result_copy(const struct kv_result *result);
 
-/* Frees a result of kv_wait() or kv_result_copy(); NULL is fine. */
+/* Frees a result that a function of this library returned. Accepts NULL. */
 KV_API void kv_result_free(const struct kv_result *result);
 
-/* Closes gracefully: refuses new calls, lets those under way end by themselves (their
- * deadlines bound that), then closes the connections, frees the client and calls
- * `on_closed` (may be NULL) once. With a private loop it does all that before it
- * returns: the client is gone then, also for kv_free(). With your loop a second call
- * before `on_closed` does nothing. */
+/* Closes a client gracefully. It rejects new calls, waits until those in flight
+ * complete or reach their deadlines, closes the connections, frees the client, and then
+ * calls `on_closed` (which may be NULL) once. With a private loop, all of this happens
+ * before kv_close() returns, so do not call kv_free() afterwards. On your own loop, a
+ * second kv_close() before `on_closed` has no effect. */
 KV_API void kv_close(struct kv_client *client, void (*on_closed)(void *ctx), void *ctx);
 
-/* Frees the client now; NULL is fine. Each call under way is called back first, with
- * KV_ERR_CLOSED and its outcome. The client's handles close as your loop runs on: run
- * it once more before uv_loop_close(). After kv_close(), its callback comes then. */
+/* Frees a client immediately. Accepts NULL. Each call in flight first gets its
+ * callback, with KV_ERR_CLOSED and its outcome. The client's libuv handles close
+ * asynchronously, so run your loop once more before uv_loop_close(). If kv_close() was
+ * called earlier, its `on_closed` runs at that point. */
 KV_API void kv_free(struct kv_client *client);
 
-/* ---- reading, deciding and writing at one moment ---- */
+/* ---- optimistic transactions ---- */
 
-/* What one run of a body has read, and wants to write. */
+/* The read set and the buffered writes of one run of a transaction body. */
 struct kv_draft;
 
-/* Returns 0 to commit what it wrote; anything else gives up, and nothing is written.
+/* The body of a kv_atomic() transaction. It returns 0 to commit its writes, or any
+ * other value to abort without writing.
  *
- * It may run several times, so it should change nothing but `draft`, and set anew what
- * it leaves in `ctx`. Each key is read when it is first asked for, and checked only
- * when the body has returned. Until then two keys MAY BE OF DIFFERENT MOMENTS: a sum
- * may be off, a key that another names may be gone. The body must not crash, hang or
- * tell anybody because of that. It may just give up: such a run is repeated, too. */
+ * The body may run several times. It should have no side effects except on `draft`, and
+ * must reinitialize any output in `ctx` on each run. Each key is read on first use and
+ * validated only after the body returns. Until then THE BODY MAY SEE AN INCONSISTENT
+ * STATE: a sum may be wrong, or a key that another key refers to may be missing. The
+ * body must not crash, hang or report such a state. It may simply abort, because an
+ * aborted run whose reads were inconsistent is also repeated. */
 typedef int (*kv_atomic_body)(struct kv_draft *draft, void *ctx);
 
-/* Runs `body`, and commits its writes by one kv_transact(), if each key that it read
- * still has its revision, or is still missing. Else it pauses and runs it again, within
- * options.deadline_ms for all of it. What the last run read was all true at one moment
- * of this call, also if it gave up or wrote nothing. Only for a client with a private
- * loop; calls that the body makes on it are no part of the transaction.
+/* Runs `body` and commits its writes with one kv_transact(), provided that every key it
+ * read still has the same revision or is still missing. On a conflict, waits and runs
+ * the body again. options.deadline_ms limits all runs together. The reads of the last
+ * run form a consistent snapshot from within this call, even if the body aborted or
+ * wrote nothing. The client must have a private loop. Calls that the body makes
+ * directly on the client are not part of the transaction.
  *
- * A run reads up to 128 keys and writes up to 128, with 1.5 MiB in what is committed,
- * and 64 MiB in all values that it gets and puts. It has no ranges.
+ * A run may read 128 keys and write 128 keys. The commit is limited to 1.5 MiB, and all
+ * values that the run gets and puts to 64 MiB. Ranges are not supported.
  *
- * Returns a result as kv_wait() does, with `runs`:
- *   error 0, succeeded     committed, once; ats say where
- *   error 0, !succeeded    the body gave up; `number` is what it returned
- *   KV_NOT_DONE            nothing was written. KV_ERR_TIMEOUT also if others kept
- *                          changing its keys: kv_incr() in a transaction never collides
- *   KV_UNKNOWN             the last run's writes are all done, or none. The commit was
- *                          sent again as any write is; the body is not run again */
+ * Returns a result as kv_wait() does, with `runs` set:
+ *   error 0, succeeded     The writes were committed exactly once; see `ats`.
+ *   error 0, !succeeded    The body aborted; `number` is its return value.
+ *   KV_NOT_DONE            Nothing was written. Conflicts that last until the deadline
+ *                          give KV_ERR_TIMEOUT; for a hot counter, use an incr in
+ *                          kv_transact(), which never conflicts.
+ *   KV_UNKNOWN             Either all or none of the last run's writes were applied.
+ *                          The commit was retried like any write; the body is not
+ *                          run again. */
 KV_API const struct kv_result *kv_atomic(struct kv_client *client, kv_atomic_body body,
                                          void *ctx);
 
-/* These three return 0 or KV_ERR_*. After an error all of them return it, and the run
- * commits nothing, whatever the body returns: kv_atomic() ends with that error.
+/* The next three functions return 0 or a KV_ERR_* code. After an error, all three keep
+ * returning it, the run commits nothing whatever the body returns, and kv_atomic()
+ * fails with that error.
  *
- * The value that this run wrote, else the one that it has read before, else the key's,
- * linearizable. kv_nil(): there is none, or an error. It has a NUL behind it, and is
- * valid until the body returns. */
+ * kv_atomic_get() returns the value that this run wrote or already read, or else reads
+ * the key linearizably. *out_value is nil if the key is missing or on error. The value
+ * is NUL-terminated and valid until the body returns. */
 KV_API int kv_atomic_get(struct kv_draft *draft, struct kv_view key,
                          struct kv_view *out_value);
 
-/* Both copy, and send nothing. As with kv_put(), the key's time to live ends. A key
- * that is written and was not read before is not checked. */
+/* Buffer a write until the commit; the arguments are copied. As with kv_put(), the
+ * write removes the key's TTL. A key that is written without having been read is not
+ * checked for conflicts. */
 KV_API int kv_atomic_put(struct kv_draft *draft, struct kv_view key,
                          struct kv_view value);
 KV_API int kv_atomic_del(struct kv_draft *draft, struct kv_view key);
 
 /* ---- session tokens ---- */
 
-/* What this client has seen, in few bytes: 11 to 13 for one group. A client
- * that is given it sees as much in its reads of KV_LEVEL_SESSION. Valid until the
- * client's next call or callback; empty if nothing was seen yet. */
+/* Returns the session token, which encodes the revisions that this client has seen (11
+ * to 13 bytes for one group). Pass it to kv_token_add() of another client. The view is
+ * valid until the client's next call or callback, and empty if the client has seen
+ * nothing yet. */
 KV_API struct kv_view kv_token(struct kv_client *client);
 
-/* From now on this client's reads of KV_LEVEL_SESSION also see what the token stands
- * for. Returns 0; KV_ERR_INVALID: it is none, was changed, or is another cluster's. */
+/* Merges another client's session token, so that this client's KV_LEVEL_SESSION reads
+ * see at least what that client has seen. Returns 0, or KV_ERR_INVALID if the token is
+ * malformed, was modified or comes from another cluster. */
 KV_API int kv_token_add(struct kv_client *client, struct kv_view token);
 
-/* ---- traces ---- */
+/* ---- tracing ---- */
 
-/* Calls with request.trace that begin from now on carry this W3C traceparent,
- * "00-(32 hex digits)-(16 hex digits)-01"; a node logs its id with a slow request.
- * NULL: none. It is copied. Returns 0; KV_ERR_INVALID: it is none, and none is sent. */
+/* Sets the W3C traceparent, "00-(32 hex digits)-(16 hex digits)-01", that later calls
+ * with request.trace carry. A node logs its trace id with a slow request. The string is
+ * copied, and NULL clears it. Returns 0, or KV_ERR_INVALID if the string is malformed,
+ * which also clears it. */
 KV_API int kv_trace_parent(struct kv_client *client, const char *traceparent);
 
 /* ---- watches ---- */
@@ -1227,54 +1331,59 @@ struct kv_watch;
 enum kv_event_type {
     KV_EVENT_PUT = 0,
     KV_EVENT_DEL,
-    KV_EVENT_EXPIRE,   /* Its time to live ended. */
-    KV_EVENT_DELRANGE, /* A range was deleted that it lies in. */
+    KV_EVENT_EXPIRE,   /* The key's TTL expired. */
+    KV_EVENT_DELRANGE, /* The key was deleted as part of a range. */
 };
 
 struct kv_event {
     enum kv_event_type type;
     struct kv_view key;
-    struct kv_view value; /* put; nil otherwise. */
-    struct kv_view prev;  /* The value before, if it was asked for; nil: none. */
-    uint64_t rev;         /* All changes of one revision come in one batch. */
+    struct kv_view value; /* The new value of a put; otherwise nil. */
+    struct kv_view prev;  /* With options.prev, the previous value if any; else nil. */
+    uint64_t rev;         /* All changes of one revision arrive in one batch. */
 };
 
-/* What a watch tells; all of it is valid until the callback returns. No events: it
- * began (again), or only its position moved. */
+/* What a watch delivers to its callback. Everything in it is valid until the callback
+ * returns. A batch without events means that the watch has started or resumed, or that
+ * only its position has advanced. */
 struct kv_watch_batch {
-    int error;        /* Not 0: the watch is over, and freed behind the callback. */
-    const char *text; /* error: one line. Without one "", or a line that says what keeps
-                       * it from going on: it waits, and you may stop it. */
+    /* If not 0, the watch has failed, and it is freed when the callback returns. */
+    int error;
+    /* With an error, a one-line description. Otherwise "", or the reason why the watch
+     * is stalled; it then keeps retrying unless you stop it. */
+    const char *text;
     const struct kv_event *events;
     size_t events_count;
-    struct kv_view pos;     /* Everything before it was told: keep it, and a watch that
-                         * begins with it goes on here without a gap or a repetition. */
-    const uint64_t *ttl_ms; /* With options.ttl: what is left of each event's key; 0: it
- * does not end. Else NULL. */
+    /* The position up to which all events have been delivered. A watch that starts from
+     * a copy of it continues without gaps or duplicates. */
+    struct kv_view pos;
+    /* With options.ttl, the remaining TTL of each event's key, or 0 for none. Otherwise
+     * NULL. */
+    const uint64_t *ttl_ms;
 };
 
 enum kv_watch_what {
     KV_WATCH_KEY = 0,
-    KV_WATCH_PREFIX, /* All keys that begin with `key`; an empty one: all keys. */
-    KV_WATCH_RANGE,  /* key <= k < end; an empty end: to the last. */
+    KV_WATCH_PREFIX, /* All keys that begin with `key`, which may be empty. */
+    KV_WATCH_RANGE,  /* The keys in [key, end); an empty `end` is unlimited. */
 };
 
 enum kv_watch_only {
     KV_WATCH_ALL = 0,
     KV_WATCH_PUTS,
-    KV_WATCH_DELETES, /* Those of expired keys and of ranges, too. */
+    KV_WATCH_DELETES, /* Includes expired keys and range deletions. */
 };
 
 typedef void (*kv_watch_callback)(struct kv_client *client, struct kv_watch *watch,
                                   const struct kv_watch_batch *batch, void *ctx);
 
 struct kv_watch_options {
-    size_t size; /* Of this struct: kv_watch_options_init() sets it. */
+    size_t size; /* Set by kv_watch_options_init(). */
     enum kv_watch_what what;
     struct kv_view key, end;
-    struct kv_view pos; /* Where to go on; nil or empty: from now. */
-    bool prev;          /* Events carry the value before. */
-    bool ttl;           /* Batches have ttl_ms. KV_ERR_BAD_REQUEST from older nodes. */
+    struct kv_view pos; /* The position to resume from; nil or empty means now. */
+    bool prev;          /* Events include the previous value. */
+    bool ttl;      /* Batches include ttl_ms. Older nodes answer KV_ERR_BAD_REQUEST. */
     bool long_ttl; /* ttl_ms is not capped at UINT32_MAX. Needs feature level 11. */
     enum kv_watch_only only;
     kv_watch_callback callback;
@@ -1284,121 +1393,145 @@ struct kv_watch_options {
 /* Sets the defaults. */
 KV_API void kv_watch_options_init(struct kv_watch_options *options);
 
-/* Begins a watch on your loop; what you pass in is copied. Every change is told once,
- * in the order of its group's revisions (keys of different groups: in no promised
- * order), and only when it can never be taken back. If no node has all its groups, it
- * is one watch per group, of those that exist when it begins. It goes on by itself, at
- * any node, when a connection breaks, and ends only with an error: KV_ERR_COMPACTED
- * (each node has said that it no longer keeps what came behind the position: read the
- * keys anew), KV_ERR_DENIED (the right or the login is gone; a watch that begins at its
- * position misses nothing), KV_ERR_BAD_REQUEST, KV_ERR_CLOSED (the client was closed),
- * KV_ERR_NO_MEMORY, KV_ERR_OTHER_CLUSTER.
- * Returns 0; KV_ERR_INVALID (options, or a client with a private loop),
- * KV_ERR_TOO_LARGE, KV_ERR_CLOSED, KV_ERR_NO_MEMORY. */
+/* Starts a watch on your loop; the options are copied. Each change is delivered exactly
+ * once, after it is committed, in the revision order of its group. There is no order
+ * between groups. If no node has a replica of every watched group, the library opens
+ * one watch for each group that exists at the start.
+ *
+ * When a connection breaks, the watch resumes automatically on any node. It runs until
+ * kv_watch_stop(), or until its callback receives one of these errors:
+ *   KV_ERR_COMPACTED   Every node has reported that it discarded the changes after the
+ *                      position. Read the keys again and watch from there.
+ *   KV_ERR_DENIED      The permission or login was revoked. A new watch from the last
+ *                      position misses nothing.
+ *   KV_ERR_CLOSED      The client was closed.
+ *   KV_ERR_BAD_REQUEST, KV_ERR_NO_MEMORY, KV_ERR_OTHER_CLUSTER
+ *
+ * Returns 0, KV_ERR_INVALID (invalid options, or a client with a private loop),
+ * KV_ERR_TOO_LARGE, KV_ERR_CLOSED or KV_ERR_NO_MEMORY. */
 KV_API int kv_watch_start(struct kv_client *client,
                           const struct kv_watch_options *options,
                           struct kv_watch **out_watch);
 
-/* Ends a watch without a further callback; not to be called once it told an error. */
+/* Stops and frees a watch without another callback. Do not call it for a watch that has
+ * delivered an error. */
 KV_API void kv_watch_stop(struct kv_watch *watch);
 
-/* ---- values that are computed once ---- */
+/* ---- cache fill ---- */
 
 struct kv_filling;
 
-/* Computes the value of `key`, and calls kv_fill_done() once: at once or, on your loop,
- * later. `key` is valid until then, `ctx` only as long as its call has not ended. */
+/* Computes the value of `key` and calls kv_fill_done() exactly once, either before
+ * returning or, on your own loop, later. `key` is valid until kv_fill_done(). `ctx` is
+ * valid only until the call that supplied it has completed. */
 typedef void (*kv_compute)(struct kv_client *client, struct kv_filling *filling,
                            struct kv_view key, void *ctx);
 
 struct kv_fill_options {
-    size_t size; /* Of this struct: kv_fill_options_init() sets it. */
+    size_t size; /* Set by kv_fill_options_init(). */
     struct kv_view key;
-    uint32_t ttl_ms;     /* How long a value is fresh; 0: until it is deleted. */
-    uint32_t stale_ms;   /* So much longer it is told while it is refreshed: 0. */
-    uint32_t wait_ms;    /* For somebody else's computation: 30000. */
-    uint32_t fill_ms;    /* Who dies computing is replaced after that: 10000. */
-    uint32_t compute_ms; /* What a computation takes, until one was measured: 0. */
-    enum kv_level level; /* Of reads that find the value. */
-    double beta; /* Refresh about beta * compute_ms before it is stale: 1; 0: never. */
+    uint32_t ttl_ms; /* How long a value is fresh; 0 means until it is deleted. */
+    /* How long a stale value is served while it is refreshed; the default is 0. */
+    uint32_t stale_ms;
+    /* How long to wait for another client's computation; the default is 30000. */
+    uint32_t wait_ms;
+    /* How long until another client takes over from one that died while computing; the
+     * default is 10000. */
+    uint32_t fill_ms;
+    /* The expected duration of a computation, used until one has been measured; the
+     * default is 0. */
+    uint32_t compute_ms;
+    enum kv_level level; /* The consistency level of cache hits. */
+    /* A value is refreshed about beta * compute_ms before it becomes stale. The default
+     * is 1; 0 disables early refresh. */
+    double beta;
     kv_compute compute;
-    kv_callback callback; /* kv_fill() */
-    void *ctx;            /* Of both. */
+    kv_callback callback; /* Used by kv_fill() only. */
+    void *ctx;            /* Passed to `compute` and `callback`. */
 };
 
-/* Sets the defaults: write kv_fill_options_init(&options). */
+/* kv_fill_options_init(&options) sets the defaults. */
 KV_API void kv_fill_options_init_sized(struct kv_fill_options *options, size_t size);
 #define kv_fill_options_init(options) \
     kv_fill_options_init_sized((options), sizeof(struct kv_fill_options))
 
-/* Gets a key's value on your loop; if there is none, one of all who ask computes it
- * (docs/cache.md). Calls of a client for one key join, with the options of the oldest.
- * A value that is due is told at once, and refreshed behind the call. Returns and calls
- * back as kv_start() does; closing the client ends calls that wait for `compute`.
- * -> found (false: the computation failed), value, ttl_ms (up to stale_ms: it is
- * stale), swapped (computed here, and stored). KV_ERR_TIMEOUT: wait_ms have passed. */
+/* Reads a cached value on your loop. On a miss, only one of the clients that want the
+ * key computes it, and the others wait (docs/recipes.md). Concurrent calls of one
+ * client for the same key are merged and use the oldest call's options. A value that is
+ * due for a refresh is returned immediately and refreshed in the background.
+ *
+ * The return value and the callback are as in kv_start(). Closing the client completes
+ * calls that are waiting for `compute`. KV_ERR_TIMEOUT means that wait_ms has passed.
+ * Result: found (false if the computation failed), value, ttl_ms (the value is stale if
+ * this is at most stale_ms), swapped (this client computed and stored the value). */
 KV_API int kv_fill(struct kv_client *client, const struct kv_fill_options *options);
 
-/* The same for a client with a private loop; the result as that of kv_wait(). `compute`
- * may use the client, and has fill_ms for its value to be stored. The one caller who is
- * to refresh a value does that before he returns; if it fails he gets the old one. */
+/* The blocking form of kv_fill(), for a client with a private loop. Returns a result as
+ * kv_wait() does. `compute` may use the client. It must call kv_fill_done() before it
+ * returns, and its value is stored only if that happens within fill_ms. The caller that
+ * is chosen to refresh a value does so before returning, and gets the old value if the
+ * refresh fails. */
 KV_API const struct kv_result *kv_fill_wait(struct kv_client *client,
                                             const struct kv_fill_options *options);
 
-/* Ends a computation, also when the client is gone. The value is copied; above 1 MiB it
- * is told but not stored. kv_nil(): it failed, and the next who asks computes. */
+/* Completes a computation; this is allowed even after the client was freed. The value
+ * is copied. A value above 1 MiB is returned to the callers but not stored. kv_nil()
+ * reports a failure, and the next client that requests the key computes it. */
 KV_API void kv_fill_done(struct kv_filling *filling, struct kv_view value);
 
-/* ---- looking in ---- */
+/* ---- introspection ---- */
 
-/* The last error of this client as one line, "" when there was none. Valid until its
- * next call or callback. */
+/* Returns the client's last error as one line, or "" if there was none. The string is
+ * valid until the client's next call or callback. */
 KV_API const char *kv_last_error(const struct kv_client *client);
 
-/* Calls that have begun and not ended. */
+/* Returns the number of calls in flight. */
 KV_API size_t kv_calls_count(const struct kv_client *client);
 
 enum kv_endpoint_state {
-    KV_ENDPOINT_UNTRIED, /* No call on keys went there yet. */
+    KV_ENDPOINT_UNTRIED, /* No read or write has been sent to the node yet. */
     KV_ENDPOINT_SERVING,
-    KV_ENDPOINT_FAILING, /* It could not serve the last call. */
-    KV_ENDPOINT_AVOIDED, /* Nor several: it is asked only if no other node is better. */
-    KV_ENDPOINT_PROBED,  /* The same, while one request finds out whether it is back. */
-    KV_ENDPOINT_DOWN,    /* The last attempt to connect and log in has failed. */
+    KV_ENDPOINT_FAILING, /* The node could not serve the last call. */
+    KV_ENDPOINT_AVOIDED, /* Its circuit breaker is open: other nodes are preferred. */
+    KV_ENDPOINT_PROBED,  /* The breaker is half-open: one probe is in flight. */
+    KV_ENDPOINT_DOWN,    /* The last attempt to connect and log in failed. */
 };
 
-/* A node as this client has found it. */
+/* A node's health as this client has observed it. */
 struct kv_endpoint {
-    const char *name; /* "host:port" */
-    const char *why;  /* It does not serve; else "". */
+    const char *name; /* "host:port". */
+    const char *why;  /* Why the node is not serving, or "". */
     enum kv_endpoint_state state;
-    uint32_t node;           /* 0: it has not said. */
-    uint64_t since_ms;       /* For so long it has been in that state. */
-    uint64_t calls;          /* Sendings on keys, but those that wait on purpose; */
-    uint64_t failures;       /* of them: NO_LEADER, TIMEOUT, UNKNOWN or silence. */
-    uint32_t p50_us, p99_us; /* Of recent successes, up to a quarter too high. */
+    uint32_t node;     /* The node's id, or 0 if not known yet. */
+    uint64_t since_ms; /* How long the node has been in this state. */
+    uint64_t calls;    /* Reads and writes sent, except those with wait_ms. */
+    uint64_t failures; /* Those with NO_LEADER, TIMEOUT, UNKNOWN or no response. */
+    uint32_t p50_us, p99_us; /* Latency of recent successes, up to 25% too high. */
 };
 
-/* Your endpoints in your order, then other nodes of the map. Fills in up to `room`, and
- * returns how many there are. The texts are valid until its loop runs again. */
+/* Describes the given endpoints, in their order, and then the other nodes of the
+ * cluster map. Fills in up to `room` entries and returns the total number of nodes. The
+ * strings are valid until the client's loop runs again. */
 KV_API size_t kv_endpoints(const struct kv_client *client, struct kv_endpoint *out,
                            size_t room);
 
-/* The epoch of the map that the client routes by; 0: none yet. */
+/* Returns the epoch of the cluster map used for routing, or 0 if there is none yet. */
 KV_API uint64_t kv_map_epoch(const struct kv_client *client);
 
-/* As whom the node that was connected to last has logged the client in: "shop", "root";
- * "": as nobody, or no call has reached a node yet. Lives as long as the client. */
+/* Returns the user name, such as "shop" or "root", that the most recently connected
+ * node authenticated the client as. It is "" if the client is unauthenticated or has
+ * not reached a node yet. The string lives as long as the client. */
 KV_API const char *kv_user(const struct kv_client *client);
 
-/* The certificate of the authority that has vouched for a node that is connected, as
- * PEM: to be kept after `ca=HASH`. "": there is none. Valid until it is asked again. */
+/* Returns the PEM certificate of the CA that verified a connected node, or "" if there
+ * is none. Use it to save the certificate after connecting with `ca=HASH`. The string
+ * is valid until this function is called again. */
 KV_API const char *kv_authority_pem(struct kv_client *client);
 
-/* The slot of a key, 0..KV_SLOTS_COUNT-1. */
+/* Returns the slot of a key, from 0 to KV_SLOTS_COUNT - 1. */
 KV_API uint32_t kv_slot(struct kv_view key);
 
-/* "0.3.0", of the library that is linked at run time. */
+/* Returns the version of the library that is linked at run time, such as "0.3.0". */
 KV_API const char *kv_version(void);
 
 #ifdef __cplusplus
