@@ -1,10 +1,9 @@
-/* client/atomic.c - kv_atomic(): a body reads and writes a draft, one txn commits it.
+/* client/atomic.c - kv_atomic(): optimistic transactions built on kv_transact().
  *
- * A draft is that transaction as it grows: a compare for each key that was read, an
- * operation for each that was written. Revisions never come twice, so if all compares
- * hold, the body has read what the keys hold at the moment of the commit. That goes for
- * a missing key, too (revision 0), whatever it held in between.
- */
+ * A draft accumulates the transaction: a revision comparison for each key that the body
+ * reads, and an operation for each key that it writes. Revisions are never reused, so
+ * if all comparisons succeed, the body read exactly what the keys hold at commit time.
+ * This also holds for a missing key (revision 0), whatever it contained in between. */
 #include "client/client.h"
 
 #include <stdio.h>
@@ -12,11 +11,13 @@
 #include "client/jitter.h"
 
 enum {
-    DRAFT_BYTES_MAX = 64 * 1024 * 1024, /* Values that one run gets and puts. */
+    DRAFT_BYTES_MAX = 64 * 1024 * 1024, /* Limits the values of one run. */
     DRAFT_BLOCK_BYTES = 4096,
-    /* Who has collided waits for a commit, not for a node: 0 to 2 ms, up to 62. */
+    /* Divides the retry backoff (giving 0 to 2 ms at first, and at most 62 ms): after a
+     * conflict the client waits only for another commit, not for a node to recover. */
     PAUSE_PART = 8,
-    /* No run begins in this last part of the deadline: its commit would be unknown. */
+    /* No run starts in the last tenth of the deadline, because its commit would
+     * probably end with an unknown outcome. */
     RESERVE_PART = 10,
 };
 
@@ -24,12 +25,13 @@ struct kv_draft {
     struct kv_client *client;
     uint64_t deadline_at;
     uint32_t runs;
-    /* Of this run. */
+    /* The fields below are reset for each run. */
     struct arena arena;
     size_t bytes;
-    const struct kv_result *failure;         /* Its first error; NULL. */
-    struct kv_compare reads[KV_TXN_OPS_MAX]; /* `value` is not sent; nil: missing. */
-    struct kv_txn_op writes[KV_TXN_OPS_MAX]; /* `value` of a del is nil. */
+    const struct kv_result *failure; /* The first error, or NULL. */
+    /* `value` caches what was read, and is nil for a missing key. It is not sent. */
+    struct kv_compare reads[KV_TXN_OPS_MAX];
+    struct kv_txn_op writes[KV_TXN_OPS_MAX]; /* `value` is nil for a delete. */
     size_t reads_count, writes_count;
 };
 
@@ -61,7 +63,7 @@ static const struct kv_result *draft_call(struct kv_draft *d, struct kv_request 
     return kv_wait(d->client, request);
 }
 
-/* ---- what the body calls ---- */
+/* ---- functions for the body ---- */
 
 static bool is_same(struct kv_view a, struct kv_view b)
 {
@@ -81,7 +83,7 @@ static int key_check(struct kv_draft *d, struct kv_view key)
                : 0;
 }
 
-/* Copies a view for this run, with a NUL behind it. A nil stays nil. */
+/* Copies a view into the run's arena and NUL-terminates it. A nil view stays nil. */
 static int view_keep(struct kv_draft *d, struct kv_view from, struct kv_view *out)
 {
     char *to;
@@ -114,7 +116,7 @@ static struct kv_txn_op *write_find(struct kv_draft *d, struct kv_view key)
     return NULL;
 }
 
-/* What the run knows of a key; NULL: nothing. */
+/* Returns the value that this run wrote or read for `key`, or NULL. */
 static const struct kv_view *value_find(struct kv_draft *d, struct kv_view key)
 {
     const struct kv_txn_op *write = write_find(d, key);
@@ -171,7 +173,7 @@ int kv_atomic_get(struct kv_draft *d, struct kv_view key, struct kv_view *out_va
     return 0;
 }
 
-/* A nil deletes. The last write of a key counts. */
+/* Buffers a write, replacing any earlier write of the key. A nil value deletes. */
 static int write_set(struct kv_draft *d, struct kv_view key, struct kv_view value)
 {
     struct kv_txn_op *write = write_find(d, key);
@@ -212,7 +214,8 @@ int kv_atomic_del(struct kv_draft *d, struct kv_view key)
 
 /* ---- runs ---- */
 
-/* The caller's result, out of one that is freed. verdict: what the body returned. */
+/* Builds the caller's result from `from`, and frees `from`. `verdict` is the body's
+ * return value. */
 static const struct kv_result *result_make(const struct kv_draft *d,
                                            const struct kv_result *from, int verdict)
 {
@@ -233,7 +236,8 @@ static const struct kv_result *result_make(const struct kv_draft *d,
     return copy;
 }
 
-/* Runs the body once. NULL: what it read has changed, and nothing was written. */
+/* Runs the body once. Returns NULL after a conflict, in which case nothing was
+ * written. */
 static const struct kv_result *run(struct kv_draft *d, kv_atomic_body body, void *ctx)
 {
     struct kv_txn txn = {.compares = d->reads, .then = d->writes};
@@ -248,11 +252,12 @@ static const struct kv_result *run(struct kv_draft *d, kv_atomic_body body, void
     txn.compares_count = d->reads_count;
     txn.then_count = verdict == 0 && d->failure == NULL ? d->writes_count : 0;
     if (txn.then_count == 0 && txn.compares_count <= 1) {
-        /* One key is of one moment by itself. */
+        /* A single read is consistent without validation. */
         r = d->failure != NULL ? d->failure : kv_result_error(KV_OP_TXN, 0, "");
         return result_make(d, r, verdict);
     }
-    /* Also without writes: keys that do not fit may be why it gave up, or failed. */
+    /* Validate even without writes: inconsistent reads may be the reason why the body
+     * aborted or failed. */
     r = draft_call(d, kv_transact(&txn));
     if (r->error == 0 && !r->succeeded) {
         kv_result_free(r);

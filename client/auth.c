@@ -1,8 +1,7 @@
-/* client/auth.c - certificates and login of a client, and nodes that refuse them.
+/* client/auth.c - a client's certificates and credentials, and rejected logins.
  *
- * One node's refusal ends no call while there are others: its clock may be wrong, or it
- * may not have heard of the user yet.
- */
+ * A rejection by one node does not fail a call while other nodes remain, because that
+ * node's clock may be wrong or it may not have replicated the user yet. */
 #include "client/auth.h"
 
 #include <stdio.h>
@@ -16,7 +15,8 @@ enum {
     PEM_BYTES_MAX = 64 * 1024,
 };
 
-/* Where certificates come from. What is not used is zero, so that two compare. */
+/* The location of the certificates. Unused bytes are zero, so memcmp() can compare two
+ * sources. */
 struct trust_source {
     char dir[URL_FILE_BYTES];
     char ca_file[URL_FILE_BYTES];
@@ -24,12 +24,13 @@ struct trust_source {
     bool has_ca_hash;
 };
 
-/* Clients that are made beside each other share it, if their source is the same. */
+/* A TLS context. Clients created with options.beside share it if their sources are
+ * equal. */
 struct kv_trust {
     uint32_t clients_count;
     struct trust_source source;
     struct tls_context *context;
-    uint64_t files; /* files_mark() of when they were read. */
+    uint64_t files; /* files_fingerprint() at the time of the last load. */
 };
 
 /* ---- certificates ---- */
@@ -48,7 +49,7 @@ static uint64_t file_mark(const char *path, uint64_t before)
     return kv_hash64(diag, sizeof diag);
 }
 
-/* A number that changes when one of the files does. */
+/* Returns a hash that changes whenever one of the certificate files changes. */
 static uint64_t files_mark(const struct trust_source *source)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key"};
@@ -62,7 +63,7 @@ static uint64_t files_mark(const struct trust_source *source)
     return mark;
 }
 
-/* After an error the context is the one before, and the log says why. */
+/* Loads the certificates. On error, keeps the previous context and logs the reason. */
 static int trust_load(const struct kv_client *c, struct kv_trust *trust)
 {
     const struct trust_source *from = &trust->source;
@@ -124,14 +125,14 @@ static int trust_take(struct kv_client *c, const struct url *url, const char *di
     return trust->context != NULL ? 0 : trust_load(c, trust);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static const char *given(const char *option, const char *otherwise)
 {
     return option != NULL && option[0] != '\0' ? option : otherwise;
 }
 
-/* Returns NULL, or what is wrong. */
+/* Returns an error message, or NULL if the login options are valid. */
 static const char *login_check(const char *user, const char *secret, const char *dir,
                                bool is_tls)
 {
@@ -194,9 +195,10 @@ void kv_auth_close(struct kv_client *c)
     kv_mem_free(trust);
 }
 
-/* ---- who gets in ---- */
+/* ---- login results ---- */
 
-/* A locked node has answered hello, and knows nobody. */
+/* Explains why a node that requires authentication accepted hello but did not
+ * authenticate the client. */
 static void nobody_say(const struct kv_conn *conn, char *why)
 {
     const struct kv_door *auth = &conn->client->auth;
@@ -231,7 +233,8 @@ int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *w
     struct kv_door *auth = &conn->client->auth;
     int error = hello->error;
 
-    /* Without TLS nothing depends on hello, and other errors show that a kvd lives. */
+    /* Without TLS nothing depends on hello, and any error other than DENIED still
+     * proves that a kvd is running. */
     if (error == KV_EDENIED || (error != 0 && conn->tls != NULL)) {
         (void)snprintf(why, CLIENT_CAUSE_MAX, "%.*s", (int)hello->error_detail.len,
                        (const char *)hello->error_detail.data);
@@ -251,7 +254,8 @@ int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *w
     return 0;
 }
 
-/* How many nodes have refused of late; 0 while a connection is open. */
+/* Counts the nodes that rejected the client recently, and returns the latest in
+ * *out_last. Returns 0 while any usable connection is open. */
 static uint32_t refusers_count(const struct kv_client *c, struct kv_conn **out_last)
 {
     uint64_t now = kv_client_now(c);
@@ -291,7 +295,7 @@ bool kv_auth_is_denied(const struct kv_client *c)
     return refusers_count(c, &last) >= (kv_route_has_choice(c) ? 2u : 1u);
 }
 
-/* ---- looking in ---- */
+/* ---- introspection ---- */
 
 const char *kv_user(const struct kv_client *c)
 {

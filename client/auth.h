@@ -1,10 +1,9 @@
-/* client/auth.h - how a client gets in: whom it believes, who it is, who refused it.
+/* client/auth.h - TLS and authentication in libkv.
  *
- *   auth.c      certificates and login, from the options; refusals
- *   conn_tls.c  the bytes of one connection, sealed and opened
+ * auth.c handles the client's certificates and credentials, and tracks the nodes that
+ * rejected them. conn_tls.c runs TLS on one connection.
  *
- * Threads:  the loop's thread only.
- */
+ * Threads: the loop's thread only. */
 #ifndef KV_CLIENT_AUTH_H
 #define KV_CLIENT_AUTH_H
 
@@ -13,41 +12,47 @@
 
 /* ---- auth.c ---- */
 
-/* Takes what URL and options say. 0; KV_EINVAL (the log says why), KV_ENOMEM. */
+/* Reads the credentials and certificates from the URL and the options. Returns 0,
+ * KV_ENOMEM, or KV_EINVAL after logging the reason. */
 KV_MUST_CHECK int kv_auth_init(struct kv_client *c, const struct url *url);
 void kv_auth_close(struct kv_client *c);
 
-/* For a new connection: made anew if its files have changed and are in order. */
+/* Returns the TLS context for a new connection. It is reloaded first if the certificate
+ * files have changed and are valid. */
 struct tls_context *kv_auth_context(struct kv_client *c);
 
-/* What an answer to hello means. 0: calls may go there. Else KV_EDENIED, or an error
- * that may pass, and why[CLIENT_CAUSE_MAX]. */
+/* Evaluates the response to hello. Returns 0 if the connection may carry calls.
+ * Otherwise returns KV_EDENIED or a transient error, with a message in
+ * why[CLIENT_CAUSE_MAX]. */
 KV_MUST_CHECK int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello,
                                   char *why);
 
-/* The connection that has refused the client last, if that was a short while ago and no
- * other one is open; else NULL. Its `cause` says why. */
+/* Returns the connection whose node rejected the client most recently; its `cause` has
+ * the reason. Returns NULL if there was no recent rejection, or if another connection
+ * is open. */
 struct kv_conn *kv_auth_refuser(const struct kv_client *c);
 
-/* A second node has refused as well, or there is none: calls end. */
+/* Returns true if calls should fail with KV_EDENIED: two nodes, or the only node,
+ * rejected the client. */
 bool kv_auth_is_denied(const struct kv_client *c);
 
-/* ---- conn_tls.c: what is to be sent gathers in conn->sealed ---- */
+/* ---- conn_tls.c: handshake output accumulates in conn->sealed ---- */
 
-/* The socket is connected: begins the handshake. 0, KV_ENOMEM, KV_EDENIED. */
+/* Starts the handshake on a connected socket. Returns 0, KV_ENOMEM or KV_EDENIED. */
 KV_MUST_CHECK int kv_conn_tls_begin(struct kv_conn *conn);
 void kv_conn_tls_end(struct kv_conn *conn);
 
-/* Keeps the certificate of the node's authority for kv_authority_pem(). */
+/* Saves the certificate of the node's CA for kv_authority_pem(). */
 void kv_conn_tls_note_authority(struct kv_conn *conn);
 
-/* Goes on with the handshake: as tls_handshake(). */
+/* Continues the handshake. Returns the result of tls_handshake(). */
 KV_MUST_CHECK int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in);
 
-/* Seals hello, with the login. 0 or an error. */
+/* Adds the credentials to `hello` and encrypts it. Returns 0 or an error. */
 KV_MUST_CHECK int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello);
 
-/* Makes conn->out of conn->sealed and of `plain`, sealed. 0 or an error. */
+/* Fills conn->out with conn->sealed followed by the encryption of `plain`. Returns 0 or
+ * an error. */
 KV_MUST_CHECK int kv_conn_tls_seal(struct kv_conn *conn, struct kv_bytes plain);
 
 #endif

@@ -1,4 +1,4 @@
-/* client/breaker.c - the states of a circuit breaker; see breaker.h. */
+/* client/breaker.c - the circuit breaker's state machine; see breaker.h. */
 #include "client/breaker.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* client/budget.c - tokens for retries and hedges; see budget.h. */
+/* client/budget.c - token buckets for retries and hedged reads; see budget.h. */
 #include "client/budget.h"
 
 enum {

@@ -1,11 +1,11 @@
-/* client/budget.h - how much a client may add to the load of a cluster that has enough.
+/* client/budget.h - the retry budget, which limits the load that a client adds to an
+ * overloaded cluster.
  *
- * A retry after BUSY or TIMEOUT costs one of 100 tokens, a success gives a tenth back.
- * With fewer than half of them the budget is low: such retries wait long, and no read
- * is hedged. Apart from that, twenty reads earn one hedge.
+ * A retry after BUSY or TIMEOUT costs one of 100 tokens, and a success refunds a tenth
+ * of a token. Below 50 tokens the budget is low: those retries back off longer, and no
+ * read is hedged. Separately, every twenty reads earn one hedge.
  *
- * Threads:  any; pure.
- */
+ * Threads: any; no I/O or shared state. */
 #ifndef KV_CLIENT_BUDGET_H
 #define KV_CLIENT_BUDGET_H
 
@@ -16,23 +16,23 @@ enum {
     BUDGET_TOKENS = 100,
     BUDGET_SUCCESSES_PER_TOKEN = 10,
     BUDGET_READS_PER_HEDGE = 20,
-    BUDGET_HEDGES_MAX = 10, /* That can be saved up. */
+    BUDGET_HEDGES_MAX = 10, /* The most hedges that can accumulate. */
 };
 
-/* All zero is a full one, without hedges. */
+/* A zeroed struct has all retry tokens and no hedges. */
 struct kv_budget {
-    uint32_t owed;  /* Successes until it is full again. */
-    uint32_t reads; /* That have not been spent on a hedge. */
+    uint32_t owed;  /* Successes needed to refill the budget. */
+    uint32_t reads; /* Reads not yet spent on a hedge. */
 };
 
 void kv_budget_retry(struct kv_budget *b);
 void kv_budget_success(struct kv_budget *b);
 bool kv_budget_is_low(const struct kv_budget *b);
 
-/* A read that could be hedged was answered. */
+/* Records the completion of a read that was eligible for hedging. */
 void kv_budget_read(struct kv_budget *b);
 
-/* Pays for a hedge; false: it cannot. */
+/* Spends one hedge. Returns false if the budget does not allow it. */
 bool kv_budget_hedge(struct kv_budget *b);
 
 #endif

@@ -1,9 +1,10 @@
-/* client/call_request.c - what the user asked, as it goes over the wire. */
+/* client/call_request.c - converts a public kv_request to its wire form,
+ * rpc_request. */
 #include "client/client.h"
 
 #include "rpc/method.h"
 
-/* Copies one view behind the call. A nil stays nil. */
+/* Copies a view into the call's trailing bytes. A nil view stays nil. */
 static struct kv_bytes bytes_take(struct kv_call *call, struct kv_view view)
 {
     uint8_t *to = call->bytes + call->bytes_count;
@@ -16,7 +17,7 @@ static struct kv_bytes bytes_take(struct kv_call *call, struct kv_view view)
     return kv_bytes(to, view.len);
 }
 
-/* What concerns locks and fences. */
+/* Fills in the options for locks, fences and TTLs. */
 static void lock_fill(struct kv_call *call, const struct kv_request *from)
 {
     struct rpc_request *q = &call->request;
@@ -82,7 +83,7 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
               (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
 }
 
-/* What an operator changes. */
+/* Fills in the options of a cluster change. */
 static void change_fill(struct rpc_request *q, const struct kv_request *from)
 {
     q->node = from->node;
@@ -104,7 +105,7 @@ static void change_fill(struct rpc_request *q, const struct kv_request *from)
     }
 }
 
-/* Of what is no read or write of keys there is no trace. */
+/* Only reads and writes of keys can be traced. */
 static void trace_fill(struct kv_call *call)
 {
     struct rpc_options *o = &call->request.options;
@@ -117,7 +118,7 @@ static void trace_fill(struct kv_call *call)
     }
 }
 
-/* What only backups and restores ask. */
+/* Fills in the options that only backup and restore use. */
 static void backup_fill(struct kv_call *call, const struct kv_request *from)
 {
     struct rpc_options *o = &call->request.options;
@@ -143,7 +144,7 @@ static void long_ttl_fill(struct rpc_request *q, const struct kv_request *from)
     }
 }
 
-/* How to read, and how much. */
+/* Fills in the consistency level and the limits of a read. */
 static void read_fill(struct rpc_request *q, const struct kv_request *from)
 {
     if (from->level > KV_LEVEL_LINEARIZABLE) {

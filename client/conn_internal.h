@@ -1,28 +1,29 @@
-/* client/conn_internal.h - what conn_read.c needs of conn.c, and the other way round.
+/* client/conn_internal.h - functions shared by conn.c and conn_read.c.
  *
- * Threads:  the loop's.
- */
+ * Threads: the loop's thread only. */
 #ifndef KV_CLIENT_CONN_INTERNAL_H
 #define KV_CLIENT_CONN_INTERNAL_H
 
 #include "client/client.h"
 
-#define GREETING_MSGID (UINT32_MAX - 1) /* No call's: those come after that round. */
+/* The msgid of hello. It cannot collide, because calls are sent only after the
+ * response. */
+#define GREETING_MSGID (UINT32_MAX - 1)
 
-/* The connection is of no use any more: closes it and fails its calls. KV_EDENIED: the
- * node has refused the client, or the client the node. */
+/* Closes the connection and fails its calls. KV_EDENIED means that the node rejected
+ * the client, or that the client rejected the node's certificate. */
 void kv_conn_break(struct kv_conn *conn, int error, const char *cause);
-/* The same when TLS has failed with `error`. */
+/* Calls kv_conn_break() for the TLS error `error`. */
 void kv_conn_break_tls(struct kv_conn *conn, int error);
 
-/* Asks the other side who it is, before anything else goes out. */
+/* Sends hello, which must precede all other requests. */
 void kv_conn_greet(struct kv_conn *conn);
-/* Sends what TLS has to say, and hello. */
+/* Writes the pending TLS records, including an encrypted hello. */
 void kv_conn_write_sealed(struct kv_conn *conn);
 
-/* The socket is connected: begins to read it. 0 or an error of libuv. */
+/* Starts reading from a connected socket. Returns 0 or a libuv error. */
 KV_MUST_CHECK int kv_conn_listen(struct kv_conn *conn);
-/* As stream_ops.on_read. */
+/* Implements stream_ops.on_read. */
 void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count);
 
 #endif

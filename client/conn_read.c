@@ -1,10 +1,10 @@
-/* client/conn_read.c - what comes in on a connection: bytes, records, messages.
+/* client/conn_read.c - the receive path of a connection: decryption, framing and
+ * dispatch.
  *
- *   socket ──► io->streams ──open──► io->opened ──► messages
+ *   socket ──► io->streams ──decrypt──► io->opened ──► messages
  *
- * Messages are read where they came to lie, in memory that all connections share and
- * that stays in the processor's caches. Only one that is not whole waits in conn->in.
- */
+ * Messages are parsed in place, in buffers that all connections share and that
+ * therefore stay in the CPU cache. Only an incomplete message is copied to conn->in. */
 #include "client/conn_internal.h"
 
 #include "client/auth.h"
@@ -12,7 +12,8 @@
 #include <stdio.h>
 
 enum {
-    IN_BYTES_KEPT = 4 * CONN_READ_BYTES, /* Of memory, while idle. */
+    /* An empty conn->in above this size is freed. */
+    IN_BYTES_KEPT = 4 * CONN_READ_BYTES,
 };
 
 static bool is_heard(const struct kv_conn *conn)
@@ -31,7 +32,8 @@ static bool is_loopback(const struct sockaddr_storage *addr)
                                       : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
 }
 
-/* The other side has answered hello, maybe with an error: it lives and is a kvd. */
+/* Handles the response to hello. Even an error response proves that the peer is a
+ * running kvd. Returns false if the connection was closed. */
 static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
 {
     struct kv_client *c = conn->client;
@@ -55,14 +57,15 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
     conn->state = CONN_OPEN;
     conn->refused_at = 0;
     conn->failures = 0;
-    conn->addr_next = 0; /* From the first one on, when it breaks. */
+    conn->addr_next = 0; /* A reconnect starts with the first address. */
     kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);
     kv_health_changed(conn);
     kv_conn_flush(conn);
     return true;
 }
 
-/* Takes one whole message. Returns false when the connection or client is gone. */
+/* Dispatches one complete message. Returns false if the connection or the client was
+ * closed. */
 static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
 {
     struct kv_client *c = conn->client;
@@ -97,7 +100,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
     }
     call = conn->slots[msgid % CONN_INFLIGHT_MAX];
     if (call == NULL || call->msgid != msgid) {
-        return true; /* Late, double, or made up: no call waits for it. */
+        return true; /* A late, duplicate or unsolicited response. */
     }
     rc = rpc_reply_decode(&c->io->decoder, message, call->request.method, &reply);
     if (rc != 0) {
@@ -113,7 +116,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
 
 /* ---- bytes ---- */
 
-/* False: the connection is gone. */
+/* Buffers part of a message. Returns false if the connection was closed. */
 static bool conn_keep(struct kv_conn *conn, struct kv_bytes part)
 {
     buf_append_bytes(&conn->in, part);
@@ -125,7 +128,8 @@ static bool conn_keep(struct kv_conn *conn, struct kv_bytes part)
     return true;
 }
 
-/* Takes the end of a message, or all of it. False: the connection is gone. */
+/* Delivers a message whose last or only part is `end`. Returns false if the connection
+ * was closed. */
 static bool conn_finish(struct kv_conn *conn, struct kv_bytes end)
 {
     struct buf *in = &conn->in;
@@ -139,7 +143,7 @@ static bool conn_finish(struct kv_conn *conn, struct kv_bytes end)
     return goes_on;
 }
 
-/* Takes all whole messages and keeps the rest. */
+/* Delivers all complete messages and buffers the remainder. */
 static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
 {
     while (bytes.len > 0) {
@@ -157,7 +161,7 @@ static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
                               : scan_why(&conn->scan));
             return;
         }
-        used -= conn->in.len; /* It counts the whole message. */
+        used -= conn->in.len; /* The scanner counted the buffered part too. */
         if (!conn_finish(conn, kv_bytes(bytes.data, used))) {
             return;
         }
@@ -168,7 +172,8 @@ static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
     }
 }
 
-/* Messages that came before an error still count. */
+/* Decrypts and parses received bytes. Messages that precede a TLS error are still
+ * delivered. */
 static int conn_open(struct kv_conn *conn, struct kv_bytes sealed)
 {
     struct buf *opened = &conn->client->io->opened;

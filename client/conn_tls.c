@@ -1,9 +1,9 @@
-/* client/conn_tls.c - one connection's handshake, and its bytes sealed.
+/* client/conn_tls.c - the TLS handshake and encryption of one connection.
  *
- *   io->unsealed ──seal──► out ──► socket
+ *   io->unsealed ──encrypt──► conn->out ──► socket
  *
- * What TLS has to say by itself waits in `sealed`, so records leave in their order.
- */
+ * Records that TLS itself generates wait in conn->sealed and precede the next write, so
+ * that all records are sent in order. */
 #include "client/auth.h"
 
 #include "common/tls/secret.h"
@@ -12,7 +12,7 @@ enum {
     HELLO_BYTES_MAX = 1024,
 };
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 int kv_conn_tls_begin(struct kv_conn *conn)
 {
@@ -53,7 +53,7 @@ void kv_conn_tls_note_authority(struct kv_conn *conn)
     }
 }
 
-/* ---- in ---- */
+/* ---- receiving ---- */
 
 int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in)
 {
@@ -67,7 +67,7 @@ int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in)
     return rc;
 }
 
-/* ---- out ---- */
+/* ---- sending ---- */
 
 int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello)
 {
@@ -81,7 +81,8 @@ int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello)
         hello->options.has |= RPC_OPT_BIT(RPC_OPT_user) | RPC_OPT_BIT(RPC_OPT_secret);
     }
     buf_init(&plain, HELLO_BYTES_MAX);
-    rc = buf_grow(&plain, HELLO_BYTES_MAX); /* If it grew later, a copy would stay. */
+    /* Allocate up front: a reallocation would leave an unwiped copy of the secret. */
+    rc = buf_grow(&plain, HELLO_BYTES_MAX);
     if (rc == 0) {
         rpc_request_encode(&plain, hello);
         KV_ASSERT(plain.error == 0);

@@ -1,14 +1,14 @@
-/* client/fill.c - kv_fill(): a key's value, computed by one of all who want it.
+/* client/fill.c - kv_fill(): cache fill with stampede protection.
  *
- *   asking ──token──► computing ──kv_fill_done()──► storing ──► told
- *    │  ▲ └──the value──► told
- *    └──┘ somebody else computes
+ *   reading ──fill token──► computing ──kv_fill_done()──► storing ──► complete
+ *    │  ▲ └──value──► complete
+ *    └──┘ another client is computing
  *
- * Calls for one key share a filling. A call is told only what a request has confirmed
- * that began after it: else it could get a value from before its own kv_del(). Those
- * that came too late for one stay for the next. A refresh of a key that still has its
- * value is a filling without callers, which nobody joins.
- */
+ * Concurrent calls for one key share a struct kv_filling. A call receives a value only
+ * if a request that started after the call has confirmed it. Otherwise the caller could
+ * get a value from before its own kv_del(). Calls that arrive too late for one request
+ * wait for the next. The refresh of a key that still has a value is a filling without
+ * callers, which no call joins. */
 #include "client/fill.h"
 
 #include <stdio.h>
@@ -21,47 +21,50 @@ enum {
     FILL_MS_DEFAULT = 10000,
     FILL_MS_MIN = 100,
     FILL_WAIT_MS_DEFAULT = 30000,
-    FILL_KEEPS = 3, /* The token is renewed so often in its time. */
-    FILL_WAIT_PART =
-        4, /* Of the deadline: a node that is silent for a third is left. */
+    FILL_KEEPS = 3, /* Renewals of the fill token per fill_ms. */
+    /* A get waits for at most this fraction of the deadline, because the client
+     * gives up on a node that is silent for a third of it. */
+    FILL_WAIT_PART = 4,
     FILL_LOG_BITS = 16,
 };
 
 struct caller {
-    struct call_link link; /* First member. */
+    struct call_link link; /* Must be the first member. */
     struct kv_fill_options options;
-    uint64_t number;   /* In the order of coming. */
-    uint64_t until_at; /* It waits for others. */
+    uint64_t number;   /* Sequence number, in order of arrival. */
+    uint64_t until_at; /* When the caller stops waiting for another client. */
 };
 
 struct kv_filling {
-    struct call_link link;    /* First member. In its bucket. */
-    struct kv_client *client; /* NULL: it has ended. */
+    struct call_link link;    /* In a hash bucket. Must be the first member. */
+    struct kv_client *client; /* NULL once the filling has ended. */
     struct call_link callers;
-    struct kv_fill_options options; /* Of who computes; its key is `key`. */
-    uint64_t asked, stored; /* The newest caller when the get, and the put, began. */
+    /* The oldest caller's options; options.key points to `key`. */
+    struct kv_fill_options options;
+    /* The newest caller's number when the get, and when the put, started. */
+    uint64_t asked, stored;
     uint64_t token;
-    uint64_t began_at; /* The computation. */
+    uint64_t began_at; /* When the computation started. */
     bool is_computing;
-    bool is_blocking; /* Of kv_fill_wait(): no loop looks after it. */
+    bool is_blocking; /* Belongs to kv_fill_wait(), so it has no timer or callers. */
     bool has_timer;
     uv_timer_t timer;
-    int error;      /* Of keeping the value. */
-    uint8_t *value; /* Computed; NULL: none. */
+    int error;      /* Set if the computed value could not be copied. */
+    uint8_t *value; /* The computed value, or NULL. */
     size_t value_len;
     uint8_t key[KV_KEY_BYTES_MAX];
 };
 
 struct kv_fills {
     struct call_link buckets[FILL_BUCKETS];
-    uint32_t compute_ms[FILL_BUCKETS]; /* The last computation of a key of each. */
-    uint64_t callers;                  /* So far. */
-    uint32_t waiting;                  /* Of them not told yet. */
+    uint32_t compute_ms[FILL_BUCKETS]; /* Each bucket's last computation time. */
+    uint64_t callers;                  /* The number of callers so far. */
+    uint32_t waiting;                  /* Callers that have no result yet. */
 };
 
-/* ---- what both ways share ---- */
+/* ---- shared by kv_fill() and kv_fill_wait() ---- */
 
-/* -ln((random + 1) / 2^32), without libm. */
+/* Returns -ln((random + 1) / 2^32), without depending on libm. */
 static double exponential(uint32_t random)
 {
     double u = ((double)random + 1) / 4294967296.0, halvings = 0, bit = 1;
@@ -111,7 +114,7 @@ static int refuse(struct kv_client *c, int error, const char *what)
     return error;
 }
 
-/* Checks a call, and makes the table with the first one. */
+/* Validates the options, and allocates the client's fill table on first use. */
 static int admit(struct kv_client *c, const struct kv_fill_options *o)
 {
     if (c->state != CLIENT_OPEN) {
@@ -157,7 +160,8 @@ static struct kv_request get_request(const struct kv_filling *f, uint64_t until_
     return q;
 }
 
-/* Stores what was computed, or gives the token back. */
+/* Returns the request that stores the computed value or, if there is nothing to store,
+ * releases the fill token. */
 static struct kv_request end_request(const struct kv_filling *f)
 {
     const struct kv_fill_options *o = &f->options;
@@ -186,8 +190,8 @@ static struct kv_result too_late(void)
                                 "again, or with a longer wait_ms");
 }
 
-/* The computed value is the result, whatever became of `put` (NULL: it was not
- * sent). */
+/* Builds the result from the computed value, whether or not `put` succeeded. `put` is
+ * NULL if it was not sent. */
 static struct kv_result computed(const struct kv_filling *f,
                                  const struct kv_result *put)
 {
@@ -216,9 +220,9 @@ static void compute(struct kv_filling *f, uint64_t token)
     f->options.compute(f->client, f, f->options.key, f->options.ctx);
 }
 
-/* ---- on a loop: fillings ---- */
+/* ---- kv_fill(): fillings ---- */
 
-/* NULL: no memory. */
+/* Returns NULL if out of memory. */
 static struct kv_filling *filling_new(struct kv_client *c,
                                       const struct kv_fill_options *o)
 {
@@ -263,7 +267,7 @@ static void on_closed(uv_handle_t *handle)
     kv_client_unhold(c);
 }
 
-/* Its memory stays until the loop has turned. */
+/* The filling's memory stays valid until the timer's close callback. */
 static void filling_end(struct kv_filling *f)
 {
     call_link_remove(&f->link);
@@ -291,18 +295,19 @@ static struct kv_filling *filling_find(struct kv_client *c, struct kv_view key)
     return NULL;
 }
 
-/* ---- on a loop: the steps ---- */
+/* ---- kv_fill(): state transitions ---- */
 
 static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx);
 
-/* Asks for all its callers, with the options of the oldest. */
+/* Starts one get for all current callers, with the oldest caller's options. */
 static int ask(struct kv_filling *f)
 {
     struct kv_view key = f->options.key;
     uint64_t until_at = UINT64_MAX;
 
     for (struct call_link *l = f->callers.next; l != &f->callers; l = l->next) {
-        /* NOLINTNEXTLINE(clang-analyzer-core.*): no ring's head is in another ring. */
+        /* NOLINTNEXTLINE(clang-analyzer-core.*): a list head is never in another
+         * list. */
         until_at = KV_MIN(until_at, ((struct caller *)l)->until_at);
     }
     f->options = ((struct caller *)f->callers.next)->options;
@@ -325,7 +330,8 @@ static void call_back(struct kv_client *c, struct call_link *ring,
     }
 }
 
-/* Moves the callers up to `number` who wait no longer than `until_at` into `out`. */
+/* Moves to `out` the callers whose number is at most `number` and whose wait ends by
+ * `until_at`. */
 static void callers_take(struct kv_filling *f, uint64_t number, uint64_t until_at,
                          struct call_link *out)
 {
@@ -343,8 +349,8 @@ static void callers_take(struct kv_filling *f, uint64_t number, uint64_t until_a
     }
 }
 
-/* Tells those callers, and asks again for the others. Callbacks come last: they may
- * begin fills, and free the client. */
+/* Completes the callers that callers_take() selects, and starts a new get for the rest.
+ * The callbacks run last, because they may start fills or free the client. */
 static void tell(struct kv_filling *f, const struct kv_result *r, uint64_t number,
                  uint64_t until_at)
 {
@@ -363,7 +369,7 @@ static void tell(struct kv_filling *f, const struct kv_result *r, uint64_t numbe
     if (!has_callers(f)) {
         filling_end(f);
     }
-    if (told.next != told.prev) { /* A reply's bytes may go with the first callback. */
+    if (told.next != told.prev) { /* The first callback may invalidate `r`. */
         copy = kv_result_copy(r);
     }
     call_back(c, &told, copy != NULL ? copy : r);
@@ -377,7 +383,7 @@ static void tell(struct kv_filling *f, const struct kv_result *r, uint64_t numbe
 
 static void on_kept(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
-    (void)c; /* A token that has ended shows when the value is put. */
+    (void)c; /* If the token was lost, the put detects it. */
     (void)r;
     (void)ctx;
 }
@@ -409,7 +415,8 @@ static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx)
     } else if (r->found) {
         refresh = r->token != 0 ? filling_new(c, &f->options) : NULL;
         if (refresh != NULL) {
-            compute_on_loop(refresh, r->token); /* While its caller's ctx lives. */
+            /* Start before the callback, while the caller's ctx is still valid. */
+            compute_on_loop(refresh, r->token);
         }
         if (f->client != NULL) {
             tell(f, r, f->asked, UINT64_MAX);
@@ -519,9 +526,10 @@ void kv_fill_end_all(struct kv_client *c)
     }
 }
 
-/* ---- blocking ---- */
+/* ---- kv_fill_wait() ---- */
 
-/* `old` has brought the token, and is taken. */
+/* Computes and stores the value. Takes ownership of `old`, the result that carried the
+ * fill token. */
 static const struct kv_result *compute_here(struct kv_filling *f,
                                             const struct kv_result *old)
 {

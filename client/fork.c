@@ -24,7 +24,7 @@ static bool is_inherited(const struct kv_client *c)
     return c->pid != getpid();
 }
 
-/* Creates the endpoints' connections anew, in `conns`. Returns 0 or KV_ENOMEM. */
+/* Creates new connections to the endpoints, in `conns`. Returns 0 or KV_ENOMEM. */
 static int endpoints_copy(struct kv_client *c, struct kv_conn **conns)
 {
     for (uint32_t i = 0; i < c->endpoints_count; i++) {
@@ -38,8 +38,8 @@ static int endpoints_copy(struct kv_client *c, struct kv_conn **conns)
     return 0;
 }
 
-/* Forgets all that refers to the old loop. The session token, the login and the
- * cluster's id stay. */
+/* Drops all state that refers to the old loop. The session token, the credentials and
+ * the cluster id are kept. */
 static void loop_replace(struct kv_client *c, uv_loop_t *loop, struct kv_io *io,
                          struct kv_conn *const *conns)
 {
@@ -120,7 +120,7 @@ bool kv_fork_prepare_close(struct kv_client *c)
     for (uint32_t i = 0; i < c->heap_count; i++) {
         struct kv_call *call = c->heap[i];
 
-        /* The parent sends it, even if it was still queued at the fork. */
+        /* The parent sends the call, even if it was still queued at the fork. */
         call->is_unknown |= call->is_write || call->op == KV_OP_LOCK;
     }
     return uv_loop_fork(c->loop) == 0;

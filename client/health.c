@@ -1,10 +1,11 @@
-/* client/health.c - what calls show of each node: its breaker, and kv_endpoints().
+/* client/health.c - per-node health: feeds the circuit breakers and implements
+ * kv_endpoints().
  *
- * Only calls on keys that do not wait on purpose are witnesses. A node that is cut off
- * still answers hello, status and stale reads, so those do not speak for it against a
- * call that needed the other nodes. BUSY says nothing: a group's leader says it through
- * any node. Neither does a broken connection, which has its own pauses (conn.c).
- */
+ * Only reads and writes of keys without wait_ms count as samples. A partitioned node
+ * still answers hello, status and stale reads, so those successes do not cancel the
+ * failure of a call that needed other nodes. BUSY does not count, because the group's
+ * leader returns it through any node. A broken connection does not count either,
+ * because conn.c has its own reconnect backoff. */
 #include "client/client.h"
 
 #include <stdio.h>
@@ -102,7 +103,8 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
         return;
     }
     h->calls++;
-    if (reply->error == 0 && !call->is_copy) { /* Its answer may have lain unread. */
+    /* A hedge or probe is not timed, because its response may have waited unread. */
+    if (reply->error == 0 && !call->is_copy) {
         kv_latency_add(&h->latency, kv_client_now_us() - call->sent_us);
     }
     if (reply->error == 0 && kv_health_may_clear(call, call->last)) {

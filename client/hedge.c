@@ -1,18 +1,19 @@
-/* client/hedge.c - copies of reads: hedges, and probes of nodes that are avoided.
+/* client/hedge.c - hedged reads, and probes of nodes whose circuit breaker is open.
  *
- * A copy is an internal call with one sending at one node. A hedge goes out while its
- * read waits, and the first answer ends the read; its errors reach nobody. A probe goes
- * out when its read has been answered, so the cluster can serve it, and only the node's
- * breaker hears of it: no caller waits for a node that is in doubt.
- */
+ * Both are copies of a read: internal calls that are sent once, to one node. A hedge is
+ * sent while the original read is pending. The first response completes the read, and
+ * errors of the hedge are ignored. A probe is sent after the original read has
+ * succeeded, which shows that the cluster can serve it. Its result only updates the
+ * node's breaker, so no caller waits for a suspect node. */
 #include "client/client.h"
 
 enum {
-    HEDGE_PERCENT = 95, /* KV_HEDGE_AUTO waits as long as so many reads took, */
-    HEDGE_EVERY = 16,   /* and looks at that after so many reads. */
+    HEDGE_PERCENT = 95, /* KV_HEDGE_AUTO hedges at this latency percentile. */
+    HEDGE_EVERY = 16,   /* The percentile is recomputed after this many reads. */
 };
 
-/* A get or range that changes nothing, waits for nothing and borrows no other bytes. */
+/* Returns true for a get or range that has no side effects, does not wait, and has no
+ * options that point into the call's memory. */
 static bool may_copy(const struct kv_call *call)
 {
     const uint64_t plain = RPC_OPT_BIT(RPC_OPT_deadline_ms) |
@@ -50,7 +51,8 @@ static void on_copy(struct kv_client *c, const struct kv_call *copy,
     kv_call_done(call, reply);
 }
 
-/* NULL: there is no room for it. */
+/* Starts a copy of `call` on `conn`. Returns NULL if a limit is reached or memory runs
+ * out. */
 static struct kv_call *copy_begin(const struct kv_call *call, struct kv_conn *conn,
                                   uint64_t deadline_ms)
 {
@@ -67,7 +69,8 @@ static struct kv_call *copy_begin(const struct kv_call *call, struct kv_conn *co
         return NULL;
     }
     copy->is_copy = true;
-    copy->request.options = q->options; /* It is not encoded before the loop turns. */
+    /* Safe, because the copy is encoded later in the loop iteration. */
+    copy->request.options = q->options;
     return copy;
 }
 
@@ -116,7 +119,8 @@ void kv_hedge_answered(const struct kv_call *call)
     if (c->options.hedge_ms == KV_HEDGE_AUTO) {
         kv_latency_add(&c->reads, kv_client_now_us() - call->sent_us);
         if (c->reads.count % HEDGE_EVERY == 0) {
-            /* Timers have whole ms, and the first may be almost over. */
+            /* Timers count whole milliseconds, and the current one may be almost
+             * over. */
             c->hedge_auto_ms = kv_latency_us(&c->reads, HEDGE_PERCENT) / 1000 + 2;
         }
     }

@@ -1,4 +1,4 @@
-/* client/jitter.c - pauses between tries; see jitter.h. */
+/* client/jitter.c - retry backoff with jitter; see jitter.h. */
 #include "client/jitter.h"
 
 #include <string.h>

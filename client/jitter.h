@@ -1,7 +1,6 @@
-/* client/jitter.h - how long a call waits before its next try.
+/* client/jitter.h - computes the delay before a call's next attempt.
  *
- * Threads:  any; pure but for the generator that it is given.
- */
+ * Threads: any; the only state is the caller's random number generator. */
 #ifndef KV_CLIENT_JITTER_H
 #define KV_CLIENT_JITTER_H
 
@@ -9,20 +8,22 @@
 #include "common/base/prng.h"
 
 enum {
-    JITTER_FIRST_MS = 10, /* Doubles with each failure, */
-    JITTER_MAX_MS = 500,  /* up to this. */
+    JITTER_FIRST_MS = 10, /* The backoff, before it doubles with each failure. */
+    JITTER_MAX_MS = 500,  /* The maximum backoff. */
     JITTER_ASKED_MS_MAX = 60000,
 };
 
-/* The pause behind so many failures, from 1. last_ms: the one before, or 0. */
+/* Returns the delay after `failures` failed attempts (at least 1). `last_ms` is the
+ * previous delay, or 0. */
 uint32_t kv_jitter_ms(enum kv_jitter kind, uint32_t failures, uint32_t last_ms,
                       struct prng *prng);
 
-/* Half of `ms` to one and a half times it, at least 1; KV_JITTER_NONE: `ms`. */
+/* Returns a random delay between 0.5 and 1.5 times `ms`, and at least 1. KV_JITTER_NONE
+ * returns `ms`. */
 uint32_t kv_jitter_around_ms(enum kv_jitter kind, uint32_t ms, struct prng *prng);
 
-/* N of the text "N ms: cause" behind BUSY, at most JITTER_ASKED_MS_MAX; 0: the server
- * names no time. */
+/* Parses the delay N from the text "N ms: cause" of a BUSY error, capped at
+ * JITTER_ASKED_MS_MAX. Returns 0 if the text has no delay. */
 uint32_t kv_jitter_asked_ms(const char *text);
 
 #endif

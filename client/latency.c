@@ -1,4 +1,4 @@
-/* client/latency.c - a histogram that forgets; see latency.h. */
+/* client/latency.c - a decaying latency histogram; see latency.h. */
 #include "client/latency.h"
 
 static uint32_t bucket_of(uint32_t us)

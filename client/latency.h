@@ -1,26 +1,25 @@
-/* client/latency.h - how long the recent answers took, in a quarter of a kilobyte.
+/* client/latency.h - a histogram of recent latencies in about 250 bytes.
  *
- * Threads:  any; pure.
- */
+ * Threads: any; no I/O or shared state. */
 #ifndef KV_CLIENT_LATENCY_H
 #define KV_CLIENT_LATENCY_H
 
 #include <stdint.h>
 
 enum {
-    LATENCY_BUCKETS = 124,    /* Four for each power of two. */
-    LATENCY_COUNT_MAX = 1024, /* Then all that is there counts half. */
+    LATENCY_BUCKETS = 124,    /* Four buckets per power of two. */
+    LATENCY_COUNT_MAX = 1024, /* At this many samples, all counts are halved. */
 };
 
-/* All zero is an empty one. */
+/* A zeroed struct is an empty histogram. */
 struct kv_latency {
     uint16_t counts[LATENCY_BUCKETS];
-    uint32_t count; /* Their sum. */
+    uint32_t count; /* The sum of `counts`. */
 };
 
 void kv_latency_add(struct kv_latency *l, uint64_t us);
 
-/* What so many percent did not exceed; up to a quarter too high. 0 while empty. */
+/* Returns the given percentile, up to 25% too high, or 0 without samples. */
 uint32_t kv_latency_us(const struct kv_latency *l, uint32_t percent);
 
 #endif

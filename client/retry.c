@@ -1,10 +1,10 @@
-/* client/retry.c - whether a call that has failed is tried again, and when. */
+/* client/retry.c - decides whether and when a failed call is retried. */
 #include "client/client.h"
 
 #include "client/jitter.h"
 
 enum {
-    FAST_RETRIES = 3, /* The first ones need no waiting, if the cause allows. */
+    FAST_RETRIES = 3, /* This many retries are immediate, if the error allows. */
 };
 
 bool kv_retry_may(const struct kv_call *call, int error)
@@ -12,14 +12,14 @@ bool kv_retry_may(const struct kv_call *call, int error)
     const struct kv_client *c = call->client;
     const struct kv_options *o = &c->options;
 
-    /* A watch has its number at one connection; elsewhere it is another one's. */
+    /* A watch id is valid on one connection only; elsewhere it names another watch. */
     if (call->request.method == RPC_KV_UNWATCH || call->is_copy) {
         return false;
     }
     if (o->retries >= 0 && call->failures > (uint32_t)o->retries) {
         return false;
     }
-    /* A call that was sent has reached a node: then the endpoints are right. */
+    /* A call that was sent has reached a node, so the endpoints are correct. */
     if (o->connect_rounds != 0 && error == KV_ECONNECT && call->sendings == 0 &&
         call->connect_failures >= o->connect_rounds * c->endpoints_count) {
         return false;
@@ -29,7 +29,7 @@ bool kv_retry_may(const struct kv_call *call, int error)
     case KV_ENOLEADER:
     case KV_EBUSY:
     case KV_ECONNECT:
-    case KV_ECLOSED: /* A write: not sent yet, or repeatable. */
+    case KV_ECLOSED: /* A write gets here only if unsent or safe to repeat. */
         return true;
     case KV_ETIMEOUT:
         return call->deadline_ms > CALL_SERVER_MS_MAX &&
@@ -42,25 +42,26 @@ bool kv_retry_may(const struct kv_call *call, int error)
     }
 }
 
-/* What the cluster says when it has too much to do. A lease must not end because other
- * calls of its client have used up the budget. */
+/* Returns true if the error signals overload. Keepalives and releases are exempt, so
+ * that a lease cannot expire because other calls used up the budget. */
 static bool costs_a_token(const struct kv_call *call, int error)
 {
     return call->is_turned_away && (error == KV_EBUSY || error == KV_ETIMEOUT) &&
            call->op != KV_OP_LOCK_KEEPALIVE && call->op != KV_OP_LOCK_RELEASE;
 }
 
-/* By the call's own failures. */
+/* Returns the backoff that follows from this call's own failures. */
 static uint32_t own_pause_ms(struct kv_call *call, int error)
 {
     struct kv_client *c = call->client;
 
-    /* Another node may be asked at once; a busy one gets time. */
+    /* Another node can be tried immediately, but an overloaded or leaderless group
+     * needs time. */
     if (error != KV_EBUSY && error != KV_ENOLEADER && call->failures <= FAST_RETRIES) {
         return 0;
     }
     if (error == KV_ECONNECT) {
-        return 0; /* kv_route_pick() waits if every endpoint was just refused. */
+        return 0; /* kv_route_pick() waits if every endpoint has just failed. */
     }
     call->pause_ms =
         kv_jitter_ms(c->options.jitter, call->failures, call->pause_ms, &c->prng);
@@ -84,6 +85,7 @@ uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms)
         return own;
     }
     pause = kv_jitter_around_ms(c->options.jitter, asked, &c->prng);
-    /* Politeness ends no call that would have had another try. */
+    /* The longer delay must not cost the call an attempt that it would otherwise have
+     * had. */
     return pause < left_ms ? pause : KV_MAX(own, left_ms / 2);
 }

@@ -1,20 +1,20 @@
-/* client/url.c - reads and writes the URL of a cluster. */
+/* client/url.c - parses and prints cluster URLs. */
 #include "client/url.h"
 
 #include "common/tls/secret.h"
 #include "common/util/encoding.h"
 
-/* What files and shells leave around a text. */
+/* Characters that files and shells tend to leave around a URL. */
 static const char around[] = " \t\r\n\"'";
 
-/* ---- pieces of a text ---- */
+/* ---- string helpers ---- */
 
 static struct kv_bytes rest_of(struct kv_bytes text, size_t from)
 {
     return kv_bytes(text.data + from, text.len - from);
 }
 
-/* The place of the first byte that is one of `set`; text.len: there is none. */
+/* Returns the index of the first byte that is in `set`, or text.len. */
 static size_t first_of(struct kv_bytes text, const char *set)
 {
     size_t i = 0;
@@ -35,7 +35,7 @@ static uint8_t lower(uint8_t c)
     return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 'a' - 'A') : c;
 }
 
-/* Takes a word off the front, in capitals as well. False: it does not stand there. */
+/* Removes the prefix `word`, ignoring case. Returns false if it is not a prefix. */
 static bool word_take(struct kv_bytes *io_text, const char *word)
 {
     size_t len = strlen(word);
@@ -66,9 +66,10 @@ static struct kv_bytes trimmed(struct kv_bytes text)
     return end_trimmed(text);
 }
 
-/* ---- reading ---- */
+/* ---- parsing ---- */
 
-/* Returns NULL, `too_long`, or what else is wrong. */
+/* Percent-decodes `text`. Returns NULL on success, `too_long` if the result does not
+ * fit, or another error message. */
 static const char *decode(struct kv_bytes text, char *out, size_t room,
                           const char *too_long)
 {
@@ -134,7 +135,7 @@ static bool hash_parse(struct kv_bytes text, uint8_t out[TLS_HASH_BYTES])
     return true;
 }
 
-/* What stands behind the hosts. */
+/* Parses the part after the hosts. */
 static const char *tail_parse(struct kv_bytes text, struct url *out)
 {
     (void)word_take(&text, "/");
@@ -166,14 +167,15 @@ static bool has_scheme_within(struct kv_bytes text)
     return false;
 }
 
-/* What stands behind kvds://. */
+/* Parses the part after kvds://. */
 static const char *tls_parse(struct kv_bytes text, struct url *out)
 {
     size_t end = first_of(text, "/?#");
     size_t at = end;
     const char *wrong = NULL;
 
-    while (at > 0 && text.data[at - 1] != '@') { /* The last: names may have one. */
+    /* The last @: a name may contain one. */
+    while (at > 0 && text.data[at - 1] != '@') {
         at--;
     }
     out->hosts = end_trimmed(kv_bytes(text.data + at, end - at));
@@ -189,7 +191,7 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
     return wrong;
 }
 
-/* A list without TLS, whose items may have schemes of their own
+/* Checks a host list without TLS. Its items may have their own schemes
  * (common/util/address.h). */
 static const char *plain_check(struct kv_bytes text)
 {
@@ -226,7 +228,7 @@ const char *url_parse(struct kv_bytes text, struct url *out)
     return wrong;
 }
 
-/* ---- writing ---- */
+/* ---- printing ---- */
 
 static void text_append(struct buf *out, const char *text)
 {
@@ -241,7 +243,7 @@ static void hex_append(struct buf *out, uint8_t byte)
     buf_append(out, digits, sizeof digits);
 }
 
-/* Letters, digits and what is in `kept` stay as they are. */
+/* Percent-encodes all bytes except letters, digits and those in `kept`. */
 static void encode(struct buf *out, const char *text, const char *kept)
 {
     for (; *text != '\0'; text++) {
@@ -264,7 +266,8 @@ static void ca_print(const struct url *url, struct buf *out)
 
     if (file[0] != '\0') {
         text_append(out, "/?ca=");
-        if (hash_parse(kv_bytes_str(file), hash)) { /* A name that looks like one. */
+        /* The file name looks like a hash. */
+        if (hash_parse(kv_bytes_str(file), hash)) {
             text_append(out, "%");
             hex_append(out, (uint8_t)*file++);
         }

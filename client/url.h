@@ -1,13 +1,13 @@
-/* client/url.h - where a cluster is, and who comes.
+/* client/url.h - the cluster URL, with hosts, credentials and CA. libkv and kvctl use
+ * it.
  *
  *   host:port,host:port            kvd://host:port,host:port
  *   kvds://[user[:secret]@]host:port[,host:port...][/?ca=FILE or HASH]
  *
- * User, secret and FILE are percent-encoded. No text that is made here has the secret.
+ * The user, secret and FILE are percent-encoded. Error messages never contain the
+ * secret.
  *
- * Used by:  libkv, kvctl.
- * Threads:  any.
- */
+ * Threads: any. */
 #ifndef KV_CLIENT_URL_H
 #define KV_CLIENT_URL_H
 
@@ -20,30 +20,33 @@ enum {
 };
 
 enum url_scheme {
-    URL_BARE,  /* None is written. */
+    URL_BARE,  /* No scheme. */
     URL_PLAIN, /* kvd:// */
-    URL_TLS,   /* kvds://; only it has a user, a secret or `ca`. */
+    URL_TLS,   /* kvds://, the only scheme that allows a user, secret or `ca`. */
 };
 
-/* Texts are decoded; "": not given. */
+/* The strings are percent-decoded, and "" if absent. */
 struct url {
     enum url_scheme scheme;
     char user[USER_NAME_BYTES_MAX + 1];
     char secret[USER_SECRET_BYTES_MAX + 1];
-    struct kv_bytes hosts; /* For address_next(); a view of the text, not checked. */
+    /* Unvalidated; borrowed from the input. See address_next(). */
+    struct kv_bytes hosts;
     char ca_file[URL_FILE_BYTES];
     bool has_ca_hash;
     uint8_t ca_hash[TLS_HASH_BYTES];
 };
 
-/* Returns NULL, or what is wrong, to be written behind "the URL": "has no host". Do not
- * print the text with it. After an error *out is wiped. */
+/* Returns NULL on success. Otherwise wipes *out and returns a static message that
+ * continues "the URL ", such as "has no host". Do not print `text` with the message,
+ * because it may contain a secret. */
 KV_MUST_CHECK const char *url_parse(struct kv_bytes text, struct url *out);
 
-/* Appends what url_parse() reads as the same but for the secret, and a NUL. */
+/* Appends the URL without its secret, and a NUL. url_parse() accepts the output. */
 void url_print(const struct url *url, struct buf *out);
 
-/* The same with the secret, for the environment of a child: to be wiped. */
+/* Like url_print(), but includes the secret, for the environment of a child process.
+ * The caller must wipe `out`. */
 void url_print_whole(const struct url *url, struct buf *out);
 
 void url_wipe(struct url *url);

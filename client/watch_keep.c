@@ -1,26 +1,28 @@
-/* client/watch_keep.c - which nodes may still keep what came behind a watch's position.
+/* client/watch_keep.c - finds the nodes that may still retain the events after a
+ * watch's position.
  *
- * A node that has dropped it says COMPACTED. The position is lost only when each node
- * with a replica has said so: one that is silent, or cannot be reached, may keep it.
- */
+ * A node that has discarded those events answers COMPACTED. The position is lost only
+ * when every node with a replica has done so, because a silent or unreachable node may
+ * still have the events. */
 #include "client/watch_parts.h"
 
 #include <stdio.h>
 
 enum {
-    KEEP_NAMES_MAX = 3, /* More than that are "others". */
+    KEEP_NAMES_MAX = 3, /* A message names this many nodes, followed by "and others". */
 };
 
-/* The nodes that were found so far. */
+/* The candidate nodes found so far. */
 struct keepers {
     struct kv_watch *watch;
-    struct kv_conn *conns[KV_NODES_MAX]; /* Those that can be asked. */
+    struct kv_conn *conns[KV_NODES_MAX]; /* The candidates that have a connection. */
     uint32_t conns_count;
     uint32_t count;
     char *names;
 };
 
-/* Has the node a replica of what the watch covers? Yes if the map cannot tell. */
+/* Returns true if the node has a replica of the watched keys, or if the map cannot
+ * tell. */
 static bool has_replica(const struct kv_watch *w, const struct map *map, uint32_t node)
 {
     struct kv_bytes key = kv_bytes(w->options.key.data, w->options.key.len);
