@@ -35,32 +35,33 @@ struct kv_trust {
 
 /* ---- certificates ---- */
 
-static uint64_t file_mark(const char *path, uint64_t before)
+static uint64_t file_fingerprint(const char *path, uint64_t before)
 {
     struct stat st = {0};
-    uint64_t diag[] = {before, 0, 0, 0, 0};
+    uint64_t fields[] = {before, 0, 0, 0, 0};
 
     if (stat(path, &st) == 0) {
-        diag[1] = (uint64_t)st.st_ino;
-        diag[2] = (uint64_t)st.st_size;
-        diag[3] = (uint64_t)st.st_ctim.tv_sec;
-        diag[4] = (uint64_t)st.st_ctim.tv_nsec;
+        fields[1] = (uint64_t)st.st_ino;
+        fields[2] = (uint64_t)st.st_size;
+        fields[3] = (uint64_t)st.st_ctim.tv_sec;
+        fields[4] = (uint64_t)st.st_ctim.tv_nsec;
     }
-    return kv_hash64(diag, sizeof diag);
+    return kv_hash64(fields, sizeof fields);
 }
 
 /* Returns a hash that changes whenever one of the certificate files changes. */
-static uint64_t files_mark(const struct trust_source *source)
+static uint64_t files_fingerprint(const struct trust_source *source)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key"};
-    uint64_t mark = source->ca_file[0] != '\0' ? file_mark(source->ca_file, 0) : 0;
+    uint64_t hash =
+        source->ca_file[0] != '\0' ? file_fingerprint(source->ca_file, 0) : 0;
     char path[URL_FILE_BYTES + 16];
 
     for (size_t i = 0; source->dir[0] != '\0' && i < KV_ARRAY_COUNT(names); i++) {
         (void)snprintf(path, sizeof path, "%s/%s", source->dir, names[i]);
-        mark = file_mark(path, mark);
+        hash = file_fingerprint(path, hash);
     }
-    return mark;
+    return hash;
 }
 
 /* Loads the certificates. On error, keeps the previous context and logs the reason. */
@@ -76,7 +77,7 @@ static int trust_load(const struct kv_client *c, struct kv_trust *trust)
     char why[TLS_WHY_BYTES];
     int rc;
 
-    trust->files = files_mark(from);
+    trust->files = files_fingerprint(from);
     rc = tls_context_new(&source, &context, why);
     if (rc == KV_EINVAL) {
         kv_client_log(c, KV_LOG_WARN, "%s", why);
@@ -95,7 +96,8 @@ struct tls_context *kv_auth_context(struct kv_client *c)
 {
     struct kv_trust *trust = c->auth.trust;
 
-    if (files_mark(&trust->source) != trust->files && trust_load(c, trust) == 0) {
+    if (files_fingerprint(&trust->source) != trust->files &&
+        trust_load(c, trust) == 0) {
         kv_client_log(c, KV_LOG_INFO, "certificates were read anew");
     }
     return trust->context;
@@ -199,9 +201,9 @@ void kv_auth_close(struct kv_client *c)
 
 /* Explains why a node that requires authentication accepted hello but did not
  * authenticate the client. */
-static void nobody_say(const struct kv_conn *conn, char *why)
+static void unauthenticated_describe(const struct kv_conn *conn, char *why)
 {
-    const struct kv_door *auth = &conn->client->auth;
+    const struct kv_auth *auth = &conn->client->auth;
     const struct tls_name *own = &tls_context_info(auth->trust->context)->own;
     char uri[TLS_URI_BYTES];
 
@@ -230,7 +232,7 @@ static void nobody_say(const struct kv_conn *conn, char *why)
 
 int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *why)
 {
-    struct kv_door *auth = &conn->client->auth;
+    struct kv_auth *auth = &conn->client->auth;
     int error = hello->error;
 
     /* Without TLS nothing depends on hello, and any error other than DENIED still
@@ -246,7 +248,7 @@ int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *w
         return 0;
     }
     if (hello->node == 0 && hello->user.len == 0) {
-        nobody_say(conn, why);
+        unauthenticated_describe(conn, why);
         return KV_EDENIED;
     }
     (void)snprintf(auth->known_as, sizeof auth->known_as, "%.*s", (int)hello->user.len,

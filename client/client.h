@@ -199,19 +199,19 @@ struct kv_conn {
 
     struct kv_client *client;
     enum conn_state state;
-    uint32_t node;     /* The node that answered hello there last; 0: none. */
-    bool is_endpoint;  /* The user named it: it stays. */
-    bool is_local;     /* It was reached at a loopback address. */
-    bool is_retired;   /* Not in the map any more. */
-    bool is_suspect;   /* A call timed out in silence: no new calls. */
-    bool is_left;      /* Watches went elsewhere: it may still tell of them. */
-    bool lacks_under;  /* A node before 0.3.0: it refuses outer fences. */
-    bool is_shaking;   /* Its TLS handshake is not done. */
-    bool is_writing;   /* stream_write is under way over `out`. */
-    bool is_failing;   /* The timer will break it with `error`. */
-    bool gai_busy;     /* uv_getaddrinfo has not called back. */
-    bool has_timer;    /* `timer` was initialized. */
-    uint64_t heard_at; /* Last byte received, ms. */
+    uint32_t node;       /* The node that answered hello there last; 0: none. */
+    bool is_endpoint;    /* The user named it: it stays. */
+    bool is_local;       /* It was reached at a loopback address. */
+    bool is_retired;     /* Not in the map any more. */
+    bool is_suspect;     /* A call timed out in silence: no new calls. */
+    bool is_left;        /* Watches went elsewhere: it may still tell of them. */
+    bool lacks_under;    /* A node before 0.3.0: it refuses outer fences. */
+    bool is_handshaking; /* Its TLS handshake is not done. */
+    bool is_writing;     /* stream_write is under way over `out`. */
+    bool is_failing;     /* The timer will break it with `error`. */
+    bool gai_busy;       /* uv_getaddrinfo has not called back. */
+    bool has_timer;      /* `timer` was initialized. */
+    uint64_t heard_at;   /* Last byte received, ms. */
 
     struct call_link queued;
     struct call_link sent;
@@ -321,7 +321,7 @@ struct kv_seen {
 };
 
 /* How the client gets in; see auth.h. */
-struct kv_door {
+struct kv_auth {
     struct kv_trust *trust; /* NULL: it speaks no TLS. */
     char user[USER_NAME_BYTES_MAX + 1];
     char secret[USER_SECRET_BYTES_MAX + 1]; /* "": hello logs nobody in. */
@@ -373,7 +373,7 @@ struct kv_client {
     struct kv_route route;
     struct kv_session session;
     struct kv_seen seen;
-    struct kv_door auth;
+    struct kv_auth auth;
     struct kv_fills *fills; /* fill.c; NULL until the first kv_fill(). */
     struct kv_watch *watches;
     uv_timer_t watch_timer; /* When one of them is due; live with has_watch_timer. */

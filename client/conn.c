@@ -167,7 +167,7 @@ static void on_timer(uv_timer_t *timer)
     } else if (conn->state == CONN_CONNECTING || conn->state == CONN_RESOLVING ||
                conn->state == CONN_GREETING) {
         (void)snprintf(cause, sizeof cause, "no %s within %u ms",
-                       conn->is_shaking               ? "TLS handshake"
+                       conn->is_handshaking           ? "TLS handshake"
                        : conn->state == CONN_GREETING ? "answer to hello"
                                                       : "connection",
                        conn->waits_ms);

@@ -16,7 +16,7 @@ enum {
     IN_BYTES_KEPT = 4 * CONN_READ_BYTES,
 };
 
-static bool is_heard(const struct kv_conn *conn)
+static bool is_receiving(const struct kv_conn *conn)
 {
     return conn->state == CONN_OPEN || conn->state == CONN_GREETING;
 }
@@ -133,14 +133,14 @@ static bool conn_keep(struct kv_conn *conn, struct kv_bytes part)
 static bool conn_finish(struct kv_conn *conn, struct kv_bytes end)
 {
     struct buf *in = &conn->in;
-    bool goes_on;
+    bool is_open;
 
     if (in->len == 0) {
         return conn_deliver(conn, end);
     }
-    goes_on = conn_keep(conn, end) && conn_deliver(conn, buf_bytes(in));
+    is_open = conn_keep(conn, end) && conn_deliver(conn, buf_bytes(in));
     buf_reset(in);
-    return goes_on;
+    return is_open;
 }
 
 /* Delivers all complete messages and buffers the remainder. */
@@ -174,7 +174,7 @@ static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
 
 /* Decrypts and parses received bytes. Messages that precede a TLS error are still
  * delivered. */
-static int conn_open(struct kv_conn *conn, struct kv_bytes sealed)
+static int conn_decrypt(struct kv_conn *conn, struct kv_bytes sealed)
 {
     struct buf *opened = &conn->client->io->opened;
     size_t len = 1;
@@ -182,7 +182,7 @@ static int conn_open(struct kv_conn *conn, struct kv_bytes sealed)
 
     buf_reset(opened);
     rc = buf_grow(opened, opened->max);
-    while (rc == 0 && len > 0 && is_heard(conn)) {
+    while (rc == 0 && len > 0 && is_receiving(conn)) {
         rc = tls_open(conn->tls, &sealed, opened->data, opened->cap, &len,
                       &conn->sealed);
         conn_parse(conn, kv_bytes(opened->data, len));
@@ -194,19 +194,19 @@ static void conn_read_sealed(struct kv_conn *conn, struct kv_bytes sealed)
 {
     int rc = 0;
 
-    if (conn->is_shaking) {
+    if (conn->is_handshaking) {
         rc = kv_conn_tls_handshake(conn, &sealed);
         if (rc == 0) {
             kv_conn_greet(conn);
         }
     }
     if (rc == 0) {
-        rc = conn_open(conn, sealed);
+        rc = conn_decrypt(conn, sealed);
     }
-    if (is_heard(conn)) {
+    if (is_receiving(conn)) {
         kv_conn_write_sealed(conn);
     }
-    if (rc != 0 && rc != KV_EAGAIN && is_heard(conn)) {
+    if (rc != 0 && rc != KV_EAGAIN && is_receiving(conn)) {
         kv_conn_break_tls(conn, rc);
     }
 }
@@ -216,7 +216,7 @@ void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
     struct kv_conn *conn = stream->data;
     char cause[CLIENT_CAUSE_MAX];
 
-    if (!is_heard(conn)) {
+    if (!is_receiving(conn)) {
         return;
     }
     if (count < 0) {
@@ -224,7 +224,7 @@ void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
             cause, sizeof cause, "%s%s",
             count == UV_EOF ? "the server closed the connection"
                             : uv_strerror((int)count),
-            conn->is_shaking
+            conn->is_handshaking
                 ? " in the TLS handshake; it is too busy, or runs without --tls"
                 : "");
         kv_conn_break(conn, KV_ECLOSED, cause);

@@ -25,7 +25,7 @@ int kv_conn_tls_begin(struct kv_conn *conn)
     if (rc != 0) {
         return rc;
     }
-    conn->is_shaking = true;
+    conn->is_handshaking = true;
     rc = tls_handshake(conn->tls, &none, &conn->sealed);
     return rc == KV_EAGAIN ? 0 : rc;
 }
@@ -36,7 +36,7 @@ void kv_conn_tls_end(struct kv_conn *conn)
         tls_free(conn->tls);
     }
     conn->tls = NULL;
-    conn->is_shaking = false;
+    conn->is_handshaking = false;
     buf_close(&conn->sealed);
 }
 
@@ -57,10 +57,10 @@ void kv_conn_tls_note_authority(struct kv_conn *conn)
 
 int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in)
 {
-    const struct kv_door *auth = &conn->client->auth;
+    const struct kv_auth *auth = &conn->client->auth;
     int rc = tls_handshake(conn->tls, io_in, &conn->sealed);
 
-    conn->is_shaking = rc != 0;
+    conn->is_handshaking = rc != 0;
     if (rc == 0 && auth->wants_pem && auth->pem.len == 0) {
         kv_conn_tls_note_authority(conn);
     }
@@ -71,7 +71,7 @@ int kv_conn_tls_handshake(struct kv_conn *conn, struct kv_bytes *io_in)
 
 int kv_conn_tls_hello(struct kv_conn *conn, struct rpc_request *hello)
 {
-    const struct kv_door *auth = &conn->client->auth;
+    const struct kv_auth *auth = &conn->client->auth;
     struct buf plain;
     int rc;
 

@@ -21,7 +21,7 @@ enum {
     FILL_MS_DEFAULT = 10000,
     FILL_MS_MIN = 100,
     FILL_WAIT_MS_DEFAULT = 30000,
-    FILL_KEEPS = 3, /* Renewals of the fill token per fill_ms. */
+    FILL_RENEWALS = 3, /* Renewals of the fill token per fill_ms. */
     /* A get waits for at most this fraction of the deadline, because the client
      * gives up on a node that is silent for a third of it. */
     FILL_WAIT_PART = 4,
@@ -300,7 +300,7 @@ static struct kv_filling *filling_find(struct kv_client *c, struct kv_view key)
 static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx);
 
 /* Starts one get for all current callers, with the oldest caller's options. */
-static int ask(struct kv_filling *f)
+static int get_start(struct kv_filling *f)
 {
     struct kv_view key = f->options.key;
     uint64_t until_at = UINT64_MAX;
@@ -351,28 +351,28 @@ static void callers_take(struct kv_filling *f, uint64_t number, uint64_t until_a
 
 /* Completes the callers that callers_take() selects, and starts a new get for the rest.
  * The callbacks run last, because they may start fills or free the client. */
-static void tell(struct kv_filling *f, const struct kv_result *r, uint64_t number,
-                 uint64_t until_at)
+static void callers_complete(struct kv_filling *f, const struct kv_result *r,
+                             uint64_t number, uint64_t until_at)
 {
     struct kv_client *c = f->client;
-    struct call_link told, failed;
+    struct call_link completed, failed;
     const struct kv_result *copy = NULL;
     int rc;
 
-    call_link_init(&told);
+    call_link_init(&completed);
     call_link_init(&failed);
-    callers_take(f, number, until_at, &told);
-    rc = has_callers(f) ? ask(f) : 0;
+    callers_take(f, number, until_at, &completed);
+    rc = has_callers(f) ? get_start(f) : 0;
     if (rc != 0) {
         callers_take(f, UINT64_MAX, UINT64_MAX, &failed);
     }
     if (!has_callers(f)) {
         filling_end(f);
     }
-    if (told.next != told.prev) { /* The first callback may invalidate `r`. */
+    if (completed.next != completed.prev) { /* The first callback may invalidate `r`. */
         copy = kv_result_copy(r);
     }
-    call_back(c, &told, copy != NULL ? copy : r);
+    call_back(c, &completed, copy != NULL ? copy : r);
     kv_result_free(copy);
     if (rc != 0) {
         struct kv_result error = failure(rc, kv_strerror(rc));
@@ -381,7 +381,7 @@ static void tell(struct kv_filling *f, const struct kv_result *r, uint64_t numbe
     }
 }
 
-static void on_kept(struct kv_client *c, const struct kv_result *r, void *ctx)
+static void on_renewed(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c; /* If the token was lost, the put detects it. */
     (void)r;
@@ -393,13 +393,13 @@ static void on_timer(uv_timer_t *timer)
     const struct kv_filling *f = filling_of(timer);
 
     (void)kv_start(f->client,
-                   kv_keep_fill(f->options.key, f->token, f->options.fill_ms), on_kept,
-                   NULL);
+                   kv_keep_fill(f->options.key, f->token, f->options.fill_ms),
+                   on_renewed, NULL);
 }
 
 static void compute_on_loop(struct kv_filling *f, uint64_t token)
 {
-    uint32_t ms = f->options.fill_ms / FILL_KEEPS;
+    uint32_t ms = f->options.fill_ms / FILL_RENEWALS;
 
     (void)uv_timer_start(&f->timer, on_timer, ms, ms);
     compute(f, token);
@@ -411,7 +411,7 @@ static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx)
     struct kv_filling *refresh;
 
     if (r->error != 0) {
-        tell(f, r, UINT64_MAX, UINT64_MAX);
+        callers_complete(f, r, UINT64_MAX, UINT64_MAX);
     } else if (r->found) {
         refresh = r->token != 0 ? filling_new(c, &f->options) : NULL;
         if (refresh != NULL) {
@@ -419,14 +419,14 @@ static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx)
             compute_on_loop(refresh, r->token);
         }
         if (f->client != NULL) {
-            tell(f, r, f->asked, UINT64_MAX);
+            callers_complete(f, r, f->asked, UINT64_MAX);
         }
     } else if (r->token != 0) {
         compute_on_loop(f, r->token);
     } else {
         struct kv_result late = too_late();
 
-        tell(f, &late, f->asked, kv_client_now(c));
+        callers_complete(f, &late, f->asked, kv_client_now(c));
     }
 }
 
@@ -438,7 +438,7 @@ static void on_stored(struct kv_client *c, const struct kv_result *put, void *ct
 
     (void)c;
     f->value = NULL;
-    tell(f, &r, r.swapped || !r.found ? f->stored : f->asked, UINT64_MAX);
+    callers_complete(f, &r, r.swapped || !r.found ? f->stored : f->asked, UINT64_MAX);
     kv_mem_free(value);
 }
 
@@ -502,7 +502,7 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
                               .number = ++c->fills->callers,
                               .until_at = kv_client_now(c) + o->wait_ms};
     call_link_append(&f->callers, &caller->link);
-    rc = is_first ? ask(f) : 0;
+    rc = is_first ? get_start(f) : 0;
     if (rc != 0) {
         kv_mem_free(caller);
         filling_end(f);
@@ -521,7 +521,8 @@ void kv_fill_end_all(struct kv_client *c)
         struct call_link *ring = &c->fills->buckets[i];
 
         while (ring->next != ring) {
-            tell((struct kv_filling *)ring->next, &closed, UINT64_MAX, UINT64_MAX);
+            callers_complete((struct kv_filling *)ring->next, &closed, UINT64_MAX,
+                             UINT64_MAX);
         }
     }
 }

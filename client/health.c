@@ -12,7 +12,7 @@
 
 #include "rpc/method.h"
 
-static bool is_witness(const struct kv_call *call)
+static bool is_sample(const struct kv_call *call)
 {
     enum rpc_kind kind = rpc_method_kind(call->request.method);
 
@@ -28,7 +28,7 @@ static bool needs_others(const struct kv_call *call)
 
 bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn)
 {
-    return is_witness(call) && (needs_others(call) || !conn->health.lacks_others);
+    return is_sample(call) && (needs_others(call) || !conn->health.lacks_others);
 }
 
 static enum kv_endpoint_state state_of(const struct kv_conn *conn)
@@ -81,7 +81,7 @@ void kv_health_silence(const struct kv_call *call)
 {
     struct kv_health *h = &call->last->health;
 
-    if (is_witness(call)) {
+    if (is_sample(call)) {
         (void)snprintf(h->why, sizeof h->why, "no answer in time");
         failure_note(call);
     }
@@ -91,7 +91,7 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_health *h = &call->last->health;
 
-    if (!is_witness(call)) {
+    if (!is_sample(call)) {
         return;
     }
     if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT ||

@@ -43,7 +43,7 @@ struct redis_conn {
     uv_connect_t connect;
     struct redis_client *client;
     struct tls *tls; /* NULL: it is plain. */
-    bool is_shaking;
+    bool is_handshaking;
     bool is_logging_in; /* The answer to AUTH is awaited. */
     uint8_t sealed[REDIS_BYTES];
     redisReader *reader;
@@ -388,7 +388,7 @@ static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
 
     buf_reset(&c->out);
     if (rc == 0) {
-        c->conn->is_shaking = false;
+        c->conn->is_handshaking = false;
         c->conn->is_logging_in = true;
         command_format(c, "AUTH %s %s", c->o.user, c->o.secret);
     } else if (rc != KV_EAGAIN) {
@@ -401,11 +401,12 @@ static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
 static bool sealed_take(struct redis_client *c, struct kv_bytes in)
 {
     struct redis_conn *conn = c->conn;
-    int rc = conn->is_shaking ? conn_handshake(c, &in) : 0;
+    int rc = conn->is_handshaking ? conn_handshake(c, &in) : 0;
     char why[TLS_WHY_BYTES];
     size_t len = 1;
 
-    while (rc == 0 && !conn->is_shaking && len > 0 && conn->in_len < sizeof conn->in) {
+    while (rc == 0 && !conn->is_handshaking && len > 0 &&
+           conn->in_len < sizeof conn->in) {
         len = 0;
         rc = tls_open(conn->tls, &in, conn->in + conn->in_len,
                       sizeof conn->in - conn->in_len, &len, &c->sealed);
@@ -436,7 +437,7 @@ static void tls_begin(struct redis_client *c)
         return;
     }
     buf_reset(&c->sealed);
-    c->conn->is_shaking = true;
+    c->conn->is_handshaking = true;
     (void)sealed_take(c, kv_bytes(NULL, 0));
 }
 
