@@ -94,7 +94,8 @@ static int view_keep(struct kv_draft *d, struct kv_view from, struct kv_view *ou
     }
     d->bytes += from.len + 1;
     if (d->bytes > DRAFT_BYTES_MAX) {
-        return draft_fail(d, KV_ETOOLARGE, "the body gets and puts more than 64 MiB");
+        return draft_fail(d, KV_ETOOLARGE,
+                          "the values that the body reads and writes exceed 64 MiB");
     }
     to = arena_alloc(&d->arena, from.len + 1);
     if (to == NULL) {
@@ -288,8 +289,8 @@ static const struct kv_result *run_until_done(struct kv_draft *d, kv_atomic_body
         }
         jitter_ms = kv_jitter_ms(c->options.jitter, d->runs, jitter_ms, &c->prng);
         if (now + jitter_ms / PAUSE_PART + reserve >= d->deadline_at) {
-            r = refusal(KV_ETIMEOUT, "others changed what the body had read, in each "
-                                     "run until the deadline");
+            r = refusal(KV_ETIMEOUT,
+                        "every run conflicted with another write until the deadline");
             return result_make(d, r, 0);
         }
         uv_sleep(jitter_ms / PAUSE_PART);
@@ -308,7 +309,7 @@ const struct kv_result *kv_atomic(struct kv_client *c, kv_atomic_body body, void
     d->deadline_at = kv_client_now(c) + c->options.deadline_ms;
     arena_init(&d->arena, DRAFT_BLOCK_BYTES, 0);
     if (body == NULL || c->own_loop == NULL) {
-        r = refusal(KV_EINVAL, "it needs a body, and a client with a private loop");
+        r = refusal(KV_EINVAL, "the body is NULL, or the client has no private loop");
         r = result_make(d, r, 0);
     } else {
         r = run_until_done(d, body, ctx);

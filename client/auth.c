@@ -98,7 +98,7 @@ struct tls_context *kv_auth_context(struct kv_client *c)
 
     if (files_fingerprint(&trust->source) != trust->files &&
         trust_load(c, trust) == 0) {
-        kv_client_log(c, KV_LOG_INFO, "certificates were read anew");
+        kv_client_log(c, KV_LOG_INFO, "reloaded the certificates");
     }
     return trust->context;
 }
@@ -139,25 +139,25 @@ static const char *login_check(const char *user, const char *secret, const char 
                                bool is_tls)
 {
     if (!is_tls && (user[0] != '\0' || secret[0] != '\0')) {
-        return "a login needs TLS, as a secret goes out over nothing else; write "
-               "kvds://HOST:PORT";
+        return "logging in requires TLS, to protect the secret; use kvds://HOST:PORT";
     }
     if (!is_tls && dir[0] != '\0') {
-        return "kvd:// is without TLS, and there is a folder of certificates; write "
+        return "a certificate directory is set, but kvd:// does not use TLS; use "
                "kvds://HOST:PORT";
     }
     if (user[0] != '\0' && !user_name_is_valid(kv_bytes_str(user)) &&
         strcmp(user, USER_ROOT) != 0) {
-        return "the user's name is not 1 to 64 of a-z0-9._@-";
+        return "the user name must be 1 to 64 characters from a-z0-9._@-";
     }
     if (secret[0] != '\0' && user[0] == '\0') {
-        return "there is a secret but no user; write kvds://USER@HOST:PORT";
+        return "a secret is set without a user; use kvds://USER@HOST:PORT";
     }
     if (strlen(dir) >= URL_FILE_BYTES) {
-        return "the folder of certificates has a name of more than 4095 bytes";
+        return "the path of the certificate directory is longer than 4095 bytes";
     }
-    return strlen(secret) > USER_SECRET_BYTES_MAX ? "the secret has more than 256 bytes"
-                                                  : NULL;
+    return strlen(secret) > USER_SECRET_BYTES_MAX
+               ? "the secret is longer than 256 bytes"
+               : NULL;
 }
 
 int kv_auth_init(struct kv_client *c, const struct url *url)
@@ -210,7 +210,7 @@ static void unauthenticated_describe(const struct kv_conn *conn, char *why)
     if (own->kind == TLS_NOBODY) {
         (void)snprintf(why, CLIENT_CAUSE_MAX,
                        "log in first%s: kvctl login kvds://%s@%.160s",
-                       auth->user[0] != '\0' ? ", with a secret" : "",
+                       auth->user[0] != '\0' ? " with a secret" : "",
                        given(auth->user, "USER"), conn->name);
         return;
     }
@@ -218,16 +218,17 @@ static void unauthenticated_describe(const struct kv_conn *conn, char *why)
         /* The node does not reveal whether the user exists. */
         (void)snprintf(
             why, CLIENT_CAUSE_MAX,
-            "the certificate of %s is older than kvctl user add or user cut, "
-            "or the user does not exist. Once it does, run: kvctl cert user %s %s",
+            "the certificate of %s predates kvctl user add or user cut, or the user "
+            "does not exist; for a new one, run: kvctl cert user %s %s",
             own->user, own->cluster, own->user);
         return;
     }
     tls_name_print(own, uri);
-    (void)snprintf(
-        why, CLIENT_CAUSE_MAX, "the certificate of %s logs nobody in: %s", uri,
-        own->kind == TLS_NODE ? "it is a node's. Take a user's, or root's"
-                              : "it was cut. Make a new one: kvctl cert root");
+    (void)snprintf(why, CLIENT_CAUSE_MAX,
+                   "the certificate of %s cannot be used to log in: %s", uri,
+                   own->kind == TLS_NODE
+                       ? "it is a node certificate; use a user or root certificate"
+                       : "it was revoked; create a new one with: kvctl cert root");
 }
 
 int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *why)

@@ -266,7 +266,7 @@ void kv_call_end_all(struct kv_client *c, bool only_internal)
         }
         kv_call_detach(call);
         (void)snprintf(call->last_cause, sizeof call->last_cause,
-                       "the client was freed while the call was under way");
+                       "the client was freed while the call was in flight");
         call_end_error(call, KV_ECLOSED,
                        is_sent ? silence_outcome(call) : KV_OUTCOME_NOT_DONE);
         i = 0; /* The callback may have changed the heap. */
@@ -306,7 +306,7 @@ static void call_dispatch(struct kv_call *call)
         kv_conn_take(conn, call);
     } else {
         kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE,
-                       "too many requests under way on this connection");
+                       "too many requests in flight on this connection");
     }
 }
 
@@ -347,8 +347,9 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
         call_end_error(call, error, outcome);
         return;
     }
-    kv_client_log(c, KV_LOG_DEBUG, "try %u again in %u ms: %s: %s", call->failures,
-                  (unsigned)delay, rpc_method_name(call->request.method), cause);
+    kv_client_log(c, KV_LOG_DEBUG, "attempt %u failed, retrying in %u ms: %s: %s",
+                  call->failures, (unsigned)delay,
+                  rpc_method_name(call->request.method), cause);
     /* Through the timer also when the delay is 0: no recursion, however many fail. */
     wake_set(call, now + delay);
 }
@@ -490,7 +491,8 @@ static void call_expire(struct kv_call *call)
         if (!is_unknown ||
             call->last_error != KV_EUNKNOWN) { /* Else a node said why. */
             (void)snprintf(call->last_cause, sizeof call->last_cause,
-                           "no answer within the deadline of %u ms", call->deadline_ms);
+                           "no response within the deadline of %u ms",
+                           call->deadline_ms);
         }
         call_end_error(call, is_unknown ? KV_EUNKNOWN : KV_ETIMEOUT,
                        is_unknown ? KV_OUTCOME_UNKNOWN : KV_OUTCOME_NOT_DONE);
@@ -498,8 +500,9 @@ static void call_expire(struct kv_call *call)
     }
     if (call->session_link.next != NULL && call->seq == 0) {
         call->last_error = KV_EBUSY;
-        (void)snprintf(call->last_cause, sizeof call->last_cause,
-                       "128 writes of this client are under way in the key's slot");
+        (void)snprintf(
+            call->last_cause, sizeof call->last_cause,
+            "this client already has 128 writes in flight in the key's slot");
     } else if (call->last_error == 0) {
         call->last_error = KV_ETIMEOUT;
         (void)snprintf(call->last_cause, sizeof call->last_cause,
@@ -521,7 +524,7 @@ static void call_try_elsewhere(struct kv_call *call)
         kv_call_detach(call);
         kv_conn_settle(conn);
         kv_call_failed(call, KV_ECLOSED, silence_outcome(call),
-                       "another node leads the group now");
+                       "the group has a new leader");
         return;
     }
     if (!is_silent && (!call->is_write || !kv_route_has_choice(call->client))) {
@@ -536,7 +539,7 @@ static void call_try_elsewhere(struct kv_call *call)
     }
     kv_route_suspect(call->client, conn);
     kv_conn_settle(conn);
-    kv_call_failed(call, KV_ECLOSED, silence_outcome(call), "no answer in time");
+    kv_call_failed(call, KV_ECLOSED, silence_outcome(call), "no response in time");
     if (is_silent) {
         kv_conn_empty(conn);
     }

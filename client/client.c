@@ -42,7 +42,7 @@ static int endpoints_parse(struct kv_client *c, const struct url *url)
 
     while (address_next(&list, &item)) {
         const char *wrong = c->conns_count == CLIENT_ENDPOINTS_MAX
-                                ? "is one endpoint too many"
+                                ? "exceeds the limit of 32 endpoints"
                                 : address_parse(item, host, &port);
         struct kv_conn *conn;
 

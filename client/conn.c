@@ -150,7 +150,8 @@ void kv_conn_settle(struct kv_conn *conn)
     if ((conn->is_suspect || conn->is_retired) && conn->calls_count == 0 &&
         conn->state == CONN_OPEN) {
         kv_client_log(conn->client, KV_LOG_DEBUG, "closing %s: %s", conn->name,
-                      conn->is_suspect ? "it fell silent" : "not in the map");
+                      conn->is_suspect ? "the node stopped responding"
+                                       : "the node is not in the cluster map");
         tcp_close(conn);
     }
 }
@@ -168,7 +169,7 @@ static void on_timer(uv_timer_t *timer)
                conn->state == CONN_GREETING) {
         (void)snprintf(cause, sizeof cause, "no %s within %u ms",
                        conn->is_handshaking           ? "TLS handshake"
-                       : conn->state == CONN_GREETING ? "answer to hello"
+                       : conn->state == CONN_GREETING ? "response to hello"
                                                       : "connection",
                        conn->waits_ms);
         kv_conn_break(conn, KV_ECONNECT, cause);
@@ -209,7 +210,8 @@ static void calls_fail(struct call_link *ring, int error, enum kv_outcome outcom
 
 void kv_conn_empty(struct kv_conn *conn)
 {
-    calls_fail(&conn->queued, KV_ECLOSED, KV_OUTCOME_NOT_DONE, "the node fell silent");
+    calls_fail(&conn->queued, KV_ECLOSED, KV_OUTCOME_NOT_DONE,
+               "the node stopped responding");
     kv_conn_settle(conn);
 }
 

@@ -76,7 +76,8 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
     int rc = rpc_peek(message, &type, &msgid);
 
     if (rc != 0 || type == RPC_REQUEST) {
-        kv_conn_break(conn, KV_EPROTO, "the server sent what is not a response");
+        kv_conn_break(conn, KV_EPROTO,
+                      "the server sent a message that is not a response");
         return false;
     }
     if (type == RPC_NOTIFICATION && conn->state == CONN_OPEN) {
@@ -85,7 +86,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
             rc = kv_watch_deliver(conn, message);
         }
         if (rc != 0) {
-            kv_conn_break(conn, rc, "a notification is malformed, or too large");
+            kv_conn_break(conn, rc, "a notification is malformed or too large");
             return false;
         }
         return conn->state == CONN_OPEN;
@@ -93,7 +94,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
     if (conn->state == CONN_GREETING) {
         if (msgid != GREETING_MSGID ||
             rpc_reply_decode(&c->io->decoder, message, RPC_HELLO, &reply) != 0) {
-            kv_conn_break(conn, KV_EPROTO, "its answer to hello is malformed");
+            kv_conn_break(conn, KV_EPROTO, "the response to hello is malformed");
             return false;
         }
         return conn_greeted(conn, &reply);
@@ -155,10 +156,12 @@ static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
             return;
         }
         if (rc != 0) {
-            kv_conn_break(conn, KV_EPROTO,
-                          conn->state == CONN_GREETING
-                              ? "what answers there is no kvd; is it the client port?"
-                              : scan_why(&conn->scan));
+            kv_conn_break(
+                conn, KV_EPROTO,
+                conn->state == CONN_GREETING
+                    ? "the server does not speak the kvd protocol; check that this is "
+                      "the client port"
+                    : scan_why(&conn->scan));
             return;
         }
         used -= conn->in.len; /* The scanner counted the buffered part too. */
@@ -225,7 +228,8 @@ void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
             count == UV_EOF ? "the server closed the connection"
                             : uv_strerror((int)count),
             conn->is_handshaking
-                ? " in the TLS handshake; it is too busy, or runs without --tls"
+                ? " during the TLS handshake; the node is overloaded or runs without "
+                  "--tls"
                 : "");
         kv_conn_break(conn, KV_ECLOSED, cause);
         return;

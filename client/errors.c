@@ -42,9 +42,9 @@ const char *kv_strerror(int error)
     case KV_EIO:
         return "a system call failed";
     case KV_EBUSY:
-        return "too much is under way, on the server or in this client";
+        return "too many requests are in flight on the server or in this client";
     case KV_ERR_OTHER_CLUSTER:
-        return "the endpoints lead to another cluster than before";
+        return "the endpoints now belong to a different cluster";
     default:
         return kv_err_text(error);
     }
@@ -103,18 +103,18 @@ static void key_quote(struct kv_bytes key, char *out)
 static const char *next_step(enum kv_op op, int error, enum kv_outcome outcome)
 {
     if (outcome == KV_OUTCOME_UNKNOWN && op == KV_OP_LOCK) {
-        return "; it may be held now, for one lease at most";
+        return "; the lock may have been acquired, and then expires with its lease";
     }
     if (outcome == KV_OUTCOME_UNKNOWN && op >= KV_OP_UPGRADE && op != KV_OP_ADD &&
         op != KV_OP_TOUCH) {
-        return "; it may or may not have been done: try again, that does no harm";
+        return "; it may or may not have been applied: it is safe to try again";
     }
     if (outcome == KV_OUTCOME_UNKNOWN) {
         return "; it may or may not have been applied: read before you write again";
     }
     switch (error) {
     case KV_ECONNECT:
-        return "; is the cluster up, are the endpoints right?";
+        return "; check that the cluster is running and the endpoints are correct";
     case KV_ENOLEADER:
     case KV_EBUSY:
     case KV_ETIMEOUT:

@@ -121,18 +121,25 @@ static int admit(struct kv_client *c, const struct kv_fill_options *o)
         return refuse(c, KV_ECLOSED, "the client was closed");
     }
     if (o == NULL || o->size != sizeof *o || o->compute == NULL) {
-        return refuse(c, KV_EINVAL, "a fill needs kv_fill_options_init(), and compute");
+        return refuse(
+            c, KV_EINVAL,
+            "the options must come from kv_fill_options_init() and have a compute "
+            "function");
     }
     if (o->key.data == NULL || o->key.len == 0 || o->key.len > KV_KEY_BYTES_MAX) {
         return refuse(c, o->key.len > KV_KEY_BYTES_MAX ? KV_ETOOLARGE : KV_EINVAL,
-                      "a key has 1 to 480 bytes");
+                      "the key must be 1 to 480 bytes long");
     }
     if ((uint64_t)o->ttl_ms + o->stale_ms > KV_TTL_MS_MAX ||
         (o->ttl_ms == 0 && o->stale_ms > 0)) {
-        return refuse(c, KV_EINVAL, "stale_ms needs ttl_ms; together 30 days at most");
+        return refuse(
+            c, KV_EINVAL,
+            "stale_ms requires ttl_ms, and their sum must not exceed 30 days");
     }
     if (o->fill_ms < FILL_MS_MIN || o->fill_ms > KV_OPTION_MS_MAX || !(o->beta >= 0)) {
-        return refuse(c, KV_EINVAL, "fill_ms is 100 ms to 7 days, beta not negative");
+        return refuse(
+            c, KV_EINVAL,
+            "fill_ms must be between 100 ms and 7 days, and beta must not be negative");
     }
     if (c->fills == NULL) {
         c->fills = kv_mem_zalloc(sizeof *c->fills);
@@ -186,8 +193,10 @@ static struct kv_result failure(int error, const char *text)
 
 static struct kv_result too_late(void)
 {
-    return failure(KV_ETIMEOUT, "TIMEOUT: somebody else still computes the value; ask "
-                                "again, or with a longer wait_ms");
+    return failure(
+        KV_ETIMEOUT,
+        "TIMEOUT: another client is still computing the value; try again, or raise "
+        "wait_ms");
 }
 
 /* Builds the result from the computed value, whether or not `put` succeeded. `put` is
@@ -198,14 +207,15 @@ static struct kv_result computed(const struct kv_filling *f,
     struct kv_result r = {.op = KV_OP_GET, .text = "", .endpoint = ""};
 
     if (f->error != 0) {
-        return failure(f->error, "NO_MEMORY: no memory for the computed value");
+        return failure(f->error, "NO_MEMORY: out of memory for the computed value");
     }
     if (put != NULL && put->error == 0 && put->swapped) {
         r = *put;
         r.op = KV_OP_GET;
         r.ttl_ms = f->options.ttl_ms + f->options.stale_ms;
     } else if (put != NULL && put->error != 0) {
-        kv_client_log(f->client, KV_LOG_WARN, "a value may not be kept: %s", put->text);
+        kv_client_log(f->client, KV_LOG_WARN,
+                      "the computed value may not have been stored: %s", put->text);
     }
     r.found = f->value != NULL;
     r.value = r.found ? kv_mem(f->value, f->value_len) : kv_nil();
@@ -485,10 +495,11 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
         return rc;
     }
     if (o->callback == NULL || c->own_loop != NULL) {
-        return refuse(c, KV_EINVAL, "kv_fill() needs a callback, and your own loop");
+        return refuse(c, KV_EINVAL,
+                      "kv_fill() needs a callback and a client on your own loop");
     }
     if (c->fills->waiting >= CLIENT_CALLS_MAX) {
-        return refuse(c, KV_EBUSY, "too many fills under way");
+        return refuse(c, KV_EBUSY, "too many kv_fill() calls in flight");
     }
     caller = kv_mem_zalloc(sizeof *caller);
     f = filling_find(c, o->key);
@@ -515,7 +526,7 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
 void kv_fill_end_all(struct kv_client *c)
 {
     struct kv_result closed = failure(
-        KV_ECLOSED, "CLOSED: the client was closed while the value was computed");
+        KV_ECLOSED, "CLOSED: the client was closed while the value was being computed");
 
     for (uint32_t i = 0; c->fills != NULL && i < FILL_BUCKETS; i++) {
         struct call_link *ring = &c->fills->buckets[i];

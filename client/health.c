@@ -60,7 +60,7 @@ void kv_health_changed(struct kv_conn *conn)
     if (state == KV_ENDPOINT_AVOIDED) {
         kv_client_log(conn->client, KV_LOG_INFO, "avoiding %s: %s", conn->name, h->why);
     } else if (state == KV_ENDPOINT_SERVING && h->state == KV_ENDPOINT_AVOIDED) {
-        kv_client_log(conn->client, KV_LOG_INFO, "%s serves again", conn->name);
+        kv_client_log(conn->client, KV_LOG_INFO, "%s is serving again", conn->name);
     }
     h->state = state;
     h->changed_at = kv_client_now(conn->client);
@@ -82,7 +82,7 @@ void kv_health_silence(const struct kv_call *call)
     struct kv_health *h = &call->last->health;
 
     if (is_sample(call)) {
-        (void)snprintf(h->why, sizeof h->why, "no answer in time");
+        (void)snprintf(h->why, sizeof h->why, "no response in time");
         failure_note(call);
     }
 }

@@ -63,7 +63,8 @@ void kv_io_join(struct kv_io *io, struct kv_client *c)
     /* One client alone has too little to say. */
     if (io->clients_count == 2 &&
         !stream_set_open_ring(&io->streams, CONN_READ_BYTES)) {
-        kv_client_log(c, KV_LOG_DEBUG, "no io_uring: each connection by itself");
+        kv_client_log(c, KV_LOG_DEBUG,
+                      "io_uring is unavailable; socket I/O is not batched");
     }
 }
 

@@ -171,8 +171,9 @@ static void map_install(struct kv_client *c, const struct rpc_reply *reply)
 
     if (rc != 0 || (r->map != NULL && map->epoch < r->map->epoch) ||
         (c->cluster != 0 && map->cluster != c->cluster)) {
-        kv_client_log(c, KV_LOG_DEBUG, "map not taken: %s",
-                      rc != 0 ? kv_err_text(rc) : "older than ours, or another's");
+        kv_client_log(c, KV_LOG_DEBUG, "ignoring a cluster map: %s",
+                      rc != 0 ? kv_err_text(rc)
+                              : "it is outdated or from another cluster");
         kv_route_unhold(held);
         return;
     }
@@ -230,10 +231,11 @@ void kv_route_refresh(struct kv_client *c)
 
 static void other_cluster_describe(const struct kv_client *c, uint64_t other, char *why)
 {
-    (void)snprintf(why, CLIENT_CAUSE_MAX,
-                   "this node belongs to another cluster (%016llx) than the one "
-                   "that this client began with (%016llx)",
-                   (unsigned long long)other, (unsigned long long)c->cluster);
+    (void)snprintf(
+        why, CLIENT_CAUSE_MAX,
+        "this node belongs to another cluster (%016llx) than the one this client first "
+        "connected to (%016llx)",
+        (unsigned long long)other, (unsigned long long)c->cluster);
 }
 
 void kv_report_other_cluster(struct kv_client *c)
@@ -280,9 +282,11 @@ bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
         return false;
     }
     if (!conn->is_endpoint && place != UINT32_MAX && r->conns[place] != conn) {
-        (void)snprintf(why, CLIENT_CAUSE_MAX,
-                       "node %u answers there, the cluster has another one there",
-                       node);
+        (void)snprintf(
+            why, CLIENT_CAUSE_MAX,
+            "node %u responded, but the cluster map has a different node at this "
+            "address",
+            node);
         return false;
     }
     if (cluster != 0) {

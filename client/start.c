@@ -77,24 +77,25 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
 
     if (has_outer &&
         (q->fence_lock.len == 0 || !rpc_method_is_once(start_rows[q->op].method))) {
-        return refuse(c, KV_EINVAL, "outer fences are for writes that have a fence");
+        return refuse(c, KV_EINVAL,
+                      "kv_outer_fences() requires a write with fence_lock set");
     }
     if (is_lock && q->key.len > KV_LOCK_NAME_BYTES_MAX) {
-        return refuse(c, KV_ETOOLARGE, "the lock's name is longer than 256 bytes");
+        return refuse(c, KV_ETOOLARGE, "the lock name is longer than 256 bytes");
     }
     if ((!has_outer && q->owner.len > KV_LOCK_OWNER_BYTES_MAX) ||
         q->permits > KV_LOCK_PERMITS_MAX ||
         (is_lock && q->value.len > KV_LOCK_VALUE_BYTES_MAX)) {
         return refuse(
             c, KV_EINVAL,
-            "the owner is longer than 128 bytes, the value than 512, or there "
-            "are more than 512 permits");
+            "a lock allows an owner of up to 128 bytes, a value of up to 512 bytes and "
+            "up to 512 permits");
     }
     if (q->op == KV_OP_LOCK && q->owner.len == 0) {
         return refuse(c, KV_EINVAL, "a lock needs an owner");
     }
     if (q->op == KV_OP_LOCK_KEEPALIVE && q->lock_token == 0) {
-        return refuse(c, KV_EINVAL, "a keepalive needs the token");
+        return refuse(c, KV_EINVAL, "a keepalive needs the lock's token");
     }
     if (q->op == KV_OP_LOCK_REVOKE && q->lock_token == 0) {
         return refuse(c, KV_EINVAL, "revoking a lock needs the holder's token");
@@ -105,17 +106,24 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
     if (q->wait_ms > KV_OPTION_MS_MAX ||
         (is_lock && (q->ttl_ms > KV_OPTION_MS_MAX ||
                      (q->ttl_ms > 0 && q->ttl_ms < KV_LOCK_TTL_MS_MIN)))) {
-        return refuse(c, KV_EINVAL, "a lease has 100 ms to 7 days");
+        return refuse(
+            c, KV_EINVAL,
+            "a lease must be between 100 ms and 7 days, and wait_ms at most 7 days");
     }
     if (!is_lock && q->ttl_ms > 0 &&
         ((q->op != KV_OP_PUT && q->op != KV_OP_GETSET && q->op != KV_OP_ADD) ||
          q->ttl_ms > KV_TTL_MS_MAX)) {
-        return refuse(c, KV_EINVAL, "ttl_ms is for put and getset, up to 30 days");
+        return refuse(
+            c, KV_EINVAL,
+            "ttl_ms applies only to put, getset and add, and must not exceed 30 days");
     }
     if (q->fence_lock.len > KV_LOCK_NAME_BYTES_MAX ||
         (q->fence_lock.len > 0) != (q->fence_token > 0) ||
         q->fence_oldest > q->fence_token) {
-        return refuse(c, KV_EINVAL, "a fence is a lock of up to 256 bytes and a token");
+        return refuse(
+            c, KV_EINVAL,
+            "a fence needs a lock name of up to 256 bytes and a token that is not "
+            "below fence_oldest");
     }
     return 0;
 }
@@ -125,10 +133,10 @@ static int user_check(struct kv_client *c, const struct kv_request *q)
 {
     if (q->key.len > USER_NAME_BYTES_MAX ||
         (q->op == KV_OP_USER_SET && q->key.len == 0)) {
-        return refuse(c, KV_EINVAL, "a user's name has 1 to 64 bytes");
+        return refuse(c, KV_EINVAL, "the user name must be 1 to 64 bytes long");
     }
     if (q->value.len > USER_ROW_BYTES_MAX) {
-        return refuse(c, KV_ETOOLARGE, "a user's row has more than 16 KiB");
+        return refuse(c, KV_ETOOLARGE, "the user record is larger than 16 KiB");
     }
     return 0;
 }
@@ -147,7 +155,7 @@ static int request_check(struct kv_client *c, const struct kv_request *q)
         return refuse(c, KV_ECLOSED, "the client was closed");
     }
     if (!is_known(q->op)) {
-        return refuse(c, KV_EINVAL, "not a request that this library knows");
+        return refuse(c, KV_EINVAL, "the request has an unknown operation");
     }
     is_range = rpc_method_kind(start_rows[q->op].method) == RPC_KIND_RANGE;
     if (start_rows[q->op].has_key && q->key.len < KV_KEY_BYTES_MIN) {
@@ -159,9 +167,10 @@ static int request_check(struct kv_client *c, const struct kv_request *q)
     }
     if (q->value.len > KV_VALUE_BYTES_MAX || q->expected.len > KV_VALUE_BYTES_MAX ||
         q->value.len + q->expected.len > KV_REQUEST_BYTES_MAX - 4096) {
-        return refuse(c, KV_ETOOLARGE,
-                      "the value is longer than 1 MiB, or a cas has "
-                      "more than 1.5 MiB in both values");
+        return refuse(
+            c, KV_ETOOLARGE,
+            "the value is longer than 1 MiB, or the two values of a cas exceed 1.5 "
+            "MiB");
     }
     if (start_rows[q->op].needs_value && q->value.data == NULL) {
         return refuse(c, KV_EINVAL, "the value is nil");
@@ -170,31 +179,33 @@ static int request_check(struct kv_client *c, const struct kv_request *q)
         (q->value.data == NULL && q->value.len > 0) ||
         (q->expected.data == NULL && q->expected.len > 0) ||
         (q->idem.data == NULL && q->idem.len > 0)) {
-        return refuse(c, KV_EINVAL, "a length without bytes");
+        return refuse(c, KV_EINVAL, "a view has a length but its data is NULL");
     }
     if (q->deadline_ms > KV_OPTION_MS_MAX || q->max_age_ms > KV_OPTION_MS_MAX) {
-        return refuse(c, KV_EINVAL, "a time is longer than 7 days");
+        return refuse(c, KV_EINVAL, "deadline_ms or max_age_ms exceeds 7 days");
     }
     if (q->idem.len > 0 && !rpc_method_is_once(start_rows[q->op].method)) {
-        return refuse(c, KV_EINVAL, "idem is for writes of keys");
+        return refuse(c, KV_EINVAL, "idem applies only to writes of keys");
     }
     if (q->idem.len > KV_IDEM_BYTES_MAX || q->idem_ttl_ms > KV_IDEM_TTL_MS_MAX ||
         (q->idem_ttl_ms != 0 && q->idem.len == 0)) {
-        return refuse(c, KV_EINVAL,
-                      "idem has more than 255 bytes, or idem_ttl_ms is "
-                      "more than a day, or without idem");
+        return refuse(
+            c, KV_EINVAL,
+            "idem must not exceed 255 bytes; idem_ttl_ms requires idem and must not "
+            "exceed one day");
     }
     if (q->limit > KV_RANGE_ITEMS_MAX) {
         return refuse(c, KV_EINVAL, "the limit is greater than 10000");
     }
     if (q->w > KV_QUORUM_MAX || q->r > KV_QUORUM_MAX || q->group >= KV_GROUPS_MAX) {
-        return refuse(c, KV_EINVAL, "w or r is greater than 16, or group than 1023");
+        return refuse(c, KV_EINVAL,
+                      "w and r must not exceed 16, and group must not exceed 1023");
     }
     if (q->r != 0 && q->level != KV_LEVEL_QUORUM) {
-        return refuse(c, KV_EINVAL, "r needs the level quorum");
+        return refuse(c, KV_EINVAL, "r requires the consistency level quorum");
     }
     if ((uint32_t)q->level > KV_LEVEL_STALE) {
-        return refuse(c, KV_EINVAL, "no such level");
+        return refuse(c, KV_EINVAL, "unknown consistency level");
     }
     return q->op == KV_OP_USER_SET || q->op == KV_OP_USER_LIST ? user_check(c, q)
                                                                : lock_check(c, q);
@@ -246,8 +257,10 @@ static int under_pack(struct kv_client *c, struct kv_view *io_list,
 
         if (i == RPC_UNDER_MAX || one.lock.data == NULL || one.lock.len == 0 ||
             one.lock.len > KV_LOCK_NAME_BYTES_MAX || one.token == 0) {
-            return refuse(c, KV_EINVAL,
-                          "under takes 16 locks of up to 256 bytes, with their tokens");
+            return refuse(
+                c, KV_EINVAL,
+                "kv_under() and kv_outer_fences() take up to 16 locks, each with a "
+                "name of 1 to 256 bytes and a token");
         }
         end = rpc_under_put(end, &one);
     }
@@ -308,7 +321,7 @@ static int start(struct kv_client *c, const struct kv_request *request,
     buf_close(&packed);
     if (rc != 0) {
         return refuse(c, rc,
-                      rc == KV_EBUSY ? "too many calls under way" : kv_strerror(rc));
+                      rc == KV_EBUSY ? "too many calls in flight" : kv_strerror(rc));
     }
     if ((request->change & KV_CHANGE_FILL) != 0) {
         fill_take(request, &call->request.options);
@@ -324,7 +337,7 @@ int kv_start(struct kv_client *c, struct kv_request request, kv_callback callbac
 
     if (callback == NULL || c->own_loop != NULL) {
         return refuse(c, KV_EINVAL,
-                      callback == NULL ? "no callback"
+                      callback == NULL ? "the callback is NULL"
                                        : "kv_start() needs a client on your own loop");
     }
     rc = kv_fork_enter(c);
@@ -338,7 +351,10 @@ int kv_trace_parent(struct kv_client *c, const char *traceparent)
         return 0;
     }
     if (!rpc_trace_parent_is_valid(kv_bytes_str(traceparent))) {
-        return refuse(c, KV_EINVAL, "a traceparent is 00-(32 hex digits)-(16)-(2)");
+        return refuse(
+            c, KV_EINVAL,
+            "a traceparent must have the form 00-(32 hex digits)-(16 hex digits)-(2 "
+            "hex digits)");
     }
     memcpy(c->trace_parent, traceparent, sizeof c->trace_parent);
     return 0;

@@ -28,11 +28,11 @@ static int key_take(struct kv_view key, struct kv_view *io_first, struct kv_byte
                     const char **out_wrong)
 {
     if (key.data == NULL || key.len < KV_KEY_BYTES_MIN) {
-        return wrong_set(out_wrong, KV_EINVAL, "a key of the transaction is empty");
+        return wrong_set(out_wrong, KV_EINVAL, "a key in the transaction is empty");
     }
     if (key.len > KV_KEY_BYTES_MAX) {
         return wrong_set(out_wrong, KV_ETOOLARGE,
-                         "a key of the transaction is longer than 480 bytes");
+                         "a key in the transaction is longer than 480 bytes");
     }
     if (io_first->data == NULL) {
         *io_first = key;
@@ -45,11 +45,11 @@ static int value_take(struct kv_view value, struct kv_bytes *out,
                       const char **out_wrong)
 {
     if (value.data == NULL) {
-        return wrong_set(out_wrong, KV_EINVAL, "a value of the transaction is nil");
+        return wrong_set(out_wrong, KV_EINVAL, "a value in the transaction is nil");
     }
     if (value.len > KV_VALUE_BYTES_MAX) {
         return wrong_set(out_wrong, KV_ETOOLARGE,
-                         "a value of the transaction is longer than 1 MiB");
+                         "a value in the transaction is longer than 1 MiB");
     }
     *out = kv_bytes(value.data, value.len);
     return 0;
@@ -64,12 +64,14 @@ static int compare_take(const struct kv_compare *from, struct kv_view *io_first,
         ((uint32_t)from->what > KV_WHAT_NUMBER || (uint32_t)from->test > KV_TEST_GE ||
          ((from->what == KV_WHAT_EXISTS || from->what == KV_WHAT_LOCK) &&
           from->test > KV_TEST_NE))) {
-        rc = wrong_set(out_wrong, KV_EINVAL, "a compare that there is not");
+        rc = wrong_set(out_wrong, KV_EINVAL,
+                       "a comparison has an invalid target or operator");
     }
     if (rc == 0 && from->what == KV_WHAT_LOCK &&
         (from->key.len > KV_LOCK_NAME_BYTES_MAX || from->rev == 0)) {
-        rc = wrong_set(out_wrong, KV_EINVAL,
-                       "a lock has up to 256 bytes, and its token is not 0");
+        rc = wrong_set(
+            out_wrong, KV_EINVAL,
+            "a lock comparison needs a name of up to 256 bytes and a nonzero token");
     }
     if (rc == 0 && from->what == KV_WHAT_VALUE) {
         rc = value_take(from->value, &out->value, out_wrong);
@@ -100,7 +102,8 @@ static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
         out->verb = from->op == KV_OP_ADD ? RPC_TXN_ADD : RPC_TXN_PUT;
         out->ttl_ms = from->ttl_ms;
         return from->ttl_ms > KV_TTL_MS_MAX
-                   ? wrong_set(out_wrong, KV_EINVAL, "a ttl_ms is more than 30 days")
+                   ? wrong_set(out_wrong, KV_EINVAL,
+                               "a ttl_ms in the transaction exceeds 30 days")
                    : value_take(from->value, &out->value, out_wrong);
     case KV_OP_DEL:
         out->verb = RPC_TXN_DEL;
@@ -114,8 +117,9 @@ static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
                    ? wrong_set(out_wrong, KV_EINVAL, "the limit is greater than 10000")
                    : value_take(from->value, &out->value, out_wrong);
     default:
-        return wrong_set(out_wrong, KV_EINVAL,
-                         "a transaction holds get, put, del, incr, range and add only");
+        return wrong_set(
+            out_wrong, KV_EINVAL,
+            "a transaction supports only get, put, del, incr, range and add");
     }
 }
 
@@ -163,12 +167,12 @@ int kv_txn_pack(const struct kv_txn *txn, struct buf *out, struct kv_view *out_k
     int rc;
 
     if (txn == NULL) {
-        return wrong_set(out_wrong, KV_EINVAL, "no transaction is given");
+        return wrong_set(out_wrong, KV_EINVAL, "the transaction is NULL");
     }
     if (txn->compares_count > KV_TXN_OPS_MAX || txn->then_count > KV_TXN_OPS_MAX ||
         txn->otherwise_count > KV_TXN_OPS_MAX) {
         return wrong_set(out_wrong, KV_ETOOLARGE,
-                         "a list of the transaction has more than 128 items");
+                         "a list in the transaction has more than 128 items");
     }
     l = kv_mem_zalloc(sizeof *l);
     if (l == NULL) {
@@ -181,7 +185,7 @@ int kv_txn_pack(const struct kv_txn *txn, struct buf *out, struct kv_view *out_k
     }
     if (rc == 0 && lists_bytes(txn, l) > KV_REQUEST_BYTES_MAX - PACK_BYTES_MAX) {
         rc = wrong_set(out_wrong, KV_ETOOLARGE,
-                       "the transaction is longer than 1.5 MiB");
+                       "the transaction is larger than 1.5 MiB");
     }
     if (rc == 0) {
         packed = (struct rpc_txn){

@@ -84,7 +84,7 @@ static const char *decode(struct kv_bytes text, char *out, size_t room,
         }
         if (c <= 0) {
             return c < 0 ? "has a % without two hex digits; write a % itself as %25"
-                         : "has a zero byte";
+                         : "contains a NUL byte";
         }
         if (len + 1 == room) {
             return too_long;
@@ -98,7 +98,7 @@ static const char *decode(struct kv_bytes text, char *out, size_t room,
 static const char *login_parse(struct kv_bytes text, struct url *out)
 {
     static const char no_name[] =
-        "has no user's name before the @: 1 to 64 of a-z0-9._@-";
+        "has no valid user name before the @; use 1 to 64 characters from a-z0-9._@-";
     size_t colon = first_of(text, ":");
     const char *wrong =
         decode(kv_bytes(text.data, colon), out->user, sizeof out->user, no_name);
@@ -113,7 +113,7 @@ static const char *login_parse(struct kv_bytes text, struct url *out)
     return colon == text.len
                ? NULL
                : decode(rest_of(text, colon + 1), out->secret, sizeof out->secret,
-                        "has a secret of more than 256 bytes");
+                        "has a secret longer than 256 bytes");
 }
 
 static bool hash_parse(struct kv_bytes text, uint8_t out[TLS_HASH_BYTES])
@@ -143,16 +143,16 @@ static const char *tail_parse(struct kv_bytes text, struct url *out)
         return NULL;
     }
     if (!word_take(&text, "?ca=") || has_any(text, "&#")) {
-        return "has something else behind its hosts than /?ca=FILE or /?ca=HASH; in a "
-               "secret or a file's name write / ? & # as %2f %3f %26 %23";
+        return "allows only /?ca=FILE or /?ca=HASH after the hosts; in a secret or "
+               "file name, write / ? & # as %2f %3f %26 %23";
     }
     if (text.len == 0) {
-        return "has nothing behind ca=; name the file ca.crt, or the authority's hash";
+        return "has nothing after ca=; give the path of ca.crt or the CA's hash";
     }
     out->has_ca_hash = hash_parse(text, out->ca_hash);
     return out->has_ca_hash ? NULL
                             : decode(text, out->ca_file, sizeof out->ca_file,
-                                     "names a file of more than 4095 bytes");
+                                     "has a file name longer than 4095 bytes");
 }
 
 static bool has_scheme_within(struct kv_bytes text)
@@ -196,13 +196,12 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
 static const char *plain_check(struct kv_bytes text)
 {
     if (text.len > 7 && memcmp(text.data, "rediss:", 7) == 0) {
-        return "is one for Redis clients; write kvds://USER@HOST:PORT";
+        return "is for Redis clients; write kvds://USER@HOST:PORT";
     }
     if (has_any(text, "@")) {
-        return "has a user but no TLS, and a secret goes out over TLS only; write "
-               "kvds://USER@HOST:PORT";
+        return "has a user, but logging in requires TLS; write kvds://USER@HOST:PORT";
     }
-    return has_any(text, "?") ? "has options but no TLS; write kvds://" : NULL;
+    return has_any(text, "?") ? "has options that require TLS; write kvds://" : NULL;
 }
 
 const char *url_parse(struct kv_bytes text, struct url *out)
@@ -215,7 +214,7 @@ const char *url_parse(struct kv_bytes text, struct url *out)
                   : word_take(&rest, "kvd://") ? URL_PLAIN
                                                : URL_BARE;
     if (has_scheme_within(rest)) {
-        wrong = "has kvds:// in its middle; write it once, in front of all hosts";
+        wrong = "has kvds:// in the middle; write it once, before all hosts";
     } else if (out->scheme == URL_TLS) {
         wrong = tls_parse(rest, out);
     } else {

@@ -181,9 +181,10 @@ static void watch_ask(struct kv_watch *w)
     spec.conn = w->prefer != NULL ? w->prefer : conn_other(w);
     w->prefer = NULL;
     if (w->refused_count > 0 && kv_watch_keepers(w, &spec.conn, names) == 0) {
-        kv_watch_fail(w, KV_ECOMPACTED,
-                      "COMPACTED: no node keeps what came behind the position of this "
-                      "watch; read the keys and watch from there");
+        kv_watch_fail(
+            w, KV_ECOMPACTED,
+            "COMPACTED: no node retains the events after this watch's position; read "
+            "the keys again and watch from there");
         return;
     }
     w->turn++;
@@ -202,7 +203,7 @@ void kv_watch_forget(struct kv_client *c, struct kv_conn *conn, uint64_t id)
 
     if (conn->state == CONN_OPEN && !conn->is_suspect && c->state == CLIENT_OPEN &&
         kv_call_begin(c, &spec, &call) != 0) {
-        kv_client_log(c, KV_LOG_WARN, "a watch that nobody wants stays at %s",
+        kv_client_log(c, KV_LOG_WARN, "could not cancel a stopped watch on %s",
                       conn->name);
     }
 }
@@ -239,8 +240,7 @@ static void watch_undecided(struct kv_watch *w)
     }
     (void)snprintf(
         text, sizeof text,
-        "waiting for %s: no other node keeps what came behind the position of "
-        "this watch",
+        "waiting for %s: no other node retains the events after this watch's position",
         names);
     watch_stuck(w, text);
 }
@@ -283,7 +283,7 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
         kv_watch_wait(w);
         return;
     }
-    (void)snprintf(text, sizeof text, "trying again until it can go on: %s",
+    (void)snprintf(text, sizeof text, "retrying until the watch can resume: %s",
                    call->last_cause);
     watch_stuck(w, text);
 }
@@ -353,7 +353,7 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
     char text[CLIENT_TEXT_MAX];
 
     if (pos.len > 0 && kv_watch_pos(w, pos) != 0) {
-        kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: for the position of a watch");
+        kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: out of memory for the watch position");
         return;
     }
     if (why.len >= skip && memcmp(why.data, denied, skip) == 0) {
@@ -550,13 +550,13 @@ static int options_check(struct kv_client *c, const struct kv_watch_options *o)
     size_t most;
 
     if (o == NULL || o->size != sizeof *o || o->callback == NULL) {
-        return refuse(c, KV_EINVAL,
-                      "options without kv_watch_options_init(), or "
-                      "without a callback");
+        return refuse(
+            c, KV_EINVAL,
+            "the options must come from kv_watch_options_init() and have a callback");
     }
     if (c->state != CLIENT_OPEN || c->own_loop != NULL) {
         return refuse(c, c->own_loop != NULL ? KV_EINVAL : KV_ECLOSED,
-                      "a watch needs a client on your own loop that is not closed");
+                      "a watch needs an open client on your own loop");
     }
     most = o->what == KV_WATCH_RANGE ? KV_BOUND_BYTES_MAX : KV_KEY_BYTES_MAX;
     if (o->key.len > most || o->end.len > most || o->pos.len > KV_TOKEN_BYTES_MAX) {

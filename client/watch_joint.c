@@ -85,7 +85,8 @@ void kv_watch_joint_tell(struct kv_watch *part, const struct kv_watch_batch *bat
         return;
     }
     if (!token_is_valid(pos, 0) || pos_join(w, batch->pos) != 0) {
-        kv_watch_fail(part, KV_ENOMEM, "NO_MEMORY: for the position of a watch");
+        kv_watch_fail(part, KV_ENOMEM,
+                      "NO_MEMORY: out of memory for the watch position");
         return;
     }
     if (w->placeless > 0) {
@@ -158,8 +159,9 @@ static void joint_start(struct kv_watch *w, const struct map *map)
             kv_watch_stop(w->parts[i]);
         }
         kv_watch_fail(w, rc,
-                      rc == KV_ENOMEM ? "NO_MEMORY: for the parts of a watch"
-                                      : "BAD_REQUEST: the position is none");
+                      rc == KV_ENOMEM
+                          ? "NO_MEMORY: out of memory for the per-group watches"
+                          : "BAD_REQUEST: the watch position is invalid");
         return;
     }
     kv_watch_unlink(w);
