@@ -47,8 +47,10 @@ static void judge_rate(struct run *r)
 
     verdict_fact(v, "ops_per_s", r->clean_rate);
     if (r->o->clean_s > 0 && r->clean_rate < r->o->rate_min) {
-        verdict_doubt(v, "%.0f operations per second before the first fault, %u needed",
-                      r->clean_rate, r->o->rate_min);
+        verdict_doubt(
+            v,
+            "only %.0f operations per second before the first fault; --rate-min is %u",
+            r->clean_rate, r->o->rate_min);
     }
 }
 
@@ -88,11 +90,11 @@ static void judge_nemesis(struct run *r)
         verdict_fact(v, "failpoints", s->points);
     }
     if (wanted && (s->begun == 0 || s->effective == 0)) {
-        verdict_doubt(v, "no fault had an effect that its probe saw");
+        verdict_doubt(v, "no fault had an effect that a probe could confirm");
     }
     if (!draws && s->kinds_unproven > 0) { /* A swarm may not have drawn them. */
-        verdict_doubt(v, "%u of %u kinds of faults never had an effect",
-                      s->kinds_unproven, s->kinds);
+        verdict_doubt(v, "%u of %u fault kinds never had an effect", s->kinds_unproven,
+                      s->kinds);
     }
 }
 
@@ -127,7 +129,8 @@ static void judge_nodes(struct run *r)
     struct verdict *v = run_verdict(r, "nodes");
 
     if (!r->healed) {
-        anomaly(v, "not-healed", "the cluster is not ready after all was healed: %s",
+        anomaly(v, "not-healed",
+                "the cluster did not become ready after the faults ended: %s",
                 r->heal_why);
     }
     for (uint32_t i = 0; i < r->o->nodes; i++) {
@@ -137,22 +140,21 @@ static void judge_nodes(struct run *r)
         if (n->deaths > 0 && (r->damaged & CLUSTER_BIT(i + 1)) == 0) {
             anomaly(
                 v, "died",
-                "node %u ended %u times although nobody asked, or crashed when it was "
-                "asked to end, see its log",
+                "node %u exited unexpectedly or crashed during shutdown %u times; see "
+                "its log",
                 i + 1, n->deaths);
         }
         if ((r->stops_late & CLUSTER_BIT(i + 1)) != 0) {
-            anomaly(v, "no-end", "node %u did not end in time when SIGTERM asked it to",
-                    i + 1);
+            anomaly(v, "no-end", "node %u did not exit in time after SIGTERM", i + 1);
         }
     }
     if ((r->final_failed & ~r->damaged) != 0) {
         for (uint32_t i = 1; i <= r->o->nodes; i++) {
             if ((r->final_failed & ~r->damaged & CLUSTER_BIT(i)) != 0) {
-                anomaly(v, "no-final-read",
-                        "a final read through node %u never succeeded, long after all "
-                        "was healed",
-                        i);
+                anomaly(
+                    v, "no-final-read",
+                    "no final read through node %u succeeded after the faults ended",
+                    i);
             }
         }
     }

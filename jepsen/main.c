@@ -30,11 +30,11 @@ static const int exit_of[] = {
 static int usage(FILE *to)
 {
     fputs("usage: kvjepsen [--workload W] [--nemesis N] [--time SECONDS] ...\n"
-          "       kvjepsen list            workloads and nemeses\n"
+          "       kvjepsen list            list the workloads and nemeses\n"
           "       kvjepsen check FILE [--workload W]\n"
-          "                                judge a stored history.edn again\n"
-          "       kvjepsen index [STORE]   write STORE/index.html over all runs\n"
-          "       kvjepsen help            all options\n"
+          "                                check a stored history.edn\n"
+          "       kvjepsen index [STORE]   write STORE/index.html, a list of all runs\n"
+          "       kvjepsen help            list all options\n"
           "exit status: 0 valid, 1 invalid, 2 unknown, 3 the harness failed\n",
           to);
     return EXIT_HARNESS;
@@ -49,7 +49,7 @@ static int list_all(void)
     for (uint32_t i = 0; (w = workload_at(i)) != NULL; i++) {
         printf("  %-17s %s\n", w->name, w->what);
     }
-    printf("nemeses (NAME, NAME:TARGET, several with commas):\n");
+    printf("nemeses (NAME or NAME:TARGET; separate several with commas):\n");
     for (uint32_t i = 0; (k = nemesis_kind(i)) != NULL; i++) {
         printf("  %-12s %s%s%s\n", k->name, k->help,
                k->targets[0] != '\0' ? "\n"
@@ -116,9 +116,8 @@ static void print_run(const struct run *r)
     printf("  operations %" PRIu64 " (%.0f/s): ok %" PRIu64 ", fail %" PRIu64
            ", info %" PRIu64 "\n",
            all, (double)all / seconds, r->count.ok, r->count.fail, r->count.info);
-    printf(
-        "  faults     %u, of these %u seen by their probes; worst recovery %.0f ms\n",
-        r->nemesis.begun, r->nemesis.effective, worst_recovery(r));
+    printf("  faults     %u, %u confirmed by a probe; slowest recovery %.0f ms\n",
+           r->nemesis.begun, r->nemesis.effective, worst_recovery(r));
     print_verdicts(r);
     printf("  repeat     %s\n", r->command);
     printf("  report     %s/report.html\n", r->dir);
@@ -252,7 +251,7 @@ static int check_main(int argc, char **argv)
     struct run *r = kv_mem_zalloc(sizeof *r);
     struct options o;
     const char *usual;
-    char error[256] = "check: which file?";
+    char error[256] = "check needs a history file";
     int rc;
 
     options_init(&o);

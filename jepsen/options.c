@@ -29,43 +29,63 @@ struct option_row {
 #define AT(field) offsetof(struct options, field)
 
 static const struct option_row rows[] = {
-    {"workload", OPTION_TEXT, AT(workload), 0, 0, "what clients do; `list` shows all"},
+    {"workload", OPTION_TEXT, AT(workload), 0, 0,
+     "what the clients do; see `kvjepsen list`"},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
-     "what breaks: kill, partition:bridge,pause ..., swarm, none"},
-    {"nodes", OPTION_U32, AT(nodes), 1, 9, "nodes of the cluster"},
-    {"groups", OPTION_U32, AT(groups), 1, 256, "Raft groups that hold keys"},
-    {"replicas", OPTION_U32, AT(replicas), 1, 9, "of each group (all nodes)"},
-    {"lead", OPTION_U32, AT(lead), 0, 9, "the node that has kvd's --lead (none)"},
-    {"env", OPTION_TEXT, AT(env), 0, 0, "netns, veth, proxy, or auto"},
-    {"kvd", OPTION_TEXT, AT(kvd), 0, 0, "the program (kvd beside kvjepsen)"},
-    {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0, "kvd 0.1.0, for the nemesis upgrade"},
-    {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0, "more flags for kvd, in one word"},
-    {"secure", OPTION_FLAG, AT(secure), 0, 0, "nodes with --tls, clients that log in"},
-    {"time", OPTION_U32, AT(time_s), 1, 86400, "seconds, the clean phase included"},
-    {"clean", OPTION_U32, AT(clean_s), 0, 3600, "seconds before the first fault"},
-    {"quiet", OPTION_U32, AT(quiet_s), 0, 3600, "seconds of work after the healing"},
-    {"interval", OPTION_U32, AT(interval_s), 1, 3600, "seconds of a nemesis' period"},
-    {"period-ms", OPTION_U32, AT(period_ms), 0, 3600000, "the same in milliseconds"},
+     "faults to inject, such as kill or partition:bridge,pause; also swarm or none"},
+    {"nodes", OPTION_U32, AT(nodes), 1, 9, "number of nodes"},
+    {"groups", OPTION_U32, AT(groups), 1, 256, "number of Raft groups that hold keys"},
+    {"replicas", OPTION_U32, AT(replicas), 1, 9,
+     "replicas of each group (default: one on every node)"},
+    {"lead", OPTION_U32, AT(lead), 0, 9,
+     "id of the node to start with kvd's --lead (default: none)"},
+    {"env", OPTION_TEXT, AT(env), 0, 0,
+     "network between the nodes: netns, veth, proxy or auto"},
+    {"kvd", OPTION_TEXT, AT(kvd), 0, 0,
+     "path of kvd (default: in the directory of kvjepsen)"},
+    {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0,
+     "path of kvd 0.1.0, for the nemesis upgrade"},
+    {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0,
+     "extra options for kvd, as one space-separated argument"},
+    {"secure", OPTION_FLAG, AT(secure), 0, 0,
+     "run the nodes with --tls, and make the clients log in"},
+    {"time", OPTION_U32, AT(time_s), 1, 86400,
+     "seconds until the faults end, including --clean"},
+    {"clean", OPTION_U32, AT(clean_s), 0, 3600,
+     "seconds of load before the first fault"},
+    {"quiet", OPTION_U32, AT(quiet_s), 0, 3600,
+     "seconds of load after the faults have ended"},
+    {"interval", OPTION_U32, AT(interval_s), 1, 3600,
+     "seconds per nemesis period, which has one fault of each kind"},
+    {"period-ms", OPTION_U32, AT(period_ms), 0, 3600000,
+     "milliseconds per nemesis period; overrides --interval"},
     {"fault-ms", OPTION_U32, AT(fault_ms), 0, 3600000,
-     "that a fault lasts (a quarter to a half of a period)"},
+     "milliseconds that each fault lasts (default: 25% to 50% of the period)"},
     {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second"},
     {"rate-min", OPTION_U32, AT(rate_min), 0, 100000,
-     "fewer before the first fault: the verdict is unknown"},
+     "minimum operations per second before the first fault; below it the verdict is "
+     "unknown"},
     {"concurrency", OPTION_U32, AT(concurrency), 1, 1024,
-     "workers (twice nodes times keys)"},
-    {"keys", OPTION_U32, AT(keys), 1, 64, "keys worked on at once"},
-    {"ops-per-key", OPTION_U32, AT(ops_per_key), 10, 1000000, "then a fresh key"},
+     "number of workers (default: 2 x nodes x keys)"},
+    {"keys", OPTION_U32, AT(keys), 1, 64, "number of keys in use at a time"},
+    {"ops-per-key", OPTION_U32, AT(ops_per_key), 10, 1000000,
+     "operations on a key before it is replaced by a new key"},
     {"deadline", OPTION_U32, AT(deadline_ms), 10, 60000,
      "milliseconds that an operation may take"},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
-     "linearizable, quorum, session or stale (the workload's)"},
+     "consistency level of reads: linearizable, quorum, session or stale (default: "
+     "set by the workload)"},
     {"seed", OPTION_U64, AT(seed), 0, UINT64_MAX,
-     "of everything that is drawn (drawn)"},
-    {"store", OPTION_TEXT, AT(store), 0, 0, "folder of all runs"},
-    {"name", OPTION_TEXT, AT(name), 0, 0, "of the run's folder (WORKLOAD-NEMESIS)"},
-    {"keep-data", OPTION_FLAG, AT(keep_data), 0, 0, "keep data also of a valid run"},
-    {"bare-disk", OPTION_FLAG, AT(bare_disk), 0, 0, "run without the disk layer"},
-    {"no-progress", OPTION_FLAG, AT(quiet), 0, 0, "no status line per second"},
+     "seed of all random choices (default: random)"},
+    {"store", OPTION_TEXT, AT(store), 0, 0, "directory in which runs are stored"},
+    {"name", OPTION_TEXT, AT(name), 0, 0,
+     "name of the run's directory (default: WORKLOAD-NEMESIS)"},
+    {"keep-data", OPTION_FLAG, AT(keep_data), 0, 0,
+     "keep the nodes' data even if the run is valid"},
+    {"bare-disk", OPTION_FLAG, AT(bare_disk), 0, 0,
+     "run without the disk layer, which injects disk and clock faults"},
+    {"no-progress", OPTION_FLAG, AT(quiet), 0, 0,
+     "do not print a status line every second"},
 };
 
 void options_init(struct options *o)
@@ -153,11 +173,11 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
         }
         if (!value_set(o, row, argv[i + 1])) {
             if (row->kind == OPTION_TEXT) {
-                snprintf(error, error_bytes, "%s: an empty value", argv[i]);
+                snprintf(error, error_bytes, "%s: the value is empty", argv[i]);
             } else {
                 snprintf(error, error_bytes,
-                         "%s %s: a number of %" PRIu64 " to %" PRIu64, argv[i],
-                         argv[i + 1], row->min, row->max);
+                         "%s %s: must be a number from %" PRIu64 " to %" PRIu64,
+                         argv[i], argv[i + 1], row->min, row->max);
             }
             return KV_EINVAL;
         }
@@ -194,7 +214,7 @@ static int args_split(struct options *o, char *error, size_t error_bytes)
             continue;
         }
         if (count + 1 == OPTIONS_ARGS_MAX) {
-            snprintf(error, error_bytes, "--kvd-args: too many words");
+            snprintf(error, error_bytes, "--kvd-args: too many arguments");
             return KV_EINVAL;
         }
         o->args[count++] = word;
@@ -256,13 +276,14 @@ static int protocols_check(const struct options *o, const struct workload *w,
 {
     if (o->kvd_old != NULL && w != NULL && w->speaks_redis) {
         snprintf(error, error_bytes,
-                 "--kvd-old: the workload %s speaks RESP, which kvd 0.1.0 does not",
+                 "--kvd-old: the workload %s needs the Redis protocol, which kvd 0.1.0 "
+                 "lacks",
                  o->workload);
         return KV_EINVAL;
     }
     if (w != NULL && w->spans_groups && (o->kvd_old != NULL || o->groups < 2)) {
         snprintf(error, error_bytes,
-                 "%s: the workload %s needs transactions over two groups or more",
+                 "%s: the workload %s needs transactions across at least two groups",
                  o->groups < 2 ? "--groups 1" : "--kvd-old", o->workload);
         return KV_EINVAL;
     }
@@ -273,7 +294,7 @@ static int protocols_check(const struct options *o, const struct workload *w,
     }
     if (o->secure && o->kvd_old != NULL) {
         snprintf(error, error_bytes,
-                 "--secure: kvd 0.1.0 has no TLS; leave out --kvd-old");
+                 "--secure: kvd 0.1.0 has no TLS; remove --kvd-old");
         return KV_EINVAL;
     }
     return 0;
@@ -285,7 +306,8 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
     enum cluster_env env;
 
     if (!cluster_env_of(o->env, &env)) {
-        snprintf(error, error_bytes, "--env %s: auto, netns, veth or proxy", o->env);
+        snprintf(error, error_bytes, "--env %s: must be auto, netns, veth or proxy",
+                 o->env);
         return KV_EINVAL;
     }
     o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
@@ -297,39 +319,40 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
     }
     if (o->concurrency < o->keys || o->concurrency > 1024) {
         snprintf(error, error_bytes,
-                 "--concurrency %u: at least one per key, at most 1024",
+                 "--concurrency %u: must be at least --keys and at most 1024",
                  o->concurrency);
         return KV_EINVAL;
     }
     if (node_without(o) != 0) {
         snprintf(error, error_bytes,
-                 "--concurrency %u: node %u would have no client; %u are enough",
+                 "--concurrency %u: node %u would have no client; use %u",
                  o->concurrency, node_without(o), 2 * o->nodes * o->keys);
         return KV_EINVAL;
     }
     if (o->clean_s >= o->time_s) {
         snprintf(error, error_bytes,
-                 "--clean %u: leaves nothing of --time %u for faults", o->clean_s,
-                 o->time_s);
+                 "--clean %u: must be less than --time %u, to leave time for faults",
+                 o->clean_s, o->time_s);
         return KV_EINVAL;
     }
     if (o->read_level != NULL && options_level(o) == KV_LEVEL_DEFAULT) {
         snprintf(error, error_bytes,
-                 "--read-level %s: linearizable, quorum, session or stale",
+                 "--read-level %s: must be linearizable, quorum, session or stale",
                  o->read_level);
         return KV_EINVAL;
     }
     if (o->read_level != NULL && w != NULL && !w->takes_level) {
         snprintf(error, error_bytes,
-                 "--read-level %s: the workload %s has no reads that take a level",
+                 "--read-level %s: the workload %s does not support consistency levels",
                  o->read_level, o->workload);
         return KV_EINVAL;
     }
     if (o->read_level != NULL && strcmp(o->read_level, "quorum") == 0 &&
         strcmp(o->workload, "set") == 0) {
-        snprintf(error, error_bytes,
-                 "--read-level quorum: the workload set reads by range, which is not "
-                 "served at that level");
+        snprintf(
+            error, error_bytes,
+            "--read-level quorum: the workload set reads ranges, which do not support "
+            "this level");
         return KV_EINVAL;
     }
     if (protocols_check(o, w, error, error_bytes) != 0) {
@@ -367,7 +390,8 @@ void options_help(void)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         value_print(&o, &rows[i], value, sizeof value);
         printf("  --%-12s %s%s%s%s\n", rows[i].name, rows[i].help,
-               value[0] != '\0' ? " (" : "", value, value[0] != '\0' ? ")" : "");
+               value[0] != '\0' ? " (default: " : "", value,
+               value[0] != '\0' ? ")" : "");
     }
 }
 

@@ -127,7 +127,7 @@ static void on_late(uv_timer_t *timer)
 {
     struct redis_client *c = timer->data;
 
-    broken(c, KV_ERR_TIMEOUT, "no answer in time");
+    broken(c, KV_ERR_TIMEOUT, "no response in time");
 }
 
 /* ---- commands ---- */
@@ -362,7 +362,7 @@ static void answer_read(struct redis_client *c)
     is_valid = reply != NULL && conn->in_fed == all.len;
     conn->in_len = conn->in_fed = 0;
     if (!is_valid || !answer_take(c, reply)) {
-        give_up(c, KV_ERR_PROTOCOL, "an answer that makes no sense", all);
+        give_up(c, KV_ERR_PROTOCOL, "invalid response", all);
     }
     if (reply != NULL) {
         freeReplyObject(reply);
@@ -425,7 +425,7 @@ static void tls_begin(struct redis_client *c)
 {
     const struct tls_source source = {.dir = c->o.tls_dir};
     struct tls_context *context = NULL;
-    char why[TLS_WHY_BYTES] = "no memory";
+    char why[TLS_WHY_BYTES] = "out of memory";
     int rc = tls_context_new(&source, &context, why);
 
     if (rc == 0) {

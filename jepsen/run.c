@@ -308,7 +308,7 @@ static void run_on_tick(uv_timer_t *timer)
     struct run *r = l->r;
 
     if (l->workers.failed) {
-        snprintf(r->error, sizeof r->error, "the history took no more rows");
+        snprintf(r->error, sizeof r->error, "cannot append to the history");
         uv_stop(&l->loop);
         return;
     }
@@ -346,7 +346,7 @@ static void run_on_signal(uv_signal_t *handle, int number)
     struct run_loop *l = handle->data;
 
     l->r->interrupted = true;
-    snprintf(l->r->error, sizeof l->r->error, "ended by %s",
+    snprintf(l->r->error, sizeof l->r->error, "interrupted by %s",
              number == SIGINT ? "Ctrl-C" : "SIGTERM");
     uv_stop(&l->loop);
 }
@@ -402,7 +402,7 @@ static void loop_run(struct run_loop *l)
     struct run *r = l->r;
 
     if (loop_open(l) != 0) {
-        snprintf(r->error, sizeof r->error, "cannot make the clients");
+        snprintf(r->error, sizeof r->error, "cannot create the clients");
     } else {
         uv_signal_start(&l->on_int, run_on_signal, SIGINT);
         uv_signal_start(&l->on_term, run_on_signal, SIGTERM);
@@ -461,7 +461,7 @@ static int cluster_begin(struct run_loop *l)
     if (cluster_start(l->cluster, CLUSTER_ALL(r->o->nodes)) != 0 ||
         cluster_wait_ready(l->cluster, CLUSTER_ALL(r->o->nodes), RUN_READY_MS) != 0 ||
         (co.secure && !auth_admit(l->cluster, RUN_READY_MS))) {
-        snprintf(r->error, sizeof r->error, "the cluster does not start: %s",
+        snprintf(r->error, sizeof r->error, "the cluster did not start: %s",
                  cluster_error(l->cluster));
         return KV_EIO;
     }

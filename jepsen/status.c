@@ -137,7 +137,7 @@ void status_compare(struct run *r, struct cluster *c, uint32_t ms)
     bool same = false;
 
     if (states == NULL || text == NULL) {
-        verdict_doubt(v, "no memory");
+        verdict_doubt(v, "out of memory");
         goto out;
     }
     for (;;) {
@@ -152,12 +152,12 @@ void status_compare(struct run *r, struct cluster *c, uint32_t ms)
     }
     verdict_fact(v, "replicas", count);
     if (silent != 0) {
-        verdict_doubt(v, "node %u does not say its state", silent);
+        verdict_doubt(v, "node %u does not report its state", silent);
     } else if (!same && v->valid == VERDICT_UNKNOWN) {
         struct verdict_anomaly anomaly = {.kind = "stays-behind"};
 
-        snprintf(anomaly.text, sizeof anomaly.text, "for %u s after the end: %.400s",
-                 ms / 1000, v->text);
+        snprintf(anomaly.text, sizeof anomaly.text,
+                 "a replica still lags after %u s: %.400s", ms / 1000, v->text);
         verdict_add(v, &anomaly);
     }
 

@@ -158,17 +158,16 @@ static void worker_end_bad(struct worker *w, const struct kv_result *r)
         denied_note(w, r->text);
     }
     if (all->bad[0] == '\0') {
-        snprintf(
-            all->bad, sizeof all->bad,
-            "%s of key %u through node %u: an answer that makes no sense: \"%.*s\"",
-            history_f_name(w->work.f), w->work.key, w->node,
-            (int)KV_MIN(r->value.len, 64),
-            r->value.data == NULL ? "" : (const char *)r->value.data);
+        snprintf(all->bad, sizeof all->bad,
+                 "%s of key %u through node %u: invalid response: \"%.*s\"",
+                 history_f_name(w->work.f), w->work.key, w->node,
+                 (int)KV_MIN(r->value.len, 64),
+                 r->value.data == NULL ? "" : (const char *)r->value.data);
         for (char *p = all->bad; *p != '\0'; p++) {
             *p = *p < 0x20 || *p > 0x7e ? '?' : *p;
         }
     }
-    worker_end(w, HISTORY_INFO, NULL, "nonsense in the answer");
+    worker_end(w, HISTORY_INFO, NULL, "invalid response");
 }
 
 /* ---- one watch ---- */
@@ -187,7 +186,7 @@ static void watch_over(struct worker *w, enum work_step step)
         worker_end_bad(w, &nothing);
     } else {
         w->work.ints_count = 0;
-        worker_end(w, HISTORY_FAIL, NULL, "did not come so far");
+        worker_end(w, HISTORY_FAIL, NULL, "the watch did not start or catch up");
     }
 }
 
@@ -304,7 +303,7 @@ static void worker_send(struct worker *w)
     int error;
 
     if (w->work.failed) {
-        worker_end_error(w, KV_NOT_DONE, KV_ERR_NO_MEMORY, "no memory");
+        worker_end_error(w, KV_NOT_DONE, KV_ERR_NO_MEMORY, "out of memory");
         return;
     }
     if (w->work.f == HISTORY_READ &&

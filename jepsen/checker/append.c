@@ -244,13 +244,13 @@ static void seen_judge(struct append *a, struct list *l, uint64_t row, int64_t i
 
     if (e == NULL) {
         blame(a, "garbage-read", l->key, rows, 1,
-              "row %" PRIu64 " read element %" PRId64 " of list %" PRIu32
-              ", which nobody appended",
+              "row %" PRIu64 " read element %" PRId64 " of list %" PRIu32 ", "
+              "which was never appended",
               a->h->ops[row].mate, id, l->key);
     } else if (e->txn == NONE) {
         blame(a, "G1a", l->key, rows, 2,
-              "row %" PRIu64 " read element %" PRId64 " of list %" PRIu32
-              ", whose append had certainly failed",
+              "row %" PRIu64 " read element %" PRId64 " of list %" PRIu32 ", "
+              "whose append failed",
               a->h->ops[row].mate, id, l->key);
     }
 }
@@ -299,8 +299,8 @@ static void other_order(struct append *a, struct list *l, uint64_t row,
 {
     l->is_broken = true;
     blame(a, "incompatible-order", l->key, (uint64_t[]){row, l->row}, 2,
-          "list %" PRIu32 ": what row %" PRIu64
-          " read is no beginning of what row %" PRIu64 " read",
+          "list %" PRIu32 ": the value that row %" PRIu64 " read is not a prefix "
+          "of the value that row %" PRIu64 " read",
           l->key, a->h->ops[row].mate, a->h->ops[l->row].mate);
     for (uint32_t i = 0; i < m->ids_count; i++) {
         struct element *e = element_of(a, l, m->ids[i]);
@@ -380,8 +380,8 @@ static void version_read(struct append *a, struct list *l, uint32_t txn, uint32_
 
         if (e->txn != NONE && e->txn != txn && !e->is_last) {
             blame(a, "G1b", l->key, (uint64_t[]){a->txns[txn].call, e->call}, 2,
-                  "row %" PRIu64 " read list %" PRIu32
-                  " in the middle of the transaction of row %" PRIu64,
+                  "row %" PRIu64 " read an intermediate state of list %" PRIu32 " "
+                  "from the transaction of row %" PRIu64,
                   a->txns[txn].end, l->key, e->call);
         }
         edge(a, e->txn, txn, CYCLES_WR);
@@ -409,8 +409,8 @@ static void txn_read(struct append *a, struct list *l, uint32_t txn,
     }
     if (!fits_own(a, l, txn, m)) {
         blame(a, "internal", l->key, &row, 1,
-              "row %" PRIu64 " read of list %" PRIu32
-              " what contradicts its own reads and appends before",
+              "row %" PRIu64 " read a value of list %" PRIu32 " that contradicts "
+              "its own earlier reads and appends",
               a->txns[txn].end, l->key);
     } else if (!l->has_read && is_beginning) {
         version_read(a, l, txn, m->ids_count - l->appends);
@@ -430,8 +430,8 @@ static void txn_append(struct append *a, struct list *l, uint32_t txn,
     if (e != NULL && e->place != NONE && l->has_read && e->place < l->read_count &&
         !l->is_broken) {
         blame(a, "future-read", l->key, &a->txns[txn].call, 1,
-              "row %" PRIu64 " read of list %" PRIu32 " element %" PRId64
-              ", which it appended only then",
+              "row %" PRIu64 " read from list %" PRIu32 " the element "
+              "%" PRId64 ", which it appended only later",
               a->txns[txn].end, l->key, m->element);
     }
     l->appends++;
@@ -555,7 +555,7 @@ static void cycle_report(void *ctx, const struct cycles_found *found)
     }
     if (found->count == 0) {
         blame(a, found->name, VERDICT_NO_KEY, rows, 0,
-              "transactions depend on each other in a circle, too large to be shown");
+              "the transactions form a dependency cycle that is too large to show");
     } else {
         blame(a, found->name, VERDICT_NO_KEY, rows, found->count, "%srow %" PRIu64,
               text, rows[0]);

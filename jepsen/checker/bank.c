@@ -42,16 +42,18 @@ void bank_check(const struct history *h, int64_t total, struct verdict *out)
             fits &= !__builtin_add_overflow(sum, balances[j], &sum);
             if (balances[j] < 0) {
                 blame(out, op, "negative-balance",
-                      "row %" PRIu64 " read %" PRId64 " in account %" PRIu32, op->index,
-                      balances[j], j);
+                      "row %" PRIu64 " read the negative balance %" PRId64 " in "
+                      "account %" PRIu32,
+                      op->index, balances[j], j);
             }
         }
         accounts = reads++ == 0 ? op->value.count : accounts;
         total = total == BANK_TOTAL_UNKNOWN ? sum : total;
         if (op->value.count != accounts) {
             blame(out, op, "wrong-accounts",
-                  "row %" PRIu64 " read %" PRIu32 " accounts of %" PRIu32, op->index,
-                  op->value.count, accounts);
+                  "row %" PRIu64 " read %" PRIu32 " accounts instead of "
+                  "%" PRIu32,
+                  op->index, op->value.count, accounts);
         } else if (sum != total || !fits) {
             blame(out, op, "wrong-total",
                   "row %" PRIu64 " read balances that add up to %" PRId64

@@ -42,15 +42,15 @@ static void judge_read(struct counter *c, const struct history_op *end,
     if (value < low || value > high) {
         snprintf(a.kind, sizeof a.kind, "%s", value < low ? "below" : "above");
         snprintf(a.text, sizeof a.text,
-                 "row %" PRIu64 " read %" PRId64 " of counter %" PRIu32
-                 ", which was between %" PRId64 " and %" PRId64,
+                 "row %" PRIu64 " read %" PRId64 " from counter %" PRIu32 ", "
+                 "outside the possible range %" PRId64 " to %" PRId64,
                  end->index, value, end->key, low, high);
         verdict_add(c->v, &a);
     } else if (now->down_begun == 0 && value < before->highest) {
         snprintf(a.kind, sizeof a.kind, "backwards");
         snprintf(a.text, sizeof a.text,
-                 "row %" PRIu64 " read %" PRId64 " of counter %" PRIu32
-                 ", but row %" PRIu64 " had read %" PRId64 " before it began",
+                 "row %" PRIu64 " read %" PRId64 " from counter %" PRIu32 ", but "
+                 "row %" PRIu64 " had already read %" PRId64,
                  end->index, value, end->key, before->highest_row, before->highest);
         a.ops[a.ops_count++] = before->highest_row;
         verdict_add(c->v, &a);
@@ -64,7 +64,7 @@ static void sum_up(struct counter *c, int64_t *sum, int64_t delta)
 
     if (__builtin_add_overflow(*sum, delta, &bigger)) {
         bigger = delta > 0 ? INT64_MAX : INT64_MIN;
-        verdict_doubt(c->v, "the sum of all adds does not fit into 64 bits");
+        verdict_doubt(c->v, "the sum of all adds overflows 64 bits");
     }
     *sum = bigger;
 }

@@ -147,9 +147,9 @@ static void anomaly_add(const struct history *h, uint32_t key, struct problem *p
         }
     }
     snprintf(a.text, sizeof a.text,
-             "key %" PRIu32 ": no order explains the history up to row %" PRIu64
-             ", the end of %s by process %" PRId32 "; %" PRIu32
-             " operations show it, the longest order has %" PRIu32,
+             "key %" PRIu32 ": the history is not linearizable at row %" PRIu64 ", "
+             "the completion of %s by process %" PRId32 "; %" PRIu32 " operations "
+             "show this, and the longest valid order has %" PRIu32,
              key, until, what, h->ops[stuck].process, n, found->order_count);
     verdict_add(v, &a);
 }
@@ -171,7 +171,7 @@ static void key_check(const struct history *h, const struct keys *keys, uint32_t
 
     left.steps_max -= KV_MIN(t->steps, left.steps_max);
     if (rc == KV_EINVAL) {
-        verdict_doubt(v, "row %" PRIu64 " is no operation of a register", row);
+        verdict_doubt(v, "row %" PRIu64 " is not a register operation", row);
     } else if (rc != 0) {
         verdict_doubt(v, "key %" PRIu32 ": out of memory", keys->keys[k]);
     } else {
@@ -186,10 +186,11 @@ static void key_check(const struct history *h, const struct keys *keys, uint32_t
         anomaly_add(h, keys->keys[k], &p, &found, v);
     } else if (rc == 0 && found.answer != LINEAR_YES) {
         verdict_doubt(v,
-                      "key %" PRIu32 ": no answer within %s (%" PRIu64
-                      " steps, %zu MiB of configurations)",
+                      "key %" PRIu32 ": the search reached %s (%" PRIu64 " steps, "
+                      "%zu MiB of configurations)",
                       keys->keys[k],
-                      found.answer == LINEAR_STEPS ? "the steps" : "the memory",
+                      found.answer == LINEAR_STEPS ? "the step limit"
+                                                   : "the memory limit",
                       found.steps, found.bytes >> 20);
     }
     problem_close(&p);
@@ -210,7 +211,7 @@ void linear_check(const struct history *h, const struct linear_limits *limits,
         key_check(h, &keys, k, limits, &t, out);
     }
     if (t.ops == 0) {
-        verdict_doubt(out, "no operation of a register has a known end");
+        verdict_doubt(out, "no register operation has a known outcome");
     }
     verdict_fact(out, "ops", (double)t.ops);
     verdict_fact(out, "keys", keys.count);

@@ -54,8 +54,9 @@ static void judge_read(const struct history *h, const struct history_op *end,
     }
     snprintf(a.kind, sizeof a.kind, "%s", value < t->done ? "lost" : "twice");
     snprintf(a.text, sizeof a.text,
-             "counter %" PRIu32 " is %" PRId64 " in the end (row %" PRIu64
-             "), but %" PRId64 " was acknowledged, and %" PRId64 " is unknown",
+             "counter %" PRIu32 " has the final value %" PRId64 " (row "
+             "%" PRIu64 "), but acknowledged increments total %" PRId64 " and "
+             "unknown ones %" PRId64,
              end->key, value, end->index, t->done, t->unknown);
     verdict_add(v, &a);
 }
@@ -104,8 +105,10 @@ void once_check(const struct history *h, struct verdict *out)
         verdict_doubt(out, "nothing was added");
     }
     if (unknown * 100 > (done + unknown) * ONCE_UNKNOWN_PERCENT) {
-        verdict_doubt(out, "%" PRIu64 " of %" PRIu64 " increments are unknown", unknown,
-                      done + unknown);
+        verdict_doubt(out,
+                      "%" PRIu64 " of %" PRIu64 " increments have an unknown "
+                      "outcome",
+                      unknown, done + unknown);
     }
     verdict_fact(out, "acknowledged", (double)done);
     verdict_fact(out, "unknown", (double)unknown);

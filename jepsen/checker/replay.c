@@ -200,8 +200,9 @@ static int position_judge(struct replay *r, struct floors *f,
     if (before != NULL &&
         (rev < before->rev || (rev == before->rev && is_write(r->h, op)))) {
         blame(r, "real-time", op->index, before->row,
-              "row %" PRIu64 " answers at %" PRIu64 " of group %" PRIu32
-              ", but row %" PRIu64 " had answered at %" PRIu64 " before it was invoked",
+              "row %" PRIu64 " completed at revision %" PRIu64 " of group "
+              "%" PRIu32 ", but row %" PRIu64 " had completed at revision "
+              "%" PRIu64 " before it was invoked",
               op->index, rev, group, before->row, before->rev);
     }
     return list == NULL ? KV_ENOMEM : floor_raise(list, rev, op->index);
@@ -409,7 +410,8 @@ static int collect_read(struct replay *r, const struct history_op *op)
                                          .kind = ITEM_READ};
     if (op->rev > op->at_rev) {
         blame(r, "future-read", op->index, HISTORY_NO_MATE,
-              "row %" PRIu64 " read at %" PRIu64 " what was written at %" PRIu64,
+              "row %" PRIu64 " read at revision %" PRIu64 " a value that was "
+              "written at revision %" PRIu64,
               op->index, op->at_rev, op->rev);
         return 0;
     }
@@ -495,13 +497,14 @@ static void replay_read(struct replay *r, const struct cell *cell,
     }
     if (rev < cell->rev) {
         blame(r, "stale-read", op->index, cell->row,
-              "row %" PRIu64 " read key %" PRIu32 " at %" PRIu64
-              " as of revision %" PRIu64 ", but row %" PRIu64 " wrote it at %" PRIu64,
+              "row %" PRIu64 " read key %" PRIu32 " at revision %" PRIu64 " and "
+              "got its version %" PRIu64 ", but row %" PRIu64 " wrote it at "
+              "revision %" PRIu64,
               op->index, op->key, op->at_rev, rev, cell->row, cell->rev);
     } else if (!is_nil && (cell->is_nil || value != cell->value)) {
         blame(r, "wrong-value", op->index, cell->row,
-              "row %" PRIu64 " read %" PRId64 " of key %" PRIu32 " at revision %" PRIu64
-              ", but %" PRId64 " was written there",
+              "row %" PRIu64 " read %" PRId64 " from key %" PRIu32 " at revision "
+              "%" PRIu64 ", but that revision wrote %" PRId64,
               op->index, value, op->key, rev, cell->value);
     }
 }
@@ -519,8 +522,9 @@ static void replay_cas(struct replay *r, const struct cell *cell,
         if (!fits && !pool_take(r, cell, op->key, expected, op->index)) {
             blame(r, "cas-mismatch", op->index,
                   cell->is_nil ? HISTORY_NO_MATE : cell->row,
-                  "row %" PRIu64 " swapped %" PRId64 " of key %" PRIu32 " at %" PRIu64
-                  ", where row %" PRIu64 " had left another value",
+                  "row %" PRIu64 " matched %" PRId64 " in a cas of key "
+                  "%" PRIu32 " at revision %" PRIu64 ", but row %" PRIu64 " had "
+                  "written another value",
                   op->index, expected, op->key, op->rev, cell->row);
         }
         return;
@@ -528,13 +532,15 @@ static void replay_cas(struct replay *r, const struct cell *cell,
     /* A higher revision is that of an unknown write, which no read saw. */
     if (op->rev < cell->rev) {
         blame(r, "stale-read", op->index, cell->row,
-              "row %" PRIu64 " looked at key %" PRIu32 " at %" PRIu64
-              " as of revision %" PRIu64 ", but row %" PRIu64 " wrote it at %" PRIu64,
+              "row %" PRIu64 " compared key %" PRIu32 " at revision %" PRIu64 " "
+              "against its version %" PRIu64 ", but row %" PRIu64 " wrote it at "
+              "revision %" PRIu64,
               op->index, op->key, op->at_rev, op->rev, cell->row, cell->rev);
     } else if (fits && op->rev == cell->rev) {
         blame(r, "false-mismatch", op->index, cell->row,
-              "row %" PRIu64 " found no %" PRId64 " in key %" PRIu32 " at %" PRIu64
-              ", but row %" PRIu64 " had left it there",
+              "row %" PRIu64 " failed to match %" PRId64 " in a cas of key "
+              "%" PRIu32 " at revision %" PRIu64 ", but row %" PRIu64 " had "
+              "written that value",
               op->index, expected, op->key, op->at_rev, cell->row);
     }
 }
@@ -568,9 +574,9 @@ static int replay_items(struct replay *r)
             item->is_found ? history_ints(r->h, &op->value)[0] : result_of(r->h, op);
         if (item->is_found && !pool_take(r, cell, item->key, value, item->row)) {
             blame(r, "phantom-write", item->row, HISTORY_NO_MATE,
-                  "row %" PRIu64 " read %" PRId64 " of key %" PRIu32
-                  ", written at revision %" PRIu64
-                  ", where nobody wrote it (or a write took effect twice)",
+                  "row %" PRIu64 " read %" PRId64 " from key %" PRIu32 " with "
+                  "revision %" PRIu64 ", which no write explains (or a write was "
+                  "applied twice)",
                   item->row, value, item->key, item->rev);
         }
         *cell = (struct cell){.rev = item->rev, .row = item->row, .value = value};
@@ -639,7 +645,7 @@ static void check(const struct history *h, bool has_time, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (replies == 0) {
-        verdict_doubt(out, "no reply says where it was true");
+        verdict_doubt(out, "no response reports its group and revision");
     }
     verdict_fact(out, "replies", (double)replies);
     verdict_fact(out, "writes", (double)r.writes);

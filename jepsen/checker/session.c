@@ -60,8 +60,9 @@ static void report(struct session *s, const struct history_op *end, const char *
 
     snprintf(a.kind, sizeof a.kind, "%s", kind);
     snprintf(a.text, sizeof a.text,
-             "row %" PRIu64 " of process %" PRId32 " has revision %" PRIu64
-             " of key %" PRIu32 ", but revision %" PRIu64 " was seen at row %" PRIu64,
+             "row %" PRIu64 " of process %" PRId32 " saw revision %" PRIu64 " of "
+             "key %" PRIu32 ", but revision %" PRIu64 " was already seen at row "
+             "%" PRIu64,
              end->index, end->process, end->rev, end->key, rev, row);
     verdict_add(s->v, &a);
 }
@@ -150,7 +151,7 @@ void session_check(const struct history *h, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (s.behind == 0) {
-        verdict_doubt(out, "no read had anything to see");
+        verdict_doubt(out, "no read had an earlier revision to be checked against");
     }
     verdict_fact(out, "reads", (double)s.reads);
     verdict_fact(out, "writes", (double)s.writes);

@@ -81,7 +81,8 @@ static int add_collect(struct set *s, const struct history_op *call)
     uint64_t *at;
 
     if (call->value.kind != HISTORY_INT) {
-        verdict_doubt(s->v, "row %" PRIu64 " adds no integer", call->index);
+        verdict_doubt(s->v, "row %" PRIu64 " adds a value that is not an integer",
+                      call->index);
         return 0;
     }
     s->adds++;
@@ -114,8 +115,8 @@ static struct element *seen(struct set *s, const struct history_op *call, int64_
 
     if (e == NULL || e->add > call->mate) {
         blame(s, "phantom-element", call->index, NONE,
-              "row %" PRIu64 " read %" PRId64 " of key %" PRIu32
-              ", which nobody had begun to add",
+              "row %" PRIu64 " read %" PRId64 " from key %" PRIu32 " before any "
+              "add of it was invoked",
               call->mate, id, s->key);
         return NULL;
     }
@@ -127,8 +128,8 @@ static struct element *seen(struct set *s, const struct history_op *call, int64_
     }
     if (keys_end(s->h, &s->h->ops[e->add]) == HISTORY_FAIL) {
         blame(s, "failed-element", call->index, e->add,
-              "row %" PRIu64 " read %" PRId64 " of key %" PRIu32
-              ", whose add had certainly failed",
+              "row %" PRIu64 " read %" PRId64 " from key %" PRIu32 ", although "
+              "its add failed",
               call->mate, id, s->key);
     }
     e->stamp = s->stamp;
@@ -145,7 +146,8 @@ static void read_collect(struct set *s, const struct history_op *call)
         return;
     }
     if (end->value.kind != HISTORY_LIST) {
-        verdict_doubt(s->v, "row %" PRIu64 " read no list", end->index);
+        verdict_doubt(s->v, "row %" PRIu64 " read a value that is not a list",
+                      end->index);
         return;
     }
     s->reads++;
@@ -250,8 +252,8 @@ static void looks_nested(struct set *s)
 
             if (at != PAIRS_NONE && s->elements[at].stamp != s->stamp) {
                 blame(s, "incompatible-reads", s->looks[i - 1].row, s->looks[i].row,
-                      "row %" PRIu64 " read %" PRId64 " of key %" PRIu32
-                      ", row %" PRIu64 " did not, and has others instead",
+                      "row %" PRIu64 " read %" PRId64 " from key %" PRIu32 ", but "
+                      "row %" PRIu64 " lacks it and has other elements instead",
                       before->index, id, s->key, s->h->ops[s->looks[i].row].mate);
                 break;
             }
@@ -272,8 +274,9 @@ static void element_judge(struct set *s, const struct element *e)
     if (missed && (e->present == NONE || e->present < e->absent)) {
         s->lost++;
         blame(s, "lost-element", e->add, e->misser,
-              "element %" PRId64 " of key %" PRIu32 " was known at row %" PRIu64
-              ", and the read that began at row %" PRIu64 " and all later ones miss it",
+              "element %" PRId64 " of key %" PRIu32 " was present at row "
+              "%" PRIu64 ", but the read invoked at row %" PRIu64 " and all later "
+              "reads lack it",
               e->id, s->key, e->known, e->misser);
         return;
     }
@@ -288,8 +291,8 @@ static void element_judge(struct set *s, const struct element *e)
     s->stale++;
     if (s->mode != SET_EVENTUAL) {
         blame(s, "stale-element", e->add, e->misser,
-              "element %" PRId64 " of key %" PRIu32 " was known at row %" PRIu64
-              ", but the read that began at row %" PRIu64 " misses it",
+              "element %" PRId64 " of key %" PRIu32 " was present at row "
+              "%" PRIu64 ", but the read invoked at row %" PRIu64 " lacks it",
               e->id, s->key, e->known, e->misser);
     }
 }
@@ -388,7 +391,7 @@ void set_check(const struct history *h, enum set_mode mode, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (s.stable == 0) {
-        verdict_doubt(out, "no read saw an element to the end");
+        verdict_doubt(out, "no element was seen by the final reads");
     }
     kv_mem_free(s.elements);
     kv_mem_free(s.looks);

@@ -28,8 +28,8 @@ static void tally_judge(const struct tally *t, const char *what, struct verdict 
         verdict_doubt(v, "none of the transactions that %s succeeded", what);
     } else if (t->spanning * SPANS_PART < t->all) {
         snprintf(a.text, sizeof a.text,
-                 "%" PRIu64 " of %" PRIu64 " transactions that %s spanned groups, one "
-                 "of %d is needed",
+                 "only %" PRIu64 " of %" PRIu64 " transactions that %s spanned "
+                 "groups; at least 1 in %d must",
                  t->spanning, t->all, what, SPANS_PART);
         verdict_add(v, &a);
     }

@@ -21,8 +21,9 @@ static int id_check(const struct history *h, const struct history_op *op,
         return 0;
     }
     snprintf(a.text, sizeof a.text,
-             "id %" PRId64 " was given out at row %" PRIu64 " and at row %" PRIu64, id,
-             *at, op->index);
+             "id %" PRId64 " was generated twice, at rows %" PRIu64 " and "
+             "%" PRIu64,
+             id, *at, op->index);
     a.ops[a.ops_count++] = h->ops[*at].mate;
     a.ops[a.ops_count++] = *at;
     a.ops[a.ops_count++] = op->mate;
@@ -57,7 +58,7 @@ void unique_check(const struct history *h, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (ids == 0) {
-        verdict_doubt(out, "no id was given out");
+        verdict_doubt(out, "no id was generated");
     }
     verdict_fact(out, "ids", (double)ids);
     if (ids > 0) {

@@ -171,7 +171,7 @@ static void cycle_report(void *ctx, const struct cycles_found *found)
 {
     struct versions *s = ctx;
     struct verdict_anomaly a = {
-        .text = "transactions depend on each other in a circle, too large to be shown"};
+        .text = "the transactions form a dependency cycle that is too large to show"};
     size_t len = 0;
 
     for (uint32_t i = 0; i < found->count && len < sizeof a.text; i++) {
@@ -211,7 +211,7 @@ void versions_check(const struct history *h, struct verdict *out)
     if (s.rc != 0 || cycles_find(&s.graph, cycle_report, &components, &s) != 0) {
         verdict_doubt(out, "out of memory");
     } else if (s.uses_count == 0) {
-        verdict_doubt(out, "no reply names the revisions of its keys");
+        verdict_doubt(out, "no response reports the revisions of its keys");
     }
     verdict_fact(out, "txns", (double)s.txns_count);
     verdict_fact(out, "versions", (double)s.written);

@@ -151,7 +151,8 @@ static int write_add(struct watch *w, const struct history_op *op)
         const int64_t *q = history_ints(w->h, &end->value);
 
         if (w->groups[op->key] != 0 && w->groups[op->key] != end->group) {
-            verdict_doubt(w->v, "keys of tag %" PRIu32 " changed their group", op->key);
+            verdict_doubt(w->v, "the keys of tag %" PRIu32 " moved to another group",
+                          op->key);
         }
         w->groups[op->key] = end->group;
         w->acked++;
@@ -281,8 +282,8 @@ static void judge_change(struct watch *w, const int64_t *e, const uint64_t rows[
         (history_ints(w->h, &w->h->ops[row].value)[1] >> key % WATCH_TAG_KEYS & 1) ==
             0) {
         blame(w, "not-written", rows,
-              "row %" PRIu64 " tells of key %" PRIu32 " a %s (write %" PRId64
-              ") at revision %" PRId64 " that nobody made",
+              "row %" PRIu64 " reports for key %" PRIu32 " a %s (write "
+              "%" PRId64 ") at revision %" PRId64 " that no client made",
               rows[1], key, e[1] == WATCH_DEL ? "delete" : "change", e[2], e[3]);
         return;
     }
@@ -290,15 +291,15 @@ static void judge_change(struct watch *w, const int64_t *e, const uint64_t rows[
     end = completion(w, op);
     if (end != NULL && end->type == HISTORY_FAIL) {
         blame(w, "failed", (uint64_t[2]){row, rows[1]},
-              "row %" PRIu64 " tells write %" PRId64
-              ", which certainly failed (row %" PRIu64 ")",
+              "row %" PRIu64 " reports write %" PRId64 ", which failed (row "
+              "%" PRIu64 ")",
               rows[1], e[2], end->index);
     } else if ((end != NULL && end->type == HISTORY_OK && end->group != 0 &&
                 end->rev != (uint64_t)e[3]) ||
                pairs_find(&w->revs, (uint64_t)e[2], 0) != (uint64_t)e[3]) {
         blame(w, "wrong-revision", (uint64_t[2]){row, rows[1]},
-              "row %" PRIu64 " tells write %" PRId64 " at revision %" PRId64
-              ", elsewhere it is at %" PRIu64,
+              "row %" PRIu64 " reports write %" PRId64 " at revision %" PRId64 ", "
+              "but other rows have it at revision %" PRIu64,
               rows[1], e[2], e[3],
               end != NULL && end->type == HISTORY_OK
                   ? end->rev
@@ -317,13 +318,14 @@ static int judge_place(struct watch *w, struct chain *c, const int64_t *e,
 
     if (before != PAIRS_NONE) {
         blame(w, "repeated", (uint64_t[2]){before, rows[1]},
-              "row %" PRIu64 " tells revision %" PRIu64 " of key %" PRId64
-              " again, row %" PRIu64 " did",
+              "row %" PRIu64 " repeats revision %" PRIu64 " of key %" PRId64 ", "
+              "which row %" PRIu64 " already reported",
               rows[1], rev, e[0], before);
     } else if (group != 0 && (rev < newest || rev <= c->pos[group])) {
         blame(w, "out-of-order", rows,
-              "row %" PRIu64 " tells revision %" PRIu64 " of key %" PRId64
-              ", but everything up to %" PRIu64 " of group %" PRIu32 " was told",
+              "row %" PRIu64 " reports revision %" PRIu64 " of key %" PRId64 " "
+              "after everything up to revision %" PRIu64 " of group %" PRIu32 " "
+              "was delivered",
               rows[1], rev, e[0], KV_MAX(newest, c->pos[group]), group);
     }
     return pairs_put(&c->told, (uint64_t)e[0], rev, rows[1]);
@@ -337,8 +339,9 @@ static void judge_prev(struct watch *w, struct chain *c, const int64_t *e,
     if (c->scope.prev && c->scope.only == WATCH_ALL && *last != WATCH_NOT_ASKED &&
         e[4] != *last) {
         blame(w, "wrong-prev", rows,
-              "row %" PRIu64 " tells that key %" PRId64 " was %" PRId64
-              " before revision %" PRId64 ", but this watch told %" PRId64 " last",
+              "row %" PRIu64 " reports that key %" PRId64 " was %" PRId64 " "
+              "before revision %" PRId64 ", but this watch last reported "
+              "%" PRId64,
               rows[1], e[0], e[4], e[3], *last);
     }
     *last = e[1] == WATCH_PUT ? e[2] : WATCH_NONE;
@@ -359,7 +362,8 @@ static int judge_events(struct watch *w, struct chain *c, const struct watch_not
             (c->scope.only == WATCH_PUTS && !is_put) ||
             (c->scope.only == WATCH_DELS && is_put)) {
             blame(w, "not-watched", rows,
-                  "row %" PRIu64 " tells of key %" PRId64 ", which was not asked for",
+                  "row %" PRIu64 " reports a change of key %" PRId64 " that the "
+                  "watch does not cover",
                   rows[1], e[0]);
             continue;
         }
@@ -383,13 +387,16 @@ static void judge_positions(struct watch *w, struct chain *c,
         uint64_t rev = (uint64_t)at[1];
 
         if (at[0] < 1 || at[0] >= WATCH_GROUPS_MAX) {
-            verdict_doubt(w->v, "row %" PRIu64 " names group %" PRId64, rows[1], at[0]);
+            verdict_doubt(w->v,
+                          "row %" PRIu64 " refers to the invalid group "
+                          "%" PRId64,
+                          rows[1], at[0]);
             continue;
         }
         if (rev < c->pos[at[0]]) {
             blame(w, "position-back", rows,
-                  "row %" PRIu64 " has position %" PRIu64 " of group %" PRId64
-                  " behind %" PRIu64,
+                  "row %" PRIu64 " moves the position back to %" PRIu64 " in group "
+                  "%" PRId64 ", from %" PRIu64,
                   rows[1], rev, at[0], c->pos[at[0]]);
         }
         if (c->begin[at[0]] == 0) { /* Heard of for the first time. */
@@ -404,8 +411,8 @@ static void judge_positions(struct watch *w, struct chain *c,
 
         if (group != 0 && newest[group] > c->pos[group]) {
             blame(w, "position-short", rows,
-                  "row %" PRIu64 " tells revision %" PRIu64 " of group %" PRIu32
-                  " and then position %" PRIu64,
+                  "row %" PRIu64 " reports revision %" PRIu64 " of group "
+                  "%" PRIu32 ", but then only position %" PRIu64,
                   rows[1], newest[group], group, c->pos[group]);
         }
         newest[group] = 0; /* Said once. */
@@ -436,10 +443,10 @@ static void chain_end(struct watch *w, struct chain *c)
                     continue;
                 }
                 blame(w, "missed", (uint64_t[2]){commit->row, c->end_row},
-                      "row %" PRIu64 " changed key %" PRIu32 " at revision %" PRIu64
-                      " of group %" PRIu32 ": a watch from row %" PRIu64
-                      " on was at %" PRIu64 " there, at %" PRIu64 " at row %" PRIu64
-                      ", and was not told",
+                      "row %" PRIu64 " changed key %" PRIu32 " at revision "
+                      "%" PRIu64 " of group %" PRIu32 ", but the watch started at "
+                      "row %" PRIu64 " advanced from revision %" PRIu64 " to "
+                      "%" PRIu64 " (row %" PRIu64 ") without reporting it",
                       commit->row, key, commit->rev, g, c->begin_row, c->begin[g],
                       c->pos[g], c->end_row);
             }
@@ -490,7 +497,7 @@ static int judge_watch(struct watch *w, const struct history_op *end, uint64_t *
     int rc;
 
     if (!watch_scope_get(w->h, op, &scope)) {
-        verdict_doubt(w->v, "row %" PRIu64 " is no watch", op->index);
+        verdict_doubt(w->v, "row %" PRIu64 " is not a watch", op->index);
         return 0;
     }
     rc = chain_memory(c);
@@ -515,7 +522,7 @@ static int judge_watch(struct watch *w, const struct history_op *end, uint64_t *
     }
     w->resumes += goes_on && (!is_gone || w->notes > notes); /* Else: refused. */
     if (at != end->value.count) {
-        verdict_doubt(w->v, "row %" PRIu64 " is not well formed", end->index);
+        verdict_doubt(w->v, "row %" PRIu64 " is malformed", end->index);
     }
     return rc;
 }
@@ -595,9 +602,9 @@ void watch_check(const struct history *h, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (w.events == 0) {
-        verdict_doubt(out, "watches heard nothing");
+        verdict_doubt(out, "the watches received no events");
     } else if (w.resumes == 0) {
-        verdict_doubt(out, "no watch went on from a position");
+        verdict_doubt(out, "no watch resumed from a position");
     }
     verdict_fact(out, "events", (double)w.events);
     verdict_fact(out, "notes", (double)w.notes);

@@ -87,7 +87,7 @@ static const struct kv_result *ask(struct cluster *c, uint32_t node,
     const struct kv_result *r;
 
     if (client == NULL) {
-        (void)failed(c, "no client for root");
+        (void)failed(c, "cannot create a client for root");
         return NULL;
     }
     r = kv_wait(client, request);
@@ -110,8 +110,9 @@ static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev,
 
     for (;;) {
         for (uint32_t i = 1; i <= c->nodes; i++) {
-            const struct kv_result *r =
-                (mask & ~done & CLUSTER_BIT(i)) != 0 ? ask(c, i, kv_auth_status()) : NULL;
+            const struct kv_result *r = (mask & ~done & CLUSTER_BIT(i)) != 0
+                                            ? ask(c, i, kv_auth_status())
+                                            : NULL;
 
             if (r != NULL && r->door->users_rev >= rev &&
                 (!fresh || r->door->until_ms == c->auth.until_ms[i])) {
@@ -161,7 +162,7 @@ uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
     struct buf row;
 
     if (leaders == 0) {
-        (void)failed(c, "meta has no leader");
+        (void)failed(c, "the meta group has no leader");
         return 0;
     }
     buf_init(&row, USER_ROW_BYTES_MAX);
@@ -175,7 +176,7 @@ uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
     if (r != NULL && r->swapped) {
         rev = r->rev;
     } else if (r != NULL) {
-        (void)failed(c, "the user's row has another revision");
+        (void)failed(c, "the user record has a different revision");
     }
     kv_result_free(r);
     buf_close(&row);
@@ -199,8 +200,9 @@ bool auth_admit(struct cluster *c, uint32_t timeout_ms)
         cluster_sleep_ms(AUTH_STEP_MS);
         rev = auth_user_set(c, &c->auth.worker, all_keys, NULL);
     }
-    return rev != 0 && (auth_users_wait(c, all, rev, timeout_ms) == all ||
-                        failed(c, "not all nodes have heard of the clients' user"));
+    return rev != 0 &&
+           (auth_users_wait(c, all, rev, timeout_ms) == all ||
+            failed(c, "the workload's user was not replicated to all nodes in time"));
 }
 
 /* ---- certificates ---- */
@@ -260,7 +262,7 @@ bool cluster_auth_open(struct cluster *c)
     snprintf(auth->root_dir, sizeof auth->root_dir, "%.460s/tls/root", c->dir);
     snprintf(auth->worker.name, sizeof auth->worker.name, "worker");
     if (!secret_make(auth->worker.secret)) {
-        return failed(c, "no random bytes for a secret");
+        return failed(c, "cannot generate a random secret");
     }
     if (tls_make_authority(auth->dir, TLS_CA_KEY, AUTH_CLUSTER, begin_ms(), why) != 0) {
         return failed(c, why);

@@ -91,7 +91,8 @@ static int keeper_ask(struct cluster *c, const struct keeper_request *q,
 {
     int rc = KV_ECLOSED;
 
-    *r = (struct keeper_reply){.rc = KV_ECLOSED, .error = "the keeper is gone"};
+    *r = (struct keeper_reply){.rc = KV_ECLOSED,
+                               .error = "the keeper process has exited"};
     pthread_mutex_lock(&c->lock);
     if (send(c->control, q, sizeof *q, MSG_NOSIGNAL) == (ssize_t)sizeof *q) {
         rc = reply_take(c, r, out_fd);
@@ -164,7 +165,8 @@ static int folders_make(struct cluster *c, const struct cluster_options *o, char
         return open_fail(error, KV_EIO, "%.160s: %s", o->dir);
     }
     if (realpath(o->dir, path) == NULL || strlen(path) > CLUSTER_PATH_BYTES - 64) {
-        return open_fail(error, KV_EINVAL, "%.160s: too long, or %s", o->dir);
+        return open_fail(error, KV_EINVAL,
+                         "%.160s: the path is too long or invalid (%s)", o->dir);
     }
     memcpy(c->dir, path, strlen(path) + 1);
     for (uint32_t i = 1; i <= c->nodes; i++) {
@@ -272,7 +274,7 @@ static int keeper_start(struct cluster *c, struct keeper_config *k,
         rc = namespace_enter(c, ns, error);
     } else if (rc != 0) {
         snprintf(error, CLUSTER_ERROR_BYTES, "%s: %.200s", k->net->name,
-                 rc == KV_ECLOSED ? "the keeper died" : r.error);
+                 rc == KV_ECLOSED ? "the keeper process died" : r.error);
     }
     if (ns >= 0) {
         (void)close(ns);
@@ -299,8 +301,8 @@ static int program_check(const struct cluster_options *o, const char *kvd,
         return 0;
     }
     if (!preload_beside(LAYER_NAME, layer, sizeof layer)) {
-        return open_fail(error, KV_EINVAL, "%s: not found beside this program (%s)",
-                         LAYER_NAME);
+        return open_fail(error, KV_EINVAL,
+                         "%s: not found in the directory of kvjepsen (%s)", LAYER_NAME);
     }
     if (!preload_text(kvd, layer, preload, CLUSTER_PATH_BYTES)) {
         return open_fail(error, KV_EINVAL, "%.160s: %s", kvd);
@@ -321,15 +323,15 @@ static int options_check(const struct cluster_options *o, struct keeper_config *
     int rc;
 
     if (o->nodes < 1 || o->nodes > CLUSTER_NODES_MAX || o->dir == NULL) {
-        snprintf(error, CLUSTER_ERROR_BYTES, "1 to %d nodes, and a folder",
-                 CLUSTER_NODES_MAX);
+        snprintf(error, CLUSTER_ERROR_BYTES,
+                 "a cluster needs 1 to %d nodes and a directory", CLUSTER_NODES_MAX);
         return KV_EINVAL;
     }
     k->kvd = o->kvd;
     if (o->kvd == NULL) {
         if (!preload_beside("kvd", p->kvd, sizeof p->kvd)) {
-            return open_fail(error, KV_EINVAL, "%s: not found beside this program (%s)",
-                             "kvd");
+            return open_fail(error, KV_EINVAL,
+                             "%s: not found in the directory of kvjepsen (%s)", "kvd");
         }
         k->kvd = p->kvd;
     }
@@ -385,10 +387,9 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
         }
     }
     if (rc == 0 && o->secure && o->bare_disk && c->env == CLUSTER_PROXY) {
-        snprintf(
-            error, CLUSTER_ERROR_BYTES,
-            "the proxy knows whose an encrypted link is only by the disk layer; leave "
-            "out --bare-disk");
+        snprintf(error, CLUSTER_ERROR_BYTES,
+                 "with --secure, the proxy needs the disk layer to identify encrypted "
+                 "connections; remove --bare-disk");
         rc = KV_EINVAL;
     }
     if (rc == 0 && o->secure && !cluster_auth_open(c)) {

@@ -106,7 +106,7 @@ int cluster_wait_ready(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
             }
             if (net_now_ns() > end_ns) {
                 return cluster_fail(c, KV_ETIMEOUT, "node %u is not ready: %.150s", i,
-                                    status > 0 ? text : "no answer");
+                                    status > 0 ? text : "no response");
             }
             cluster_sleep_ms(STATUS_STEP_MS);
         }

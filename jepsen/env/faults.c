@@ -37,12 +37,13 @@ int fault_shape(struct cluster *c, uint32_t from, uint32_t to,
         return cluster_fail(c, KV_EINVAL, "no link from %u to %u", from, to);
     }
     if (c->env == CLUSTER_VETH) {
-        return cluster_fail(c, KV_EINVAL, "veth cuts links, it does not shape them");
+        return cluster_fail(c, KV_EINVAL,
+                            "--env veth can cut links but not delay or throttle them");
     }
     if (c->env == CLUSTER_PROXY &&
         (link->duplicate_ppm != 0 || link->reorder_ppm != 0)) {
         return cluster_fail(c, KV_EINVAL,
-                            "a stream has no duplicates and no order to change");
+                            "--env proxy cannot duplicate or reorder packets");
     }
     return cluster_ask(c, &q, &r);
 }
@@ -87,7 +88,8 @@ static struct layer_control *layer_of(struct cluster *c, uint32_t node)
 {
     KV_ASSERT(node >= 1 && node <= c->nodes);
     if (c->layers[node] == NULL) {
-        (void)cluster_fail(c, KV_EINVAL, "the disk layer is off");
+        (void)cluster_fail(c, KV_EINVAL,
+                           "this fault needs the disk layer; remove --bare-disk");
     }
     return c->layers[node];
 }
@@ -157,7 +159,8 @@ int fault_power(struct cluster *c, uint32_t mask, uint32_t keep_ppm,
                  ? KV_ECORRUPT
                  : power_fail(data, state, keep_ppm, c->seed + ++c->powers, &lost);
         if (rc != 0) {
-            return cluster_fail(c, rc, "node %u: the undo log: %s", i, kv_err_text(rc));
+            return cluster_fail(c, rc, "node %u: cannot apply the undo log: %s", i,
+                                kv_err_text(rc));
         }
         total += lost;
     }

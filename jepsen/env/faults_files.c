@@ -126,7 +126,7 @@ static int data_of(struct cluster *c, uint32_t node, char *out)
 
     KV_ASSERT(node >= 1 && node <= c->nodes);
     if ((cluster_up(c) & CLUSTER_BIT(node)) != 0) {
-        return cluster_fail(c, KV_EINVAL, "node %u is up", node);
+        return cluster_fail(c, KV_EINVAL, "node %u is still running", node);
     }
     cluster_path(c, node, "data", out);
     cluster_path(c, node, "layer", state);
@@ -170,7 +170,8 @@ int fault_restore(struct cluster *c, uint32_t node)
 
     cluster_path(c, node, "saved", saved);
     if (rc == 0 && access(saved, F_OK) != 0) {
-        rc = cluster_fail(c, KV_ENOTFOUND, "nothing was saved of node %u", node);
+        rc = cluster_fail(c, KV_ENOTFOUND, "node %u has no saved copy of its data",
+                          node);
     }
     return rc == 0 ? replace(c, data, saved) : rc;
 }
@@ -361,12 +362,13 @@ int fault_damage(struct cluster *c, uint32_t node, uint32_t which,
     }
     list.all = kv_mem_zalloc(FILES_MAX * sizeof list.all[0]);
     if (list.all == NULL) {
-        return cluster_fail(c, KV_EIO, "no memory");
+        return cluster_fail(c, KV_EIO, "out of memory");
     }
     (void)names_walk(data, candidate_add, &list);
     qsort(list.all, list.count, sizeof list.all[0], larger_first);
     if (which >= list.count) {
-        rc = cluster_fail(c, KV_ENOTFOUND, "node %u has %zu files", node, list.count);
+        rc = cluster_fail(c, KV_ENOTFOUND, "node %u has only %zu files", node,
+                          list.count);
     } else if (!file_damage(&list.all[which], how->kind, how->amount, how->seed)) {
         rc = cluster_fail(c, KV_EIO, "%.100s: %s", list.all[which].path,
                           strerror(errno));

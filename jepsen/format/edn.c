@@ -78,7 +78,7 @@ static int integer_read(struct edn_reader *r, struct kv_bytes t, struct edn_node
             return 0;
         }
         if (sum > (limit - digit) / 10) {
-            return wrong(r, "an integer does not fit into 64 bits");
+            return wrong(r, "an integer overflows 64 bits");
         }
         sum = sum * 10 + digit;
     }
@@ -94,12 +94,12 @@ static int token_read(struct edn_reader *r, struct edn_node *n)
 
     n->text = t;
     if (t.len == 0) {
-        return wrong(r, "a bracket without its partner");
+        return wrong(r, "unmatched closing bracket");
     }
     if (t.data[0] == ':') {
         n->kind = EDN_KEYWORD;
         n->text = kv_bytes(t.data + 1, t.len - 1);
-        return t.len > 1 ? 0 : wrong(r, "a colon alone");
+        return t.len > 1 ? 0 : wrong(r, "':' without a keyword name");
     }
     sign = t.data[0] == '-' || t.data[0] == '+';
     if (t.len > sign && t.data[sign] >= '0' && t.data[sign] <= '9') {
@@ -133,7 +133,7 @@ static int string_read(struct edn_reader *r, struct edn_node *n)
         r->at += c == '\\';
     }
     r->at = r->len;
-    return wrong(r, "a string without an end");
+    return wrong(r, "unterminated string");
 }
 
 static int form_read(struct edn_reader *r, struct arena *a, uint32_t depth,
@@ -147,7 +147,7 @@ static int children_read(struct edn_reader *r, struct arena *a, uint32_t depth,
     size_t begin = r->at++;
 
     if (depth >= EDN_DEPTH_MAX) {
-        return wrong(r, "too deep");
+        return wrong(r, "nesting is too deep");
     }
     parent->kind = close == '}' ? EDN_MAP : EDN_LIST;
     for (;;) {
@@ -155,7 +155,7 @@ static int children_read(struct edn_reader *r, struct arena *a, uint32_t depth,
 
         skip_blanks(r);
         if (peek(r) < 0) {
-            return wrong(r, "a bracket that is never closed");
+            return wrong(r, "unclosed bracket");
         }
         if (peek(r) == close) {
             r->at++;
@@ -190,7 +190,7 @@ static int hash_read(struct edn_reader *r, struct arena *a, uint32_t depth,
         return rc;
     }
     if (depth >= EDN_DEPTH_MAX) {
-        return wrong(r, "too deep");
+        return wrong(r, "nesting is too deep");
     }
     if (peek(r) == '_') {
         r->at++;
@@ -200,7 +200,7 @@ static int hash_read(struct edn_reader *r, struct arena *a, uint32_t depth,
         return rc;
     }
     if (token(r).len == 0) {
-        return wrong(r, "a hash alone");
+        return wrong(r, "'#' without a tag");
     }
     skip_blanks(r);
     return form_read(r, a, depth + 1, out);
@@ -219,14 +219,16 @@ static int form_read(struct edn_reader *r, struct arena *a, uint32_t depth,
     *out = n;
     switch (peek(r)) {
     case -1:
-        return wrong(r, "the end of the input, where a form must follow");
+        return wrong(r, "unexpected end of input");
     case '[':
         return children_read(r, a, depth, ']', n);
     case '(':
         return children_read(r, a, depth, ')', n);
     case '{':
         rc = children_read(r, a, depth, '}', n);
-        return rc == 0 && n->count % 2 != 0 ? wrong(r, "a map with a key alone") : rc;
+        return rc == 0 && n->count % 2 != 0
+                   ? wrong(r, "a map has a key without a value")
+                   : rc;
     case '"':
         return string_read(r, n);
     case '#':
@@ -252,12 +254,11 @@ int edn_next(struct edn_reader *r, struct arena *a, struct edn_node **out)
         skip_blanks(r);
         c = peek(r);
         if (c < 0) {
-            return r->open == 0 ? KV_ENOTFOUND
-                                : wrong(r, "a bracket that is never closed");
+            return r->open == 0 ? KV_ENOTFOUND : wrong(r, "unclosed bracket");
         }
         if (c == '[' || c == '(') {
             if (r->open == EDN_DEPTH_MAX) {
-                return wrong(r, "too deep");
+                return wrong(r, "nesting is too deep");
             }
             r->open++;
             r->at++;

@@ -64,7 +64,7 @@ static int push_all(struct reading *r, const struct edn_node *list)
 {
     for (const struct edn_node *n = list->first; n != NULL; n = n->next) {
         int rc = n->kind == EDN_INT ? push(r, n->integer)
-                                    : wrong(r, "a list holds what is no integer");
+                                    : wrong(r, "a list element is not an integer");
 
         if (rc != 0) {
             return rc;
@@ -90,8 +90,9 @@ static int micro_read(struct reading *r, const struct edn_node *n)
     int rc;
 
     if (n->kind != EDN_LIST || n->count != 3 || !is_key(key)) {
-        return wrong(r, "a transaction holds what is no [:append key element] and no "
-                        "[:r key list]");
+        return wrong(
+            r, "a transaction's operations must be [:append key element] or [:r key "
+               "list]");
     }
     m.key = (uint32_t)key->integer;
     if (edn_is(n->first, "append") && value->kind == EDN_INT) {
@@ -102,7 +103,7 @@ static int micro_read(struct reading *r, const struct edn_node *n)
     } else if (edn_is(n->first, "r") && value->kind == EDN_LIST) {
         m.ids_count = value->count;
     } else {
-        return wrong(r, "a transaction holds an operation that is unknown");
+        return wrong(r, "a transaction contains an unknown operation");
     }
     need = history_micro_pack(&(struct history_micro){.key = m.key,
                                                       .is_append = m.is_append,
@@ -152,7 +153,7 @@ static int balances_read(struct reading *r, const struct edn_node *map)
          n = n->next->next) {
         if (n->kind != EDN_INT || n->integer < 0 || n->integer >= accounts ||
             n->next->kind != EDN_INT || r->ints[n->integer] != INT64_MIN) {
-            return wrong(r, "balances are not those of accounts 0, 1, 2 ...");
+            return wrong(r, "the balances must be for accounts 0, 1, 2 ...");
         }
         r->ints[n->integer] = n->next->integer;
     }
@@ -246,7 +247,7 @@ static int value_read(struct reading *r, const struct history_op *op,
         return micros_read(r, n);
     }
     return is_loose ? 0
-                    : wrong(r, "the value of this %s has another shape",
+                    : wrong(r, "the value of this %s has the wrong type",
                             history_f_name(op->f));
 }
 
@@ -262,7 +263,7 @@ static int number_read(struct reading *r, const struct edn_node *row, const char
         return 0;
     }
     if (n->kind != EDN_INT || n->integer < 0 || n->integer > high) {
-        return wrong(r, ":%s is no integer from 0 to %" PRId64, name, high);
+        return wrong(r, ":%s must be an integer from 0 to %" PRId64, name, high);
     }
     *inout = n->integer;
     return 0;
@@ -277,7 +278,7 @@ static int type_read(struct reading *r, const struct edn_node *n,
             return 0;
         }
     }
-    return wrong(r, ":type is none of :invoke :ok :fail :info");
+    return wrong(r, ":type must be :invoke, :ok, :fail or :info");
 }
 
 static int f_read(struct reading *r, const struct edn_node *n, enum history_f *out)
@@ -299,7 +300,7 @@ static int f_read(struct reading *r, const struct edn_node *n, enum history_f *o
             return 0;
         }
     }
-    return wrong(r, ":f is no operation of the workload %s",
+    return wrong(r, ":f is not an operation of the workload %s",
                  history_workload_name(r->workload));
 }
 
@@ -367,7 +368,7 @@ static int nemesis_read(struct reading *r, const struct edn_node *row,
     op->f = HISTORY_FAULT;
     op->text = text;
     rc = history_append(r->h, op, HISTORY_TEXT, NULL, 0);
-    return rc == KV_EINVAL ? wrong(r, ":time goes back") : rc;
+    return rc == KV_EINVAL ? wrong(r, ":time decreases") : rc;
 }
 
 /* What all rows have: index, time, node, position. */
@@ -429,7 +430,7 @@ static int client_read(struct reading *r, const struct edn_node *row,
 
     if (process == NULL || process->kind != EDN_INT || process->integer < 0 ||
         process->integer >= HISTORY_PROCESSES_MAX) {
-        return wrong(r, ":process is no number of a client, nor :nemesis");
+        return wrong(r, ":process must be a client number or :nemesis");
     }
     op->process = (int32_t)process->integer;
     rc = type_read(r, edn_get(row, "type"), &op->type);
@@ -459,8 +460,8 @@ static int client_read(struct reading *r, const struct edn_node *row,
     return rc != KV_EINVAL
                ? rc
                : wrong(r,
-                       "this row of process %" PRId32 " does not follow from its "
-                       "last one, or :time goes back",
+                       "this row of process %" PRId32 " is inconsistent with its "
+                       "previous row, or :time decreases",
                        op->process);
 }
 
@@ -480,12 +481,12 @@ static int mark_read(struct reading *r, const struct edn_node *n)
         }
     }
     return wrong(
-        r, ":marks holds what is no [:at group rev], [:r key rev] or [:w key rev]");
+        r, ":marks entries must be [:at group rev], [:r key rev] or [:w key rev]");
 }
 
 static int marks_read(struct reading *r, const struct edn_node *marks)
 {
-    int rc = marks->kind == EDN_LIST ? 0 : wrong(r, ":marks is no list");
+    int rc = marks->kind == EDN_LIST ? 0 : wrong(r, ":marks is not a list");
 
     for (const struct edn_node *n = marks->first; n != NULL && rc == 0; n = n->next) {
         rc = mark_read(r, n);
@@ -500,7 +501,7 @@ static int row_read(struct reading *r, const struct edn_node *row)
     int rc;
 
     if (row->kind != EDN_MAP) {
-        return wrong(r, "a row that is no map");
+        return wrong(r, "a row is not a map");
     }
     r->count = 0;
     rc = head_read(r, row, &op);
@@ -566,7 +567,7 @@ int read_history_file(const char *path, enum history_workload workload,
                          workload, h, out_error);
     } else {
         snprintf(out_error->text, sizeof out_error->text, "%.100s: %s", path,
-                 errno != 0 ? strerror(errno) : "no file");
+                 errno != 0 ? strerror(errno) : "not a regular file");
     }
     if (data != MAP_FAILED) {
         munmap(data, (size_t)st.st_size);

@@ -40,8 +40,9 @@ static bool certificates_look(struct nemesis *n, uint32_t mask,
     uint32_t left = mask & ~auth_certificates_wait(n->c, mask, AUTH_TAKE_MS);
     char set[64];
 
-    return left == 0 || nemesis_blame(out, "nodes %s do not show their new certificate",
-                                      nemesis_set(left, set));
+    return left == 0 ||
+           nemesis_blame(out, "nodes %s do not report their new certificate",
+                         nemesis_set(left, set));
 }
 
 /* A step waits until each node that is up has the one before; else the rotation stays
@@ -53,7 +54,7 @@ static bool rotate_to(struct nemesis *n, enum auth_rotation goal,
 
     nemesis_say(out, goal == AUTH_SIGNS ? ":new-authority" : ":old-authority-gone");
     if (up == 0 || answering(n, up) != up) {
-        return nemesis_blame(out, "not all nodes that are up answer");
+        return nemesis_blame(out, "a running node does not respond");
     }
     while (certificates_look(n, up, out)) {
         if (auth_rotation(n->c) == goal) {
@@ -77,7 +78,8 @@ static bool certs_begin(struct nemesis *n, struct nemesis_fault *f,
     f->mask = answering(n, nemesis_targets(n, f));
     nemesis_say(out, "%s", nemesis_set(f->mask, set));
     if (f->mask == 0) {
-        return nemesis_blame(out, "no node that is %s answers", f->word);
+        return nemesis_blame(out, "no node that matches the target %s responds",
+                             f->word);
     }
     return auth_renew(n->c, f->mask) ? certificates_look(n, f->mask, out)
                                      : nemesis_blame(out, "%s", cluster_error(n->c));
@@ -91,8 +93,8 @@ static bool certs_end(struct nemesis *n, struct nemesis_fault *f,
 
 const struct nemesis_action nemesis_certs = {
     .kind = {"certs", "one all leaders authority",
-             "new keys and certificates, and SIGHUP; needs --secure", false, false,
-             false},
+             "replace keys and certificates, then send SIGHUP; needs --secure", false,
+             false, false},
     .f_begin = "renew-certs",
     .f_end = "rest-certs",
     .begin = certs_begin,
@@ -122,7 +124,8 @@ static int get_error(struct kv_client *client, const char *key)
 static bool blame_node(struct nemesis_outcome *out, uint32_t node, const char *what)
 {
     out->wrong = true;
-    return nemesis_blame(out, "node %u has the guest's newest row, and %s", node, what);
+    return nemesis_blame(out, "node %u has the test user's latest record, but %s", node,
+                         what);
 }
 
 /* Each of these nodes judges by the guest's row. True: one has let him in. */
@@ -141,14 +144,14 @@ static bool principal_visits(struct nemesis *n, const struct nemesis_fault *f,
         out_clients[i] = auth_client(n->c, i, &f->principal, AUTH_GET_MS);
         error = get_error(out_clients[i], "guest/key");
         if (error == KV_ERR_DENIED) {
-            return blame_node(out, i, "refuses him");
+            return blame_node(out, i, "rejects the user");
         }
         if (get_error(out_clients[i], "guest0") == 0) {
-            return blame_node(out, i, "lets him read outside of his prefix");
+            return blame_node(out, i, "allows a read outside the user's prefix");
         }
         is_in = is_in || error == 0;
     }
-    return is_in || nemesis_blame(out, "no node has answered the guest");
+    return is_in || nemesis_blame(out, "no node responded to the test user");
 }
 
 static void clients_free(struct kv_client **clients)
@@ -177,7 +180,7 @@ static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
              (unsigned)prng_below(&f->prng, 0x10000));
     nemesis_say(out, "\"%s\"", f->principal.name);
     if (!secret_make(f->principal.secret)) {
-        return nemesis_blame(out, "no random bytes for a secret");
+        return nemesis_blame(out, "cannot generate a random secret");
     }
     if (auth_user_set(n->c, auth_worker(n->c), more, NULL) != 0) {
         f->principal_rev = auth_user_set(n->c, &f->principal, permissions, NULL);
@@ -218,12 +221,12 @@ static bool principal_leaves(struct nemesis *n, const struct nemesis_fault *f,
             continue;
         }
         if (get_error(clients[i], "guest/key") == 0) {
-            return blame_node(out, i, "still serves his connection");
+            return blame_node(out, i, "still serves the user's connection");
         }
         kv_free(clients[i]);
         clients[i] = auth_client(n->c, i, &f->principal, AUTH_GET_MS);
         if (get_error(clients[i], "guest/key") == 0) {
-            return blame_node(out, i, "still lets him in");
+            return blame_node(out, i, "still accepts the user's login");
         }
     }
     return mask != 0 || nemesis_blame(out, "%s", cluster_error(n->c));
@@ -247,8 +250,8 @@ static bool users_end(struct nemesis *n, struct nemesis_fault *f,
 
 const struct nemesis_action nemesis_users = {
     .kind = {"users", "secret rights row",
-             "a guest comes, and loses that while he is in; needs --secure", false,
-             false, false},
+             "add a user, then revoke access while it is connected; needs --secure",
+             false, false, false},
     .f_begin = "add-user",
     .f_end = "cut-user",
     .begin = users_begin,

@@ -23,7 +23,7 @@ static bool mask_draw(struct nemesis *n, struct nemesis_fault *f,
                       struct nemesis_outcome *out)
 {
     f->mask = nemesis_targets(n, f);
-    return f->mask != 0 || nemesis_blame(out, "no node is %s", f->word);
+    return f->mask != 0 || nemesis_blame(out, "no node matches the target %s", f->word);
 }
 
 /* ---- power ---- */
@@ -43,7 +43,8 @@ static bool power_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     nemesis_say(out, "{:nodes %s, :lost-bytes %" PRIu64 ", :keep-ppm %u}",
                 nemesis_set(f->mask, set), lost, keep_ppm);
-    return (cluster_up(n->c) & f->mask) == 0 || nemesis_blame(out, "a node is up");
+    return (cluster_up(n->c) & f->mask) == 0 ||
+           nemesis_blame(out, "a killed node is still running");
 }
 
 static bool power_end(struct nemesis *n, struct nemesis_fault *f,
@@ -57,8 +58,9 @@ static bool power_end(struct nemesis *n, struct nemesis_fault *f,
 
 const struct nemesis_action nemesis_power = {
     .kind = {"power", "one minority majority all",
-             "SIGKILL at once, and what was not synced is gone, or half of it", true,
-             false, true},
+             "simulate a power failure: SIGKILL, then drop all or half of the unsynced "
+             "writes",
+             true, false, true},
     .f_begin = "power-fail",
     .f_end = "start",
     .begin = power_begin,
@@ -126,11 +128,11 @@ static bool slow_disk_begin(struct nemesis *n, struct nemesis_fault *f,
     nemesis_say(out, "{:nodes %s, :sync-us-max %u}", nemesis_set(f->mask, set),
                 slowest_us);
     return slowest_us >= SLOW_SYNC_US ||
-           nemesis_blame(out, "no sync took that long within %d ms", SEEN_MS);
+           nemesis_blame(out, "no delayed fsync was observed within %d ms", SEEN_MS);
 }
 
 const struct nemesis_action nemesis_slow_disk = {
-    .kind = {"slow-disk", "one minority leaders", "each sync takes 100 ms longer", true,
+    .kind = {"slow-disk", "one minority leaders", "delay every fsync by 100 ms", true,
              false, true},
     .f_begin = "start-slow-disk",
     .f_end = "stop-slow-disk",
@@ -160,12 +162,13 @@ static bool full_disk_begin(struct nemesis *n, struct nemesis_fault *f,
     nemesis_say(out, "{:nodes %s, :refused %" PRIu64 "}", nemesis_set(f->mask, set),
                 refused - before);
     return refused > before ||
-           nemesis_blame(out, "nothing asked for space within %d ms", SEEN_MS);
+           nemesis_blame(out, "no write needed new disk space within %d ms", SEEN_MS);
 }
 
 const struct nemesis_action nemesis_full_disk = {
     .kind = {"full-disk", "one minority majority all",
-             "no file grows any more; what is freed can be used", true, false, false},
+             "simulate a full disk: files cannot grow, but freed space can be reused",
+             true, false, false},
     .f_begin = "start-full-disk",
     .f_end = "stop-full-disk",
     .begin = full_disk_begin,
@@ -191,7 +194,8 @@ static bool clock_look(struct nemesis *n, uint32_t node, int64_t offset_ms, bool
         }
         nemesis_sleep_ms(strobe ? 23 : 100);
     }
-    return nemesis_blame(out, "node %u is off by %" PRId64 " ms", node, seen_ms);
+    return nemesis_blame(out, "the clock of node %u has an offset of %" PRId64 " ms",
+                         node, seen_ms);
 }
 
 static bool clock_begin(struct nemesis *n, struct nemesis_fault *f,
@@ -240,9 +244,11 @@ static bool clock_end(struct nemesis *n, struct nemesis_fault *f,
 }
 
 const struct nemesis_action nemesis_clock = {
-    .kind = {"clock", "bump strobe",
-             "wall clocks of some nodes are 0.5 to 262 s off, or jump to and fro", true,
-             false, true},
+    .kind =
+        {"clock", "bump strobe",
+         "shift the wall clocks of some nodes by 0.5 to 262 s, or flip them back and "
+         "forth",
+         true, false, true},
     .f_begin = "start-clock",
     .f_end = "stop-clock",
     .begin = clock_begin,

@@ -111,7 +111,7 @@ static bool corrupt_end(struct nemesis *n, struct nemesis_fault *f,
     bool up;
 
     if (f->mask == 0) {
-        return nemesis_blame(out, "it had not begun");
+        return nemesis_blame(out, "the fault never started");
     }
     up = (cluster_up(n->c) & f->mask) != 0;
     nemesis_say(out, "{:node %u, :%s true}", node_of(f), up ? "runs" : "restored");
@@ -126,8 +126,8 @@ static bool corrupt_end(struct nemesis *n, struct nemesis_fault *f,
 
 const struct nemesis_action nemesis_corrupt = {
     .kind = {"corrupt", "bitflip truncate copy",
-             "a file of a node of one minority is damaged while the node is down",
-             false, false, false},
+             "damage a file of a stopped node, always within the same minority", false,
+             false, false},
     .f_begin = "corrupt",
     .f_end = "restore",
     .begin = corrupt_begin,
@@ -152,7 +152,7 @@ static bool refusal_wait(struct nemesis *n, struct nemesis_fault *f, const char 
         nemesis_sleep_ms(LOOK_MS);
     }
     out->wrong = true; /* It may have taken part with what it does not know. */
-    return nemesis_blame(out, "node %u did not say: %s", node, why);
+    return nemesis_blame(out, "node %u did not log: %s", node, why);
 }
 
 /* The node gets its own files back, whatever it does now. */
@@ -160,7 +160,7 @@ static bool own_corrupt_end(struct nemesis *n, struct nemesis_fault *f,
                             struct nemesis_outcome *out)
 {
     if (f->mask == 0) {
-        return nemesis_blame(out, "it had not begun");
+        return nemesis_blame(out, "the fault never started");
     }
     cluster_kill(n->c, f->mask);
     nemesis_say(out, "{:node %u, :restored true}", node_of(f));
@@ -188,8 +188,9 @@ static bool wipe_begin(struct nemesis *n, struct nemesis_fault *f,
 }
 
 const struct nemesis_action nemesis_wipe = {
-    .kind = {"wipe", "one", "a node starts with an empty folder and must wait", false,
-             false, false},
+    .kind = {"wipe", "one",
+             "start a node with an empty data directory; it must wait to be replaced",
+             false, false, false},
     .f_begin = "wipe",
     .f_end = "restore",
     .begin = wipe_begin,
@@ -228,7 +229,8 @@ static bool clone_begin(struct nemesis *n, struct nemesis_fault *f,
 const struct nemesis_action nemesis_clone = {
     .kind =
         {"clone", "copy shared",
-         "a node starts with another's folder, or a copy of it, and must be refused",
+         "start a node with another node's data directory, or a copy; it must refuse "
+         "to run",
          false, false, false},
     .f_begin = "clone",
     .f_end = "restore",

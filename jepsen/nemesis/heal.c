@@ -31,7 +31,8 @@ static bool node_is_spared(struct nemesis *n, struct task *t)
     }
     count = task_replicas_on(r->cluster, t->node);
     kv_result_free(r);
-    return count == 0 || task_wait(t, "the map still wants %u replicas on it", count);
+    return count == 0 ||
+           task_wait(t, "the map still assigns %u replicas to the node", count);
 }
 
 /* Nodes that other faults keep away may be healed, too, while that is on. */
@@ -49,7 +50,7 @@ static const struct task_stage heal_stages[] = {
 static const char *heal_open(struct nemesis *n)
 {
     return n->replicas < NEMESIS_REPLICAS || n->nodes <= NEMESIS_REPLICAS
-               ? "4 nodes and 3 replicas, or more"
+               ? "at least 4 nodes and 3 replicas"
                : NULL;
 }
 
@@ -62,7 +63,7 @@ static bool heal_begin(struct nemesis *n, struct nemesis_fault *f,
 const struct nemesis_action nemesis_away = {
     .kind =
         {"heal", "one leaders",
-         "a node is down until others have its replicas; it comes back and gets some",
+         "keep a node down until its replicas are rebuilt elsewhere, then restart it",
          false, false, false},
     .f_begin = "start-away",
     .f_end = "stop-away",

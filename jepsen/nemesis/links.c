@@ -72,8 +72,9 @@ static bool links_look(struct nemesis *n, struct prng *p, const struct fault_gru
         fault_probe(n->c, from, to, cut ? 2 : 5, cut ? PROBE_CUT_MS : PROBE_OPEN_MS,
                     &probe);
         if ((probe.received == 0) != cut || probe.sent == 0) {
-            return nemesis_blame(out, "node %u sent %u to %u, %u arrived", from,
-                                 probe.sent, to, probe.received);
+            return nemesis_blame(out,
+                                 "node %u sent %u probes to node %u, and %u arrived",
+                                 from, probe.sent, to, probe.received);
         }
         seen++;
     }
@@ -95,7 +96,8 @@ static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
         leaders = nemesis_targets(n, f);
     }
     if (!targets_grudge(&f->prng, n->nodes, shape, way, leaders, &g)) {
-        return nemesis_blame(out, "no %s of %u nodes", shape, n->nodes);
+        return nemesis_blame(out, "the partition %s is impossible with %u nodes", shape,
+                             n->nodes);
     }
     fault_cut(n->c, &g);
     n->cut = g;
@@ -121,8 +123,8 @@ const struct nemesis_action nemesis_partition = {
          "one minority-third halves majority majorities-ring bridge leaders "
          "one-in one-out halves-in halves-out minority-third-in minority-third-out "
          "majority-in majority-out majorities-ring-in bridge-in leaders-in leaders-out",
-         "cuts links between nodes; -in, -out: the drawn side does not hear, is not "
-         "heard",
+         "cut links between nodes; with -in the chosen side cannot receive, with -out "
+         "it cannot send",
          false, false, true},
     .f_begin = "start-partition",
     .f_end = "stop-partition",
@@ -203,11 +205,11 @@ static bool packet_begin(struct nemesis *n, struct nemesis_fault *f,
     struct fault_probe p;
 
     if (n->shaping) {
-        return nemesis_blame(out, "another fault shapes the links");
+        return nemesis_blame(out, "another fault is already degrading the links");
     }
     if (cluster_env(n->c) == CLUSTER_PROXY &&
         (strcmp(f->word, "duplicate") == 0 || strcmp(f->word, "reorder") == 0)) {
-        return nemesis_blame(out, "a stream keeps its order and doubles nothing");
+        return nemesis_blame(out, "--env proxy cannot duplicate or reorder packets");
     }
     if (!links_shape(n, 0, &l, out)) {
         return false;
@@ -221,7 +223,7 @@ static bool packet_begin(struct nemesis *n, struct nemesis_fault *f,
                 f->word, p.sent, p.received, p.copies, p.late, p.median_us, p.max_us);
     /* A slow wire shows with more bytes than a probe has: it is taken at its word. */
     return (p.received > 0 && packet_seen(n, &l, &p)) ||
-           nemesis_blame(out, "the probe saw nothing of it");
+           nemesis_blame(out, "the probe detected no effect");
 }
 
 static bool shapes_end(struct nemesis *n, struct nemesis_fault *f,
@@ -231,7 +233,7 @@ static bool shapes_end(struct nemesis *n, struct nemesis_fault *f,
     struct fault_probe p;
 
     if (f->mask == 0) {
-        return nemesis_blame(out, "it had not begun");
+        return nemesis_blame(out, "the fault never started");
     }
     n->shaping = false;
     if (!links_shape(n, 0, &none, out)) {
@@ -245,13 +247,13 @@ static bool shapes_end(struct nemesis *n, struct nemesis_fault *f,
     nemesis_say(out, ":healed");
     open_probe(n, 5, &p);
     return p.received > 0 || p.sent == 0 ||
-           nemesis_blame(out, "nothing of %u got through", p.sent);
+           nemesis_blame(out, "none of %u probes arrived", p.sent);
 }
 
 const struct nemesis_action nemesis_packet = {
     .kind = {"packet", "delay loss duplicate reorder rate all",
-             "delays, loses, doubles, reorders what nodes send each other", false, true,
-             true},
+             "delay, drop, duplicate, reorder or throttle the packets between nodes",
+             false, true, true},
     .f_begin = "start-packet",
     .f_end = "stop-packet",
     .begin = packet_begin,
@@ -269,8 +271,9 @@ static bool slow_link_begin(struct nemesis *n, struct nemesis_fault *f,
     uint32_t node;
 
     if (n->shaping || mask == 0) {
-        return nemesis_blame(out, mask == 0 ? "no such node"
-                                            : "another fault shapes the links");
+        return nemesis_blame(out, mask == 0
+                                      ? "no node matches the target"
+                                      : "another fault is already degrading the links");
     }
     node = targets_any(&f->prng, mask);
     KV_ASSERT(node > 0);
@@ -282,12 +285,13 @@ static bool slow_link_begin(struct nemesis *n, struct nemesis_fault *f,
     fault_probe(n->c, node, FAULT_CLIENTS, 5, PROBE_OPEN_MS, &p); /* Never cut. */
     nemesis_say(out, "{:node %u, :median-us %u}", node, p.median_us);
     return p.median_us > SLOW_DELAY_US / 2 ||
-           nemesis_blame(out, "the probe took %u us", p.median_us);
+           nemesis_blame(out, "the probe took only %u us", p.median_us);
 }
 
 const struct nemesis_action nemesis_slow_link = {
-    .kind = {"slow-link", "one leaders", "one node's links: 100 ms, 1 Mbit/s", false,
-             true, true},
+    .kind = {"slow-link", "one leaders",
+             "limit one node's links to 1 Mbit/s with a delay of 100 ms", false, true,
+             true},
     .f_begin = "start-slow-link",
     .f_end = "stop-slow-link",
     .begin = slow_link_begin,

@@ -33,7 +33,8 @@ static bool disk_admit(struct nemesis *n, struct task *t)
     t->epoch = is_in ? KV_MAX(t->epoch, r->cluster->epoch) : t->epoch;
     kv_result_free(r);
     if (!is_in && task_change(n, t, kv_replace(t->node))) {
-        return task_wait(t, "the empty disk was let in, and has no new map");
+        return task_wait(
+            t, "the replacement was accepted, but the node has no new map yet");
     }
     return is_in;
 }
@@ -83,7 +84,7 @@ static bool node_leave(struct nemesis *n, struct task *t)
 
     cluster_node(n->c, t->node, &info);
     if (info.leaves == t->leaves) {
-        return task_wait(t, "its process has not ended by itself with status 0");
+        return task_wait(t, "the removed node has not exited with status 0");
     }
     t->secret = (uint32_t)prng_between(&t->prng, 1, UINT32_MAX);
     if (!disk_empty(n, t)) {
@@ -147,7 +148,7 @@ static const struct task_stage replicas_stages[] = {
 
 static const char *member_open(struct nemesis *n)
 {
-    return n->replicas < NEMESIS_REPLICAS ? "3 replicas or more" : NULL;
+    return n->replicas < NEMESIS_REPLICAS ? "at least 3 replicas" : NULL;
 }
 
 static bool member_begin(struct nemesis *n, struct nemesis_fault *f,
@@ -163,8 +164,7 @@ static bool member_begin(struct nemesis *n, struct nemesis_fault *f,
 const struct nemesis_action nemesis_member = {
     .kind =
         {"member", "one leaders remove remove-leaders replicas",
-         "a lost disk is replaced; a node is removed and added; replicas get more or "
-         "fewer",
+         "replace a lost disk, remove and add a node, or change the replication factor",
          false, false, false},
     .f_begin = "start-member",
     .f_end = "stop-member",

@@ -50,7 +50,8 @@ bool nemesis_victim(struct nemesis *n, struct nemesis_fault *f,
 
     f->mask = 0;
     if (mask == 0) {
-        return nemesis_blame(out, "no node whose files may be changed is up");
+        return nemesis_blame(out,
+                             "no node of the minority that may be damaged is running");
     }
     f->mask = CLUSTER_BIT(targets_any(&f->prng, mask));
     return true;
@@ -131,11 +132,13 @@ static int kinds_check(struct nemesis *n, char *error)
         }
         if (k->needs_shape && cluster_env(n->c) == CLUSTER_VETH) {
             snprintf(error, CLUSTER_ERROR_BYTES,
-                     "%s shapes links, which --env netns and proxy can", k->name);
+                     "%s degrades links, which needs --env netns or --env proxy",
+                     k->name);
             return KV_EINVAL;
         }
         if (k->needs_disk && !layer) {
-            snprintf(error, CLUSTER_ERROR_BYTES, "%s needs the disk layer", k->name);
+            snprintf(error, CLUSTER_ERROR_BYTES,
+                     "%s needs the disk layer; remove --bare-disk", k->name);
             return KV_EINVAL;
         }
     }
@@ -150,7 +153,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     int rc;
 
     if (n == NULL) {
-        snprintf(error, CLUSTER_ERROR_BYTES, "no memory");
+        snprintf(error, CLUSTER_ERROR_BYTES, "out of memory");
         return KV_ENOMEM;
     }
     n->c = c;
@@ -289,7 +292,7 @@ static bool task_finish(struct nemesis *n, uint32_t timeout_ms,
         out->finished = turn.finished != 0 ? turn.finished : out->finished;
     }
     return n->task.stage == NULL ||
-           nemesis_blame(out, "%s of node %u never got to \"%s\": %s",
+           nemesis_blame(out, "%s of node %u never reached the stage \"%s\": %s",
                          n->task.action->kind.name, n->task.node, n->task.stage->name,
                          n->task.why);
 }

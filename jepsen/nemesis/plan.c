@@ -74,8 +74,9 @@ static int item_read(struct plan *p, const char *text, size_t len, char *error)
             continue;
         }
         if (word != NULL && !has_word(k->targets, word)) {
-            snprintf(error, CLUSTER_ERROR_BYTES, "%.30s: %.40s is none of: %.150s",
-                     item, word, k->targets);
+            snprintf(error, CLUSTER_ERROR_BYTES,
+                     "%.30s: unknown target %.40s; use one of: %.150s", item, word,
+                     k->targets);
             return KV_EINVAL;
         }
         if (p->items_count == PLAN_ITEMS_MAX) {

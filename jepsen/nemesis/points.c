@@ -210,13 +210,13 @@ static bool panic_begin(struct nemesis *n, struct nemesis_fault *f,
                                 strcmp(f->word, "start") == 0 ? "one" : f->word) &
                   cluster_up(n->c);
         if (left == 1 ? !point_busiest(text, &p) : !point_draw(n, &f->prng, text, &p)) {
-            return nemesis_blame(out, "an empty list of failpoints");
+            return nemesis_blame(out, "the list of failpoints is empty");
         }
         gone = f->mask == 0 ? 0 : point_try(n, f, &p);
     }
     if (gone == 0) {
         nemesis_say(out, "{:point %s}", p.name);
-        return nemesis_blame(out, "nobody reached any of %d points", POINTS_DRAWS);
+        return nemesis_blame(out, "no node reached any of %d failpoints", POINTS_DRAWS);
     }
     n->sum.points += !n->points_hit[p.at];
     n->points_hit[p.at] = true;
@@ -235,10 +235,11 @@ static bool panic_end(struct nemesis *n, struct nemesis_fault *f,
 }
 
 const struct nemesis_action nemesis_panic = {
-    .kind = {"panic", "one minority all start",
-             "a node of a test build ends at a failpoint, perhaps without what it had "
-             "not synced; start: at one on its way up",
-             false, false, false},
+    .kind =
+        {"panic", "one minority all start",
+         "crash a debug build at a failpoint, sometimes dropping unsynced writes; the "
+         "target start crashes it during startup",
+         false, false, false},
     .f_begin = "panic",
     .f_end = "start",
     .begin = panic_begin,

@@ -21,7 +21,7 @@ static bool mask_draw(struct nemesis *n, struct nemesis_fault *f,
 
     f->mask = nemesis_targets(n, f);
     nemesis_say(out, "%s", nemesis_set(f->mask, set));
-    return f->mask != 0 || nemesis_blame(out, "no node is %s", f->word);
+    return f->mask != 0 || nemesis_blame(out, "no node matches the target %s", f->word);
 }
 
 /* ---- kill, term ---- */
@@ -31,7 +31,7 @@ static bool down_look(struct nemesis *n, uint32_t mask, struct nemesis_outcome *
     uint32_t up = mask & cluster_up(n->c);
     char set[64];
 
-    return up == 0 || nemesis_blame(out, "still up: %s", nemesis_set(up, set));
+    return up == 0 || nemesis_blame(out, "still running: %s", nemesis_set(up, set));
 }
 
 static bool kill_begin(struct nemesis *n, struct nemesis_fault *f,
@@ -67,7 +67,7 @@ static bool start_end(struct nemesis *n, struct nemesis_fault *f,
 
 const struct nemesis_action nemesis_kill = {
     .kind = {"kill", "one minority majority all leaders",
-             "SIGKILL, started again later", false, false, true},
+             "send SIGKILL, and restart later", false, false, true},
     .f_begin = "kill",
     .f_end = "start",
     .begin = kill_begin,
@@ -76,7 +76,7 @@ const struct nemesis_action nemesis_kill = {
 
 const struct nemesis_action nemesis_term = {
     .kind = {"term", "one minority majority all leaders",
-             "SIGTERM, started again later", false, false, true},
+             "send SIGTERM, and restart later", false, false, true},
     .f_begin = "term",
     .f_end = "start",
     .begin = term_begin,
@@ -103,7 +103,7 @@ static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     f->mask &= up;
     if (f->mask == 0) {
-        return nemesis_blame(out, "they are down");
+        return nemesis_blame(out, "the target nodes are down");
     }
     cluster_pause(n->c, f->mask);
     for (uint32_t i = 1; i <= n->nodes; i++) {
@@ -111,7 +111,7 @@ static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
             continue;
         }
         if (!cluster_is_stopped(n->c, i) || (!asked && answers(n, i))) {
-            return nemesis_blame(out, "node %u goes on", i);
+            return nemesis_blame(out, "node %u is still running", i);
         }
         asked = true; /* Each would cost its whole time-out. */
     }
@@ -134,8 +134,8 @@ static bool pause_end(struct nemesis *n, struct nemesis_fault *f,
 }
 
 const struct nemesis_action nemesis_pause = {
-    .kind = {"pause", "one minority majority all leaders", "SIGSTOP, SIGCONT later",
-             false, false, true},
+    .kind = {"pause", "one minority majority all leaders",
+             "send SIGSTOP, and later SIGCONT", false, false, true},
     .f_begin = "pause",
     .f_end = "resume",
     .begin = pause_begin,
@@ -168,7 +168,7 @@ static bool storm_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     nemesis_say(out, "{:rounds %d, :restarts %u}", STORM_ROUNDS, starts);
     return starts >= STORM_ROUNDS ||
-           nemesis_blame(out, "only %u of %d started again", starts, STORM_ROUNDS);
+           nemesis_blame(out, "only %u of %d restarts succeeded", starts, STORM_ROUNDS);
 }
 
 static bool storm_end(struct nemesis *n, struct nemesis_fault *f,
@@ -180,7 +180,7 @@ static bool storm_end(struct nemesis *n, struct nemesis_fault *f,
 
 const struct nemesis_action nemesis_storm = {
     .kind = {"storm", "one minority majority all",
-             "six rounds of SIGKILL and start within about a second", false, false,
+             "kill and restart nodes six times within about a second", false, false,
              true},
     .f_begin = "start-storm",
     .f_end = "stop-storm",
@@ -218,7 +218,8 @@ static bool slow_cpu_begin(struct nemesis *n, struct nemesis_fault *f,
     nemesis_say(out, "{:node %u, :percent %d, :stopped [%u %d]}", node,
                 SLOW_CPU_PERCENT, count, SLOW_CPU_LOOKS);
     return count > SLOW_CPU_LOOKS / 3 ||
-           nemesis_blame(out, "it was stopped %u of %d times", count, SLOW_CPU_LOOKS);
+           nemesis_blame(out, "the process was stopped in only %u of %d samples", count,
+                         SLOW_CPU_LOOKS);
 }
 
 static bool slow_cpu_end(struct nemesis *n, struct nemesis_fault *f,
@@ -236,8 +237,8 @@ static bool slow_cpu_end(struct nemesis *n, struct nemesis_fault *f,
 }
 
 const struct nemesis_action nemesis_slow_cpu = {
-    .kind = {"slow-cpu", "one leaders", "one process runs 5 of each 50 ms", false,
-             false, true},
+    .kind = {"slow-cpu", "one leaders", "let one node run for only 5 ms of every 50 ms",
+             false, false, true},
     .f_begin = "start-slow-cpu",
     .f_end = "stop-slow-cpu",
     .begin = slow_cpu_begin,

@@ -66,7 +66,7 @@ static bool rollback_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     if (n->nodes == 1) {
         f->mask = 0;
-        return nemesis_blame(out, "nobody else knows what a lone node forgets");
+        return nemesis_blame(out, "a single node cannot recover from a rollback");
     }
     victim = f->mask;
     node = (uint32_t)__builtin_ctz(victim) + 1;
@@ -78,7 +78,7 @@ static bool rollback_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     f->mask |= late | holders;
     if (writes_wait(n, node) == 0) { /* It may still wait for a node that was down. */
-        return nemesis_blame(out, "node %u takes no writes", node);
+        return nemesis_blame(out, "node %u is not applying writes", node);
     }
     if (fault_save(n->c, node) != 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
@@ -86,7 +86,8 @@ static bool rollback_begin(struct nemesis *n, struct nemesis_fault *f,
     cluster_kill(n->c, late);
     entries = writes_wait(n, node);
     if (entries == 0) {
-        return nemesis_blame(out, "node %u had nothing to forget", node);
+        return nemesis_blame(out, "node %u applied no writes after the copy was taken",
+                             node);
     }
     cluster_kill(n->c, victim | holders);
     if (fault_restore(n->c, node) != 0) {
@@ -111,10 +112,11 @@ static bool rollback_end(struct nemesis *n, struct nemesis_fault *f,
 }
 
 const struct nemesis_action nemesis_rollback = {
-    .kind = {"rollback", "one holders-down",
-             "a node starts with an older copy of its files, maybe while all that know "
-             "more are down",
-             false, false, false},
+    .kind =
+        {"rollback", "one holders-down",
+         "restart a node from an older copy of its data, optionally while all nodes "
+         "with newer data are down",
+         false, false, false},
     .f_begin = "rollback",
     .f_end = "start",
     .begin = rollback_begin,

@@ -62,12 +62,12 @@ bool task_begin(struct nemesis *n, struct nemesis_fault *f,
                 const struct task_stage *stages, struct nemesis_outcome *out)
 {
     if (n->task.stage != NULL) {
-        return nemesis_blame(out, "the task before it is not done");
+        return nemesis_blame(out, "the previous task is still in progress");
     }
     n->task = (struct task){
         .stage = stages, .action = f->action, .number = f->number, .prng = f->prng};
     out->pending = true;
-    (void)nemesis_blame(out, "its task was not done");
+    (void)nemesis_blame(out, "the task did not finish");
     return true;
 }
 
@@ -91,10 +91,10 @@ bool task_begin_move(struct nemesis *n, struct nemesis_fault *f,
                                                        : CLUSTER_ALL(n->nodes);
 
     if (n->level_low) {
-        return nemesis_blame(out, "the level is not raised yet");
+        return nemesis_blame(out, "the feature level has not been raised yet");
     }
     if (mask == 0) {
-        return nemesis_blame(out, "no node leads");
+        return nemesis_blame(out, "no group has a leader");
     }
     if (!task_begin(n, f, stages, out)) {
         return false;
@@ -143,12 +143,12 @@ const struct kv_result *task_ask(struct nemesis *n, struct task *t, uint32_t nod
 
     cluster_node(n->c, node, &info);
     if (info.state != CLUSTER_NODE_UP || cluster_is_stopped(n->c, node)) {
-        (void)task_wait(t, "node %u does not run", node);
+        (void)task_wait(t, "node %u is not running", node);
         return NULL;
     }
     client = auth_client(n->c, node, NULL, TASK_ASK_MS);
     if (client == NULL) {
-        (void)task_wait(t, "no client for node %u", node);
+        (void)task_wait(t, "cannot create a client for node %u", node);
         return NULL;
     }
     r = kv_wait(client, request);
@@ -169,7 +169,7 @@ bool task_change(struct nemesis *n, struct task *t, struct kv_request request)
     bool made;
 
     if (leaders == 0) {
-        return task_wait(t, "meta has no leader");
+        return task_wait(t, "the meta group has no leader");
     }
     request.no_forward = true;
     r = task_ask(n, t, targets_any(&t->prng, leaders), request);
@@ -179,7 +179,7 @@ bool task_change(struct nemesis *n, struct task *t, struct kv_request request)
     made = r->epoch >= t->epoch; /* A deposed leader may find nothing to do. */
     t->epoch = KV_MAX(t->epoch, r->epoch);
     kv_result_free(r);
-    return made || task_wait(t, "the leader of meta has an older map");
+    return made || task_wait(t, "the meta group's leader has an outdated map");
 }
 
 const struct kv_result *task_map(struct nemesis *n, struct task *t)
@@ -197,7 +197,7 @@ const struct kv_result *task_map(struct nemesis *n, struct task *t)
             t->epoch = r->cluster->epoch;
             return r;
         }
-        (void)task_wait(t, "node %u has an older map", node);
+        (void)task_wait(t, "node %u has an outdated map", node);
         kv_result_free(r);
     }
     return NULL;
@@ -240,7 +240,7 @@ bool task_release(struct nemesis *n, struct task *t)
 bool task_is_over(struct nemesis *n, struct task *t)
 {
     (void)n;
-    return t->over || task_wait(t, "its fault lasts");
+    return t->over || task_wait(t, "the fault is still active");
 }
 
 bool task_count(struct nemesis *n, struct task *t)
@@ -303,25 +303,27 @@ bool task_has_work(struct nemesis *n, struct task *t)
     }
     has = all < n->nodes || task_replicas_on(r->cluster, t->node) > 0;
     kv_result_free(r);
-    return has || task_wait(t, "the map wants none of %u replicas on it", all);
+    return has ||
+           task_wait(t, "the map assigns none of the %u replicas to the node", all);
 }
 
 static bool is_settled(struct task *t, const struct kv_cluster *c, uint32_t held)
 {
     if (c->groups_count == 0 || c->epoch < t->epoch) {
-        return task_wait(t, "node %u has an older map", c->node);
+        return task_wait(t, "node %u has an outdated map", c->node);
     }
     if (c->joining_count > 0 || c->leaving_count > 0) {
-        return task_wait(t, "at node %u, %zu nodes are to come and %zu to go", c->node,
-                         c->joining_count, c->leaving_count);
+        return task_wait(t, "node %u reports %zu nodes joining and %zu leaving",
+                         c->node, c->joining_count, c->leaving_count);
     }
     for (size_t i = 0; i < c->away_count; i++) {
         if (c->away[i] != held) {
-            return task_wait(t, "at node %u, node %u is away", c->node, c->away[i]);
+            return task_wait(t, "node %u reports node %u as away", c->node, c->away[i]);
         }
     }
     return c->moving == 0 ||
-           task_wait(t, "%u groups of node %u change their voters", c->moving, c->node);
+           task_wait(t, "%u groups on node %u are still changing their voters",
+                     c->moving, c->node);
 }
 
 /* Nodes may say it at different times: other faults leave few at which all run. */

@@ -61,11 +61,11 @@ static bool node_is_ready(struct nemesis *n, struct task *t)
             HTTP_OK ||
         cluster_http(n->c, t->node, "/v1/status", text, sizeof text, UPGRADE_ASK_MS) !=
             HTTP_OK) {
-        return task_wait(t, "it is not ready: %.150s", text);
+        return task_wait(t, "the node is not ready: %.150s", text);
     }
     if ((strstr(text, UPGRADE_OLD) != NULL) != goes_back(n)) {
-        return task_break(t, "kvd 0.1.0 must be --kvd-old, and not --kvd: %.100s",
-                          text);
+        return task_break(
+            t, "--kvd-old must be kvd 0.1.0, and --kvd a newer version: %.100s", text);
     }
     return true;
 }
@@ -127,7 +127,7 @@ static bool level_is_known(struct nemesis *n, struct task *t)
         if (r != NULL && r->cluster->level == LEVEL_NEWEST) {
             t->seen |= CLUSTER_BIT(i);
         } else if (r != NULL) {
-            (void)task_wait(t, "node %u is at level %u", i, r->cluster->level);
+            (void)task_wait(t, "node %u is at feature level %u", i, r->cluster->level);
         }
         kv_result_free(r);
     }
@@ -161,7 +161,7 @@ static const struct task_stage last_stages[] = {
 static const char *upgrade_open(struct nemesis *n)
 {
     if (!cluster_has_old(n->c)) {
-        return "kvd 0.1.0: --kvd-old PATH";
+        return "kvd 0.1.0; pass --kvd-old PATH";
     }
     for (uint32_t i = 1; i <= n->nodes; i++) {
         cluster_role_set(n->c, i, &(struct cluster_role){.old = true});
@@ -176,7 +176,8 @@ static bool upgrade_begin(struct nemesis *n, struct nemesis_fault *f,
     char set[64];
 
     if (!n->level_low) {
-        return nemesis_blame(out, "the level is raised: there is no way back");
+        return nemesis_blame(
+            out, "the feature level was raised, so a downgrade is impossible");
     }
     if (f->at_ms >= n->late_ms) {
         return task_begin(n, f, last_stages, out);
@@ -200,7 +201,7 @@ static void upgrade_last(struct nemesis *n)
 
 const struct nemesis_action nemesis_upgrade = {
     .kind = {"upgrade", "one minority majority leaders",
-             "nodes roll from --kvd-old to --kvd and back; at last the level is raised",
+             "roll the nodes between --kvd-old and --kvd, then raise the feature level",
              false, false, false},
     .f_begin = "start-roll",
     .f_end = "stop-roll",

@@ -148,13 +148,18 @@ int report_index(const char *store)
         kv_mem_free(l.runs);
         return KV_EIO;
     }
-    fprintf(f,
-            "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
-            "<title>kvjepsen: runs</title>\n<style>\n%s</style></head>\n<body>\n"
-            "<h1>Runs</h1>\n<table id=\"runs\"><tr><th>verdict</th><th>begun</th>"
-            "<th>name</th><th class=\"n\">operations</th><th class=\"n\">faults</th>"
-            "<th>reason</th></tr>\n",
-            page_style);
+    fprintf(
+        f,
+        "<!doctype html>\n"
+        "<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
+        "<title>kvjepsen: runs</title>\n"
+        "<style>\n"
+        "%s</style></head>\n"
+        "<body>\n"
+        "<h1>Runs</h1>\n"
+        "<table id=\"runs\"><tr><th>verdict</th><th>started</th><th>name</th><th "
+        "class=\"n\">operations</th><th class=\"n\">faults</th><th>reason</th></tr>\n",
+        page_style);
     for (uint32_t i = 0; i < KV_MIN(l.count, (uint32_t)INDEX_RUNS_MAX); i++) {
         row_write(f, store, &l.runs[i]);
     }

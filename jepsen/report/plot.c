@@ -287,8 +287,8 @@ static void plot_quantiles(FILE *f, const struct run *r, const struct plot *p)
         qsort(sorted[w], counts[w], sizeof *all, compare_doubles);
     }
     plot_begin(f, r, p, "quantiles",
-               "Quantiles of latency: <i class=\"q1\">0.5</i> <i class=\"q2\">0.95</i> "
-               "<i class=\"q3\">0.99</i> <i class=\"q4\">1</i>",
+               "Latency quantiles: <i class=\"q1\">0.5</i> <i class=\"q2\">0.95</i> <i "
+               "class=\"q3\">0.99</i> <i class=\"q4\">1</i>",
                " ms");
     quantile_write(f, p, sorted, counts, 0.5, "q1");
     quantile_write(f, p, sorted, counts, 0.95, "q2");

@@ -148,9 +148,8 @@ static void head_write(FILE *f, const struct run *r)
     report_text(f, r->env);
     fprintf(f,
             ", %u nodes; %" PRIu64 " operations: %" PRIu64 " ok, %" PRIu64
-            " certainly not done, %" PRIu64
-            " unknown; %u faults, %u proven by a probe. "
-            "Rows: <a href=\"history.txt\">history.txt</a>, "
+            " failed, %" PRIu64 " unknown; %u faults, %u confirmed by a probe. "
+            "Data: <a href=\"history.txt\">history.txt</a>, "
             "<a href=\"history.edn\">history.edn</a>, "
             "<a href=\"results.json\">results.json</a></p>\n<pre>",
             r->o->nodes, r->count.ok + r->count.fail + r->count.info, r->count.ok,
@@ -161,10 +160,10 @@ static void head_write(FILE *f, const struct run *r)
 
 static void verdicts_write(FILE *f, const struct run *r)
 {
-    fputs(
-        "<h2>Verdicts</h2>\n<table id=\"verdicts\"><tr><th>checker</th><th>verdict</th>"
-        "<th>what it saw</th></tr>\n",
-        f);
+    fputs("<h2>Verdicts</h2>\n"
+          "<table "
+          "id=\"verdicts\"><tr><th>checker</th><th>verdict</th><th>details</th></tr>\n",
+          f);
     for (uint32_t i = 0; i < r->verdicts_count; i++) {
         const struct verdict *v = &r->verdicts[i];
 
@@ -187,7 +186,7 @@ static void verdicts_write(FILE *f, const struct run *r)
 static void milliseconds(FILE *f, double ms)
 {
     if (ms < 0) {
-        fputs("<td class=\"n\">not before its end</td>", f);
+        fputs("<td class=\"n\">not recovered</td>", f);
     } else {
         fprintf(f, "<td class=\"n\">%.0f ms</td>", ms);
     }
@@ -199,11 +198,12 @@ static void faults_write(FILE *f, const struct run *r)
         fputs("<h2>Faults</h2>\n<p>None.</p>\n", f);
         return;
     }
-    fputs("<h2>Faults and recovery</h2>\n<table id=\"faults\"><tr><th>fault</th>"
-          "<th class=\"n\">from</th><th class=\"n\">to</th><th>probe</th>"
-          "<th class=\"n\">writes again after</th><th class=\"n\">after its end</th>"
-          "<th>what</th></tr>\n",
-          f);
+    fputs(
+        "<h2>Faults and recovery</h2>\n"
+        "<table id=\"faults\"><tr><th>fault</th><th class=\"n\">start</th><th "
+        "class=\"n\">end</th><th>probe</th><th class=\"n\">recovery from start</th><th "
+        "class=\"n\">recovery from end</th><th>details</th></tr>\n",
+        f);
     for (uint32_t i = 0; i < KV_MIN(r->faults_count, REPORT_FAULT_ROWS_MAX); i++) {
         const struct run_fault *fault = &r->faults[i];
         int64_t end = fault->ended ? fault->end_ns : r->times.faults_ns;
@@ -213,7 +213,7 @@ static void faults_write(FILE *f, const struct run *r)
         report_text(f, fault->kind);
         fprintf(f, "</td><td class=\"n\">%.2f s</td><td class=\"n\">%.2f s</td><td>%s ",
                 (double)fault->begin_ns / 1e9, (double)end / 1e9,
-                fault->effective ? "seen" : "not seen:");
+                fault->effective ? "confirmed" : "not confirmed:");
         report_text(f, fault->why);
         fputs("</td>", f);
         milliseconds(f, fault->recover_ms);
@@ -231,9 +231,10 @@ static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly
     const struct history *h = &r->history;
     char value[128];
 
-    fputs("<table class=\"ops\"><tr><th class=\"n\">row</th><th class=\"n\">time</th>"
-          "<th class=\"n\">process</th><th class=\"n\">node</th><th>type</th><th>f</th>"
-          "<th>value</th><th>where</th></tr>\n",
+    fputs("<table class=\"ops\"><tr><th class=\"n\">row</th><th "
+          "class=\"n\">time</th><th class=\"n\">process</th><th "
+          "class=\"n\">node</th><th>type</th><th>f</th><th>value</th>"
+          "<th>position</th></tr>\n",
           f);
     for (uint32_t i = 0; i < a->ops_count; i++) {
         const struct history_op *op;
@@ -282,7 +283,8 @@ static void anomalies_write(FILE *f, const struct run *r)
             report_text(f, a->text);
             fputs("</p>\n", f);
             if (a->ops_count > 0) {
-                fputs("<p class=\"small\">The fewest operations that show it:</p>\n",
+                fputs("<p class=\"small\">A minimal set of operations that shows the "
+                      "anomaly:</p>\n",
                       f);
                 ops_write(f, r, a);
                 timeline_write(f, r, a, 0, 0);
@@ -290,7 +292,9 @@ static void anomalies_write(FILE *f, const struct run *r)
             fputs("</div>\n", f);
         }
         if (v->anomalies_total > v->anomalies_count) {
-            fprintf(f, "<p>%s: %" PRIu64 " anomalies, of these %u are kept.</p>\n",
+            fprintf(f,
+                    "<p>%s: %" PRIu64 " anomalies, of which %u were "
+                    "recorded.</p>\n",
                     v->checker, v->anomalies_total, v->anomalies_count);
         }
     }
@@ -298,8 +302,9 @@ static void anomalies_write(FILE *f, const struct run *r)
         int64_t begin = r->faults_count > 0 ? r->faults[0].begin_ns - 5000000 : 0;
 
         fputs(
-            "<h2>Who did what</h2>\n<p class=\"small\">Nothing is wrong; this is what "
-            "processes did when the first fault began.</p>\n",
+            "<h2>Timeline</h2>\n"
+            "<p class=\"small\">No anomaly was found. These are the operations around "
+            "the start of the first fault.</p>\n",
             f);
         begin = KV_MAX(begin, 0);
         timeline_write(f, r, NULL, begin, begin + 100 * INT64_C(1000000));

@@ -190,7 +190,7 @@ void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *
     fprintf(
         f, "</svg></div>\n<p class=\"small\">%.3f s to %.3f s, %u operations%s%s</p>\n",
         (double)t->begin_ns / 1e9, (double)t->end_ns / 1e9, t->ops_count,
-        a != NULL && a->key != VERDICT_NO_KEY ? " of this key" : "",
-        t->ops_count == TIMELINE_OPS_MAX ? " (the first ones)" : "");
+        a != NULL && a->key != VERDICT_NO_KEY ? " on this key" : "",
+        t->ops_count == TIMELINE_OPS_MAX ? " (truncated)" : "");
     kv_mem_free(t);
 }

@@ -112,7 +112,7 @@ static bool append_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_append = {
     .name = "append",
-    .what = "transactions that read and append to one list, by get and cas",
+    .what = "transactions that read and append to one list, using get and cas",
     .history = HISTORY_APPEND,
     .checks = {WORKLOAD_CHECK_APPEND, WORKLOAD_CHECK_REPLAY},
     .fs = {HISTORY_TXN},

@@ -209,7 +209,8 @@ static bool bank_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_bank = {
     .name = "bank",
-    .what = "transfers between accounts of one slot, by kv.txn; every look adds up",
+    .what =
+        "kv.txn transfers between accounts in one slot; the total must stay constant",
     .history = HISTORY_BANK,
     .checks = {WORKLOAD_CHECK_BANK, WORKLOAD_CHECK_REPLAY},
     .fs = {HISTORY_READ, HISTORY_TRANSFER},
@@ -272,7 +273,7 @@ static bool groups_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_bank_groups = {
     .name = "bank-groups",
-    .what = "transfers between accounts of any groups; every look adds up",
+    .what = "transfers between accounts in any groups; the total must stay constant",
     .history = HISTORY_BANK,
     .checks = {WORKLOAD_CHECK_BANK, WORKLOAD_CHECK_VERSIONS, WORKLOAD_CHECK_REPLAY,
                WORKLOAD_CHECK_SPANS},

@@ -98,7 +98,7 @@ const struct workload workload_counter = {
 
 const struct workload workload_once = {
     .name = "once",
-    .what = "increments by clients that send again what got no answer",
+    .what = "increments with retries; each must be applied exactly once",
     .history = HISTORY_COUNTER,
     .checks = {WORKLOAD_CHECK_COUNTER, WORKLOAD_CHECK_ONCE},
     .fs = {HISTORY_READ, HISTORY_ADD},
@@ -113,7 +113,7 @@ const struct workload workload_once = {
 
 const struct workload workload_redis_counter = {
     .name = "redis-counter",
-    .what = "INCRBY and GET in RESP; what a node sends again counts once",
+    .what = "Redis INCRBY and GET; a command that a node retries must count once",
     .history = HISTORY_COUNTER,
     .checks = {WORKLOAD_CHECK_COUNTER},
     .fs = {HISTORY_READ, HISTORY_ADD},

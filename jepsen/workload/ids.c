@@ -35,7 +35,7 @@ static enum work_step ids_result(struct workload_state *s, struct work *w,
 
 const struct workload workload_ids = {
     .name = "ids",
-    .what = "unique ids from increments",
+    .what = "increments used as ids; each id must be unique",
     .history = HISTORY_UNIQUE,
     .checks = {WORKLOAD_CHECK_IDS, WORKLOAD_CHECK_REPLAY},
     .fs = {HISTORY_GENERATE},

@@ -182,7 +182,7 @@ static bool lockset_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_lockset = {
     .name = "lock-set",
-    .what = "read, change and write back a set under a lock, with its fencing token",
+    .what = "read-modify-write of a set under a lock, with its fencing token",
     .history = HISTORY_SET,
     .checks = {WORKLOAD_CHECK_SET},
     .fs = {HISTORY_READ, HISTORY_ADD},
@@ -196,7 +196,7 @@ const struct workload workload_lockset = {
 
 const struct workload workload_lockset_unfenced = {
     .name = "lock-set-unfenced",
-    .what = "the same without the token: loses updates, as it must",
+    .what = "lock-set without the fencing token; expected to lose updates",
     .history = HISTORY_SET,
     .checks = {WORKLOAD_CHECK_SET},
     .fs = {HISTORY_READ, HISTORY_ADD},

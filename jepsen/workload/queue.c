@@ -87,7 +87,7 @@ static bool queue_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_queue = {
     .name = "queue",
-    .what = "add numbered keys, with retries; each element is there once",
+    .what = "kv.add of sequential keys with retries; each element must appear once",
     .history = HISTORY_SET,
     .checks = {WORKLOAD_CHECK_SET},
     .fs = {HISTORY_READ, HISTORY_ADD},

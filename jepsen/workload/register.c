@@ -115,7 +115,8 @@ const struct workload workload_register = {
 /* Answers in RESP have no revisions: there is nothing to replay. */
 const struct workload workload_redis_register = {
     .name = "redis-register",
-    .what = "register in RESP: GET, SET, and cas by IFEQ, a script or WATCH",
+    .what =
+        "register over the Redis protocol: GET, SET, and cas by IFEQ, EVAL or WATCH",
     .history = HISTORY_REGISTER,
     .checks = {WORKLOAD_CHECK_LINEAR},
     .fs = {HISTORY_READ, HISTORY_WRITE, HISTORY_CAS},

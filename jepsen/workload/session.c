@@ -77,7 +77,7 @@ static bool session_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_session = {
     .name = "session",
-    .what = "puts and reads of level session, with tokens that are passed on",
+    .what = "puts and session-level reads, with tokens passed between clients",
     .history = HISTORY_REGISTER,
     .checks = {WORKLOAD_CHECK_SESSION},
     .fs = {HISTORY_READ, HISTORY_WRITE},

@@ -104,7 +104,8 @@ static bool set_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_set = {
     .name = "set",
-    .what = "add unique elements over all groups, read all of them by range",
+    .what =
+        "adds of unique elements across all groups, and range reads of all elements",
     .history = HISTORY_SET,
     .checks = {WORKLOAD_CHECK_SET, WORKLOAD_CHECK_REPLAY},
     .fs = {HISTORY_READ, HISTORY_ADD},

@@ -259,7 +259,7 @@ static bool txn_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_txn = {
     .name = "txn",
-    .what = "transactions that read and append to lists of one slot, by kv.txn",
+    .what = "kv.txn transactions that read and append to lists in one slot",
     .history = HISTORY_APPEND,
     .checks = {WORKLOAD_CHECK_APPEND, WORKLOAD_CHECK_REPLAY},
     .fs = {HISTORY_TXN},
@@ -284,7 +284,7 @@ static bool groups_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_txn_groups = {
     .name = "txn-groups",
-    .what = "transactions that read and append to lists of any groups, and single gets",
+    .what = "transactions that read and append to lists in any groups, and single gets",
     .history = HISTORY_APPEND,
     .checks = {WORKLOAD_CHECK_APPEND, WORKLOAD_CHECK_REPLAY, WORKLOAD_CHECK_SPANS},
     .fs = {HISTORY_TXN},

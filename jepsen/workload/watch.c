@@ -398,7 +398,7 @@ static bool watch_last(struct workload_state *s, uint32_t at, struct work *w)
 
 const struct workload workload_watch = {
     .name = "watch",
-    .what = "writers, and watchers who go away and go on at other nodes",
+    .what = "writers, and watchers that disconnect and resume on other nodes",
     .history = HISTORY_WATCHES,
     .checks = {WORKLOAD_CHECK_WATCH},
     .fs = {HISTORY_WRITE, HISTORY_WATCH},
@@ -413,7 +413,7 @@ const struct workload workload_watch = {
 
 const struct workload workload_watch_ring = {
     .name = "watch-ring",
-    .what = "the same by clients that know all nodes, for --replicas 3",
+    .what = "watch with clients that know all nodes, for clusters with --replicas 3",
     .history = HISTORY_WATCHES,
     .checks = {WORKLOAD_CHECK_WATCH},
     .fs = {HISTORY_WRITE, HISTORY_WATCH},

@@ -258,7 +258,7 @@ static void agrees_with_the_51_public_verdicts(void **state)
 
     (void)state;
     if (folder == NULL) {
-        print_message("set KV_HISTORIES to the folder of the histories\n");
+        print_message("set KV_HISTORIES to the directory of the histories\n");
         skip();
     }
     snprintf(path, sizeof path, "%s/verdicts.tsv", folder);

@@ -66,7 +66,7 @@ static void a_task_that_never_ends_leaves_the_cluster_unhealed(void **state)
     nemesis_heal(n, 500, &out);
     nemesis_summary(n, &sum);
     assert_false(out.effective);
-    assert_non_null(strstr(out.why, "never got to \"replaced\""));
+    assert_non_null(strstr(out.why, "never reached the stage \"replaced\""));
     assert_int_equal(sum.effective, 0);
     assert_int_equal(sum.kinds_unproven, 1);
 
@@ -83,9 +83,9 @@ static void a_task_that_never_ends_leaves_the_cluster_unhealed(void **state)
 static void tasks_say_what_they_lack(void **state)
 {
     static const char *const rows[][2] = {
-        {"member", "member needs 3 replicas or more"},
-        {"heal", "heal needs 4 nodes and 3 replicas, or more"},
-        {"kill,upgrade", "upgrade needs kvd 0.1.0: --kvd-old PATH"},
+        {"member", "member needs at least 3 replicas"},
+        {"heal", "heal needs at least 4 nodes and 3 replicas"},
+        {"kill,upgrade", "upgrade needs kvd 0.1.0; pass --kvd-old PATH"},
     };
     char error[CLUSTER_ERROR_BYTES] = "";
     struct nemesis *n;

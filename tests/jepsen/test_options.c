@@ -38,7 +38,7 @@ static void numbers_have_bounds(void **state)
     assert_int_equal(parse("--nodes", "9"), 0);
     assert_int_equal(o.nodes, 9);
     assert_int_equal(parse("--nodes", "10"), KV_EINVAL);
-    assert_string_equal(error, "--nodes 10: a number of 1 to 9");
+    assert_string_equal(error, "--nodes 10: must be a number from 1 to 9");
     assert_int_equal(parse("--nodes", "0"), KV_EINVAL);
     assert_int_equal(parse("--nodes", "-1"), KV_EINVAL);
     assert_int_equal(parse("--nodes", "3x"), KV_EINVAL);
@@ -61,8 +61,7 @@ static void a_read_level_is_checked(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
     o.workload = "append"; /* It reads in transactions. */
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_non_null(
-        strstr(error, "the workload append has no reads that take a level"));
+    assert_non_null(strstr(error, "the workload append does not support consistency"));
     assert_int_equal(parse("--nodes", "3"), 0);
     assert_int_equal(options_level(&o), KV_LEVEL_DEFAULT);
 }
@@ -74,7 +73,7 @@ static void the_old_kvd_is_refused_for_a_workload_in_resp(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     o.kvd_old = "old";
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_non_null(strstr(error, "speaks RESP"));
+    assert_non_null(strstr(error, "needs the Redis protocol"));
 }
 
 static void an_environment_is_checked(void **state)
@@ -84,7 +83,7 @@ static void an_environment_is_checked(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     assert_int_equal(parse("--env", "vet"), 0);
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_string_equal(error, "--env vet: auto, netns, veth or proxy");
+    assert_string_equal(error, "--env vet: must be auto, netns, veth or proxy");
 }
 
 static void derives_what_was_not_given(void **state)
@@ -123,8 +122,7 @@ static void refuses_values_that_contradict(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
     assert_int_equal(parse("--concurrency", "4"), 0);
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_string_equal(error,
-                        "--concurrency 4: node 5 would have no client; 40 are enough");
+    assert_string_equal(error, "--concurrency 4: node 5 would have no client; use 40");
     assert_int_equal(parse("--clean", "60"), 0);
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
     assert_non_null(strstr(error, "--clean 60"));

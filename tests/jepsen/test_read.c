@@ -46,14 +46,14 @@ static void refuses_what_is_no_edn(void **state)
     char deep[200];
 
     (void)state;
-    refuse(HISTORY_REGISTER, "{:a", 1, "never closed");
-    refuse(HISTORY_REGISTER, INVOKE "\n{:a \"x", 3, "without an end");
-    refuse(HISTORY_REGISTER, "{:a}", 1, "a key alone");
-    refuse(HISTORY_REGISTER, "}", 1, "without its partner");
-    refuse(HISTORY_REGISTER, "{: 1}", 1, "a colon alone");
-    refuse(HISTORY_REGISTER, "#", 1, "a hash alone");
-    refuse(HISTORY_REGISTER, "#tag", 1, "must follow");
-    refuse(HISTORY_REGISTER, "[" INVOKE, 2, "never closed");
+    refuse(HISTORY_REGISTER, "{:a", 1, "unclosed bracket");
+    refuse(HISTORY_REGISTER, INVOKE "\n{:a \"x", 3, "unterminated string");
+    refuse(HISTORY_REGISTER, "{:a}", 1, "key without a value");
+    refuse(HISTORY_REGISTER, "}", 1, "unmatched");
+    refuse(HISTORY_REGISTER, "{: 1}", 1, "without a keyword");
+    refuse(HISTORY_REGISTER, "#", 1, "without a tag");
+    refuse(HISTORY_REGISTER, "#tag", 1, "end of input");
+    refuse(HISTORY_REGISTER, "[" INVOKE, 2, "unclosed bracket");
     refuse(HISTORY_REGISTER, "{:index 9223372036854775808}", 1, "64 bits");
     memset(deep, '[', sizeof deep);
     deep[sizeof deep - 1] = '\0';
@@ -69,7 +69,7 @@ static void refuses_what_is_no_edn(void **state)
 static void refuses_rows_that_are_not_of_the_workload(void **state)
 {
     (void)state;
-    refuse(HISTORY_REGISTER, "5", 1, "no map");
+    refuse(HISTORY_REGISTER, "5", 1, "not a map");
     refuse(HISTORY_REGISTER, "{:type :maybe, :process 0, :f :write, :value 1}", 1,
            ":type");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :sleep, :value 1}", 1,
@@ -79,17 +79,17 @@ static void refuses_rows_that_are_not_of_the_workload(void **state)
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 99999999, :f :write, :value 1}",
            1, ":process");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :write, :value \"1\"}", 1,
-           "another shape");
+           "wrong type");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :write, :value 1.5}", 1,
-           "another shape");
+           "wrong type");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :write}", 1,
            "without a value");
     refuse(HISTORY_APPEND, "{:type :invoke, :process 0, :f :txn, :value [[:w 1 2]]}", 1,
            "unknown");
     refuse(HISTORY_APPEND, "{:type :invoke, :process 0, :f :txn, :value [[:r -1 nil]]}",
-           1, "no [:append");
+           1, "must be [:append");
     refuse(HISTORY_SET, "{:type :invoke, :process 0, :f :read, :value [1 2 :a]}", 1,
-           "no integer");
+           "not an integer");
     refuse(HISTORY_BANK, "{:type :invoke, :process 0, :f :read, :value {0 1, 2 3}}", 1,
            "accounts");
     refuse(HISTORY_BANK, "{:type :invoke, :process 0, :f :transfer, :value {:from 0}}",
@@ -99,9 +99,9 @@ static void refuses_rows_that_are_not_of_the_workload(void **state)
 static void refuses_rows_that_do_not_follow(void **state)
 {
     (void)state;
-    refuse(HISTORY_REGISTER, INVOKE INVOKE, 2, "does not follow");
+    refuse(HISTORY_REGISTER, INVOKE INVOKE, 2, "inconsistent");
     refuse(HISTORY_REGISTER, "{:type :ok, :process 0, :f :write, :value 1}", 1,
-           "does not follow");
+           "inconsistent");
     refuse(HISTORY_REGISTER,
            "{:index 3, :type :invoke, :process 0, :f :write, :value 1}\n"
            "{:index 3, :type :ok, :process 0, :f :write, :value 1}",
@@ -109,9 +109,9 @@ static void refuses_rows_that_do_not_follow(void **state)
     refuse(HISTORY_REGISTER,
            "{:time 3, :type :invoke, :process 0, :f :write, :value 1}\n"
            "{:time 2, :type :ok, :process 0, :f :write, :value 1}",
-           2, ":time goes back");
+           2, ":time decreases");
     refuse(HISTORY_REGISTER, "{:time -1, :type :invoke, :process 0, :f :write}", 1,
-           ":time is no integer");
+           ":time must be an integer");
 }
 
 static void reads_what_jepsen_and_elle_cli_write(void **state)

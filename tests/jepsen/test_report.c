@@ -137,7 +137,7 @@ static void the_page_shows_verdict_faults_points_and_anomaly(void **state)
     assert_true(has("class=\"op info\""));
     assert_true(has("UNKNOWN: &lt;gone&gt;"));
     assert_true(has("250 ms"));
-    assert_true(has("not before its end"));
+    assert_true(has("not recovered"));
     assert_false(has("http://"));
     assert_false(has("https://"));
 }
