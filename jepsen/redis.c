@@ -1,8 +1,7 @@
-/* jepsen/redis.c - requests as commands of Redis, and their answers as results.
+/* jepsen/redis.c - translates libkv requests to Redis commands, and replies to results.
  *
- * hiredis encodes and decodes, so that a mistake in the server's codec is not hidden by
- * the same mistake here.
- */
+ * It uses hiredis for encoding and decoding, so that a bug in the server's codec cannot
+ * be masked by the same bug here. */
 #include "jepsen/redis.h"
 
 #include <hiredis/hiredis.h>
@@ -16,12 +15,12 @@
 #include "common/tls/channel.h"
 
 enum {
-    REDIS_BYTES = 1024, /* Of a command, and of an answer. */
+    REDIS_BYTES = 1024, /* The maximum size of a command or reply. */
     REDIS_SEALED_BYTES = 16 * 1024,
 };
 
-/* The command whose answer is awaited. Those of a transaction go one by one: a SET
- * right behind a MULTI that was refused would be done without any comparison. */
+/* The command whose reply is pending. A transaction's commands are not pipelined,
+ * because a SET after a rejected MULTI would execute unconditionally. */
 enum redis_step {
     STEP_NONE,
     STEP_GET,
@@ -29,7 +28,7 @@ enum redis_step {
     STEP_INCR,
     STEP_IFEQ,
     STEP_EVAL,
-    STEP_WATCH, /* From here on the connection has a state. */
+    STEP_WATCH, /* From this step on, the connection has transaction state. */
     STEP_LOOK,
     STEP_UNWATCH,
     STEP_MULTI,
@@ -37,17 +36,17 @@ enum redis_step {
     STEP_EXEC,
 };
 
-/* Outlives its client's interest, until libuv has closed it. */
+/* A connection. It stays allocated after the client drops it, until libuv closes it. */
 struct redis_conn {
     uv_tcp_t tcp;
     uv_connect_t connect;
     struct redis_client *client;
-    struct tls *tls; /* NULL: it is plain. */
+    struct tls *tls; /* NULL without TLS. */
     bool is_handshaking;
-    bool is_logging_in; /* The answer to AUTH is awaited. */
+    bool is_logging_in; /* The reply to AUTH is pending. */
     uint8_t sealed[REDIS_BYTES];
     redisReader *reader;
-    size_t in_len, in_fed; /* Bytes received, and given to `reader`. */
+    size_t in_len, in_fed; /* Bytes received, and bytes passed to `reader`. */
     uint8_t in[REDIS_BYTES];
 };
 
@@ -55,22 +54,22 @@ struct redis_client {
     struct redis_client_options o;
     struct sockaddr_in address;
     uv_timer_t timer;
-    struct redis_conn *conn; /* NULL: none. */
+    struct redis_conn *conn; /* NULL if not connected. */
     char host[ADDRESS_HOST_BYTES];
     struct buf out;
-    struct buf sealed; /* Goes out with the next write. */
+    struct buf sealed; /* TLS records for the next write. */
     struct kv_request request;
     enum redis_step step;
-    uint64_t end_ms; /* Its deadline, as uv_now() counts. */
+    uint64_t end_ms; /* The request's deadline, on the uv_now() clock. */
     uint32_t cas_count;
-    bool may_be_done; /* A command that writes went out. */
+    bool may_be_done; /* A command that writes has been sent. */
 };
 
 static const char cas_script[] =
     "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end "
     "redis.call('SET', KEYS[1], ARGV[2]) return 1";
 
-/* ---- the end of a request ---- */
+/* ---- completing a request ---- */
 
 static void on_closed(uv_handle_t *handle)
 {
@@ -103,7 +102,8 @@ static void finish_done(struct redis_client *c, struct kv_result r)
     finish(c, r);
 }
 
-/* Gives the connection up, and the request as it stands. */
+/* Drops the connection and fails the pending request. Its outcome is unknown if a write
+ * was sent. */
 static void give_up(struct redis_client *c, int error, const char *text,
                     struct kv_bytes answer)
 {
@@ -194,7 +194,7 @@ static void command_write(struct redis_client *c)
     }
 }
 
-/* Writes c->out, with TLS behind what that has to say. False: not all of it went. */
+/* Writes c->out, after any pending TLS records. Returns false on a short write. */
 static bool out_write(struct redis_client *c)
 {
     struct tls *tls = c->conn->tls;
@@ -211,8 +211,8 @@ static bool out_write(struct redis_client *c)
            uv_try_write((uv_stream_t *)&c->conn->tcp, &b, 1) == (int)b.len;
 }
 
-/* A socket on which all was answered takes one short command whole. Where it does not,
- * no command went out, and the timer says so. */
+/* An idle socket accepts a short command in one write. If it does not, no complete
+ * command was sent, and the timer fails the request. */
 static void command_send(struct redis_client *c, enum redis_step step)
 {
     c->step = step;
@@ -225,7 +225,7 @@ static void command_send(struct redis_client *c, enum redis_step step)
     c->may_be_done = (step >= STEP_SET && step <= STEP_EVAL) || step == STEP_EXEC;
 }
 
-/* ---- answers: false for one that makes no sense ---- */
+/* ---- replies: these functions return false for an invalid reply ---- */
 
 static bool error_take(struct redis_client *c, const char *text)
 {
@@ -276,7 +276,7 @@ static bool txn_take(struct redis_client *c, const redisReply *reply)
 
         command_send(c, matches ? STEP_MULTI : STEP_UNWATCH);
     } else if (c->step == STEP_EXEC && is_nil) {
-        /* Not "did not match": the key may have been set to what it was. */
+        /* Not a cas mismatch: the key may have been rewritten with the same value. */
         finish(c, (struct kv_result){.error = KV_ERR_BUSY,
                                      .outcome = KV_NOT_DONE,
                                      .text = "the watched key has changed"});
@@ -342,7 +342,7 @@ static bool answer_take(struct redis_client *c, const redisReply *reply)
 }
 
 /* Decodes conn->in. hiredis does not report where a reply ends, so it gets one byte at
- * a time: bytes after the only expected reply are a fault of the server. */
+ * a time: bytes after the only expected reply are a server bug. */
 static void answer_read(struct redis_client *c)
 {
     struct redis_conn *conn = c->conn;
@@ -381,7 +381,7 @@ static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
                                            (unsigned)(sizeof conn->in - conn->in_len));
 }
 
-/* Goes on with the handshake, and says AUTH behind it. */
+/* Continues the TLS handshake, and sends AUTH when it completes. */
 static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
 {
     int rc = tls_handshake(c->conn->tls, io_in, &c->sealed);
@@ -397,7 +397,7 @@ static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
     return out_write(c) ? 0 : KV_ECLOSED;
 }
 
-/* Takes sealed bytes; plain ones go to conn->in. False: the connection is over. */
+/* Decrypts received bytes into conn->in. Returns false if the connection failed. */
 static bool sealed_take(struct redis_client *c, struct kv_bytes in)
 {
     struct redis_conn *conn = c->conn;
@@ -420,7 +420,8 @@ static bool sealed_take(struct redis_client *c, struct kv_bytes in)
     return rc == 0;
 }
 
-/* Certificates are read for each connection: the authority may be another by now. */
+/* Certificates are reloaded for each connection, because the CA may have been
+ * rotated. */
 static void tls_begin(struct redis_client *c)
 {
     const struct tls_source source = {.dir = c->o.tls_dir};
@@ -506,7 +507,7 @@ static void conn_open(struct redis_client *c)
     uv_timer_start(&c->timer, on_late, ms, 0);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 int redis_client_new(const struct redis_client_options *o, struct redis_client **out)
 {

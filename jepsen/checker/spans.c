@@ -1,4 +1,5 @@
-/* jepsen/checker/spans.c - did transactions really span groups? */
+/* jepsen/checker/spans.c - checks that enough transactions spanned groups; see
+ * spans.h. */
 #include "jepsen/checker/spans.h"
 
 #include <inttypes.h>

@@ -1,10 +1,9 @@
-/* jepsen/checker/spans.h - did transactions really span groups?
+/* jepsen/checker/spans.h - checks that enough transactions spanned several groups.
  *
- * A run whose keys all lie in one group, or in which only such transactions succeed,
- * would pass every other checker and say nothing of transactions over groups.
+ * A run in which all keys are in one group, or in which only single-group transactions
+ * succeed, would pass every other checker without testing cross-group transactions.
  *
- * Threads:  any; the history is only read.
- */
+ * Threads: any; the history is only read. */
 #ifndef KV_JEPSEN_CHECKER_SPANS_H
 #define KV_JEPSEN_CHECKER_SPANS_H
 
@@ -12,13 +11,13 @@
 #include "jepsen/verdict.h"
 
 enum {
-    SPANS_PART = 10, /* One success of so many, at least. */
+    SPANS_PART = 10, /* At least one in this many successes must span groups. */
 };
 
-/* Counts the successes whose reply names several groups, of those that write and of
- * those that only read. Facts: writes, writes_spanning, reads, reads_spanning. Anomaly:
- * few-spans. Unknown where one of the two kinds never succeeded. *out is initialised
- * here. */
+/* Initializes *out and counts the successful transactions whose response names several
+ * groups, separately for writes and for read-only transactions. Reports the anomaly
+ * few-spans and the statistics writes, writes_spanning, reads and reads_spanning. The
+ * verdict is unknown if either kind never succeeded. */
 void spans_check(const struct history *h, struct verdict *out);
 
 #endif

@@ -1,4 +1,5 @@
-/* jepsen/checker/versions.c - cycles among the revisions that transactions name. */
+/* jepsen/checker/versions.c - finds dependency cycles from the revisions that
+ * transactions report; see versions.h. */
 #include "jepsen/checker/versions.h"
 
 #include <inttypes.h>
@@ -11,23 +12,24 @@
 
 #define NONE UINT32_MAX
 
-/* A transaction read or wrote a version. */
+/* One transaction's read or write of one version of a key. */
 struct use {
     struct history_mark mark;
     uint32_t txn;
 };
 
-/* Node I of the graph is the I-th success, and node txns_count + I its moment. */
+/* Graph node I is the I-th successful transaction. Node txns_count + I is the point in
+ * time at which it completed. */
 struct versions {
     const struct history *h;
     struct verdict *v;
-    uint64_t *ends; /* [txns_count] rows of the successes. */
+    uint64_t *ends; /* The completion row of each successful transaction. */
     uint32_t txns_count;
     struct use *uses;
     size_t uses_count;
     uint64_t written;
     struct cycles graph;
-    int rc; /* First error. */
+    int rc; /* The first error. */
 };
 
 static void edge(struct versions *s, uint32_t from, uint32_t to, enum cycles_kind kind)
@@ -37,7 +39,7 @@ static void edge(struct versions *s, uint32_t from, uint32_t to, enum cycles_kin
     }
 }
 
-/* Reports an anomaly of `count` transactions; its text is filled in already. */
+/* Reports an anomaly that involves `count` transactions. The caller has set a->text. */
 static void blame(struct versions *s, struct verdict_anomaly *a, const char *kind,
                   const uint32_t *txns, uint32_t count)
 {
@@ -71,7 +73,7 @@ static void collect(struct versions *s)
 
 /* ---- edges ---- */
 
-/* By key, then revision; who wrote it comes before those who read it. */
+/* Orders by key, then by revision, with a version's writer before its readers. */
 static int use_order(const void *a, const void *b)
 {
     const struct use *x = a;
@@ -101,12 +103,12 @@ static void twice_report(struct versions *s, const struct use *one,
     blame(s, &a, "duplicate-revision", (const uint32_t[]){one->txn, two->txn}, 2);
 }
 
-/* A version whose writer got no answer is passed over: the edges to and from the known
- * writers around it hold all the same. */
+/* Adds the ww, wr and rw edges. A version whose writer got no response is skipped; the
+ * edges to and from the known writers around it remain valid. */
 static void version_edges(struct versions *s)
 {
-    const struct use *write = NULL; /* The last one of this key, */
-    size_t reads = 0;               /* and where the reads behind it begin. */
+    const struct use *write = NULL; /* The latest write of the current key. */
+    size_t reads = 0;               /* Index of the first read after that write. */
 
     qsort(s->uses, s->uses_count, sizeof *s->uses, use_order);
     for (size_t i = 0; i < s->uses_count; i++) {
@@ -134,7 +136,7 @@ static void version_edges(struct versions *s)
     }
 }
 
-/* The last transaction that ended before `row`; NONE. */
+/* Returns the last transaction that completed before `row`, or NONE. */
 static uint32_t ended_before(const struct versions *s, uint64_t row)
 {
     uint32_t low = 0;
@@ -165,7 +167,7 @@ static void time_edges(struct versions *s)
     }
 }
 
-/* ---- all of it ---- */
+/* ---- the check ---- */
 
 static void cycle_report(void *ctx, const struct cycles_found *found)
 {

@@ -30,8 +30,8 @@ static uint64_t now_ms(void)
     return net_now_ns() / 1000000;
 }
 
-/* Certificates begin a day ago, so that they count at a node whose clock is set
- * back. */
+/* Certificates are backdated by a day, so that they are valid on a node whose clock has
+ * been set back. */
 static uint64_t begin_ms(void)
 {
     struct timespec now;
@@ -79,7 +79,7 @@ struct kv_client *auth_client(struct cluster *c, uint32_t node,
     return kv_new(&options, &client) == 0 ? client : NULL;
 }
 
-/* As root. NULL: it failed. */
+/* Sends a request as root. Returns NULL on failure. */
 static const struct kv_result *ask(struct cluster *c, uint32_t node,
                                    struct kv_request request)
 {
@@ -100,8 +100,9 @@ static const struct kv_result *ask(struct cluster *c, uint32_t node,
     return r;
 }
 
-/* Those of the mask whose users have this revision at least, and with `fresh` whose
- * certificate is the last one. Each is asked once at least. */
+/* Polls the nodes in `mask`, each at least once, until the timeout. Returns those whose
+ * user table has reached `rev` and, if `fresh` is set, that use their latest
+ * certificate. */
 static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev,
                               bool fresh, uint32_t timeout_ms)
 {
@@ -136,7 +137,8 @@ static void row_make(const struct auth_user *user, const char *const *prefixes,
     struct user_secret *secret = &row.secrets[0];
     struct buf permissions;
 
-    /* The same secret has the same salt, so that its connections stay. */
+    /* Derive the salt from the secret, so that rewriting the record does not close the
+     * user's connections. */
     secret->kind = USER_SECRET_MADE;
     secret_hash(kv_bytes_str(user->secret), kv_bytes_str(user->name), secret->hash);
     memcpy(secret->salt, secret->hash, sizeof secret->salt);
@@ -214,7 +216,8 @@ static const char *node_dir(const struct cluster *c, uint32_t node,
     return out;
 }
 
-/* Each certificate ends at a second of its own: by that a node shows which it has. */
+/* Issues a node certificate. Each gets a distinct expiry time, which identifies the
+ * certificate that the node has loaded. */
 static bool node_make(struct cluster *c, uint32_t node)
 {
     struct tls_order order = {

@@ -1,13 +1,12 @@
-/* jepsen/env/auth.h - certificates and users of a cluster that was opened as secure.
+/* jepsen/env/auth.h - certificates and users of a secure cluster.
  *
- *   DIR/tls/          the authority; its ca.crt is what clients believe
- *   DIR/tls/nodeI/    what node I has as --tls
- *   DIR/tls/root/     of the harness itself
+ *   DIR/tls/          the CA; clients trust its ca.crt
+ *   DIR/tls/nodeI/    the --tls directory of node I
+ *   DIR/tls/root/     the harness's root certificate
  *
- * What fails says why in cluster_error().
+ * After a failure, cluster_error() has the reason.
  *
- * Threads:  any, one at a time.
- */
+ * Threads: any, one at a time. */
 #ifndef KV_JEPSEN_ENV_AUTH_H
 #define KV_JEPSEN_ENV_AUTH_H
 
@@ -25,53 +24,56 @@ struct auth_user {
 
 bool auth_is_required(const struct cluster *c);
 
-/* The user of the workloads: he may do everything to keys, and is no administrator. */
+/* Returns the workloads' user, which has all permissions on keys but is not an
+ * administrator. */
 const struct auth_user *auth_worker(const struct cluster *c);
 
-/* Makes the options log in as `user`, NULL: as root. They borrow from both. In a
- * cluster that is not secure they stay as they are. */
+/* Sets `options` to log in as `user`, or as root if `user` is NULL. The options borrow
+ * strings from `c` and `user`. Does nothing if the cluster is not secure. */
 void auth_options(const struct cluster *c, const struct auth_user *user,
                   struct kv_options *options);
 
-/* A blocking client of one node, which tries each call once. NULL: there is none. */
+/* Creates a blocking client for one node, without retries. Returns NULL on failure. */
 struct kv_client *auth_client(struct cluster *c, uint32_t node,
                               const struct auth_user *user, uint32_t deadline_ms);
 
 /* ---- users ---- */
 
-/* Makes the worker at a cluster that is ready, and waits until each node has him. */
+/* Creates the workloads' user in a ready cluster, and waits until every node has it. */
 KV_MUST_CHECK bool auth_admit(struct cluster *c, uint32_t timeout_ms);
 
-/* Writes a user's row: all actions on keys that begin with one of `prefixes`, which end
- * with NULL; prefixes NULL deletes him. if_rev: NULL is any. Returns the row's
- * revision; 0: it was not written, or that is not known. */
+/* Writes a user's record, with all permissions on the key prefixes in the
+ * NULL-terminated list `prefixes`. A NULL list deletes the user. The write is
+ * conditional unless `if_rev` is NULL. Returns the record's revision, or 0 if the write
+ * failed or its outcome is unknown. */
 uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
                        const char *const *prefixes, const uint64_t *if_rev);
 
-/* Those of the mask that judge by this revision or a later one, within the time. */
+/* Returns the nodes in `mask` whose user table reaches `rev` within the timeout. */
 uint32_t auth_users_wait(struct cluster *c, uint32_t mask, uint64_t rev,
                          uint32_t timeout_ms);
 
 /* ---- certificates ---- */
 
-/* Gives these nodes new keys and certificates, and SIGHUP to those that are up. */
+/* Issues new keys and certificates to the nodes in `mask`, and sends SIGHUP to those
+ * that are running. */
 KV_MUST_CHECK bool auth_renew(struct cluster *c, uint32_t mask);
 
-/* Those of the mask that say, within the time, that they have the certificate that was
- * made for them last. */
+/* Returns the nodes in `mask` that report their latest certificate within the
+ * timeout. */
 uint32_t auth_certificates_wait(struct cluster *c, uint32_t mask, uint32_t timeout_ms);
 
-/*  SOLE ──► KNOWN ──► SIGNS ──► SOLE */
+/* The steps of a CA rotation: SOLE ──► KNOWN ──► SIGNS ──► SOLE. */
 enum auth_rotation {
-    AUTH_SOLE,  /* There is one authority. */
-    AUTH_KNOWN, /* A new one is believed as well. */
-    AUTH_SIGNS, /* It has signed all certificates. */
+    AUTH_SOLE,  /* There is one CA. */
+    AUTH_KNOWN, /* A new CA is trusted as well. */
+    AUTH_SIGNS, /* The new CA has signed all certificates. */
 };
 
 enum auth_rotation auth_rotation(const struct cluster *c);
 
-/* Does the next step, for nodes, root and clients. All nodes that are up must have
- * taken the one before. */
+/* Performs the next step of the rotation for the nodes, root and the clients. All
+ * running nodes must have loaded the previous step. */
 KV_MUST_CHECK bool auth_rotate(struct cluster *c);
 
 #endif

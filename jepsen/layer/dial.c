@@ -1,7 +1,7 @@
-/* jepsen/layer/dial.c - a node dials from the address KVLAYER_FROM, if that is set.
+/* jepsen/layer/dial.c - binds a node's outgoing connections to the address
+ * KVLAYER_FROM, if that is set.
  *
- * By it the proxy knows whose an encrypted stream is.
- */
+ * The proxy uses the source address to identify the sender of an encrypted stream. */
 #include <arpa/inet.h>
 #include <stdlib.h>
 #include <sys/socket.h>

@@ -1,4 +1,5 @@
-/* jepsen/nemesis/auth.c - certs, users: what changes at the door while clients work. */
+/* jepsen/nemesis/auth.c - the nemeses certs and users, which change certificates and
+ * permissions under load. */
 #include <stdio.h>
 
 #include "jepsen/env/auth.h"
@@ -7,7 +8,7 @@
 
 enum {
     AUTH_ANSWER_MS = 300,
-    AUTH_TAKE_MS = 2000, /* Until a node has a new certificate, or a new row. */
+    AUTH_TAKE_MS = 2000, /* For a node to load a new certificate or user record. */
     AUTH_GET_MS = 1000,
 };
 
@@ -16,11 +17,11 @@ static const char *locked_open(struct nemesis *n)
     return auth_is_required(n->c) ? NULL : "--secure";
 }
 
-/* A node that is just starting reads its files at any moment, and would end at
- * SIGHUP. */
+/* Returns the nodes in `mask` that respond over HTTP. A node that is still starting may
+ * read its files at any time, and SIGHUP would terminate it. */
 static uint32_t answering(struct nemesis *n, uint32_t mask)
 {
-    char text[512]; /* The head of the answer, too. */
+    char text[512]; /* Must also hold the HTTP header. */
 
     for (uint32_t i = 1; i <= n->nodes; i++) {
         if ((mask & CLUSTER_BIT(i)) != 0 &&
@@ -45,8 +46,8 @@ static bool certificates_look(struct nemesis *n, uint32_t mask,
                          nemesis_set(left, set));
 }
 
-/* A step waits until each node that is up has the one before; else the rotation stays
- * where it is, and the next fault goes on with it. */
+/* Advances the CA rotation to `goal`. Each step waits until all running nodes have
+ * loaded the previous one. If they do not, the next fault continues the rotation. */
 static bool rotate_to(struct nemesis *n, enum auth_rotation goal,
                       struct nemesis_outcome *out)
 {
@@ -104,7 +105,8 @@ const struct nemesis_action nemesis_certs = {
 
 /* ---- users ---- */
 
-/* The error of a read; no key is written, so that workloads find only their own. */
+/* Returns the error code of a read. The probe never writes, so that workloads see only
+ * their own keys. */
 static int get_error(struct kv_client *client, const char *key)
 {
     struct kv_request request = kv_get(kv_str(key));
@@ -128,7 +130,8 @@ static bool blame_node(struct nemesis_outcome *out, uint32_t node, const char *w
                          what);
 }
 
-/* Each of these nodes judges by the guest's row. True: one has let him in. */
+/* Checks that each node in `mask` enforces the test user's record. Returns true if none
+ * violates it and at least one served the user. */
 static bool principal_visits(struct nemesis *n, const struct nemesis_fault *f,
                              uint32_t mask, struct kv_client **out_clients,
                              struct nemesis_outcome *out)
@@ -166,8 +169,8 @@ static uint32_t judging(struct nemesis *n, uint64_t rev)
     return auth_users_wait(n->c, answering(n, cluster_up(n->c)), rev, AUTH_TAKE_MS);
 }
 
-/* Each fault has a guest of its own, so a change that comes late confuses no other. The
- * workers' row changes, too, but loses nothing. */
+/* Each fault has its own test user, so that a delayed change cannot affect another
+ * fault. The workloads' user is rewritten too, but loses no permission. */
 static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
                         struct nemesis_outcome *out)
 {
@@ -193,7 +196,8 @@ static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
     return is_in;
 }
 
-/* Takes from the guest what the fault's word says. The row's revision, or 0. */
+/* Revokes what the fault's target names: the secret, the permissions or the whole
+ * record. Returns the record's revision, or 0. */
 static uint64_t principal_cut(struct nemesis *n, const struct nemesis_fault *f)
 {
     static const char *const same[] = {"guest/", NULL};
@@ -209,7 +213,8 @@ static uint64_t principal_cut(struct nemesis *n, const struct nemesis_fault *f)
                          &f->principal_rev);
 }
 
-/* He is connected when it goes. Neither that connection nor a new one may read. */
+/* Revokes access while the test user is connected, and checks that neither the existing
+ * connection nor a new one can read. */
 static bool principal_leaves(struct nemesis *n, const struct nemesis_fault *f,
                              struct kv_client **clients, struct nemesis_outcome *out)
 {

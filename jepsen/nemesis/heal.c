@@ -1,4 +1,5 @@
-/* jepsen/nemesis/heal.c - heal: a node stays down until others have its replicas. */
+/* jepsen/nemesis/heal.c - the nemesis heal, which keeps a node down until its replicas
+ * have been rebuilt on other nodes. */
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
@@ -35,7 +36,7 @@ static bool node_is_spared(struct nemesis *n, struct task *t)
            task_wait(t, "the map still assigns %u replicas to the node", count);
 }
 
-/* Nodes that other faults keep away may be healed, too, while that is on. */
+/* While healing is enabled, it may also affect nodes that other faults keep down. */
 static const struct task_stage heal_stages[] = {
     {"counted", task_count},       {"replicas-set", task_copies_change},
     {"followed", task_settle},     {"at-work", task_has_work},

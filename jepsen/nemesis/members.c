@@ -1,5 +1,5 @@
-/* jepsen/nemesis/members.c - member: disks are replaced, nodes are removed and added,
- * groups get more or fewer replicas. */
+/* jepsen/nemesis/members.c - the nemesis member, which replaces disks, removes and adds
+ * nodes, and changes the replication factor. */
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
@@ -14,7 +14,7 @@ static bool disk_empty(struct nemesis *n, struct task *t)
     return fault_wipe(n->c, t->node) == 0 || task_break(t, "%s", cluster_error(n->c));
 }
 
-/* ---- a lost disk ---- */
+/* ---- replacing a lost disk ---- */
 
 static bool disk_lose(struct nemesis *n, struct task *t)
 {
@@ -22,8 +22,9 @@ static bool disk_lose(struct nemesis *n, struct task *t)
     return disk_empty(n, t) && task_release(n, t);
 }
 
-/* Until the leader has met the empty disk, it may take the one before for it, and say
- * that there is nothing to do: the node has no map before it is let in. */
+/* Until the leader has seen the empty data directory, it may assume that the node still
+ * has its old one and report nothing to do. So success is detected on the node, which
+ * has no map until it has been admitted. */
 static bool disk_admit(struct nemesis *n, struct task *t)
 {
     const struct kv_result *r = task_ask(n, t, t->node, kv_status());
@@ -44,7 +45,7 @@ static const struct task_stage replace_stages[] = {
     {"replaced", disk_admit}, {"settled", task_settle}, {NULL, NULL},
 };
 
-/* ---- a node leaves, and joins ---- */
+/* ---- removing and adding a node ---- */
 
 static bool node_doom(struct nemesis *n, struct task *t)
 {
@@ -57,7 +58,8 @@ static bool node_doom(struct nemesis *n, struct task *t)
     return true;
 }
 
-/* A removal whose answer was lost may be through, and is refused then. */
+/* If an earlier attempt succeeded but its response was lost, the retry is refused; the
+ * map then decides. */
 static bool node_remove(struct nemesis *n, struct task *t)
 {
     const struct kv_result *r;
@@ -77,7 +79,8 @@ static bool node_remove(struct nemesis *n, struct task *t)
     return !is_in;
 }
 
-/* If another fault ends it first, it is started again, and has to find out. */
+/* Waits for the removed node to exit. If another fault kills it first, it is restarted
+ * and must discover its removal. */
 static bool node_leave(struct nemesis *n, struct task *t)
 {
     struct cluster_node_info info;
@@ -113,7 +116,7 @@ static const struct task_stage remove_stages[] = {
     {"settled", task_settle},      {NULL, NULL},
 };
 
-/* ---- more or fewer replicas ---- */
+/* ---- changing the replication factor ---- */
 
 static bool copies_draw(struct nemesis *n, struct task *t)
 {
@@ -128,7 +131,8 @@ static bool copies_draw(struct nemesis *n, struct task *t)
     return true;
 }
 
-/* Half of the time the wish changes back whether or not the groups have followed. */
+/* In half of the faults, the replication factor is changed back without waiting for the
+ * groups to reach it. */
 static bool copies_follow(struct nemesis *n, struct task *t)
 {
     return (t->hasty && t->over) || task_settle(n, t);
@@ -144,7 +148,7 @@ static const struct task_stage replicas_stages[] = {
     {NULL, NULL},
 };
 
-/* ---- the kind ---- */
+/* ---- the nemesis ---- */
 
 static const char *member_open(struct nemesis *n)
 {

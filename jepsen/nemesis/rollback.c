@@ -1,27 +1,28 @@
-/* jepsen/nemesis/rollback.c - a node's files are those of an older copy again.
+/* jepsen/nemesis/rollback.c - the nemesis rollback, which restores an older copy of a
+ * node's data directory.
  *
- * With `holders-down` of three nodes, A the one that forgets:
+ * With the target `holders-down` on three nodes, A is rolled back, H holds the lost
+ * entries, and L lags:
  *
- *      copy of A   writes reach A and H     A forgets them       H is back
- *   A  ────●──────────────────────────── ✗ ──●──────────────────────────────
- *   H  ────────────────────────────────── ✗                   ●─────────────
- *   L  ────── ✗                              ●──────────────────────────────
+ *        copy of A   writes reach A and H     A is rolled back     H restarts
+ *     A  ────●──────────────────────────── ✗ ──●──────────────────────────────
+ *     H  ────────────────────────────────── ✗                   ●─────────────
+ *     L  ────── ✗                              ●──────────────────────────────
  *
- * While H is away, A and L are a majority that does not know what was acknowledged.
- */
+ * While H is down, A and L form a majority that lacks acknowledged writes. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
-    FORGET_ENTRIES = 100, /* More than elections alone write. */
-    FORGET_MS = 5000,     /* For so many to come. */
+    FORGET_ENTRIES = 100, /* More entries than elections alone produce. */
+    FORGET_MS = 5000,     /* How long to wait for that many entries. */
     LOOK_MS = 20,
-    AWAY_MS = 2000, /* Enough to elect leaders, and to serve what they know. */
+    AWAY_MS = 2000, /* Long enough to elect leaders and serve requests. */
 };
 
-/* Draws up to `count` nodes of a mask. */
+/* Picks up to `count` random nodes from `mask`. */
 static uint32_t some_of(struct prng *p, uint32_t mask, uint32_t count)
 {
     uint32_t drawn = 0;
@@ -32,8 +33,8 @@ static uint32_t some_of(struct prng *p, uint32_t mask, uint32_t count)
     return drawn;
 }
 
-/* Waits until the node has applied some entries more. Returns how many; 0: it did not
- * in time. */
+/* Waits until the node has applied FORGET_ENTRIES more entries. Returns their number,
+ * or 0 on timeout. */
 static uint64_t writes_wait(struct nemesis *n, uint32_t node)
 {
     uint64_t from = 0;
@@ -54,8 +55,8 @@ static bool rollback_begin(struct nemesis *n, struct nemesis_fault *f,
                            struct nemesis_outcome *out)
 {
     uint32_t majority = n->nodes / 2 + 1;
-    uint32_t late = 0;    /* Nodes that learn nothing of what will be forgotten. */
-    uint32_t holders = 0; /* All others that know it. */
+    uint32_t late = 0;    /* Nodes that never receive the entries to be lost. */
+    uint32_t holders = 0; /* The other nodes that store those entries. */
     uint64_t entries;
     uint32_t victim;
     uint32_t node;

@@ -1,4 +1,5 @@
-/* jepsen/nemesis/task.c - an operator's work in stages; stages that many have. */
+/* jepsen/nemesis/task.c - runs tasks, and implements the stages that several tasks
+ * share. */
 #include "jepsen/nemesis/task.h"
 
 #include <stdarg.h>
@@ -9,7 +10,7 @@
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
-    TASK_ASK_MS = 700, /* The steps of other faults wait so long at worst. */
+    TASK_ASK_MS = 700, /* Bounds how long a task delays the steps of other faults. */
 };
 
 uint64_t task_now_ms(void)
@@ -71,7 +72,7 @@ bool task_begin(struct nemesis *n, struct nemesis_fault *f,
     return true;
 }
 
-/* The leader of a drawn group; where that has none, of the next one. */
+/* Returns the leaders of a random group or, if it has none, of the next group. */
 static uint32_t leaders_draw(struct nemesis *n, struct prng *p)
 {
     uint32_t groups = cluster_groups(n->c) + 1;
@@ -161,7 +162,8 @@ const struct kv_result *task_ask(struct nemesis *n, struct task *t, uint32_t nod
     return r;
 }
 
-/* Not forwarded: what a cut holds up might arrive when its opposite is done. */
+/* The request must not be forwarded: delayed by a partition, it could arrive after a
+ * later request that reverses it. */
 bool task_change(struct nemesis *n, struct task *t, struct kv_request request)
 {
     uint32_t leaders = cluster_leaders(n->c, 0);
@@ -176,7 +178,7 @@ bool task_change(struct nemesis *n, struct task *t, struct kv_request request)
     if (r == NULL) {
         return false;
     }
-    made = r->epoch >= t->epoch; /* A deposed leader may find nothing to do. */
+    made = r->epoch >= t->epoch; /* A deposed leader may report nothing to do. */
     t->epoch = KV_MAX(t->epoch, r->epoch);
     kv_result_free(r);
     return made || task_wait(t, "the meta group's leader has an outdated map");
@@ -326,7 +328,8 @@ static bool is_settled(struct task *t, const struct kv_cluster *c, uint32_t held
                      c->moving, c->node);
 }
 
-/* Nodes may say it at different times: other faults leave few at which all run. */
+/* Nodes may confirm at different times, because under other faults they are rarely all
+ * running at once. */
 bool task_settle(struct nemesis *n, struct task *t)
 {
     uint32_t held = t->node != 0 && role_of(n, t->node).held ? t->node : 0;

@@ -1,12 +1,12 @@
-/* jepsen/nemesis/task.h - an operator's work, in stages that other faults fall between.
+/* jepsen/nemesis/task.h - multi-step operator procedures that interleave with other
+ * faults.
  *
- * A task is a list of stages. Each looks at the cluster, or asks it for something, and
- * returns at once: it is done, or is tried again in the next turn. So no stage waits
- * for a node that another fault keeps away, and what a stage looks for is the probe of
- * the one before.
+ * A task is a list of stages. A stage polls the cluster or sends it one request, and
+ * then returns: it is either complete or is tried again at the next step. So no stage
+ * blocks on a node that another fault keeps down. The condition that a stage waits for
+ * also serves as the probe of the previous stage.
  *
- * Threads:  the nemesis's owner.
- */
+ * Threads: the thread that owns the nemesis. */
 #ifndef KV_JEPSEN_NEMESIS_TASK_H
 #define KV_JEPSEN_NEMESIS_TASK_H
 
@@ -19,96 +19,103 @@ struct nemesis_fault;
 struct task;
 
 struct task_stage {
-    const char *name; /* What is true when it is done; NULL: behind the last stage. */
+    const char *name; /* Describes the state after the stage; NULL ends the list. */
     bool (*turn)(struct nemesis *n, struct task *t);
 };
 
 struct task {
-    const struct task_stage *stage; /* To be done next; NULL: there is no task. */
+    const struct task_stage *stage; /* The next stage, or NULL if no task is active. */
     const struct nemesis_action *action;
-    uint32_t number;             /* Of its fault; 0: none of the plan. */
-    struct prng prng;            /* Of its own choices. */
-    bool over;                   /* The plan has ended its fault. */
-    bool again;                  /* Set by a stage that is done: it comes once more. */
-    bool broken;                 /* It cannot go on. */
-    char why[NEMESIS_WHY_BYTES]; /* What the stage waits for, or broke on. */
-    uint32_t node;               /* That it is about; 0: all. */
-    uint32_t seen;               /* Nodes that the stage is through with. */
-    uint64_t epoch;              /* Of the newest map that was told. */
-    uint64_t before;             /* Of the one before a disk was lost. */
-    uint32_t copies;             /* Replicas of each group when it began. */
-    uint32_t wanted;             /* And meanwhile. */
-    bool hasty;                  /* It does not wait until they have so many. */
-    uint32_t secret;             /* With which its node joins. */
-    uint32_t leaves;             /* Of its node, before it was removed. */
-    uint32_t first;              /* upgrade: nodes that go ahead of the others. */
-    bool swapped; /* upgrade: its node has the other kvd, and is not ready. */
+    uint32_t number;  /* The fault's number, or 0 if it is not in the plan. */
+    struct prng prng; /* For the task's random choices. */
+    bool over;        /* The plan has ended the task's fault. */
+    bool again;       /* Set by a completed stage to run it again. */
+    bool broken;      /* The task has failed permanently. */
+    char why[NEMESIS_WHY_BYTES]; /* Why the stage is waiting or has failed. */
+    uint32_t node;               /* The target node; 0 means all nodes. */
+    uint32_t seen;               /* The nodes that the current stage has finished. */
+    uint64_t epoch;              /* The newest map epoch seen. */
+    uint64_t before;             /* The map epoch before the disk was lost. */
+    uint32_t copies;             /* The replication factor at the start. */
+    uint32_t wanted;             /* The replication factor during the task. */
+    bool hasty;                  /* Do not wait for the groups to reach `wanted`. */
+    uint32_t secret;             /* The node's join secret. */
+    uint32_t leaves;             /* The node's count of clean exits before removal. */
+    uint32_t first;              /* upgrade: the nodes that are rolled first. */
+    bool swapped; /* upgrade: the node has the other binary but is not ready. */
 };
 
 /* ---- for the nemesis ---- */
 
-/* Tries the next stage. If it is done, the outcome's value says so. */
+/* Tries the next stage. If it completes, out->value records that. */
 void task_turn(struct nemesis *n, struct nemesis_outcome *out);
 
-/* Nodes that need not stay up when they are started: held down, or removed. */
+/* Returns the nodes that may be down after a start: those held down or removed. */
 uint32_t task_excused(struct nemesis *n);
 
 uint64_t task_now_ms(void);
 
 /* ---- for the actions ---- */
 
-/* Makes these stages the task of a fault. False: another task is under way. */
+/* Starts a task for the fault. Returns false if another task is in progress. */
 bool task_begin(struct nemesis *n, struct nemesis_fault *f,
                 const struct task_stage *stages, struct nemesis_outcome *out);
 
-/* The same for one that changes who has which replica, of one node: any, or with a word
- * that ends with "leaders" the leader of a group, `meta` too. */
+/* Like task_begin(), for a task that moves one node's replicas. It picks a random node
+ * or, if the fault's target contains "leaders", the leader of a random group, which may
+ * be `meta`. */
 bool task_begin_move(struct nemesis *n, struct nemesis_fault *f,
                      const struct task_stage *stages, struct nemesis_outcome *out);
 
-/* The `end` of each action with a task. */
+/* The `end` callback of every action that has a task. */
 bool task_end(struct nemesis *n, struct nemesis_fault *f, struct nemesis_outcome *out);
 
 /* ---- for the stages ---- */
 
-/* Both say why a stage is not done, and return false; after the second it never is. */
+/* Both record why a stage is incomplete, and return false. task_break() also fails the
+ * task permanently. */
 bool task_wait(struct task *t, const char *format, ...) KV_PRINTF(2, 3);
 bool task_break(struct task *t, const char *format, ...) KV_PRINTF(2, 3);
 
-/* Asks this node and no other. NULL: no answer or a refusal, and `why` says which. */
+/* Sends a request to this node only. The caller frees the result. Returns NULL on any
+ * error, with the reason in t->why. */
 const struct kv_result *task_ask(struct nemesis *n, struct task *t, uint32_t node,
                                  struct kv_request request);
 
-/* Asks the leader of `meta` for a change of the map; true: it is made. */
+/* Sends a map change to the leader of `meta`. Returns true if it was applied. */
 bool task_change(struct nemesis *n, struct task *t, struct kv_request request);
 
-/* A map that is not older than the last change; NULL: no node tells one. */
+/* Returns a map that includes the task's last change, or NULL if no node has one. */
 const struct kv_result *task_map(struct nemesis *n, struct task *t);
 
-/* Replicas that a map wants on a node, without `meta`. */
+/* Counts the replicas that `map` assigns to a node, excluding `meta`. */
 uint32_t task_replicas_on(const struct kv_cluster *map, uint32_t node);
 
-/* Kills the task's node and keeps it down, whoever starts it; starts it again. */
+/* task_hold() kills the task's node and prevents other faults from restarting it.
+ * task_release() restarts it. */
 void task_hold(struct nemesis *n, const struct task *t);
 bool task_release(struct nemesis *n, struct task *t);
 
-/* ---- stages ---- */
+/* ---- shared stages; each returns true when it is complete ---- */
 
-/* The plan has ended the fault. */
+/* Waits until the plan has ended the fault. */
 bool task_is_over(struct nemesis *n, struct task *t);
 
-/* `copies` is known; `wanted` is as many, but fewer than there are nodes. */
+/* Reads `copies` from the map, and sets `wanted` to the same value, but at most the
+ * number of nodes minus one. */
 bool task_count(struct nemesis *n, struct task *t);
 
-/* The map wants `wanted` replicas of each group; `copies` of them. */
+/* Set the replication factor to `wanted`, and back to `copies`. */
 bool task_copies_change(struct nemesis *n, struct task *t);
 bool task_copies_restore(struct nemesis *n, struct task *t);
 
-/* The map wants replicas on the task's node, unless there are too few for all nodes. */
+/* Waits until the map assigns replicas to the task's node, unless there are fewer
+ * replicas than nodes. */
 bool task_has_work(struct nemesis *n, struct task *t);
 
-/* Each node that is not held down has one and the same map, and its groups have the
- * voters which that wants. No node is to come or to go; only a held one is away. */
+/* Waits until all nodes that are not held down have the same map, and their groups have
+ * the voters that it assigns. No node may be joining or leaving, and only a held node
+ * may be away. */
 bool task_settle(struct nemesis *n, struct task *t);
 
 #endif

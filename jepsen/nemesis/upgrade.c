@@ -1,9 +1,10 @@
-/* jepsen/nemesis/upgrade.c - upgrade: nodes go from kvd 0.1.0 to today's, and back.
+/* jepsen/nemesis/upgrade.c - the nemesis upgrade: rolling upgrades from kvd 0.1.0, and
+ * downgrades.
  *
- * All nodes begin with the old kvd. Each fault is one roll of all of them, one after
- * the other: the drawn ones when it begins, the rest when it ends. The last task goes
- * on until they have been forth, back and forth again, and raises the level.
- */
+ * All nodes start with the old kvd. Each fault rolls every node to the other binary,
+ * one at a time: the target nodes when the fault begins, and the rest when it ends. The
+ * last task continues until the cluster has been upgraded, downgraded and upgraded
+ * again, and then raises the feature level. */
 #include <stdio.h>
 #include <string.h>
 
@@ -14,7 +15,7 @@ enum {
     UPGRADE_STOP_MS = 30000,
     UPGRADE_ASK_MS = 300,
     UPGRADE_ROLLS_MIN = 3,
-    UPGRADE_TEXT_BYTES = 1024, /* The version is at the head of a status. */
+    UPGRADE_TEXT_BYTES = 1024, /* The version is near the start of the status. */
     HTTP_OK = 200,
 };
 
@@ -25,7 +26,7 @@ static bool goes_back(const struct nemesis *n)
     return n->rolls % 2 == 1;
 }
 
-/* Nodes of the mask that have not got the kvd of this roll yet. */
+/* Returns the nodes in `mask` that the current roll has not switched yet. */
 static uint32_t rest_of(struct nemesis *n, uint32_t mask)
 {
     for (uint32_t i = 1; i <= n->nodes; i++) {
@@ -72,7 +73,7 @@ static bool node_is_ready(struct nemesis *n, struct task *t)
 
 /* ---- stages ---- */
 
-/* Done once for each node of the mask. */
+/* Switches one node of `mask`, and repeats the stage until none is left. */
 static bool roll(struct nemesis *n, struct task *t, uint32_t mask)
 {
     uint32_t rest = rest_of(n, mask);
@@ -156,7 +157,7 @@ static const struct task_stage last_stages[] = {
     {NULL, NULL},
 };
 
-/* ---- the kind ---- */
+/* ---- the nemesis ---- */
 
 static const char *upgrade_open(struct nemesis *n)
 {

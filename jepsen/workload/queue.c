@@ -1,15 +1,16 @@
-/* jepsen/workload/queue.c - numbered keys: add an element once, read all of them.
+/* jepsen/workload/queue.c - the workload queue: adds elements under sequential keys,
+ * and reads all of them.
  *
- * Clients send again what got no answer. A kv.add that is carried out twice makes two
- * keys, so a read has its element twice; two adds that get one key lose an element.
- */
+ * Clients retry requests that got no response. A kv.add that is applied twice creates
+ * two keys, so a read sees its element twice. Two adds that receive the same key lose
+ * an element. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "jepsen/workload/workload.h"
 
 enum {
-    QUEUE_PAGE = 32 /* Items per request: a read goes on behind an offset. */
+    QUEUE_PAGE = 32 /* Items per request; small, so that reads need several pages. */
 };
 
 static void work_make(struct work *w, enum history_f f)

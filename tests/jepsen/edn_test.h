@@ -1,4 +1,4 @@
-/* tests/jepsen/edn_test.h - judges a history that is written out as in history.edn. */
+/* tests/jepsen/edn_test.h - runs a checker on a history that is given as EDN text. */
 #ifndef KV_TESTS_JEPSEN_EDN_TEST_H
 #define KV_TESTS_JEPSEN_EDN_TEST_H
 
@@ -12,17 +12,18 @@
 #include "jepsen/format/read.h"
 #include "jepsen/verdict.h"
 
-/* Rows of a bank. `more` is what the reply names: ":group 1 :at-rev 5 :marks [...]". */
+/* Rows of the bank workload. `more` holds the response's fields, such as ":group 1
+ * :at-rev 5 :marks [...]". */
 #define ROW(process, type, rest) "{:process " #process " :type :" #type " " rest "}\n"
 #define MOVE(process, type, more) \
     ROW(process, type, ":f :transfer :value {:from 0 :to 1 :amount 1} " more)
 #define LOOK(process, type, more) ROW(process, type, ":f :read :value nil " more)
 
-/* Whole operations, one after the other. */
+/* Complete operations: an invocation immediately followed by its completion. */
 #define MOVED(more)  MOVE(0, invoke, "") MOVE(0, ok, more)
 #define LOOKED(more) LOOK(0, invoke, "") LOOK(0, ok, more)
 
-/* What a checker says: "valid", "unknown", or the kind of its first anomaly. */
+/* Returns the checker's result: "valid", "unknown", or its first anomaly's kind. */
 static inline const char *edn_verdict(void (*check)(const struct history *h,
                                                     struct verdict *out),
                                       enum history_workload workload, const char *rows)

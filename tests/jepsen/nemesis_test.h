@@ -1,4 +1,5 @@
-/* tests/jepsen/nemesis_test.h - faults on real nodes while a client writes. */
+/* tests/jepsen/nemesis_test.h - injects faults into real nodes while a client
+ * writes. */
 #ifndef KV_TESTS_JEPSEN_NEMESIS_TEST_H
 #define KV_TESTS_JEPSEN_NEMESIS_TEST_H
 
@@ -65,7 +66,7 @@ static inline void writer_start(struct writer *w, struct env_test *t,
     assert_int_equal(pthread_create(&w->thread, NULL, writer_run, w), 0);
 }
 
-/* Ends the writer; every acknowledged key must be there. */
+/* Stops the writer and checks that every acknowledged key exists. */
 static inline void writer_check(struct writer *w)
 {
     unsigned acked = 0, lost = 0;
@@ -92,8 +93,8 @@ static inline void writer_check(struct writer *w)
     assert_true(acked > 0);
 }
 
-/* Does one fault, and shows what happened; false when it took no effect, or did not
- * heal. The writer runs on meanwhile, so only its owner may end the test. */
+/* Injects one fault and prints what happened. Returns false if it had no effect or did
+ * not heal. It does not assert, because the caller must stop the writer first. */
 static inline bool fault_once(struct env_test *t, const char *text, uint64_t seed)
 {
     struct nemesis_options o = {.text = text, .seed = seed, .interval_ms = 1000};
@@ -127,7 +128,7 @@ static inline bool fault_once(struct env_test *t, const char *text, uint64_t see
     return good && out.effective && sum.effective == 1;
 }
 
-/* All words of a kind, under writes. */
+/* Runs each given fault under a write load. */
 static inline void kind_run(enum cluster_env env, uint32_t nodes, size_t value_bytes,
                             const char *const *texts)
 {

@@ -1,5 +1,5 @@
-/* tests/jepsen/test_nemesis_auth.c - a secure cluster of real nodes, and its
- * nemeses. */
+/* tests/jepsen/test_nemesis_auth.c - the nemeses certs and users on a secure
+ * cluster. */
 #include "tests/jepsen/nemesis_test.h"
 
 static void secure_run(enum cluster_env env, const char *const *texts)

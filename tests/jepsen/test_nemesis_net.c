@@ -1,4 +1,5 @@
-/* tests/jepsen/test_nemesis_net.c - cuts and bad links take effect, and heal. */
+/* tests/jepsen/test_nemesis_net.c - network faults take effect on real nodes, and
+ * heal. */
 #include "tests/jepsen/nemesis_test.h"
 
 KIND_TEST(partitions_cut_and_heal_in_namespaces, CLUSTER_NETNS, 5, "partition:one",

@@ -1,4 +1,5 @@
-/* tests/jepsen/test_redis.c - what the Redis client sends, and how it sorts answers. */
+/* tests/jepsen/test_redis.c - the Redis client's commands, and its outcome for each
+ * reply. */
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -88,7 +89,7 @@ static void start(struct kv_request request)
     start_for(request, PATIENCE_MS);
 }
 
-/* The next command begins and ends with these words; it gets this answer. */
+/* Expects a command that begins with `head` and ends with `tail`, and replies to it. */
 static void serve_like(const char *head, const char *tail, const char *answer)
 {
     char in[512], words[512];
@@ -146,7 +147,8 @@ static enum kv_result_outcome incr(const char *answer)
     return outcome();
 }
 
-/* Goes through the other two ways, neither of which matches, to the answer of GET. */
+/* Runs the IFEQ and EVAL forms of cas as mismatches, then the WATCH form up to the
+ * reply to GET. */
 static void watch_begin(const char *seen)
 {
     const struct kv_request cas = kv_cas(kv_str("k"), kv_str("1"), kv_str("2"));
@@ -218,7 +220,7 @@ static void a_transaction_is_not_done_before_its_exec(void **state)
     assert_int_equal(outcome(), KV_NOT_DONE);
     watch_begin("-UNKNOWN x\r\n");
     assert_int_equal(outcome(), KV_NOT_DONE);
-    assert_int_equal(connections, 4); /* None goes on that may still watch. */
+    assert_int_equal(connections, 4); /* A connection that may watch is not reused. */
 }
 
 static void errors_say_whether_it_may_be_done(void **state)
@@ -277,7 +279,7 @@ static void an_answer_without_sense_is_told_with_its_bytes(void **state)
 static void a_request_ends_with_its_client(void **state)
 {
     (void)state;
-    start(kv_incr(kv_str("k"), 3)); /* Still connects. */
+    start(kv_incr(kv_str("k"), 3)); /* The client is still connecting. */
     redis_client_free(client);
     client = NULL;
     assert_int_equal(outcome(), KV_NOT_DONE);

@@ -1,4 +1,4 @@
-/* tests/jepsen/test_spans.c - enough transactions over groups, and too few. */
+/* tests/jepsen/test_spans.c - the checker for the share of cross-group transactions. */
 #include "jepsen/checker/spans.h"
 #include "tests/jepsen/edn_test.h"
 

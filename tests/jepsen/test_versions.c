@@ -1,4 +1,5 @@
-/* tests/jepsen/test_versions.c - orders that revisions of keys allow, and others. */
+/* tests/jepsen/test_versions.c - the serializability checker that uses key
+ * revisions. */
 #include "jepsen/checker/versions.h"
 #include "tests/jepsen/edn_test.h"
 
@@ -9,7 +10,7 @@
 #define BEFORE ":marks [[:r 0 0] [:r 1 0]]"
 #define AFTER  ":marks [[:r 0 5] [:r 1 9]]"
 
-/* While process 1 transfers. */
+/* Wraps `rows` in a concurrent transfer by process 1. */
 #define DURING(rows, more) MOVE(1, invoke, "") rows MOVE(1, ok, more)
 
 static void a_look_comes_before_or_after_a_transfer(void **state)
