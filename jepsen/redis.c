@@ -29,7 +29,7 @@ enum redis_step {
     STEP_IFEQ,
     STEP_EVAL,
     STEP_WATCH, /* From this step on, the connection has transaction state. */
-    STEP_LOOK,
+    STEP_WATCHED_GET,
     STEP_UNWATCH,
     STEP_MULTI,
     STEP_QUEUE,
@@ -123,7 +123,7 @@ static void broken(struct redis_client *c, int error, const char *text)
     give_up(c, error, text, kv_bytes(NULL, 0));
 }
 
-static void on_late(uv_timer_t *timer)
+static void on_timeout(uv_timer_t *timer)
 {
     struct redis_client *c = timer->data;
 
@@ -157,7 +157,7 @@ static void command_write(struct redis_client *c)
 
     switch (c->step) {
     case STEP_GET:
-    case STEP_LOOK:
+    case STEP_WATCHED_GET:
         command_format(c, "GET %b", q->key.data, q->key.len);
         break;
     case STEP_SET:
@@ -219,7 +219,7 @@ static void command_send(struct redis_client *c, enum redis_step step)
     command_write(c);
     if (!out_write(c)) {
         conn_drop(c);
-        uv_timer_start(&c->timer, on_late, 0, 0);
+        uv_timer_start(&c->timer, on_timeout, 0, 0);
         return;
     }
     c->may_be_done = (step >= STEP_SET && step <= STEP_EVAL) || step == STEP_EXEC;
@@ -259,7 +259,7 @@ static bool error_take(struct redis_client *c, const char *text)
     return false;
 }
 
-static bool says(const redisReply *reply, const char *text)
+static bool is_status(const redisReply *reply, const char *text)
 {
     return reply->type == REDIS_REPLY_STATUS && strcmp(reply->str, text) == 0;
 }
@@ -270,7 +270,7 @@ static bool txn_take(struct redis_client *c, const redisReply *reply)
         kv_bytes(c->request.expected.data, c->request.expected.len);
     bool is_nil = reply->type == REDIS_REPLY_NIL;
 
-    if (c->step == STEP_LOOK && (reply->type == REDIS_REPLY_STRING || is_nil)) {
+    if (c->step == STEP_WATCHED_GET && (reply->type == REDIS_REPLY_STRING || is_nil)) {
         bool matches =
             !is_nil && kv_bytes_equal(kv_bytes(reply->str, reply->len), expected);
 
@@ -280,8 +280,8 @@ static bool txn_take(struct redis_client *c, const redisReply *reply)
         finish(c, (struct kv_result){.error = KV_ERR_BUSY,
                                      .outcome = KV_NOT_DONE,
                                      .text = "the watched key has changed"});
-    } else if (c->step == STEP_LOOK ||
-               !says(reply, c->step == STEP_QUEUE ? "QUEUED" : "OK")) {
+    } else if (c->step == STEP_WATCHED_GET ||
+               !is_status(reply, c->step == STEP_QUEUE ? "QUEUED" : "OK")) {
         return false;
     } else if (c->step == STEP_UNWATCH || c->step == STEP_EXEC) {
         finish_done(c, (struct kv_result){.swapped = c->step == STEP_EXEC});
@@ -299,7 +299,7 @@ static bool answer_take(struct redis_client *c, const redisReply *reply)
     if (c->step == STEP_NONE) {
         return false;
     }
-    if (c->conn->is_logging_in && says(reply, "OK")) {
+    if (c->conn->is_logging_in && is_status(reply, "OK")) {
         c->conn->is_logging_in = false;
         command_send(c, c->step);
         return true;
@@ -332,7 +332,7 @@ static bool answer_take(struct redis_client *c, const redisReply *reply)
         r.swapped = reply->integer == 1;
         fits = reply->type == REDIS_REPLY_INTEGER && (r.swapped || reply->integer == 0);
     } else {
-        r.swapped = says(reply, "OK");
+        r.swapped = is_status(reply, "OK");
         fits = r.swapped || (c->step == STEP_IFEQ && reply->type == REDIS_REPLY_NIL);
     }
     if (fits) {
@@ -371,7 +371,7 @@ static void answer_read(struct redis_client *c)
 
 /* ---- the connection ---- */
 
-static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
+static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
 {
     struct redis_conn *conn = handle->data;
 
@@ -469,14 +469,14 @@ static void on_connect(uv_connect_t *connect, int status)
         return;
     }
     if (status == 0) {
-        status = uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+        status = uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
     }
     if (status != 0) {
         broken(c, KV_ERR_CONNECT, uv_strerror(status));
         return;
     }
-    uv_timer_start(&c->timer, on_late, c->end_ms - KV_MIN(c->end_ms, uv_now(c->o.loop)),
-                   0);
+    uv_timer_start(&c->timer, on_timeout,
+                   c->end_ms - KV_MIN(c->end_ms, uv_now(c->o.loop)), 0);
     if (c->o.tls_dir != NULL) {
         tls_begin(c);
     } else {
@@ -504,7 +504,7 @@ static void conn_open(struct redis_client *c)
             ms = KV_MIN(c->o.connect_ms, c->request.deadline_ms);
         }
     }
-    uv_timer_start(&c->timer, on_late, ms, 0);
+    uv_timer_start(&c->timer, on_timeout, ms, 0);
 }
 
 /* ---- lifecycle ---- */
@@ -556,7 +556,7 @@ void redis_client_start(struct redis_client *c, struct kv_request request)
         conn_open(c);
         return;
     }
-    uv_timer_start(&c->timer, on_late, request.deadline_ms, 0);
+    uv_timer_start(&c->timer, on_timeout, request.deadline_ms, 0);
     command_send(c, c->step);
 }
 

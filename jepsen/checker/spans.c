@@ -21,7 +21,7 @@ static bool spans(const struct history *h, const struct history_op *op)
     return false;
 }
 
-static void tally_judge(const struct tally *t, const char *what, struct verdict *v)
+static void tally_check(const struct tally *t, const char *what, struct verdict *v)
 {
     struct verdict_anomaly a = {.kind = "few-spans", .key = VERDICT_NO_KEY};
 
@@ -52,8 +52,8 @@ void spans_check(const struct history *h, struct verdict *out)
             t->spanning += spans(h, op);
         }
     }
-    tally_judge(&writes, "write", out);
-    tally_judge(&reads, "only read", out);
+    tally_check(&writes, "write", out);
+    tally_check(&reads, "only read", out);
     verdict_fact(out, "writes", (double)writes.all);
     verdict_fact(out, "writes_spanning", (double)writes.spanning);
     verdict_fact(out, "reads", (double)reads.all);

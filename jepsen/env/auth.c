@@ -44,7 +44,7 @@ static uint64_t begin_ms(void)
 
 bool auth_is_required(const struct cluster *c)
 {
-    return c->auth.is_locked;
+    return c->auth.is_required;
 }
 
 const struct auth_user *auth_worker(const struct cluster *c)
@@ -55,7 +55,7 @@ const struct auth_user *auth_worker(const struct cluster *c)
 void auth_options(const struct cluster *c, const struct auth_user *user,
                   struct kv_options *options)
 {
-    if (c->auth.is_locked) {
+    if (c->auth.is_required) {
         options->tls_dir = user != NULL ? c->auth.dir : c->auth.root_dir;
         options->user = user != NULL ? user->name : NULL;
         options->secret = user != NULL ? user->secret : NULL;
@@ -80,8 +80,8 @@ struct kv_client *auth_client(struct cluster *c, uint32_t node,
 }
 
 /* Sends a request as root. Returns NULL on failure. */
-static const struct kv_result *ask(struct cluster *c, uint32_t node,
-                                   struct kv_request request)
+static const struct kv_result *root_call(struct cluster *c, uint32_t node,
+                                         struct kv_request request)
 {
     struct kv_client *client = auth_client(c, node, NULL, AUTH_ASK_MS);
     const struct kv_result *r;
@@ -103,8 +103,8 @@ static const struct kv_result *ask(struct cluster *c, uint32_t node,
 /* Polls the nodes in `mask`, each at least once, until the timeout. Returns those whose
  * user table has reached `rev` and, if `fresh` is set, that use their latest
  * certificate. */
-static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev,
-                              bool fresh, uint32_t timeout_ms)
+static uint32_t nodes_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
+                           uint32_t timeout_ms)
 {
     uint64_t end_ms = now_ms() + timeout_ms;
     uint32_t done = 0;
@@ -112,7 +112,7 @@ static uint32_t auth_sim_wait(struct cluster *c, uint32_t mask, uint64_t rev,
     for (;;) {
         for (uint32_t i = 1; i <= c->nodes; i++) {
             const struct kv_result *r = (mask & ~done & CLUSTER_BIT(i)) != 0
-                                            ? ask(c, i, kv_auth_status())
+                                            ? root_call(c, i, kv_auth_status())
                                             : NULL;
 
             if (r != NULL && r->door->users_rev >= rev &&
@@ -174,7 +174,7 @@ uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
     }
     request.has_if_rev = if_rev != NULL;
     request.if_rev = if_rev != NULL ? *if_rev : 0;
-    r = ask(c, (uint32_t)__builtin_ctz(leaders) + 1, request);
+    r = root_call(c, (uint32_t)__builtin_ctz(leaders) + 1, request);
     if (r != NULL && r->swapped) {
         rev = r->rev;
     } else if (r != NULL) {
@@ -188,7 +188,7 @@ uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
 uint32_t auth_users_wait(struct cluster *c, uint32_t mask, uint64_t rev,
                          uint32_t timeout_ms)
 {
-    return auth_sim_wait(c, mask, rev, false, timeout_ms);
+    return nodes_wait(c, mask, rev, false, timeout_ms);
 }
 
 bool auth_admit(struct cluster *c, uint32_t timeout_ms)
@@ -275,7 +275,7 @@ bool cluster_auth_open(struct cluster *c)
 
 uint32_t auth_certificates_wait(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
 {
-    return auth_sim_wait(c, mask, 0, true, timeout_ms);
+    return nodes_wait(c, mask, 0, true, timeout_ms);
 }
 
 enum auth_rotation auth_rotation(const struct cluster *c)

@@ -372,7 +372,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     c->seed = o->seed;
     snprintf(c->kvd, sizeof c->kvd, "%s", k.kvd);
     c->has_old = k.kvd_old != NULL;
-    c->auth.is_locked = o->secure;
+    c->auth.is_required = o->secure;
     c->control = -1;
     c->home_ns = -1;
     pthread_mutex_init(&c->lock, NULL);

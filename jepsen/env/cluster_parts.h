@@ -12,7 +12,7 @@
 #include "jepsen/layer/layer.h"
 
 struct cluster_auth {
-    bool is_locked;
+    bool is_required;
     char dir[CLUSTER_PATH_BYTES];
     char root_dir[CLUSTER_PATH_BYTES];
     struct auth_user worker;

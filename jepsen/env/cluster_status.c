@@ -45,11 +45,11 @@ static int read_all(int fd, char *out, size_t room, uint64_t end_ns)
 
 static int http_connect(struct cluster *c, uint32_t node, uint64_t end_ns, int *out_fd)
 {
-    const char *host = keeper_http_host(c->auth.is_locked, c->host_own[node]);
+    const char *host = keeper_http_host(c->auth.is_required, c->host_own[node]);
 
-    return c->auth.is_locked ? socket_connect_by(cluster_socket(c, node), host,
-                                                 NET_PORT_HTTP, end_ns, out_fd)
-                             : socket_connect(host, NET_PORT_HTTP, end_ns, out_fd);
+    return c->auth.is_required ? socket_connect_by(cluster_socket(c, node), host,
+                                                   NET_PORT_HTTP, end_ns, out_fd)
+                               : socket_connect(host, NET_PORT_HTTP, end_ns, out_fd);
 }
 
 int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,

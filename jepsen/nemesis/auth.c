@@ -12,14 +12,14 @@ enum {
     AUTH_GET_MS = 1000,
 };
 
-static const char *locked_open(struct nemesis *n)
+static const char *secure_require(struct nemesis *n)
 {
     return auth_is_required(n->c) ? NULL : "--secure";
 }
 
 /* Returns the nodes in `mask` that respond over HTTP. A node that is still starting may
  * read its files at any time, and SIGHUP would terminate it. */
-static uint32_t answering(struct nemesis *n, uint32_t mask)
+static uint32_t nodes_responding(struct nemesis *n, uint32_t mask)
 {
     char text[512]; /* Must also hold the HTTP header. */
 
@@ -35,8 +35,8 @@ static uint32_t answering(struct nemesis *n, uint32_t mask)
 
 /* ---- certs ---- */
 
-static bool certificates_look(struct nemesis *n, uint32_t mask,
-                              struct nemesis_outcome *out)
+static bool certificates_check(struct nemesis *n, uint32_t mask,
+                               struct nemesis_outcome *out)
 {
     uint32_t left = mask & ~auth_certificates_wait(n->c, mask, AUTH_TAKE_MS);
     char set[64];
@@ -54,10 +54,10 @@ static bool rotate_to(struct nemesis *n, enum auth_rotation goal,
     uint32_t up = cluster_up(n->c);
 
     nemesis_say(out, goal == AUTH_SIGNS ? ":new-authority" : ":old-authority-gone");
-    if (up == 0 || answering(n, up) != up) {
+    if (up == 0 || nodes_responding(n, up) != up) {
         return nemesis_blame(out, "a running node does not respond");
     }
-    while (certificates_look(n, up, out)) {
+    while (certificates_check(n, up, out)) {
         if (auth_rotation(n->c) == goal) {
             return true;
         }
@@ -76,13 +76,13 @@ static bool certs_begin(struct nemesis *n, struct nemesis_fault *f,
     if (strcmp(f->word, "authority") == 0) {
         return rotate_to(n, AUTH_SIGNS, out);
     }
-    f->mask = answering(n, nemesis_targets(n, f));
+    f->mask = nodes_responding(n, nemesis_targets(n, f));
     nemesis_say(out, "%s", nemesis_set(f->mask, set));
     if (f->mask == 0) {
         return nemesis_blame(out, "no node that matches the target %s responds",
                              f->word);
     }
-    return auth_renew(n->c, f->mask) ? certificates_look(n, f->mask, out)
+    return auth_renew(n->c, f->mask) ? certificates_check(n, f->mask, out)
                                      : nemesis_blame(out, "%s", cluster_error(n->c));
 }
 
@@ -100,7 +100,7 @@ const struct nemesis_action nemesis_certs = {
     .f_end = "rest-certs",
     .begin = certs_begin,
     .end = certs_end,
-    .open = locked_open,
+    .open = secure_require,
 };
 
 /* ---- users ---- */
@@ -132,9 +132,9 @@ static bool blame_node(struct nemesis_outcome *out, uint32_t node, const char *w
 
 /* Checks that each node in `mask` enforces the test user's record. Returns true if none
  * violates it and at least one served the user. */
-static bool principal_visits(struct nemesis *n, const struct nemesis_fault *f,
-                             uint32_t mask, struct kv_client **out_clients,
-                             struct nemesis_outcome *out)
+static bool principal_access_check(struct nemesis *n, const struct nemesis_fault *f,
+                                   uint32_t mask, struct kv_client **out_clients,
+                                   struct nemesis_outcome *out)
 {
     bool is_in = false;
 
@@ -164,9 +164,10 @@ static void clients_free(struct kv_client **clients)
     }
 }
 
-static uint32_t judging(struct nemesis *n, uint64_t rev)
+static uint32_t nodes_with_users(struct nemesis *n, uint64_t rev)
 {
-    return auth_users_wait(n->c, answering(n, cluster_up(n->c)), rev, AUTH_TAKE_MS);
+    return auth_users_wait(n->c, nodes_responding(n, cluster_up(n->c)), rev,
+                           AUTH_TAKE_MS);
 }
 
 /* Each fault has its own test user, so that a delayed change cannot affect another
@@ -191,14 +192,15 @@ static bool users_begin(struct nemesis *n, struct nemesis_fault *f,
     if (f->principal_rev == 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
     }
-    is_in = principal_visits(n, f, judging(n, f->principal_rev), clients, out);
+    is_in = principal_access_check(n, f, nodes_with_users(n, f->principal_rev), clients,
+                                   out);
     clients_free(clients);
     return is_in;
 }
 
 /* Revokes what the fault's target names: the secret, the permissions or the whole
  * record. Returns the record's revision, or 0. */
-static uint64_t principal_cut(struct nemesis *n, const struct nemesis_fault *f)
+static uint64_t principal_revoke(struct nemesis *n, const struct nemesis_fault *f)
 {
     static const char *const same[] = {"guest/", NULL};
     static const char *const other[] = {"other/", NULL};
@@ -215,11 +217,12 @@ static uint64_t principal_cut(struct nemesis *n, const struct nemesis_fault *f)
 
 /* Revokes access while the test user is connected, and checks that neither the existing
  * connection nor a new one can read. */
-static bool principal_leaves(struct nemesis *n, const struct nemesis_fault *f,
-                             struct kv_client **clients, struct nemesis_outcome *out)
+static bool principal_revoked_check(struct nemesis *n, const struct nemesis_fault *f,
+                                    struct kv_client **clients,
+                                    struct nemesis_outcome *out)
 {
-    uint64_t rev = principal_cut(n, f);
-    uint32_t mask = rev != 0 ? judging(n, rev) : 0;
+    uint64_t rev = principal_revoke(n, f);
+    uint32_t mask = rev != 0 ? nodes_with_users(n, rev) : 0;
 
     for (uint32_t i = 1; i <= n->nodes; i++) {
         if ((mask & CLUSTER_BIT(i)) == 0) {
@@ -247,8 +250,9 @@ static bool users_end(struct nemesis *n, struct nemesis_fault *f,
     if (f->principal_rev == 0) {
         return true;
     }
-    is_out = principal_visits(n, f, judging(n, f->principal_rev), clients, out) &&
-             principal_leaves(n, f, clients, out);
+    is_out = principal_access_check(n, f, nodes_with_users(n, f->principal_rev),
+                                    clients, out) &&
+             principal_revoked_check(n, f, clients, out);
     clients_free(clients);
     return is_out;
 }
@@ -261,5 +265,5 @@ const struct nemesis_action nemesis_users = {
     .f_end = "cut-user",
     .begin = users_begin,
     .end = users_end,
-    .open = locked_open,
+    .open = secure_require,
 };

@@ -47,7 +47,7 @@ static const struct task_stage replace_stages[] = {
 
 /* ---- removing and adding a node ---- */
 
-static bool node_doom(struct nemesis *n, struct task *t)
+static bool node_mark_leaving(struct nemesis *n, struct task *t)
 {
     struct cluster_node_info info;
 
@@ -109,7 +109,7 @@ static bool node_add(struct nemesis *n, struct task *t)
 
 static const struct task_stage remove_stages[] = {
     {"counted", task_count},       {"replicas-set", task_copies_change},
-    {"chosen", node_doom},         {"removed", node_remove},
+    {"chosen", node_mark_leaving}, {"removed", node_remove},
     {"ended", node_leave},         {"due", task_is_over},
     {"added", node_add},           {"joined", task_settle},
     {"given-work", task_has_work}, {"replicas-back", task_copies_restore},
@@ -127,7 +127,7 @@ static bool copies_draw(struct nemesis *n, struct task *t)
     }
     t->wanted = (uint32_t)prng_between(&t->prng, 1, most - 1);
     t->wanted += t->wanted >= t->copies;
-    t->hasty = prng_below(&t->prng, 2) == 0;
+    t->skips_settle = prng_below(&t->prng, 2) == 0;
     return true;
 }
 
@@ -135,7 +135,7 @@ static bool copies_draw(struct nemesis *n, struct task *t)
  * groups to reach it. */
 static bool copies_follow(struct nemesis *n, struct task *t)
 {
-    return (t->hasty && t->over) || task_settle(n, t);
+    return (t->skips_settle && t->over) || task_settle(n, t);
 }
 
 static const struct task_stage replicas_stages[] = {

@@ -266,7 +266,7 @@ void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
     if (!nemesis_has_task(n)) {
         return;
     }
-    task_turn(n, out);
+    task_step(n, out);
     if (n->task.stage == NULL && n->task.number != 0) {
         out->effective = true;
         out->finished = n->task.number;

@@ -18,7 +18,7 @@
 enum {
     FORGET_ENTRIES = 100, /* More entries than elections alone produce. */
     FORGET_MS = 5000,     /* How long to wait for that many entries. */
-    LOOK_MS = 20,
+    POLL_MS = 20,
     AWAY_MS = 2000, /* Long enough to elect leaders and serve requests. */
 };
 
@@ -39,14 +39,14 @@ static uint64_t writes_wait(struct nemesis *n, uint32_t node)
 {
     uint64_t from = 0;
 
-    for (uint32_t ms = 0; ms < FORGET_MS; ms += LOOK_MS) {
+    for (uint32_t ms = 0; ms < FORGET_MS; ms += POLL_MS) {
         uint64_t now = cluster_applied(n->c, node);
 
         if (from != 0 && now >= from + FORGET_ENTRIES) {
             return now - from;
         }
         from = from != 0 ? from : now;
-        nemesis_sleep_ms(LOOK_MS);
+        nemesis_sleep_ms(POLL_MS);
     }
     return 0;
 }

@@ -28,12 +28,12 @@ static struct cluster_role role_of(struct nemesis *n, uint32_t node)
 
 /* ---- for the nemesis ---- */
 
-void task_turn(struct nemesis *n, struct nemesis_outcome *out)
+void task_step(struct nemesis *n, struct nemesis_outcome *out)
 {
     struct task *t = &n->task;
     const struct task_stage *stage = t->stage;
 
-    if (!stage->turn(n, t)) {
+    if (!stage->step(n, t)) {
         return;
     }
     nemesis_say(out, "{:kind :%s, :node %u, :is :%s}", t->action->kind.name, t->node,

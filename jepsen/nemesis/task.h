@@ -20,7 +20,7 @@ struct task;
 
 struct task_stage {
     const char *name; /* Describes the state after the stage; NULL ends the list. */
-    bool (*turn)(struct nemesis *n, struct task *t);
+    bool (*step)(struct nemesis *n, struct task *t);
 };
 
 struct task {
@@ -38,7 +38,7 @@ struct task {
     uint64_t before;             /* The map epoch before the disk was lost. */
     uint32_t copies;             /* The replication factor at the start. */
     uint32_t wanted;             /* The replication factor during the task. */
-    bool hasty;                  /* Do not wait for the groups to reach `wanted`. */
+    bool skips_settle;           /* Do not wait for the groups to reach `wanted`. */
     uint32_t secret;             /* The node's join secret. */
     uint32_t leaves;             /* The node's count of clean exits before removal. */
     uint32_t first;              /* upgrade: the nodes that are rolled first. */
@@ -48,7 +48,7 @@ struct task {
 /* ---- for the nemesis ---- */
 
 /* Tries the next stage. If it completes, out->value records that. */
-void task_turn(struct nemesis *n, struct nemesis_outcome *out);
+void task_step(struct nemesis *n, struct nemesis_outcome *out);
 
 /* Returns the nodes that may be down after a start: those held down or removed. */
 uint32_t task_excused(struct nemesis *n);

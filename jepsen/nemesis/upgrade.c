@@ -136,7 +136,7 @@ static bool level_is_known(struct nemesis *n, struct task *t)
     return !n->level_low;
 }
 
-static const struct task_stage forth_stages[] = {
+static const struct task_stage forward_stages[] = {
     {"new", roll_first},
     {"due", task_is_over},
     {"new", roll_rest},
@@ -184,7 +184,7 @@ static bool upgrade_begin(struct nemesis *n, struct nemesis_fault *f,
         return task_begin(n, f, last_stages, out);
     }
     f->mask = nemesis_targets(n, f);
-    if (!task_begin(n, f, goes_back(n) ? back_stages : forth_stages, out)) {
+    if (!task_begin(n, f, goes_back(n) ? back_stages : forward_stages, out)) {
         return false;
     }
     n->task.first = f->mask;

@@ -17,11 +17,11 @@
 #define ROW(process, type, rest) "{:process " #process " :type :" #type " " rest "}\n"
 #define MOVE(process, type, more) \
     ROW(process, type, ":f :transfer :value {:from 0 :to 1 :amount 1} " more)
-#define LOOK(process, type, more) ROW(process, type, ":f :read :value nil " more)
+#define BALANCES(process, type, more) ROW(process, type, ":f :read :value nil " more)
 
 /* Complete operations: an invocation immediately followed by its completion. */
-#define MOVED(more)  MOVE(0, invoke, "") MOVE(0, ok, more)
-#define LOOKED(more) LOOK(0, invoke, "") LOOK(0, ok, more)
+#define MOVED(more)         MOVE(0, invoke, "") MOVE(0, ok, more)
+#define BALANCES_READ(more) BALANCES(0, invoke, "") BALANCES(0, ok, more)
 
 /* Returns the checker's result: "valid", "unknown", or its first anomaly's kind. */
 static inline const char *edn_verdict(void (*check)(const struct history *h,

@@ -19,7 +19,7 @@ static void secure_run(enum cluster_env env, const char *const *texts)
     assert_true(good);
 }
 
-static void certificates_and_their_authority_are_replaced(void **state)
+static void certificates_and_their_ca_are_replaced(void **state)
 {
     (void)state;
     secure_run(CLUSTER_AUTO, (const char *const[]){"certs:one", "certs:authority",
@@ -57,7 +57,7 @@ static void both_need_a_secure_cluster(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(certificates_and_their_authority_are_replaced),
+        cmocka_unit_test(certificates_and_their_ca_are_replaced),
         cmocka_unit_test(a_principal_loses_secret_permissions_and_row),
         cmocka_unit_test(both_need_a_secure_cluster),
     };

@@ -14,13 +14,13 @@ KIND_TEST(partitions_cut_and_heal_over_a_bridge, CLUSTER_VETH, 5, "partition:one
 KIND_TEST(partitions_cut_and_heal_behind_proxies, CLUSTER_PROXY, 3, "partition:one",
           "partition:majorities-ring", "partition:leaders", "partition:one-in",
           "partition:one-out")
-KIND_TEST(packets_are_late_lost_doubled_and_reordered, CLUSTER_NETNS, 3, "packet:delay",
-          "packet:loss", "packet:duplicate", "packet:reorder", "packet:rate",
-          "packet:all", "slow-link:one")
-KIND_TEST(streams_are_late, CLUSTER_PROXY, 3, "packet:delay", "packet:loss",
+KIND_TEST(packets_are_delayed_lost_duplicated_and_reordered, CLUSTER_NETNS, 3,
+          "packet:delay", "packet:loss", "packet:duplicate", "packet:reorder",
+          "packet:rate", "packet:all", "slow-link:one")
+KIND_TEST(the_proxy_delays_streams, CLUSTER_PROXY, 3, "packet:delay", "packet:loss",
           "packet:rate", "slow-link:one")
 
-static void a_stream_doubles_nothing(void **state)
+static void the_proxy_cannot_duplicate_or_reorder(void **state)
 {
     struct env_test t;
 
@@ -37,9 +37,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(partitions_cut_and_heal_in_namespaces),
         cmocka_unit_test(partitions_cut_and_heal_over_a_bridge),
         cmocka_unit_test(partitions_cut_and_heal_behind_proxies),
-        cmocka_unit_test(packets_are_late_lost_doubled_and_reordered),
-        cmocka_unit_test(streams_are_late),
-        cmocka_unit_test(a_stream_doubles_nothing),
+        cmocka_unit_test(packets_are_delayed_lost_duplicated_and_reordered),
+        cmocka_unit_test(the_proxy_delays_streams),
+        cmocka_unit_test(the_proxy_cannot_duplicate_or_reorder),
     };
 
     if (argc > 1) {

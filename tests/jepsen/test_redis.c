@@ -192,7 +192,7 @@ static void gets_puts_and_increments_share_a_connection(void **state)
     assert_int_equal(connections, 1);
 }
 
-static void a_cas_goes_three_ways_in_turn(void **state)
+static void a_cas_rotates_through_three_forms(void **state)
 {
     const struct kv_request cas = kv_cas(kv_str("k"), kv_str("1"), kv_str("2"));
 
@@ -263,7 +263,7 @@ static void without_a_connection_nothing_is_done(void **state)
     assert_int_equal(redis_client_new(&o, &none), KV_EINVAL);
 }
 
-static void an_answer_without_sense_is_told_with_its_bytes(void **state)
+static void an_invalid_reply_is_reported_with_its_bytes(void **state)
 {
     static const char *const bad[] = {"+OK\r\n", "-WRONGTYPE x\r\n", ":1\r\n:2\r\n",
                                       ":1\r\n:", ":1x\r\n",          "?\r\n",
@@ -285,7 +285,7 @@ static void a_request_ends_with_its_client(void **state)
     assert_int_equal(outcome(), KV_NOT_DONE);
 }
 
-static void workloads_in_resp_ask_only_what_it_can_send(void **state)
+static void redis_workloads_use_only_supported_requests(void **state)
 {
     const struct workload_setup setup = {
         .keys = 1, .workers = 2, .nodes = 1, .ops_per_key = 100};
@@ -320,14 +320,14 @@ int main(int argc, char **argv)
     const struct sigaction ignore = {.sa_handler = SIG_IGN};
     const struct CMUnitTest tests[] = {
         CASE(gets_puts_and_increments_share_a_connection),
-        CASE(a_cas_goes_three_ways_in_turn),
+        CASE(a_cas_rotates_through_three_forms),
         CASE(a_transaction_is_not_done_before_its_exec),
         CASE(errors_say_whether_it_may_be_done),
         CASE(silence_and_a_broken_connection_are_unknown),
         CASE(without_a_connection_nothing_is_done),
-        CASE(an_answer_without_sense_is_told_with_its_bytes),
+        CASE(an_invalid_reply_is_reported_with_its_bytes),
         CASE(a_request_ends_with_its_client),
-        cmocka_unit_test(workloads_in_resp_ask_only_what_it_can_send),
+        cmocka_unit_test(redis_workloads_use_only_supported_requests),
     };
 
     sigaction(SIGPIPE, &ignore, NULL);

@@ -237,9 +237,9 @@ static void a_txn_that_only_reads_may_follow_a_write_at_its_revision(void **stat
     LISTS("valid", APPENDED(AT(5)) READ(AT(5)) READ(AT(5)) APPENDED(AT(6)));
     LISTS("real-time", APPENDED(AT(5)) READ(AT(4)));
     LISTS("real-time", READ(AT(5)) APPENDED(AT(5)));
-    BANK("valid", MOVED(AT(5)) LOOKED(AT(5)) LOOKED(AT(5)) MOVED(AT(6)));
-    BANK("valid", MOVE(1, invoke, "") LOOKED(AT(5)) MOVE(1, ok, AT(5)));
-    BANK("real-time", LOOKED(AT(5)) MOVED(AT(5)));
+    BANK("valid", MOVED(AT(5)) BALANCES_READ(AT(5)) BALANCES_READ(AT(5)) MOVED(AT(6)));
+    BANK("valid", MOVE(1, invoke, "") BALANCES_READ(AT(5)) MOVE(1, ok, AT(5)));
+    BANK("real-time", BALANCES_READ(AT(5)) MOVED(AT(5)));
     /* One that found too little money has only read. */
     BANK("valid", MOVED(AT(5)) MOVE(0, invoke, "") MOVE(0, fail, AT(5)));
 }
@@ -248,10 +248,13 @@ static void real_time_holds_in_each_group_that_a_reply_names(void **state)
 {
     (void)state;
     BANK("valid", MOVED(AT(5) " :marks [[:at 2 9]]")
-                      LOOKED(":group 2 :at-rev 9 :marks [[:at 1 5] [:r 2 1]]"));
-    BANK("real-time", MOVED(AT(5) " :marks [[:at 2 9]]") LOOKED(":group 2 :at-rev 8"));
-    BANK("real-time", MOVED(AT(5)) LOOKED(":group 2 :at-rev 9 :marks [[:at 1 4]]"));
-    BANK("real-time", LOOKED(AT(5)) MOVED(":group 2 :at-rev 9 :marks [[:at 1 5]]"));
+                      BALANCES_READ(":group 2 :at-rev 9 :marks [[:at 1 5] [:r 2 1]]"));
+    BANK("real-time",
+         MOVED(AT(5) " :marks [[:at 2 9]]") BALANCES_READ(":group 2 :at-rev 8"));
+    BANK("real-time",
+         MOVED(AT(5)) BALANCES_READ(":group 2 :at-rev 9 :marks [[:at 1 4]]"));
+    BANK("real-time",
+         BALANCES_READ(AT(5)) MOVED(":group 2 :at-rev 9 :marks [[:at 1 5]]"));
 }
 
 int main(int argc, char **argv)

@@ -12,30 +12,32 @@
 static void one_of_ten_is_enough(void **state)
 {
     (void)state;
-    EXPECT("valid", NINE(MOVED(ONE)) MOVED(TWO) LOOKED(TWO));
-    EXPECT("few-spans", NINE(MOVED(ONE)) MOVED(ONE) MOVED(TWO) LOOKED(TWO));
+    EXPECT("valid", NINE(MOVED(ONE)) MOVED(TWO) BALANCES_READ(TWO));
+    EXPECT("few-spans", NINE(MOVED(ONE)) MOVED(ONE) MOVED(TWO) BALANCES_READ(TWO));
 }
 
-static void reads_and_writes_do_not_stand_for_each_other(void **state)
+static void reads_and_writes_are_counted_separately(void **state)
 {
     (void)state;
-    EXPECT("few-spans", MOVED(ONE) LOOKED(TWO));
-    EXPECT("few-spans", MOVED(TWO) LOOKED(ONE));
-    EXPECT("unknown", LOOKED(TWO));
+    EXPECT("few-spans", MOVED(ONE) BALANCES_READ(TWO));
+    EXPECT("few-spans", MOVED(TWO) BALANCES_READ(ONE));
+    EXPECT("unknown", BALANCES_READ(TWO));
 }
 
 static void only_successes_in_another_group_count(void **state)
 {
     (void)state;
-    EXPECT("few-spans", MOVE(0, invoke, "") MOVE(0, fail, TWO) MOVED(ONE) LOOKED(TWO));
-    EXPECT("few-spans", MOVED(":group 2 :at-rev 5 :marks [[:at 2 5]]") LOOKED(TWO));
+    EXPECT("few-spans",
+           MOVE(0, invoke, "") MOVE(0, fail, TWO) MOVED(ONE) BALANCES_READ(TWO));
+    EXPECT("few-spans",
+           MOVED(":group 2 :at-rev 5 :marks [[:at 2 5]]") BALANCES_READ(TWO));
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_of_ten_is_enough),
-        cmocka_unit_test(reads_and_writes_do_not_stand_for_each_other),
+        cmocka_unit_test(reads_and_writes_are_counted_separately),
         cmocka_unit_test(only_successes_in_another_group_count),
     };
 

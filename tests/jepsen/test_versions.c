@@ -13,25 +13,27 @@
 /* Wraps `rows` in a concurrent transfer by process 1. */
 #define DURING(rows, more) MOVE(1, invoke, "") rows MOVE(1, ok, more)
 
-static void a_look_comes_before_or_after_a_transfer(void **state)
+static void a_read_comes_before_or_after_a_transfer(void **state)
 {
     (void)state;
-    EXPECT("valid", LOOKED(BEFORE) MOVED(BOTH) LOOKED(AFTER));
-    EXPECT("valid", DURING(LOOKED(BEFORE) LOOKED(AFTER), BOTH));
+    EXPECT("valid", BALANCES_READ(BEFORE) MOVED(BOTH) BALANCES_READ(AFTER));
+    EXPECT("valid", DURING(BALANCES_READ(BEFORE) BALANCES_READ(AFTER), BOTH));
 }
 
-static void a_look_that_sees_half_a_transfer_is_found(void **state)
+static void a_read_that_sees_half_a_transfer_is_found(void **state)
 {
     (void)state;
-    EXPECT("G-single", DURING(LOOKED(":marks [[:r 0 5] [:r 1 0]]"), BOTH));
+    EXPECT("G-single", DURING(BALANCES_READ(":marks [[:r 0 5] [:r 1 0]]"), BOTH));
 }
 
-static void a_look_that_adds_up_but_is_stale_is_found(void **state)
+static void a_read_that_adds_up_but_is_stale_is_found(void **state)
 {
     (void)state;
-    EXPECT("G-single-realtime", MOVED(BOTH) LOOKED(BEFORE));
-    EXPECT("G-single-realtime", MOVED(BOTH) LOOKED(AFTER) LOOKED(AFTER) LOOKED(BEFORE));
-    EXPECT("G-single-realtime", DURING(LOOKED(AFTER) LOOKED(BEFORE), BOTH));
+    EXPECT("G-single-realtime", MOVED(BOTH) BALANCES_READ(BEFORE));
+    EXPECT("G-single-realtime",
+           MOVED(BOTH) BALANCES_READ(AFTER) BALANCES_READ(AFTER) BALANCES_READ(BEFORE));
+    EXPECT("G-single-realtime",
+           DURING(BALANCES_READ(AFTER) BALANCES_READ(BEFORE), BOTH));
 }
 
 static void transfers_have_one_order_in_all_groups(void **state)
@@ -52,12 +54,12 @@ static void write_skew_is_found(void **state)
 static void a_version_of_an_unknown_writer_stands_between_the_known(void **state)
 {
     (void)state;
-    EXPECT("valid", MOVE(1, invoke, "") MOVE(1, info, "") LOOKED(":marks [[:r 1 7]]")
-                        MOVED(BOTH));
-    EXPECT("G-single-realtime", MOVED(BOTH) LOOKED(":marks [[:r 1 7]]"));
+    EXPECT("valid", MOVE(1, invoke, "") MOVE(1, info, "")
+                        BALANCES_READ(":marks [[:r 1 7]]") MOVED(BOTH));
+    EXPECT("G-single-realtime", MOVED(BOTH) BALANCES_READ(":marks [[:r 1 7]]"));
 }
 
-static void without_revisions_it_knows_nothing(void **state)
+static void without_revisions_the_verdict_is_unknown(void **state)
 {
     (void)state;
     EXPECT("unknown", MOVED(":marks [[:at 2 7]]"));
@@ -67,13 +69,13 @@ static void without_revisions_it_knows_nothing(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_look_comes_before_or_after_a_transfer),
-        cmocka_unit_test(a_look_that_sees_half_a_transfer_is_found),
-        cmocka_unit_test(a_look_that_adds_up_but_is_stale_is_found),
+        cmocka_unit_test(a_read_comes_before_or_after_a_transfer),
+        cmocka_unit_test(a_read_that_sees_half_a_transfer_is_found),
+        cmocka_unit_test(a_read_that_adds_up_but_is_stale_is_found),
         cmocka_unit_test(transfers_have_one_order_in_all_groups),
         cmocka_unit_test(write_skew_is_found),
         cmocka_unit_test(a_version_of_an_unknown_writer_stands_between_the_known),
-        cmocka_unit_test(without_revisions_it_knows_nothing),
+        cmocka_unit_test(without_revisions_the_verdict_is_unknown),
     };
 
     if (argc > 1) {
