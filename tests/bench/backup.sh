@@ -1,11 +1,11 @@
 #!/bin/bash
-# tests/bench/backup.sh - what a backup costs those who write.
+# tests/bench/backup.sh - the effect of a backup on write throughput.
 #
 #   backup.sh            `make bench-backup`
 #
-# Three nodes with KEYS keys. Each round measures puts three times, in another order: alone,
-# while one backup follows the other, and the same with --fast. Ratios are taken within a
-# round; the table has medians. It fails when the ratio at the normal pace is below LEAST.
+# Three nodes with KEYS keys. Each round measures puts three times, in rotating order: alone,
+# during back-to-back backups, and during backups with --fast. Ratios are taken within a
+# round; the table has medians. Fails if the ratio without --fast is below LEAST.
 #
 # Env: ROUNDS (9), SECONDS_EACH (3), KEYS (300000), VALUE_BYTES (256), CLIENTS (64), LEAST (0.85).
 # shellcheck source=tests/bench/lib.sh
@@ -16,7 +16,7 @@ seconds=${SECONDS_EACH:-3}
 keys=(--keys "${KEYS:-300000}" --bytes "${VALUE_BYTES:-256}")
 least=${LEAST:-0.85}
 
-# backups FLAGS...: one after the other, until SIGTERM; notes one that fails.
+# backups FLAGS...: runs backups back to back until SIGTERM, and records any failure.
 backups() {
   local saver=
   trap 'stop_pids $saver; exit' TERM
@@ -51,8 +51,8 @@ median() {
 quietly up 3
 quietly ctl bench --fill "${keys[@]}" --flight 16 --duration 1s
 leaders_rest
-echo "at rest:         $(ctl backup "$work/kvd.jsonl")"
-echo "at rest, --fast: $(ctl backup "$work/kvd.jsonl" --fast)"
+echo "idle:         $(ctl backup "$work/kvd.jsonl")"
+echo "idle, --fast: $(ctl backup "$work/kvd.jsonl" --fast)"
 declare -A got
 for ((round = 1; round <= rounds; round++)); do
   for way in $(shuf -e alone paced fast); do

@@ -525,7 +525,8 @@ int main(int argc, char **argv)
     unsigned long rounds = argc > 3 ? strtoul(argv[3], NULL, 10) : 5;
 
     if (l.seconds < 0.01 || l.seconds > 600 || rounds < 1 || rounds > ROUNDS_MAX) {
-        fprintf(stderr, "usage: bench_limits [seconds] [folder] [rounds, up to %d]\n",
+        fprintf(stderr,
+                "usage: bench_limits [seconds] [directory] [rounds, up to %d]\n",
                 ROUNDS_MAX);
         return 2;
     }

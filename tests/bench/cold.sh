@@ -112,7 +112,7 @@ for kvd in "$@"; do
   export BIN=$work/bin
   drop
   up "$nodes" > "$work/up.out" 2>&1 || { cat "$work/up.out"; exit 1; }
-  [ -z "${READS_PER_S:-}" ] || slow_down || { echo "cold: READS_PER_S cannot be kept here" >&2; exit 2; }
+  [ -z "${READS_PER_S:-}" ] || slow_down || { echo "cold: READS_PER_S cannot be enforced on this machine" >&2; exit 2; }
   name=${kvd##*/}
   sleep 12 # Leaders go home.
   row "$name" nothing

@@ -1,7 +1,7 @@
 # tests/bench/cross.awk - the table of cross.sh, from rows: round work:clients per_s p50_us p99_us.
-# Needs plot.awk. Exit status 1 when two groups take more than 3.5 puts.
+# Needs plot.awk. Exit status 1 if a cross-group transfer takes longer than 3.5 puts.
 
-# Of all rounds: a column of `shape`, or that divided by what `base` has in the same round.
+# The median over all rounds of a column of `shape`, or of its ratio to `base` in the same round.
 function median(shape, column, base,    r, list) {
   for (r = 1; r <= rounds; r++) list[r] = v[r, shape, column] / (base == "" ? 1 : v[r, base, column])
   spread_of(list, rounds)
@@ -20,9 +20,9 @@ END {
   name["slot"] = "a transfer within a slot"
   name["two"] = "a transfer between two groups"
   name["read"] = "reading keys of two groups"
-  name["first"] = "transfers, one hot key as the first"
-  name["other"] = "transfers, one hot key as the other"
-  print "| work | clients | per second | p50 us | p99 us | to puts: p50 of one client, else the rate |"
+  name["first"] = "transfers, hot key first"
+  name["other"] = "transfers, hot key second"
+  print "| work | clients | per second | p50 us | p99 us | ratio to puts (p50 with one client, else rate) |"
   print "|---|---|---|---|---|---|"
   for (s = 1; s <= shapes_count; s++) {
     shape = shapes[s]
@@ -33,6 +33,6 @@ END {
     printf " %.2f (%.2f to %.2f) |\n", ratio, low, high
     if (shape == "two:1" && ratio > 3.5) failed = 1
   }
-  if (failed) print "cross: two groups take more than 3.5 puts" > "/dev/stderr"
+  if (failed) print "cross: a cross-group transfer takes longer than 3.5 puts" > "/dev/stderr"
   exit failed
 }

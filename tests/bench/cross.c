@@ -1,19 +1,18 @@
 /* tests/bench/cross.c - kvcross: puts and transactions on keys of chosen groups.
  *
  *     kvcross ENDPOINTS WORK CLIENTS MS        prints: per_s p50_us p99_us
- *     kvcross ENDPOINTS sum                    prints what all accounts add up to: 0
+ *     kvcross ENDPOINTS sum                    prints the total of all accounts: 0
  *
- * Each client has one call under way, and begins with an uncounted fifth of MS. A
- * transfer takes 1 from an account and gives it to another. WORK is one of:
+ * Each client has one call in flight, and first warms up for a fifth of MS. A transfer
+ * moves 1 from one account to another. WORK is one of:
  *
  *     put     one key                           slot   a transfer within a slot
  *     two     a transfer between two groups     read   gets of keys of two groups
  *     first   as two, from one hot account      other  as two, to that account
  *
- * A call that fails ends it with status 1.
+ * Exits with status 1 if a call fails.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -55,7 +54,7 @@ struct bench {
     enum work work;
     const uint16_t *slots;
     struct prng prng;
-    uint64_t begin_ns, end_ns; /* Calls that end in between count. */
+    uint64_t begin_ns, end_ns; /* Only calls that complete in this interval count. */
     struct hist hist;
     struct caller callers[CLIENTS_MAX];
 };
@@ -68,7 +67,7 @@ static void must(int error, const char *text)
     }
 }
 
-/* Names an account. Returns its group. */
+/* Writes an account's key to `out`, and returns its group. */
 static uint16_t account_name(const struct bench *b, uint64_t number, char *out)
 {
     (void)snprintf(out, KEY_BYTES, "a/{%u}", (unsigned)number);
@@ -133,7 +132,7 @@ static void measure(struct bench *b, const char *endpoints, long clients, long m
     struct kv_options options;
     uv_loop_t loop;
 
-    must(uv_loop_init(&loop), "no loop");
+    must(uv_loop_init(&loop), "cannot create an event loop");
     kv_options_init(&options);
     options.endpoints = endpoints;
     options.loop = &loop;
@@ -149,7 +148,7 @@ static void measure(struct bench *b, const char *endpoints, long clients, long m
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
-    must(b->hist.count == 0, "no call ended in that time");
+    must(b->hist.count == 0, "no call completed in the measured interval");
     printf("%.0f %.1f %.1f\n", (double)b->hist.count * 1e3 / (double)ms,
            (double)hist_quantile(&b->hist, 0.5) / 1e3,
            (double)hist_quantile(&b->hist, 0.99) / 1e3);

@@ -1,14 +1,14 @@
 #!/bin/bash
-# tests/bench/cross.sh - what transactions over groups cost, beside puts and those of one slot.
+# tests/bench/cross.sh - the cost of cross-group transactions, relative to puts and one-slot ones.
 #
 #   cross.sh                     `make bench-cross`
-#   cross.sh OLD_KVD NEW_KVD     instead: puts and transactions of one slot, with two builds in turn
+#   cross.sh OLD_KVD NEW_KVD     compares two builds on puts and one-slot transactions
 #
-# Three nodes. Each round runs all shapes, in another order; cross.c says what the works are.
-# The table has medians; ratios are taken within a round. It fails when a request fails, when
-# the accounts do not add up, or when two groups take more than 3.5 puts.
+# Three nodes. Each round runs all shapes in rotating order; cross.c describes the workloads.
+# The table has medians; ratios are taken within a round. Fails if a request fails, if the
+# accounts do not add up, or if a cross-group transfer takes longer than 3.5 puts.
 #
-# Env: ROUNDS (5), MS_EACH (1000), SHAPES ("two:64 ...": work, clients).
+# Env: ROUNDS (5), MS_EACH (1000), SHAPES ("two:64 ...": workload, clients).
 . "$(dirname "$0")/lib.sh"
 
 rounds=${ROUNDS:-5}
@@ -20,14 +20,14 @@ kvcross=$BIN/kvcross
 # measure SHAPE. Prints: per_s p50_us p99_us
 measure() { "$kvcross" "$(endpoints)" "${1%:*}" "${1#*:}" "$ms"; }
 
-# with old|new COMMAND...: with that build's cluster.
+# with old|new COMMAND...: runs COMMAND against that build's cluster.
 with() {
   local base=$PORT_BASE
   [ "$1" = old ] || base=$((PORT_BASE + 40))
   BIN=$work/$1 CLUSTER_DIR=$work/c_$1 PORT_BASE=$base "${@:2}"
 }
 
-# Prints: per_s p50_us p99_us, and the nodes' processor time for each, in hundredths of a us.
+# Prints: per_s p50_us p99_us, and the nodes' CPU time per request, in units of 0.01 us.
 measure_cpu() {
   local before row
   local -a pids

@@ -23,7 +23,7 @@ runs=${1:-${RUNS:-10}}
 systems=${SYSTEMS:-kvd}
 nodes=${BENCH_NODES:-3}
 etcd_flags=(--heartbeat-interval 50 --election-timeout 300)
-[[ $runs =~ ^[1-9][0-9]{0,3}$ ]] || die "$runs: how many runs? usage: failover.sh [RUNS] [kill|pause|stop ...]"
+[[ $runs =~ ^[1-9][0-9]{0,3}$ ]] || die "$runs: RUNS must be 1 to 9999; usage: failover.sh [RUNS] [kill|pause|stop ...]"
 for word in "$@"; do
   [[ $word =~ ^(kill|pause|stop)$ ]] || die "$word: kill, pause or stop"
 done
@@ -63,7 +63,7 @@ etcd_revive() {
   local i
   for i in 1 2 3; do
     kill -0 "${etcd_pid[$i]}" 2> /dev/null && continue
-    echo "node $i of etcd had ended by itself: $(grep -m 1 -E 'panic|fatal' "$work/etcd$i.log" || tail -n 1 "$work/etcd$i.log")"
+    echo "node $i of etcd exited unexpectedly: $(grep -m 1 -E 'panic|fatal' "$work/etcd$i.log" || tail -n 1 "$work/etcd$i.log")"
     etcd_start "$i"
   done
 }
@@ -76,7 +76,7 @@ run_etcd() {
   sleep 2
   victim=$(etcd_leader_node)
   strike "$1" "${etcd_pid[$victim]}"
-  wait $writers 2> /dev/null || die "nobody could write to etcd"
+  wait $writers 2> /dev/null || die "no write to etcd succeeded"
   if [ "$1" = pause ]; then
     kill -CONT "${etcd_pid[$victim]}"
   else

@@ -20,7 +20,7 @@ function spread(p, what,    i, n, list) {
 }
 
 function write_table(    p) {
-  printf "%-7s %9s %8s %18s %14s %16s\n", "part", "count", "puts/s", "(least-most)", "bytes per put", "processor/node"
+  printf "%-7s %9s %8s %18s %14s %16s\n", "part", "count", "puts/s", "(min-max)", "bytes per put", "CPU/node"
   for (p = 1; p <= points; p++) {
     printf "%-7s %9d", part_of[p], x_of[p]
     if (spread(p, 1)) printf " %8.0f %18s", middle, sprintf("(%.0f-%.0f)", low, high)

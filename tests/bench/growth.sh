@@ -46,7 +46,7 @@ disk_rest() {
     now=$(disk_bytes)
     [ $((now - before)) -ge 65536 ] || return 0
   done
-  echo "growth: the disk does not come to rest" >&2
+  echo "growth: the disk did not become idle" >&2
 }
 
 fill() {

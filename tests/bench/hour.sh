@@ -48,7 +48,7 @@ terms=$(change group_term)
 won=$(change group_elections_won_total)
 asked=$(change group_elections_asked_total)
 spurious=$((terms > won ? terms - asked : won - asked))
-echo "$seconds s: $terms new terms, $won elections won, $asked of them handed over; spurious elections: $spurious"
+echo "$seconds s: $terms new terms, $won elections won, $asked of them by leadership transfer; spurious elections: $spurious"
 [ $spurious -eq 0 ] && exit 0
 grep -hE 'became=(candidate|leader)|transfer_to=|link=|process=|loop=slow' "$CLUSTER_DIR"/n*/log | sort | head -n 100
 exit 1

@@ -95,7 +95,7 @@ redis_port=$((PORT_BASE + 70))
 redis_pid=
 
 redis_needed() {
-  [ -x /usr/bin/redis-check-rdb ] || die "redis-tools is not there; run: make deps-bench"
+  [ -x /usr/bin/redis-check-rdb ] || die "redis-tools is not installed; run: make deps-bench"
 }
 
 redis_start() {
@@ -113,7 +113,7 @@ redis_start() {
 
 etcd_needed() {
   [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make $BIN/kvrival"
-  [ -x "$etcd" ] || die "etcd is not there; run: make deps-bench"
+  [ -x "$etcd" ] || die "etcd is not installed; run: make deps-bench"
 }
 
 # Between the ports of kvd's nodes.
@@ -159,7 +159,7 @@ etcd_start() {
       "${etcd_flags[@]}" >> "$work/etcd$i.log" 2>&1 &
     etcd_pid[$i]=$!
   done
-  within 30 etcd_leader || { tail "$work"/etcd*.log; die "etcd found no leader"; }
+  within 30 etcd_leader || { tail "$work"/etcd*.log; die "etcd elected no leader"; }
 }
 
 # Ends all nodes, or these.

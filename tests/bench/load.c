@@ -345,7 +345,7 @@ static void reader_on_done(struct kv_client *client, const struct kv_result *res
     } else if (result->value.len != strlen(r->value) ||
                memcmp(result->value.data, r->value, result->value.len) != 0) {
         v->different++;
-        what = "has another value than acknowledged";
+        what = "differs from the acknowledged value";
     }
     if (what != NULL && v->errors + v->missing + v->different <= 20) {
         fprintf(stderr, "%s: %s\n", r->key, what);

@@ -1,12 +1,12 @@
 #!/bin/bash
-# tests/bench/locked.sh - a locked cluster beside the open one, for tls.sh and storm.sh.
+# tests/bench/locked.sh - starts a secure cluster next to the plain one, for tls.sh and storm.sh.
 #
-# Sourced. After both_up there are three ways in:
+# Sourced. After both_up there are three ways to connect:
 #
 #   open   the cluster without --tls
-#   root   the locked one, by root's certificate: TLS, and no rights to look up
-#   user   the locked one, by a secret: he has rights on 16 prefixes, and is like a role
-#          with 16 more, among which are those that the load needs
+#   root   the secure cluster with root's certificate: TLS, but no permission lookups
+#   user   the secure cluster with a secret. The user has permissions on 16 prefixes and
+#          inherits 16 more from a role, including those that the load needs
 # shellcheck source=tests/bench/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
@@ -14,7 +14,7 @@ locked_dir=$work/locked
 locked_base=$((PORT_BASE + 5))
 user_url=
 
-# at WAY COMMAND...: with the cluster, and for kvctl the login, of that way.
+# at WAY COMMAND...: runs COMMAND with that way's cluster and kvctl login.
 at() {
   case $1 in
     open) KVCTL_ENDPOINTS=$(hosts) "${@:2}" ;;
@@ -37,17 +37,17 @@ locked_finish() {
 at_exit locked_finish
 
 users_make() {
-  local secret folder=$XDG_CONFIG_HOME/kvctl/bench
-  mkdir -p "${folder%/*}"
-  cp -rp "$locked_dir/tls/root" "$folder"
-  echo "kvds://$(at root hosts)" > "$folder/url"
+  local secret dir=$XDG_CONFIG_HOME/kvctl/bench
+  mkdir -p "${dir%/*}"
+  cp -rp "$locked_dir/tls/root" "$dir"
+  echo "kvds://$(at root hosts)" > "$dir/url"
   quietly at root "$BIN/kvctl" user add role --no-login all:bench/ all:storm/ all:role{1..14}/
   secret=$(at root "$BIN/kvctl" user add shop like:role all:shop{1..16}/ | grep -m 1 -oE 'kvd_[A-Za-z0-9]{32}') ||
-    die "the user was not made"
-  user_url="kvds://shop:$secret@$(at root hosts)/?ca=$folder/ca.crt"
+    die "cannot create the user"
+  user_url="kvds://shop:$secret@$(at root hosts)/?ca=$dir/ca.crt"
 }
 
-# both_up CLIENTS: so many may come to one node at once.
+# both_up CLIENTS: starts both clusters, with capacity for CLIENTS connections per node.
 both_up() {
   [ -x "$BIN/kvstorm" ] || die "$BIN/kvstorm is not built; run: make $BIN/kvstorm"
   ulimit -n "$(ulimit -Hn)"

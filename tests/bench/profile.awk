@@ -65,17 +65,17 @@ function mean_us(name) {
 }
 
 END {
-  if (done == 0) { print "nothing was done"; exit 1 }
+  if (done == 0) { print "no request completed"; exit 1 }
   cpu = (per("cpu_ns_loop") + per("cpu_ns_log") + per("cpu_ns_state") + per("cpu_ns_other")) / 1e3
   printf "%s: %d per second, p50 %.3f ms, p99 %.3f ms, p99.9 %.3f ms\n", shape, per_s, p50, p99, p999
-  printf "  processor, us per request over all nodes: %.1f = loop %.1f + log thread %.1f + state thread %.1f\n",
+  printf "  CPU time, us per request over all nodes: %.1f = loop %.1f + log thread %.1f + state thread %.1f\n",
     cpu, per("cpu_ns_loop") / 1e3, per("cpu_ns_log") / 1e3, (per("cpu_ns_state") + per("cpu_ns_other")) / 1e3
   printf "  per request: %.2f context switches (%.2f forced), %.2f peer frames, %.2f Raft messages\n",
     per("voluntary_ctxt_switches") + per("nonvoluntary_ctxt_switches"), per("nonvoluntary_ctxt_switches"),
     per("kvd_peer_frames_total{direction=\"out\"}"), per("kvd_raft_messages_total{direction=\"out\"}")
   if (change["kvd_log_records_total"] > done / 2) {
     commits = change["kvd_log_commit_duration_seconds_count"]
-    printf "  log: %.3f commits per request, each with one sync, %.1f records per commit; commit %.0f us on average\n",
+    printf "  log: %.3f commits per request, each with one fsync, %.1f records per commit; commit %.0f us on average\n",
       commits / done, change["kvd_log_records_total"] / commits, mean_us("kvd_log_commit_duration_seconds")
     printf "  disk: %.0f bytes per request, %.1f for each byte of key and value on each node; %d checkpoints\n",
       per("disk_bytes"), per("disk_bytes") * done / (change["kvd_log_records_total"] * (bytes + 16)),
@@ -84,7 +84,7 @@ END {
   label = "{method=\"kv." op "\"}"
   asked = change["kvd_request_duration_seconds_count" label]
   if (asked > 0)
-    printf "  at the nodes a %s takes %.0f us on average, from its bytes to its answer\n", op,
+    printf "  at the nodes a %s takes %.0f us on average, from receipt to response\n", op,
       change["kvd_request_duration_seconds_sum" label] * 1e6 / asked
   if (samples > 100) {
     printf "  kernel %.1f us of %.1f (%d samples)\n", kernels * cpu / samples, cpu, samples

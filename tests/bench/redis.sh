@@ -1,21 +1,21 @@
 #!/bin/bash
-# tests/bench/redis.sh - kvd by RESP, kvd by MessagePack and a redis-server, in turn.
+# tests/bench/redis.sh - compares kvd over RESP, kvd over MessagePack, and redis-server.
 #
 #   redis.sh             `make bench-redis`; needs `make deps-bench`
 #
-#   resp    three nodes of kvd; kvrival deals its clients out to them, and they forward
-#   any     the same in MessagePack: same program, same nodes; writes have no numbers
-#   same    the same work as by RESP: `any` for gets; for puts libkv, numbered, at any node
-#   libkv   MessagePack as libkv sends by default: to the leaders, with numbered writes
-#   redis   one redis-server that syncs each write before it answers, without a replica
+#   resp    three kvd nodes; kvrival spreads its clients over them, and the nodes forward
+#   any     the same program and nodes over MessagePack, without sessions
+#   same    the same work as resp: `any` for gets; libkv with sessions, at any node, for puts
+#   libkv   libkv's defaults: MessagePack to the leaders, with sessions
+#   redis   one redis-server without a replica, which fsyncs each write before it replies
 #
-# All have the same keys. Each round runs a shape on one after the other. The table
-# has medians; ratios are taken within a round, and rounds are short, as a shared
-# machine changes its speed by the second. Processor time is that of all servers,
-# user and system. A request that fails ends the script.
+# All systems have the same keys. Each round runs one shape on each system. The table has
+# medians. Ratios are taken within a round, and rounds are short, because the speed of a
+# shared machine varies from second to second. CPU time is user plus system time of all
+# servers. A failed request stops the script.
 #
 # Env: ROUNDS (41), SECONDS_EACH (0.25), KEYS (100000), VALUE_BYTES (256), SYSTEMS (all),
-#      SHAPES ("get:1:1 ...": op, clients, requests under way on each).
+#      SHAPES ("get:1:1 ...": op, clients, requests in flight per client).
 # shellcheck source=tests/bench/lib.sh
 . "$(dirname "$0")/lib.sh"
 
@@ -80,7 +80,7 @@ for shape in $shapes; do
       echo "$round $shape $system $row" >> "$work/rows"
       [[ "$system $shape" != "any get"* ]] || echo "$round $shape same $row" >> "$work/rows"
     done
-    # Who follows puts pays for their checkpoints: the order is another in each round.
+    # A run that follows puts pays for their checkpoints, so the order rotates.
     mapfile -t systems < <(shuf -e "${systems[@]}")
   done
   echo "$shape done, load average $(cut -d' ' -f1-3 /proc/loadavg)" >&2

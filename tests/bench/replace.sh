@@ -1,18 +1,18 @@
 #!/bin/bash
-# tests/bench/replace.sh - `make bench-replace`: how long until a lost disk is mended?
+# tests/bench/replace.sh - `make bench-replace`: the time to rebuild a lost disk.
 #
-# Three nodes are filled; node 3 loses its disk, first on an idle cluster, then under the
-# puts of 64 clients. The time is that of `kvctl node replace 3 --wait`. Puts are counted by
-# the nodes: before with all three, and while the copy runs. Exits 1 if a request failed.
+# Fills three nodes. Node 3 then loses its disk, first on an idle cluster and then under
+# puts from 64 clients. The time is that of `kvctl node replace 3 --wait`. The nodes' metrics
+# give the put rate before the loss and during the copy. Exits 1 if a request failed.
 #
-# Env: KEYS (100000), VALUE_BYTES (1024), CLIENTS (64). KEYS=1000000 are 1 GB.
+# Env: KEYS (100000), VALUE_BYTES (1024), CLIENTS (64). KEYS=1000000 is 1 GB.
 . "$(dirname "$0")/lib.sh"
 
 keys=${KEYS:-100000}
 bench=(bench --keys "$keys" --bytes "${VALUE_BYTES:-1024}" --clients "${CLIENTS:-64}" --session on)
 
 now() { date +%s.%N; }
-# Of nodes 1 and 2, which have each group: half the entries that they applied.
+# Nodes 1 and 2 both have every group, so puts are half of their applied entries.
 puts() {
   local i
   for i in 1 2; do curl -sf "http://127.0.0.1:$(http_port $i)/metrics"; done |
@@ -37,7 +37,7 @@ quietly ctl "${bench[@]}" --fill --flight 16 --count 1 --warmup 0 --timeout 1m
 leaders_rest
 lose
 read -r idle _ <<< "$(timed ctl node replace 3 --wait 20m)"
-echo "$keys keys, idle: whole after $idle s"
+echo "$keys keys, idle: rebuilt after $idle s"
 
 leaders_rest
 "$BIN/kvctl" --endpoints "$(endpoints)" -o json "${bench[@]}" --duration 1h > "$work/bench.json" &
@@ -49,6 +49,6 @@ read -r loaded meanwhile <<< "$(timed ctl node replace 3 --wait 20m)"
 kill -INT $load
 wait $load
 failed=$("$python" -c 'import json, sys; print(sum(json.load(sys.stdin)["errors"].values()))' < "$work/bench.json")
-echo "under load: whole after $loaded s; $meanwhile puts/s, $before before:" \
+echo "under load: rebuilt after $loaded s; $meanwhile puts/s, $before before:" \
   "$(awk -v a="$meanwhile" -v b="$before" 'BEGIN { printf "%.2f", a / b }'); $failed failed"
 [ "$failed" -eq 0 ]

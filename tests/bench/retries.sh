@@ -1,28 +1,28 @@
 #!/bin/bash
-# tests/bench/retries.sh - how much clients add to the load when a leader dies.
+# tests/bench/retries.sh - the extra load from client retries when a leader dies.
 #
 #   retries.sh [RUNS] [SECONDS]       (3 5)
 #
-# A cluster of its own. First 64 clients, each with 4 numbered puts under way, write as fast
-# as they can. The usual load is a quarter of that, as for a cluster with room to spare.
-# In each run three times the usual load comes at its own pace (kvctl bench --rate), and
-# the node that leads most groups is killed after two fifths of the time. Prints sendings per
-# success, and the longest time that a write waited from when it was due: no group was
-# without a write for longer. Fails at 1.2 sendings per success, or when a write fails.
+# Starts its own cluster. First 64 clients with sessions, each with 4 puts in flight, measure
+# the peak rate. The usual load is a quarter of that, as on a cluster with spare capacity.
+# Each run offers three times the usual load at a fixed rate (kvctl bench --rate), and kills
+# the node that leads the most groups after two fifths of the time. Prints the attempts per
+# success, and the longest delay of a write from its scheduled time, which bounds how long
+# any group was unavailable. Fails at 1.2 attempts per success, or if a write fails.
 #
-# Env: USUAL (puts a second, instead of measuring).
+# Env: USUAL (puts per second; skips the measurement).
 . "$(dirname "$0")/lib.sh"
 
 runs=${1:-3}
 seconds=${2:-5}
 usual=${USUAL:-}
 [[ $runs =~ ^[1-9][0-9]{0,2}$ && $seconds =~ ^[1-9][0-9]{0,2}$ && $usual =~ ^([1-9][0-9]{0,5})?$ ]] ||
-  die "whole numbers above 0, please; usage: [USUAL=N] retries.sh [RUNS] [SECONDS]"
+  die "the arguments must be positive integers; usage: [USUAL=N] retries.sh [RUNS] [SECONDS]"
 
 puts() {
   ctl bench --session on --clients 64 -o json "$@" > "$work/bench.json" || die "kvctl bench failed"
 }
-# The whole part of a number of the last report.
+# Prints the integer part of a field of the last report.
 field() {
   grep -o "\"$1\":[0-9]*" "$work/bench.json" | cut -d : -f 2
 }

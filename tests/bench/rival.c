@@ -257,7 +257,7 @@ static void run(struct rival *r, const char *endpoints)
         int n = epoll_wait(epoll, events, 256, PATIENCE_MS);
 
         if (n == 0) {
-            rival_die("no answer for ten seconds");
+            rival_die("no response for ten seconds");
         }
         for (int i = 0, step; i < n; i += step) {
             step = has_ring ? KV_MIN(n - i, (int)BATCH_OPS_MAX) : 1;
@@ -295,7 +295,7 @@ static uint64_t milliseconds(const char *text)
     double seconds = strtod(text, &end);
 
     if (*end != '\0' || !(seconds >= 0 && seconds <= 86400)) {
-        rival_die("a time is 0 to 86400 seconds");
+        rival_die("a duration must be 0 to 86400 seconds");
     }
     return (uint64_t)(seconds * 1000);
 }
@@ -335,7 +335,7 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
             r->keys = KV_MAX(number(optarg, 1000000000), 1u);
             break;
         default:
-            rival_die("see the head of tests/bench/rival.c");
+            rival_die("for usage, see the comment at the top of tests/bench/rival.c");
         }
     }
     return endpoints;
@@ -351,7 +351,7 @@ static const struct rival_wire *wire_find(const char *name)
             return wires[i];
         }
     }
-    rival_die("say which: kvrival etcd|redis|kvd -e 127.0.0.1:PORT,...");
+    rival_die("missing system; usage: kvrival etcd|redis|kvd -e 127.0.0.1:PORT,...");
 }
 
 int main(int argc, char **argv)
@@ -366,7 +366,7 @@ int main(int argc, char **argv)
     r.wire = wire_find(argc < 2 ? "" : argv[1]);
     endpoints = options_read(&r, argc - 1, argv + 1, &gap, &warmup_s, &ms);
     if (endpoints == NULL) {
-        rival_die("say where: -e 127.0.0.1:PORT,...");
+        rival_die("missing endpoints; pass -e 127.0.0.1:PORT,...");
     }
     prng_init(&r.prng, 1);
     value = kv_mem_zalloc(r.value_bytes + 1);

@@ -1,5 +1,5 @@
-/* tests/bench/rival_kvd.c - MessagePack-RPC by hand, sent as a Redis client sends: to
- * the node it is connected to, whoever leads, and without numbers on its writes. */
+/* tests/bench/rival_kvd.c - a minimal MessagePack-RPC client that behaves like a Redis
+ * client: it sends to the connected node, leader or not, and uses no sessions. */
 #include <string.h>
 
 #include "common/base/arena.h"
@@ -9,13 +9,13 @@
 
 _Static_assert(RIVAL_FLIGHT_MAX <= 64, "a msgid is one byte, and a bit of `used`");
 
-/* Answers come in any order. */
+/* Responses arrive in any order. */
 struct kvd {
     uint64_t begun[RIVAL_FLIGHT_MAX]; /* By msgid. */
     uint64_t used;                    /* A bit per msgid. */
     struct scan scan;
-    size_t seen;     /* Bytes of the reply at hand. */
-    uint8_t head[4]; /* Its first: an array of 4, 1, the msgid, nil or an error. */
+    size_t seen;     /* Bytes received of the current response. */
+    uint8_t head[4]; /* Its first bytes: array of 4, 1, msgid, nil or an error. */
 };
 
 static void kvd_open(struct rival_client *c)
@@ -66,7 +66,7 @@ static void kvd_answer(struct rival_client *c)
 
     if (w->head[0] != 0x94 || w->head[1] != 1 || id >= RIVAL_FLIGHT_MAX ||
         (w->used >> id & 1) == 0) {
-        rival_die("an answer to nothing");
+        rival_die("a response without a request");
     }
     w->used &= ~(UINT64_C(1) << id);
     rival_done(c, w->begun[id], w->head[3] == 0xc0);
@@ -88,7 +88,7 @@ static void kvd_take(struct rival_client *c, const uint8_t *data, size_t len)
             return;
         }
         if (rc != 0) {
-            rival_die("an answer that is none");
+            rival_die("a malformed response");
         }
         data += whole - w->seen;
         len -= whole - w->seen;

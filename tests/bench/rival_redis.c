@@ -51,7 +51,7 @@ static void redis_answer(struct rival_client *c, bool good)
     uint64_t begun = w->begun[w->first];
 
     if (w->count == 0) {
-        rival_die("an answer to nothing");
+        rival_die("a response without a request");
     }
     w->first = (w->first + 1) % RIVAL_FLIGHT_MAX;
     w->count--;
@@ -68,7 +68,7 @@ static void redis_line(struct rival_client *c)
     w->line_len = 0;
     if (w->line[0] == '$' && w->line[1] != '-') {
         if (sscanf(w->line + 1, "%u", &bytes) != 1 || bytes > RIVAL_VALUE_MAX) {
-            rival_die("an answer that is none");
+            rival_die("a malformed response");
         }
         w->body = bytes + 2;
         return;

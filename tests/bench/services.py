@@ -9,11 +9,11 @@ from rpc import Conn
 port, count, ttl_s, *pids = map(int, sys.argv[1:])
 keys = [f"{{svc/s{i % 100}}}/10.0.{i // 250}.{i % 250}:80" for i in range(count)]
 conn, follower = Conn(port), Conn(port)
-STEPS = 100  # Of a round.
+STEPS = 100  # Per round.
 
 
 def ask(requests):
-    """The results; what fails is sent again, as join does."""
+    """Returns the results. Retries failed requests, as kvctl service join does."""
     results = []
     while requests:
         sent = {conn.send(*request): request for request in requests}
@@ -29,7 +29,7 @@ def cpu_s():
 
 
 def one_round():
-    """How many were gone, and the longest wait."""
+    """Returns the number of expired keys and the longest delay."""
     began, gone, longest = time.monotonic(), 0, 0.0
     for step in range(STEPS):
         due = began + step * ttl_s / 3 / STEPS
@@ -56,6 +56,6 @@ while (message := follower.receive())[:2] != [1, last]:
     events += sum(event[0] != b"progress" for event in message[2][1])
 gone = sum(g for g, _ in quiet + faulty)
 print(f"{count} instances, {count * 3 // ttl_s} touches a second: {share:.1%} of a core per node")
-print(f"latest touch: {max(w for _, w in quiet) * 1000:.0f} ms; with a node killed {max(w for _, w in faulty) * 1000:.0f} ms")
-print(f"{gone} gone, {events} changes told to a follower")
+print(f"longest touch delay: {max(w for _, w in quiet) * 1000:.0f} ms; with a node killed {max(w for _, w in faulty) * 1000:.0f} ms")
+print(f"{gone} expired, {events} changes delivered to a watcher")
 sys.exit(gone + events > 0)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/bench/services.sh - what living instances of services cost, and that none goes.
+# tests/bench/services.sh - the cost of service heartbeats; checks that no instance expires.
 #
 # INSTANCES keys of 100 services are touched three times per TTL_S, as `kvctl service join`
 # does, for three times that long. Half-way node 3 is killed.

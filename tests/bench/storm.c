@@ -1,20 +1,19 @@
-/* tests/bench/storm.c - kvstorm: many clients come at once while others write.
+/* tests/bench/storm.c - kvstorm: many clients connect at once while others write.
  *
  *     KVCTL_ENDPOINTS=URL kvstorm CLIENTS WRITERS QUIET_MS [PID]
  *
- * The writers put for QUIET_MS by themselves, after a quarter of that to warm up. Then
+ * The writers warm up for a quarter of QUIET_MS and then put alone for QUIET_MS. Then
  * each client connects to the first node of the URL, logs in and gets a key. Prints one
  * line:
  *
  *     in_ms failed quiet_p99_us storm_p99_us failed_puts clients_cpu_ms lost kb_each
  *
- * `lost` counts connections that broke before their client was in. With a PID the
- * clients come a few at a time, so that what handshakes need for a moment is not
- * measured. kb_each is the anonymous memory that process PID has gained per client; 0
- * without one.
+ * `lost` counts connections that broke before their client had logged in. With a PID,
+ * kb_each is the anonymous memory that this process gained per client; otherwise it is
+ * 0. The clients then connect a few at a time, so that the temporary memory of
+ * handshakes is not measured.
  *
- * Threads:  the clients have the main one, the writers another.
- */
+ * Threads: the clients run on the main thread, and the writers on another. */
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -33,7 +32,7 @@ enum {
     FEW = 8,
     VALUE_BYTES = 256,
     KEYS_EACH = 1000,
-    /* One loop does the handshakes of all clients, so it must not give up on itself. */
+    /* One loop runs all handshakes, so the timeouts must cover that backlog. */
     PATIENCE_MS = 300000,
 };
 
@@ -55,12 +54,12 @@ struct writer {
 struct storm {
     const char *url;
     _Atomic enum phase phase;
-    /* The writers' thread's. */
+    /* Owned by the writers' thread. */
     struct writer writers[WRITERS_MAX];
     uint32_t writers_count;
     struct hist quiet, stormy;
     uint32_t failed_puts;
-    /* The main thread's. */
+    /* Owned by the main thread. */
     struct kv_client *clients[CLIENTS_MAX];
     uint32_t clients_count, ended, failed, lost;
 };
@@ -91,7 +90,7 @@ static struct kv_client *client_make(const struct kv_options *options)
 
 static void writer_put(struct writer *w);
 
-/* A put counts for the storm if any of its time lies in it. */
+/* A put counts for the storm if it overlaps the storm at all. */
 static void on_put(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct writer *w = ctx;

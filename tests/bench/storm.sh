@@ -1,12 +1,12 @@
 #!/bin/bash
-# tests/bench/storm.sh - many clients come back at once, all to one node, while others write.
+# tests/bench/storm.sh - a reconnect storm: many clients connect to one node while others write.
 #
 #   storm.sh             `make bench-storm`
 #
-# Each round has one storm at the open cluster and one at the secured cluster (locked.sh),
+# Each round has one storm at the plain cluster and one at the secure cluster (locked.sh),
 # where each client does a TLS handshake and logs in with a secret. The clients share one
 # thread on the same machine, so the table also shows their CPU time. Times have no target.
-# Fails when a client or a put fails, or at an election that no leader asked for.
+# Fails when a client or a put fails, or on an election other than a leadership transfer.
 #
 # Env: ROUNDS (5), CLIENTS (4096), WRITERS (64), QUIET_MS (8000: as long as a storm, so that
 #      checkpoints fall into both).
@@ -16,7 +16,7 @@
 clients=${CLIENTS:-4096}
 status=0
 
-# Terms that have begun in all groups, without those that a leader asked for. Fails
+# Counts the new terms of all groups, excluding leadership transfers. Fails
 # without metrics, which would otherwise count as no election.
 elections() {
   { node_metrics max | grep '^kvd_group_term'; node_metrics sum | grep '^kvd_group_elections_asked_total'; } |
@@ -40,12 +40,12 @@ storm() {
 both_up "$clients"
 at open leaders_rest
 at user leaders_rest
-echo "| round | door | $clients in after ms | their CPU ms | connections lost | p99 of puts before, us | meanwhile | ratio" \
+echo "| round | authentication | $clients connected after ms | their CPU ms | connections lost | p99 of puts before, us | during | ratio" \
   "| clients failed | puts failed | elections |"
 echo "|---|---|---|---|---|---|---|---|---|---|---|"
 for ((round = 1; round <= ${ROUNDS:-5}; round++)); do
-  at open storm $round open || status=1
-  at user storm $round locked || status=1
+  at open storm $round off || status=1
+  at user storm $round required || status=1
 done
 [ $status -eq 0 ] || echo "storm: a client or a put has failed, or there was an election" >&2
 exit $status

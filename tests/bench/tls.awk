@@ -1,6 +1,6 @@
 # tests/bench/tls.awk - the table of tls.sh, from rows: round shape way per_s us.
 
-# Of all rounds: what `a` has, or that divided by what `b` has in the same round.
+# The median over all rounds of `a`, or of its ratio to `b` in the same round.
 function median(shape, what, a, b,    r, i, n, x, sorted) {
   for (r = 1; r <= rounds; r++) {
     x = v[r, shape, a, what] / (b == "" ? 1 : v[r, shape, b, what])

@@ -1,18 +1,18 @@
 #!/bin/bash
-# tests/bench/tls.sh - what TLS and rights cost: an open and a locked cluster in turn.
+# tests/bench/tls.sh - the cost of TLS and permission checks: a plain against a secure cluster.
 #
-#   tls.sh              `make bench-door`
+#   tls.sh              `make bench-tls`
 #
-# Both have three nodes and the same keys; locked.sh says what the ways `open`, `root` and
-# `user` are. Each round runs a shape on one after the other, by `kvctl bench`, whose
-# warm-up, with the handshakes, does not count (storm.sh measures those). The table
-# has medians; ratios are taken within a round. Processor time is that of the nodes. A
-# request that fails ends the script. Before the rounds CONNS clients get one key each at a
-# node and stay, which gives the memory per idle connection. No figure has a target.
+# Both clusters have three nodes and the same keys; locked.sh defines `open`, `root` and
+# `user`. Each round runs one shape in each way with `kvctl bench`. Its warm-up, which includes
+# the handshakes, is not counted (storm.sh measures those). The table has medians; ratios are
+# taken within a round. CPU time is that of the nodes. A failed request stops the script.
+# Before the rounds, CONNS clients each get one key from one node and stay connected, which
+# gives the memory per idle connection. No figure has a target.
 #
 # Env: ROUNDS (7), WARMUP (4 seconds; all handshakes must fit in it), SECONDS_EACH (1),
 #      KEYS (100000), VALUE_BYTES (256), CONNS (10000),
-#      SHAPES ("get:64:1 ...": op, clients, requests under way on each).
+#      SHAPES ("get:64:1 ...": op, clients, requests in flight per client).
 # shellcheck source=tests/bench/locked.sh
 . "$(dirname "$0")/locked.sh"
 
@@ -46,7 +46,7 @@ measure() {
 idle_kb() {
   local failed kb
   read -r _ failed _ _ _ _ _ kb < <("$BIN/kvstorm" "$conns" 0 0 "$(first_pid)")
-  [ "${failed:-1}" -eq 0 ] || die "not all of $conns clients got in"
+  [ "${failed:-1}" -eq 0 ] || die "not all of $conns clients connected"
   echo "$kb"
 }
 
@@ -63,7 +63,7 @@ for shape in $shapes; do
     for way in "${ways[@]}"; do
       row=$(at "$way" measure "$shape") || exit
       echo "$round $shape $way $row" >> "$work/rows"
-      # A second of quiet brings checkpoints, on the disk that the other cluster needs.
+      # An idle second triggers checkpoints, on the disk that the other cluster needs.
       [[ $shape != put* ]] || sleep 2.5
     done
     mapfile -t ways < <(shuf -e "${ways[@]}")

@@ -76,8 +76,8 @@ function write_json(    i, j, line) {
 
 function write_table(    i, j) {
   printf "%-10s", "shape"
-  for (j = 1; j <= systems; j++) printf " | %-6s per_s (least-most)      p50    p99 ms cpu us", system_of[j]
-  for (j = 2; j <= systems; j++) printf " | %s/%s per_s (least-most), cpu", system_of[1], system_of[j]
+  for (j = 1; j <= systems; j++) printf " | %-6s per_s (min-max)         p50    p99 ms cpu us", system_of[j]
+  for (j = 2; j <= systems; j++) printf " | %s/%s per_s (min-max), cpu", system_of[1], system_of[j]
   printf "\n"
   for (i = 1; i <= shapes; i++) {
     printf "%-10s", shape_of[i]
@@ -140,7 +140,7 @@ function write_svg(    i, j, x, w) {
       printf "<text x=\"%d\" y=\"%d\" fill=\"#555\">%.1fx</text>\n", 70 + (i - 1) * (systems * w + 24), plot_base + 30, middle > svg
   }
   for (j = 1; j <= systems; j++) svg_legend(svg, j, system_of[j])
-  printf "<text x=\"%d\" y=\"24\">requests per second, median of %d rounds; op:clients:under way on each</text>\n</svg>\n", 60 + 80 * systems, last_round > svg
+  printf "<text x=\"%d\" y=\"24\">requests per second, median of %d rounds; op:clients:in flight per client</text>\n</svg>\n", 60 + 80 * systems, last_round > svg
 }
 
 END {
