@@ -1,4 +1,4 @@
-/* raft/rollback.c - promises that may be forgotten are made again. */
+/* raft/rollback.c - recovery of a replica whose disk may have been rolled back. */
 #include "raft/rollback.h"
 
 #include "common/base/hash.h"
@@ -34,7 +34,7 @@ static bool is_newer(struct raft_pos a, struct raft_pos b)
 void raft_rollback_told(struct raft *r, const struct raft_msg *m)
 {
     struct raft_rollback *d = &r->rollback;
-    /* A pre-vote request names the term that would be next. */
+    /* A pre-vote request carries the sender's term plus one. */
     raft_term term = m->term - (m->type == RAFT_MSG_PRE_VOTE);
 
     if (!d->on) {
@@ -78,7 +78,7 @@ uint64_t raft_rollback_voters(const struct raft *r)
     return sum;
 }
 
-/* Do we know who votes, and is each of them but us in the list? */
+/* Returns true if the voters are known and `ids` lists all of them except this one. */
 static bool all_in(const struct raft *r, const raft_id *ids, uint32_t count)
 {
     const struct raft_config *c = &r->configs.now;
@@ -92,8 +92,8 @@ static bool all_in(const struct raft *r, const raft_id *ids, uint32_t count)
     return c->voters_count > 0;
 }
 
-/* Has our leader committed an entry of its own term, as far as it said? Only with one
- * do we know all that any leader before it had committed (§5.4.2). */
+/* Returns true if the leader's reported commit index is an entry of its own term. Only
+ * then does it cover everything that earlier leaders committed (§5.4.2). */
 static bool commit_counts(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
@@ -103,7 +103,7 @@ static bool commit_counts(const struct raft *r)
            raft_log_meta(&r->log, d->commit, &last) == 0 && last.pos.term == r->term;
 }
 
-/* Do we hold all that our leader has committed? */
+/* Returns true if the log holds everything that the leader has committed. */
 static bool has_caught_up(const struct raft *r)
 {
     return r->leader != 0 && raft_reply_match(r) >= r->rollback.commit &&
@@ -116,7 +116,7 @@ bool raft_rollback_asks(const struct raft *r)
            !commit_counts(r);
 }
 
-/* Is no voter's log newer than ours? */
+/* Returns true if the log is durable and no voter has a newer one. */
 static bool has_newest(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
@@ -136,18 +136,19 @@ void raft_rollback_settle(struct raft *r)
         d->terms_known = false;
     } else if (!d->terms_known) {
         d->terms_known = true;
-        if (r->vote == 0 && r->term > 0) { /* Perhaps given away in this very term. */
+        /* A forgotten vote may belong to this very term. */
+        if (r->vote == 0 && r->term > 0) {
             r->vote = r->o.id;
             r->hard_dirty = true;
         }
     }
-    /* What ends it is on disk before: a crash must not bring us back without both. */
+    /* Leave the rollback state only once term, vote and log are durable. */
     if (d->terms_known && r->term_durable == r->term && r->vote_durable == r->vote &&
         (KV_BUG(r->o, K57) || has_caught_up(r) || has_newest(r))) {
         d->on = false;
         return;
     }
-    /* Other replicas in doubt have to know how long our log is. */
+    /* Pre-votes also report our log to other replicas that suspect a rollback. */
     if (r->now_ms >= d->ask_ms && (!d->terms_known || r->leader == 0)) {
         d->ask_ms = r->now_ms + r->o.heartbeat_ms;
         raft_election_ask(r);
@@ -158,11 +159,11 @@ bool raft_rollback_silent(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
 
-    /* The event at hand may have brought other voters. */
+    /* The current event may have changed the set of voters. */
     return d->on && !(d->terms_known && all_in(r, d->heard, d->heard_count));
 }
 
-/* Does a newer log than ours name other voters? */
+/* Returns true if a log newer than ours has a different set of voters. */
 static bool voters_changed(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;

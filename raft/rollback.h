@@ -1,22 +1,22 @@
-/* raft/rollback.h - a replica whose disk may be an older copy of itself.
+/* raft/rollback.h - safety for a replica whose disk may be an older copy.
  *
- * It may have promised more than it knows: a vote, an ack, a term. So it promises
- * nothing until it has heard from every other voter, which makes its own promises
- * again:
+ * After a suspected rollback, the replica may have forgotten a term, a vote or an
+ * acknowledged entry. It recovers in two stages, and does not campaign in either:
  *
- *   SILENT ──the term of every other voter──► BEHIND ──log as new as theirs, or──► NONE
- *   no vote or lead; acks    acks; votes only for the        all that its leader
- *   only what is committed   newest log that it knows        has committed
+ *   SILENT  Grants no vote and acknowledges only committed entries. Ends when it has
+ *           seen the term of every other voter.
+ *   BEHIND  Acknowledges entries. Votes only once every other voter has reported its
+ *           log, and only for the newest one. Ends when its own log is as new as all
+ *           of those, or holds everything that its leader has committed.
  *
- * Why it is enough: a forgotten vote's candidate stored its term before it asked,
- * so no forgotten promise is of a newer term than the highest one that is heard. An
- * entry that was committed with a forgotten ack is in the log of one more voter, and so
- * in that of every leader and in the newest log.
+ * Safety: a candidate stores its term before it requests votes, so no forgotten vote or
+ * acknowledgment has a higher term than the highest one seen. An entry that was
+ * committed with a forgotten acknowledgment is in another voter's log, and therefore in
+ * every leader's log and in the newest log.
  *
- * Who votes may be forgotten as well. A replica that knows of no voters, or learns of
- * one whom it has not heard, is SILENT. It votes for no log that names other voters
- * than its own: one of those may hold what it forgot.
- */
+ * The configuration may be forgotten too. A replica that knows no voters, or learns of
+ * a voter whose term it has not seen, is SILENT. It does not vote for a newer log with
+ * different voters, because one of those may hold the forgotten entries. */
 #ifndef KV_RAFT_ROLLBACK_H
 #define KV_RAFT_ROLLBACK_H
 
@@ -28,38 +28,40 @@ struct raft;
 
 struct raft_rollback {
     bool on;
-    bool terms_known; /* No forgotten promise is newer than our term. */
+    bool terms_known; /* No forgotten term is higher than the current one. */
     uint32_t heard_count, told_count;
-    raft_id heard[RAFT_REPLICAS_MAX]; /* Our term is at least the one they have. */
-    raft_id told[RAFT_REPLICAS_MAX];  /* They said how long their log is: */
-    struct raft_pos newest;           /* The newest of those, */
-    uint64_t newest_voters;           /* and its raft_rollback_voters(); 0: not said. */
-    raft_term commit_term;            /* The leader of this term */
-    raft_index commit;                /* has committed so much. */
-    uint64_t ask_ms;                  /* Not before. */
+    raft_id heard[RAFT_REPLICAS_MAX]; /* Replicas whose term we have seen. */
+    raft_id told[RAFT_REPLICAS_MAX];  /* Replicas that reported their log. */
+    struct raft_pos newest;           /* The newest reported log. */
+    uint64_t newest_voters;           /* Its hash of voters; 0 if not reported. */
+    raft_term commit_term;            /* Term of the leader that reported `commit`. */
+    raft_index commit;                /* That leader's highest commit index. */
+    uint64_t ask_ms;                  /* Earliest time for the next pre-votes. */
 };
 
-/* Everything promised so far may be forgotten. */
+/* Enters the SILENT stage. */
 void raft_rollback_begin(struct raft *r);
 
-/* Our term is not older than the one that `from` has now. */
+/* Records that our term is at least the current term of `from`. */
 void raft_rollback_heard(struct raft *r, raft_id from);
-/* `from` wants votes for this log. */
+/* Records the term and last log position in a pre-vote or vote request. */
 void raft_rollback_told(struct raft *r, const struct raft_msg *m);
-/* Our log agrees with a leader's at the place that its message continues. */
+/* Records the commit index of an AppendEntries that matches our log. */
 void raft_rollback_follows(struct raft *r, const struct raft_msg *m);
-/* Asks the replicas that were not heard, and draws the conclusions. */
+/* Runs after each event: advances the stage, and polls the voters with pre-votes. */
 void raft_rollback_settle(struct raft *r);
 
-/* Our leader has to say how much it has committed: an idle one sends no entries. */
+/* Returns true if the leader must be prompted to report its commit index. An idle
+ * leader sends no AppendEntries. */
 bool raft_rollback_asks(const struct raft *r);
 
-/* A fingerprint of the voters that our log names, for requests for votes. */
+/* Returns the hash of the current voters that is sent in vote requests. */
 uint64_t raft_rollback_voters(const struct raft *r);
 
-/* Neither votes, nor acks what is not committed. */
+/* Returns true in the SILENT stage. */
 bool raft_rollback_silent(const struct raft *r);
-/* May a candidate with this log have our vote? */
+/* Returns false if a suspected rollback forbids voting for a log that ends at
+ * `last`. */
 bool raft_rollback_votes(const struct raft *r, struct raft_pos last);
 
 #endif

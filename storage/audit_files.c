@@ -1,7 +1,7 @@
-/* storage/audit_files.c - files that only grow, in a folder made with the first.
+/* storage/audit_files.c - append-only files in audit/, which is created on demand.
  *
- * Nothing stays open, so each verb meets the file that has the name now.
- */
+ * No descriptor stays open, so each operation uses the file that currently has the
+ * name. */
 #include "storage/audit_files.h"
 
 #include <errno.h>
@@ -81,7 +81,7 @@ int audit_files_tail(struct store *s, const char *name, struct store_tail *io)
     if (fd < 0) {
         return errno == ENOENT ? KV_ENOTFOUND : KV_EIO;
     }
-    /* A process that was killed may have left lines that no sync has seen. */
+    /* A killed process may have left lines that were never fsynced. */
     if (fstat(fd, &st) == 0 && fdatasync(fd) == 0) {
         io->file_bytes = (uint64_t)st.st_size;
         io->len = (size_t)KV_MIN((uint64_t)io->len, io->file_bytes);

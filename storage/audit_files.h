@@ -1,7 +1,6 @@
-/* storage/audit_files.h - the verbs of the folder audit/, as store.h describes them.
+/* storage/audit_files.h - implements the audit_* operations of storage/store.h.
  *
- * Threads:  the door's thread.
- */
+ * Threads: one at a time, the authentication thread. */
 #ifndef KV_STORAGE_AUDIT_FILES_H
 #define KV_STORAGE_AUDIT_FILES_H
 

@@ -1,4 +1,4 @@
-/* storage/datadir.c - the data folder itself: is it ours, and is it fit? */
+/* storage/datadir.c - creates, locks and validates the data directory. */
 #include "storage/datadir.h"
 
 #include <errno.h>
@@ -21,21 +21,21 @@
 #include "storage/meta.h"
 
 enum {
-    DIR_HEAD_BYTES = 512,             /* Looked at to tell whose a file is. */
-    DIR_FULL_BYTES = 8 * 1024 * 1024, /* With less to have, a disk is full. */
-    DIR_LOCK_BYTES = 24,              /* LOCK has a number and a line's end. */
-    /* A state without an identity is no longer. */
+    DIR_HEAD_BYTES = 512,             /* Bytes read to recognize a file as kvd's. */
+    DIR_FULL_BYTES = 8 * 1024 * 1024, /* With less available, the disk is full. */
+    DIR_LOCK_BYTES = 24,              /* LOCK holds a pid and a newline. */
+    /* Maximum size of a state file that has no identity yet. */
     DIR_BARE_PAGES = 16,
 };
 
 /* ---- file systems ---- */
 
 enum filesystem_kind {
-    FILESYSTEM_REMOTE,  /* Another host may open the folder, too. */
-    FILESYSTEM_MEMORY,  /* Gone when the host restarts. */
-    FILESYSTEM_LAYERED, /* Gone with the container. */
-    FILESYSTEM_UNKNOWN, /* Its server decides what a sync promises. */
-    FILESYSTEM_COPYING, /* What is written over takes new space; may be switched off. */
+    FILESYSTEM_REMOTE,  /* Another host may open the directory too. */
+    FILESYSTEM_MEMORY,  /* Lost when the host restarts. */
+    FILESYSTEM_LAYERED, /* Lost when the container is deleted. */
+    FILESYSTEM_UNKNOWN, /* The guarantees of fsync depend on its server. */
+    FILESYSTEM_COPYING, /* Copy-on-write: overwriting needs new space. */
 };
 
 /* f_type of statfs(2). */
@@ -63,7 +63,7 @@ static const struct filesystem {
     {0x3434, FILESYSTEM_COPYING, "NILFS"},
 };
 
-/* NULL: one of which there is nothing to say. */
+/* Returns NULL for a file system that needs no special handling. */
 static const struct filesystem *filesystem_of(int fd)
 {
     struct statfs fs;
@@ -79,9 +79,9 @@ static const struct filesystem *filesystem_of(int fd)
     return NULL;
 }
 
-/* ---- texts ---- */
+/* ---- messages ---- */
 
-/* A path may have any bytes in it, and the line goes to a terminal. */
+/* Replaces control characters: the text contains a path and goes to a terminal. */
 static void text_escape(char *text)
 {
     for (; *text != 0; text++) {
@@ -102,7 +102,7 @@ int open_failed(const struct opening *op, int code, const char *format, ...)
     return code;
 }
 
-/* Adds a line to the warnings. */
+/* Appends a line to the warnings. */
 KV_PRINTF(2, 3)
 static void warn(const struct opening *op, const char *format, ...)
 {
@@ -128,7 +128,7 @@ static void say_full(const struct opening *op)
     struct statvfs fs;
 
     if (op->ls->dir_fd < 0 || fstatvfs(op->ls->dir_fd, &fs) != 0) {
-        return; /* What is there says enough. */
+        return; /* Keep the existing message. */
     }
     if (fs.f_files > 0 && fs.f_favail == 0) {
         (void)open_failed(op, 0,
@@ -136,7 +136,7 @@ static void say_full(const struct opening *op)
                           "space (df -i); delete some, then start again",
                           dir);
     } else if (type != NULL && type->kind == FILESYSTEM_COPYING) {
-        /* There statvfs() can report free space although nothing fits. */
+        /* Here statvfs() can report free space although writes fail. */
         (void)open_failed(op, 0,
                           "%s: disk full; free space there (on %s, snapshots also hold "
                           "space), then start again",
@@ -169,7 +169,7 @@ int datadir_explain(const struct opening *op, int code, int os_error)
     return code;
 }
 
-/* ---- whose is it? ---- */
+/* ---- recognizing kvd's files ---- */
 
 static bool is_filled_with(const uint8_t *head, size_t len, size_t period)
 {
@@ -191,23 +191,23 @@ static bool is_lock(const uint8_t *head, size_t len)
     return len < DIR_LOCK_BYTES;
 }
 
-/* The reserve is never written to. */
+/* The ballast is never written, so it holds only zeros. */
 static bool is_ballast(const uint8_t *head, size_t len)
 {
     return len == 0 || (head[0] == 0 && is_filled_with(head, len, 1));
 }
 
-/* Also what a copy that broke off has left of it. */
+/* Also accepts the prefix that an interrupted copy leaves. */
 static bool is_place(const uint8_t *head, size_t len)
 {
     return len == 0 || memcmp(head, "kvd", KV_MIN(len, (size_t)3)) == 0;
 }
 
-/* What we open, write to and delete, by name. */
+/* The paths that kvd opens, writes or deletes. */
 static const struct part {
     const char *name;
     bool is_folder;
-    bool (*is_ours)(const uint8_t *head, size_t len); /* NULL: its reader says. */
+    bool (*is_ours)(const uint8_t *head, size_t len); /* NULL: checked when opened. */
 } parts[] = {
     {"LOCK", false, is_lock},
     {"PLACE", false, is_place},
@@ -222,7 +222,7 @@ static const struct part {
     {"snap", true, NULL},
 };
 
-/* May this process read and write it? */
+/* Checks that this process may read and write `name`. */
 static int access_check(const struct opening *op, const char *name, bool is_folder)
 {
     bool is_all = strcmp(name, ".") == 0;
@@ -268,7 +268,7 @@ static int part_check(const struct opening *op, const struct part *p)
                                op->o->dir, p->name);
         }
         return errno == ENOENT || errno == ENOTDIR || errno == EACCES
-                   ? 0 /* What it lies in is looked at by itself. */
+                   ? 0 /* The parent has its own check. */
                    : open_failed(op, KV_EIO, "cannot look at %s/%s: %s", op->o->dir,
                                  p->name, strerror(errno));
     }
@@ -299,10 +299,9 @@ static int part_check(const struct opening *op, const struct part *p)
                              op->o->dir, p->name);
 }
 
-/* What lies in log/. */
 struct log_look {
     bool has_log;
-    char other[NAME_MAX + 1]; /* Something that is not ours; "": nothing. */
+    char other[NAME_MAX + 1]; /* A name that kvd does not use; "" if none. */
 };
 
 static int log_look(const struct opening *op, struct log_look *out)
@@ -313,7 +312,7 @@ static int log_look(const struct opening *op, struct log_look *out)
 
     *out = (struct log_look){0};
     if (dir == NULL) {
-        return 0; /* None yet, or opening the log says why. */
+        return 0; /* Not created yet, or opening the log will report the error. */
     }
     while (rc == 0 && (entry = readdir(dir)) != NULL) {
         const char *name = entry->d_name;
@@ -332,14 +331,15 @@ static int log_look(const struct opening *op, struct log_look *out)
     return rc;
 }
 
-/* ---- a folder that is being made ----
+/* ---- initializing a directory ----
  *
- * LMDB writes the first pages of a new environment without a sync, so that a crash then
- * can leave files that look damaged. The empty file NEW lies in the folder from before
- * that until the identity is durable. It is a hint only, as anybody can make such a
- * file: what it allows to delete, the log has to prove. */
+ * LMDB writes the first pages of a new environment without fsync, so a crash can leave
+ * files that look damaged. The empty file NEW exists from before that write until the
+ * identity is durable. Anyone can create such a file, so it is only a hint: the state
+ * is deleted only if the log also proves that it was never used. */
 
-/* Is there a NEW as we make it? *out_is_other: there is something else of that name. */
+/* Returns true if NEW is an empty regular file. Sets *out_is_other if something else
+ * has that name. */
 static bool is_marked(int dir, bool *out_is_other)
 {
     struct stat st;
@@ -379,7 +379,7 @@ int datadir_clear(const struct opening *op)
     if (bytes == 0
             ? st.st_size > DIR_BARE_PAGES * (off_t)op->ls->log.rows.env.pages.bytes
             : meta_identity_decode(kv_bytes(record, bytes), &id) != 0 || id.boots > 0) {
-        return 0; /* A store that was in use. */
+        return 0; /* The store has been in use. */
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
         if (unlinkat(dir, files[i], 0) != 0 && errno != ENOENT) {
@@ -406,7 +406,7 @@ int datadir_finish(const struct opening *op)
 
 /* ---- opening ---- */
 
-/* Makes the folder if it is missing, and its entry durable. */
+/* Opens the directory, creating it durably if it is missing. */
 static int dir_open(const struct opening *op)
 {
     const char *dir = op->o->dir;
@@ -432,7 +432,7 @@ static int dir_open(const struct opening *op)
     }
     parent = openat(op->ls->dir_fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (parent >=
-        0) { /* Not ours perhaps, and not readable: then it was there before. */
+        0) { /* An unreadable parent means that the directory already existed. */
         (void)fsync(parent);
         (void)close(parent);
     }
@@ -454,10 +454,9 @@ static int in_use(const struct opening *op, const char *where)
                        op->o->dir, where, pid[0] == 0 ? "" : ", pid ", pid);
 }
 
-/* Takes the lock that keeps every other process out: on the folder itself, because a
- * file can be deleted and made again. Network file systems keep that one to this host,
- * but tell others of the lock of a file that is open for writing: LOCK, which also says
- * who holds it. */
+/* Locks the file LOCK and records the pid in it. The caller holds flock() on the
+ * directory, which cannot be bypassed by deleting a file, but network file systems keep
+ * that lock local. They do share the lock of a file that is open for writing. */
 static int lock_take(const struct opening *op)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
@@ -474,13 +473,13 @@ static int lock_take(const struct opening *op)
         return in_use(op, " on another host");
     }
     (void)snprintf(pid, sizeof pid, "%ld\n", (long)getpid());
-    (void)!ftruncate(ls->lock_fd, 0); /* Only for people to read. */
+    (void)!ftruncate(ls->lock_fd, 0); /* The pid is informational only. */
     (void)!file_write(ls->lock_fd, pid, strlen(pid), 0);
     (void)KV_FAILPOINT(open_lock);
     return 0;
 }
 
-/* Nothing of a store is here yet: is this a place for one? */
+/* Checks that a directory without a store is suitable for a new one. */
 static int place_check(const struct opening *op, const struct log_look *log)
 {
     const struct filesystem *fs = filesystem_of(op->ls->dir_fd);
@@ -502,14 +501,14 @@ static int place_check(const struct opening *op, const struct log_look *log)
     return 0;
 }
 
-/* Has new files in this folder written in place: there a full disk shows when space is
- * made for a commit, and not in the middle of it. */
+/* Disables copy-on-write for new files in `name`, so that a full disk is detected when
+ * space is allocated for a commit and not in the middle of the commit. */
 static void in_place_set(int dir, const char *name)
 {
     unsigned flags = 0;
     int fd;
 
-    (void)mkdirat(dir, name, 0700); /* Opening it below says what is wrong. */
+    (void)mkdirat(dir, name, 0700); /* A later open reports any failure. */
     fd = openat(dir, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
         return;
@@ -522,7 +521,7 @@ static void in_place_set(int dir, const char *name)
     (void)close(fd);
 }
 
-/* Marks a new folder, and readies it. */
+/* Creates NEW in a new directory, and disables copy-on-write where it applies. */
 static int dir_begin(const struct opening *op, bool *out_is_new)
 {
     int dir = op->ls->dir_fd;

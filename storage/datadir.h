@@ -1,17 +1,16 @@
-/* storage/datadir.h - the data folder itself: is it ours, and is it fit?
+/* storage/datadir.h - creates, locks and validates the data directory.
  *
- * Looked at before anything in it is opened, so that what a person can mend is said in
- * one line, and so that nothing of another program is ever changed.
+ * The checks run before the store opens any file, so that a problem which an operator
+ * can fix is reported in one line, and files of other programs are never modified.
  *
- * Threads:  the one that opens.
- */
+ * Threads: the thread that calls store_open(). */
 #ifndef KV_STORAGE_DATADIR_H
 #define KV_STORAGE_DATADIR_H
 
 #include "storage/lmdb_store.h"
 #include "storage/store.h"
 
-/* One open under way, and what to say when it fails. */
+/* A store_open() call in progress, with its buffer for the error or the warnings. */
 struct opening {
     const struct store_options *o;
     struct lmdb_store *ls;
@@ -19,28 +18,28 @@ struct opening {
     size_t text_bytes;
 };
 
-/* Writes the line for the operator; returns `code`. */
+/* Writes the error message and returns `code`. */
 KV_PRINTF(3, 4)
 int open_failed(const struct opening *op, int code, const char *format, ...);
 
-/* Completes the line of an open that failed with `code` and the errno `os_error`: says
- * which kind of space has run out, or adds the system's error. Returns `code`, or
- * KV_ENOSPACE if a write failed for lack of space. */
+/* Completes the message of an open that failed with `code` and errno `os_error`: names
+ * the exhausted resource or appends the system's error. Returns `code`, or KV_ENOSPACE
+ * if a write failed for lack of space. */
 int datadir_explain(const struct opening *op, int code, int os_error);
 
-/* Makes the folder if it is missing, takes its lock, and looks at what lies in it.
- * *out_is_new: nothing of a store was there, or one that was never finished.
- * 0, KV_EEXIST, KV_EINVAL, KV_ENOSPACE, KV_EIO. */
+/* Creates the directory if it is missing, locks it and validates its contents. Sets
+ * *out_is_new if it holds no store, or an incompletely initialized one. Returns 0,
+ * KV_EEXIST (locked), KV_EINVAL, KV_ENOSPACE or KV_EIO. */
 KV_MUST_CHECK int folder_open(const struct opening *op, bool *out_is_new);
 
-/* Behind the log, before the state of a new folder: deletes the state's files if the
- * log proves that they were never finished. 0, KV_EIO. */
+/* Deletes the state files if the log proves that their initialization never completed.
+ * Call between opening the log and the state. Returns 0, KV_ENOSPACE or KV_EIO. */
 KV_MUST_CHECK int datadir_clear(const struct opening *op);
 
-/* The new folder is whole. 0, KV_EIO. */
+/* Durably marks a new directory as initialized. Returns 0, KV_ENOSPACE or KV_EIO. */
 KV_MUST_CHECK int datadir_finish(const struct opening *op);
 
-/* Writes what an operator should know of an open store's folder, a line each. */
+/* Writes warnings about the directory of an open store, one per line. */
 void datadir_warn(const struct opening *op);
 
 #endif

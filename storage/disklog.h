@@ -1,25 +1,24 @@
-/* storage/disklog.h - the log of all groups: the newest commits in a journal, the rest
- * in LMDB.
+/* storage/disklog.h - the Raft log of all groups: a write-ahead journal before LMDB.
  *
- *   commit ──one write, one sync──► log/NONCE.journal   the newest commits
- *                                        │ disklog_move.c: what is still part of a log
- *                                        ▼
- *                                   log/data.mdb     all else (storage/log_rows.h)
+ *   commit ──one durable write──► log/NONCE.journal   the newest commits
+ *                                      │ disklog_move.c: entries not yet compacted
+ *                                      ▼
+ *                                 log/data.mdb        the rest (storage/log_rows.h)
  *
- * One commit is one frame (storage/frame.h) in the journal. What the log says, and
- * where its entries lie, is known in memory (storage/log_index.h), which follows the
- * disk. Each frame has a hash over the heads of all groups behind it, so that a lost
- * term or vote is noticed at open.
+ * Each commit is one frame (storage/frame.h) in the journal. An in-memory index
+ * (storage/log_index.h) holds each group's head (term, vote, base, last entry) and the
+ * location of its entries; it is updated once the commit is durable. Every frame has a
+ * hash of all heads, so that a lost term or vote is detected at open.
  *
- * The journal's space is used again when a durable transaction names a place behind it
- * from which on the journal counts, and nothing else frees it. A reader that finds an
- * entry written over meanwhile looks again: it is a row by then.
+ * Journal space is reused only after a durable LMDB transaction has moved the journal's
+ * start past it. A reader whose entry was overwritten meanwhile retries and finds it in
+ * LMDB.
  *
- * A commit that is too long for the journal is a transaction of its own, when the
- * journal is empty. Without a journal (journal.form.bytes is 0) every commit is.
+ * A commit that is too large for the journal is a direct commit: the journal is emptied
+ * and the commit becomes one LMDB transaction. Without a journal (journal.form.bytes is
+ * 0) every commit is direct.
  *
- * Threads:  by verb, as storage/store.h says. Locks: writer before mover.
- */
+ * Threads: per operation, see storage/store.h. Lock order: writer, then mover. */
 #ifndef KV_STORAGE_DISKLOG_H
 #define KV_STORAGE_DISKLOG_H
 
@@ -28,39 +27,38 @@
 #include "storage/log_scan.h"
 #include "storage/store.h"
 
-/* What a commit is going to do; kept for its memory. */
+/* The commit being prepared. Its buffers are reused between commits. */
 struct log_plan {
     struct plan_item {
         group_id group;
         raft_index index;
         struct kv_bytes record; /* Borrowed for the commit. */
-    } * items;                  /* [items_cap], entries in the order of their writes. */
-    struct log_place *places;   /* [items_cap], where they lie then. */
+    } * items;                  /* [items_cap] entries in write order. */
+    struct log_place *places;   /* [items_cap] their locations once written. */
     size_t items_count, items_cap;
     uint64_t records_bytes;
     struct log_change *changes; /* [changes_cap], one per write. */
     size_t changes_count, changes_cap;
-    uint32_t *newest; /* [groups_max] the group's last change, from 1 on; 0: none. */
+    uint32_t *newest; /* [groups_max] 1-based index of the last change; 0: none. */
     uint8_t *out;     /* The frame under construction. */
     size_t out_cap;
 };
 
-/* Reads entries for one thread; what it returns is valid until its next use. */
+/* Reads entries for one thread. Results are valid until the reader's next use. */
 struct log_reader {
     struct lmdb_reader rows;
-    bool has_begun; /* A read transaction, which sees all that was a row then. */
-    bool on_disk;   /* Not what is in memory, which may be better. */
-    uint8_t *bytes; /* A record out of the journal. */
+    bool has_begun; /* An LMDB read transaction is open. */
+    bool on_disk;   /* Bypass the journal's cache, which could hide damage. */
+    uint8_t *bytes; /* Buffer for data read from the journal. */
     size_t cap;
 };
 
-/* What leaves the journal. */
+/* State for moving entries from the journal into LMDB. */
 struct log_mover {
-    pthread_mutex_t
-        lock; /* Guards all of it, log_rows_commit(), and the journal's begin. */
+    pthread_mutex_t lock; /* Also guards log_rows_commit() and the journal's start. */
     struct log_reader reader;
     struct log_rows_write write;
-    struct arena arena; /* Its records. */
+    struct arena arena; /* Holds the records of `write`. */
     struct log_moment moment;
 };
 
@@ -71,43 +69,42 @@ struct disklog {
     struct ballast *ballast;
     struct log_mover mover;
     struct log_reader loop; /* Loop thread. */
-    struct log_reader side; /* Checkpoint thread, as what follows. */
-    uint64_t side_commit;   /* Whose directory it has looked at. */
-    pthread_mutex_t writer; /* Held from begin to end of a verb that writes. Guards: */
+    struct log_reader side; /* Checkpoint thread, as is the next field. */
+    uint64_t side_commit;   /* The last commit whose frame directory was verified. */
+    pthread_mutex_t writer; /* Held during each write operation. Guards the next two. */
     struct log_plan plan;
     struct log_reader own;
-    bool is_synced; /* False: a planted bug. */
+    bool is_synced; /* False only in a mutant. */
     bool is_open;
     /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
     _Atomic uint64_t rows_place;
     _Atomic uint64_t commits; /* Since open. */
-    atomic_bool is_broken;    /* A write or sync failed: nothing may follow it. */
+    atomic_bool is_broken;    /* A write or fsync failed; no write may follow. */
 };
 
 struct disklog_options {
-    int dir_fd;             /* Of the data directory. */
+    int dir_fd;             /* The data directory. */
     const char *dir;        /* Its path. */
-    uint64_t map_bytes;     /* Of LMDB. */
-    uint64_t quota_bytes;   /* Ordinary writes stop there; with the journal. */
+    uint64_t map_bytes;     /* Size of LMDB's map. */
+    uint64_t quota_bytes;   /* Limit for ordinary writes, journal included. */
     uint64_t journal_bytes; /* As in struct store_options. */
     uint64_t nonce_seed;
     uint32_t groups_max;
     struct ballast *ballast;
 };
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
-/* Opens the folder log/, or makes it; takes over one of format 1 (storage/log_v1.h).
- * out_reason  a static text for what went wrong.
- * Returns 0, KV_EDAMAGED (a term or vote may be lost), KV_ELOST, KV_EFORMAT,
- * KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
+/* Opens or creates log/, and migrates a log of format 1 (storage/log_v1.h). On failure,
+ * *out_reason is a static string, possibly empty. Returns 0, KV_EDAMAGED (a term or
+ * vote may be lost), KV_ELOST, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int disklog_open(struct disklog *l, const struct disklog_options *o,
                                const char **out_reason);
 
-/* Also after a failed open, and if all is zero. */
+/* Also safe after a failed open and on a zeroed struct. */
 void disklog_close(struct disklog *l);
 
-/* ---- verbs of struct store_ops ---- */
+/* ---- operations of struct store_ops ---- */
 
 int disklog_write(struct store *s, const struct log_write *writes, size_t count);
 int disklog_load(struct store *s, group_id group, struct log_state *out);
@@ -121,20 +118,20 @@ int disklog_flush(struct store *s, bool *out_more);
 int disklog_repair(struct store *s, group_id group, raft_index index,
                    struct kv_bytes record);
 
-/* ---- the rest of storage/ ---- */
+/* ---- used by the rest of storage/ ---- */
 
 struct raft_meta disklog_meta_of(const struct raft_entry *e);
 
-/* Stores the identity in a commit of its own. 0, KV_ENOSPACE, fatal ones. */
+/* Stores the identity in its own commit. Returns 0, KV_ENOSPACE or a fatal error. */
 KV_MUST_CHECK int disklog_identity_save(struct disklog *l, struct kv_bytes record);
 
-/* Looks for damage: disklog_find() for the checkpoint thread. *out_bytes: of a whole
- * record. */
+/* Verifies an entry on disk for the scrubber, on the checkpoint thread. *out_bytes is
+ * the size of an intact record. Errors as disklog_find(). */
 KV_MUST_CHECK int disklog_check(struct disklog *l, group_id group, raft_index index,
                                 size_t *out_bytes);
 
-/* Makes room in the journal when half of it is in use, or deletes compacted entries; a
- * bounded step. Checkpoint thread. */
+/* Takes one bounded step: frees journal space if more than half is in use, or else
+ * deletes compacted entries. Checkpoint thread. */
 KV_MUST_CHECK int disklog_sweep(struct disklog *l, bool *out_more);
 
 /* Implements store_seal(). */
@@ -142,22 +139,22 @@ KV_MUST_CHECK int disklog_seal(struct disklog *l);
 
 /* ---- disklog_read.c ---- */
 
-/* Reads and checks the entry that lies at `place`. 0; KV_EDAMAGED: so it is, or it went
- * elsewhere meanwhile; KV_EFORMAT, KV_ENOMEM, KV_EIO. */
+/* Reads and verifies the entry at `place`. Returns 0, KV_EDAMAGED (also if the entry
+ * has moved meanwhile), KV_EFORMAT, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int log_reader_entry(struct disklog *l, struct log_reader *r,
                                    group_id group, raft_index index,
                                    const struct log_place *place,
                                    struct log_found *out);
-/* Reads head and directory of the frame of a commit in the journal. 0, KV_EDAMAGED,
- * KV_EFORMAT, KV_ENOMEM. */
+/* Reads the header and directory of the frame at journal place `commit`. Returns 0,
+ * KV_EDAMAGED, KV_EFORMAT or KV_ENOMEM. */
 KV_MUST_CHECK int log_reader_frame(struct disklog *l, struct log_reader *r,
                                    uint64_t commit, const uint8_t **out_at,
                                    struct frame *out);
-/* Finds an entry, and checks it against its neighbour. 0; KV_ECOMPACTED, KV_ENOTFOUND:
- * it is no part of the log; KV_EDAMAGED, others. */
+/* Reads an entry and verifies it against the hash chain. Returns KV_ECOMPACTED or
+ * KV_ENOTFOUND if `index` is outside the log, otherwise as log_reader_entry(). */
 KV_MUST_CHECK int disklog_find(struct disklog *l, struct log_reader *r, group_id group,
                                raft_index index, struct log_found *out);
-/* Between uses: rows that others delete can be used again. */
+/* Ends the read transaction, so that LMDB can reuse freed pages. */
 void log_reader_end(struct log_reader *r);
 void log_reader_close(struct log_reader *r);
 
@@ -166,23 +163,23 @@ void log_reader_close(struct log_reader *r);
 KV_MUST_CHECK int log_mover_open(struct disklog *l);
 void log_mover_close(struct log_mover *m);
 
-/* Waits until the journal has room for `bytes`; moves entries for that if it must.
- * is_urgent  may use the space that is kept for what frees space.
- * 0; KV_ENOSPACE; fatal ones. The writer's lock is held. */
+/* Ensures that the journal has `bytes` free, moving entries into LMDB if necessary.
+ * Urgent writes may use the journal's reserve. The caller holds the writer lock.
+ * Returns 0, KV_ENOSPACE or a fatal error. */
 KV_MUST_CHECK int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent);
 
-/* Empties the journal for good: `next`, which is new, takes its place at the next open.
- * 0, KV_ENOSPACE, fatal ones. */
+/* Empties the journal permanently; the new journal `next` replaces it at the next open.
+ * Returns 0, KV_ENOSPACE or a fatal error. */
 KV_MUST_CHECK int disklog_empty(struct disklog *l, const struct journal_form *next);
 
 /* Durably removes the clean mark; must precede the first write to the journal.
  * Returns 0, KV_ENOSPACE or a fatal error. */
 KV_MUST_CHECK int disklog_unseal(struct disklog *l);
 
-/* Empties the journal, and commits what the plan holds as rows. frame: of the commit;
- * the plan's heads have their hashes. identity: empty if unchanged. The caller holds
- * the mover's lock until the index has the commit; otherwise a sweep could store the
- * index's older heads over it. 0, KV_ENOSPACE, fatal ones. */
+/* Empties the journal and commits the plan, described by `frame`, directly to LMDB. The
+ * plan's head hashes must be set; `identity` is empty if unchanged. The caller holds
+ * the mover's lock until the index has the commit, or a sweep could overwrite it with
+ * the index's older heads. Returns 0, KV_ENOSPACE or a fatal error. */
 KV_MUST_CHECK int disklog_commit_rows(struct disklog *l, const struct frame *frame,
                                       struct kv_bytes identity, bool is_urgent);
 

@@ -1,13 +1,12 @@
-/* storage/disklog_move.c - what is still part of a log leaves the journal.
+/* storage/disklog_move.c - moves retained entries from the journal into LMDB.
  *
- * The journal goes on by a part at a time. Its entries that are part of a log now
- * become rows, in as many transactions as it takes; the last one has all heads of that
- * moment, and the place from which on the journal counts. A crash before it changes
- * nothing: the journal has all of them still. Only behind it is the part written over.
+ * The journal is freed one part at a time. The part's retained entries are copied in as
+ * many transactions as needed. The last one also stores the current heads and the edge,
+ * which holds the journal's new start. A crash before that transaction loses nothing,
+ * because the part is overwritten only afterwards.
  *
- * An entry that cannot be read any more leaves nothing: an older row in its place goes,
- * too, so that nobody takes it for the entry.
- */
+ * For an unreadable entry, any older row at its index is deleted, so that the row
+ * cannot be mistaken for the entry. */
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "storage/disklog.h"
@@ -15,9 +14,9 @@
 #include "storage/lmdb_store.h"
 
 enum {
-    MOVE_BYTES = 1024 * 1024, /* Of records, in one transaction. */
-    MOVE_LOOK = 1024,         /* Entries of a group that are looked at at once. */
-    URGENT_PART = 8,          /* Of the journal, kept for urgent writes. */
+    MOVE_BYTES = 1024 * 1024, /* Record bytes per transaction. */
+    MOVE_LOOK = 1024,         /* Entries examined per index query. */
+    URGENT_PART = 8,          /* 1/8 of the journal is for urgent writes. */
 };
 
 int log_mover_open(struct disklog *l)
@@ -42,7 +41,7 @@ void log_mover_close(struct log_mover *m)
     pthread_mutex_destroy(&m->lock);
 }
 
-/* ---- the mover's lock is held from here on ---- */
+/* ---- the caller holds the mover's lock ---- */
 
 static int rows_commit(struct disklog *l)
 {
@@ -52,7 +51,7 @@ static int rows_commit(struct disklog *l)
     return rc;
 }
 
-/* Puts one entry into the transaction under way, and commits that if it is full. */
+/* Adds an entry to the pending transaction, and commits that if it is full. */
 static int entry_move(struct disklog *l, group_id group, const struct log_leaving *e)
 {
     struct log_mover *m = &l->mover;
@@ -71,7 +70,7 @@ static int entry_move(struct disklog *l, group_id group, const struct log_leavin
     return rc == 0 && m->write.bytes >= step_size(MOVE_BYTES) ? rows_commit(l) : rc;
 }
 
-/* *out_moved: are there any? */
+/* Moves the entries located before `before`. Sets *out_moved if there were any. */
 static int entries_move(struct disklog *l, uint64_t before, bool *out_moved)
 {
     int rc = 0;
@@ -95,8 +94,8 @@ static int entries_move(struct disklog *l, uint64_t before, bool *out_moved)
     return rc;
 }
 
-/* Commits what is left of the rows with the heads of this moment, and where which
- * journal begins now. */
+/* Commits the pending rows, the current heads, and an edge that names the journal
+ * `form` and its start `from`. */
 static int edge_commit(struct disklog *l, const struct journal_form *form,
                        const struct journal_mark *from)
 {
@@ -107,7 +106,7 @@ static int edge_commit(struct disklog *l, const struct journal_form *form,
     m->write.heads_count = log_index_moment(&l->index, l->rows.heads, &m->moment);
     m->write.moment = &m->moment;
     m->write.edge = &edge;
-    KV_ASSERT(from->number <= m->moment.number + 1); /* It skips no commit. */
+    KV_ASSERT(from->number <= m->moment.number + 1); /* No commit is skipped. */
     edge.number = m->moment.number;
     edge.heads_hash = m->moment.heads_hash;
     rc = rows_commit(l);
@@ -124,7 +123,7 @@ static int span_move(struct disklog *l, struct journal_mark next, bool is_urgent
     (void)KV_FAILPOINT(log_sweep);
     l->mover.write.is_urgent = is_urgent;
     rc = entries_move(l, next.place, &has_moved);
-    if (rc == 0) { /* Where there was nothing to copy, this only frees. */
+    if (rc == 0) { /* A transaction that copies nothing only frees space. */
         l->mover.write.is_urgent = is_urgent || !has_moved;
         rc = edge_commit(l, &l->journal.form, &next);
     }
@@ -152,10 +151,10 @@ static int edge_rewrite(struct disklog *l)
     return edge_commit(l, &l->journal.form, &from);
 }
 
-/* ---- what others call ---- */
+/* ---- making space and direct commits ---- */
 
-/* Urgent writes may have taken from the ballast: what is free comes back to it before
- * ordinary ones go on, on the disk or as free pages of LMDB. */
+/* Urgent writes may have used the ballast. Ordinary writes resume only when it is
+ * restored, or when LMDB's free pages make up for it. */
 static bool is_reserve_whole(struct disklog *l)
 {
     return ballast_is_full(l->ballast) || ballast_restore(l->ballast) ||
@@ -170,14 +169,14 @@ int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent)
     int rc = is_urgent || is_reserve_whole(l) ? 0 : KV_ENOSPACE;
 
     if (rc == 0 && !is_urgent && atomic_load(is_full)) {
-        /* Urgent writes made room in the journal, but there is none behind it. */
+        /* Urgent writes freed journal space, but LMDB may still be full. */
         pthread_mutex_lock(&l->mover.lock);
         rc = log_rows_probe(&l->rows, bytes);
         pthread_mutex_unlock(&l->mover.lock);
     }
     while (rc == 0 && journal_file_room(&l->journal) < need) {
         pthread_mutex_lock(&l->mover.lock);
-        if (journal_file_room(&l->journal) < need) { /* Nobody else has made some. */
+        if (journal_file_room(&l->journal) < need) { /* Recheck under the lock. */
             rc = part_move(l, is_urgent);
         }
         pthread_mutex_unlock(&l->mover.lock);
@@ -188,7 +187,7 @@ int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent)
     return rc;
 }
 
-/* The heads as the plan will leave them, in place of those of the moment. */
+/* Overrides the index's heads with those that the plan produces. */
 static void plan_heads_add(struct disklog *l)
 {
     struct log_mover *m = &l->mover;
@@ -287,7 +286,7 @@ int disklog_empty(struct disklog *l, const struct journal_form *next)
 
 /* ---- flush and clean stop ---- */
 
-/* Moves the oldest part of the journal, if there is any. May run beside a commit.
+/* Moves the oldest part of the journal, if any. May run concurrently with a commit.
  * Returns 0, KV_ENOSPACE or a fatal error. */
 static int flush_step(struct disklog *l, bool *out_more)
 {
@@ -371,7 +370,7 @@ bool disklog_is_old(struct store *s, group_id group, raft_index index)
            place.commit + l->journal.form.bytes / 2 < end.place;
 }
 
-/* Entries that were compacted go; that makes room even on a full disk. */
+/* Deletes a batch of compacted entries, which frees space even on a full disk. */
 static int old_sweep(struct disklog *l, bool *out_more)
 {
     int rc = 0;
@@ -399,5 +398,5 @@ int disklog_sweep(struct disklog *l, bool *out_more)
     }
     rc = rc == KV_ENOSPACE ? old_sweep(l, out_more) : rc;
     pthread_mutex_unlock(&l->mover.lock);
-    return rc == KV_ENOSPACE ? 0 : rc; /* Writes find out by themselves. */
+    return rc == KV_ENOSPACE ? 0 : rc; /* Writes report a full disk themselves. */
 }

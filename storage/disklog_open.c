@@ -1,16 +1,14 @@
-/* storage/disklog_open.c - opening the log: rows first, then the commits of the
- * journal.
+/* storage/disklog_open.c - opens the log: reads LMDB, then replays the journal.
  *
- * A new log is made in the folder log/next, and so is one that is taken over from
- * format 1: data.mdb gets its place when it is whole. Until then the folder is as it
- * was; from then on the files of format 1 are only deleted.
+ * A new or migrated log is built in log/next, and its data.mdb is renamed into log/
+ * when complete. Files of format 1 are untouched before the rename, and only deleted
+ * after it.
  *
- * The newest commit may be one that a crash cut off: it does not count. If it is
- * damaged instead, the node must not go on, as it may have promised what was in it.
+ * A last commit that a crash tore is discarded. A damaged last commit stops the node,
+ * because it may have been acknowledged.
  *
- * A missing journal is accepted only if LMDB has the clean mark (storage/log_rows.h);
- * a new journal is created then. The mark is removed before the journal is written.
- */
+ * A missing journal is accepted only if LMDB has the clean mark (storage/log_rows.h); a
+ * new journal is created then. The mark is removed before the journal is written. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -29,7 +27,7 @@ enum {
     LOG_PATH_BYTES = 4096,
     JOURNAL_BYTES = 256 * 1024 * 1024,
     JOURNAL_PER_SPACE =
-        16, /* The journal takes this part of quota and free space, at most. */
+        16, /* By default, at most 1/16 of the quota and of the free space. */
 };
 
 /* What opening found in LMDB. */
@@ -40,7 +38,6 @@ struct stored_form {
 
 /* ---- the environment ---- */
 
-/* Opens LMDB in the folder `name`. */
 static int rows_open(struct log_rows *r, const struct disklog_options *o,
                      const char *name, const char **out_reason)
 {
@@ -79,8 +76,7 @@ static uint64_t journal_bytes_of(const struct disklog_options *o)
     return bytes;
 }
 
-/* Deletes what a try to make a log has left: the folder last, as it says that this is
- * one. */
+/* Deletes log/next. The directory goes last, as it marks an incomplete creation. */
 static int next_clear(int log_fd)
 {
     static const char *const names[] = {"next/data.mdb", "next/lock.mdb",
@@ -94,7 +90,7 @@ static int next_clear(int log_fd)
     return unlinkat(log_fd, "next", AT_REMOVEDIR) != 0 && errno != ENOENT ? KV_EIO : 0;
 }
 
-/* Makes rows and journal in log/next, with all that format 1 has, if that is there. */
+/* Creates the journal and log/next/data.mdb, and migrates any log of format 1. */
 static int next_make(const struct disklog_options *o, int log_fd,
                      const char **out_reason)
 {
@@ -119,7 +115,7 @@ static int next_make(const struct disklog_options *o, int log_fd,
     return rc;
 }
 
-/* Gives the new rows their place, durably. */
+/* Durably renames the new data.mdb into log/. */
 static int next_take(int log_fd)
 {
     int next_fd = openat(log_fd, "next", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -155,7 +151,7 @@ static int log_make(const struct disklog_options *o, int log_fd,
     return rc;
 }
 
-/* Makes the folder and its entry durable. */
+/* Opens log/, creating it durably if it is missing. */
 static int folder_make(const struct disklog_options *o, int *out_fd)
 {
     if (mkdirat(o->dir_fd, "log", 0700) != 0 && errno != EEXIST) {
@@ -165,7 +161,7 @@ static int folder_make(const struct disklog_options *o, int *out_fd)
     return fsync(o->dir_fd) != 0 || *out_fd < 0 ? KV_EIO : 0;
 }
 
-/* ---- following the journal ---- */
+/* ---- replaying the journal ---- */
 
 /* The journal as a source of frames (storage/log_scan.h). */
 struct journal_source {
@@ -191,7 +187,7 @@ static int source_entry(struct log_source *base, group_id group, raft_index inde
 
 static const char last_is_damaged[] = "its last commit is damaged";
 
-/* Takes in the commit at *io_place. 0; KV_ENOTFOUND: there is none; others. */
+/* Replays the commit at *io_place and advances. Returns KV_ENOTFOUND at the end. */
 static int commit_follow(struct disklog *l, struct log_scan *s, uint64_t *io_place,
                          const char **out_reason)
 {
@@ -219,12 +215,11 @@ static int commit_follow(struct disklog *l, struct log_scan *s, uint64_t *io_pla
     return rc;
 }
 
-/* Takes in all commits of the journal. */
 static int journal_follow(struct disklog *l, struct log_scan *s,
                           const struct log_edge *edge, const char **out_reason)
 {
     uint64_t place = edge->from.place;
-    uint64_t newest = 0; /* Where the last one begins. */
+    uint64_t newest = 0; /* Start of the last commit. */
     int rc = 0;
 
     while (rc == 0) {
@@ -290,10 +285,10 @@ static int index_build(struct disklog *l, const struct log_edge *edge,
     return rc;
 }
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
-/* Opens the journal that the rows name, and deletes all others. If it is missing after
- * a clean stop, the log opens without one. */
+/* Opens the journal that the edge names and deletes all others. If it is missing after
+ * a clean stop, the log opens without a journal. */
 static int journal_open(struct disklog *l, int log_fd, const struct log_edge *edge,
                         bool is_clean, const char **out_reason)
 {
@@ -317,7 +312,7 @@ static int journal_open(struct disklog *l, int log_fd, const struct log_edge *ed
     return rc != 0 ? rc : journal_file_clear(log_fd, form.bytes != 0 ? form.nonce : 0);
 }
 
-/* Takes each reader's place in LMDB's table of them. */
+/* Reserves each reader's slot in LMDB's reader table. */
 static int readers_open(struct disklog *l)
 {
     struct log_reader *const readers[] = {&l->loop, &l->side, &l->own};
@@ -347,7 +342,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         rc = log_make(o, log_fd, out_reason);
     }
     if (rc == 0) {
-        rc = next_clear(log_fd); /* A crash may have left an empty one. */
+        rc = next_clear(log_fd); /* A crash may have left it empty. */
     }
     if (rc == 0) {
         rc = rows_open(&l->rows, o, "log", out_reason);

@@ -1,4 +1,4 @@
-/* storage/disklog_read.c - reading the log: heads and entries. */
+/* storage/disklog_read.c - reads heads and entries of the log. */
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "storage/disklog.h"
@@ -22,7 +22,7 @@ struct raft_meta disklog_meta_of(const struct raft_entry *e)
 
 /* ---- entries ---- */
 
-/* Reads from a commit in the journal. */
+/* Reads bytes of a journal commit into r->bytes. */
 static int journal_bytes(struct disklog *l, struct log_reader *r, uint64_t commit,
                          uint64_t offset, size_t bytes)
 {
@@ -49,7 +49,7 @@ int log_reader_frame(struct disklog *l, struct log_reader *r, uint64_t commit,
     }
     if (rc == 0) {
         rc = journal_bytes(l, r, commit, 0, frame_records(out));
-        rc = rc == KV_EDAMAGED ? 0 : rc; /* The directory has a checksum. */
+        rc = rc == KV_EDAMAGED ? 0 : rc; /* The directory has its own checksum. */
     }
     *out_at = r->bytes;
     return rc;
@@ -102,13 +102,13 @@ void log_reader_close(struct log_reader *r)
     *r = (struct log_reader){0};
 }
 
-/* ---- entries in their chain ----
+/* ---- hash chain checks ----
  *
- * An entry of an older history may be whole and still not belong here: its hash must
- * follow from that of its predecessor, and be the head's if it is the last. */
+ * An intact entry may still be a stale one that was replaced. Its hash must follow from
+ * its predecessor's, and the last entry's hash must equal the one in the head. */
 
-/* The hash of what comes before `index`; *out_is_known false: it cannot be read, and
- * says nothing. before: its place. */
+/* Gets the chain hash of entry index - 1, located at `before`. *out_is_known is false
+ * if that entry is unreadable. */
 static int hash_before(struct disklog *l, struct log_reader *r, group_id group,
                        const struct log_state *h, raft_index index,
                        const struct log_place *before, uint64_t *out_hash,
@@ -130,7 +130,7 @@ static int hash_before(struct disklog *l, struct log_reader *r, group_id group,
     return rc == KV_ENOMEM ? rc : 0;
 }
 
-/* Is it, if it is the last one, the one that the head names? */
+/* Returns false if `e` has the last index but not the hash that the head records. */
 static bool is_last_right(const struct log_state *h, const struct raft_entry *e)
 {
     return e->pos.index != h->last.pos.index || e->hash == h->last.hash;
@@ -142,7 +142,7 @@ static bool is_in_chain(const struct log_state *h, const struct raft_entry *e,
     return raft_entry_hash(before, e) == e->hash && is_last_right(h, e);
 }
 
-/* Reads an entry, checks it against its neighbour. places: of index - 1 and index. */
+/* Reads an entry and checks its chain hash. `places` locates index - 1 and index. */
 static int entry_checked(struct disklog *l, struct log_reader *r, group_id group,
                          const struct log_state *h, raft_index index,
                          const struct log_place *places, struct log_found *out)
@@ -161,7 +161,6 @@ static int entry_checked(struct disklog *l, struct log_reader *r, group_id group
     return rc;
 }
 
-/* Is `index` in the log? */
 static int place_check(const struct log_state *h, raft_index index)
 {
     if (index <= h->base.pos.index) {
@@ -173,7 +172,7 @@ static int place_check(const struct log_state *h, raft_index index)
 int disklog_find(struct disklog *l, struct log_reader *r, group_id group,
                  raft_index index, struct log_found *out)
 {
-    struct log_place places[2]; /* Of index - 1 and index. */
+    struct log_place places[2]; /* For index - 1 and index. */
     struct log_state h;
     uint64_t moves;
     int rc;
@@ -181,7 +180,7 @@ int disklog_find(struct disklog *l, struct log_reader *r, group_id group,
     if (index == 0) {
         return KV_ECOMPACTED;
     }
-    do { /* Once more, if it went elsewhere between index and disk. */
+    do { /* Retry if the entry moved between the index lookup and the read. */
         log_reader_end(r);
         moves = log_index_get(&l->index, group, index - 1, index + 1, &h, places);
         rc = place_check(&h, index);
@@ -192,7 +191,7 @@ int disklog_find(struct disklog *l, struct log_reader *r, group_id group,
     return rc;
 }
 
-/* The directory of the entry's commit counts, too: the next open needs it. */
+/* Also verifies the directory of the entry's frame, which the next open needs. */
 int disklog_check(struct disklog *l, group_id group, raft_index index,
                   size_t *out_bytes)
 {
@@ -215,16 +214,16 @@ int disklog_check(struct disklog *l, group_id group, raft_index index,
         l->side_commit = place.commit;
         rc = log_reader_frame(l, &l->side, place.commit, &at, &f);
         rc = rc == 0 && !frame_is_listed(at, &f) ? KV_EDAMAGED : rc;
-        /* It may have left the journal by now. */
+        /* The commit may have left the journal meanwhile. */
         (void)log_index_get(&l->index, group, index, index + 1, &h, &place);
         rc = place.commit == LOG_ROW ? 0 : rc;
-        l->side_commit = rc == 0 ? l->side_commit : 0; /* All entries of it are told. */
+        l->side_commit = rc == 0 ? l->side_commit : 0; /* Report each of its entries. */
     }
     log_reader_end(&l->side);
     return rc;
 }
 
-/* ---- verbs ---- */
+/* ---- store operations ---- */
 
 int disklog_load(struct store *s, group_id group, struct log_state *out)
 {
@@ -251,22 +250,22 @@ int disklog_meta(struct store *s, group_id group, raft_index index,
     return rc;
 }
 
-/* A read under way. */
+/* A range read in progress. */
 struct log_range {
     group_id group;
     raft_index begin;
-    uint32_t room; /* Entries at most. */
+    uint32_t room; /* Maximum number of entries. */
     size_t bytes_max;
     struct arena *arena;
-    struct log_place *places; /* Of begin - 1, begin, ...: room + 1 of them. */
+    struct log_place *places; /* [room + 1] from entry begin - 1 on. */
     struct kv_bytes *records; /* [room] */
-    uint32_t count;           /* Whole, right, and following each other. */
+    uint32_t count;           /* Consecutive verified entries so far. */
 };
 
-/* Copies entries until there are no more, or bytes_max is passed. */
+/* Copies entries until the range ends or bytes_max is reached. */
 static int range_take(struct disklog *l, const struct log_state *h, struct log_range *r)
 {
-    uint64_t before = 0; /* Chain hash of the entry before. */
+    uint64_t before = 0; /* Chain hash of the previous entry. */
     size_t bytes = 0;
     int rc = 0;
 
@@ -296,10 +295,10 @@ static int range_take(struct disklog *l, const struct log_state *h, struct log_r
         }
     }
     return r->count > 0 ? 0
-                        : rc; /* What is wrong behind them shows when it is asked. */
+                        : rc; /* The next read reports an error after these entries. */
 }
 
-/* How many entries there are from `begin` on, up to `end`. */
+/* Returns how many entries of [begin, end) do not exceed the last index. */
 static uint64_t range_room(struct disklog *l, group_id group, raft_index begin,
                            raft_index end)
 {

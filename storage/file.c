@@ -1,4 +1,4 @@
-/* storage/file.c - reading, writing and allocating to the end. */
+/* storage/file.c - file I/O that retries after EINTR and short transfers. */
 #include "storage/file.h"
 
 #include <errno.h>

@@ -1,7 +1,6 @@
-/* storage/file.h - calls on files that go on after a signal, and after a part.
+/* storage/file.h - file I/O that retries after EINTR and short transfers.
  *
- * Threads:  any.
- */
+ * Threads: any. */
 #ifndef KV_STORAGE_FILE_H
 #define KV_STORAGE_FILE_H
 
@@ -17,17 +16,17 @@ int file_error(int code);
 /* Deletes a file if it exists. Keeps errno, for cleanup after a failure. */
 void file_discard(int dir_fd, const char *name);
 
-/* fallocate(), of which 0 or errno comes back. */
+/* Calls fallocate(). Returns 0 or an errno value. */
 KV_MUST_CHECK int file_allocate(int fd, int mode, uint64_t offset, uint64_t len);
 
 /* Returns the bytes that an unprivileged process may still allocate on the file system
  * of `fd`, or 0 if that is unknown. */
 uint64_t file_available_bytes(int fd);
 
-/* Writes all of it. 0, or what file_error() says. */
+/* Writes all `len` bytes. Returns 0, KV_ENOSPACE or KV_EIO. */
 KV_MUST_CHECK int file_write(int fd, const void *data, size_t len, uint64_t offset);
 
-/* Reads up to `len` bytes; fewer at the end of the file. -1 on failure. */
+/* Returns the bytes read, fewer than `len` only at end of file, or -1 on failure. */
 KV_MUST_CHECK ssize_t file_read(int fd, void *out, size_t len, uint64_t offset);
 
 #endif

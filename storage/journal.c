@@ -1,4 +1,4 @@
-/* storage/journal.c - commits in sectors that say whose they are. */
+/* storage/journal.c - encodes and validates the sectors of the journal. */
 #include "storage/journal.h"
 
 #include <string.h>
@@ -6,10 +6,10 @@
 #include "common/base/bytes.h"
 #include "common/base/crc.h"
 
-/* Behind the body of each sector. */
+/* The trailer of each sector. */
 struct stamp {
     uint32_t run;
-    uint64_t owner; /* Where its commit begins. */
+    uint64_t owner; /* Place at which the sector's commit begins. */
 };
 
 static uint32_t sector_crc(const uint8_t *sector, const struct journal_form *f,
@@ -32,8 +32,8 @@ static void stamp_put(uint8_t *sector, const struct journal_form *f, uint64_t pl
     kv_put_u32le(p + 12, sector_crc(sector, f, place));
 }
 
-/* What a sector says of itself. False: it is damaged, and where is open; if the stamp
- * names the commit that is looked for, it is what is right. */
+/* Decodes the stamp. Returns false if the checksum fails. The damage may be anywhere in
+ * the sector, so callers still trust a stamp that names the expected commit. */
 static bool stamp_get(const uint8_t *sector, const struct journal_form *f,
                       uint64_t place, struct stamp *out)
 {
@@ -74,7 +74,7 @@ void journal_pack(uint8_t *out, const struct journal_form *f,
 void journal_blank(uint8_t *out, const struct journal_form *f, uint64_t place,
                    uint64_t bytes)
 {
-    const struct stamp older = {.owner = 1}; /* Before any commit. */
+    const struct stamp older = {.owner = 1}; /* Precedes every real commit. */
 
     memset(out, 0, bytes);
     for (uint64_t at = 0; at < bytes; at += JOURNAL_SECTOR_BYTES) {
@@ -92,15 +92,15 @@ uint64_t journal_owner(const uint8_t *sector, const struct journal_form *f,
     return stamp_get(sector, f, place, &s) ? s.owner : 0;
 }
 
-/* What the sectors of a commit behind its first one say. */
+/* Summary of a commit's sectors after the first. */
 struct seen {
-    bool is_hurt;    /* One does not say whose it is. */
-    bool has_ours;   /* Damaged ones count: they have been written. */
-    bool has_others; /* Of an older commit, or of another try to write this one. */
+    bool is_hurt;    /* A sector is damaged and its owner is unknown. */
+    bool has_ours;   /* A sector, possibly damaged, belongs to this commit. */
+    bool has_others; /* A sector belongs to an older commit or another run. */
 };
 
-/* Looks at the sectors of a commit that takes `room` bytes. first: what its first one
- * says; NULL: that cannot be told. */
+/* Classifies the sectors of a commit that occupies `room` bytes. `first` is the stamp
+ * of its first sector, or NULL if that is unknown. */
 static void sectors_look(const struct journal_form *f, journal_get *get, void *ctx,
                          uint64_t place, uint64_t room, const struct stamp *first,
                          struct seen *out)
@@ -126,8 +126,8 @@ static void sectors_look(const struct journal_form *f, journal_get *get, void *c
     }
 }
 
-/* The first sector is damaged. What it should say stands in the next one, and how long
- * the commit is in those behind. False: that cannot be told. */
+/* For a commit with a damaged first sector, recovers the stamp from the second sector
+ * and the size from the following blocks. Returns false if that is impossible. */
 static bool first_find(const struct journal_form *f, journal_get *get, void *ctx,
                        uint64_t place, struct stamp *out, uint64_t *out_room)
 {
@@ -158,7 +158,7 @@ static bool begins(const struct journal_form *f, journal_get *get, void *ctx,
     return journal_owner(sector, f, place) == place;
 }
 
-/* Where the next commit begins behind the damaged one at `place`; 0: there is none. */
+/* Returns the place of the next commit after the damaged one at `place`, or 0. */
 static uint64_t seek(const struct journal_form *f, journal_get *get, void *ctx,
                      uint64_t place)
 {
@@ -196,7 +196,7 @@ enum journal_seen journal_next(const struct journal_form *f, journal_get *get,
     *out_next = place + room;
     sectors_look(f, get, ctx, place, room, &first, &seen);
     if ((!seen.has_others && !seen.is_hurt) || begins(f, get, ctx, *out_next)) {
-        return JOURNAL_COMMIT; /* One that another follows was not cut off. */
+        return JOURNAL_COMMIT; /* A commit with a successor cannot be torn. */
     }
     return seen.has_others ? JOURNAL_END : JOURNAL_DAMAGED;
 }

@@ -1,4 +1,4 @@
-/* storage/journal_disk.c - the bytes of a journal's file. */
+/* storage/journal_disk.c - raw I/O on the journal file. */
 #include "storage/journal_disk.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 #include "storage/file.h"
 #include "storage/journal.h"
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
 int journal_disk_open(struct journal_disk *d, int dir_fd, const char *name,
                       uint64_t bytes)
@@ -26,12 +26,12 @@ int journal_disk_open(struct journal_disk *d, int dir_fd, const char *name,
     return 0;
 }
 
-/* Takes the space of the whole file. 0 or errno. */
+/* Preallocates the whole file. Returns 0 or an errno value. */
 static int space_take(int fd, uint64_t bytes)
 {
     int rc = file_allocate(fd, 0, 0, bytes);
 
-    if (rc == EOPNOTSUPP || rc == ENOSYS) { /* Writes each block, then. */
+    if (rc == EOPNOTSUPP || rc == ENOSYS) { /* Fall back to writing each block. */
         rc = posix_fallocate(fd, 0, (off_t)bytes);
     }
     return rc;
@@ -85,7 +85,7 @@ void journal_disk_free(uint8_t *memory, uint64_t bytes)
     }
 }
 
-/* ---- bytes ---- */
+/* ---- I/O ---- */
 
 int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
                      uint64_t bytes, bool is_synced)
@@ -100,7 +100,7 @@ int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
             place += len;
             in += len;
             bytes -= len;
-        } else if (is_direct && errno == EINVAL) { /* It only seemed to know it. */
+        } else if (is_direct && errno == EINVAL) { /* O_DIRECT is unsupported. */
             (void)close(d->direct_fd);
             d->direct_fd = -1;
         } else {

@@ -1,13 +1,9 @@
-/* storage/journal_disk.h - the bytes of a journal's file: written through to the disk,
- * and read.
+/* storage/journal_disk.h - raw I/O on the journal file, addressed by place.
  *
- * Places count on for ever; the file has the rest by its size (storage/journal.h).
+ * Writes use O_DIRECT|O_DSYNC where the file system supports it: they are durable on
+ * return, and bypass the page cache. Otherwise they are followed by fdatasync().
  *
- * Writes go past the system's memory, where the file system allows it: each is durable
- * when it returns, costs no copy, and takes no memory from others.
- *
- * Threads:  one writes; any read.
- */
+ * Threads: one writer, any readers. */
 #ifndef KV_STORAGE_JOURNAL_DISK_H
 #define KV_STORAGE_JOURNAL_DISK_H
 
@@ -17,30 +13,30 @@
 #include "common/base/check.h"
 
 struct journal_disk {
-    uint64_t bytes; /* Of the file. */
-    int fd;         /* -1: closed. Through the system's memory. */
-    int direct_fd;  /* Past it; -1: there is no such way. */
+    uint64_t bytes; /* File size. */
+    int fd;         /* Buffered; -1 if closed. */
+    int direct_fd;  /* O_DIRECT; -1 if unsupported. */
 };
 
-/* Opens the file `name`. 0, KV_ENOTFOUND, KV_EIO. */
+/* Returns 0, KV_ENOTFOUND or KV_EIO. */
 KV_MUST_CHECK int journal_disk_open(struct journal_disk *d, int dir_fd,
                                     const char *name, uint64_t bytes);
-/* Makes one, with space for all of it. 0; KV_ENOSPACE: there is none; KV_EIO. */
+/* Creates, preallocates and opens the file. Returns 0, KV_ENOSPACE or KV_EIO. */
 KV_MUST_CHECK int journal_disk_make(struct journal_disk *d, int dir_fd,
                                     const char *name, uint64_t bytes);
 void journal_disk_close(struct journal_disk *d);
 
-/* Memory for sectors, at the begin of a page, as direct writes want it; zeros, which
- * take no room until they are written. NULL: none is left. */
+/* Allocates zeroed, page-aligned memory for O_DIRECT; pages are backed only when
+ * written. Returns NULL on failure. */
 uint8_t *journal_disk_alloc(uint64_t bytes);
 void journal_disk_free(uint8_t *memory, uint64_t bytes);
 
-/* Writes whole blocks out of such memory; they may go round the end of the file.
- * is_synced  false: for planted bugs only. 0, KV_EIO. */
+/* Durably writes whole blocks from such memory, wrapping at the end of the file.
+ * `is_synced` is false only in mutants. Returns 0 or KV_EIO. */
 KV_MUST_CHECK int journal_disk_put(struct journal_disk *d, uint64_t place,
                                    const uint8_t *in, uint64_t bytes, bool is_synced);
 
-/* Reads bytes. What cannot be read is zero, and so no sector. */
+/* Unreadable bytes are returned as zeros, which never form a valid sector. */
 void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,
                       uint64_t bytes);
 

@@ -1,4 +1,4 @@
-/* storage/journal_file.c - the journal on the disk. */
+/* storage/journal_file.c - appends to, reads and frees the circular journal. */
 #include "storage/journal_file.h"
 
 #include <errno.h>
@@ -18,7 +18,7 @@
 
 enum {
     JOURNAL_STEP_BYTES_MIN = 64 * 1024,
-    JOURNAL_STEP_BYTES_MAX = 1024 * 1024, /* Made valid at once in the first round. */
+    JOURNAL_STEP_BYTES_MAX = 1024 * 1024, /* Formatted per write. */
     JOURNAL_STEPS = 64,
     JOURNAL_NEWEST_BYTES_MAX = 16 * 1024 * 1024,
     READ_BYTES_ON_STACK = 8 * JOURNAL_SECTOR_BYTES,
@@ -46,7 +46,7 @@ bool journal_file_is(const char *name)
     return name_is(name, &nonce);
 }
 
-/* ---- the first round ---- */
+/* ---- formatting during the first pass ---- */
 
 static uint64_t step_bytes(const struct journal_form *f)
 {
@@ -57,7 +57,7 @@ static uint64_t step_bytes(const struct journal_form *f)
                   (uint64_t)JOURNAL_STEP_BYTES_MAX);
 }
 
-/* Makes sectors valid up to `end`, which all are after the first round. */
+/* Formats sectors up to `end`. Does nothing after the first pass. */
 static int ahead(struct journal_file *r, uint64_t end)
 {
     uint64_t round_end = 2 * r->form.bytes;
@@ -82,7 +82,7 @@ static int ahead(struct journal_file *r, uint64_t end)
     return rc;
 }
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
 static void memory_free(struct journal_file *r)
 {
@@ -181,7 +181,7 @@ void journal_file_close(struct journal_file *r)
     r->form.bytes = 0;
 }
 
-/* Calls `visit` with the nonce of each journal in the folder. 0, KV_EIO. */
+/* Calls `visit` for each journal file in the directory. Returns 0 or KV_EIO. */
 static int journals_walk(int dir_fd,
                          int (*visit)(int dir_fd, const char *name, uint64_t nonce,
                                       void *ctx),
@@ -231,15 +231,14 @@ int journal_file_clear(int dir_fd, uint64_t keep)
     return journals_walk(dir_fd, journal_delete, &keep);
 }
 
-/* ---- marks; the lock is held ---- */
+/* ---- marks; the caller holds the lock ---- */
 
 static uint64_t part_of(const struct journal_file *r, uint64_t place)
 {
     return r->form.bytes == 0 ? 0 : place / (r->form.bytes / JOURNAL_PARTS);
 }
 
-/* Whatever was written before `to` goes up to there: the parts in between begin there,
- * too. */
+/* Advances the end to `to`, which becomes the first commit of every part entered. */
 static void end_move(struct journal_file *r, const struct journal_mark *to)
 {
     for (uint64_t part = part_of(r, r->end.place) + 1; part <= part_of(r, to->place);
@@ -249,7 +248,7 @@ static void end_move(struct journal_file *r, const struct journal_mark *to)
     r->end = *to;
 }
 
-/* ---- following ---- */
+/* ---- replay ---- */
 
 static void file_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes)
 {
@@ -271,7 +270,7 @@ void journal_file_pass(struct journal_file *r, uint64_t place, uint64_t next)
     pthread_mutex_unlock(&r->lock);
 }
 
-/* Up to where are the sectors behind the end valid? Looks no further than a step. */
+/* Returns the end of the formatted sectors, searching at most one step past the end. */
 static uint64_t made_find(struct journal_file *r)
 {
     uint64_t at = r->end.place;
@@ -288,7 +287,7 @@ static uint64_t made_find(struct journal_file *r)
     return at / JOURNAL_BLOCK_BYTES * JOURNAL_BLOCK_BYTES;
 }
 
-/* Where a place lies in memory. *io_bytes: how many lie in one piece there. */
+/* Returns the cache address of `place`, and limits *io_bytes to the contiguous run. */
 static uint8_t *newest_at(const struct journal_file *r, uint64_t place,
                           uint64_t *io_bytes)
 {
@@ -303,8 +302,8 @@ int journal_file_continue(struct journal_file *r, uint64_t newest)
     uint64_t at = newest == 0 ? r->end.place : newest;
     int rc = 0;
 
-    /* Written, not only synced: after a sync that failed, the system may take for safe
-     * what never reached the disk (fsyncgate). */
+    /* Rewrite the commit instead of only fsyncing it: after a failed fsync, the kernel
+     * may mark pages clean that never reached the disk (fsyncgate). */
     while (rc == 0 && at < r->end.place) {
         uint64_t bytes = r->end.place - at;
         uint8_t *sectors = newest_at(r, at, &bytes);
@@ -334,7 +333,7 @@ uint64_t journal_file_room(struct journal_file *r)
     return room;
 }
 
-/* What lies where the commit is going to be written is no longer in memory. */
+/* Evicts the cached sectors that a commit ending at `end` will overwrite. */
 static void newest_leave(struct journal_file *r, uint64_t end)
 {
     pthread_mutex_lock(&r->lock);
@@ -347,7 +346,7 @@ static void newest_leave(struct journal_file *r, uint64_t end)
 int journal_file_append(struct journal_file *r, const uint8_t *in, size_t bytes,
                         uint64_t number, bool is_synced, uint64_t *out_place)
 {
-    const struct journal_commit c = {/* Only the writer changes the end. */
+    const struct journal_commit c = {/* Only the writer changes r->end. */
                                      .place = r->end.place,
                                      .run = r->run,
                                      .contents = in,
@@ -374,9 +373,9 @@ int journal_file_append(struct journal_file *r, const uint8_t *in, size_t bytes,
     return rc;
 }
 
-/* ---- reading, and giving back ---- */
+/* ---- reading and freeing ---- */
 
-/* Copies sectors out of memory; false: they are not there. */
+/* Copies sectors from the cache. Returns false if they are not cached. */
 static bool newest_get(struct journal_file *r, uint64_t place, uint8_t *out,
                        uint64_t bytes)
 {
@@ -421,8 +420,8 @@ int journal_file_read(struct journal_file *r, uint64_t place, uint64_t offset,
     return is_ours ? 0 : KV_EDAMAGED;
 }
 
-/* Returns true if the block before `end`, which this process wrote, is back to a
- * previous round or was never written. Other damage is left to the scrubber. */
+/* Returns true if the block before `end`, which this process wrote, now holds data of
+ * an earlier pass or zeros. Other damage is left to the scrubber. */
 static bool is_block_rolled_back(const struct journal_file *r, int fd, uint64_t end)
 {
     static const uint8_t zeros[JOURNAL_BLOCK_BYTES];

@@ -1,21 +1,18 @@
-/* storage/journal_file.h - the journal on the disk: written round and round, read
- * anywhere.
+/* storage/journal_file.h - the journal as a circular buffer of commits on disk.
  *
  *        0 ─────────────────────────────────────────────── bytes
  *        [ new commits ──► end │   free   │ from ──► older ones ]
  *
- * Its space is taken when it is made, so that a full disk stops no commit. The first
- * round writes each sector a little ahead of the commits (storage/journal.h says why).
- * Nobody but journal_file_free() gives space back: what lies from `from` on is never
- * written over.
+ * The file is preallocated, so that a full disk cannot fail a commit. During the first
+ * pass, sectors are formatted slightly ahead of the commits (storage/journal.h explains
+ * why). Only journal_file_free() releases space; [from, end) is never overwritten.
  *
- * The newest commits stay in memory: who follows closely reads them there.
+ * The newest commits are also cached in memory for readers.
  *
- * The journal has parts, and remembers the first commit that begins in each: `from`
- * goes on by a part at a time.
+ * The journal is divided into parts and records the first commit that begins in each,
+ * so that `from` can advance one part at a time.
  *
- * Threads:  one writes; any read, and free. `lock` guards what it says.
- */
+ * Threads: one writer; any thread may read or free. */
 #ifndef KV_STORAGE_JOURNAL_FILE_H
 #define KV_STORAGE_JOURNAL_FILE_H
 
@@ -30,85 +27,84 @@ enum {
     JOURNAL_BYTES_MIN = JOURNAL_PARTS * JOURNAL_BLOCK_BYTES,
 };
 
-/* Where a commit begins, and which one it is. */
+/* The place and sequence number of a commit. */
 struct journal_mark {
     uint64_t place;
     uint64_t number;
 };
 
 struct journal_file {
-    struct journal_form form; /* bytes 0: closed, or there is no file. */
+    struct journal_form form; /* form.bytes is 0 if closed or without a file. */
     struct journal_disk disk;
-    uint32_t run;         /* Of this process. */
-    uint64_t made;        /* Sectors are valid up to this place. */
+    uint32_t run;         /* Run ID of this process. */
+    uint64_t made;        /* Sectors are formatted up to this place. */
     uint64_t opened_end;  /* This process wrote everything after this place. */
     uint64_t checked_end; /* The end at the last journal_file_check_rollback(). */
-    uint8_t *blanks;      /* Room to make some. */
-    /* The newest sectors as they are on the disk: place p lies at p mod newest_bytes.
-     * Written from; read under the lock, behind newest_from. */
+    uint8_t *blanks;      /* Buffer for formatting sectors. */
+    /* Cache of the newest sectors, and the write buffer. Place p is at offset p modulo
+     * newest_bytes. Readers hold the lock and use only places from newest_from on. */
     uint8_t *newest;
     uint64_t newest_bytes;
-    pthread_mutex_t lock; /* Guards what follows. */
+    pthread_mutex_t lock; /* Guards the following fields. */
     uint64_t newest_from;
     struct journal_mark from, end;
-    struct journal_mark parts[JOURNAL_PARTS]; /* Of this or the last round. */
+    struct journal_mark parts[JOURNAL_PARTS]; /* First commit of each part. */
 };
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
-/* Makes a journal of at most *io_bytes; of less on a disk without so much room. The
- * folder has to be synced. 0, KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
+/* Creates a journal of *io_bytes, or a smaller one if the disk lacks space, and returns
+ * the size there. The caller must fsync the directory. Returns 0, KV_ENOSPACE,
+ * KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int journal_file_make(int dir_fd, uint64_t nonce, uint64_t *io_bytes);
 
-/* Opens one, to be read with journal_file_next() from `from` on. If form->bytes is 0,
- * no file is opened: the journal is empty, has no room and only counts commits.
- * 0, KV_ENOTFOUND, KV_EDAMAGED (cut short), KV_EIO. */
+/* Opens a journal for replay from `from`. If form->bytes is 0, no file is opened: the
+ * journal has no capacity and only counts commits. Returns 0, KV_ENOTFOUND, KV_EDAMAGED
+ * (wrong size), KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int journal_file_open(struct journal_file *r, int dir_fd,
                                     const struct journal_form *form,
                                     const struct journal_mark *from);
 
-/* Also if it is all zero, or was never opened. */
+/* Also safe on a zeroed struct. */
 void journal_file_close(struct journal_file *r);
 
-/* Deletes all journals in the folder but this one; 0: all. 0, KV_EIO. */
+/* Deletes all journal files except that with nonce `keep`. Returns 0 or KV_EIO. */
 KV_MUST_CHECK int journal_file_clear(int dir_fd, uint64_t keep);
 
-/* Writes the name of the journal's file. */
 void journal_file_name(uint64_t nonce, char out[JOURNAL_NAME_BYTES]);
 
-/* Is this the name of a journal's file? Is there one in the folder? */
+/* Test whether `name` is a journal file's name, and whether the directory has one. */
 bool journal_file_is(const char *name);
 bool journal_file_any(int dir_fd);
 
-/* ---- at open: following the commits ---- */
+/* ---- replay at open ---- */
 
-/* journal_next() of the file. */
+/* Applies journal_next() to the file. */
 enum journal_seen journal_file_next(struct journal_file *r, uint64_t place,
                                     uint64_t *out_next);
 
-/* A commit counts: `place` is behind it, and commit `next` would begin there. */
+/* Advances the end to `place`, where commit number `next` will begin. */
 void journal_file_pass(struct journal_file *r, uint64_t place, uint64_t next);
 
-/* All was followed: what lies at `newest`, the last commit (0: none), may be in the
- * system's memory only, and becomes durable. 0, KV_ENOMEM, KV_EIO. */
+/* Completes the replay. Makes the last commit, at `newest` (0: none), durable, as it
+ * may be only in the page cache. Returns 0, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int journal_file_continue(struct journal_file *r, uint64_t newest);
 
 /* ---- writing ---- */
 
-/* How much may be written now? */
 uint64_t journal_file_room(struct journal_file *r);
 
-/* Writes and syncs commit `number`, for which there is room. *out_place: where it lies.
- * 0, KV_ENOMEM, KV_EIO; both are fatal. is_synced false: for planted bugs only. */
+/* Durably writes commit `number`, which must fit, and returns its place in *out_place.
+ * `is_synced` is false only in mutants. KV_ENOMEM and KV_EIO are fatal. */
 KV_MUST_CHECK int journal_file_append(struct journal_file *r, const uint8_t *in,
                                       size_t bytes, uint64_t number, bool is_synced,
                                       uint64_t *out_place);
 
-/* ---- reading, and giving back ---- */
+/* ---- reading and freeing ---- */
 
-/* Copies bytes of the contents of the commit at `place`, which have a checksum of their
- * own. on_disk: as the next open will find them.
- * 0; KV_EDAMAGED: damaged, or written over since; KV_ENOMEM. */
+/* Copies contents of the commit at `place`; the caller verifies their checksum.
+ * `on_disk` bypasses the cache. Returns 0, KV_EDAMAGED (also if the commit has been
+ * overwritten) or KV_ENOMEM. */
 KV_MUST_CHECK int journal_file_read(struct journal_file *r, uint64_t place,
                                     uint64_t offset, size_t bytes, bool on_disk,
                                     uint8_t *out);
@@ -118,14 +114,15 @@ KV_MUST_CHECK int journal_file_read(struct journal_file *r, uint64_t place,
  * at a time. */
 bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char *name);
 
-/* What counts: [*out_from, *out_end). */
+/* Returns the live range of the journal, [*out_from, *out_end). */
 void journal_file_span(struct journal_file *r, struct journal_mark *out_from,
                        struct journal_mark *out_end);
 
-/* The first commit behind the oldest part; the end, if there is no other part. */
+/* Returns the first commit after the oldest part, or the end if there is only one
+ * part. */
 struct journal_mark journal_file_next_part(struct journal_file *r);
 
-/* Commits before `to` are needed no more. */
+/* Releases the space of the commits before `to`. */
 void journal_file_free(struct journal_file *r, const struct journal_mark *to);
 
 #endif

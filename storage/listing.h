@@ -1,7 +1,6 @@
-/* storage/listing.h - the names in a folder.
+/* storage/listing.h - opens a directory for listing, relative to a descriptor.
  *
- * Threads:  any.
- */
+ * Threads: any. */
 #ifndef KV_STORAGE_LISTING_H
 #define KV_STORAGE_LISTING_H
 
@@ -9,8 +8,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-/* Opens the folder `name` below `dir_fd` for readdir(); ends with closedir(). NULL when
- * it cannot be read. */
+/* Returns a stream that the caller closes with closedir(), or NULL on failure. */
 static inline DIR *listing_open(int dir_fd, const char *name)
 {
     int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

@@ -15,15 +15,15 @@
 enum {
     DEFRAG_KEY_BYTES_MAX = 511, /* LMDB's limit. */
     DEFRAG_NAME_BYTES = 64,
-    DEFRAG_BATCH_ROWS = 16384,                   /* Of one transaction. */
-    DEFRAG_CHANGED_BYTES_MAX = 64 * 1024 * 1024, /* Of keys between two steps. */
-    DEFRAG_COMMIT_PAGES = 32, /* That a commit dirties apart from its rows. */
-    DEFRAG_CHANGE_PAGES = 3,  /* That a changed row dirties in the tree. */
-    DEFRAG_NODE_BYTES = 12,   /* That LMDB adds to a row. */
+    DEFRAG_BATCH_ROWS = 16384,                   /* Per transaction. */
+    DEFRAG_CHANGED_BYTES_MAX = 64 * 1024 * 1024, /* Changed keys between steps. */
+    DEFRAG_COMMIT_PAGES = 32, /* Dirtied by a commit apart from its rows. */
+    DEFRAG_CHANGE_PAGES = 3,  /* Dirtied in the tree per changed row. */
+    DEFRAG_NODE_BYTES = 12,   /* LMDB's overhead per row. */
     DEFRAG_SWAP_TRIES = 100,  /* A millisecond apart. */
 };
 
-/* A row on its way to the copy: views into the read transaction. */
+/* A row to be copied; it points into the read transaction. */
 struct defrag_row {
     MDB_val key;
     MDB_val value; /* mv_data NULL: the row is deleted. */
@@ -97,7 +97,7 @@ int lmdb_defrag_begin(struct lmdb_env *e)
     options.name = name;
     options.path = path;
     options.map_bytes = e->map_bytes;
-    options.marked_count = 0; /* MDB_APPEND needs that no mark follows the rows. */
+    options.marked_count = 0; /* MDB_APPEND fails if a mark follows the rows. */
     options.is_state = false;
     lmdb_defrag_clear(o->dir_fd, o->name);
     if (file_available_bytes(e->fd) < DEFRAG_COMMIT_PAGES * e->pages.bytes) {
@@ -105,7 +105,7 @@ int lmdb_defrag_begin(struct lmdb_env *e)
     }
     rc = lmdb_env_open(&d->copy, &options, &reason);
     if (rc == 0 && d->copy.map_bytes != e->map_bytes) {
-        rc = KV_ENOMEM; /* The address space has no room for a second map. */
+        rc = KV_ENOMEM; /* The address space cannot hold a second map. */
     }
     if (rc != 0) {
         lmdb_defrag_free(d);
@@ -186,7 +186,7 @@ static int batch_commit(struct lmdb_defrag *d, unsigned flags)
 {
     const size_t count = d->rows_count;
     const MDB_dbi dbi = d->copy.dbis[LMDB_BULK];
-    /* A row takes at most twice its size, on a leaf or on pages of its own. */
+    /* A row takes at most twice its size, on a leaf or on overflow pages. */
     const uint64_t pages = 2 * d->rows_bytes / d->copy.pages.bytes;
     struct lmdb_demand demand = {.pages = DEFRAG_COMMIT_PAGES + pages,
                                  .run_pages = pages,

@@ -31,8 +31,8 @@
  * lmdb_env_open() and leaves nothing behind. */
 KV_MUST_CHECK int lmdb_defrag_begin(struct lmdb_env *e);
 
-/* Does the disk have room for the copy, or for the rest of it? Up to half of the
- * ballast counts. */
+/* Returns true if the rest of the copy fits on the disk, counting up to half of the
+ * ballast as available. */
 bool lmdb_defrag_fits(struct lmdb_env *e);
 
 /* Reports that a write changes or deletes `key` in the database LMDB_BULK. Every such
@@ -57,8 +57,8 @@ KV_MUST_CHECK int lmdb_defrag_switch(struct lmdb_env *e, void (*swapped)(void *c
 /* Clears e->defrag and returns it for lmdb_defrag_free(); NULL if there is none. */
 struct lmdb_defrag *lmdb_defrag_take(struct lmdb_env *e);
 
-/* Deletes the file that is not in use: the copy, or after a switch the old file. That
- * can take long, and may run beside writes. `d` may be NULL. */
+/* Deletes the file that is not in use: the copy, or after a switch the old file. This
+ * can be slow, and may run concurrently with writes. `d` may be NULL. */
 void lmdb_defrag_free(struct lmdb_defrag *d);
 
 /* Deletes what an interrupted defragmentation left in the directory `name`. */

@@ -17,9 +17,9 @@ enum {
     RECLAIM_LOOK_MS = 900, /* A little less than the interval of the calls. */
     RECLAIM_TRIM_MS = 10 * 1000,
     RECLAIM_PAUSE_MS = 10 * 60 * 1000,
-    RECLAIM_FREE_STEPS = 2, /* Less free space than so many step_bytes stays. */
-    RECLAIM_SPARSE = 4,     /* Free pages per used one that overwrites cannot cause. */
-    RECLAIM_LOG_STEP_PART = 8, /* Commits may wait for a step of the log. */
+    RECLAIM_FREE_STEPS = 2, /* Minimum free space to reclaim, in step_bytes. */
+    RECLAIM_SPARSE = 4,     /* Free-to-used page ratio beyond what overwrites cause. */
+    RECLAIM_LOG_STEP_PART = 8, /* Smaller steps for the log: commits wait for them. */
     RECLAIM_SNAPSHOT_LOOKS = 300,
     RECLAIM_SNAPSHOT_LOOKS_FULL = 30, /* On a full disk. */
 };
@@ -121,7 +121,7 @@ static void defrag_end(const struct target *t, uint64_t now_ms,
     lmdb_env_measure(&t->ls->state);
 }
 
-/* Takes one step, and begins with it if necessary. Returns 0 or a fatal error. */
+/* Takes one step, starting a defragmentation if necessary. Any error is fatal. */
 static int defrag_step(struct target *t, uint64_t now_ms, struct store_reclaim *out)
 {
     uint64_t step_bytes = t->ls->step_bytes / (is_state(t) ? 1 : RECLAIM_LOG_STEP_PART);
@@ -170,8 +170,8 @@ static bool defrag_look(const struct target *t, uint64_t now_ms, bool is_full)
            (used <= f->peak_bytes / 2 || unused >= RECLAIM_SPARSE * used);
 }
 
-/* Returns whether the copy fits on the disk, and reports now and then that it does
- * not. */
+/* Returns whether the copy fits on the disk. Reports a lack of space at most once per
+ * RECLAIM_PAUSE_MS. */
 static bool defrag_fits(const struct target *t, uint64_t now_ms,
                         struct store_reclaim *out)
 {
@@ -188,7 +188,7 @@ static bool defrag_fits(const struct target *t, uint64_t now_ms,
     return false;
 }
 
-/* Returns the space that needs no copy, and whether the disk is full. */
+/* Releases the space that needs no copy. Returns true if the disk is full. */
 static bool space_return(struct lmdb_store *ls, const struct target targets[2],
                          uint64_t now_ms)
 {

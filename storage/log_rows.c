@@ -1,4 +1,4 @@
-/* storage/log_rows.c - the part of the log that lies in LMDB. */
+/* storage/log_rows.c - the part of the log that is stored in LMDB. */
 #include "storage/log_rows.h"
 
 #include "common/base/crc.h"
@@ -7,17 +7,17 @@
 #include "storage/lmdb_defrag.h"
 
 enum {
-    ROWS_HEADS = 0, /* Places in lmdb_env.dbis. */
+    ROWS_HEADS = 0, /* Indexes into lmdb_env.dbis. */
     ROWS_ENTRIES = 1,
     ROWS_NODE = 2,
     ENTRY_KEY_BYTES = 12,
     EDGE_VERSION = 1,
     EDGE_VERSION_NO_JOURNAL = 2, /* Versions that require a journal refuse it. */
     EDGE_BYTES = 56,
-    OLD_STEP = 8192,        /* Entries that one commit deletes. */
-    ROW_SMALL_BYTES = 2000, /* A longer value lies on pages of its own. */
-    ROW_NODE_BYTES = 24,    /* That LMDB adds to a row. */
-    ROW_TREE_PAGES = 3,     /* That a row may dirty. */
+    OLD_STEP = 8192,        /* Compacted entries deleted per commit. */
+    ROW_SMALL_BYTES = 2000, /* Longer values go to overflow pages. */
+    ROW_NODE_BYTES = 24,    /* LMDB's overhead per row. */
+    ROW_TREE_PAGES = 3,     /* Pages that one row may dirty. */
     HEADS_PER_PAGE = 16,    /* At least. */
 };
 
@@ -25,7 +25,7 @@ static const char identity_key[] = "identity";
 static const char edge_key[] = "edge";
 static const char clean_mark[] = "clean stop";
 
-/* ---- rows as bytes ---- */
+/* ---- encoding ---- */
 
 static MDB_val entry_key(group_id group, raft_index index,
                          uint8_t room[ENTRY_KEY_BYTES])
@@ -35,9 +35,9 @@ static MDB_val entry_key(group_id group, raft_index index,
     return (MDB_val){ENTRY_KEY_BYTES, room};
 }
 
-/* 0 u32 CRC32C of what follows, 4 u8 version, 5 u8[3] 0, 8 u64 nonce, 16 u64 bytes of
- * the journal, 24 u64 place and 32 u64 number of its first commit, 40 u64 newest
- * commit, 48 u64 hash of all heads. */
+/* The edge record: 0 u32 CRC32C of the rest, 4 u8 version, 5 u8[3] 0, 8 u64 nonce, 16
+ * u64 journal size, 24 u64 place and 32 u64 number of the journal's first commit, 40
+ * u64 number of the newest commit, 48 u64 hash of all heads. */
 static void edge_put(const struct log_edge *e, uint8_t out[EDGE_BYTES])
 {
     memset(out, 0, EDGE_BYTES);
@@ -71,9 +71,9 @@ static int edge_get(const MDB_val *value, struct log_edge *out)
     return 0;
 }
 
-/* ---- life ---- */
+/* ---- open and close ---- */
 
-/* Where entries of each group lie. */
+/* Finds the index range of each group's stored entries. */
 static int spans_read(struct log_rows *r, MDB_txn *txn)
 {
     MDB_cursor *cursor;
@@ -90,7 +90,7 @@ static int spans_read(struct log_rows *r, MDB_txn *txn)
 
         rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
         if (rc != 0 || key.mv_size != ENTRY_KEY_BYTES) {
-            break; /* The mark is behind all of them. */
+            break; /* The transaction mark sorts after all entries. */
         }
         g = kv_get_u32be(key.mv_data);
         if (g >= r->groups_max) {
@@ -159,7 +159,7 @@ void log_rows_close(struct log_rows *r)
 
 /* ---- reading ---- */
 
-/* Reads a row of the node; *out is valid until the reader is closed. */
+/* Reads from the "node" database; *out is valid until the reader is closed. */
 static int node_get(struct log_rows *r, struct lmdb_reader *reader, const char *name,
                     MDB_val *out)
 {
@@ -214,7 +214,7 @@ int log_rows_heads(struct log_rows *r, struct log_head *heads)
         return lmdb_error(rc);
     }
     while ((rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0 &&
-           key.mv_size == 4) { /* The mark is behind all of them. */
+           key.mv_size == 4) { /* The transaction mark sorts after all heads. */
         group_id g = kv_get_u32be(key.mv_data);
         struct log_head head = {.group = g};
 
@@ -300,7 +300,7 @@ static struct lmdb_demand demand_of(const struct log_rows_write *w, size_t page_
         d.row_bytes += ENTRY_KEY_BYTES + ROW_NODE_BYTES + len;
     }
     if (w->edge != NULL) {
-        d.pages += w->heads_count / HEADS_PER_PAGE + 256; /* What is deleted, too. */
+        d.pages += w->heads_count / HEADS_PER_PAGE + 256; /* Includes the deletions. */
         d.row_bytes += w->heads_count * (META_LOG_BYTES + ROW_NODE_BYTES) +
                        META_IDENTITY_BYTES_MAX + EDGE_BYTES;
     }
@@ -375,8 +375,8 @@ bool log_rows_has_old(const struct log_rows *r, const raft_index *bases)
     return false;
 }
 
-/* Deletes some entries of a group up to its base; *io_left: how many more may go.
- * *out_begin: none of the rest lies before it. */
+/* Deletes up to *io_left entries at or below `base`, and decrements *io_left for each.
+ * *out_begin is a lower bound on the group's remaining indexes. */
 static int old_delete(struct log_rows *r, MDB_txn *txn, group_id group, raft_index base,
                       uint32_t *io_left, raft_index *out_begin)
 {
@@ -408,7 +408,7 @@ static int old_delete(struct log_rows *r, MDB_txn *txn, group_id group, raft_ind
     return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
-/* Where entries lie after the commit. */
+/* Extends the spans to cover the rows of `w`. */
 static void spans_grow(struct log_rows *r, const struct log_rows_write *w)
 {
     for (uint32_t i = 0; i < w->rows_count; i++) {
@@ -433,7 +433,7 @@ static int rows_write(struct log_rows *r, const struct log_rows_write *w)
     if (rc != 0) {
         return rc;
     }
-    spans_grow(r, w); /* Also if it fails: they may be too wide. */
+    spans_grow(r, w); /* Harmless if the commit fails: spans may be too wide. */
     rc = rows_put(r, txn, w);
     if (rc == 0 && w->edge != NULL) {
         rc = moment_put(r, txn, w);
@@ -451,7 +451,7 @@ static int rows_write(struct log_rows *r, const struct log_rows_write *w)
         }
     }
     for (group_id g = 0; rc != 0 && g < r->groups_max; g++) {
-        r->spans[g].begin = 0; /* What was deleted is there again. */
+        r->spans[g].begin = 0; /* The deletions were rolled back. */
     }
     return rc;
 }

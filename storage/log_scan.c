@@ -1,4 +1,4 @@
-/* storage/log_scan.c - at open: what a row of commits says of the log. */
+/* storage/log_scan.c - rebuilds the log index from a sequence of frames. */
 #include "storage/log_scan.h"
 
 #include "common/base/err.h"
@@ -36,7 +36,7 @@ void log_scan_identity(struct log_scan *s, struct kv_bytes record)
     uint64_t hash = kv_hash64(record.data, record.len);
 
     if (record.len == 0 || record.len > sizeof s->identity) {
-        return; /* Then the sum does not fit. */
+        return; /* The check of heads_hash will fail. */
     }
     memcpy(s->identity, record.data, record.len);
     s->identity_bytes = (uint32_t)record.len;
@@ -44,7 +44,7 @@ void log_scan_identity(struct log_scan *s, struct kv_bytes record)
     s->identity_hash = hash;
 }
 
-/* Takes in the heads of a frame. 0, KV_EDAMAGED, KV_EFORMAT. */
+/* Applies the heads of a frame. Returns 0, KV_EDAMAGED or KV_EFORMAT. */
 static int heads_take(struct log_scan *s, const uint8_t *at, const struct frame *f,
                       const char **out_reason)
 {
@@ -76,7 +76,7 @@ static int heads_take(struct log_scan *s, const uint8_t *at, const struct frame 
 
 /* ---- frames ---- */
 
-/* The frame at this place cannot be read. 0 or KV_ENOMEM. */
+/* Records an unreadable frame. Returns 0 or KV_ENOMEM. */
 static int bad_note(struct log_scan *s, uint64_t place)
 {
     uint32_t groups = s->index->groups_max;
@@ -145,7 +145,7 @@ bool log_scan_is_last_bad(const struct log_scan *s)
 
 /* ---- entries ---- */
 
-/* Tells the index where the entries of all frames lie. */
+/* Adds the entries of all readable frames to the index. */
 static int entries_take(struct log_scan *s)
 {
     int rc = 0;
@@ -165,12 +165,12 @@ static int entries_take(struct log_scan *s)
                 rc = log_index_found(s->index, item.group, item.index, &place);
             }
         }
-        rc = rc == KV_EDAMAGED ? 0 : rc; /* It could be read a moment ago. */
+        rc = rc == KV_EDAMAGED ? 0 : rc; /* The frame was readable in the first pass. */
     }
     return rc;
 }
 
-/* May a frame that cannot be read have replaced this entry of another one? */
+/* Returns true if an unreadable frame may have replaced this entry of `commit`. */
 static bool may_be_replaced(const struct log_scan *s, group_id group, raft_index index,
                             uint64_t commit)
 {
@@ -182,7 +182,7 @@ static bool may_be_replaced(const struct log_scan *s, group_id group, raft_index
     return false;
 }
 
-/* An entry that outlives the next call of the source. */
+/* A copy of an entry that stays valid across calls to the source. */
 struct kept {
     uint8_t *bytes;
     struct raft_entry entry;
@@ -201,7 +201,7 @@ static int entry_keep(struct kept *k, const struct log_found *found)
     return raft_record_decode(kv_bytes(bytes, found->record.len), &k->entry);
 }
 
-/* Is this the entry that the one behind it, or the head, demands? */
+/* Returns true if the hash chain confirms `e`, through its successor or the head. */
 static bool is_confirmed(const struct log_state *h, const struct raft_entry *e,
                          const struct kept *next)
 {
@@ -211,7 +211,7 @@ static bool is_confirmed(const struct log_state *h, const struct raft_entry *e,
     return next->is_there && raft_entry_hash(e->hash, &next->entry) == next->entry.hash;
 }
 
-/* Finds entries of a group that a frame may have replaced which cannot be read. */
+/* Marks as lost the unconfirmed entries that an unreadable frame may have replaced. */
 static int replaced_lose(struct log_scan *s, group_id group)
 {
     const struct log_place lost = {.commit = LOG_LOST};
@@ -236,7 +236,7 @@ static int replaced_lose(struct log_scan *s, group_id group)
             rc = 0;
         }
         if (is_right && place.commit < s->bads[0].place) {
-            break; /* An entry that replaced one below cut this one off. */
+            break; /* Replacing an earlier entry would have truncated this one. */
         }
         if (rc == 0 && !is_right && may_be_replaced(s, group, i, place.commit)) {
             rc = log_index_found(s->index, group, i, &lost);

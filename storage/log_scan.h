@@ -1,18 +1,16 @@
-/* storage/log_scan.h - at open: what a row of commits says of the log.
+/* storage/log_scan.h - rebuilds the log index from a sequence of frames, at open.
  *
- * Commits are frames (storage/frame.h) in the order of their numbers. The scan takes
- * their heads as they come, and tells the index where entries lie when all heads are
- * known.
+ * The first pass applies the heads of the frames (storage/frame.h) in commit order.
+ * Once all heads are known, the second pass adds the entries to the index.
  *
- * If a frame cannot be read, the entries in it are holes that the groups fill from
- * their peers. A term or vote may be lost with it only when no later frame has the
- * group's head, and then the hash over all heads of the last frame does not fit: that
- * node must not go on. It may also have replaced entries that older frames still have:
- * such an entry is believed if its successor, or the group's head, confirms it by the
- * chain of hashes; else its place is a hole, too.
+ * The entries of an unreadable frame become holes, which the groups repair from their
+ * peers. Such a frame loses a term or vote only if no later frame has that group's
+ * head. The last frame's hash of all heads then mismatches, and the node must not
+ * start. The frame may also have replaced entries that older frames still contain.
+ * Those are accepted only if the hash chain confirms them, through their successor or
+ * the group's head; otherwise they become holes too.
  *
- * Threads:  the one that opens.
- */
+ * Threads: the thread that opens the store. */
 #ifndef KV_STORAGE_LOG_SCAN_H
 #define KV_STORAGE_LOG_SCAN_H
 
@@ -20,19 +18,19 @@
 #include "storage/frame.h"
 #include "storage/log_index.h"
 
-/* A whole entry; a view of where it was read. */
+/* An intact entry; it points into the buffer that it was read from. */
 struct log_found {
     struct kv_bytes record;
     struct raft_entry entry;
 };
 
-/* Where the frames lie. Places are as in struct log_place. */
+/* Supplies frames and entries, addressed as in struct log_place. Results are valid
+ * until the next call. */
 struct log_source {
-    /* The frame at a place: its bytes, until the next call. 0, KV_EDAMAGED, KV_EFORMAT,
-     * KV_ENOMEM. */
+    /* Returns 0, KV_EDAMAGED, KV_EFORMAT or KV_ENOMEM. */
     int (*frame)(struct log_source *s, uint64_t place, const uint8_t **out_at,
                  struct frame *out);
-    /* Reads and checks an entry, until the next call. 0, KV_EDAMAGED, KV_ENOMEM, ... */
+    /* Reads and verifies an entry. Errors as log_reader_entry(). */
     int (*entry)(struct log_source *s, group_id group, raft_index index,
                  const struct log_place *place, struct log_found *out);
 };
@@ -41,44 +39,45 @@ struct log_scan {
     struct log_source *source;
     struct log_index *index;
     struct log_head *heads; /* [groups_max]; hash 0: none. */
-    raft_index *hints;      /* [groups_max] committed, as the frames so far say. */
-    uint64_t known;         /* Heads of commits up to this one were there before. */
-    uint64_t number;        /* Of the last frame. */
-    uint64_t heads_hash;    /* Of heads and identity so far, ... */
-    uint64_t promised;      /* ... and what the last frame says of them. */
+    raft_index *hints;      /* [groups_max] commit hints so far. */
+    uint64_t known;         /* The initial heads reflect commits up to this. */
+    uint64_t number;        /* Number of the last frame. */
+    uint64_t heads_hash;    /* Computed over the heads and identity so far. */
+    uint64_t promised;      /* The value that the last frame records for it. */
     uint8_t identity[META_IDENTITY_BYTES_MAX];
     uint32_t identity_bytes;
     uint64_t identity_hash;
-    uint64_t *frames; /* Places of those that can be read. */
+    uint64_t *frames; /* Places of the readable frames. */
     size_t frames_count, frames_cap;
-    struct scan_bad { /* One that cannot. */
+    struct scan_bad { /* An unreadable frame. */
         uint64_t place;
-        raft_index *final; /* [groups_max] what was committed before it. */
+        raft_index *final; /* [groups_max] commit hints before this frame. */
     } * bads;
     size_t bads_count;
-    struct arena arena; /* `final` of all of them. */
+    struct arena arena; /* Holds the `final` arrays. */
 };
 
-/* Begins behind commit `known`, of which `index` has nothing yet. 0, KV_ENOMEM. */
+/* Starts a scan into the empty `index`. Frames up to commit `known` contribute only
+ * entries, not heads. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int log_scan_open(struct log_scan *s, struct log_index *index,
                                 struct log_source *source, uint64_t known);
 void log_scan_close(struct log_scan *s);
 
-/* What commit `known` said: a group's head, the identity. Before the frames. */
+/* Set a head or the identity as of commit `known`. Call them before the first frame. */
 void log_scan_head(struct log_scan *s, const struct log_head *head);
 void log_scan_identity(struct log_scan *s, struct kv_bytes record);
 
-/* The next frame. 0, KV_EFORMAT, KV_ENOMEM. out_reason: a static text. */
+/* Scans the next frame. Returns 0, KV_EFORMAT (see *out_reason) or KV_ENOMEM. */
 KV_MUST_CHECK int log_scan_frame(struct log_scan *s, uint64_t place,
                                  const char **out_reason);
-/* The next one, of which nothing can be read. 0, KV_ENOMEM. */
+/* Records that the next frame is unreadable. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int log_scan_gap(struct log_scan *s, uint64_t place);
 
-/* Can the frame that came last not be read? */
+/* Returns true if the last frame was unreadable. */
 bool log_scan_is_last_bad(const struct log_scan *s);
 
-/* There are no more: tells the index. 0; KV_EDAMAGED: a term or vote may be lost;
- * KV_ENOMEM. */
+/* Completes the scan and fills the index. Returns 0, KV_EDAMAGED (a term or vote may be
+ * lost) or KV_ENOMEM. */
 KV_MUST_CHECK int log_scan_end(struct log_scan *s, const char **out_reason);
 
 #endif

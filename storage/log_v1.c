@@ -1,4 +1,4 @@
-/* storage/log_v1.c - the log of format 1. */
+/* storage/log_v1.c - migrates the log from and to format 1. */
 #include "storage/log_v1.h"
 
 #include <errno.h>
@@ -19,27 +19,27 @@
 enum {
     V1_NAME_BYTES = 24, /* "0123456789abcdef.log" */
     V1_SECTOR_BYTES = 512,
-    V1_FIRST = 1,                    /* Number of the segment that is written. */
-    V1_SEGMENT_BITS = 40,            /* Of a place: where in the segment. */
-    V1_TAKE_BYTES = 4 * 1024 * 1024, /* Of records, in one transaction. */
+    V1_FIRST = 1,                    /* Segment number that a downgrade writes. */
+    V1_SEGMENT_BITS = 40,            /* Low bits of a place: the offset. */
+    V1_TAKE_BYTES = 4 * 1024 * 1024, /* Record bytes per transaction or frame. */
 };
 
 struct segment {
     uint64_t number;
     uint64_t nonce;
     const uint8_t *map;
-    uint64_t bytes; /* Whole sectors. */
+    uint64_t bytes; /* Rounded down to whole sectors. */
 };
 
-/* All segments, as a source of frames. A place is 1 + the segment's place in the row,
- * and the place in the segment. */
+/* All segments as a source of frames. A place has the 1-based index into `segments` in
+ * its high bits, and the offset within the segment in its low bits. */
 struct v1 {
     struct log_source base;
     struct segment *segments;
     size_t count;
 };
 
-static const char v1_new[] = "new"; /* The name of a segment that is being made. */
+static const char v1_new[] = "new"; /* Name of an incomplete segment. */
 static const uint8_t magic[8] = {'K', 'V', 'D', 'L', 'O', 'G', 0, 1};
 
 static void name_of(uint64_t number, char out[V1_NAME_BYTES])
@@ -73,7 +73,7 @@ static int number_compare(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Finds the segments' numbers, ascending. */
+/* Lists the segments in ascending order. */
 static int segments_list(struct v1 *v, int log_fd)
 {
     DIR *dir = listing_open(log_fd, ".");
@@ -120,7 +120,7 @@ static int segment_open(struct segment *s, int log_fd)
         }
         return KV_EIO;
     }
-    /* A crash may leave any length behind what was synced. */
+    /* A crash may leave a partial sector after the fsynced data. */
     s->bytes = (uint64_t)st.st_size / V1_SECTOR_BYTES * V1_SECTOR_BYTES;
     map =
         s->bytes == 0 ? MAP_FAILED : mmap(NULL, s->bytes, PROT_READ, MAP_SHARED, fd, 0);
@@ -149,7 +149,8 @@ static void v1_close(struct v1 *v)
 
 /* ---- frames ---- */
 
-/* Words of a blank sector; never zero, so that a zeroed one is not blank. */
+/* Returns the fill word of an unwritten sector. It is never 0, so that a zeroed sector
+ * counts as damage. */
 static uint64_t blank_word(uint64_t nonce, uint64_t sector)
 {
     return (nonce + sector * 0x9e3779b97f4a7c15ULL) | 1;
@@ -171,8 +172,8 @@ static bool has_blank(const struct segment *s, uint64_t at, uint64_t bytes)
     return false;
 }
 
-/* Is there a frame at `at` that follows the one with this number, and lies in the
- * file? */
+/* Reads the frame header at `at`, and checks that the frame is newer than `number` and
+ * ends within the file. */
 static int frame_look(const struct segment *s, uint64_t number, uint64_t at,
                       struct frame *out)
 {
@@ -189,7 +190,7 @@ static int frame_look(const struct segment *s, uint64_t number, uint64_t at,
     return rc;
 }
 
-/* Was the frame cut off by a crash? One that another follows was not. */
+/* Returns true if a crash tore the frame. A frame with a successor cannot be torn. */
 static bool is_unfinished(const struct segment *s, uint64_t at, const struct frame *f)
 {
     uint64_t end = at + f->bytes;
@@ -219,7 +220,7 @@ static int v1_entry(struct log_source *base, group_id group, raft_index index,
 
     (void)group;
     if (place->commit == LOG_ROW || place->commit == LOG_LOST) {
-        return KV_EDAMAGED; /* No frame has it. */
+        return KV_EDAMAGED; /* No frame holds the entry. */
     }
     rc = v1_frame(base, place->commit, &at, &f);
     if (rc != 0) {
@@ -230,7 +231,6 @@ static int v1_entry(struct log_source *base, group_id group, raft_index index,
     return rc == 0 && out->entry.pos.index != index ? KV_EDAMAGED : rc;
 }
 
-/* Takes in the frames of a segment. */
 static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
                         const char **out_reason)
 {
@@ -254,7 +254,7 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
         } else if (rc == KV_EDAMAGED) {
             uint64_t begin = at;
 
-            do { /* Where the next one begins. */
+            do { /* Search for the next frame. */
                 at += V1_SECTOR_BYTES;
                 rc = frame_look(s, scan->number, at, &f);
             } while (rc != 0 && rc != KV_ENOTFOUND);
@@ -284,9 +284,9 @@ bool log_v1_any(int log_fd)
     return found;
 }
 
-/* ---- taking over ---- */
+/* ---- migration ---- */
 
-/* Puts the entries of a group that can be read into `rows`. */
+/* Copies the readable entries of a group into `rows`. */
 static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
                       struct log_rows *rows, struct log_rows_write *w)
 {
@@ -301,7 +301,7 @@ static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
         (void)log_index_get((struct log_index *)(uintptr_t)ix, group, i, i + 1, &head,
                             &place);
         if (v1_entry(&v->base, group, i, &place, &found) != 0) {
-            continue; /* A hole, which the group fills from others. */
+            continue; /* A hole, which the group repairs from its peers. */
         }
         rc = log_rows_add(w, group, i, found.record);
         if (rc == 0 && w->bytes >= step_size(V1_TAKE_BYTES)) {
@@ -311,7 +311,7 @@ static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
     return rc;
 }
 
-/* Commits the rest, all heads, and the edge. */
+/* Commits the remaining rows, all heads and the edge. */
 static int heads_take(struct log_index *ix, struct log_rows *rows,
                       struct log_rows_write *w, struct log_edge *edge)
 {
@@ -335,7 +335,7 @@ static int heads_take(struct log_index *ix, struct log_rows *rows,
     return rc;
 }
 
-/* Reads all segments, up to what they say of the entries. */
+/* Runs the scan's first pass over all segments. */
 static int v1_scan(struct v1 *v, int log_fd, struct log_index *ix,
                    struct log_scan *scan, const char **out_reason)
 {
@@ -360,7 +360,7 @@ int log_v1_take(int log_fd, struct log_rows *rows, struct log_edge *edge,
                 const char **out_reason)
 {
     struct v1 v = {.base = {.frame = v1_frame, .entry = v1_entry}};
-    struct log_rows_write w = {.is_urgent = true}; /* Without it there is no node. */
+    struct log_rows_write w = {.is_urgent = true}; /* The node needs it to start. */
     struct log_scan scan = {0};
     struct log_index ix;
     int rc = log_index_open(&ix, rows->groups_max);
@@ -393,7 +393,7 @@ bool log_v1_went_on(int log_fd, struct log_index *ix)
     const char *reason;
     bool is_known;
 
-    /* Whatever it cannot read was taken over, or is damaged now: both may go. */
+    /* Ignore errors: unreadable data was migrated or is damaged, and can be deleted. */
     (void)v1_scan(&v, log_fd, ix, &scan, &reason);
     is_known = meta_identity_decode(kv_bytes(record, log_index_identity(ix, record)),
                                     &ours) == 0 &&
@@ -421,23 +421,23 @@ int log_v1_delete(int dir_fd)
         rc = unlinkat(log_fd, name, 0) == 0 ? 0 : KV_EIO;
     }
     kv_mem_free(v.segments);
-    file_discard(log_fd, v1_new); /* Of one that was never finished. */
+    file_discard(log_fd, v1_new); /* Left by an interrupted write. */
     (void)close(log_fd);
     return rc;
 }
 
-/* ---- the way back ---- */
+/* ---- downgrade ---- */
 
 /* A segment that is being written. */
 struct writer {
     int fd;
     uint64_t nonce;
     uint64_t at;
-    uint64_t number;            /* Of the next frame. */
-    uint64_t heads_hash;        /* All frames say the same. */
-    struct log_rows_write rows; /* Of the next frame. */
-    struct arena arena;         /* Its records. */
-    uint8_t *out;               /* The last frame. */
+    uint64_t number;            /* Number of the next frame. */
+    uint64_t heads_hash;        /* The same in all frames. */
+    struct log_rows_write rows; /* Entries of the next frame. */
+    struct arena arena;         /* Holds their records. */
+    uint8_t *out;               /* Frame buffer. */
 };
 
 static uint64_t sectors(uint64_t bytes)
@@ -453,7 +453,7 @@ static int bytes_put(struct writer *w, const uint8_t *data, size_t bytes)
     return rc;
 }
 
-/* Writes one frame: the rows so far, and with `moment` all heads and the identity. */
+/* Writes the pending rows as one frame; with `moment`, also the heads and identity. */
 static int frame_write(struct writer *w, const struct log_moment *moment,
                        uint32_t heads)
 {
@@ -510,7 +510,7 @@ static int entries_write(struct writer *w, struct disklog *l, group_id group)
 
         rc = disklog_find(l, &l->loop, group, i, &found);
         if (rc == KV_EDAMAGED) {
-            rc = 0; /* A hole there, too. */
+            rc = 0; /* A hole stays a hole. */
             continue;
         }
         if (rc == 0) {
@@ -527,7 +527,7 @@ static int entries_write(struct writer *w, struct disklog *l, group_id group)
     return rc;
 }
 
-/* Behind the last frame lies a blank sector; the first one is the segment's head. */
+/* Writes the terminating unwritten sector and the segment header, then fsyncs. */
 static int segment_finish(struct writer *w)
 {
     uint8_t sector[V1_SECTOR_BYTES];

@@ -1,40 +1,37 @@
-/* storage/log_v1.h - the log of format 1: read once, and written for the way back.
+/* storage/log_v1.h - log format 1 (kvd 0.1.0): read to upgrade, written to downgrade.
  *
- * It is a row of files NUMBER.log, segments. A segment begins with a sector: magic, u64
- * number, u64 nonce, u32 CRC32C of all that. Frames (storage/frame.h) follow one behind
- * the other, each a whole number of sectors long, then blank sectors up to its end:
- * each holds a pattern that depends on the file's nonce and on its place. A frame with
- * a blank sector in it was cut off by a crash. A segment's first frame has the heads of
- * all groups and the identity.
+ * The log is a sequence of segment files, NUMBER.log. A segment's first sector holds
+ * the magic, u64 number, u64 nonce and a u32 CRC32C of those. Frames (storage/frame.h)
+ * follow, each padded to whole sectors. The remaining, unwritten sectors hold a pattern
+ * derived from the nonce and their offset; a frame that contains such a sector was torn
+ * by a crash. A segment's first frame has the heads of all groups and the identity.
  *
- * Threads:  the one that opens.
- */
+ * Threads: the thread that opens the store. */
 #ifndef KV_STORAGE_LOG_V1_H
 #define KV_STORAGE_LOG_V1_H
 
 #include "storage/disklog.h"
 
-/* Is this the name of a segment? Is there one in the folder? */
+/* Test whether `name` is a segment's name, and whether the directory has a segment. */
 bool log_v1_is(const char *name);
 bool log_v1_any(int log_fd);
 
-/* Reads all segments in the folder into `rows`, which are new, and commits *edge with
- * them; an empty log if there are none. The segments stay as they are.
- * out_reason  a static text for what went wrong.
- * 0, KV_EDAMAGED, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
+/* Copies all segments, if any, into the empty `rows` and commits *edge with them. The
+ * segments are not modified. *out_reason may be set to a static string on failure.
+ * Returns 0, KV_EDAMAGED, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int log_v1_take(int log_fd, struct log_rows *rows, struct log_edge *edge,
                               const char **out_reason);
 
-/* Did kvd 0.1.0 start with the segments after they were taken over, or written for the
- * way back? It may, when a crash has left both logs. `ix` has the new one. */
+/* Returns true if kvd 0.1.0 has run on the segments since a migration or downgrade,
+ * which is possible if a crash left both formats. `ix` indexes the current format. */
 bool log_v1_went_on(int log_fd, struct log_index *ix);
 
-/* Writes all of the log as one segment, beside the new files, which still count.
- * 0, KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
+/* Writes the whole log as one segment. The current files stay authoritative until they
+ * are deleted. Returns 0, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int log_v1_write(int log_fd, struct disklog *l);
 
-/* Deletes the segments below the data directory, once the new log is known to be this
- * node's. 0, KV_EIO. */
+/* Deletes the segments in the data directory `dir_fd`. Call it only after the migrated
+ * log is known to belong to this node. Returns 0 or KV_EIO. */
 KV_MUST_CHECK int log_v1_delete(int dir_fd);
 
 #endif

@@ -1,8 +1,7 @@
-/* storage/notes.c - small records under names of their own, in the database "node".
+/* storage/notes.c - notes: small named records in the state's "node" database.
  *
- * A kvd that does not know a name passes over it. So what a node wants to remember for
- * its own use, and can do without, needs no new format.
- */
+ * Versions of kvd ignore names that they do not know, so optional node-local data can
+ * be added without a format change. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -14,8 +13,8 @@
 
 enum {
     NOTE_HEAD_BYTES = 4, /* u32 CRC32C over the name and the value. */
-    /* The note "files": u64 files_place, then the u64 hashes that stand for it: with
-     * the state's file before the last defragmentation, and with its copy. */
+    /* The note "files": u64 files_place, then the two u64 hashes that map to it: with
+     * the state file from before the last defragmentation, and with its copy. */
     NOTE_FILES_BYTES = 24,
 };
 
@@ -94,18 +93,18 @@ int note_save(struct store *s, const char *name, struct kv_bytes value)
                         kv_bytes(record, NOTE_HEAD_BYTES + value.len));
 }
 
-/* ---- is this directory the one that it was? ---- */
+/* ---- detecting a copied directory ---- */
 
 static const char place_text[] =
     "kvd tells by this file whether its folder was copied\n";
 
-/* Written once and never again: what is copied over it changes its ctime. */
+/* PLACE is written only once, so copying over it shows in its ctime. */
 static void place_file_make(struct lmdb_store *ls)
 {
     int fd = openat(ls->dir_fd, "PLACE", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
     if (fd < 0) {
-        return; /* It is there, or there is no room: the other signs stay. */
+        return; /* It exists, or the disk is full; the inode checks still apply. */
     }
     (void)!write(fd, place_text, sizeof place_text - 1);
     (void)fsync(fd);
@@ -113,8 +112,8 @@ static void place_file_make(struct lmdb_store *ls)
     (void)fsync(ls->dir_fd);
 }
 
-/* A copy has other inodes; if an inode's number is used again, the time of its birth
- * differs. */
+/* Hashes a file's inode number and birth time. A copy has another inode, and a reused
+ * inode number has another birth time. */
 static uint64_t place_hash(int dir, const char *path, uint64_t seed)
 {
     struct statx about;
