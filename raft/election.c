@@ -57,7 +57,7 @@ static void ask(struct raft *r, enum raft_msg_type type, raft_id id)
         return; /* Asked again after the next timeout. */
     }
     m->last = r->log.last;
-    m->hash = raft_rollback_voters(r);
+    m->hash = raft_rollback_voters_hash(r);
     m->hint = r->hint;
     if (type == RAFT_MSG_PRE_VOTE) {
         m->term = r->term + 1;
@@ -86,9 +86,9 @@ void raft_election_ask(struct raft *r)
 {
     ask_voters(r, RAFT_MSG_PRE_VOTE);
     /* Who has asked us takes us for a voter, and may wait to hear of our log. */
-    for (uint32_t i = 0; i < r->rollback.told_count; i++) {
-        if (!raft_quorum_votes(&r->configs.now, r->rollback.told[i])) {
-            ask(r, RAFT_MSG_PRE_VOTE, r->rollback.told[i]);
+    for (uint32_t i = 0; i < r->rollback.logs_seen_count; i++) {
+        if (!raft_quorum_votes(&r->configs.now, r->rollback.logs_seen[i])) {
+            ask(r, RAFT_MSG_PRE_VOTE, r->rollback.logs_seen[i]);
         }
     }
 }

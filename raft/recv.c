@@ -51,7 +51,7 @@ void raft_recv_follow(struct raft *r, const struct raft_msg *m)
     KV_ASSERT(!raft_recv_rival(r, m));
     raft_election_follow(r, m->term, m->from);
     raft_election_heard(r);
-    raft_rollback_heard(r, m->from);
+    raft_rollback_on_term(r, m->from);
 }
 
 bool raft_recv_answers_us(struct raft *r, const struct raft_msg *m)

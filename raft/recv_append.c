@@ -267,6 +267,6 @@ int raft_recv_append(struct raft *r, const struct raft_msg *m)
         return 0;
     }
     r->owed.ack = r->owed.ack || !nothing_new;
-    raft_rollback_follows(r, m);
+    raft_rollback_on_append(r, m);
     return take_entries(r, m, &plan);
 }

@@ -15,7 +15,7 @@ static bool would_grant(const struct raft *r, const struct raft_msg *m)
     free_vote =
         m->term > r->term || r->vote == m->from || (r->vote == 0 && r->leader == 0);
     free_vote = free_vote || KV_BUG(r->o, B19);
-    return free_vote && !r->impaired && raft_rollback_votes(r, m->last) &&
+    return free_vote && !r->impaired && raft_rollback_may_vote(r, m->last) &&
            (raft_election_up_to_date(r, m->last) || KV_BUG(r->o, K14));
 }
 
@@ -24,7 +24,7 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
     bool granted;
     struct raft_msg *reply;
 
-    raft_rollback_told(r, m);
+    raft_rollback_on_vote_request(r, m);
     /* Nothing of ours changes, whatever we answer: no term, no vote, no timer. */
     granted = m->term >= r->term && !raft_election_leased(r) && would_grant(r, m);
     if (r->impaired || (!granted && r->term_durable != r->term) ||
@@ -55,7 +55,7 @@ int raft_recv_pre_vote_reply(struct raft *r, const struct raft_msg *m)
     if (m->term > r->term) {
         raft_election_follow(r, m->term, 0);
     }
-    raft_rollback_heard(r, m->from);
+    raft_rollback_on_term(r, m->from);
     return 0;
 }
 
@@ -72,7 +72,7 @@ int raft_recv_vote(struct raft *r, const struct raft_msg *m)
     if (m->term > r->term && !m->transfer && raft_election_leased(r)) {
         return 0;
     }
-    raft_rollback_told(r, m);
+    raft_rollback_on_vote_request(r, m);
     granted = would_grant(r, m);
     if (m->term > r->term) {
         raft_election_follow(r, m->term, 0);

@@ -75,7 +75,7 @@ static bool fill_match(struct raft *r, struct raft_msg *m)
  * repeat a probe that was lost. */
 static bool promises_nothing(const struct raft *r)
 {
-    return r->impaired || raft_rollback_silent(r);
+    return r->impaired || raft_rollback_is_silent(r);
 }
 
 /* Sends one answer to the leader; NULL when it could not be sent. */
@@ -177,7 +177,8 @@ static void pay_heartbeat(struct raft *r)
         return;
     }
     m->stamp = raft_fresh_stamp(r);
-    if (raft_rollback_asks(r)) { /* A lower ack than before makes the leader probe. */
+    /* A lower ack than before makes the leader probe. */
+    if (raft_rollback_needs_commit(r)) {
         m->match = 0;
         m->hash = 0;
     }

@@ -12,17 +12,17 @@ void raft_rollback_begin(struct raft *r)
     r->rollback = (struct raft_rollback){.on = !KV_BUG(r->o, K56)};
 }
 
-static void note(raft_id *ids, uint32_t *count, raft_id id)
+static void id_add(raft_id *ids, uint32_t *count, raft_id id)
 {
     if (!raft_quorum_lists(ids, *count, id) && *count < RAFT_REPLICAS_MAX) {
         ids[(*count)++] = id;
     }
 }
 
-void raft_rollback_heard(struct raft *r, raft_id from)
+void raft_rollback_on_term(struct raft *r, raft_id from)
 {
     if (r->rollback.on) {
-        note(r->rollback.heard, &r->rollback.heard_count, from);
+        id_add(r->rollback.terms_seen, &r->rollback.terms_seen_count, from);
     }
 }
 
@@ -31,7 +31,7 @@ static bool is_newer(struct raft_pos a, struct raft_pos b)
     return a.term != b.term ? a.term > b.term : a.index > b.index;
 }
 
-void raft_rollback_told(struct raft *r, const struct raft_msg *m)
+void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m)
 {
     struct raft_rollback *d = &r->rollback;
     /* A pre-vote request carries the sender's term plus one. */
@@ -43,15 +43,15 @@ void raft_rollback_told(struct raft *r, const struct raft_msg *m)
     if (term > r->term) {
         raft_election_follow(r, term, 0);
     }
-    raft_rollback_heard(r, m->from);
-    note(d->told, &d->told_count, m->from);
+    raft_rollback_on_term(r, m->from);
+    id_add(d->logs_seen, &d->logs_seen_count, m->from);
     if (is_newer(m->last, d->newest)) {
         d->newest = m->last;
         d->newest_voters = m->hash;
     }
 }
 
-void raft_rollback_follows(struct raft *r, const struct raft_msg *m)
+void raft_rollback_on_append(struct raft *r, const struct raft_msg *m)
 {
     struct raft_rollback *d = &r->rollback;
 
@@ -67,7 +67,7 @@ static raft_id voter_at(const struct raft_config *c, uint32_t i)
     return i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
 }
 
-uint64_t raft_rollback_voters(const struct raft *r)
+uint64_t raft_rollback_voters_hash(const struct raft *r)
 {
     const struct raft_config *c = &r->configs.now;
     uint64_t sum = 0;
@@ -94,7 +94,7 @@ static bool all_in(const struct raft *r, const raft_id *ids, uint32_t count)
 
 /* Returns true if the leader's reported commit index is an entry of its own term. Only
  * then does it cover everything that earlier leaders committed (§5.4.2). */
-static bool commit_counts(const struct raft *r)
+static bool commit_is_current(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
     struct raft_meta last;
@@ -107,13 +107,13 @@ static bool commit_counts(const struct raft *r)
 static bool has_caught_up(const struct raft *r)
 {
     return r->leader != 0 && raft_reply_match(r) >= r->rollback.commit &&
-           !r->impaired && commit_counts(r);
+           !r->impaired && commit_is_current(r);
 }
 
-bool raft_rollback_asks(const struct raft *r)
+bool raft_rollback_needs_commit(const struct raft *r)
 {
     return r->rollback.on && r->rollback.commit <= r->log.last.index &&
-           !commit_counts(r);
+           !commit_is_current(r);
 }
 
 /* Returns true if the log is durable and no voter has a newer one. */
@@ -121,7 +121,8 @@ static bool has_newest(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
 
-    return all_in(r, d->told, d->told_count) && !is_newer(d->newest, r->log.last) &&
+    return all_in(r, d->logs_seen, d->logs_seen_count) &&
+           !is_newer(d->newest, r->log.last) &&
            r->log.last_durable == r->log.last.index && !r->impaired;
 }
 
@@ -132,7 +133,7 @@ void raft_rollback_settle(struct raft *r)
     if (!d->on) {
         return;
     }
-    if (!all_in(r, d->heard, d->heard_count)) {
+    if (!all_in(r, d->terms_seen, d->terms_seen_count)) {
         d->terms_known = false;
     } else if (!d->terms_known) {
         d->terms_known = true;
@@ -149,18 +150,18 @@ void raft_rollback_settle(struct raft *r)
         return;
     }
     /* Pre-votes also report our log to other replicas that suspect a rollback. */
-    if (r->now_ms >= d->ask_ms && (!d->terms_known || r->leader == 0)) {
-        d->ask_ms = r->now_ms + r->o.heartbeat_ms;
+    if (r->now_ms >= d->poll_ms && (!d->terms_known || r->leader == 0)) {
+        d->poll_ms = r->now_ms + r->o.heartbeat_ms;
         raft_election_ask(r);
     }
 }
 
-bool raft_rollback_silent(const struct raft *r)
+bool raft_rollback_is_silent(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
 
     /* The current event may have changed the set of voters. */
-    return d->on && !(d->terms_known && all_in(r, d->heard, d->heard_count));
+    return d->on && !(d->terms_known && all_in(r, d->terms_seen, d->terms_seen_count));
 }
 
 /* Returns true if a log newer than ours has a different set of voters. */
@@ -169,13 +170,13 @@ static bool voters_changed(const struct raft *r)
     const struct raft_rollback *d = &r->rollback;
 
     return is_newer(d->newest, r->log.last) && d->newest_voters != 0 &&
-           d->newest_voters != raft_rollback_voters(r);
+           d->newest_voters != raft_rollback_voters_hash(r);
 }
 
-bool raft_rollback_votes(const struct raft *r, struct raft_pos last)
+bool raft_rollback_may_vote(const struct raft *r, struct raft_pos last)
 {
     const struct raft_rollback *d = &r->rollback;
 
-    return !d->on || (d->terms_known && all_in(r, d->told, d->told_count) &&
+    return !d->on || (d->terms_known && all_in(r, d->logs_seen, d->logs_seen_count) &&
                       !is_newer(d->newest, last) && !voters_changed(r));
 }

@@ -29,39 +29,39 @@ struct raft;
 struct raft_rollback {
     bool on;
     bool terms_known; /* No forgotten term is higher than the current one. */
-    uint32_t heard_count, told_count;
-    raft_id heard[RAFT_REPLICAS_MAX]; /* Replicas whose term we have seen. */
-    raft_id told[RAFT_REPLICAS_MAX];  /* Replicas that reported their log. */
-    struct raft_pos newest;           /* The newest reported log. */
-    uint64_t newest_voters;           /* Its hash of voters; 0 if not reported. */
-    raft_term commit_term;            /* Term of the leader that reported `commit`. */
-    raft_index commit;                /* That leader's highest commit index. */
-    uint64_t ask_ms;                  /* Earliest time for the next pre-votes. */
+    uint32_t terms_seen_count, logs_seen_count;
+    raft_id terms_seen[RAFT_REPLICAS_MAX]; /* Replicas whose term we have seen. */
+    raft_id logs_seen[RAFT_REPLICAS_MAX];  /* Replicas that reported their log. */
+    struct raft_pos newest;                /* The newest reported log. */
+    uint64_t newest_voters;                /* Its hash of voters; 0 if not reported. */
+    raft_term commit_term; /* Term of the leader that reported `commit`. */
+    raft_index commit;     /* That leader's highest commit index. */
+    uint64_t poll_ms;      /* Earliest time for the next pre-votes. */
 };
 
 /* Enters the SILENT stage. */
 void raft_rollback_begin(struct raft *r);
 
 /* Records that our term is at least the current term of `from`. */
-void raft_rollback_heard(struct raft *r, raft_id from);
+void raft_rollback_on_term(struct raft *r, raft_id from);
 /* Records the term and last log position in a pre-vote or vote request. */
-void raft_rollback_told(struct raft *r, const struct raft_msg *m);
+void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m);
 /* Records the commit index of an AppendEntries that matches our log. */
-void raft_rollback_follows(struct raft *r, const struct raft_msg *m);
+void raft_rollback_on_append(struct raft *r, const struct raft_msg *m);
 /* Runs after each event: advances the stage, and polls the voters with pre-votes. */
 void raft_rollback_settle(struct raft *r);
 
 /* Returns true if the leader must be prompted to report its commit index. An idle
  * leader sends no AppendEntries. */
-bool raft_rollback_asks(const struct raft *r);
+bool raft_rollback_needs_commit(const struct raft *r);
 
 /* Returns the hash of the current voters that is sent in vote requests. */
-uint64_t raft_rollback_voters(const struct raft *r);
+uint64_t raft_rollback_voters_hash(const struct raft *r);
 
 /* Returns true in the SILENT stage. */
-bool raft_rollback_silent(const struct raft *r);
+bool raft_rollback_is_silent(const struct raft *r);
 /* Returns false if a suspected rollback forbids voting for a log that ends at
  * `last`. */
-bool raft_rollback_votes(const struct raft *r, struct raft_pos last);
+bool raft_rollback_may_vote(const struct raft *r, struct raft_pos last);
 
 #endif

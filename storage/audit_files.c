@@ -13,7 +13,7 @@
 #include "storage/listing.h"
 #include "storage/lmdb_store.h"
 
-#define FOLDER "audit"
+#define AUDIT_DIR "audit"
 
 enum {
     PATH_BYTES = 64,
@@ -21,7 +21,7 @@ enum {
 
 static const char *path_of(const char *name, char out[PATH_BYTES])
 {
-    (void)snprintf(out, PATH_BYTES, FOLDER "/%s", name);
+    (void)snprintf(out, PATH_BYTES, AUDIT_DIR "/%s", name);
     return out;
 }
 
@@ -33,7 +33,7 @@ static int audit_open(struct store *s, const char *name, int flags)
                   flags | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
 }
 
-static int folder_sync(struct store *s)
+static int dir_sync(struct store *s)
 {
     int fd = audit_open(s, ".", O_RDONLY | O_DIRECTORY);
     int rc = fd >= 0 && fsync(fd) == 0 ? 0 : file_error(errno);
@@ -44,11 +44,11 @@ static int folder_sync(struct store *s)
     return rc;
 }
 
-static int folder_make(struct store *s)
+static int dir_make(struct store *s)
 {
     int dir = lmdb_store_of(s)->dir_fd;
 
-    if (mkdirat(dir, FOLDER, 0700) != 0) {
+    if (mkdirat(dir, AUDIT_DIR, 0700) != 0) {
         return errno == EEXIST ? 0 : file_error(errno);
     }
     return fsync(dir) == 0 ? 0 : file_error(errno);
@@ -57,7 +57,7 @@ static int folder_make(struct store *s)
 int audit_files_list(struct store *s, void (*found)(void *ctx, const char *name),
                      void *ctx)
 {
-    DIR *dir = listing_open(lmdb_store_of(s)->dir_fd, FOLDER);
+    DIR *dir = listing_open(lmdb_store_of(s)->dir_fd, AUDIT_DIR);
     const struct dirent *entry;
     int rc;
 
@@ -97,7 +97,7 @@ int audit_files_tail(struct store *s, const char *name, struct store_tail *io)
 int audit_files_append(struct store *s, const char *name, uint64_t offset,
                        struct kv_bytes bytes)
 {
-    int rc = offset == 0 ? folder_make(s) : 0;
+    int rc = offset == 0 ? dir_make(s) : 0;
     int fd = rc != 0 ? -1 : audit_open(s, name, O_WRONLY | (offset == 0 ? O_CREAT : 0));
     struct stat st;
 
@@ -108,7 +108,7 @@ int audit_files_append(struct store *s, const char *name, uint64_t offset,
     if (rc == 0) {
         rc = file_write(fd, bytes.data, bytes.len, offset);
         rc = rc != 0 || fdatasync(fd) == 0 ? rc : file_error(errno);
-        rc = rc != 0 || offset != 0 ? rc : folder_sync(s);
+        rc = rc != 0 || offset != 0 ? rc : dir_sync(s);
         if (rc != 0) {
             (void)audit_files_cut(s, name, offset);
         }

@@ -35,7 +35,7 @@ enum filesystem_kind {
     FILESYSTEM_MEMORY,  /* Lost when the host restarts. */
     FILESYSTEM_LAYERED, /* Lost when the container is deleted. */
     FILESYSTEM_UNKNOWN, /* The guarantees of fsync depend on its server. */
-    FILESYSTEM_COPYING, /* Copy-on-write: overwriting needs new space. */
+    FILESYSTEM_COW,     /* Copy-on-write: overwriting needs new space. */
 };
 
 /* f_type of statfs(2). */
@@ -56,11 +56,11 @@ static const struct filesystem {
     {0x794c7630, FILESYSTEM_LAYERED, "overlayfs"},
     {0x65735546, FILESYSTEM_UNKNOWN, "FUSE"},
     {0x01021997, FILESYSTEM_UNKNOWN, "9p"},
-    {0x9123683e, FILESYSTEM_COPYING, "btrfs"},
-    {0x2fc12fc1, FILESYSTEM_COPYING, "ZFS"},
-    {0xca451a4e, FILESYSTEM_COPYING, "bcachefs"},
-    {0xf2f52010, FILESYSTEM_COPYING, "F2FS"},
-    {0x3434, FILESYSTEM_COPYING, "NILFS"},
+    {0x9123683e, FILESYSTEM_COW, "btrfs"},
+    {0x2fc12fc1, FILESYSTEM_COW, "ZFS"},
+    {0xca451a4e, FILESYSTEM_COW, "bcachefs"},
+    {0xf2f52010, FILESYSTEM_COW, "F2FS"},
+    {0x3434, FILESYSTEM_COW, "NILFS"},
 };
 
 /* Returns NULL for a file system that needs no special handling. */
@@ -121,7 +121,7 @@ static void warn(const struct opening *op, const char *format, ...)
     text_escape(op->text + len);
 }
 
-static void say_full(const struct opening *op)
+static void explain_no_space(const struct opening *op)
 {
     const struct filesystem *type = filesystem_of(op->ls->dir_fd);
     const char *dir = op->o->dir;
@@ -135,7 +135,7 @@ static void say_full(const struct opening *op)
                           "%s: disk full: no more files fit, though there may be free "
                           "space (df -i); delete some, then start again",
                           dir);
-    } else if (type != NULL && type->kind == FILESYSTEM_COPYING) {
+    } else if (type != NULL && type->kind == FILESYSTEM_COW) {
         /* Here statvfs() can report free space although writes fail. */
         (void)open_failed(op, 0,
                           "%s: disk full; free space there (on %s, snapshots also hold "
@@ -160,7 +160,7 @@ int datadir_explain(const struct opening *op, int code, int os_error)
         code = file_error(os_error);
     }
     if (code == KV_ENOSPACE) {
-        say_full(op);
+        explain_no_space(op);
     } else if (code == KV_EIO && os_error != 0 && len > 0 &&
                strstr(op->text, strerror(os_error)) == NULL) {
         (void)snprintf(op->text + len, op->text_bytes - len, " (%s)",
@@ -206,7 +206,7 @@ static bool is_place(const uint8_t *head, size_t len)
 /* The paths that kvd opens, writes or deletes. */
 static const struct part {
     const char *name;
-    bool is_folder;
+    bool is_dir;
     bool (*is_ours)(const uint8_t *head, size_t len); /* NULL: checked when opened. */
 } parts[] = {
     {"LOCK", false, is_lock},
@@ -223,14 +223,14 @@ static const struct part {
 };
 
 /* Checks that this process may read and write `name`. */
-static int access_check(const struct opening *op, const char *name, bool is_folder)
+static int access_check(const struct opening *op, const char *name, bool is_dir)
 {
     bool is_all = strcmp(name, ".") == 0;
     const char *slash = is_all ? "" : "/";
     int dir = op->ls->dir_fd;
     struct stat st = {0};
 
-    if (faccessat(dir, name, R_OK | W_OK | (is_folder ? X_OK : 0), AT_EACCESS) == 0) {
+    if (faccessat(dir, name, R_OK | W_OK | (is_dir ? X_OK : 0), AT_EACCESS) == 0) {
         return 0;
     }
     if (errno != EACCES && errno != EPERM) {
@@ -272,13 +272,13 @@ static int part_check(const struct opening *op, const struct part *p)
                    : open_failed(op, KV_EIO, "cannot look at %s/%s: %s", op->o->dir,
                                  p->name, strerror(errno));
     }
-    if (p->is_folder ? !S_ISDIR(st.st_mode) : !S_ISREG(st.st_mode)) {
+    if (p->is_dir ? !S_ISDIR(st.st_mode) : !S_ISREG(st.st_mode)) {
         return open_failed(op, KV_EINVAL,
                            "%s/%s is no %s, so another program made it; move it away, "
                            "or give another --data-dir",
-                           op->o->dir, p->name, p->is_folder ? "folder" : "file");
+                           op->o->dir, p->name, p->is_dir ? "folder" : "file");
     }
-    rc = access_check(op, p->name, p->is_folder);
+    rc = access_check(op, p->name, p->is_dir);
     if (rc != 0 || p->is_ours == NULL) {
         return rc;
     }
@@ -299,18 +299,18 @@ static int part_check(const struct opening *op, const struct part *p)
                              op->o->dir, p->name);
 }
 
-struct log_look {
+struct log_listing {
     bool has_log;
     char other[NAME_MAX + 1]; /* A name that kvd does not use; "" if none. */
 };
 
-static int log_look(const struct opening *op, struct log_look *out)
+static int log_list(const struct opening *op, struct log_listing *out)
 {
     DIR *dir = listing_open(op->ls->dir_fd, "log");
     struct dirent *entry;
     int rc = 0;
 
-    *out = (struct log_look){0};
+    *out = (struct log_listing){0};
     if (dir == NULL) {
         return 0; /* Not created yet, or opening the log will report the error. */
     }
@@ -480,7 +480,7 @@ static int lock_take(const struct opening *op)
 }
 
 /* Checks that a directory without a store is suitable for a new one. */
-static int place_check(const struct opening *op, const struct log_look *log)
+static int new_dir_check(const struct opening *op, const struct log_listing *log)
 {
     const struct filesystem *fs = filesystem_of(op->ls->dir_fd);
 
@@ -503,7 +503,7 @@ static int place_check(const struct opening *op, const struct log_look *log)
 
 /* Disables copy-on-write for new files in `name`, so that a full disk is detected when
  * space is allocated for a commit and not in the middle of the commit. */
-static void in_place_set(int dir, const char *name)
+static void nocow_set(int dir, const char *name)
 {
     unsigned flags = 0;
     int fd;
@@ -535,16 +535,16 @@ static int dir_begin(const struct opening *op, bool *out_is_new)
     if (*out_is_new) {
         rc = mark(op);
     }
-    if (rc == 0 && fs != NULL && fs->kind == FILESYSTEM_COPYING) {
-        in_place_set(dir, "log");
-        in_place_set(dir, "state");
+    if (rc == 0 && fs != NULL && fs->kind == FILESYSTEM_COW) {
+        nocow_set(dir, "log");
+        nocow_set(dir, "state");
     }
     return rc;
 }
 
-int folder_open(const struct opening *op, bool *out_is_new)
+int datadir_open(const struct opening *op, bool *out_is_new)
 {
-    struct log_look log = {0};
+    struct log_listing log = {0};
     int rc = dir_open(op);
     int dir = op->ls->dir_fd;
 
@@ -558,10 +558,10 @@ int folder_open(const struct opening *op, bool *out_is_new)
         rc = part_check(op, &parts[i]);
     }
     if (rc == 0) {
-        rc = log_look(op, &log);
+        rc = log_list(op, &log);
     }
     if (rc == 0 && !log.has_log && faccessat(dir, "state/data.mdb", F_OK, 0) != 0) {
-        rc = place_check(op, &log);
+        rc = new_dir_check(op, &log);
     }
     if (rc == 0) {
         rc = lock_take(op);
@@ -609,7 +609,7 @@ void datadir_warn(const struct opening *op)
         warn(op, "%s is on %s: a crash there may lose acknowledged writes", name,
              fs->name);
         break;
-    case FILESYSTEM_COPYING:
+    case FILESYSTEM_COW:
         warn(op,
              "%s is on %s, a copy-on-write file system: the node may exit when the "
              "disk is full, especially with snapshots; keep space free, or use ext4 "

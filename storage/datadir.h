@@ -30,7 +30,7 @@ int datadir_explain(const struct opening *op, int code, int os_error);
 /* Creates the directory if it is missing, locks it and validates its contents. Sets
  * *out_is_new if it holds no store, or an incompletely initialized one. Returns 0,
  * KV_EEXIST (locked), KV_EINVAL, KV_ENOSPACE or KV_EIO. */
-KV_MUST_CHECK int folder_open(const struct opening *op, bool *out_is_new);
+KV_MUST_CHECK int datadir_open(const struct opening *op, bool *out_is_new);
 
 /* Deletes the state files if the log proves that their initialization never completed.
  * Call between opening the log and the state. Returns 0, KV_ENOSPACE or KV_EIO. */

@@ -166,7 +166,7 @@ void log_mover_close(struct log_mover *m);
 /* Ensures that the journal has `bytes` free, moving entries into LMDB if necessary.
  * Urgent writes may use the journal's reserve. The caller holds the writer lock.
  * Returns 0, KV_ENOSPACE or a fatal error. */
-KV_MUST_CHECK int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent);
+KV_MUST_CHECK int disklog_reserve(struct disklog *l, uint64_t bytes, bool is_urgent);
 
 /* Empties the journal permanently; the new journal `next` replaces it at the next open.
  * Returns 0, KV_ENOSPACE or a fatal error. */

@@ -15,7 +15,7 @@
 
 enum {
     MOVE_BYTES = 1024 * 1024, /* Record bytes per transaction. */
-    MOVE_LOOK = 1024,         /* Entries examined per index query. */
+    MOVE_ENTRIES = 1024,      /* Entries examined per index query. */
     URGENT_PART = 8,          /* 1/8 of the journal is for urgent writes. */
 };
 
@@ -77,14 +77,14 @@ static int entries_move(struct disklog *l, uint64_t before, bool *out_moved)
 
     *out_moved = false;
     for (group_id g = 0; rc == 0 && g < l->index.groups_max; g++) {
-        struct log_leaving leaving[MOVE_LOOK];
+        struct log_leaving leaving[MOVE_ENTRIES];
         raft_index next = 0;
         uint32_t count = 0;
         bool has_more = true;
 
         while (rc == 0 && has_more) {
             has_more = log_index_leaving(&l->index, g, before, &next, leaving,
-                                         step_size(MOVE_LOOK), &count);
+                                         step_size(MOVE_ENTRIES), &count);
             *out_moved = *out_moved || count > 0;
             for (uint32_t i = 0; rc == 0 && i < count; i++) {
                 rc = entry_move(l, g, &leaving[i]);
@@ -155,18 +155,18 @@ static int edge_rewrite(struct disklog *l)
 
 /* Urgent writes may have used the ballast. Ordinary writes resume only when it is
  * restored, or when LMDB's free pages make up for it. */
-static bool is_reserve_whole(struct disklog *l)
+static bool reserve_restore(struct disklog *l)
 {
     return ballast_is_full(l->ballast) || ballast_restore(l->ballast) ||
            (!l->ballast->is_used_by_state &&
             atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes);
 }
 
-int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent)
+int disklog_reserve(struct disklog *l, uint64_t bytes, bool is_urgent)
 {
     atomic_bool *is_full = &l->rows.env.shared.is_full;
     uint64_t need = bytes + (is_urgent ? 0 : l->journal.form.bytes / URGENT_PART);
-    int rc = is_urgent || is_reserve_whole(l) ? 0 : KV_ENOSPACE;
+    int rc = is_urgent || reserve_restore(l) ? 0 : KV_ENOSPACE;
 
     if (rc == 0 && !is_urgent && atomic_load(is_full)) {
         /* Urgent writes freed journal space, but LMDB may still be full. */
@@ -174,9 +174,9 @@ int disklog_room(struct disklog *l, uint64_t bytes, bool is_urgent)
         rc = log_rows_probe(&l->rows, bytes);
         pthread_mutex_unlock(&l->mover.lock);
     }
-    while (rc == 0 && journal_file_room(&l->journal) < need) {
+    while (rc == 0 && journal_file_available(&l->journal) < need) {
         pthread_mutex_lock(&l->mover.lock);
-        if (journal_file_room(&l->journal) < need) { /* Recheck under the lock. */
+        if (journal_file_available(&l->journal) < need) { /* Recheck under the lock. */
             rc = part_move(l, is_urgent);
         }
         pthread_mutex_unlock(&l->mover.lock);
@@ -239,7 +239,7 @@ static int plan_commit(struct disklog *l, const struct frame *f,
     rc = rows_commit(l);
     m->write.edge = NULL;
     if (rc == 0) {
-        journal_file_pass(&l->journal, edge.from.place, edge.from.number);
+        journal_file_advance(&l->journal, edge.from.place, edge.from.number);
         journal_file_free(&l->journal, &edge.from);
         log_index_left(&l->index, edge.from.place);
         atomic_store(&l->rows_place, 0);
@@ -250,9 +250,9 @@ static int plan_commit(struct disklog *l, const struct frame *f,
 int disklog_commit_rows(struct disklog *l, const struct frame *frame,
                         struct kv_bytes identity, bool is_urgent)
 {
-    int rc = is_urgent || is_reserve_whole(l) ? 0 : KV_ENOSPACE;
+    int rc = is_urgent || reserve_restore(l) ? 0 : KV_ENOSPACE;
 
-    while (rc == 0 && journal_file_room(&l->journal) < l->journal.form.bytes) {
+    while (rc == 0 && journal_file_available(&l->journal) < l->journal.form.bytes) {
         rc = part_move(l, is_urgent);
     }
     if (rc == 0) {
@@ -271,7 +271,7 @@ int disklog_empty(struct disklog *l, const struct journal_form *next)
     int rc = 0;
 
     pthread_mutex_lock(&l->mover.lock);
-    while (rc == 0 && journal_file_room(&l->journal) < l->journal.form.bytes) {
+    while (rc == 0 && journal_file_available(&l->journal) < l->journal.form.bytes) {
         rc = part_move(l, true);
     }
     if (rc == 0) {
@@ -303,7 +303,7 @@ static int flush_step(struct disklog *l, bool *out_more)
     } else if (next.place > from.place) {
         bool was_full = atomic_load(is_full);
 
-        rc = is_reserve_whole(l) ? span_move(l, next, false) : KV_ENOSPACE;
+        rc = reserve_restore(l) ? span_move(l, next, false) : KV_ENOSPACE;
         if (rc == 0) {
             atomic_store(&l->rows_place, next.place);
         } else if (rc == KV_ENOSPACE) {
@@ -371,12 +371,12 @@ bool disklog_is_old(struct store *s, group_id group, raft_index index)
 }
 
 /* Deletes a batch of compacted entries, which frees space even on a full disk. */
-static int old_sweep(struct disklog *l, bool *out_more)
+static int compacted_sweep(struct disklog *l, bool *out_more)
 {
     int rc = 0;
 
     (void)log_index_moment(&l->index, l->rows.heads, &l->mover.moment);
-    if (log_rows_has_old(&l->rows, l->mover.moment.bases)) {
+    if (log_rows_has_compacted(&l->rows, l->mover.moment.bases)) {
         rc = edge_rewrite(l);
         *out_more = rc == 0;
     }
@@ -392,11 +392,11 @@ int disklog_sweep(struct disklog *l, bool *out_more)
 
     *out_more = false;
     pthread_mutex_lock(&l->mover.lock);
-    if (journal_file_room(&l->journal) < l->journal.form.bytes / 2) {
+    if (journal_file_available(&l->journal) < l->journal.form.bytes / 2) {
         rc = part_move(l, false);
         *out_more = rc == 0;
     }
-    rc = rc == KV_ENOSPACE ? old_sweep(l, out_more) : rc;
+    rc = rc == KV_ENOSPACE ? compacted_sweep(l, out_more) : rc;
     pthread_mutex_unlock(&l->mover.lock);
     return rc == KV_ENOSPACE ? 0 : rc; /* Writes report a full disk themselves. */
 }

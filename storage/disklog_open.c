@@ -109,14 +109,14 @@ static int next_make(const struct disklog_options *o, int log_fd,
     edge.from.place = journal_first_place(&edge.form);
     rc = rows_open(&rows, o, "log/next", out_reason);
     if (rc == 0) {
-        rc = log_v1_take(log_fd, &rows, &edge, out_reason);
+        rc = log_v1_migrate(log_fd, &rows, &edge, out_reason);
     }
     log_rows_close(&rows);
     return rc;
 }
 
 /* Durably renames the new data.mdb into log/. */
-static int next_take(int log_fd)
+static int next_install(int log_fd)
 {
     int next_fd = openat(log_fd, "next", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool done = next_fd >= 0 && fsync(log_fd) == 0 &&
@@ -145,14 +145,14 @@ static int log_make(const struct disklog_options *o, int log_fd,
     }
     (void)KV_FAILPOINT(log_next);
     if (rc == 0) {
-        rc = next_take(log_fd);
+        rc = next_install(log_fd);
     }
     (void)KV_FAILPOINT(log_taken);
     return rc;
 }
 
 /* Opens log/, creating it durably if it is missing. */
-static int folder_make(const struct disklog_options *o, int *out_fd)
+static int log_dir_open(const struct disklog_options *o, int *out_fd)
 {
     if (mkdirat(o->dir_fd, "log", 0700) != 0 && errno != EEXIST) {
         return file_error(errno);
@@ -188,7 +188,7 @@ static int source_entry(struct log_source *base, group_id group, raft_index inde
 static const char last_is_damaged[] = "its last commit is damaged";
 
 /* Replays the commit at *io_place and advances. Returns KV_ENOTFOUND at the end. */
-static int commit_follow(struct disklog *l, struct log_scan *s, uint64_t *io_place,
+static int commit_replay(struct disklog *l, struct log_scan *s, uint64_t *io_place,
                          const char **out_reason)
 {
     uint64_t next = 0;
@@ -210,12 +210,12 @@ static int commit_follow(struct disklog *l, struct log_scan *s, uint64_t *io_pla
         *out_reason = "its parts are of different ages: one was replaced by a copy";
         return KV_ELOST;
     }
-    journal_file_pass(&l->journal, next, s->number + 1);
+    journal_file_advance(&l->journal, next, s->number + 1);
     *io_place = next;
     return rc;
 }
 
-static int journal_follow(struct disklog *l, struct log_scan *s,
+static int journal_replay(struct disklog *l, struct log_scan *s,
                           const struct log_edge *edge, const char **out_reason)
 {
     uint64_t place = edge->from.place;
@@ -225,7 +225,7 @@ static int journal_follow(struct disklog *l, struct log_scan *s,
     while (rc == 0) {
         uint64_t begin = place;
 
-        rc = commit_follow(l, s, &place, out_reason);
+        rc = commit_replay(l, s, &place, out_reason);
         newest = rc == 0 ? begin : newest;
     }
     rc = rc == KV_ENOTFOUND ? 0 : rc;
@@ -237,7 +237,7 @@ static int journal_follow(struct disklog *l, struct log_scan *s,
         *out_reason = "its newest commits are missing: a part was replaced by a copy";
         rc = KV_ELOST;
     }
-    return rc != 0 ? rc : journal_file_continue(&l->journal, newest);
+    return rc != 0 ? rc : journal_file_replay_end(&l->journal, newest);
 }
 
 static int scan_begin(struct disklog *l, struct log_scan *s,
@@ -275,7 +275,7 @@ static int index_build(struct disklog *l, const struct log_edge *edge,
         rc = scan_begin(l, &s, edge);
     }
     if (rc == 0 && l->journal.form.bytes != 0) {
-        rc = journal_follow(l, &s, edge, out_reason);
+        rc = journal_replay(l, &s, edge, out_reason);
     }
     if (rc == 0) {
         rc = log_scan_end(&s, out_reason);
@@ -367,7 +367,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
     if (rc == 0) {
         rc = index_build(l, &edge, out_reason);
     }
-    if (rc == 0 && log_v1_any(log_fd) && log_v1_went_on(log_fd, &l->index)) {
+    if (rc == 0 && log_v1_any(log_fd) && log_v1_is_newer(log_fd, &l->index)) {
         *out_reason = "kvd 0.1.0 went on with the old files beside data.mdb: move "
                       "data.mdb away, and its log is taken over";
         rc = KV_ELOST;
@@ -433,7 +433,7 @@ int disklog_open(struct disklog *l, const struct disklog_options *o,
 {
     struct stored_form stored = {0};
     int log_fd = -1;
-    int rc = folder_make(o, &log_fd);
+    int rc = log_dir_open(o, &log_fd);
 
     *out_reason = "";
     if (rc == 0) {

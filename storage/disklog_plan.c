@@ -190,7 +190,7 @@ static void places_set(struct log_plan *p, uint64_t commit)
 static int journal_commit(struct disklog *l, const struct frame *f, bool is_urgent)
 {
     uint64_t place = 0;
-    int rc = disklog_room(l, journal_room(f->bytes), is_urgent);
+    int rc = disklog_reserve(l, journal_commit_bytes(f->bytes), is_urgent);
 
     if (rc == 0) {
         rc = journal_file_append(&l->journal, l->plan.out, f->bytes, f->number,
@@ -209,7 +209,7 @@ _Static_assert(META_IDENTITY_BYTES_MAX + JOURNAL_BLOCK_BYTES <= JOURNAL_BYTES_MI
                "the identity fits into the smallest journal");
 static bool is_for_journal(const struct disklog *l, uint64_t bytes)
 {
-    return journal_room(bytes) <= l->journal.form.bytes / 4;
+    return journal_commit_bytes(bytes) <= l->journal.form.bytes / 4;
 }
 
 /* The frame is durable, and the plan knows where its entries lie. */

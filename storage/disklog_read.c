@@ -131,7 +131,7 @@ static int hash_before(struct disklog *l, struct log_reader *r, group_id group,
 }
 
 /* Returns false if `e` has the last index but not the hash that the head records. */
-static bool is_last_right(const struct log_state *h, const struct raft_entry *e)
+static bool matches_head(const struct log_state *h, const struct raft_entry *e)
 {
     return e->pos.index != h->last.pos.index || e->hash == h->last.hash;
 }
@@ -139,7 +139,7 @@ static bool is_last_right(const struct log_state *h, const struct raft_entry *e)
 static bool is_in_chain(const struct log_state *h, const struct raft_entry *e,
                         uint64_t before)
 {
-    return raft_entry_hash(before, e) == e->hash && is_last_right(h, e);
+    return raft_entry_hash(before, e) == e->hash && matches_head(h, e);
 }
 
 /* Reads an entry and checks its chain hash. `places` locates index - 1 and index. */
@@ -155,7 +155,7 @@ static int entry_checked(struct disklog *l, struct log_reader *r, group_id group
         rc = log_reader_entry(l, r, group, index, &places[1], out);
     }
     if (rc == 0 && !(is_known ? is_in_chain(h, &out->entry, before)
-                              : is_last_right(h, &out->entry))) {
+                              : matches_head(h, &out->entry))) {
         rc = KV_EDAMAGED;
     }
     return rc;
@@ -254,22 +254,23 @@ int disklog_meta(struct store *s, group_id group, raft_index index,
 struct log_range {
     group_id group;
     raft_index begin;
-    uint32_t room; /* Maximum number of entries. */
+    uint32_t count_max; /* Maximum number of entries. */
     size_t bytes_max;
     struct arena *arena;
-    struct log_place *places; /* [room + 1] from entry begin - 1 on. */
-    struct kv_bytes *records; /* [room] */
+    struct log_place *places; /* [count_max + 1] from entry begin - 1 on. */
+    struct kv_bytes *records; /* [count_max] */
     uint32_t count;           /* Consecutive verified entries so far. */
 };
 
 /* Copies entries until the range ends or bytes_max is reached. */
-static int range_take(struct disklog *l, const struct log_state *h, struct log_range *r)
+static int range_copy(struct disklog *l, const struct log_state *h, struct log_range *r)
 {
     uint64_t before = 0; /* Chain hash of the previous entry. */
     size_t bytes = 0;
     int rc = 0;
 
-    while (rc == 0 && r->count < r->room && (r->count == 0 || bytes < r->bytes_max)) {
+    while (rc == 0 && r->count < r->count_max &&
+           (r->count == 0 || bytes < r->bytes_max)) {
         raft_index index = r->begin + r->count;
         const struct log_place *places = &r->places[r->count];
         struct log_found found;
@@ -299,8 +300,8 @@ static int range_take(struct disklog *l, const struct log_state *h, struct log_r
 }
 
 /* Returns how many entries of [begin, end) do not exceed the last index. */
-static uint64_t range_room(struct disklog *l, group_id group, raft_index begin,
-                           raft_index end)
+static uint64_t range_count(struct disklog *l, group_id group, raft_index begin,
+                            raft_index end)
 {
     struct log_state h;
 
@@ -324,20 +325,20 @@ int disklog_read(struct store *s, group_id group, raft_index begin, raft_index e
     if (begin == 0) {
         return KV_ECOMPACTED;
     }
-    r.room = (uint32_t)KV_MIN(range_room(l, group, begin, end),
-                              (uint64_t)bytes_max / LOG_RECORD_BYTES_MIN + 1);
-    r.records = arena_alloc(arena, KV_MAX(r.room, 1u) * sizeof *r.records);
-    r.places = arena_alloc(arena, ((size_t)r.room + 1) * sizeof *r.places);
+    r.count_max = (uint32_t)KV_MIN(range_count(l, group, begin, end),
+                                   (uint64_t)bytes_max / LOG_RECORD_BYTES_MIN + 1);
+    r.records = arena_alloc(arena, KV_MAX(r.count_max, 1u) * sizeof *r.records);
+    r.places = arena_alloc(arena, ((size_t)r.count_max + 1) * sizeof *r.places);
     if (r.records == NULL || r.places == NULL) {
         return KV_ENOMEM;
     }
     do {
         log_reader_end(&l->loop);
-        moves =
-            log_index_get(&l->index, group, begin - 1, begin + r.room, &h, r.places);
+        moves = log_index_get(&l->index, group, begin - 1, begin + r.count_max, &h,
+                              r.places);
         rc = place_check(&h, begin);
         if (rc == 0) {
-            rc = r.room == 0 ? KV_ENOTFOUND : range_take(l, &h, &r);
+            rc = r.count_max == 0 ? KV_ENOTFOUND : range_copy(l, &h, &r);
         }
     } while (rc == KV_EDAMAGED && moves != log_index_moves(&l->index));
     log_reader_end(&l->loop);

@@ -102,7 +102,7 @@ int identity_open(struct lmdb_store *ls, uint64_t incarnation, const char **out_
         rc = copy_write(ls, &copy);
         (void)KV_FAILPOINT(open_identity_state);
     }
-    if (rc == 0) { /* Before this start counts: log_v1_went_on() compares that. */
+    if (rc == 0) { /* Before this start counts: log_v1_is_newer() compares that. */
         rc = log_v1_delete(ls->dir_fd);
     }
     if (rc == 0) {

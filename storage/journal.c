@@ -46,12 +46,12 @@ static bool stamp_get(const uint8_t *sector, const struct journal_form *f,
 /* ---- writing ---- */
 
 void journal_pack(uint8_t *out, const struct journal_form *f,
-                  const struct journal_commit *c, uint64_t from, uint64_t room)
+                  const struct journal_commit *c, uint64_t from, uint64_t span_bytes)
 {
     const struct stamp stamp = {.run = c->run, .owner = c->place};
 
     KV_ASSERT(c->place % JOURNAL_BLOCK_BYTES == 0 && c->bytes <= UINT32_MAX);
-    for (uint64_t at = from; at < from + room; at += JOURNAL_SECTOR_BYTES) {
+    for (uint64_t at = from; at < from + span_bytes; at += JOURNAL_SECTOR_BYTES) {
         size_t head = at == 0 ? JOURNAL_HEAD_BYTES : 0;
         uint64_t offset =
             at / JOURNAL_SECTOR_BYTES * JOURNAL_BODY_BYTES + head - JOURNAL_HEAD_BYTES;
@@ -71,8 +71,8 @@ void journal_pack(uint8_t *out, const struct journal_form *f,
     }
 }
 
-void journal_blank(uint8_t *out, const struct journal_form *f, uint64_t place,
-                   uint64_t bytes)
+void journal_format(uint8_t *out, const struct journal_form *f, uint64_t place,
+                    uint64_t bytes)
 {
     const struct stamp older = {.owner = 1}; /* Precedes every real commit. */
 
@@ -94,34 +94,35 @@ uint64_t journal_owner(const uint8_t *sector, const struct journal_form *f,
 
 /* Summary of a commit's sectors after the first. */
 struct seen {
-    bool is_hurt;    /* A sector is damaged and its owner is unknown. */
-    bool has_ours;   /* A sector, possibly damaged, belongs to this commit. */
-    bool has_others; /* A sector belongs to an older commit or another run. */
+    bool has_damaged; /* A sector is damaged and its owner is unknown. */
+    bool has_ours;    /* A sector, possibly damaged, belongs to this commit. */
+    bool has_others;  /* A sector belongs to an older commit or another run. */
 };
 
-/* Classifies the sectors of a commit that occupies `room` bytes. `first` is the stamp
- * of its first sector, or NULL if that is unknown. */
-static void sectors_look(const struct journal_form *f, journal_get *get, void *ctx,
-                         uint64_t place, uint64_t room, const struct stamp *first,
-                         struct seen *out)
+/* Classifies the sectors of a commit that occupies `span_bytes` bytes. `first` is the
+ * stamp of its first sector, or NULL if that is unknown. */
+static void sectors_classify(const struct journal_form *f, journal_get *get, void *ctx,
+                             uint64_t place, uint64_t span_bytes,
+                             const struct stamp *first, struct seen *out)
 {
     uint8_t block[JOURNAL_BLOCK_BYTES];
 
-    for (uint64_t at = JOURNAL_SECTOR_BYTES; at < room; at += JOURNAL_SECTOR_BYTES) {
+    for (uint64_t at = JOURNAL_SECTOR_BYTES; at < span_bytes;
+         at += JOURNAL_SECTOR_BYTES) {
         uint64_t in_block = at % JOURNAL_BLOCK_BYTES;
         struct stamp s;
-        bool is_whole;
+        bool is_valid;
 
         if (in_block == 0 || at == JOURNAL_SECTOR_BYTES) {
             get(ctx, place + at - in_block, block, sizeof block);
         }
-        is_whole = stamp_get(block + in_block, f, place + at, &s);
+        is_valid = stamp_get(block + in_block, f, place + at, &s);
         if (s.owner == place && (first == NULL || s.run == first->run)) {
             out->has_ours = true;
-        } else if (is_whole) {
+        } else if (is_valid) {
             out->has_others = true;
         } else {
-            out->is_hurt = true;
+            out->has_damaged = true;
         }
     }
 }
@@ -129,7 +130,7 @@ static void sectors_look(const struct journal_form *f, journal_get *get, void *c
 /* For a commit with a damaged first sector, recovers the stamp from the second sector
  * and the size from the following blocks. Returns false if that is impossible. */
 static bool first_find(const struct journal_form *f, journal_get *get, void *ctx,
-                       uint64_t place, struct stamp *out, uint64_t *out_room)
+                       uint64_t place, struct stamp *out, uint64_t *out_span_bytes)
 {
     uint8_t sectors[2 * JOURNAL_SECTOR_BYTES];
     struct stamp s;
@@ -140,12 +141,12 @@ static bool first_find(const struct journal_form *f, journal_get *get, void *ctx
                                        place + JOURNAL_SECTOR_BYTES, out)) {
         return false;
     }
-    *out_room = 0;
+    *out_span_bytes = 0;
     do {
-        *out_room += JOURNAL_BLOCK_BYTES;
-        get(ctx, place + *out_room, sectors, JOURNAL_SECTOR_BYTES);
-        (void)stamp_get(sectors, f, place + *out_room, &s);
-    } while (*out_room < f->bytes && s.owner == place && s.run == out->run);
+        *out_span_bytes += JOURNAL_BLOCK_BYTES;
+        get(ctx, place + *out_span_bytes, sectors, JOURNAL_SECTOR_BYTES);
+        (void)stamp_get(sectors, f, place + *out_span_bytes, &s);
+    } while (*out_span_bytes < f->bytes && s.owner == place && s.run == out->run);
     return out->owner == place;
 }
 
@@ -171,31 +172,31 @@ static uint64_t seek(const struct journal_form *f, journal_get *get, void *ctx,
     return 0;
 }
 
-enum journal_seen journal_next(const struct journal_form *f, journal_get *get,
-                               void *ctx, uint64_t place, uint64_t *out_next)
+enum journal_result journal_next(const struct journal_form *f, journal_get *get,
+                                 void *ctx, uint64_t place, uint64_t *out_next)
 {
     uint8_t sector[JOURNAL_SECTOR_BYTES];
     struct stamp first;
     struct seen seen = {0};
-    uint64_t room;
+    uint64_t span_bytes;
 
     get(ctx, place, sector, sizeof sector);
     if (stamp_get(sector, f, place, &first)) {
         if (first.owner != place) {
             return first.owner > place ? JOURNAL_LATER : JOURNAL_END;
         }
-        room = journal_room(kv_get_u32le(sector));
-    } else if (!first_find(f, get, ctx, place, &first, &room)) {
-        sectors_look(f, get, ctx, place, JOURNAL_BLOCK_BYTES, NULL, &seen);
+        span_bytes = journal_commit_bytes(kv_get_u32le(sector));
+    } else if (!first_find(f, get, ctx, place, &first, &span_bytes)) {
+        sectors_classify(f, get, ctx, place, JOURNAL_BLOCK_BYTES, NULL, &seen);
         if (seen.has_others && !seen.has_ours) {
             return JOURNAL_END;
         }
         *out_next = seek(f, get, ctx, place);
         return *out_next != 0 ? JOURNAL_GAP : JOURNAL_DAMAGED;
     }
-    *out_next = place + room;
-    sectors_look(f, get, ctx, place, room, &first, &seen);
-    if ((!seen.has_others && !seen.is_hurt) || begins(f, get, ctx, *out_next)) {
+    *out_next = place + span_bytes;
+    sectors_classify(f, get, ctx, place, span_bytes, &first, &seen);
+    if ((!seen.has_others && !seen.has_damaged) || begins(f, get, ctx, *out_next)) {
         return JOURNAL_COMMIT; /* A commit with a successor cannot be torn. */
     }
     return seen.has_others ? JOURNAL_END : JOURNAL_DAMAGED;

@@ -47,7 +47,7 @@ static inline uint64_t journal_first_place(const struct journal_form *f)
 }
 
 /* Returns the journal space that a commit with `bytes` of contents occupies. */
-static inline uint64_t journal_room(uint64_t bytes)
+static inline uint64_t journal_commit_bytes(uint64_t bytes)
 {
     uint64_t sectors =
         (JOURNAL_HEAD_BYTES + bytes + JOURNAL_BODY_BYTES - 1) / JOURNAL_BODY_BYTES;
@@ -65,18 +65,18 @@ struct journal_commit {
     size_t bytes;
 };
 
-/* Encodes bytes [from, from + room) of the commit's sectors into `out`. The whole
- * commit has journal_room(c->bytes) bytes. */
+/* Encodes bytes [from, from + span_bytes) of the commit's sectors into `out`. The whole
+ * commit has journal_commit_bytes(c->bytes) bytes. */
 void journal_pack(uint8_t *out, const struct journal_form *f,
-                  const struct journal_commit *c, uint64_t from, uint64_t room);
+                  const struct journal_commit *c, uint64_t from, uint64_t span_bytes);
 
 /* Formats `bytes` of sectors, starting at `place`, as if they held an older commit. */
-void journal_blank(uint8_t *out, const struct journal_form *f, uint64_t place,
-                   uint64_t bytes);
+void journal_format(uint8_t *out, const struct journal_form *f, uint64_t place,
+                    uint64_t bytes);
 
 /* ---- reading ---- */
 
-enum journal_seen {
+enum journal_result {
     JOURNAL_COMMIT,  /* A complete commit, possibly with damaged sectors. */
     JOURNAL_GAP,     /* One or more complete but unreadable commits. */
     JOURNAL_END,     /* No commit, or one that a crash tore. */
@@ -89,8 +89,8 @@ typedef void journal_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes
 
 /* Classifies the data at `place`, where the previous commit ends. For JOURNAL_COMMIT
  * and JOURNAL_GAP, *out_next is the place of the next commit. */
-enum journal_seen journal_next(const struct journal_form *f, journal_get *get,
-                               void *ctx, uint64_t place, uint64_t *out_next);
+enum journal_result journal_next(const struct journal_form *f, journal_get *get,
+                                 void *ctx, uint64_t place, uint64_t *out_next);
 
 /* Returns the place of the commit that owns the sector at `place`, or 0 if the sector
  * is damaged. */

@@ -27,7 +27,7 @@ int journal_disk_open(struct journal_disk *d, int dir_fd, const char *name,
 }
 
 /* Preallocates the whole file. Returns 0 or an errno value. */
-static int space_take(int fd, uint64_t bytes)
+static int preallocate(int fd, uint64_t bytes)
 {
     int rc = file_allocate(fd, 0, 0, bytes);
 
@@ -47,7 +47,7 @@ int journal_disk_make(struct journal_disk *d, int dir_fd, const char *name,
     if (fd < 0) {
         return file_error(errno);
     }
-    rc = space_take(fd, bytes);
+    rc = preallocate(fd, bytes);
     (void)close(fd);
     if (rc != 0) {
         (void)unlinkat(dir_fd, name, 0);

@@ -58,25 +58,25 @@ static uint64_t step_bytes(const struct journal_form *f)
 }
 
 /* Formats sectors up to `end`. Does nothing after the first pass. */
-static int ahead(struct journal_file *r, uint64_t end)
+static int format_ahead(struct journal_file *r, uint64_t end)
 {
     uint64_t round_end = 2 * r->form.bytes;
     uint64_t step = step_bytes(&r->form);
     int rc = 0;
 
     end = KV_MIN(end, round_end);
-    if (r->made < end && r->blanks == NULL) {
+    if (r->formatted_end < end && r->blanks == NULL) {
         r->blanks = journal_disk_alloc(step);
     }
-    while (rc == 0 && r->made < end) {
-        uint64_t bytes = KV_MIN(step, round_end - r->made);
+    while (rc == 0 && r->formatted_end < end) {
+        uint64_t bytes = KV_MIN(step, round_end - r->formatted_end);
 
         rc = r->blanks == NULL ? KV_ENOMEM : KV_FAILPOINT(log_grow) != 0 ? KV_EIO : 0;
         if (rc == 0) {
-            journal_blank(r->blanks, &r->form, r->made, bytes);
-            rc = journal_disk_put(&r->disk, r->made, r->blanks, bytes, true);
+            journal_format(r->blanks, &r->form, r->formatted_end, bytes);
+            rc = journal_disk_put(&r->disk, r->formatted_end, r->blanks, bytes, true);
         }
-        r->made += rc == 0 ? bytes : 0;
+        r->formatted_end += rc == 0 ? bytes : 0;
         (void)KV_FAILPOINT(log_grown);
     }
     return rc;
@@ -105,9 +105,9 @@ int journal_file_make(int dir_fd, uint64_t nonce, uint64_t *io_bytes)
         rc = journal_disk_make(&r.disk, dir_fd, name, r.form.bytes);
         bytes = r.form.bytes / 2;
     } while (rc == KV_ENOSPACE && bytes >= JOURNAL_BYTES_MIN);
-    r.made = r.form.bytes;
+    r.formatted_end = r.form.bytes;
     if (rc == 0) {
-        rc = ahead(&r, r.made + 1);
+        rc = format_ahead(&r, r.formatted_end + 1);
     }
     if (rc == 0 && fsync(r.disk.fd) != 0) {
         rc = KV_EIO;
@@ -255,13 +255,13 @@ static void file_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes)
     journal_disk_get(&((struct journal_file *)ctx)->disk, place, out, bytes);
 }
 
-enum journal_seen journal_file_next(struct journal_file *r, uint64_t place,
-                                    uint64_t *out_next)
+enum journal_result journal_file_next(struct journal_file *r, uint64_t place,
+                                      uint64_t *out_next)
 {
     return journal_next(&r->form, file_get, r, place, out_next);
 }
 
-void journal_file_pass(struct journal_file *r, uint64_t place, uint64_t next)
+void journal_file_advance(struct journal_file *r, uint64_t place, uint64_t next)
 {
     const struct journal_mark to = {place, next};
 
@@ -271,7 +271,7 @@ void journal_file_pass(struct journal_file *r, uint64_t place, uint64_t next)
 }
 
 /* Returns the end of the formatted sectors, searching at most one step past the end. */
-static uint64_t made_find(struct journal_file *r)
+static uint64_t formatted_end_find(struct journal_file *r)
 {
     uint64_t at = r->end.place;
     uint64_t end = KV_MIN(at + step_bytes(&r->form), 2 * r->form.bytes);
@@ -297,7 +297,7 @@ static uint8_t *newest_at(const struct journal_file *r, uint64_t place,
     return r->newest + at;
 }
 
-int journal_file_continue(struct journal_file *r, uint64_t newest)
+int journal_file_replay_end(struct journal_file *r, uint64_t newest)
 {
     uint64_t at = newest == 0 ? r->end.place : newest;
     int rc = 0;
@@ -317,24 +317,25 @@ int journal_file_continue(struct journal_file *r, uint64_t newest)
     }
     r->newest_from = r->end.place;
     r->opened_end = r->end.place;
-    r->made = r->end.place >= 2 * r->form.bytes ? r->end.place : made_find(r);
+    r->formatted_end =
+        r->end.place >= 2 * r->form.bytes ? r->end.place : formatted_end_find(r);
     return rc;
 }
 
 /* ---- writing ---- */
 
-uint64_t journal_file_room(struct journal_file *r)
+uint64_t journal_file_available(struct journal_file *r)
 {
-    uint64_t room;
+    uint64_t available;
 
     pthread_mutex_lock(&r->lock);
-    room = r->form.bytes - (r->end.place - r->from.place);
+    available = r->form.bytes - (r->end.place - r->from.place);
     pthread_mutex_unlock(&r->lock);
-    return room;
+    return available;
 }
 
 /* Evicts the cached sectors that a commit ending at `end` will overwrite. */
-static void newest_leave(struct journal_file *r, uint64_t end)
+static void newest_evict(struct journal_file *r, uint64_t end)
 {
     pthread_mutex_lock(&r->lock);
     if (end > r->newest_from + r->newest_bytes) {
@@ -351,23 +352,23 @@ int journal_file_append(struct journal_file *r, const uint8_t *in, size_t bytes,
                                      .run = r->run,
                                      .contents = in,
                                      .bytes = bytes};
-    uint64_t room = journal_room(bytes);
+    uint64_t span_bytes = journal_commit_bytes(bytes);
     int rc;
 
     KV_ASSERT(number == r->end.number);
-    KV_ASSERT(room <= journal_file_room(r));
-    rc = ahead(r, c.place + room + JOURNAL_BLOCK_BYTES);
-    newest_leave(r, c.place + room);
-    for (uint64_t at = 0, len; rc == 0 && at < room; at += len) {
+    KV_ASSERT(span_bytes <= journal_file_available(r));
+    rc = format_ahead(r, c.place + span_bytes + JOURNAL_BLOCK_BYTES);
+    newest_evict(r, c.place + span_bytes);
+    for (uint64_t at = 0, len; rc == 0 && at < span_bytes; at += len) {
         uint8_t *sectors;
 
-        len = room - at;
+        len = span_bytes - at;
         sectors = newest_at(r, c.place + at, &len);
         journal_pack(sectors, &r->form, &c, at, len);
         rc = journal_disk_put(&r->disk, c.place + at, sectors, len, is_synced);
     }
     if (rc == 0) {
-        journal_file_pass(r, c.place + room, number + 1);
+        journal_file_advance(r, c.place + span_bytes, number + 1);
         *out_place = c.place;
     }
     return rc;

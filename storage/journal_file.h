@@ -36,11 +36,11 @@ struct journal_mark {
 struct journal_file {
     struct journal_form form; /* form.bytes is 0 if closed or without a file. */
     struct journal_disk disk;
-    uint32_t run;         /* Run ID of this process. */
-    uint64_t made;        /* Sectors are formatted up to this place. */
-    uint64_t opened_end;  /* This process wrote everything after this place. */
-    uint64_t checked_end; /* The end at the last journal_file_check_rollback(). */
-    uint8_t *blanks;      /* Buffer for formatting sectors. */
+    uint32_t run;           /* Run ID of this process. */
+    uint64_t formatted_end; /* Sectors are formatted up to this place. */
+    uint64_t opened_end;    /* This process wrote everything after this place. */
+    uint64_t checked_end;   /* The end at the last journal_file_check_rollback(). */
+    uint8_t *blanks;        /* Buffer for formatting sectors. */
     /* Cache of the newest sectors, and the write buffer. Place p is at offset p modulo
      * newest_bytes. Readers hold the lock and use only places from newest_from on. */
     uint8_t *newest;
@@ -80,19 +80,19 @@ bool journal_file_any(int dir_fd);
 /* ---- replay at open ---- */
 
 /* Applies journal_next() to the file. */
-enum journal_seen journal_file_next(struct journal_file *r, uint64_t place,
-                                    uint64_t *out_next);
+enum journal_result journal_file_next(struct journal_file *r, uint64_t place,
+                                      uint64_t *out_next);
 
 /* Advances the end to `place`, where commit number `next` will begin. */
-void journal_file_pass(struct journal_file *r, uint64_t place, uint64_t next);
+void journal_file_advance(struct journal_file *r, uint64_t place, uint64_t next);
 
 /* Completes the replay. Makes the last commit, at `newest` (0: none), durable, as it
  * may be only in the page cache. Returns 0, KV_ENOMEM or KV_EIO. */
-KV_MUST_CHECK int journal_file_continue(struct journal_file *r, uint64_t newest);
+KV_MUST_CHECK int journal_file_replay_end(struct journal_file *r, uint64_t newest);
 
 /* ---- writing ---- */
 
-uint64_t journal_file_room(struct journal_file *r);
+uint64_t journal_file_available(struct journal_file *r);
 
 /* Durably writes commit `number`, which must fit, and returns its place in *out_place.
  * `is_synced` is false only in mutants. KV_ENOMEM and KV_EIO are fatal. */

@@ -14,14 +14,14 @@
 #include "storage/lmdb_store.h"
 
 enum {
-    RECLAIM_LOOK_MS = 900, /* A little less than the interval of the calls. */
+    RECLAIM_CHECK_MS = 900, /* A little less than the interval of the calls. */
     RECLAIM_TRIM_MS = 10 * 1000,
     RECLAIM_PAUSE_MS = 10 * 60 * 1000,
     RECLAIM_FREE_STEPS = 2, /* Minimum free space to reclaim, in step_bytes. */
     RECLAIM_SPARSE = 4,     /* Free-to-used page ratio beyond what overwrites cause. */
     RECLAIM_LOG_STEP_PART = 8, /* Smaller steps for the log: commits wait for them. */
-    RECLAIM_SNAPSHOT_LOOKS = 300,
-    RECLAIM_SNAPSHOT_LOOKS_FULL = 30, /* On a full disk. */
+    RECLAIM_SNAPSHOT_CHECKS = 300,
+    RECLAIM_SNAPSHOT_CHECKS_FULL = 30, /* On a full disk. */
 };
 
 /* One of the two environments. */
@@ -151,7 +151,7 @@ static int defrag_step(struct target *t, uint64_t now_ms, struct store_reclaim *
 /* ---- deciding ---- */
 
 /* Records what is in use, and returns whether the file should be defragmented now. */
-static bool defrag_look(const struct target *t, uint64_t now_ms, bool is_full)
+static bool defrag_check(const struct target *t, uint64_t now_ms, bool is_full)
 {
     struct reclaim_file *f = t->file;
     uint64_t least = RECLAIM_FREE_STEPS * t->ls->step_bytes;
@@ -206,8 +206,8 @@ static bool space_return(struct lmdb_store *ls, const struct target targets[2],
             writes_start(&targets[i]);
         }
     }
-    lmdb_snapshot_expire(ls, is_full ? RECLAIM_SNAPSHOT_LOOKS_FULL
-                                     : RECLAIM_SNAPSHOT_LOOKS);
+    lmdb_snapshot_expire(ls, is_full ? RECLAIM_SNAPSHOT_CHECKS_FULL
+                                     : RECLAIM_SNAPSHOT_CHECKS);
     ballast_adjust(&ls->ballast, stats.log_full);
     lmdb_env_measure(&ls->state);
     return is_full;
@@ -230,9 +230,9 @@ int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out)
     if (next == NULL && now_ms >= ls->reclaim.look_ms) {
         bool is_full = space_return(ls, targets, now_ms);
 
-        ls->reclaim.look_ms = now_ms + RECLAIM_LOOK_MS;
+        ls->reclaim.look_ms = now_ms + RECLAIM_CHECK_MS;
         for (size_t i = 0; i < 2; i++) {
-            if (defrag_look(&targets[i], now_ms, is_full) && next == NULL &&
+            if (defrag_check(&targets[i], now_ms, is_full) && next == NULL &&
                 defrag_fits(&targets[i], now_ms, out)) {
                 next = &targets[i];
             }

@@ -14,7 +14,7 @@ enum {
     EDGE_VERSION = 1,
     EDGE_VERSION_NO_JOURNAL = 2, /* Versions that require a journal refuse it. */
     EDGE_BYTES = 56,
-    OLD_STEP = 8192,        /* Compacted entries deleted per commit. */
+    DELETE_STEP = 8192,     /* Compacted entries deleted per commit. */
     ROW_SMALL_BYTES = 2000, /* Longer values go to overflow pages. */
     ROW_NODE_BYTES = 24,    /* LMDB's overhead per row. */
     ROW_TREE_PAGES = 3,     /* Pages that one row may dirty. */
@@ -28,11 +28,11 @@ static const char clean_mark[] = "clean stop";
 /* ---- encoding ---- */
 
 static MDB_val entry_key(group_id group, raft_index index,
-                         uint8_t room[ENTRY_KEY_BYTES])
+                         uint8_t buffer[ENTRY_KEY_BYTES])
 {
-    kv_put_u32be(room, group);
-    kv_put_u64be(room + 4, index);
-    return (MDB_val){ENTRY_KEY_BYTES, room};
+    kv_put_u32be(buffer, group);
+    kv_put_u64be(buffer + 4, index);
+    return (MDB_val){ENTRY_KEY_BYTES, buffer};
 }
 
 /* The edge record: 0 u32 CRC32C of the rest, 4 u8 version, 5 u8[3] 0, 8 u64 nonce, 16
@@ -85,8 +85,8 @@ static int spans_read(struct log_rows *r, MDB_txn *txn)
     }
     for (group_id g = 0; rc == 0 && g < r->groups_max; g++) {
         struct log_rows_span *span;
-        uint8_t room[ENTRY_KEY_BYTES];
-        MDB_val key = entry_key(g, 0, room);
+        uint8_t buffer[ENTRY_KEY_BYTES];
+        MDB_val key = entry_key(g, 0, buffer);
 
         rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
         if (rc != 0 || key.mv_size != ENTRY_KEY_BYTES) {
@@ -98,7 +98,7 @@ static int spans_read(struct log_rows *r, MDB_txn *txn)
         }
         span = &r->spans[g];
         span->begin = kv_get_u64be((const uint8_t *)key.mv_data + 4);
-        key = entry_key(g + 1, 0, room);
+        key = entry_key(g + 1, 0, buffer);
         rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
         rc = rc == 0 ? mdb_cursor_get(cursor, &key, &value, MDB_PREV) : rc;
         if (rc == 0) {
@@ -236,8 +236,8 @@ int log_rows_heads(struct log_rows *r, struct log_head *heads)
 int log_rows_get(struct log_rows *r, struct lmdb_reader *reader, group_id group,
                  raft_index index, struct kv_bytes *out)
 {
-    uint8_t room[ENTRY_KEY_BYTES];
-    MDB_val key = entry_key(group, index, room);
+    uint8_t buffer[ENTRY_KEY_BYTES];
+    MDB_val key = entry_key(group, index, buffer);
     MDB_val value;
     int rc = mdb_get(reader->txn, r->env.dbis[ROWS_ENTRIES], &key, &value);
 
@@ -313,8 +313,8 @@ static int rows_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_writ
 
     for (uint32_t i = 0; rc == 0 && i < w->rows_count; i++) {
         const struct log_row *row = &w->rows[i];
-        uint8_t room[ENTRY_KEY_BYTES];
-        MDB_val key = entry_key(row->group, row->index, room);
+        uint8_t buffer[ENTRY_KEY_BYTES];
+        MDB_val key = entry_key(row->group, row->index, buffer);
         MDB_val value = lmdb_val(row->record);
 
         lmdb_defrag_note(&r->env, &key);
@@ -344,12 +344,12 @@ static int moment_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_wr
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && i < w->heads_count; i++) {
-        uint8_t room[4];
+        uint8_t buffer[4];
         uint8_t head[META_LOG_BYTES];
-        MDB_val key = {sizeof room, room};
+        MDB_val key = {sizeof buffer, buffer};
         MDB_val value = {sizeof head, head};
 
-        kv_put_u32be(room, m->heads[i].group);
+        kv_put_u32be(buffer, m->heads[i].group);
         meta_log_encode(m->heads[i].group, &m->heads[i].state, head);
         rc = mdb_put(txn, r->env.dbis[ROWS_HEADS], &key, &value, 0);
     }
@@ -360,15 +360,15 @@ static int moment_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_wr
     return rc != 0 ? rc : node_put(r, txn, edge_key, edge, sizeof edge);
 }
 
-static bool is_old(const struct log_rows_span *span, raft_index base)
+static bool has_compacted(const struct log_rows_span *span, raft_index base)
 {
     return span->begin < span->end && span->begin <= base;
 }
 
-bool log_rows_has_old(const struct log_rows *r, const raft_index *bases)
+bool log_rows_has_compacted(const struct log_rows *r, const raft_index *bases)
 {
     for (group_id g = 0; g < r->groups_max; g++) {
-        if (is_old(&r->spans[g], bases[g])) {
+        if (has_compacted(&r->spans[g], bases[g])) {
             return true;
         }
     }
@@ -377,11 +377,11 @@ bool log_rows_has_old(const struct log_rows *r, const raft_index *bases)
 
 /* Deletes up to *io_left entries at or below `base`, and decrements *io_left for each.
  * *out_begin is a lower bound on the group's remaining indexes. */
-static int old_delete(struct log_rows *r, MDB_txn *txn, group_id group, raft_index base,
-                      uint32_t *io_left, raft_index *out_begin)
+static int compacted_delete(struct log_rows *r, MDB_txn *txn, group_id group,
+                            raft_index base, uint32_t *io_left, raft_index *out_begin)
 {
-    uint8_t room[ENTRY_KEY_BYTES];
-    MDB_val key = entry_key(group, 0, room);
+    uint8_t buffer[ENTRY_KEY_BYTES];
+    MDB_val key = entry_key(group, 0, buffer);
     MDB_val value;
     MDB_cursor *cursor;
     int rc = mdb_cursor_open(txn, r->env.dbis[ROWS_ENTRIES], &cursor);
@@ -426,7 +426,7 @@ static void spans_grow(struct log_rows *r, const struct log_rows_write *w)
 static int rows_write(struct log_rows *r, const struct log_rows_write *w)
 {
     struct lmdb_demand d = demand_of(w, r->env.pages.bytes);
-    uint32_t left = step_size(OLD_STEP);
+    uint32_t left = step_size(DELETE_STEP);
     MDB_txn *txn;
     int rc = lmdb_write_begin(&r->env, &d, &txn);
 
@@ -438,9 +438,9 @@ static int rows_write(struct log_rows *r, const struct log_rows_write *w)
     if (rc == 0 && w->edge != NULL) {
         rc = moment_put(r, txn, w);
         for (group_id g = 0; rc == 0 && left > 0 && g < r->groups_max; g++) {
-            if (is_old(&r->spans[g], w->moment->bases[g])) {
-                rc = old_delete(r, txn, g, w->moment->bases[g], &left,
-                                &r->spans[g].begin);
+            if (has_compacted(&r->spans[g], w->moment->bases[g])) {
+                rc = compacted_delete(r, txn, g, w->moment->bases[g], &left,
+                                      &r->spans[g].begin);
             }
         }
     }

@@ -114,6 +114,6 @@ KV_MUST_CHECK int log_rows_commit(struct log_rows *r, struct log_rows_write *w);
 KV_MUST_CHECK int log_rows_probe(struct log_rows *r, uint64_t bytes);
 
 /* Returns true if compacted entries (at or below bases[group]) may still be stored. */
-bool log_rows_has_old(const struct log_rows *r, const raft_index *bases);
+bool log_rows_has_compacted(const struct log_rows *r, const raft_index *bases);
 
 #endif

@@ -45,8 +45,8 @@ void log_scan_identity(struct log_scan *s, struct kv_bytes record)
 }
 
 /* Applies the heads of a frame. Returns 0, KV_EDAMAGED or KV_EFORMAT. */
-static int heads_take(struct log_scan *s, const uint8_t *at, const struct frame *f,
-                      const char **out_reason)
+static int heads_apply(struct log_scan *s, const uint8_t *at, const struct frame *f,
+                       const char **out_reason)
 {
     const uint8_t *p = at + FRAME_HEAD_BYTES;
 
@@ -77,7 +77,7 @@ static int heads_take(struct log_scan *s, const uint8_t *at, const struct frame 
 /* ---- frames ---- */
 
 /* Records an unreadable frame. Returns 0 or KV_ENOMEM. */
-static int bad_note(struct log_scan *s, uint64_t place)
+static int bad_add(struct log_scan *s, uint64_t place)
 {
     uint32_t groups = s->index->groups_max;
     struct scan_bad *bads =
@@ -93,7 +93,7 @@ static int bad_note(struct log_scan *s, uint64_t place)
     return 0;
 }
 
-static int frame_note(struct log_scan *s, uint64_t place)
+static int frame_add(struct log_scan *s, uint64_t place)
 {
     if (s->frames_count == s->frames_cap) {
         size_t cap = KV_MAX(s->frames_cap * 2, (size_t)256);
@@ -124,16 +124,16 @@ int log_scan_frame(struct log_scan *s, uint64_t place, const char **out_reason)
     s->number = f.number;
     s->promised = f.number > s->known ? f.heads_hash : s->promised;
     if (!frame_is_listed(at, &f)) {
-        return bad_note(s, place);
+        return bad_add(s, place);
     }
-    rc = heads_take(s, at, &f, out_reason);
-    return rc != 0 ? rc : frame_note(s, place);
+    rc = heads_apply(s, at, &f, out_reason);
+    return rc != 0 ? rc : frame_add(s, place);
 }
 
 int log_scan_gap(struct log_scan *s, uint64_t place)
 {
     s->number++;
-    return bad_note(s, place);
+    return bad_add(s, place);
 }
 
 bool log_scan_is_last_bad(const struct log_scan *s)
@@ -146,7 +146,7 @@ bool log_scan_is_last_bad(const struct log_scan *s)
 /* ---- entries ---- */
 
 /* Adds the entries of all readable frames to the index. */
-static int entries_take(struct log_scan *s)
+static int entries_index(struct log_scan *s)
 {
     int rc = 0;
 
@@ -212,7 +212,7 @@ static bool is_confirmed(const struct log_state *h, const struct raft_entry *e,
 }
 
 /* Marks as lost the unconfirmed entries that an unreadable frame may have replaced. */
-static int replaced_lose(struct log_scan *s, group_id group)
+static int replaced_mark_lost(struct log_scan *s, group_id group)
 {
     const struct log_place lost = {.commit = LOG_LOST};
     const struct log_state *h = &s->heads[group].state;
@@ -266,10 +266,10 @@ int log_scan_end(struct log_scan *s, const char **out_reason)
     memcpy(ix->identity, s->identity, s->identity_bytes);
     ix->identity_bytes = s->identity_bytes;
     ix->identity_hash = s->identity_hash;
-    rc = entries_take(s);
+    rc = entries_index(s);
     for (group_id g = 0; rc == 0 && s->bads_count > 0 && g < ix->groups_max; g++) {
         if (s->heads[g].hash != 0) {
-            rc = replaced_lose(s, g);
+            rc = replaced_mark_lost(s, g);
         }
     }
     return rc;

@@ -19,9 +19,9 @@
 enum {
     V1_NAME_BYTES = 24, /* "0123456789abcdef.log" */
     V1_SECTOR_BYTES = 512,
-    V1_FIRST = 1,                    /* Segment number that a downgrade writes. */
-    V1_SEGMENT_BITS = 40,            /* Low bits of a place: the offset. */
-    V1_TAKE_BYTES = 4 * 1024 * 1024, /* Record bytes per transaction or frame. */
+    V1_FIRST = 1,                     /* Segment number that a downgrade writes. */
+    V1_SEGMENT_BITS = 40,             /* Low bits of a place: the offset. */
+    V1_BATCH_BYTES = 4 * 1024 * 1024, /* Record bytes per transaction or frame. */
 };
 
 struct segment {
@@ -174,8 +174,8 @@ static bool has_blank(const struct segment *s, uint64_t at, uint64_t bytes)
 
 /* Reads the frame header at `at`, and checks that the frame is newer than `number` and
  * ends within the file. */
-static int frame_look(const struct segment *s, uint64_t number, uint64_t at,
-                      struct frame *out)
+static int frame_check(const struct segment *s, uint64_t number, uint64_t at,
+                       struct frame *out)
 {
     int rc;
 
@@ -191,12 +191,12 @@ static int frame_look(const struct segment *s, uint64_t number, uint64_t at,
 }
 
 /* Returns true if a crash tore the frame. A frame with a successor cannot be torn. */
-static bool is_unfinished(const struct segment *s, uint64_t at, const struct frame *f)
+static bool is_torn(const struct segment *s, uint64_t at, const struct frame *f)
 {
     uint64_t end = at + f->bytes;
     struct frame next;
 
-    return (frame_look(s, f->number, end, &next) != 0 ||
+    return (frame_check(s, f->number, end, &next) != 0 ||
             next.number != f->number + 1) &&
            has_blank(s, at, f->bytes);
 }
@@ -241,9 +241,9 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
 
     for (;;) {
         struct frame f;
-        int rc = frame_look(s, scan->number, at, &f);
+        int rc = frame_check(s, scan->number, at, &f);
 
-        if (rc == 0 && is_unfinished(s, at, &f)) {
+        if (rc == 0 && is_torn(s, at, &f)) {
             break;
         }
         if (rc == 0) {
@@ -256,7 +256,7 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
 
             do { /* Search for the next frame. */
                 at += V1_SECTOR_BYTES;
-                rc = frame_look(s, scan->number, at, &f);
+                rc = frame_check(s, scan->number, at, &f);
             } while (rc != 0 && rc != KV_ENOTFOUND);
             if (is_last && rc != 0) {
                 *out_reason = "its last commit is damaged";
@@ -287,8 +287,8 @@ bool log_v1_any(int log_fd)
 /* ---- migration ---- */
 
 /* Copies the readable entries of a group into `rows`. */
-static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
-                      struct log_rows *rows, struct log_rows_write *w)
+static int group_migrate(struct v1 *v, const struct log_index *ix, group_id group,
+                         struct log_rows *rows, struct log_rows_write *w)
 {
     const struct log_state *h = &ix->groups[group].head;
     int rc = 0;
@@ -304,7 +304,7 @@ static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
             continue; /* A hole, which the group repairs from its peers. */
         }
         rc = log_rows_add(w, group, i, found.record);
-        if (rc == 0 && w->bytes >= step_size(V1_TAKE_BYTES)) {
+        if (rc == 0 && w->bytes >= step_size(V1_BATCH_BYTES)) {
             rc = log_rows_commit(rows, w);
         }
     }
@@ -312,8 +312,8 @@ static int group_take(struct v1 *v, const struct log_index *ix, group_id group,
 }
 
 /* Commits the remaining rows, all heads and the edge. */
-static int heads_take(struct log_index *ix, struct log_rows *rows,
-                      struct log_rows_write *w, struct log_edge *edge)
+static int heads_migrate(struct log_index *ix, struct log_rows *rows,
+                         struct log_rows_write *w, struct log_edge *edge)
 {
     struct log_moment moment = {
         .heads = kv_mem_zalloc(ix->groups_max * sizeof *moment.heads),
@@ -356,8 +356,8 @@ static int v1_scan(struct v1 *v, int log_fd, struct log_index *ix,
     return rc;
 }
 
-int log_v1_take(int log_fd, struct log_rows *rows, struct log_edge *edge,
-                const char **out_reason)
+int log_v1_migrate(int log_fd, struct log_rows *rows, struct log_edge *edge,
+                   const char **out_reason)
 {
     struct v1 v = {.base = {.frame = v1_frame, .entry = v1_entry}};
     struct log_rows_write w = {.is_urgent = true}; /* The node needs it to start. */
@@ -372,10 +372,10 @@ int log_v1_take(int log_fd, struct log_rows *rows, struct log_edge *edge,
         rc = log_scan_end(&scan, out_reason);
     }
     for (group_id g = 0; rc == 0 && g < ix.groups_max; g++) {
-        rc = group_take(&v, &ix, g, rows, &w);
+        rc = group_migrate(&v, &ix, g, rows, &w);
     }
     if (rc == 0) {
-        rc = heads_take(&ix, rows, &w, edge);
+        rc = heads_migrate(&ix, rows, &w, edge);
     }
     kv_mem_free(w.rows);
     log_scan_close(&scan);
@@ -384,7 +384,7 @@ int log_v1_take(int log_fd, struct log_rows *rows, struct log_edge *edge,
     return rc;
 }
 
-bool log_v1_went_on(int log_fd, struct log_index *ix)
+bool log_v1_is_newer(int log_fd, struct log_index *ix)
 {
     struct v1 v = {.base = {.frame = v1_frame, .entry = v1_entry}};
     uint8_t record[META_IDENTITY_BYTES_MAX];
@@ -519,7 +519,7 @@ static int entries_write(struct writer *w, struct disklog *l, group_id group)
         if (rc == 0) {
             rc = log_rows_add(&w->rows, group, i, record);
         }
-        if (rc == 0 && w->rows.bytes >= step_size(V1_TAKE_BYTES)) {
+        if (rc == 0 && w->rows.bytes >= step_size(V1_BATCH_BYTES)) {
             rc = frame_write(w, NULL, 0);
         }
     }

@@ -19,12 +19,12 @@ bool log_v1_any(int log_fd);
 /* Copies all segments, if any, into the empty `rows` and commits *edge with them. The
  * segments are not modified. *out_reason may be set to a static string on failure.
  * Returns 0, KV_EDAMAGED, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
-KV_MUST_CHECK int log_v1_take(int log_fd, struct log_rows *rows, struct log_edge *edge,
-                              const char **out_reason);
+KV_MUST_CHECK int log_v1_migrate(int log_fd, struct log_rows *rows,
+                                 struct log_edge *edge, const char **out_reason);
 
 /* Returns true if kvd 0.1.0 has run on the segments since a migration or downgrade,
  * which is possible if a crash left both formats. `ix` indexes the current format. */
-bool log_v1_went_on(int log_fd, struct log_index *ix);
+bool log_v1_is_newer(int log_fd, struct log_index *ix);
 
 /* Writes the whole log as one segment. The current files stay authoritative until they
  * are deleted. Returns 0, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */

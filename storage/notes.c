@@ -18,7 +18,7 @@ enum {
     NOTE_FILES_BYTES = 24,
 };
 
-int node_row_get(struct lmdb_store *ls, const char *name, uint8_t *out, size_t room,
+int node_row_get(struct lmdb_store *ls, const char *name, uint8_t *out, size_t capacity,
                  size_t *out_bytes)
 {
     struct lmdb_env *e = &ls->state;
@@ -30,7 +30,7 @@ int node_row_get(struct lmdb_store *ls, const char *name, uint8_t *out, size_t r
         return rc;
     }
     rc = lmdb_error(mdb_get(ls->state_reader.txn, e->dbis[STATE_NODE], &key, &value));
-    if (rc == 0 && value.mv_size > room) {
+    if (rc == 0 && value.mv_size > capacity) {
         rc = KV_EDAMAGED;
     }
     if (rc == 0) {
@@ -62,7 +62,7 @@ static uint32_t note_crc(const char *name, const uint8_t *value, size_t bytes)
     return kv_crc32c(kv_crc32c(0, name, strlen(name)), value, bytes);
 }
 
-int note_load(struct store *s, const char *name, uint8_t *out, size_t room,
+int note_load(struct store *s, const char *name, uint8_t *out, size_t capacity,
               size_t *out_bytes)
 {
     uint8_t record[NOTE_HEAD_BYTES + STORE_NOTE_BYTES_MAX];
@@ -72,7 +72,7 @@ int note_load(struct store *s, const char *name, uint8_t *out, size_t room,
     if (rc != 0) {
         return rc;
     }
-    if (bytes < NOTE_HEAD_BYTES || bytes - NOTE_HEAD_BYTES > room ||
+    if (bytes < NOTE_HEAD_BYTES || bytes - NOTE_HEAD_BYTES > capacity ||
         kv_get_u32le(record) !=
             note_crc(name, record + NOTE_HEAD_BYTES, bytes - NOTE_HEAD_BYTES)) {
         return KV_EDAMAGED;
@@ -117,16 +117,16 @@ static void place_file_make(struct lmdb_store *ls)
 static uint64_t place_hash(int dir, const char *path, uint64_t seed)
 {
     struct statx about;
-    uint64_t diag[3];
+    uint64_t fields[3];
 
     if (statx(dir, path, 0, STATX_INO | STATX_BTIME, &about) != 0) {
         return seed;
     }
-    diag[0] = about.stx_ino;
-    diag[1] =
+    fields[0] = about.stx_ino;
+    fields[1] =
         (about.stx_mask & STATX_BTIME) != 0 ? (uint64_t)about.stx_btime.tv_sec : 0;
-    diag[2] = (about.stx_mask & STATX_BTIME) != 0 ? about.stx_btime.tv_nsec : 0;
-    return kv_hash64_seed(diag, sizeof diag, seed);
+    fields[2] = (about.stx_mask & STATX_BTIME) != 0 ? about.stx_btime.tv_nsec : 0;
+    return kv_hash64_seed(fields, sizeof fields, seed);
 }
 
 static uint64_t files_hash(int dir, const char *state_file)

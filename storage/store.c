@@ -308,7 +308,7 @@ static int open_parts(const struct opening *op)
     const char *reason = "";
     uint64_t reserve = op->o->reserve_bytes;
     bool is_new = false;
-    int rc = folder_open(op, &is_new);
+    int rc = datadir_open(op, &is_new);
 
     if (rc == 0) {
         lmdb_defrag_clear(op->ls->dir_fd, "log");

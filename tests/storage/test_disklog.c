@@ -320,7 +320,7 @@ static uint64_t journal_used(struct bed *b)
 {
     struct journal_file *journal = &lmdb_store_of(b->s)->log.journal;
 
-    return journal->form.bytes - journal_file_room(journal);
+    return journal->form.bytes - journal_file_available(journal);
 }
 
 /* Groups compact what log_is_old() reports, so a flush must not make entries old. */

@@ -449,20 +449,20 @@ static void room_is_made_when_it_is_needed(void **state)
     (void)state;
     six_open(&x, "");
     l = &lmdb_store_of(x.s)->log;
-    room = journal_file_room(&l->journal);
+    room = journal_file_available(&l->journal);
     quota = l->rows.env.quota_bytes;
-    assert_int_equal(disklog_room(l, room - STORE_DIR_JOURNAL_BYTES / 8, false), 0);
-    assert_int_equal(disklog_room(l, room, true), 0);
-    assert_int_equal(journal_file_room(&l->journal), room);
+    assert_int_equal(disklog_reserve(l, room - STORE_DIR_JOURNAL_BYTES / 8, false), 0);
+    assert_int_equal(disklog_reserve(l, room, true), 0);
+    assert_int_equal(journal_file_available(&l->journal), room);
     l->rows.env.quota_bytes = 0;
-    assert_int_equal(disklog_room(l, room - STORE_DIR_JOURNAL_BYTES / 8 + 1, false),
+    assert_int_equal(disklog_reserve(l, room - STORE_DIR_JOURNAL_BYTES / 8 + 1, false),
                      KV_ENOSPACE);
-    assert_int_equal(disklog_room(l, room + 1, true), 0);
-    assert_int_equal(journal_file_room(&l->journal),
+    assert_int_equal(disklog_reserve(l, room + 1, true), 0);
+    assert_int_equal(journal_file_available(&l->journal),
                      room + STORE_DIR_JOURNAL_BYTES / JOURNAL_PARTS);
-    assert_int_equal(disklog_room(l, 1, false), KV_ENOSPACE);
+    assert_int_equal(disklog_reserve(l, 1, false), KV_ENOSPACE);
     l->rows.env.quota_bytes = quota;
-    assert_int_equal(disklog_room(l, 1, false), 0);
+    assert_int_equal(disklog_reserve(l, 1, false), 0);
     assert_false(l->rows.env.shared.is_full);
     bed_close(&x.bed);
 }
@@ -483,11 +483,11 @@ static void half_a_journal_is_old(void **state)
         bool more;
 
         history_store(&x.ours, x.s, GROUP, i, i);
-        room = journal_file_room(journal);
+        room = journal_file_available(journal);
         assert_int_equal(x.s->ops->log_is_old(x.s, GROUP, 3), i > half + 2);
         assert_int_equal(disklog_sweep(&lmdb_store_of(x.s)->log, &more), 0);
         assert_int_equal(more, room < STORE_DIR_JOURNAL_BYTES / 2);
-        assert_int_equal(more, journal_file_room(journal) > room);
+        assert_int_equal(more, journal_file_available(journal) > room);
         if (more) {
             break;
         }

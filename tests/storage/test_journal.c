@@ -64,7 +64,7 @@ static size_t contents_of(uint32_t i, uint8_t out[COMMIT_BYTES_MAX])
 
 /* Follows the image. Returns the number behind the last commit that was found; all of
  * them are whole, but `damages` places. */
-static uint32_t follow(struct life *l, enum journal_seen *out_end,
+static uint32_t follow(struct life *l, enum journal_result *out_end,
                        uint32_t *out_damages)
 {
     uint64_t place = l->places[l->first];
@@ -121,7 +121,7 @@ static void crash(struct life *l, const uint8_t *sectors, uint64_t room)
 {
     uint64_t grain =
         prng_below(&l->prng, 3) == 0 ? JOURNAL_BLOCK_BYTES : JOURNAL_SECTOR_BYTES;
-    enum journal_seen end;
+    enum journal_result end;
     uint32_t damages, found;
     bool has_all;
 
@@ -144,7 +144,7 @@ static void damage(struct life *l, uint64_t at, uint64_t bytes)
     uint64_t begin = l->places[l->first];
     uint64_t place = begin + (at + BYTES - begin % BYTES) % BYTES;
     bool is_live = place < l->places[l->next];
-    enum journal_seen end;
+    enum journal_result end;
     uint32_t damages, found;
 
     memcpy(l->image, l->disk, BYTES);
@@ -171,7 +171,7 @@ static void commit_pack(struct life *l, uint64_t place, const uint8_t *contents,
 {
     const struct journal_commit c = {place, l->run, contents, len};
     uint8_t rest[JOURNAL_BLOCK_BYTES];
-    uint64_t room = journal_room(len);
+    uint64_t room = journal_commit_bytes(len);
 
     memset(out, 0xff, room);
     for (uint64_t at = 0, piece; at < room; at += piece) {
@@ -193,11 +193,11 @@ static void live(struct life *l, uint64_t seed)
 
     *l = (struct life){.form = {.nonce = seed, .bytes = BYTES}, .run = (uint32_t)seed};
     prng_init(&l->prng, seed);
-    journal_blank(l->disk, &l->form, 0, BYTES);
+    journal_format(l->disk, &l->form, 0, BYTES);
     l->places[0] = BYTES;
     for (uint32_t step = 0; step < STEPS; step++) {
         size_t len = contents_of(l->next, contents);
-        uint64_t room = journal_room(len);
+        uint64_t room = journal_commit_bytes(len);
         uint64_t place = l->places[l->next];
 
         while (place + room - l->places[l->first] > BYTES) {
@@ -238,7 +238,7 @@ static void nothing_is_lost_without_a_word(void **state)
 static void a_later_round_is_told(void **state)
 {
     static struct life l;
-    enum journal_seen end;
+    enum journal_result end;
     uint32_t damages;
 
     (void)state;

@@ -85,9 +85,9 @@ static void follow(struct lab *l, struct journal_mark from)
     while (journal_file_next(&l->file, from.place, &next) == JOURNAL_COMMIT) {
         newest = from.place;
         from = (struct journal_mark){next, from.number + 1};
-        journal_file_pass(&l->file, from.place, from.number);
+        journal_file_advance(&l->file, from.place, from.number);
     }
-    assert_int_equal(journal_file_continue(&l->file, newest), 0);
+    assert_int_equal(journal_file_replay_end(&l->file, newest), 0);
 }
 
 static void begin(struct lab *l, uint64_t bytes)
@@ -302,7 +302,7 @@ static void a_part_begins_with_its_first_commit(void **state)
         if (prng_below(&p, 20) == 0) {
             follow(l, marks[from]);
         }
-        while (journal_file_room(&l->file) < (uint64_t)10 * BLOCK ||
+        while (journal_file_available(&l->file) < (uint64_t)10 * BLOCK ||
                prng_below(&p, 8) == 0) {
             struct journal_mark next = journal_file_next_part(&l->file);
             uint64_t oldest = marks[from].place / part;

@@ -100,8 +100,8 @@ static void compare(struct lab *l, bool is_exact)
         has_old = has_old || (first != 0 && first <= l->bases[g]);
     }
     lmdb_reader_close(&reader);
-    assert_true(!has_old || log_rows_has_old(&l->rows, l->bases));
-    assert_true(has_old || !is_exact || !log_rows_has_old(&l->rows, l->bases));
+    assert_true(!has_old || log_rows_has_compacted(&l->rows, l->bases));
+    assert_true(has_old || !is_exact || !log_rows_has_compacted(&l->rows, l->bases));
 }
 
 static void compacted_entries_go_a_portion_at_a_time(void **state)
@@ -134,7 +134,7 @@ static void compacted_entries_go_a_portion_at_a_time(void **state)
         }
         compare(l, false);
         if (l->write.edge != NULL && left > 0) { /* That was all: no sweep is due. */
-            assert_false(log_rows_has_old(&l->rows, l->bases));
+            assert_false(log_rows_has_compacted(&l->rows, l->bases));
         }
         if (step % 10 == 9) {
             lab_reopen(l, GROUPS);
@@ -157,7 +157,7 @@ static void spans_are_as_wide_as_what_was_written(void **state)
         assert_int_equal(l->rows.spans[3].end, rows[i][2]);
     }
     lab_reopen(l, 3); /* They are of a group that it does not know. */
-    assert_false(log_rows_has_old(&l->rows, (raft_index[]){99, 99, 99}));
+    assert_false(log_rows_has_compacted(&l->rows, (raft_index[]){99, 99, 99}));
 }
 
 /* ---- records ---- */
