@@ -131,24 +131,27 @@ static void explain_no_space(const struct opening *op)
         return; /* Keep the existing message. */
     }
     if (fs.f_files > 0 && fs.f_favail == 0) {
-        (void)open_failed(op, 0,
-                          "%s: disk full: no more files fit, though there may be free "
-                          "space (df -i); delete some, then start again",
-                          dir);
+        (void)open_failed(
+            op, 0,
+            "%s: disk full: out of inodes (see df -i); delete some files, then "
+            "restart kvd",
+            dir);
     } else if (type != NULL && type->kind == FILESYSTEM_COW) {
         /* Here statvfs() can report free space although writes fail. */
-        (void)open_failed(op, 0,
-                          "%s: disk full; free space there (on %s, snapshots also hold "
-                          "space), then start again",
-                          dir, type->name);
+        (void)open_failed(
+            op, 0,
+            "%s: disk full; free some space (on %s, snapshots also use space), then "
+            "restart kvd",
+            dir, type->name);
     } else if ((uint64_t)fs.f_bavail * fs.f_frsize < DIR_FULL_BYTES) {
-        (void)open_failed(op, 0, "%s: disk full; free space there, then start again",
+        (void)open_failed(op, 0, "%s: disk full; free some space, then restart kvd",
                           dir);
     } else {
-        (void)open_failed(op, 0,
-                          "%s: a quota is used up: that of user %lu, of the folder, or "
-                          "--map-bytes; raise it, then start again",
-                          dir, (unsigned long)geteuid());
+        (void)open_failed(
+            op, 0,
+            "%s: quota exceeded; raise the disk quota of user %lu, the directory's "
+            "quota or --map-bytes, then restart kvd",
+            dir, (unsigned long)geteuid());
     }
 }
 
@@ -240,13 +243,13 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
     (void)fstatat(dir, name, &st, 0);
     if (st.st_uid == geteuid()) {
         return open_failed(op, KV_EINVAL,
-                           "%s%s%s is write-protected; chmod -R u+rwX %s", op->o->dir,
-                           slash, is_all ? "" : name, op->o->dir);
+                           "%s%s%s is write-protected; fix it with: chmod -R u+rwX %s",
+                           op->o->dir, slash, is_all ? "" : name, op->o->dir);
     }
     return open_failed(
         op, KV_EINVAL,
-        "%s%s%s belongs to user %lu, this process runs as user %lu and may not write "
-        "to it; start it as that user, or as root: chown -R %lu %s",
+        "%s%s%s belongs to user %lu and is not writable by user %lu; run kvd as the "
+        "owner, or run as root: chown -R %lu %s",
         op->o->dir, slash, is_all ? "" : name, (unsigned long)st.st_uid,
         (unsigned long)geteuid(), (unsigned long)geteuid(), op->o->dir);
 }
@@ -262,21 +265,23 @@ static int part_check(const struct opening *op, const struct part *p)
 
     if (fstatat(dir, p->name, &st, 0) != 0) {
         if (errno == ENOENT && fstatat(dir, p->name, &st, AT_SYMLINK_NOFOLLOW) == 0) {
-            return open_failed(op, KV_EINVAL,
-                               "%s/%s is a link to something that is not there; mount "
-                               "or make that, or delete the link",
-                               op->o->dir, p->name);
+            return open_failed(
+                op, KV_EINVAL,
+                "%s/%s is a dangling symbolic link; mount or create its target, or "
+                "delete the link",
+                op->o->dir, p->name);
         }
         return errno == ENOENT || errno == ENOTDIR || errno == EACCES
                    ? 0 /* The parent has its own check. */
-                   : open_failed(op, KV_EIO, "cannot look at %s/%s: %s", op->o->dir,
+                   : open_failed(op, KV_EIO, "cannot stat %s/%s: %s", op->o->dir,
                                  p->name, strerror(errno));
     }
     if (p->is_dir ? !S_ISDIR(st.st_mode) : !S_ISREG(st.st_mode)) {
-        return open_failed(op, KV_EINVAL,
-                           "%s/%s is no %s, so another program made it; move it away, "
-                           "or give another --data-dir",
-                           op->o->dir, p->name, p->is_dir ? "folder" : "file");
+        return open_failed(
+            op, KV_EINVAL,
+            "%s/%s is not a %s, so it belongs to another program; move it away, or use "
+            "another --data-dir",
+            op->o->dir, p->name, p->is_dir ? "directory" : "regular file");
     }
     rc = access_check(op, p->name, p->is_dir);
     if (rc != 0 || p->is_ours == NULL) {
@@ -293,10 +298,11 @@ static int part_check(const struct opening *op, const struct part *p)
     }
     return p->is_ours(head, (size_t)len)
                ? 0
-               : open_failed(op, KV_EINVAL,
-                             "%s/%s has contents of another program; move it away, or "
-                             "give another --data-dir",
-                             op->o->dir, p->name);
+               : open_failed(
+                     op, KV_EINVAL,
+                     "%s/%s contains data of another program; move it away, or use "
+                     "another --data-dir",
+                     op->o->dir, p->name);
 }
 
 struct log_listing {
@@ -413,22 +419,21 @@ static int dir_open(const struct opening *op)
     int parent;
 
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        return open_failed(op, file_error(errno),
-                           "cannot make %s: %s; give a folder whose parent exists and "
-                           "that you may write to",
-                           dir, strerror(errno));
+        return open_failed(
+            op, file_error(errno),
+            "cannot create %s: %s; its parent directory must exist and be writable",
+            dir, strerror(errno));
     }
     op->ls->dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (op->ls->dir_fd < 0 && errno == ENOENT) {
         return open_failed(op, KV_EINVAL,
-                           "%s is a link to a folder that is not there; mount or make "
-                           "that",
+                           "%s is a dangling symbolic link; mount or create its target",
                            dir);
     }
     if (op->ls->dir_fd < 0) {
         return open_failed(op, errno == EIO ? KV_EIO : KV_EINVAL,
-                           "cannot open %s: %s; give a folder that you may write to",
-                           dir, strerror(errno));
+                           "cannot open %s: %s; use a writable directory", dir,
+                           strerror(errno));
     }
     parent = openat(op->ls->dir_fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (parent >=
@@ -485,17 +490,16 @@ static int new_dir_check(const struct opening *op, const struct log_listing *log
     const struct filesystem *fs = filesystem_of(op->ls->dir_fd);
 
     if (log->other[0] != 0) {
-        return open_failed(op, KV_EINVAL,
-                           "%s/log has files of another program (%s); give a folder "
-                           "of its own",
-                           op->o->dir, log->other);
+        return open_failed(
+            op, KV_EINVAL,
+            "%s/log contains files of another program (%s); use a dedicated --data-dir",
+            op->o->dir, log->other);
     }
     if (fs != NULL && fs->kind == FILESYSTEM_REMOTE && !op->o->network_disk) {
         return open_failed(
             op, KV_EINVAL,
-            "%s is on %s, where a sync may promise more than it does and "
-            "a lost connection stops the node; give a folder on a local "
-            "disk, or add --network-disk",
+            "%s is on %s, where fsync may not be durable and a lost connection stops "
+            "the node; use a local disk, or add --network-disk",
             op->o->dir, fs->name);
     }
     return 0;
@@ -580,7 +584,7 @@ void datadir_warn(const struct opening *op)
 
     (void)is_marked(dir, &is_other);
     if (is_other) {
-        warn(op, "%s/NEW is no file of kvd; move it away", name);
+        warn(op, "%s/NEW was not created by kvd; move it away", name);
     }
     if (!op->ls->state.is_lock_in_memory || !op->ls->log.rows.env.is_lock_in_memory) {
         warn(op,
@@ -594,20 +598,23 @@ void datadir_warn(const struct opening *op)
     switch (fs->kind) {
     case FILESYSTEM_REMOTE:
         warn(op,
-             "%s is on %s: a crash there may lose acknowledged writes, and a lost "
-             "connection stops the node",
+             "%s is on %s: a crash may lose acknowledged writes, and a lost connection "
+             "stops the node; use a local disk",
              name, fs->name);
         break;
     case FILESYSTEM_MEMORY:
-        warn(op, "%s is on %s: a restart of this host loses all of it", name, fs->name);
-        break;
-    case FILESYSTEM_LAYERED:
-        warn(op, "%s is on %s: it goes when the container is deleted; give a volume",
+        warn(op, "%s is on %s: all data is lost when this host restarts; use a disk",
              name, fs->name);
         break;
+    case FILESYSTEM_LAYERED:
+        warn(
+            op,
+            "%s is on %s: all data is lost when the container is deleted; use a volume",
+            name, fs->name);
+        break;
     case FILESYSTEM_UNKNOWN:
-        warn(op, "%s is on %s: a crash there may lose acknowledged writes", name,
-             fs->name);
+        warn(op, "%s is on %s: a crash may lose acknowledged writes; use a local disk",
+             name, fs->name);
         break;
     case FILESYSTEM_COW:
         warn(op,

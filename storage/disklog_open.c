@@ -185,7 +185,7 @@ static int source_entry(struct log_source *base, group_id group, raft_index inde
     return log_reader_entry(l, &l->loop, group, index, place, out);
 }
 
-static const char last_is_damaged[] = "its last commit is damaged";
+static const char last_is_damaged[] = "the last commit is damaged";
 
 /* Replays the commit at *io_place and advances. Returns KV_ENOTFOUND at the end. */
 static int commit_replay(struct disklog *l, struct log_scan *s, uint64_t *io_place,
@@ -207,7 +207,8 @@ static int commit_replay(struct disklog *l, struct log_scan *s, uint64_t *io_pla
         *out_reason = last_is_damaged;
         return KV_EDAMAGED;
     case JOURNAL_LATER:
-        *out_reason = "its parts are of different ages: one was replaced by a copy";
+        *out_reason =
+            "the journal is newer than data.mdb: one of them was replaced by a copy";
         return KV_ELOST;
     }
     journal_file_advance(&l->journal, next, s->number + 1);
@@ -234,7 +235,8 @@ static int journal_replay(struct disklog *l, struct log_scan *s,
         rc = KV_EDAMAGED;
     }
     if (rc == 0 && s->number < edge->number) {
-        *out_reason = "its newest commits are missing: a part was replaced by a copy";
+        *out_reason =
+            "the journal is older than data.mdb: one of them was replaced by a copy";
         rc = KV_ELOST;
     }
     return rc != 0 ? rc : journal_file_replay_end(&l->journal, newest);
@@ -301,12 +303,13 @@ static int journal_open(struct disklog *l, int log_fd, const struct log_edge *ed
         rc = journal_file_open(&l->journal, log_fd, &form, &edge->from);
     }
     if (rc == KV_ENOTFOUND) {
-        *out_reason = "the file with its newest commits is missing; put *.journal "
-                      "back, or replace the node: kvctl help node";
+        *out_reason =
+            "the journal with the newest commits is missing; restore the *.journal "
+            "file, or replace the node: kvctl help node";
         return KV_ELOST;
     }
     if (rc == KV_EDAMAGED) {
-        *out_reason = "the file with its newest commits was cut short";
+        *out_reason = "the journal is truncated or has the wrong size";
     }
     l->rows.env.quota_bytes -= KV_MIN(l->rows.env.quota_bytes, form.bytes);
     return rc != 0 ? rc : journal_file_clear(log_fd, form.bytes != 0 ? form.nonce : 0);
@@ -336,7 +339,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
     if (faccessat(log_fd, "data.mdb", F_OK, 0) != 0) {
         if (faccessat(log_fd, "next", F_OK, 0) != 0 && journal_file_any(log_fd) &&
             !log_v1_any(log_fd)) {
-            *out_reason = "its data.mdb was lost, the newest commits are still there";
+            *out_reason = "data.mdb is missing, but the journal exists";
             return KV_ELOST;
         }
         rc = log_make(o, log_fd, out_reason);
@@ -350,7 +353,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
     if (rc == 0) {
         rc = log_rows_edge(&l->rows, &edge);
         if (rc != 0) {
-            *out_reason = "its record of where the newest commits lie cannot be read";
+            *out_reason = "the record of the journal's start in data.mdb is unreadable";
             rc = rc == KV_ENOTFOUND ? KV_EDAMAGED : rc;
         }
     }
@@ -368,8 +371,9 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         rc = index_build(l, &edge, out_reason);
     }
     if (rc == 0 && log_v1_any(log_fd) && log_v1_is_newer(log_fd, &l->index)) {
-        *out_reason = "kvd 0.1.0 went on with the old files beside data.mdb: move "
-                      "data.mdb away, and its log is taken over";
+        *out_reason =
+            "kvd 0.1.0 has used the *.log files since data.mdb was written; move "
+            "data.mdb away to migrate them again";
         rc = KV_ELOST;
     }
     return rc;

@@ -33,179 +33,171 @@
 /* X(name, kinds, where, what a crash there must leave) */
 #define FAILPOINT_MAP(X)                                                               \
     /* Opening a data directory. */                                                    \
-    X(open_lock, PLAIN, "datadir.c: the lock is taken", "nothing was changed")         \
-    X(open_new, PLAIN, "datadir.c: NEW lies in the folder",                            \
-      "the next start clears up")                                                      \
-    X(open_log, PLAIN, "store.c: the log is open", "a half directory is made anew")    \
-    X(open_state, PLAIN, "store.c: the state is open",                                 \
-      "a half directory is made anew")                                                 \
-    X(open_identity_log, PLAIN, "identity.c: only the log knows who it is",            \
-      "a half identity is finished")                                                   \
-    X(open_identity_state, PLAIN, "identity.c: both know, no boot is counted",         \
-      "a half identity is finished")                                                   \
-    X(open_boot, PLAIN, "identity.c: the boot is counted", "boots may skip a number")  \
-    X(open_new_gone, PLAIN, "datadir.c: NEW is deleted, not yet synced",               \
-      "the directory is believed or made anew, nobody knew it")                        \
-    X(open_snapshots, PLAIN, "store.c: snap/ is tidy", "files are received anew")      \
-    X(open_verified, PLAIN, "store.c: the rows add up", "nothing was changed")         \
-    X(open_recover, PLAIN, "recover.c: a mark is found, the log is not yet reset",     \
-      "the next start finishes the reset")                                             \
-    X(open_recovered, PLAIN, "recover.c: the log is reset, the mark is there",         \
+    X(open_lock, PLAIN, "datadir.c: after taking the lock", "nothing has changed")     \
+    X(open_new, PLAIN, "datadir.c: after creating NEW", "the next start cleans up")    \
+    X(open_log, PLAIN, "store.c: after opening the log", "initialization starts over") \
+    X(open_state, PLAIN, "store.c: after opening the state",                           \
+      "initialization starts over")                                                    \
+    X(open_identity_log, PLAIN, "identity.c: only the log has the identity",           \
+      "the next start completes it")                                                   \
+    X(open_identity_state, PLAIN, "identity.c: before counting the boot",              \
+      "the next start counts it")                                                      \
+    X(open_boot, PLAIN, "identity.c: after counting the boot",                         \
+      "boots may skip a number")                                                       \
+    X(open_new_gone, PLAIN, "datadir.c: NEW deleted, before fsync",                    \
+      "the unused directory is accepted or initialized again")                         \
+    X(open_snapshots, PLAIN, "store.c: after cleaning snap/",                          \
+      "files are received again")                                                      \
+    X(open_verified, PLAIN, "store.c: after verifying the rows",                       \
+      "nothing has changed")                                                           \
+    X(open_recover, PLAIN, "recover.c: install mark found, before the log reset",      \
+      "the next start resets the log")                                                 \
+    X(open_recovered, PLAIN, "recover.c: log reset, install mark still set",           \
       "the next start clears the mark")                                                \
-    X(open_done, PLAIN, "store.c: all is open", "nothing is lost by not running")      \
-    X(node_start, PLAIN, "node.c: groups are loaded, no port is open",                 \
-      "nothing is lost by not running")                                                \
+    X(open_done, PLAIN, "store.c: the store is open", "nothing is lost")               \
+    X(node_start, PLAIN, "node.c: groups loaded, no port open", "nothing is lost")     \
     /* Either environment. */                                                          \
-    X(env_grow, ERROR, "lmdb_env.c: before the file gets space", "the old size")       \
-    X(env_grown, PLAIN, "lmdb_env.c: the file has space", "unused space")              \
-    X(env_commit, ERROR, "lmdb_env.c: before a commit", "the commit before it")        \
-    X(env_committed, PLAIN, "lmdb_env.c: behind a commit", "all of the commit")        \
+    X(env_grow, ERROR, "lmdb_env.c: before extending the file", "the old size")        \
+    X(env_grown, PLAIN, "lmdb_env.c: after extending the file", "unused space")        \
+    X(env_commit, ERROR, "lmdb_env.c: before a commit", "the previous commit")         \
+    X(env_committed, PLAIN, "lmdb_env.c: after a commit", "the whole commit")          \
     X(defrag_step, PLAIN, "lmdb_defrag.c: before a step", "a copy to delete")          \
-    X(defrag_copied, PLAIN, "lmdb_defrag.c: the copy is whole", "a copy to delete")    \
+    X(defrag_copied, PLAIN, "lmdb_defrag.c: copy complete", "a copy to delete")        \
     X(defrag_rename, PLAIN, "lmdb_defrag.c: readers use the copy", "the old file")     \
-    X(defrag_sync, PLAIN, "lmdb_defrag.c: renamed, not synced", "either equal file")   \
-    X(defrag_switched, PLAIN, "lmdb_defrag.c: the rename is synced", "the new file")   \
-    X(ballast_fill, PLAIN, "ballast.c: before the reserve is allocated",               \
-      "less reserve")                                                                  \
-    X(ballast_give, PLAIN, "ballast.c: before a part is given up", "all of it")        \
-    X(ballast_given, PLAIN, "ballast.c: a part is free", "a smaller reserve")          \
+    X(defrag_sync, PLAIN, "lmdb_defrag.c: renamed, before fsync", "either file")       \
+    X(defrag_switched, PLAIN, "lmdb_defrag.c: the rename is durable", "the new file")  \
+    X(ballast_fill, PLAIN, "ballast.c: before allocating", "a smaller reserve")        \
+    X(ballast_give, PLAIN, "ballast.c: before releasing a part", "the same size")      \
+    X(ballast_given, PLAIN, "ballast.c: after releasing a part", "a smaller reserve")  \
     /* The log. */                                                                     \
-    X(log_journal, PLAIN, "journal_file.c: a journal is made, no log has it",          \
+    X(log_journal, PLAIN, "journal_file.c: journal created, not yet referenced",       \
       "a file to delete")                                                              \
-    X(log_next, PLAIN, "disklog_open.c: a new log, before it gets its name",           \
-      "it is made anew")                                                               \
-    X(log_taken, PLAIN, "disklog_open.c: a new log has its name", "files to delete")   \
-    X(log_grow, ERROR, "journal_file.c: before sectors are made", "the old ones")      \
-    X(log_grown, PLAIN, "journal_file.c: more sectors are valid", "unused space")      \
-    X(log_write, ERROR, "disklog_write.c: before anything", "nothing of the write")    \
-    X(log_filled, ERROR, "disklog_write.c: before its commit", "nothing of the write") \
-    X(log_written, PLAIN, "disklog_write.c: stored, nobody knows", "all of the write") \
-    X(log_hard, ERROR, "disklog_write.c: term and vote before the commit",             \
-      "the old vote, which nobody heard of")                                           \
-    X(log_hard_written, PLAIN, "disklog_write.c: the vote is stored, not sent",        \
-      "the vote stands")                                                               \
-    X(log_truncate, PLAIN, "disklog_write.c: entries give way, before the commit",     \
-      "the old entries")                                                               \
-    X(log_compact, PLAIN, "disklog_write.c: compaction before the commit",             \
-      "all entries")                                                                   \
-    X(log_compacted, PLAIN, "disklog_write.c: compaction is stored",                   \
-      "the state has what is gone")                                                    \
-    X(log_reset, PLAIN, "disklog_write.c: reset before the commit",                    \
-      "the mark finishes it at the start")                                             \
-    X(log_was_reset, PLAIN, "disklog_write.c: reset is stored, the mark is there",     \
+    X(log_next, PLAIN, "disklog_open.c: before renaming a new log", "it is rebuilt")   \
+    X(log_taken, PLAIN, "disklog_open.c: after renaming a new log", "files to delete") \
+    X(log_grow, ERROR, "journal_file.c: before formatting sectors", "no change")       \
+    X(log_grown, PLAIN, "journal_file.c: after formatting sectors", "unused space")    \
+    X(log_write, ERROR, "disklog_write.c: at the start of a write", "no change")       \
+    X(log_filled, ERROR, "disklog_write.c: before the commit", "no change")            \
+    X(log_written, PLAIN, "disklog_write.c: durable, not reported", "the whole write") \
+    X(log_hard, ERROR, "disklog_write.c: before committing term and vote",             \
+      "the old vote; the new one was not sent")                                        \
+    X(log_hard_written, PLAIN, "disklog_write.c: vote durable, not sent",              \
+      "the new vote")                                                                  \
+    X(log_truncate, PLAIN, "disklog_write.c: before a truncation", "the old entries")  \
+    X(log_compact, PLAIN, "disklog_write.c: before a compaction", "all entries")       \
+    X(log_compacted, PLAIN, "disklog_write.c: after a compaction",                     \
+      "the state covers the dropped entries")                                          \
+    X(log_reset, PLAIN, "disklog_write.c: before a log reset",                         \
+      "the next start resets the log")                                                 \
+    X(log_was_reset, PLAIN, "disklog_write.c: log reset, install mark still set",      \
       "the next start clears the mark")                                                \
-    X(log_repair, PLAIN, "disklog_write.c: the right entry before the commit",         \
-      "the damaged entry is fetched again")                                            \
-    X(log_repaired, PLAIN, "disklog_write.c: the right entry is stored",               \
-      "it is whole")                                                                   \
-    X(log_sweep, PLAIN, "disklog_move.c: before entries leave the journal",            \
-      "they lie there")                                                                \
-    X(log_swept, PLAIN, "disklog_move.c: entries have left the journal",               \
-      "they are gone")                                                                 \
-    X(identity_save, ERROR, "identity.c: a peer's incarnation before the commit",      \
-      "it is met anew")                                                                \
-    X(identity_saved, PLAIN, "identity.c: it is stored, the peer was not told",        \
-      "it is told after the start")                                                    \
+    X(log_repair, PLAIN, "disklog_write.c: before repairing an entry",                 \
+      "the entry is fetched again")                                                    \
+    X(log_repaired, PLAIN, "disklog_write.c: after repairing an entry",                \
+      "an intact entry")                                                               \
+    X(log_sweep, PLAIN, "disklog_move.c: before moving entries",                       \
+      "they are in the journal")                                                       \
+    X(log_swept, PLAIN, "disklog_move.c: after moving entries", "they are in LMDB")    \
+    X(identity_save, ERROR, "identity.c: before storing a peer's incarnation",         \
+      "the next handshake stores it")                                                  \
+    X(identity_saved, PLAIN, "identity.c: incarnation stored, no reply sent",          \
+      "the peer reconnects")                                                           \
     /* The state. */                                                                   \
     X(checkpoint_freeze, PLAIN, "group_store.c: the delta is frozen",                  \
       "the log has its entries")                                                       \
     X(checkpoint, ERROR, "lmdb_state.c: before the transaction",                       \
       "the last checkpoint")                                                           \
-    X(checkpoint_rows, ERROR, "lmdb_state.c: rows are put, before the commit",         \
+    X(checkpoint_rows, ERROR, "lmdb_state.c: rows written, before the commit",         \
       "the last checkpoint")                                                           \
-    X(checkpoint_written, PLAIN, "lmdb_state.c: stored, nobody knows",                 \
-      "entries that it covers are not applied twice")                                  \
-    X(mark_clear, ERROR, "lmdb_state.c: before the mark is cleared",                   \
-      "the reset is done again")                                                       \
-    X(mark_cleared, PLAIN, "lmdb_state.c: the mark is cleared", "state and log agree") \
-    X(state_sweep, PLAIN, "lmdb_state.c: before old rows are deleted",                 \
-      "they lie there")                                                                \
-    X(state_swept, PLAIN, "lmdb_state.c: old rows are deleted", "they are gone")       \
+    X(checkpoint_written, PLAIN, "lmdb_state.c: durable, not reported",                \
+      "covered entries are not applied twice")                                         \
+    X(mark_clear, ERROR, "lmdb_state.c: before clearing the install mark",             \
+      "the log reset is repeated")                                                     \
+    X(mark_cleared, PLAIN, "lmdb_state.c: install mark cleared",                       \
+      "state and log agree")                                                           \
+    X(state_sweep, PLAIN, "lmdb_state.c: before deleting old rows", "they remain")     \
+    X(state_swept, PLAIN, "lmdb_state.c: after deleting old rows", "they are gone")    \
     /* Snapshots that are made. */                                                     \
-    X(snap_make, ERROR, "lmdb_snap_make.c: before the file is made", "no file")        \
-    X(snap_write, WRITE, "lmdb_snap_make.c: a part of the file", "a .tmp to delete")   \
-    X(snap_sync, ERROR, "lmdb_snap_make.c: before the file is synced",                 \
-      "a .tmp to delete")                                                              \
-    X(snap_rename, ERROR, "lmdb_snap_make.c: before it gets its name",                 \
-      "a .tmp to delete")                                                              \
-    X(snap_made, PLAIN, "lmdb_snap_make.c: the old file is still there",               \
-      "files to delete")                                                               \
+    X(snap_make, ERROR, "lmdb_snap_make.c: before creating the file", "no file")       \
+    X(snap_write, WRITE, "lmdb_snap_make.c: writing the file", "a .tmp to delete")     \
+    X(snap_sync, ERROR, "lmdb_snap_make.c: before fsync", "a .tmp to delete")          \
+    X(snap_rename, ERROR, "lmdb_snap_make.c: before the rename", "a .tmp to delete")   \
+    X(snap_made, PLAIN, "lmdb_snap_make.c: the old file remains", "files to delete")   \
     /* Snapshots that are received and installed. */                                   \
-    X(chunk_new, PLAIN, "lmdb_snap_recv.c: an empty file for chunks",                  \
-      "it is received anew")                                                           \
-    X(chunk_write, WRITE, "lmdb_snap_recv.c: a chunk", "whole frames stay")            \
-    X(chunk_sync, ERROR, "lmdb_snap_recv.c: a chunk before its sync",                  \
-      "whole frames stay")                                                             \
-    X(chunk_folder, PLAIN, "lmdb_snap_recv.c: the first chunk, folder not synced",     \
-      "it is received anew")                                                           \
-    X(chunk_stored, PLAIN, "lmdb_snap_recv.c: a chunk is stored, nobody knows",        \
-      "it goes on behind it")                                                          \
-    X(install, ERROR, "lmdb_snap_install.c: verified, no row is written",              \
+    X(chunk_new, PLAIN, "lmdb_snap_recv.c: empty file created",                        \
+      "the transfer restarts")                                                         \
+    X(chunk_write, WRITE, "lmdb_snap_recv.c: writing a chunk", "complete frames stay") \
+    X(chunk_sync, ERROR, "lmdb_snap_recv.c: before fsync", "complete frames stay")     \
+    X(chunk_folder, PLAIN,                                                             \
+      "lmdb_snap_recv.c: first chunk, before the directory's fsync",                   \
+      "the transfer restarts")                                                         \
+    X(chunk_stored, PLAIN, "lmdb_snap_recv.c: chunk durable, not reported",            \
+      "the transfer resumes after it")                                                 \
+    X(install, ERROR, "lmdb_snap_install.c: verified, no row written",                 \
       "the old state")                                                                 \
-    X(install_batch, PLAIN, "lmdb_snap_install.c: some rows of the new generation",    \
+    X(install_batch, PLAIN, "lmdb_snap_install.c: some new rows written",              \
       "the old state, rows to sweep")                                                  \
     X(install_switch, ERROR, "lmdb_snap_install.c: all rows, before the switch",       \
       "the old state, rows to sweep")                                                  \
-    X(install_switched, PLAIN, "lmdb_snap_install.c: switched in, with the mark",      \
-      "the new state; the start resets the log")                                       \
-    X(install_forgot, PLAIN, "lmdb_snap_install.c: the received file is deleted",      \
-      "the new state; the start resets the log")                                       \
+    X(install_switched, PLAIN, "lmdb_snap_install.c: switched, install mark set",      \
+      "the new state; the next start resets the log")                                  \
+    X(install_forgot, PLAIN, "lmdb_snap_install.c: received file deleted",             \
+      "the new state; the next start resets the log")                                  \
     /* The loop: between what is durable, what others hear, what clients hear. */      \
-    X(turn_disk, PLAIN, "node.c: before writes are handed to the disk",                \
-      "what nobody heard of may be missing")                                           \
-    X(turn_peers, PLAIN, "node.c: before peers are spoken to", "as turn_disk")         \
-    X(turn_clients, PLAIN, "node.c: before clients are answered",                      \
-      "what is done stays done")                                                       \
-    X(turn_done, PLAIN, "node.c: the turn is over", "what is done stays done")         \
-    X(log_heard, PLAIN, "disk.c: durable, the groups were not told",                   \
-      "entries that count as soon as they are found")                                  \
-    X(job_heard, PLAIN, "disk.c: another job is done, its group was not told",         \
-      "its result is found at the start")                                              \
-    X(feed, PLAIN, "group_feed.c: before an event", "it is as if lost")                \
-    X(feed_store, PLAIN, "group_feed.c: before its writes are queued",                 \
-      "nothing of it was sent")                                                        \
-    X(feed_send, PLAIN, "group_feed.c: before its messages", "they are as if lost")    \
-    X(send_pre_vote, PLAIN, "peers_raft.c: asking whether to ask", "as if lost")       \
-    X(send_pre_vote_reply, PLAIN, "peers_raft.c: its answer", "as if lost")            \
-    X(send_vote, PLAIN, "peers_raft.c: asking for a vote", "its own vote is stored")   \
-    X(send_vote_reply, PLAIN, "peers_raft.c: voting", "the vote is stored")            \
-    X(send_append, PLAIN, "peers_raft.c: entries", "they may not be durable here")     \
-    X(send_append_reply, PLAIN, "peers_raft.c: acknowledging entries",                 \
-      "the entries are stored")                                                        \
-    X(send_heartbeat, PLAIN, "peers_raft.c: a heartbeat", "as if lost")                \
-    X(send_heartbeat_reply, PLAIN, "peers_raft.c: its answer", "as if lost")           \
-    X(send_snapshot, PLAIN, "peers_raft.c: a chunk", "another leader goes on")         \
-    X(send_snapshot_reply, PLAIN, "peers_raft.c: its answer", "the chunk is stored")   \
-    X(send_timeout_now, PLAIN, "peers_raft.c: handing a group over",                   \
-      "somebody is elected")                                                           \
-    X(hello_send, PLAIN, "peers_hello.c: saying who it is", "the link begins anew")    \
-    X(hello_accept, PLAIN, "peers_hello.c: before a peer is believed",                 \
-      "the link begins anew")                                                          \
-    X(apply, PLAIN, "group_apply.c: before an entry is applied",                       \
-      "it is applied after the start")                                                 \
-    X(applied, PLAIN, "group_apply.c: applied, not answered",                          \
-      "it is applied again over the last checkpoint, once")                            \
-    X(read_serve, PLAIN, "group_read.c: confirmed, not answered", "no harm")           \
-    X(compact, PLAIN, "group_store.c: the log is to be shortened", "the whole log")    \
-    X(reply, PLAIN, "reply.c: before an answer is encoded", "what is done stays done") \
-    X(replied, PLAIN, "reply.c: encoded, not yet sent", "what is done stays done")     \
-    X(forward, PLAIN, "peers_forward.c: before a request is passed on",                \
-      "certainly not done, or unknown")                                                \
-    X(forward_reply, PLAIN, "peers_forward.c: before its answer goes back",            \
-      "unknown to the client, and done")                                               \
-    X(txn_voted, PLAIN, "group_txn.c: a part is locked, its vote not sent",            \
-      "it votes again, or is dropped")                                                 \
-    X(txn_decided, PLAIN, "group_txn.c: decided, no part was told",                    \
-      "the next leader tells them")                                                    \
-    X(txn_ended, PLAIN, "group_txn.c: a part has ended, unanswered",                   \
-      "it is carried out once")                                                        \
+    X(turn_disk, PLAIN, "node.c: before submitting writes to the disk",                \
+      "unacknowledged writes may be lost")                                             \
+    X(turn_peers, PLAIN, "node.c: before sending to peers", "as turn_disk")            \
+    X(turn_clients, PLAIN, "node.c: before replying to clients", "commits persist")    \
+    X(turn_done, PLAIN, "node.c: end of an event loop iteration", "commits persist")   \
+    X(log_heard, PLAIN, "disk.c: log write durable, groups not notified",              \
+      "the next start finds the entries")                                              \
+    X(job_heard, PLAIN, "disk.c: other job done, group not notified",                  \
+      "the next start finds its result")                                               \
+    X(feed, PLAIN, "group_feed.c: before an event", "the event is lost")               \
+    X(feed_store, PLAIN, "group_feed.c: before queuing an update's writes",            \
+      "none of its messages was sent")                                                 \
+    X(feed_send, PLAIN, "group_feed.c: before sending an update",                      \
+      "its messages are lost")                                                         \
+    X(send_pre_vote, PLAIN, "peers_raft.c: pre-vote request", "a lost message")        \
+    X(send_pre_vote_reply, PLAIN, "peers_raft.c: pre-vote reply", "a lost message")    \
+    X(send_vote, PLAIN, "peers_raft.c: vote request", "the own vote is durable")       \
+    X(send_vote_reply, PLAIN, "peers_raft.c: vote reply", "the vote is durable")       \
+    X(send_append, PLAIN, "peers_raft.c: AppendEntries",                               \
+      "the entries may not be durable locally")                                        \
+    X(send_append_reply, PLAIN, "peers_raft.c: AppendEntries reply",                   \
+      "the entries are durable")                                                       \
+    X(send_heartbeat, PLAIN, "peers_raft.c: heartbeat", "a lost message")              \
+    X(send_heartbeat_reply, PLAIN, "peers_raft.c: heartbeat reply", "a lost message")  \
+    X(send_snapshot, PLAIN, "peers_raft.c: snapshot chunk", "another leader resumes")  \
+    X(send_snapshot_reply, PLAIN, "peers_raft.c: snapshot reply",                      \
+      "the chunk is durable")                                                          \
+    X(send_timeout_now, PLAIN, "peers_raft.c: TimeoutNow", "a leader is elected")      \
+    X(hello_send, PLAIN, "peers_hello.c: sending the handshake", "a reconnect")        \
+    X(hello_accept, PLAIN, "peers_hello.c: before accepting a peer", "a reconnect")    \
+    X(apply, PLAIN, "group_apply.c: before applying an entry",                         \
+      "it is applied after the restart")                                               \
+    X(applied, PLAIN, "group_apply.c: applied, no reply sent",                         \
+      "it is reapplied once on top of the last checkpoint")                            \
+    X(read_serve, PLAIN, "group_read.c: confirmed, no reply sent", "no change")        \
+    X(compact, PLAIN, "group_store.c: before compacting the log", "the whole log")     \
+    X(reply, PLAIN, "reply.c: before encoding a reply", "commits persist")             \
+    X(replied, PLAIN, "reply.c: reply encoded, not sent", "commits persist")           \
+    X(forward, PLAIN, "peers_forward.c: before forwarding a request",                  \
+      "not applied, or outcome unknown")                                               \
+    X(forward_reply, PLAIN, "peers_forward.c: before returning a forwarded reply",     \
+      "applied; outcome unknown to the client")                                        \
+    X(txn_voted, PLAIN, "group_txn.c: participant prepared, vote not sent",            \
+      "it votes again or is aborted")                                                  \
+    X(txn_decided, PLAIN, "group_txn.c: decided, participants not notified",           \
+      "the next leader notifies them")                                                 \
+    X(txn_ended, PLAIN, "group_txn.c: participant finished, no reply sent",            \
+      "it takes effect once")                                                          \
     /* A clean end. */                                                                 \
-    X(stop, PLAIN, "node_stop.c: asked to stop", "as kill -9")                         \
-    X(stop_hand_over, PLAIN, "node_stop.c: a group is to be handed over",              \
-      "as kill -9")                                                                    \
-    X(stop_loop, PLAIN, "main.c: the loop has ended", "as kill -9")                    \
-    X(stop_threads, PLAIN, "main.c: threads and sockets are gone", "as kill -9")       \
-    X(stop_node, PLAIN, "main.c: the node is gone, the store is open", "as kill -9")   \
+    X(stop, PLAIN, "node_stop.c: shutdown requested", "as kill -9")                    \
+    X(stop_hand_over, PLAIN, "node_stop.c: before a leader transfer", "as kill -9")    \
+    X(stop_loop, PLAIN, "main.c: the event loop has stopped", "as kill -9")            \
+    X(stop_threads, PLAIN, "main.c: threads and sockets closed", "as kill -9")         \
+    X(stop_node, PLAIN, "main.c: node freed, store still open", "as kill -9")          \
     X(stop_done, PLAIN, "main.c: the store is closed", "as kill -9")
 
 #ifdef KV_FAILPOINTS

@@ -77,19 +77,19 @@ int identity_open(struct lmdb_store *ls, uint64_t incarnation, const char **out_
     int rc_copy = copy_read(ls, &copy);
 
     if ((rc != 0 && rc != KV_ENOTFOUND) || (rc_copy != 0 && rc_copy != KV_ENOTFOUND)) {
-        *out_reason = "the record of the node's identity cannot be read";
+        *out_reason = "the node's identity record is unreadable";
         return rc != 0 && rc != KV_ENOTFOUND ? rc : rc_copy;
     }
     if (rc == KV_ENOTFOUND && rc_copy == 0) {
-        *out_reason = "the log was lost, the state is still there";
+        *out_reason = "the log is missing, but the state exists";
         return KV_ELOST;
     }
     if (rc == 0 && id.boots > 0 && rc_copy == KV_ENOTFOUND) {
-        *out_reason = "the state was lost, the log is still there";
+        *out_reason = "the state is missing, but the log exists";
         return KV_ELOST;
     }
     if (rc == 0 && rc_copy == 0 && id.incarnation != copy.incarnation) {
-        *out_reason = "log and state come from different directories";
+        *out_reason = "the log and the state come from different data directories";
         return KV_ELOST;
     }
     if (rc == KV_ENOTFOUND) { /* A new directory. */

@@ -100,7 +100,7 @@ static int marks_check(struct lmdb_env *e, MDB_txn *txn, const char **out_reason
         if (rc != 0 || value.mv_size != ENV_MARK_BYTES ||
             kv_get_u32le(p) != kv_crc32c(0, p + 4, 8) ||
             kv_get_u64le(p + 4) != (uint64_t)mdb_txn_id(txn)) {
-            *out_reason = "its newest commit is not the one that its meta page names";
+            *out_reason = "LMDB's meta page does not match the newest commit";
             return KV_EDAMAGED;
         }
     }
@@ -131,7 +131,7 @@ static int names_check(struct lmdb_env *e, MDB_txn *txn, const char **out_reason
     }
     mdb_cursor_close(cursor);
     if (rc == 0 || (rc == MDB_NOTFOUND && count != e->dbis_count)) {
-        *out_reason = "its table of databases is damaged";
+        *out_reason = "LMDB's table of databases is damaged";
         rc = MDB_CORRUPTED;
     }
     return rc == MDB_NOTFOUND ? 0 : rc;
@@ -692,7 +692,7 @@ static int page_size_read(struct lmdb_env *e, const char **out_reason)
     (void)mdb_env_stat(e->env, &st); /* Cannot fail with these arguments. */
     if (st.ms_psize < LMDB_PAGE_BYTES_MIN || st.ms_psize > LMDB_PAGE_BYTES_MAX ||
         (st.ms_psize & (st.ms_psize - 1)) != 0) {
-        *out_reason = "its meta pages are damaged";
+        *out_reason = "LMDB's meta pages are damaged";
         return KV_EDAMAGED;
     }
     e->pages.bytes = st.ms_psize;
@@ -731,7 +731,7 @@ static int size_check(struct lmdb_env *e, const char **out_reason)
     }
     e->file_bytes = (uint64_t)st.st_size;
     if (e->file_bytes < end_bytes(e)) {
-        *out_reason = "its data file is shorter than its meta page says";
+        *out_reason = "data.mdb is truncated";
         return KV_EDAMAGED;
     }
     return 0;
@@ -884,8 +884,9 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
     *out_reason = "";
     (void)mdb_version(&version[0], &version[1], &version[2]);
     if (version[0] != MDB_VERSION_MAJOR || version[1] != MDB_VERSION_MINOR) {
-        *out_reason = "the system's liblmdb is not 0.9, with which kvd was built; "
-                      "install Debian's liblmdb0 0.9";
+        *out_reason =
+            "kvd needs LMDB 0.9, but the installed liblmdb is not 0.9; install version "
+            "0.9 (Debian: liblmdb0)";
         return KV_EINVAL;
     }
     if (rc == 0) {
@@ -903,7 +904,7 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
     }
     if (rc != 0) {
         *out_reason =
-            rc == MDB_INVALID ? "its meta pages are damaged" : mdb_strerror(rc);
+            rc == MDB_INVALID ? "LMDB's meta pages are damaged" : mdb_strerror(rc);
         return lmdb_error(rc);
     }
     (void)mdb_env_get_fd(e->env, &e->fd);
@@ -924,7 +925,7 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
     if (rc != 0) {
         if (**out_reason == 0) {
             *out_reason =
-                rc == MDB_CORRUPTED ? "its databases are damaged" : mdb_strerror(rc);
+                rc == MDB_CORRUPTED ? "LMDB's databases are damaged" : mdb_strerror(rc);
         }
         lmdb_env_close(e);
     }
@@ -953,7 +954,7 @@ int lmdb_env_verify(struct lmdb_env *e, const char **out_reason)
         rc = pages_free(r.txn, &unused);
     }
     if (rc == 0 && used + unused > last_page(e) + 1) {
-        *out_reason = "more pages are in use than its meta page counts";
+        *out_reason = "more pages are in use than LMDB's meta page records";
         rc = KV_EDAMAGED;
     }
     if (rc == 0) {

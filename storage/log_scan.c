@@ -55,7 +55,7 @@ static int heads_apply(struct log_scan *s, const uint8_t *at, const struct frame
         int rc;
 
         if (head.group >= s->index->groups_max) {
-            *out_reason = "it was written for more groups than this node may have";
+            *out_reason = "the log has more groups than this version of kvd supports";
             return KV_EFORMAT;
         }
         rc = meta_log_decode(head.group, kv_bytes(p + 4, META_LOG_BYTES), &head.state);
@@ -253,7 +253,7 @@ int log_scan_end(struct log_scan *s, const char **out_reason)
     int rc = 0;
 
     if (s->heads_hash != s->promised) {
-        *out_reason = "a group's term or vote may be lost in a damaged commit";
+        *out_reason = "a damaged commit may have lost a group's term or vote";
         return KV_EDAMAGED;
     }
     for (group_id g = 0; g < ix->groups_max; g++) {

@@ -259,7 +259,7 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
                 rc = frame_check(s, scan->number, at, &f);
             } while (rc != 0 && rc != KV_ENOTFOUND);
             if (is_last && rc != 0) {
-                *out_reason = "its last commit is damaged";
+                *out_reason = "the last commit is damaged";
                 return KV_EDAMAGED;
             }
             rc = log_scan_gap(scan, base | begin);
@@ -269,7 +269,7 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
         }
     }
     if (is_last && at + V1_SECTOR_BYTES > s->bytes) {
-        *out_reason = "its newest file was cut short, or a newer one is missing";
+        *out_reason = "the newest *.log file is truncated or missing";
         return KV_EDAMAGED;
     }
     return 0;
@@ -347,7 +347,7 @@ static int v1_scan(struct v1 *v, int log_fd, struct log_index *ix,
     for (size_t i = 0; rc == 0 && i < v->count; i++) {
         rc = segment_open(&v->segments[i], log_fd);
         if (rc == KV_EDAMAGED) {
-            *out_reason = "the head of one of its files is damaged";
+            *out_reason = "the header of a *.log file is damaged";
         }
     }
     for (size_t i = 0; rc == 0 && i < v->count; i++) {

@@ -30,7 +30,8 @@ static int meeting_check(struct store *s, group_id group, const struct log_state
         return 0; /* Known to the group as a damaged entry; it says nothing here. */
     }
     if (rc == 0 && (meta.pos.term != applied->pos.term || meta.hash != applied->hash)) {
-        *out_reason = "state and log hold different entries at the applied index";
+        *out_reason =
+            "the state and the log disagree about the entry at the applied index";
         rc = KV_ELOST;
     }
     return rc;
@@ -57,7 +58,9 @@ int recover_group(struct store *s, group_id group, const char **out_reason)
         return KV_ELOST;
     }
     if (state.applied.pos.index < log.base.pos.index) {
-        *out_reason = "the log begins behind the state: the state was lost or replaced";
+        *out_reason =
+            "the log starts after the state's applied index: the state was lost or "
+            "replaced";
         return KV_ELOST;
     }
     if (state.applied.pos.index == 0) {

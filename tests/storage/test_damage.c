@@ -298,7 +298,7 @@ static void a_state_that_counts_too_few_pages_is_refused(void **unused)
         assert_int_equal(open_text(&b, text, sizeof text), KV_EDAMAGED);
         if (end > last - 10) {
             assert_non_null(
-                strstr(text, "more pages are in use than its meta page counts"));
+                strstr(text, "more pages are in use than LMDB's meta page records"));
         }
         restore(&b);
     }

@@ -234,11 +234,11 @@ static void a_file_called_new_deletes_nothing(void **state)
     assert_int_equal(access(path_of(f, "NEW"), F_OK), -1);
     file_put(f, "NEW", "news\n", 5);
     holds(f, 2);
-    assert_non_null(strstr(f->text, "NEW is no file of kvd"));
+    assert_non_null(strstr(f->text, "NEW was not created by kvd"));
     assert_int_equal(unlink(path_of(f, "NEW")), 0);
     assert_int_equal(mkdir(path_of(f, "NEW"), 0700), 0);
     holds(f, 3);
-    assert_non_null(strstr(f->text, "NEW is no file of kvd"));
+    assert_non_null(strstr(f->text, "NEW was not created by kvd"));
 }
 
 /* With the log gone, the state alone still says that there was a store. */
@@ -340,7 +340,7 @@ static void a_link_to_nowhere_is_named(void **state)
 
     assert_int_equal(symlink("not-mounted", path_of(f, "state")), 0);
     assert_int_equal(open_it(f, false), KV_EINVAL);
-    assert_non_null(strstr(f->text, "state is a link to something"));
+    assert_non_null(strstr(f->text, "state is a dangling symbolic link"));
 }
 
 /* Once started as root, a service finds files that it may not write. */
@@ -376,7 +376,7 @@ static void files_of_another_owner_are_named(void **state)
         assert_int_equal(open_it(f, false), KV_EINVAL);
         assert_true(!is_root || seteuid(0) == 0);
         assert_non_null(strstr(f->text, path_of(f, names[i])));
-        assert_non_null(strstr(f->text, is_root ? "belongs to user 0," : "chmod"));
+        assert_non_null(strstr(f->text, is_root ? "belongs to user 0 " : "chmod"));
         assert_int_equal(chmod(path_of(f, names[i]), 0700), 0);
         assert_int_equal(chown(path_of(f, names[i]), user, (gid_t)-1), 0);
     }
@@ -403,10 +403,10 @@ static void each_disk_is_warned_of_in_a_line(void **state)
         uint32_t type;
         const char *says;
     } rows[] = {
-        {0x6969, "is on NFS: a crash there may lose"},
-        {0x01021994, "is on tmpfs: a restart of this host"},
-        {0x794c7630, "is on overlayfs: it goes when"},
-        {0x65735546, "is on FUSE: a crash there may lose"},
+        {0x6969, "is on NFS: a crash may lose"},
+        {0x01021994, "is on tmpfs: all data is lost when this host"},
+        {0x794c7630, "is on overlayfs: all data is lost when"},
+        {0x65735546, "is on FUSE: a crash may lose"},
         {0x9123683e, "is on btrfs, a copy-on-write"},
         {0x2fc12fc1, "is on ZFS, a copy-on-write"},
         {0xca451a4e, "is on bcachefs, a copy-on-write"},
@@ -424,7 +424,7 @@ static void each_disk_is_warned_of_in_a_line(void **state)
         holds(f, i + 1);
         line = strchr(f->text, '\n');
         assert_non_null(line);
-        assert_true(strstr(f->text, "NEW is no file of kvd") < line);
+        assert_true(strstr(f->text, "NEW was not created by kvd") < line);
         assert_non_null(strstr(line, rows[i].says));
         assert_null(strchr(line + 1, '\n'));
     }

@@ -354,26 +354,26 @@ static void opening_says_what_is_damaged(void **state)
     for (const char *flaw = "locg"; *flaw != 0; flaw++) {
         commit_beside(l, *flaw);
         assert_int_equal(lab_reopen(l), KV_EDAMAGED);
-        assert_string_equal(
-            l->reason, "its newest commit is not the one that its meta page names");
+        assert_string_equal(l->reason,
+                            "LMDB's meta page does not match the newest commit");
         commit_beside(l, '-');
         assert_int_equal(lab_reopen(l), 0);
         assert_string_equal(l->reason, "");
     }
     l->options.databases_count = 4;
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
-    assert_string_equal(l->reason, "its databases are damaged");
+    assert_string_equal(l->reason, "LMDB's databases are damaged");
     l->options.databases_count = 3;
     assert_int_equal(lab_reopen(l), 0);
     commit_beside(l, 'd');
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
-    assert_string_equal(l->reason, "its table of databases is damaged");
+    assert_string_equal(l->reason, "LMDB's table of databases is damaged");
     cut_at(l->place.fd, DATA, (int64_t)pages_of(l) * RIG_PAGE - 1);
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
-    assert_string_equal(l->reason, "its data file is shorter than its meta page says");
+    assert_string_equal(l->reason, "data.mdb is truncated");
     bytes_at(l->place.fd, DATA, 0, zeros, sizeof zeros);
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
-    assert_string_equal(l->reason, "its meta pages are damaged");
+    assert_string_equal(l->reason, "LMDB's meta pages are damaged");
 }
 
 static void a_map_that_does_not_fit_is_made_smaller(void **state)

@@ -212,7 +212,7 @@ static void a_head_that_is_missing_ends_it(void **state)
     assert_true(log_scan_is_last_bad(&s->scan));
     assert_int_equal(log_scan_end(&s->scan, &reason), KV_EDAMAGED);
     assert_string_equal(reason,
-                        "a group's term or vote may be lost in a damaged commit");
+                        "a damaged commit may have lost a group's term or vote");
     shelf_free(s);
 }
 
@@ -257,7 +257,7 @@ static void a_group_too_many_is_named(void **state)
     assert_int_equal(log_scan_open(&s->scan, &s->index, &s->base, 0), 0);
     assert_int_equal(log_scan_frame(&s->scan, 1, &reason), KV_EFORMAT);
     assert_string_equal(reason,
-                        "it was written for more groups than this node may have");
+                        "the log has more groups than this version of kvd supports");
     shelf_free(s);
 }
 

@@ -79,9 +79,9 @@ static void each_story_has_its_end(void **state)
     static const char ahead[] =
         "the state is ahead of the log: the log was lost or replaced";
     static const char behind[] =
-        "the log begins behind the state: the state was lost or replaced";
+        "the log starts after the state's applied index: the state was lost or replaced";
     static const char differ[] =
-        "state and log hold different entries at the applied index";
+        "the state and the log disagree about the entry at the applied index";
     static const struct row_of_story rows[] = {
         {BASE, 0, 0, 0, 0, 0, 0, "", ""},
         {BASE + 1, 0, 0, 0, 0, 0, 0, "", ""},

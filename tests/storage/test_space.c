@@ -500,7 +500,7 @@ static void a_store_is_not_made_on_a_full_disk(void **state)
     snprintf(f->dir, sizeof f->dir, "%.200s/second", f->mount);
     file_fill(f, "other");
     assert_int_equal(store_get(f, 0), KV_ENOSPACE);
-    assert_non_null(strstr(f->text, "disk full; free space there"));
+    assert_non_null(strstr(f->text, "disk full; free some space"));
     file_drop(f, "other");
     for (int i = 0; i <= SPACE_DISK_FILES; i++) {
         snprintf(name, sizeof name, "%s/%d", f->mount, i);
@@ -510,7 +510,7 @@ static void a_store_is_not_made_on_a_full_disk(void **state)
         }
     }
     assert_int_equal(store_get(f, 0), KV_ENOSPACE);
-    assert_non_null(strstr(f->text, "no more files fit"));
+    assert_non_null(strstr(f->text, "out of inodes"));
     for (int i = 0; i < 20; i++) {
         snprintf(name, sizeof name, "%s/%d", f->mount, i);
         assert_int_equal(unlink(name), 0);

@@ -151,17 +151,15 @@ static void each_call_that_fails_has_its_line(void **state)
         }
     }
     assert_string_equal(
-        all, "cannot make D: Input/output error; give a folder whose parent exists and "
-             "that you may write to\n"
-             "cannot open D: Input/output error; give a folder that you may write to\n"
-             "cannot open D/LOCK: Input/output error\n"
-             "cannot write to D: Input/output error\n"
-             "D: an operating system call failed on disk or socket "
-             "(Input/output error)\n"
-             "D/log: an operating system call failed on disk or socket "
-             "(Input/output error)\n"
-             "D/log: Input/output error\n"
-             "D/state: Input/output error\n");
+        all,
+        "cannot create D: Input/output error; its parent directory must exist and be writable\n"
+        "cannot open D: Input/output error; use a writable directory\n"
+        "cannot open D/LOCK: Input/output error\n"
+        "cannot write to D: Input/output error\n"
+        "D: an operating system call failed on disk or socket (Input/output error)\n"
+        "D/log: an operating system call failed on disk or socket (Input/output error)\n"
+        "D/log: Input/output error\n"
+        "D/state: Input/output error\n");
 }
 
 /* Whatever a first start writes or makes is synced later on, and so is its folder. */
@@ -202,12 +200,11 @@ static void a_full_disk_is_told_from_a_quota(void **state)
         const char *text;
     } rows[] = {
         {{.f_frsize = 1, .f_bavail = 8 * MIB - 1, .f_files = 9, .f_favail = 1},
-         "D: disk full; free space there, then start again"},
+         "D: disk full; free some space, then restart kvd"},
         {{.f_frsize = 1, .f_bavail = 0},
-         "D: disk full; free space there, then start again"},
+         "D: disk full; free some space, then restart kvd"},
         {{.f_frsize = 1, .f_files = 1},
-         "D: disk full: no more files fit, though there may be free space (df -i); "
-         "delete some, then start again"},
+         "D: disk full: out of inodes (see df -i); delete some files, then restart kvd"},
         {{.f_frsize = 2, .f_bavail = (fsblkcnt_t)4 * MIB}, NULL},
     };
     struct lab *l = *state;
@@ -215,8 +212,7 @@ static void a_full_disk_is_told_from_a_quota(void **state)
 
     (void)snprintf(
         quota, sizeof quota,
-        "D: a quota is used up: that of user %u, of the folder, or --map-bytes; "
-        "raise it, then start again",
+        "D: quota exceeded; raise the disk quota of user %u, the directory's quota or --map-bytes, then restart kvd",
         geteuid());
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         lab_anew(l);
@@ -233,17 +229,15 @@ static void a_path_that_is_no_dir_is_named(void **state)
     char small[8];
 
     assert_int_equal(symlink("nowhere", l->dir), 0);
-    refused(l, KV_EINVAL,
-            "D is a link to a folder that is not there; mount or make that");
+    refused(l, KV_EINVAL, "D is a dangling symbolic link; mount or create its target");
     assert_int_equal(unlink(l->dir), 0);
     bytes_at(l->top.fd, "d", 0, "x", 1);
-    refused(l, KV_EINVAL,
-            "cannot open D: Not a directory; give a folder that you may write to");
+    refused(l, KV_EINVAL, "cannot open D: Not a directory; use a writable directory");
     l->options.dir = "/dev/null/\x1f\x20\x7e\x7f";
     assert_int_not_equal(lab_open(l), 0);
-    assert_string_equal(l->text,
-                        "cannot make /dev/null/? ~?: Not a directory; give a folder "
-                        "whose parent exists and that you may write to");
+    assert_string_equal(
+        l->text,
+        "cannot create /dev/null/? ~?: Not a directory; its parent directory must exist and be writable");
     assert_int_not_equal(store_open(&l->options, &l->s, small, sizeof small), 0);
     assert_string_equal(small, "cannot ");
     assert_int_not_equal(store_open(&l->options, &l->s, small, 1), 0);
@@ -260,8 +254,9 @@ static void what_cannot_be_written_to_is_named(void **state)
     } rows[] = {
         {".", EROFS, "cannot write to D: Read-only file system"},
         {"snap", EROFS, "cannot write to D/snap: Read-only file system"},
-        {".", EACCES, "D is write-protected; chmod -R u+rwX D"},
-        {"log/data.mdb", EPERM, "D/log/data.mdb is write-protected; chmod -R u+rwX D"},
+        {".", EACCES, "D is write-protected; fix it with: chmod -R u+rwX D"},
+        {"log/data.mdb", EPERM,
+         "D/log/data.mdb is write-protected; fix it with: chmod -R u+rwX D"},
     };
     struct lab *l = *state;
 
@@ -322,10 +317,10 @@ static void files_are_ours_by_what_they_hold(void **state)
         lab_anew(l);
         assert_int_equal(mkdir(l->dir, 0700), 0);
         (void)snprintf(name, sizeof name, "d/%s", rows[i].name);
-        (void)snprintf(text, sizeof text,
-                       "D/%s has contents of another program; move it away, or give "
-                       "another --data-dir",
-                       rows[i].name);
+        (void)snprintf(
+            text, sizeof text,
+            "D/%s contains data of another program; move it away, or use another --data-dir",
+            rows[i].name);
         bytes_at(l->top.fd, name, 0, rows[i].bytes, rows[i].len);
         assert_int_equal(lab_open(l), rows[i].is_ours ? 0 : KV_EINVAL);
         assert_true(rows[i].is_ours || strcmp(l->text, text) == 0);
@@ -383,32 +378,33 @@ static void each_loss_of_the_log_has_its_line(void **state)
     started(l);
     history_store(&l->history, l->s, GROUP, 4, RIG_ENTRIES);
     back(l, "log/data.mdb");
-    refused(l, KV_ELOST,
-            "D/log: its parts are of different ages: one was replaced by a copy");
+    refused(
+        l, KV_ELOST,
+        "D/log: the journal is newer than data.mdb: one of them was replaced by a copy");
     started(l);
     history_store(&l->history, l->s, GROUP, 4, 8);
     assert_true(l->s->ops->sweep(l->s, &more) == 0 && more);
     back(l, store_dir_journal(l->dir));
-    refused(l, KV_ELOST,
-            "D/log: its newest commits are missing: a part was replaced by a copy");
+    refused(
+        l, KV_ELOST,
+        "D/log: the journal is older than data.mdb: one of them was replaced by a copy");
     cut_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
-    refused(l, KV_EDAMAGED, "D/log: the file with its newest commits was cut short");
+    refused(l, KV_EDAMAGED, "D/log: the journal is truncated or has the wrong size");
     assert_int_equal(unlinkat(l->top.fd, journal_in(l), 0), 0);
-    refused(l, KV_ELOST,
-            "D/log: the file with its newest commits is missing; put *.journal back, "
-            "or replace the node: kvctl help node");
+    refused(
+        l, KV_ELOST,
+        "D/log: the journal with the newest commits is missing; restore the *.journal file, or replace the node: kvctl help node");
     for (uint64_t at = 0; at <= FRAME_HEAD_BYTES; at += FRAME_HEAD_BYTES) {
         started(l);
         log_damage_newest(l->s, at + 8);
-        refused(l, KV_EDAMAGED, "D/log: its last commit is damaged");
+        refused(l, KV_EDAMAGED, "D/log: the last commit is damaged");
     }
     assert_int_equal(unlinkat(l->top.fd, "d/log/data.mdb", 0), 0);
-    refused(l, KV_ELOST,
-            "D/log: its data.mdb was lost, the newest commits are still there");
+    refused(l, KV_ELOST, "D/log: data.mdb is missing, but the journal exists");
     started(l);
     table_put(&lmdb_store_of(l->s)->log.rows.env, 2, edge, kv_bytes(NULL, 0));
     refused(l, KV_EDAMAGED,
-            "D/log: its record of where the newest commits lie cannot be read");
+            "D/log: the record of the journal's start in data.mdb is unreadable");
 }
 
 static void each_loss_of_the_state_has_its_line(void **state)
@@ -427,21 +423,22 @@ static void each_loss_of_the_state_has_its_line(void **state)
         history_base(&l->history, 0); /* One that is damaged hides nothing. */
     assert_int_equal(l->s->ops->checkpoint(l->s, 0, &meta, NULL, 0), 0);
     assert_int_equal(l->s->ops->state_drop(l->s, 0), 0);
-    refused(l, KV_ELOST,
-            "D, group 1: state and log hold different entries at the applied index");
+    refused(
+        l, KV_ELOST,
+        "D, group 1: the state and the log disagree about the entry at the applied index");
     l->options.incarnation_seed = 2;
     lab_anew(l);
     assert_int_equal(lab_open(l), 0);
     table_flip(&lmdb_store_of(l->s)->state, STATE_NODE, kv_bytes_str("identity"),
                &l->arena);
-    refused(l, KV_EDAMAGED, "D: the record of the node's identity cannot be read");
+    refused(l, KV_EDAMAGED, "D: the node's identity record is unreadable");
     back(l, "state/data.mdb");
-    refused(l, KV_ELOST, "D: log and state come from different directories");
+    refused(l, KV_ELOST,
+            "D: the log and the state come from different data directories");
     cut_at(l->top.fd, "d/state/data.mdb", (int64_t)2 * RIG_PAGE);
-    refused(l, KV_EDAMAGED,
-            "D/state: its data file is shorter than its meta page says");
+    refused(l, KV_EDAMAGED, "D/state: data.mdb is truncated");
     assert_int_equal(unlinkat(l->top.fd, "d/state/data.mdb", 0), 0);
-    refused(l, KV_ELOST, "D: the state was lost, the log is still there");
+    refused(l, KV_ELOST, "D: the state is missing, but the log exists");
 }
 
 /* ---- sizes ---- */
@@ -621,7 +618,7 @@ static void old_files_count_in_the_order_of_their_numbers(void **state)
 
 static void each_flaw_of_an_old_file_has_its_line(void **state)
 {
-    static const char head[] = "D/log: the head of one of its files is damaged";
+    static const char head[] = "D/log: the header of a *.log file is damaged";
     static const char *const first = "d/log/0000000000000001.log";
     struct lab *l = *state;
 
@@ -646,10 +643,10 @@ static void each_flaw_of_an_old_file_has_its_line(void **state)
             has_entries(l, 0);
         } else {
             refused(l, KV_EDAMAGED,
-                    flaw < 3    ? head
-                    : flaw == 3 ? "D/log: its last commit is damaged"
-                                : "D/log: its newest file was cut short, or a newer "
-                                  "one is missing");
+                    flaw < 3 ? head
+                    : flaw == 3
+                        ? "D/log: the last commit is damaged"
+                        : "D/log: the newest *.log file is truncated or missing");
         }
     }
     step_size_set(0);
