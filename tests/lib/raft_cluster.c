@@ -456,6 +456,16 @@ int raft_cluster_step(struct raft_cluster *c, raft_id id, struct raft_event *ev)
 
 /* ---- events ---- */
 
+void raft_cluster_time_out(struct raft_cluster *c, raft_id id)
+{
+    struct raft_cluster_node *n = &c->nodes[id];
+
+    if (n->deadline_ms > raft_cluster_now_ms(c, id)) {
+        n->clock_ms += n->deadline_ms - raft_cluster_now_ms(c, id);
+    }
+    (void)raft_cluster_tick(c, id);
+}
+
 int raft_cluster_tick(struct raft_cluster *c, raft_id id)
 {
     struct raft_event ev = {.kind = RAFT_EV_TICK};
@@ -662,6 +672,28 @@ void raft_cluster_snapshot(struct raft_cluster *c, raft_id id, raft_index index)
     trace(c, "  %u snapshot id=%lu last=%lu/%lu", id, n->snapshot.id,
           n->snapshot.last.pos.index, n->snapshot.last.pos.term);
     (void)raft_cluster_step(c, id, &ev);
+}
+
+void raft_cluster_preload(struct raft_cluster *c, raft_id id, struct raft_pos pos)
+{
+    struct raft_disk *d = &c->nodes[id].disk;
+    const struct raft_entry *before = raft_disk_log_get(&d->log, pos.index - 1);
+    uint8_t payload[RAFT_CONFIG_BYTES_MAX] = {0};
+    struct raft_entry e = {.pos = pos, .type = RAFT_ENTRY_COMMAND};
+    struct raft_entry *copy;
+
+    KV_ASSERT(!c->nodes[id].up);
+    kv_put_u64le(payload, pos.index * 1000 + pos.term);
+    e.payload = kv_bytes(payload, 8);
+    if (pos.index == 1) {
+        e.type = RAFT_ENTRY_CONFIG;
+        e.payload.len = raft_config_encode(&d->config, payload);
+    }
+    e.hash = raft_entry_hash(before != NULL ? before->hash : 0, &e);
+    copy = raft_disk_entries_copy(&c->arena, &e, 1);
+    raft_disk_log_put(&d->log, &c->arena, copy, 1);
+    raft_judge_entry(c->judge, copy);
+    d->term = KV_MAX(d->term, pos.term);
 }
 
 void raft_cluster_forget(struct raft_cluster *c, raft_id id, raft_index from)

@@ -93,6 +93,10 @@ void raft_cluster_free(struct raft_cluster *c);
 struct raft_cluster_node *raft_cluster_make(struct raft_cluster *c, raft_id id,
                                             const struct raft_config *config);
 
+/* Writes an entry into the durable log of a stopped replica. Its contents depend only
+ * on `pos` and the preceding entries. */
+void raft_cluster_preload(struct raft_cluster *c, raft_id id, struct raft_pos pos);
+
 /* Makes the object from what the disk holds. */
 void raft_cluster_start(struct raft_cluster *c, raft_id id);
 
@@ -110,6 +114,9 @@ int raft_cluster_propose_config(struct raft_cluster *c, raft_id id,
                                 const struct raft_config *config);
 int raft_cluster_read(struct raft_cluster *c, raft_id id);
 int raft_cluster_transfer(struct raft_cluster *c, raft_id id, raft_id to);
+
+/* Advances the replica's clock to its deadline, and ticks. */
+void raft_cluster_time_out(struct raft_cluster *c, raft_id id);
 
 /* Finishes up to `jobs` disk jobs. `merge` reports stores in one PERSISTED. Returns
  * how many were done. */

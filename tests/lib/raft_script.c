@@ -201,28 +201,8 @@ static void cmd_nodes(struct raft_script *s)
  * positions have equal contents. */
 static void cmd_log(struct raft_script *s)
 {
-    struct raft_cluster_node *n = &s->c->nodes[node_of(s, 1)];
-    uint64_t hash = 0;
-    struct raft_config config = n->disk.config;
-
-    KV_ASSERT(!n->up);
     for (int i = 2; i < s->words_count; i++) {
-        uint8_t payload[RAFT_CONFIG_BYTES_MAX] = {0};
-        struct raft_entry e = {.pos = pos_of(s->words[i]), .type = RAFT_ENTRY_COMMAND};
-        struct raft_entry *copy;
-
-        kv_put_u64le(payload, e.pos.index * 1000 + e.pos.term);
-        e.payload = kv_bytes(payload, 8);
-        if (e.pos.index == 1) {
-            e.type = RAFT_ENTRY_CONFIG;
-            e.payload.len = raft_config_encode(&config, payload);
-        }
-        e.hash = raft_entry_hash(hash, &e);
-        hash = e.hash;
-        copy = raft_disk_entries_copy(&s->c->arena, &e, 1);
-        raft_disk_log_put(&n->disk.log, &s->c->arena, copy, 1);
-        raft_judge_entry(s->c->judge, copy);
-        n->disk.term = KV_MAX(n->disk.term, e.pos.term);
+        raft_cluster_preload(s->c, node_of(s, 1), pos_of(s->words[i]));
     }
 }
 
@@ -272,13 +252,7 @@ static void cmd_forget(struct raft_script *s)
 /* campaign ID: its election timer runs out */
 static void cmd_campaign(struct raft_script *s)
 {
-    struct raft_cluster_node *n = &s->c->nodes[node_of(s, 1)];
-    uint64_t now_ms = raft_cluster_now_ms(s->c, n->id);
-
-    if (n->deadline_ms > now_ms) {
-        n->clock_ms += n->deadline_ms - now_ms;
-    }
-    (void)raft_cluster_tick(s->c, n->id);
+    raft_cluster_time_out(s->c, node_of(s, 1));
 }
 
 static void tick_one(struct raft_script *s, raft_id id)

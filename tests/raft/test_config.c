@@ -1,5 +1,5 @@
 /* tests/raft/test_config.c - history, joint steps and refusals of configurations. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 /* A cluster of three and two that wait to be told; 1 leads. */
 static struct raft_cluster *cluster_with_spares(void)
@@ -43,7 +43,7 @@ static void a_configuration_is_committed_with_its_entry(void **state)
     struct raft_config_view view;
 
     (void)state;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     (void)raft_cluster_persist(c, 1, 1, false);
     raft_config_view_get(c->nodes[1].raft, &view);
     assert_true(view.now_index == 1 && !view.is_committed);

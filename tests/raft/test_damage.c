@@ -3,7 +3,7 @@
  * Old entries are not in the window of 16 and come through the reader; the simulated
  * disk refuses to read one of them.
  */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 enum {
     ENTRIES = 40

@@ -1,5 +1,5 @@
 /* tests/raft/test_election.c - timers, leases, hints and who may stand. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static void follower_sleeps_until_its_deadline(void **state)
 {
@@ -26,14 +26,14 @@ static void a_campaign_waits_for_its_own_disk(void **state)
 
     (void)state;
     c->now_ms += 400;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     deliver(c, 1, 0);
     deliver(c, 2, 1);
     assert_int_equal(c->nodes[1].role, RAFT_CANDIDATE);
     term = c->nodes[1].term;
     begin = raft_cluster_now_ms(c, 1);
     for (int i = 0; i < 3; i++) {
-        time_out(c, 1);
+        raft_cluster_time_out(c, 1);
         assert_int_equal(c->nodes[1].role, RAFT_CANDIDATE);
         assert_int_equal(c->nodes[1].term, term);
     }
@@ -174,7 +174,7 @@ static void hint_shortens_the_wait_to_half_a_heartbeat(void **state)
     assert_in_range(c->nodes[2].deadline_ms, c->now_ms, c->now_ms + 25);
     assert_false(raft_election_leased(c->nodes[2].raft));
     /* And again soon, because the others may get their hint later. */
-    time_out(c, 2);
+    raft_cluster_time_out(c, 2);
     assert_int_equal(c->nodes[2].role, RAFT_PRE_CANDIDATE);
     assert_true(c->nodes[2].deadline_ms <= raft_cluster_now_ms(c, 2) + 75);
     raft_cluster_free(c);
@@ -224,7 +224,7 @@ static void votes_of_strangers_are_nothing(void **state)
     struct raft_cluster *c = cluster_of(3);
 
     (void)state;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     for (raft_id from = 10; from < 200; from++) {
         struct raft_msg m = {.type = RAFT_MSG_PRE_VOTE_REPLY,
                              .from = from,
@@ -250,7 +250,7 @@ static void leader_without_quorum_ends_in_one_timeout(void **state)
     cut_ms = raft_cluster_now_ms(c, 1);
     while (c->nodes[1].role == RAFT_LEADER) {
         drop_all(c);
-        time_out(c, 1); /* Exactly at its own deadlines. */
+        raft_cluster_time_out(c, 1); /* Exactly at its own deadlines. */
         assert_true(raft_cluster_now_ms(c, 1) <= cut_ms + 150);
     }
     raft_cluster_free(c);
@@ -279,16 +279,16 @@ static void impaired_candidate_gives_up(void **state)
     struct raft_event ev = {.kind = RAFT_EV_IMPAIRED, .u.impaired.is_impaired = true};
 
     (void)state;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     assert_int_equal(raft_cluster_step(c, 1, &ev), 0);
     assert_int_equal(c->nodes[1].role, RAFT_FOLLOWER);
     for (int i = 0; i < 5; i++) {
-        time_out(c, 1);
+        raft_cluster_time_out(c, 1);
         assert_int_equal(c->nodes[1].role, RAFT_FOLLOWER);
     }
     ev.u.impaired.is_impaired = false;
     assert_int_equal(raft_cluster_step(c, 1, &ev), 0);
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     assert_int_equal(c->nodes[1].role, RAFT_PRE_CANDIDATE);
     raft_cluster_free(c);
 }
@@ -301,7 +301,7 @@ static void a_candidate_has_a_timeout_of_its_own(void **state)
 
     (void)state;
     c->now_ms += 400;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     assert_int_equal(c->nodes[1].role, RAFT_PRE_CANDIDATE);
     c->now_ms = c->now_ms + c->nodes[1].deadline_ms - raft_cluster_now_ms(c, 1) - 1;
     deliver(c, 1, 2);
@@ -342,7 +342,7 @@ static void every_leadership_begins_alike(void **state)
     r[1]->incoming.state = RAFT_INCOMING_RECEIVING;
     for (int i = 0; i < 2; i++) {
         c[i]->now_ms += 400;
-        time_out(c[i], 1);
+        raft_cluster_time_out(c[i], 1);
         raft_cluster_settle(c[i]);
         assert_int_equal(c[i]->nodes[1].role, RAFT_LEADER);
     }

@@ -1,6 +1,6 @@
 /* tests/raft/test_election_steps.c - timers, votes and doubt of one replica. */
 #include "common/base/hash.h"
-#include "tests/raft/solo_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 #define ASKED(term) "7 t" #term " 10/3, 9 t" #term " 10/3"
 
@@ -16,8 +16,8 @@ static void timer_is_new(void)
 
 static void stand_at(uint64_t ms)
 {
-    tick_at(ms);
-    HEAR(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = status().term + 1,
+    solo_tick_at(ms);
+    RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = solo_status().term + 1,
          .granted = true);
     assert_int_equal(solo.up.role, RAFT_CANDIDATE);
 }
@@ -26,23 +26,23 @@ static void each_change_of_role_draws_a_timeout(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 50; seed++) {
-        start_with(&solo_three, seed);
-        tick_at(2000);
-        SAID(PRE_VOTE, ASKED(4));
+        solo_start_with(&solo_three, seed);
+        solo_tick_at(2000);
+        SENT(PRE_VOTE, ASKED(4));
         timer_is_new();
         solo.now_ms += 149;
-        HEAR(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = 4, .granted = true);
+        RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = 4, .granted = true);
         timer_is_new();
         solo.now_ms += 149;
-        HEAR(RAFT_MSG_VOTE_REPLY, .from = 7, .term = 6);
+        RECV(RAFT_MSG_VOTE_REPLY, .from = 7, .term = 6);
         assert_int_equal(solo.up.term, 6);
         assert_int_equal(solo.up.leader, 0);
         timer_is_new();
         solo.now_ms += 149;
-        HEAR(RAFT_MSG_VOTE, .from = 7, .term = 6, .last = {10, 3});
+        RECV(RAFT_MSG_VOTE, .from = 7, .term = 6, .last = {10, 3});
         timer_is_new();
         FEED(RAFT_EV_STATE_LOST, .u.index = 5);
-        tick_at(3000);
+        solo_tick_at(3000);
         assert_int_equal(solo.up.role, RAFT_FOLLOWER);
         timer_is_new();
     }
@@ -51,20 +51,20 @@ static void each_change_of_role_draws_a_timeout(void **state)
 static void each_campaign_asks_and_waits_as_its_disk_did(void **state)
 {
     (void)state;
-    start();
+    solo_start();
     stand_at(2000);
-    tick_at(2400);
+    solo_tick_at(2400);
     timer_is_new();
-    store();
-    SAID(VOTE, ASKED(4));
+    solo_persist();
+    SENT(VOTE, ASKED(4));
     assert_int_equal(solo.up.deadline_ms, 3600);
-    tick_at(3599);
-    SAID(VOTE, "");
+    solo_tick_at(3599);
+    SENT(VOTE, "");
     assert_int_equal(solo.up.role, RAFT_CANDIDATE);
     stand_at(3600);
-    tick_at(5000);
-    store();
-    SAID(VOTE, ASKED(5));
+    solo_tick_at(5000);
+    solo_persist();
+    SENT(VOTE, ASKED(5));
     assert_int_equal(solo.up.deadline_ms, 8000); /* Twenty timeouts at most. */
 }
 
@@ -74,41 +74,41 @@ static void a_hint_hurries_until_there_is_a_leader(void **state)
 
     (void)state;
     for (uint64_t seed = 0; seed < 300; seed++) {
-        start_with(&solo_three, seed);
-        HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+        solo_start_with(&solo_three, seed);
+        RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
         FEED(RAFT_EV_PEER_DOWN, .u.peer = 9);
         timer_is_new();
         FEED(RAFT_EV_PEER_DOWN, .u.peer = 7);
-        tick_at(1100);
-        SAID(PRE_VOTE, "7 t4 10/3 hint, 9 t4 10/3 hint");
+        solo_tick_at(1100);
+        SENT(PRE_VOTE, "7 t4 10/3 hint, 9 t4 10/3 hint");
         assert_int_equal(solo.up.leader, 0);
         least = KV_MIN(least, solo.up.deadline_ms);
         most = KV_MAX(most, solo.up.deadline_ms);
     }
     assert_int_equal(least, 1150);
     assert_int_equal(most, 1175);
-    win_at(2000);
-    tick_at(2150);
+    solo_win_at(2000);
+    solo_tick_at(2150);
     assert_int_equal(solo.up.role, RAFT_FOLLOWER);
     FEED(RAFT_EV_PEER_DOWN, .u.peer = 0);
     timer_is_new();
-    tick_at(2500);
-    SAID(PRE_VOTE, "7 t5 11/4, 9 t5 11/4");
+    solo_tick_at(2500);
+    SENT(PRE_VOTE, "7 t5 11/4, 9 t5 11/4");
 }
 
 static void a_lease_lasts_one_timeout(void **state)
 {
     (void)state;
-    start();
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+    solo_start();
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
     solo.now_ms = 1149;
-    HEAR(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
-    SAID(PRE_VOTE_REPLY, "9 t3 no");
-    HEAR(RAFT_MSG_VOTE, .from = 9, .term = 3, .last = {10, 3});
-    SAID(VOTE_REPLY, "9 t3 no");
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
+    SENT(PRE_VOTE_REPLY, "9 t3 no");
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 3, .last = {10, 3});
+    SENT(VOTE_REPLY, "9 t3 no");
     solo.now_ms = 1150;
-    HEAR(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
-    SAID(PRE_VOTE_REPLY, "9 t4 yes");
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
+    SENT(PRE_VOTE_REPLY, "9 t4 yes");
 }
 
 static void damage_and_rollback_take_back_a_vote_not_yet_sent(void **state)
@@ -119,16 +119,16 @@ static void damage_and_rollback_take_back_a_vote_not_yet_sent(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(events); i++) {
-        start();
-        HEAR(RAFT_MSG_VOTE, .from = 9, .term = 4, .last = {10, 3});
-        assert_int_equal(feed(events[i]), 0);
-        store();
-        SAID(VOTE_REPLY, "");
-        HEAR(RAFT_MSG_HEARTBEAT, .from = 9, .term = 4);
-        assert_int_equal(feed(events[i]), 0);
+        solo_start();
+        RECV(RAFT_MSG_VOTE, .from = 9, .term = 4, .last = {10, 3});
+        assert_int_equal(solo_feed(events[i]), 0);
+        solo_persist();
+        SENT(VOTE_REPLY, "");
+        RECV(RAFT_MSG_HEARTBEAT, .from = 9, .term = 4);
+        assert_int_equal(solo_feed(events[i]), 0);
         assert_int_equal(solo.up.leader, 9);
-        start_leading();
-        assert_int_equal(feed(events[i]), 0);
+        solo_start_leading();
+        assert_int_equal(solo_feed(events[i]), 0);
         assert_int_equal(solo.up.role, RAFT_FOLLOWER);
         assert_int_equal(solo.up.leader, 0);
     }
@@ -143,16 +143,16 @@ static void a_repair_that_fails_changes_nothing(void **state)
     raft_index index;
 
     (void)state;
-    start();
+    solo_start();
     FEED(RAFT_EV_IMPAIRED, .u.impaired.is_impaired = true);
-    assert_int_equal(feed(whole), KV_ECORRUPT);
-    assert_true(status().impaired);
+    assert_int_equal(solo_feed(whole), KV_ECORRUPT);
+    assert_true(solo_status().impaired);
     assert_false(solo.up.config_changed);
     assert_int_equal(raft_config_get(solo.r, &index)->voters_old_count, 0);
     assert_int_equal(index, 3);
     whole.u.impaired.applied = 6;
-    assert_int_equal(feed(whole), 0);
-    assert_false(status().impaired);
+    assert_int_equal(solo_feed(whole), 0);
+    assert_false(solo_status().impaired);
     assert_true(solo.up.config_changed);
     assert_int_equal(raft_config_get(solo.r, &index)->voters_old_count, 3);
 }
@@ -160,14 +160,14 @@ static void a_repair_that_fails_changes_nothing(void **state)
 static void a_new_term_forgets_proofs_and_rounds(void **state)
 {
     (void)state;
-    start();
-    HEAR(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {9, 3}, .prev_hash = 1009);
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .round = 30, .commit = 7);
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .round = 20);
+    solo_start();
+    RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {9, 3}, .prev_hash = 1009);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .round = 30, .commit = 7);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .round = 20);
     assert_int_equal(solo.up.messages[0].round, 30);
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 9, .term = 4, .round = 0, .commit = 9);
-    store();
-    SAID(HEARTBEAT_REPLY, "9");
+    RECV(RAFT_MSG_HEARTBEAT, .from = 9, .term = 4, .round = 0, .commit = 9);
+    solo_persist();
+    SENT(HEARTBEAT_REPLY, "9");
     assert_int_equal(solo.up.messages[0].round, 0);
     assert_int_equal(solo.up.messages[0].match, 7);
     assert_int_equal(solo.up.commit, 7);
@@ -178,14 +178,14 @@ static void only_the_leader_hands_over(void **state)
     struct raft_msg m = {.type = RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 3};
 
     (void)state;
-    start();
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
-    assert_int_equal(hear(m), KV_EPROTO);
-    HEAR(RAFT_MSG_TIMEOUT_NOW, .from = 7, .term = 2);
+    solo_start();
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+    assert_int_equal(solo_recv(m), KV_EPROTO);
+    RECV(RAFT_MSG_TIMEOUT_NOW, .from = 7, .term = 2);
     assert_int_equal(solo.up.term, 3);
-    HEAR(RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 6);
-    store();
-    SAID(VOTE, "7 t7 10/3 transfer, 9 t7 10/3 transfer");
+    RECV(RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 6);
+    solo_persist();
+    SENT(VOTE, "7 t7 10/3 transfer, 9 t7 10/3 transfer");
 }
 
 /* ---- doubt ---- */
@@ -193,29 +193,29 @@ static void only_the_leader_hands_over(void **state)
 static void in_rollback_all_voters_and_askers_are_asked_each_heartbeat(void **state)
 {
     (void)state;
-    start_with(&joint, 77);
+    solo_start_with(&joint, 77);
     FEED(RAFT_EV_ROLLBACK_SUSPECTED);
-    SAID(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3");
-    HEAR(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
-    HEAR(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
-    HEAR(RAFT_MSG_PRE_VOTE, .from = 7, .term = 4);
-    tick_at(1049);
-    SAID(PRE_VOTE, "");
-    tick_at(1050);
-    SAID(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3, 12 t4 10/3");
-    HEAR(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 3);
-    HEAR(RAFT_MSG_PRE_VOTE_REPLY, .from = 4, .term = 3);
+    SENT(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3");
+    RECV(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 4);
+    solo_tick_at(1049);
+    SENT(PRE_VOTE, "");
+    solo_tick_at(1050);
+    SENT(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3, 12 t4 10/3");
+    RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 3);
+    RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 4, .term = 3);
     assert_int_equal(solo.up.vote, 0);
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 8, .term = 3);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 8, .term = 3);
     assert_int_equal(solo.up.vote, 5); /* It may have been given away. */
     assert_true(solo.up.store_hard);
-    tick_at(1100);
-    SAID(PRE_VOTE, "");
+    solo_tick_at(1100);
+    SENT(PRE_VOTE, "");
     for (raft_id id = 20; id < 40; id++) { /* Askers are noted as far as room is. */
-        HEAR(RAFT_MSG_PRE_VOTE, .from = id, .term = 4);
+        RECV(RAFT_MSG_PRE_VOTE, .from = id, .term = 4);
     }
-    tick_at(2000);
-    tick_at(2050);
+    solo_tick_at(2000);
+    solo_tick_at(2050);
     assert_int_equal(solo.up.messages_count, 4 + RAFT_REPLICAS_MAX - 1);
 }
 
@@ -233,8 +233,8 @@ static uint64_t fingerprint(const raft_id *ids, size_t count)
 static void requests_name_the_voters_of_both_halves(void **state)
 {
     (void)state;
-    start_with(&joint, 77);
-    tick_at(2000);
+    solo_start_with(&joint, 77);
+    solo_tick_at(2000);
     assert_int_equal(solo.up.messages[0].hash,
                      fingerprint((raft_id[]){5, 7, 9, 4, 7, 8}, 6));
 }
@@ -259,19 +259,19 @@ static void in_rollback_only_the_newest_log_gets_a_vote(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        start();
+        solo_start();
         FEED(RAFT_EV_ROLLBACK_SUSPECTED);
-        HEAR(RAFT_MSG_PRE_VOTE, .from = 7, .term = 6, .last = rows[i].of_7,
+        RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 6, .last = rows[i].of_7,
              .hash = rows[i].voters);
         assert_int_equal(solo.up.term, 5);
         assert_int_equal(solo.up.leader, 0);
-        HEAR(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 5);
-        HEAR(RAFT_MSG_VOTE, .from = 9, .term = 6, .last = rows[i].of_9,
+        RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 5);
+        RECV(RAFT_MSG_VOTE, .from = 9, .term = 6, .last = rows[i].of_9,
              .hash = rows[i].voters);
-        assert_true(status().doubtful);
-        store();
-        SAID(VOTE_REPLY, rows[i].answer);
-        assert_int_equal(status().doubtful, rows[i].doubtful);
+        assert_true(solo_status().doubtful);
+        solo_persist();
+        SENT(VOTE_REPLY, rows[i].answer);
+        assert_int_equal(solo_status().doubtful, rows[i].doubtful);
     }
 }
 
@@ -288,19 +288,19 @@ static void rollback_ends_with_a_commit_of_the_leaders_term(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        start();
+        solo_start();
         FEED(RAFT_EV_ROLLBACK_SUSPECTED);
         for (int k = 0; k < 2; k++) {
-            HEAR(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {rows[i].prev, 3},
+            RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {rows[i].prev, 3},
                  .prev_hash = 1000 + rows[i].prev,
                  .commit = k == 0 ? rows[i].commit : rows[i].then);
         }
-        HEAR(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 3);
-        assert_true(status().doubtful);
-        store();
-        assert_int_equal(status().doubtful, rows[i].doubtful);
-        HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
-        SAID(HEARTBEAT_REPLY, "7");
+        RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 3);
+        assert_true(solo_status().doubtful);
+        solo_persist();
+        assert_int_equal(solo_status().doubtful, rows[i].doubtful);
+        RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+        SENT(HEARTBEAT_REPLY, "7");
         assert_int_equal(solo.up.messages[0].match, rows[i].acked);
     }
 }

@@ -1,5 +1,5 @@
 /* tests/raft/test_fresh.c - how old a state can be, and when nothing is known. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 /* The age on the replica's clock now; UINT64_MAX: not known. */
 static uint64_t age(const struct raft_cluster *c, raft_id id)

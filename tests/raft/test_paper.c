@@ -4,7 +4,7 @@
  * Search of an Understandable Consensus Algorithm (Extended Version)", diss. §n
  * Ongaro's dissertation.
  */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 /* ---- Figure 3: the five properties ---- */
 
@@ -15,8 +15,8 @@ static void elects_at_most_one_leader_per_term(void **state)
     struct raft_cluster *c = cluster_of(3);
 
     (void)state;
-    time_out(c, 1);
-    time_out(c, 2);
+    raft_cluster_time_out(c, 1);
+    raft_cluster_time_out(c, 2);
     deliver(c, 0, 3);
     deliver(c, 3, 0); /* Both have their pre-vote. */
     raft_cluster_settle(c);
@@ -89,7 +89,7 @@ static void later_leaders_have_every_committed_entry(void **state)
     raft_cluster_crash(c, 1, 0);
     drop_all(c);
     c->now_ms += 400;
-    time_out(c, 3);
+    raft_cluster_time_out(c, 3);
     raft_cluster_settle(c);
     assert_int_not_equal(c->nodes[3].role, RAFT_LEADER);
     assert_int_equal(c->nodes[2].role, RAFT_LEADER); /* Its timer has run out, too. */
@@ -251,7 +251,7 @@ static void wins_with_a_majority_only(void **state)
     struct raft_cluster *c = cluster_of(5);
 
     (void)state;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     for (raft_id from = 2; from <= 3; from++) {
         assert_int_equal(send_msg(c, &(struct raft_msg){.type = RAFT_MSG_PRE_VOTE_REPLY,
                                                         .from = from,
@@ -284,11 +284,11 @@ static void candidate_recognizes_a_leader_of_its_term(void **state)
     struct raft_msg m = {.type = RAFT_MSG_HEARTBEAT, .from = 2, .to = 1, .term = 1};
 
     (void)state;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     deliver(c, 1, 3);
     deliver(c, 3, 1);
     persist(c, 1);
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     deliver(c, 1, 3);
     deliver(c, 3, 1);
     persist(c, 1);
@@ -321,7 +321,7 @@ static void draws_a_new_timeout_for_each_election(void **state)
         seen[i] = c->nodes[1].deadline_ms - start;
         assert_in_range(seen[i], 150, 299);
         different += i > 0 && seen[i] != seen[i - 1];
-        time_out(c, 1);
+        raft_cluster_time_out(c, 1);
         drop_all(c);
     }
     assert_true(different > 48);
@@ -453,7 +453,7 @@ static void commits_older_terms_only_indirectly(void **state)
         disk_entry(c, id, 2);
         raft_cluster_start(c, id);
     }
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     deliver(c, 1, 0);
     deliver(c, 0, 1);
     persist(c, 1);

@@ -1,5 +1,5 @@
 /* tests/raft/test_raft.c - options, restoring, and the contract of raft_step(). */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 /* ---- options and restoring ---- */
 

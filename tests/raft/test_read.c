@@ -1,5 +1,5 @@
 /* tests/raft/test_read.c - ReadIndex rounds. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static void one_round_serves_all_that_wait(void **state)
 {
@@ -30,7 +30,7 @@ static void a_single_voter_answers_at_once(void **state)
     struct raft_cluster *c = cluster_of(1);
 
     (void)state;
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     assert_int_equal(raft_cluster_read(c, 1), KV_ENOTLEADER);
     (void)raft_cluster_persist(c, 1, 1, false);
     assert_int_equal(c->nodes[1].role, RAFT_LEADER);

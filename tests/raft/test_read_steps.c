@@ -1,5 +1,5 @@
 /* tests/raft/test_read_steps.c - whom a leader asks or names, and a state's age. */
-#include "tests/raft/solo_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static void read_at(uint64_t ms, raft_id ask)
 {
@@ -10,19 +10,19 @@ static void read_at(uint64_t ms, raft_id ask)
 /* `from` answers the newest round. */
 static void confirm_at(uint64_t ms, raft_id from, uint64_t stamp)
 {
-    struct raft_msg m = answer_of(RAFT_MSG_HEARTBEAT_REPLY, from, 11, solo.r->round);
+    struct raft_msg m = solo_reply(RAFT_MSG_HEARTBEAT_REPLY, from, 11, solo.r->round);
 
     solo.now_ms = ms;
     m.stamp = stamp;
-    assert_int_equal(hear(m), 0);
+    assert_int_equal(solo_recv(m), 0);
 }
 
 static void one_voter_gets_twice_the_last_trip(void **state)
 {
     (void)state;
-    start_leading();
+    solo_start_leading();
     read_at(2010, 7);
-    SAID(HEARTBEAT, "7");
+    SENT(HEARTBEAT, "7");
     assert_int_equal(solo.up.deadline_ms, 2012);
     confirm_at(2011, 7, 0);
     assert_int_equal(solo.up.reads_count, 1);
@@ -30,17 +30,17 @@ static void one_voter_gets_twice_the_last_trip(void **state)
     assert_int_equal(solo.up.reads[0].index, 11);
     assert_int_equal(solo.up.deadline_ms, 2050);
     read_at(2020, 7);
-    tick_at(2023);
-    SAID(HEARTBEAT, "");
-    tick_at(2024);
-    SAID(HEARTBEAT, "7, 9");
+    solo_tick_at(2023);
+    SENT(HEARTBEAT, "");
+    solo_tick_at(2024);
+    SENT(HEARTBEAT, "7, 9");
     assert_int_equal(solo.up.deadline_ms, 2050);
     confirm_at(2026, 9, 0);
     read_at(2027, 7);
-    SAID(HEARTBEAT, "7, 9"); /* It was late, and has not answered since. */
+    SENT(HEARTBEAT, "7, 9"); /* It was late, and has not answered since. */
     confirm_at(2028, 9, 0);
     read_at(2030, 9);
-    SAID(HEARTBEAT, "9");
+    SENT(HEARTBEAT, "9");
     assert_int_equal(solo.up.deadline_ms, 2040);
 }
 
@@ -48,11 +48,11 @@ static void a_silent_voter_is_not_asked_alone(void **state)
 {
     (void)state;
     for (uint64_t ms = 2100; ms <= 2101; ms++) {
-        start_leading();
-        ack_at(2001, 7, 11);
-        tick_at(2100);
+        solo_start_leading();
+        solo_ack_at(2001, 7, 11);
+        solo_tick_at(2100);
         read_at(ms, 7);
-        SAID(HEARTBEAT, ms == 2100 ? "7" : "7, 9");
+        SENT(HEARTBEAT, ms == 2100 ? "7" : "7, 9");
     }
 }
 
@@ -65,12 +65,12 @@ static void no_one_is_asked_alone_where_that_is_no_majority(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        start_with(&rows[i], 77);
-        win_at(2000);
-        ack_at(2000, 7, 11);
-        ack_at(2000, 9, 11);
+        solo_start_with(&rows[i], 77);
+        solo_win_at(2000);
+        solo_ack_at(2000, 7, 11);
+        solo_ack_at(2000, 9, 11);
         read_at(2010, 9);
-        SAID(HEARTBEAT, i == 0 ? "7, 9, 11" : "7, 11");
+        SENT(HEARTBEAT, i == 0 ? "7, 9, 11" : "7, 11");
     }
 }
 
@@ -85,17 +85,17 @@ static void the_successor_is_the_live_voter_that_holds_most(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        start();
-        win_at(2000);
-        ack_at(2000, 7, rows[i].of_7);
-        ack_at(2100, 9, rows[i].of_9);
-        tick_at(rows[i].ms);
+        solo_start();
+        solo_win_at(2000);
+        solo_ack_at(2000, 7, rows[i].of_7);
+        solo_ack_at(2100, 9, rows[i].of_9);
+        solo_tick_at(rows[i].ms);
         FEED(RAFT_EV_TRANSFER, .u.peer = 0);
         if (rows[i].ms == 2150) {
-            SAID(TIMEOUT_NOW, "");
-            ack_at(2150, 9, 11);
+            SENT(TIMEOUT_NOW, "");
+            solo_ack_at(2150, 9, 11);
         }
-        SAID(TIMEOUT_NOW, rows[i].to == 7 ? "7" : "9");
+        SENT(TIMEOUT_NOW, rows[i].to == 7 ? "7" : "9");
     }
 }
 
@@ -104,18 +104,18 @@ static void each_transfer_tells_its_target_at_once(void **state)
     const struct raft_event again = {.kind = RAFT_EV_TRANSFER, .u.peer = 9};
 
     (void)state;
-    start_leading();
-    ack_at(2010, 9, 11);
+    solo_start_leading();
+    solo_ack_at(2010, 9, 11);
     FEED(RAFT_EV_TRANSFER, .u.peer = 7);
-    SAID(TIMEOUT_NOW, "7");
-    assert_int_equal(feed(again), KV_EBUSY);
-    ack_at(2150, 9, 11);
-    SAID(TIMEOUT_NOW, "7");
-    tick_at(2160);
-    assert_int_equal(feed(again), 0);
-    SAID(TIMEOUT_NOW, "9");
-    HEAR(RAFT_MSG_APPEND_REPLY, .from = 9, .term = 4, .match = 11, .hash = 77);
-    assert_false(status().transferring); /* Its log is not ours. */
+    SENT(TIMEOUT_NOW, "7");
+    assert_int_equal(solo_feed(again), KV_EBUSY);
+    solo_ack_at(2150, 9, 11);
+    SENT(TIMEOUT_NOW, "7");
+    solo_tick_at(2160);
+    assert_int_equal(solo_feed(again), 0);
+    SENT(TIMEOUT_NOW, "9");
+    RECV(RAFT_MSG_APPEND_REPLY, .from = 9, .term = 4, .match = 11, .hash = 77);
+    assert_false(solo_status().transferring); /* Its log is not ours. */
 }
 
 /* UINT64_MAX: not known. */
@@ -130,7 +130,7 @@ static uint64_t age_at(uint64_t ms)
 static uint64_t echo_at(uint64_t ms, uint64_t stamp, raft_index fresh)
 {
     solo.now_ms = ms;
-    HEAR(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .stamp = stamp, .fresh = fresh);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .stamp = stamp, .fresh = fresh);
     return solo.up.messages[0].stamp;
 }
 
@@ -139,7 +139,7 @@ static void an_echo_counts_once_its_index_is_applied(void **state)
     uint64_t first;
 
     (void)state;
-    start();
+    solo_start();
     first = echo_at(1000, 0, 0);
     (void)echo_at(1000, first - 1, 6);
     (void)echo_at(1000, first + 1, 6); /* From the future. */
@@ -149,7 +149,7 @@ static void an_echo_counts_once_its_index_is_applied(void **state)
     (void)echo_at(1000, first, 6);
     assert_int_equal(age_at(999), 0);
     assert_int_equal(age_at(1001), 1);
-    HEAR(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {10, 3}, .prev_hash = 1010,
+    RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {10, 3}, .prev_hash = 1010,
          .commit = 10);
     assert_int_equal(echo_at(1050, first + 20, 8), first + 50);
     (void)echo_at(1060, first + 30, 9); /* One waits at a time. */
@@ -166,13 +166,13 @@ static void an_echo_counts_once_its_index_is_applied(void **state)
 static void a_stamp_is_echoed_after_the_next_round(void **state)
 {
     (void)state;
-    start_leading();
+    solo_start_leading();
     confirm_at(2001, 7, 41);
     confirm_at(2002, 7, 42);
-    tick_at(2050);
+    solo_tick_at(2050);
     assert_int_equal(solo.up.messages[0].stamp, 0);
     confirm_at(2051, 7, 43);
-    tick_at(2100);
+    solo_tick_at(2100);
     assert_int_equal(solo.up.messages[0].stamp, 41);
     assert_int_equal(solo.up.messages[0].fresh, 11);
 }
@@ -182,12 +182,12 @@ static void a_leader_alone_is_as_fresh_as_its_last_round(void **state)
     const struct raft_config alone = {.voters_count = 1, .voters = {5}};
 
     (void)state;
-    start_with(&alone, 77);
-    tick_at(2000);
-    store();
-    store();
+    solo_start_with(&alone, 77);
+    solo_tick_at(2000);
+    solo_persist();
+    solo_persist();
     FEED(RAFT_EV_APPLIED, .u.index = 11);
-    tick_at(2050);
+    solo_tick_at(2050);
     assert_int_equal(age_at(2060), 10);
 }
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "common/base/prng.h"
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static const uint8_t some_bytes[64];
 
@@ -156,7 +156,7 @@ static void force_leader(struct raft_cluster *c)
     struct raft_msg m = {
         .type = RAFT_MSG_PRE_VOTE_REPLY, .from = 2, .to = 1, .granted = true};
 
-    time_out(c, 1);
+    raft_cluster_time_out(c, 1);
     m.term = status_of(c, 1).term + 1;
     (void)send_msg(c, &m);
     persist(c, 1);

@@ -1,5 +1,5 @@
 /* tests/raft/test_replication.c - time of entries, windows, heartbeats, sending. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static int propose_at(struct raft_cluster *c, raft_id id, uint64_t time_ms,
                       struct raft_update *up)
@@ -116,7 +116,7 @@ static void heartbeats_come_at_multiples(void **state)
     for (int i = 0; i < 10; i++) {
         assert_int_equal(c->nodes[1].deadline_ms % 50, 0);
         drop_all(c);
-        time_out(c, 1);
+        raft_cluster_time_out(c, 1);
         assert_int_equal(c->queue_count, 2);
         assert_int_equal(c->queue[0].m.type, RAFT_MSG_HEARTBEAT);
         raft_cluster_settle(c);

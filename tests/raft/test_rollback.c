@@ -1,6 +1,6 @@
 /* tests/raft/test_rollback.c - a disk that is an older copy: the doubt ends by
  * itself. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static void rollback(struct raft_cluster *c, raft_id id)
 {

@@ -4,14 +4,12 @@
  * Its log has 20 entries, ten of term 1 and ten of term 2, behind base 2.
  * The term is 3.
  */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 #include <stdio.h>
 
 #include "raft/recv.h"
-#include "raft/replication.h"
 #include "raft/reply.h"
-#include "raft/state.h"
 #include "raft/update.h"
 
 enum {

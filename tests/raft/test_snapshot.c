@@ -1,5 +1,5 @@
 /* tests/raft/test_snapshot.c - chunks under loss, failures and restarts. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 /* 1 leads three; 3 is cut off while the others go on and compact their logs. */
 static struct raft_cluster *cluster_with_laggard(void)

@@ -1,5 +1,5 @@
 /* tests/raft/test_snapshot_steps.c - each chunk and each answer, to the millisecond. */
-#include "tests/raft/solo_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 #define FIRST_TWO "9 #21 0+10, 9 #21 10+10"
 
@@ -22,24 +22,24 @@ static void ready(struct raft_snapshot s)
 /* The log of 9 ends before our base. */
 static void start_with_laggard(void)
 {
-    start_leading();
-    HEAR(RAFT_MSG_APPEND_REPLY, .from = 9, .term = 4, .rejected = true, .prev = {10, 3},
+    solo_start_leading();
+    RECV(RAFT_MSG_APPEND_REPLY, .from = 9, .term = 4, .rejected = true, .prev = {10, 3},
          .conflict = {2, 2});
     assert_true(solo.up.snapshot_wanted);
 }
 
 static void reply(uint64_t id, uint64_t offset, bool gap)
 {
-    HEAR(RAFT_MSG_SNAPSHOT_REPLY, .from = 9, .term = 4, .rejected = gap,
+    RECV(RAFT_MSG_SNAPSHOT_REPLY, .from = 9, .term = 4, .rejected = gap,
          .chunk = {.snapshot_id = id, .offset = offset});
 }
 
 static void wanted_from(uint64_t ms)
 {
     assert_false(solo.up.snapshot_wanted);
-    ack_at(ms - 1, 7, 11);
+    solo_ack_at(ms - 1, 7, 11);
     assert_false(solo.up.snapshot_wanted);
-    ack_at(ms, 7, 11);
+    solo_ack_at(ms, 7, 11);
     assert_true(solo.up.snapshot_wanted);
 }
 
@@ -67,7 +67,7 @@ static void only_one_between_base_and_commit_is_sent(void **state)
         start_with_laggard();
         s.config = voters_upto(rows[i].voters);
         ready(s);
-        SAID(SNAPSHOT, rows[i].sent);
+        SENT(SNAPSHOT, rows[i].sent);
         if (rows[i].sent[0] == 0) {
             wanted_from(2050);
         }
@@ -113,24 +113,24 @@ static void answers_and_silence_move_the_offsets(void **state)
 
     (void)state;
     start_with_laggard();
-    ack_at(2050, 7, 11);
+    solo_ack_at(2050, 7, 11);
     ready(snap(21, 8, 35));
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        ack_at(rows[i].ms, 7, 11);
+        solo_ack_at(rows[i].ms, 7, 11);
         if (rows[i].what != WAIT) {
-            SAID(SNAPSHOT, "");
+            SENT(SNAPSHOT, "");
             reply(21, rows[i].offset, rows[i].what == GAP);
-            assert_int_equal(status().peers[1].active_ms, rows[i].ms);
+            assert_int_equal(solo_status().peers[1].active_ms, rows[i].ms);
         }
-        SAID(SNAPSHOT, rows[i].sent);
-        assert_int_equal(status().peers[1].snapshot_stored, rows[i].stored);
-        assert_int_equal(status().peers[1].snapshot_bytes, 35);
+        SENT(SNAPSHOT, rows[i].sent);
+        assert_int_equal(solo_status().peers[1].snapshot_stored, rows[i].stored);
+        assert_int_equal(solo_status().peers[1].snapshot_bytes, 35);
     }
-    HEAR(RAFT_MSG_SNAPSHOT_REPLY, .from = 9, .term = 4,
+    RECV(RAFT_MSG_SNAPSHOT_REPLY, .from = 9, .term = 4,
          .chunk = {.snapshot_id = 21, .offset = 35, .done = true});
-    assert_false(status().peers[1].in_snapshot);
-    assert_int_equal(status().peers[1].match, 8);
-    assert_int_equal(status().peers[1].next, 9);
+    assert_false(solo_status().peers[1].in_snapshot);
+    assert_int_equal(solo_status().peers[1].match, 8);
+    assert_int_equal(solo_status().peers[1].next, 9);
 }
 
 static void another_snapshot_begins_anew(void **state)
@@ -143,21 +143,21 @@ static void another_snapshot_begins_anew(void **state)
     reply(20, 0, true);
     reply(20, 10, false);
     ready(snap(21, 9, 35));
-    SAID(SNAPSHOT, FIRST_TWO);
+    SENT(SNAPSHOT, FIRST_TWO);
     reply(20, 20, false);
-    assert_int_equal(status().peers[1].snapshot_stored, 0);
+    assert_int_equal(solo_status().peers[1].snapshot_stored, 0);
     reply(21, 0, true);
-    SAID(SNAPSHOT, FIRST_TWO);
+    SENT(SNAPSHOT, FIRST_TWO);
     m.chunk = (struct raft_chunk){.snapshot_id = 21, .offset = 36};
-    assert_int_equal(hear(m), KV_EPROTO);
+    assert_int_equal(solo_recv(m), KV_EPROTO);
     m.from = 8; /* A stranger. */
-    assert_int_equal(hear(m), 0);
+    assert_int_equal(solo_recv(m), 0);
     m.from = 9;
     m.term = 3;
-    assert_int_equal(hear(m), 0);
+    assert_int_equal(solo_recv(m), 0);
     FEED(RAFT_EV_SNAPSHOT_FAILED, .u.snapshot_id = 20);
     reply(21, 10, false);
-    SAID(SNAPSHOT, "9 #21 20+10");
+    SENT(SNAPSHOT, "9 #21 20+10");
     solo.now_ms = 2020;
     FEED(RAFT_EV_SNAPSHOT_FAILED, .u.snapshot_id = 21);
     wanted_from(2070);
@@ -166,37 +166,37 @@ static void another_snapshot_begins_anew(void **state)
     solo.now_ms = 2080;
     reply(21, 0, true);
     assert_int_equal(solo.up.snapshot_bad, 21);
-    assert_int_equal(status().peers[1].snapshot_bytes, 0);
+    assert_int_equal(solo_status().peers[1].snapshot_bytes, 0);
     wanted_from(2130);
     ready(snap(21, 9, 35));
-    SAID(SNAPSHOT, FIRST_TWO);
+    SENT(SNAPSHOT, FIRST_TWO);
 }
 
 static void lost(raft_index least)
 {
-    struct raft_msg m = answer_of(RAFT_MSG_HEARTBEAT_REPLY, 9, 11, 1);
+    struct raft_msg m = solo_reply(RAFT_MSG_HEARTBEAT_REPLY, 9, 11, 1);
 
     m.rejected = true;
     m.conflict.index = least;
-    assert_int_equal(hear(m), 0);
+    assert_int_equal(solo_recv(m), 0);
 }
 
 static void a_lost_state_gets_one_that_reaches_far_enough(void **state)
 {
     (void)state;
-    start_leading();
+    solo_start_leading();
     lost(8);
     assert_int_equal(solo.up.snapshot_least, 8);
-    assert_int_equal(status().peers[1].next, 12);
+    assert_int_equal(solo_status().peers[1].next, 12);
     ready(snap(20, 7, 35));
-    SAID(SNAPSHOT, "");
+    SENT(SNAPSHOT, "");
     ready(snap(21, 8, 35));
-    SAID(SNAPSHOT, FIRST_TWO);
+    SENT(SNAPSHOT, FIRST_TWO);
     lost(8);
-    SAID(SNAPSHOT, "");
-    assert_int_equal(status().peers[1].snapshot_bytes, 35);
+    SENT(SNAPSHOT, "");
+    assert_int_equal(solo_status().peers[1].snapshot_bytes, 35);
     lost(9);
-    assert_int_equal(status().peers[1].snapshot_bytes, 0);
+    assert_int_equal(solo_status().peers[1].snapshot_bytes, 0);
     assert_int_equal(solo.up.snapshot_least, 9);
     wanted_from(2050);
 }
@@ -207,7 +207,7 @@ static struct raft_msg piece(struct raft_snapshot s, uint64_t offset, uint32_t l
 {
     return (struct raft_msg){.type = RAFT_MSG_SNAPSHOT,
                              .from = 7,
-                             .term = status().term,
+                             .term = solo_status().term,
                              .snapshot = s,
                              .chunk = {.snapshot_id = s.id,
                                        .offset = offset,
@@ -219,7 +219,7 @@ static struct raft_msg piece(struct raft_snapshot s, uint64_t offset, uint32_t l
 /* Returns whether the chunk is to be stored. */
 static bool takes(struct raft_snapshot s, uint64_t offset, uint32_t len)
 {
-    assert_int_equal(hear(piece(s, offset, len)), 0);
+    assert_int_equal(solo_recv(piece(s, offset, len)), 0);
     if (solo.up.chunk_store != NULL) {
         assert_int_equal(solo.up.chunk_store->offset, offset);
         assert_int_equal(solo.up.chunk_snapshot->id, s.id);
@@ -234,7 +234,7 @@ static void stored(uint64_t id, uint64_t offset)
 
 static int installed(struct raft_snapshot s)
 {
-    return feed(
+    return solo_feed(
         (struct raft_event){.kind = RAFT_EV_SNAPSHOT_INSTALLED, .u.snapshot = &s});
 }
 
@@ -243,24 +243,24 @@ static void each_chunk_has_its_answer(void **state)
     const struct raft_snapshot s = snap(21, 12, 25);
 
     (void)state;
-    start();
+    solo_start();
     assert_true(takes(s, 0, 10));
     assert_false(takes(s, 11, 10));
-    SAID(SNAPSHOT_REPLY, "7 #21 10+0 rejected");
+    SENT(SNAPSHOT_REPLY, "7 #21 10+0 rejected");
     assert_false(takes(s, 9, 10));
-    SAID(SNAPSHOT_REPLY, "7 #21 0+0");
+    SENT(SNAPSHOT_REPLY, "7 #21 0+0");
     stored(20, 10);
-    SAID(SNAPSHOT_REPLY, "");
+    SENT(SNAPSHOT_REPLY, "");
     stored(21, 25);
-    SAID(SNAPSHOT_REPLY, "7 #21 10+0");
+    SENT(SNAPSHOT_REPLY, "7 #21 10+0");
     stored(21, 5);
-    SAID(SNAPSHOT_REPLY, "7 #21 10+0");
+    SENT(SNAPSHOT_REPLY, "7 #21 10+0");
     FEED(RAFT_EV_SNAPSHOT_FAILED, .u.snapshot_id = 20);
-    SAID(SNAPSHOT_REPLY, "");
+    SENT(SNAPSHOT_REPLY, "");
     FEED(RAFT_EV_SNAPSHOT_FAILED, .u.snapshot_id = 21);
-    SAID(SNAPSHOT_REPLY, "7 #21 0+0 rejected");
+    SENT(SNAPSHOT_REPLY, "7 #21 0+0 rejected");
     FEED(RAFT_EV_SNAPSHOT_FAILED, .u.snapshot_id = 21);
-    SAID(SNAPSHOT_REPLY, "");
+    SENT(SNAPSHOT_REPLY, "");
     assert_true(takes(s, 0, 10) && takes(s, 10, 10) && takes(s, 20, 5));
     stored(21, 24);
     assert_null(solo.up.install);
@@ -271,10 +271,10 @@ static void each_chunk_has_its_answer(void **state)
     assert_null(solo.up.install);
     assert_int_equal(installed(snap(22, 13, 25)), KV_EINVAL);
     assert_int_equal(installed(s), 0);
-    SAID(SNAPSHOT_REPLY, "7 #21 25+0 done");
-    assert_int_equal(status().applied, 12);
+    SENT(SNAPSHOT_REPLY, "7 #21 25+0 done");
+    assert_int_equal(solo_status().applied, 12);
     assert_false(takes(s, 0, 10));
-    SAID(SNAPSHOT_REPLY, "7 #21 25+0 done");
+    SENT(SNAPSHOT_REPLY, "7 #21 25+0 done");
 }
 
 static void only_an_older_one_of_the_same_leader_is_ignored(void **state)
@@ -282,7 +282,7 @@ static void only_an_older_one_of_the_same_leader_is_ignored(void **state)
     struct raft_msg m;
 
     (void)state;
-    start();
+    solo_start();
     assert_true(takes(snap(21, 12, 25), 0, 10));
     assert_false(takes(snap(22, 11, 25), 0, 10));
     assert_true(takes(snap(23, 12, 25), 0, 10));
@@ -290,13 +290,13 @@ static void only_an_older_one_of_the_same_leader_is_ignored(void **state)
     assert_true(takes(snap(23, 12, 25), 0, 10));
     m = piece(snap(22, 11, 25), 0, 10);
     m.term = 4;
-    assert_int_equal(hear(m), 0);
+    assert_int_equal(solo_recv(m), 0);
     assert_non_null(solo.up.chunk_store);
-    store();
+    solo_persist();
     m.term = 3;
-    assert_int_equal(hear(m), 0);
+    assert_int_equal(solo_recv(m), 0);
     assert_null(solo.up.chunk_store);
-    SAID(SNAPSHOT_REPLY, "7 #0 0+0");
+    SENT(SNAPSHOT_REPLY, "7 #0 0+0");
 }
 
 static void chunks_that_cannot_be_are_refused(void **state)
@@ -304,7 +304,7 @@ static void chunks_that_cannot_be_are_refused(void **state)
     struct raft_msg m[11];
 
     (void)state;
-    start();
+    solo_start();
     assert_true(takes(snap(21, 12, 25), 0, 10));
     m[0] = piece(snap(0, 12, 25), 0, 10);
     m[1] = piece(snap(22, 0, 25), 0, 10);
@@ -321,12 +321,12 @@ static void chunks_that_cannot_be_are_refused(void **state)
     m[9].chunk.snapshot_id = 21;
     m[10].from = 9;
     for (size_t i = 0; i < KV_ARRAY_COUNT(m); i++) {
-        assert_int_equal(hear(m[i]), KV_EPROTO);
+        assert_int_equal(solo_recv(m[i]), KV_EPROTO);
     }
     m[0] = piece(snap(1, 1, 1), 0, 1); /* The least that can be. */
     m[0].snapshot.config = voters_upto(1);
-    assert_int_equal(hear(m[0]), 0);
-    SAID(SNAPSHOT_REPLY, "7 #1 1+0 done");
+    assert_int_equal(solo_recv(m[0]), 0);
+    SENT(SNAPSHOT_REPLY, "7 #1 1+0 done");
 }
 
 static void an_install_keeps_what_follows_an_equal_entry(void **state)
@@ -349,33 +349,33 @@ static void an_install_keeps_what_follows_an_equal_entry(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct raft_snapshot s = snap(21, 0, 5);
 
-        start();
+        solo_start();
         s.last = rows[i].last;
         if (rows[i].state_lost) {
             FEED(RAFT_EV_STATE_LOST, .u.index = 5);
             assert_false(takes(snap(20, 4, 5), 0, 5));
-            SAID(SNAPSHOT_REPLY, "");
+            SENT(SNAPSHOT_REPLY, "");
         }
         assert_true(takes(s, 0, 5));
         stored(21, 5);
         assert_int_equal(installed(s), rows[i].rc);
-        assert_int_equal(status().last.index, rows[i].end);
-        assert_int_equal(status().commit, rows[i].commit);
-        assert_int_equal(status().applied, rows[i].rc == 0 ? s.last.pos.index : 6);
+        assert_int_equal(solo_status().last.index, rows[i].end);
+        assert_int_equal(solo_status().commit, rows[i].commit);
+        assert_int_equal(solo_status().applied, rows[i].rc == 0 ? s.last.pos.index : 6);
     }
 }
 
 static void one_that_the_log_overtook_is_dropped(void **state)
 {
     (void)state;
-    start();
+    solo_start();
     assert_true(takes(snap(21, 8, 5), 0, 5));
-    HEAR(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {10, 3}, .prev_hash = 1010,
+    RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {10, 3}, .prev_hash = 1010,
          .commit = 8);
     stored(21, 5);
     assert_null(solo.up.install);
     stored(21, 5);
-    SAID(SNAPSHOT_REPLY, "");
+    SENT(SNAPSHOT_REPLY, "");
 }
 
 static void the_configuration_before_a_newer_one_is_the_snapshots(void **state)
@@ -387,7 +387,7 @@ static void the_configuration_before_a_newer_one_is_the_snapshots(void **state)
         struct raft_snapshot s = snap(21, last, 5);
         struct raft_config_view view;
 
-        start();
+        solo_start();
         raft_config_adopt(solo.r, &two, 8);
         raft_config_adopt(solo.r, &two, 10);
         s.config_index = 7;

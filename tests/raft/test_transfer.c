@@ -1,5 +1,5 @@
 /* tests/raft/test_transfer.c - handing leadership over. */
-#include "tests/raft/raft_test.h"
+#include "tests/lib/raft_cluster_fixture.h"
 
 static void leadership_moves_without_a_timeout(void **state)
 {

@@ -2,7 +2,7 @@
 #include <signal.h>
 #include <sys/resource.h>
 
-#include "tests/storage/bed.h"
+#include "tests/lib/store_fixture.h"
 
 static void count(void *ctx, const char *name)
 {
@@ -35,7 +35,7 @@ static int append(struct store *s, uint64_t offset, const char *text)
 
 static void a_file_grows_only_at_its_end(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
 
     assert_int_equal(files_count(b->s), 0);
     assert_int_equal(b->s->ops->audit_tail(b->s, "1.jsonl", &(struct store_tail){0}),
@@ -43,7 +43,7 @@ static void a_file_grows_only_at_its_end(void **state)
     assert_int_equal(append(b->s, 3, "abc"), KV_ELOST);
     assert_int_equal(append(b->s, 0, "abc"), 0);
     assert_ends(b->s, 3, "abc");
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(append(b->s, 0, "x"), KV_ELOST);
     assert_int_equal(append(b->s, 4, "x"), KV_ELOST);
     assert_int_equal(append(b->s, 3, "def"), 0);
@@ -59,7 +59,7 @@ static void a_file_grows_only_at_its_end(void **state)
 /* The limit lets a part of each write through. */
 static void a_write_that_fails_leaves_nothing(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct rlimit before;
     int first, second, third, files;
 

@@ -4,12 +4,16 @@
  * process. Each answer must be the right one or an error; a process that dies inside
  * LMDB counts as stopped. A wrong answer without an error fails the test.
  */
-#include "tests/storage/damage.h"
+#include "tests/lib/store_fixture.h"
 
+#include "common/base/prng.h"
 #include "tests/lib/fault_sample.h"
+#include "tests/lib/fault_script.h"
+
+#define DAMAGE_FLIPS (STORE_DIR_SLOW ? 1 : 3) /* Per block. */
 
 /* flips: of bits in each block, besides zeroing it. */
-static void damage_every_block(struct bench *b, const char *name, int flips)
+static void damage_every_block(struct damage *b, const char *name, int flips)
 {
     const char *more = getenv("KV_TEST_FLIPS"); /* For a long run by hand. */
     uint64_t point = 0;
@@ -17,10 +21,10 @@ static void damage_every_block(struct bench *b, const char *name, int flips)
 
     flips = more != NULL ? (int)strtol(more, NULL, 10) : flips;
     prng_init(&p, (uint64_t)flips);
-    restore(b);
-    for (off_t block = 0; block < blocks_of(b, name); block += STORE_DIR_STRIDE) {
-        if (block_is_unused(b, name, block) &&
-            (block == 0 || block_is_unused(b, name, block - 1))) {
+    damage_restore(b);
+    for (off_t block = 0; block < damage_blocks(b, name); block += STORE_DIR_STRIDE) {
+        if (damage_block_is_zero(b, name, block) &&
+            (block == 0 || damage_block_is_zero(b, name, block - 1))) {
             continue; /* Not in use, nothing to lose. */
         }
         for (int kind = 0; kind <= flips; kind++) {
@@ -34,9 +38,9 @@ static void damage_every_block(struct bench *b, const char *name, int flips)
             }
             snprintf(what, sizeof what, "%s block %lld bit %lld", name,
                      (long long)block, (long long)bit);
-            block_damage(b, name, block, bit);
-            judge(b, what);
-            restore(b);
+            damage_block(b, name, block, bit);
+            damage_check(b, what);
+            damage_restore(b);
         }
         point++;
     }
@@ -52,7 +56,7 @@ static void damage_every_block(struct bench *b, const char *name, int flips)
 }
 
 /* A small sample may hit unused pages only, so the minimum applies to full runs. */
-static void assert_damage_noticed(const struct bench *b, uint64_t count_min)
+static void assert_damage_noticed(const struct damage *b, uint64_t count_min)
 {
     assert_true(fault_sample_ratio() > 1 ||
                 b->errors + b->refused >= count_min / STORE_DIR_STRIDE);
@@ -60,44 +64,44 @@ static void assert_damage_noticed(const struct bench *b, uint64_t count_min)
 
 static void no_block_of_the_log_gives_wrong_answers(void **unused)
 {
-    struct bench b;
+    struct damage b;
 
     (void)unused;
-    bench_open(&b);
-    restore(&b);
-    judge(&b, "nothing");
+    damage_open(&b, 1);
+    damage_restore(&b);
+    damage_check(&b, "nothing");
     assert_int_equal(b.right, 1);
     damage_every_block(&b, store_dir_journal(b.whole), 1);
     assert_damage_noticed(&b, 26);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* Entries that have left the journal, and the heads of all groups. */
 static void no_block_of_the_old_log_gives_wrong_answers(void **unused)
 {
-    struct bench b;
+    struct damage b;
 
     (void)unused;
-    bench_open_old(&b, 600);
+    damage_open(&b, 600);
     damage_every_block(&b, "log/data.mdb", 1);
     assert_damage_noticed(&b, 11);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 static void no_block_of_the_state_gives_wrong_answers(void **unused)
 {
-    struct bench b;
+    struct damage b;
 
     (void)unused;
-    bench_open(&b);
+    damage_open(&b, 1);
     damage_every_block(&b, "state/data.mdb", DAMAGE_FLIPS);
     assert_damage_noticed(&b, 11);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* ---- lost, cut and foreign files ---- */
 
-static int open_text(const struct bench *b, char *text, size_t text_bytes)
+static int open_text(const struct damage *b, char *text, size_t text_bytes)
 {
     struct store_options o = {.dir = b->dir,
                               .map_bytes = 64 * 1024 * 1024,
@@ -113,7 +117,7 @@ static int open_text(const struct bench *b, char *text, size_t text_bytes)
     return rc;
 }
 
-static void path_of(const struct bench *b, const char *name, char out[600])
+static void path_of(const struct damage *b, const char *name, char out[600])
 {
     snprintf(out, 600, "%s/%s", b->dir, name);
 }
@@ -123,13 +127,13 @@ static void a_lost_environment_is_a_lost_node(void **unused)
 {
     const char *parts[] = {"log", "state", "log/data.mdb", "state/data.mdb", NULL};
     char path[600], away[600], text[300];
-    struct bench b;
+    struct damage b;
 
     (void)unused;
-    bench_open(&b);
+    damage_open(&b, 1);
     snprintf(away, sizeof away, "%s.away", b.dir);
     for (size_t i = 0; i < KV_ARRAY_COUNT(parts); i++) {
-        restore(&b);
+        damage_restore(&b);
         parts[i] = parts[i] == NULL ? store_dir_journal(b.dir) : parts[i];
         path_of(&b, parts[i], path);
         assert_int_equal(rename(path, away), 0);
@@ -141,7 +145,7 @@ static void a_lost_environment_is_a_lost_node(void **unused)
         assert_int_equal(rename(away, path), 0);
         assert_int_equal(open_text(&b, text, sizeof text), 0);
     }
-    bench_close(&b);
+    damage_close(&b);
 }
 
 static void environments_of_two_directories_do_not_mix(void **unused)
@@ -149,14 +153,14 @@ static void environments_of_two_directories_do_not_mix(void **unused)
     char from[600];
     char to[600];
     char text[300];
-    struct bench a;
-    struct bench b;
+    struct damage a;
+    struct damage b;
 
     (void)unused;
-    bench_open(&a);
-    bench_open(&b);
-    restore(&b);
-    restore(&a);
+    damage_open(&a, 1);
+    damage_open(&b, 1);
+    damage_restore(&b);
+    damage_restore(&a);
     store_dir_remove(a.dir);
     assert_int_equal(open_text(&a, text, sizeof text), 0); /* New, incarnation 999. */
     path_of(&a, "state", from);
@@ -164,8 +168,8 @@ static void environments_of_two_directories_do_not_mix(void **unused)
     store_dir_remove(to);
     store_dir_copy(from, to);
     assert_int_equal(open_text(&b, text, sizeof text), KV_ELOST);
-    bench_close(&a);
-    bench_close(&b);
+    damage_close(&a);
+    damage_close(&b);
 }
 
 /* An older copy of one environment beside the newer other one. */
@@ -174,12 +178,12 @@ static void a_rolled_back_part_is_a_lost_node(void **unused)
     char from[600];
     char to[600];
     char text[300];
-    struct bench b;
+    struct damage b;
     struct store *s;
     struct fault_script script;
 
     (void)unused;
-    b = (struct bench){0};
+    b = (struct damage){0};
     store_dir_make_fast(b.whole);
     store_dir_make_fast(b.dir);
     fault_script_open(&script);
@@ -188,7 +192,7 @@ static void a_rolled_back_part_is_a_lost_node(void **unused)
     s->ops->close(s);
     store_dir_copy(b.dir, b.whole);
     for (int part = 0; part < 2; part++) {
-        restore(&b);
+        damage_restore(&b);
         assert_int_equal(store_dir_open(b.dir, &s), 0);
         for (uint32_t i = 1; i <= 12; i++) { /* Checkpoints, compactions. */
             assert_int_equal(fault_script_step(&script, s, i), 0);
@@ -201,7 +205,7 @@ static void a_rolled_back_part_is_a_lost_node(void **unused)
         assert_int_equal(open_text(&b, text, sizeof text), KV_ELOST);
     }
     fault_script_close(&script);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 static void a_cut_file_is_refused_and_not_a_bus_error(void **unused)
@@ -209,30 +213,30 @@ static void a_cut_file_is_refused_and_not_a_bus_error(void **unused)
     const char *names[3] = {"log/data.mdb", "state/data.mdb"};
     const off_t step = STORE_DIR_SLOW ? 16 : 3;
     char text[300];
-    struct bench b;
+    struct damage b;
 
     (void)unused;
-    bench_open(&b);
+    damage_open(&b, 1);
     names[2] = store_dir_journal(b.whole);
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
-        restore(&b);
-        for (off_t blocks = 0; blocks < blocks_of(&b, names[i]); blocks += step) {
+        damage_restore(&b);
+        for (off_t blocks = 0; blocks < damage_blocks(&b, names[i]); blocks += step) {
             int fd, rc;
 
             if (!fault_sample_has((uint64_t)(blocks / step))) {
                 continue;
             }
-            fd = file_open(&b, names[i]);
+            fd = damage_file_open(&b, names[i]);
             assert_int_equal(ftruncate(fd, blocks * DAMAGE_BLOCK_BYTES), 0);
             close(fd);
             rc = open_text(&b, text, sizeof text);
             assert_true(rc == 0 || rc == KV_EDAMAGED || rc == KV_ELOST);
             assert_true(rc != 0 || blocks >= 10); /* Cut behind the last page in use. */
             assert_int_equal(rc == 0, text[0] == 0 || strstr(text, "tmpfs") != NULL);
-            restore(&b);
+            damage_restore(&b);
         }
     }
-    bench_close(&b);
+    damage_close(&b);
 }
 
 enum {
@@ -241,10 +245,10 @@ enum {
 };
 
 /* Lets both meta pages of the state end at this page. */
-static void meta_end_at(const struct bench *b, uint64_t page)
+static void meta_end_at(const struct damage *b, uint64_t page)
 {
     uint8_t bytes[8];
-    int fd = file_open(b, "state/data.mdb");
+    int fd = damage_file_open(b, "state/data.mdb");
 
     kv_put_u64le(bytes, page);
     for (off_t meta = 0; meta < 2; meta++) {
@@ -256,10 +260,10 @@ static void meta_end_at(const struct bench *b, uint64_t page)
 }
 
 /* The last page that the newer meta page counts. */
-static uint64_t meta_end(const struct bench *b)
+static uint64_t meta_end(const struct damage *b)
 {
     uint8_t metas[2][16];
-    int fd = file_open(b, "state/data.mdb");
+    int fd = damage_file_open(b, "state/data.mdb");
 
     for (off_t i = 0; i < 2; i++) {
         assert_int_equal(pread(fd, metas[i], 16, i * DAMAGE_BLOCK_BYTES + META_LAST_AT),
@@ -274,12 +278,12 @@ static void a_state_that_counts_too_few_pages_is_refused(void **unused)
 {
     struct store_stats before, after;
     char text[300];
-    struct bench b;
+    struct damage b;
     struct store *s;
     uint64_t last;
 
     (void)unused;
-    bench_open(&b);
+    damage_open(&b, 1);
     assert_int_equal(store_dir_open(b.whole, &s), 0);
     for (uint32_t i = 0; i < 4; i++) { /* The last pages are those of rows. */
         assert_int_equal(fault_script_fill(s, 2, 3, 3000 + i), 0);
@@ -291,7 +295,7 @@ static void a_state_that_counts_too_few_pages_is_refused(void **unused)
     s->ops->close(s);
     assert_int_equal(after.state_bytes, before.state_bytes);
 
-    restore(&b);
+    damage_restore(&b);
     last = meta_end(&b);
     for (uint64_t end = last - 1; end > 2; end -= KV_MIN(end - 2, last - end)) {
         meta_end_at(&b, end);
@@ -300,9 +304,9 @@ static void a_state_that_counts_too_few_pages_is_refused(void **unused)
             assert_non_null(
                 strstr(text, "more pages are in use than LMDB's meta page records"));
         }
-        restore(&b);
+        damage_restore(&b);
     }
-    bench_close(&b);
+    damage_close(&b);
 }
 
 static void a_second_opening_is_refused_with_the_pid(void **unused)
@@ -310,12 +314,12 @@ static void a_second_opening_is_refused_with_the_pid(void **unused)
     char text[300];
     char path[600];
     char pid[32];
-    struct bench b;
+    struct damage b;
     struct store *s;
 
     (void)unused;
-    bench_open(&b);
-    restore(&b);
+    damage_open(&b, 1);
+    damage_restore(&b);
     assert_int_equal(store_dir_open(b.dir, &s), 0);
     assert_int_equal(open_text(&b, text, sizeof text), KV_EEXIST);
     snprintf(pid, sizeof pid, "pid %ld", (long)getpid());
@@ -326,14 +330,14 @@ static void a_second_opening_is_refused_with_the_pid(void **unused)
     assert_int_equal(open_text(&b, text, sizeof text), KV_EEXIST);
     s->ops->close(s);
     assert_int_equal(open_text(&b, text, sizeof text), 0);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* ---- found while it runs ---- */
 
 static void the_scrubber_finds_an_entry_and_repair_brings_it_back(void **unused)
 {
-    struct bench b;
+    struct damage b;
     struct store *s;
     struct store_scrub scrub = {0};
     struct kv_bytes *records;
@@ -342,8 +346,8 @@ static void the_scrubber_finds_an_entry_and_repair_brings_it_back(void **unused)
     uint32_t count;
 
     (void)unused;
-    bench_open(&b);
-    restore(&b);
+    damage_open(&b, 1);
+    damage_restore(&b);
     arena_init(&arena, 4096, 0);
     assert_int_equal(store_dir_open(b.dir, &s), 0);
     assert_int_equal(s->ops->log_read(s, 1, 4, 5, 1, &arena, &records, &count), 0);
@@ -368,21 +372,21 @@ static void the_scrubber_finds_an_entry_and_repair_brings_it_back(void **unused)
     }
     s->ops->close(s);
     arena_close(&arena);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* The entry can be read still, but the next open would not find it. */
 static void the_scrubber_finds_damage_to_the_directory_of_a_frame(void **unused)
 {
-    struct bench b;
+    struct damage b;
     struct store *s;
     struct store_scrub scrub = {0};
     struct raft_meta meta;
     uint32_t repaired = 0;
 
     (void)unused;
-    bench_open(&b);
-    restore(&b);
+    damage_open(&b, 1);
+    damage_restore(&b);
     assert_int_equal(store_dir_open(b.dir, &s), 0);
     log_damage_directory(s, 1, 4);
     while (scrub.round == 0) {
@@ -415,7 +419,7 @@ static void the_scrubber_finds_damage_to_the_directory_of_a_frame(void **unused)
     assert_int_equal(store_dir_open(b.dir, &s), 0);
     assert_int_equal(s->ops->log_meta(s, 1, 4, &meta), 0);
     s->ops->close(s);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* What was acked behind a snapshot stays, whatever cannot be read where they meet. */
@@ -423,15 +427,15 @@ static void a_reset_over_damaged_entries_keeps_what_is_behind(void **unused)
 {
     (void)unused;
     for (uint32_t damaged = 1; damaged <= 2; damaged++) {
-        struct bench b;
+        struct damage b;
         struct store *s;
         struct raft_meta meta;
         struct log_state before, after;
         struct raft_base to;
         struct log_write w = {.group = 1, .reset_to = &to};
 
-        bench_open(&b);
-        restore(&b);
+        damage_open(&b, 1);
+        damage_restore(&b);
         assert_int_equal(store_dir_open(b.dir, &s), 0);
         assert_int_equal(s->ops->log_load(s, 1, &before), 0);
         assert_int_equal(s->ops->log_meta(s, 1, 4, &meta), 0);
@@ -448,16 +452,16 @@ static void a_reset_over_damaged_entries_keeps_what_is_behind(void **unused)
                          damaged == 2 ? KV_EDAMAGED : 0);
         assert_int_equal(s->ops->log_meta(s, 1, 6, &meta), 0);
         s->ops->close(s);
-        bench_close(&b);
+        damage_close(&b);
     }
 }
 
 /* The group of the rows on a leaf page; UINT32_MAX: it holds none. */
-static uint32_t rows_page_group(const struct bench *b, off_t block, uint16_t *out_rows)
+static uint32_t rows_page_group(const struct damage *b, off_t block, uint16_t *out_rows)
 {
     uint8_t page[DAMAGE_BLOCK_BYTES];
     uint16_t flags, lower, offset, key_bytes;
-    int fd = file_open(b, "state/data.mdb");
+    int fd = damage_file_open(b, "state/data.mdb");
 
     assert_int_equal(pread(fd, page, sizeof page, block * DAMAGE_BLOCK_BYTES),
                      sizeof page);
@@ -475,7 +479,7 @@ static uint32_t rows_page_group(const struct bench *b, off_t block, uint16_t *ou
 
 /* Makes a page of an open store hide its last row; true: the page was in use, so that
  * a reader got an error, and the scrubber found it. */
-static bool scrub_finds_hidden(struct bench *b, off_t block)
+static bool scrub_finds_hidden(struct damage *b, off_t block)
 {
     struct store_scrub scrub = {0};
     struct state_meta meta;
@@ -493,14 +497,14 @@ static bool scrub_finds_hidden(struct bench *b, off_t block)
     if (group >= DAMAGE_GROUPS) {
         return false;
     }
-    restore(b);
+    damage_restore(b);
     assert_int_equal(store_dir_open(b->dir, &s), 0);
     if (s->ops->state_load(s, group, &meta) != 0) {
         s->ops->close(s);
         return false; /* It was dropped: nobody reads its rows. */
     }
     arena_init(&arena, 4096, 0);
-    fd = file_open(b, "state/data.mdb");
+    fd = damage_file_open(b, "state/data.mdb");
     assert_int_equal(pwrite(fd, lower, 2, block * DAMAGE_BLOCK_BYTES + 12), 2);
     close(fd);
     is_used = s->ops->state_range(s, group, ROW_KV, kv_bytes(NULL, 0),
@@ -521,18 +525,18 @@ static bool scrub_finds_hidden(struct bench *b, off_t block)
 /* No row is damaged, but one is missing. */
 static void the_scrubber_finds_pages_that_hide_rows(void **unused)
 {
-    struct bench b;
+    struct damage b;
     int found = 0;
 
     (void)unused;
-    bench_open(&b);
-    restore(&b);
-    for (off_t block = 2; block < blocks_of(&b, "state/data.mdb"); block++) {
+    damage_open(&b, 1);
+    damage_restore(&b);
+    for (off_t block = 2; block < damage_blocks(&b, "state/data.mdb"); block++) {
         found += scrub_finds_hidden(&b, block) ? 1 : 0;
-        restore(&b);
+        damage_restore(&b);
     }
     assert_true(found > 1);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* Rows that were hidden are known to be missing, and a snapshot brings them back. */
@@ -544,26 +548,26 @@ static void a_damaged_state_is_replaced_by_a_snapshot(void **unused)
     struct raft_chunk chunk;
     struct store *from;
     struct store *s;
-    struct bench b;
+    struct damage b;
     struct row row;
     struct arena arena;
     uint8_t *data;
     int rc = 0;
 
     (void)unused;
-    bench_open(&b);
+    damage_open(&b, 1);
     fault_script_open(&script);
     from = mem_store_base(script.source_disk);
     assert_int_equal(store_dir_snapshot(from, SCRIPT_GROUP, &snap), 0);
     data = kv_mem_zalloc(snap.bytes);
     for (off_t block = 2; rc != KV_EDAMAGED; block++) {
-        restore(&b);
-        assert_true(block < blocks_of(&b, "state/data.mdb"));
-        if (block_is_unused(&b, "state/data.mdb", block)) {
+        damage_restore(&b);
+        assert_true(block < damage_blocks(&b, "state/data.mdb"));
+        if (damage_block_is_zero(&b, "state/data.mdb", block)) {
             continue;
         }
         /* Bit 1 of `lower`: one row more or less in the list. */
-        block_damage(&b, "state/data.mdb", block, 12 * 8 + 1);
+        damage_block(&b, "state/data.mdb", block, 12 * 8 + 1);
         if (store_dir_open(b.dir, &s) == 0) {
             rc = s->ops->state_load(s, SCRIPT_GROUP, &meta);
             if (rc != KV_EDAMAGED) {
@@ -593,7 +597,7 @@ static void a_damaged_state_is_replaced_by_a_snapshot(void **unused)
     arena_close(&arena);
     kv_mem_free(data);
     fault_script_close(&script);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 int main(int argc, char **argv)

@@ -1,71 +1,24 @@
 /* tests/storage/test_disklog.c - the log while its journal goes round: what stays, what
  * goes, and that no reader misses an entry meanwhile.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
+#include "tests/lib/store_fixture.h"
 
-#include <cmocka.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "common/base/err.h"
-#include "common/base/step_size.h"
 #include "storage/frame.h"
-#include "storage/lmdb_store.h"
-#include "tests/lib/log_damage.h"
-#include "tests/lib/store_dir.h"
-#include "tests/lib/store_model.h"
 
 enum {
     BUSY = 1,
     IDLE = 2,
     PAYLOAD_BYTES = 1000,
-    SWEEPS_MAX = 10000,
     ROUND = STORE_DIR_JOURNAL_BYTES / JOURNAL_BLOCK_BYTES, /* Small commits. */
 };
 
-struct bed {
-    char dir[STORE_DIR_BYTES];
-    struct store *s;
-};
-
-static int setup(void **state)
-{
-    static struct bed bed;
-
-    store_dir_make_fast(bed.dir);
-    assert_int_equal(store_dir_open(bed.dir, &bed.s), 0);
-    *state = &bed;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct bed *b = *state;
-
-    b->s->ops->close(b->s);
-    store_dir_remove(b->dir);
-    return 0;
-}
-
-static void reopen(struct bed *b)
-{
-    b->s->ops->close(b->s);
-    assert_int_equal(store_dir_open(b->dir, &b->s), 0);
-}
-
-static struct log_state head_of(struct bed *b, group_id group)
-{
-    struct log_state head;
-
-    assert_int_equal(b->s->ops->log_load(b->s, group, &head), 0);
-    return head;
-}
-
 /* One entry behind `before`, in a commit of its own. */
-static void entry_write(struct bed *b, group_id group, const struct raft_meta *before,
-                        raft_term term, uint32_t payload_bytes, struct raft_meta *out)
+static void entry_write(struct fixture *b, group_id group,
+                        const struct raft_meta *before, raft_term term,
+                        uint32_t payload_bytes, struct raft_meta *out)
 {
     struct kv_bytes record = model_record(before, term, 1, payload_bytes, term, out);
     struct log_write w = {.group = group,
@@ -77,9 +30,9 @@ static void entry_write(struct bed *b, group_id group, const struct raft_meta *b
     kv_mem_free((void *)(uintptr_t)record.data);
 }
 
-static void append(struct bed *b, group_id group, uint32_t count)
+static void append(struct fixture *b, group_id group, uint32_t count)
 {
-    struct raft_meta last = head_of(b, group).last;
+    struct raft_meta last = head_of(b->s, group).last;
 
     for (uint32_t i = 0; i < count; i++) {
         entry_write(b, group, &last, 1, PAYLOAD_BYTES, &last);
@@ -87,7 +40,7 @@ static void append(struct bed *b, group_id group, uint32_t count)
 }
 
 /* Everything of the group but the last entry goes, behind a checkpoint. */
-static void compact(struct bed *b, group_id group)
+static void compact(struct fixture *b, group_id group)
 {
     struct state_meta state = {
         .config = {.voters = {1}, .voters_count = 1, .w = 1},
@@ -96,16 +49,16 @@ static void compact(struct bed *b, group_id group)
     struct raft_base to;
     struct log_write w = {.group = group, .compact_to = &to};
 
-    assert_int_equal(
-        b->s->ops->log_meta(b->s, group, head_of(b, group).last.pos.index - 1, &meta),
-        0);
+    assert_int_equal(b->s->ops->log_meta(
+                         b->s, group, head_of(b->s, group).last.pos.index - 1, &meta),
+                     0);
     to = (struct raft_base){meta.pos, meta.hash, meta.time_ms};
     state.applied = to;
     assert_int_equal(b->s->ops->checkpoint(b->s, group, &state, NULL, 0), 0);
     assert_int_equal(b->s->ops->log_write(b->s, &w, 1), 0);
 }
 
-static uint64_t log_bytes(struct bed *b)
+static uint64_t log_bytes(struct fixture *b)
 {
     struct store_stats st;
 
@@ -113,24 +66,14 @@ static uint64_t log_bytes(struct bed *b)
     return st.log_bytes;
 }
 
-static void sweep_all(struct bed *b)
-{
-    bool more = true;
-
-    for (uint32_t steps = 0; more; steps++) {
-        assert_int_equal(b->s->ops->sweep(b->s, &more), 0);
-        assert_true(steps < SWEEPS_MAX);
-    }
-}
-
 /* The journal goes round, and again; other groups have nothing new. */
-static void rounds(struct bed *b, uint32_t count)
+static void rounds(struct fixture *b, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         append(b, BUSY, ROUND);
         compact(b, BUSY);
     }
-    sweep_all(b);
+    sweep_all(b->s);
 }
 
 /* ---- what stays, and what goes ---- */
@@ -148,7 +91,7 @@ static size_t memory_held(void)
  * disk nor of memory. */
 static void what_is_compacted_leaves_nothing(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint64_t before;
     size_t held;
 
@@ -163,7 +106,7 @@ static void what_is_compacted_leaves_nothing(void **state)
 /* A group that writes once and never again keeps what it wrote, its vote included. */
 static void an_idle_group_keeps_all(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct log_write vote = {.group = IDLE, .store_hard = true, .term = 7, .vote = 3};
     struct raft_meta before[ROUND], after;
 
@@ -179,17 +122,17 @@ static void an_idle_group_keeps_all(void **state)
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, i + 1, &after), 0);
             assert_true(after.hash == before[i].hash);
         }
-        assert_int_equal(head_of(b, IDLE).term, 7);
-        assert_int_equal(head_of(b, IDLE).vote, 3);
+        assert_int_equal(head_of(b->s, IDLE).term, 7);
+        assert_int_equal(head_of(b->s, IDLE).vote, 3);
         assert_int_equal(b->s->ops->log_is_old(b->s, IDLE, ROUND), round > 0);
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
     }
 }
 
 /* Entries that replace others which have left the journal long ago. */
 static void what_was_replaced_does_not_come_back(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_meta old[ROUND + 1], new, found;
 
     old[0] = (struct raft_meta){0};
@@ -199,13 +142,13 @@ static void what_was_replaced_does_not_come_back(void **state)
     rounds(b, 2);
     entry_write(b, IDLE, &old[ROUND / 2], 2, 10, &new);
     for (uint32_t round = 0; round < 3; round++) {
-        assert_int_equal(head_of(b, IDLE).last.pos.index, ROUND / 2 + 1);
+        assert_int_equal(head_of(b->s, IDLE).last.pos.index, ROUND / 2 + 1);
         assert_int_equal(b->s->ops->log_meta(b->s, IDLE, ROUND / 2 + 1, &found), 0);
         assert_true(found.hash == new.hash);
         assert_int_equal(b->s->ops->log_meta(b->s, IDLE, ROUND / 2 + 2, &found),
                          KV_ENOTFOUND);
         rounds(b, round);
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
     }
 }
 
@@ -215,7 +158,7 @@ static void a_long_commit_fits(void **state)
     enum {
         COUNT = 300
     };
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct kv_bytes records[COUNT];
     struct raft_meta metas[COUNT], found;
     struct raft_meta before = {0};
@@ -236,7 +179,7 @@ static void a_long_commit_fits(void **state)
         }
         assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 3, &found), 0);
         append(b, IDLE, 1);
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
     }
     for (uint32_t i = 0; i < COUNT; i++) {
         kv_mem_free((void *)(uintptr_t)records[i].data);
@@ -250,7 +193,7 @@ static void a_commit_may_cut_off_what_it_appends(void **state)
     static const uint32_t payloads[] = {10, 200 * 1000};
 
     for (size_t k = 0; k < KV_ARRAY_COUNT(payloads); k++) {
-        struct bed *b = *state;
+        struct fixture *b = *state;
         struct raft_meta first, second, other, found;
         struct kv_bytes one[2], two;
         struct log_write w[2] = {
@@ -266,13 +209,13 @@ static void a_commit_may_cut_off_what_it_appends(void **state)
             assert_int_equal(b->s->ops->log_meta(b->s, BUSY, 2, &found), 0);
             assert_true(found.hash == other.hash);
             assert_int_equal(b->s->ops->log_meta(b->s, BUSY, 3, &found), KV_ENOTFOUND);
-            reopen(b);
+            assert_int_equal(fixture_reopen(b), 0);
         }
         kv_mem_free((void *)(uintptr_t)one[0].data);
         kv_mem_free((void *)(uintptr_t)one[1].data);
         kv_mem_free((void *)(uintptr_t)two.data);
-        (void)teardown(state);
-        (void)setup(state);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
     }
 }
 
@@ -280,7 +223,7 @@ static void a_commit_may_cut_off_what_it_appends(void **state)
 static void the_journal_takes_another_size(void **state)
 {
     static const uint64_t sizes[] = {1 << 20, 64 << 10, 300 << 10, 300 << 10};
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_meta found;
 
     append(b, IDLE, 10);
@@ -306,17 +249,17 @@ static void the_journal_takes_another_size(void **state)
 
 /* ---- flush and clean stop ---- */
 
-static void entries_check(struct bed *b, group_id group, raft_index last)
+static void entries_check(struct fixture *b, group_id group, raft_index last)
 {
     struct raft_meta found;
 
-    assert_int_equal(head_of(b, group).last.pos.index, last);
+    assert_int_equal(head_of(b->s, group).last.pos.index, last);
     for (raft_index i = 1; i <= last; i++) {
         assert_int_equal(b->s->ops->log_meta(b->s, group, i, &found), 0);
     }
 }
 
-static uint64_t journal_used(struct bed *b)
+static uint64_t journal_used(struct fixture *b)
 {
     struct journal_file *journal = &lmdb_store_of(b->s)->log.journal;
 
@@ -326,7 +269,7 @@ static uint64_t journal_used(struct bed *b)
 /* Groups compact what log_is_old() reports, so a flush must not make entries old. */
 static void a_flush_empties_the_journal_and_ages_no_entry(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct lmdb_shared *lmdb = &lmdb_store_of(b->s)->log.rows.env.shared;
     uint64_t commits;
 
@@ -345,7 +288,7 @@ static void a_flush_empties_the_journal_and_ages_no_entry(void **state)
 /* The writer advances the journal's end before it updates the index. */
 static void a_flush_waits_for_a_commit_that_is_not_indexed(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct log_index *index = &lmdb_store_of(b->s)->log.index;
     bool more = false;
 
@@ -361,7 +304,7 @@ static void a_flush_waits_for_a_commit_that_is_not_indexed(void **state)
 static void only_a_clean_stop_makes_the_journal_dispensable(void **state)
 {
     struct log_write vote = {.group = IDLE, .store_hard = true, .term = 7, .vote = 3};
-    struct bed *b = *state;
+    struct fixture *b = *state;
     char copy[STORE_DIR_BYTES];
     struct store *s;
 
@@ -371,9 +314,9 @@ static void only_a_clean_stop_makes_the_journal_dispensable(void **state)
         assert_int_equal(store_seal(b->s), 0);
         assert_int_equal(b->s->ops->log_write(b->s, &vote, 1), KV_EIO);
         assert_true(i == 1 || store_dir_journals_remove(b->dir) == 1);
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
         entries_check(b, IDLE, 20);
-        assert_true(head_of(b, IDLE).term == 7 && head_of(b, IDLE).vote == 3);
+        assert_true(head_of(b->s, IDLE).term == 7 && head_of(b->s, IDLE).vote == 3);
         assert_int_equal(lmdb_store_of(b->s)->log.journal.form.bytes,
                          STORE_DIR_JOURNAL_BYTES);
 
@@ -388,7 +331,7 @@ static void only_a_clean_stop_makes_the_journal_dispensable(void **state)
 static void a_log_without_a_journal_stays_so_until_it_is_given_one(void **state)
 {
     static const uint64_t sizes[] = {STORE_JOURNAL_NONE, 0, STORE_DIR_JOURNAL_BYTES};
-    struct bed *b = *state;
+    struct fixture *b = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++) {
         append(b, IDLE, 5);
@@ -405,11 +348,11 @@ static void a_log_without_a_journal_stays_so_until_it_is_given_one(void **state)
 /* What a crash has left never adds up to a commit with what a later start writes. */
 static void each_start_has_another_run(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint32_t runs[3];
 
     for (int i = 0; i < 3; i++) {
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
         runs[i] = lmdb_store_of(b->s)->log.journal.run;
     }
     assert_true(runs[0] != runs[1] || runs[1] != runs[2]);
@@ -425,7 +368,7 @@ static void what_a_lost_commit_replaced_stays_away(void **state)
 
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(places); i++) {
         struct raft_meta old[5], new[5], found;
-        struct bed *b = *state;
+        struct fixture *b = *state;
 
         old[0] = (struct raft_meta){0};
         for (int k = 1; k < 5; k++) {
@@ -436,14 +379,14 @@ static void what_a_lost_commit_replaced_stays_away(void **state)
         log_damage_newest(b->s, places[i / 2]);
         entry_write(b, IDLE, &new[3], 2, 10, &new[4]);
         for (uint32_t round = 0; round < 3; round++) {
-            reopen(b);
+            assert_int_equal(fixture_reopen(b), 0);
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 4, &found), 0);
             assert_true(found.hash == new[4].hash);
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 3, &found), KV_EDAMAGED);
             rounds(b, round);
         }
-        (void)teardown(state);
-        (void)setup(state);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
     }
 }
 
@@ -453,7 +396,7 @@ static void a_damaged_entry_of_the_newest_commit_is_one_hole(void **state)
     static const uint32_t payloads[] = {10, 3000};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(payloads); i++) {
-        struct bed *b = *state;
+        struct fixture *b = *state;
         struct raft_meta last = {0}, found;
         struct log_state before, after;
 
@@ -463,14 +406,14 @@ static void a_damaged_entry_of_the_newest_commit_is_one_hole(void **state)
         assert_int_equal(b->s->ops->log_load(b->s, IDLE, &before), 0);
         log_damage_entry(b->s, IDLE, 3);
         for (int round = 0; round < 2; round++) {
-            reopen(b);
+            assert_int_equal(fixture_reopen(b), 0);
             assert_int_equal(b->s->ops->log_load(b->s, IDLE, &after), 0);
             assert_true(after.last.hash == before.last.hash);
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 3, &found), KV_EDAMAGED);
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 2, &found), 0);
         }
-        (void)teardown(state);
-        (void)setup(state);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
     }
 }
 
@@ -479,7 +422,7 @@ static void a_damaged_entry_of_the_newest_commit_is_one_hole(void **state)
 static void a_lost_commit_costs_no_other_group(void **state)
 {
     for (uint64_t offset = 8; offset < FRAME_HEAD_BYTES + 10; offset += 29) {
-        struct bed *b = *state;
+        struct fixture *b = *state;
         struct raft_meta busy = {0}, idle = {0}, found;
 
         for (int i = 0; i < 4; i++) {
@@ -492,15 +435,15 @@ static void a_lost_commit_costs_no_other_group(void **state)
         }
         entry_write(b, BUSY, &busy, 1, 10, &busy);
         for (int round = 0; round < 2; round++) {
-            reopen(b);
+            assert_int_equal(fixture_reopen(b), 0);
             for (raft_index i = 1; i <= idle.pos.index; i++) {
                 assert_int_equal(b->s->ops->log_meta(b->s, IDLE, i, &found), 0);
             }
             assert_int_equal(b->s->ops->log_meta(b->s, BUSY, 4, &found), KV_EDAMAGED);
             assert_int_equal(b->s->ops->log_meta(b->s, BUSY, 5, &found), 0);
         }
-        (void)teardown(state);
-        (void)setup(state);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
     }
 }
 
@@ -509,7 +452,7 @@ enum {
 };
 
 /* Many entries in one commit, and a later one, which has the group's head, too. */
-static void many_write(struct bed *b, struct log_place places[MANY])
+static void many_write(struct fixture *b, struct log_place places[MANY])
 {
     struct raft_meta last = {0};
     struct kv_bytes records[MANY];
@@ -539,7 +482,7 @@ static void a_flipped_bit_costs_what_shares_its_sector(void **state)
     for (uint64_t i = 0; i / KV_ARRAY_COUNT(in_sector) <= last; i++) {
         uint64_t sector = i / KV_ARRAY_COUNT(in_sector);
         uint64_t at = in_sector[i % KV_ARRAY_COUNT(in_sector)];
-        struct bed *b = *state;
+        struct fixture *b = *state;
         struct log_place places[MANY];
         struct raft_meta found;
         bool is_listed;
@@ -549,7 +492,7 @@ static void a_flipped_bit_costs_what_shares_its_sector(void **state)
         is_listed = sector > journal_sector_of(places[0].offset - 1) ||
                     (sector > 0 && at >= JOURNAL_BODY_BYTES);
         log_damage_place(b->s, places[0].commit + sector * JOURNAL_SECTOR_BYTES + at);
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
         for (raft_index k = 1; is_listed && k <= MANY; k++) {
             const struct log_place *p = &places[k - 1];
 
@@ -558,8 +501,8 @@ static void a_flipped_bit_costs_what_shares_its_sector(void **state)
                 assert_int_equal(b->s->ops->log_meta(b->s, IDLE, k, &found), 0);
             }
         }
-        (void)teardown(state);
-        (void)setup(state);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
     }
 }
 
@@ -567,7 +510,7 @@ static void a_flipped_bit_costs_what_shares_its_sector(void **state)
 static void a_damaged_entry_leaves_as_what_it_is(void **state)
 {
     for (int is_repaired = 0; is_repaired < 2; is_repaired++) {
-        struct bed *b = *state;
+        struct fixture *b = *state;
         struct raft_meta before, after;
         struct kv_bytes *records;
         struct arena arena;
@@ -589,18 +532,18 @@ static void a_damaged_entry_leaves_as_what_it_is(void **state)
             assert_true(!is_repaired || after.hash == before.hash);
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 5, &after), 0);
             rounds(b, round);
-            reopen(b);
+            assert_int_equal(fixture_reopen(b), 0);
         }
         arena_close(&arena);
-        (void)teardown(state);
-        (void)setup(state);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
     }
 }
 
 /* An entry that was a row is repaired in the journal, where newer ones lie. */
 static void an_old_entry_can_be_repaired(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct kv_bytes *records;
     struct raft_meta found;
     struct arena arena;
@@ -618,7 +561,7 @@ static void an_old_entry_can_be_repaired(void **state)
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, i, &found), 0);
         }
         rounds(b, round);
-        reopen(b);
+        assert_int_equal(fixture_reopen(b), 0);
     }
     arena_close(&arena);
 }
@@ -626,7 +569,7 @@ static void an_old_entry_can_be_repaired(void **state)
 /* ---- readers beside a sweep that moves ---- */
 
 struct mover {
-    struct bed *bed;
+    struct fixture *fixture;
     pthread_mutex_t lane; /* Sweeps and checkpoints: one at a time (storage/store.h). */
     atomic_bool stop;
     uint32_t steps;
@@ -640,7 +583,7 @@ static void *sweep_on(void *ctx)
         bool more;
 
         pthread_mutex_lock(&m->lane);
-        assert_int_equal(m->bed->s->ops->sweep(m->bed->s, &more), 0);
+        assert_int_equal(m->fixture->s->ops->sweep(m->fixture->s, &more), 0);
         pthread_mutex_unlock(&m->lane);
         m->steps += more;
     }
@@ -649,8 +592,8 @@ static void *sweep_on(void *ctx)
 
 static void no_reader_misses_an_entry_that_moves(void **state)
 {
-    struct bed *b = *state;
-    struct mover m = {.bed = b, .lane = PTHREAD_MUTEX_INITIALIZER};
+    struct fixture *b = *state;
+    struct mover m = {.fixture = b, .lane = PTHREAD_MUTEX_INITIALIZER};
     struct raft_meta before, after;
     pthread_t thread;
 
@@ -674,28 +617,26 @@ static void no_reader_misses_an_entry_that_moves(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(what_is_compacted_leaves_nothing),
-        CASE(an_idle_group_keeps_all),
-        CASE(what_was_replaced_does_not_come_back),
-        CASE(a_long_commit_fits),
-        CASE(a_commit_may_cut_off_what_it_appends),
-        CASE(the_journal_takes_another_size),
-        CASE(a_flush_empties_the_journal_and_ages_no_entry),
-        CASE(a_flush_waits_for_a_commit_that_is_not_indexed),
-        CASE(only_a_clean_stop_makes_the_journal_dispensable),
-        CASE(a_log_without_a_journal_stays_so_until_it_is_given_one),
-        CASE(each_start_has_another_run),
-        CASE(what_a_lost_commit_replaced_stays_away),
-        CASE(a_damaged_entry_of_the_newest_commit_is_one_hole),
-        CASE(a_lost_commit_costs_no_other_group),
-        CASE(a_flipped_bit_costs_what_shares_its_sector),
-        CASE(a_damaged_entry_leaves_as_what_it_is),
-        CASE(an_old_entry_can_be_repaired),
-        CASE(no_reader_misses_an_entry_that_moves),
+        ON_LMDB(what_is_compacted_leaves_nothing),
+        ON_LMDB(an_idle_group_keeps_all),
+        ON_LMDB(what_was_replaced_does_not_come_back),
+        ON_LMDB(a_long_commit_fits),
+        ON_LMDB(a_commit_may_cut_off_what_it_appends),
+        ON_LMDB(the_journal_takes_another_size),
+        ON_LMDB(a_flush_empties_the_journal_and_ages_no_entry),
+        ON_LMDB(a_flush_waits_for_a_commit_that_is_not_indexed),
+        ON_LMDB(only_a_clean_stop_makes_the_journal_dispensable),
+        ON_LMDB(a_log_without_a_journal_stays_so_until_it_is_given_one),
+        ON_LMDB(each_start_has_another_run),
+        ON_LMDB(what_a_lost_commit_replaced_stays_away),
+        ON_LMDB(a_damaged_entry_of_the_newest_commit_is_one_hole),
+        ON_LMDB(a_lost_commit_costs_no_other_group),
+        ON_LMDB(a_flipped_bit_costs_what_shares_its_sector),
+        ON_LMDB(a_damaged_entry_leaves_as_what_it_is),
+        ON_LMDB(an_old_entry_can_be_repaired),
+        ON_LMDB(no_reader_misses_an_entry_that_moves),
     };
-#undef CASE
     int failed = 0;
 
     if (argc > 1) {

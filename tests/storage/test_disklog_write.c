@@ -1,24 +1,15 @@
 /* tests/storage/test_disklog_write.c - commits at the edges of what is allowed, also
  * over entries that are damaged, and what is read of them.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "storage/frame.h"
-#include "tests/lib/log_damage.h"
 
 enum {
     GROUP = 1,
     WRITES_MAX = 3,
     RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + 10,
 };
-
-static struct log_state head_of(struct store *s, group_id group)
-{
-    struct log_state head;
-
-    assert_int_equal(s->ops->log_load(s, group, &head), 0);
-    return head;
-}
 
 static bool meta_is(const struct raft_meta *a, const struct raft_meta *b)
 {
@@ -31,7 +22,7 @@ static bool meta_is(const struct raft_meta *a, const struct raft_meta *b)
 
 /* The store, and what it should have: now, and behind the commit that is planned. */
 struct pair {
-    struct bed disk;
+    struct fixture disk;
     struct prng prng;
     struct history stored[2], planned[2];
     struct log_state stored_heads[2], heads[2];
@@ -169,10 +160,10 @@ static void a_commit_is_taken_or_refused_as_a_whole(void **state)
     for (uint64_t seed = 1; seed <= 12; seed++) {
         memset(p, 0, sizeof *p);
         prng_init(&p->prng, seed);
-        bed_open(&p->disk, false);
+        fixture_open(&p->disk, false);
         while (KV_MAX(p->stored_heads[0].last.pos.index,
                       p->stored_heads[1].last.pos.index) <
-               RIG_ENTRIES - 6 * WRITES_MAX) {
+               HISTORY_ENTRIES - 6 * WRITES_MAX) {
             size_t count = prng_between(&p->prng, 1, WRITES_MAX);
             struct log_write writes[WRITES_MAX];
             int rc = 0;
@@ -192,7 +183,7 @@ static void a_commit_is_taken_or_refused_as_a_whole(void **state)
             pair_compare(p, 0);
             pair_compare(p, 1);
         }
-        bed_close(&p->disk);
+        fixture_close(&p->disk);
     }
     assert_true(taken > 300 && refused > 300);
     kv_mem_free(p);
@@ -201,7 +192,7 @@ static void a_commit_is_taken_or_refused_as_a_whole(void **state)
 /* ---- six entries, some of them damaged ---- */
 
 struct six {
-    struct bed bed;
+    struct fixture fixture;
     struct store *s;
     struct history ours, other; /* The other one differs from entry 2 on. */
 };
@@ -209,11 +200,11 @@ struct six {
 static void six_open(struct six *x, const char *damaged)
 {
     *x = (struct six){0};
-    bed_open(&x->bed, false);
-    x->s = x->bed.s;
-    history_make(&x->ours, &x->bed.arena, 1, 1, 6, 10);
+    fixture_open(&x->fixture, false);
+    x->s = x->fixture.s;
+    history_make(&x->ours, &x->fixture.arena, 1, 1, 6, 10);
     x->other = x->ours;
-    history_make(&x->other, &x->bed.arena, 1, 2, 6, 11);
+    history_make(&x->other, &x->fixture.arena, 1, 2, 6, 11);
     history_store(&x->ours, x->s, GROUP, 1, 6);
     for (; *damaged != 0; damaged++) {
         log_damage_entry(x->s, GROUP, (raft_index)(*damaged - '0'));
@@ -255,7 +246,7 @@ static void a_base_on_a_damaged_entry_is_judged_by_what_follows(void **state)
         assert_int_equal(head.last.hash, head.last.pos.index == to.pos.index
                                              ? to.hash
                                              : x.ours.metas[6].hash);
-        bed_close(&x.bed);
+        fixture_close(&x.fixture);
     }
 }
 
@@ -286,7 +277,7 @@ static void a_repair_needs_a_witness(void **state)
                          rows[i].rc);
         assert_int_equal(x.s->ops->log_meta(x.s, GROUP, at, &meta),
                          rows[i].rc == 0 ? 0 : KV_EDAMAGED);
-        bed_close(&x.bed);
+        fixture_close(&x.fixture);
     }
 }
 
@@ -309,7 +300,7 @@ static void what_could_not_be_read_again_is_not_stored(void **state)
     assert_int_equal(x.s->ops->log_write(x.s, &w, 1), KV_EINVAL);
     w.first_index = 5;
     assert_int_equal(x.s->ops->log_write(x.s, &w, 1), 0);
-    bed_close(&x.bed);
+    fixture_close(&x.fixture);
 }
 
 /* ---- reading ---- */
@@ -345,12 +336,12 @@ static void a_read_ends_before_what_is_wrong(void **state)
 
         six_open(&x, rows[i].damaged);
         rc = x.s->ops->log_read(x.s, GROUP, rows[i].begin, rows[i].end,
-                                rows[i].bytes_max, &x.bed.arena, &records, &count);
+                                rows[i].bytes_max, &x.fixture.arena, &records, &count);
         assert_int_equal(rc != 0 ? rc : (int)count, rows[i].count);
         for (uint32_t k = 0; k < count; k++) {
             assert_true(kv_bytes_equal(records[k], x.ours.records[rows[i].begin + k]));
         }
-        bed_close(&x.bed);
+        fixture_close(&x.fixture);
     }
 }
 
@@ -371,21 +362,21 @@ static void an_entry_out_of_its_chain_is_damage(void **state)
         six_open(&x, "");
         ix = &lmdb_store_of(x.s)->log.index;
         x.other = x.ours; /* As the last one it even follows its predecessor. */
-        history_make(&x.other, &x.bed.arena, 1, at == 6 ? 6 : 2, 6, 11);
+        history_make(&x.other, &x.fixture.arena, 1, at == 6 ? 6 : 2, 6, 11);
         w = history_write(&x.other, GROUP + 1, 1, 6);
         assert_int_equal(x.s->ops->log_write(x.s, &w, 1), 0);
         (void)log_index_get(ix, GROUP + 1, at, at + 1, &head, places);
         log_index_repaired(ix, GROUP, at, places);
         assert_int_equal(x.s->ops->log_meta(x.s, GROUP, at, &meta), KV_EDAMAGED);
-        assert_int_equal(
-            x.s->ops->log_read(x.s, GROUP, 1, 7, 9999, &x.bed.arena, &records, &count),
-            0);
+        assert_int_equal(x.s->ops->log_read(x.s, GROUP, 1, 7, 9999, &x.fixture.arena,
+                                            &records, &count),
+                         0);
         assert_int_equal(count, at - 1);
         log_damage_entry(x.s, GROUP,
                          at - 1); /* Then only the head speaks against it. */
         assert_int_equal(x.s->ops->log_meta(x.s, GROUP, at, &meta),
                          at == 6 ? KV_EDAMAGED : 0);
-        bed_close(&x.bed);
+        fixture_close(&x.fixture);
     }
 }
 
@@ -396,7 +387,7 @@ static struct log_write frame_of(struct six *x, size_t bytes)
 {
     raft_index at = head_of(x->s, GROUP).last.pos.index + 1;
 
-    history_make(&x->ours, &x->bed.arena, 1, at, at,
+    history_make(&x->ours, &x->fixture.arena, 1, at, at,
                  (uint32_t)bytes - FRAME_HEAD_BYTES - FRAME_GROUP_BYTES -
                      FRAME_ITEM_BYTES - RAFT_RECORD_HEAD_BYTES);
     return history_write(&x->ours, GROUP, at, at);
@@ -431,12 +422,12 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     assert_int_equal(x.s->ops->log_write(x.s, w, 3), 0);
     x.s->ops->stats(x.s, &after);
     assert_int_equal(after.commits, before.commits + 4);
-    history_make(&x.ours, &x.bed.arena, 1, 10, 10, 10);
+    history_make(&x.ours, &x.fixture.arena, 1, 10, 10, 10);
     history_store(&x.ours, x.s, GROUP, 10, 10);
-    assert_int_equal(bed_reopen(&x.bed), 0);
-    assert_int_equal(head_of(x.bed.s, 3).term, 6);
-    assert_int_equal(head_of(x.bed.s, GROUP).last.hash, x.ours.metas[10].hash);
-    bed_close(&x.bed);
+    assert_int_equal(fixture_reopen(&x.fixture), 0);
+    assert_int_equal(head_of(x.fixture.s, 3).term, 6);
+    assert_int_equal(head_of(x.fixture.s, GROUP).last.hash, x.ours.metas[10].hash);
+    fixture_close(&x.fixture);
 }
 
 /* Nothing moves while there is room, to the byte; a full log takes only urgent ones. */
@@ -464,7 +455,7 @@ static void room_is_made_when_it_is_needed(void **state)
     l->rows.env.quota_bytes = quota;
     assert_int_equal(disklog_reserve(l, 1, false), 0);
     assert_false(l->rows.env.shared.is_full);
-    bed_close(&x.bed);
+    fixture_close(&x.fixture);
 }
 
 /* Old is what lies more than half a journal back; then a sweep has work. */
@@ -477,7 +468,7 @@ static void half_a_journal_is_old(void **state)
     (void)state;
     six_open(&x, "");
     journal = &lmdb_store_of(x.s)->log.journal;
-    history_make(&x.ours, &x.bed.arena, 1, 7, RIG_ENTRIES, 10);
+    history_make(&x.ours, &x.fixture.arena, 1, 7, HISTORY_ENTRIES, 10);
     for (raft_index i = 7; i <= half + 2; i++) {
         uint64_t room;
         bool more;
@@ -492,7 +483,7 @@ static void half_a_journal_is_old(void **state)
             break;
         }
     }
-    bed_close(&x.bed);
+    fixture_close(&x.fixture);
 }
 
 int main(int argc, char **argv)

@@ -1,9 +1,9 @@
 /* tests/storage/test_identity.c - who a node is, what it notes, and where it lies. */
-#include "tests/storage/bed.h"
+#include "tests/lib/store_fixture.h"
 
 static void identity_survives_and_boots_are_counted(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_identity id;
 
     assert_int_equal(b->s->ops->identity_load(b->s, &id), 0);
@@ -19,7 +19,7 @@ static void identity_survives_and_boots_are_counted(void **state)
     id.peers[1].node = 3;
     id.peers[1].incarnation = 333;
     assert_int_equal(b->s->ops->identity_save(b->s, &id), 0);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(b->s->ops->identity_load(b->s, &id), 0);
     assert_int_equal(id.boots, 2);
     assert_int_equal(id.node, 2);
@@ -31,7 +31,7 @@ static void identity_survives_and_boots_are_counted(void **state)
 
 static void notes_are_kept_by_name(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint64_t place = b->s->ops->place(b->s);
     static const uint8_t large[STORE_NOTE_BYTES_MAX] = {[STORE_NOTE_BYTES_MAX - 1] = 7};
     static uint8_t out[STORE_NOTE_BYTES_MAX];
@@ -46,7 +46,7 @@ static void notes_are_kept_by_name(void **state)
     assert_int_equal(b->s->ops->note_save(b->s, "all", kv_bytes(large, sizeof large)),
                      0);
 
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
 
     assert_int_equal(b->s->ops->note_load(b->s, "one", out, sizeof out, &len), 0);
     assert_int_equal(len, 6);
@@ -63,7 +63,7 @@ static void notes_are_kept_by_name(void **state)
 /* As cp and backups make it: all bytes are the same. */
 static void a_copied_directory_has_another_place(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     char command[6 * STORE_DIR_BYTES];
     uint64_t place = b->s->ops->place(b->s);
 
@@ -80,7 +80,7 @@ static void a_copied_directory_has_another_place(void **state)
 /* As cp makes it of a backup that is put back over the files that lie there. */
 static void files_that_are_copied_in_place_are_another_place(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     char command[6 * STORE_DIR_BYTES];
     uint64_t place = b->s->ops->place(b->s);
 

@@ -3,7 +3,7 @@
  */
 #include "tests/lib/fault_interpose.h"
 
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 enum {
     BLOCK = JOURNAL_BLOCK_BYTES,
@@ -17,7 +17,7 @@ enum {
 #define NAME "00000000000000ab.journal"
 
 struct lab {
-    struct place place;
+    struct temp_dir tmp;
     struct journal_form form;
     struct journal_file file;
     struct fault_recording recording;
@@ -30,8 +30,8 @@ static int lab_setup(void **state)
     static struct lab l;
 
     l = (struct lab){.form = {.nonce = NONCE}};
-    place_open(&l.place);
-    fault_io_begin(l.place.dir);
+    temp_dir_open(&l.tmp);
+    fault_io_begin(l.tmp.dir);
     fault_io_record(&l.recording);
     for (size_t i = 0; i < sizeof contents; i++) {
         contents[i] = (uint8_t)(i % 251);
@@ -48,7 +48,7 @@ static int lab_teardown(void **state)
     fault_recording_close(&l->recording);
     journal_file_close(&l->file);
     journal_file_close(&l->file);
-    place_close(&l->place);
+    temp_dir_close(&l->tmp);
     return 0;
 }
 
@@ -81,7 +81,7 @@ static void follow(struct lab *l, struct journal_mark from)
     uint64_t newest = 0, next;
 
     journal_file_close(&l->file);
-    assert_int_equal(journal_file_open(&l->file, l->place.fd, &l->form, &from), 0);
+    assert_int_equal(journal_file_open(&l->file, l->tmp.fd, &l->form, &from), 0);
     while (journal_file_next(&l->file, from.place, &next) == JOURNAL_COMMIT) {
         newest = from.place;
         from = (struct journal_mark){next, from.number + 1};
@@ -93,7 +93,7 @@ static void follow(struct lab *l, struct journal_mark from)
 static void begin(struct lab *l, uint64_t bytes)
 {
     l->form.bytes = bytes;
-    assert_int_equal(journal_file_make(l->place.fd, NONCE, &l->form.bytes), 0);
+    assert_int_equal(journal_file_make(l->tmp.fd, NONCE, &l->form.bytes), 0);
     follow(l, (struct journal_mark){l->form.bytes, 1});
 }
 
@@ -142,13 +142,13 @@ static void a_journal_is_as_long_as_the_disk_allows(void **state)
         uint64_t bytes = rows[i].wanted;
 
         fault_io_space(rows[i].space);
-        assert_int_equal(journal_file_make(l->place.fd, NONCE, &bytes),
+        assert_int_equal(journal_file_make(l->tmp.fd, NONCE, &bytes),
                          rows[i].bytes < 0 ? KV_ENOSPACE : 0);
         assert_true(rows[i].bytes < 0 || bytes == (uint64_t)rows[i].bytes);
-        assert_int_equal(size_at(l->place.fd, NAME), rows[i].bytes);
+        assert_int_equal(size_at(l->tmp.fd, NAME), rows[i].bytes);
         assert_string_equal(written(l), rows[i].written);
-        assert_int_equal(journal_file_any(l->place.fd), rows[i].bytes >= 0);
-        assert_int_equal(journal_file_clear(l->place.fd, 0), 0);
+        assert_int_equal(journal_file_any(l->tmp.fd), rows[i].bytes >= 0);
+        assert_int_equal(journal_file_clear(l->tmp.fd, 0), 0);
     }
 }
 
@@ -162,10 +162,10 @@ static void making_that_fails_leaves_no_file(void **state)
     fault_io_be_odd(&(struct fault_io_odd){.no_fallocate = ENOSYS});
     do {
         fault_io_fail(++n, EIO);
-        rc = journal_file_make(l->place.fd, NONCE, &bytes);
-        assert_int_equal(size_at(l->place.fd, NAME), rc == 0 ? BYTES : -1);
+        rc = journal_file_make(l->tmp.fd, NONCE, &bytes);
+        assert_int_equal(size_at(l->tmp.fd, NAME), rc == 0 ? BYTES : -1);
         assert_true(rc == KV_EIO || strstr(fault_io_failed(), "sync") == NULL);
-        (void)unlinkat(l->place.fd, NAME, 0);
+        (void)unlinkat(l->tmp.fd, NAME, 0);
     } while (fault_io_calls() > n);
     assert_true(n > 4);
 }
@@ -178,23 +178,23 @@ static void only_journals_are_cleared(void **state)
     struct lab *l = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
-        bytes_at(l->place.fd, others[i], 0, "x", 1);
+        write_at(l->tmp.fd, others[i], 0, "x", 1);
     }
-    assert_false(journal_file_any(l->place.fd));
+    assert_false(journal_file_any(l->tmp.fd));
     l->form.bytes = BYTES;
-    assert_int_equal(journal_file_open(&l->file, l->place.fd, &l->form, &from),
+    assert_int_equal(journal_file_open(&l->file, l->tmp.fd, &l->form, &from),
                      KV_ENOTFOUND);
-    bytes_at(l->place.fd, NAME, 0, "x", 1);
-    bytes_at(l->place.fd, "00000000000000ac.journal", 0, "x", 1);
+    write_at(l->tmp.fd, NAME, 0, "x", 1);
+    write_at(l->tmp.fd, "00000000000000ac.journal", 0, "x", 1);
     fault_io_fail(2, EIO);
-    assert_int_equal(journal_file_clear(l->place.fd, NONCE), KV_EIO);
-    assert_int_equal(journal_file_clear(l->place.fd, NONCE), 0);
-    assert_int_equal(size_at(l->place.fd, "00000000000000ac.journal"), -1);
+    assert_int_equal(journal_file_clear(l->tmp.fd, NONCE), KV_EIO);
+    assert_int_equal(journal_file_clear(l->tmp.fd, NONCE), 0);
+    assert_int_equal(size_at(l->tmp.fd, "00000000000000ac.journal"), -1);
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
-        assert_int_equal(size_at(l->place.fd, others[i]), 1);
+        assert_int_equal(size_at(l->tmp.fd, others[i]), 1);
     }
     journal_file_close(&l->file);
-    assert_int_equal(journal_file_open(&l->file, l->place.fd, &l->form, &from),
+    assert_int_equal(journal_file_open(&l->file, l->tmp.fd, &l->form, &from),
                      KV_EDAMAGED);
 }
 
@@ -247,7 +247,7 @@ static void any_part_of_a_commit_can_be_read(void **state)
     }
     assert_int_equal(read_back(l, place + BLOCK, 0, 1, false), KV_EDAMAGED);
     /* What the file does not have is no sector. */
-    cut_at(l->place.fd, NAME, BLOCK);
+    truncate_at(l->tmp.fd, NAME, BLOCK);
     assert_int_equal(read_back(l, place, 0, ONE, true), 0);
     memset(contents, 1, 3 * BLOCK);
     journal_disk_get(&l->file.disk, place + BLOCK - 1, contents, 1000);
@@ -271,7 +271,7 @@ static void the_newest_16_mib_are_in_memory(void **state)
         for (int i = 0; i < (round == 0 ? 15 : 1); i++) {
             (void)append(l, round == 0 ? 256 : 1);
         }
-        cut_at(l->place.fd, NAME, 0);
+        truncate_at(l->tmp.fd, NAME, 0);
         for (int i = 0; i < 3; i++) {
             uint8_t got = 0;
 

@@ -1,5 +1,5 @@
 /* tests/storage/test_lmdb_defrag.c - defragmentation, and when it runs. */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include <pthread.h>
 
@@ -14,7 +14,7 @@ enum {
 
 static uint64_t now_ms;
 
-static struct store_reclaim reclaim(struct bed *b)
+static struct store_reclaim reclaim(struct fixture *b)
 {
     struct store_reclaim done;
     char text[300];
@@ -26,7 +26,7 @@ static struct store_reclaim reclaim(struct bed *b)
 }
 
 /* Returns how often the file was replaced during so many calls. */
-static uint32_t replacements(struct bed *b, const char *file, uint32_t calls)
+static uint32_t replacements(struct fixture *b, const char *file, uint32_t calls)
 {
     uint32_t count = 0;
 
@@ -40,7 +40,7 @@ static uint32_t replacements(struct bed *b, const char *file, uint32_t calls)
 }
 
 /* Checkpoints the rows [begin, end) of GROUP with values of `bytes`; 0 deletes them. */
-static void rows_set(struct bed *b, uint32_t begin, uint32_t end, size_t bytes)
+static void rows_set(struct fixture *b, uint32_t begin, uint32_t end, size_t bytes)
 {
     static const uint8_t value[5000];
     struct state_frozen frozen;
@@ -50,7 +50,7 @@ static void rows_set(struct bed *b, uint32_t begin, uint32_t end, size_t bytes)
     assert_int_equal(state_open(b->s, GROUP, 16 << 20, &st), 0);
     for (uint32_t i = begin; i < end; i++) {
         struct row row = {.kind = ROW_KV,
-                          .key = rig_key(&b->arena, i),
+                          .key = fixture_key(&b->arena, i),
                           .value = kv_bytes(value, bytes)};
 
         assert_int_equal(bytes > 0 ? state_put(st, &row)
@@ -65,7 +65,7 @@ static void rows_set(struct bed *b, uint32_t begin, uint32_t end, size_t bytes)
 }
 
 /* Leaves the first tenth of the rows, in a file that had all of them. */
-static void state_shrink(struct bed *b)
+static void state_shrink(struct fixture *b)
 {
     rows_set(b, 0, ROWS, 200);
     (void)reclaim(b);
@@ -74,19 +74,19 @@ static void state_shrink(struct bed *b)
 
 static int setup(void **state)
 {
-    (void)setup_lmdb(state);
-    (void)rig_fill(*state, GROUP, 0, 0);
+    (void)fixture_setup_lmdb(state);
+    (void)fixture_fill(*state, GROUP, 0, 0);
     return 0;
 }
 
-static int64_t size_of(struct bed *b, const char *file)
+static int64_t size_of(struct fixture *b, const char *file)
 {
     return size_at(lmdb_store_of(b->s)->dir_fd, file);
 }
 
 static void writes_during_the_copy_are_in_the_new_files(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct lmdb_store *ls = lmdb_store_of(b->s);
     uint32_t replaced[2] = {0};
     uint64_t log, rows;
@@ -120,24 +120,24 @@ static void writes_during_the_copy_are_in_the_new_files(void **state)
     }
     assert_true(replaced[0] >= 3 && replaced[1] == 3);
     model_close(&m);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(model_print_log(b->s), log);
     assert_int_equal(model_print_state(b->s), rows);
 }
 
 static void compacted_entries_return_their_space(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct history h = {0};
     struct raft_base base;
     int64_t full;
 
-    history_make(&h, &b->arena, 1, 1, RIG_ENTRIES, 40000);
-    history_store(&h, b->s, 1, 1, RIG_ENTRIES);
+    history_make(&h, &b->arena, 1, 1, HISTORY_ENTRIES, 40000);
+    history_store(&h, b->s, 1, 1, HISTORY_ENTRIES);
     assert_int_equal(store_dir_flush(b->s), 0);
     assert_int_equal(replacements(b, "log/data.mdb", 5), 0);
     full = size_of(b, "log/data.mdb");
-    base = history_base(&h, RIG_ENTRIES - 2);
+    base = history_base(&h, HISTORY_ENTRIES - 2);
     assert_int_equal(b->s->ops->log_write(
                          b->s, &(struct log_write){.group = 1, .compact_to = &base}, 1),
                      0);
@@ -150,7 +150,7 @@ static void compacted_entries_return_their_space(void **state)
 
 static void overwrites_do_not_trigger_it_and_regrowth_waits(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
 
     for (int i = 0; i < 20; i++) {
         rows_set(b, 0, ROWS, 200);
@@ -167,25 +167,25 @@ static void overwrites_do_not_trigger_it_and_regrowth_waits(void **state)
 
 static void the_directory_does_not_look_copied_afterwards(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint64_t place = b->s->ops->place(b->s);
 
     for (int round = 0; round < 2; round++) {
         state_shrink(b);
         while (!reclaim(b).more) {
         }
-        assert_int_equal(bed_reopen(b), 0); /* Before the switch. */
+        assert_int_equal(fixture_reopen(b), 0); /* Before the switch. */
         assert_int_equal(size_of(b, "state/defrag"), -1);
         assert_int_equal(b->s->ops->place(b->s), place);
         assert_int_equal(replacements(b, "state/data.mdb", 20), 1);
-        assert_int_equal(bed_reopen(b), 0);
+        assert_int_equal(fixture_reopen(b), 0);
         assert_int_equal(b->s->ops->place(b->s), place);
     }
 }
 
 static void the_switch_waits_for_a_snapshot_which_expires_later(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_snapshot snap;
     uint8_t byte;
 
@@ -207,11 +207,11 @@ static void the_switch_waits_for_a_snapshot_which_expires_later(void **state)
 /* A copy would turn the damaged leaf into a well-formed one that lacks a row. */
 static void a_damaged_leaf_is_not_copied(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct lmdb_store *ls = lmdb_store_of(b->s);
     struct lmdb_reader r = {0};
     struct store_reclaim done = {0};
-    MDB_val key = lmdb_val(rig_row_key(&b->arena, GROUP, 1, 100)), value;
+    MDB_val key = lmdb_val(fixture_row_key(&b->arena, GROUP, 1, 100)), value;
     const uint8_t *leaf;
     uint16_t lower;
 
@@ -220,7 +220,7 @@ static void a_damaged_leaf_is_not_copied(void **state)
     assert_int_equal(mdb_get(r.txn, ls->state.dbis[STATE_ROWS], &key, &value), 0);
     leaf = lmdb_page_of(&ls->state.pages, value.mv_data);
     lower = (uint16_t)((leaf[12] | leaf[13] << 8) - 2);
-    bytes_at(ls->dir_fd, "state/data.mdb", leaf + 12 - ls->warm.map, &lower,
+    write_at(ls->dir_fd, "state/data.mdb", leaf + 12 - ls->warm.map, &lower,
              sizeof lower);
     lmdb_reader_close(&r);
     for (int i = 0; i < 20 && done.file == NULL; i++) {
@@ -234,7 +234,7 @@ static void a_damaged_leaf_is_not_copied(void **state)
 /* ---- other threads ---- */
 
 struct readers {
-    struct bed *bed;
+    struct fixture *fixture;
     atomic_bool is_done;
     atomic_int failures;
 };
@@ -242,7 +242,7 @@ struct readers {
 static void *loop_thread(void *arg)
 {
     struct readers *r = arg;
-    struct store *s = r->bed->s;
+    struct store *s = r->fixture->s;
     struct store_span span = {
         .group = GROUP, .kind = ROW_KV, .rows_max = 50, .bytes_max = 1 << 20};
     struct arena arena;
@@ -251,7 +251,7 @@ static void *loop_thread(void *arg)
     arena_init(&arena, 4096, 0);
     for (uint32_t i = 0; !r->is_done; i++) {
         r->failures +=
-            s->ops->state_get(s, GROUP, ROW_KV, rig_key(&arena, i % (ROWS / 10)),
+            s->ops->state_get(s, GROUP, ROW_KV, fixture_key(&arena, i % (ROWS / 10)),
                               &arena, &row) != 0;
         r->failures += s->ops->log_meta(s, GROUP, 2, &(struct raft_meta){0}) != 0;
         (void)s->ops->span_is_warm(s, &span, i);
@@ -265,7 +265,7 @@ static void *loop_thread(void *arg)
 static void *other_threads(void *arg)
 {
     struct readers *r = arg;
-    struct store *s = r->bed->s;
+    struct store *s = r->fixture->s;
     const struct store_span span = {.group = GROUP,
                                     .kind = ROW_KV,
                                     .rows_max = 50,
@@ -280,7 +280,7 @@ static void *other_threads(void *arg)
         s->ops->span_warm(s, &span);
         (void)s->ops->all_is_warm(s);
         r->failures += s->ops->log_write(s, &vote, 1) != 0;
-        r->failures += store_check_files(s, r->bed->dir, text, sizeof text) != 0;
+        r->failures += store_check_files(s, r->fixture->dir, text, sizeof text) != 0;
         (void)usleep(50);
     }
     return NULL;
@@ -288,8 +288,8 @@ static void *other_threads(void *arg)
 
 static void other_threads_continue_through_switches(void **state)
 {
-    struct bed *b = *state;
-    struct readers r = {.bed = b};
+    struct fixture *b = *state;
+    struct readers r = {.fixture = b};
     struct lmdb_store *ls;
     pthread_t threads[2];
 
@@ -315,12 +315,12 @@ static void other_threads_continue_through_switches(void **state)
     assert_int_equal(pthread_join(threads[0], NULL), 0);
     assert_int_equal(pthread_join(threads[1], NULL), 0);
     assert_int_equal(r.failures, 0);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
 }
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, fixture_teardown)
     const struct CMUnitTest tests[] = {
         CASE(writes_during_the_copy_are_in_the_new_files),
         CASE(compacted_entries_return_their_space),

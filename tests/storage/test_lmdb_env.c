@@ -3,7 +3,7 @@
  */
 #include "tests/lib/fault_interpose.h"
 
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
@@ -13,7 +13,7 @@
 enum {
     STEP = 256 * 1024,
     MIB = 1024 * 1024,
-    BALLAST = 64 * RIG_PAGE,
+    BALLAST = 64 * LMDB_PAGE,
 };
 
 #define DATA "env/data.mdb"
@@ -29,7 +29,7 @@ int fstatvfs(int fd, struct statvfs *out)
 }
 
 struct lab {
-    struct place place;
+    struct temp_dir tmp;
     struct arena arena;
     struct ballast ballast;
     struct lmdb_env env;
@@ -54,11 +54,11 @@ static int lab_setup(void **state)
     static struct lab l;
 
     l = (struct lab){0};
-    place_open(&l.place);
+    temp_dir_open(&l.tmp);
     arena_init(&l.arena, 4096, 0);
-    fault_io_begin(l.place.dir);
-    (void)snprintf(l.path, sizeof l.path, "%s/env", l.place.dir);
-    l.options = (struct lmdb_env_options){.dir_fd = l.place.fd,
+    fault_io_begin(l.tmp.dir);
+    (void)snprintf(l.path, sizeof l.path, "%s/env", l.tmp.dir);
+    l.options = (struct lmdb_env_options){.dir_fd = l.tmp.fd,
                                           .path = l.path,
                                           .name = "env",
                                           .map_bytes = (uint64_t)100 * MIB,
@@ -67,7 +67,7 @@ static int lab_setup(void **state)
                                           .databases_count = 3,
                                           .marked_count = 2,
                                           .ballast = &l.ballast};
-    assert_int_equal(ballast_open(&l.ballast, l.place.fd, BALLAST), 0);
+    assert_int_equal(ballast_open(&l.ballast, l.tmp.fd, BALLAST), 0);
     assert_int_equal(lab_reopen(&l), 0);
     *state = &l;
     return 0;
@@ -81,7 +81,7 @@ static int lab_teardown(void **state)
     lmdb_env_close(&l->env);
     ballast_close(&l->ballast);
     arena_close(&l->arena);
-    place_close(&l->place);
+    temp_dir_close(&l->tmp);
     return 0;
 }
 
@@ -94,8 +94,8 @@ static int ask(struct lab *l, struct lmdb_demand d)
     if (rc == 0) {
         mdb_txn_abort(txn);
     }
-    assert_int_equal(l->env.file_bytes, size_at(l->place.fd, DATA));
-    assert_int_equal(l->ballast.held_bytes, size_at(l->place.fd, "ballast"));
+    assert_int_equal(l->env.file_bytes, size_at(l->tmp.fd, DATA));
+    assert_int_equal(l->ballast.held_bytes, size_at(l->tmp.fd, "ballast"));
     return rc;
 }
 
@@ -111,15 +111,15 @@ static uint64_t pages_of(struct lab *l)
 /* Cuts off what the file has beyond them. */
 static void trim(struct lab *l)
 {
-    cut_at(l->place.fd, DATA, (int64_t)pages_of(l) * RIG_PAGE);
+    truncate_at(l->tmp.fd, DATA, (int64_t)pages_of(l) * LMDB_PAGE);
     assert_int_equal(lab_reopen(l), 0);
 }
 
 static void long_value(struct lab *l, size_t pages)
 {
     table_put(&l->env, 2, kv_bytes_str("long"),
-              kv_bytes(pages == 0 ? NULL : arena_zalloc(&l->arena, pages * RIG_PAGE),
-                       pages == 0 ? 0 : pages * RIG_PAGE - 16));
+              kv_bytes(pages == 0 ? NULL : arena_zalloc(&l->arena, pages * LMDB_PAGE),
+                       pages == 0 ? 0 : pages * LMDB_PAGE - 16));
 }
 
 /* ---- space ---- */
@@ -129,7 +129,7 @@ static void pages_are_counted(void **state)
     struct lab *l = *state;
 
     /* Two meta pages, the names, two marks. */
-    assert_int_equal(l->env.shared.used_bytes, 5 * RIG_PAGE);
+    assert_int_equal(l->env.shared.used_bytes, 5 * LMDB_PAGE);
     assert_int_equal(l->env.shared.free_bytes, 0);
     for (int round = 0; round < 2; round++) {
         uint64_t commits = l->env.shared.commits;
@@ -139,8 +139,8 @@ static void pages_are_counted(void **state)
         assert_int_equal(l->env.shared.commits, commits + 2);
         for (int opened = 0; opened < 2;
              opened++) { /* With a leaf, and the free list. */
-            assert_int_equal(l->env.shared.used_bytes, (5 + 20 + 2) * RIG_PAGE);
-            assert_int_equal(l->env.shared.free_bytes, (pages_of(l) - 27) * RIG_PAGE);
+            assert_int_equal(l->env.shared.used_bytes, (5 + 20 + 2) * LMDB_PAGE);
+            assert_int_equal(l->env.shared.free_bytes, (pages_of(l) - 27) * LMDB_PAGE);
             assert_int_equal(lab_reopen(l), 0);
         }
     }
@@ -157,7 +157,7 @@ static void the_quota_is_what_is_used_and_what_may_be_dirtied(void **state)
         {{.pages = 10, .row_bytes = 1}, 10},
         /* The least, each of 5 pages of trees twice, and one for 256 numbers. */
         {{.pages = 1000, .row_bytes = 1}, 32 + 2 * 5 + 1},
-        {{.pages = 1000, .row_bytes = (uint64_t)10 * RIG_PAGE, .run_pages = 7},
+        {{.pages = 1000, .row_bytes = (uint64_t)10 * LMDB_PAGE, .run_pages = 7},
          43 + 30 + 7},
     };
     struct lab *l = *state;
@@ -168,7 +168,7 @@ static void the_quota_is_what_is_used_and_what_may_be_dirtied(void **state)
         struct lmdb_demand urgent = rows[i].d;
 
         urgent.urgent = true;
-        l->env.quota_bytes = l->env.shared.used_bytes + rows[i].pages * RIG_PAGE - 1;
+        l->env.quota_bytes = l->env.shared.used_bytes + rows[i].pages * LMDB_PAGE - 1;
         assert_int_equal(ask(l, rows[i].d), KV_ENOSPACE);
         assert_int_equal(ask(l, urgent), 0);
         assert_true(l->env.shared.is_full);
@@ -181,12 +181,12 @@ static void the_quota_is_what_is_used_and_what_may_be_dirtied(void **state)
 static void the_file_grows_in_steps_up_to_the_map(void **state)
 {
     static const int64_t rows[][2] = {
-        {6 * RIG_PAGE, STEP},
+        {6 * LMDB_PAGE, STEP},
         {STEP, STEP},
-        {STEP + RIG_PAGE, 2 * STEP},
+        {STEP + LMDB_PAGE, 2 * STEP},
         {64 * MIB - STEP, 64 * MIB - STEP},
-        {64 * MIB + RIG_PAGE, 80 * MIB},
-        {96 * MIB + RIG_PAGE, 100 * MIB},
+        {64 * MIB + LMDB_PAGE, 80 * MIB},
+        {96 * MIB + LMDB_PAGE, 100 * MIB},
         {150 * MIB, 100 * MIB},
     };
     struct lab *l = *state;
@@ -194,7 +194,7 @@ static void the_file_grows_in_steps_up_to_the_map(void **state)
     fault_io_be_odd(
         &(struct fault_io_odd){.no_fallocate = ENOSYS}); /* Takes no memory. */
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        uint64_t pages = (uint64_t)rows[i][0] / RIG_PAGE - pages_of(l);
+        uint64_t pages = (uint64_t)rows[i][0] / LMDB_PAGE - pages_of(l);
 
         assert_int_equal(ask(l, (struct lmdb_demand){.pages = pages}), 0);
         assert_int_equal(l->env.file_bytes, rows[i][1]);
@@ -204,21 +204,21 @@ static void the_file_grows_in_steps_up_to_the_map(void **state)
 static void on_a_full_disk_only_what_is_urgent_gets_the_ballast(void **state)
 {
     struct lab *l = *state;
-    int64_t begin = (int64_t)pages_of(l) * RIG_PAGE;
+    int64_t begin = (int64_t)pages_of(l) * LMDB_PAGE;
 
-    fault_io_space((int64_t)10 * RIG_PAGE);
+    fault_io_space((int64_t)10 * LMDB_PAGE);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 11}), KV_ENOSPACE);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 10}), 0);
-    assert_int_equal(l->env.file_bytes, begin + (int64_t)10 * RIG_PAGE);
+    assert_int_equal(l->env.file_bytes, begin + (int64_t)10 * LMDB_PAGE);
     assert_int_equal(l->ballast.held_bytes, BALLAST);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 11, .urgent = true}), 0);
     assert_int_equal(l->ballast.held_bytes, BALLAST - BALLAST / 8);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 1}), KV_ENOSPACE);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 31, .urgent = true}), 0);
-    assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * RIG_PAGE);
+    assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * LMDB_PAGE);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 75, .urgent = true}),
                      KV_ENOSPACE);
-    assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * RIG_PAGE); /* Too little. */
+    assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * LMDB_PAGE); /* Too little. */
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 74, .urgent = true}), 0);
     assert_int_equal(l->ballast.held_bytes, 0);
     /* It comes back where as much stays free. */
@@ -245,7 +245,7 @@ static void free_pages_are_space(void **state)
     commits = l->env.shared.commits;
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 100, .urgent = true}), 0);
     assert_int_equal(l->env.shared.commits, commits + 1);
-    assert_in_range(l->ballast.held_bytes, BALLAST - 16 * RIG_PAGE, BALLAST - 1);
+    assert_in_range(l->ballast.held_bytes, BALLAST - 16 * LMDB_PAGE, BALLAST - 1);
     /* Twice what is needed has to be free beside what the ballast lacks. */
     fault_io_space(0);
     assert_int_equal(ask(l, some), 0);
@@ -348,7 +348,7 @@ static void commit_beside(struct lab *l, char flaw)
 
 static void opening_says_what_is_damaged(void **state)
 {
-    static const uint8_t zeros[2 * RIG_PAGE];
+    static const uint8_t zeros[2 * LMDB_PAGE];
     struct lab *l = *state;
 
     for (const char *flaw = "locg"; *flaw != 0; flaw++) {
@@ -368,10 +368,10 @@ static void opening_says_what_is_damaged(void **state)
     commit_beside(l, 'd');
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "LMDB's table of databases is damaged");
-    cut_at(l->place.fd, DATA, (int64_t)pages_of(l) * RIG_PAGE - 1);
+    truncate_at(l->tmp.fd, DATA, (int64_t)pages_of(l) * LMDB_PAGE - 1);
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "data.mdb is truncated");
-    bytes_at(l->place.fd, DATA, 0, zeros, sizeof zeros);
+    write_at(l->tmp.fd, DATA, 0, zeros, sizeof zeros);
     assert_int_equal(lab_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "LMDB's meta pages are damaged");
 }
@@ -402,7 +402,7 @@ static void ballast_is_held_as_the_disk_allows(void **state)
     assert_int_equal(fault_io_calls(), 2); /* What may have fitted is given back. */
     fault_io_space(-1);
     assert_false(ballast_restore(b));
-    assert_int_equal(size_at(l->place.fd, "ballast"), 3 * BALLAST / 8);
+    assert_int_equal(size_at(l->tmp.fd, "ballast"), 3 * BALLAST / 8);
     fault_io_space(FAULT_IO_ENDLESS);
     assert_true(ballast_give(b, 3 * BALLAST / 8 - 1) && b->held_bytes == 1);
     assert_true(ballast_give(b, 0) && !ballast_give(b, 1));
@@ -411,12 +411,12 @@ static void ballast_is_held_as_the_disk_allows(void **state)
     assert_true(ballast_restore(b));
     ballast_close(b);
     fault_io_fail(0, 0);
-    assert_int_equal(ballast_open(b, l->place.fd, BALLAST), 0);
+    assert_int_equal(ballast_open(b, l->tmp.fd, BALLAST), 0);
     assert_true(ballast_is_full(b));
     assert_int_equal(fault_io_calls(), 1); /* Only opened. */
     ballast_close(b);
     fault_io_fail(2, EIO);
-    assert_int_equal(ballast_open(b, l->place.fd, BALLAST / 2), KV_EIO);
+    assert_int_equal(ballast_open(b, l->tmp.fd, BALLAST / 2), KV_EIO);
 }
 
 #define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)

@@ -1,10 +1,9 @@
 /* tests/storage/test_lmdb_scrub.c - rows that are wrong in one known way, and what
  * reads, the scrubber, sweeps and the next start make of each.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "common/base/crc.h"
-#include "tests/lib/log_damage.h"
 
 enum {
     GROUP = 2,
@@ -15,53 +14,54 @@ enum {
     NEIGHBOUR_BYTES = 64 * 1024 - ROW_HEAD_BYTES, /* The longest that a miss reads. */
 };
 
-static struct lmdb_env *env_of(struct bed *b)
+static struct lmdb_env *env_of(struct fixture *b)
 {
     return &lmdb_store_of(b->s)->state;
 }
 
-static void row_flip(struct bed *b, group_id group, uint32_t key)
+static void row_flip(struct fixture *b, group_id group, uint32_t key)
 {
-    table_flip(env_of(b), STATE_ROWS, rig_row_key(&b->arena, group, 1, key), &b->arena);
+    table_flip(env_of(b), STATE_ROWS, fixture_row_key(&b->arena, group, 1, key),
+               &b->arena);
 }
 
-static void row_remove(struct bed *b, group_id group, uint32_t key)
+static void row_remove(struct fixture *b, group_id group, uint32_t key)
 {
-    table_put(env_of(b), STATE_ROWS, rig_row_key(&b->arena, group, 1, key),
+    table_put(env_of(b), STATE_ROWS, fixture_row_key(&b->arena, group, 1, key),
               kv_bytes(NULL, 0));
 }
 
-static void record_flip(struct bed *b, group_id group)
+static void record_flip(struct fixture *b, group_id group)
 {
     uint8_t room[4];
 
     table_flip(env_of(b), STATE_GROUPS, lmdb_group_key(group, room), &b->arena);
 }
 
-static int get(struct bed *b, group_id group, uint32_t key)
+static int get(struct fixture *b, group_id group, uint32_t key)
 {
     struct row row;
 
-    return b->s->ops->state_get(b->s, group, ROW_KV, rig_key(&b->arena, key), &b->arena,
-                                &row);
+    return b->s->ops->state_get(b->s, group, ROW_KV, fixture_key(&b->arena, key),
+                                &b->arena, &row);
 }
 
 /* How many rows, or the error. */
-static int range(struct bed *b, uint32_t begin, uint32_t end, uint32_t most,
+static int range(struct fixture *b, uint32_t begin, uint32_t end, uint32_t most,
                  bool keys_only)
 {
     struct row *rows;
     uint32_t count;
     int rc = (keys_only ? b->s->ops->state_keys : b->s->ops->state_range)(
-        b->s, GROUP, ROW_KV, rig_key(&b->arena, begin),
-        end == 0 ? kv_bytes(NULL, 0) : rig_key(&b->arena, end), most, &b->arena, &rows,
-        &count);
+        b->s, GROUP, ROW_KV, fixture_key(&b->arena, begin),
+        end == 0 ? kv_bytes(NULL, 0) : fixture_key(&b->arena, end), most, &b->arena,
+        &rows, &count);
 
     return rc != 0 ? rc : (int)count;
 }
 
 /* For each group: '-' has no state, '+' a whole one, 'D' a damaged one. */
-static const char *states(struct bed *b)
+static const char *states(struct fixture *b)
 {
     static char text[STORE_DIR_GROUPS + 1];
 
@@ -84,10 +84,10 @@ static void a_read_fails_next_to_a_damaged_row(void **state)
     for (size_t bytes = NEIGHBOUR_BYTES - 1; bytes <= NEIGHBOUR_BYTES + 1; bytes++) {
         int miss = bytes > NEIGHBOUR_BYTES ? KV_ENOTFOUND : KV_EDAMAGED;
         bool is_small = bytes < NEIGHBOUR_BYTES;
-        struct bed b;
+        struct fixture b;
 
-        bed_open(&b, false);
-        (void)rig_fill(&b, GROUP, 5, is_small ? 5 : bytes);
+        fixture_open(&b, false);
+        (void)fixture_fill(&b, GROUP, 5, is_small ? 5 : bytes);
         row_flip(&b, GROUP, 6);
         for (uint32_t key = 1; key <= 11; key++) {
             assert_int_equal(get(&b, GROUP, key), key == 6               ? KV_EDAMAGED
@@ -103,18 +103,18 @@ static void a_read_fails_next_to_a_damaged_row(void **state)
         assert_int_equal(range(&b, 1, 0, 9, true), 5);
         assert_int_equal(range(&b, 7, 0, 9, false), miss == KV_EDAMAGED ? miss : 2);
         assert_int_equal(range(&b, 9, 0, 9, false), 1);
-        bed_close(&b);
+        fixture_close(&b);
     }
 }
 
 static void a_row_of_a_later_version_is_no_damage_but_to_its_neighbours(void **state)
 {
-    struct bed *b = *state;
-    struct kv_bytes key = rig_row_key(&b->arena, GROUP, 1, 4);
+    struct fixture *b = *state;
+    struct kv_bytes key = fixture_row_key(&b->arena, GROUP, 1, 4);
     uint8_t head[5] = {GROUP, 0, 0, 0, ROW_KV}, *value;
     size_t len;
 
-    (void)rig_fill(b, GROUP, 3, 5);
+    (void)fixture_fill(b, GROUP, 3, 5);
     value = table_get(env_of(b), STATE_ROWS, key, &b->arena, &len);
     value[4]++;
     kv_put_u32le(value,
@@ -129,10 +129,10 @@ static void a_row_of_a_later_version_is_no_damage_but_to_its_neighbours(void **s
 
 static void a_range_without_memory_says_so(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     bool was_refused = false;
 
-    (void)rig_fill(b, GROUP, 40, 100);
+    (void)fixture_fill(b, GROUP, 40, 100);
     for (size_t most = 256;; most += 256) {
         struct arena arena;
         struct row *rows;
@@ -155,7 +155,7 @@ static void a_range_without_memory_says_so(void **state)
 /* ---- the scrubber ---- */
 
 /* One round in calls of so many bytes; returns what it found. */
-static const char *round_of(struct bed *b, size_t bytes, size_t *out_read)
+static const char *round_of(struct fixture *b, size_t bytes, size_t *out_read)
 {
     static char text[64];
     uint64_t round = lmdb_store_of(b->s)->scrub.rounds;
@@ -182,13 +182,13 @@ static const size_t steps[] = {1, ROW_BYTES, ROW_BYTES + 1, 3 * ROW_BYTES, 1 << 
 
 static void a_round_reads_each_byte_once(void **state)
 {
-    struct bed *b = *state;
-    struct state_meta meta = rig_fill(b, LAST, 7, 5);
+    struct fixture *b = *state;
+    struct state_meta meta = fixture_fill(b, LAST, 7, 5);
     struct log_write w = {.group = LAST, .compact_to = &meta.applied};
     size_t read;
 
-    (void)rig_fill(b, 0, 4, 5);
-    (void)rig_fill(b, GROUP, 0, 5);
+    (void)fixture_fill(b, 0, 4, 5);
+    (void)fixture_fill(b, GROUP, 0, 5);
     assert_int_equal(b->s->ops->log_write(b->s, &w, 1), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(steps); i++) {
         assert_string_equal(round_of(b, steps[i], &read), "");
@@ -199,12 +199,12 @@ static void a_round_reads_each_byte_once(void **state)
 /* Each damaged entry, and each damaged state once. */
 static void a_round_finds_all_damage_whatever_its_steps(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_scrub done;
     size_t read;
 
     for (group_id g = 0; g <= LAST; g++) {
-        (void)rig_fill(b, g, 4, 5);
+        (void)fixture_fill(b, g, 4, 5);
     }
     log_damage_entry(b->s, 0, 1);
     log_damage_entry(b->s, 0, 3);
@@ -232,10 +232,10 @@ static void a_round_finds_all_damage_whatever_its_steps(void **state)
 /* The row at which it stopped goes away, as the first one and behind another. */
 static void the_scrubber_goes_on_behind_a_row_that_is_gone(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_scrub done;
 
-    (void)rig_fill(b, GROUP, 6, 5);
+    (void)fixture_fill(b, GROUP, 6, 5);
     assert_int_equal(b->s->ops->scrub(b->s, 3 * ENTRY_BYTES + 1, &done), 0);
     row_remove(b, GROUP, 2);
     assert_int_equal(b->s->ops->scrub(b->s, ROW_BYTES + 1, &done), 0);
@@ -254,7 +254,7 @@ static void the_scrubber_goes_on_behind_a_row_that_is_gone(void **state)
 
 /* ---- sweeps ---- */
 
-static size_t swept(struct bed *b)
+static size_t swept(struct fixture *b)
 {
     size_t before = table_count(env_of(b), STATE_ROWS), gone;
     bool more;
@@ -267,12 +267,12 @@ static size_t swept(struct bed *b)
 
 static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct state_meta meta;
     size_t read;
 
     for (group_id g = 0; g <= LAST; g++) {
-        (void)rig_fill(b, g, 3, 5);
+        (void)fixture_fill(b, g, 3, 5);
     }
     assert_int_equal(swept(b), 0);
     for (group_id g = 1; g <= LAST; g++) {
@@ -301,14 +301,14 @@ static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
 /* Its rows are left alone, and are not in the way of another group's. */
 static void a_record_of_a_later_version_stops_no_sweep(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint8_t room[4], *record;
     struct kv_bytes key = lmdb_group_key(GROUP, room);
     struct state_meta meta;
     size_t len;
 
-    (void)rig_fill(b, GROUP, 1, 5);
-    (void)rig_fill(b, LAST, 1, 5);
+    (void)fixture_fill(b, GROUP, 1, 5);
+    (void)fixture_fill(b, LAST, 1, 5);
     assert_int_equal(b->s->ops->state_drop(b->s, GROUP), 0);
     assert_int_equal(b->s->ops->state_drop(b->s, LAST), 0);
     record = table_get(env_of(b), STATE_GROUPS, key, &b->arena, &len);
@@ -324,17 +324,17 @@ static void a_record_of_a_later_version_stops_no_sweep(void **state)
 
 static void a_generation_is_behind_all_that_left_rows(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct lmdb_store *ls = lmdb_store_of(b->s);
     struct state_meta meta;
     struct store_stats stats;
 
-    table_put(env_of(b), STATE_ROWS, rig_row_key(&b->arena, GROUP, 7, 2),
+    table_put(env_of(b), STATE_ROWS, fixture_row_key(&b->arena, GROUP, 7, 2),
               kv_bytes_str("x"));
-    table_put(env_of(b), STATE_ROWS, rig_row_key(&b->arena, LAST, UINT32_MAX - 1, 2),
-              kv_bytes_str("x"));
+    table_put(env_of(b), STATE_ROWS,
+              fixture_row_key(&b->arena, LAST, UINT32_MAX - 1, 2), kv_bytes_str("x"));
     for (group_id g = GROUP; g <= LAST; g++) {
-        (void)rig_fill(b, g, 1, 5);
+        (void)fixture_fill(b, g, 1, 5);
     }
     assert_int_equal(ls->generations[GROUP], 8);
     assert_int_equal(ls->generations[GROUP + 1], 1);
@@ -369,11 +369,11 @@ static void a_start_knows_which_states_do_not_add_up(void **state)
         struct state_meta metas[STORE_DIR_GROUPS], *meta = &metas[rows[i].group];
         group_id g = rows[i].group;
         char flaw = rows[i].flaw;
-        struct bed b;
+        struct fixture b;
 
-        bed_open(&b, false);
+        fixture_open(&b, false);
         for (group_id k = 0; k <= LAST; k += k == 0 ? 2 : 1) {
-            metas[k] = rig_fill(&b, k, 2, 5);
+            metas[k] = fixture_fill(&b, k, 2, 5);
         }
         meta->rows_count += flaw == 'c';
         meta->rows_bytes += flaw == 'b';
@@ -394,12 +394,12 @@ static void a_start_knows_which_states_do_not_add_up(void **state)
                       kv_bytes_str("x"));
         }
         store_dir_forget(b.s);
-        assert_int_equal(bed_reopen(&b), 0);
+        assert_int_equal(fixture_reopen(&b), 0);
         store_dir_forget(b.s);
         if (strcmp(states(&b), rows[i].states) != 0) {
             fail_msg("%c of %u: %s", flaw, g, states(&b));
         }
-        bed_close(&b);
+        fixture_close(&b);
     }
 }
 
@@ -409,17 +409,17 @@ static void a_damaged_leaf_costs_its_own_groups(void **state)
     (void)state;
     for (group_id g = 0; g <= LAST; g += 2) {
         char want[] = "+-+-+";
-        struct bed b;
+        struct fixture b;
 
-        bed_open(&b, false);
+        fixture_open(&b, false);
         for (group_id k = 0; k <= LAST; k += 2) {
-            (void)rig_fill(&b, k, 20, 900);
+            (void)fixture_fill(&b, k, 20, 900);
         }
         row_flip(&b, g, 20);
-        assert_int_equal(bed_reopen(&b), 0);
+        assert_int_equal(fixture_reopen(&b), 0);
         want[g] = 'D';
         assert_string_equal(states(&b), want);
-        bed_close(&b);
+        fixture_close(&b);
     }
 }
 
@@ -427,13 +427,14 @@ static void a_table_of_groups_with_a_stranger_is_refused(void **state)
 {
     (void)state;
     for (size_t len = 3; len <= 8; len += len == 5 ? 3 : 1) {
-        struct bed b;
+        struct fixture b;
 
-        bed_open(&b, false);
-        (void)rig_fill(&b, 0, 1, 5);
+        fixture_open(&b, false);
+        (void)fixture_fill(&b, 0, 1, 5);
         table_put(env_of(&b), STATE_GROUPS, kv_bytes("\0\0\1\0\0\0\0\0", len),
                   kv_bytes_str("x"));
-        assert_int_equal(bed_reopen(&b), len == 4 ? 0 : KV_EDAMAGED); /* Group 256. */
+        /* Group 256. */
+        assert_int_equal(fixture_reopen(&b), len == 4 ? 0 : KV_EDAMAGED);
         if (len == 4) {
             b.s->ops->close(b.s);
         }
@@ -445,13 +446,13 @@ static void a_table_of_groups_with_a_stranger_is_refused(void **state)
 /* A record that was there, before the start or since, is missed. */
 static void a_group_whose_record_is_gone_is_not_empty(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct state_meta meta;
     uint8_t room[4];
 
-    (void)rig_fill(b, 0, 0, 5);
-    assert_int_equal(bed_reopen(b), 0);
-    (void)rig_fill(b, LAST, 0, 5);
+    (void)fixture_fill(b, 0, 0, 5);
+    assert_int_equal(fixture_reopen(b), 0);
+    (void)fixture_fill(b, LAST, 0, 5);
     for (group_id g = 0; g <= LAST; g += LAST) {
         table_put(env_of(b), STATE_GROUPS, lmdb_group_key(g, room), kv_bytes(NULL, 0));
         meta.rows_count = 7;
@@ -466,7 +467,7 @@ static void a_group_whose_record_is_gone_is_not_empty(void **state)
 static void a_note_that_is_not_whole_is_damaged(void **state)
 {
     struct kv_bytes name = kv_bytes_str("n");
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint8_t *room = arena_zalloc(&b->arena, STORE_NOTE_BYTES_MAX + 5);
     size_t len = 99;
 
@@ -496,7 +497,7 @@ static void a_row_counts_for_the_pages_that_it_may_dirty(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const struct row row = {.key.len = 6, .value.len = rows[i][0]};
 
-        assert_int_equal(lmdb_state_row_pages(&row, RIG_PAGE), rows[i][1]);
+        assert_int_equal(lmdb_state_row_pages(&row, LMDB_PAGE), rows[i][1]);
     }
 }
 

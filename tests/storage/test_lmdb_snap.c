@@ -3,7 +3,7 @@
  */
 #include "tests/lib/fault_interpose.h"
 
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include <sys/statvfs.h>
 
@@ -31,23 +31,23 @@ struct sent {
     char name[SNAP_NAME_BYTES]; /* While it is received. */
 };
 
-static void sent_make(struct bed *b, uint32_t rows, size_t value_bytes,
+static void sent_make(struct fixture *b, uint32_t rows, size_t value_bytes,
                       struct sent *out)
 {
-    struct bed from;
+    struct fixture from;
 
-    bed_open(&from, false);
-    (void)rig_fill(&from, GROUP, rows, value_bytes);
+    fixture_open(&from, false);
+    (void)fixture_fill(&from, GROUP, rows, value_bytes);
     assert_int_equal(store_dir_snapshot(from.s, GROUP, &out->about), 0);
     out->bytes = arena_zalloc(&b->arena, out->about.bytes + 1);
     assert_int_equal(from.s->ops->snapshot_read(from.s, GROUP, out->about.id, 0,
                                                 (uint32_t)out->about.bytes, out->bytes),
                      0);
     (void)snap_name(GROUP, out->about.id, "recv", out->name);
-    bed_close(&from);
+    fixture_close(&from);
 }
 
-static int chunk(struct bed *b, const struct sent *s, uint64_t offset, uint64_t end)
+static int chunk(struct fixture *b, const struct sent *s, uint64_t offset, uint64_t end)
 {
     const struct raft_chunk c = {.snapshot_id = s->about.id,
                                  .offset = offset,
@@ -57,13 +57,13 @@ static int chunk(struct bed *b, const struct sent *s, uint64_t offset, uint64_t 
     return b->s->ops->chunk_store(b->s, GROUP, &s->about, &c);
 }
 
-static int folder_of(struct bed *b)
+static int folder_of(struct fixture *b)
 {
     return lmdb_store_of(b->s)->snap_fd;
 }
 
 /* So much of it is stored, says the store and the folder. */
-static void has(struct bed *b, const struct sent *s, uint64_t bytes)
+static void has(struct fixture *b, const struct sent *s, uint64_t bytes)
 {
     uint64_t stored = 99;
 
@@ -76,7 +76,7 @@ static void has(struct bed *b, const struct sent *s, uint64_t bytes)
 
 static void each_byte_can_be_read_and_no_other(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store *s = b->s;
     struct raft_snapshot about;
     char name[SNAP_NAME_BYTES];
@@ -85,7 +85,7 @@ static void each_byte_can_be_read_and_no_other(void **state)
 
     assert_int_equal(s->ops->snapshot_make(s, GROUP + 1, &about), KV_EINVAL);
     assert_int_equal(s->ops->snapshot_make(s, GROUP, &about), KV_ENOTFOUND);
-    (void)rig_fill(b, GROUP, 2, 5);
+    (void)fixture_fill(b, GROUP, 2, 5);
     assert_int_equal(s->ops->snapshot_make(s, GROUP, &about), 0);
     bytes = (uint32_t)about.bytes;
     assert_int_equal(s->ops->snapshot_read(s, GROUP, about.id, bytes, 0, out), 0);
@@ -99,7 +99,7 @@ static void each_byte_can_be_read_and_no_other(void **state)
     assert_int_equal(s->ops->snapshot_read(s, GROUP + 1, about.id, 0, 1, out),
                      KV_ENOTFOUND);
     assert_int_equal(s->ops->snapshot_read(s, 0, about.id, 0, 1, out), KV_ENOTFOUND);
-    cut_at(folder_of(b), snap_name(GROUP, about.id, "snap", name), bytes - 1);
+    truncate_at(folder_of(b), snap_name(GROUP, about.id, "snap", name), bytes - 1);
     assert_int_equal(s->ops->snapshot_read(s, GROUP, about.id, 0, bytes, out), KV_EIO);
     assert_int_equal(unlinkat(folder_of(b), name, 0), 0);
     assert_int_equal(s->ops->snapshot_read(s, GROUP, about.id, 0, 1, out),
@@ -110,8 +110,8 @@ static void each_byte_can_be_read_and_no_other(void **state)
 
 static void rows_that_do_not_add_up_make_no_snapshot(void **state)
 {
-    struct bed *b = *state;
-    struct state_meta right = rig_fill(b, GROUP, 3, 5);
+    struct fixture *b = *state;
+    struct state_meta right = fixture_fill(b, GROUP, 3, 5);
     struct raft_snapshot about;
 
     for (int flaw = 0; flaw < 4; flaw++) {
@@ -130,13 +130,13 @@ static void rows_that_do_not_add_up_make_no_snapshot(void **state)
 /* Each step has a step's worth on the disk, synced; any call of them may fail. */
 static void a_snapshot_is_made_in_steps(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct fault_recording r;
     struct raft_snapshot about;
     uint64_t calls;
     int steps = 0, rc;
 
-    (void)rig_fill(b, GROUP, 9, STEP / 4 - ROW_FRAME);
+    (void)fixture_fill(b, GROUP, 9, STEP / 4 - ROW_FRAME);
     fault_io_begin(b->dir);
     do {
         fault_io_record(&r);
@@ -167,16 +167,16 @@ static void rows_around_the_buffers_size_travel(void **state)
         size_t len = SNAP_BUFFER_BYTES - ROW_FRAME - 1 + more;
         struct state_meta meta;
         struct sent s;
-        struct bed b;
+        struct fixture b;
 
-        bed_open(&b, false);
+        fixture_open(&b, false);
         sent_make(&b, 6, len, &s);
         assert_int_equal(chunk(&b, &s, 0, s.about.bytes), 0);
         assert_int_equal(store_dir_install(b.s, GROUP, &s.about), 0);
         assert_int_equal(b.s->ops->state_load(b.s, GROUP, &meta), 0);
         assert_true(meta.mark && meta.rows_bytes == 6 * (len + 6));
         has(&b, &s, 0);
-        bed_close(&b);
+        fixture_close(&b);
     }
 }
 
@@ -184,7 +184,7 @@ static void rows_around_the_buffers_size_travel(void **state)
 
 static void a_chunk_is_the_next_one_or_changes_nothing(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_chunk c = {.len = 1, .data = kv_bytes_str("x")};
     struct sent s, other;
     uint64_t stored = 99;
@@ -223,7 +223,7 @@ static void a_chunk_is_the_next_one_or_changes_nothing(void **state)
 
 static void a_chunk_that_finds_no_space_can_come_again(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct sent s;
 
     sent_make(b, 2, 5, &s);
@@ -244,7 +244,7 @@ static void a_chunk_that_finds_no_space_can_come_again(void **state)
 
 static void a_start_keeps_the_whole_frames(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct sent s;
     uint64_t ends[5] = {0};
 
@@ -255,7 +255,7 @@ static void a_start_keeps_the_whole_frames(void **state)
     ends[1] = ends[2] - ROW_FRAME - 5;
     for (size_t i = 2; i < 2 * KV_ARRAY_COUNT(ends); i++) {
         assert_int_equal(chunk(b, &s, 0, ends[i / 2] - 1 + i % 2), 0);
-        assert_int_equal(bed_reopen(b), 0);
+        assert_int_equal(fixture_reopen(b), 0);
         has(b, &s, ends[(i - 1) / 2]);
     }
     assert_int_equal(store_dir_install(b->s, GROUP, &s.about), 0);
@@ -278,7 +278,7 @@ static void a_start_deletes_only_what_has_one_of_our_names(void **state)
         {"4-00000000000000ab-tmp", true},
     };
     char names[3][SNAP_NAME_BYTES];
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct sent s, other;
 
     sent_make(b, 2, 5, &s);
@@ -287,11 +287,11 @@ static void a_start_deletes_only_what_has_one_of_our_names(void **state)
     (void)snap_name(GROUP + 1, s.about.id, "recv", names[1]);
     (void)snap_name(GROUP, s.about.id, "snap", names[2]);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows) + 3; i++) {
-        bytes_at(folder_of(b), i < 3 ? names[i] : rows[i - 3].name, 0, s.bytes,
+        write_at(folder_of(b), i < 3 ? names[i] : rows[i - 3].name, 0, s.bytes,
                  s.about.bytes);
     }
     store_dir_forget(b->s);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows) + 3; i++) {
         assert_int_equal(
             unlinkat(folder_of(b), i < 3 ? names[i] : rows[i - 3].name, 0) == 0,
@@ -299,10 +299,10 @@ static void a_start_deletes_only_what_has_one_of_our_names(void **state)
     }
     has(b, &s, 0);
     /* A group receives one at a time. */
-    bytes_at(folder_of(b), s.name, 0, s.bytes, s.about.bytes);
-    bytes_at(folder_of(b), other.name, 0, other.bytes, other.about.bytes);
+    write_at(folder_of(b), s.name, 0, s.bytes, s.about.bytes);
+    write_at(folder_of(b), other.name, 0, other.bytes, other.about.bytes);
     store_dir_forget(b->s);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_true((size_at(folder_of(b), s.name) < 0) !=
                 (size_at(folder_of(b), other.name) < 0));
 }
@@ -311,7 +311,7 @@ static void a_start_deletes_only_what_has_one_of_our_names(void **state)
 
 static void a_file_that_is_not_the_snapshot_is_deleted(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct state_meta meta;
     struct sent s;
 
@@ -329,7 +329,7 @@ static void a_file_that_is_not_the_snapshot_is_deleted(void **state)
         about.bytes -= flaw == 1 ? SNAPSHOT_END_BYTES : flaw == 2;
         about.last.hash += flaw == 3;
         if (flaw == 4) {
-            bytes_at(folder_of(b), s.name, (int64_t)about.bytes - 30, "?", 1);
+            write_at(folder_of(b), s.name, (int64_t)about.bytes - 30, "?", 1);
         }
         assert_true(flaw != 5 || unlinkat(folder_of(b), s.name, 0) == 0);
         assert_int_equal(store_dir_install(b->s, GROUP, &about), KV_EDAMAGED);
@@ -341,8 +341,8 @@ static void a_file_that_is_not_the_snapshot_is_deleted(void **state)
 
 static void the_state_never_goes_back(void **state)
 {
-    struct bed *b = *state;
-    struct state_meta meta = rig_fill(b, GROUP, 1, 1);
+    struct fixture *b = *state;
+    struct state_meta meta = fixture_fill(b, GROUP, 1, 1);
     struct sent s;
 
     sent_make(b, 2, 5, &s);
@@ -363,7 +363,7 @@ static void the_state_never_goes_back(void **state)
 /* A step reads a step's worth, or writes rows for five pages: three small ones. */
 static void a_snapshot_is_installed_in_steps(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct lmdb_store *ls = lmdb_store_of(b->s);
     size_t steps = 0;
     struct sent s;

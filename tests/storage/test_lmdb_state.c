@@ -1,5 +1,5 @@
 /* tests/storage/test_lmdb_state.c - rows on disk that change under an open store. */
-#include "tests/storage/damage.h"
+#include "tests/lib/store_fixture.h"
 
 #include "storage/lmdb_env.h"
 
@@ -24,9 +24,9 @@ static uint16_t u16_at(const uint8_t *p)
     return v;
 }
 
-static void page_read(const struct bench *b, off_t block, struct page *out)
+static void page_read(const struct damage *b, off_t block, struct page *out)
 {
-    int fd = file_open(b, STATE_FILE);
+    int fd = damage_file_open(b, STATE_FILE);
 
     assert_int_equal(
         pread(fd, out->bytes, sizeof out->bytes, block * DAMAGE_BLOCK_BYTES),
@@ -69,15 +69,15 @@ static bool is_inner(const struct page *p, uint32_t row)
 static void a_changed_key_hides_no_row(void **state)
 {
     struct prng p;
-    struct bench b;
+    struct damage b;
     struct page page;
 
     (void)state;
     prng_init(&p, 1);
-    bench_open(&b);
-    restore(&b);
+    damage_open(&b, 1);
+    damage_restore(&b);
     b.later = STATE_FILE;
-    for (off_t block = 2; block < blocks_of(&b, STATE_FILE);
+    for (off_t block = 2; block < damage_blocks(&b, STATE_FILE);
          block += STORE_DIR_STRIDE) {
         uint32_t len = 0;
 
@@ -100,8 +100,8 @@ static void a_changed_key_hides_no_row(void **state)
             b.later_bit = 8 * (uint64_t)(at + 4 * i) + prng_below(&p, 8 * bytes);
             (void)snprintf(what, sizeof what, "block %lld bit %llu, row %u",
                            (long long)block, (unsigned long long)b.later_bit, row);
-            judge(&b, what);
-            restore(&b);
+            damage_check(&b, what);
+            damage_restore(&b);
         }
     }
     print_message("%llu right, %llu with errors, %llu stopped, %llu wrong: %s\n",
@@ -110,7 +110,7 @@ static void a_changed_key_hides_no_row(void **state)
     assert_int_equal(b.wrong, 0);
     assert_int_equal(b.died, 0);
     assert_true(b.errors >= 20 / STORE_DIR_STRIDE);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* What is known of a group's rows is damaged when the store opens: they are there, and
@@ -118,14 +118,14 @@ static void a_changed_key_hides_no_row(void **state)
 static void a_group_whose_record_is_damaged_is_not_empty(void **state)
 {
     struct prng p;
-    struct bench b;
+    struct damage b;
     struct page page;
 
     (void)state;
     prng_init(&p, 1);
-    bench_open(&b);
-    restore(&b);
-    for (off_t block = 2; block < blocks_of(&b, STATE_FILE); block++) {
+    damage_open(&b, 1);
+    damage_restore(&b);
+    for (off_t block = 2; block < damage_blocks(&b, STATE_FILE); block++) {
         page_read(&b, block, &page);
         for (uint32_t row = 0; row < page.rows; row++) {
             uint32_t len;
@@ -136,12 +136,12 @@ static void a_group_whose_record_is_damaged_is_not_empty(void **state)
             if (len != 4) {
                 break;
             }
-            block_damage(&b, STATE_FILE, block,
+            damage_block(&b, STATE_FILE, block,
                          8 * (uint64_t)(at + len) + prng_below(&p, 8 * bytes));
             (void)snprintf(what, sizeof what, "block %lld, row %u", (long long)block,
                            row);
-            judge(&b, what);
-            restore(&b);
+            damage_check(&b, what);
+            damage_restore(&b);
         }
     }
     print_message("%llu right, %llu with errors, %llu refused: %s\n",
@@ -149,7 +149,7 @@ static void a_group_whose_record_is_damaged_is_not_empty(void **state)
                   (unsigned long long)b.refused, b.note);
     assert_int_equal(b.wrong + b.died, 0);
     assert_true(b.errors > 1);
-    bench_close(&b);
+    damage_close(&b);
 }
 
 /* What a step of a transaction says comes out as it went in. */

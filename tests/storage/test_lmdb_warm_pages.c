@@ -4,7 +4,7 @@
  * mincore() and madvise() are played. Which pages somebody touches is found by taking
  * the right to read away from all of them.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include <signal.h>
 #include <sys/mman.h>
@@ -14,7 +14,7 @@ enum {
     GROUP = 2,
     PAGES_MAX = 1024,
     SMALL = 60,
-    LONG = 2 * RIG_PAGE - ROW_HEAD_BYTES - 16, /* Fills two pages to the byte. */
+    LONG = 2 * LMDB_PAGE - ROW_HEAD_BYTES - 16, /* Fills two pages to the byte. */
 };
 
 static struct {
@@ -29,10 +29,10 @@ static struct {
 
 int mincore(void *at, size_t len, unsigned char *in)
 {
-    size_t first = (size_t)((uint8_t *)at - kernel.map) / RIG_PAGE;
+    size_t first = (size_t)((uint8_t *)at - kernel.map) / LMDB_PAGE;
 
     kernel.asked++;
-    for (size_t i = 0; i < len / RIG_PAGE; i++) {
+    for (size_t i = 0; i < len / LMDB_PAGE; i++) {
         in[i] = first + i < PAGES_MAX && kernel.is_missing[first + i] ? 2 : 3;
     }
     return kernel.fails ? -1 : 0;
@@ -43,8 +43,8 @@ __attribute__((no_sanitize_thread)) int madvise(void *at, size_t len, int advice
     if (advice != MADV_WILLNEED) {
         return (int)syscall(SYS_madvise, at, len, advice);
     }
-    kernel.advised_page = ((uintptr_t)at - (uintptr_t)kernel.map) / RIG_PAGE;
-    kernel.advised_bytes = (uintptr_t)at % RIG_PAGE == 0 ? len : 0;
+    kernel.advised_page = ((uintptr_t)at - (uintptr_t)kernel.map) / LMDB_PAGE;
+    kernel.advised_bytes = (uintptr_t)at % LMDB_PAGE == 0 ? len : 0;
     return 0;
 }
 
@@ -54,7 +54,7 @@ static struct sigaction before;
 
 static void on_fault(int signal, siginfo_t *info, void *context)
 {
-    size_t page = ((uintptr_t)info->si_addr - (uintptr_t)kernel.map) / RIG_PAGE;
+    size_t page = ((uintptr_t)info->si_addr - (uintptr_t)kernel.map) / LMDB_PAGE;
 
     (void)context;
     if (page >= kernel.pages) {
@@ -62,7 +62,7 @@ static void on_fault(int signal, siginfo_t *info, void *context)
         return;
     }
     kernel.is_touched[page] = true;
-    (void)syscall(SYS_mprotect, kernel.map + page * RIG_PAGE, RIG_PAGE, PROT_READ);
+    (void)syscall(SYS_mprotect, kernel.map + page * LMDB_PAGE, LMDB_PAGE, PROT_READ);
 }
 
 static void watch_begin(void)
@@ -71,17 +71,17 @@ static void watch_begin(void)
 
     memset(kernel.is_touched, 0, sizeof kernel.is_touched);
     assert_int_equal(sigaction(SIGSEGV, &action, &before), 0);
-    assert_int_equal(mprotect(kernel.map, kernel.pages * RIG_PAGE, PROT_NONE), 0);
+    assert_int_equal(mprotect(kernel.map, kernel.pages * LMDB_PAGE, PROT_NONE), 0);
 }
 
 static void watch_end(bool out[PAGES_MAX])
 {
-    assert_int_equal(mprotect(kernel.map, kernel.pages * RIG_PAGE, PROT_READ), 0);
+    assert_int_equal(mprotect(kernel.map, kernel.pages * LMDB_PAGE, PROT_READ), 0);
     assert_int_equal(sigaction(SIGSEGV, &before, NULL), 0);
     memcpy(out, kernel.is_touched, sizeof kernel.is_touched);
 }
 
-static void kernel_begin(struct bed *b)
+static void kernel_begin(struct fixture *b)
 {
     struct lmdb_store *ls = lmdb_store_of(b->s);
     MDB_envinfo info;
@@ -95,20 +95,20 @@ static void kernel_begin(struct bed *b)
 
 /* ---- spans ---- */
 
-static struct store_span span_of(struct bed *b, uint32_t begin, uint32_t end,
+static struct store_span span_of(struct fixture *b, uint32_t begin, uint32_t end,
                                  uint32_t rows)
 {
     return (struct store_span){.group = GROUP,
                                .kind = ROW_KV,
                                .is_one = rows == 0,
-                               .begin = rig_key(&b->arena, begin),
+                               .begin = fixture_key(&b->arena, begin),
                                .end = end == 0 ? kv_bytes(NULL, 0)
-                                               : rig_key(&b->arena, end),
+                                               : fixture_key(&b->arena, end),
                                .rows_max = KV_MAX(rows, 1u),
                                .bytes_max = SIZE_MAX};
 }
 
-static void span_read(struct bed *b, const struct store_span *p)
+static void span_read(struct fixture *b, const struct store_span *p)
 {
     struct row row, *rows;
     uint32_t count;
@@ -122,7 +122,7 @@ static void span_read(struct bed *b, const struct store_span *p)
 }
 
 /* With only this page missing, long after the last look. */
-static bool is_warm_without(struct bed *b, struct store_span *span, size_t page)
+static bool is_warm_without(struct fixture *b, struct store_span *span, size_t page)
 {
     bool is_warm;
 
@@ -139,7 +139,7 @@ struct tally {
     unsigned needless_looks, needless_touches;
 };
 
-static void span_judge(struct bed *b, struct store_span span, struct tally *t)
+static void span_judge(struct fixture *b, struct store_span span, struct tally *t)
 {
     static bool is_read[PAGES_MAX], is_warmed[PAGES_MAX], is_always[PAGES_MAX];
     bool is_at_an_edge = !is_warm_without(b, &span, PAGES_MAX - 1);
@@ -168,12 +168,12 @@ static void span_judge(struct bed *b, struct store_span span, struct tally *t)
 
 static void small_rows_are_judged_by_their_leaves(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct tally t = {0};
 
-    (void)rig_fill(b, GROUP - 1, 10, SMALL);
-    (void)rig_fill(b, GROUP, 150, SMALL);
-    (void)rig_fill(b, GROUP + 1, 100, SMALL);
+    (void)fixture_fill(b, GROUP - 1, 10, SMALL);
+    (void)fixture_fill(b, GROUP, 150, SMALL);
+    (void)fixture_fill(b, GROUP + 1, 100, SMALL);
     kernel_begin(b);
     for (uint32_t key = 1; key <= 301; key++) {
         span_judge(b, span_of(b, key, 0, 0), &t);
@@ -187,12 +187,12 @@ static void small_rows_are_judged_by_their_leaves(void **state)
 
 static void long_values_are_judged_by_all_their_pages(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct tally t = {0};
 
-    (void)rig_fill(b, GROUP - 1, 3, SMALL);
-    (void)rig_fill(b, GROUP, 8, LONG);
-    (void)rig_fill(b, GROUP + 1, 3, LONG + 1);
+    (void)fixture_fill(b, GROUP - 1, 3, SMALL);
+    (void)fixture_fill(b, GROUP, 8, LONG);
+    (void)fixture_fill(b, GROUP + 1, 3, LONG + 1);
     kernel_begin(b);
     for (uint32_t key = 1; key <= 17; key++) {
         span_judge(b, span_of(b, key, 0, 0), &t);
@@ -205,7 +205,7 @@ static void long_values_are_judged_by_all_their_pages(void **state)
 }
 
 /* Pages that count for a span, and that warming touches, beyond those of another. */
-static void more_pages(struct bed *b, struct store_span span, const int want[2])
+static void more_pages(struct fixture *b, struct store_span span, const int want[2])
 {
     static bool is_warmed[PAGES_MAX];
     int got[2] = {0};
@@ -240,9 +240,9 @@ static void a_span_ends_where_its_read_does(void **state)
         {0, 9, LONG + ROW_HEAD_BYTES + 1, false, {4, 4}},
         {0, 9, SIZE_MAX, true, {-2, 0}},
     };
-    struct bed *b = *state;
+    struct fixture *b = *state;
 
-    (void)rig_fill(b, GROUP, 8, LONG);
+    (void)fixture_fill(b, GROUP, 8, LONG);
     kernel_begin(b);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct store_span span = span_of(b, 4, rows[i].end, rows[i].rows);
@@ -267,10 +267,10 @@ static void what_the_kernel_said_holds_for_a_while(void **state)
         {7000, false, 1}, {7009, false, 0},  {7010, false, 1},  {7509, false, 0},
         {7510, true, 1},  {12510, false, 1}, {13009, false, 0},
     };
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_span span = span_of(b, 4, 0, 0);
 
-    (void)rig_fill(b, GROUP, 8, SMALL);
+    (void)fixture_fill(b, GROUP, 8, SMALL);
     kernel_begin(b);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         memset(kernel.is_missing, rows[i].is_missing, sizeof kernel.is_missing);
@@ -286,23 +286,23 @@ static void what_the_kernel_said_holds_for_a_while(void **state)
 
 static void what_is_missing_is_asked_for_at_once(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_span span = span_of(b, 4, 0, 0);
     size_t first = 0;
 
-    (void)rig_fill(b, GROUP, 8, LONG);
+    (void)fixture_fill(b, GROUP, 8, LONG);
     kernel_begin(b);
     b->s->ops->span_fetch(b->s, &span);
     assert_int_equal(kernel.advised_bytes, 0);
     b->s->ops->span_warm(b->s, &span);
-    assert_int_equal(kernel.advised_bytes, 2 * RIG_PAGE);
+    assert_int_equal(kernel.advised_bytes, 2 * LMDB_PAGE);
     first = kernel.advised_page;
     assert_false(is_warm_without(b, &span, first + 1));
     b->s->ops->span_fetch(b->s, &span);
-    assert_true(kernel.advised_page == first + 1 && kernel.advised_bytes == RIG_PAGE);
+    assert_true(kernel.advised_page == first + 1 && kernel.advised_bytes == LMDB_PAGE);
     /* Of a state that was dropped nothing is read. */
     assert_int_equal(b->s->ops->state_drop(b->s, GROUP), 0);
-    (void)rig_fill(b, GROUP + 1, 8, LONG);
+    (void)fixture_fill(b, GROUP + 1, 8, LONG);
     kernel.advised_bytes = 0;
     b->s->ops->span_warm(b->s, &span);
     assert_int_equal(kernel.advised_bytes, 0);
@@ -311,9 +311,9 @@ static void what_is_missing_is_asked_for_at_once(void **state)
 static void all_is_warm_once_a_few_pages_are_read(void **state)
 {
     static bool is_touched[PAGES_MAX];
-    struct bed *b = *state;
+    struct fixture *b = *state;
 
-    (void)rig_fill(b, GROUP, 50, LONG);
+    (void)fixture_fill(b, GROUP, 50, LONG);
     kernel_begin(b);
     for (size_t missing = 0; missing <= 65; missing += missing == 1 ? 63 : 1) {
         for (size_t page = 0; page < PAGES_MAX; page++) {

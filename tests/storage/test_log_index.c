@@ -1,5 +1,5 @@
 /* tests/storage/test_log_index.c - the index equals an array with a place per entry. */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "storage/log_index.h"
 

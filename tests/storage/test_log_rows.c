@@ -1,7 +1,7 @@
 /* tests/storage/test_log_rows.c - the log's environment alone: it holds what a table of
  * bits holds, its records are the documented bytes, and a commit asks for its space.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "common/base/crc.h"
 
@@ -14,7 +14,7 @@ enum {
 };
 
 struct lab {
-    struct place place;
+    struct temp_dir tmp;
     struct arena arena;
     struct ballast ballast;
     struct log_rows rows;
@@ -29,7 +29,7 @@ struct lab {
 static void lab_reopen(struct lab *l, uint32_t groups)
 {
     char path[STORE_DIR_BYTES + 8];
-    const struct log_rows_options o = {.dir_fd = l->place.fd,
+    const struct log_rows_options o = {.dir_fd = l->tmp.fd,
                                        .path = path,
                                        .name = "log",
                                        .map_bytes = 1 << 26,
@@ -38,7 +38,7 @@ static void lab_reopen(struct lab *l, uint32_t groups)
                                        .groups_max = groups};
     const char *reason;
 
-    (void)snprintf(path, sizeof path, "%s/log", l->place.dir);
+    (void)snprintf(path, sizeof path, "%s/log", l->tmp.dir);
     log_rows_close(&l->rows);
     log_rows_close(&l->rows);
     assert_int_equal(log_rows_open(&l->rows, &o, &reason), 0);
@@ -50,9 +50,9 @@ static int lab_setup(void **state)
 
     l = (struct lab){.moment = {.heads = l.heads, .bases = l.bases}};
     l.write.moment = &l.moment;
-    place_open(&l.place);
+    temp_dir_open(&l.tmp);
     arena_init(&l.arena, 4096, 0);
-    assert_int_equal(ballast_open(&l.ballast, l.place.fd, RIG_PAGE), 0);
+    assert_int_equal(ballast_open(&l.ballast, l.tmp.fd, LMDB_PAGE), 0);
     lab_reopen(&l, GROUPS);
     *state = &l;
     return 0;
@@ -67,7 +67,7 @@ static int lab_teardown(void **state)
     log_rows_close(&l->rows);
     ballast_close(&l->ballast);
     arena_close(&l->arena);
-    place_close(&l->place);
+    temp_dir_close(&l->tmp);
     return 0;
 }
 
@@ -259,18 +259,18 @@ static void a_commit_asks_for_what_it_may_dirty(void **state)
         uint64_t pages;
     } rows[] = {
         {0, 0, false, 32},          {1, 2000, false, 35},
-        {1, 2001, false, 36},       {1, 3 * RIG_PAGE, false, 39},
+        {1, 2001, false, 36},       {1, 3 * LMDB_PAGE, false, 39},
         {100, 988, false, 38 + 75}, {100, 2001, false, 38 + 100 + 2},
         {0, 0, true, 38},           {4, 700, true, 38 + 3},
     };
-    static const uint8_t zeros[3 * RIG_PAGE];
+    static const uint8_t zeros[3 * LMDB_PAGE];
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct lab *l = *state;
 
         l->write.edge = rows[i].has_edge ? &l->edge : NULL;
         l->write.heads_count = rows[i].has_edge ? 3 : 0;
-        l->rows.env.quota_bytes = (5 + rows[i].pages) * RIG_PAGE - 1;
+        l->rows.env.quota_bytes = (5 + rows[i].pages) * LMDB_PAGE - 1;
         for (int try = 0; try < 2; try++, l->rows.env.quota_bytes++) {
             for (uint32_t k = 0; k < rows[i].count; k++) {
                 assert_int_equal(
@@ -283,9 +283,10 @@ static void a_commit_asks_for_what_it_may_dirty(void **state)
         }
         assert_int_equal(table_count(&l->rows.env, ENTRIES), 1 + rows[i].count);
         l->rows.env.quota_bytes =
-            l->rows.env.shared.used_bytes + (uint64_t)34 * RIG_PAGE;
-        assert_int_equal(log_rows_probe(&l->rows, (uint64_t)3 * RIG_PAGE), KV_ENOSPACE);
-        assert_int_equal(log_rows_probe(&l->rows, 3 * RIG_PAGE - 1), 0);
+            l->rows.env.shared.used_bytes + (uint64_t)34 * LMDB_PAGE;
+        assert_int_equal(log_rows_probe(&l->rows, (uint64_t)3 * LMDB_PAGE),
+                         KV_ENOSPACE);
+        assert_int_equal(log_rows_probe(&l->rows, 3 * LMDB_PAGE - 1), 0);
         assert_int_equal(log_rows_probe(&l->rows, 0), 0);
         assert_int_equal(lab_teardown(state) + lab_setup(state), 0);
     }

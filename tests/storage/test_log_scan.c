@@ -1,7 +1,7 @@
 /* tests/storage/test_log_scan.c - what is believed of a row of commits, some of which
  * cannot be read; and the index that is told.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "common/base/hash.h"
 #include "storage/frame.h"
@@ -136,7 +136,7 @@ static void frames_scan(struct shelf *s)
 /* For each entry up to the last: its frame; L: lost; R: a row; -: compacted. */
 static const char *places_text(struct shelf *s)
 {
-    static char text[RIG_ENTRIES];
+    static char text[HISTORY_ENTRIES];
     struct log_state head;
     struct log_place place;
 

@@ -1,7 +1,7 @@
 /* tests/storage/test_meta.c - records whose checksum is right and whose numbers are
  * not: heads, identities, frames, the frames of a snapshot.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "common/base/crc.h"
 #include "storage/frame.h"

@@ -1,7 +1,7 @@
 /* tests/storage/test_recover.c - each story that log and state can tell, over a store
  * that only plays them.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "storage/recover.h"
 

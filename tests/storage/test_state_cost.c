@@ -1,7 +1,7 @@
 /* tests/storage/test_state_cost.c - what a state and its deltas take: memory, looks at
  * rows, calls of the store; and what they do when there is no more.
  */
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include "storage/delta.h"
 #include "storage/state.h"
@@ -137,7 +137,7 @@ static int watched_load(struct store *s, group_id group, struct state_meta *out)
     return load_rc;
 }
 
-static void watch(struct bed *b)
+static void watch(struct fixture *b)
 {
     real = b->s->ops;
     watched = *real;
@@ -164,7 +164,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
         {999, 189, 19, "8 11 2 "},
         {999, 9999, 264, "8 256 256 "},
     };
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct kv_bytes none = {0}, next;
     struct state *st;
     struct row *got;
@@ -172,7 +172,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
     bool more;
 
     step_size_set(UINT32_MAX);
-    (void)rig_fill(b, GROUP, 264, 4); /* Ten bytes each. */
+    (void)fixture_fill(b, GROUP, 264, 4); /* Ten bytes each. */
     watch(b);
     assert_int_equal(state_open(b->s, GROUP, 1 << 20, &st), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -186,7 +186,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
     asked[0] = 0;
     assert_int_equal(state_count(st, ROW_KV, none, none, 263, &b->arena, &count, &next),
                      0);
-    assert_true(count == 263 && kv_bytes_equal(next, rig_key(&b->arena, 528)));
+    assert_true(count == 263 && kv_bytes_equal(next, fixture_key(&b->arena, 528)));
     assert_string_equal(asked, "8 256 ");
     state_close(st);
     b->s->ops = real;
@@ -197,7 +197,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
 static void a_read_keeps_no_more_than_a_block(void **state)
 {
 #ifdef KV_DEBUG_CHECKS
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct kv_bytes none = {0}, next;
     struct arena arena;
     struct state *st;
@@ -206,7 +206,7 @@ static void a_read_keeps_no_more_than_a_block(void **state)
     size_t before;
     bool more;
 
-    (void)rig_fill(b, GROUP, 263, 100);
+    (void)fixture_fill(b, GROUP, 263, 100);
     assert_int_equal(state_open(b->s, GROUP, 1 << 20, &st), 0);
     before = kv_mem_held().bytes;
     for (int is_count = 0; is_count < 2; is_count++) {
@@ -228,10 +228,10 @@ static void a_read_keeps_no_more_than_a_block(void **state)
 
 static void a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct state *st = *state, *none = *state;
 
-    (void)rig_fill(b, GROUP, 1, 4);
+    (void)fixture_fill(b, GROUP, 1, 4);
     watch(b);
     load_rc = KV_EIO;
     assert_true(state_open(b->s, GROUP, 1, &st) == KV_EIO && st == NULL);
@@ -247,7 +247,7 @@ static void a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot(void **sta
 static void a_delta_is_due_above_half_and_full_at_its_bound(void **state)
 {
     const struct row row = {.kind = ROW_KV, .key = kv_bytes_str("k")};
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct state *st;
     size_t bytes = 0;
 
@@ -266,7 +266,7 @@ static void a_delta_is_due_above_half_and_full_at_its_bound(void **state)
 /* Behind the bound there is room for the greatest entry; then changes are refused. */
 static void a_change_without_memory_changes_nothing(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct row row = {.kind = ROW_KV, .value.len = ROW_VALUE_BYTES_MAX};
     struct state_meta before;
     struct state *st;
@@ -277,7 +277,7 @@ static void a_change_without_memory_changes_nothing(void **state)
     assert_int_equal(state_open(b->s, GROUP, 1, &st), 0);
     do {
         before = *state_meta_get(st);
-        row.key = rig_key(&b->arena, count++);
+        row.key = fixture_key(&b->arena, count++);
         rc = state_put(st, &row);
     } while (rc == 0 && count < 40);
     assert_int_equal(rc, KV_ENOMEM);
@@ -292,7 +292,7 @@ static void a_change_without_memory_changes_nothing(void **state)
 static void no_verb_knows_a_group_beyond_the_last(void **state)
 {
     const group_id g = STORE_DIR_GROUPS;
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store *s = b->s;
     struct kv_bytes key = kv_bytes_str("k");
     struct store_span span = {.group = g, .rows_max = 1, .begin = key};
@@ -315,8 +315,8 @@ static void no_verb_knows_a_group_beyond_the_last(void **state)
 static void a_dropped_state_takes_only_an_empty_checkpoint(void **state)
 {
     const struct row row = {.kind = ROW_KV, .key = kv_bytes_str("k"), .deleted = true};
-    struct bed *b = *state;
-    struct state_meta meta = rig_fill(b, GROUP, 1, 4);
+    struct fixture *b = *state;
+    struct state_meta meta = fixture_fill(b, GROUP, 1, 4);
 
     assert_int_equal(b->s->ops->state_drop(b->s, GROUP), 0);
     assert_int_equal(b->s->ops->checkpoint(b->s, GROUP, &meta, NULL, 0), KV_EDAMAGED);

@@ -3,19 +3,18 @@
  * Each case runs twice, over a struct bed that hides which store it is. The model of
  * tests/lib/store_model.h does the same verbs and is compared.
  */
-#include "tests/storage/bed.h"
+#include "tests/lib/store_fixture.h"
 
 #include "raft/record.h"
 #include "rpc/limits.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_snapfile.h"
 #include "storage/row.h"
-#include "tests/lib/store_model.h"
 
 /* ---- the log ---- */
 
 /* Appends `count` entries of `term` behind what is there. */
-static int append(struct bed *b, group_id group, raft_term term, uint32_t count)
+static int append(struct fixture *b, group_id group, raft_term term, uint32_t count)
 {
     struct kv_bytes records[32];
     struct log_state head;
@@ -36,7 +35,7 @@ static int append(struct bed *b, group_id group, raft_term term, uint32_t count)
     return rc;
 }
 
-static struct raft_base base_at(struct bed *b, group_id group, raft_index index)
+static struct raft_base base_at(struct fixture *b, group_id group, raft_index index)
 {
     struct raft_meta meta;
 
@@ -44,7 +43,7 @@ static struct raft_base base_at(struct bed *b, group_id group, raft_index index)
     return (struct raft_base){meta.pos, meta.hash, meta.time_ms};
 }
 
-static int log_reset(struct bed *b, group_id group, const struct raft_base *to)
+static int log_reset(struct fixture *b, group_id group, const struct raft_base *to)
 {
     struct log_write w = {.group = group, .reset_to = to};
 
@@ -53,7 +52,7 @@ static int log_reset(struct bed *b, group_id group, const struct raft_base *to)
 
 static void an_empty_group_is_all_zero(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct log_state head;
     struct raft_meta meta;
     struct state_meta sm;
@@ -78,7 +77,7 @@ static void an_empty_group_is_all_zero(void **state)
 
 static void a_reset_keeps_entries_behind_a_matching_one(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct log_state head;
     struct raft_base to;
     struct raft_meta meta;
@@ -101,7 +100,7 @@ static void a_reset_keeps_entries_behind_a_matching_one(void **state)
 
 static void a_reset_drops_everything_when_the_entry_differs(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_base to = {.pos = {.index = 6, .term = 9}, .hash = 99, .time_ms = 50};
     struct log_write hard = {.group = 1, .store_hard = true, .term = 9, .vote = 2};
     struct log_state head;
@@ -129,7 +128,7 @@ static void a_reset_drops_everything_when_the_entry_differs(void **state)
 
 static void a_reset_beyond_the_log_empties_it(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_base to = {.pos = {.index = 100, .term = 9}, .hash = 99, .time_ms = 50};
     struct log_state head;
 
@@ -145,7 +144,7 @@ static void a_reset_beyond_the_log_empties_it(void **state)
 /* Reads stop once they have so many bytes, but not before one entry. */
 static void reads_are_bounded_by_bytes(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     size_t sum = 0, bytes_max = 1;
     struct kv_bytes *all, *records;
     uint32_t count;
@@ -169,7 +168,7 @@ static void reads_are_bounded_by_bytes(void **state)
 
 static void only_the_right_entry_repairs(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_meta meta = {0};
     struct kv_bytes right;
     struct kv_bytes wrong;
@@ -190,7 +189,7 @@ static void only_the_right_entry_repairs(void **state)
 static void only_an_entry_of_the_log_repairs(void **state)
 {
     static const raft_index bases[] = {0, 6, 10};
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct kv_bytes records[12];
     struct raft_meta meta = {0};
 
@@ -219,9 +218,9 @@ static void only_an_entry_of_the_log_repairs(void **state)
 static void model_run(bool in_memory, uint64_t seed, int steps)
 {
     struct store_model m;
-    struct bed b;
+    struct fixture b;
 
-    bed_open(&b, in_memory);
+    fixture_open(&b, in_memory);
     model_init(&m, b.s, seed);
     for (int i = 1; i <= steps; i++) {
         model_step(&m);
@@ -229,14 +228,14 @@ static void model_run(bool in_memory, uint64_t seed, int steps)
             model_check(&m);
         }
         if (i % 100 == 0) {
-            assert_int_equal(bed_reopen(&b), 0);
+            assert_int_equal(fixture_reopen(&b), 0);
             model_reopened(&m, b.s);
             model_check(&m);
         }
     }
     model_check(&m);
     model_close(&m);
-    bed_close(&b);
+    fixture_close(&b);
 }
 
 static void memory_equals_a_naive_store(void **unused)
@@ -260,12 +259,12 @@ static void both_stores_print_the_same(void **unused)
 {
     struct store_model memory;
     struct store_model lmdb;
-    struct bed a;
-    struct bed b;
+    struct fixture a;
+    struct fixture b;
 
     (void)unused;
-    bed_open(&a, true);
-    bed_open(&b, false);
+    fixture_open(&a, true);
+    fixture_open(&b, false);
     model_init(&memory, a.s, 5);
     model_init(&lmdb, b.s, 5);
     for (int i = 0; i < 300; i++) {
@@ -278,8 +277,8 @@ static void both_stores_print_the_same(void **unused)
     }
     model_close(&memory);
     model_close(&lmdb);
-    bed_close(&a);
-    bed_close(&b);
+    fixture_close(&a);
+    fixture_close(&b);
 }
 
 /* ---- groups ---- */
@@ -288,7 +287,7 @@ static void both_stores_print_the_same(void **unused)
 static void a_group_beyond_the_last_is_refused(void **state)
 {
     const group_id beyond = STORE_DIR_GROUPS;
-    struct bed *b = *state;
+    struct fixture *b = *state;
     const struct store_ops *ops = b->s->ops;
     struct raft_snapshot snap = {.id = 7, .bytes = 10};
     struct raft_chunk chunk = {.snapshot_id = 7, .len = 3, .data = kv_bytes_str("abc")};
@@ -324,7 +323,8 @@ static void a_group_beyond_the_last_is_refused(void **state)
 /* ---- snapshots ---- */
 
 /* A group with rows that were checkpointed at index 30. */
-static void fill(struct bed *b, group_id group, uint32_t rows_count, size_t value_bytes)
+static void fill(struct fixture *b, group_id group, uint32_t rows_count,
+                 size_t value_bytes)
 {
     struct state *st;
     struct state_frozen frozen;
@@ -354,7 +354,7 @@ static void fill(struct bed *b, group_id group, uint32_t rows_count, size_t valu
 }
 
 /* The same with these rows, checkpointed at index 1. */
-static void fill_with(struct bed *b, group_id group, const struct row *rows,
+static void fill_with(struct fixture *b, group_id group, const struct row *rows,
                       size_t rows_count)
 {
     struct raft_config config = {.voters_count = 1, .voters = {1}};
@@ -379,7 +379,7 @@ static void fill_with(struct bed *b, group_id group, const struct row *rows,
 /* Keys of every size that there can be, but one; and one size beyond. */
 static void a_key_of_any_size_is_found(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     uint8_t key[ROW_KEY_BYTES_MAX + 1];
     const size_t missing = 100;
     struct row rows[ROW_KEY_BYTES_MAX];
@@ -405,7 +405,7 @@ static void a_key_of_any_size_is_found(void **state)
 }
 
 /* Sends up to `limit` bytes in chunks of `chunk_bytes`. Returns the last code. */
-static int transfer(struct bed *from, struct bed *to, group_id group,
+static int transfer(struct fixture *from, struct fixture *to, group_id group,
                     const struct raft_snapshot *snap, uint32_t chunk_bytes,
                     uint64_t limit)
 {
@@ -435,7 +435,8 @@ static int transfer(struct bed *from, struct bed *to, group_id group,
     return 0;
 }
 
-static void same_rows(struct bed *a, struct bed *b, group_id group, uint32_t rows_count)
+static void same_rows(struct fixture *a, struct fixture *b, group_id group,
+                      uint32_t rows_count)
 {
     struct state_meta ma;
     struct state_meta mb;
@@ -473,37 +474,27 @@ static void same_rows(struct bed *a, struct bed *b, group_id group, uint32_t row
 static void a_group_that_fits_no_more_is_not_ignored(void **state)
 {
     const group_id last = STORE_DIR_GROUPS - 1;
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_options o = {
         .dir = b->dir, .map_bytes = 64 << 20, .reserve_bytes = 64 << 10};
     struct raft_snapshot snap;
     char text[300];
-    struct bed from;
+    struct fixture from;
 
     o.groups_max = last;
-    bed_open(&from, true);
+    fixture_open(&from, true);
     fill(&from, last, 10, 10);
     assert_int_equal(store_dir_snapshot(from.s, last, &snap), 0);
     assert_int_equal(transfer(&from, b, last, &snap, 1000, UINT64_MAX), 0);
     b->s->ops->close(b->s);
     assert_int_equal(store_dir_open_as(&o, &b->s, text, sizeof text), 0);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(append(b, last, 1, 1), 0);
     b->s->ops->close(b->s);
     assert_int_equal(store_dir_open_as(&o, &b->s, text, sizeof text), KV_EFORMAT);
     assert_non_null(strstr(text, "more groups"));
     assert_int_equal(store_dir_open(b->dir, &b->s), 0);
-    bed_close(&from);
-}
-
-static void sweep_all(struct bed *b)
-{
-    bool more = true;
-
-    for (int i = 0; more; i++) {
-        assert_true(i < 10000);
-        assert_int_equal(b->s->ops->sweep(b->s, &more), 0);
-    }
+    fixture_close(&from);
 }
 
 #ifdef KV_FAILPOINTS
@@ -511,19 +502,19 @@ static void sweep_all(struct bed *b)
 static void a_first_chunk_that_fails_leaves_no_file(void **state)
 {
     struct raft_snapshot snap;
-    struct bed from, to;
+    struct fixture from, to;
 
     (void)state;
-    bed_open(&to, false);
+    fixture_open(&to, false);
     for (uint32_t rows = 10; rows <= 20; rows += 10) {
-        bed_open(&from, false);
+        fixture_open(&from, false);
         fill(&from, 2, rows, 500);
         assert_int_equal(store_dir_snapshot(from.s, 2, &snap), 0);
         assert_true(failpoint_arm("chunk_sync=nospace"));
         assert_int_equal(transfer(&from, &to, 2, &snap, 1000, UINT64_MAX), KV_ENOSPACE);
-        bed_close(&from);
+        fixture_close(&from);
     }
-    bed_close(&to); /* Two files of a group would be told. */
+    fixture_close(&to); /* Two files of a group would be told. */
 }
 #endif
 
@@ -533,11 +524,11 @@ static void snapshot_travels(bool from_memory, bool to_memory)
     struct raft_snapshot again;
     struct log_state head;
     struct state_meta meta;
-    struct bed from;
-    struct bed to;
+    struct fixture from;
+    struct fixture to;
 
-    bed_open(&from, from_memory);
-    bed_open(&to, to_memory);
+    fixture_open(&from, from_memory);
+    fixture_open(&to, to_memory);
     fill(&from, 2, 3000, 500);
     fill(&to, 1, 10, 10); /* Neighbours that must not be touched. */
     fill(&to, 3, 10, 10);
@@ -546,7 +537,7 @@ static void snapshot_travels(bool from_memory, bool to_memory)
     assert_int_equal(snap.id, again.id);
     assert_int_equal(transfer(&from, &to, 2, &snap, 10000, snap.bytes / 2), 0);
     if (!to_memory) { /* Goes on where whole frames ended. */
-        assert_int_equal(bed_reopen(&to), 0);
+        assert_int_equal(fixture_reopen(&to), 0);
     }
     assert_int_equal(store_dir_install(to.s, 2, &snap),
                      KV_EDAMAGED); /* Not complete. */
@@ -559,7 +550,7 @@ static void snapshot_travels(bool from_memory, bool to_memory)
     same_rows(&from, &to, 2, 3000);
 
     /* The process dies here: opening finishes the reset. */
-    assert_int_equal(bed_reopen(&to), 0);
+    assert_int_equal(fixture_reopen(&to), 0);
     assert_int_equal(to.s->ops->state_load(to.s, 2, &meta), 0);
     assert_false(meta.mark);
     assert_int_equal(to.s->ops->log_load(to.s, 2, &head), 0);
@@ -572,12 +563,12 @@ static void snapshot_travels(bool from_memory, bool to_memory)
     assert_int_equal(store_dir_install(to.s, 2, &snap), 0);
     same_rows(&from, &to, 2, 3000);
     assert_int_equal(to.s->ops->mark_clear(to.s, 2), 0);
-    sweep_all(&to);
+    sweep_all(to.s);
     same_rows(&from, &to, 2, 3000);
     assert_int_equal(to.s->ops->state_load(to.s, 1, &meta), 0);
     assert_int_equal(meta.rows_count, 10);
-    bed_close(&from);
-    bed_close(&to);
+    fixture_close(&from);
+    fixture_close(&to);
 }
 
 static void snapshots_travel_between_all_stores(void **unused)
@@ -604,32 +595,32 @@ static void a_row_of_any_size_travels(void **state)
     };
     const size_t fits = SNAP_BUFFER_BYTES - snapshot_row_bytes(&rows[0]);
     const size_t lens[] = {fits, 1, fits + 1, fits - 1, sizeof value, 0};
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_snapshot snap;
-    struct bed to;
+    struct fixture to;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         rows[i].value = kv_bytes(value, lens[i]);
     }
-    bed_open(&to, false);
+    fixture_open(&to, false);
     fill_with(b, 1, rows, KV_ARRAY_COUNT(rows));
     assert_int_equal(store_dir_snapshot(b->s, 1, &snap), 0);
     assert_int_equal(
         transfer(b, &to, 1, &snap, KV_SNAPSHOT_CHUNK_BYTES_MAX, UINT64_MAX), 0);
     assert_int_equal(store_dir_install(to.s, 1, &snap), 0);
     same_rows(b, &to, 1, KV_ARRAY_COUNT(rows));
-    bed_close(&to);
+    fixture_close(&to);
 }
 
 /* A replica that has old rows and an old log. */
 static void an_old_state_is_replaced_as_a_whole(void **state)
 {
-    struct bed *b = *state;
-    struct bed from;
+    struct fixture *b = *state;
+    struct fixture from;
     struct raft_snapshot snap;
     struct row row;
 
-    bed_open(&from, true);
+    fixture_open(&from, true);
     fill(&from, 2, 50, 10);
     fill(b, 2, 400, 30); /* The same index, other rows. */
     assert_int_equal(store_dir_snapshot(from.s, 2, &snap), 0);
@@ -639,21 +630,21 @@ static void an_old_state_is_replaced_as_a_whole(void **state)
     assert_int_equal(b->s->ops->state_get(b->s, 2, ROW_KV, kv_bytes_str("key-000100"),
                                           &b->arena, &row),
                      KV_ENOTFOUND);
-    bed_close(&from);
+    fixture_close(&from);
 }
 
 /* Its log stays. It comes back by a snapshot, and may go again. */
 static void a_state_that_was_dropped_waits_for_a_snapshot(void **state)
 {
-    struct bed *b = *state;
-    struct bed from;
+    struct fixture *b = *state;
+    struct fixture from;
     struct raft_snapshot snap;
     struct state_meta meta;
     struct log_state log;
     struct row row;
 
     assert_int_equal(b->s->ops->state_drop(b->s, 2), KV_ENOTFOUND);
-    bed_open(&from, true);
+    fixture_open(&from, true);
     fill(&from, 2, 50, 10);
     fill(b, 2, 400, 30);
     assert_int_equal(store_dir_snapshot(from.s, 2, &snap), 0);
@@ -668,28 +659,28 @@ static void a_state_that_was_dropped_waits_for_a_snapshot(void **state)
                                  0);
             assert_int_equal(b->s->ops->log_load(b->s, 2, &log), 0);
             assert_int_equal(log.last.pos.index, 30);
-            assert_int_equal(bed_reopen(b), 0);
+            assert_int_equal(fixture_reopen(b), 0);
         }
         assert_int_equal(transfer(&from, b, 2, &snap, 1000, UINT64_MAX), 0);
         assert_int_equal(store_dir_install(b->s, 2, &snap), 0);
         same_rows(&from, b, 2, 50);
     }
-    bed_close(&from);
+    fixture_close(&from);
 }
 
 /* As after a rescue where nobody has anything of the group any more. */
 static void a_state_that_was_dropped_can_begin_empty(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct state_meta meta, empty = {.config = {.voters_count = 1, .voters = {1}}};
 
     fill(b, 2, 40, 10);
     assert_int_equal(b->s->ops->state_drop(b->s, 2), 0);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(b->s->ops->state_load(b->s, 2, &meta), KV_EDAMAGED);
     empty.applied = meta.applied;
     assert_int_equal(b->s->ops->checkpoint(b->s, 2, &empty, NULL, 0), 0);
-    assert_int_equal(bed_reopen(b), 0);
+    assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(b->s->ops->state_load(b->s, 2, &meta), 0);
     assert_int_equal(meta.rows_count, 0);
     assert_int_equal(meta.applied.pos.index, 30);
@@ -698,34 +689,34 @@ static void a_state_that_was_dropped_can_begin_empty(void **state)
 /* Between the steps the group is written and the sweeper comes by. */
 static void a_snapshot_in_steps_is_of_one_moment(void **state)
 {
-    struct bed *b = *state;
-    struct bed want;
-    struct bed to;
+    struct fixture *b = *state;
+    struct fixture want;
+    struct fixture to;
     struct raft_snapshot snap;
     uint32_t steps = 0;
     int rc;
 
-    bed_open(&want, true);
-    bed_open(&to, true);
+    fixture_open(&want, true);
+    fixture_open(&to, true);
     fill(&want, 2, 400, 500);
     fill(b, 2, 400, 500);
     while ((rc = b->s->ops->snapshot_make(b->s, 2, &snap)) == KV_EAGAIN) {
         steps++;
         fill(b, 2, 400 + steps, 20);
-        sweep_all(b);
+        sweep_all(b->s);
     }
     assert_int_equal(rc, 0);
     assert_true(steps > 4);
     assert_int_equal(transfer(b, &to, 2, &snap, 10000, UINT64_MAX), 0);
     assert_int_equal(store_dir_install(to.s, 2, &snap), 0);
     same_rows(&want, &to, 2, 400);
-    bed_close(&want);
-    bed_close(&to);
+    fixture_close(&want);
+    fixture_close(&to);
 }
 
 static void the_next_snapshot_takes_the_place_of_the_last(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_snapshot first;
     struct raft_snapshot next;
 
@@ -739,41 +730,41 @@ static void the_next_snapshot_takes_the_place_of_the_last(void **state)
 
 static void an_install_in_steps_is_not_swept_away(void **state)
 {
-    struct bed *b = *state;
-    struct bed from;
+    struct fixture *b = *state;
+    struct fixture from;
     struct raft_snapshot snap;
     uint32_t steps = 0;
     int rc;
 
-    bed_open(&from, true);
+    fixture_open(&from, true);
     fill(&from, 2, 400, 500);
     assert_int_equal(store_dir_snapshot(from.s, 2, &snap), 0);
     assert_int_equal(transfer(&from, b, 2, &snap, 10000, UINT64_MAX), 0);
     while ((rc = b->s->ops->install(b->s, 2, &snap)) == KV_EAGAIN) {
         steps++;
         fill(b, 1, 10 * steps, 20);
-        sweep_all(b);
+        sweep_all(b->s);
     }
     assert_int_equal(rc, 0);
     assert_true(steps > 8);
     same_rows(&from, b, 2, 400);
-    bed_close(&from);
+    fixture_close(&from);
 }
 
 /* Closing ends what is under way; the next process begins again, perhaps with another
  * snapshot, of which the rows that were written already are no part. */
 static void steps_under_way_end_with_the_store(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_snapshot made;
 
     fill(b, 1, 400, 500);
     for (group_id group = 0; group < 4; group += 2) {
         for (uint32_t rows = 400; rows > 0; rows -= 200) {
             struct raft_snapshot snap;
-            struct bed from;
+            struct fixture from;
 
-            bed_open(&from, true);
+            fixture_open(&from, true);
             fill(&from, group, rows, 500);
             assert_int_equal(store_dir_snapshot(from.s, group, &snap), 0);
             assert_int_equal(transfer(&from, b, group, &snap, 10000, UINT64_MAX), 0);
@@ -782,20 +773,20 @@ static void steps_under_way_end_with_the_store(void **state)
                 for (int i = 0; i < 15; i++) {
                     assert_int_equal(b->s->ops->install(b->s, group, &snap), KV_EAGAIN);
                 }
-                assert_int_equal(bed_reopen(b), 0);
+                assert_int_equal(fixture_reopen(b), 0);
                 assert_int_equal(store_dir_snapshot(b->s, 1, &made), 0);
             } else {
                 assert_int_equal(store_dir_install(b->s, group, &snap), 0);
                 same_rows(&from, b, group, rows);
             }
-            bed_close(&from);
+            fixture_close(&from);
         }
     }
 }
 
 static void chunks_must_follow_each_other(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct raft_snapshot snap = {.id = 7, .bytes = 100};
     uint8_t data[60] = {0};
     struct raft_chunk c = {.snapshot_id = 7, .len = 60, .data = kv_bytes(data, 60)};
@@ -829,7 +820,7 @@ static void chunks_must_follow_each_other(void **state)
 
 static void a_clean_store_scrubs_clean_in_bounded_steps(void **state)
 {
-    struct bed *b = *state;
+    struct fixture *b = *state;
     struct store_scrub scrub = {0};
     int calls = 0;
 

@@ -3,7 +3,7 @@
  */
 #include "tests/lib/fault_interpose.h"
 
-#include "tests/storage/rig.h"
+#include "tests/lib/store_fixture.h"
 
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
@@ -11,7 +11,6 @@
 #include "common/base/crc.h"
 #include "common/base/hash.h"
 #include "storage/frame.h"
-#include "tests/lib/log_damage.h"
 
 enum {
     MIB = 1024 * 1024,
@@ -56,7 +55,7 @@ int statx(int dir, const char *name, int flags, unsigned mask, struct statx *out
 }
 
 struct lab {
-    struct place top;
+    struct temp_dir top;
     char dir[STORE_DIR_BYTES + 8]; /* top/d */
     struct store_options options;
     struct store *s; /* NULL: not open. */
@@ -99,10 +98,10 @@ static int lab_setup(void **state)
                                  .journal_bytes = JOURNAL_BYTES_MIN,
                                  .groups_max = 2}};
     disk = (struct statvfs){.f_frsize = 1, .f_bavail = (fsblkcnt_t)64 * MIB};
-    place_open(&l.top);
+    temp_dir_open(&l.top);
     (void)snprintf(l.dir, sizeof l.dir, "%s/d", l.top.dir);
     arena_init(&l.arena, 4096, 0);
-    history_make(&l.history, &l.arena, 1, 1, RIG_ENTRIES, 10);
+    history_make(&l.history, &l.arena, 1, 1, HISTORY_ENTRIES, 10);
     *state = &l;
     return 0;
 }
@@ -114,7 +113,7 @@ static int lab_teardown(void **state)
     fault_io_begin("");
     lab_close(l);
     arena_close(&l->arena);
-    place_close(&l->top);
+    temp_dir_close(&l->top);
     return 0;
 }
 
@@ -231,7 +230,7 @@ static void a_path_that_is_no_dir_is_named(void **state)
     assert_int_equal(symlink("nowhere", l->dir), 0);
     refused(l, KV_EINVAL, "D is a dangling symbolic link; mount or create its target");
     assert_int_equal(unlink(l->dir), 0);
-    bytes_at(l->top.fd, "d", 0, "x", 1);
+    write_at(l->top.fd, "d", 0, "x", 1);
     refused(l, KV_EINVAL, "cannot open D: Not a directory; use a writable directory");
     l->options.dir = "/dev/null/\x1f\x20\x7e\x7f";
     assert_int_not_equal(lab_open(l), 0);
@@ -321,7 +320,7 @@ static void files_are_ours_by_what_they_hold(void **state)
             text, sizeof text,
             "D/%s contains data of another program; move it away, or use another --data-dir",
             rows[i].name);
-        bytes_at(l->top.fd, name, 0, rows[i].bytes, rows[i].len);
+        write_at(l->top.fd, name, 0, rows[i].bytes, rows[i].len);
         assert_int_equal(lab_open(l), rows[i].is_ours ? 0 : KV_EINVAL);
         assert_true(rows[i].is_ours || strcmp(l->text, text) == 0);
         if (rows[i].is_ours) { /* Nothing of an older, longer pid is left. */
@@ -376,7 +375,7 @@ static void each_loss_of_the_log_has_its_line(void **state)
     bool more;
 
     started(l);
-    history_store(&l->history, l->s, GROUP, 4, RIG_ENTRIES);
+    history_store(&l->history, l->s, GROUP, 4, HISTORY_ENTRIES);
     back(l, "log/data.mdb");
     refused(
         l, KV_ELOST,
@@ -388,7 +387,7 @@ static void each_loss_of_the_log_has_its_line(void **state)
     refused(
         l, KV_ELOST,
         "D/log: the journal is older than data.mdb: one of them was replaced by a copy");
-    cut_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
+    truncate_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
     refused(l, KV_EDAMAGED, "D/log: the journal is truncated or has the wrong size");
     assert_int_equal(unlinkat(l->top.fd, journal_in(l), 0), 0);
     refused(
@@ -435,7 +434,7 @@ static void each_loss_of_the_state_has_its_line(void **state)
     back(l, "state/data.mdb");
     refused(l, KV_ELOST,
             "D: the log and the state come from different data directories");
-    cut_at(l->top.fd, "d/state/data.mdb", (int64_t)2 * RIG_PAGE);
+    truncate_at(l->top.fd, "d/state/data.mdb", (int64_t)2 * LMDB_PAGE);
     refused(l, KV_EDAMAGED, "D/state: data.mdb is truncated");
     assert_int_equal(unlinkat(l->top.fd, "d/state/data.mdb", 0), 0);
     refused(l, KV_ELOST, "D: the state is missing, but the log exists");
@@ -609,9 +608,9 @@ static void old_files_count_in_the_order_of_their_numbers(void **state)
         }
         (void)snprintf(name, sizeof name, "d/log/%016llx.log",
                        (unsigned long long)numbers[i]);
-        bytes_at(l->top.fd, name, 0, file, i == 3 ? 3 * 512 : 2 * 512);
+        write_at(l->top.fd, name, 0, file, i == 3 ? 3 * 512 : 2 * 512);
     }
-    bytes_at(l->top.fd, "d/log/new", 0, "x", 1);
+    write_at(l->top.fd, "d/log/new", 0, "x", 1);
     has_entries(l, 0);
     assert_null(store_dir_stray(l->dir));
 }
@@ -628,16 +627,17 @@ static void each_flaw_of_an_old_file_has_its_line(void **state)
         assert_int_equal(store_close_as_v1(l->s), 0);
         l->s = NULL;
         if (flaw == 0) {
-            bytes_at(l->top.fd, first, 23, "?", 1);
-            bytes_at(l->top.fd, first, 22, "?", 1);
+            write_at(l->top.fd, first, 23, "?", 1);
+            write_at(l->top.fd, first, 22, "?", 1);
         } else if (flaw == 1) {
             assert_int_equal(
                 renameat(l->top.fd, first, l->top.fd, "d/log/0000000000000002.log"), 0);
         } else if (flaw == 3) {
-            bytes_at(l->top.fd, first, 1024 + 8, "?", 1);
+            write_at(l->top.fd, first, 1024 + 8, "?", 1);
         } else {
-            cut_at(l->top.fd, first,
-                   flaw == 2 ? 511 : size_at(l->top.fd, first) + (flaw == 4 ? -1 : 1));
+            truncate_at(l->top.fd, first,
+                        flaw == 2 ? 511
+                                  : size_at(l->top.fd, first) + (flaw == 4 ? -1 : 1));
         }
         if (flaw == 5) {
             has_entries(l, 0);
