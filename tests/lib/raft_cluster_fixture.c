@@ -130,6 +130,10 @@ uint64_t hash_at(const struct raft_cluster *c, raft_id id, raft_index index)
 
 struct solo solo;
 const struct raft_config solo_three = {.voters_count = 3, .voters = {5, 7, 9}};
+const struct raft_config solo_joint = {.voters_count = 3,
+                                       .voters = {5, 7, 9},
+                                       .voters_old_count = 3,
+                                       .voters_old = {4, 7, 8}};
 
 struct raft_base solo_base(raft_index i)
 {
@@ -250,6 +254,15 @@ void solo_ack_at(uint64_t ms, raft_id from, raft_index match)
 {
     solo.now_ms = ms;
     assert_int_equal(solo_recv(solo_reply(RAFT_MSG_APPEND_REPLY, from, match, 0)), 0);
+}
+
+void solo_confirm_at(uint64_t ms, raft_id from, uint64_t stamp)
+{
+    struct raft_msg m = solo_reply(RAFT_MSG_HEARTBEAT_REPLY, from, 11, solo.r->round);
+
+    solo.now_ms = ms;
+    m.stamp = stamp;
+    assert_int_equal(solo_recv(m), 0);
 }
 
 void solo_win_at(uint64_t ms)

@@ -60,7 +60,7 @@ extern struct solo {
     struct raft_update up; /* Output of the last step. */
     uint64_t now_ms;
 } solo;
-extern const struct raft_config solo_three;
+extern const struct raft_config solo_three, solo_joint;
 
 void solo_start(void);
 void solo_start_with(const struct raft_config *config, uint64_t seed);
@@ -86,9 +86,13 @@ void solo_win_at(uint64_t ms);
 struct raft_msg solo_reply(enum raft_msg_type type, raft_id from, raft_index match,
                            uint64_t round);
 void solo_ack_at(uint64_t ms, raft_id from, raft_index match);
+/* Replies to the leader's newest heartbeat round. */
+void solo_confirm_at(uint64_t ms, raft_id from, uint64_t stamp);
 
 /* Formats the last step's messages of one type: receiver and main fields of each. */
 const char *solo_sent(enum raft_msg_type type);
 #define SENT(type, text) assert_string_equal(solo_sent(RAFT_MSG_##type), text)
+/* That text for (pre-)vote requests to 7 and 9 with the initial log. */
+#define ASKED(term) "7 t" #term " 10/3, 9 t" #term " 10/3"
 
 #endif

@@ -551,6 +551,29 @@ static void a_peer_that_forgot_does_not_end_writes(void **state)
     raft_cluster_free(c);
 }
 
+static void a_repair_that_fails_changes_nothing(void **state)
+{
+    /* The state ends before the log begins. */
+    struct raft_event whole = {
+        .kind = RAFT_EV_IMPAIRED,
+        .u.impaired = {.applied = 2, .config_index = 2, .config = &solo_joint}};
+    raft_index index;
+
+    (void)state;
+    solo_start();
+    FEED(RAFT_EV_IMPAIRED, .u.impaired.is_impaired = true);
+    assert_int_equal(solo_feed(whole), KV_ECORRUPT);
+    assert_true(solo_status().impaired);
+    assert_false(solo.up.config_changed);
+    assert_int_equal(raft_config_get(solo.r, &index)->voters_old_count, 0);
+    assert_int_equal(index, 3);
+    whole.u.impaired.applied = 6;
+    assert_int_equal(solo_feed(whole), 0);
+    assert_false(solo_status().impaired);
+    assert_true(solo.up.config_changed);
+    assert_int_equal(raft_config_get(solo.r, &index)->voters_old_count, 3);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -574,6 +597,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_snapshot_of_another_history_drops_what_follows),
         cmocka_unit_test(a_snapshot_keeps_a_newer_configuration),
         cmocka_unit_test(a_snapshot_with_another_hash_is_corruption),
+        cmocka_unit_test(a_repair_that_fails_changes_nothing),
     };
 
     if (argc > 1) {

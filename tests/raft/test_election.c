@@ -293,24 +293,6 @@ static void impaired_candidate_gives_up(void **state)
     raft_cluster_free(c);
 }
 
-/* However long the pre-votes took, the election has a whole timeout. */
-static void a_candidate_has_a_timeout_of_its_own(void **state)
-{
-    struct raft_cluster *c = cluster_of(3);
-    uint64_t least = c->nodes[1].options.election_timeout_ms;
-
-    (void)state;
-    c->now_ms += 400;
-    raft_cluster_time_out(c, 1);
-    assert_int_equal(c->nodes[1].role, RAFT_PRE_CANDIDATE);
-    c->now_ms = c->now_ms + c->nodes[1].deadline_ms - raft_cluster_now_ms(c, 1) - 1;
-    deliver(c, 1, 2);
-    deliver(c, 2, 1);
-    assert_int_equal(c->nodes[1].role, RAFT_CANDIDATE);
-    assert_true(c->nodes[1].deadline_ms >= raft_cluster_now_ms(c, 1) + least);
-    raft_cluster_free(c);
-}
-
 /* Anybody may ask; what cannot be owed is asked for again. */
 static void owes_answers_to_as_many_as_a_group_has(void **state)
 {
@@ -372,6 +354,151 @@ static void every_leadership_begins_alike(void **state)
     raft_cluster_free(c[1]);
 }
 
+/* ---- a single replica, step by step ---- */
+
+static void timer_is_new(void)
+{
+    assert_in_range(solo.up.deadline_ms, solo.now_ms + 150, solo.now_ms + 299);
+}
+
+static void stand_at(uint64_t ms)
+{
+    solo_tick_at(ms);
+    RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = solo_status().term + 1,
+         .granted = true);
+    assert_int_equal(solo.up.role, RAFT_CANDIDATE);
+}
+
+static void each_change_of_role_draws_a_timeout(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 0; seed < 50; seed++) {
+        solo_start_with(&solo_three, seed);
+        solo_tick_at(2000);
+        SENT(PRE_VOTE, ASKED(4));
+        assert_int_equal(solo.up.role, RAFT_PRE_CANDIDATE);
+        timer_is_new();
+        solo.now_ms = solo.up.deadline_ms - 1;
+        RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = 4, .granted = true);
+        assert_int_equal(solo.up.role, RAFT_CANDIDATE);
+        timer_is_new();
+        solo.now_ms += 149;
+        RECV(RAFT_MSG_VOTE_REPLY, .from = 7, .term = 6);
+        assert_int_equal(solo.up.term, 6);
+        assert_int_equal(solo.up.leader, 0);
+        timer_is_new();
+        solo.now_ms += 149;
+        RECV(RAFT_MSG_VOTE, .from = 7, .term = 6, .last = {10, 3});
+        timer_is_new();
+        FEED(RAFT_EV_STATE_LOST, .u.index = 5);
+        solo_tick_at(3000);
+        assert_int_equal(solo.up.role, RAFT_FOLLOWER);
+        timer_is_new();
+    }
+}
+
+static void each_campaign_asks_and_waits_as_its_disk_did(void **state)
+{
+    (void)state;
+    solo_start();
+    stand_at(2000);
+    solo_tick_at(2400);
+    timer_is_new();
+    solo_persist();
+    SENT(VOTE, ASKED(4));
+    assert_int_equal(solo.up.deadline_ms, 3600);
+    solo_tick_at(3599);
+    SENT(VOTE, "");
+    assert_int_equal(solo.up.role, RAFT_CANDIDATE);
+    stand_at(3600);
+    solo_tick_at(5000);
+    solo_persist();
+    SENT(VOTE, ASKED(5));
+    assert_int_equal(solo.up.deadline_ms, 8000); /* Twenty timeouts at most. */
+}
+
+static void a_hint_hurries_until_there_is_a_leader(void **state)
+{
+    uint64_t least = UINT64_MAX, most = 0;
+
+    (void)state;
+    for (uint64_t seed = 0; seed < 300; seed++) {
+        solo_start_with(&solo_three, seed);
+        RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+        FEED(RAFT_EV_PEER_DOWN, .u.peer = 9);
+        timer_is_new();
+        FEED(RAFT_EV_PEER_DOWN, .u.peer = 7);
+        solo_tick_at(1100);
+        SENT(PRE_VOTE, "7 t4 10/3 hint, 9 t4 10/3 hint");
+        assert_int_equal(solo.up.leader, 0);
+        least = KV_MIN(least, solo.up.deadline_ms);
+        most = KV_MAX(most, solo.up.deadline_ms);
+    }
+    assert_int_equal(least, 1150);
+    assert_int_equal(most, 1175);
+    solo_win_at(2000);
+    solo_tick_at(2150);
+    assert_int_equal(solo.up.role, RAFT_FOLLOWER);
+    FEED(RAFT_EV_PEER_DOWN, .u.peer = 0);
+    timer_is_new();
+    solo_tick_at(2500);
+    SENT(PRE_VOTE, "7 t5 11/4, 9 t5 11/4");
+}
+
+static void a_lease_lasts_one_timeout(void **state)
+{
+    (void)state;
+    solo_start();
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+    solo.now_ms = 1149;
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
+    SENT(PRE_VOTE_REPLY, "9 t3 no");
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 3, .last = {10, 3});
+    SENT(VOTE_REPLY, "9 t3 no");
+    solo.now_ms = 1150;
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
+    SENT(PRE_VOTE_REPLY, "9 t4 yes");
+}
+
+static void damage_and_rollback_take_back_a_vote_not_yet_sent(void **state)
+{
+    const struct raft_event events[] = {
+        {.kind = RAFT_EV_ROLLBACK_SUSPECTED},
+        {.kind = RAFT_EV_IMPAIRED, .u.impaired.is_impaired = true}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(events); i++) {
+        solo_start();
+        RECV(RAFT_MSG_VOTE, .from = 9, .term = 4, .last = {10, 3});
+        assert_int_equal(solo_feed(events[i]), 0);
+        solo_persist();
+        SENT(VOTE_REPLY, "");
+        RECV(RAFT_MSG_HEARTBEAT, .from = 9, .term = 4);
+        assert_int_equal(solo_feed(events[i]), 0);
+        assert_int_equal(solo.up.leader, 9);
+        solo_start_leading();
+        assert_int_equal(solo_feed(events[i]), 0);
+        assert_int_equal(solo.up.role, RAFT_FOLLOWER);
+        assert_int_equal(solo.up.leader, 0);
+    }
+}
+
+static void a_new_term_forgets_proofs_and_rounds(void **state)
+{
+    (void)state;
+    solo_start();
+    RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {9, 3}, .prev_hash = 1009);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .round = 30, .commit = 7);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .round = 20);
+    assert_int_equal(solo.up.messages[0].round, 30);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 9, .term = 4, .round = 0, .commit = 9);
+    solo_persist();
+    SENT(HEARTBEAT_REPLY, "9");
+    assert_int_equal(solo.up.messages[0].round, 0);
+    assert_int_equal(solo.up.messages[0].match, 7);
+    assert_int_equal(solo.up.commit, 7);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -389,9 +516,14 @@ int main(int argc, char **argv)
         cmocka_unit_test(leader_without_quorum_ends_in_one_timeout),
         cmocka_unit_test(leader_with_quorum_stays),
         cmocka_unit_test(impaired_candidate_gives_up),
-        cmocka_unit_test(a_candidate_has_a_timeout_of_its_own),
         cmocka_unit_test(owes_answers_to_as_many_as_a_group_has),
         cmocka_unit_test(every_leadership_begins_alike),
+        cmocka_unit_test(each_change_of_role_draws_a_timeout),
+        cmocka_unit_test(each_campaign_asks_and_waits_as_its_disk_did),
+        cmocka_unit_test(a_hint_hurries_until_there_is_a_leader),
+        cmocka_unit_test(a_lease_lasts_one_timeout),
+        cmocka_unit_test(damage_and_rollback_take_back_a_vote_not_yet_sent),
+        cmocka_unit_test(a_new_term_forgets_proofs_and_rounds),
     };
 
     if (argc > 1) {

@@ -129,6 +129,81 @@ static void stamps_of_an_earlier_life_are_not_believed(void **state)
     raft_cluster_free(c);
 }
 
+/* ---- a single replica, step by step ---- */
+
+/* UINT64_MAX: not known. */
+static uint64_t age_at(uint64_t ms)
+{
+    uint64_t age = 0;
+
+    return raft_age_get(solo.r, ms, &age) ? age : UINT64_MAX;
+}
+
+/* A heartbeat with an echo; returns the stamp of its answer. */
+static uint64_t echo_at(uint64_t ms, uint64_t stamp, raft_index fresh)
+{
+    solo.now_ms = ms;
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3, .stamp = stamp, .fresh = fresh);
+    return solo.up.messages[0].stamp;
+}
+
+static void an_echo_counts_once_its_index_is_applied(void **state)
+{
+    uint64_t first;
+
+    (void)state;
+    solo_start();
+    first = echo_at(1000, 0, 0);
+    (void)echo_at(1000, first - 1, 6);
+    (void)echo_at(1000, first + 1, 6); /* From the future. */
+    (void)echo_at(1000, first ^ ((uint64_t)1 << 47), 6);
+    (void)echo_at(1000, first ^ ((uint64_t)1 << 48), 6);
+    assert_int_equal(age_at(1000), UINT64_MAX);
+    (void)echo_at(1000, first, 6);
+    assert_int_equal(age_at(999), 0);
+    assert_int_equal(age_at(1001), 1);
+    RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {10, 3}, .prev_hash = 1010,
+         .commit = 10);
+    assert_int_equal(echo_at(1050, first + 20, 8), first + 50);
+    (void)echo_at(1060, first + 30, 9); /* One waits at a time. */
+    FEED(RAFT_EV_APPLIED, .u.index = 7);
+    assert_int_equal(age_at(1100), 100);
+    FEED(RAFT_EV_APPLIED, .u.index = 8);
+    assert_int_equal(age_at(1100), 80);
+    (void)echo_at(1070, first + 40, 9);
+    assert_int_equal(age_at(1100), 80);
+    FEED(RAFT_EV_APPLIED, .u.index = 9);
+    assert_int_equal(age_at(1100), 60);
+}
+
+static void a_stamp_is_echoed_after_the_next_round(void **state)
+{
+    (void)state;
+    solo_start_leading();
+    solo_confirm_at(2001, 7, 41);
+    solo_confirm_at(2002, 7, 42);
+    solo_tick_at(2050);
+    assert_int_equal(solo.up.messages[0].stamp, 0);
+    solo_confirm_at(2051, 7, 43);
+    solo_tick_at(2100);
+    assert_int_equal(solo.up.messages[0].stamp, 41);
+    assert_int_equal(solo.up.messages[0].fresh, 11);
+}
+
+static void a_leader_alone_is_as_fresh_as_its_last_round(void **state)
+{
+    const struct raft_config alone = {.voters_count = 1, .voters = {5}};
+
+    (void)state;
+    solo_start_with(&alone, 77);
+    solo_tick_at(2000);
+    solo_persist();
+    solo_persist();
+    FEED(RAFT_EV_APPLIED, .u.index = 11);
+    solo_tick_at(2050);
+    assert_int_equal(age_at(2060), 10);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -137,6 +212,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_leader_that_is_cut_off_makes_nobody_fresh),
         cmocka_unit_test(who_has_not_applied_grows_old),
         cmocka_unit_test(stamps_of_an_earlier_life_are_not_believed),
+        cmocka_unit_test(an_echo_counts_once_its_index_is_applied),
+        cmocka_unit_test(a_stamp_is_echoed_after_the_next_round),
+        cmocka_unit_test(a_leader_alone_is_as_fresh_as_its_last_round),
     };
 
     if (argc > 1) {

@@ -251,6 +251,71 @@ static void nobody_is_asked_alone_where_one_is_not_enough(void **state)
     raft_cluster_free(c);
 }
 
+/* ---- a single replica, step by step ---- */
+
+static void read_at(uint64_t ms, raft_id ask)
+{
+    solo.now_ms = ms;
+    FEED(RAFT_EV_READ, .u.read = {.tag = ms, .ask = ask});
+}
+
+static void one_voter_gets_twice_the_last_trip(void **state)
+{
+    (void)state;
+    solo_start_leading();
+    read_at(2010, 7);
+    SENT(HEARTBEAT, "7");
+    assert_int_equal(solo.up.deadline_ms, 2012);
+    solo_confirm_at(2011, 7, 0);
+    assert_int_equal(solo.up.reads_count, 1);
+    assert_int_equal(solo.up.reads[0].tag, 2010);
+    assert_int_equal(solo.up.reads[0].index, 11);
+    assert_int_equal(solo.up.deadline_ms, 2050);
+    read_at(2020, 7);
+    solo_tick_at(2023);
+    SENT(HEARTBEAT, "");
+    solo_tick_at(2024);
+    SENT(HEARTBEAT, "7, 9");
+    assert_int_equal(solo.up.deadline_ms, 2050);
+    solo_confirm_at(2026, 9, 0);
+    read_at(2027, 7);
+    SENT(HEARTBEAT, "7, 9"); /* It was late, and has not answered since. */
+    solo_confirm_at(2028, 9, 0);
+    read_at(2030, 9);
+    SENT(HEARTBEAT, "9");
+    assert_int_equal(solo.up.deadline_ms, 2040);
+}
+
+static void a_silent_voter_is_not_asked_alone(void **state)
+{
+    (void)state;
+    for (uint64_t ms = 2100; ms <= 2101; ms++) {
+        solo_start_leading();
+        solo_ack_at(2001, 7, 11);
+        solo_tick_at(2100);
+        read_at(ms, 7);
+        SENT(HEARTBEAT, ms == 2100 ? "7" : "7, 9");
+    }
+}
+
+static void no_one_is_asked_alone_where_that_is_no_majority(void **state)
+{
+    static const struct raft_config rows[] = {
+        {.voters_count = 4, .voters = {5, 7, 9, 11}},
+        {.voters_count = 3, .voters = {5, 7, 11}, .learners_count = 1, .learners = {9}},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        solo_start_with(&rows[i], 77);
+        solo_win_at(2000);
+        solo_ack_at(2000, 7, 11);
+        solo_ack_at(2000, 9, 11);
+        read_at(2010, 9);
+        SENT(HEARTBEAT, i == 0 ? "7, 9, 11" : "7, 11");
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -266,6 +331,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(patience_follows_the_last_round),
         cmocka_unit_test(who_was_silent_is_not_asked_alone),
         cmocka_unit_test(nobody_is_asked_alone_where_one_is_not_enough),
+        cmocka_unit_test(one_voter_gets_twice_the_last_trip),
+        cmocka_unit_test(a_silent_voter_is_not_asked_alone),
+        cmocka_unit_test(no_one_is_asked_alone_where_that_is_no_majority),
     };
 
     if (argc > 1) {

@@ -2,6 +2,8 @@
  * itself. */
 #include "tests/lib/raft_cluster_fixture.h"
 
+#include "common/base/hash.h"
+
 static void rollback(struct raft_cluster *c, raft_id id)
 {
     struct raft_event ev = {.kind = RAFT_EV_ROLLBACK_SUSPECTED};
@@ -240,6 +242,123 @@ static void the_voters_of_the_copy_do_not_speak_for_new_ones(void **state)
     raft_cluster_free(c);
 }
 
+/* ---- a single replica, step by step ---- */
+
+static void in_rollback_all_voters_and_askers_are_asked_each_heartbeat(void **state)
+{
+    (void)state;
+    solo_start_with(&solo_joint, 77);
+    FEED(RAFT_EV_ROLLBACK_SUSPECTED);
+    SENT(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3");
+    RECV(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 12, .term = 4);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 4);
+    solo_tick_at(1049);
+    SENT(PRE_VOTE, "");
+    solo_tick_at(1050);
+    SENT(PRE_VOTE, ASKED(4) ", 4 t4 10/3, 8 t4 10/3, 12 t4 10/3");
+    RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 3);
+    RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 4, .term = 3);
+    assert_int_equal(solo.up.vote, 0);
+    RECV(RAFT_MSG_HEARTBEAT, .from = 8, .term = 3);
+    assert_int_equal(solo.up.vote, 5); /* It may have been given away. */
+    assert_true(solo.up.store_hard);
+    solo_tick_at(1100);
+    SENT(PRE_VOTE, "");
+    for (raft_id id = 20; id < 40; id++) { /* Askers are noted as far as room is. */
+        RECV(RAFT_MSG_PRE_VOTE, .from = id, .term = 4);
+    }
+    solo_tick_at(2000);
+    solo_tick_at(2050);
+    assert_int_equal(solo.up.messages_count, 4 + RAFT_REPLICAS_MAX - 1);
+}
+
+/* Replicas of all versions compare it. */
+static uint64_t fingerprint(const raft_id *ids, size_t count)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        sum += kv_hash64_seed("", 0, ids[i]);
+    }
+    return sum;
+}
+
+static void requests_name_the_voters_of_both_halves(void **state)
+{
+    (void)state;
+    solo_start_with(&solo_joint, 77);
+    solo_tick_at(2000);
+    assert_int_equal(solo.up.messages[0].hash,
+                     fingerprint((raft_id[]){5, 7, 9, 4, 7, 8}, 6));
+}
+
+static void in_rollback_only_the_newest_log_gets_a_vote(void **state)
+{
+    const uint64_t ours = fingerprint(solo_three.voters, 3);
+    const struct {
+        struct raft_pos of_7, of_9;
+        uint64_t voters;
+        const char *answer;
+        bool doubtful;
+    } rows[] = {
+        {{10, 3}, {10, 3}, 1, "9 t6 yes", false},
+        {{11, 3}, {11, 3}, ours, "9 t6 yes", true},
+        {{11, 3}, {11, 3}, 0, "9 t6 yes", true},
+        {{11, 3}, {11, 3}, 1, "9 t6 no", true},
+        {{12, 3}, {11, 3}, ours, "9 t6 no", true},
+        {{8, 4}, {12, 3}, ours, "9 t6 no", true},
+        {{12, 3}, {8, 4}, ours, "9 t6 yes", true},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        solo_start();
+        FEED(RAFT_EV_ROLLBACK_SUSPECTED);
+        RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 6, .last = rows[i].of_7,
+             .hash = rows[i].voters);
+        assert_int_equal(solo.up.term, 5);
+        assert_int_equal(solo.up.leader, 0);
+        RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 5);
+        RECV(RAFT_MSG_VOTE, .from = 9, .term = 6, .last = rows[i].of_9,
+             .hash = rows[i].voters);
+        assert_true(solo_status().doubtful);
+        solo_persist();
+        SENT(VOTE_REPLY, rows[i].answer);
+        assert_int_equal(solo_status().doubtful, rows[i].doubtful);
+    }
+}
+
+static void rollback_ends_with_a_commit_of_the_leaders_term(void **state)
+{
+    static const struct {
+        raft_index prev, commit, then;
+        bool doubtful;
+        raft_index acked; /* 0 asks the leader how much it has committed. */
+    } rows[] = {
+        {10, 6, 6, true, 0}, {10, 7, 6, false, 10}, {10, 6, 10, false, 10},
+        {8, 9, 7, true, 8},  {8, 10, 7, true, 8},   {10, 11, 7, true, 10},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        solo_start();
+        FEED(RAFT_EV_ROLLBACK_SUSPECTED);
+        for (int k = 0; k < 2; k++) {
+            RECV(RAFT_MSG_APPEND, .from = 7, .term = 3, .prev = {rows[i].prev, 3},
+                 .prev_hash = 1000 + rows[i].prev,
+                 .commit = k == 0 ? rows[i].commit : rows[i].then);
+        }
+        RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 9, .term = 3);
+        assert_true(solo_status().doubtful);
+        solo_persist();
+        assert_int_equal(solo_status().doubtful, rows[i].doubtful);
+        RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+        SENT(HEARTBEAT_REPLY, "7");
+        assert_int_equal(solo.up.messages[0].match, rows[i].acked);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -252,10 +371,14 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_copy_without_voters_promises_nothing),
         cmocka_unit_test(a_copy_without_voters_lets_another_end_its_rollback),
         cmocka_unit_test(the_voters_of_the_copy_do_not_speak_for_new_ones),
+        cmocka_unit_test(in_rollback_all_voters_and_askers_are_asked_each_heartbeat),
+        cmocka_unit_test(requests_name_the_voters_of_both_halves),
+        cmocka_unit_test(in_rollback_only_the_newest_log_gets_a_vote),
+        cmocka_unit_test(rollback_ends_with_a_commit_of_the_leaders_term),
     };
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("raft/doubt", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("raft/rollback", tests, NULL, NULL);
 }

@@ -150,6 +150,67 @@ static void works_with_w_of_all(void **state)
     raft_cluster_free(c);
 }
 
+/* ---- a single replica, step by step ---- */
+
+static void the_successor_is_the_live_voter_that_holds_most(void **state)
+{
+    static const struct {
+        raft_index of_7, of_9;
+        uint64_t ms;
+        raft_id to;
+    } rows[] = {
+        {11, 10, 2149, 7}, {11, 10, 2150, 9}, {11, 11, 2149, 7}, {10, 11, 2149, 9}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        solo_start();
+        solo_win_at(2000);
+        solo_ack_at(2000, 7, rows[i].of_7);
+        solo_ack_at(2100, 9, rows[i].of_9);
+        solo_tick_at(rows[i].ms);
+        FEED(RAFT_EV_TRANSFER, .u.peer = 0);
+        if (rows[i].ms == 2150) {
+            SENT(TIMEOUT_NOW, "");
+            solo_ack_at(2150, 9, 11);
+        }
+        SENT(TIMEOUT_NOW, rows[i].to == 7 ? "7" : "9");
+    }
+}
+
+static void each_transfer_tells_its_target_at_once(void **state)
+{
+    const struct raft_event again = {.kind = RAFT_EV_TRANSFER, .u.peer = 9};
+
+    (void)state;
+    solo_start_leading();
+    solo_ack_at(2010, 9, 11);
+    FEED(RAFT_EV_TRANSFER, .u.peer = 7);
+    SENT(TIMEOUT_NOW, "7");
+    assert_int_equal(solo_feed(again), KV_EBUSY);
+    solo_ack_at(2150, 9, 11);
+    SENT(TIMEOUT_NOW, "7");
+    solo_tick_at(2160);
+    assert_int_equal(solo_feed(again), 0);
+    SENT(TIMEOUT_NOW, "9");
+    RECV(RAFT_MSG_APPEND_REPLY, .from = 9, .term = 4, .match = 11, .hash = 77);
+    assert_false(solo_status().transferring); /* Its log is not ours. */
+}
+
+static void only_the_leader_hands_over(void **state)
+{
+    struct raft_msg m = {.type = RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 3};
+
+    (void)state;
+    solo_start();
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+    assert_int_equal(solo_recv(m), KV_EPROTO);
+    RECV(RAFT_MSG_TIMEOUT_NOW, .from = 7, .term = 2);
+    assert_int_equal(solo.up.term, 3);
+    RECV(RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 6);
+    solo_persist();
+    SENT(VOTE, "7 t7 10/3 transfer, 9 t7 10/3 transfer");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -161,6 +222,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(names_that_cannot_be_are_refused),
         cmocka_unit_test(a_target_that_was_voted_out_ends_the_transfer),
         cmocka_unit_test(works_with_w_of_all),
+        cmocka_unit_test(the_successor_is_the_live_voter_that_holds_most),
+        cmocka_unit_test(each_transfer_tells_its_target_at_once),
+        cmocka_unit_test(only_the_leader_hands_over),
     };
 
     if (argc > 1) {
