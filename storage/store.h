@@ -15,7 +15,7 @@
  *   reclaim                            one thread at a time: the checkpoint thread
  *   span_fetch, span_warm,
  *   all_is_warm                        one thread at a time: the reading thread
- *   audit_*                            one thread at a time: the door's thread
+ *   audit_*                            one thread at a time: the authentication thread
  *   everything else                    the loop thread
  * Verbs of different threads may run at the same time.
  *

@@ -1,8 +1,7 @@
-/* tests/lib/fault_malloc.h - memory that a program asks for and does not get.
+/* tests/lib/fault_malloc.h - makes malloc(), calloc() and realloc() fail on demand.
  *
- * Definitions, not declarations: include it in one file of a test program, which says
- * in malloc_fails() whether this time there is none.
- */
+ * This header contains definitions. Include it in one file of a test program, and
+ * define malloc_fails() there to decide whether each allocation fails. */
 #ifndef KV_TESTS_LIB_FAULT_MALLOC_H
 #define KV_TESTS_LIB_FAULT_MALLOC_H
 
@@ -15,8 +14,8 @@
 
 FAULT_MALLOC_EARLY static bool malloc_fails(void);
 
-/* A program's own symbols win over those of shared libraries. Behind them is the memory
- * of a sanitizer, if there is one, or libc's. */
+/* The program's symbols override those of shared libraries. They forward to the
+ * sanitizer's allocator if there is one, and otherwise to libc's. */
 void *__libc_malloc(size_t size);
 void *__libc_calloc(size_t count, size_t size);
 void *__libc_realloc(void *old, size_t size);

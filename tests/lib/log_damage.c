@@ -1,11 +1,11 @@
-/* tests/lib/log_damage.c - bits that flip in the log of an open store. */
+/* tests/lib/log_damage.c - flips bits in the log of an open store. */
 #include "tests/lib/log_damage.h"
 
 #include <unistd.h>
 
 #include "storage/lmdb_store.h"
 
-/* Flips a bit at a place in the journal, in memory too. */
+/* Flips a bit in the journal file and in its cache. */
 static void place_flip(struct journal_file *r, uint64_t place)
 {
     off_t at = (off_t)(place % r->form.bytes);
@@ -17,7 +17,7 @@ static void place_flip(struct journal_file *r, uint64_t place)
     r->newest[place % r->newest_bytes] ^= 1;
 }
 
-/* The same for what a commit holds. */
+/* Flips a bit at `offset` in a commit's contents. */
 static void commit_flip(struct journal_file *r, uint64_t commit, uint64_t offset)
 {
     place_flip(r, commit + journal_sector_of(offset) * JOURNAL_SECTOR_BYTES +

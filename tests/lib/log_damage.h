@@ -1,7 +1,6 @@
-/* tests/lib/log_damage.h - bits that flip in the log of an open store.
+/* tests/lib/log_damage.h - flips bits in the log of an open store.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_LIB_LOG_DAMAGE_H
 #define KV_TESTS_LIB_LOG_DAMAGE_H
 
@@ -13,10 +12,10 @@ void log_damage_entry(struct store *s, group_id group, raft_index index);
 /* Flips a bit in the directory of the entry's commit, which no read needs. */
 void log_damage_directory(struct store *s, group_id group, raft_index index);
 
-/* Flips a bit of the newest commit, `offset` bytes behind the begin of its frame. */
+/* Flips a bit of the newest commit, `offset` bytes into its frame. */
 void log_damage_newest(struct store *s, uint64_t offset);
 
-/* At a place in the journal, which may belong to a sector's own words. */
+/* Flips a bit at a journal place, which may be in a sector's trailer. */
 void log_damage_place(struct store *s, uint64_t place);
 
 #endif

@@ -1,5 +1,5 @@
-/* tests/lib/mem_audit.c - the audit folder of the memory store. Of all faults it meets
- * only a full disk; no crash takes anything back. */
+/* tests/lib/mem_audit.c - the audit files of the memory store. The only fault that they
+ * simulate is a full disk; a crash loses nothing. */
 #include <stdio.h>
 
 #include "common/base/err.h"

@@ -1,11 +1,11 @@
-/* tests/lib/mem_copy.c - a copy of the disk, and putting it back. */
+/* tests/lib/mem_copy.c - copies and restores the disk of the memory store. */
 #include "tests/lib/mem_store_parts.h"
 
 struct mem_image {
     struct store_identity identity;
     struct mem_note notes[MEM_NOTES_MAX];
     uint32_t groups_end;
-    struct mem_group *groups; /* Without snapshot files: they are made again. */
+    struct mem_group *groups; /* Without snapshot files, which are recreated. */
 };
 
 static void log_copy(struct mem_log *to, const struct mem_log *from)
@@ -58,7 +58,7 @@ struct mem_image *mem_store_image(const struct mem_store *m)
 void mem_store_put_back(struct mem_store *m, const struct mem_image *image,
                         bool in_place)
 {
-    mem_store_empty(m); /* Which makes it another place. */
+    mem_store_empty(m); /* Changes the result of the `place` operation. */
     m->place -= in_place;
     m->identity = image->identity;
     notes_copy(m->notes, image->notes);

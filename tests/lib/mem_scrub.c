@@ -1,7 +1,7 @@
-/* tests/lib/mem_scrub.c - the memory store reads all of it, a little at a time. */
+/* tests/lib/mem_scrub.c - the incremental scrubber of the memory store. */
 #include "tests/lib/mem_store_parts.h"
 
-/* One record or row of the round; false at the group's end. */
+/* Checks the next record or row. Returns false at the end of the group. */
 static bool scrub_one(struct mem_store *m, const struct mem_group *g, size_t *out_bytes,
                       bool *out_bad, raft_index *out_index)
 {

@@ -218,8 +218,8 @@ static void only_voters_may_campaign(void **state)
     raft_cluster_free(c);
 }
 
-/* Votes of strangers are not even kept. */
-static void votes_of_strangers_are_nothing(void **state)
+/* Such votes are not even recorded. */
+static void votes_of_non_members_are_ignored(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
 
@@ -356,12 +356,12 @@ static void every_leadership_begins_alike(void **state)
 
 /* ---- a single replica, step by step ---- */
 
-static void timer_is_new(void)
+static void assert_timer_reset(void)
 {
     assert_in_range(solo.up.deadline_ms, solo.now_ms + 150, solo.now_ms + 299);
 }
 
-static void stand_at(uint64_t ms)
+static void campaign_at(uint64_t ms)
 {
     solo_tick_at(ms);
     RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = solo_status().term + 1,
@@ -377,47 +377,47 @@ static void each_change_of_role_draws_a_timeout(void **state)
         solo_tick_at(2000);
         SENT(PRE_VOTE, ASKED(4));
         assert_int_equal(solo.up.role, RAFT_PRE_CANDIDATE);
-        timer_is_new();
+        assert_timer_reset();
         solo.now_ms = solo.up.deadline_ms - 1;
         RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 7, .term = 4, .granted = true);
         assert_int_equal(solo.up.role, RAFT_CANDIDATE);
-        timer_is_new();
+        assert_timer_reset();
         solo.now_ms += 149;
         RECV(RAFT_MSG_VOTE_REPLY, .from = 7, .term = 6);
         assert_int_equal(solo.up.term, 6);
         assert_int_equal(solo.up.leader, 0);
-        timer_is_new();
+        assert_timer_reset();
         solo.now_ms += 149;
         RECV(RAFT_MSG_VOTE, .from = 7, .term = 6, .last = {10, 3});
-        timer_is_new();
+        assert_timer_reset();
         FEED(RAFT_EV_STATE_LOST, .u.index = 5);
         solo_tick_at(3000);
         assert_int_equal(solo.up.role, RAFT_FOLLOWER);
-        timer_is_new();
+        assert_timer_reset();
     }
 }
 
-static void each_campaign_asks_and_waits_as_its_disk_did(void **state)
+static void election_timeout_grows_with_disk_latency(void **state)
 {
     (void)state;
     solo_start();
-    stand_at(2000);
+    campaign_at(2000);
     solo_tick_at(2400);
-    timer_is_new();
+    assert_timer_reset();
     solo_persist();
     SENT(VOTE, ASKED(4));
     assert_int_equal(solo.up.deadline_ms, 3600);
     solo_tick_at(3599);
     SENT(VOTE, "");
     assert_int_equal(solo.up.role, RAFT_CANDIDATE);
-    stand_at(3600);
+    campaign_at(3600);
     solo_tick_at(5000);
     solo_persist();
     SENT(VOTE, ASKED(5));
     assert_int_equal(solo.up.deadline_ms, 8000); /* Twenty timeouts at most. */
 }
 
-static void a_hint_hurries_until_there_is_a_leader(void **state)
+static void peer_down_hint_shortens_timeouts_until_elected(void **state)
 {
     uint64_t least = UINT64_MAX, most = 0;
 
@@ -426,7 +426,7 @@ static void a_hint_hurries_until_there_is_a_leader(void **state)
         solo_start_with(&solo_three, seed);
         RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
         FEED(RAFT_EV_PEER_DOWN, .u.peer = 9);
-        timer_is_new();
+        assert_timer_reset();
         FEED(RAFT_EV_PEER_DOWN, .u.peer = 7);
         solo_tick_at(1100);
         SENT(PRE_VOTE, "7 t4 10/3 hint, 9 t4 10/3 hint");
@@ -440,7 +440,7 @@ static void a_hint_hurries_until_there_is_a_leader(void **state)
     solo_tick_at(2150);
     assert_int_equal(solo.up.role, RAFT_FOLLOWER);
     FEED(RAFT_EV_PEER_DOWN, .u.peer = 0);
-    timer_is_new();
+    assert_timer_reset();
     solo_tick_at(2500);
     SENT(PRE_VOTE, "7 t5 11/4, 9 t5 11/4");
 }
@@ -460,7 +460,7 @@ static void a_lease_lasts_one_timeout(void **state)
     SENT(PRE_VOTE_REPLY, "9 t4 yes");
 }
 
-static void damage_and_rollback_take_back_a_vote_not_yet_sent(void **state)
+static void damage_and_rollback_cancel_an_unsent_vote(void **state)
 {
     const struct raft_event events[] = {
         {.kind = RAFT_EV_ROLLBACK_SUSPECTED},
@@ -483,7 +483,7 @@ static void damage_and_rollback_take_back_a_vote_not_yet_sent(void **state)
     }
 }
 
-static void a_new_term_forgets_proofs_and_rounds(void **state)
+static void a_new_term_resets_match_and_round(void **state)
 {
     (void)state;
     solo_start();
@@ -512,18 +512,18 @@ int main(int argc, char **argv)
         cmocka_unit_test(hint_shortens_the_wait_to_half_a_heartbeat),
         cmocka_unit_test(hint_about_a_follower_restarts_its_pipeline),
         cmocka_unit_test(only_voters_may_campaign),
-        cmocka_unit_test(votes_of_strangers_are_nothing),
+        cmocka_unit_test(votes_of_non_members_are_ignored),
         cmocka_unit_test(leader_without_quorum_ends_in_one_timeout),
         cmocka_unit_test(leader_with_quorum_stays),
         cmocka_unit_test(impaired_candidate_gives_up),
         cmocka_unit_test(owes_answers_to_as_many_as_a_group_has),
         cmocka_unit_test(every_leadership_begins_alike),
         cmocka_unit_test(each_change_of_role_draws_a_timeout),
-        cmocka_unit_test(each_campaign_asks_and_waits_as_its_disk_did),
-        cmocka_unit_test(a_hint_hurries_until_there_is_a_leader),
+        cmocka_unit_test(election_timeout_grows_with_disk_latency),
+        cmocka_unit_test(peer_down_hint_shortens_timeouts_until_elected),
         cmocka_unit_test(a_lease_lasts_one_timeout),
-        cmocka_unit_test(damage_and_rollback_take_back_a_vote_not_yet_sent),
-        cmocka_unit_test(a_new_term_forgets_proofs_and_rounds),
+        cmocka_unit_test(damage_and_rollback_cancel_an_unsent_vote),
+        cmocka_unit_test(a_new_term_resets_match_and_round),
     };
 
     if (argc > 1) {

@@ -259,7 +259,7 @@ static void read_at(uint64_t ms, raft_id ask)
     FEED(RAFT_EV_READ, .u.read = {.tag = ms, .ask = ask});
 }
 
-static void one_voter_gets_twice_the_last_trip(void **state)
+static void single_voter_timeout_is_twice_the_round_trip(void **state)
 {
     (void)state;
     solo_start_leading();
@@ -298,7 +298,7 @@ static void a_silent_voter_is_not_asked_alone(void **state)
     }
 }
 
-static void no_one_is_asked_alone_where_that_is_no_majority(void **state)
+static void no_voter_is_asked_alone_without_a_majority(void **state)
 {
     static const struct raft_config rows[] = {
         {.voters_count = 4, .voters = {5, 7, 9, 11}},
@@ -331,9 +331,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(patience_follows_the_last_round),
         cmocka_unit_test(who_was_silent_is_not_asked_alone),
         cmocka_unit_test(nobody_is_asked_alone_where_one_is_not_enough),
-        cmocka_unit_test(one_voter_gets_twice_the_last_trip),
+        cmocka_unit_test(single_voter_timeout_is_twice_the_round_trip),
         cmocka_unit_test(a_silent_voter_is_not_asked_alone),
-        cmocka_unit_test(no_one_is_asked_alone_where_that_is_no_majority),
+        cmocka_unit_test(no_voter_is_asked_alone_without_a_majority),
     };
 
     if (argc > 1) {

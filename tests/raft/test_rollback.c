@@ -1,5 +1,4 @@
-/* tests/raft/test_rollback.c - a disk that is an older copy: the doubt ends by
- * itself. */
+/* tests/raft/test_rollback.c - a replica recovers safely from a suspected rollback. */
 #include "tests/lib/raft_cluster_fixture.h"
 
 #include "common/base/hash.h"
@@ -12,7 +11,7 @@ static void rollback(struct raft_cluster *c, raft_id id)
     c->nodes[id].doubtful = true;
 }
 
-/* Time passes, nobody writes. */
+/* Lets time pass without proposals. */
 static void idle(struct raft_cluster *c, uint32_t ms)
 {
     for (uint32_t i = 0; i < ms; i += 10) {
@@ -67,7 +66,7 @@ static void ends_in_all_at_once(void **state)
     raft_cluster_free(c);
 }
 
-static void ends_in_a_learner_and_with_all_for_w(void **state)
+static void ends_in_a_learner_and_with_w_of_all(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
     struct raft_config config = voters_upto(3);
@@ -91,7 +90,7 @@ static void ends_in_a_learner_and_with_all_for_w(void **state)
     raft_cluster_free(c);
 }
 
-/* A crash could take away again what was heard. */
+/* A crash could otherwise lose the recovered entries again. */
 static void ends_when_it_is_durable(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
@@ -120,8 +119,8 @@ static void ends_when_it_is_durable(void **state)
     raft_cluster_free(c);
 }
 
-/* The voter that its old log names is gone, and its leader believes that it has
- * more. */
+/* The restored log names a voter that is gone, and the leader's match index is too
+ * high. */
 static void ends_though_a_voter_of_the_copy_is_gone(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
@@ -142,7 +141,7 @@ static void ends_though_a_voter_of_the_copy_is_gone(void **state)
     raft_cluster_free(c);
 }
 
-/* Replicas behind the first `voters` wait to be told. */
+/* Replicas after the first `voters` start without a configuration. */
 static struct raft_cluster *cluster_joining(uint32_t n, uint32_t voters)
 {
     struct raft_cluster *c = raft_cluster_new(1);
@@ -157,9 +156,9 @@ static struct raft_cluster *cluster_joining(uint32_t n, uint32_t voters)
     return c;
 }
 
-/* The copy is from before it was a replica. All that a leader sends at once does not
- * tell it who votes. */
-static void a_copy_without_voters_promises_nothing(void **state)
+/* The copy predates the replica's membership, and the leader's first batch of entries
+ * does not reach the configuration that adds it. */
+static void a_copy_without_voters_does_not_vote(void **state)
 {
     struct raft_cluster *c = cluster_joining(3, 2);
     struct raft_config config = voters_upto(3);
@@ -189,8 +188,8 @@ static void a_copy_without_voters_promises_nothing(void **state)
     raft_cluster_free(c);
 }
 
-/* It cannot ask voters that it does not know, and one of them waits to hear of its
- * log. */
+/* The replica cannot poll voters that it does not know, but one of them needs its last
+ * log position. */
 static void a_copy_without_voters_lets_another_end_its_rollback(void **state)
 {
     struct raft_cluster *c = cluster_joining(3, 2);
@@ -211,8 +210,8 @@ static void a_copy_without_voters_lets_another_end_its_rollback(void **state)
     raft_cluster_free(c);
 }
 
-/* 4 has replaced 3, who does not know it. 1 and 4 commit an entry, and 1 forgets it. */
-static void the_voters_of_the_copy_do_not_speak_for_new_ones(void **state)
+/* 4 has replaced 3, which does not know that. 1 and 4 commit an entry; 1 loses it. */
+static void outdated_voters_do_not_end_the_rollback(void **state)
 {
     struct raft_cluster *c = cluster_joining(4, 3);
     struct raft_config config = voters_upto(3);
@@ -244,7 +243,7 @@ static void the_voters_of_the_copy_do_not_speak_for_new_ones(void **state)
 
 /* ---- a single replica, step by step ---- */
 
-static void in_rollback_all_voters_and_askers_are_asked_each_heartbeat(void **state)
+static void polls_voters_and_requesters_each_heartbeat(void **state)
 {
     (void)state;
     solo_start_with(&solo_joint, 77);
@@ -261,11 +260,11 @@ static void in_rollback_all_voters_and_askers_are_asked_each_heartbeat(void **st
     RECV(RAFT_MSG_PRE_VOTE_REPLY, .from = 4, .term = 3);
     assert_int_equal(solo.up.vote, 0);
     RECV(RAFT_MSG_HEARTBEAT, .from = 8, .term = 3);
-    assert_int_equal(solo.up.vote, 5); /* It may have been given away. */
+    assert_int_equal(solo.up.vote, 5); /* A vote may have been forgotten. */
     assert_true(solo.up.store_hard);
     solo_tick_at(1100);
     SENT(PRE_VOTE, "");
-    for (raft_id id = 20; id < 40; id++) { /* Askers are noted as far as room is. */
+    for (raft_id id = 20; id < 40; id++) { /* The list is bounded. */
         RECV(RAFT_MSG_PRE_VOTE, .from = id, .term = 4);
     }
     solo_tick_at(2000);
@@ -273,7 +272,7 @@ static void in_rollback_all_voters_and_askers_are_asked_each_heartbeat(void **st
     assert_int_equal(solo.up.messages_count, 4 + RAFT_REPLICAS_MAX - 1);
 }
 
-/* Replicas of all versions compare it. */
+/* All versions of kvd must compute the same hash. */
 static uint64_t fingerprint(const raft_id *ids, size_t count)
 {
     uint64_t sum = 0;
@@ -284,7 +283,7 @@ static uint64_t fingerprint(const raft_id *ids, size_t count)
     return sum;
 }
 
-static void requests_name_the_voters_of_both_halves(void **state)
+static void vote_requests_hash_both_joint_halves(void **state)
 {
     (void)state;
     solo_start_with(&solo_joint, 77);
@@ -365,14 +364,14 @@ int main(int argc, char **argv)
         cmocka_unit_test(ends_in_a_follower_without_writes),
         cmocka_unit_test(ends_in_a_leader_without_writes),
         cmocka_unit_test(ends_in_all_at_once),
-        cmocka_unit_test(ends_in_a_learner_and_with_all_for_w),
+        cmocka_unit_test(ends_in_a_learner_and_with_w_of_all),
         cmocka_unit_test(ends_when_it_is_durable),
         cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
-        cmocka_unit_test(a_copy_without_voters_promises_nothing),
+        cmocka_unit_test(a_copy_without_voters_does_not_vote),
         cmocka_unit_test(a_copy_without_voters_lets_another_end_its_rollback),
-        cmocka_unit_test(the_voters_of_the_copy_do_not_speak_for_new_ones),
-        cmocka_unit_test(in_rollback_all_voters_and_askers_are_asked_each_heartbeat),
-        cmocka_unit_test(requests_name_the_voters_of_both_halves),
+        cmocka_unit_test(outdated_voters_do_not_end_the_rollback),
+        cmocka_unit_test(polls_voters_and_requesters_each_heartbeat),
+        cmocka_unit_test(vote_requests_hash_both_joint_halves),
         cmocka_unit_test(in_rollback_only_the_newest_log_gets_a_vote),
         cmocka_unit_test(rollback_ends_with_a_commit_of_the_leaders_term),
     };

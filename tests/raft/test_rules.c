@@ -1,9 +1,8 @@
-/* tests/raft/test_rules.c - one replica, set up field by field, and one message: each
- * rule of the log at its edge, as a row of a table.
+/* tests/raft/test_rules.c - table-driven boundary tests of the replication rules.
  *
- * Its log has 20 entries, ten of term 1 and ten of term 2, behind base 2.
- * The term is 3.
- */
+ * Each case sets up one replica field by field and delivers one message. The replica is
+ * in term 3. Its log has base 2 and ends at 20; entries up to 10 have term 1, the
+ * others term 2. */
 #include "tests/lib/raft_cluster_fixture.h"
 
 #include <stdio.h>
@@ -20,11 +19,11 @@ enum {
     NOW = 1000,
     ROUND = 7,
     PROBE = RAFT_PROGRESS_PROBE,
-    FLOWS = RAFT_PROGRESS_REPLICATE,
+    REPLICATE = RAFT_PROGRESS_REPLICATE,
     SNAP = RAFT_PROGRESS_SNAPSHOT,
 };
 
-static struct lone {
+static struct replica {
     _Alignas(16) uint8_t mem[256 * 1024];
     struct raft_entry entries[LAST + 1];
     uint32_t damaged; /* A bit per entry. */
@@ -45,7 +44,7 @@ static int stored_meta(void *ctx, raft_index index, struct raft_meta *out)
                                              : 0;
 }
 
-static struct raft_entry entry_behind(const struct raft_entry *before, raft_term term)
+static struct raft_entry entry_after(const struct raft_entry *before, raft_term term)
 {
     struct raft_entry e = {.pos = {before->pos.index + 1, term},
                            .type = RAFT_ENTRY_COMMAND,
@@ -55,11 +54,11 @@ static struct raft_entry entry_behind(const struct raft_entry *before, raft_term
     return e;
 }
 
-static void lone_make(void)
+static void replica_make(void)
 {
     memset(&one, 0, sizeof one);
     for (raft_index i = 1; i <= LAST; i++) {
-        one.entries[i] = entry_behind(&one.entries[i - 1], i <= 10 ? 1 : 2);
+        one.entries[i] = entry_after(&one.entries[i - 1], i <= 10 ? 1 : 2);
     }
     raft_options_init(&one.options, 1, 1);
     one.options.window = RAFT_WINDOW_MIN;
@@ -74,7 +73,7 @@ static void lone_make(void)
                               .config_index = 1};
 }
 
-static int lone_start(void)
+static int replica_start(void)
 {
     const struct raft_log_reader reader = {.meta = stored_meta};
     int rc = raft_init(one.mem, &one.options, &one.found, &reader, NOW, &r);
@@ -85,18 +84,18 @@ static int lone_start(void)
     return rc;
 }
 
-/* A follower of 2, with these entries damaged. */
+/* Starts a follower of replica 2 with these entries damaged. */
 static void follower(uint32_t damaged)
 {
-    lone_make();
+    replica_make();
     one.damaged = damaged;
     one.found.impaired = damaged != 0;
-    assert_int_equal(lone_start(), 0);
+    assert_int_equal(replica_start(), 0);
     r->leader = 2;
     r->round_seen = ROUND;
 }
 
-/* Its no-op is entry 21. Returns what it knows of replica 2. */
+/* Becomes leader, with the no-op at 21. Returns the progress of replica 2. */
 static struct raft_progress *lead(void)
 {
     r->role = RAFT_LEADER;
@@ -120,7 +119,7 @@ static uint64_t hash_of(raft_index index)
 
 /* ---- starting ---- */
 
-static void each_option_has_its_least_and_greatest(void **state)
+static void options_are_checked_at_their_bounds(void **state)
 {
     struct raft_options *o = &one.options;
     const struct {
@@ -143,12 +142,12 @@ static void each_option_has_its_least_and_greatest(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        lone_make();
+        replica_make();
         one.found.applied = 0; /* Refused next, before the memory is touched. */
         *rows[i].option = rows[i].fits;
-        assert_int_equal(lone_start(), KV_ECORRUPT);
+        assert_int_equal(replica_start(), KV_ECORRUPT);
         *rows[i].option = rows[i].fails;
-        assert_int_equal(lone_start(), KV_EINVAL);
+        assert_int_equal(replica_start(), KV_EINVAL);
     }
     follower(0);
     assert_ptr_equal(r->flight_items +
@@ -157,7 +156,7 @@ static void each_option_has_its_least_and_greatest(void **state)
     assert_in_range((uint8_t *)r->log.ring - one.mem, sizeof *r, sizeof *r + 15);
 }
 
-static void what_was_found_must_fit_together(void **state)
+static void restored_state_must_be_consistent(void **state)
 {
     static const struct {
         raft_index base, base_term, base_hash, applied, hint, config, term, commit;
@@ -173,7 +172,7 @@ static void what_was_found_must_fit_together(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        lone_make();
+        replica_make();
         one.found.base =
             (struct raft_base){{rows[i].base, rows[i].base_term}, rows[i].base_hash, 0};
         one.found.applied = rows[i].applied;
@@ -181,7 +180,7 @@ static void what_was_found_must_fit_together(void **state)
         one.found.config_index = rows[i].config;
         one.found.term = rows[i].term;
         one.found.vote = 3;
-        assert_int_equal(lone_start(), rows[i].commit == 99 ? KV_ECORRUPT : 0);
+        assert_int_equal(replica_start(), rows[i].commit == 99 ? KV_ECORRUPT : 0);
         if (rows[i].commit != 99) {
             assert_true(r->commit == rows[i].commit && r->proven == r->commit);
             assert_true(r->vote_durable == 3 && r->fresh.begin_ms == NOW &&
@@ -197,15 +196,15 @@ static void an_entry_of_an_unknown_type_stops_the_start(void **state)
 
     (void)state;
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
-        lone_make();
+        replica_make();
         one.entries[i % 2 == 0 ? BASE + 1 : LAST].type = (uint8_t)rows[i / 2][0];
-        assert_int_equal(lone_start(), rows[i / 2][1]);
+        assert_int_equal(replica_start(), rows[i / 2][1]);
     }
 }
 
-/* ---- what a leader hears ---- */
+/* ---- replies to a leader ---- */
 
-/* A peer that holds 10, since round 5; next is 15. */
+/* A peer with match 10 since round 5, and next 15. */
 static struct raft_progress *peer_in(int state)
 {
     struct raft_progress *p = leader();
@@ -231,7 +230,7 @@ static void peer_is(const struct raft_progress *p, size_t row, const char *want)
     }
 }
 
-static void an_answer_to_an_append_moves_its_peer(void **state)
+static void append_reply_updates_progress(void **state)
 {
     static const struct {
         int state;
@@ -242,7 +241,7 @@ static void an_answer_to_an_append_moves_its_peer(void **state)
         {PROBE, 21, 7, 0, 0, 0, "replicate 21 22"},
         {PROBE, 22, 7, 0, 0, 0, NULL},
         {PROBE, 14, 8, 0, 0, 0, NULL},
-        {FLOWS, 9, 7, 0, 0, 0, "replicate 10 15"},
+        {REPLICATE, 9, 7, 0, 0, 0, "replicate 10 15"},
         {SNAP, 9, 7, 0, 0, 0, "probe 10 11"},
         {PROBE, 10, 7, 14, 12, 2, "probe 10 13"},
         {PROBE, 10, 7, 14, 14, 2, "probe 10 14"},
@@ -251,13 +250,13 @@ static void an_answer_to_an_append_moves_its_peer(void **state)
         {PROBE, 10, 7, 25, 22, 2, NULL},
         {PROBE, 10, 7, 25, 21, 2, "probe 10 15 sent"},
         {PROBE, 10, 7, 13, 12, 2, "probe 10 15 sent"},
-        {FLOWS, 10, 7, 14, 12, 2, "probe 10 13"},
-        {FLOWS, 10, 7, 11, 11, 2, "probe 10 11"},
-        {FLOWS, 10, 7, 15, 12, 2, "replicate 10 15"},
+        {REPLICATE, 10, 7, 14, 12, 2, "probe 10 13"},
+        {REPLICATE, 10, 7, 11, 11, 2, "probe 10 11"},
+        {REPLICATE, 10, 7, 15, 12, 2, "replicate 10 15"},
         {SNAP, 10, 7, 14, 12, 2, "snapshot 10 15"},
-        {FLOWS, 4, 5, 10, 4, 1, "replicate 10 15"},
-        {FLOWS, 4, 6, 10, 4, 1, "probe 0 5 forgot"},
-        {FLOWS, 0, 0, 10, 4, 1, "replicate 10 15"},
+        {REPLICATE, 4, 5, 10, 4, 1, "replicate 10 15"},
+        {REPLICATE, 4, 6, 10, 4, 1, "probe 0 5 forgot"},
+        {REPLICATE, 0, 0, 10, 4, 1, "replicate 10 15"},
         {PROBE, 0, 0, 10, 4, 1, "probe 0 5 forgot"},
         {PROBE, 0, 0, 9, 4, 1, "probe 10 15 sent"},
         {PROBE, 0, 1, 10, 4, 1, "probe 10 15 sent"},
@@ -289,7 +288,7 @@ static void an_answer_to_an_append_moves_its_peer(void **state)
     }
 }
 
-static void an_answer_to_a_heartbeat_moves_its_peer(void **state)
+static void heartbeat_reply_updates_progress(void **state)
 {
     static const struct {
         int state;
@@ -299,13 +298,13 @@ static void an_answer_to_a_heartbeat_moves_its_peer(void **state)
         {PROBE, 10, 7, 49, 0, "probe 10 15 sent"},
         {PROBE, 10, 7, 50, 0, "probe 10 15"},
         {PROBE, 12, 7, 50, 0, "probe 12 15"},
-        {FLOWS, 10, 7, 99, 1, "replicate 10 15"},
-        {FLOWS, 10, 7, 100, 1, "probe 10 11"},
-        {FLOWS, 10, 7, 100, 0, "replicate 10 15"},
-        {FLOWS, 11, 7, 100, 1, "replicate 11 15"},
-        {FLOWS, 9, 5, 0, 0, "replicate 10 15"},
-        {FLOWS, 9, 6, 0, 0, "probe 10 11"},
-        {FLOWS, 0, 0, 0, 0, "probe 10 11"},
+        {REPLICATE, 10, 7, 99, 1, "replicate 10 15"},
+        {REPLICATE, 10, 7, 100, 1, "probe 10 11"},
+        {REPLICATE, 10, 7, 100, 0, "replicate 10 15"},
+        {REPLICATE, 11, 7, 100, 1, "replicate 11 15"},
+        {REPLICATE, 9, 5, 0, 0, "replicate 10 15"},
+        {REPLICATE, 9, 6, 0, 0, "probe 10 11"},
+        {REPLICATE, 0, 0, 0, 0, "probe 10 11"},
         {SNAP, 10, 7, 0, 0, "probe 10 11"},
     };
 
@@ -330,8 +329,9 @@ static void an_answer_to_a_heartbeat_moves_its_peer(void **state)
     }
 }
 
-/* Both answers: the base ends a snapshot; another hash is amnesia; damage is told. */
-static void an_answer_is_compared_with_our_log(void **state)
+/* For both reply types: a match at the base ends a snapshot, a different hash marks the
+ * peer as amnesiac, and local damage is reported. */
+static void reply_is_checked_against_the_log(void **state)
 {
     (void)state;
     for (int i = 0; i < 8; i++) {
@@ -354,7 +354,7 @@ static void an_answer_is_compared_with_our_log(void **state)
     }
 }
 
-/* ---- what a leader does ---- */
+/* ---- leader actions ---- */
 
 static void a_leader_needs_a_quorum_within_a_timeout(void **state)
 {
@@ -379,13 +379,14 @@ static void a_leader_needs_a_quorum_within_a_timeout(void **state)
     r->snapshot_wanted = r->outgoing_ready = true;
     r->snapshot_least = r->fresh.own.index = r->transfer_to = 2;
     raft_replication_tick(r);
-    assert_true(!raft_leads(r) && r->peers_count == 0); /* Nothing of that stays. */
+    assert_true(!raft_leads(r) && r->peers_count == 0); /* Leader state is cleared. */
     assert_false(r->snapshot_wanted || r->outgoing_ready);
     assert_int_equal(r->snapshot_least + r->fresh.own.index + r->transfer_to, 0);
 }
 
-/* W is 3, and replica 3 forgot: while it answers, the leader looks for a successor. */
-static void a_peer_that_forgot_calls_for_a_new_term(void **state)
+/* W is 3 and replica 3 lost entries: while it responds, the leader tries to
+ * transfer. */
+static void amnesiac_peer_forces_a_new_term(void **state)
 {
     (void)state;
     for (int i = 0; i < 4; i++) {
@@ -401,7 +402,7 @@ static void a_peer_that_forgot_calls_for_a_new_term(void **state)
     }
 }
 
-static void who_is_gone_counts_for_w_but_for_no_majority(void **state)
+static void gone_peer_counts_for_w_but_not_for_a_majority(void **state)
 {
     struct raft_progress *p = leader();
 
@@ -447,12 +448,12 @@ static void proposals_have_their_limits(void **state)
     }
 }
 
-/* Messages are bounded by entries and bytes, and so is what is under way. */
-static void a_peer_is_sent_what_its_flight_takes(void **state)
+/* Each message, and the total in flight, is bounded in entries and in bytes. */
+static void entries_in_flight_are_bounded(void **state)
 {
     static const struct {
         uint32_t entries, bytes, messages, flight_bytes;
-        raft_index next; /* Behind the 8 proposed entries of 10 bytes: 30. */
+        raft_index next; /* 30 after all 8 proposed entries of 10 bytes. */
         uint32_t sent;
     } rows[] = {
         {3, 99, 9, 0, 30, 3}, {9, 20, 9, 0, 30, 4},  {9, 19, 9, 0, 30, 8},
@@ -464,12 +465,12 @@ static void a_peer_is_sent_what_its_flight_takes(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct raft_progress *p;
 
-        lone_make();
+        replica_make();
         one.options.append_entries_max = rows[i].entries;
         one.options.append_bytes_max = rows[i].bytes;
         one.options.flight_messages_max = rows[i].messages;
         one.options.flight_bytes_max = rows[i].flight_bytes;
-        assert_int_equal(lone_start(), 0);
+        assert_int_equal(replica_start(), 0);
         p = lead();
         r->commit = p->match = LAST + 1;
         p->next = LAST + 2;
@@ -483,7 +484,7 @@ static void a_peer_is_sent_what_its_flight_takes(void **state)
     }
 }
 
-static void the_status_is_what_it_knows(void **state)
+static void status_reports_the_state(void **state)
 {
     struct raft_progress *p = peer_in(SNAP);
     struct raft_config_view view;
@@ -509,14 +510,14 @@ static void the_status_is_what_it_knows(void **state)
     }
 }
 
-/* ---- what a follower is sent ---- */
+/* ---- messages to a follower ---- */
 
-/* `count` entries of `term` behind our entry `prev`. */
+/* Builds an AppendEntries with `count` entries of `term` after local entry `prev`. */
 static struct raft_msg append_of(struct raft_entry entries[4], raft_index prev,
                                  raft_term term, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        entries[i] = entry_behind(i == 0 ? &one.entries[prev] : &entries[i - 1], term);
+        entries[i] = entry_after(i == 0 ? &one.entries[prev] : &entries[i - 1], term);
     }
     return (struct raft_msg){.type = RAFT_MSG_APPEND,
                              .from = 2,
@@ -529,8 +530,8 @@ static struct raft_msg append_of(struct raft_entry entries[4], raft_index prev,
                              .entries_count = count};
 }
 
-/* One flaw each; the entries are hashed anew. */
-static void an_append_that_no_leader_sends_is_refused(void **state)
+/* Each message has one defect; its entries are rehashed. */
+static void malformed_append_is_refused(void **state)
 {
     static const char flaws[] = "-=itTmMyYpPnzZ";
     struct raft_entry e[4];
@@ -562,7 +563,7 @@ static void an_append_that_no_leader_sends_is_refused(void **state)
     }
 }
 
-static void an_entry_has_a_greatest_length(void **state)
+static void entry_size_is_bounded(void **state)
 {
     uint8_t *payload = kv_mem_zalloc(RAFT_RECORD_PAYLOAD_MAX + 1);
     struct raft_entry e[4];
@@ -580,7 +581,7 @@ static void an_entry_has_a_greatest_length(void **state)
     kv_mem_free(payload);
 }
 
-static void a_contradiction_is_fatal_where_it_is_committed(void **state)
+static void conflict_with_a_committed_entry_is_fatal(void **state)
 {
     struct raft_entry e[4];
 
@@ -608,8 +609,8 @@ static void a_contradiction_is_fatal_where_it_is_committed(void **state)
     }
 }
 
-/* The leader's entries take the place of damaged ones only where nothing whole, and
- * perhaps acknowledged, goes with them. */
+/* The leader's entries replace damaged ones only if that truncates no intact entry that
+ * may have been acknowledged. */
 static void damage_is_replaced_only_where_nothing_is_lost(void **state)
 {
     static const struct {
@@ -650,7 +651,7 @@ static void damage_is_replaced_only_where_nothing_is_lost(void **state)
     }
 }
 
-static void what_is_compacted_is_passed_over(void **state)
+static void compacted_entries_are_skipped(void **state)
 {
     struct raft_entry e[4];
     struct raft_msg m;
@@ -664,7 +665,7 @@ static void what_is_compacted_is_passed_over(void **state)
                      KV_EPROTO); /* It got as far as the fourth. */
 }
 
-static void an_empty_append_is_acked_unless_it_was(void **state)
+static void empty_append_is_acked_once(void **state)
 {
     struct raft_entry e[4];
 
@@ -683,7 +684,7 @@ static void an_empty_append_is_acked_unless_it_was(void **state)
     }
 }
 
-/* ---- what a follower says ---- */
+/* ---- a follower's replies ---- */
 
 static void an_ack_waits_for_the_disk(void **state)
 {
@@ -725,10 +726,10 @@ static void in_rollback_only_what_is_committed_is_acked(void **state)
 {
     (void)state;
     for (int i = 0; i < 4; i++) {
-        lone_make();
+        replica_make();
         one.found.doubtful = true;
         one.found.commit_hint = 4;
-        assert_int_equal(lone_start(), 0);
+        assert_int_equal(replica_start(), 0);
         r->leader = 2;
         r->owed.ack = true;
         r->log.last_durable = i == 1 ? 3 : 4;
@@ -742,7 +743,7 @@ static void in_rollback_only_what_is_committed_is_acked(void **state)
     }
 }
 
-static void an_answer_that_cannot_be_made_stays_owed(void **state)
+static void unsendable_reply_stays_pending(void **state)
 {
     (void)state;
     follower(0);
@@ -784,7 +785,7 @@ static void a_rejection_names_where_the_logs_may_agree(void **state)
     }
 }
 
-static void each_candidate_is_owed_its_last_answer(void **state)
+static void each_candidate_gets_its_latest_reply(void **state)
 {
     (void)state;
     follower(0);
@@ -803,7 +804,7 @@ static void each_candidate_is_owed_its_last_answer(void **state)
 
 /* ---- the update ---- */
 
-static void an_update_says_each_thing_once(void **state)
+static void update_reports_each_change_once(void **state)
 {
     struct raft_update u;
 
@@ -834,30 +835,30 @@ static void an_update_says_each_thing_once(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_option_has_its_least_and_greatest),
-        cmocka_unit_test(what_was_found_must_fit_together),
-        cmocka_unit_test(an_answer_to_an_append_moves_its_peer),
-        cmocka_unit_test(an_answer_to_a_heartbeat_moves_its_peer),
-        cmocka_unit_test(an_answer_is_compared_with_our_log),
+        cmocka_unit_test(options_are_checked_at_their_bounds),
+        cmocka_unit_test(restored_state_must_be_consistent),
+        cmocka_unit_test(append_reply_updates_progress),
+        cmocka_unit_test(heartbeat_reply_updates_progress),
+        cmocka_unit_test(reply_is_checked_against_the_log),
         cmocka_unit_test(a_leader_needs_a_quorum_within_a_timeout),
-        cmocka_unit_test(a_peer_that_forgot_calls_for_a_new_term),
-        cmocka_unit_test(who_is_gone_counts_for_w_but_for_no_majority),
+        cmocka_unit_test(amnesiac_peer_forces_a_new_term),
+        cmocka_unit_test(gone_peer_counts_for_w_but_not_for_a_majority),
         cmocka_unit_test(proposals_have_their_limits),
-        cmocka_unit_test(a_peer_is_sent_what_its_flight_takes),
+        cmocka_unit_test(entries_in_flight_are_bounded),
         cmocka_unit_test(an_entry_of_an_unknown_type_stops_the_start),
-        cmocka_unit_test(an_entry_has_a_greatest_length),
-        cmocka_unit_test(the_status_is_what_it_knows),
-        cmocka_unit_test(an_append_that_no_leader_sends_is_refused),
-        cmocka_unit_test(a_contradiction_is_fatal_where_it_is_committed),
+        cmocka_unit_test(entry_size_is_bounded),
+        cmocka_unit_test(status_reports_the_state),
+        cmocka_unit_test(malformed_append_is_refused),
+        cmocka_unit_test(conflict_with_a_committed_entry_is_fatal),
         cmocka_unit_test(damage_is_replaced_only_where_nothing_is_lost),
-        cmocka_unit_test(what_is_compacted_is_passed_over),
-        cmocka_unit_test(an_empty_append_is_acked_unless_it_was),
+        cmocka_unit_test(compacted_entries_are_skipped),
+        cmocka_unit_test(empty_append_is_acked_once),
         cmocka_unit_test(an_ack_waits_for_the_disk),
         cmocka_unit_test(in_rollback_only_what_is_committed_is_acked),
-        cmocka_unit_test(an_answer_that_cannot_be_made_stays_owed),
+        cmocka_unit_test(unsendable_reply_stays_pending),
         cmocka_unit_test(a_rejection_names_where_the_logs_may_agree),
-        cmocka_unit_test(each_candidate_is_owed_its_last_answer),
-        cmocka_unit_test(an_update_says_each_thing_once),
+        cmocka_unit_test(each_candidate_gets_its_latest_reply),
+        cmocka_unit_test(update_reports_each_change_once),
     };
 
     if (argc > 1) {

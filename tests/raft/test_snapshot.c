@@ -46,7 +46,7 @@ static void wanted_until_one_is_ready(void **state)
 }
 
 /* After a failure it is not asked for again at once. */
-static void a_failure_puts_the_wish_off(void **state)
+static void a_failure_delays_the_next_request(void **state)
 {
     struct raft_cluster *c = cluster_with_laggard();
     struct raft_event ev = {.kind = RAFT_EV_SNAPSHOT_FAILED};
@@ -84,7 +84,7 @@ static void a_gap_is_filled_once(void **state)
 
 /* The receiver has all of it, and it is damaged: the sender must not send the same
  * bytes for ever. */
-static void a_snapshot_that_a_peer_refuses_is_made_anew(void **state)
+static void a_rejected_snapshot_is_recreated(void **state)
 {
     struct raft_cluster *c = cluster_with_laggard();
     struct raft_msg m = {
@@ -257,7 +257,7 @@ static void ready(struct raft_snapshot s)
     FEED(RAFT_EV_SNAPSHOT_READY, .u.snapshot = &s);
 }
 
-/* The log of 9 ends before our base. */
+/* The log of 9 ends before the leader's base. */
 static void start_with_laggard(void)
 {
     solo_start_leading();
@@ -281,7 +281,7 @@ static void wanted_from(uint64_t ms)
     assert_true(solo.up.snapshot_wanted);
 }
 
-static void only_one_between_base_and_commit_is_sent(void **state)
+static void only_a_snapshot_between_base_and_commit_is_sent(void **state)
 {
     static const struct {
         raft_index last;
@@ -312,7 +312,7 @@ static void only_one_between_base_and_commit_is_sent(void **state)
     }
 }
 
-static void answers_and_silence_move_the_offsets(void **state)
+static void replies_and_timeouts_move_the_offsets(void **state)
 {
     enum what {
         WAIT,
@@ -330,7 +330,7 @@ static void answers_and_silence_move_the_offsets(void **state)
         {2200, WAIT, 0, FIRST_TWO, 0},
         {2250, GAP, 0, FIRST_TWO, 0},
         {2260, GAP, 0, "", 0},
-        {2270, GAP, 20, "", 0}, /* Nothing was sent behind it. */
+        {2270, GAP, 20, "", 0}, /* Nothing was sent after it. */
         {2399, WAIT, 0, "", 0},
         {2400, WAIT, 0, FIRST_TWO, 0},
         {2400, GAP, 0, FIRST_TWO, 0}, /* The same gap in what was sent again. */
@@ -342,7 +342,7 @@ static void answers_and_silence_move_the_offsets(void **state)
         {2749, WAIT, 0, "", 10},
         {2749, GAP, 20, "9 #21 20+10", 10},
         {2749, GAP, 0, FIRST_TWO, 0},
-        {2749, STORED, 30, "9 #21 30+5 done", 30}, /* It had more from before. */
+        {2749, STORED, 30, "9 #21 30+5 done", 30}, /* A resumed transfer. */
         {2750, STORED, 35, "", 35},
         {2900, WAIT, 0, "9 #21 25+10 done", 25},
         {2900, STORED, 35, "", 35},
@@ -371,7 +371,7 @@ static void answers_and_silence_move_the_offsets(void **state)
     assert_int_equal(solo_status().peers[1].next, 9);
 }
 
-static void another_snapshot_begins_anew(void **state)
+static void a_new_snapshot_restarts_the_transfer(void **state)
 {
     struct raft_msg m = {.type = RAFT_MSG_SNAPSHOT_REPLY, .from = 9, .term = 4};
 
@@ -388,7 +388,7 @@ static void another_snapshot_begins_anew(void **state)
     SENT(SNAPSHOT, FIRST_TWO);
     m.chunk = (struct raft_chunk){.snapshot_id = 21, .offset = 36};
     assert_int_equal(solo_recv(m), KV_EPROTO);
-    m.from = 8; /* A stranger. */
+    m.from = 8; /* Not a member. */
     assert_int_equal(solo_recv(m), 0);
     m.from = 9;
     m.term = 3;
@@ -419,7 +419,7 @@ static void lost(raft_index least)
     assert_int_equal(solo_recv(m), 0);
 }
 
-static void a_lost_state_gets_one_that_reaches_far_enough(void **state)
+static void a_lost_state_gets_a_recent_enough_snapshot(void **state)
 {
     (void)state;
     solo_start_leading();
@@ -476,7 +476,7 @@ static int installed(struct raft_snapshot s)
         (struct raft_event){.kind = RAFT_EV_SNAPSHOT_INSTALLED, .u.snapshot = &s});
 }
 
-static void each_chunk_has_its_answer(void **state)
+static void each_chunk_gets_a_reply(void **state)
 {
     const struct raft_snapshot s = snap(21, 12, 25);
 
@@ -515,7 +515,7 @@ static void each_chunk_has_its_answer(void **state)
     SENT(SNAPSHOT_REPLY, "7 #21 25+0 done");
 }
 
-static void only_an_older_one_of_the_same_leader_is_ignored(void **state)
+static void only_an_older_snapshot_of_the_same_leader_is_ignored(void **state)
 {
     struct raft_msg m;
 
@@ -524,7 +524,7 @@ static void only_an_older_one_of_the_same_leader_is_ignored(void **state)
     assert_true(takes(snap(21, 12, 25), 0, 10));
     assert_false(takes(snap(22, 11, 25), 0, 10));
     assert_true(takes(snap(23, 12, 25), 0, 10));
-    assert_false(takes(snap(24, 6, 25), 0, 10)); /* Late: it ends what was begun. */
+    assert_false(takes(snap(24, 6, 25), 0, 10)); /* Aborts the transfer. */
     assert_true(takes(snap(23, 12, 25), 0, 10));
     m = piece(snap(22, 11, 25), 0, 10);
     m.term = 4;
@@ -537,7 +537,7 @@ static void only_an_older_one_of_the_same_leader_is_ignored(void **state)
     SENT(SNAPSHOT_REPLY, "7 #0 0+0");
 }
 
-static void chunks_that_cannot_be_are_refused(void **state)
+static void malformed_chunks_are_refused(void **state)
 {
     struct raft_msg m[11];
 
@@ -561,7 +561,7 @@ static void chunks_that_cannot_be_are_refused(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(m); i++) {
         assert_int_equal(solo_recv(m[i]), KV_EPROTO);
     }
-    m[0] = piece(snap(1, 1, 1), 0, 1); /* The least that can be. */
+    m[0] = piece(snap(1, 1, 1), 0, 1); /* The smallest valid snapshot. */
     m[0].snapshot.config = voters_upto(1);
     assert_int_equal(solo_recv(m[0]), 0);
     SENT(SNAPSHOT_REPLY, "7 #1 1+0 done");
@@ -603,7 +603,7 @@ static void an_install_keeps_what_follows_an_equal_entry(void **state)
     }
 }
 
-static void one_that_the_log_overtook_is_dropped(void **state)
+static void a_snapshot_that_the_log_overtook_is_dropped(void **state)
 {
     (void)state;
     solo_start();
@@ -643,23 +643,23 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(wanted_until_one_is_ready),
-        cmocka_unit_test(a_failure_puts_the_wish_off),
+        cmocka_unit_test(a_failure_delays_the_next_request),
         cmocka_unit_test(a_gap_is_filled_once),
-        cmocka_unit_test(a_snapshot_that_a_peer_refuses_is_made_anew),
+        cmocka_unit_test(a_rejected_snapshot_is_recreated),
         cmocka_unit_test(survives_every_single_loss),
         cmocka_unit_test(survives_a_crash_at_every_step),
         cmocka_unit_test(resumes_by_id_and_offset_under_a_new_leader),
         cmocka_unit_test(refuses_a_snapshot_with_an_impossible_configuration),
         cmocka_unit_test(an_install_that_nobody_asked_for_is_refused),
-        cmocka_unit_test(only_one_between_base_and_commit_is_sent),
-        cmocka_unit_test(answers_and_silence_move_the_offsets),
-        cmocka_unit_test(another_snapshot_begins_anew),
-        cmocka_unit_test(a_lost_state_gets_one_that_reaches_far_enough),
-        cmocka_unit_test(each_chunk_has_its_answer),
-        cmocka_unit_test(only_an_older_one_of_the_same_leader_is_ignored),
-        cmocka_unit_test(chunks_that_cannot_be_are_refused),
+        cmocka_unit_test(only_a_snapshot_between_base_and_commit_is_sent),
+        cmocka_unit_test(replies_and_timeouts_move_the_offsets),
+        cmocka_unit_test(a_new_snapshot_restarts_the_transfer),
+        cmocka_unit_test(a_lost_state_gets_a_recent_enough_snapshot),
+        cmocka_unit_test(each_chunk_gets_a_reply),
+        cmocka_unit_test(only_an_older_snapshot_of_the_same_leader_is_ignored),
+        cmocka_unit_test(malformed_chunks_are_refused),
         cmocka_unit_test(an_install_keeps_what_follows_an_equal_entry),
-        cmocka_unit_test(one_that_the_log_overtook_is_dropped),
+        cmocka_unit_test(a_snapshot_that_the_log_overtook_is_dropped),
         cmocka_unit_test(the_configuration_before_a_newer_one_is_the_snapshots),
     };
 

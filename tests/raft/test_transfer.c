@@ -152,7 +152,7 @@ static void works_with_w_of_all(void **state)
 
 /* ---- a single replica, step by step ---- */
 
-static void the_successor_is_the_live_voter_that_holds_most(void **state)
+static void default_target_is_the_most_current_live_voter(void **state)
 {
     static const struct {
         raft_index of_7, of_9;
@@ -177,7 +177,7 @@ static void the_successor_is_the_live_voter_that_holds_most(void **state)
     }
 }
 
-static void each_transfer_tells_its_target_at_once(void **state)
+static void each_transfer_sends_timeout_now_at_once(void **state)
 {
     const struct raft_event again = {.kind = RAFT_EV_TRANSFER, .u.peer = 9};
 
@@ -196,7 +196,7 @@ static void each_transfer_tells_its_target_at_once(void **state)
     assert_false(solo_status().transferring); /* Its log is not ours. */
 }
 
-static void only_the_leader_hands_over(void **state)
+static void only_the_leader_may_send_timeout_now(void **state)
 {
     struct raft_msg m = {.type = RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 3};
 
@@ -222,9 +222,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(names_that_cannot_be_are_refused),
         cmocka_unit_test(a_target_that_was_voted_out_ends_the_transfer),
         cmocka_unit_test(works_with_w_of_all),
-        cmocka_unit_test(the_successor_is_the_live_voter_that_holds_most),
-        cmocka_unit_test(each_transfer_tells_its_target_at_once),
-        cmocka_unit_test(only_the_leader_hands_over),
+        cmocka_unit_test(default_target_is_the_most_current_live_voter),
+        cmocka_unit_test(each_transfer_sends_timeout_now_at_once),
+        cmocka_unit_test(only_the_leader_may_send_timeout_now),
     };
 
     if (argc > 1) {

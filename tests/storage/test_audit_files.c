@@ -1,4 +1,4 @@
-/* tests/storage/test_audit_files.c - the folder audit/ of a real store. */
+/* tests/storage/test_audit_files.c - the audit/ directory of the LMDB store. */
 #include <signal.h>
 #include <sys/resource.h>
 
@@ -56,7 +56,7 @@ static void a_file_grows_only_at_its_end(void **state)
     assert_int_equal(files_count(b->s), 0);
 }
 
-/* The limit lets a part of each write through. */
+/* The file size limit causes a partial write. */
 static void a_write_that_fails_leaves_nothing(void **state)
 {
     struct fixture *b = *state;

@@ -1,8 +1,7 @@
-/* tests/storage/test_datadir.c - the surroundings of a store: markers, files of others,
- * owners, file systems, locks of other hosts.
+/* tests/storage/test_datadir.c - data directory checks: the NEW marker, foreign files,
+ * ownership, file system types, locks, and files that change while open.
  *
- * File systems are played: fstatfs and ioctl answer what a case wants.
- */
+ * fstatfs() and ioctl() are mocked to simulate file systems. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,18 +37,18 @@ static const uint32_t type_ext4 = 0xef53;
 static const uint32_t type_nfs = 0x6969;
 static const uint32_t type_btrfs = 0x9123683e;
 
-/* The file system that is played. */
+/* The simulated file system. */
 static struct {
     uint32_t type;
-    bool keeps_flags; /* Else it refuses them. */
-    int in_place;     /* Folders that were asked to write in place. */
-} played;
+    bool keeps_flags; /* False: setting flags fails. */
+    int in_place;     /* Directories that got FS_NOCOW_FL. */
+} mock;
 
 int fstatfs(int fd, struct statfs *out)
 {
     long rc = syscall(SYS_fstatfs, fd, out);
 
-    out->f_type = played.type;
+    out->f_type = mock.type;
     return (int)rc;
 }
 
@@ -62,19 +61,19 @@ int ioctl(int fd, unsigned long request, ...)
     va_start(args, request);
     flags = va_arg(args, unsigned *);
     va_end(args);
-    if (!played.keeps_flags) {
+    if (!mock.keeps_flags) {
         errno = ENOTTY;
         return -1;
     }
     if (request == FS_IOC_SETFLAGS) {
-        played.in_place += (*flags & FS_NOCOW_FL) != 0;
+        mock.in_place += (*flags & FS_NOCOW_FL) != 0;
     } else {
-        *flags = played.in_place >= 2 ? FS_NOCOW_FL : 0;
+        *flags = mock.in_place >= 2 ? FS_NOCOW_FL : 0;
     }
     return 0;
 }
 
-/* Of the library that is played. */
+/* The simulated version of liblmdb. */
 static int lmdb_minor = MDB_VERSION_MINOR;
 
 char *mdb_version(int *major, int *minor, int *patch)
@@ -85,7 +84,7 @@ char *mdb_version(int *major, int *minor, int *patch)
     return "played";
 }
 
-/* Which listing of a folder fails, as without memory; 0: none. */
+/* The directory listing that fails, counted from 1; 0: none. */
 static int listings_left;
 
 DIR *fdopendir(int fd)
@@ -101,7 +100,7 @@ DIR *fdopendir(int fd)
     return real(fd);
 }
 
-/* ---- a folder, and opening it ---- */
+/* ---- fixture ---- */
 
 struct fixture {
     char dir[STORE_DIR_BYTES];
@@ -115,9 +114,9 @@ static int setup(void **state)
     struct fixture *f = kv_mem_zalloc(sizeof *f);
 
     assert_non_null(f);
-    played.type = type_ext4;
-    played.keeps_flags = false;
-    played.in_place = 0;
+    mock.type = type_ext4;
+    mock.keeps_flags = false;
+    mock.in_place = 0;
     store_dir_make(f->dir);
     *state = f;
     return 0;
@@ -165,7 +164,7 @@ static void append(struct fixture *f, uint32_t payload_bytes)
     kv_mem_free((void *)(uintptr_t)record.data);
 }
 
-/* Opens it with one entry more in it than `entries`. */
+/* Opens the store, checks that it has `entries` entries, and appends one. */
 static void holds(struct fixture *f, raft_index entries)
 {
     struct log_state head;
@@ -199,7 +198,7 @@ static void file_put(const struct fixture *f, const char *name, const void *data
 
 /* ---- cases ---- */
 
-/* The nth listing fails, for every n: nothing is taken for lost or new. */
+/* Whichever listing fails, the store is never treated as lost or new. */
 static void a_dir_that_cannot_be_listed_is_left_alone(void **state)
 {
     struct fixture *f = *state;
@@ -232,7 +231,7 @@ static void a_file_called_new_deletes_nothing(void **state)
     file_put(f, "NEW", "", 0);
     holds(f, 1);
     assert_int_equal(access(path_of(f, "NEW"), F_OK), -1);
-    file_put(f, "NEW", "news\n", 5);
+    file_put(f, "NEW", "text\n", 5);
     holds(f, 2);
     assert_non_null(strstr(f->text, "NEW was not created by kvd"));
     assert_int_equal(unlink(path_of(f, "NEW")), 0);
@@ -241,8 +240,8 @@ static void a_file_called_new_deletes_nothing(void **state)
     assert_non_null(strstr(f->text, "NEW was not created by kvd"));
 }
 
-/* With the log gone, the state alone still says that there was a store. */
-static void a_file_called_new_excuses_no_loss(void **state)
+/* Without the log, the state still proves that a store existed. */
+static void a_file_called_new_hides_no_loss(void **state)
 {
     struct fixture *f = *state;
 
@@ -253,7 +252,7 @@ static void a_file_called_new_excuses_no_loss(void **state)
     assert_int_equal(access(path_of(f, "state/data.mdb"), F_OK), 0);
 }
 
-static void a_dir_that_was_never_finished_is_made(void **state)
+static void interrupted_initialization_is_repeated(void **state)
 {
     static const uint8_t zeros[8192];
     struct fixture *f = *state;
@@ -267,8 +266,8 @@ static void a_dir_that_was_never_finished_is_made(void **state)
 }
 
 #ifdef KV_FAILPOINTS
-/* Killed at any point of its first start, and what had no sync by then is zeros. */
-static void a_first_start_may_end_anywhere(void **state)
+/* Kills the first start at each failpoint, and zeroes what was not fsynced. */
+static void a_first_start_may_crash_anywhere(void **state)
 {
     static const char *const points[] = {
         "open_lock=panic",     "open_new=panic",          "open_log=panic",
@@ -305,10 +304,10 @@ static void a_first_start_may_end_anywhere(void **state)
 }
 #endif
 
-static void what_others_made_is_named_and_left_alone(void **state)
+static void foreign_files_are_reported_and_kept(void **state)
 {
     static const struct {
-        const char *directory; /* Made before; "": none. */
+        const char *directory; /* Created first; "": none. */
         const char *name;
     } cases[] = {
         {"", "LOCK"},        {"", "ballast"},       {"", "log"},  {"", "state"},
@@ -334,7 +333,7 @@ static void what_others_made_is_named_and_left_alone(void **state)
     }
 }
 
-static void a_link_to_nowhere_is_named(void **state)
+static void a_dangling_link_is_reported(void **state)
 {
     struct fixture *f = *state;
 
@@ -343,7 +342,7 @@ static void a_link_to_nowhere_is_named(void **state)
     assert_non_null(strstr(f->text, "state is a dangling symbolic link"));
 }
 
-/* Once started as root, a service finds files that it may not write. */
+/* A service that once ran as root finds files that it cannot write. */
 static void files_of_another_owner_are_named(void **state)
 {
     const char *names[] = {
@@ -382,22 +381,22 @@ static void files_of_another_owner_are_named(void **state)
     }
 }
 
-static void a_network_disk_is_refused_unless_told(void **state)
+static void a_network_disk_needs_the_option(void **state)
 {
     struct fixture *f = *state;
 
-    played.type = type_nfs;
+    mock.type = type_nfs;
     assert_int_equal(open_it(f, false), KV_EINVAL);
     assert_non_null(strstr(f->text, "--network-disk"));
     assert_int_equal(open_it(f, true), 0);
     assert_non_null(strstr(f->text, "is on NFS"));
     close_it(f);
-    holds(f, 0); /* One that is there is opened, and warned of. */
+    holds(f, 0); /* An existing store opens with a warning. */
     assert_non_null(strstr(f->text, "is on NFS"));
 }
 
-/* A line for the disk, behind one for something else. */
-static void each_disk_is_warned_of_in_a_line(void **state)
+/* The file system's warning follows another one, on its own line. */
+static void each_file_system_has_its_warning(void **state)
 {
     static const struct {
         uint32_t type;
@@ -416,11 +415,11 @@ static void each_disk_is_warned_of_in_a_line(void **state)
     struct fixture *f = *state;
 
     holds(f, 0);
-    file_put(f, "NEW", "news\n", 5);
+    file_put(f, "NEW", "text\n", 5);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const char *line;
 
-        played.type = rows[i].type;
+        mock.type = rows[i].type;
         holds(f, i + 1);
         line = strchr(f->text, '\n');
         assert_non_null(line);
@@ -430,8 +429,8 @@ static void each_disk_is_warned_of_in_a_line(void **state)
     }
 }
 
-/* NFS carries the lock of a file to other hosts, and not that of a folder. */
-static void another_host_keeps_its_dir(void **state)
+/* NFS shares file locks between hosts, but not directory locks. */
+static void a_lock_of_another_host_is_respected(void **state)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     struct fixture *f = *state;
@@ -451,12 +450,12 @@ static void btrfs_gets_nocow_and_a_warning_in_any_case(void **state)
 {
     struct fixture *f = *state;
 
-    played.type = type_btrfs;
+    mock.type = type_btrfs;
     holds(f, 0);
     assert_non_null(strstr(f->text, "copy-on-write"));
-    played.keeps_flags = true;
+    mock.keeps_flags = true;
     holds(f, 1);
-    assert_int_equal(played.in_place, 2); /* log/ and state/. */
+    assert_int_equal(mock.in_place, 2); /* log/ and state/. */
     assert_non_null(strstr(f->text, "copy-on-write"));
 }
 
@@ -495,7 +494,7 @@ static void no_file_is_mapped_for_writing_unless_a_warning_says_so(void **state)
     close_it(f);
 }
 
-static void another_library_is_named(void **state)
+static void another_lmdb_version_is_reported(void **state)
 {
     struct fixture *f = *state;
 
@@ -519,7 +518,7 @@ static size_t files_of(const struct fixture *f, const char *directory)
     return count;
 }
 
-/* However long the log is, it has the same files, and the same of them are open. */
+/* The number of files and open descriptors does not grow with the log. */
 static void a_long_log_has_as_many_files_as_a_short_one(void **state)
 {
     struct fixture *f = *state;
@@ -533,7 +532,7 @@ static void a_long_log_has_as_many_files_as_a_short_one(void **state)
         for (int i = 0; i < 20; i++) {
             int after;
 
-            append(f, 400 * 1024); /* More than twice round the journal. */
+            append(f, 400 * 1024); /* More than two passes over the journal. */
             after = dup(0);
             close(after);
             assert_int_equal(after, before);
@@ -633,7 +632,7 @@ static void later_commits_do_not_hide_an_overwritten_file(void **state)
 
     snprintf(dir, sizeof dir, "%s/data", f->dir);
     s = open_beside_a_copy(f, dir, 256 * 1024);
-    for (int i = 0; i < 100; i++) { /* Several rounds of the journal. */
+    for (int i = 0; i < 100; i++) { /* Several passes over the journal. */
         append(f, 10000);
         assert_int_equal(store_check_files(s, dir, f->text, sizeof f->text), 0);
     }
@@ -657,27 +656,27 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(a_dir_that_cannot_be_listed_is_left_alone),
         CASE(a_file_called_new_deletes_nothing),
-        CASE(a_file_called_new_excuses_no_loss),
-        CASE(a_dir_that_was_never_finished_is_made),
+        CASE(a_file_called_new_hides_no_loss),
+        CASE(interrupted_initialization_is_repeated),
 #ifdef KV_FAILPOINTS
-        CASE(a_first_start_may_end_anywhere),
+        CASE(a_first_start_may_crash_anywhere),
 #endif
-        CASE(what_others_made_is_named_and_left_alone),
-        CASE(a_link_to_nowhere_is_named),
+        CASE(foreign_files_are_reported_and_kept),
+        CASE(a_dangling_link_is_reported),
         CASE(files_of_another_owner_are_named),
-        CASE(a_network_disk_is_refused_unless_told),
-        CASE(each_disk_is_warned_of_in_a_line),
-        CASE(another_host_keeps_its_dir),
+        CASE(a_network_disk_needs_the_option),
+        CASE(each_file_system_has_its_warning),
+        CASE(a_lock_of_another_host_is_respected),
         CASE(btrfs_gets_nocow_and_a_warning_in_any_case),
         CASE(no_file_is_mapped_for_writing_unless_a_warning_says_so),
         CASE(changes_to_the_files_of_an_open_store_are_detected),
         CASE(later_commits_do_not_hide_an_overwritten_file),
-        CASE(another_library_is_named),
+        CASE(another_lmdb_version_is_reported),
         CASE(a_long_log_has_as_many_files_as_a_short_one),
     };
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("storage/folder", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("storage/datadir", tests, NULL, NULL);
 }

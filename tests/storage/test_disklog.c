@@ -1,6 +1,5 @@
-/* tests/storage/test_disklog.c - the log while its journal goes round: what stays, what
- * goes, and that no reader misses an entry meanwhile.
- */
+/* tests/storage/test_disklog.c - the log as its journal wraps: retention, compaction,
+ * flushing, damage, and reads concurrent with a sweep. */
 #include "tests/lib/store_fixture.h"
 
 #include <pthread.h>
@@ -15,7 +14,7 @@ enum {
     ROUND = STORE_DIR_JOURNAL_BYTES / JOURNAL_BLOCK_BYTES, /* Small commits. */
 };
 
-/* One entry behind `before`, in a commit of its own. */
+/* Writes the entry after `before` in its own commit. */
 static void entry_write(struct fixture *b, group_id group,
                         const struct raft_meta *before, raft_term term,
                         uint32_t payload_bytes, struct raft_meta *out)
@@ -39,7 +38,7 @@ static void append(struct fixture *b, group_id group, uint32_t count)
     }
 }
 
-/* Everything of the group but the last entry goes, behind a checkpoint. */
+/* Checkpoints the group and compacts all of its entries but the last. */
 static void compact(struct fixture *b, group_id group)
 {
     struct state_meta state = {
@@ -66,7 +65,7 @@ static uint64_t log_bytes(struct fixture *b)
     return st.log_bytes;
 }
 
-/* The journal goes round, and again; other groups have nothing new. */
+/* Wraps the journal `count` times with writes to BUSY only. */
 static void rounds(struct fixture *b, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -76,7 +75,7 @@ static void rounds(struct fixture *b, uint32_t count)
     sweep_all(b->s);
 }
 
-/* ---- what stays, and what goes ---- */
+/* ---- retention and compaction ---- */
 
 static size_t memory_held(void)
 {
@@ -87,9 +86,8 @@ static size_t memory_held(void)
 #endif
 }
 
-/* The log takes no more than what is alive, however much comes and goes: neither of the
- * disk nor of memory. */
-static void what_is_compacted_leaves_nothing(void **state)
+/* Disk and memory use depend on the retained entries, not on the total written. */
+static void compacted_entries_use_no_space(void **state)
 {
     struct fixture *b = *state;
     uint64_t before;
@@ -103,7 +101,7 @@ static void what_is_compacted_leaves_nothing(void **state)
     assert_true(memory_held() <= held + held / 100);
 }
 
-/* A group that writes once and never again keeps what it wrote, its vote included. */
+/* A group that writes only once keeps its entries and its vote. */
 static void an_idle_group_keeps_all(void **state)
 {
     struct fixture *b = *state;
@@ -129,8 +127,8 @@ static void an_idle_group_keeps_all(void **state)
     }
 }
 
-/* Entries that replace others which have left the journal long ago. */
-static void what_was_replaced_does_not_come_back(void **state)
+/* New entries replace ones that have long since moved into LMDB. */
+static void replaced_entries_do_not_reappear(void **state)
 {
     struct fixture *b = *state;
     struct raft_meta old[ROUND + 1], new, found;
@@ -165,7 +163,7 @@ static void a_long_commit_fits(void **state)
     struct log_write w = {
         .group = BUSY, .records = records, .records_count = COUNT, .first_index = 1};
 
-    append(b, IDLE, 3); /* These have to leave first. */
+    append(b, IDLE, 3); /* These must move into LMDB first. */
     for (uint32_t i = 0; i < COUNT; i++) {
         records[i] =
             model_record(&before, 1, 1, i == 100 ? 1000 * 1000 : 5000, i, &metas[i]);
@@ -186,9 +184,9 @@ static void a_long_commit_fits(void **state)
     }
 }
 
-/* Entries of the same commit that one of its later writes cuts off again; in the
- * journal and in rows. */
-static void a_commit_may_cut_off_what_it_appends(void **state)
+/* A later write of a commit truncates entries of an earlier one, both in the journal
+ * and in a direct commit. */
+static void a_commit_may_truncate_its_own_entries(void **state)
 {
     static const uint32_t payloads[] = {10, 200 * 1000};
 
@@ -219,8 +217,8 @@ static void a_commit_may_cut_off_what_it_appends(void **state)
     }
 }
 
-/* Another size of the journal is there at the next start, and nothing else changes. */
-static void the_journal_takes_another_size(void **state)
+/* A new journal size takes effect at the next start and changes nothing else. */
+static void the_journal_can_be_resized(void **state)
 {
     static const uint64_t sizes[] = {1 << 20, 64 << 10, 300 << 10, 300 << 10};
     struct fixture *b = *state;
@@ -345,8 +343,8 @@ static void a_log_without_a_journal_stays_so_until_it_is_given_one(void **state)
     assert_true(journal_used(b) > 0);
 }
 
-/* What a crash has left never adds up to a commit with what a later start writes. */
-static void each_start_has_another_run(void **state)
+/* The remains of a torn commit must never combine with a later start's sectors. */
+static void each_start_has_a_new_run_id(void **state)
 {
     struct fixture *b = *state;
     uint32_t runs[3];
@@ -360,9 +358,9 @@ static void each_start_has_another_run(void **state)
 
 /* ---- damage ---- */
 
-/* The commit that cut entries off rots: those that it replaced do not come back, from
- * the journal or from rows. */
-static void what_a_lost_commit_replaced_stays_away(void **state)
+/* A truncating commit is damaged. The entries that it replaced must not reappear, from
+ * the journal or from LMDB. */
+static void entries_replaced_by_a_lost_commit_do_not_reappear(void **state)
 {
     static const uint64_t places[] = {8, FRAME_HEAD_BYTES + 8};
 
@@ -390,7 +388,7 @@ static void what_a_lost_commit_replaced_stays_away(void **state)
     }
 }
 
-/* A bit flips in an entry of the newest commit: that entry is lost, nothing else. */
+/* A bit flip in an entry of the newest commit loses only that entry. */
 static void a_damaged_entry_of_the_newest_commit_is_one_hole(void **state)
 {
     static const uint32_t payloads[] = {10, 3000};
@@ -417,9 +415,9 @@ static void a_damaged_entry_of_the_newest_commit_is_one_hole(void **state)
     }
 }
 
-/* A commit that cannot be read costs what it had. Another group has an entry before it
- * and one behind it: that it replaced none of them is seen from their hashes. */
-static void a_lost_commit_costs_no_other_group(void **state)
+/* Another group has entries before and after an unreadable commit. Their hash chain
+ * proves that the commit replaced none of them. */
+static void a_lost_commit_affects_no_other_group(void **state)
 {
     for (uint64_t offset = 8; offset < FRAME_HEAD_BYTES + 10; offset += 29) {
         struct fixture *b = *state;
@@ -451,7 +449,7 @@ enum {
     MANY = 40 /* So many entries that their directory fills a sector. */
 };
 
-/* Many entries in one commit, and a later one, which has the group's head, too. */
+/* Writes many entries in one commit, then another commit with the group's head. */
 static void many_write(struct fixture *b, struct log_place places[MANY])
 {
     struct raft_meta last = {0};
@@ -472,9 +470,9 @@ static void many_write(struct fixture *b, struct log_place places[MANY])
                         places);
 }
 
-/* A bit flips anywhere in a commit: what lies in other sectors is there, unless it was
- * in the directory, or in what the first sector says of itself. */
-static void a_flipped_bit_costs_what_shares_its_sector(void **state)
+/* A bit flip spares the entries in other sectors, unless it hits the frame's directory
+ * or the first sector's metadata. */
+static void a_flipped_bit_affects_only_its_sector(void **state)
 {
     static const uint64_t in_sector[] = {0, 250, 495, JOURNAL_BODY_BYTES, 504, 511};
     uint64_t last = 1;
@@ -506,8 +504,8 @@ static void a_flipped_bit_costs_what_shares_its_sector(void **state)
     }
 }
 
-/* An entry rots in the journal, is repaired or not, and leaves. */
-static void a_damaged_entry_leaves_as_what_it_is(void **state)
+/* An entry is damaged in the journal, optionally repaired, and then moved. */
+static void moving_an_entry_preserves_damage_or_repair(void **state)
 {
     for (int is_repaired = 0; is_repaired < 2; is_repaired++) {
         struct fixture *b = *state;
@@ -540,7 +538,7 @@ static void a_damaged_entry_leaves_as_what_it_is(void **state)
     }
 }
 
-/* An entry that was a row is repaired in the journal, where newer ones lie. */
+/* The repair of an entry in LMDB is written to the journal, among newer entries. */
 static void an_old_entry_can_be_repaired(void **state)
 {
     struct fixture *b = *state;
@@ -566,7 +564,7 @@ static void an_old_entry_can_be_repaired(void **state)
     arena_close(&arena);
 }
 
-/* ---- readers beside a sweep that moves ---- */
+/* ---- reads concurrent with a sweep ---- */
 
 struct mover {
     struct fixture *fixture;
@@ -618,22 +616,22 @@ static void no_reader_misses_an_entry_that_moves(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LMDB(what_is_compacted_leaves_nothing),
+        ON_LMDB(compacted_entries_use_no_space),
         ON_LMDB(an_idle_group_keeps_all),
-        ON_LMDB(what_was_replaced_does_not_come_back),
+        ON_LMDB(replaced_entries_do_not_reappear),
         ON_LMDB(a_long_commit_fits),
-        ON_LMDB(a_commit_may_cut_off_what_it_appends),
-        ON_LMDB(the_journal_takes_another_size),
+        ON_LMDB(a_commit_may_truncate_its_own_entries),
+        ON_LMDB(the_journal_can_be_resized),
         ON_LMDB(a_flush_empties_the_journal_and_ages_no_entry),
         ON_LMDB(a_flush_waits_for_a_commit_that_is_not_indexed),
         ON_LMDB(only_a_clean_stop_makes_the_journal_dispensable),
         ON_LMDB(a_log_without_a_journal_stays_so_until_it_is_given_one),
-        ON_LMDB(each_start_has_another_run),
-        ON_LMDB(what_a_lost_commit_replaced_stays_away),
+        ON_LMDB(each_start_has_a_new_run_id),
+        ON_LMDB(entries_replaced_by_a_lost_commit_do_not_reappear),
         ON_LMDB(a_damaged_entry_of_the_newest_commit_is_one_hole),
-        ON_LMDB(a_lost_commit_costs_no_other_group),
-        ON_LMDB(a_flipped_bit_costs_what_shares_its_sector),
-        ON_LMDB(a_damaged_entry_leaves_as_what_it_is),
+        ON_LMDB(a_lost_commit_affects_no_other_group),
+        ON_LMDB(a_flipped_bit_affects_only_its_sector),
+        ON_LMDB(moving_an_entry_preserves_damage_or_repair),
         ON_LMDB(an_old_entry_can_be_repaired),
         ON_LMDB(no_reader_misses_an_entry_that_moves),
     };
@@ -642,7 +640,8 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    for (uint32_t steps = 0; steps <= 1 && failed == 0; steps++) { /* Usual ones, 1. */
+    /* Default, then 1. */
+    for (uint32_t steps = 0; steps <= 1 && failed == 0; steps++) {
         step_size_set(steps);
         failed = cmocka_run_group_tests_name("storage/disklog", tests, NULL, NULL);
     }

@@ -1,6 +1,5 @@
-/* tests/storage/test_disklog_write.c - commits at the edges of what is allowed, also
- * over entries that are damaged, and what is read of them.
- */
+/* tests/storage/test_disklog_write.c - boundary cases of log writes, including writes
+ * over damaged entries, and reading them back. */
 #include "tests/lib/store_fixture.h"
 
 #include "storage/frame.h"
@@ -18,9 +17,9 @@ static bool meta_is(const struct raft_meta *a, const struct raft_meta *b)
            a->payload_bytes == b->payload_bytes;
 }
 
-/* ---- any commit ---- */
+/* ---- random commits ---- */
 
-/* The store, and what it should have: now, and behind the commit that is planned. */
+/* The store and its expected contents, now and after the planned commit. */
 struct pair {
     struct fixture disk;
     struct prng prng;
@@ -29,7 +28,7 @@ struct pair {
     struct raft_base bases[WRITES_MAX];
 };
 
-/* An index at an end of the log, or next to it. */
+/* Draws an index at or next to either end of the log. */
 static raft_index edge_draw(struct pair *p, const struct log_state *h)
 {
     const raft_index ends[] = {h->base.pos.index, h->commit_hint, h->last.pos.index,
@@ -39,7 +38,7 @@ static raft_index edge_draw(struct pair *p, const struct log_state *h)
     return KV_MAX(at, (raft_index)2) - 1;
 }
 
-/* The entry there, or one that differs in its term or hash. */
+/* Draws a base that matches an entry, or differs from it in term or hash. */
 static struct raft_base base_draw(struct pair *p, group_id g)
 {
     raft_index at = edge_draw(p, &p->heads[g]);
@@ -51,7 +50,7 @@ static struct raft_base base_draw(struct pair *p, group_id g)
     return base;
 }
 
-/* A base that is new: what the log says to it. The plan follows. */
+/* Plans a new base, and returns the expected result. */
 static int base_plan(struct pair *p, group_id g, const struct raft_base *to,
                      bool is_reset)
 {
@@ -99,7 +98,7 @@ static int entries_plan(struct pair *p, struct log_write *w)
     return rc;
 }
 
-/* Draws a write; returns what the log has to say to it. */
+/* Draws a write, and returns the expected result. */
 static int write_plan(struct pair *p, size_t number, struct log_write *w)
 {
     group_id g = (group_id)prng_below(&p->prng, 2);
@@ -194,7 +193,7 @@ static void a_commit_is_taken_or_refused_as_a_whole(void **state)
 struct six {
     struct fixture fixture;
     struct store *s;
-    struct history ours, other; /* The other one differs from entry 2 on. */
+    struct history ours, other; /* `other` differs from entry 2 on. */
 };
 
 static void six_open(struct six *x, const char *damaged)
@@ -211,13 +210,13 @@ static void six_open(struct six *x, const char *damaged)
     }
 }
 
-static void a_base_on_a_damaged_entry_is_judged_by_what_follows(void **state)
+static void a_damaged_base_is_checked_by_its_successor(void **state)
 {
     static const struct {
         const char *damaged;
         raft_index to;
         bool is_other;
-        raft_index last; /* Behind a reset. */
+        raft_index last; /* After a reset. */
     } rows[] = {
         {"", 3, false, 6},   {"", 3, true, 3},   {"3", 3, false, 6}, {"3", 3, true, 3},
         {"34", 3, false, 6}, {"34", 3, true, 6}, {"4", 3, true, 3},  {"6", 6, false, 6},
@@ -250,7 +249,7 @@ static void a_base_on_a_damaged_entry_is_judged_by_what_follows(void **state)
     }
 }
 
-static void a_repair_needs_a_witness(void **state)
+static void a_repair_must_match_the_hash_chain(void **state)
 {
     static const struct {
         const char *damaged;
@@ -281,7 +280,7 @@ static void a_repair_needs_a_witness(void **state)
     }
 }
 
-static void what_could_not_be_read_again_is_not_stored(void **state)
+static void invalid_records_are_not_stored(void **state)
 {
     struct six x;
     struct kv_bytes records[2];
@@ -291,7 +290,7 @@ static void what_could_not_be_read_again_is_not_stored(void **state)
     (void)state;
     six_open(&x, "");
     records[0] = x.ours.records[5];
-    records[1] = x.other.records[6]; /* Does not follow. */
+    records[1] = x.other.records[6]; /* Breaks the hash chain. */
     assert_int_equal(x.s->ops->log_write(x.s, &w, 1), KV_EINVAL);
     records[1] = kv_bytes(x.ours.records[6].data, RECORD_BYTES - 1);
     assert_int_equal(x.s->ops->log_write(x.s, &w, 1), KV_EINVAL);
@@ -305,7 +304,7 @@ static void what_could_not_be_read_again_is_not_stored(void **state)
 
 /* ---- reading ---- */
 
-static void a_read_ends_before_what_is_wrong(void **state)
+static void a_read_stops_before_damage(void **state)
 {
     static const struct {
         const char *damaged;
@@ -345,7 +344,7 @@ static void a_read_ends_before_what_is_wrong(void **state)
     }
 }
 
-/* An entry that is whole, and of another history, lies where ours should. */
+/* An intact entry of another history is stored in place of the right one. */
 static void an_entry_out_of_its_chain_is_damage(void **state)
 {
     (void)state;
@@ -361,7 +360,7 @@ static void an_entry_out_of_its_chain_is_damage(void **state)
 
         six_open(&x, "");
         ix = &lmdb_store_of(x.s)->log.index;
-        x.other = x.ours; /* As the last one it even follows its predecessor. */
+        x.other = x.ours; /* As the last entry, it even chains to its predecessor. */
         history_make(&x.other, &x.fixture.arena, 1, at == 6 ? 6 : 2, 6, 11);
         w = history_write(&x.other, GROUP + 1, 1, 6);
         assert_int_equal(x.s->ops->log_write(x.s, &w, 1), 0);
@@ -372,17 +371,16 @@ static void an_entry_out_of_its_chain_is_damage(void **state)
                                             &records, &count),
                          0);
         assert_int_equal(count, at - 1);
-        log_damage_entry(x.s, GROUP,
-                         at - 1); /* Then only the head speaks against it. */
+        log_damage_entry(x.s, GROUP, at - 1); /* Only the head reveals it. */
         assert_int_equal(x.s->ops->log_meta(x.s, GROUP, at, &meta),
                          at == 6 ? KV_EDAMAGED : 0);
         fixture_close(&x.fixture);
     }
 }
 
-/* ---- where a commit goes ---- */
+/* ---- journal or direct commit ---- */
 
-/* Writes one entry behind the others, in a frame of so many bytes. */
+/* Builds a write of the next entry whose frame has `bytes` bytes. */
 static struct log_write frame_of(struct six *x, size_t bytes)
 {
     raft_index at = head_of(x->s, GROUP).last.pos.index + 1;
@@ -393,7 +391,7 @@ static struct log_write frame_of(struct six *x, size_t bytes)
     return history_write(&x->ours, GROUP, at, at);
 }
 
-static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
+static void a_commit_over_a_quarter_of_the_journal_is_direct(void **state)
 {
     const size_t most =
         STORE_DIR_JOURNAL_BYTES / 4 / JOURNAL_SECTOR_BYTES * JOURNAL_BODY_BYTES -
@@ -414,7 +412,7 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     assert_true(x.s->ops->log_is_old(x.s, GROUP, 8));
     journal_file_span(&lmdb_store_of(x.s)->log.journal, &from, &end);
     assert_memory_equal(&from, &end, sizeof from);
-    /* Of a group that it changes twice, it stores the second head. */
+    /* For a group that changes twice, the second head is stored. */
     assert_int_equal(x.s->ops->log_write(x.s, w, 1), 0);
     w[0].term = 5;
     w[1] = frame_of(&x, most + 1);
@@ -430,8 +428,9 @@ static void a_commit_beyond_a_quarter_of_the_journal_is_rows(void **state)
     fixture_close(&x.fixture);
 }
 
-/* Nothing moves while there is room, to the byte; a full log takes only urgent ones. */
-static void room_is_made_when_it_is_needed(void **state)
+/* Entries move only when the journal lacks space; a full log accepts only urgent
+ * writes. */
+static void journal_space_is_freed_on_demand(void **state)
 {
     struct disklog *l;
     uint64_t room, quota;
@@ -458,7 +457,7 @@ static void room_is_made_when_it_is_needed(void **state)
     fixture_close(&x.fixture);
 }
 
-/* Old is what lies more than half a journal back; then a sweep has work. */
+/* An entry more than half a journal back is old, and gives a sweep work. */
 static void half_a_journal_is_old(void **state)
 {
     const raft_index half = STORE_DIR_JOURNAL_BYTES / JOURNAL_BLOCK_BYTES / 2;
@@ -490,13 +489,13 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_commit_is_taken_or_refused_as_a_whole),
-        cmocka_unit_test(a_base_on_a_damaged_entry_is_judged_by_what_follows),
-        cmocka_unit_test(a_repair_needs_a_witness),
-        cmocka_unit_test(what_could_not_be_read_again_is_not_stored),
-        cmocka_unit_test(a_read_ends_before_what_is_wrong),
+        cmocka_unit_test(a_damaged_base_is_checked_by_its_successor),
+        cmocka_unit_test(a_repair_must_match_the_hash_chain),
+        cmocka_unit_test(invalid_records_are_not_stored),
+        cmocka_unit_test(a_read_stops_before_damage),
         cmocka_unit_test(an_entry_out_of_its_chain_is_damage),
-        cmocka_unit_test(a_commit_beyond_a_quarter_of_the_journal_is_rows),
-        cmocka_unit_test(room_is_made_when_it_is_needed),
+        cmocka_unit_test(a_commit_over_a_quarter_of_the_journal_is_direct),
+        cmocka_unit_test(journal_space_is_freed_on_demand),
         cmocka_unit_test(half_a_journal_is_old),
     };
 

@@ -1,4 +1,4 @@
-/* tests/storage/test_identity.c - who a node is, what it notes, and where it lies. */
+/* tests/storage/test_identity.c - node identity, notes, and detection of copies. */
 #include "tests/lib/store_fixture.h"
 
 static void identity_survives_and_boots_are_counted(void **state)
@@ -60,8 +60,8 @@ static void notes_are_kept_by_name(void **state)
     assert_int_equal(b->s->ops->place(b->s), place);
 }
 
-/* As cp and backups make it: all bytes are the same. */
-static void a_copied_directory_has_another_place(void **state)
+/* A byte-identical copy, as cp or a backup makes. */
+static void a_copied_directory_is_detected(void **state)
 {
     struct fixture *b = *state;
     char command[6 * STORE_DIR_BYTES];
@@ -77,8 +77,8 @@ static void a_copied_directory_has_another_place(void **state)
     assert_int_not_equal(b->s->ops->place(b->s), place);
 }
 
-/* As cp makes it of a backup that is put back over the files that lie there. */
-static void files_that_are_copied_in_place_are_another_place(void **state)
+/* A backup restored with cp over the existing files. */
+static void files_copied_in_place_are_detected(void **state)
 {
     struct fixture *b = *state;
     char command[6 * STORE_DIR_BYTES];
@@ -99,8 +99,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         ON_BOTH(identity_survives_and_boots_are_counted),
         ON_BOTH(notes_are_kept_by_name),
-        ON_LMDB(a_copied_directory_has_another_place),
-        ON_LMDB(files_that_are_copied_in_place_are_another_place),
+        ON_LMDB(a_copied_directory_is_detected),
+        ON_LMDB(files_copied_in_place_are_detected),
     };
 
     if (argc > 1) {

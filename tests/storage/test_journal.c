@@ -1,9 +1,8 @@
-/* tests/storage/test_journal.c - commits in a journal, over many rounds and starts.
+/* tests/storage/test_journal.c - the journal's sector format under crashes and damage.
  *
- * Any part of the newest commit may have reached the disk when a crash comes, by
- * sectors or by blocks; any sector may be damaged. What was acknowledged is found, or
- * told to be damaged; what was not is found whole or not at all.
- */
+ * A crash may persist any sectors or blocks of the newest commit, and any sector may be
+ * damaged. An acknowledged commit must be found or reported as damaged. An
+ * unacknowledged one must be found complete or not at all. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -33,7 +32,7 @@ struct life {
     uint8_t disk[BYTES];
     uint8_t image[BYTES];       /* The disk after a crash, or damaged. */
     uint64_t places[STEPS + 2]; /* Where commit i begins. */
-    uint32_t first, next;       /* Commits that count: [first, next). */
+    uint32_t first, next;       /* Live commits: [first, next). */
 };
 
 static void image_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes)
@@ -46,7 +45,7 @@ static void image_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes)
     memcpy(out + len, l->image, bytes - len);
 }
 
-/* What commit `i` has: its number, and bytes that follow from that. */
+/* Generates the contents of commit `i`: its number, then bytes derived from it. */
 static size_t contents_of(uint32_t i, uint8_t out[COMMIT_BYTES_MAX])
 {
     struct prng p;
@@ -62,9 +61,9 @@ static size_t contents_of(uint32_t i, uint8_t out[COMMIT_BYTES_MAX])
     return len;
 }
 
-/* Follows the image. Returns the number behind the last commit that was found; all of
- * them are whole, but `damages` places. */
-static uint32_t follow(struct life *l, enum journal_result *out_end,
+/* Replays the image, and returns the number after the last commit found. All commits
+ * must be intact, except for the counted damage. */
+static uint32_t replay(struct life *l, enum journal_result *out_end,
                        uint32_t *out_damages)
 {
     uint64_t place = l->places[l->first];
@@ -97,7 +96,7 @@ static uint32_t follow(struct life *l, enum journal_result *out_end,
     }
 }
 
-/* Writes the sectors of a commit to the image, or only some of them. True: all. */
+/* Writes all or some sectors of a commit to the image. Returns true if all. */
 static bool sectors_put(struct life *l, uint64_t place, const uint8_t *in,
                         uint64_t bytes, uint64_t grain)
 {
@@ -116,7 +115,7 @@ static bool sectors_put(struct life *l, uint64_t place, const uint8_t *in,
     return has_all;
 }
 
-/* The newest commit is being written when the crash comes. */
+/* Crashes while the newest commit is being written. */
 static void crash(struct life *l, const uint8_t *sectors, uint64_t room)
 {
     uint64_t grain =
@@ -127,18 +126,17 @@ static void crash(struct life *l, const uint8_t *sectors, uint64_t room)
 
     memcpy(l->image, l->disk, BYTES);
     has_all = sectors_put(l, l->places[l->next], sectors, room, grain);
-    found = follow(l, &end, &damages);
+    found = replay(l, &end, &damages);
     assert_int_equal(end, JOURNAL_END);
     assert_int_equal(damages, 0);
     assert_int_equal(found, l->next + has_all);
-    if (!has_all && prng_below(&l->prng, 4) == 0) { /* A start over what is left. */
+    if (!has_all && prng_below(&l->prng, 4) == 0) { /* A new run over the remains. */
         memcpy(l->disk, l->image, BYTES);
         l->run = (uint32_t)prng_next(&l->prng);
     }
 }
 
-/* One place is damaged: all that lies there, or (bytes 0) one bit of what a commit
- * holds. */
+/* Damages `bytes` at `at`, or one bit of a commit's contents if `bytes` is 0. */
 static void damage(struct life *l, uint64_t at, uint64_t bytes)
 {
     uint64_t begin = l->places[l->first];
@@ -153,9 +151,9 @@ static void damage(struct life *l, uint64_t at, uint64_t bytes)
     } else {
         memset(l->image + at, 0, bytes);
     }
-    found = follow(l, &end, &damages);
+    found = replay(l, &end, &damages);
     if (!is_live) {
-        /* Of a whole block behind the newest commit nobody can tell. */
+        /* A damaged block right after the newest commit is ambiguous. */
         assert_true(found == l->next &&
                     (end == JOURNAL_END ||
                      (bytes == JOURNAL_BLOCK_BYTES && place == l->places[l->next])));
@@ -165,7 +163,7 @@ static void damage(struct life *l, uint64_t at, uint64_t bytes)
     assert_true(end == JOURNAL_DAMAGED || damages <= 1);
 }
 
-/* In pieces of any size, as where a round ends. */
+/* Encodes in pieces of any size, as at the end of the file. */
 static void commit_pack(struct life *l, uint64_t place, const uint8_t *contents,
                         size_t len, uint8_t *out)
 {
@@ -178,7 +176,7 @@ static void commit_pack(struct life *l, uint64_t place, const uint8_t *contents,
         piece = KV_MIN(room - at, (1 + prng_below(&l->prng, 9)) * JOURNAL_SECTOR_BYTES);
         journal_pack(out + at, &l->form, &c, at, piece);
     }
-    /* Whatever lay in this memory before does not go to the disk. */
+    /* Stale buffer contents must not reach the disk. */
     room = room / JOURNAL_SECTOR_BYTES * JOURNAL_BODY_BYTES - JOURNAL_HEAD_BYTES - len;
     assert_true(room <= sizeof rest);
     assert_true(journal_unpack(out + journal_sector_of(len) * JOURNAL_SECTOR_BYTES,
@@ -223,19 +221,19 @@ static void live(struct life *l, uint64_t seed)
     }
 }
 
-static void nothing_is_lost_without_a_word(void **state)
+static void no_commit_is_lost_silently(void **state)
 {
     static struct life l;
 
     (void)state;
     for (uint64_t seed = 1; seed <= LIVES; seed++) {
         live(&l, seed);
-        assert_true(l.places[l.next] > 3 * (uint64_t)BYTES); /* Many rounds. */
+        assert_true(l.places[l.next] > 3 * (uint64_t)BYTES); /* Many passes. */
     }
 }
 
-/* An older copy of what says where the journal begins leads into a later round. */
-static void a_later_round_is_told(void **state)
+/* An outdated edge points at data of a later pass. */
+static void a_later_pass_is_detected(void **state)
 {
     static struct life l;
     enum journal_result end;
@@ -245,15 +243,15 @@ static void a_later_round_is_told(void **state)
     live(&l, 1);
     memcpy(l.image, l.disk, BYTES);
     l.first = 0;
-    (void)follow(&l, &end, &damages);
+    (void)replay(&l, &end, &damages);
     assert_int_equal(end, JOURNAL_LATER);
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_is_lost_without_a_word),
-        cmocka_unit_test(a_later_round_is_told),
+        cmocka_unit_test(no_commit_is_lost_silently),
+        cmocka_unit_test(a_later_pass_is_detected),
     };
 
     if (argc > 1) {

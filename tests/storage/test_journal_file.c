@@ -1,13 +1,12 @@
-/* tests/storage/test_journal_file.c - the journal's file alone: which bytes are written
- * when, what is read from where, and where its parts begin.
- */
+/* tests/storage/test_journal_file.c - the journal file in isolation: its writes, its
+ * cache, and the boundaries of its parts. */
 #include "tests/lib/fault_interpose.h"
 
 #include "tests/lib/store_fixture.h"
 
 enum {
     BLOCK = JOURNAL_BLOCK_BYTES,
-    STEP = 16 * BLOCK, /* Of a small journal; also the least one. */
+    STEP = 16 * BLOCK, /* The minimum formatting step. */
     BYTES = 4 * STEP,
     MIB = 1024 * 1024,
     NONCE = 0xab,
@@ -16,7 +15,7 @@ enum {
 
 #define NAME "00000000000000ab.journal"
 
-struct lab {
+struct context {
     struct temp_dir tmp;
     struct journal_form form;
     struct journal_file file;
@@ -25,11 +24,11 @@ struct lab {
 
 static uint8_t contents[MIB];
 
-static int lab_setup(void **state)
+static int setup(void **state)
 {
-    static struct lab l;
+    static struct context l;
 
-    l = (struct lab){.form = {.nonce = NONCE}};
+    l = (struct context){.form = {.nonce = NONCE}};
     temp_dir_open(&l.tmp);
     fault_io_begin(l.tmp.dir);
     fault_io_record(&l.recording);
@@ -40,9 +39,9 @@ static int lab_setup(void **state)
     return 0;
 }
 
-static int lab_teardown(void **state)
+static int teardown(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
 
     fault_io_begin("");
     fault_recording_close(&l->recording);
@@ -52,8 +51,8 @@ static int lab_teardown(void **state)
     return 0;
 }
 
-/* What was written since the last look, as "block+blocks"; all of it is durable. */
-static const char *written(struct lab *l)
+/* Returns the writes since the last call as "block+blocks"; all must be durable. */
+static const char *written(struct context *l)
 {
     static char text[256];
     bool is_durable = true;
@@ -75,8 +74,8 @@ static const char *written(struct lab *l)
     return text;
 }
 
-/* Opens it as a start does; the journal counts from `from`. */
-static void follow(struct lab *l, struct journal_mark from)
+/* Opens and replays the journal from `from`. */
+static void replay(struct context *l, struct journal_mark from)
 {
     uint64_t newest = 0, next;
 
@@ -90,14 +89,14 @@ static void follow(struct lab *l, struct journal_mark from)
     assert_int_equal(journal_file_replay_end(&l->file, newest), 0);
 }
 
-static void begin(struct lab *l, uint64_t bytes)
+static void begin(struct context *l, uint64_t bytes)
 {
     l->form.bytes = bytes;
     assert_int_equal(journal_file_make(l->tmp.fd, NONCE, &l->form.bytes), 0);
-    follow(l, (struct journal_mark){l->form.bytes, 1});
+    replay(l, (struct journal_mark){l->form.bytes, 1});
 }
 
-static uint64_t append(struct lab *l, size_t blocks)
+static uint64_t append(struct context *l, size_t blocks)
 {
     uint64_t place = 0, end = l->file.end.place;
 
@@ -109,7 +108,7 @@ static uint64_t append(struct lab *l, size_t blocks)
     return place;
 }
 
-static int read_back(struct lab *l, uint64_t place, uint64_t offset, size_t bytes,
+static int read_back(struct context *l, uint64_t place, uint64_t offset, size_t bytes,
                      bool on_disk)
 {
     static uint8_t got[MIB];
@@ -119,7 +118,7 @@ static int read_back(struct lab *l, uint64_t place, uint64_t offset, size_t byte
     return rc;
 }
 
-/* ---- making ---- */
+/* ---- creating ---- */
 
 static void a_journal_is_as_long_as_the_disk_allows(void **state)
 {
@@ -136,7 +135,7 @@ static void a_journal_is_as_long_as_the_disk_allows(void **state)
         {(uint64_t)8 * MIB, FAULT_IO_ENDLESS, (int64_t)8 * MIB, "0+32"},
         {(uint64_t)65 * MIB, FAULT_IO_ENDLESS, (int64_t)65 * MIB, "0+256"},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint64_t bytes = rows[i].wanted;
@@ -152,9 +151,9 @@ static void a_journal_is_as_long_as_the_disk_allows(void **state)
     }
 }
 
-static void making_that_fails_leaves_no_file(void **state)
+static void failed_creation_leaves_no_file(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     uint64_t n = 0, bytes = BYTES;
     int rc;
 
@@ -175,7 +174,7 @@ static void only_journals_are_cleared(void **state)
     static const char *const others[] = {"ab.journal", "00000000000000AB.journal",
                                          "00000000000000ab.journal~", "data.mdb"};
     const struct journal_mark from = {BYTES, 1};
-    struct lab *l = *state;
+    struct context *l = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
         write_at(l->tmp.fd, others[i], 0, "x", 1);
@@ -200,9 +199,9 @@ static void only_journals_are_cleared(void **state)
 
 /* ---- writing ---- */
 
-/* A block behind each commit is valid before it is written; a start writes the newest
- * commit again, and finds out how far that is so. */
-static void the_first_round_is_made_valid_a_step_ahead(void **state)
+/* The block after a commit is formatted before the commit is written. A start rewrites
+ * the newest commit and finds the end of the formatted area. */
+static void the_first_pass_formats_a_step_ahead(void **state)
 {
     static const struct {
         size_t blocks; /* 0: a start. */
@@ -213,13 +212,13 @@ static void the_first_round_is_made_valid_a_step_ahead(void **state)
         {0, "31+18"},    {14, "49+14"}, {3, "63+1 0+2"},
         {0, "63+1 0+2"}, {20, "2+20"},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
 
     begin(l, BYTES);
     (void)written(l);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         if (rows[i].blocks == 0) {
-            follow(l, l->file.from);
+            replay(l, l->file.from);
         } else {
             journal_file_free(&l->file, &(struct journal_mark){l->file.end.place,
                                                                l->file.end.number});
@@ -235,7 +234,7 @@ static void any_part_of_a_commit_can_be_read(void **state)
 {
     static const size_t at[] = {0,   1,       487, 488,     489,
                                 984, ONE - 1, ONE, ONE + 1, 2 * ONE};
-    struct lab *l = *state;
+    struct context *l = *state;
     uint64_t place;
 
     begin(l, BYTES);
@@ -246,7 +245,7 @@ static void any_part_of_a_commit_can_be_read(void **state)
         }
     }
     assert_int_equal(read_back(l, place + BLOCK, 0, 1, false), KV_EDAMAGED);
-    /* What the file does not have is no sector. */
+    /* Data past the end of the file is not a valid sector. */
     truncate_at(l->tmp.fd, NAME, BLOCK);
     assert_int_equal(read_back(l, place, 0, ONE, true), 0);
     memset(contents, 1, 3 * BLOCK);
@@ -255,16 +254,16 @@ static void any_part_of_a_commit_can_be_read(void **state)
     assert_memory_equal(contents + 1, contents + 2, 998);
 }
 
-/* The file is emptied: what can still be read is in memory. */
+/* The file is truncated, so whatever can still be read is cached. */
 static void the_newest_16_mib_are_in_memory(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     uint64_t places[3];
 
     fault_io_record_end();
     begin(l, (uint64_t)17 * MIB);
     places[0] = append(l, 1);
-    follow(l, l->file.from);
+    replay(l, l->file.from);
     places[1] = append(l, 1);
     places[2] = append(l, 255);
     for (int round = 0; round < 2; round++) {
@@ -288,7 +287,7 @@ static void a_part_begins_with_its_first_commit(void **state)
 {
     const uint64_t part = BYTES / JOURNAL_PARTS;
     struct journal_mark marks[400];
-    struct lab *l = *state;
+    struct context *l = *state;
     size_t from = 0;
     struct prng p;
 
@@ -300,7 +299,7 @@ static void a_part_begins_with_its_first_commit(void **state)
         (void)append(l, prng_below(&p, 4) == 0 ? prng_between(&p, 2, 10) : 1);
         marks[end] = l->file.end;
         if (prng_below(&p, 20) == 0) {
-            follow(l, marks[from]);
+            replay(l, marks[from]);
         }
         while (journal_file_available(&l->file) < (uint64_t)10 * BLOCK ||
                prng_below(&p, 8) == 0) {
@@ -316,18 +315,18 @@ static void a_part_begins_with_its_first_commit(void **state)
     }
 }
 
-#define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)
+#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LAB(a_journal_is_as_long_as_the_disk_allows),
-        ON_LAB(making_that_fails_leaves_no_file),
-        ON_LAB(only_journals_are_cleared),
-        ON_LAB(the_first_round_is_made_valid_a_step_ahead),
-        ON_LAB(any_part_of_a_commit_can_be_read),
-        ON_LAB(the_newest_16_mib_are_in_memory),
-        ON_LAB(a_part_begins_with_its_first_commit),
+        CASE(a_journal_is_as_long_as_the_disk_allows),
+        CASE(failed_creation_leaves_no_file),
+        CASE(only_journals_are_cleared),
+        CASE(the_first_pass_formats_a_step_ahead),
+        CASE(any_part_of_a_commit_can_be_read),
+        CASE(the_newest_16_mib_are_in_memory),
+        CASE(a_part_begins_with_its_first_commit),
     };
 
     if (argc > 1) {

@@ -1,6 +1,5 @@
-/* tests/storage/test_lmdb_env.c - one environment and its ballast, to the byte: what is
- * refused, how the file grows, what is remembered of a failure, what opening says.
- */
+/* tests/storage/test_lmdb_env.c - one LMDB environment and its ballast: quota, file
+ * growth, failed commits, and errors at open. */
 #include "tests/lib/fault_interpose.h"
 
 #include "tests/lib/store_fixture.h"
@@ -18,7 +17,7 @@ enum {
 
 #define DATA "env/data.mdb"
 
-/* What the disk says that it has is what fault_io_space() has left. */
+/* Reports the space that fault_io_space() has left. */
 int fstatvfs(int fd, struct statvfs *out)
 {
     (void)fd;
@@ -28,7 +27,7 @@ int fstatvfs(int fd, struct statvfs *out)
     return fault_io_space_left() < 0 ? -1 : 0;
 }
 
-struct lab {
+struct context {
     struct temp_dir tmp;
     struct arena arena;
     struct ballast ballast;
@@ -38,7 +37,7 @@ struct lab {
     const char *reason;
 };
 
-static int lab_reopen(struct lab *l)
+static int context_reopen(struct context *l)
 {
     int rc;
 
@@ -48,12 +47,12 @@ static int lab_reopen(struct lab *l)
     return rc != 0 ? rc : lmdb_env_verify(&l->env, &l->reason);
 }
 
-static int lab_setup(void **state)
+static int setup(void **state)
 {
     static const char *const names[] = {"a", "b", "c", "d"};
-    static struct lab l;
+    static struct context l;
 
-    l = (struct lab){0};
+    l = (struct context){0};
     temp_dir_open(&l.tmp);
     arena_init(&l.arena, 4096, 0);
     fault_io_begin(l.tmp.dir);
@@ -68,14 +67,14 @@ static int lab_setup(void **state)
                                           .marked_count = 2,
                                           .ballast = &l.ballast};
     assert_int_equal(ballast_open(&l.ballast, l.tmp.fd, BALLAST), 0);
-    assert_int_equal(lab_reopen(&l), 0);
+    assert_int_equal(context_reopen(&l), 0);
     *state = &l;
     return 0;
 }
 
-static int lab_teardown(void **state)
+static int teardown(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
 
     fault_io_begin("");
     lmdb_env_close(&l->env);
@@ -85,8 +84,8 @@ static int lab_teardown(void **state)
     return 0;
 }
 
-/* Asks for space, and writes nothing. */
-static int ask(struct lab *l, struct lmdb_demand d)
+/* Requests space without writing. */
+static int ask(struct context *l, struct lmdb_demand d)
 {
     MDB_txn *txn;
     int rc = lmdb_write_begin(&l->env, &d, &txn);
@@ -99,8 +98,8 @@ static int ask(struct lab *l, struct lmdb_demand d)
     return rc;
 }
 
-/* Pages up to the last one that LMDB knows of. */
-static uint64_t pages_of(struct lab *l)
+/* Returns the number of pages up to LMDB's last one. */
+static uint64_t pages_of(struct context *l)
 {
     MDB_envinfo info;
 
@@ -108,14 +107,14 @@ static uint64_t pages_of(struct lab *l)
     return info.me_last_pgno + 1;
 }
 
-/* Cuts off what the file has beyond them. */
-static void trim(struct lab *l)
+/* Truncates the file to those pages. */
+static void trim(struct context *l)
 {
     truncate_at(l->tmp.fd, DATA, (int64_t)pages_of(l) * LMDB_PAGE);
-    assert_int_equal(lab_reopen(l), 0);
+    assert_int_equal(context_reopen(l), 0);
 }
 
-static void long_value(struct lab *l, size_t pages)
+static void long_value(struct context *l, size_t pages)
 {
     table_put(&l->env, 2, kv_bytes_str("long"),
               kv_bytes(pages == 0 ? NULL : arena_zalloc(&l->arena, pages * LMDB_PAGE),
@@ -126,7 +125,7 @@ static void long_value(struct lab *l, size_t pages)
 
 static void pages_are_counted(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
 
     /* Two meta pages, the names, two marks. */
     assert_int_equal(l->env.shared.used_bytes, 5 * LMDB_PAGE);
@@ -141,7 +140,7 @@ static void pages_are_counted(void **state)
              opened++) { /* With a leaf, and the free list. */
             assert_int_equal(l->env.shared.used_bytes, (5 + 20 + 2) * LMDB_PAGE);
             assert_int_equal(l->env.shared.free_bytes, (pages_of(l) - 27) * LMDB_PAGE);
-            assert_int_equal(lab_reopen(l), 0);
+            assert_int_equal(context_reopen(l), 0);
         }
     }
 }
@@ -160,7 +159,7 @@ static void the_quota_is_what_is_used_and_what_may_be_dirtied(void **state)
         {{.pages = 1000, .row_bytes = (uint64_t)10 * LMDB_PAGE, .run_pages = 7},
          43 + 30 + 7},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
 
     long_value(l, 300);
     table_put(&l->env, 0, kv_bytes_str("k"), kv_bytes_str("v"));
@@ -189,7 +188,7 @@ static void the_file_grows_in_steps_up_to_the_map(void **state)
         {96 * MIB + LMDB_PAGE, 100 * MIB},
         {150 * MIB, 100 * MIB},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
 
     fault_io_be_odd(
         &(struct fault_io_odd){.no_fallocate = ENOSYS}); /* Takes no memory. */
@@ -201,9 +200,9 @@ static void the_file_grows_in_steps_up_to_the_map(void **state)
     }
 }
 
-static void on_a_full_disk_only_what_is_urgent_gets_the_ballast(void **state)
+static void only_urgent_writes_use_the_ballast(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     int64_t begin = (int64_t)pages_of(l) * LMDB_PAGE;
 
     fault_io_space((int64_t)10 * LMDB_PAGE);
@@ -221,7 +220,7 @@ static void on_a_full_disk_only_what_is_urgent_gets_the_ballast(void **state)
     assert_int_equal(l->ballast.held_bytes, BALLAST - 28 * LMDB_PAGE); /* Too little. */
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 74, .urgent = true}), 0);
     assert_int_equal(l->ballast.held_bytes, 0);
-    /* It comes back where as much stays free. */
+    /* The ballast is restored only if as much space again stays free. */
     fault_io_space(2 * BALLAST - 1);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 1}), KV_ENOSPACE);
     fault_io_space((int64_t)2 * BALLAST);
@@ -229,12 +228,13 @@ static void on_a_full_disk_only_what_is_urgent_gets_the_ballast(void **state)
     assert_int_equal(l->ballast.held_bytes, BALLAST);
 }
 
-/* What a commit has freed is of use to the one after the next, if nobody reads it. */
+/* Pages that a commit frees are reusable two commits later, unless a reader has
+ * them. */
 static void free_pages_are_space(void **state)
 {
     const struct lmdb_demand some = {.pages = 100};
     struct lmdb_reader reader = {0};
-    struct lab *l = *state;
+    struct context *l = *state;
     uint64_t commits;
 
     long_value(l, 300);
@@ -246,7 +246,7 @@ static void free_pages_are_space(void **state)
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 100, .urgent = true}), 0);
     assert_int_equal(l->env.shared.commits, commits + 1);
     assert_in_range(l->ballast.held_bytes, BALLAST - 16 * LMDB_PAGE, BALLAST - 1);
-    /* Twice what is needed has to be free beside what the ballast lacks. */
+    /* Twice the demand must be free, in addition to the ballast's deficit. */
     fault_io_space(0);
     assert_int_equal(ask(l, some), 0);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 130}), KV_ENOSPACE);
@@ -283,7 +283,7 @@ static void only_a_failure_of_the_disk_ends_all_writing(void **state)
         {MDB_CORRUPTED, KV_EDAMAGED, false, true},
     };
     const struct lmdb_demand d = {.pages = 8};
-    struct lab *l = *state;
+    struct context *l = *state;
     MDB_txn *txn;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -292,7 +292,7 @@ static void only_a_failure_of_the_disk_ends_all_writing(void **state)
         assert_int_equal(l->env.shared.is_full, rows[i].is_full);
         assert_int_equal(l->env.shared.commits, i == 0);
         assert_int_equal(ask(l, d), rows[i].is_broken ? KV_EIO : 0);
-        assert_int_equal(lab_reopen(l), 0);
+        assert_int_equal(context_reopen(l), 0);
     }
     fault_io_fail(1, EIO);
     assert_int_equal(ask(l, (struct lmdb_demand){.pages = 500}), KV_EIO);
@@ -325,8 +325,8 @@ static void each_code_has_its_meaning(void **state)
 
 static const uint8_t mark_key[8] = {0xff, 0xff, 0xff, 0xff, 'm', 'a', 'r', 'k'};
 
-/* A commit of somebody else, with right marks but for the last one. */
-static void commit_beside(struct lab *l, char flaw)
+/* Commits directly through LMDB, with the defect that `flaw` selects. */
+static void commit_beside(struct context *l, char flaw)
 {
     MDB_val key = lmdb_val(kv_bytes(mark_key, sizeof mark_key));
     MDB_txn *txn;
@@ -346,42 +346,42 @@ static void commit_beside(struct lab *l, char flaw)
     assert_int_equal(mdb_txn_commit(txn), 0);
 }
 
-static void opening_says_what_is_damaged(void **state)
+static void opening_reports_what_is_damaged(void **state)
 {
     static const uint8_t zeros[2 * LMDB_PAGE];
-    struct lab *l = *state;
+    struct context *l = *state;
 
     for (const char *flaw = "locg"; *flaw != 0; flaw++) {
         commit_beside(l, *flaw);
-        assert_int_equal(lab_reopen(l), KV_EDAMAGED);
+        assert_int_equal(context_reopen(l), KV_EDAMAGED);
         assert_string_equal(l->reason,
                             "LMDB's meta page does not match the newest commit");
         commit_beside(l, '-');
-        assert_int_equal(lab_reopen(l), 0);
+        assert_int_equal(context_reopen(l), 0);
         assert_string_equal(l->reason, "");
     }
     l->options.databases_count = 4;
-    assert_int_equal(lab_reopen(l), KV_EDAMAGED);
+    assert_int_equal(context_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "LMDB's databases are damaged");
     l->options.databases_count = 3;
-    assert_int_equal(lab_reopen(l), 0);
+    assert_int_equal(context_reopen(l), 0);
     commit_beside(l, 'd');
-    assert_int_equal(lab_reopen(l), KV_EDAMAGED);
+    assert_int_equal(context_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "LMDB's table of databases is damaged");
     truncate_at(l->tmp.fd, DATA, (int64_t)pages_of(l) * LMDB_PAGE - 1);
-    assert_int_equal(lab_reopen(l), KV_EDAMAGED);
+    assert_int_equal(context_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "data.mdb is truncated");
     write_at(l->tmp.fd, DATA, 0, zeros, sizeof zeros);
-    assert_int_equal(lab_reopen(l), KV_EDAMAGED);
+    assert_int_equal(context_reopen(l), KV_EDAMAGED);
     assert_string_equal(l->reason, "LMDB's meta pages are damaged");
 }
 
 static void a_map_that_does_not_fit_is_made_smaller(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
 
     l->options.map_bytes = l->options.quota_bytes = 1ULL << 62;
-    assert_int_equal(lab_reopen(l), 0);
+    assert_int_equal(context_reopen(l), 0);
     assert_int_equal(l->env.map_bytes, 1024 * MIB);
     assert_int_equal(l->env.quota_bytes, 896 * MIB);
 }
@@ -390,7 +390,7 @@ static void a_map_that_does_not_fit_is_made_smaller(void **state)
 
 static void ballast_is_held_as_the_disk_allows(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     struct ballast *b = &l->ballast;
 
     assert_true(ballast_give(b, 1) && b->held_bytes == BALLAST - BALLAST / 8);
@@ -399,7 +399,7 @@ static void ballast_is_held_as_the_disk_allows(void **state)
     assert_false(ballast_give(b, 1));
     fault_io_fail(1, ENOSPC);
     assert_false(ballast_restore(b));
-    assert_int_equal(fault_io_calls(), 2); /* What may have fitted is given back. */
+    assert_int_equal(fault_io_calls(), 2); /* A partial allocation is released. */
     fault_io_space(-1);
     assert_false(ballast_restore(b));
     assert_int_equal(size_at(l->tmp.fd, "ballast"), 3 * BALLAST / 8);
@@ -419,21 +419,21 @@ static void ballast_is_held_as_the_disk_allows(void **state)
     assert_int_equal(ballast_open(b, l->tmp.fd, BALLAST / 2), KV_EIO);
 }
 
-#define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)
+#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LAB(pages_are_counted),
-        ON_LAB(the_quota_is_what_is_used_and_what_may_be_dirtied),
-        ON_LAB(the_file_grows_in_steps_up_to_the_map),
-        ON_LAB(on_a_full_disk_only_what_is_urgent_gets_the_ballast),
-        ON_LAB(free_pages_are_space),
-        ON_LAB(only_a_failure_of_the_disk_ends_all_writing),
-        ON_LAB(each_code_has_its_meaning),
-        ON_LAB(opening_says_what_is_damaged),
-        ON_LAB(a_map_that_does_not_fit_is_made_smaller),
-        ON_LAB(ballast_is_held_as_the_disk_allows),
+        CASE(pages_are_counted),
+        CASE(the_quota_is_what_is_used_and_what_may_be_dirtied),
+        CASE(the_file_grows_in_steps_up_to_the_map),
+        CASE(only_urgent_writes_use_the_ballast),
+        CASE(free_pages_are_space),
+        CASE(only_a_failure_of_the_disk_ends_all_writing),
+        CASE(each_code_has_its_meaning),
+        CASE(opening_reports_what_is_damaged),
+        CASE(a_map_that_does_not_fit_is_made_smaller),
+        CASE(ballast_is_held_as_the_disk_allows),
     };
 
     if (argc > 1) {

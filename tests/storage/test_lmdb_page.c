@@ -1,8 +1,7 @@
-/* tests/storage/test_lmdb_page.c - a leaf page that is not as it was written is told.
+/* tests/storage/test_lmdb_page.c - detection of malformed leaf pages.
  *
- * The page has rows of one size, so that a wrong place of one is the right place of
- * another as often as it can be.
- */
+ * All rows have the same size, so that a damaged offset points to another row as often
+ * as possible. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -47,7 +46,7 @@ static void page_make(void)
     }
 }
 
-/* Each of them would hide a row, or show one that is not there. */
+/* Each flip would hide a row or invent one. */
 static void every_bit_of_the_list_of_rows_counts(void **state)
 {
     (void)state;
@@ -63,7 +62,7 @@ static void every_bit_of_the_list_of_rows_counts(void **state)
     assert_true(lmdb_page_leaf_ok(&pages, page));
 }
 
-/* So do the sizes of a row, and where in the page the question points to does not. */
+/* A flipped size is detected, whichever address in the page is checked. */
 static void every_bit_of_a_size_counts(void **state)
 {
     (void)state;

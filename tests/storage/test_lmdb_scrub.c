@@ -1,6 +1,5 @@
-/* tests/storage/test_lmdb_scrub.c - rows that are wrong in one known way, and what
- * reads, the scrubber, sweeps and the next start make of each.
- */
+/* tests/storage/test_lmdb_scrub.c - how reads, the scrubber, sweeps and the next start
+ * handle specific kinds of row damage. */
 #include "tests/lib/store_fixture.h"
 
 #include "common/base/crc.h"
@@ -46,7 +45,7 @@ static int get(struct fixture *b, group_id group, uint32_t key)
                                 &b->arena, &row);
 }
 
-/* How many rows, or the error. */
+/* Returns the number of rows, or the error. */
 static int range(struct fixture *b, uint32_t begin, uint32_t end, uint32_t most,
                  bool keys_only)
 {
@@ -60,7 +59,7 @@ static int range(struct fixture *b, uint32_t begin, uint32_t end, uint32_t most,
     return rc != 0 ? rc : (int)count;
 }
 
-/* For each group: '-' has no state, '+' a whole one, 'D' a damaged one. */
+/* One character per group: '-' no state, '+' intact, 'D' damaged. */
 static const char *states(struct fixture *b)
 {
     static char text[STORE_DIR_GROUPS + 1];
@@ -77,7 +76,7 @@ static const char *states(struct fixture *b)
 
 /* ---- reads ---- */
 
-/* A row that is damaged may be the one that is missed beside it. */
+/* A damaged neighbor may be the very row that a lookup failed to find. */
 static void a_read_fails_next_to_a_damaged_row(void **state)
 {
     (void)state;
@@ -154,7 +153,7 @@ static void a_range_without_memory_says_so(void **state)
 
 /* ---- the scrubber ---- */
 
-/* One round in calls of so many bytes; returns what it found. */
+/* Scrubs one pass in steps of `bytes`, and returns the findings. */
 static const char *round_of(struct fixture *b, size_t bytes, size_t *out_read)
 {
     static char text[64];
@@ -229,8 +228,8 @@ static void a_round_finds_all_damage_whatever_its_steps(void **state)
     assert_int_equal(done.round, 2 * KV_ARRAY_COUNT(steps) + 1);
 }
 
-/* The row at which it stopped goes away, as the first one and behind another. */
-static void the_scrubber_goes_on_behind_a_row_that_is_gone(void **state)
+/* The row at which the scrubber stopped is deleted: the first row, then a later one. */
+static void the_scrubber_resumes_after_a_deleted_row(void **state)
 {
     struct fixture *b = *state;
     struct store_scrub done;
@@ -244,7 +243,7 @@ static void the_scrubber_goes_on_behind_a_row_that_is_gone(void **state)
     assert_int_equal(b->s->ops->scrub(b->s, 1 << 20, &done), 0);
     assert_true(!done.found && done.round == 1);
     assert_int_equal(done.bytes, 2 * ROW_BYTES + MARK_BYTES);
-    /* It may only seem so because the one before is damaged. */
+    /* The row may only seem absent because the previous one is damaged. */
     assert_int_equal(b->s->ops->scrub(b->s, 3 * ENTRY_BYTES + ROW_BYTES + 1, &done), 0);
     row_remove(b, GROUP, 8);
     row_flip(b, GROUP, 4);
@@ -265,7 +264,7 @@ static size_t swept(struct fixture *b)
     return gone;
 }
 
-static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
+static void a_sweep_deletes_a_batch_of_unused_rows(void **state)
 {
     struct fixture *b = *state;
     struct state_meta meta;
@@ -281,9 +280,9 @@ static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
     assert_int_equal(b->s->ops->state_load(b->s, GROUP, &meta), KV_EDAMAGED);
     assert_true(meta.rows_count == STATE_ROWS_DROPPED && meta.applied.pos.index == 3);
     assert_true(meta.rows_bytes == 0 && meta.state_hash == 0);
-    row_flip(b, GROUP, 2); /* Nobody needs it. */
+    row_flip(b, GROUP, 2); /* An unreferenced row. */
     assert_string_equal(round_of(b, 1 << 20, &read), "");
-    record_flip(b, 1); /* Who knows which of its rows count? */
+    record_flip(b, 1); /* The live generation is now unknown. */
     for (uint32_t most = 2; most >= 1; most--) {
         step_size_set(most);
         for (size_t left = 3; left > 0; left -= KV_MIN(left, (size_t)most)) {
@@ -298,7 +297,7 @@ static void a_sweep_takes_a_portion_of_what_nobody_reads(void **state)
     assert_string_equal(states(b), "+DD+D");
 }
 
-/* Its rows are left alone, and are not in the way of another group's. */
+/* That group's rows are kept, and do not block the sweep of other groups. */
 static void a_record_of_a_later_version_stops_no_sweep(void **state)
 {
     struct fixture *b = *state;
@@ -322,7 +321,7 @@ static void a_record_of_a_later_version_stops_no_sweep(void **state)
     store_dir_forget(b->s);
 }
 
-static void a_generation_is_behind_all_that_left_rows(void **state)
+static void a_new_generation_follows_all_with_rows(void **state)
 {
     struct fixture *b = *state;
     struct lmdb_store *ls = lmdb_store_of(b->s);
@@ -350,7 +349,7 @@ static void a_generation_is_behind_all_that_left_rows(void **state)
 
 /* ---- the next start ---- */
 
-static void a_start_knows_which_states_do_not_add_up(void **state)
+static void opening_finds_inconsistent_states(void **state)
 {
     static const struct {
         char flaw;
@@ -403,8 +402,8 @@ static void a_start_knows_which_states_do_not_add_up(void **state)
     }
 }
 
-/* Damage to one leaf costs the groups on it, and no others. */
-static void a_damaged_leaf_costs_its_own_groups(void **state)
+/* Damage to a leaf affects only the groups on that leaf. */
+static void a_damaged_leaf_affects_only_its_groups(void **state)
 {
     (void)state;
     for (group_id g = 0; g <= LAST; g += 2) {
@@ -423,7 +422,7 @@ static void a_damaged_leaf_costs_its_own_groups(void **state)
     }
 }
 
-static void a_table_of_groups_with_a_stranger_is_refused(void **state)
+static void an_invalid_group_key_is_refused(void **state)
 {
     (void)state;
     for (size_t len = 3; len <= 8; len += len == 5 ? 3 : 1) {
@@ -443,7 +442,7 @@ static void a_table_of_groups_with_a_stranger_is_refused(void **state)
     }
 }
 
-/* A record that was there, before the start or since, is missed. */
+/* A missing record is detected, whether it was written before or after the start. */
 static void a_group_whose_record_is_gone_is_not_empty(void **state)
 {
     struct fixture *b = *state;
@@ -464,7 +463,7 @@ static void a_group_whose_record_is_gone_is_not_empty(void **state)
 
 /* ---- notes, and the quota ---- */
 
-static void a_note_that_is_not_whole_is_damaged(void **state)
+static void a_corrupt_note_is_reported(void **state)
 {
     struct kv_bytes name = kv_bytes_str("n");
     struct fixture *b = *state;
@@ -509,15 +508,15 @@ int main(int argc, char **argv)
         ON_LMDB(a_range_without_memory_says_so),
         ON_LMDB(a_round_reads_each_byte_once),
         ON_LMDB(a_round_finds_all_damage_whatever_its_steps),
-        ON_LMDB(the_scrubber_goes_on_behind_a_row_that_is_gone),
-        ON_LMDB(a_sweep_takes_a_portion_of_what_nobody_reads),
+        ON_LMDB(the_scrubber_resumes_after_a_deleted_row),
+        ON_LMDB(a_sweep_deletes_a_batch_of_unused_rows),
         ON_LMDB(a_record_of_a_later_version_stops_no_sweep),
-        ON_LMDB(a_generation_is_behind_all_that_left_rows),
-        ON_LMDB(a_start_knows_which_states_do_not_add_up),
-        ON_LMDB(a_damaged_leaf_costs_its_own_groups),
-        ON_LMDB(a_table_of_groups_with_a_stranger_is_refused),
+        ON_LMDB(a_new_generation_follows_all_with_rows),
+        ON_LMDB(opening_finds_inconsistent_states),
+        ON_LMDB(a_damaged_leaf_affects_only_its_groups),
+        ON_LMDB(an_invalid_group_key_is_refused),
         ON_LMDB(a_group_whose_record_is_gone_is_not_empty),
-        ON_LMDB(a_note_that_is_not_whole_is_damaged),
+        ON_LMDB(a_corrupt_note_is_reported),
         ON_LMDB(a_row_counts_for_the_pages_that_it_may_dirty),
     };
 

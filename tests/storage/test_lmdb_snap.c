@@ -1,6 +1,5 @@
-/* tests/storage/test_lmdb_snap.c - snapshot files at their edges: each byte that may be
- * asked for or sent, each place at which one is cut, each name in their folder.
- */
+/* tests/storage/test_lmdb_snap.c - boundary cases of creating, reading, receiving and
+ * installing snapshot files. */
 #include "tests/lib/fault_interpose.h"
 
 #include "tests/lib/store_fixture.h"
@@ -57,22 +56,22 @@ static int chunk(struct fixture *b, const struct sent *s, uint64_t offset, uint6
     return b->s->ops->chunk_store(b->s, GROUP, &s->about, &c);
 }
 
-static int folder_of(struct fixture *b)
+static int snap_fd_of(struct fixture *b)
 {
     return lmdb_store_of(b->s)->snap_fd;
 }
 
-/* So much of it is stored, says the store and the folder. */
+/* Asserts that both the store and the file have `bytes` of the snapshot. */
 static void has(struct fixture *b, const struct sent *s, uint64_t bytes)
 {
     uint64_t stored = 99;
 
     assert_int_equal(b->s->ops->chunk_offset(b->s, GROUP, s->about.id, &stored), 0);
     assert_int_equal(stored, bytes);
-    assert_int_equal(size_at(folder_of(b), s->name), bytes == 0 ? -1 : (int64_t)bytes);
+    assert_int_equal(size_at(snap_fd_of(b), s->name), bytes == 0 ? -1 : (int64_t)bytes);
 }
 
-/* ---- making and sending ---- */
+/* ---- creating and sending ---- */
 
 static void each_byte_can_be_read_and_no_other(void **state)
 {
@@ -99,13 +98,13 @@ static void each_byte_can_be_read_and_no_other(void **state)
     assert_int_equal(s->ops->snapshot_read(s, GROUP + 1, about.id, 0, 1, out),
                      KV_ENOTFOUND);
     assert_int_equal(s->ops->snapshot_read(s, 0, about.id, 0, 1, out), KV_ENOTFOUND);
-    truncate_at(folder_of(b), snap_name(GROUP, about.id, "snap", name), bytes - 1);
+    truncate_at(snap_fd_of(b), snap_name(GROUP, about.id, "snap", name), bytes - 1);
     assert_int_equal(s->ops->snapshot_read(s, GROUP, about.id, 0, bytes, out), KV_EIO);
-    assert_int_equal(unlinkat(folder_of(b), name, 0), 0);
+    assert_int_equal(unlinkat(snap_fd_of(b), name, 0), 0);
     assert_int_equal(s->ops->snapshot_read(s, GROUP, about.id, 0, 1, out),
                      KV_ENOTFOUND);
     assert_int_equal(s->ops->snapshot_make(s, GROUP, &about), 0);
-    assert_int_equal(size_at(folder_of(b), name), bytes);
+    assert_int_equal(size_at(snap_fd_of(b), name), bytes);
 }
 
 static void rows_that_do_not_add_up_make_no_snapshot(void **state)
@@ -127,7 +126,7 @@ static void rows_that_do_not_add_up_make_no_snapshot(void **state)
     }
 }
 
-/* Each step has a step's worth on the disk, synced; any call of them may fail. */
+/* Each step writes and fsyncs about step_bytes; any system call may fail. */
 static void a_snapshot_is_made_in_steps(void **state)
 {
     struct fixture *b = *state;
@@ -160,7 +159,7 @@ static void a_snapshot_is_made_in_steps(void **state)
 }
 
 /* Rows that fill the writer's buffer, and that do not fit into it. */
-static void rows_around_the_buffers_size_travel(void **state)
+static void rows_around_the_buffer_size_are_transferred(void **state)
 {
     (void)state;
     for (size_t more = 0; more < 3; more++) {
@@ -207,7 +206,7 @@ static void a_chunk_is_the_next_one_or_changes_nothing(void **state)
     has(b, &s, 0);
     disk_bytes++;
     assert_int_equal(chunk(b, &s, 0, 10), 0);
-    disk_bytes = 0; /* That is for the disk to say now. */
+    disk_bytes = 0; /* Only the first chunk checks the free space. */
     assert_int_equal(chunk(b, &s, 9, 20), KV_EINVAL);
     assert_int_equal(chunk(b, &s, 11, 20), KV_EINVAL);
     assert_int_equal(chunk(b, &other, 10, 20), KV_EINVAL);
@@ -230,7 +229,7 @@ static void a_chunk_that_finds_no_space_can_come_again(void **state)
     fault_io_begin(b->dir);
     for (uint64_t offset = 0; offset < 20; offset += 10) {
         for (uint64_t n = 1; n <= (offset == 0 ? 4 : 3);
-             n++) { /* The first syncs the folder. */
+             n++) { /* The first fsyncs the directory. */
             fault_io_fail(n, ENOSPC);
             assert_int_equal(chunk(b, &s, offset, offset + 10), KV_ENOSPACE);
             has(b, &s, offset);
@@ -287,24 +286,24 @@ static void a_start_deletes_only_what_has_one_of_our_names(void **state)
     (void)snap_name(GROUP + 1, s.about.id, "recv", names[1]);
     (void)snap_name(GROUP, s.about.id, "snap", names[2]);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows) + 3; i++) {
-        write_at(folder_of(b), i < 3 ? names[i] : rows[i - 3].name, 0, s.bytes,
+        write_at(snap_fd_of(b), i < 3 ? names[i] : rows[i - 3].name, 0, s.bytes,
                  s.about.bytes);
     }
     store_dir_forget(b->s);
     assert_int_equal(fixture_reopen(b), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows) + 3; i++) {
         assert_int_equal(
-            unlinkat(folder_of(b), i < 3 ? names[i] : rows[i - 3].name, 0) == 0,
+            unlinkat(snap_fd_of(b), i < 3 ? names[i] : rows[i - 3].name, 0) == 0,
             i >= 3 && rows[i - 3].stays);
     }
     has(b, &s, 0);
     /* A group receives one at a time. */
-    write_at(folder_of(b), s.name, 0, s.bytes, s.about.bytes);
-    write_at(folder_of(b), other.name, 0, other.bytes, other.about.bytes);
+    write_at(snap_fd_of(b), s.name, 0, s.bytes, s.about.bytes);
+    write_at(snap_fd_of(b), other.name, 0, other.bytes, other.about.bytes);
     store_dir_forget(b->s);
     assert_int_equal(fixture_reopen(b), 0);
-    assert_true((size_at(folder_of(b), s.name) < 0) !=
-                (size_at(folder_of(b), other.name) < 0));
+    assert_true((size_at(snap_fd_of(b), s.name) < 0) !=
+                (size_at(snap_fd_of(b), other.name) < 0));
 }
 
 /* ---- installing ---- */
@@ -329,9 +328,9 @@ static void a_file_that_is_not_the_snapshot_is_deleted(void **state)
         about.bytes -= flaw == 1 ? SNAPSHOT_END_BYTES : flaw == 2;
         about.last.hash += flaw == 3;
         if (flaw == 4) {
-            write_at(folder_of(b), s.name, (int64_t)about.bytes - 30, "?", 1);
+            write_at(snap_fd_of(b), s.name, (int64_t)about.bytes - 30, "?", 1);
         }
-        assert_true(flaw != 5 || unlinkat(folder_of(b), s.name, 0) == 0);
+        assert_true(flaw != 5 || unlinkat(snap_fd_of(b), s.name, 0) == 0);
         assert_int_equal(store_dir_install(b->s, GROUP, &about), KV_EDAMAGED);
         has(b, &s, 0);
         assert_int_equal(b->s->ops->state_load(b->s, GROUP, &meta), 0);
@@ -353,14 +352,14 @@ static void the_state_never_goes_back(void **state)
     meta.applied.pos.index += 2;
     assert_int_equal(b->s->ops->checkpoint(b->s, GROUP, &meta, NULL, 0), 0);
     assert_int_equal(b->s->ops->state_load(b->s, GROUP, &meta), 0);
-    assert_true(meta.mark); /* Only mark_clear takes it away. */
+    assert_true(meta.mark); /* Only mark_clear clears it. */
     assert_int_equal(b->s->ops->mark_clear(b->s, 0), KV_EINVAL);
     assert_int_equal(chunk(b, &s, 0, s.about.bytes), 0);
     assert_int_equal(store_dir_install(b->s, GROUP, &s.about), KV_EINVAL);
     has(b, &s, s.about.bytes);
 }
 
-/* A step reads a step's worth, or writes rows for five pages: three small ones. */
+/* A step reads step_bytes, or writes five pages' worth of rows: three small ones. */
 static void a_snapshot_is_installed_in_steps(void **state)
 {
     struct fixture *b = *state;
@@ -391,7 +390,7 @@ int main(int argc, char **argv)
         ON_LMDB(each_byte_can_be_read_and_no_other),
         ON_LMDB(rows_that_do_not_add_up_make_no_snapshot),
         ON_LMDB(a_snapshot_is_made_in_steps),
-        ON_LMDB(rows_around_the_buffers_size_travel),
+        ON_LMDB(rows_around_the_buffer_size_are_transferred),
         ON_LMDB(a_chunk_is_the_next_one_or_changes_nothing),
         ON_LMDB(a_chunk_that_finds_no_space_can_come_again),
         ON_LMDB(a_start_keeps_the_whole_frames),

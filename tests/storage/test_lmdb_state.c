@@ -13,7 +13,7 @@ enum {
 
 struct page {
     uint8_t bytes[DAMAGE_BLOCK_BYTES];
-    uint32_t rows; /* 0: it is no leaf. */
+    uint32_t rows; /* 0: not a leaf. */
 };
 
 static uint16_t u16_at(const uint8_t *p)
@@ -46,7 +46,7 @@ static uint32_t key_at(const struct page *p, uint32_t row, uint32_t *out_bytes)
     return node + NODE_HEAD_BYTES;
 }
 
-/* Rows and groups, by the bytes of a key; LMDB's own table begins with "groups". */
+/* Tells rows and groups from LMDB's own keys, such as "groups", by their length. */
 static bool is_ours(uint32_t key_bytes)
 {
     return key_bytes == 4 || key_bytes > 9;
@@ -63,9 +63,9 @@ static bool is_inner(const struct page *p, uint32_t row)
            memcmp(key, p->bytes + key_at(p, row + 1, &len), 8) == 0;
 }
 
-/* A row whose key changed is not where a search looks for either key. The group, the
- * generation and the rest of the key change in turn; no checksum covers the generation,
- * which is known to be wrong only between others. */
+/* A row with a damaged key is found under neither key. The test damages the group, the
+ * generation and the rest of the key in turn. No checksum covers the generation, so
+ * damage to it is detectable only between other rows. */
 static void a_changed_key_hides_no_row(void **state)
 {
     struct prng p;
@@ -113,8 +113,7 @@ static void a_changed_key_hides_no_row(void **state)
     damage_close(&b);
 }
 
-/* What is known of a group's rows is damaged when the store opens: they are there, and
- * none of them is missing all of a sudden. */
+/* A group whose state record is damaged at open must not appear to be empty. */
 static void a_group_whose_record_is_damaged_is_not_empty(void **state)
 {
     struct prng p;
@@ -152,8 +151,8 @@ static void a_group_whose_record_is_damaged_is_not_empty(void **state)
     damage_close(&b);
 }
 
-/* What a step of a transaction says comes out as it went in. */
-static void errors_of_the_house_are_not_those_of_lmdb(void **state)
+/* A KV_E* code from within a transaction is passed through unchanged. */
+static void kvd_error_codes_pass_through(void **state)
 {
     static const int ours[] = {
 #define ERROR(name, number, word, outcome, text) name,
@@ -175,7 +174,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_changed_key_hides_no_row),
         cmocka_unit_test(a_group_whose_record_is_damaged_is_not_empty),
-        cmocka_unit_test(errors_of_the_house_are_not_those_of_lmdb),
+        cmocka_unit_test(kvd_error_codes_pass_through),
     };
 
     if (argc > 1) {

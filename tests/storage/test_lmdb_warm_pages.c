@@ -1,9 +1,8 @@
-/* tests/storage/test_lmdb_warm_pages.c - page by page: a span is cold if a page that
- * its read touches is missing, and warming touches each of them.
+/* tests/storage/test_lmdb_warm_pages.c - a span is cold if any page that its read
+ * touches is not in the page cache, and warming touches all of those pages.
  *
- * mincore() and madvise() are played. Which pages somebody touches is found by taking
- * the right to read away from all of them.
- */
+ * mincore() and madvise() are mocked. Page accesses are traced by removing the read
+ * permission from all pages. */
 #include "tests/lib/store_fixture.h"
 
 #include <signal.h>
@@ -18,7 +17,7 @@ enum {
 };
 
 static struct {
-    uint8_t *map; /* NULL: nothing is played. */
+    uint8_t *map; /* NULL: the mocks are off. */
     size_t pages;
     bool is_missing[PAGES_MAX], is_touched[PAGES_MAX];
     bool fails;
@@ -48,7 +47,7 @@ __attribute__((no_sanitize_thread)) int madvise(void *at, size_t len, int advice
     return 0;
 }
 
-/* ---- who touches what ---- */
+/* ---- tracing page accesses ---- */
 
 static struct sigaction before;
 
@@ -121,7 +120,7 @@ static void span_read(struct fixture *b, const struct store_span *p)
     assert_true(rc == 0 || rc == KV_ENOTFOUND);
 }
 
-/* With only this page missing, long after the last look. */
+/* Tests the span with only this page missing, after cached results have expired. */
 static bool is_warm_without(struct fixture *b, struct store_span *span, size_t page)
 {
     bool is_warm;
@@ -144,7 +143,7 @@ static void span_judge(struct fixture *b, struct store_span span, struct tally *
     static bool is_read[PAGES_MAX], is_warmed[PAGES_MAX], is_always[PAGES_MAX];
     bool is_at_an_edge = !is_warm_without(b, &span, PAGES_MAX - 1);
 
-    watch_begin(); /* LMDB's meta pages and names, and the way down. */
+    watch_begin(); /* LMDB's meta pages, database names and branch pages. */
     (void)b->s->ops->span_is_warm(b->s, &(struct store_span){.group = GROUP}, 0);
     watch_end(is_always);
     watch_begin();
@@ -166,7 +165,7 @@ static void span_judge(struct fixture *b, struct store_span span, struct tally *
     }
 }
 
-static void small_rows_are_judged_by_their_leaves(void **state)
+static void small_rows_depend_on_their_leaves(void **state)
 {
     struct fixture *b = *state;
     struct tally t = {0};
@@ -185,7 +184,7 @@ static void small_rows_are_judged_by_their_leaves(void **state)
     assert_int_equal(t.needless_looks + t.needless_touches, 0);
 }
 
-static void long_values_are_judged_by_all_their_pages(void **state)
+static void long_values_depend_on_all_their_pages(void **state)
 {
     struct fixture *b = *state;
     struct tally t = {0};
@@ -199,12 +198,12 @@ static void long_values_are_judged_by_all_their_pages(void **state)
         span_judge(b, span_of(b, key, 0, 2), &t);
         span_judge(b, span_of(b, key, key + 4, 1000), &t);
     }
-    /* The value behind the end of a range is not read. */
+    /* The value after the end of a range is not read. */
     assert_true(t.at_an_edge == 0 && t.needless_looks <= 18 &&
                 t.needless_touches <= 18);
 }
 
-/* Pages that count for a span, and that warming touches, beyond those of another. */
+/* Checks how many additional pages the span depends on, and warming touches. */
 static void more_pages(struct fixture *b, struct store_span span, const int want[2])
 {
     static bool is_warmed[PAGES_MAX];
@@ -233,7 +232,7 @@ static void a_span_ends_where_its_read_does(void **state)
     } rows[] = {
         {0, 1, SIZE_MAX, false, {2, 2}}, /* With the row before. */
         {0, 3, SIZE_MAX, false, {6, 6}},
-        {8, 9, SIZE_MAX, false, {6, 6}}, /* With the row behind. */
+        {8, 9, SIZE_MAX, false, {6, 6}}, /* With the row after. */
         {9, 9, SIZE_MAX, false, {8, 8}},
         {0, 9, 1, false, {2, 2}},
         {0, 9, LONG + ROW_HEAD_BYTES, false, {2, 2}},
@@ -253,9 +252,9 @@ static void a_span_ends_where_its_read_does(void **state)
     }
 }
 
-/* ---- what is asked of the kernel ---- */
+/* ---- calls to the kernel ---- */
 
-static void what_the_kernel_said_holds_for_a_while(void **state)
+static void mincore_results_are_cached(void **state)
 {
     static const struct {
         uint64_t at_ms;
@@ -284,7 +283,7 @@ static void what_the_kernel_said_holds_for_a_while(void **state)
     assert_false(b->s->ops->all_is_warm(b->s));
 }
 
-static void what_is_missing_is_asked_for_at_once(void **state)
+static void missing_pages_are_requested_together(void **state)
 {
     struct fixture *b = *state;
     struct store_span span = span_of(b, 4, 0, 0);
@@ -300,7 +299,7 @@ static void what_is_missing_is_asked_for_at_once(void **state)
     assert_false(is_warm_without(b, &span, first + 1));
     b->s->ops->span_fetch(b->s, &span);
     assert_true(kernel.advised_page == first + 1 && kernel.advised_bytes == LMDB_PAGE);
-    /* Of a state that was dropped nothing is read. */
+    /* A dropped state is not read. */
     assert_int_equal(b->s->ops->state_drop(b->s, GROUP), 0);
     (void)fixture_fill(b, GROUP + 1, 8, LONG);
     kernel.advised_bytes = 0;
@@ -331,11 +330,11 @@ static void all_is_warm_once_a_few_pages_are_read(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LMDB(small_rows_are_judged_by_their_leaves),
-        ON_LMDB(long_values_are_judged_by_all_their_pages),
+        ON_LMDB(small_rows_depend_on_their_leaves),
+        ON_LMDB(long_values_depend_on_all_their_pages),
         ON_LMDB(a_span_ends_where_its_read_does),
-        ON_LMDB(what_the_kernel_said_holds_for_a_while),
-        ON_LMDB(what_is_missing_is_asked_for_at_once),
+        ON_LMDB(mincore_results_are_cached),
+        ON_LMDB(missing_pages_are_requested_together),
         ON_LMDB(all_is_warm_once_a_few_pages_are_read),
     };
 

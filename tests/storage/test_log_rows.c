@@ -1,6 +1,5 @@
-/* tests/storage/test_log_rows.c - the log's environment alone: it holds what a table of
- * bits holds, its records are the documented bytes, and a commit asks for its space.
- */
+/* tests/storage/test_log_rows.c - the log's LMDB environment in isolation: its contents
+ * against a model, its record formats, and the space that a commit requests. */
 #include "tests/lib/store_fixture.h"
 
 #include "common/base/crc.h"
@@ -8,12 +7,12 @@
 enum {
     GROUPS = 4,
     INDEXES = 200,
-    HEADS = 0, /* Its tables. */
+    HEADS = 0, /* Its databases. */
     ENTRIES = 1,
     NODE = 2,
 };
 
-struct lab {
+struct context {
     struct temp_dir tmp;
     struct arena arena;
     struct ballast ballast;
@@ -26,7 +25,7 @@ struct lab {
     bool has[GROUPS][INDEXES];
 };
 
-static void lab_reopen(struct lab *l, uint32_t groups)
+static void context_reopen(struct context *l, uint32_t groups)
 {
     char path[STORE_DIR_BYTES + 8];
     const struct log_rows_options o = {.dir_fd = l->tmp.fd,
@@ -44,23 +43,23 @@ static void lab_reopen(struct lab *l, uint32_t groups)
     assert_int_equal(log_rows_open(&l->rows, &o, &reason), 0);
 }
 
-static int lab_setup(void **state)
+static int setup(void **state)
 {
-    static struct lab l;
+    static struct context l;
 
-    l = (struct lab){.moment = {.heads = l.heads, .bases = l.bases}};
+    l = (struct context){.moment = {.heads = l.heads, .bases = l.bases}};
     l.write.moment = &l.moment;
     temp_dir_open(&l.tmp);
     arena_init(&l.arena, 4096, 0);
     assert_int_equal(ballast_open(&l.ballast, l.tmp.fd, LMDB_PAGE), 0);
-    lab_reopen(&l, GROUPS);
+    context_reopen(&l, GROUPS);
     *state = &l;
     return 0;
 }
 
-static int lab_teardown(void **state)
+static int teardown(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
 
     step_size_set(0);
     kv_mem_free(l->write.rows);
@@ -74,7 +73,7 @@ static int lab_teardown(void **state)
 /* ---- entries ---- */
 
 /* is_exact: the spans are no wider than the entries. */
-static void compare(struct lab *l, bool is_exact)
+static void compare(struct context *l, bool is_exact)
 {
     struct lmdb_reader reader = {0};
     bool has_old = false;
@@ -104,9 +103,9 @@ static void compare(struct lab *l, bool is_exact)
     assert_true(has_old || !is_exact || !log_rows_has_compacted(&l->rows, l->bases));
 }
 
-static void compacted_entries_go_a_portion_at_a_time(void **state)
+static void compacted_entries_are_deleted_in_batches(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     struct prng p;
 
     prng_init(&p, 1);
@@ -133,11 +132,11 @@ static void compacted_entries_go_a_portion_at_a_time(void **state)
             }
         }
         compare(l, false);
-        if (l->write.edge != NULL && left > 0) { /* That was all: no sweep is due. */
+        if (l->write.edge != NULL && left > 0) { /* All deleted: no sweep is due. */
             assert_false(log_rows_has_compacted(&l->rows, l->bases));
         }
         if (step % 10 == 9) {
-            lab_reopen(l, GROUPS);
+            context_reopen(l, GROUPS);
             compare(l, true);
         }
     }
@@ -146,7 +145,7 @@ static void compacted_entries_go_a_portion_at_a_time(void **state)
 static void spans_are_as_wide_as_what_was_written(void **state)
 {
     static const raft_index rows[][3] = {{7, 7, 8}, {9, 7, 10}, {8, 7, 10}, {3, 3, 10}};
-    struct lab *l = *state;
+    struct context *l = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_int_equal(log_rows_add(&l->write, 3, rows[i][0], kv_bytes_str("d")), 0);
@@ -156,7 +155,7 @@ static void spans_are_as_wide_as_what_was_written(void **state)
         assert_int_equal(l->rows.spans[3].begin, rows[i][1]);
         assert_int_equal(l->rows.spans[3].end, rows[i][2]);
     }
-    lab_reopen(l, 3); /* They are of a group that it does not know. */
+    context_reopen(l, 3); /* The entries now belong to an unknown group. */
     assert_false(log_rows_has_compacted(&l->rows, (raft_index[]){99, 99, 99}));
 }
 
@@ -165,7 +164,7 @@ static void spans_are_as_wide_as_what_was_written(void **state)
 static void the_edge_is_the_documented_bytes(void **state)
 {
     struct kv_bytes key = kv_bytes_str("edge");
-    struct lab *l = *state;
+    struct context *l = *state;
     struct log_edge edge;
     uint8_t want[57] = {0, 0, 0, 0, 1}, *got;
     size_t len;
@@ -198,7 +197,7 @@ static void heads_are_known_once_they_are_stored(void **state)
 {
     struct log_head heads[GROUPS] = {{0}};
     uint8_t record[META_LOG_BYTES], room[4];
-    struct lab *l = *state;
+    struct context *l = *state;
 
     for (uint32_t i = 0; i < 3; i++) {
         l->heads[i] = (struct log_head){.group = i + 1, .state.term = 10 + i};
@@ -214,14 +213,14 @@ static void heads_are_known_once_they_are_stored(void **state)
         assert_int_equal(l->rows.heads[i], i == 0 ? 0 : l->heads[i - 1].hash);
     }
     table_flip(&l->rows.env, HEADS, lmdb_group_key(2, room), &l->arena);
-    lab_reopen(l, GROUPS);
+    context_reopen(l, GROUPS);
     assert_int_equal(log_rows_heads(&l->rows, heads), 0);
     for (uint32_t i = 0; i < GROUPS; i++) {
         assert_int_equal(heads[i].hash, i % 2 == 0 ? 0 : l->heads[i - 1].hash);
         assert_int_equal(heads[i].state.term, i % 2 == 0 ? 0 : 9 + i);
         assert_int_equal(l->rows.heads[i], heads[i].hash);
     }
-    lab_reopen(l, GROUPS - 1);
+    context_reopen(l, GROUPS - 1);
     assert_int_equal(log_rows_heads(&l->rows, heads), KV_EFORMAT);
 }
 
@@ -229,7 +228,7 @@ static void an_identity_of_any_size_is_kept(void **state)
 {
     static const uint32_t sizes[] = {0, 1, META_IDENTITY_BYTES_MAX};
     uint8_t got[META_IDENTITY_BYTES_MAX + 1] = {0};
-    struct lab *l = *state;
+    struct context *l = *state;
     uint32_t bytes = 99;
 
     l->write.edge = &l->edge;
@@ -249,8 +248,9 @@ static void an_identity_of_any_size_is_kept(void **state)
 
 /* ---- space ---- */
 
-/* The pages that have to be left of the quota, in an empty environment: 32, and for
- * each of few rows 3 and its own; else 38 for the trees, and three times the rows. */
+/* The quota that a commit needs in an empty environment: 32 pages, plus 3 and its own
+ * pages for each of a few rows; otherwise 38 for the trees plus three times the
+ * rows. */
 static void a_commit_asks_for_what_it_may_dirty(void **state)
 {
     static const struct {
@@ -266,7 +266,7 @@ static void a_commit_asks_for_what_it_may_dirty(void **state)
     static const uint8_t zeros[3 * LMDB_PAGE];
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct lab *l = *state;
+        struct context *l = *state;
 
         l->write.edge = rows[i].has_edge ? &l->edge : NULL;
         l->write.heads_count = rows[i].has_edge ? 3 : 0;
@@ -288,21 +288,21 @@ static void a_commit_asks_for_what_it_may_dirty(void **state)
                          KV_ENOSPACE);
         assert_int_equal(log_rows_probe(&l->rows, 3 * LMDB_PAGE - 1), 0);
         assert_int_equal(log_rows_probe(&l->rows, 0), 0);
-        assert_int_equal(lab_teardown(state) + lab_setup(state), 0);
+        assert_int_equal(teardown(state) + setup(state), 0);
     }
 }
 
-#define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)
+#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LAB(compacted_entries_go_a_portion_at_a_time),
-        ON_LAB(spans_are_as_wide_as_what_was_written),
-        ON_LAB(the_edge_is_the_documented_bytes),
-        ON_LAB(heads_are_known_once_they_are_stored),
-        ON_LAB(an_identity_of_any_size_is_kept),
-        ON_LAB(a_commit_asks_for_what_it_may_dirty),
+        CASE(compacted_entries_are_deleted_in_batches),
+        CASE(spans_are_as_wide_as_what_was_written),
+        CASE(the_edge_is_the_documented_bytes),
+        CASE(heads_are_known_once_they_are_stored),
+        CASE(an_identity_of_any_size_is_kept),
+        CASE(a_commit_asks_for_what_it_may_dirty),
     };
 
     if (argc > 1) {

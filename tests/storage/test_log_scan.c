@@ -1,6 +1,4 @@
-/* tests/storage/test_log_scan.c - what is believed of a row of commits, some of which
- * cannot be read; and the index that is told.
- */
+/* tests/storage/test_log_scan.c - rebuilding the index from frames, some unreadable. */
 #include "tests/lib/store_fixture.h"
 
 #include "common/base/hash.h"
@@ -14,11 +12,11 @@ enum {
     NONCE = 5,
 };
 
-/* Frame n lies at place n, from 1 on. */
-struct shelf {
+/* Frame n is at place n, starting at 1. */
+struct source {
     struct log_source base;
     struct arena arena;
-    uint8_t *frames[FRAMES_MAX + 1]; /* NULL: nothing of it can be read. */
+    uint8_t *frames[FRAMES_MAX + 1]; /* NULL: unreadable. */
     uint64_t count;
     struct history history;
     struct log_state head;
@@ -27,39 +25,39 @@ struct shelf {
     struct log_scan scan;
 };
 
-static int shelf_frame(struct log_source *base, uint64_t place, const uint8_t **out_at,
-                       struct frame *out)
+static int source_frame(struct log_source *base, uint64_t place, const uint8_t **out_at,
+                        struct frame *out)
 {
-    *out_at = ((struct shelf *)base)->frames[place];
+    *out_at = ((struct source *)base)->frames[place];
     return *out_at == NULL ? KV_EDAMAGED : frame_get(*out_at, NONCE, out);
 }
 
-static int shelf_entry(struct log_source *base, group_id group, raft_index index,
-                       const struct log_place *place, struct log_found *out)
+static int source_entry(struct log_source *base, group_id group, raft_index index,
+                        const struct log_place *place, struct log_found *out)
 {
     assert_int_equal(group, GROUP);
     if (place->commit == LOG_ROW || place->commit == LOG_LOST) {
         return KV_EDAMAGED;
     }
     out->record = kv_bytes(
-        ((struct shelf *)base)->frames[place->commit] + place->offset, place->bytes);
+        ((struct source *)base)->frames[place->commit] + place->offset, place->bytes);
     assert_int_equal(raft_record_decode(out->record, &out->entry), 0);
     assert_int_equal(out->entry.pos.index, index);
     return 0;
 }
 
-static struct shelf *shelf_new(void)
+static struct source *source_new(void)
 {
-    struct shelf *s = kv_mem_zalloc(sizeof *s);
+    struct source *s = kv_mem_zalloc(sizeof *s);
 
     assert_non_null(s);
-    s->base = (struct log_source){shelf_frame, shelf_entry};
+    s->base = (struct log_source){source_frame, source_entry};
     arena_init(&s->arena, 4096, 0);
     assert_int_equal(log_index_open(&s->index, GROUPS), 0);
     return s;
 }
 
-static void shelf_free(struct shelf *s)
+static void source_free(struct source *s)
 {
     log_scan_close(&s->scan);
     log_index_close(&s->index);
@@ -67,8 +65,8 @@ static void shelf_free(struct shelf *s)
     kv_mem_free(s);
 }
 
-/* The next frame: the head as it is, and entries [first, last]. */
-static uint8_t *frame_add(struct shelf *s, group_id group, raft_index first,
+/* Adds a frame with the current head and entries [first, last]. */
+static uint8_t *frame_add(struct source *s, group_id group, raft_index first,
                           raft_index last)
 {
     uint8_t *at = arena_zalloc(&s->arena, 2048);
@@ -93,10 +91,10 @@ static uint8_t *frame_add(struct shelf *s, group_id group, raft_index first,
     return s->frames[s->count] = at;
 }
 
-/* A word per commit. "b24": entries 2 to 4 of term b; ".": only the head. Behind that
- * "h2": committed up to 2; "c1": compacted up to 1. Before it "!": it cannot be read;
- * "?": its heads and directory are damaged. */
-static void story_tell(struct shelf *s, const char *p)
+/* Builds frames from a script with one word per commit. "b24": entries 2 to 4 of term
+ * b; ".": only the head. Suffixes: "h2", committed up to 2; "c1", compacted up to 1.
+ * Prefixes: "!", unreadable; "?", heads and directory damaged. */
+static void script_run(struct source *s, const char *p)
 {
     for (; *p != 0; p += *p == ' ') {
         const char *fate = *p == '!' || *p == '?' ? p++ : "";
@@ -122,7 +120,7 @@ static void story_tell(struct shelf *s, const char *p)
     }
 }
 
-static void frames_scan(struct shelf *s)
+static void frames_scan(struct source *s)
 {
     const char *reason = "";
 
@@ -134,7 +132,7 @@ static void frames_scan(struct shelf *s)
 }
 
 /* For each entry up to the last: its frame; L: lost; R: a row; -: compacted. */
-static const char *places_text(struct shelf *s)
+static const char *places_text(struct source *s)
 {
     static char text[HISTORY_ENTRIES];
     struct log_state head;
@@ -152,10 +150,10 @@ static const char *places_text(struct shelf *s)
     return text;
 }
 
-static void an_entry_is_believed_if_nothing_can_have_replaced_it(void **state)
+static void an_entry_is_kept_if_nothing_can_have_replaced_it(void **state)
 {
     static const struct {
-        const char *story, *places;
+        const char *script, *places;
         bool is_last_bad;
     } rows[] = {
         {"", "", false},
@@ -183,56 +181,56 @@ static void an_entry_is_believed_if_nothing_can_have_replaced_it(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct shelf *s = shelf_new();
+        struct source *s = source_new();
         const char *reason = "";
 
-        story_tell(s, rows[i].story);
+        script_run(s, rows[i].script);
         assert_int_equal(log_scan_open(&s->scan, &s->index, &s->base, 0), 0);
         frames_scan(s);
         assert_int_equal(log_scan_is_last_bad(&s->scan), rows[i].is_last_bad);
         assert_int_equal(log_scan_end(&s->scan, &reason), 0);
         if (strcmp(places_text(s), rows[i].places) != 0) {
-            fail_msg("%s: %s", rows[i].story, places_text(s));
+            fail_msg("%s: %s", rows[i].script, places_text(s));
         }
         assert_int_equal(s->index.number, s->count);
         log_index_check(&s->index);
-        shelf_free(s);
+        source_free(s);
     }
 }
 
-static void a_head_that_is_missing_ends_it(void **state)
+static void a_missing_head_fails_the_scan(void **state)
 {
-    struct shelf *s = shelf_new();
+    struct source *s = source_new();
     const char *reason = "";
 
     (void)state;
-    story_tell(s, "a13 ?b44");
+    script_run(s, "a13 ?b44");
     assert_int_equal(log_scan_open(&s->scan, &s->index, &s->base, 0), 0);
     frames_scan(s);
     assert_true(log_scan_is_last_bad(&s->scan));
     assert_int_equal(log_scan_end(&s->scan, &reason), KV_EDAMAGED);
     assert_string_equal(reason,
                         "a damaged commit may have lost a group's term or vote");
-    shelf_free(s);
+    source_free(s);
 }
 
-/* The rows have the heads of commit 2; frames up to it only bring entries. */
-static void older_frames_take_no_head_back(void **state)
+/* LMDB has the heads of commit 2; frames up to it contribute only entries. */
+static void older_frames_do_not_revert_heads(void **state)
 {
     (void)state;
     for (uint64_t frames = 1; frames <= 3; frames++) {
-        struct shelf *s = shelf_new();
+        struct source *s = source_new();
         struct log_head head = {.group = GROUP};
         const char *reason = "";
 
-        story_tell(s, "a12 a33");
-        s->head.vote = 4; /* Only the rows say so. */
+        script_run(s, "a12 a33");
+        s->head.vote = 4; /* Recorded only in LMDB. */
         (void)frame_add(s, GROUP, 1, 0);
         head.state = s->head;
         head.hash = s->heads_hash;
         s->count = KV_MIN(frames, (uint64_t)2);
         s->head.vote = 5;
-        story_tell(s, frames == 3 ? "a44" : "");
+        script_run(s, frames == 3 ? "a44" : "");
         assert_int_equal(log_scan_open(&s->scan, &s->index, &s->base, 2), 0);
         log_scan_head(&s->scan, &head);
         s->scan.promised = head.hash;
@@ -243,13 +241,13 @@ static void older_frames_take_no_head_back(void **state)
                                                           : "1123");
         assert_int_equal(s->index.groups[GROUP].head.vote, frames == 3 ? 5 : 4);
         assert_int_equal(s->index.number, KV_MAX(frames, (uint64_t)2));
-        shelf_free(s);
+        source_free(s);
     }
 }
 
-static void a_group_too_many_is_named(void **state)
+static void too_many_groups_are_reported(void **state)
 {
-    struct shelf *s = shelf_new();
+    struct source *s = source_new();
     const char *reason = "";
 
     (void)state;
@@ -258,14 +256,14 @@ static void a_group_too_many_is_named(void **state)
     assert_int_equal(log_scan_frame(&s->scan, 1, &reason), KV_EFORMAT);
     assert_string_equal(reason,
                         "the log has more groups than this version of kvd supports");
-    shelf_free(s);
+    source_free(s);
 }
 
 static void an_identity_of_any_size_is_part_of_the_sum(void **state)
 {
     static const size_t sizes[] = {1, META_IDENTITY_BYTES_MAX, 40};
     uint8_t record[META_IDENTITY_BYTES_MAX + 1], copy[META_IDENTITY_BYTES_MAX];
-    struct shelf *s = shelf_new();
+    struct source *s = source_new();
     const char *reason = "";
 
     (void)state;
@@ -281,34 +279,34 @@ static void an_identity_of_any_size_is_part_of_the_sum(void **state)
         assert_memory_equal(copy, record, sizes[i]);
         log_index_check(&s->index);
     }
-    shelf_free(s);
+    source_free(s);
 }
 
 static void the_first_of_many_frames_is_not_forgotten(void **state)
 {
-    struct shelf *s = shelf_new();
+    struct source *s = source_new();
     const char *reason = "";
 
     (void)state;
-    story_tell(s, "a12");
+    script_run(s, "a12");
     while (s->count < FRAMES_MAX) {
-        story_tell(s, ".");
+        script_run(s, ".");
     }
     assert_int_equal(log_scan_open(&s->scan, &s->index, &s->base, 0), 0);
     frames_scan(s);
     assert_in_range(s->scan.frames_cap, FRAMES_MAX, 2 * FRAMES_MAX);
     assert_int_equal(log_scan_end(&s->scan, &reason), 0);
     assert_string_equal(places_text(s), "11");
-    shelf_free(s);
+    source_free(s);
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_entry_is_believed_if_nothing_can_have_replaced_it),
-        cmocka_unit_test(a_head_that_is_missing_ends_it),
-        cmocka_unit_test(older_frames_take_no_head_back),
-        cmocka_unit_test(a_group_too_many_is_named),
+        cmocka_unit_test(an_entry_is_kept_if_nothing_can_have_replaced_it),
+        cmocka_unit_test(a_missing_head_fails_the_scan),
+        cmocka_unit_test(older_frames_do_not_revert_heads),
+        cmocka_unit_test(too_many_groups_are_reported),
         cmocka_unit_test(an_identity_of_any_size_is_part_of_the_sum),
         cmocka_unit_test(the_first_of_many_frames_is_not_forgotten),
     };

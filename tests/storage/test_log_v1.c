@@ -1,6 +1,4 @@
-/* tests/storage/test_log_v1.c - the log of format 1: taken over, and written for the
- * way back.
- */
+/* tests/storage/test_log_v1.c - migration from and downgrade to log format 1. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -35,8 +33,8 @@ static uint32_t files_in(const char *dir)
     return count;
 }
 
-/* There and back again, after each step of a workload: nothing changes. */
-static void there_and_back_nothing_changes(void **state)
+/* Downgrades and migrates after each step of a workload. */
+static void downgrade_and_migration_change_nothing(void **state)
 {
     struct fault_script script;
     char dir[STORE_DIR_BYTES];
@@ -67,8 +65,8 @@ static void there_and_back_nothing_changes(void **state)
     fault_script_close(&script);
 }
 
-/* So many starts, each with a new term; the log is handed back after each. */
-static void old_one_runs(const char *dir, int times)
+/* Simulates `times` starts of kvd 0.1.0, each with a new term. */
+static void old_kvd_runs(const char *dir, int times)
 {
     struct log_write w = {.group = 2, .store_hard = true};
     struct store *s;
@@ -82,9 +80,9 @@ static void old_one_runs(const char *dir, int times)
     }
 }
 
-/* A crash can leave both logs. Then the old kvd may start once more, and what it
- * promised counts. */
-static void a_log_that_the_old_one_went_on_with_is_not_deleted(void **state)
+/* A crash can leave both formats. If kvd 0.1.0 then runs again, its votes and entries
+ * must be kept. */
+static void a_newer_format_1_log_is_not_deleted(void **state)
 {
     struct store_options o = {.map_bytes = 64 * 1024 * 1024,
                               .reserve_bytes = 64 * 1024,
@@ -99,13 +97,13 @@ static void a_log_that_the_old_one_went_on_with_is_not_deleted(void **state)
     o.dir = dir;
     store_dir_make_fast(old_dir);
     store_dir_make_fast(dir);
-    old_one_runs(old_dir, 1);
+    old_kvd_runs(old_dir, 1);
     store_dir_copy(old_dir, dir);
     for (int went_on = 0; went_on <= 1; went_on++) {
         snprintf(from, sizeof from, "%s/log", old_dir);
         snprintf(to, sizeof to, "%s/log", dir);
         if (went_on) {
-            old_one_runs(old_dir, 4);
+            old_kvd_runs(old_dir, 4);
         }
         assert_int_equal(store_dir_open(dir, &s), 0);
         log = model_print_log(s);
@@ -141,13 +139,13 @@ enum {
     SECTOR = 512,
 };
 
-/* The file of an old log in which each entry has a frame of its own. */
+/* A format 1 log with one frame per entry. */
 struct old_log {
     char whole[STORE_DIR_BYTES]; /* Never changed. */
     char dir[STORE_DIR_BYTES];
     uint8_t bytes[64 * SECTOR];
     size_t size;
-    size_t frames[ENTRIES + 1]; /* Where that of an entry begins. */
+    size_t frames[ENTRIES + 1]; /* Offset of each entry's frame. */
 };
 
 static FILE *old_log_file(const char *dir, const char *mode)
@@ -161,7 +159,7 @@ static FILE *old_log_file(const char *dir, const char *mode)
     return file;
 }
 
-/* Makes the folder as it was, with the first bytes of this log. */
+/* Restores the directory, with the first `size` bytes of the log. */
 static void old_log_put(const struct old_log *o, size_t size)
 {
     FILE *file;
@@ -219,7 +217,7 @@ static void old_log_remove(const struct old_log *o)
     store_dir_remove(o->dir);
 }
 
-/* As the file was made, before anything was written there. */
+/* Resets a sector to the unwritten pattern. */
 static void sector_blank(struct old_log *o, size_t sector)
 {
     uint64_t nonce = kv_get_u64le(o->bytes + 16);
@@ -230,7 +228,7 @@ static void sector_blank(struct old_log *o, size_t sector)
     }
 }
 
-/* What is missing at its end may have been promised to others. */
+/* The missing end may have been acknowledged. */
 static void an_old_log_that_was_cut_is_refused_with_a_reason(void **state)
 {
     struct store_options o = {.map_bytes = 64 * 1024 * 1024,
@@ -246,7 +244,7 @@ static void an_old_log_that_was_cut_is_refused_with_a_reason(void **state)
     for (size_t size = 0; size < old.size; size += SECTOR / 2) {
         old_log_put(&old, size);
         assert_int_equal(store_dir_open_as(&o, &s, text, sizeof text), KV_EDAMAGED);
-        assert_null(strstr(text, kv_err_text(KV_EDAMAGED))); /* It is more exact. */
+        assert_null(strstr(text, kv_err_text(KV_EDAMAGED))); /* A specific reason. */
     }
     old_log_put(&old, old.size);
     assert_int_equal(store_dir_open_as(&o, &s, text, sizeof text), 0);
@@ -254,10 +252,9 @@ static void an_old_log_that_was_cut_is_refused_with_a_reason(void **state)
     old_log_remove(&old);
 }
 
-/* A sector that the disk never wrote, and another one that rots or got an older frame:
- * each costs the entry that it had, and what is behind them is found. Side by side they
- * are taken for the log's end. */
-static void damage_to_an_old_log_costs_what_lay_there(void **state)
+/* An unwritten sector, and another one that is damaged or holds an older frame, each
+ * lose one entry; later entries are found. If adjacent, they count as the log's end. */
+static void damage_to_an_old_log_stays_local(void **state)
 {
     struct old_log old;
 
@@ -291,10 +288,10 @@ static void damage_to_an_old_log_costs_what_lay_there(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(there_and_back_nothing_changes),
-        cmocka_unit_test(a_log_that_the_old_one_went_on_with_is_not_deleted),
+        cmocka_unit_test(downgrade_and_migration_change_nothing),
+        cmocka_unit_test(a_newer_format_1_log_is_not_deleted),
         cmocka_unit_test(an_old_log_that_was_cut_is_refused_with_a_reason),
-        cmocka_unit_test(damage_to_an_old_log_costs_what_lay_there),
+        cmocka_unit_test(damage_to_an_old_log_stays_local),
     };
 
     if (argc > 1) {

@@ -1,6 +1,5 @@
-/* tests/storage/test_meta.c - records whose checksum is right and whose numbers are
- * not: heads, identities, frames, the frames of a snapshot.
- */
+/* tests/storage/test_meta.c - records with a valid checksum but invalid fields: heads,
+ * identities, log frames and snapshot frames. */
 #include "tests/lib/store_fixture.h"
 
 #include "common/base/crc.h"
@@ -27,7 +26,7 @@ static void a_head_keeps_its_order(void **state)
 static void a_frame_holds_what_it_counts(void **state)
 {
     static const struct {
-        uint32_t offset, bytes; /* Behind the directory. */
+        uint32_t offset, bytes; /* After the directory. */
         int rc;
     } items[] = {
         {0, 10, 0}, {10, 0, 0}, {9, 1, 0}, {11, 0, KV_EDAMAGED}, {1, 10, KV_EDAMAGED}};
@@ -58,8 +57,8 @@ static void a_frame_holds_what_it_counts(void **state)
     }
 }
 
-/* A stream of one row with the key "k", in which one byte is changed; its frame gets
- * the right checksum again. Returns what reading ends with. */
+/* Reads a snapshot of one row "k", with one byte changed and the frame's checksum
+ * recomputed. Returns the final result. */
 static int stream_read(size_t frame, size_t at, int change)
 {
     const struct row row = {.kind = ROW_KV, .key = kv_bytes_str("k")};

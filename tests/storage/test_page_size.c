@@ -75,7 +75,7 @@ static void row_hide(struct lmdb_store *ls)
 
 static void store_works(long kernel_bytes, size_t lmdb_bytes, uint64_t journal_bytes)
 {
-    /* It starts behind all rows of group 0. */
+    /* The span starts after all rows of group 0. */
     struct store_span span = {.kind = UINT8_MAX, .rows_max = 1, .bytes_max = 1 << 20};
     char dir[STORE_DIR_BYTES];
     struct store_model m;

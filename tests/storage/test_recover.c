@@ -1,6 +1,5 @@
-/* tests/storage/test_recover.c - each story that log and state can tell, over a store
- * that only plays them.
- */
+/* tests/storage/test_recover.c - recovery from each combination of log and state, using
+ * a mock store. */
 #include "tests/lib/store_fixture.h"
 
 #include "storage/recover.h"
@@ -11,7 +10,7 @@ enum {
     LAST = 20,
 };
 
-struct row_of_story {
+struct row_of_scenario {
     raft_index applied;
     int flaw; /* 't', 'h': the state's entry has another term, hash. 'm': marked. */
     int log_rc, state_rc, meta_rc, write_rc;
@@ -20,7 +19,7 @@ struct row_of_story {
     const char *writes; /* r: the log is reset; c: the mark is cleared. */
 };
 
-static const struct row_of_story *story;
+static const struct row_of_scenario *scenario;
 static char writes[4];
 
 static struct raft_base base_at(raft_index index)
@@ -28,45 +27,45 @@ static struct raft_base base_at(raft_index index)
     return (struct raft_base){.pos = {.index = index, .term = 2}, .hash = 100 + index};
 }
 
-static int played_log(struct store *s, group_id group, struct log_state *out)
+static int mock_log(struct store *s, group_id group, struct log_state *out)
 {
     (void)s;
     assert_int_equal(group, GROUP);
     *out = (struct log_state){.base = base_at(BASE), .last.pos.index = LAST};
-    return story->log_rc;
+    return scenario->log_rc;
 }
 
-static int played_state(struct store *s, group_id group, struct state_meta *out)
+static int mock_state(struct store *s, group_id group, struct state_meta *out)
 {
     (void)s;
     assert_int_equal(group, GROUP);
-    *out = (struct state_meta){.applied = base_at(story->applied),
-                               .mark = story->flaw == 'm'};
-    out->applied.pos.term += story->flaw == 't';
-    out->applied.hash += story->flaw == 'h';
-    return story->state_rc;
+    *out = (struct state_meta){.applied = base_at(scenario->applied),
+                               .mark = scenario->flaw == 'm'};
+    out->applied.pos.term += scenario->flaw == 't';
+    out->applied.hash += scenario->flaw == 'h';
+    return scenario->state_rc;
 }
 
-static int played_meta(struct store *s, group_id group, raft_index index,
-                       struct raft_meta *out)
+static int mock_meta(struct store *s, group_id group, raft_index index,
+                     struct raft_meta *out)
 {
     (void)s;
     assert_int_equal(group, GROUP);
     assert_in_range(index, BASE + 1, LAST);
     *out = (struct raft_meta){.pos = base_at(index).pos, .hash = base_at(index).hash};
-    return story->meta_rc;
+    return scenario->meta_rc;
 }
 
-static int played_write(struct store *s, const struct log_write *w, size_t count)
+static int mock_write(struct store *s, const struct log_write *w, size_t count)
 {
     (void)s;
     assert_true(count == 1 && w->group == GROUP && w->urgent);
-    assert_int_equal(w->reset_to->pos.index, story->applied);
+    assert_int_equal(w->reset_to->pos.index, scenario->applied);
     writes[strlen(writes)] = 'r';
-    return story->write_rc;
+    return scenario->write_rc;
 }
 
-static int played_clear(struct store *s, group_id group)
+static int mock_clear(struct store *s, group_id group)
 {
     (void)s;
     assert_int_equal(group, GROUP);
@@ -74,15 +73,16 @@ static int played_clear(struct store *s, group_id group)
     return 0;
 }
 
-static void each_story_has_its_end(void **state)
+static void each_combination_has_its_result(void **state)
 {
     static const char ahead[] =
         "the state is ahead of the log: the log was lost or replaced";
     static const char behind[] =
-        "the log starts after the state's applied index: the state was lost or replaced";
+        "the log starts after the state's applied index: the state was lost or "
+        "replaced";
     static const char differ[] =
         "the state and the log disagree about the entry at the applied index";
-    static const struct row_of_story rows[] = {
+    static const struct row_of_scenario rows[] = {
         {BASE, 0, 0, 0, 0, 0, 0, "", ""},
         {BASE + 1, 0, 0, 0, 0, 0, 0, "", ""},
         {LAST, 0, 0, 0, 0, 0, 0, "", ""},
@@ -104,28 +104,28 @@ static void each_story_has_its_end(void **state)
         {LAST + 5, 'm', 0, KV_EDAMAGED, 0, 0, 0, "", "rc"},
         {LAST + 5, 'm', 0, 0, 0, KV_ENOSPACE, KV_ENOSPACE, "", "r"},
     };
-    static const struct store_ops ops = {.log_load = played_log,
-                                         .state_load = played_state,
-                                         .log_meta = played_meta,
-                                         .log_write = played_write,
-                                         .mark_clear = played_clear};
+    static const struct store_ops ops = {.log_load = mock_log,
+                                         .state_load = mock_state,
+                                         .log_meta = mock_meta,
+                                         .log_write = mock_write,
+                                         .mark_clear = mock_clear};
     struct store s = {.ops = &ops};
 
     (void)state;
-    for (story = rows; story < rows + KV_ARRAY_COUNT(rows); story++) {
+    for (scenario = rows; scenario < rows + KV_ARRAY_COUNT(rows); scenario++) {
         const char *reason = "";
 
         memset(writes, 0, sizeof writes);
-        assert_int_equal(recover_group(&s, GROUP, &reason), story->rc);
-        assert_string_equal(reason, story->reason);
-        assert_string_equal(writes, story->writes);
+        assert_int_equal(recover_group(&s, GROUP, &reason), scenario->rc);
+        assert_string_equal(reason, scenario->reason);
+        assert_string_equal(writes, scenario->writes);
     }
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_story_has_its_end),
+        cmocka_unit_test(each_combination_has_its_result),
     };
 
     if (argc > 1) {

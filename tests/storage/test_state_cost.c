@@ -1,6 +1,5 @@
-/* tests/storage/test_state_cost.c - what a state and its deltas take: memory, looks at
- * rows, calls of the store; and what they do when there is no more.
- */
+/* tests/storage/test_state_cost.c - resource use of a state and its deltas (memory, key
+ * comparisons, store calls), and their behavior at the limits. */
 #include "tests/lib/store_fixture.h"
 
 #include "storage/delta.h"
@@ -32,9 +31,9 @@ static uint8_t key_of(char out[80], int shared, uint32_t i)
     return shared < 0 ? (uint8_t)(1 + i % 4 / 2) : ROW_KV;
 }
 
-/* Keys differ within the eight bytes behind those that all share. The keys of the other
- * rows are spoilt, and nobody notices. */
-static void a_search_looks_at_no_other_row(void **state)
+/* Keys differ within the eight bytes after their common prefix, so a search must
+ * succeed even though the other rows' keys are overwritten. */
+static void a_search_reads_no_other_row(void **state)
 {
     static const int shared[] = {-1, 0, 1, 20, 46}; /* -1: not even the kind. */
 
@@ -72,7 +71,7 @@ static void a_search_looks_at_no_other_row(void **state)
     }
 }
 
-static void a_value_that_grows_gets_twice_the_room(void **state)
+static void a_growing_value_doubles_its_capacity(void **state)
 {
     static const size_t rows[][2] = {
         {0, 0},   {1, 1},     {2, 2},         {3, 4},         {4, 4},        {100, 100},
@@ -91,7 +90,7 @@ static void a_value_that_grows_gets_twice_the_room(void **state)
     delta_close(&d);
 }
 
-/* Leaves have 32 rows; one that splits keeps 16, or 31 if rows come in their order. */
+/* Leaves have 32 rows; a split keeps 16, or 31 if the keys arrive in order. */
 static void rows_in_their_order_fill_the_leaves(void **state)
 {
     (void)state;
@@ -112,7 +111,7 @@ static void rows_in_their_order_fill_the_leaves(void **state)
     }
 }
 
-/* ---- a store that is watched ---- */
+/* ---- an instrumented store ---- */
 
 static struct store_ops watched;
 static const struct store_ops *real;
@@ -147,7 +146,7 @@ static void watch(struct fixture *b)
     load_rc = 0;
 }
 
-/* A few rows first, then as many as the rest of the bytes is likely to take. */
+/* A range reads a few rows first, then as many as the remaining bytes likely hold. */
 static void the_store_is_asked_for_what_will_be_needed(void **state)
 {
     static const struct {
@@ -193,7 +192,7 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
     step_size_set(0);
 }
 
-/* Each group has a state: what a read took of the store is not kept until the next. */
+/* Every group has a state, so buffers must not be retained between reads. */
 static void a_read_keeps_no_more_than_a_block(void **state)
 {
 #ifdef KV_DEBUG_CHECKS
@@ -263,7 +262,7 @@ static void a_delta_is_due_above_half_and_full_at_its_bound(void **state)
     }
 }
 
-/* Behind the bound there is room for the greatest entry; then changes are refused. */
+/* The largest entry still fits beyond the bound; after that, changes are refused. */
 static void a_change_without_memory_changes_nothing(void **state)
 {
     struct fixture *b = *state;
@@ -287,9 +286,9 @@ static void a_change_without_memory_changes_nothing(void **state)
     state_close(st);
 }
 
-/* ---- the other verbs of the state ---- */
+/* ---- other state operations ---- */
 
-static void no_verb_knows_a_group_beyond_the_last(void **state)
+static void no_operation_accepts_an_invalid_group(void **state)
 {
     const group_id g = STORE_DIR_GROUPS;
     struct fixture *b = *state;
@@ -328,15 +327,15 @@ static void a_dropped_state_takes_only_an_empty_checkpoint(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LMDB(a_search_looks_at_no_other_row),
-        ON_LMDB(a_value_that_grows_gets_twice_the_room),
+        ON_LMDB(a_search_reads_no_other_row),
+        ON_LMDB(a_growing_value_doubles_its_capacity),
         ON_LMDB(rows_in_their_order_fill_the_leaves),
         ON_LMDB(the_store_is_asked_for_what_will_be_needed),
         ON_LMDB(a_read_keeps_no_more_than_a_block),
         ON_LMDB(a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot),
         ON_LMDB(a_delta_is_due_above_half_and_full_at_its_bound),
         ON_LMDB(a_change_without_memory_changes_nothing),
-        ON_LMDB(no_verb_knows_a_group_beyond_the_last),
+        ON_LMDB(no_operation_accepts_an_invalid_group),
         ON_LMDB(a_dropped_state_takes_only_an_empty_checkpoint),
     };
 

@@ -1,6 +1,5 @@
-/* tests/storage/test_store_open.c - each line that opening says, word for word; when a
- * store calls itself full; the way back to format 1 when calls fail.
- */
+/* tests/storage/test_store_open.c - the exact messages of store_open(), detection of a
+ * full store, and downgrades with failing system calls. */
 #include "tests/lib/fault_interpose.h"
 
 #include "tests/lib/store_fixture.h"
@@ -28,7 +27,7 @@ int fstatvfs(int fd, struct statvfs *out)
     return disk.f_frsize == 0 ? -1 : 0;
 }
 
-/* The name for which faccessat() fails, and why. */
+/* The path for which faccessat() fails, and its errno. */
 static struct {
     const char *name;
     int error;
@@ -44,7 +43,7 @@ int faccessat(int dir, const char *name, int mode, int flags)
     return (int)syscall(SYS_faccessat, dir, name, mode);
 }
 
-/* What is said of the log's folder and the state's file, by the first letter. */
+/* statx() results for log/ and for the state's file. */
 static struct statx born[2];
 
 int statx(int dir, const char *name, int flags, unsigned mask, struct statx *out)
@@ -54,7 +53,7 @@ int statx(int dir, const char *name, int flags, unsigned mask, struct statx *out
     return 0;
 }
 
-struct lab {
+struct context {
     struct temp_dir top;
     char dir[STORE_DIR_BYTES + 8]; /* top/d */
     struct store_options options;
@@ -64,7 +63,7 @@ struct lab {
     char text[TEXT_BYTES];
 };
 
-static void lab_close(struct lab *l)
+static void context_close(struct context *l)
 {
     if (l->s != NULL) {
         l->s->ops->close(l->s);
@@ -72,14 +71,14 @@ static void lab_close(struct lab *l)
     l->s = NULL;
 }
 
-/* In the text of a refusal the folder is called D. */
-static int lab_open(struct lab *l)
+/* Opens the store, and replaces the directory's path in the message by "D". */
+static int context_open(struct context *l)
 {
     size_t len = strlen(l->options.dir);
     char *at;
     int rc;
 
-    lab_close(l);
+    context_close(l);
     rc = store_open(&l->options, &l->s, l->text, sizeof l->text);
     while ((at = strstr(l->text, l->options.dir)) != NULL) {
         *at = 'D';
@@ -88,15 +87,15 @@ static int lab_open(struct lab *l)
     return rc;
 }
 
-static int lab_setup(void **state)
+static int setup(void **state)
 {
-    static struct lab l;
+    static struct context l;
 
-    l = (struct lab){.options = {.dir = l.dir,
-                                 .map_bytes = (uint64_t)64 * MIB,
-                                 .reserve_bytes = RESERVE,
-                                 .journal_bytes = JOURNAL_BYTES_MIN,
-                                 .groups_max = 2}};
+    l = (struct context){.options = {.dir = l.dir,
+                                     .map_bytes = (uint64_t)64 * MIB,
+                                     .reserve_bytes = RESERVE,
+                                     .journal_bytes = JOURNAL_BYTES_MIN,
+                                     .groups_max = 2}};
     disk = (struct statvfs){.f_frsize = 1, .f_bavail = (fsblkcnt_t)64 * MIB};
     temp_dir_open(&l.top);
     (void)snprintf(l.dir, sizeof l.dir, "%s/d", l.top.dir);
@@ -106,70 +105,72 @@ static int lab_setup(void **state)
     return 0;
 }
 
-static int lab_teardown(void **state)
+static int teardown(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
 
     fault_io_begin("");
-    lab_close(l);
+    context_close(l);
     arena_close(&l->arena);
     temp_dir_close(&l->top);
     return 0;
 }
 
-static void lab_anew(struct lab *l)
+static void context_reset(struct context *l)
 {
     fault_io_begin("");
-    lab_close(l);
+    context_close(l);
     store_dir_remove(l->dir);
 }
 
-static void refused(struct lab *l, int rc, const char *text)
+static void refused(struct context *l, int rc, const char *text)
 {
-    assert_int_equal(lab_open(l), rc);
+    assert_int_equal(context_open(l), rc);
     assert_string_equal(l->text, text);
 }
 
 /* ---- calls that fail ---- */
 
-/* In the order of the calls, each line once. */
-static void each_call_that_fails_has_its_line(void **state)
+/* Lists each distinct message once, in the order of the calls. */
+static void each_failing_call_has_its_message(void **state)
 {
     static char all[2 * TEXT_BYTES];
-    struct lab *l = *state;
+    struct context *l = *state;
     int len = 0;
 
     all[0] = 0;
     for (uint64_t n = 1; n == 1 || fault_io_failed()[0] != 0; n++) {
-        lab_anew(l);
+        context_reset(l);
         fault_io_begin(l->dir);
         fault_io_fail(n, EIO);
-        if (lab_open(l) != 0 && strstr(all, l->text) == NULL) {
+        if (context_open(l) != 0 && strstr(all, l->text) == NULL) {
             assert_true(len < TEXT_BYTES);
             len += snprintf(all + len, TEXT_BYTES + 1, "%s\n", l->text);
         }
     }
     assert_string_equal(
         all,
-        "cannot create D: Input/output error; its parent directory must exist and be writable\n"
+        "cannot create D: Input/output error; its parent directory must exist and be "
+        "writable\n"
         "cannot open D: Input/output error; use a writable directory\n"
         "cannot open D/LOCK: Input/output error\n"
         "cannot write to D: Input/output error\n"
         "D: an operating system call failed on disk or socket (Input/output error)\n"
-        "D/log: an operating system call failed on disk or socket (Input/output error)\n"
+        "D/log: an operating system call failed on disk or socket (Input/output "
+        "error)\n"
         "D/log: Input/output error\n"
         "D/state: Input/output error\n");
 }
 
-/* Whatever a first start writes or makes is synced later on, and so is its folder. */
+/* Every write and directory entry of a first start is followed by an fsync. */
 static void a_new_dir_is_durable(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     struct fault_recording r;
 
     fault_io_begin(l->dir);
     fault_io_record(&r);
-    assert_int_equal(lab_open(l), 0);
+    assert_int_equal(context_open(l), 0);
     fault_io_record_end();
     for (size_t i = 0; i < r.count; i++) {
         const struct fault_op *op = &r.ops[i];
@@ -192,7 +193,7 @@ static void a_new_dir_is_durable(void **state)
     fault_recording_close(&r);
 }
 
-static void a_full_disk_is_told_from_a_quota(void **state)
+static void a_full_disk_and_a_quota_are_distinguished(void **state)
 {
     static const struct {
         struct statvfs disk;
@@ -203,18 +204,20 @@ static void a_full_disk_is_told_from_a_quota(void **state)
         {{.f_frsize = 1, .f_bavail = 0},
          "D: disk full; free some space, then restart kvd"},
         {{.f_frsize = 1, .f_files = 1},
-         "D: disk full: out of inodes (see df -i); delete some files, then restart kvd"},
+         "D: disk full: out of inodes (see df -i); delete some files, then restart "
+         "kvd"},
         {{.f_frsize = 2, .f_bavail = (fsblkcnt_t)4 * MIB}, NULL},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
     char quota[200];
 
     (void)snprintf(
         quota, sizeof quota,
-        "D: quota exceeded; raise the disk quota of user %u, the directory's quota or --map-bytes, then restart kvd",
+        "D: quota exceeded; raise the disk quota of user %u, the directory's quota or "
+        "--map-bytes, then restart kvd",
         geteuid());
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        lab_anew(l);
+        context_reset(l);
         disk = rows[i].disk;
         fault_io_begin(l->dir);
         fault_io_space(100);
@@ -224,7 +227,7 @@ static void a_full_disk_is_told_from_a_quota(void **state)
 
 static void a_path_that_is_no_dir_is_named(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     char small[8];
 
     assert_int_equal(symlink("nowhere", l->dir), 0);
@@ -233,10 +236,11 @@ static void a_path_that_is_no_dir_is_named(void **state)
     write_at(l->top.fd, "d", 0, "x", 1);
     refused(l, KV_EINVAL, "cannot open D: Not a directory; use a writable directory");
     l->options.dir = "/dev/null/\x1f\x20\x7e\x7f";
-    assert_int_not_equal(lab_open(l), 0);
+    assert_int_not_equal(context_open(l), 0);
     assert_string_equal(
         l->text,
-        "cannot create /dev/null/? ~?: Not a directory; its parent directory must exist and be writable");
+        "cannot create /dev/null/? ~?: Not a directory; its parent directory must "
+        "exist and be writable");
     assert_int_not_equal(store_open(&l->options, &l->s, small, sizeof small), 0);
     assert_string_equal(small, "cannot ");
     assert_int_not_equal(store_open(&l->options, &l->s, small, 1), 0);
@@ -257,38 +261,38 @@ static void what_cannot_be_written_to_is_named(void **state)
         {"log/data.mdb", EPERM,
          "D/log/data.mdb is write-protected; fix it with: chmod -R u+rwX D"},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
 
-    assert_int_equal(lab_open(l), 0);
+    assert_int_equal(context_open(l), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         denied.name = rows[i].name;
         denied.error = rows[i].error;
-        assert_int_not_equal(lab_open(l), 0);
+        assert_int_not_equal(context_open(l), 0);
         denied.name = NULL;
         assert_string_equal(l->text, rows[i].text);
     }
 }
 
-static void a_place_is_told_by_inodes_and_their_birth(void **state)
+static void copy_detection_uses_inodes_and_birth_times(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     uint64_t place;
 
     for (size_t i = 0; i < 12; i++) {
         struct statx *about = &born[i % 2];
 
         about->stx_mask = i < 6 ? STATX_INO : STATX_INO | STATX_BTIME;
-        assert_int_equal(lab_open(l), 0);
+        assert_int_equal(context_open(l), 0);
         place = l->s->ops->place(l->s);
         about->stx_ino += i % 3 == 0;
         about->stx_btime.tv_sec += i % 3 == 1;
         about->stx_btime.tv_nsec += i % 3 == 2;
-        assert_int_equal(lab_open(l), 0);
+        assert_int_equal(context_open(l), 0);
         assert_int_equal(l->s->ops->place(l->s) != place, i >= 6 || i % 3 == 0);
     }
 }
 
-static void files_are_ours_by_what_they_hold(void **state)
+static void own_files_are_recognized_by_content(void **state)
 {
     static const struct {
         const char *name, *bytes;
@@ -308,22 +312,23 @@ static void files_are_ours_by_what_they_hold(void **state)
         {"ballast", "\0\1\1", 3, false},
         {"ballast", "\1", 1, false},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         char name[16], text[128];
 
-        lab_anew(l);
+        context_reset(l);
         assert_int_equal(mkdir(l->dir, 0700), 0);
         (void)snprintf(name, sizeof name, "d/%s", rows[i].name);
         (void)snprintf(
             text, sizeof text,
-            "D/%s contains data of another program; move it away, or use another --data-dir",
+            "D/%s contains data of another program; move it away, or use another "
+            "--data-dir",
             rows[i].name);
         write_at(l->top.fd, name, 0, rows[i].bytes, rows[i].len);
-        assert_int_equal(lab_open(l), rows[i].is_ours ? 0 : KV_EINVAL);
+        assert_int_equal(context_open(l), rows[i].is_ours ? 0 : KV_EINVAL);
         assert_true(rows[i].is_ours || strcmp(l->text, text) == 0);
-        if (rows[i].is_ours) { /* Nothing of an older, longer pid is left. */
+        if (rows[i].is_ours) { /* Nothing remains of the older, longer pid. */
             assert_int_equal(size_at(l->top.fd, "d/LOCK"),
                              snprintf(text, sizeof text, "%d\n", getpid()));
         }
@@ -332,7 +337,7 @@ static void files_are_ours_by_what_they_hold(void **state)
 
 /* ---- parts that were lost or replaced ---- */
 
-static void keep(struct lab *l)
+static void keep(struct context *l)
 {
     char copy[STORE_DIR_BYTES + 8];
 
@@ -341,26 +346,26 @@ static void keep(struct lab *l)
     store_dir_copy(l->dir, copy);
 }
 
-/* Closes it; a file is as keep() has found it. */
-static void back(struct lab *l, const char *name)
+/* Closes the store and restores one file from the copy that keep() made. */
+static void back(struct context *l, const char *name)
 {
     char from[64], to[64];
 
-    lab_close(l);
+    context_close(l);
     (void)snprintf(from, sizeof from, "old/%s", name);
     (void)snprintf(to, sizeof to, "d/%s", name);
     assert_int_equal(renameat(l->top.fd, from, l->top.fd, to), 0);
 }
 
-static void started(struct lab *l)
+static void started(struct context *l)
 {
-    lab_anew(l);
-    assert_int_equal(lab_open(l), 0);
+    context_reset(l);
+    assert_int_equal(context_open(l), 0);
     history_store(&l->history, l->s, GROUP, 1, 3);
     keep(l);
 }
 
-static const char *journal_in(struct lab *l)
+static const char *journal_in(struct context *l)
 {
     static char name[64];
 
@@ -368,31 +373,32 @@ static const char *journal_in(struct lab *l)
     return name;
 }
 
-static void each_loss_of_the_log_has_its_line(void **state)
+static void each_loss_of_the_log_has_its_message(void **state)
 {
     struct kv_bytes edge = kv_bytes_str("edge");
-    struct lab *l = *state;
+    struct context *l = *state;
     bool more;
 
     started(l);
     history_store(&l->history, l->s, GROUP, 4, HISTORY_ENTRIES);
     back(l, "log/data.mdb");
-    refused(
-        l, KV_ELOST,
-        "D/log: the journal is newer than data.mdb: one of them was replaced by a copy");
+    refused(l, KV_ELOST,
+            "D/log: the journal is newer than data.mdb: one of them was replaced by a "
+            "copy");
     started(l);
     history_store(&l->history, l->s, GROUP, 4, 8);
     assert_true(l->s->ops->sweep(l->s, &more) == 0 && more);
     back(l, store_dir_journal(l->dir));
-    refused(
-        l, KV_ELOST,
-        "D/log: the journal is older than data.mdb: one of them was replaced by a copy");
+    refused(l, KV_ELOST,
+            "D/log: the journal is older than data.mdb: one of them was replaced by a "
+            "copy");
     truncate_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
     refused(l, KV_EDAMAGED, "D/log: the journal is truncated or has the wrong size");
     assert_int_equal(unlinkat(l->top.fd, journal_in(l), 0), 0);
     refused(
         l, KV_ELOST,
-        "D/log: the journal with the newest commits is missing; restore the *.journal file, or replace the node: kvctl help node");
+        "D/log: the journal with the newest commits is missing; restore the *.journal "
+        "file, or replace the node: kvctl help node");
     for (uint64_t at = 0; at <= FRAME_HEAD_BYTES; at += FRAME_HEAD_BYTES) {
         started(l);
         log_damage_newest(l->s, at + 8);
@@ -406,28 +412,28 @@ static void each_loss_of_the_log_has_its_line(void **state)
             "D/log: the record of the journal's start in data.mdb is unreadable");
 }
 
-static void each_loss_of_the_state_has_its_line(void **state)
+static void each_loss_of_the_state_has_its_message(void **state)
 {
     struct state_meta meta = {.config = {.voters = {1}, .voters_count = 1, .w = 1}};
-    struct lab *l = *state;
+    struct context *l = *state;
     struct store_identity id;
 
     started(l);
     assert_int_equal(l->s->ops->identity_load(l->s, &id), 0);
-    assert_true(id.incarnation == 1 && id.boots == 1); /* Of the seed 0. */
+    assert_true(id.incarnation == 1 && id.boots == 1); /* Seed 0 gives incarnation 1. */
     meta.applied = history_base(&l->history, 3);
     meta.applied.hash++;
     assert_int_equal(l->s->ops->checkpoint(l->s, GROUP, &meta, NULL, 0), 0);
     meta.applied =
-        history_base(&l->history, 0); /* One that is damaged hides nothing. */
+        history_base(&l->history, 0); /* A damaged group does not hide the error. */
     assert_int_equal(l->s->ops->checkpoint(l->s, 0, &meta, NULL, 0), 0);
     assert_int_equal(l->s->ops->state_drop(l->s, 0), 0);
-    refused(
-        l, KV_ELOST,
-        "D, group 1: the state and the log disagree about the entry at the applied index");
+    refused(l, KV_ELOST,
+            "D, group 1: the state and the log disagree about the entry at the applied "
+            "index");
     l->options.incarnation_seed = 2;
-    lab_anew(l);
-    assert_int_equal(lab_open(l), 0);
+    context_reset(l);
+    assert_int_equal(context_open(l), 0);
     table_flip(&lmdb_store_of(l->s)->state, STATE_NODE, kv_bytes_str("identity"),
                &l->arena);
     refused(l, KV_EDAMAGED, "D: the node's identity record is unreadable");
@@ -446,15 +452,15 @@ static void a_journal_is_a_sixteenth_of_quota_and_disk(void **state)
 {
     static const uint64_t rows[][3] = {
         {0, 64, 56}, {32, 64, 32}, {32, 16, 16}, {32, 0, 32}};
-    struct lab *l = *state;
+    struct context *l = *state;
     struct store_stats stats;
 
     l->options.journal_bytes = 0;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        lab_anew(l);
+        context_reset(l);
         l->options.quota_bytes = rows[i][0] * MIB;
         disk = (struct statvfs){.f_frsize = rows[i][1], .f_bavail = MIB};
-        assert_int_equal(lab_open(l), 0);
+        assert_int_equal(context_open(l), 0);
         assert_int_equal(size_at(l->top.fd, journal_in(l)), rows[i][2] * MIB / 16);
         l->s->ops->stats(l->s, &stats);
         assert_int_equal(stats.log_bytes_max, (i == 0 ? 56 : 32) * MIB);
@@ -466,11 +472,11 @@ static void a_journal_is_a_sixteenth_of_quota_and_disk(void **state)
     }
 }
 
-/* Its name is of its nonce, which is another one once it has changed its size. */
-static void a_journal_is_made_once_and_changed_where_there_is_room(void **state)
+/* The file is named after the nonce, which changes when the journal is resized. */
+static void a_journal_is_resized_only_if_it_fits(void **state)
 {
     const uint64_t seed = 77;
-    struct lab *l = *state;
+    struct context *l = *state;
     char first[64];
 
     l->options.incarnation_seed = seed;
@@ -483,7 +489,7 @@ static void a_journal_is_made_once_and_changed_where_there_is_room(void **state)
     for (int64_t room = 0; room <= 4; room += 2) {
         fault_io_begin(l->dir);
         fault_io_space(room * JOURNAL_BYTES_MIN);
-        assert_int_equal(lab_open(l), 0);
+        assert_int_equal(context_open(l), 0);
         assert_int_equal(size_at(l->top.fd, first),
                          room < 4 ? 2 * JOURNAL_BYTES_MIN : -1);
         assert_int_equal(fault_io_space_left(),
@@ -491,8 +497,8 @@ static void a_journal_is_made_once_and_changed_where_there_is_room(void **state)
     }
 }
 
-/* After a write that found no space it takes some room for "full" to end. */
-static void full_is_over_the_quota_or_without_room(void **state)
+/* After a refused write, the store stays full until enough space is free. */
+static void full_means_over_quota_or_out_of_space(void **state)
 {
     static const struct {
         uint64_t quota, used, inside, disk;
@@ -510,10 +516,10 @@ static void full_is_over_the_quota_or_without_room(void **state)
         {8ULL * MIB, 0, MIB + RESERVE - 1, MIB + 2 * RESERVE - 1, true, true, true},
         {8ULL * MIB, 0, 0, MIB + 2 * RESERVE, true, true, false},
     };
-    struct lab *l = *state;
+    struct context *l = *state;
     struct store_stats stats;
 
-    assert_int_equal(lab_open(l), 0);
+    assert_int_equal(context_open(l), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct lmdb_store *ls = lmdb_store_of(l->s);
 
@@ -534,11 +540,11 @@ static void full_is_over_the_quota_or_without_room(void **state)
 
 /* ---- format 1 ---- */
 
-static void has_entries(struct lab *l, raft_index hole)
+static void has_entries(struct context *l, raft_index hole)
 {
     struct raft_meta meta;
 
-    assert_int_equal(lab_open(l), 0);
+    assert_int_equal(context_open(l), 0);
     for (raft_index i = 1; i <= 4; i++) {
         int rc = l->s->ops->log_meta(l->s, GROUP, i, &meta);
 
@@ -547,10 +553,10 @@ static void has_entries(struct lab *l, raft_index hole)
     }
 }
 
-/* With a frame per entry, and a hole that stays one. */
-static void the_way_back_may_fail_at_any_call(void **state)
+/* Uses one frame per entry; a hole must stay a hole. */
+static void a_downgrade_may_fail_at_any_call(void **state)
 {
-    struct lab *l = *state;
+    struct context *l = *state;
     bool has_failed = true;
 
     step_size_set(1);
@@ -568,7 +574,7 @@ static void the_way_back_may_fail_at_any_call(void **state)
         has_failed = call[0] != 0;
         assert_true(rc == (has_failed ? KV_EIO : 0) || strcmp(call, "unlinkat") == 0);
         assert_int_equal(size_at(l->top.fd, "d/log/new"), -1);
-        if (!has_failed) { /* Head, heads, two entries, a blank. */
+        if (!has_failed) { /* Header, heads, two entries, an unwritten sector. */
             assert_int_equal(size_at(l->top.fd, "d/log/0000000000000001.log"), 5 * 512);
             assert_int_equal(size_at(l->top.fd, "d/log/lock.mdb"), -1);
         }
@@ -578,12 +584,12 @@ static void the_way_back_may_fail_at_any_call(void **state)
     step_size_set(0);
 }
 
-/* The frames of one file, each in a file of its own; and one that is unfinished. */
+/* Splits a segment into one file per frame, and adds an incomplete file. */
 static void old_files_count_in_the_order_of_their_numbers(void **state)
 {
     static const uint64_t numbers[] = {2, 9, 0x10, 0x100};
     uint8_t old[5][512], file[3][512];
-    struct lab *l = *state;
+    struct context *l = *state;
     char name[64];
     int fd;
 
@@ -602,7 +608,7 @@ static void old_files_count_in_the_order_of_their_numbers(void **state)
         memcpy(file[1], old[1 + i], 512);
         kv_put_u64le(file[0] + 8, numbers[i]);
         kv_put_u32le(file[0] + 24, kv_crc32c(0, file[0], 24));
-        for (size_t at = 0; at < 512; at += 8) { /* Sector 2 is blank. */
+        for (size_t at = 0; at < 512; at += 8) { /* Sector 2 is unwritten. */
             kv_put_u64le(file[2] + at,
                          (kv_get_u64le(old[0] + 16) + 2 * 0x9e3779b97f4a7c15ULL) | 1);
         }
@@ -615,11 +621,11 @@ static void old_files_count_in_the_order_of_their_numbers(void **state)
     assert_null(store_dir_stray(l->dir));
 }
 
-static void each_flaw_of_an_old_file_has_its_line(void **state)
+static void each_defect_of_an_old_file_has_its_message(void **state)
 {
     static const char head[] = "D/log: the header of a *.log file is damaged";
     static const char *const first = "d/log/0000000000000001.log";
-    struct lab *l = *state;
+    struct context *l = *state;
 
     step_size_set(UINT32_MAX);
     for (int flaw = 0; flaw < 6; flaw++) {
@@ -652,26 +658,26 @@ static void each_flaw_of_an_old_file_has_its_line(void **state)
     step_size_set(0);
 }
 
-#define ON_LAB(test) cmocka_unit_test_setup_teardown(test, lab_setup, lab_teardown)
+#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LAB(each_call_that_fails_has_its_line),
-        ON_LAB(a_new_dir_is_durable),
-        ON_LAB(a_full_disk_is_told_from_a_quota),
-        ON_LAB(a_path_that_is_no_dir_is_named),
-        ON_LAB(what_cannot_be_written_to_is_named),
-        ON_LAB(a_place_is_told_by_inodes_and_their_birth),
-        ON_LAB(a_journal_is_made_once_and_changed_where_there_is_room),
-        ON_LAB(files_are_ours_by_what_they_hold),
-        ON_LAB(each_loss_of_the_log_has_its_line),
-        ON_LAB(each_loss_of_the_state_has_its_line),
-        ON_LAB(a_journal_is_a_sixteenth_of_quota_and_disk),
-        ON_LAB(full_is_over_the_quota_or_without_room),
-        ON_LAB(the_way_back_may_fail_at_any_call),
-        ON_LAB(old_files_count_in_the_order_of_their_numbers),
-        ON_LAB(each_flaw_of_an_old_file_has_its_line),
+        CASE(each_failing_call_has_its_message),
+        CASE(a_new_dir_is_durable),
+        CASE(a_full_disk_and_a_quota_are_distinguished),
+        CASE(a_path_that_is_no_dir_is_named),
+        CASE(what_cannot_be_written_to_is_named),
+        CASE(copy_detection_uses_inodes_and_birth_times),
+        CASE(a_journal_is_resized_only_if_it_fits),
+        CASE(own_files_are_recognized_by_content),
+        CASE(each_loss_of_the_log_has_its_message),
+        CASE(each_loss_of_the_state_has_its_message),
+        CASE(a_journal_is_a_sixteenth_of_quota_and_disk),
+        CASE(full_means_over_quota_or_out_of_space),
+        CASE(a_downgrade_may_fail_at_any_call),
+        CASE(old_files_count_in_the_order_of_their_numbers),
+        CASE(each_defect_of_an_old_file_has_its_message),
     };
 
     if (argc > 1) {
