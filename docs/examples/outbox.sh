@@ -1,23 +1,24 @@
 #!/bin/bash
-# docs/examples/outbox.sh - a mail goes out if, and only if, its order was stored.
+# docs/examples/outbox.sh - transactional outbox: a mail is sent only for a stored order.
 #
-#   outbox.sh                  all of it: two orders, one of them twice, and their mails
+#   outbox.sh                  stores two orders, repeats one, and sends their mails
 #   outbox.sh order ID ITEM    stores an order and its mail in one transaction
-#   outbox.sh relay [OPTION]   sends mails until there are none; options of `queue work`
+#   outbox.sh relay [OPTION]   sends all queued mails; takes options of `queue work`
 #
-# The order and the queue may be in any groups. The folder $OUTSIDE stands for the mail server.
+# The order and the queue may be in different Raft groups. The directory $OUTSIDE
+# simulates the mail server.
 set -eu
 export OUTSIDE=${OUTSIDE:-$(mktemp -d)}
 
 case ${1:-} in
-  order) # Status 1: it was there already, and no second mail is queued.
+  order) # Exit status 1 if the order exists; no second mail is queued.
     kvctl txn if exists "order/$2" = false \
       then put "order/$2" "$3" then add '{shop}q/' "order $2: thank you for the $3" > /dev/null
     ;;
   relay)
     kvctl queue work shop --drain "${@:2}" -- "$0" send
     ;;
-  send) # May run again for the same job: the mail server knows it by KVCTL_JOB.
+  send) # May run twice for a job, so the mail server deduplicates by KVCTL_JOB.
     cat > "$OUTSIDE/mail-$KVCTL_JOB"
     kvctl txn --at-end then incr mails/sent 1
     ;;

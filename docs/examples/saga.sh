@@ -1,19 +1,19 @@
 #!/bin/bash
-# docs/examples/saga.sh - a trip is booked whole, or what was booked is cancelled again.
+# docs/examples/saga.sh - saga: books all parts of a trip, or cancels the booked parts.
 #
-#   saga.sh                 all of it: one trip that works, and one that finds no car
-#   saga.sh start CITY      begins a trip
-#   saga.sh work [OPTION]   takes steps until there are none; options of `queue work`
+#   saga.sh                 books two trips, of which one fails for lack of a car
+#   saga.sh start CITY      starts booking a trip
+#   saga.sh work [OPTION]   runs all queued steps; takes options of `queue work`
 #
-# A job is "book|cancel STEP CITY". Its end and the next job are one transaction, so a
-# saga that is killed anywhere goes on with the same step. A step that fails is tried
-# again, and at last is a dead job, for a person to look at: kvctl queue dead trips.
-# The folder $OUTSIDE stands for the three companies.
+# A job is "book|cancel STEP CITY". One transaction completes a job and enqueues the
+# next, so a saga whose worker is killed resumes at the same step. A failing step is
+# retried and finally becomes a dead job, which `kvctl queue dead trips` lists.
+# The directory $OUTSIDE simulates the three booking systems.
 set -eu
 export OUTSIDE=${OUTSIDE:-$(mktemp -d)}
 steps=(flight hotel car)
 
-# Both may be repeated. A real company gets KVCTL_JOB as its idempotency key.
+# book and cancel must be idempotent. Pass KVCTL_JOB to a real system as idempotency key.
 sold_out() { [ "$1 $2" = "car venice" ]; }
 book() { echo "$KVCTL_JOB" > "$OUTSIDE/$2-$1"; }
 cancel() { rm -f "$OUTSIDE/$2-$1"; }
