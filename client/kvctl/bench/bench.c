@@ -38,10 +38,10 @@ static int number(struct ctl *ctl, enum ctl_option option, uint64_t least,
     }
     v = strtoull(text, &end, 10);
     if (end == text || *end != '\0' || text[0] == '-' || v < least || v > most) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a whole number from %llu to %llu; see: kvctl "
-                        "help bench",
-                        text, (unsigned long long)least, (unsigned long long)most);
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not an integer from %llu to %llu; see: kvctl help bench", text,
+            (unsigned long long)least, (unsigned long long)most);
     }
     *value = v;
     return CTL_OK;
@@ -59,7 +59,8 @@ static int duration(struct ctl *ctl, enum ctl_option option, uint64_t *out_ns)
     ms = ctl_time_parse(text);
     if (ms == 0 && strspn(text, "0ms") != strlen(text)) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a time; write it like: 10s, 500ms, 2m", text);
+                        "\"%s\" is not a valid duration; for example: 10s, 500ms, 2m",
+                        text);
     }
     *out_ns = (uint64_t)ms * NS_PER_MS;
     return CTL_OK;
@@ -111,8 +112,10 @@ static int shape_parse(struct ctl *ctl, struct load_options *o)
     struct keys keys;
 
     if (ctl_has(ctl, CTL_OPT_MIX) && !mix_parse(ctl->values[CTL_OPT_MIX], o->weights)) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is no mix; write it like: --mix get=9,put=1",
-                        ctl->values[CTL_OPT_MIX]);
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a valid operation mix; for example: --mix get=9,put=1",
+            ctl->values[CTL_OPT_MIX]);
     }
     if (ctl_has(ctl, CTL_OPT_SPREAD)) {
         o->keys = ctl->values[CTL_OPT_SPREAD];
@@ -178,12 +181,14 @@ static int options_parse(struct ctl *ctl, struct load_options *o)
     status = status == CTL_OK ? duration(ctl, CTL_OPT_WARMUP, &o->warmup_ns) : status;
     status = status == CTL_OK ? shape_parse(ctl, o) : status;
     if (status == CTL_OK && clients * flight > CALLS_MAX) {
-        return ctl_fail(CTL_USAGE, "%llu calls under way are too many, %d at most",
-                        (unsigned long long)(clients * flight), CALLS_MAX);
+        return ctl_fail(
+            CTL_USAGE,
+            "--clients times --flight is %llu requests in flight; the maximum is %d",
+            (unsigned long long)(clients * flight), CALLS_MAX);
     }
     if (status == CTL_OK && o->duration_ns == 0 && o->count == 0) {
         return ctl_fail(CTL_USAGE,
-                        "a bench without an end; give --duration or --count");
+                        "--duration is 0; give a longer --duration, or --count");
     }
     o->clients = (uint32_t)clients;
     o->flight = (uint32_t)flight;
@@ -345,12 +350,12 @@ static void text_report(struct ctl *ctl, const struct load_options *o,
                kv_errname(r->errors[i].error));
     }
     if (r->missed > 0) {
-        printf("%llu calls that were due never began: the cluster is slower than %.0f "
-               "calls a second\n",
+        printf("%llu scheduled requests were never sent: the cluster could not sustain "
+               "%.0f requests per second\n",
                (unsigned long long)r->missed, o->rate);
     }
     if (r->error[0] != '\0') {
-        printf("the first error: %s\n", r->error);
+        printf("first error: %s\n", r->error);
     }
 }
 

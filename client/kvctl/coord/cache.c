@@ -57,7 +57,7 @@ static int time_take(const struct ctl *ctl, enum ctl_option option, uint32_t *ou
     if (ctl_has(ctl, option) &&
         (!parse_time(ctl->values[option], 1000, &ms) || ms > KV_TTL_MS_MAX)) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a time up to 30d; write it like: --%s 5m",
+                        "\"%s\" is not a duration of at most 30d; for example: --%s 5m",
                         ctl->values[option], ctl_option_syntax[option].name);
     }
     *out = (uint32_t)ms;
@@ -69,8 +69,10 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
     uint32_t wait_ms;
 
     if (ctl->words_ended != 1 || ctl->words_count < 2) {
-        return ctl_fail(CTL_USAGE, "the command stands behind --; usage: kvctl cache "
-                                   "KEY --ttl 5m -- COMMAND...");
+        return ctl_fail(
+            CTL_USAGE,
+            "the command must follow KEY and --; usage: kvctl cache KEY --ttl 5m -- "
+            "COMMAND...");
     }
     if (time_take(ctl, CTL_OPT_TTL, &c->ttl_ms) != CTL_OK ||
         time_take(ctl, CTL_OPT_STALE, &c->stale_ms) != CTL_OK ||
@@ -78,10 +80,11 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
         return CTL_USAGE;
     }
     if (c->ttl_ms == 0) {
-        return ctl_fail(CTL_USAGE, "say how long the output is good, like: --ttl 5m");
+        return ctl_fail(CTL_USAGE,
+                        "cache needs a --ttl above 0; for example: --ttl 5m");
     }
     if ((uint64_t)c->ttl_ms + c->stale_ms > KV_TTL_MS_MAX) {
-        return ctl_fail(CTL_USAGE, "--ttl and --stale together are more than 30d");
+        return ctl_fail(CTL_USAGE, "the sum of --ttl and --stale exceeds 30d");
     }
     c->key = kv_str(ctl->words[0]);
     c->wait_until = ctl_has(ctl, CTL_OPT_WAIT) ? now_ms() + wait_ms : UINT64_MAX;
@@ -132,7 +135,7 @@ static int command_start(struct cache *c, struct ctl_child *child, int *out_fd)
     int fds[2], status;
 
     if (ours < 0 || pipe2(fds, O_CLOEXEC) != 0) {
-        return ctl_fail(CTL_DATA, "cannot make a pipe: %s", strerror(errno));
+        return ctl_fail(CTL_DATA, "cannot create a pipe: %s", strerror(errno));
     }
     (void)dup2(fds[1], STDOUT_FILENO);
     status = ctl_child_start(child, &c->ctl->arena);
@@ -186,7 +189,7 @@ static void output_store(struct cache *c)
     q.deadline_ms = c->ctl->timeout_ms;
     r = kv_wait(c->ctl->client, q);
     if (r->error != 0) {
-        ctl_say("the output may not be kept: %s", r->text);
+        ctl_say("the output may not have been cached: %s", r->text);
         token_keep(c, 0);
     }
     kv_result_free(r);
@@ -206,7 +209,7 @@ static int fill(struct cache *c)
         (void)fwrite(c->output, 1, c->len, stdout);
     }
     if (c->is_too_long) {
-        ctl_say("the output has more than 1 MiB and is not kept; compress it");
+        ctl_say("the output exceeds 1 MiB and was not cached; compress it");
     }
     return status;
 }
@@ -283,10 +286,11 @@ int ctl_cache(struct ctl *ctl)
         status = ask(&c, &r);
     } while (status == CTL_NO && now_ms() < c.wait_until);
     if (status == CTL_NO) {
-        return ctl_fail(CTL_NO,
-                        "cache %s: somebody else still runs the command. Try a longer "
-                        "--wait",
-                        ctl_escape(ctl, c.key));
+        return ctl_fail(
+            CTL_NO,
+            "cache %s: another client is still running the command; use a longer "
+            "--wait",
+            ctl_escape(ctl, c.key));
     }
     if (r == NULL) {
         return status;

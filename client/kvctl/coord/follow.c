@@ -77,10 +77,11 @@ static int offset_read(struct follow *f)
     if (status == CTL_OK && r->found && job_id_read(r->value, 0, f->offset)) {
         job_id_behind(f->offset, f->from);
     } else if (status == CTL_OK && r->found) {
-        status = ctl_fail(CTL_DATA,
-                          "%s holds no ID of 18 hex digits; put one there, or "
-                          "delete it to begin anew",
-                          f->offset_key);
+        status = ctl_fail(
+            CTL_DATA,
+            "the offset key %s does not contain a job ID of 18 hex digits; set it to "
+            "an ID, or delete it to start from the first job",
+            f->offset_key);
     }
     f->is_stale = false;
     kv_result_free(r);
@@ -90,7 +91,7 @@ static int offset_read(struct follow *f)
 static int follow_fail(const struct follow *f, const struct job *job, int status,
                        const char *why)
 {
-    return ctl_fail(status, "%s: job %s: %s; group %s goes on with it next time",
+    return ctl_fail(status, "%s: job %s: %s; group %s will resume with this job",
                     f->j->name, job->id, why, f->group);
 }
 
@@ -117,7 +118,7 @@ static int offset_move(struct follow *f, const struct job *job)
     }
     if (status != CTL_OK) {
         return j->is_refused
-                   ? follow_fail(f, job, status, "its txn --at-end was refused")
+                   ? follow_fail(f, job, status, "its txn --at-end was rejected")
                    : status;
     }
     is_unsure = j->is_unsure;
@@ -125,11 +126,12 @@ static int offset_move(struct follow *f, const struct job *job)
         job_end(j, &(struct kv_txn){.compares = &same, .compares_count = 1}, &is_ours);
     if (status != CTL_OK || is_ours) {
         return is_ours ? follow_fail(f, job, CTL_NO,
-                                     "a compare of its txn --at-end was false")
+                                     "a comparison in its txn --at-end was false")
                        : status;
     }
     if (!is_unsure) {
-        ctl_say("%s: job %s does not count: the lease is lost, or the offset was set",
+        ctl_say("%s: job %s was not committed: the lease was lost or the offset was "
+                "changed",
                 j->name, job->id);
     }
     j->lease.is_lost = true;
@@ -157,7 +159,7 @@ static int follow_one(struct follow *f, const struct job *job)
         return status;
     }
     if (ended != 0) {
-        return follow_fail(f, job, ended, ctl_text(j->ctl, "status %d", ended));
+        return follow_fail(f, job, ended, ctl_text(j->ctl, "exit status %d", ended));
     }
     job_id_behind(job->id, f->from);
     return f->group != NULL ? offset_move(f, job) : CTL_OK;
@@ -203,20 +205,21 @@ static int options_read(const struct ctl *ctl, struct follow *f)
 {
     f->group = ctl->values[CTL_OPT_GROUP];
     if (ctl->words_ended == ctl->words_count) { /* It would move the offset. */
-        return ctl_fail(CTL_USAGE,
-                        "no command stands behind --; see: kvctl help follow");
+        return ctl_fail(CTL_USAGE, "a command must follow --; see: kvctl help follow");
     }
     if (f->group == NULL && (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_LEASE))) {
-        return ctl_fail(CTL_USAGE,
-                        "a command needs a group, which keeps its offset: kvctl "
-                        "follow NAME --group G -- COMMAND");
+        return ctl_fail(
+            CTL_USAGE,
+            "a command or --lease needs a consumer group; usage: kvctl follow NAME "
+            "--group G -- COMMAND");
     }
     if (ctl_has(ctl, CTL_OPT_FROM)) {
         if (f->group != NULL ||
             !job_id_read(kv_str(ctl->values[CTL_OPT_FROM]), 0, f->from)) {
-            return ctl_fail(CTL_USAGE,
-                            "--from takes an ID of 18 hex digits; a group goes "
-                            "on behind its offset, the key {NAME}o/GROUP");
+            return ctl_fail(
+                CTL_USAGE,
+                "--from takes a job ID of 18 hex digits and cannot be used with "
+                "--group; to move a group's offset, set the key {NAME}o/GROUP");
         }
         job_id_behind(f->from, f->from);
     }

@@ -37,8 +37,7 @@ int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t leas
         if (*io < least_ms) {
             return ctl_fail(
                 CTL_USAGE,
-                "\"%s\" is not a time from %ums to 30d; write it like: --%s "
-                "10s",
+                "\"%s\" is not a duration from %ums to 30d; for example: --%s 10s",
                 ctl->values[option], least_ms, ctl_option_syntax[option].name);
         }
     }
@@ -49,9 +48,10 @@ int job_name_check(const char *name)
 {
     return job_name_is_valid(name)
                ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "\"%s\" is no name: it has 1 to %d bytes, and no { or }",
-                          name, JOB_NAME_BYTES_MAX);
+               : ctl_fail(
+                     CTL_USAGE,
+                     "\"%s\" is not a valid name; use 1 to %d bytes without { or }",
+                     name, JOB_NAME_BYTES_MAX);
 }
 
 static bool is_program(const char *file)
@@ -95,17 +95,17 @@ static int options_read(struct jobs *j, int words)
     j->command = ctl->words_count > words ? ctl->words + words : NULL;
     if (j->command != NULL && ctl->words_ended != words) {
         return ctl_fail(CTL_USAGE,
-                        "a command stands behind the name and --; see: kvctl help %s",
+                        "the command must follow NAME and --; see: kvctl help %s",
                         ctl->command->name);
     }
     if (j->command != NULL && !command_is_there(j->command[0])) {
-        return ctl_fail(CTL_USAGE, "cannot run \"%s\": it is not there, or no program",
+        return ctl_fail(CTL_USAGE, "cannot run \"%s\": not found or not executable",
                         j->command[0]);
     }
     if (ctl_has(ctl, CTL_OPT_COUNT) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &j->runs_left) ||
          j->runs_left == 0)) {
-        return ctl_fail(CTL_USAGE, "--count takes a number of jobs, from 1");
+        return ctl_fail(CTL_USAGE, "--count takes a number of jobs, at least 1");
     }
     return job_time_option(ctl, CTL_OPT_LEASE, JOB_LEASE_MS_MIN, &j->lease.ms);
 }
@@ -216,7 +216,7 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
             !j->has_answer) {
             status = ctl_result_fail(j->ctl, j->result);
         } else if (pause_ms == JOB_PAUSE_MS) {
-            ctl_say("%s: trying again: %s", j->name, j->result->text);
+            ctl_say("%s: retrying: %s", j->name, j->result->text);
         }
         kv_result_free(j->result);
         job_pause(j, status == CTL_OK ? pause_ms : 0);

@@ -32,7 +32,7 @@ int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_chance)
     unsigned long long drawn[3];
 
     if (getrandom(drawn, sizeof drawn, 0) != (ssize_t)sizeof drawn) {
-        return ctl_fail(CTL_DATA, "no random bytes: %s", strerror(errno));
+        return ctl_fail(CTL_DATA, "cannot get random bytes: %s", strerror(errno));
     }
     (void)snprintf(j->lease.proof, sizeof j->lease.proof, "%llu %016llx%016llx",
                    (unsigned long long)number, drawn[0], drawn[1]);
@@ -129,12 +129,14 @@ static int notes_read(struct jobs *j, int file)
         return CTL_OK;
     }
     if (size < 0 || size > KV_REQUEST_BYTES_MAX) {
-        return ctl_fail(CTL_USAGE, "txn --at-end: more than 1.5 MiB were noted");
+        return ctl_fail(CTL_USAGE,
+                        "txn --at-end: the deferred transaction exceeds 1.5 MiB");
     }
     bytes = arena_zalloc(&j->scratch, (size_t)size + 1);
     words = arena_alloc(&j->scratch, (size_t)size * sizeof *words);
     if (bytes == NULL || words == NULL || pread(file, bytes, (size_t)size, 0) != size) {
-        return ctl_fail(CTL_DATA, "cannot read what txn --at-end has noted");
+        return ctl_fail(CTL_DATA,
+                        "cannot read the transaction that txn --at-end deferred");
     }
     for (const char *at = bytes; at < bytes + size; at += strlen(at) + 1) {
         words[count++] = at;
@@ -189,13 +191,14 @@ static void command_wait(struct jobs *j, const struct job *job, struct ctl_child
         uint64_t renew_ms = job_keep(j);
 
         if (!is_stopping && (j->lease.is_lost || j->signals_count > 1)) {
-            ctl_say("%s: job %s: %s; its command is ended", j->name, job->id,
-                    j->lease.is_lost ? "the lease is lost" : "a second signal");
+            ctl_say("%s: job %s: %s; stopping its command", j->name, job->id,
+                    j->lease.is_lost ? "the lease was lost"
+                                     : "received a second signal");
             ctl_child_stop(child, j->lease.asked_at + j->lease.ms);
             is_stopping = true;
         } else if (!is_stopping && j->signal != 0 && !has_told) {
-            ctl_say("%s: ending behind job %s; another signal ends it now", j->name,
-                    job->id);
+            ctl_say("%s: exiting after job %s; a second signal stops the job now",
+                    j->name, job->id);
             has_told = true;
         }
         job_turn(j, j->lease.is_lost ? JOB_LOOK_MS : KV_MIN(left_ms, renew_ms));
@@ -216,7 +219,8 @@ static int command_run(struct jobs *j, const struct job *job, uint64_t try_numbe
     int status;
 
     if (files[0] < 0 || files[1] < 0 || fstat(files[1], &st) != 0) {
-        return ctl_fail(CTL_DATA, "no room for a job's value: %s", strerror(errno));
+        return ctl_fail(CTL_DATA, "cannot create a temporary file for the job: %s",
+                        strerror(errno));
     }
     (void)snprintf(texts[0], sizeof texts[0], "KVCTL_JOB=%s", job->id);
     (void)snprintf(texts[1], sizeof texts[1], "KVCTL_AT_END=%d:%d:%llu", (int)getpid(),

@@ -77,7 +77,8 @@ static int time_option(const struct ctl *ctl, enum ctl_option option, uint32_t *
     }
     *out = ctl_time_parse(text);
     if (*out == 0 && (text[0] != '0' || text[strspn(text, "0ms")] != '\0')) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: 10s", text);
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a valid duration; for example: 10s",
+                        text);
     }
     return CTL_OK;
 }
@@ -87,7 +88,7 @@ static int owner_draw(struct ctl_lock *l)
     uint8_t bytes[(LOCK_OWNER_BYTES - 1) / 2];
 
     if (getrandom(bytes, sizeof bytes, 0) != (ssize_t)sizeof bytes) {
-        return ctl_fail(CTL_DATA, "no random bytes: %s", strerror(errno));
+        return ctl_fail(CTL_DATA, "cannot get random bytes: %s", strerror(errno));
     }
     for (size_t i = 0; i < sizeof bytes; i++) {
         (void)snprintf(l->owner + 2 * i, 3, "%02x", bytes[i]);
@@ -136,10 +137,13 @@ static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
         status = time_option(ctl, CTL_OPT_WAIT, &wait_ms);
     }
     if (status == CTL_OK && l->name[0] == '\0') {
-        status = ctl_fail(CTL_USAGE, "the name is empty");
+        status = ctl_fail(CTL_USAGE, "NAME must not be empty");
     }
     if (status == CTL_OK && ttl_ms < LOCK_TTL_MS_MIN) {
-        status = ctl_fail(CTL_USAGE, "a lease of less than 1s is lost by accident");
+        status = ctl_fail(
+            CTL_USAGE,
+            "--ttl must be at least 1s, because a shorter lease cannot be renewed "
+            "reliably");
     }
     if (status == CTL_OK) {
         status = owner_draw(l);
@@ -255,7 +259,7 @@ static int lock_ask(struct ctl_lock *l)
         l->keepalive_at = begin + r->ttl_ms / 3;
     } else if (r->error == 0 && r->told.len > 0) {
         l->is_victim = true;
-        status = ctl_fail(CTL_NO, "%s %s: deadlock: %s; gave up the place",
+        status = ctl_fail(CTL_NO, "%s %s: deadlock: %s; stopped waiting",
                           l->ctl->command->name, ctl_escape(l->ctl, kv_str(l->name)),
                           ctl_escape(l->ctl, r->told));
     } else {
@@ -281,7 +285,7 @@ static int lock_get(struct ctl_lock *l)
              (l->must_ask || now_ms() < l->wait_until));
     if (status == CTL_NO && !l->is_victim) {
         (void)lock_leave(l);
-        return ctl_fail(CTL_NO, "%s is held by somebody else. See: kvctl lock info %s",
+        return ctl_fail(CTL_NO, "%s is held by another client; see: kvctl lock info %s",
                         l->name, l->name);
     }
     if (status != CTL_OK && status != CTL_CONNECT && status != CTL_USAGE) {
@@ -295,7 +299,7 @@ static int lock_get(struct ctl_lock *l)
 static void lock_lose(struct ctl_lock *l, const char *why)
 {
     if (!l->is_lost) {
-        ctl_say("%s is lost: %s", l->name, why);
+        ctl_say("lost the lock %s: %s", l->name, why);
         ctl_child_stop(&l->child, l->valid_until);
         l->is_lost = true;
     }
@@ -326,7 +330,7 @@ static uint64_t lock_keep(struct ctl_lock *l)
     uint64_t now = now_ms();
 
     if (now >= stop_at(l)) {
-        lock_lose(l, "nobody confirmed its lease in time");
+        lock_lose(l, "the lease could not be renewed in time");
     }
     if (l->is_lost) {
         return LOCK_CALL_MS_MAX;
@@ -383,7 +387,7 @@ static void child_wait(struct ctl_lock *l)
         }
     } while (!has_ended);
     if (now_ms() >= l->valid_until) { /* kvctl was paused. */
-        lock_lose(l, "nobody confirmed its lease in time");
+        lock_lose(l, "the lease could not be renewed in time");
     }
     l->ctl->ended_by = l->child.status == CTL_CHILD_SIGNALED + passed ? passed : 0;
 }
@@ -401,7 +405,7 @@ static int lock_run(struct ctl_lock *l, const char *const *words)
         status = l->child.status;
     }
     if (!l->is_lost && !lock_leave(l)) {
-        lock_lose(l, "it was released while the command ran");
+        lock_lose(l, "it was released while the command was running");
     }
     return l->is_lost && status == 0 ? CTL_CHILD_SIGNALED + SIGTERM : status;
 }
@@ -509,8 +513,9 @@ int ctl_lock(struct ctl *ctl)
                         ctl->words[0]);
     }
     if (command == NULL) {
-        return ctl_fail(CTL_USAGE, "which command? Write it like: kvctl lock NAME -- "
-                                   "COMMAND");
+        return ctl_fail(
+            CTL_USAGE,
+            "the command is missing or misplaced; usage: kvctl lock NAME -- COMMAND");
     }
     separator_warn(ctl, command);
     status = lock_begin(ctl, &l);
@@ -529,9 +534,9 @@ int ctl_sem(struct ctl *ctl)
     }
     if (command == NULL || !ctl_number_parse(ctl->words[1], 512, &permits) ||
         permits == 0) {
-        return ctl_fail(CTL_USAGE,
-                        "write it like: kvctl sem NAME 3 -- COMMAND, with 1 to 512 "
-                        "permits");
+        return ctl_fail(
+            CTL_USAGE,
+            "usage: kvctl sem NAME N -- COMMAND, where N is 1 to 512 permits");
     }
     separator_warn(ctl, command);
     status = lock_begin(ctl, &l);
@@ -555,8 +560,7 @@ int ctl_election(struct ctl *ctl)
         return info_print(ctl, ctl->words[0]);
     }
     if (command == NULL) {
-        return ctl_fail(CTL_USAGE,
-                        "write it like: kvctl election NAME VALUE -- COMMAND");
+        return ctl_fail(CTL_USAGE, "usage: kvctl election NAME VALUE -- COMMAND");
     }
     separator_warn(ctl, command);
     status = lock_begin(ctl, &l);

@@ -163,8 +163,9 @@ static int locks_list(struct ctl *ctl, const char *prefix)
     int status;
 
     if (strlen(prefix) > sizeof end) {
-        return ctl_fail(CTL_USAGE,
-                        "the prefix is longer than a lock's name, 256 bytes");
+        return ctl_fail(
+            CTL_USAGE,
+            "the prefix is longer than 256 bytes, the limit for a lock name");
     }
     list = kv_lock_list(kv_str(prefix), kv_mem(end, ctl_prefix_end(prefix, end)));
     list.limit = step_size(LOCKS_PAGE);
@@ -234,7 +235,7 @@ static int token_revoke(struct ctl *ctl, const char *name, uint64_t token,
                holder != NULL ? " of " : "",
                holder != NULL ? holder_text(ctl, holder) : "");
     } else {
-        ctl_say("%s is not held with token %llu; nothing was released. See: kvctl "
+        ctl_say("%s is not held with token %llu, so nothing was released; see: kvctl "
                 "locks %s",
                 shown, (unsigned long long)token, ctl_quoted(ctl, name));
     }
@@ -269,7 +270,7 @@ static int locks_release(struct ctl *ctl)
     } else if (info->items_count > 1) {
         status = ctl_fail(
             CTL_USAGE,
-            "the semaphore %s has %zu holders; add the TOKEN of one, from: "
+            "semaphore %s has %zu holders, so a TOKEN is required; list them with: "
             "kvctl locks %s",
             ctl_escape(ctl, kv_str(name)), info->items_count, ctl_quoted(ctl, name));
     } else {

@@ -263,7 +263,7 @@ static int move_run(struct jobs *j, struct job_page *page)
         if (page->count > 0 && strcmp(page->jobs[0].id, ctl->words[i]) == 0) {
             status = dead_move(j, &page->jobs[0], &count);
         } else if (status == CTL_OK) {
-            ctl_say("%s has no dead job %s. See: kvctl queue dead %s", j->name,
+            ctl_say("queue %s has no dead job %s; see: kvctl queue dead %s", j->name,
                     ctl->words[i], j->name);
             lacks = true;
         }
@@ -309,16 +309,19 @@ static int queue_move(struct ctl *ctl)
     char id[JOB_ID_BYTES];
 
     if (ctl_has(ctl, CTL_OPT_ALL) == (ctl->words_count > 2)) {
-        return ctl_fail(CTL_USAGE,
-                        "queue %s takes IDs, or --all. See: kvctl queue dead %s",
-                        ctl->words[0], ctl->words[1]);
+        return ctl_fail(
+            CTL_USAGE,
+            "queue %s takes either job IDs or --all; list the IDs with: kvctl queue "
+            "dead %s",
+            ctl->words[0], ctl->words[1]);
     }
     for (int i = 2; i < ctl->words_count; i++) {
         if (!job_id_read(kv_str(ctl->words[i]), 0, id)) {
-            return ctl_fail(CTL_USAGE,
-                            "\"%s\" is no ID of a job, 18 hex digits. See: kvctl queue "
-                            "dead %s",
-                            ctl->words[i], ctl->words[1]);
+            return ctl_fail(
+                CTL_USAGE,
+                "\"%s\" is not a job ID of 18 hex digits; list the IDs with: kvctl "
+                "queue dead %s",
+                ctl->words[i], ctl->words[1]);
         }
     }
     return queue_with(ctl, move_run);

@@ -82,14 +82,15 @@ static int work_fail(struct work *w, const struct work_keys *k, const struct job
         is_dead ? work_remove(w, k, job, &is_ours) : work_leave(w, tries, ms, &is_ours);
 
     if (status == CTL_OK && is_ours && is_dead) {
-        ctl_say("%s: job %s, try %llu: %s; it is dead. See: kvctl queue dead %s",
-                w->j->name, job->id, (unsigned long long)tries, why, w->j->name);
+        ctl_say(
+            "%s: job %s, attempt %llu: %s; marked as dead, see: kvctl queue dead %s",
+            w->j->name, job->id, (unsigned long long)tries, why, w->j->name);
     } else if (status == CTL_OK && is_ours) {
-        ctl_say("%s: job %s, try %llu: %s; again in %.1fs", w->j->name, job->id,
+        ctl_say("%s: job %s, attempt %llu: %s; retrying in %.1fs", w->j->name, job->id,
                 (unsigned long long)tries, why, ms / 1e3);
     } else if (status == CTL_OK && !is_unsure && !w->j->is_unsure) {
-        ctl_say("%s: job %s, try %llu: another worker has taken it since", w->j->name,
-                job->id, (unsigned long long)tries);
+        ctl_say("%s: job %s, attempt %llu: another worker has taken over the job",
+                w->j->name, job->id, (unsigned long long)tries);
     }
     return status;
 }
@@ -104,7 +105,7 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
     int status;
 
     if (tries > w->tries_max) {
-        return work_fail(w, k, job, tries - 1, "it came to no end");
+        return work_fail(w, k, job, tries - 1, "the worker did not report a result");
     }
     if (j->signal != 0) {
         return work_leave(w, tries - 1, 0, &is_done);
@@ -117,7 +118,7 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
         return status != CTL_OK ? status : left;
     }
     if (ended != 0) {
-        (void)snprintf(why, sizeof why, "status %d", ended);
+        (void)snprintf(why, sizeof why, "exit status %d", ended);
         return work_fail(w, k, job, tries, why);
     }
     status = work_remove(w, k, NULL, &is_done);
@@ -125,8 +126,8 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
         return status;
     }
     return work_fail(w, k, job, tries,
-                     status != CTL_OK ? "its txn --at-end was refused"
-                                      : "a compare of its txn --at-end was false");
+                     status != CTL_OK ? "its txn --at-end was rejected"
+                                      : "a comparison in its txn --at-end was false");
 }
 
 /* ---- taking one ---- */

@@ -35,13 +35,15 @@ int service_words(struct ctl *ctl, int words, const char **out_prefix,
         (has_command && ctl->words_count == words)) {
         return ctl_fail(
             CTL_USAGE,
-            "service %s takes %s, then perhaps -- COMMAND; see: kvctl help service",
+            "service %s takes %s, optionally followed by -- COMMAND; see: kvctl help "
+            "service",
             ctl->words[0], words == 2 ? "NAME" : "NAME ADDRESS");
     }
     if (name[0] == '\0' || strlen(name) > SERVICE_NAME_BYTES_MAX ||
         strpbrk(name, "{}") != NULL) {
         return ctl_fail(
-            CTL_USAGE, "\"%s\" is no name of a service: 1 to %d bytes, without { and }",
+            CTL_USAGE,
+            "\"%s\" is not a valid service name; use 1 to %d bytes without { or }",
             ctl_escape(ctl, kv_str(name)), SERVICE_NAME_BYTES_MAX);
     }
     *out_prefix = ctl_text(ctl, "{svc/%s}/", name);
@@ -146,9 +148,10 @@ static int list_read(struct list *l)
     while (l->is_asking && (ctl->ended_by = ctl_loop_signal(ctl)) == 0) {
         ctl_loop_turn(ctl, SERVICE_PAUSE_MS);
     }
-    return ctl->ended_by != 0    ? CTL_UNKNOWN
-           : l->items.error != 0 ? ctl_fail(CTL_DATA, "no memory for the list")
-                                 : CTL_OK;
+    return ctl->ended_by != 0 ? CTL_UNKNOWN
+           : l->items.error != 0
+               ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
+               : CTL_OK;
 }
 
 static bool list_next(struct kv_bytes *io, const char **out_address,
@@ -277,7 +280,9 @@ static int list_merge(struct follow *f, uint64_t now)
     f->healthy_at = f->list.has_overdue ? f->healthy_at : now;
     buf_close(&f->known);
     f->known = merged;
-    return merged.error != 0 ? ctl_fail(CTL_DATA, "no memory for the list") : CTL_OK;
+    return merged.error != 0
+               ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
+               : CTL_OK;
 }
 
 static void on_batch(struct kv_client *client, struct kv_watch *watch,
@@ -332,7 +337,9 @@ static int command_run(struct follow *f)
     int status;
 
     if (c.input < 0) {
-        return ctl_fail(CTL_DATA, "no room for the list: %s", strerror(errno));
+        return ctl_fail(CTL_DATA,
+                        "cannot create a temporary file for the list of instances: %s",
+                        strerror(errno));
     }
     arena_init(&scratch, 16 * 1024, 0);
     status = ctl_child_start(&c, &scratch);
@@ -370,8 +377,9 @@ static int list_tell(struct follow *f)
                             : kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->told)));
     buf_close(&before);
     if (f->told.error != 0 || is_same) {
-        return f->told.error != 0 ? ctl_fail(CTL_DATA, "no memory for the list")
-                                  : CTL_OK;
+        return f->told.error != 0
+                   ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
+                   : CTL_OK;
     }
     f->has_told = true;
     f->count--;
@@ -408,7 +416,8 @@ static int follow_turn(struct follow *f)
         return status != CTL_OK ? status : list_tell(f);
     }
     if (!f->has_complained) {
-        ctl_say("the last list stands; trying again: %s", f->list.failure->text);
+        ctl_say("the last list may be out of date; retrying: %s",
+                f->list.failure->text);
     }
     f->is_changed = f->has_complained = true;
     return CTL_OK;
@@ -464,7 +473,7 @@ static int service_follow(struct ctl *ctl)
     if (ctl_has(ctl, CTL_OPT_COUNT) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &f.count) ||
          f.count == 0)) {
-        return ctl_fail(CTL_USAGE, "--count takes a number of lists");
+        return ctl_fail(CTL_USAGE, "--count takes a number of lists, at least 1");
     }
     buf_init(&f.told, SERVICE_LIST_BYTES_MAX);
     buf_init(&f.known, SERVICE_LIST_BYTES_MAX);

@@ -73,7 +73,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         j->is_ending = true;
     } else if (r->error != 0) {
         if (!j->has_complained && r->error != KV_ERR_CLOSED) {
-            ctl_say("%s may be missing; trying again: %s", j->key, r->text);
+            ctl_say("%s may not be registered; retrying: %s", j->key, r->text);
         }
         j->is_gone = j->is_gone && r->outcome != KV_UNKNOWN; /* It may be our own. */
         j->ask_at = now_ms() + JOIN_PAUSE_MS;
@@ -111,13 +111,14 @@ static void check_judge(struct join *j, bool is_well)
 
     if (!is_well && j->first_failures < JOIN_FAILURES &&
         ++j->first_failures == JOIN_FAILURES) {
-        ctl_say("%s is not listed yet: its check has failed three times", j->key);
+        ctl_say("%s is not registered yet: its health check has failed three times",
+                j->key);
     }
     j->first_failures = is_well ? JOIN_FAILURES : j->first_failures;
     j->failures = is_well ? 0 : KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
     if (was_wanted != is_wanted(j)) {
-        ctl_say(was_wanted ? "%s leaves: its check has failed three times"
-                           : "%s joins: its check succeeds",
+        ctl_say(was_wanted ? "deregistering %s: its health check has failed three times"
+                           : "registering %s: its health check succeeded",
                 j->key);
         (void)snprintf(j->since, sizeof j->since, "%llu",
                        (unsigned long long)ctl_clock_ms());
@@ -256,15 +257,16 @@ static int words_read(struct join *j, const char *const **out_command)
     if (address.len == 0 || !text_is_name(address, JOIN_ADDRESS_BYTES_MAX)) {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\" is no address: 1 to %d printable ASCII characters without a "
-            "blank, like 10.0.0.7:80",
+            "\"%s\" is not a valid address; use 1 to %d printable ASCII characters "
+            "without spaces, such as 10.0.0.7:80",
             ctl_escape(ctl, kv_str(ctl->words[2])), JOIN_ADDRESS_BYTES_MAX);
     }
     j->ttl_ms = ctl_has(ctl, CTL_OPT_TTL) ? ctl_time_parse(ctl->values[CTL_OPT_TTL])
                                           : JOIN_TTL_MS;
     if (j->ttl_ms < JOIN_TTL_MS_MIN) {
-        return ctl_fail(CTL_USAGE,
-                        "--ttl is a time from 300ms to 30d; write it like: --ttl 15s");
+        return ctl_fail(
+            CTL_USAGE,
+            "--ttl takes a duration from 300ms to 30d; for example: --ttl 15s");
     }
     j->key = ctl_text(ctl, "%s%s", prefix, ctl->words[2]);
     j->check = ctl_has(ctl, CTL_OPT_CHECK) ? ctl->values[CTL_OPT_CHECK] : NULL;

@@ -143,7 +143,7 @@ static void waiters_print(struct ctl *ctl, const struct waiter *all, uint32_t co
         return;
     }
     if (count == 0) {
-        printf("nobody waits\n");
+        printf("no clients are waiting\n");
     } else {
         ctl_table_begin(&t, ctl, count, heads, (int)KV_ARRAY_COUNT(heads));
         for (uint32_t i = 0; i < count; i++) {
@@ -153,7 +153,8 @@ static void waiters_print(struct ctl *ctl, const struct waiter *all, uint32_t co
     }
     if (is_cut) {
         ctl_say(
-            "there are more waits than one answer holds. See: kvctl lock info NAME");
+            "the list of waiters is truncated; to inspect one lock, use: kvctl lock "
+            "info NAME");
     }
 }
 
@@ -229,7 +230,7 @@ static int follow(struct ctl *ctl, uint64_t lines_max)
             status = ctl_result_fail(ctl, r);
         } else if (r->error != 0) {
             if (!has_told) {
-                ctl_say("the last line may be out of date; asking on: %s", r->text);
+                ctl_say("the last line may be out of date; retrying: %s", r->text);
             }
             ctl_loop_turn(ctl, FOLLOW_PAUSE_MS);
         }
@@ -249,8 +250,7 @@ int ctl_election_follow(struct ctl *ctl)
         (ctl_has(ctl, CTL_OPT_COUNT) &&
          (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], UINT32_MAX, &lines_max) ||
           lines_max == 0))) {
-        return ctl_fail(CTL_USAGE,
-                        "write it like: kvctl election NAME --follow [--count 2]");
+        return ctl_fail(CTL_USAGE, "usage: kvctl election NAME --follow [--count N]");
     }
     ctl->is_long_running = true;
     status = ctl_loop_open(ctl);

@@ -96,9 +96,10 @@ bool ctl_error_is_final(int error)
 
 int ctl_other_cluster_fail(void)
 {
-    return ctl_fail(CTL_CONNECT,
-                    "the endpoints now belong to another cluster, as after a restore; "
-                    "start this command again to use that cluster");
+    return ctl_fail(
+        CTL_CONNECT,
+        "the endpoints now belong to another cluster, for example after a restore; "
+        "restart this command to use that cluster");
 }
 
 /* Which exit status an error is. */
@@ -211,7 +212,7 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
     }
     if (status == CTL_CONNECT) {
         return ctl_fail(status, "cannot reach any endpoint%s%s: %s. %s",
-                        ctl->context != NULL ? " of the context " : "",
+                        ctl->context != NULL ? " of context " : "",
                         ctl->context != NULL ? ctl->context : "",
                         ctl->failures[0] != '\0' ? ctl->failures : ctl->endpoints,
                         ctl_hint_up(ctl));
@@ -245,14 +246,17 @@ static int idem_take(const struct ctl *ctl, struct kv_request *out)
     if (ctl_has(ctl, CTL_OPT_IDEM)) {
         out->idem = kv_str(ctl->values[CTL_OPT_IDEM]);
         if (out->idem.len == 0) {
-            return ctl_fail(CTL_USAGE, "--idem is empty; it names the write");
+            return ctl_fail(CTL_USAGE,
+                            "the idempotency key of --idem must not be empty");
         }
     }
     if (ctl_has(ctl, CTL_OPT_IDEM_TTL)) {
         out->idem_ttl_ms = ctl_time_parse(ctl->values[CTL_OPT_IDEM_TTL]);
         if (out->idem_ttl_ms == 0 || out->idem.len == 0) {
-            return ctl_fail(CTL_USAGE, "--idem-ttl is a time, and needs --idem; write "
-                                       "it like: --idem order-1 --idem-ttl 10m");
+            return ctl_fail(
+                CTL_USAGE,
+                "--idem-ttl takes a duration and needs --idem; for example: --idem "
+                "order-1 --idem-ttl 10m");
         }
     }
     return CTL_OK;
@@ -272,7 +276,7 @@ static int call_wait(struct ctl *ctl, struct kv_request request,
 {
     request.deadline_ms = ctl_left_ms(ctl);
     if (request.deadline_ms == 0) {
-        return ctl_fail(CTL_REFUSED, "not done within %u ms. Try a longer --timeout",
+        return ctl_fail(CTL_REFUSED, "timed out after %u ms; use a longer --timeout",
                         ctl->timeout_ms);
     }
     if (ctl->loop != NULL) {
@@ -340,7 +344,9 @@ static int trace_prepare(struct ctl *ctl)
 
     if (parent != NULL && parent[0] != '\0' &&
         kv_trace_parent(ctl->client, parent) != 0) {
-        ctl_say("TRACEPARENT is left out: it is not 00-(32 hex digits)-(16)-(2)");
+        ctl_say(
+            "ignoring TRACEPARENT: it is not a W3C traceparent of the form 00-(32 hex "
+            "digits)-(16)-(2)");
     }
     status = call_done(ctl, kv_status(), &result);
     if (status == CTL_OK) {
@@ -351,12 +357,12 @@ static int trace_prepare(struct ctl *ctl)
 
 static void trace_print(const struct kv_trace *t, uint64_t total_ns)
 {
-    (void)fprintf(stderr,
-                  "node %u asked, %.1f ms in all; node %u: queue %.2f  disk %.2f  "
-                  "peers %.2f  apply %.2f  answer %.2f ms\n",
-                  t->asked, (double)total_ns / (double)NS_PER_MS, t->node,
-                  t->queue_us / 1e3, t->disk_us / 1e3, t->peers_us / 1e3,
-                  t->apply_us / 1e3, t->answer_us / 1e3);
+    (void)fprintf(
+        stderr,
+        "sent to node %u, %.1f ms total; node %u: queue %.2f  disk %.2f  peers %.2f  "
+        "apply %.2f  answer %.2f ms\n",
+        t->asked, (double)total_ns / (double)NS_PER_MS, t->node, t->queue_us / 1e3,
+        t->disk_us / 1e3, t->peers_us / 1e3, t->apply_us / 1e3, t->answer_us / 1e3);
 }
 
 int ctl_call(struct ctl *ctl, struct kv_request request,
@@ -395,10 +401,11 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     ctl_explain(ctl, result);
     if (ctl->w != 0 && result->replicas < ctl->w) {
         ctl->is_short = true;
-        (void)ctl_fail(CTL_UNKNOWN,
-                       "done, but of the %u replicas asked for only %u are known to "
-                       "hold it. See: kvctl status",
-                       ctl->w, result->replicas);
+        (void)ctl_fail(
+            CTL_UNKNOWN,
+            "the write was applied, but --w requires %u replicas and only %u confirmed "
+            "it; see: kvctl status",
+            ctl->w, result->replicas);
     }
     *out_result = result;
     return CTL_OK;

@@ -432,8 +432,8 @@ static int orphans_handle(struct supervisor *s)
         return count == 0 ? 0 : SCAN_MS;
     }
     if (!s->has_warned) {
-        ctl_say("%s has exited; waiting for %zu of its processes that still run. To "
-                "leave a process running, start it with setsid",
+        ctl_say("%s has exited; waiting for %zu of its descendants. To leave a process "
+                "running, start it with setsid",
                 s->child->words[0], count);
         s->has_warned = true;
     }

@@ -183,7 +183,7 @@ static void view_verify(struct node_view *view, uint64_t cluster)
             view->is_empty
                 ? ctl_text(view->ctl, "empty disk (mounted?): kvctl node replace %u",
                            view->id)
-                : "another node answers there";
+                : "another node responds at this address";
     }
 }
 
@@ -213,7 +213,7 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
     int rc = uv_loop_init(&loop);
 
     if (rc != 0) {
-        return ctl_fail(CTL_DATA, "cannot make a loop: %s", uv_strerror(rc));
+        return ctl_fail(CTL_DATA, "cannot create an event loop: %s", uv_strerror(rc));
     }
     for (size_t i = 0; i < count + ends_count; i++) {
         struct node_view *view = i < count ? &views[i] : &ends[i - count];
@@ -487,10 +487,11 @@ static const char *pending_epoch(struct ctl *ctl, const struct status *s,
 {
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         if (s->views[i].is_up && s->views[i].epoch < epoch) {
-            return ctl_text(ctl, "node %u has an older map", s->views[i].node->id);
+            return ctl_text(ctl, "node %u has an older cluster map",
+                            s->views[i].node->id);
         }
     }
-    return s->map->epoch < epoch ? "the new map is not known everywhere" : "";
+    return s->map->epoch < epoch ? "the new cluster map has not reached all nodes" : "";
 }
 
 const struct node_view *view_node(const struct status *s, uint32_t node)
@@ -511,11 +512,11 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
     const struct kv_group *g = view_group(s->groups, s->groups_count, wanted->id);
 
     if (g == NULL) {
-        return ctl_text(ctl, "nobody knows group %u", wanted->id);
+        return ctl_text(ctl, "no node reports group %u", wanted->id);
     }
     for (size_t i = 0; i < wanted->nodes_count; i++) {
         if (!view_has(g, wanted->nodes[i]) && is_running(s, wanted->nodes[i])) {
-            return ctl_text(ctl, "group %u is copied to node %u", wanted->id,
+            return ctl_text(ctl, "group %u is being copied to node %u", wanted->id,
                             wanted->nodes[i]);
         }
     }
@@ -536,7 +537,7 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
     newest = view_newest(&s);
     for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
         if (awaited == LOOK_ALL || awaited == newest->joining[i]) {
-            *out = ctl_text(ctl, "node %u has not come yet", newest->joining[i]);
+            *out = ctl_text(ctl, "node %u has not joined yet", newest->joining[i]);
         }
     }
     for (size_t i = 0; (*out)[0] == '\0' && i < s.map->groups_count; i++) {
@@ -544,12 +545,12 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
     }
     for (size_t i = 0; (*out)[0] == '\0' && i < s.map->nodes_count; i++) {
         if (s.views[i].moving > 0) { /* They know of `meta`, too. */
-            *out = ctl_text(ctl, "%u groups of node %u still change their voters",
+            *out = ctl_text(ctl, "%u groups on node %u are still changing their voters",
                             s.views[i].moving, s.views[i].node->id);
         }
     }
     if ((*out)[0] == '\0' && newest->leaving_count > 0) {
-        *out = ctl_text(ctl, "node %u still leaves", newest->leaving[0]);
+        *out = ctl_text(ctl, "node %u is still leaving", newest->leaving[0]);
     }
     kv_result_free(r);
     return CTL_OK;

@@ -174,8 +174,9 @@ const char *context_home(struct ctl *ctl)
 
 static int homeless(void)
 {
-    return ctl_fail(CTL_DATA,
-                    "there is no folder for contexts; set HOME or XDG_CONFIG_HOME");
+    return ctl_fail(
+        CTL_DATA,
+        "cannot locate the directory for contexts; set HOME or XDG_CONFIG_HOME");
 }
 
 int context_dir(struct ctl *ctl, const char *name, const char **out)
@@ -189,8 +190,7 @@ int context_dir(struct ctl *ctl, const char *name, const char **out)
     if (name[0] == '\0' || name[0] == '.' || strlen(name) > NAME_BYTES_MAX ||
         strchr(name, '\n') != NULL || strcmp(name, CONTEXT_NONE) == 0) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\" cannot be the name of a context; see: kvctl context",
-                        name);
+                        "\"%s\" is not a valid context name; see: kvctl context", name);
     }
     *out = ctl_text(ctl, "%s/%s", home != NULL ? home : "", name);
     return home != NULL ? CTL_OK : homeless();
@@ -222,8 +222,8 @@ int context_home_make(struct ctl *ctl)
             errno != EEXIST) {
             return ctl_fail(
                 CTL_DATA,
-                "cannot make the folder %s: %s. XDG_CONFIG_HOME names another "
-                "place for contexts",
+                "cannot create the directory %s: %s; set XDG_CONFIG_HOME to store "
+                "contexts elsewhere",
                 part, strerror(errno));
         }
     }
@@ -247,7 +247,7 @@ void context_warn(struct ctl *ctl)
     const char *first = ctl_endpoints_first(ctl);
 
     if (first != NULL) {
-        ctl_say("here %s goes before the current context", first);
+        ctl_say("%s takes precedence over the current context", first);
     }
 }
 

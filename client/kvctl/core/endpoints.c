@@ -103,11 +103,12 @@ const char *ctl_hint_up(struct ctl *ctl)
     const char *command = make_up(ctl, ctl->cluster_dir);
 
     if (ctl->endpoints_from == installed_conf) {
-        return "Does the node of this machine run? See: systemctl status kvd";
+        return "Is kvd running on this machine? See: systemctl status kvd";
     }
-    return command == NULL ? "Start kvd there, or name nodes that run: --endpoints "
-                             "HOST:PORT,..."
-                           : ctl_text(ctl, "Is the cluster up? Try: %s", command);
+    return command == NULL
+               ? "Start kvd there, or specify running nodes with: --endpoints "
+                 "HOST:PORT,..."
+               : ctl_text(ctl, "Is the cluster up? Try: %s", command);
 }
 
 /* A variable that is set and named nearly as one that kvctl reads; or NULL. */
@@ -169,14 +170,14 @@ static int context_take(struct ctl *ctl, const char *name)
                                 file_exists(ctl, directory, "ca.crt"))) {
             return ctl_fail(
                 CTL_USAGE,
-                "the context %s names no nodes; add them with: echo kvds://HOST:PORT "
-                "> %s",
+                "context %s has no endpoints; add them with: echo kvds://HOST:PORT > "
+                "%s",
                 name, ctl_quoted(ctl, path));
         }
         return cause == ENOENT
                    ? ctl_fail(CTL_USAGE,
-                              "there is no context %s (%s); see: kvctl context", name,
-                              path)
+                              "context %s does not exist (%s); see: kvctl context",
+                              name, path)
                    : ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(cause));
     }
     status = url_take(ctl, text, path);
@@ -213,7 +214,7 @@ static int both_take(struct ctl *ctl, const char *context)
         ctl->context = ctl->tls_dir = NULL;
     }
     if (status == CTL_OK && !is_own && ctl_has(ctl, CTL_OPT_CONTEXT)) {
-        ctl_say("--context %s is not used: %s goes before it", context, from);
+        ctl_say("ignoring --context %s: %s takes precedence", context, from);
     }
     ctl->endpoints = hosts;
     ctl->endpoints_from = from;
@@ -233,7 +234,8 @@ static int certificate_check(struct ctl *ctl)
         return CTL_OK;
     }
     return ctl_fail(
-        CTL_AUTH, "the certificate of the context %s has ended, %s. A new one: %s",
+        CTL_AUTH,
+        "the certificate of context %s expired on %s; issue a new one with: %s",
         ctl->context, ctl_date(ctl, o.name.until_ms),
         up != NULL ? up
         : o.name.kind == TLS_ROOT
@@ -249,8 +251,9 @@ static int secret_take(struct ctl *ctl)
     if (url->user[0] == '\0') {
         return file == NULL
                    ? certificate_check(ctl)
-                   : ctl_fail(CTL_USAGE, "--secret-file: whose secret is it? Name "
-                                         "him: --endpoints kvds://USER@HOST:PORT");
+                   : ctl_fail(CTL_USAGE,
+                              "--secret-file needs a user name; specify it with: "
+                              "--endpoints kvds://USER@HOST:PORT");
     }
     if (file == NULL && url->secret[0] != '\0') {
         return CTL_OK;
@@ -266,11 +269,10 @@ static int secret_take(struct ctl *ctl)
     }
     return isatty(STDIN_FILENO)
                ? ctl_secret_ask(ctl_text(ctl, "secret of %s: ", url->user), url->secret)
-               : ctl_fail(
-                     CTL_USAGE,
-                     "there is no terminal to ask for the secret of %s; name a file "
-                     "that has it: --secret-file FILE (- is stdin)",
-                     url->user);
+               : ctl_fail(CTL_USAGE,
+                          "cannot prompt for the secret of %s without a terminal; use "
+                          "--secret-file FILE (- is stdin)",
+                          url->user);
 }
 
 static const char *local_read(struct ctl *ctl)
@@ -285,19 +287,20 @@ static int nothing_found(struct ctl *ctl)
     const char *command;
 
     if (ctl->endpoints_from != NULL) {
-        return ctl_fail(CTL_CONNECT,
-                        "cannot read which nodes to ask from %s. Name them with: "
-                        "--endpoints HOST:PORT,...",
-                        ctl->endpoints_from);
+        return ctl_fail(
+            CTL_CONNECT,
+            "cannot read the endpoints from %s; specify them with: --endpoints "
+            "HOST:PORT,...",
+            ctl->endpoints_from);
     }
     command = make_up(ctl, own_dir(ctl));
     command = command == NULL ? make_up(ctl, ".") : command;
     return ctl_fail(
         CTL_CONNECT,
-        "it is not known which nodes to ask. %s%s%s with: --endpoints "
-        "HOST:PORT,... (or KVCTL_ENDPOINTS)",
-        command == NULL ? "" : "Start a cluster with: ", command == NULL ? "" : command,
-        command == NULL ? "Name them" : ", or name them");
+        "no endpoints are configured; %s%s%s with: --endpoints HOST:PORT,... (or "
+        "KVCTL_ENDPOINTS)",
+        command == NULL ? "" : "start a cluster with: ", command == NULL ? "" : command,
+        command == NULL ? "specify them" : ", or specify endpoints");
 }
 
 /* The settings of this machine's node; NULL: none count. Only an installed kvctl
@@ -327,8 +330,9 @@ static int installed_take(struct ctl *ctl, const char *path)
     struct installed node;
 
     if (text == NULL || !installed_parse(kv_bytes_str(text), &node)) {
-        ctl->endpoints_from = ctl_text(
-            ctl, "%s: %s", path, text == NULL ? strerror(errno) : "it names no node");
+        ctl->endpoints_from =
+            ctl_text(ctl, "%s: %s", path,
+                     text == NULL ? strerror(errno) : "no node address is configured");
         return nothing_found(ctl);
     }
     if (node.has_tls && access(ctl_text(ctl, "%s/url", login), R_OK) == 0) {
@@ -337,8 +341,9 @@ static int installed_take(struct ctl *ctl, const char *path)
     if (node.has_tls && !node.is_insecure) {
         return ctl_fail(
             CTL_AUTH,
-            "the node of %s demands a login, and this user can read none in %s/. "
-            "Log in: kvctl login 'kvds://USER@%s/?ca=FILE'",
+            "the node configured in %s requires authentication, and you cannot read "
+            "any credentials in %s/; log in with: kvctl login "
+            "'kvds://USER@%s/?ca=FILE'",
             path, login, node.address);
     }
     return url_take(ctl, ctl_text(ctl, "%s", node.address), path);
@@ -351,8 +356,9 @@ static int default_take(struct ctl *ctl, bool takes_current)
     const char *local;
 
     if (text != NULL) {
-        return ctl_fail(CTL_USAGE, "%s is not read; did you mean KVCTL_ENDPOINTS?",
-                        text);
+        return ctl_fail(
+            CTL_USAGE, "unknown environment variable %s; did you mean KVCTL_ENDPOINTS?",
+            text);
     }
     text = local_read(ctl);
     if (text != NULL) {
@@ -497,7 +503,9 @@ static int certificates_wrong(struct ctl *ctl)
     options.log_ctx = ctl;
     if (kv_new(&options, &client) == 0) {
         kv_free(client);
-        return ctl_fail(CTL_USAGE, "the certificates have just changed; try again");
+        return ctl_fail(
+            CTL_USAGE,
+            "the certificate files changed while they were being read; try again");
     }
     return ctl_fail(CTL_USAGE, "%s", ctl->failures);
 }
@@ -527,7 +535,7 @@ int ctl_endpoints_wrong(struct ctl *ctl)
         return certificates_wrong(ctl);
     }
     return ctl_fail(CTL_USAGE,
-                    "%s names no endpoint, or too many; write it like: --endpoints "
+                    "%s has no endpoints or too many; for example: --endpoints "
                     "127.0.0.1:7410,127.0.0.1:7420",
                     ctl->endpoints_from);
 }

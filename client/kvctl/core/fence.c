@@ -93,7 +93,8 @@ static int fences_load(struct ctl *ctl, const char *text)
         return ctl_fail(CTL_DATA, "out of memory");
     }
     if (!fence_parse(text, &f->innermost)) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is not a fence; write it like: NAME:TOKEN",
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a valid fencing token; the format is NAME:TOKEN",
                         text);
     }
     if (inherited != NULL && fence_parse(inherited, &enclosing)) {

@@ -32,20 +32,22 @@ static int level_parse(const char *text, const char *from, enum kv_level *out)
             return CTL_OK;
         }
     }
-    return ctl_fail(CTL_USAGE,
-                    "%s \"%s\" is no level; it is linearizable, quorum, session or "
-                    "stale",
-                    from, text);
+    return ctl_fail(
+        CTL_USAGE,
+        "%s \"%s\" is not a consistency level; use linearizable, quorum, session or "
+        "stale",
+        from, text);
 }
 
 static int age_parse(const char *text, const char *from, uint32_t *out_ms)
 {
     *out_ms = ctl_time_parse(text);
-    return *out_ms != 0 ? CTL_OK
-                        : ctl_fail(CTL_USAGE,
-                                   "%s \"%s\" is not a time; write it like: --max-age "
-                                   "500ms",
-                                   from, text);
+    return *out_ms != 0
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_USAGE,
+                     "%s \"%s\" is not a valid duration; for example: --max-age 500ms",
+                     from, text);
 }
 
 /* The age for all runs; *out_ms stays as it was if there is none. */
@@ -87,10 +89,11 @@ int ctl_level_take(const struct ctl *ctl, struct kv_request *out)
     if (status == CTL_OK && ctl_has(ctl, CTL_OPT_R)) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_R], READ_QUORUM_MAX, &number) ||
             number == 0) {
-            return ctl_fail(CTL_USAGE,
-                            "--r \"%s\" is not a number of replicas; write it like: "
-                            "--level quorum --r 2",
-                            ctl->values[CTL_OPT_R]);
+            return ctl_fail(
+                CTL_USAGE,
+                "--r \"%s\" is not a number of replicas; for example: --level quorum "
+                "--r 2",
+                ctl->values[CTL_OPT_R]);
         }
         out->r = (uint32_t)number;
     }

@@ -139,10 +139,10 @@ static int ports_take(struct local *l)
         error = ports_hold(l);
     }
     if (error != 0) {
-        return ctl_fail(CTL_DATA,
-                        "no ports of " LOCAL_HOST " from %u to %u: %s. See: %s", first,
-                        l->port_base + PORT_STEP - 1u, strerror(error),
-                        error == EADDRINUSE ? "ss -tanp" : "ip address show lo");
+        return ctl_fail(
+            CTL_DATA, "cannot bind ports of " LOCAL_HOST " from %u to %u: %s. See: %s",
+            first, l->port_base + PORT_STEP - 1u, strerror(error),
+            error == EADDRINUSE ? "ss -tanp" : "ip address show lo");
     }
     l->endpoints = l->cluster = "";
     for (uint32_t id = 1; id <= l->options.nodes; id++) {
@@ -336,7 +336,7 @@ static const char *last_words(const struct local *l, uint32_t id)
         len--;
     }
     if (len <= 0) {
-        return "it says nothing";
+        return "its log is empty";
     }
     line = memrchr(tail, '\n', (size_t)len);
     line = line == NULL ? tail : line + 1;
@@ -382,7 +382,7 @@ int local_run(struct local *l)
 
         for (uint32_t id = 1; id <= l->options.nodes; id++) {
             if (!local_runs(l, id)) {
-                return ctl_fail(CTL_DATA, "node %u has ended with status %d: %s", id,
+                return ctl_fail(CTL_DATA, "node %u exited with status %d: %s", id,
                                 l->nodes[id].ended, last_words(l, id));
             }
         }
@@ -393,7 +393,7 @@ int local_run(struct local *l)
                             strerror(error),
                             error == ENETUNREACH ? "ip address show lo" : "ulimit -n");
         } else if (now_ms() > until) {
-            return ctl_fail(CTL_CONNECT, "node %u does not serve after %d s: %s", next,
+            return ctl_fail(CTL_CONNECT, "node %u is not ready after %d s: %s", next,
                             SERVE_MS / 1000, last_words(l, next));
         } else if (!rest(l->ctl)) {
             return CTL_UNKNOWN;
@@ -417,9 +417,10 @@ int local_open(struct local *l, struct ctl *ctl, const struct local_options *opt
     }
     l->kvd = kvd_find(ctl);
     if (l->kvd == NULL) {
-        return ctl_fail(CTL_USAGE,
-                        "the program kvd is neither beside kvctl nor in PATH. "
-                        "Install the package kvd, or build it: make");
+        return ctl_fail(
+            CTL_USAGE,
+            "cannot find kvd next to kvctl or in PATH; install the kvd package, or "
+            "build it with: make");
     }
     status = ports_take(l);
     return status == CTL_OK ? local_dir_take(l) : status;

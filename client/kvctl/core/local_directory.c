@@ -135,7 +135,8 @@ static int temporary_take(struct local *l)
     if (l->lock < 0 || flock(l->lock, LOCK_EX | LOCK_NB) != 0 ||
         !mark_write(path, l->lock)) {
         return ctl_fail(
-            CTL_DATA, "cannot make a folder in %s: %s. Name another place: TMPDIR=DIR",
+            CTL_DATA,
+            "cannot create a directory in %s: %s; set TMPDIR to use another location",
             parent, strerror(errno));
     }
     return CTL_OK;
@@ -164,14 +165,15 @@ static int kept_take(struct local *l)
         l->lock = open(directory, DIR_FLAGS);
     }
     if (l->lock < 0) {
-        return ctl_fail(CTL_USAGE, "--keep %s: %s. Name a new or empty folder",
+        return ctl_fail(CTL_USAGE, "--keep %s: %s; specify a new or empty directory",
                         directory, strerror(errno));
     }
     if (flock(l->lock, LOCK_EX | LOCK_NB) != 0 || !is_empty(directory)) {
-        return ctl_fail(CTL_USAGE,
-                        "--keep %s: it is in use, or not empty. Name a new or empty "
-                        "folder",
-                        directory);
+        return ctl_fail(
+            CTL_USAGE,
+            "--keep %s: the directory is in use or not empty; specify a new or empty "
+            "directory",
+            directory);
     }
     l->directory = directory;
     return CTL_OK;

@@ -62,7 +62,7 @@ int ctl_loop_open(struct ctl *ctl)
     struct ctl_loop *l = arena_zalloc(&ctl->arena, sizeof *l);
 
     if (l == NULL || uv_loop_init(&l->uv) != 0) {
-        return ctl_fail(CTL_DATA, "no event loop");
+        return ctl_fail(CTL_DATA, "cannot create an event loop");
     }
     l->ctl = ctl;
     (void)uv_timer_init(&l->uv, &l->timer);

@@ -62,7 +62,7 @@ size_t ctl_prefix_end(const char *prefix, uint8_t *out)
 void ctl_go_on(struct ctl *ctl, const struct ctl_progress *p, const char *done,
                struct kv_view from)
 {
-    fprintf(stderr, "kvctl: %llu keys are %s; go on with: --from '",
+    fprintf(stderr, "kvctl: %llu keys were %s; resume with: --from '",
             (unsigned long long)p->count, done);
     for (const char *c = ctl_escape(ctl, from); *c != '\0'; c++) {
         fprintf(stderr, *c == '\'' ? "\\x27" : "%c", *c); /* It would end the word. */

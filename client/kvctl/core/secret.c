@@ -14,9 +14,10 @@
 
 static int argument_refuse(void)
 {
-    return ctl_fail(CTL_USAGE,
-                    "a secret on the command line can be read by everybody on "
-                    "this machine; use kvctl login, or KVCTL_ENDPOINTS");
+    return ctl_fail(
+        CTL_USAGE,
+        "a secret on the command line is visible to all users of this machine; use "
+        "kvctl login or KVCTL_ENDPOINTS");
 }
 
 /* By its looks, so that it holds for a URL that is wrong in other ways, too. */
@@ -48,9 +49,9 @@ static int secret_keep(char *text, const char *from, char *out)
         out[secret.len] = '\0';
     }
     secret_wipe(text, strlen(text));
-    return wrong == NULL
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE, "%s %s; it must be the secret alone", from, wrong);
+    return wrong == NULL ? CTL_OK
+                         : ctl_fail(CTL_USAGE, "%s %s; it must contain only the secret",
+                                    from, wrong);
 }
 
 int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
@@ -76,7 +77,7 @@ int ctl_secret_ask(const char *prompt, char *out)
     ssize_t len;
 
     if (tcgetattr(STDIN_FILENO, &before) != 0) {
-        return ctl_fail(CTL_DATA, "cannot ask at the terminal: %s", strerror(errno));
+        return ctl_fail(CTL_DATA, "cannot prompt on the terminal: %s", strerror(errno));
     }
     quiet = before;
     quiet.c_lflag = (quiet.c_lflag | ICANON) & ~(tcflag_t)(ECHO | ISIG);
@@ -91,5 +92,5 @@ int ctl_secret_ask(const char *prompt, char *out)
         secret_wipe(line, sizeof line);
     }
     line[strcspn(line, "\r\n")] = '\0';
-    return secret_keep(line, "what was typed", out);
+    return secret_keep(line, "the input", out);
 }

@@ -50,7 +50,7 @@ static int token_take(struct ctl *ctl, int fd)
         len += count > 0 ? (size_t)count : 0;
     } while (count > 0 || (count < 0 && errno == EINTR));
     if (count < 0) {
-        return ctl_fail(CTL_DATA, "cannot read the token in %s: %s", path,
+        return ctl_fail(CTL_DATA, "cannot read the session token from %s: %s", path,
                         strerror(errno));
     }
     if (len == 0) {
@@ -58,10 +58,11 @@ static int token_take(struct ctl *ctl, int fd)
     }
     len = hex_line_read(kv_bytes(text, len), bytes);
     if (len == 0 || kv_token_add(ctl->client, kv_mem(bytes, len)) != 0) {
-        return ctl_fail(CTL_DATA,
-                        "%s holds no token of this cluster. Take the right file, or "
-                        "delete it to begin with nothing seen",
-                        path);
+        return ctl_fail(
+            CTL_DATA,
+            "%s does not contain a session token of this cluster; use the correct "
+            "file, or delete it to start with an empty token",
+            path);
     }
     return CTL_OK;
 }
@@ -80,7 +81,7 @@ int ctl_token_load(struct ctl *ctl)
         return CTL_OK; /* It begins with this run. */
     }
     if (fd < 0) {
-        return ctl_fail(CTL_DATA, "cannot read the token in %s: %s", path,
+        return ctl_fail(CTL_DATA, "cannot read the session token from %s: %s", path,
                         strerror(errno));
     }
     (void)flock(fd, LOCK_SH); /* If files have no locks here it goes without. */
@@ -124,7 +125,7 @@ static int token_merge_into(struct ctl *ctl, int fd)
     }
     return line_write(fd, line, 2 * token.len + 1)
                ? CTL_OK
-               : ctl_fail(CTL_DATA, "cannot write the token to %s: %s",
+               : ctl_fail(CTL_DATA, "cannot write the session token to %s: %s",
                           ctl->values[CTL_OPT_TOKEN], strerror(errno));
 }
 
@@ -139,13 +140,13 @@ int ctl_token_save(struct ctl *ctl)
     }
     fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0666);
     if (fd < 0) {
-        return ctl_fail(CTL_DATA, "cannot write the token to %s: %s", path,
+        return ctl_fail(CTL_DATA, "cannot write the session token to %s: %s", path,
                         strerror(errno));
     }
     (void)flock(fd, LOCK_EX);
     status = token_merge_into(ctl, fd);
     if (close(fd) != 0 && status == CTL_OK) {
-        status = ctl_fail(CTL_DATA, "cannot write the token to %s: %s", path,
+        status = ctl_fail(CTL_DATA, "cannot write the session token to %s: %s", path,
                           strerror(errno));
     }
     return status;

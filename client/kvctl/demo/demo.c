@@ -93,7 +93,7 @@ static void press(struct demo *d, struct demo_step step)
         if (is_for_all || (step.key == 'b' && id == d->chosen)) {
             rc = demo_nodes_repair(&d->nodes, id);
             if (rc != 0) {
-                break_off(d, "cannot start a node again", strerror(rc));
+                break_off(d, "cannot restart a node", strerror(rc));
             }
             d->mended_at = now(d);
         }
@@ -102,7 +102,7 @@ static void press(struct demo *d, struct demo_step step)
         d->end_at = now(d) + READ_BACK_MS;
         rc = demo_load_close_begin(&d->load);
         if (rc != 0) {
-            break_off(d, "cannot read back", kv_strerror(rc));
+            break_off(d, "cannot read back the writes", kv_strerror(rc));
         }
     }
 }
@@ -350,19 +350,19 @@ static int demo_judge(struct demo *d, bool is_deleted)
     result_print(d, is_deleted);
     if (l->lost > 0) {
         d->ctl->ended_by = 0; /* This status matters more. */
-        return ctl_fail(
-            CTL_NO, "the first lost write: the key %s %s. Did another program %s it?",
-            ledger_name(l->first_lost, &texts),
-            l->is_first_gone ? "was gone" : "held another value",
-            l->is_first_gone ? "delete" : "change");
+        return ctl_fail(CTL_NO,
+                        "first lost write: key %s %s; did another program %s it?",
+                        ledger_name(l->first_lost, &texts),
+                        l->is_first_gone ? "was missing" : "had another value",
+                        l->is_first_gone ? "delete" : "change");
     }
     if (l->unread > 0 && d->status == CTL_OK && d->ctl->ended_by == 0) {
         return ctl_fail(
             CTL_UNKNOWN,
-            "not all was read back within %d s: %s. To see the nodes' logs: "
-            "kvctl demo --keep DIR",
+            "could not read back all writes within %d s: %s; to keep the nodes' logs, "
+            "use: kvctl demo --keep DIR",
             READ_BACK_MS / 1000,
-            d->load.trouble[0] != '\0' ? d->load.trouble : "too slow");
+            d->load.trouble[0] != '\0' ? d->load.trouble : "the reads were too slow");
     }
     return d->status;
 }
@@ -375,12 +375,11 @@ static int options_take(struct demo *d)
     const char *wrong;
 
     if (strcmp(nodes, "3") != 0 && strcmp(nodes, "5") != 0) {
-        return ctl_fail(CTL_USAGE, "--nodes %s: a demo has 5 nodes, or 3", nodes);
+        return ctl_fail(CTL_USAGE, "--nodes %s: the demo runs 3 or 5 nodes", nodes);
     }
     if (ctl_has(ctl, CTL_OPT_ENDPOINTS) || ctl_has(ctl, CTL_OPT_CONTEXT)) {
         return ctl_fail(CTL_USAGE,
-                        "demo starts nodes of its own, and touches no others; "
-                        "leave out --endpoints and --context");
+                        "demo starts its own cluster; omit --endpoints and --context");
     }
     d->nodes_count = (uint32_t)(nodes[0] - '0');
     d->chosen = 1;
@@ -388,15 +387,15 @@ static int options_take(struct demo *d)
     wrong = demo_script_check(d->script, d->nodes_count, &word);
     if (wrong != NULL) {
         return ctl_fail(
-            CTL_USAGE,
-            "--script: \"%.*s\" %s; write it like: 'k2 3s b2 p1 500ms c3 a q'",
+            CTL_USAGE, "--script: \"%.*s\" %s; for example: 'k2 3s b2 p1 500ms c3 a q'",
             (int)KV_MIN(word.len, (size_t)TYPED_BYTES), (const char *)word.data, wrong);
     }
     d->has_screen = term_is_there();
     if (!d->has_screen && !ctl_has(ctl, CTL_OPT_SCRIPT)) {
-        return ctl_fail(CTL_USAGE,
-                        "demo needs a terminal for its screen and keys; "
-                        "without one: kvctl demo --script 'k2 3s b2 p1 3s a q'");
+        return ctl_fail(
+            CTL_USAGE,
+            "demo needs a terminal or a script; for example: kvctl demo --script 'k2 "
+            "3s b2 p1 3s a q'");
     }
     return CTL_OK;
 }

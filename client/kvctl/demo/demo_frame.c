@@ -191,8 +191,8 @@ static void head_draw(struct page *p, const struct demo_view *v)
 
 static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
 {
-    static const char *const words[] = {[DEMO_STARTS] = "starts",
-                                        [DEMO_SILENT] = "no answer",
+    static const char *const words[] = {[DEMO_STARTS] = "starting",
+                                        [DEMO_SILENT] = "no reply",
                                         [DEMO_CUT] = "cut off",
                                         [DEMO_PAUSED] = "paused",
                                         [DEMO_KILLED] = "killed"};
@@ -204,7 +204,7 @@ static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
     if (n->state == DEMO_SERVES) {
         add(p, PLAIN, "leads %u", n->leads);
     } else if (n->state == DEMO_ENDED) {
-        add(p, BAD, "ended, status %d", n->ended);
+        add(p, BAD, "exited, status %d", n->ended);
     } else {
         add(p, n->state < DEMO_CUT ? ODD : BAD, "%s, %llu %s", words[n->state],
             s < 120    ? s
@@ -295,20 +295,19 @@ static void foot_draw(struct page *p, const struct demo_view *v)
     if (v->is_closing) {
         (void)snprintf(
             text, sizeof text,
-            "All nodes are brought back. Keys still to read: %s. Ctrl-C ends "
-            "at once.",
+            "Bringing all nodes back. Keys left to read: %s. Ctrl-C exits immediately.",
             demo_number(v->unread, number));
         flow_all(p, PLAIN, 1, " ", text);
         return;
     }
-    add(p, PLAIN, " 1-%u choose", v->nodes_count);
+    add(p, PLAIN, " 1-%u select", v->nodes_count);
     flow_all(p, PLAIN, 3, "|",
              "k kill|p pause|c cut off|b bring back|a all back|q quit");
     if (2 * demo_together(v) <= v->nodes_count) {
         (void)snprintf(
             text, sizeof text,
-            "No majority: %u of %u nodes are out. Reads and writes wait until "
-            "%u work together again.",
+            "No majority: %u of %u nodes are unavailable. Reads and writes wait until "
+            "%u can communicate.",
             v->nodes_count - demo_together(v), v->nodes_count, v->nodes_count / 2 + 1);
     } else if (v->trouble != NULL) {
         parse_escape(v->trouble, text, sizeof text);

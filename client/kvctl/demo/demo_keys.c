@@ -33,7 +33,7 @@ bool demo_script_next(const char **script, struct kv_bytes *out_word)
 
 const char *demo_step_parse(struct kv_bytes word, uint32_t nodes, struct demo_step *out)
 {
-    static const char unknown[] = "is neither a key nor a time";
+    static const char unknown[] = "is neither a key nor a duration";
     char text[WORD_BYTES];
     const char *rest = text;
     uint64_t node = 0;
@@ -55,8 +55,8 @@ const char *demo_step_parse(struct kv_bytes word, uint32_t nodes, struct demo_st
         return out->wait_ms != 0 ? NULL : unknown;
     }
     if (!ctl_number_parse(rest, nodes, &node) || node == 0) {
-        return out->key != 0 ? "names no node of this demo"
-                             : "is no node of this demo, and a time needs its unit";
+        return out->key != 0 ? "refers to a node that does not exist"
+                             : "is neither a node ID nor a duration with a unit";
     }
     out->node = (uint32_t)node;
     return NULL;
@@ -69,7 +69,7 @@ const char *demo_script_check(const char *script, uint32_t nodes,
     const char *wrong = NULL;
 
     while (wrong == NULL && demo_script_next(&script, out_word)) {
-        wrong = step.key == 'q' ? "stands behind q, the end"
+        wrong = step.key == 'q' ? "comes after q, which ends the demo"
                                 : demo_step_parse(*out_word, nodes, &step);
     }
     return wrong;

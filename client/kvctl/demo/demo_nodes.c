@@ -25,7 +25,7 @@ int demo_nodes_open(struct demo_nodes *all, struct local *local,
         int rc = cut_listen(&all->cut, ctl_loop_uv(ctl), id, peer);
 
         if (rc != 0) {
-            return ctl_fail(CTL_DATA, "cannot listen on port %u: %s. Try again", peer,
+            return ctl_fail(CTL_DATA, "cannot listen on port %u: %s; try again", peer,
                             uv_strerror(rc));
         }
         all->nodes[id] = (struct demo_node){.all = all, .id = id};

@@ -32,11 +32,13 @@ static int del_bounds(const struct ctl *ctl, struct scan_del *d)
 
     if (is_prefix == ctl_has(ctl, CTL_OPT_RANGE) ||
         ctl->words_count != (is_prefix ? 0 : 2)) {
-        return ctl_fail(CTL_USAGE, "del takes KEY, or --prefix P, or --range BEGIN END "
-                                   "(\"\" as END: to the last key)");
+        return ctl_fail(
+            CTL_USAGE,
+            "del takes KEY, --prefix P, or --range BEGIN END (\"\" as END is "
+            "unbounded)");
     }
     if (ctl_has(ctl, CTL_OPT_IF_REV) || ctl_has(ctl, CTL_OPT_IDEM)) {
-        return ctl_fail(CTL_USAGE, "--if-rev and --idem are for one key");
+        return ctl_fail(CTL_USAGE, "--if-rev and --idem apply only to a single key");
     }
     begin = is_prefix ? ctl->values[CTL_OPT_PREFIX] : ctl->words[0];
     if (strlen(begin) > SCAN_KEY_MAX ||
@@ -44,8 +46,9 @@ static int del_bounds(const struct ctl *ctl, struct scan_del *d)
         return ctl_fail(CTL_USAGE, "a prefix or bound is longer than 480 bytes");
     }
     if (is_prefix && begin[0] == '\0') {
-        return ctl_fail(CTL_USAGE,
-                        "the prefix is empty; all keys are --range \"\" \"\"");
+        return ctl_fail(
+            CTL_USAGE,
+            "the prefix is empty; to delete all keys, use: --range \"\" \"\"");
     }
     if (is_prefix) {
         d->end_len = ctl_prefix_end(begin, d->end);
@@ -61,7 +64,7 @@ static int del_bounds(const struct ctl *ctl, struct scan_del *d)
     }
     if (from != NULL &&
         kv_bytes_compare(kv_bytes(d->begin, d->begin_len), kv_bytes_str(begin)) < 0) {
-        return ctl_fail(CTL_USAGE, "--from lies before the range");
+        return ctl_fail(CTL_USAGE, "the --from key sorts before the range");
     }
     return CTL_OK;
 }
@@ -129,7 +132,7 @@ int ctl_del_range(struct ctl *ctl)
     ctl_progress_end(&d.progress);
     del_print(ctl, &d, status == CTL_OK);
     if (status != CTL_OK) {
-        ctl_go_on(ctl, &d.progress, "certainly deleted", kv_mem(d.begin, d.begin_len));
+        ctl_go_on(ctl, &d.progress, "confirmed deleted", kv_mem(d.begin, d.begin_len));
         return status;
     }
     return d.progress.count > 0 ? CTL_OK : CTL_NO;

@@ -122,9 +122,10 @@ static int ttl_take(const struct ctl *ctl, struct kv_request *out)
     if (ctl_has(ctl, CTL_OPT_TTL)) {
         out->ttl_ms = ctl_time_parse(ctl->values[CTL_OPT_TTL]);
         if (out->ttl_ms == 0) {
-            return ctl_fail(CTL_USAGE,
-                            "\"%s\" is not a time up to 30d; write it like: --ttl 10s",
-                            ctl->values[CTL_OPT_TTL]);
+            return ctl_fail(
+                CTL_USAGE,
+                "\"%s\" is not a duration of at most 30d; for example: --ttl 10s",
+                ctl->values[CTL_OPT_TTL]);
         }
     }
     return CTL_OK;
@@ -271,13 +272,14 @@ int ctl_getset(struct ctl *ctl)
         }
         ctl_json_print(out);
     } else if (!r->found) {
-        (void)ctl_fail(CTL_NO, "there was no such key; it is set now: %s",
+        (void)ctl_fail(CTL_NO, "the key was set and had no previous value: %s",
                        ctl_escape(ctl, kv_str(ctl->words[0])));
     } else if (!is_kept) {
-        status = ctl_fail(CTL_DATA,
-                          "an earlier sending has set %s; the value before that is not "
-                          "kept",
-                          ctl_escape(ctl, kv_str(ctl->words[0])));
+        status =
+            ctl_fail(CTL_DATA,
+                     "an earlier attempt has already set %s; the previous value is not "
+                     "available",
+                     ctl_escape(ctl, kv_str(ctl->words[0])));
     } else if (ctl->format == CTL_TABLE) {
         table_one(ctl, "BEFORE", ctl_escape(ctl, r->value), r->rev);
     } else {
@@ -297,7 +299,7 @@ static int cas_request(struct ctl *ctl, struct kv_request *out)
     int status = CTL_OK;
 
     if (is_absent && is_delete) {
-        return ctl_fail(CTL_USAGE, "--absent and --delete exclude each other");
+        return ctl_fail(CTL_USAGE, "--absent and --delete are mutually exclusive");
     }
     if (ctl->words_count != 3 - is_absent - is_delete) {
         return ctl_fail(CTL_USAGE, "cas takes KEY EXPECTED NEW; with --absent only KEY "
@@ -352,12 +354,12 @@ int ctl_cas(struct ctl *ctl)
         /* A repeated answer has the value only while it is the current one. */
         (void)ctl_fail(CTL_NO, "not swapped: %s %s%s%s",
                        ctl_escape(ctl, kv_str(ctl->words[0])),
-                       r->found     ? "holds "
-                       : r->rev > 0 ? "held another value"
+                       r->found     ? "has the value "
+                       : r->rev > 0 ? "had another value"
                                     : "does not exist",
                        r->found ? ctl_escape(ctl, r->value) : "",
                        r->found && is_newline_apart(request.expected, r->value)
-                           ? "; EXPECTED has a newline behind it. Try: printf %s"
+                           ? "; EXPECTED ends with a newline; omit it with: printf %s"
                            : "");
     } else if (isatty(STDOUT_FILENO)) {
         printf("OK\n");
@@ -375,9 +377,10 @@ int ctl_touch(struct ctl *ctl)
     int status;
 
     if (ttl_ms == 0 && !is_never) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is no time up to 30d; write it like 10s, or: never",
-                        ctl_escape(ctl, kv_str(ctl->words[1])));
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is neither a duration of at most 30d, such as 10s, nor \"never\"",
+            ctl_escape(ctl, kv_str(ctl->words[1])));
     }
     status = ctl_call(ctl, kv_touch(kv_str(ctl->words[0]), ttl_ms), &r);
     if (status != CTL_OK) {
@@ -389,7 +392,7 @@ int ctl_touch(struct ctl *ctl)
     }
     if (!r->swapped) {
         status = ctl_fail(CTL_NO, "%s %s", ctl_escape(ctl, kv_str(ctl->words[0])),
-                          r->rev == 0 ? "does not exist" : "has another revision");
+                          r->rev == 0 ? "does not exist" : "has a different revision");
     }
     kv_result_free(r);
     return status;
@@ -406,10 +409,9 @@ int ctl_incr(struct ctl *ctl)
     errno = 0;
     delta = strtoll(text, &end, 10);
     if (end == text || *end != '\0' || errno != 0) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a whole number of 64 bits; write it "
-                        "like: kvctl incr counter 5",
-                        text);
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a 64-bit integer; for example: kvctl incr counter 5", text);
     }
     status = ctl_call(ctl, kv_incr(kv_str(ctl->words[0]), delta), &r);
     if (status != CTL_OK) {
@@ -557,7 +559,7 @@ static int range_bounds(struct ctl *ctl, uint8_t *end_bytes, struct kv_view *out
         return CTL_OK;
     }
     if (ctl->words_count > 0) {
-        return ctl_fail(CTL_USAGE, "--prefix and BEGIN exclude each other");
+        return ctl_fail(CTL_USAGE, "--prefix and BEGIN are mutually exclusive");
     }
     if (strlen(prefix) > KEY_BYTES_MAX) {
         return ctl_fail(CTL_USAGE, "the prefix is longer than 480 bytes");

@@ -43,8 +43,10 @@ static const char *const *take(struct parse *p, int count, const char *what)
     const char *const *words = p->words + p->at;
 
     if (p->words_count - p->at < count) {
-        (void)ctl_fail(CTL_USAGE, "txn: %s takes %d words; see: kvctl help txn", what,
-                       count);
+        (void)ctl_fail(
+            CTL_USAGE,
+            "txn: too few arguments for %s (expected %d); see: kvctl help txn", what,
+            count);
         return NULL;
     }
     p->at += count;
@@ -71,13 +73,15 @@ static int parse_compare(struct parse *p)
         return CTL_USAGE;
     }
     if (p->compares_count == TXN_ITEMS_MAX) {
-        return ctl_fail(CTL_USAGE, "txn: more than %d compares", TXN_ITEMS_MAX);
+        return ctl_fail(CTL_USAGE, "txn: more than %d comparisons", TXN_ITEMS_MAX);
     }
     while (test < KV_ARRAY_COUNT(test_names) && strcmp(w[2], test_names[test]) != 0) {
         test++;
     }
     if (test == KV_ARRAY_COUNT(test_names)) {
-        return ctl_fail(CTL_USAGE, "txn: \"%s\" is none of = != < > <= >=", w[2]);
+        return ctl_fail(
+            CTL_USAGE,
+            "txn: unknown operator \"%s\"; use one of: = != < > <= >=", w[2]);
     }
     p->compares_count++;
     c->test = (enum kv_test)test;
@@ -103,9 +107,9 @@ static int parse_compare(struct parse *p)
     } else {
         return ctl_fail(
             CTL_USAGE,
-            "txn: \"if %s KEY %s %s\" is not: value KEY OP VALUE, number KEY OP "
-            "INTEGER, rev KEY OP N, exists KEY = true|false, lock NAME = TOKEN, lease "
-            "KEY OP MS",
+            "txn: invalid comparison \"if %s KEY %s %s\"; use one of: value KEY OP "
+            "VALUE, number KEY OP INTEGER, rev KEY OP N, exists KEY = true|false, lock "
+            "NAME = TOKEN, lease KEY OP MS",
             w[0], w[2], w[3]);
     }
     return CTL_OK;
@@ -119,14 +123,16 @@ static int parse_ttl(struct parse *p, struct kv_txn_op *op)
     if (p->at >= p->words_count || strcmp(p->words[p->at], "ttl") != 0) {
         return CTL_OK;
     }
-    w = take(p, 2, "put KEY VALUE ttl");
+    w = take(p, 2, "\"ttl TIME\"");
     if (w == NULL) {
         return CTL_USAGE;
     }
     op->ttl_ms = ctl_time_parse(w[1]);
     return op->ttl_ms > 0
                ? CTL_OK
-               : ctl_fail(CTL_USAGE, "txn: behind ttl stands a time up to 30d: 10s");
+               : ctl_fail(
+                     CTL_USAGE,
+                     "txn: ttl takes a duration of at most 30d; for example: ttl 10s");
 }
 
 static int parse_op(struct parse *p, int list)
@@ -143,8 +149,10 @@ static int parse_op(struct parse *p, int list)
         row = strcmp(name[0], verb_rows[i].name) == 0 ? &verb_rows[i] : row;
     }
     if (row == NULL) {
-        return ctl_fail(CTL_USAGE, "txn: \"%s\" is none of get put del incr range add",
-                        name[0]);
+        return ctl_fail(
+            CTL_USAGE,
+            "txn: unknown operation \"%s\"; use one of: get put del incr range add",
+            name[0]);
     }
     w = take(p, row->words, row->name);
     if (w == NULL) {
@@ -161,8 +169,7 @@ static int parse_op(struct parse *p, int list)
         return row->op != KV_OP_RANGE ? parse_ttl(p, op) : CTL_OK;
     }
     if (row->op == KV_OP_INCR && !number_read(w[1], true, &op->delta)) {
-        return ctl_fail(CTL_USAGE, "txn: \"%s\" is not a whole number of 64 bits",
-                        w[1]);
+        return ctl_fail(CTL_USAGE, "txn: \"%s\" is not a 64-bit integer", w[1]);
     }
     return CTL_OK;
 }
@@ -179,10 +186,10 @@ static int parse_words(struct parse *p)
         } else if (strcmp(word, "then") == 0 || strcmp(word, "else") == 0) {
             status = parse_op(p, word[0] == 'e');
         } else {
-            status = ctl_fail(CTL_USAGE,
-                              "txn: \"%s\" stands where if, then or else must stand; "
-                              "see: kvctl help txn",
-                              word);
+            status = ctl_fail(
+                CTL_USAGE,
+                "txn: expected if, then or else, but found \"%s\"; see: kvctl help txn",
+                word);
         }
     }
     return status;
@@ -435,12 +442,15 @@ static int at_end_note(struct ctl *ctl)
     }
     file = notes_open();
     if (file < 0) {
-        return ctl_fail(CTL_USAGE, "--at-end is for a command that kvctl queue work or "
-                                   "kvctl follow is running; see: kvctl help queue");
+        return ctl_fail(
+            CTL_USAGE,
+            "--at-end works only within a command run by kvctl queue work or kvctl "
+            "follow; see: kvctl help queue");
     }
     is_written = write_all(file, kv_mem(bytes, len));
     (void)close(file);
-    return is_written ? CTL_OK : ctl_fail(CTL_DATA, "no room to note the transaction");
+    return is_written ? CTL_OK
+                      : ctl_fail(CTL_DATA, "cannot pass the transaction to the worker");
 }
 
 /* --at-end: the job's worker carries it out. */
@@ -448,9 +458,10 @@ static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
 {
     if (txn->otherwise_count > 0 ||
         (ctl->given & ctl->command->options) != CTL_BIT(AT_END)) {
-        return ctl_fail(CTL_USAGE,
-                        "txn --at-end takes if and then, but no else and no "
-                        "other option: a compare that is false fails the try");
+        return ctl_fail(
+            CTL_USAGE,
+            "txn --at-end accepts neither else nor other options; a false comparison "
+            "fails the job's attempt");
     }
     return at_end_note(ctl);
 }
@@ -472,14 +483,19 @@ int ctl_txn(struct ctl *ctl)
         return status;
     }
     if (r->repeated) {
-        (void)ctl_fail(CTL_OK, "it was done before; its results are not kept");
+        (void)ctl_fail(
+            CTL_OK,
+            "an earlier attempt has already applied the transaction; its results are "
+            "not available");
         if (ctl->format == CTL_JSON) {
             print_result(ctl, &txn, r);
         }
         status = r->succeeded ? CTL_OK : CTL_NO;
     } else if (r->results_count !=
                (r->succeeded ? txn.then_count : txn.otherwise_count)) {
-        status = ctl_fail(CTL_DATA, "the node's results do not fit the operations");
+        status =
+            ctl_fail(CTL_DATA,
+                     "the node returned a wrong number of results for the transaction");
     } else {
         print_result(ctl, &txn, r);
         status = r->succeeded ? CTL_OK : CTL_NO;

@@ -145,7 +145,8 @@ static int run_command(struct run *r, const struct kv_event *e, const char *pos)
     int status;
 
     if (c.input < 0) {
-        return ctl_fail(CTL_DATA, "no room for a value: %s", strerror(errno));
+        return ctl_fail(CTL_DATA, "cannot create a temporary file for the value: %s",
+                        strerror(errno));
     }
     status = ctl_child_start(&c, a);
     (void)close(c.input);
@@ -237,7 +238,7 @@ static int options_read(struct run *r, struct kv_watch_options *o)
 
     kv_watch_options_init(o);
     if ((is_prefix && is_range) || words != (is_prefix ? 0 : is_range ? 2 : 1)) {
-        return ctl_fail(CTL_USAGE, "watch takes KEY, --prefix P, or --range KEY END");
+        return ctl_fail(CTL_USAGE, "watch takes KEY, --prefix P, or --range BEGIN END");
     }
     o->what = is_range ? KV_WATCH_RANGE : is_prefix ? KV_WATCH_PREFIX : KV_WATCH_KEY;
     o->key = kv_str(is_prefix ? ctl->values[CTL_OPT_PREFIX] : ctl->words[0]);
@@ -245,12 +246,12 @@ static int options_read(struct run *r, struct kv_watch_options *o)
     o->prev = ctl_has(ctl, CTL_OPT_PREV);
     if (ctl->words_ended >= 0) {
         if (ctl->words_count == words) {
-            return ctl_fail(CTL_USAGE, "watch: a command is missing behind --");
+            return ctl_fail(CTL_USAGE, "watch: a command must follow --");
         }
         r->command = &ctl->words[words];
     }
     if (ctl_has(ctl, CTL_OPT_FROM) && !position_read(ctl, &o->pos)) {
-        return ctl_fail(CTL_USAGE, "--from takes a position as --pos prints it");
+        return ctl_fail(CTL_USAGE, "--from takes a position that --pos has printed");
     }
     if (ctl_has(ctl, CTL_OPT_ONLY)) {
         const char *only = ctl->values[CTL_OPT_ONLY];
@@ -265,7 +266,7 @@ static int options_read(struct run *r, struct kv_watch_options *o)
     if (ctl_has(ctl, CTL_OPT_COUNT)) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &r->count_max) ||
             r->count_max == 0) {
-            return ctl_fail(CTL_USAGE, "--count takes a number of changes");
+            return ctl_fail(CTL_USAGE, "--count takes a number of changes, at least 1");
         }
     }
     o->callback = on_batch;
@@ -283,7 +284,7 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
     ctl_variables(r->ctl, r->variables);
     options.loop = &loop;
     if (uv_loop_init(&loop) != 0) {
-        return ctl_fail(CTL_DATA, "no event loop");
+        return ctl_fail(CTL_DATA, "cannot create an event loop");
     }
     rc = kv_new(&options, &r->client);
     if (rc == 0) {
