@@ -1,9 +1,9 @@
-/* client/kvctl/coord/cache.c - kvctl cache: of all who want a command's output, one
- * runs it.
+/* client/kvctl/coord/cache.c - `kvctl cache`: on a miss, one client runs the command.
  *
- * The token is short and renewed while the command runs: so the command may take any
- * time, and a kvctl that was killed is replaced soon. A stale value is refreshed by a
- * process of its own, which holds none of the caller's streams. */
+ * That client holds a fill token with a short TTL and renews it while the command runs.
+ * The command may thus take any time, while a killed kvctl is replaced quickly. A stale
+ * value is refreshed by a background process that keeps none of the caller's streams
+ * open. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -25,9 +25,11 @@ enum {
     CACHE_KEEP_MS = 1000,
     CACHE_RETRY_MS = 200,
     CACHE_WAIT_PART =
-        4, /* Of --timeout: libkv leaves a node that is silent for long. */
+        /* Divides --timeout, because libkv abandons a node that stays silent too
+         * long. */
+        4,
     CACHE_ROOM = KV_VALUE_BYTES_MAX + 1,
-    CACHE_LOOK_MS = 10, /* For a command that has closed its stdout. */
+    CACHE_LOOK_MS = 10, /* Polls a command that has closed its stdout. */
 };
 
 struct cache {
@@ -35,11 +37,11 @@ struct cache {
     struct kv_view key;
     uint32_t ttl_ms, stale_ms;
     uint64_t wait_until;
-    uint64_t token;   /* 0: none stands. */
-    uint64_t keep_at; /* When it is renewed. */
-    uint8_t *output;  /* CACHE_ROOM */
+    uint64_t token;   /* The fill token; 0: none is held. */
+    uint64_t keep_at; /* When to renew the token. */
+    uint8_t *output;  /* Holds CACHE_ROOM bytes. */
     size_t len;
-    bool is_too_long;      /* Output is passed on as it comes. */
+    bool is_too_long;      /* The output is streamed instead of cached. */
     struct kv_request put; /* With the fences of enclosing locks. */
 };
 
@@ -94,7 +96,8 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
 
 /* ---- running the command ---- */
 
-/* An error leaves the token as it is: it may still stand. */
+/* Renews the token, or releases it if `fill_ms` is 0. Keeps c->token after an error,
+ * because the token may still be valid. */
 static void token_keep(struct cache *c, uint32_t fill_ms)
 {
     struct kv_request q = kv_keep_fill(c->key, c->token, fill_ms);
@@ -109,7 +112,7 @@ static void token_keep(struct cache *c, uint32_t fill_ms)
     c->keep_at = now_ms() + CACHE_KEEP_MS;
 }
 
-/* False: the output has ended. */
+/* Returns false at the end of the output. */
 static bool output_read(struct cache *c, int fd)
 {
     ssize_t count = read(fd, c->output + c->len, CACHE_ROOM - c->len);
@@ -128,7 +131,7 @@ static bool output_read(struct cache *c, int fd)
     return true;
 }
 
-/* Starts it with a pipe as its stdout. */
+/* Starts the command with a pipe as its stdout. */
 static int command_start(struct cache *c, struct ctl_child *child, int *out_fd)
 {
     int ours = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
@@ -146,7 +149,7 @@ static int command_start(struct cache *c, struct ctl_child *child, int *out_fd)
     return status;
 }
 
-/* Returns its status, with its output in `c`. */
+/* Collects the command's output in `c` and returns its exit status. */
 static int command_run(struct cache *c)
 {
     struct pollfd p = {.fd = -1, .events = POLLIN};
@@ -195,7 +198,8 @@ static void output_store(struct cache *c)
     kv_result_free(r);
 }
 
-/* Others go on before anything is printed: our reader may be slow. */
+/* Unblocks the other clients before printing, because the reader of stdout may be
+ * slow. */
 static int fill(struct cache *c)
 {
     int status = command_run(c);
@@ -214,7 +218,8 @@ static int fill(struct cache *c)
     return status;
 }
 
-/* Goes on in a new process. Its client is its own: the caller's has ended. */
+/* Refreshes the value in a forked process with a new client. Frees the caller's
+ * client. */
 static int refresh(struct cache *c)
 {
     struct ctl *ctl = c->ctl;
@@ -241,9 +246,9 @@ static int refresh(struct cache *c)
     _exit(kv_new(&options, &ctl->client) == 0 ? fill(c) : CTL_DATA);
 }
 
-/* ---- asking ---- */
+/* ---- reading the key ---- */
 
-/* One get. CTL_NO: somebody else runs the command. */
+/* Sends one get. Returns CTL_NO if another client is running the command. */
 static int ask(struct cache *c, const struct kv_result **out)
 {
     struct kv_request q = kv_get_fill(c->key, CACHE_FILL_MS, c->stale_ms);

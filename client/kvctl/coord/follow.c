@@ -1,9 +1,9 @@
-/* client/kvctl/coord/follow.c - the command follow: all numbered keys of a feed, in
- * order.
+/* client/kvctl/coord/follow.c - `kvctl follow`: reads a queue's jobs in order.
  *
- * Of the followers of a group one has its lease; the others wait for that to end. It
- * reads ranges behind the group's offset, and moves the offset behind each command, in
- * one transaction with what the command has noted. A watch only wakes it. */
+ * One follower of a consumer group holds the group's lease, and the others wait for it
+ * to expire or be released. The holder reads the jobs after the group's offset. After
+ * each command it advances the offset, in one transaction with the command's `txn
+ * --at-end`. Watches only trigger the next read. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
@@ -14,20 +14,20 @@
 
 enum {
     FOLLOW_PAGE = 64,
-    FOLLOW_PAUSE_MS = 200, /* Behind a run that did not count. */
+    FOLLOW_PAUSE_MS = 200, /* After a job that could not be committed. */
 };
 
 struct follow {
     struct jobs *j;
-    const char *group; /* NULL: no offset is kept. */
+    const char *group; /* NULL if no offset is stored. */
     char offset_key[JOB_KEY_BYTES];
-    char from[JOB_ID_BYTES];   /* Behind the offset. */
-    char offset[JOB_ID_BYTES]; /* As the cluster has it; "": there is none. */
-    bool is_stale;             /* It has to be read. */
+    char from[JOB_ID_BYTES];   /* Where the next read starts. */
+    char offset[JOB_ID_BYTES]; /* The stored offset; "": none. */
+    bool is_stale;             /* The offset must be read again. */
     struct job_page page;
 };
 
-/* ---- the group ---- */
+/* ---- the consumer group ---- */
 
 static int group_take(struct follow *f)
 {
@@ -38,7 +38,8 @@ static int group_take(struct follow *f)
     struct kv_txn_op put;
     uint32_t chance;
     bool is_taken;
-    int status = job_call(j, kv_get(is_free.key), &r); /* Waiting writes nothing. */
+    /* Read first, so that a standby follower writes nothing. */
+    int status = job_call(j, kv_get(is_free.key), &r);
 
     if (status == CTL_OK && !r->found) {
         status = job_proof_draw(j, (uint64_t)getpid(), &chance);
@@ -95,8 +96,9 @@ static int follow_fail(const struct follow *f, const struct job *job, int status
                     f->j->name, job->id, why, f->group);
 }
 
-/* Moves the offset to this job. If somebody has taken the lease or set the offset, both
- * are looked at anew; if what the command has noted cannot be done, the run ends. */
+/* Advances the offset to this job. If the lease was lost or the offset was changed,
+ * gives up the lease so that both are read again. If the command's `txn --at-end`
+ * fails, returns an exit status. */
 static int offset_move(struct follow *f, const struct job *job)
 {
     struct jobs *j = f->j;
@@ -140,7 +142,7 @@ static int offset_move(struct follow *f, const struct job *job)
     return status;
 }
 
-/* ---- the feed ---- */
+/* ---- the jobs ---- */
 
 static int follow_one(struct follow *f, const struct job *job)
 {
@@ -194,7 +196,8 @@ static int follow_loop(struct follow *f)
             if (ctl_has(j->ctl, CTL_OPT_DRAIN)) {
                 break;
             }
-            f->is_stale = f->group != NULL; /* Somebody may set it meanwhile. */
+            /* An operator may change it while we wait. */
+            f->is_stale = f->group != NULL;
             status = job_wait(j, f->group != NULL ? 'l' : 0, ms);
         }
     }
@@ -204,7 +207,8 @@ static int follow_loop(struct follow *f)
 static int options_read(const struct ctl *ctl, struct follow *f)
 {
     f->group = ctl->values[CTL_OPT_GROUP];
-    if (ctl->words_ended == ctl->words_count) { /* It would move the offset. */
+    /* Do not advance the offset without running anything. */
+    if (ctl->words_ended == ctl->words_count) {
         return ctl_fail(CTL_USAGE, "a command must follow --; see: kvctl help follow");
     }
     if (f->group == NULL && (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_LEASE))) {
@@ -248,7 +252,7 @@ int ctl_follow(struct ctl *ctl)
     status = follow_loop(f);
     if (f->group != NULL && !j->lease.is_lost) {
         j->is_brief = true;
-        (void)group_leave(f); /* Else its lease ends by itself. */
+        (void)group_leave(f); /* On failure the lease expires. */
     }
     job_page_close(&f->page);
     return job_close(j, status);

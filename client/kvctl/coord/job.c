@@ -1,4 +1,4 @@
-/* client/kvctl/coord/job.c - a run on a queue: its calls, pages and watches. */
+/* client/kvctl/coord/job.c - requests, paging and watches for queues. */
 #include "client/kvctl/coord/job.h"
 
 #include <limits.h>
@@ -17,8 +17,8 @@
 enum {
     JOB_LEASE_MS_DEFAULT = 30 * 1000,
     JOB_LEASE_MS_MIN = 1000,
-    JOB_PAUSE_MS = 200,      /* Behind an answer that did not help, */
-    JOB_PAUSE_MS_MAX = 2000, /* and behind many. */
+    JOB_PAUSE_MS = 200,      /* The first delay before retrying a request. */
+    JOB_PAUSE_MS_MAX = 2000, /* The limit of its exponential backoff. */
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -27,7 +27,7 @@ uint64_t job_now_ms(void)
     return uv_hrtime() / NS_PER_MS;
 }
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
 int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t least_ms,
                     uint32_t *io)
@@ -61,7 +61,8 @@ static bool is_program(const char *file)
     return stat(file, &st) == 0 && S_ISREG(st.st_mode) && access(file, X_OK) == 0;
 }
 
-/* Else a slip of the pen would use up the tries of all jobs. */
+/* Checked in advance, because a mistyped command would use up the attempts of all
+ * jobs. */
 static bool command_is_there(const char *word)
 {
     const char *path = getenv("PATH");
@@ -83,7 +84,7 @@ static bool command_is_there(const char *word)
         }
         path += len + 1;
     }
-    return true; /* execvp() has a path of its own. */
+    return true; /* execvp() has a default path. */
 }
 
 static int options_read(struct jobs *j, int words)
@@ -165,7 +166,7 @@ void job_pause(struct jobs *j, uint64_t ms)
     }
 }
 
-/* ---- calls ---- */
+/* ---- requests ---- */
 
 static void on_result(struct kv_client *client, const struct kv_result *result,
                       void *ctx)
@@ -177,7 +178,8 @@ static void on_result(struct kv_client *client, const struct kv_result *result,
     uv_stop(ctl_loop_uv(j->ctl));
 }
 
-/* Once. A signal does not end it: what was begun for a job is finished. */
+/* Sends the request once. Signals do not interrupt it, so that a job's state change
+ * completes. */
 static int call_once(struct jobs *j, struct kv_request request)
 {
     j->result = NULL;
@@ -201,7 +203,7 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
     j->is_refused = false;
     request.deadline_ms = j->ctl->timeout_ms;
     if (request.op != KV_OP_TXN) {
-        request.level = KV_LEVEL_LINEARIZABLE; /* Whatever KVCTL_LEVEL says. */
+        request.level = KV_LEVEL_LINEARIZABLE; /* Overrides KVCTL_LEVEL. */
     } else if (request.txn->then_count > 0 && ctl_fence(j->ctl, &request) != CTL_OK) {
         return CTL_USAGE;
     }
@@ -317,7 +319,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
                                "%s: watch: %s", j->name, batch->text);
         }
     } else if (!w->has_begun && batch->text[0] == '\0') {
-        w->has_begun = true; /* It knows nothing of what was before. */
+        w->has_begun = true; /* The watch has missed earlier changes, so rescan. */
         j->is_woken = true;
         j->from[0] = '\0';
     }

@@ -1,8 +1,12 @@
-/* client/kvctl/coord/job.h - what `queue` and `follow` share: calls that outlast
- * faults, pages of jobs, watches that wake, and a command under a lease.
+/* client/kvctl/coord/job.h - shared by `queue` and `follow`: retried requests, pages of
+ * jobs, watches, and commands that run under a lease.
  *
- * Leases and watches only say when to try. Who may end a job is decided by a compare in
- * the transaction that ends it; job_rule.h has the keys.
+ * Leases and watches only determine when a client tries to take a job. Safety comes
+ * from a comparison in the transaction that completes the job. job_rule.h lists the
+ * keys.
+ *
+ * Unless noted otherwise, functions that return int return CTL_OK, or an exit status
+ * after a message.
  *
  * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_COORD_JOB_H
@@ -15,53 +19,54 @@ enum {
     JOB_PAGE_MAX = 1000,
     JOB_WATCHES = 2,
     JOB_PROOF_BYTES = 64,
-    JOB_OWN_OPS_MAX = 5,     /* That kvctl adds to those of a command. */
-    JOB_LOOK_MS = 30 * 1000, /* Who is not woken looks all the same. */
+    JOB_OWN_OPS_MAX = 5,     /* Operations that kvctl adds to `txn --at-end`. */
+    JOB_LOOK_MS = 30 * 1000, /* Rescan interval if no watch event arrives. */
 };
 
 struct job_watch {
     struct jobs *jobs;
-    struct kv_watch *watch; /* NULL: it is to be started. */
+    struct kv_watch *watch; /* NULL until started, and after an error. */
     bool has_begun;
 };
 
-/* A lease: it is ours while `proof_key` holds `proof`. */
+/* This client owns the lease while `proof_key` contains `proof`, a random nonce. */
 struct job_lease {
     char proof_key[JOB_KEY_BYTES];
     char proof[JOB_PROOF_BYTES];
-    char key[JOB_KEY_BYTES]; /* Holds `value` with a time to live. */
+    char key[JOB_KEY_BYTES]; /* Contains `value` and expires after `ms`. */
     const char *value;
     uint32_t ms;
-    uint64_t asked_at; /* When the newest renewal that was confirmed went out, */
-    uint64_t sent_at;  /* and the last one. */
+    uint64_t asked_at; /* When the latest confirmed renewal was sent. */
+    uint64_t sent_at;  /* When the latest renewal was sent. */
     bool is_asking;
     bool is_lost;
 };
 
-/* One run on a queue. In the arena: callbacks come until the client is freed. */
+/* The state of one kvctl run on a queue. It lives in ctl->arena, because callbacks can
+ * occur until the client is freed. */
 struct jobs {
     struct ctl *ctl;
     const char *name;
-    const char *const *command; /* NULL: none. */
-    const char *variables[2];   /* ctl_variables() */
-    uint64_t runs_left;         /* --count */
-    int signal;                 /* That told us to end; 0: none. */
+    const char *const *command; /* NULL if there is no command. */
+    const char *variables[2];   /* From ctl_variables(). */
+    uint64_t runs_left;         /* Remaining jobs of --count. */
+    int signal;                 /* The last signal received; 0: none. */
     uint32_t signals_count;
 
-    const struct kv_result *result; /* Of the call that is waited for. */
-    uint64_t asked_at;              /* When the last call last went out. */
-    bool is_unsure;                 /* An earlier sending of it may have been done. */
-    bool is_refused;                /* It has failed for what it says. */
-    bool is_brief;                  /* Any error ends the run. */
-    bool has_answer;                /* A node has answered in this run. */
+    const struct kv_result *result; /* The result of the current request. */
+    uint64_t asked_at;              /* When the last request was last sent. */
+    bool is_unsure;                 /* An earlier attempt may have been applied. */
+    bool is_refused;                /* The request itself is invalid or denied. */
+    bool is_brief;                  /* Do not retry after errors. */
+    bool has_answer;                /* A request has succeeded in this run. */
 
     struct job_watch watches[JOB_WATCHES];
-    int watch_status;        /* Not CTL_OK: one has ended for good. */
-    bool is_woken;           /* Since job_wait() returned. */
-    char from[JOB_ID_BYTES]; /* Watches lower it to the IDs of their events. */
+    int watch_status;        /* An exit status if a watch has failed permanently. */
+    bool is_woken;           /* An event has arrived since job_wait() returned. */
+    char from[JOB_ID_BYTES]; /* Where to scan from; watch events lower it. */
 
     struct job_lease lease;
-    struct kv_txn at_end; /* What the last command has noted; in `scratch`. */
+    struct kv_txn at_end; /* The last command's `txn --at-end`; in `scratch`. */
     struct arena scratch;
 };
 
@@ -72,69 +77,71 @@ struct job {
 };
 
 struct job_page {
-    const struct kv_result *result; /* Has the values. */
+    const struct kv_result *result; /* Owns the values. */
     struct job jobs[JOB_PAGE_MAX];
-    uint32_t count; /* 0 only at the end. */
+    uint32_t count; /* 0 only if no jobs are left. */
 };
-
-/* Unless said otherwise, all return CTL_OK, or a status after a message. */
 
 /* ---- job.c ---- */
 
 uint64_t job_now_ms(void);
-/* A time option of at least `least_ms`; *io stays if it is not given. */
+/* Parses a duration of at least `least_ms`. Leaves *io unchanged if the option is
+ * absent. */
 int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t least_ms,
                     uint32_t *io);
 int job_name_check(const char *name);
 
-/* Reads name, options and the command behind `words` words, and opens the client.
- * After CTL_OK the run ends by job_close(), which returns `status`. */
+/* Validates the name, the options and the command that follows `words` arguments, and
+ * opens the client. After CTL_OK the caller must call job_close(), which returns
+ * `status`. */
 int job_open(struct ctl *ctl, const char *name, int words, struct jobs **out);
 int job_close(struct jobs *j, int status);
 
-/* Lets the loop run until something has happened, `ms` at most; notes signals. */
+/* Runs one event loop iteration, waiting at most `ms`, and records any signal. */
 void job_turn(struct jobs *j, uint64_t ms);
-/* The same for all of `ms`, or until a signal. */
+/* Runs the event loop for `ms`, or until a signal arrives. */
 void job_pause(struct jobs *j, uint64_t ms);
 
-/* Asks until it is answered, without an error; the result is the caller's to free.
- * Gives up if asking again cannot help, behind a signal, and if no node has ever
- * answered. */
+/* Retries a request until it succeeds; the caller must free the result. Gives up if
+ * retrying cannot help, after a signal, with j->is_brief, or if no request has ever
+ * succeeded. */
 int job_call(struct jobs *j, struct kv_request request, const struct kv_result **out);
-/* The same for a transaction: were its compares true? */
+/* job_call() for a transaction. *out_succeeded is true if all comparisons were true. */
 int job_transact(struct jobs *j, const struct kv_txn *txn, bool *out_succeeded);
 
-/* Reads up to `limit` keys of a kind, from an ID on ("": the first), into a page that
- * is zeroed or was read before. job_page_close() frees what it holds. */
+/* Reads up to `limit` keys of one kind, starting at ID `from` ("" for the first). The
+ * page must be zeroed or previously read; release it with job_page_close(). */
 int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
                   struct job_page *io);
 void job_page_close(struct job_page *page);
-/* One line: ID, a tab, the value; or JSON. */
+/* Prints the ID, a tab and the value, or a JSON object, as one line. */
 void job_print(const struct ctl *ctl, const struct job *job);
 
-/* Waits until a job is added, a key of `kind` ends (0: none), a signal comes, or `ms`
- * have passed (then j->from is reset, unless they are 0); at once if that has happened
- * since it last returned. */
+/* Waits until a job is added, a key of `kind` (0: none) is deleted or expires, a signal
+ * arrives, or `ms` elapse. Returns immediately if such an event has occurred since the
+ * last call. A timeout resets j->from, unless `ms` is 0. */
 int job_wait(struct jobs *j, char kind, uint64_t ms);
 
 /* ---- job_run.c ---- */
 
-/* Draws a new proof, which begins with `number`. */
+/* Generates a new proof that begins with `number`, and a random number for jitter. */
 int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_chance);
-/* The compare that the lease is ours; the put that renews it. */
+/* Return the comparison that verifies the lease, and the put that renews it. */
 struct kv_compare job_proof(const struct jobs *j);
 struct kv_txn_op job_renewal(const struct jobs *j);
-/* Carries out a transaction that writes proof and lease. */
+/* Tries to acquire the lease with `txn`, which must write the proof and the lease
+ * key. */
 int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken);
-/* Renews the lease if that is due, or finds it lost. Returns the ms until next time. */
+/* Renews the lease if that is due, or marks it as lost. Returns the ms until the next
+ * call. */
 uint64_t job_keep(struct jobs *j);
 
-/* Runs the command for a job and keeps the lease; if that is lost the command is ended.
- * *out_status is the command's, and never 0 if the command was told to stop. With 0,
- * j->at_end is what it has noted. */
+/* Runs the command for a job while renewing the lease, and stops the command if the
+ * lease is lost. *out_status is the command's exit status, and never 0 for a stopped
+ * command. If it is 0, j->at_end is the command's `txn --at-end`. */
 int job_run(struct jobs *j, const struct job *job, uint64_t try_number,
             int *out_status);
-/* Carries out j->at_end and `own` as one, if the lease is ours. */
+/* Applies j->at_end and `own` as one transaction, if this client owns the lease. */
 int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded);
 
 /* ---- queue_work.c ---- */

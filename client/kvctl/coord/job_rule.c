@@ -1,4 +1,4 @@
-/* client/kvctl/coord/job_rule.c - keys, IDs and times of jobs. */
+/* client/kvctl/coord/job_rule.c - key names, job IDs and retry backoff. */
 #include "client/kvctl/coord/job_rule.h"
 
 #include <stdio.h>

@@ -1,15 +1,14 @@
-/* client/kvctl/coord/job_rule.h - the keys of a queue, and what is decided from them.
+/* client/kvctl/coord/job_rule.h - key names, job IDs and retry backoff.
  *
- *   {NAME}q/ID     a job. ID is the 18 digits of a numbered key; other keys are no jobs
- *   {NAME}s/ID+1   when `queue push` added it, ms since 1970
- *   {NAME}t/ID     "TRIES NONCE". The try with this nonce may end the job, and no other
- *   {NAME}w/ID     "work" or "later", with a time to live: the lease, or the back-off
- *   {NAME}d/ID     a job whose tries are used up
- *   {NAME}l/GROUP  the nonce of the group's follower, with a time to live
- *   {NAME}o/GROUP  the last ID that the group has done
+ *   {NAME}q/ID     a job; ID is the 18-digit sequence number, other keys are ignored
+ *   {NAME}s/ID+1   when `queue push` added the job, in ms since 1970
+ *   {NAME}t/ID     "ATTEMPTS NONCE"; only the attempt with this nonce may complete it
+ *   {NAME}w/ID     "work" (the lease) or "later" (the backoff), with a TTL
+ *   {NAME}d/ID     a dead job, which has failed all its attempts
+ *   {NAME}l/GROUP  the nonce of the consumer group's active follower, with a TTL
+ *   {NAME}o/GROUP  the group's offset: the ID of the last completed job
  *
- * Threads:  any; pure.
- */
+ * Threads:  any; pure. */
 #ifndef KV_CLIENT_KVCTL_COORD_JOB_RULE_H
 #define KV_CLIENT_KVCTL_COORD_JOB_RULE_H
 
@@ -20,33 +19,35 @@
 
 enum {
     JOB_ID_DIGITS = 18,
-    JOB_ID_BYTES = JOB_ID_DIGITS + 2, /* With job_id_behind()'s digit, and a NUL. */
-    JOB_NAME_BYTES_MAX = 200,         /* Of a queue, and of a group. */
+    JOB_ID_BYTES = JOB_ID_DIGITS + 2, /* Plus job_id_behind()'s digit and a NUL. */
+    JOB_NAME_BYTES_MAX = 200,         /* For queues and consumer groups. */
     JOB_KEY_BYTES = 2 * JOB_NAME_BYTES_MAX + 5,
-    JOB_BACKOFF_MS_MAX = 3600 * 1000, /* Doubling stops there. */
+    JOB_BACKOFF_MS_MAX = 3600 * 1000,
 };
 
-/* 1 to JOB_NAME_BYTES_MAX bytes, and no braces. */
+/* A valid name has 1 to JOB_NAME_BYTES_MAX bytes and no braces. */
 bool job_name_is_valid(const char *name);
 
-/* Makes "{NAME}K/REST" in `room`. */
+/* Formats "{NAME}KIND/REST" in `out`. */
 struct kv_view job_key(const char *name, char kind, const char *rest,
                        char room[JOB_KEY_BYTES]);
 
-/* Reads the ID that stands behind the first `skip` bytes. False: there is none. */
+/* Parses the ID after the first `skip` bytes. Returns false if it is not a valid ID. */
 bool job_id_read(struct kv_view key, size_t skip, char out[JOB_ID_BYTES]);
 
-/* A text that sorts behind this ID and before all higher ones. */
+/* Writes a bound that sorts after `id` and before all higher IDs. */
 void job_id_behind(const char *id, char out[JOB_ID_BYTES]);
 
-/* The ID of what the same transaction has added next. */
+/* Writes the ID of the next key that the same transaction added. */
 void job_id_next(const char *id, char out[JOB_ID_BYTES]);
 
-/* The decimal number that a value begins with; 0: none, or one of over 18 digits. */
+/* Returns the decimal number at the start of `value`, or 0 if there is none or it has
+ * more than 18 digits. */
 uint64_t job_number_read(struct kv_view value);
 
-/* How long a job waits behind its try number `tries`, from 1: `first_ms`, doubled with
- * each try, and by `chance` up to a quarter less. At least 1. */
+/* Returns the delay after attempt number `tries`, counted from 1: `first_ms`, doubled
+ * for each further attempt, and reduced by up to a quarter by the random `jitter`. The
+ * delay is at least 1. */
 uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t chance);
 
 #endif

@@ -1,9 +1,9 @@
-/* client/kvctl/coord/job_run.c - a job's lease, its command, and what that notes for
- * the end.
+/* client/kvctl/coord/job_run.c - a job's lease, command and deferred transaction.
  *
- * `kvctl txn --at-end` appends its words, each with a NUL, to a file in the memory of
- * the kvctl that runs the command. KVCTL_AT_END names it as PID:DESCRIPTOR:INODE, so
- * that what is left over of an earlier command cannot write into a later one's. */
+ * `kvctl txn --at-end` appends its arguments, each followed by a NUL, to a memfd of the
+ * kvctl that runs the command. KVCTL_AT_END identifies that file as
+ * PID:DESCRIPTOR:INODE. The inode keeps a leftover process of an earlier job from
+ * writing to a later job's file. */
 #include "client/kvctl/coord/job.h"
 
 #include <errno.h>
@@ -63,11 +63,12 @@ int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken)
         .compares = &proof, .compares_count = 1, .then = &put, .then_count = 1};
     int status;
 
-    while (j->lease.is_asking) { /* About the lease before. */
+    while (j->lease.is_asking) { /* Let a renewal of the previous lease complete. */
         job_turn(j, JOB_LOOK_MS);
     }
     status = job_transact(j, txn, out_taken);
-    /* A grant that was slow may be over; a refusal may be due to our first sending. */
+    /* Verify by renewing: a slowly granted lease may have expired, and a failed
+     * comparison may be the effect of our own first attempt. */
     if (status == CTL_OK &&
         (*out_taken ? job_now_ms() > j->asked_at + j->lease.ms / 3 : j->is_unsure)) {
         status = job_transact(j, &renew, out_taken);
@@ -115,9 +116,9 @@ uint64_t job_keep(struct jobs *j)
     return due > now ? due - now : JOB_RENEW_PAUSE_MS;
 }
 
-/* ---- what is noted for the end ---- */
+/* ---- txn --at-end ---- */
 
-/* Makes j->at_end of the file. */
+/* Parses the file into j->at_end. */
 static int notes_read(struct jobs *j, int file)
 {
     off_t size = lseek(file, 0, SEEK_END);
@@ -168,8 +169,8 @@ int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded)
 
 /* ---- the command ---- */
 
-/* Returns the ms until a command must be told to stop, so that it is gone when the
- * lease ends. At 0 the lease counts as lost. */
+/* Returns the ms until the command must be told to stop, so that it has exited when the
+ * lease expires. At 0 the lease counts as lost. */
 static uint64_t lease_left_ms(struct jobs *j)
 {
     uint64_t stop_at =
@@ -180,8 +181,8 @@ static uint64_t lease_left_ms(struct jobs *j)
     return j->lease.is_lost ? 0 : stop_at - now;
 }
 
-/* Keeps the lease until the command has ended. A first signal lets the command finish;
- * a second signal or a lost lease stops it. */
+/* Renews the lease until the command has exited. A first signal lets the command
+ * finish; a second signal or a lost lease stops it. */
 static void command_wait(struct jobs *j, const struct job *job, struct ctl_child *child)
 {
     bool is_stopping = false, has_told = false;

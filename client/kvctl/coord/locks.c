@@ -40,7 +40,7 @@ static json_t *holder_json(const struct kv_item *holder)
 
 struct page {
     const struct kv_result *names;
-    const struct kv_result *infos[LOCKS_PAGE]; /* By name; NULL until answered. */
+    const struct kv_result *infos[LOCKS_PAGE]; /* One per name; NULL while in flight. */
 };
 
 static void on_info(struct kv_client *client, const struct kv_result *r, void *ctx)
@@ -206,8 +206,8 @@ static const struct kv_item *holder_find(const struct kv_result *info, uint64_t 
     return NULL;
 }
 
-/* Revokes the token. `holder` is NULL if nobody held it; the revocation still raises
- * the fences, which completes an earlier run that was interrupted. */
+/* Revokes the token. `holder` is NULL if the token is not held; the revocation still
+ * raises the fences, which completes an earlier, interrupted release. */
 static int token_revoke(struct ctl *ctl, const char *name, uint64_t token,
                         const struct kv_item *holder)
 {

@@ -1,5 +1,4 @@
-/* client/kvctl/coord/queue.c - the command queue: push, list, and what to do with the
- * dead. */
+/* client/kvctl/coord/queue.c - `kvctl queue`: push, list, dead, retry and drop. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
@@ -26,7 +25,7 @@ static int queue_push(struct ctl *ctl)
 {
     char keys[2][JOB_KEY_BYTES], now[JOB_PROOF_BYTES], id[JOB_ID_BYTES];
     struct kv_txn_op ops[2] = {{.op = KV_OP_ADD}, {.op = KV_OP_ADD}};
-    /* With --idem each run must send the same, so it says no time. */
+    /* With --idem a repeated request must be identical, so omit the timestamp. */
     const struct kv_txn txn = {.then = ops,
                                .then_count = ctl_has(ctl, CTL_OPT_IDEM) ? 1 : 2};
     uint8_t room[KV_KEY_BYTES_MAX];
@@ -49,7 +48,7 @@ static int queue_push(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    /* Not from the results: a repeated transaction has none. */
+    /* Derive the ID from the revision, because a deduplicated retry has no results. */
     key = rpc_txn_numbered(kv_bytes_str(keys[0]), r->rev, 0, room);
     (void)job_id_read(kv_mem(key.data, key.len), ops[0].key.len, id);
     if (ctl->format == CTL_JSON) {
@@ -65,7 +64,7 @@ static int queue_push(struct ctl *ctl)
 
 struct queue_counts {
     uint64_t jobs, at_work, later, dead;
-    int64_t oldest_ms; /* -1: not known. */
+    int64_t oldest_ms; /* -1 if unknown. */
 };
 
 static int count_read(struct jobs *j, char kind, uint64_t *out)
@@ -83,8 +82,8 @@ static int count_read(struct jobs *j, char kind, uint64_t *out)
 }
 
 /* Counts the `w/` keys whose job exists. A job may expire or be deleted during its
- * lease or backoff. That is rare, so many jobs are tested at once, and halved on a
- * miss. */
+ * lease or backoff. That is rare, so one transaction tests many jobs, and the batch is
+ * bisected if a job is missing. */
 static int waits_add(struct jobs *j, const struct job *waits, uint32_t count,
                      struct queue_counts *io)
 {
@@ -193,9 +192,9 @@ static int list_run(struct jobs *j, struct job_page *page)
     return status;
 }
 
-/* ---- the dead ---- */
+/* ---- dead jobs ---- */
 
-/* Drops a dead job, or makes it ready under its old ID with all its tries. */
+/* Deletes a dead job, or requeues it with the same ID and its attempts reset. */
 static int dead_move(struct jobs *j, const struct job *job, uint64_t *io_count)
 {
     char keys[3][JOB_KEY_BYTES], since[JOB_ID_BYTES], now[JOB_PROOF_BYTES];
@@ -224,7 +223,7 @@ static int dead_move(struct jobs *j, const struct job *job, uint64_t *io_count)
     return status;
 }
 
-/* Prints them all, or with `io_count` moves them. */
+/* Prints all dead jobs or, if `io_count` is not NULL, retries or drops them. */
 static int dead_walk(struct jobs *j, struct job_page *page, uint64_t *io_count)
 {
     char from[JOB_ID_BYTES] = "";

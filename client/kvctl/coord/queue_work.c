@@ -1,12 +1,11 @@
-/* client/kvctl/coord/queue_work.c - `queue work`: takes one job after the other.
+/* client/kvctl/coord/queue_work.c - `kvctl queue work`: runs one job after another.
  *
- *   ready ──take──► at work ──status 0──► gone
- *     ▲              │  └────it fails───► later, or behind its last try: dead
- *     └─ w/ID ends ──┴────────────────────┘
+ *   ready ──take──► running ──status 0──► deleted
+ *     ▲              │  └────failure────► delayed, or dead after the last attempt
+ *     └─ w/ID gone ──┴────────────────────┘
  *
- * Each arrow is one transaction. Taking counts the try, since a job may kill its
- * worker.
- */
+ * Each transition by a worker is one transaction. Taking a job already counts the
+ * attempt, because the job may kill its worker. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
@@ -17,19 +16,19 @@ enum {
     WORK_TRIES_DEFAULT = 5,
     WORK_TRIES_MAX = 1000 * 1000,
     WORK_BACKOFF_MS_DEFAULT = 1000,
-    WORK_PAGE = 16, /* Jobs of the first look. */
+    WORK_PAGE = 16, /* Jobs in the first page of a scan. */
 };
 
 struct work {
     struct jobs *j;
     uint64_t tries_max;
     uint32_t backoff_ms;
-    uint32_t chance;   /* Drawn with each try. */
-    bool is_contended; /* Another worker was faster last time. */
+    uint32_t chance;   /* Random; changes with each attempt. */
+    bool is_contended; /* Another worker won the last job. */
     struct job_page page, waits;
 };
 
-/* The keys of the job in hand that the lease does not name. */
+/* The current job's keys, other than those in struct job_lease. */
 struct work_keys {
     char job[JOB_KEY_BYTES], since[JOB_KEY_BYTES], dead[JOB_KEY_BYTES];
 };
@@ -39,9 +38,9 @@ static struct kv_txn_op op_of(enum kv_op op, const char *key, struct kv_view val
     return (struct kv_txn_op){.op = op, .key = kv_str(key), .value = value};
 }
 
-/* ---- ends of a try ---- */
+/* ---- completing an attempt ---- */
 
-/* Deletes the job, or moves it among the dead. */
+/* Deletes the job. If `dead` is not NULL, also stores it as a dead job. */
 static int work_remove(struct work *w, const struct work_keys *k,
                        const struct job *dead, bool *out_done)
 {
@@ -58,7 +57,7 @@ static int work_remove(struct work *w, const struct work_keys *k,
                    out_done);
 }
 
-/* Lets go of it with so many tries used; it is ready again after `ms`. */
+/* Releases the job with `tries` attempts used. It becomes ready after `ms`. */
 static int work_leave(struct work *w, uint64_t tries, uint32_t ms, bool *out_done)
 {
     char text[JOB_PROOF_BYTES];
@@ -112,7 +111,7 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
     }
     j->runs_left--;
     status = job_run(j, job, tries, &ended);
-    if (status != CTL_OK || (ended != 0 && j->signal != 0)) { /* Not the job's fault. */
+    if (status != CTL_OK || (ended != 0 && j->signal != 0)) { /* Refund the attempt. */
         int left = work_leave(w, tries - 1, 0, &is_done);
 
         return status != CTL_OK ? status : left;
@@ -130,7 +129,7 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
                                       : "a comparison in its txn --at-end was false");
 }
 
-/* ---- taking one ---- */
+/* ---- taking a job ---- */
 
 static int work_take(struct work *w, const struct work_keys *k, const struct job *job,
                      uint64_t tries_rev, bool *out_taken)
@@ -178,8 +177,8 @@ static int work_try(struct work *w, const struct job *job)
     return status == CTL_OK && is_taken ? work_run(w, &k, job, tries) : status;
 }
 
-/* Keeps those of the page that are neither at work nor for later, as far as the page of
- * waits tells. `next` is where to go on if there is none. */
+/* Removes running and delayed jobs from w->page, as well as those beyond the end of
+ * w->waits, whose state is unknown. `next` is where to continue if no job remains. */
 static void page_sift(struct work *w, char next[JOB_ID_BYTES])
 {
     const struct job_page *waits = &w->waits;
@@ -203,8 +202,8 @@ static void page_sift(struct work *w, char next[JOB_ID_BYTES])
     w->page.count = ready;
 }
 
-/* Leaves ready jobs in the page; none if there are none. Nothing before j->from is
- * ready, and the watches lower that when something may have become so. */
+/* Fills w->page with ready jobs, if there are any. No job before j->from is ready; the
+ * watches lower j->from when an earlier job may have become ready. */
 static int work_find(struct work *w)
 {
     struct jobs *j = w->j;
@@ -214,7 +213,8 @@ static int work_find(struct work *w)
     int status = CTL_OK;
 
     memcpy(from, j->from, sizeof from);
-    (void)snprintf(j->from, sizeof j->from, "g"); /* Behind all: takes the events. */
+    /* "g" sorts after all IDs, so events during the scan are recorded. */
+    (void)snprintf(j->from, sizeof j->from, "g");
     job_page_close(&w->page);
     while (status == CTL_OK && w->page.count == 0 && has_more && j->signal == 0) {
         status = job_page_read(j, 'q', from, limit, &w->page);
@@ -243,7 +243,7 @@ static int work_loop(struct work *w)
     int status = CTL_OK;
 
     while (status == CTL_OK && j->signal == 0 && j->runs_left > 0) {
-        status = job_wait(j, 'w', 0); /* Busy workers hear of ended leases, too. */
+        status = job_wait(j, 'w', 0); /* Busy workers must notice expired leases too. */
         status = status == CTL_OK ? work_find(w) : status;
         if (status != CTL_OK || j->signal != 0) {
             break;

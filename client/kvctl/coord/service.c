@@ -20,7 +20,7 @@
 enum {
     SERVICE_NAME_BYTES_MAX = 128,
     SERVICE_LIST_BYTES_MAX = 256 * 1024 * 1024,
-    SERVICE_PAUSE_MS = 200, /* After a failure, and between two lists. */
+    SERVICE_PAUSE_MS = 200, /* After a failure, and between two reads. */
     SERVICE_READS_PER_TTL = 4,
     SERVICE_KEEP_MS_MIN = 2000, /* libkv may need a second to reconnect. */
 };
@@ -64,9 +64,9 @@ int service_open(struct ctl *ctl)
 /* ---- one list ---- */
 
 struct instance {
-    uint64_t since_ms; /* When it joined, since 1970; 0: unknown. */
-    uint64_t ttl_ms;   /* The longest remaining TTL that was seen; 0: it has none. */
-    uint64_t keep_until_ms; /* follow: it stays listed until then, if it expires. */
+    uint64_t since_ms;      /* When it joined, in ms since 1970; 0: unknown. */
+    uint64_t ttl_ms;        /* The longest remaining TTL seen; 0: no TTL. */
+    uint64_t keep_until_ms; /* `follow` lists it until then, even if it expires. */
 };
 
 /* `items` has each instance as its address, a NUL, and an unaligned struct instance. */
@@ -105,8 +105,8 @@ static void on_page(struct kv_client *client, const struct kv_result *r, void *c
         struct instance instance = {.ttl_ms = item->ttl_ms};
         char since[24] = "";
 
-        /* Whoever may write there could put a line of his own into a command's
-         * input. */
+        /* Skip invalid addresses, with which any writer of the prefix could inject
+         * lines into a command's input. */
         if (address.len == 0 || !text_is_name(address, KV_KEY_BYTES_MAX)) {
             continue;
         }
@@ -135,7 +135,7 @@ static void list_ask(struct list *l, struct kv_view from)
     l->items.error = l->is_asking ? l->items.error : KV_ERR_NO_MEMORY;
 }
 
-/* CTL_OK: the items are there, or else `failure`. */
+/* After CTL_OK, either l->items is complete or l->failure is set. */
 static int list_read(struct list *l)
 {
     struct ctl *ctl = l->ctl;
@@ -212,14 +212,14 @@ struct follow {
     const char *const *command;
     const char *variables[3];
     struct kv_watch *watch;
-    uint64_t read_at;    /* Not before. */
-    uint64_t reread_at;  /* When the list is read although no watch event has come. */
+    uint64_t read_at;    /* The earliest time of the next read. */
+    uint64_t reread_at;  /* When to read even without a watch event. */
     uint64_t healthy_at; /* The last read that showed a working cluster. */
     struct buf known;    /* The instances after the last read, as in struct list. */
     bool is_watching, is_changed, has_told, has_complained;
-    int status;      /* Not CTL_OK: the watch has ended for good. */
-    struct buf told; /* Addresses, a line each. */
-    uint64_t count;  /* Of lists that are still to be told. */
+    int status;      /* An exit status if the watch has failed permanently. */
+    struct buf told; /* The last reported addresses, one per line. */
+    uint64_t count;  /* Remaining lists of --count. */
 };
 
 /* An instance that deleted its key has left on purpose, so it is not kept. */
@@ -240,8 +240,8 @@ static void instance_forget(struct follow *f, struct kv_view key)
     }
 }
 
-/* Adds the known instances that are missing from the new list but are to be kept. Both
- * lists ascend by address. */
+/* Adds the known instances that are missing from the new list but must stay listed.
+ * Both lists are sorted by address. */
 static int list_merge(struct follow *f, uint64_t now)
 {
     struct kv_bytes fresh = buf_bytes(&f->list.items), known = buf_bytes(&f->known);
@@ -306,7 +306,8 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
                              "%s", batch->text);
     } else if (batch->error == 0 && batch->text[0] != '\0') {
         ctl_say("%s", batch->text);
-    } else if (batch->error == 0) { /* It has begun, goes on, or tells changes. */
+        /* The watch has started, resumed or seen changes. */
+    } else if (batch->error == 0) {
         f->is_changed |= batch->events_count > 0 || !f->is_watching;
         f->is_watching = true;
     }
@@ -357,7 +358,7 @@ static int command_run(struct follow *f)
     return status == CTL_OK ? c.status : status;
 }
 
-/* Tells the list, if its addresses are others than last time. */
+/* Prints the list or passes it to the command, if its addresses have changed. */
 static int list_tell(struct follow *f)
 {
     struct kv_bytes rest = buf_bytes(&f->known);
@@ -395,7 +396,7 @@ static int list_tell(struct follow *f)
     return ctl_flush(CTL_OK);
 }
 
-/* The watch only says when to read again, so none of its changes need be kept. */
+/* The list is always reread, so a watch that misses events is simply restarted. */
 static int follow_turn(struct follow *f)
 {
     struct ctl *ctl = f->list.ctl;
@@ -438,7 +439,7 @@ static int list_open(struct ctl *ctl, struct list *l, const char *const **out_co
     return service_open(ctl);
 }
 
-/* Calls that are under way end here, while what they write to is still there. */
+/* Frees the client first, because the callbacks of requests in flight write to `l`. */
 static void list_close(struct list *l)
 {
     kv_free(l->ctl->client);

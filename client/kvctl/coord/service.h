@@ -1,20 +1,22 @@
-/* client/kvctl/coord/service.h - `service`: who runs where.
+/* client/kvctl/coord/service.h - service registration and discovery.
  *
- * An instance is the key {svc/NAME}/ADDRESS with a time to live; its value is when it
- * joined, in ms since 1970. One tag puts all of a service into one group, so a list is
- * of one moment. Instances stay by kv.touch, which wakes no follower.
- */
+ * An instance is the key {svc/NAME}/ADDRESS with a TTL. Its value is the time of
+ * registration, in ms since 1970. The hash tag puts a service's keys into one Raft
+ * group, so one range read sees them at one point in time. Instances renew their keys
+ * with kv.touch, which causes no watch event. */
 #ifndef KV_CLIENT_KVCTL_COORD_SERVICE_H
 #define KV_CLIENT_KVCTL_COORD_SERVICE_H
 
 #include "client/kvctl/core/ctl.h"
 
-/* "{svc/web}/" of the second word, and the command behind "--" (NULL: none), before
- * which `words` must stand. CTL_OK, or CTL_USAGE after a message. */
+/* Requires `words` arguments before any "--". Sets *out_prefix to "{svc/NAME}/" and
+ * *out_command to the command after "--", or to NULL. Returns CTL_OK, or CTL_USAGE
+ * after a message. */
 int service_words(struct ctl *ctl, int words, const char **out_prefix,
                   const char *const **out_command);
 
-/* Opens the client on a loop; says so if no node is there. CTL_OK or a status. */
+/* Opens the event loop and the client, and checks that a node is reachable. Returns
+ * CTL_OK, or an exit status after a message. */
 int service_open(struct ctl *ctl);
 
 /* service_join.c */

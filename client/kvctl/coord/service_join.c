@@ -1,9 +1,8 @@
-/* client/kvctl/coord/service_join.c - `service join`: a key that lives while an
- * instance does.
+/* client/kvctl/coord/service_join.c - `service join`: keeps an instance registered.
  *
- * Three times per time to live the check is begun, and the key is touched; a key that
- * has gone is put again. All behind the first put names the key's revision: so an
- * instance that ends does not take away the one that has followed it at the same
+ * Three times per TTL, the health check is started and the key is touched, or put again
+ * if it has disappeared. Every write after the first put is conditional on the key's
+ * revision, so an exiting instance cannot deregister its successor at the same
  * address. */
 #include <fcntl.h>
 #include <signal.h>
@@ -26,8 +25,8 @@ enum {
     JOIN_TTL_MS = 15 * 1000,
     JOIN_TTL_MS_MIN = 300,
     JOIN_ADDRESS_BYTES_MAX = 300,
-    JOIN_FAILURES = 3,   /* Of the check, in a row. */
-    JOIN_PAUSE_MS = 100, /* After a call that failed. */
+    JOIN_FAILURES = 3,   /* Consecutive health check failures. */
+    JOIN_PAUSE_MS = 100, /* After a failed request. */
 };
 
 struct join {
@@ -35,17 +34,17 @@ struct join {
     const char *key;
     char since[24];
     uint32_t ttl_ms;
-    uint64_t rev; /* Of our key; 0: there is none, as far as we know. */
-    bool is_gone; /* It was there: another instance may have the address now. */
+    uint64_t rev; /* Revision of our key; 0: not known to exist. */
+    bool is_gone; /* Our key has disappeared; another instance may own the address. */
     bool is_asking, has_complained;
     uint64_t ask_at;
-    const char *check; /* NULL: none. */
-    pid_t checker;     /* 0: none runs. */
+    const char *check; /* The --check command, or NULL. */
+    pid_t checker;     /* 0 if no check is running. */
     uint64_t check_at;
     uint32_t failures;
-    uint32_t first_failures; /* Before any success, until they were told of. */
+    uint32_t first_failures; /* Failures before the first success, for one warning. */
     struct ctl_child child;
-    bool is_ending; /* Its key is to go, whatever the check says. */
+    bool is_ending; /* Deregister regardless of the health check. */
     int status;
 };
 
@@ -75,7 +74,8 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         if (!j->has_complained && r->error != KV_ERR_CLOSED) {
             ctl_say("%s may not be registered; retrying: %s", j->key, r->text);
         }
-        j->is_gone = j->is_gone && r->outcome != KV_UNKNOWN; /* It may be our own. */
+        /* After an unknown outcome, an existing key may be our own. */
+        j->is_gone = j->is_gone && r->outcome != KV_UNKNOWN;
         j->ask_at = now_ms() + JOIN_PAUSE_MS;
     } else if (r->op != KV_OP_DEL && (r->swapped || is_first)) {
         j->rev = r->rev;
@@ -103,7 +103,7 @@ static void key_ask(struct join *j)
                    kv_start(j->ctl->client, q, on_answer, j) == 0;
 }
 
-/* ---- the check ---- */
+/* ---- the health check ---- */
 
 static void check_judge(struct join *j, bool is_well)
 {
@@ -126,8 +126,7 @@ static void check_judge(struct join *j, bool is_well)
     }
 }
 
-/* It has a process group of its own, so that all of it can be ended, and nothing
- * else. */
+/* Kills the check and its descendants, which have their own process group. */
 static void check_end(struct join *j)
 {
     if (j->checker != 0) {
@@ -144,7 +143,7 @@ static void check_begin(struct join *j)
     posix_spawnattr_t how;
     sigset_t usual;
 
-    if (j->checker != 0) { /* The last one has had its time. */
+    if (j->checker != 0) { /* The previous check has timed out. */
         check_end(j);
         check_judge(j, false);
     }
@@ -168,7 +167,7 @@ static void check_begin(struct join *j)
     (void)posix_spawnattr_destroy(&how);
 }
 
-/* ---- the run ---- */
+/* ---- the main loop ---- */
 
 static void children_look(struct join *j)
 {
@@ -186,8 +185,8 @@ static void children_look(struct join *j)
     }
 }
 
-/* Until a signal comes, the command ends, or the cluster refuses. Returns the
- * signal. */
+/* Stays registered until a signal arrives, the command exits or the cluster rejects a
+ * write. Returns the signal, or 0. */
 static int stay(struct join *j)
 {
     int signal = 0;
@@ -213,8 +212,8 @@ static int stay(struct join *j)
     return signal;
 }
 
-/* First the key goes, so that nobody is sent to what is ending. One try: its time does
- * the rest. */
+/* Deletes the key before stopping the command, so that no client is sent to an instance
+ * that is shutting down. One attempt suffices, because the key has a TTL. */
 static void leave(struct join *j, int signal)
 {
     bool has_asked = false;
@@ -270,7 +269,8 @@ static int words_read(struct join *j, const char *const **out_command)
     }
     j->key = ctl_text(ctl, "%s%s", prefix, ctl->words[2]);
     j->check = ctl_has(ctl, CTL_OPT_CHECK) ? ctl->values[CTL_OPT_CHECK] : NULL;
-    j->failures = j->check != NULL ? JOIN_FAILURES : 0; /* It has to succeed first. */
+    /* Register only after the first success. */
+    j->failures = j->check != NULL ? JOIN_FAILURES : 0;
     (void)snprintf(j->since, sizeof j->since, "%llu",
                    (unsigned long long)ctl_clock_ms());
     return CTL_OK;

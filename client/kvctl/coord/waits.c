@@ -1,4 +1,4 @@
-/* client/kvctl/coord/waits.c - looking at locks: who waits, and who leads next. */
+/* client/kvctl/coord/waits.c - `kvctl waits` and `kvctl election --follow`. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -10,9 +10,9 @@
 #include "rpc/waits.h"
 
 enum {
-    WAITS_HOLDERS_SHOWN = 3, /* In a table's cell. */
-    FOLLOW_WAIT_MS = 3000,   /* A node that says nothing for longer is left. */
-    FOLLOW_PAUSE_MS = 200,   /* Behind an error. */
+    WAITS_HOLDERS_SHOWN = 3, /* Per table cell. */
+    FOLLOW_WAIT_MS = 3000,   /* Long poll; bounds the wait on an unresponsive node. */
+    FOLLOW_PAUSE_MS = 200,   /* After an error. */
 };
 
 /* ---- kvctl waits ---- */
@@ -20,7 +20,7 @@ enum {
 struct waiter {
     struct rpc_wait says;
     struct rpc_wait lock;
-    struct kv_bytes holders; /* The list, from the lock's first holder on. */
+    struct kv_bytes holders; /* The rest of the list, from the lock's first holder. */
 };
 
 static struct kv_view view_of(struct kv_bytes bytes)
@@ -185,7 +185,7 @@ int ctl_waits(struct ctl *ctl)
 
 /* ---- kvctl election NAME --follow ---- */
 
-/* Takes nothing from the arena: it may run for years. */
+/* Allocates nothing from the arena, because --follow runs indefinitely. */
 static int leader_print(const struct ctl *ctl, const struct kv_result *r)
 {
     const struct kv_item *leader =

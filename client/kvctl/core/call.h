@@ -19,8 +19,8 @@ uint32_t ctl_left_ms(const struct ctl *ctl);
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result);
 
-/* Is this an error that repeating the call cannot fix? Long-running commands exit on
- * these errors and retry after all others. */
+/* Returns true if retrying cannot fix the error. Long-running commands exit on these
+ * errors and retry after all others. */
 bool ctl_error_is_final(int error);
 
 /* Prints the message for KV_ERR_OTHER_CLUSTER. Returns CTL_CONNECT. */

@@ -28,8 +28,8 @@ struct ctl_child {
     /* Set by the caller. */
     const char *const *words;     /* The command and its arguments, then NULL. */
     const char *const *variables; /* "NAME=value" sets a variable, "NAME" unsets it. */
-    int input;                    /* The command's stdin; -1: that of kvctl. */
-    uint32_t lease_ms;            /* Of the lease that protects the command; 0: none. */
+    int input;                    /* The command's stdin; -1: inherit kvctl's. */
+    uint32_t lease_ms;            /* Duration of the command's lease; 0: none. */
 
     /* Set by the functions below. */
     pid_t supervisor; /* The command's parent process; 0 when the command has ended. */
@@ -62,8 +62,8 @@ void ctl_child_reload(const struct ctl_child *c);
  * or at `latest_ms`, whichever is earlier. */
 void ctl_child_stop(const struct ctl_child *c, uint64_t latest_ms);
 
-/* The time between SIGTERM and SIGKILL: 5 s, but at most a fifth of a lease. A holder
- * must call ctl_child_stop() so long before its lease ends. */
+/* Returns the time between SIGTERM and SIGKILL: 5 s, but at most a fifth of the lease.
+ * The holder must call ctl_child_stop() this long before its lease expires. */
 uint32_t ctl_child_grace_ms(uint32_t lease_ms);
 
 /* fork() for a process that will exec. The child never runs kvctl's signal handlers,

@@ -1,5 +1,5 @@
-/* client/kvctl/core/cluster_view.c - asks all nodes at once, and takes the best view of
- * each group. */
+/* client/kvctl/core/cluster_view.c - queries all nodes in parallel and merges their
+ * status. */
 #include "client/kvctl/core/cluster_view.h"
 
 #include <stdio.h>
@@ -11,11 +11,11 @@
 #include "common/util/address.h"
 
 enum {
-    NODE_MS_MAX = 2000,  /* What a node gets for its status, of what is left. */
-    IDLE_ROUNDS_MAX = 3, /* Of connections to a load balancer that reach no new node. */
+    NODE_MS_MAX = 2000,  /* Timeout of one node's status request. */
+    IDLE_ROUNDS_MAX = 3, /* Load balancer rounds that reach no new node. */
 };
 
-/* The cause alone: what the log says is longer than a table's cell. */
+/* Keeps only the cause, because libkv's whole log line is too long for a table cell. */
 static void on_node_log(void *ctx, enum kv_log_level level, const char *line)
 {
     struct node_view *view = ctx;
@@ -125,7 +125,7 @@ const char *view_address(struct ctl *ctl, const struct kv_node *node)
     return ctl_text(ctl, "%s", address_print(node->host, node->client_port, address));
 }
 
-/* Asks which node is at the view's address. */
+/* Starts a status request to the view's address. */
 static void view_ask(struct node_view *view, uv_loop_t *loop)
 {
     struct kv_options options;
@@ -172,7 +172,7 @@ static void auth_sim_ask(struct node_view *views, size_t count)
     }
 }
 
-/* Marks the view as down if another node than the map's has answered. */
+/* Marks the node as down if the response came from a different node or cluster. */
 static void view_verify(struct node_view *view, uint64_t cluster)
 {
     if (view->is_up && (view->id != view->node->id || view->cluster != cluster)) {
@@ -187,9 +187,9 @@ static void view_verify(struct node_view *view, uint64_t cluster)
     }
 }
 
-/* The cluster's own addresses may lead nowhere from here, or to another cluster: what a
- * node says at an endpoint comes first. Returns true if the node had not answered
- * before. */
+/* Prefers a response through an endpoint, because from this machine the advertised
+ * addresses may be unreachable or belong to another cluster. Returns true if the node
+ * had not responded at its advertised address. */
 static bool endpoint_view_take(struct status *s, const struct node_view *end)
 {
     for (size_t i = 0; end->is_up && i < s->map->nodes_count; i++) {
@@ -205,7 +205,7 @@ static bool endpoint_view_take(struct status *s, const struct node_view *end)
     return false;
 }
 
-/* Asks at the addresses of both lists of views, all at once. */
+/* Queries the addresses of both arrays in parallel. */
 static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
                      size_t ends_count, bool wants_auth)
 {
@@ -221,7 +221,8 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
         view->wants_auth = wants_auth;
         view_ask(view, &loop);
     }
-    if (wants_auth) { /* Last, so that they are as new as they can be. */
+    /* Requested last, so that the authentication status is as recent as possible. */
+    if (wants_auth) {
         while (views_wait(views, count) || views_wait(ends, ends_count)) {
             (void)uv_run(&loop, UV_RUN_ONCE);
         }
@@ -233,8 +234,8 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
     return CTL_OK;
 }
 
-/* Returns true if the node answers, or if kvctl reaches the cluster only through its
- * endpoints and the other nodes have heard from the node recently. */
+/* Returns true if the node responds, or if kvctl reaches the cluster only through its
+ * endpoints and the other nodes have had recent contact with the node. */
 static bool is_running(const struct status *s, uint32_t node)
 {
     const struct node_view *v = view_node(s, node), *newest = view_newest(s);
@@ -256,7 +257,7 @@ static bool misses_a_node(const struct status *s)
     return false;
 }
 
-/* Connects again and again to an endpoint that may be a load balancer. */
+/* Connects repeatedly to an endpoint that may be a load balancer. */
 static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
                         bool wants_auth)
 {
@@ -278,7 +279,7 @@ static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
     return status;
 }
 
-/* Asks each node of the map by itself, and each endpoint, all at once. */
+/* Queries every node of the map and every endpoint in parallel. */
 static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
 {
     struct kv_bytes list = kv_bytes_str(ctl->endpoints);
@@ -316,10 +317,10 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
     return status;
 }
 
-/* ---- putting it together ---- */
+/* ---- merging ---- */
 
-/* Whether the view of one node on a group is better than what is there: a leader's own
- * before others', then the higher term. */
+/* Returns true if `node`'s view of a group should replace `have`. The higher term wins,
+ * and within a term the leader's own view. */
 static bool is_better(const struct kv_group *view, uint32_t node,
                       const struct kv_group *have, bool have_is_leaders)
 {
@@ -469,7 +470,7 @@ const struct kv_result *view_moves(struct status *s)
 
 const struct node_view *view_newest(const struct status *s)
 {
-    const struct node_view *newest = &s->views[0]; /* There is always one. */
+    const struct node_view *newest = &s->views[0]; /* The map is never empty. */
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         if (s->views[i].is_up &&
@@ -480,8 +481,8 @@ const struct node_view *view_newest(const struct status *s)
     return newest;
 }
 
-/* A replaced node keeps its number, so that a node with an older map takes the voter
- * that is lost for the new one. */
+/* Waits for all nodes to reach `epoch`. A replaced node keeps its ID, so a node with an
+ * older map would mistake the lost voter for its replacement. */
 static const char *pending_epoch(struct ctl *ctl, const struct status *s,
                                  uint64_t epoch)
 {
@@ -504,8 +505,8 @@ const struct node_view *view_node(const struct status *s, uint32_t node)
     return NULL;
 }
 
-/* A node that is down may be lost, as after a rescue: `moving` says what is
- * expected. */
+/* Skips nodes that are down: they may be permanently lost, as after a rescue, and
+ * `moving` covers the moves that are still expected. */
 static const char *pending_group(struct ctl *ctl, const struct status *s,
                                  const struct kv_group *wanted)
 {
@@ -544,7 +545,7 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
         *out = pending_group(ctl, &s, &s.map->groups[i]);
     }
     for (size_t i = 0; (*out)[0] == '\0' && i < s.map->nodes_count; i++) {
-        if (s.views[i].moving > 0) { /* They know of `meta`, too. */
+        if (s.views[i].moving > 0) { /* Includes the `meta` group. */
             *out = ctl_text(ctl, "%u groups on node %u are still changing their voters",
                             s.views[i].moving, s.views[i].node->id);
         }

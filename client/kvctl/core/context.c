@@ -1,4 +1,4 @@
-/* client/kvctl/core/context.c - contexts, and the files in them. */
+/* client/kvctl/core/context.c - contexts and their files. */
 #include "client/kvctl/core/context.h"
 
 #include <dirent.h>
@@ -28,7 +28,7 @@ bool file_exists(struct ctl *ctl, const char *dir, const char *name)
     return access(ctl_text(ctl, "%s/%s", dir, name), F_OK) == 0;
 }
 
-/* Returns how many bytes the file has, or -1 and errno. */
+/* Reads the whole file. Returns its length, or -1 with errno set. */
 static ssize_t file_bytes(const char *path, uint8_t out[FILE_BYTES_MAX])
 {
     int fd =

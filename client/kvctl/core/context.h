@@ -1,13 +1,13 @@
-/* client/kvctl/core/context.h - folders that say where a cluster is, and who comes.
+/* client/kvctl/core/context.h - contexts: directories with endpoints and credentials.
  *
- *   ~/.config/kvctl/.current       the name of the one that is used
+ *   ~/.config/kvctl/.current       the name of the current context
  *   ~/.config/kvctl/NAME/          url; ca.crt; tls.crt and tls.key, or secret
  *
- * A name with a slash is such a folder elsewhere. Functions that return int give
- * CTL_OK, or a status after a message. Texts are in the arena.
+ * A name that contains a slash is the path of such a directory. Functions that return
+ * int return CTL_OK, or an exit status after a message. Returned strings live in
+ * ctl->arena.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_CORE_CONTEXT_H
 #define KV_CLIENT_KVCTL_CORE_CONTEXT_H
 
@@ -18,30 +18,30 @@
 /* ---- files ---- */
 
 bool file_exists(struct ctl *ctl, const char *dir, const char *name);
-/* The text of a file as people save it, without its last line ends; "-" is stdin. NULL:
- * errno says why. */
+/* Returns a text file as decoded by parse_decode(), without trailing newlines; "-" is
+ * stdin. Returns NULL with errno set on failure. */
 char *file_text(struct ctl *ctl, const char *path);
 int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line);
 int file_copy(struct ctl *ctl, const char *from, const char *to, const char *name);
-/* The names in a folder that do not begin with a dot, in order; a NULL ends them. */
+/* Returns the sorted, NULL-terminated names in a directory, except dot files. */
 const char *const *file_names(struct ctl *ctl, const char *dir);
-/* Opens a ~ that no shell has. */
+/* Expands a leading ~ that the shell has not expanded. */
 const char *file_path(struct ctl *ctl, const char *typed);
 
 /* ---- contexts ---- */
 
-/* ~/.config/kvctl; NULL: there is no home. */
+/* Returns ~/.config/kvctl, or NULL without HOME and XDG_CONFIG_HOME. */
 const char *context_home(struct ctl *ctl);
-/* Where the context is, or would be. */
+/* Sets *out to the context's directory, which need not exist. */
 int context_dir(struct ctl *ctl, const char *name, const char **out);
-/* NULL: there is none. */
+/* Returns the name of the current context, or NULL. */
 const char *context_current(struct ctl *ctl);
-/* Makes the folders above a context. */
+/* Creates context_home() and its parents. */
 int context_home_make(struct ctl *ctl);
 int context_use(struct ctl *ctl, const char *name);
-/* Says so if something goes before the current one. */
+/* Warns if another source of endpoints overrides the current context. */
 void context_warn(struct ctl *ctl);
-/* `wanted`, or "wanted-2" and so on: the first that no context has. */
+/* Returns the first unused context name among `wanted`, "wanted-2" and so on. */
 const char *context_free_name(struct ctl *ctl, const char *wanted);
 
 #endif

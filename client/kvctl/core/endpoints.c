@@ -1,5 +1,5 @@
-/* client/kvctl/core/endpoints.c - which nodes to ask, as whom, and what to do when they
- * are down. */
+/* client/kvctl/core/endpoints.c - selects the nodes to connect to and the
+ * credentials. */
 #include "client/kvctl/core/endpoints.h"
 
 #include <errno.h>
@@ -25,12 +25,12 @@ enum {
 };
 
 static const char endpoints_path[] = "cluster/endpoints";
-static const char local_context[] = "cluster/tls/root"; /* Of make up SECURE=1. */
+static const char local_context[] = "cluster/tls/root"; /* From make up SECURE=1. */
 static const char installed_conf[] = "/etc/kvd/kvd.conf";
 
-/* ---- beside the program, or here ---- */
+/* ---- a local cluster, next to kvctl or in the working directory ---- */
 
-/* The folder above that of this program; "" when the system does not say. */
+/* Returns the parent of the directory that contains kvctl, or "" if it is unknown. */
 static const char *own_dir(struct ctl *ctl)
 {
     char path[PATH_MAX];
@@ -48,7 +48,8 @@ static const char *own_dir(struct ctl *ctl)
     return ctl_text(ctl, "%s", path);
 }
 
-/* Reads a file of endpoints; NULL when it is not there or empty. */
+/* Reads `directory`/cluster/endpoints. Returns NULL if it is missing or empty. If it is
+ * unreadable, also puts the error into ctl->endpoints_from. */
 static const char *endpoints_read(struct ctl *ctl, const char *directory)
 {
     const char *path = ctl_text(ctl, "%s/%s", directory, endpoints_path);
@@ -82,7 +83,8 @@ static const char *endpoints_read(struct ctl *ctl, const char *directory)
     return found;
 }
 
-/* How `make up` is typed here, if the folder has what it needs; else NULL. */
+/* Returns the command that runs `make up` in `directory`, or NULL if that is not a kvd
+ * source tree. */
 static const char *make_up(struct ctl *ctl, const char *directory)
 {
     struct stat there;
@@ -111,7 +113,8 @@ const char *ctl_hint_up(struct ctl *ctl)
                : ctl_text(ctl, "Is the cluster up? Try: %s", command);
 }
 
-/* A variable that is set and named nearly as one that kvctl reads; or NULL. */
+/* Returns the name of a variable that looks like a misspelled KVCTL_ENDPOINTS, or
+ * NULL. */
 static const char *variable_mistyped(struct ctl *ctl)
 {
     for (char **at = environ; *at != NULL; at++) {
@@ -197,8 +200,8 @@ static bool list_has(const char *list, struct kv_bytes wanted)
     return has;
 }
 
-/* Endpoints go before a context. One that is named, too, gives its login only if all of
- * them are its own. */
+/* Handles endpoints that are given together with a context. The endpoints win, and get
+ * the context's credentials only if they all belong to that context. */
 static int both_take(struct ctl *ctl, const char *context)
 {
     const char *hosts = ctl->endpoints, *from = ctl->endpoints_from;
@@ -221,7 +224,8 @@ static int both_take(struct ctl *ctl, const char *context)
     return status;
 }
 
-/* A node could only say that it has refused the certificate. */
+/* Detects an expired certificate locally, because a node would report only that it
+ * rejected the certificate. */
 static int certificate_check(struct ctl *ctl)
 {
     const char *up = make_up(ctl, ctl->cluster_dir);
@@ -303,8 +307,9 @@ static int nothing_found(struct ctl *ctl)
         command == NULL ? "specify them" : ", or specify endpoints");
 }
 
-/* The settings of this machine's node; NULL: none count. Only an installed kvctl
- * looks for them: one in a build folder is not to write into a real cluster. */
+/* Returns the configuration file of this machine's node, or NULL. Only an installed
+ * kvctl uses the default path, so that a development build cannot write to a production
+ * cluster by accident. */
 static const char *installed_path(void)
 {
     char path[PATH_MAX] = "";
@@ -319,7 +324,8 @@ static const char *installed_path(void)
                : NULL;
 }
 
-/* The node of this machine; with TLS, by the context beside its settings. */
+/* Selects this machine's node. With TLS, uses the context `login` next to its
+ * configuration file. */
 static int installed_take(struct ctl *ctl, const char *path)
 {
     const char *text = file_text(ctl, path);
@@ -349,7 +355,7 @@ static int installed_take(struct ctl *ctl, const char *path)
     return url_take(ctl, ctl_text(ctl, "%s", node.address), path);
 }
 
-/* Where neither option nor variable says anything. */
+/* Selects the endpoints if no option or variable specifies them. */
 static int default_take(struct ctl *ctl, bool takes_current)
 {
     const char *text = variable_mistyped(ctl);
@@ -367,7 +373,8 @@ static int default_take(struct ctl *ctl, bool takes_current)
                    ? context_take(ctl, local)
                    : url_take(ctl, text, ctl->endpoints_from);
     }
-    /* A local cluster that cannot be read is no reason to write into another one. */
+    /* If the local cluster's file is unreadable, do not fall back to another
+     * cluster. */
     if (ctl->endpoints_from != NULL) {
         return nothing_found(ctl);
     }
@@ -379,7 +386,7 @@ static int default_take(struct ctl *ctl, bool takes_current)
     return text != NULL ? installed_take(ctl, text) : nothing_found(ctl);
 }
 
-/* ---- what the others call ---- */
+/* ---- interface ---- */
 
 int ctl_endpoints(struct ctl *ctl)
 {
@@ -453,7 +460,8 @@ void ctl_options(struct ctl *ctl, const char *hosts, struct kv_options *out)
     out->tls_dir = ctl->tls_dir;
 }
 
-/* A command may change its folder. */
+/* Returns an absolute path, because a child command may change its working
+ * directory. */
 static const char *path_whole(struct ctl *ctl, const char *path)
 {
     char whole[PATH_MAX];
@@ -492,7 +500,7 @@ static void on_log(void *ctx, enum kv_log_level level, const char *line)
     (void)snprintf(ctl->failures, sizeof ctl->failures, "%s", line);
 }
 
-/* With TLS the files may be wrong, and libkv says how. */
+/* Repeats kv_new() to obtain libkv's message about the invalid TLS files. */
 static int certificates_wrong(struct ctl *ctl)
 {
     struct kv_client *client = NULL;
@@ -521,7 +529,8 @@ int ctl_endpoints_wrong(struct ctl *ctl)
         const char *wrong = address_parse(item, host, &port);
 
         if (wrong != NULL && ctl->url.scheme == URL_TLS) {
-            /* It may be a secret, of a URL that lacks its @HOST. */
+            /* Do not print the item: in a URL that lacks its @HOST, it may be the
+             * secret. */
             return ctl_fail(CTL_USAGE, "%s: a host of the URL %s", ctl->endpoints_from,
                             wrong);
         }

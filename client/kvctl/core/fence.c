@@ -9,7 +9,7 @@
 
 struct fence {
     struct kv_held held;
-    uint64_t oldest; /* Of a semaphore; 0: the token. */
+    uint64_t oldest; /* A semaphore's oldest held token; 0: same as the token. */
 };
 
 struct ctl_fences {
@@ -125,8 +125,8 @@ int ctl_fence(struct ctl *ctl, struct kv_request *request)
     const struct ctl_fences *f;
     int status;
 
-    /* An empty variable means no fence. An empty --fence is refused as malformed: it
-     * comes from a lock that was not acquired. */
+    /* An empty variable means no fence. An empty --fence is rejected as malformed,
+     * because it comes from a lock that was not acquired. */
     if (text == NULL || (text[0] == '\0' && !ctl_has(ctl, CTL_OPT_FENCE))) {
         return CTL_OK;
     }

@@ -16,7 +16,7 @@
 #include "client/kvctl/core/ctl.h"
 #include "rpc/waits.h"
 
-/* Appends the locks of a list to `held` and raises *io_count; names are allocated in
+/* Appends the locks of a list to `held` and increases *io_count; names are allocated in
  * ctl's arena. NULL is an empty list. Returns false if it stopped early, at malformed
  * text or because `held` is full. */
 bool ctl_held_parse(struct ctl *ctl, const char *text,

@@ -1,4 +1,4 @@
-/* client/kvctl/core/installed.c - id, join, listen, initial-cluster, tls and
+/* client/kvctl/core/installed.c - parses id, join, listen, initial-cluster, tls and
  * insecure. */
 #include "client/kvctl/core/installed.h"
 
@@ -14,7 +14,7 @@ enum {
     ID_DIGITS_MAX = 9,
 };
 
-/* The number that a text begins with; 0: none. */
+/* Returns the decimal number at the start of `text`, or 0. */
 static uint32_t id_read(struct kv_bytes text)
 {
     uint32_t id = 0;
@@ -27,8 +27,8 @@ static uint32_t id_read(struct kv_bytes text)
     return id;
 }
 
-/* Takes the next "name = value" off the text. The name gets small letters, and hyphens
- * between its words only. False: none is left. */
+/* Consumes the next "name = value". The name is normalized to lowercase words with
+ * hyphens between them. Returns false at the end of the text. */
 static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
                          struct kv_bytes *value)
 {
@@ -55,7 +55,8 @@ static bool setting_next(struct kv_bytes *text, char name[NAME_BYTES],
     return false;
 }
 
-/* "HOST:CLIENTPORT" of node `id` in a list; `first`: the id of an item without one. */
+/* Finds "HOST:CLIENT_PORT" of node `id` in a list. `first` is the ID of an item that
+ * has no "ID=". */
 static void entry_find(struct kv_bytes list, uint32_t first, uint32_t id,
                        struct kv_bytes *out)
 {

@@ -1,7 +1,7 @@
-/* client/kvctl/core/installed.h - where the node of a kvd.conf takes clients.
+/* client/kvctl/core/installed.h - finds a node's client address in its kvd.conf.
  *
- * Reads the few settings that say so, as server/config/config_file.c does; what is
- * wrong with the others is for kvd to say.
+ * Reads only the relevant settings, with the syntax of server/config/config_file.c.
+ * Errors in other settings are left for kvd to report.
  *
  * Threads:  any; pure. */
 #ifndef KV_CLIENT_KVCTL_CORE_INSTALLED_H
@@ -10,12 +10,12 @@
 #include "common/util/address.h"
 
 struct installed {
-    char address[ADDRESS_TEXT_BYTES]; /* "host:port", from this machine. */
+    char address[ADDRESS_TEXT_BYTES]; /* "host:port", as seen from this machine. */
     bool has_tls;
     bool is_insecure;
 };
 
-/* False: the text does not say which node it is, or where. */
+/* Returns false if the text does not determine the node's address. */
 KV_MUST_CHECK bool installed_parse(struct kv_bytes text, struct installed *out);
 
 #endif

@@ -1,4 +1,4 @@
-/* client/kvctl/core/local.c - nodes on this machine that end with kvctl. */
+/* client/kvctl/core/local.c - temporary kvd nodes on this machine. */
 #include "client/kvctl/core/local.h"
 
 #include <arpa/inet.h>
@@ -27,15 +27,16 @@ enum {
     NS_PER_MS = 1000 * 1000,
     LOG_TAIL_BYTES = 1024,
     WORD_BYTES = 32,
-    CANNOT_RUN = 127, /* As a shell says it. */
+    CANNOT_RUN = 127, /* Exit statuses, as in a shell. */
     BY_SIGNAL = 128,
 };
 
-/* LOCAL_HOST_BEHIND. kvd refuses a --peer whose number is not that of
- * --initial-cluster; in the short form it counts as a name, which needs --insecure. */
+/* LOCAL_HOST_BEHIND in short form. kvd rejects a numeric --peer address that differs
+ * from --initial-cluster, but treats this form as a host name, which needs
+ * --insecure. */
 #define HOST_BEHIND_SHORT "127.2"
 
-/* ---- the program ---- */
+/* ---- finding kvd ---- */
 
 static bool is_program(const char *path)
 {
@@ -76,9 +77,10 @@ static struct sockaddr_in address_of(const char *host, uint16_t port)
     return a;
 }
 
-/* Binds without SO_REUSEADDR, which fails if anybody has the port, and sets it then. So
- * kvd can listen there, while no other kvctl takes it and the kernel gives it to no
- * connection, even while the node is down. Returns the socket, or -1 with errno. */
+/* Reserves a port. Binding without SO_REUSEADDR fails if the port is in use. Setting
+ * the option afterwards lets kvd listen there, while neither another kvctl nor an
+ * outgoing connection can take the port, even when the node is down. Returns the
+ * socket, or -1 with errno set. */
 static int port_hold(const char *host, uint16_t port)
 {
     struct sockaddr_in a = address_of(host, port);
@@ -108,7 +110,7 @@ static void ports_drop(struct local *l)
     }
 }
 
-/* All or none. Returns 0 or an errno. */
+/* Reserves all ports or none. Returns 0 or an errno. */
 static int ports_hold(struct local *l)
 {
     for (uint32_t id = 1; id <= l->options.nodes; id++) {
@@ -165,15 +167,15 @@ static void path_of(const struct local *l, uint32_t id, const char *name,
     (void)snprintf(out, PATH_MAX, "%s/n%u%s", l->directory, id, name);
 }
 
-/* In the new process. A session of its own keeps the terminal's signals from it. */
+/* Runs in the forked process. setsid() shields the node from the terminal's signals. */
 static void node_become(const char *const *words, int log, pid_t parent)
 {
-    /* What is meant for kvctl as a service, or for another kvd. */
+    /* These variables are meant for kvctl as a service, or for another kvd. */
     static const char *const foreign[] = {"NOTIFY_SOCKET", "JOURNAL_STREAM",
                                           "KVD_FAILPOINTS"};
     int input = open("/dev/null", O_RDONLY | O_CLOEXEC);
 
-    /* SIGKILL, since it ends a paused one, too. */
+    /* SIGKILL also terminates a paused node. */
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent || setsid() < 0 ||
         input < 0 || dup2(input, STDIN_FILENO) < 0 || dup2(log, STDOUT_FILENO) < 0 ||
         dup2(log, STDERR_FILENO) < 0) {
@@ -281,13 +283,13 @@ void local_log_trim(const struct local *l, uint32_t id, uint64_t bytes_max)
     path_of(l, id, "/log", path);
     if (stat(path, &st) == 0 && (uint64_t)st.st_size > bytes_max &&
         truncate(path, 0) != 0) {
-        return; /* The next time, perhaps. */
+        return; /* The next call tries again. */
     }
 }
 
 /* ---- waiting ---- */
 
-/* Returns 0 if it serves; else EAGAIN, or why it cannot be reached. */
+/* Returns 0 if the node is ready, EAGAIN if not yet, or another errno. */
 static int node_ask(const struct local *l, uint32_t id)
 {
     static const char ask[] = "GET /readyz?brief HTTP/1.1\r\nHost: " LOCAL_HOST
@@ -316,7 +318,8 @@ static int node_ask(const struct local *l, uint32_t id)
     return strcmp(got, yes) == 0 ? 0 : error;
 }
 
-/* The last line of its log, which is deleted before anybody could look. */
+/* Returns the last line of the node's log, which is deleted before the user can read
+ * it. */
 static const char *last_words(const struct local *l, uint32_t id)
 {
     char path[PATH_MAX], tail[LOG_TAIL_BYTES];
@@ -348,7 +351,7 @@ static uint64_t now_ms(void)
     return uv_hrtime() / NS_PER_MS;
 }
 
-/* False: a signal came. */
+/* Sleeps for one poll interval. Returns false if a signal arrived. */
 static bool rest(struct ctl *ctl)
 {
     uint64_t until = now_ms() + LOOK_MS;
@@ -402,7 +405,7 @@ int local_run(struct local *l)
     return CTL_OK;
 }
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
 int local_open(struct local *l, struct ctl *ctl, const struct local_options *options)
 {

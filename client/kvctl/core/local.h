@@ -1,17 +1,17 @@
-/* client/kvctl/core/local.h - nodes on this machine that end with kvctl.
+/* client/kvctl/core/local.h - temporary kvd nodes on this machine.
  *
- *     struct local l;
- *     int status = local_open(&l, ctl, &(struct local_options){.name = "drill", ...});
- *     if (status == CTL_OK) status = local_run(&l);
- *     if (status == CTL_OK) { local_point(&l, ctl); ... ctl_call(ctl, ...) ... }
- *     local_close(&l);
+ *   struct local l;
+ *   int status = local_open(&l, ctl, &(struct local_options){.name = "drill", ...});
+ *   if (status == CTL_OK) status = local_run(&l);
+ *   if (status == CTL_OK) { local_point(&l, ctl); ... ctl_call(ctl, ...) ... }
+ *   local_close(&l);
  *
- * The kernel kills the nodes when kvctl ends, however it ends. Their folder is deleted
- * by local_close(), or else by the next local_open() with that parent and name. They
- * listen on loopback, without TLS or login: any user of this machine can reach them.
+ * The kernel kills the nodes when kvctl exits for any reason. Their directory is
+ * deleted by local_close(), or else by the next local_open() with the same parent and
+ * name. The nodes listen on loopback without TLS or authentication, so any user of this
+ * machine can access them.
  *
- * Threads:  one, which lives as long as the nodes shall.
- */
+ * Threads:  one, which must outlive the nodes (PR_SET_PDEATHSIG). */
 #ifndef KV_CLIENT_KVCTL_CORE_LOCAL_H
 #define KV_CLIENT_KVCTL_CORE_LOCAL_H
 
@@ -20,7 +20,7 @@
 #include "client/kvctl/core/ctl.h"
 
 #define LOCAL_HOST "127.0.0.1"
-/* With `is_behind`, where nodes listen for each other. */
+/* Where nodes that run behind a proxy listen for their peers. */
 #define LOCAL_HOST_BEHIND "127.0.0.2"
 
 enum {
@@ -28,7 +28,7 @@ enum {
     LOCAL_FLAGS_MAX = 32,
 };
 
-/* A node's ports follow each other. */
+/* A node's ports are consecutive. */
 enum local_port {
     LOCAL_CLIENT,
     LOCAL_PEER,
@@ -37,70 +37,72 @@ enum local_port {
 };
 
 struct local_options {
-    const char *name;   /* "drill": the folder is PARENT/kvd-drill.XXXXXX */
-    const char *parent; /* Where TMPDIR is not set: "/var/tmp". */
-    const char *keep;   /* Instead: this folder, new or empty, which stays. Or NULL. */
-    uint32_t nodes;     /* 1 to LOCAL_NODES_MAX; their ids count from 1. */
-    uint16_t port_base; /* Node I gets base + 10 * I, or where one of the ports is taken
-                         * those 100 further, and so on. 0: from 15000. */
-    bool is_behind;     /* The peer ports of LOCAL_HOST are left to the caller, who
-                         * passes on to the same ports of LOCAL_HOST_BEHIND. */
-    const char *const *flags; /* More for kvd, ended by a NULL; or NULL. */
+    const char *name;   /* The directory is PARENT/kvd-NAME.XXXXXX. */
+    const char *parent; /* Used if TMPDIR is not set. */
+    const char *keep;   /* A new or empty directory to use and keep instead, or NULL. */
+    uint32_t nodes;     /* 1 to LOCAL_NODES_MAX; IDs start at 1. */
+    /* Node I uses ports from port_base + 10 * I. The base grows by 100 until all ports
+     * are free. 0 means 15000. */
+    uint16_t port_base;
+    /* The caller runs a proxy from the peer ports of LOCAL_HOST to the same ports of
+     * LOCAL_HOST_BEHIND. */
+    bool is_behind;
+    const char *const *flags; /* Additional kvd arguments, NULL-terminated, or NULL. */
 };
 
 struct local_node {
-    pid_t pid;                 /* 0: it does not run. */
-    int ended;                 /* Then: its last status, as a shell would say it. */
-    int held[LOCAL_PORTS + 1]; /* Sockets that keep its ports for it; -1: none. */
+    pid_t pid;                 /* 0 if the node is not running. */
+    int ended;                 /* Its last exit status, as in a shell. */
+    int held[LOCAL_PORTS + 1]; /* Sockets that reserve its ports; -1: none. */
 };
 
-/* Texts are in the arena of `ctl`. */
+/* Strings live in ctl->arena. */
 struct local {
     struct ctl *ctl;
     struct local_options options;
-    const char *kvd;       /* The program. */
-    const char *directory; /* Has nI/data and nI/log; NULL: there is none yet. */
-    const char *endpoints; /* Of all nodes. */
-    const char *cluster;   /* Their --initial-cluster. */
-    int lock;              /* The folder; -1: none. */
+    const char *kvd;       /* Path of the executable. */
+    const char *directory; /* Contains nI/data and nI/log; NULL until it is created. */
+    const char *endpoints; /* Client addresses of all nodes. */
+    const char *cluster;   /* The value of --initial-cluster. */
+    int lock;              /* The directory, locked with flock(); -1: none. */
     uint16_t port_base;
-    struct local_node nodes[LOCAL_NODES_MAX + 1]; /* By id. */
+    struct local_node nodes[LOCAL_NODES_MAX + 1]; /* Indexed by node ID. */
 };
 
-/* ---- life ---- */
+/* ---- the cluster ---- */
 
-/* Finds kvd beside kvctl or in PATH, deletes leftovers, takes a folder and ports;
- * starts nothing. CTL_OK, or a status after a message; local_close() is owed either
- * way. The caller may put files of his own into the folder. */
+/* Finds kvd next to kvctl or in PATH, deletes abandoned directories, creates a
+ * directory and reserves ports. Starts no node. Returns CTL_OK, or an exit status after
+ * a message; the caller must call local_close() in both cases. The caller may add files
+ * to the directory. */
 int local_open(struct local *l, struct ctl *ctl, const struct local_options *options);
 
-/* Starts all nodes and waits until each serves, two minutes at most. ctl->loop turns
- * meanwhile, if there is one. CTL_OK; CTL_UNKNOWN without a word: a signal came,
- * ctl->ended_by; else a status after a message. */
+/* Starts all nodes and waits up to two minutes until they are ready, running ctl->loop
+ * if there is one. If a signal arrives, sets ctl->ended_by and returns CTL_UNKNOWN
+ * without a message. Otherwise returns CTL_OK, or an exit status after a message. */
 int local_run(struct local *l);
 
-/* Makes ctl_open(), ctl_call() and ctl_options() of `ctl` go to these nodes and nowhere
- * else. Frees its client, and forgets its context, login, --token and --fence, and the
- * KVCTL_ variables of this process. So whatever is to be asked of the user's own
- * cluster is asked before, or through a second struct ctl whose ctl_endpoints() ran
- * before. */
+/* Redirects ctl_open(), ctl_call() and ctl_options() to these nodes. Frees ctl's client
+ * and discards its context, credentials, --token, --fence and the process's KVCTL_
+ * variables. Requests to the user's own cluster must therefore come before this call,
+ * or use a second struct ctl on which ctl_endpoints() has already run. */
 void local_point(const struct local *l, struct ctl *ctl);
 
-/* Kills the nodes and deletes the folder, unless it is kept. False after a message:
- * something of it is left. */
+/* Kills the nodes and deletes the directory, unless options.keep is set. Returns false
+ * after a message if the deletion fails. */
 bool local_close(struct local *l);
 
-/* ---- one node; none of these prints ---- */
+/* ---- one node; these functions print nothing ---- */
 
-/* Starts one that does not run. Returns 0 or an errno. */
+/* Starts a node that is not running. Returns 0 or an errno. */
 int local_start(struct local *l, uint32_t id);
-/* SIGKILL; it is gone when this returns. */
+/* Sends SIGKILL and waits for the process to exit. */
 void local_kill(struct local *l, uint32_t id);
-/* SIGSTOP, or SIGCONT. */
+/* Sends SIGSTOP if `on`, otherwise SIGCONT. */
 void local_pause(struct local *l, uint32_t id, bool on);
-/* Is its process there, paused or not? */
+/* Returns true if the node's process exists, even if it is paused. */
 bool local_runs(struct local *l, uint32_t id);
-/* Empties its log if that has more bytes. */
+/* Empties the node's log if it exceeds `bytes_max`. */
 void local_log_trim(const struct local *l, uint32_t id, uint64_t bytes_max);
 
 static inline uint16_t local_port(const struct local *l, uint32_t id,
@@ -111,9 +113,9 @@ static inline uint16_t local_port(const struct local *l, uint32_t id,
 
 /* ---- local_directory.c ---- */
 
-/* Sets `folder` and `lock`. CTL_OK, or a status after a message. */
+/* Sets l->directory and l->lock. Returns CTL_OK, or an exit status after a message. */
 int local_dir_take(struct local *l);
-/* Deletes the folder that `lock` is open on. Returns 0 or an errno. */
+/* Deletes the directory, of which `lock` is a descriptor. Returns 0 or an errno. */
 int local_dir_delete(const char *directory, int lock);
 
 #endif

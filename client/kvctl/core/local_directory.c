@@ -1,9 +1,10 @@
-/* client/kvctl/core/local_directory.c - the folder of local nodes, and leftovers of
- * others.
+/* client/kvctl/core/local_directory.c - creates and deletes the directory of local
+ * nodes.
  *
- * A folder is a leftover if it is this user's, nobody locks it, and its file `mark` has
- * its own name and inode: so a copy is none, nor one that was renamed or is kept. The
- * mark is written behind the lock, and deleted last. */
+ * A directory counts as abandoned, and is deleted, if this user owns it, no process has
+ * locked it, and its file `mark` contains the directory's own name and inode. Copied,
+ * renamed and --keep directories therefore never qualify. The mark is written after
+ * locking and deleted last. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -27,7 +28,7 @@ enum {
 
 static const char mark_name[] = "mark";
 
-/* Returns its length; 0: the folder is not this user's. */
+/* Formats the mark. Returns its length, or 0 if another user owns the directory. */
 static size_t mark_make(const char *directory, int fd, char out[MARK_BYTES])
 {
     struct stat st;
@@ -83,7 +84,7 @@ static int on_entry(const char *path, const struct stat *st, int kind, struct FT
 
 int local_dir_delete(const char *directory, int lock)
 {
-    /* Neither through links nor into what is mounted there. */
+    /* Do not follow symbolic links or cross mount points. */
     if (nftw(directory, on_entry, WALK_FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0) {
         return errno == ENOENT ? 0 : errno;
     }
@@ -109,7 +110,7 @@ static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
             continue;
         }
         if (is_marked(directory, fd) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
-            (void)local_dir_delete(directory, fd); /* Else the next one tries. */
+            (void)local_dir_delete(directory, fd); /* The next run retries. */
         }
         (void)close(fd);
     }

@@ -65,7 +65,8 @@ void ctl_go_on(struct ctl *ctl, const struct ctl_progress *p, const char *done,
     fprintf(stderr, "kvctl: %llu keys were %s; resume with: --from '",
             (unsigned long long)p->count, done);
     for (const char *c = ctl_escape(ctl, from); *c != '\0'; c++) {
-        fprintf(stderr, *c == '\'' ? "\\x27" : "%c", *c); /* It would end the word. */
+        /* Keep the shell quoting intact. */
+        fprintf(stderr, *c == '\'' ? "\\x27" : "%c", *c);
     }
     fprintf(stderr, "'\n");
 }

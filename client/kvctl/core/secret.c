@@ -20,7 +20,7 @@ static int argument_refuse(void)
         "kvctl login or KVCTL_ENDPOINTS");
 }
 
-/* By its looks, so that it holds for a URL that is wrong in other ways, too. */
+/* Matches by shape instead of parsing, to catch otherwise malformed URLs too. */
 int ctl_secret_refuse(const char *word)
 {
     const char *scheme = word == NULL ? NULL : strstr(word, "://");
@@ -32,8 +32,8 @@ int ctl_secret_refuse(const char *word)
     return at != NULL && (query == NULL || at < query) ? argument_refuse() : CTL_OK;
 }
 
-/* Blanks may be part of a password; around a secret that was made they come from the
- * mouse. Wipes `text`. */
+/* Copies the secret to `out` and wipes `text`. Surrounding spaces may be part of a
+ * password, but are trimmed from a generated secret, where they come from pasting. */
 static int secret_keep(char *text, const char *from, char *out)
 {
     struct kv_bytes bare = parse_bare(kv_bytes_str(text));
@@ -69,7 +69,7 @@ int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
     return secret_keep(text, from, out);
 }
 
-/* Ctrl-C ends the line like Enter, so that the terminal gets its echo back. */
+/* Ctrl-C ends the line like Enter, so that echo is restored before SIGINT is raised. */
 int ctl_secret_ask(const char *prompt, char *out)
 {
     char line[4096] = "";

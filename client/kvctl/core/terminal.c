@@ -1,4 +1,4 @@
-/* client/kvctl/core/terminal.c - the filter in front of a terminal. */
+/* client/kvctl/core/terminal.c - escapes control characters written to a terminal. */
 #include "client/kvctl/core/terminal.h"
 
 #include <string.h>
@@ -8,10 +8,11 @@
 
 enum {
     CHUNK_BYTES = 8192,
-    SHOWN_BYTES_MAX = 4 * 6 + 1, /* Of four bytes of input, with snprintf()'s NUL. */
+    SHOWN_BYTES_MAX = 4 * 6 + 1, /* Four escaped bytes and snprintf()'s NUL. */
 };
 
-/* Shows one character, or a byte that begins none, in `out`. Returns the length. */
+/* Writes one character or invalid byte to `out`, escaped if necessary. Returns the
+ * length. */
 static size_t char_show(const uint8_t *p, size_t len, char *out)
 {
     if ((len == 1 && p[0] == 0x7f) || (len == 2 && p[0] == 0xc2 && p[1] < 0xa0)) {

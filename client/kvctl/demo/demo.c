@@ -1,5 +1,5 @@
-/* client/kvctl/demo/demo.c - `kvctl demo`: nodes to kill, pause and cut off, under
- * writes. */
+/* client/kvctl/demo/demo.c - `kvctl demo`: fault injection on a local cluster under
+ * load. */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -17,12 +17,12 @@ enum {
     TURN_MS = 20,
     DRAW_MS = 100,
     ASK_MS = 250,
-    MENDING_MS = 5000, /* For so long behind b or a, errors are no news. */
+    MENDING_MS = 5000, /* Errors are hidden this long after a repair. */
     READ_BACK_MS = 90 * 1000,
     TYPED_BYTES = 64,
 };
 
-/* Times are those of now(). */
+/* Times are values of now(). */
 struct demo {
     struct ctl *ctl;
     uint32_t nodes_count;
@@ -33,14 +33,14 @@ struct demo {
     bool has_screen;
     struct term term;
     enum demo_typing typing;
-    const char *script; /* What is left of it. */
+    const char *script; /* The remaining steps. */
     uv_timer_t turn;
     uv_signal_t suspend, quit;
-    int signal; /* One of these two that came; 0: none. */
+    int signal; /* A pending SIGTSTP or SIGQUIT; 0: none. */
     uint64_t began_at, script_at, ask_at, draw_at, mended_at;
-    uint64_t end_at; /* When reading back is given up. */
+    uint64_t end_at; /* Deadline for reading back the writes. */
     bool is_over;
-    int status; /* Not CTL_OK: it broke off, and has said why. */
+    int status; /* An exit status if the demo has aborted with a message. */
 };
 
 static uint64_t now(const struct demo *d)
@@ -107,7 +107,7 @@ static void press(struct demo *d, struct demo_step step)
     }
 }
 
-/* Without a screen: a line for each key. */
+/* Logs a key press if there is no screen. */
 static void press_tell(const struct demo *d, char key)
 {
     struct demo_view v = view_of(d);
@@ -134,7 +134,7 @@ static void script_play(struct demo *d)
     while (now(d) >= d->script_at && !d->load.ledger.is_closing && !d->is_over) {
         if (!demo_script_next(&d->script, &word)) {
             if (!d->has_screen) {
-                press(d, (struct demo_step){.key = 'q'}); /* Nobody else could. */
+                press(d, (struct demo_step){.key = 'q'}); /* The user cannot press q. */
             }
             return;
         }
@@ -178,7 +178,7 @@ static void signal_watch(struct demo *d, uv_signal_t *handle, int number)
     }
 }
 
-/* Ctrl-Z. The nodes stand still as well, and that time does not count. */
+/* Handles Ctrl-Z. The nodes are paused too, and the demo's clock skips the pause. */
 static void suspend(struct demo *d)
 {
     uint64_t from = now(d);
@@ -192,7 +192,8 @@ static void suspend(struct demo *d)
     d->load.asleep_ms += now(d) - from;
 }
 
-/* SIGINT and SIGTERM are a q; behind that they end it at once, as the others do. */
+/* SIGINT and SIGTERM act like q, or exit immediately after q. SIGHUP and SIGQUIT always
+ * exit immediately. */
 static void signal_take(struct demo *d, int number)
 {
     if (number == SIGTSTP) {
@@ -205,7 +206,7 @@ static void signal_take(struct demo *d, int number)
     }
 }
 
-/* ---- from start to end ---- */
+/* ---- the main loop ---- */
 
 static void demo_turn(struct demo *d)
 {
@@ -270,7 +271,8 @@ static void demo_play(struct demo *d)
     uv_close((uv_handle_t *)&d->quit, NULL);
 }
 
-/* The nodes of a folder that is kept can be started again by hand. */
+/* Records kvd's arguments, so that the user can restart the nodes of a --keep
+ * directory. */
 static int flags_write(const struct local *l)
 {
     const char *path = ctl_text(l->ctl, "%s/flags", l->directory);
@@ -338,18 +340,18 @@ static void result_print(struct demo *d, bool is_deleted)
     ctl_json_print(out);
 }
 
-/* Says what came of it, and returns the exit status. */
+/* Prints the result and returns the exit status. */
 static int demo_judge(struct demo *d, bool is_deleted)
 {
     struct ledger *l = &d->load.ledger;
     struct ledger_texts texts;
 
     if (!l->is_closing) {
-        ledger_close_begin(l); /* To count what was not read. */
+        ledger_close_begin(l); /* Counts the unread keys. */
     }
     result_print(d, is_deleted);
     if (l->lost > 0) {
-        d->ctl->ended_by = 0; /* This status matters more. */
+        d->ctl->ended_by = 0; /* A lost write outranks the signal. */
         return ctl_fail(CTL_NO,
                         "first lost write: key %s %s; did another program %s it?",
                         ledger_name(l->first_lost, &texts),
@@ -402,7 +404,8 @@ static int options_take(struct demo *d)
 
 static int demo_run(struct demo *d)
 {
-    /* Each node has all keys, so any majority goes on. Small files are enough. */
+    /* Every node replicates all keys, so any majority keeps serving. Small files
+     * suffice. */
     const char *replicas = ctl_text(d->ctl, "%u", d->nodes_count);
     const char *const flags[] = {"--replicas",
                                  replicas,
@@ -440,7 +443,7 @@ static int demo_run(struct demo *d)
 
 int ctl_demo(struct ctl *ctl)
 {
-    /* In the arena: its handles close behind this function. */
+    /* In the arena, because its handles finish closing after this function returns. */
     struct demo *d = arena_zalloc(&ctl->arena, sizeof *d);
     int status;
 

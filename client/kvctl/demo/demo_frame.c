@@ -11,14 +11,14 @@ enum {
     LINE_BYTES = 1024,
     TEXT_BYTES = 512,
     COLUMNS_MAX = 160,
-    RIGHT_AT = 32,     /* Where the numbers stand beside the nodes, */
-    WIDE_COLUMNS = 79, /* on a screen that has so many. */
+    RIGHT_AT = 32,     /* Column of the statistics next to the nodes. */
+    WIDE_COLUMNS = 79, /* Minimum width for that layout. */
     BESIDE_BARS = 25,
     LEVELS = 8,
     NUMBERS_ROWS = 5,
 };
 
-/* On a low screen the last of these go first. */
+/* If the screen has too few rows, lines with a later rank are dropped first. */
 enum rank {
     RANK_LOST,
     RANK_NODES,
@@ -70,7 +70,7 @@ static void bytes_add(struct line *l, const char *bytes, size_t len)
     }
 }
 
-/* Adds to the last line what it has room for. */
+/* Appends text to the last line, truncated to the screen's width. */
 static void add(struct page *p, const char *style, const char *format, ...)
     KV_PRINTF(3, 4);
 static void add(struct page *p, const char *style, const char *format, ...)
@@ -93,7 +93,7 @@ static void add(struct page *p, const char *style, const char *format, ...)
     bytes_add(l, "\033[m", is_styled ? 3 : 0);
 }
 
-/* Adds a piece `gap` blanks behind the last, or on a new line if it does not fit. */
+/* Appends a piece after `gap` spaces, or on a new line if it does not fit. */
 static void flow(struct page *p, const char *style, int gap, const char *piece,
                  size_t len)
 {
@@ -107,7 +107,7 @@ static void flow(struct page *p, const char *style, int gap, const char *piece,
     add(p, style, "%.*s", (int)len, piece);
 }
 
-/* The pieces of a text between its `marks`. */
+/* Splits `text` at any of `marks` and calls flow() for each piece. */
 static void flow_all(struct page *p, const char *style, int gap, const char *marks,
                      const char *text)
 {
@@ -137,7 +137,7 @@ static void page_print(struct page *p, struct buf *out)
     }
 }
 
-/* ---- what they say ---- */
+/* ---- contents ---- */
 
 const char *demo_number(uint64_t number, char out[DEMO_NUMBER_BYTES])
 {
@@ -163,7 +163,7 @@ uint32_t demo_together(const struct demo_view *v)
     return count;
 }
 
-/* Its addresses are those of the node that is best off, so that they work. */
+/* Shows the addresses of the healthiest node, so that they are usable. */
 static void head_draw(struct page *p, const struct demo_view *v)
 {
     const struct demo_node_view *n = &v->nodes[1];
@@ -216,7 +216,7 @@ static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
     }
 }
 
-/* The lowest bar is for no write at all. */
+/* The lowest bar is reserved for intervals without any write. */
 static void bars_draw(struct page *p, const struct demo_view *v)
 {
     static const char *const blocks[LEVELS] = {"▁", "▂", "▃", "▄", "▅", "▆", "▇", "▇"};

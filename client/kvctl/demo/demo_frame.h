@@ -16,7 +16,7 @@ enum {
     DEMO_FRAME_BYTES_MAX = 64 * 1024,
 };
 
-/* From best to worst. From DEMO_CUT on it is of no use to the others. */
+/* Ordered from best to worst. From DEMO_CUT on, a node cannot be part of a quorum. */
 enum demo_state {
     DEMO_SERVES,
     DEMO_STARTS,
@@ -24,13 +24,13 @@ enum demo_state {
     DEMO_CUT,
     DEMO_PAUSED,
     DEMO_KILLED,
-    DEMO_ENDED, /* Not by the demo's hand. */
+    DEMO_ENDED, /* Exited without being killed by the demo. */
 };
 
 struct demo_node_view {
     enum demo_state state;
-    uint64_t since_ms; /* It is so for that long. */
-    uint32_t leads;    /* DEMO_SERVES: groups with keys. */
+    uint64_t since_ms; /* Time spent in this state. */
+    uint32_t leads;    /* DEMO_SERVES: data groups that it leads. */
     int ended;         /* DEMO_ENDED: its exit status. */
     uint16_t client_port, http_port;
 };
@@ -38,14 +38,14 @@ struct demo_node_view {
 struct demo_view {
     const char *directory;
     uint32_t nodes_count;
-    struct demo_node_view nodes[DEMO_NODES_MAX + 1]; /* By id. */
+    struct demo_node_view nodes[DEMO_NODES_MAX + 1]; /* Indexed by node ID. */
     uint32_t chosen;
-    uint32_t bars[DEMO_BARS]; /* Writes in each DEMO_BAR_MS, the newest last. */
+    uint32_t bars[DEMO_BARS]; /* Writes per DEMO_BAR_MS, newest last. */
     uint64_t gap_ms;
     uint64_t acknowledged, lost;
-    const char *trouble; /* Why writes wait although there is a majority; or NULL. */
+    const char *trouble; /* Why writes are stalled despite a majority, or NULL. */
     bool is_closing;
-    uint32_t unread; /* Then: keys that are still to be read back. */
+    uint32_t unread; /* While closing, the keys left to read back. */
 };
 
 struct demo_screen {
@@ -54,15 +54,15 @@ struct demo_screen {
     bool has_colour;
 };
 
-/* Appends the lines, with '\n' between them: no more and none wider than the screen.
- * Control bytes of the view's texts are escaped. */
+/* Appends lines separated by '\n' that fit the screen's width and height. Control
+ * characters in the view's strings are escaped. */
 void demo_frame(const struct demo_view *v, const struct demo_screen *screen,
                 struct buf *out);
 
-/* How many nodes can work together. */
+/* Returns the number of nodes that are running, not paused and not partitioned. */
 uint32_t demo_together(const struct demo_view *v);
 
-/* "61,804" */
+/* Formats a number with thousands separators, such as "61,804". */
 const char *demo_number(uint64_t number, char out[DEMO_NUMBER_BYTES]);
 
 #endif

@@ -1,5 +1,4 @@
-/* client/kvctl/demo/demo_keys.c - what the demo is told: by --script, and by a
- * terminal. */
+/* client/kvctl/demo/demo_keys.c - parses --script and keyboard input. */
 #include "client/kvctl/demo/demo_keys.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* client/kvctl/demo/demo_ledger.c - what the demo's cluster has promised, and what it
- * lost. */
+/* client/kvctl/demo/demo_ledger.c - tracks acknowledged writes and detects lost
+ * ones. */
 #include "client/kvctl/demo/demo_ledger.h"
 
 #include <stdio.h>

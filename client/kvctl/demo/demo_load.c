@@ -7,10 +7,10 @@
 #include "client/kvctl/core/loop.h"
 
 enum {
-    /* Not as many as go: the demo may run beside other work. */
+    /* Rate limits, because the demo may share the machine with other work. */
     WRITES_PER_MS = 2,
     READS_PER_MS = 1,
-    SAVED_MS = 100, /* What could not begin is caught up for so long. */
+    SAVED_MS = 100, /* Burst size of the token buckets. */
     CALL_MS = 2000,
     TROUBLE_MS = 5000,
     NS_PER_MS = 1000 * 1000,
@@ -42,11 +42,11 @@ static void on_result(struct kv_client *client, const struct kv_result *r, void 
 
     w->is_calling = false;
     if (client != l->client) {
-        return; /* It is being freed. */
+        return; /* The client is being freed. */
     }
     if (r->error != 0) {
         trouble_note(l, r->text);
-        return; /* Again at the next turn. */
+        return; /* The next tick retries. */
     }
     if (!w->puts) {
         ledger_get_done(&l->ledger, w->key, r);
@@ -98,7 +98,7 @@ static void worker_go(struct demo_worker *w)
     }
 }
 
-/* ---- all of them ---- */
+/* ---- all workers ---- */
 
 int demo_client(struct ctl *ctl, const char *endpoints, enum kv_routing routing,
                 struct kv_client **out)
@@ -169,7 +169,7 @@ void demo_load_close(struct demo_load *l)
     kv_free(client);
 }
 
-/* With a new client: so no call is under way. */
+/* Replaces the client, so that no request is in flight. */
 int demo_load_close_begin(struct demo_load *l)
 {
     demo_load_close(l);

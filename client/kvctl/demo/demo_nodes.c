@@ -1,5 +1,5 @@
-/* client/kvctl/demo/demo_nodes.c - the nodes of the demo: their faults, and how they
- * are. */
+/* client/kvctl/demo/demo_nodes.c - injects faults into the demo's nodes and polls
+ * them. */
 #include "client/kvctl/demo/demo_nodes.h"
 
 #include "client/kvctl/core/loop.h"
@@ -10,7 +10,7 @@ enum {
     LOG_BYTES_MAX = 4 * 1024 * 1024,
 };
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
 int demo_nodes_open(struct demo_nodes *all, struct local *local,
                     const struct demo_load *clock)
@@ -88,7 +88,7 @@ void demo_nodes_hold(struct demo_nodes *all, bool on)
     }
 }
 
-/* ---- how they are ---- */
+/* ---- status ---- */
 
 static void on_status(struct kv_client *client, const struct kv_result *r, void *ctx)
 {

@@ -9,11 +9,11 @@
 #include <unistd.h>
 
 enum {
-    COLUMNS = 80, /* Of a terminal that does not say. */
+    COLUMNS = 80, /* If the terminal does not report its size. */
     ROWS = 24,
 };
 
-/* The second screen, no cursor, no wrapping; and back. */
+/* Switch to the alternate screen without cursor and line wrapping, and back. */
 static const char enter[] = "\033[?1049h\033[?25l\033[?7l";
 static const char leave[] = "\033[m\033[?7h\033[?25h\033[?1049l";
 
@@ -39,7 +39,7 @@ static bool is_foreground(void)
     return group < 0 || group == getpgrp();
 }
 
-/* A terminal that is gone is noticed by term_read(). */
+/* Ignores errors; term_read() detects a closed terminal. */
 static void show(const void *bytes, size_t len)
 {
     struct pollfd out = {.fd = STDOUT_FILENO, .events = POLLOUT};
@@ -57,8 +57,9 @@ static void show(const void *bytes, size_t len)
     }
 }
 
-/* Gives the terminal what it takes at once of the last frame. True: it has all. The
- * descriptor's flags are the shell's too, so they are changed for this write only. */
+/* Writes as much of the last frame as possible without blocking. Returns true if all of
+ * it is written. O_NONBLOCK is shared with the shell, so it is set only for this
+ * write. */
 static bool frame_offer(struct term *t)
 {
     int flags = t->shown < t->codes.len ? fcntl(STDOUT_FILENO, F_GETFL) : -1;
@@ -73,7 +74,8 @@ static bool frame_offer(struct term *t)
     return t->shown == t->codes.len;
 }
 
-/* Also when it is ours already: a shell sets its own modes while kvctl is stopped. */
+/* Rechecks the mode on every call, because the shell changes it while kvctl is
+ * stopped. */
 static bool term_take(struct term *t)
 {
     struct termios now;
@@ -123,7 +125,7 @@ void term_draw(struct term *t, const struct demo_view *v)
     if (!term_take(t) || !frame_offer(t)) {
         return;
     }
-    /* Erasing behind a line that is full would take its last character. */
+    /* Erasing to the end of a full line would erase its last character. */
     screen.columns--;
     buf_init(&frame, DEMO_FRAME_BYTES_MAX);
     buf_reset(codes);
@@ -164,7 +166,7 @@ void term_leave(struct term *t)
             show(t->codes.data + t->shown, t->codes.len - t->shown);
         }
         show(leave, sizeof leave - 1);
-        (void)tcflush(STDIN_FILENO, TCIFLUSH); /* Those keys were not for the shell. */
+        (void)tcflush(STDIN_FILENO, TCIFLUSH); /* Keep unread input from the shell. */
         (void)tcsetattr(STDIN_FILENO, TCSANOW, &t->before);
     }
     if (t->is_taken) {

@@ -1,9 +1,8 @@
 /* client/kvctl/demo/demo_term.h - the terminal of the demo, on stdin and stdout.
  *
- * It is only touched while kvctl is in the foreground.
+ * The terminal is accessed only while kvctl is in the foreground.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_DEMO_DEMO_TERM_H
 #define KV_CLIENT_KVCTL_DEMO_DEMO_TERM_H
 
@@ -11,26 +10,26 @@
 
 #include "client/kvctl/demo/demo_frame.h"
 
-/* All 0 at first. */
+/* Starts zeroed. */
 struct term {
     bool is_taken;
     struct termios before;
-    struct buf codes; /* The last frame, while it is taken, */
-    size_t shown;     /* and how much of it the terminal has. */
+    struct buf codes; /* The last frame; valid while is_taken. */
+    size_t shown;     /* Bytes of it that have been written. */
 };
 
-/* Is there one, and does it know ANSI codes? */
+/* Returns true if stdin and stdout are a terminal that supports ANSI sequences. */
 bool term_is_there(void);
 
-/* Draws a frame, and takes the terminal for that: keys come one by one, without echo,
- * and the screen is a second one. Does nothing in the background. Never waits, since
- * the links between the nodes run in the same thread: a slow terminal misses frames. */
+/* Draws a frame, first switching to the alternate screen and unbuffered input without
+ * echo. Does nothing in the background. Drops frames instead of blocking on a slow
+ * terminal, because the partition proxy runs on the same thread. */
 void term_draw(struct term *t, const struct demo_view *v);
 
-/* Reads what was typed, without waiting. Returns how much; -1: the terminal is gone. */
+/* Reads input without blocking. Returns its length, or -1 if the terminal is closed. */
 int term_read(const struct term *t, uint8_t *out, size_t room);
 
-/* Leaves it as it was found. */
+/* Restores the terminal's original state. */
 void term_leave(struct term *t);
 
 #endif

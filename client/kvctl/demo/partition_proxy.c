@@ -1,23 +1,22 @@
-/* client/kvctl/demo/partition_proxy.c - a proxy between local nodes that can cut one
- * off. */
+/* client/kvctl/demo/partition_proxy.c - a TCP proxy that can partition local nodes. */
 #include "client/kvctl/demo/partition_proxy.h"
 
 #include "common/base/bytes.h"
 
 enum {
-    SENDER_AT = 24, /* In the head of a frame: rpc/peer/peer.h. */
+    SENDER_AT = 24, /* Offset in the frame header; see rpc/peer/peer.h. */
     NAME_BYTES = SENDER_AT + 4,
     END_BYTES = 32 * 1024,
     BACKLOG = 128,
 };
 
-/* One socket. It is not read while `bytes` are on their way to the other one. */
+/* One socket. Reading pauses while `bytes` are being written to the other socket. */
 struct cut_end {
     uv_tcp_t tcp;
     uv_write_t write;
     struct cut_link *link;
     bool is_open;
-    size_t len; /* Of a name that is not whole yet. */
+    size_t len; /* Bytes buffered until the sender's ID is complete. */
     uint8_t bytes[END_BYTES];
 };
 
@@ -25,15 +24,15 @@ struct cut_link {
     struct cut *cut;
     struct cut_end caller, called;
     uv_connect_t connect;
-    uint32_t place; /* In cut->links. */
+    uint32_t place; /* Index in cut->links. */
     uint32_t from, to;
-    uint32_t handles; /* It is freed behind the last. */
+    uint32_t handles; /* The link is freed when its last handle has closed. */
     bool is_named;    /* `from` is known. */
     bool is_dialing;
-    bool is_broken; /* It was cut: nothing passes any more. */
+    bool is_broken; /* The link was partitioned and drops all data. */
 };
 
-/* ---- ending ---- */
+/* ---- closing ---- */
 
 static void on_closed(uv_handle_t *handle)
 {
@@ -64,7 +63,7 @@ static void link_close(struct cut_link *k)
     end_close(&k->called);
 }
 
-/* Not even the end of a connection gets across a cut. */
+/* A partition also hides from one side that the other has closed the connection. */
 static void end_fail(struct cut_end *e)
 {
     if (e->link->is_broken) {
@@ -74,7 +73,7 @@ static void end_fail(struct cut_end *e)
     }
 }
 
-/* ---- passing on ---- */
+/* ---- forwarding ---- */
 
 static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *buf);
 
@@ -108,7 +107,7 @@ static void end_open(struct cut_end *e, struct cut_link *k, uv_loop_t *loop)
 {
     int rc = uv_tcp_init(loop, &e->tcp);
 
-    KV_ASSERT(rc == 0); /* It has no socket yet. */
+    KV_ASSERT(rc == 0); /* Cannot fail, because it creates no socket. */
     (void)uv_tcp_nodelay(&e->tcp, 1);
     e->tcp.data = e->write.data = e;
     e->link = k;
@@ -160,7 +159,7 @@ static void link_dial(struct cut_link *k)
     struct cut *c = k->cut;
     struct sockaddr_in a;
 
-    /* A node that is paused for long takes no more calls: they must not pile up. */
+    /* A paused node eventually stops accepting, so close older connection attempts. */
     for (uint32_t i = 0; i < CUT_LINKS_MAX; i++) {
         struct cut_link *old = c->links[i];
 
@@ -208,9 +207,10 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *buf)
     }
 }
 
-/* ---- taking calls ---- */
+/* ---- accepting ---- */
 
-/* When all are taken, one link makes room; its node calls again. */
+/* Returns a free index in c->links, evicting a link if necessary. Its node
+ * reconnects. */
 static uint32_t place_take(struct cut *c)
 {
     uint32_t least = 0;

@@ -1,12 +1,11 @@
-/* client/kvctl/demo/partition_proxy.h - a proxy between local nodes that can cut one
- * off, without root.
+/* client/kvctl/demo/partition_proxy.h - a TCP proxy that can partition local nodes.
  *
- * It listens where the nodes look for each other, and knows who calls by the first
- * frame. A cut is silence, as with a pulled cable: bytes are dropped, and nobody is
- * told. Connections that have lost bytes are closed when the cut ends. Clients do not
- * pass through here.
+ * It needs no privileges. It listens at the nodes' advertised peer addresses and
+ * identifies the sender from the first frame. A partition ("cut") drops bytes silently,
+ * like an unplugged cable. Connections that have lost bytes are closed when the
+ * partition heals. Client traffic bypasses the proxy.
  *
- * Threads:  that of the loop. */
+ * Threads:  the event loop's. */
 #ifndef KV_CLIENT_KVCTL_DEMO_PARTITION_PROXY_H
 #define KV_CLIENT_KVCTL_DEMO_PARTITION_PROXY_H
 
@@ -27,18 +26,19 @@ struct cut_port {
     uint16_t port;
 };
 
-/* All 0 at first. It stays in its place until the loop has run behind cut_close(). */
+/* Starts zeroed. Must stay in place until the loop has run after cut_close(). */
 struct cut {
-    struct cut_port ports[LOCAL_NODES_MAX + 1]; /* By id; `cut` NULL: not open. */
+    /* By node ID; `cut` is NULL if closed. */
+    struct cut_port ports[LOCAL_NODES_MAX + 1];
     bool is_off[LOCAL_NODES_MAX + 1];
     struct cut_link *links[CUT_LINKS_MAX]; /* NULL: free. */
 };
 
-/* Passes what comes to this port of LOCAL_HOST on to the same of LOCAL_HOST_BEHIND.
- * Returns 0 or an error of libuv. */
+/* Forwards `port` of LOCAL_HOST to the same port of LOCAL_HOST_BEHIND. Returns 0 or a
+ * libuv error. */
 int cut_listen(struct cut *c, uv_loop_t *loop, uint32_t node, uint16_t port);
 
-/* Cuts a node off from all others, or joins it again. */
+/* Partitions a node from all others, or heals the partition. */
 void cut_set(struct cut *c, uint32_t node, bool is_off);
 
 void cut_close(struct cut *c);

@@ -14,16 +14,16 @@ enum {
     NS_PER_MS = 1000 * 1000,
 };
 
-/* Where a range delete stands. */
+/* The remaining range of a deletion. */
 struct scan_del {
     uint8_t begin[SCAN_KEY_MAX + 1];
     size_t begin_len;
     uint8_t end[SCAN_KEY_MAX + 1];
     size_t end_len;
-    struct ctl_progress progress; /* Its count: keys that are certainly deleted. */
+    struct ctl_progress progress; /* Counts only confirmed deletions. */
 };
 
-/* Bounds out of the command line. CTL_OK, or CTL_USAGE after a message. */
+/* Parses the bounds. Returns CTL_OK, or CTL_USAGE after a message. */
 static int del_bounds(const struct ctl *ctl, struct scan_del *d)
 {
     bool is_prefix = ctl_has(ctl, CTL_OPT_PREFIX);
@@ -69,7 +69,7 @@ static int del_bounds(const struct ctl *ctl, struct scan_del *d)
     return CTL_OK;
 }
 
-/* Step by step, to the end or the first failure. */
+/* Deletes in steps until the range is empty or a step fails. */
 static int del_steps(struct ctl *ctl, struct scan_del *d)
 {
     const struct kv_result *r;
@@ -77,7 +77,7 @@ static int del_steps(struct ctl *ctl, struct scan_del *d)
     int status;
 
     while (more) {
-        /* The timeout is for each step: nobody knows how long all will take. */
+        /* The timeout applies to each step, because the number of steps is unknown. */
         ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
         status = ctl_call(
             ctl,
