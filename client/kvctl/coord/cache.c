@@ -22,14 +22,14 @@
 
 enum {
     CACHE_FILL_MS = 5000,
-    CACHE_KEEP_MS = 1000,
+    CACHE_RENEW_MS = 1000,
     CACHE_RETRY_MS = 200,
     CACHE_WAIT_PART =
         /* Divides --timeout, because libkv abandons a node that stays silent too
          * long. */
         4,
-    CACHE_ROOM = KV_VALUE_BYTES_MAX + 1,
-    CACHE_LOOK_MS = 10, /* Polls a command that has closed its stdout. */
+    CACHE_OUTPUT_BYTES = KV_VALUE_BYTES_MAX + 1,
+    CACHE_POLL_MS = 10, /* Polls a command that has closed its stdout. */
 };
 
 struct cache {
@@ -37,9 +37,9 @@ struct cache {
     struct kv_view key;
     uint32_t ttl_ms, stale_ms;
     uint64_t wait_until;
-    uint64_t token;   /* The fill token; 0: none is held. */
-    uint64_t keep_at; /* When to renew the token. */
-    uint8_t *output;  /* Holds CACHE_ROOM bytes. */
+    uint64_t token;    /* The fill token; 0: none is held. */
+    uint64_t renew_at; /* When to renew the token. */
+    uint8_t *output;   /* Holds CACHE_OUTPUT_BYTES bytes. */
     size_t len;
     bool is_too_long;      /* The output is streamed instead of cached. */
     struct kv_request put; /* With the fences of enclosing locks. */
@@ -98,7 +98,7 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
 
 /* Renews the token, or releases it if `fill_ms` is 0. Keeps c->token after an error,
  * because the token may still be valid. */
-static void token_keep(struct cache *c, uint32_t fill_ms)
+static void token_renew(struct cache *c, uint32_t fill_ms)
 {
     struct kv_request q = kv_keep_fill(c->key, c->token, fill_ms);
     const struct kv_result *r;
@@ -109,24 +109,24 @@ static void token_keep(struct cache *c, uint32_t fill_ms)
         c->token = r->error == 0 ? r->token : c->token;
         kv_result_free(r);
     }
-    c->keep_at = now_ms() + CACHE_KEEP_MS;
+    c->renew_at = now_ms() + CACHE_RENEW_MS;
 }
 
 /* Returns false at the end of the output. */
 static bool output_read(struct cache *c, int fd)
 {
-    ssize_t count = read(fd, c->output + c->len, CACHE_ROOM - c->len);
+    ssize_t count = read(fd, c->output + c->len, CACHE_OUTPUT_BYTES - c->len);
 
     if (count <= 0) {
         return count < 0 && errno == EINTR;
     }
     c->len += (size_t)count;
-    if (c->len == CACHE_ROOM) {
+    if (c->len == CACHE_OUTPUT_BYTES) {
         c->is_too_long = true;
-        token_keep(c, 0);
+        token_renew(c, 0);
         c->token = 0;
         c->len = 0;
-        return fwrite(c->output, 1, CACHE_ROOM, stdout) == CACHE_ROOM;
+        return fwrite(c->output, 1, CACHE_OUTPUT_BYTES, stdout) == CACHE_OUTPUT_BYTES;
     }
     return true;
 }
@@ -159,19 +159,19 @@ static int command_run(struct cache *c)
     int status;
 
     ctl_variables(c->ctl, variables);
-    c->output = arena_alloc(&c->ctl->arena, CACHE_ROOM);
+    c->output = arena_alloc(&c->ctl->arena, CACHE_OUTPUT_BYTES);
     status = c->output == NULL ? ctl_fail(CTL_DATA, "out of memory")
                                : command_start(c, &child, &p.fd);
     if (status != CTL_OK) {
         return status;
     }
-    c->keep_at = now_ms() + CACHE_KEEP_MS;
+    c->renew_at = now_ms() + CACHE_RENEW_MS;
     while (p.fd >= 0 || !ctl_child_poll(&child, false)) {
         uint64_t now = now_ms();
 
-        if (now >= c->keep_at) {
-            token_keep(c, CACHE_FILL_MS);
-        } else if (poll(&p, 1, p.fd < 0 ? CACHE_LOOK_MS : (int)(c->keep_at - now)) >
+        if (now >= c->renew_at) {
+            token_renew(c, CACHE_FILL_MS);
+        } else if (poll(&p, 1, p.fd < 0 ? CACHE_POLL_MS : (int)(c->renew_at - now)) >
                        0 &&
                    !output_read(c, p.fd)) {
             (void)close(p.fd);
@@ -193,7 +193,7 @@ static void output_store(struct cache *c)
     r = kv_wait(c->ctl->client, q);
     if (r->error != 0) {
         ctl_say("the output may not have been cached: %s", r->text);
-        token_keep(c, 0);
+        token_renew(c, 0);
     }
     kv_result_free(r);
 }
@@ -207,7 +207,7 @@ static int fill(struct cache *c)
     if (status == 0 && c->token != 0) {
         output_store(c);
     } else {
-        token_keep(c, 0);
+        token_renew(c, 0);
     }
     if (c->len > 0) {
         (void)fwrite(c->output, 1, c->len, stdout);

@@ -36,13 +36,13 @@ static int group_take(struct follow *f)
                                        .key = kv_str(j->lease.key)};
     const struct kv_result *r = NULL;
     struct kv_txn_op put;
-    uint32_t chance;
+    uint32_t jitter;
     bool is_taken;
     /* Read first, so that a standby follower writes nothing. */
     int status = job_call(j, kv_get(is_free.key), &r);
 
     if (status == CTL_OK && !r->found) {
-        status = job_proof_draw(j, (uint64_t)getpid(), &chance);
+        status = job_proof_draw(j, (uint64_t)getpid(), &jitter);
         put = job_renewal(j);
         if (status == CTL_OK) {
             status = job_take(j,
@@ -167,7 +167,7 @@ static int follow_one(struct follow *f, const struct job *job)
     return f->group != NULL ? offset_move(f, job) : CTL_OK;
 }
 
-static bool goes_on(const struct jobs *j, int status)
+static bool should_continue(const struct jobs *j, int status)
 {
     return status == CTL_OK && j->signal == 0 && j->runs_left > 0;
 }
@@ -177,7 +177,7 @@ static int follow_loop(struct follow *f)
     struct jobs *j = f->j;
     int status = CTL_OK;
 
-    while (goes_on(j, status)) {
+    while (should_continue(j, status)) {
         uint64_t ms = f->group != NULL ? job_keep(j) : JOB_LOOK_MS;
 
         if (j->lease.is_lost) {
@@ -189,7 +189,8 @@ static int follow_loop(struct follow *f)
             status = job_page_read(j, 'q', f->from, FOLLOW_PAGE, &f->page);
         }
         for (uint32_t i = 0;
-             i < f->page.count && goes_on(j, status) && !j->lease.is_lost; i++) {
+             i < f->page.count && should_continue(j, status) && !j->lease.is_lost;
+             i++) {
             status = follow_one(f, &f->page.jobs[i]);
         }
         if (status == CTL_OK && f->page.count == 0) {
@@ -251,7 +252,7 @@ int ctl_follow(struct ctl *ctl)
     }
     status = follow_loop(f);
     if (f->group != NULL && !j->lease.is_lost) {
-        j->is_brief = true;
+        j->fails_fast = true;
         (void)group_leave(f); /* On failure the lease expires. */
     }
     job_page_close(&f->page);

@@ -63,7 +63,7 @@ static bool is_program(const char *file)
 
 /* Checked in advance, because a mistyped command would use up the attempts of all
  * jobs. */
-static bool command_is_there(const char *word)
+static bool command_exists(const char *word)
 {
     const char *path = getenv("PATH");
     char file[PATH_MAX];
@@ -99,7 +99,7 @@ static int options_read(struct jobs *j, int words)
                         "the command must follow NAME and --; see: kvctl help %s",
                         ctl->command->name);
     }
-    if (j->command != NULL && !command_is_there(j->command[0])) {
+    if (j->command != NULL && !command_exists(j->command[0])) {
         return ctl_fail(CTL_USAGE, "cannot run \"%s\": not found or not executable",
                         j->command[0]);
     }
@@ -214,7 +214,7 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
 
         j->is_unsure = j->is_unsure || j->result->outcome == KV_UNKNOWN;
         j->is_refused = !ends_run && ctl_error_is_final(j->result->error);
-        if (ends_run || j->is_refused || j->signal != 0 || j->is_brief ||
+        if (ends_run || j->is_refused || j->signal != 0 || j->fails_fast ||
             !j->has_answer) {
             status = ctl_result_fail(j->ctl, j->result);
         } else if (pause_ms == JOB_PAUSE_MS) {

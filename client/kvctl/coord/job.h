@@ -57,7 +57,7 @@ struct jobs {
     uint64_t asked_at;              /* When the last request was last sent. */
     bool is_unsure;                 /* An earlier attempt may have been applied. */
     bool is_refused;                /* The request itself is invalid or denied. */
-    bool is_brief;                  /* Do not retry after errors. */
+    bool fails_fast;                /* Do not retry after errors. */
     bool has_answer;                /* A request has succeeded in this run. */
 
     struct job_watch watches[JOB_WATCHES];
@@ -103,7 +103,7 @@ void job_turn(struct jobs *j, uint64_t ms);
 void job_pause(struct jobs *j, uint64_t ms);
 
 /* Retries a request until it succeeds; the caller must free the result. Gives up if
- * retrying cannot help, after a signal, with j->is_brief, or if no request has ever
+ * retrying cannot help, after a signal, with j->fails_fast, or if no request has ever
  * succeeded. */
 int job_call(struct jobs *j, struct kv_request request, const struct kv_result **out);
 /* job_call() for a transaction. *out_succeeded is true if all comparisons were true. */
@@ -125,7 +125,7 @@ int job_wait(struct jobs *j, char kind, uint64_t ms);
 /* ---- job_run.c ---- */
 
 /* Generates a new proof that begins with `number`, and a random number for jitter. */
-int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_chance);
+int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_jitter);
 /* Return the comparison that verifies the lease, and the put that renews it. */
 struct kv_compare job_proof(const struct jobs *j);
 struct kv_txn_op job_renewal(const struct jobs *j);

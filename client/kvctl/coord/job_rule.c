@@ -14,12 +14,12 @@ bool job_name_is_valid(const char *name)
 }
 
 struct kv_view job_key(const char *name, char kind, const char *rest,
-                       char room[JOB_KEY_BYTES])
+                       char out[JOB_KEY_BYTES])
 {
-    int len = snprintf(room, JOB_KEY_BYTES, "{%s}%c/%s", name, kind, rest);
+    int len = snprintf(out, JOB_KEY_BYTES, "{%s}%c/%s", name, kind, rest);
 
     KV_ASSERT(len > 0 && len < JOB_KEY_BYTES);
-    return kv_mem(room, (size_t)len);
+    return kv_mem(out, (size_t)len);
 }
 
 bool job_id_read(struct kv_view key, size_t skip, char out[JOB_ID_BYTES])
@@ -60,12 +60,12 @@ uint64_t job_number_read(struct kv_view value)
     return number;
 }
 
-uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t chance)
+uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t jitter)
 {
     uint32_t ms = KV_MAX(first_ms, 1u);
 
     for (uint64_t i = 1; i < tries && ms < JOB_BACKOFF_MS_MAX; i++) {
         ms = KV_MIN(2 * ms, (uint32_t)JOB_BACKOFF_MS_MAX);
     }
-    return ms - chance % (ms / 4 + 1);
+    return ms - jitter % (ms / 4 + 1);
 }

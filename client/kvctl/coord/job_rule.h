@@ -30,7 +30,7 @@ bool job_name_is_valid(const char *name);
 
 /* Formats "{NAME}KIND/REST" in `out`. */
 struct kv_view job_key(const char *name, char kind, const char *rest,
-                       char room[JOB_KEY_BYTES]);
+                       char out[JOB_KEY_BYTES]);
 
 /* Parses the ID after the first `skip` bytes. Returns false if it is not a valid ID. */
 bool job_id_read(struct kv_view key, size_t skip, char out[JOB_ID_BYTES]);
@@ -48,6 +48,6 @@ uint64_t job_number_read(struct kv_view value);
 /* Returns the delay after attempt number `tries`, counted from 1: `first_ms`, doubled
  * for each further attempt, and reduced by up to a quarter by the random `jitter`. The
  * delay is at least 1. */
-uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t chance);
+uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t jitter);
 
 #endif

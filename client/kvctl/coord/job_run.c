@@ -27,7 +27,7 @@ enum {
 
 /* ---- the lease ---- */
 
-int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_chance)
+int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_jitter)
 {
     unsigned long long drawn[3];
 
@@ -36,7 +36,7 @@ int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_chance)
     }
     (void)snprintf(j->lease.proof, sizeof j->lease.proof, "%llu %016llx%016llx",
                    (unsigned long long)number, drawn[0], drawn[1]);
-    *out_chance = (uint32_t)drawn[2];
+    *out_jitter = (uint32_t)drawn[2];
     return CTL_OK;
 }
 
@@ -119,7 +119,7 @@ uint64_t job_keep(struct jobs *j)
 /* ---- txn --at-end ---- */
 
 /* Parses the file into j->at_end. */
-static int notes_read(struct jobs *j, int file)
+static int at_end_read(struct jobs *j, int file)
 {
     off_t size = lseek(file, 0, SEEK_END);
     const char **words;
@@ -185,7 +185,7 @@ static uint64_t lease_left_ms(struct jobs *j)
  * finish; a second signal or a lost lease stops it. */
 static void command_wait(struct jobs *j, const struct job *job, struct ctl_child *child)
 {
-    bool is_stopping = false, has_told = false;
+    bool is_stopping = false, has_reported = false;
 
     do {
         uint64_t left_ms = lease_left_ms(j);
@@ -197,10 +197,10 @@ static void command_wait(struct jobs *j, const struct job *job, struct ctl_child
                                      : "received a second signal");
             ctl_child_stop(child, j->lease.asked_at + j->lease.ms);
             is_stopping = true;
-        } else if (!is_stopping && j->signal != 0 && !has_told) {
+        } else if (!is_stopping && j->signal != 0 && !has_reported) {
             ctl_say("%s: exiting after job %s; a second signal stops the job now",
                     j->name, job->id);
-            has_told = true;
+            has_reported = true;
         }
         job_turn(j, j->lease.is_lost ? JOB_LOOK_MS : KV_MIN(left_ms, renew_ms));
     } while (!ctl_child_poll(child, false));
@@ -237,7 +237,7 @@ static int command_run(struct jobs *j, const struct job *job, uint64_t try_numbe
     status = ctl_child_start(&c, &j->scratch);
     if (status == CTL_OK) {
         command_wait(j, job, &c);
-        *out_status = c.status == 0 ? notes_read(j, files[1]) : c.status;
+        *out_status = c.status == 0 ? at_end_read(j, files[1]) : c.status;
     }
     return status;
 }

@@ -15,10 +15,10 @@ enum {
 
 /* ---- push ---- */
 
-static struct kv_view now_text(char room[JOB_PROOF_BYTES])
+static struct kv_view now_text(char buffer[JOB_PROOF_BYTES])
 {
-    (void)snprintf(room, JOB_PROOF_BYTES, "%llu", (unsigned long long)ctl_clock_ms());
-    return kv_str(room);
+    (void)snprintf(buffer, JOB_PROOF_BYTES, "%llu", (unsigned long long)ctl_clock_ms());
+    return kv_str(buffer);
 }
 
 static int queue_push(struct ctl *ctl)
@@ -28,7 +28,7 @@ static int queue_push(struct ctl *ctl)
     /* With --idem a repeated request must be identical, so omit the timestamp. */
     const struct kv_txn txn = {.then = ops,
                                .then_count = ctl_has(ctl, CTL_OPT_IDEM) ? 1 : 2};
-    uint8_t room[KV_KEY_BYTES_MAX];
+    uint8_t buffer[KV_KEY_BYTES_MAX];
     const struct kv_result *r = NULL;
     struct kv_bytes key;
     int status = job_name_check(ctl->words[1]);
@@ -49,7 +49,7 @@ static int queue_push(struct ctl *ctl)
         return status;
     }
     /* Derive the ID from the revision, because a deduplicated retry has no results. */
-    key = rpc_txn_numbered(kv_bytes_str(keys[0]), r->rev, 0, room);
+    key = rpc_txn_numbered(kv_bytes_str(keys[0]), r->rev, 0, buffer);
     (void)job_id_read(kv_mem(key.data, key.len), ops[0].key.len, id);
     if (ctl->format == CTL_JSON) {
         ctl_json_print(json_pack("{sssb}", "job", id, "repeated", r->repeated));
@@ -287,7 +287,7 @@ static int queue_with(struct ctl *ctl, int (*run)(struct jobs *, struct job_page
     if (status != CTL_OK) {
         return status;
     }
-    j->is_brief = true;
+    j->fails_fast = true;
     status = run(j, page);
     job_page_close(page);
     return job_close(j, status);

@@ -23,7 +23,7 @@ struct work {
     struct jobs *j;
     uint64_t tries_max;
     uint32_t backoff_ms;
-    uint32_t chance;   /* Random; changes with each attempt. */
+    uint32_t jitter;   /* Random; changes with each attempt. */
     bool is_contended; /* Another worker won the last job. */
     struct job_page page, waits;
 };
@@ -73,7 +73,7 @@ static int work_leave(struct work *w, uint64_t tries, uint32_t ms, bool *out_don
 static int work_fail(struct work *w, const struct work_keys *k, const struct job *job,
                      uint64_t tries, const char *why)
 {
-    uint32_t ms = job_backoff_ms(w->backoff_ms, tries, w->chance);
+    uint32_t ms = job_backoff_ms(w->backoff_ms, tries, w->jitter);
     bool is_unsure = w->j->is_unsure;
     bool is_dead = tries >= w->tries_max;
     bool is_ours;
@@ -171,7 +171,7 @@ static int work_try(struct work *w, const struct job *job)
     tries = job_number_read(r->value) + 1;
     rev = r->rev;
     kv_result_free(r);
-    status = job_proof_draw(j, tries, &w->chance);
+    status = job_proof_draw(j, tries, &w->jitter);
     status = status == CTL_OK ? work_take(w, &k, job, rev, &is_taken) : status;
     w->is_contended = !is_taken;
     return status == CTL_OK && is_taken ? work_run(w, &k, job, tries) : status;
@@ -179,7 +179,7 @@ static int work_try(struct work *w, const struct job *job)
 
 /* Removes running and delayed jobs from w->page, as well as those beyond the end of
  * w->waits, whose state is unknown. `next` is where to continue if no job remains. */
-static void page_sift(struct work *w, char next[JOB_ID_BYTES])
+static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
 {
     const struct job_page *waits = &w->waits;
     uint32_t ready = 0, at = 0;
@@ -223,7 +223,7 @@ static int work_find(struct work *w)
             status = job_page_read(j, 'w', w->page.jobs[0].id, limit, &w->waits);
         }
         if (status == CTL_OK && w->page.count > 0) {
-            page_sift(w, from);
+            page_filter_ready(w, from);
             has_more = has_more || w->waits.result->more;
         }
         limit = KV_MIN(4 * limit, (uint32_t)JOB_PAGE_MAX);
@@ -249,7 +249,7 @@ static int work_loop(struct work *w)
             break;
         }
         if (w->page.count > 0) {
-            uint32_t place = w->is_contended ? w->chance % w->page.count : 0;
+            uint32_t place = w->is_contended ? w->jitter % w->page.count : 0;
 
             status = work_try(w, &w->page.jobs[place]);
             continue;

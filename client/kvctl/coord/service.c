@@ -216,10 +216,10 @@ struct follow {
     uint64_t reread_at;  /* When to read even without a watch event. */
     uint64_t healthy_at; /* The last read that showed a working cluster. */
     struct buf known;    /* The instances after the last read, as in struct list. */
-    bool is_watching, is_changed, has_told, has_complained;
-    int status;      /* An exit status if the watch has failed permanently. */
-    struct buf told; /* The last reported addresses, one per line. */
-    uint64_t count;  /* Remaining lists of --count. */
+    bool is_watching, is_changed, has_reported, has_warned;
+    int status;          /* An exit status if the watch has failed permanently. */
+    struct buf reported; /* The last reported addresses, one per line. */
+    uint64_t count;      /* Remaining lists of --count. */
 };
 
 /* An instance that deleted its key has left on purpose, so it is not kept. */
@@ -331,9 +331,10 @@ static int watch_begin(struct follow *f)
 
 static int command_run(struct follow *f)
 {
-    struct ctl_child c = {.words = f->command,
-                          .variables = f->variables,
-                          .input = ctl_child_input(kv_mem(f->told.data, f->told.len))};
+    struct ctl_child c = {
+        .words = f->command,
+        .variables = f->variables,
+        .input = ctl_child_input(kv_mem(f->reported.data, f->reported.len))};
     struct arena scratch;
     int status;
 
@@ -359,30 +360,30 @@ static int command_run(struct follow *f)
 }
 
 /* Prints the list or passes it to the command, if its addresses have changed. */
-static int list_tell(struct follow *f)
+static int list_report(struct follow *f)
 {
     struct kv_bytes rest = buf_bytes(&f->known);
-    struct buf before = f->told;
+    struct buf before = f->reported;
     const char *address;
     struct instance one;
     bool is_same;
 
-    buf_init(&f->told, SERVICE_LIST_BYTES_MAX);
+    buf_init(&f->reported, SERVICE_LIST_BYTES_MAX);
     while (list_next(&rest, &address, &one)) {
-        buf_append_bytes(&f->told, kv_bytes_str(address));
-        buf_append(&f->told, "\n", 1);
+        buf_append_bytes(&f->reported, kv_bytes_str(address));
+        buf_append(&f->reported, "\n", 1);
     }
-    is_same =
-        f->has_told && (f->told.data == NULL
-                            ? before.len == 0
-                            : kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->told)));
+    is_same = f->has_reported &&
+              (f->reported.data == NULL
+                   ? before.len == 0
+                   : kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->reported)));
     buf_close(&before);
-    if (f->told.error != 0 || is_same) {
-        return f->told.error != 0
+    if (f->reported.error != 0 || is_same) {
+        return f->reported.error != 0
                    ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
                    : CTL_OK;
     }
-    f->has_told = true;
+    f->has_reported = true;
     f->count--;
     if (f->command != NULL) {
         return command_run(f);
@@ -390,14 +391,14 @@ static int list_tell(struct follow *f)
     if (f->list.ctl->format == CTL_JSON) {
         list_print_json(&f->known);
     } else {
-        printf("%.*s\n", (int)f->told.len,
-               f->told.len > 0 ? (const char *)f->told.data : "");
+        printf("%.*s\n", (int)f->reported.len,
+               f->reported.len > 0 ? (const char *)f->reported.data : "");
     }
     return ctl_flush(CTL_OK);
 }
 
 /* The list is always reread, so a watch that misses events is simply restarted. */
-static int follow_turn(struct follow *f)
+static int follow_step(struct follow *f)
 {
     struct ctl *ctl = f->list.ctl;
     int status = f->watch == NULL ? watch_begin(f) : CTL_OK;
@@ -412,15 +413,15 @@ static int follow_turn(struct follow *f)
     f->read_at = uv_now(ctl_loop_uv(ctl)) + SERVICE_PAUSE_MS;
     status = list_read(&f->list);
     if (status != CTL_OK || f->list.failure == NULL) {
-        f->has_complained = false;
+        f->has_warned = false;
         status = status != CTL_OK ? status : list_merge(f, uv_now(ctl_loop_uv(ctl)));
-        return status != CTL_OK ? status : list_tell(f);
+        return status != CTL_OK ? status : list_report(f);
     }
-    if (!f->has_complained) {
+    if (!f->has_warned) {
         ctl_say("the last list may be out of date; retrying: %s",
                 f->list.failure->text);
     }
-    f->is_changed = f->has_complained = true;
+    f->is_changed = f->has_warned = true;
     return CTL_OK;
 }
 
@@ -476,7 +477,7 @@ static int service_follow(struct ctl *ctl)
          f.count == 0)) {
         return ctl_fail(CTL_USAGE, "--count takes a number of lists, at least 1");
     }
-    buf_init(&f.told, SERVICE_LIST_BYTES_MAX);
+    buf_init(&f.reported, SERVICE_LIST_BYTES_MAX);
     buf_init(&f.known, SERVICE_LIST_BYTES_MAX);
     ctl->is_long_running = true;
     status = list_open(ctl, &f.list, &f.command);
@@ -484,12 +485,12 @@ static int service_follow(struct ctl *ctl)
         ctl_variables(ctl, f.variables);
     }
     while (status == CTL_OK && f.count > 0 && ctl->ended_by == 0) {
-        status = follow_turn(&f);
+        status = follow_step(&f);
         status = status != CTL_OK ? status : f.status;
         ctl->ended_by = ctl->ended_by != 0 ? ctl->ended_by : ctl_loop_signal(ctl);
     }
     list_close(&f.list);
-    buf_close(&f.told);
+    buf_close(&f.reported);
     buf_close(&f.known);
     return status;
 }

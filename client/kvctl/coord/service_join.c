@@ -36,7 +36,7 @@ struct join {
     uint32_t ttl_ms;
     uint64_t rev; /* Revision of our key; 0: not known to exist. */
     bool is_gone; /* Our key has disappeared; another instance may own the address. */
-    bool is_asking, has_complained;
+    bool is_asking, has_warned;
     uint64_t ask_at;
     const char *check; /* The --check command, or NULL. */
     pid_t checker;     /* 0 if no check is running. */
@@ -71,7 +71,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         j->status = j->is_ending ? j->status : ctl_result_fail(j->ctl, r);
         j->is_ending = true;
     } else if (r->error != 0) {
-        if (!j->has_complained && r->error != KV_ERR_CLOSED) {
+        if (!j->has_warned && r->error != KV_ERR_CLOSED) {
             ctl_say("%s may not be registered; retrying: %s", j->key, r->text);
         }
         /* After an unknown outcome, an existing key may be our own. */
@@ -84,7 +84,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         j->rev = 0;
         j->is_gone = true;
     }
-    j->has_complained = r->error != 0;
+    j->has_warned = r->error != 0;
 }
 
 static void key_ask(struct join *j)
@@ -105,17 +105,17 @@ static void key_ask(struct join *j)
 
 /* ---- the health check ---- */
 
-static void check_judge(struct join *j, bool is_well)
+static void check_record(struct join *j, bool is_healthy)
 {
     bool was_wanted = is_wanted(j);
 
-    if (!is_well && j->first_failures < JOIN_FAILURES &&
+    if (!is_healthy && j->first_failures < JOIN_FAILURES &&
         ++j->first_failures == JOIN_FAILURES) {
         ctl_say("%s is not registered yet: its health check has failed three times",
                 j->key);
     }
-    j->first_failures = is_well ? JOIN_FAILURES : j->first_failures;
-    j->failures = is_well ? 0 : KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
+    j->first_failures = is_healthy ? JOIN_FAILURES : j->first_failures;
+    j->failures = is_healthy ? 0 : KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
     if (was_wanted != is_wanted(j)) {
         ctl_say(was_wanted ? "deregistering %s: its health check has failed three times"
                            : "registering %s: its health check succeeded",
@@ -145,7 +145,7 @@ static void check_begin(struct join *j)
 
     if (j->checker != 0) { /* The previous check has timed out. */
         check_end(j);
-        check_judge(j, false);
+        check_record(j, false);
     }
     j->check_at = now_ms() + j->ttl_ms / 3;
     (void)sigemptyset(&usual);
@@ -161,7 +161,7 @@ static void check_begin(struct join *j)
     if (posix_spawn(&j->checker, "/bin/sh", &files, &how,
                     (char *const *)(uintptr_t)words, environ) != 0) {
         j->checker = 0;
-        check_judge(j, false);
+        check_record(j, false);
     }
     (void)posix_spawn_file_actions_destroy(&files);
     (void)posix_spawnattr_destroy(&how);
@@ -169,14 +169,14 @@ static void check_begin(struct join *j)
 
 /* ---- the main loop ---- */
 
-static void children_look(struct join *j)
+static void children_poll(struct join *j)
 {
     int status = 0;
 
     for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
         if (pid == j->checker) {
             j->checker = 0;
-            check_judge(j, status == 0);
+            check_record(j, status == 0);
         } else if (pid == j->child.supervisor) {
             ctl_child_reaped(&j->child);
             j->is_ending = true;
@@ -187,7 +187,7 @@ static void children_look(struct join *j)
 
 /* Stays registered until a signal arrives, the command exits or the cluster rejects a
  * write. Returns the signal, or 0. */
-static int stay(struct join *j)
+static int stay_registered(struct join *j)
 {
     int signal = 0;
 
@@ -206,7 +206,7 @@ static int stay(struct join *j)
                       j->check != NULL ? j->check_at : UINT64_MAX);
         ctl_loop_turn(j->ctl,
                       KV_MIN(next - KV_MIN(next, now_ms()), (uint64_t)j->ttl_ms / 3));
-        children_look(j);
+        children_poll(j);
     }
     j->is_ending = true;
     return signal;
@@ -236,7 +236,7 @@ static void leave(struct join *j, int signal)
             ctl_child_signal(&j->child, next);
         }
         ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
-        children_look(j);
+        children_poll(j);
     }
     if (signal != 0 && j->status == CTL_CHILD_SIGNALED + signal) {
         j->ctl->ended_by = signal;
@@ -293,6 +293,6 @@ int service_join(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    leave(&j, stay(&j));
+    leave(&j, stay_registered(&j));
     return j.status;
 }

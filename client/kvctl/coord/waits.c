@@ -211,7 +211,7 @@ static int leader_print(const struct ctl *ctl, const struct kv_result *r)
 static int follow(struct ctl *ctl, uint64_t lines_max)
 {
     struct kv_request q = kv_lock_info(kv_str(ctl->words[0]));
-    bool has_told = false;
+    bool has_reported = false;
     uint64_t lines = 0;
     int status = CTL_OK;
 
@@ -229,12 +229,12 @@ static int follow(struct ctl *ctl, uint64_t lines_max)
         } else if (r->error != 0 && (lines == 0 || ctl_error_is_final(r->error))) {
             status = ctl_result_fail(ctl, r);
         } else if (r->error != 0) {
-            if (!has_told) {
+            if (!has_reported) {
                 ctl_say("the last line may be out of date; retrying: %s", r->text);
             }
             ctl_loop_turn(ctl, FOLLOW_PAUSE_MS);
         }
-        has_told = r->error != 0;
+        has_reported = r->error != 0;
         kv_result_free(r);
     }
     return status;

@@ -161,7 +161,7 @@ static bool views_wait(const struct node_view *views, size_t count)
     return waits;
 }
 
-static void auth_sim_ask(struct node_view *views, size_t count)
+static void auth_status_request(struct node_view *views, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         struct node_view *v = &views[i];
@@ -226,8 +226,8 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
         while (views_wait(views, count) || views_wait(ends, ends_count)) {
             (void)uv_run(&loop, UV_RUN_ONCE);
         }
-        auth_sim_ask(views, count);
-        auth_sim_ask(ends, ends_count);
+        auth_status_request(views, count);
+        auth_status_request(ends, ends_count);
     }
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     (void)uv_loop_close(&loop);
@@ -404,8 +404,8 @@ const struct kv_group *view_group(const struct kv_group *groups, size_t count,
     return NULL;
 }
 
-static int look(struct ctl *ctl, struct status *s, bool wants_auth,
-                const struct kv_result **out)
+static int view_collect(struct ctl *ctl, struct status *s, bool wants_auth,
+                        const struct kv_result **out)
 {
     int status = ctl_call(ctl, kv_map(), out);
 
@@ -425,12 +425,12 @@ static int look(struct ctl *ctl, struct status *s, bool wants_auth,
 
 int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out)
 {
-    return look(ctl, s, false, out);
+    return view_collect(ctl, s, false, out);
 }
 
 int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out)
 {
-    return look(ctl, s, true, out);
+    return view_collect(ctl, s, true, out);
 }
 
 int view_auth_again(struct ctl *ctl, struct status *s)

@@ -83,11 +83,11 @@ size_t ctl_hex_read(struct kv_view text, uint8_t *out)
     return text.len / 2;
 }
 
-size_t ctl_unescape(const char *text, uint8_t *out, size_t room)
+size_t ctl_unescape(const char *text, uint8_t *out, size_t capacity)
 {
     size_t len = 0;
 
-    for (const char *p = text; *p != '\0' && len < room; len++) {
+    for (const char *p = text; *p != '\0' && len < capacity; len++) {
         if (p[0] == '\\' && p[1] == 'x' &&
             ctl_hex_read(kv_mem(p + 2, strnlen(p + 2, 2)), out + len) == 1) {
             p += 4;

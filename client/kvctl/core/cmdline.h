@@ -138,7 +138,7 @@ uint32_t ctl_time_parse(const char *text);
 /* Decodes hex digits of either case. Returns text.len / 2, or 0 for invalid text. */
 size_t ctl_hex_read(struct kv_view text, uint8_t *out);
 
-/* Decodes the \xNN escapes of ctl_escape(). Returns the length, at most `room`. */
-size_t ctl_unescape(const char *text, uint8_t *out, size_t room);
+/* Decodes the \xNN escapes of ctl_escape(). Returns the length, at most `capacity`. */
+size_t ctl_unescape(const char *text, uint8_t *out, size_t capacity);
 
 #endif

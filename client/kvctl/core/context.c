@@ -127,17 +127,17 @@ const char *const *file_names(struct ctl *ctl, const char *dir)
     DIR *directory = dir == NULL ? NULL : opendir(dir);
     const struct dirent *e;
     const char **names;
-    size_t room = 0, count = 0;
+    size_t capacity = 0, count = 0;
 
     if (directory == NULL) {
         return none;
     }
     while (readdir(directory) != NULL) {
-        room++;
+        capacity++;
     }
     rewinddir(directory);
-    names = arena_zalloc(&ctl->arena, (room + 1) * sizeof *names);
-    while (names != NULL && count < room && (e = readdir(directory)) != NULL) {
+    names = arena_zalloc(&ctl->arena, (capacity + 1) * sizeof *names);
+    while (names != NULL && count < capacity && (e = readdir(directory)) != NULL) {
         if (e->d_name[0] != '.') {
             names[count++] = ctl_text(ctl, "%s", e->d_name);
         }
@@ -172,7 +172,7 @@ const char *context_home(struct ctl *ctl)
                                               : NULL;
 }
 
-static int homeless(void)
+static int no_home_fail(void)
 {
     return ctl_fail(
         CTL_DATA,
@@ -193,7 +193,7 @@ int context_dir(struct ctl *ctl, const char *name, const char **out)
                         "\"%s\" is not a valid context name; see: kvctl context", name);
     }
     *out = ctl_text(ctl, "%s/%s", home != NULL ? home : "", name);
-    return home != NULL ? CTL_OK : homeless();
+    return home != NULL ? CTL_OK : no_home_fail();
 }
 
 const char *context_current(struct ctl *ctl)
@@ -211,7 +211,7 @@ int context_home_make(struct ctl *ctl)
     const char *home = context_home(ctl);
 
     if (home == NULL) {
-        return homeless();
+        return no_home_fail();
     }
     for (size_t len = 1; len <= strlen(home); len++) {
         const char *part = home[len] == '/' || home[len] == '\0'

@@ -462,7 +462,7 @@ void ctl_options(struct ctl *ctl, const char *hosts, struct kv_options *out)
 
 /* Returns an absolute path, because a child command may change its working
  * directory. */
-static const char *path_whole(struct ctl *ctl, const char *path)
+static const char *path_absolute(struct ctl *ctl, const char *path)
 {
     char whole[PATH_MAX];
 
@@ -479,14 +479,14 @@ void ctl_variables(struct ctl *ctl, const char *out[2])
     if (context != NULL && !ctl->is_secret_typed) {
         out[0] = ctl_text(ctl, "KVCTL_CONTEXT=%s",
                           strchr(context, '/') != NULL
-                              ? path_whole(ctl, file_path(ctl, context))
+                              ? path_absolute(ctl, file_path(ctl, context))
                               : context);
         out[1] = "KVCTL_ENDPOINTS";
         return;
     }
     if (ca[0] != '\0') {
         (void)snprintf(ctl->url.ca_file, sizeof ctl->url.ca_file, "%s",
-                       path_whole(ctl, ca));
+                       path_absolute(ctl, ca));
     }
     out[0] = "KVCTL_CONTEXT";
     out[1] = ctl_text(ctl, "KVCTL_ENDPOINTS=%s", ctl_url(ctl, ctl->endpoints, true));

@@ -22,7 +22,7 @@ enum {
     PORT_STEP = 100,
     PORT_TRIES = 50,
     SERVE_MS = 120 * 1000,
-    LOOK_MS = 50,
+    POLL_MS = 50,
     ASK_US = 200 * 1000,
     NS_PER_MS = 1000 * 1000,
     LOG_TAIL_BYTES = 1024,
@@ -168,7 +168,7 @@ static void path_of(const struct local *l, uint32_t id, const char *name,
 }
 
 /* Runs in the forked process. setsid() shields the node from the terminal's signals. */
-static void node_become(const char *const *words, int log, pid_t parent)
+static void node_exec(const char *const *words, int log, pid_t parent)
 {
     /* These variables are meant for kvctl as a service, or for another kvd. */
     static const char *const foreign[] = {"NOTIFY_SOCKET", "JOURNAL_STREAM",
@@ -229,7 +229,7 @@ int local_start(struct local *l, uint32_t id)
     }
     pid = ctl_fork();
     if (pid == 0) {
-        node_become(words, log, parent);
+        node_exec(words, log, parent);
     }
     error = pid < 0 ? errno : 0;
     (void)close(log);
@@ -320,7 +320,7 @@ static int node_ask(const struct local *l, uint32_t id)
 
 /* Returns the last line of the node's log, which is deleted before the user can read
  * it. */
-static const char *last_words(const struct local *l, uint32_t id)
+static const char *log_last_line(const struct local *l, uint32_t id)
 {
     char path[PATH_MAX], tail[LOG_TAIL_BYTES];
     const char *line;
@@ -352,12 +352,12 @@ static uint64_t now_ms(void)
 }
 
 /* Sleeps for one poll interval. Returns false if a signal arrived. */
-static bool rest(struct ctl *ctl)
+static bool poll_sleep(struct ctl *ctl)
 {
-    uint64_t until = now_ms() + LOOK_MS;
+    uint64_t until = now_ms() + POLL_MS;
 
     if (ctl->loop == NULL) {
-        uv_sleep(LOOK_MS);
+        uv_sleep(POLL_MS);
         return true;
     }
     for (uint64_t now = now_ms(); now < until && ctl->ended_by == 0; now = now_ms()) {
@@ -386,7 +386,7 @@ int local_run(struct local *l)
         for (uint32_t id = 1; id <= l->options.nodes; id++) {
             if (!local_runs(l, id)) {
                 return ctl_fail(CTL_DATA, "node %u exited with status %d: %s", id,
-                                l->nodes[id].ended, last_words(l, id));
+                                l->nodes[id].ended, log_last_line(l, id));
             }
         }
         if (error == 0) {
@@ -397,8 +397,8 @@ int local_run(struct local *l)
                             error == ENETUNREACH ? "ip address show lo" : "ulimit -n");
         } else if (now_ms() > until) {
             return ctl_fail(CTL_CONNECT, "node %u is not ready after %d s: %s", next,
-                            SERVE_MS / 1000, last_words(l, next));
-        } else if (!rest(l->ctl)) {
+                            SERVE_MS / 1000, log_last_line(l, next));
+        } else if (!poll_sleep(l->ctl)) {
             return CTL_UNKNOWN;
         }
     }

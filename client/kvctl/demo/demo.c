@@ -14,10 +14,10 @@
 
 enum {
     PORT_BASE = 21000,
-    TURN_MS = 20,
+    TICK_MS = 20,
     DRAW_MS = 100,
     ASK_MS = 250,
-    MENDING_MS = 5000, /* Errors are hidden this long after a repair. */
+    RECOVERY_MS = 5000, /* Errors are hidden this long after a repair. */
     READ_BACK_MS = 90 * 1000,
     TYPED_BYTES = 64,
 };
@@ -34,10 +34,10 @@ struct demo {
     struct term term;
     enum demo_typing typing;
     const char *script; /* The remaining steps. */
-    uv_timer_t turn;
+    uv_timer_t tick;
     uv_signal_t suspend, quit;
     int signal; /* A pending SIGTSTP or SIGQUIT; 0: none. */
-    uint64_t began_at, script_at, ask_at, draw_at, mended_at;
+    uint64_t began_at, script_at, ask_at, draw_at, repaired_at;
     uint64_t end_at; /* Deadline for reading back the writes. */
     bool is_over;
     int status; /* An exit status if the demo has aborted with a message. */
@@ -56,7 +56,7 @@ static struct demo_view view_of(const struct demo *d)
 
     demo_nodes_view(&d->nodes, &v);
     demo_load_view(&d->load, &v);
-    if (now(d) - d->mended_at < MENDING_MS) {
+    if (now(d) - d->repaired_at < RECOVERY_MS) {
         v.trouble = NULL;
     }
     return v;
@@ -64,7 +64,7 @@ static struct demo_view view_of(const struct demo *d)
 
 /* ---- keys ---- */
 
-static void break_off(struct demo *d, const char *what, const char *why)
+static void demo_abort(struct demo *d, const char *what, const char *why)
 {
     term_leave(&d->term);
     d->status = ctl_fail(CTL_DATA, "%s: %s", what, why);
@@ -93,22 +93,22 @@ static void press(struct demo *d, struct demo_step step)
         if (is_for_all || (step.key == 'b' && id == d->chosen)) {
             rc = demo_nodes_repair(&d->nodes, id);
             if (rc != 0) {
-                break_off(d, "cannot restart a node", strerror(rc));
+                demo_abort(d, "cannot restart a node", strerror(rc));
             }
-            d->mended_at = now(d);
+            d->repaired_at = now(d);
         }
     }
     if (step.key == 'q') {
         d->end_at = now(d) + READ_BACK_MS;
         rc = demo_load_close_begin(&d->load);
         if (rc != 0) {
-            break_off(d, "cannot read back the writes", kv_strerror(rc));
+            demo_abort(d, "cannot read back the writes", kv_strerror(rc));
         }
     }
 }
 
 /* Logs a key press if there is no screen. */
-static void press_tell(const struct demo *d, char key)
+static void press_print(const struct demo *d, char key)
 {
     struct demo_view v = view_of(d);
     char all[DEMO_NUMBER_BYTES], lost[DEMO_NUMBER_BYTES], who[DEMO_NUMBER_BYTES];
@@ -121,7 +121,7 @@ static void press_tell(const struct demo *d, char key)
                   : v.nodes[d->chosen].state == DEMO_CUT    ? "cut off"
                                                             : "killed",
                   demo_number(v.acknowledged, all), demo_number(v.lost, lost),
-                  2 * demo_together(&v) <= d->nodes_count
+                  2 * demo_available_count(&v) <= d->nodes_count
                       ? ". No majority: reads and writes wait"
                       : "");
 }
@@ -142,7 +142,7 @@ static void script_play(struct demo *d)
         press(d, step);
         d->script_at = now(d) + step.wait_ms;
         if (!d->has_screen && step.key != 0 && step.key != 'q') {
-            press_tell(d, step.key);
+            press_print(d, step.key);
         }
     }
 }
@@ -208,7 +208,7 @@ static void signal_take(struct demo *d, int number)
 
 /* ---- the main loop ---- */
 
-static void demo_turn(struct demo *d)
+static void demo_tick(struct demo *d)
 {
     int own = d->signal;
 
@@ -238,12 +238,12 @@ static void demo_turn(struct demo *d)
     }
 }
 
-static void on_turn(uv_timer_t *timer)
+static void on_tick(uv_timer_t *timer)
 {
     struct demo *d = timer->data;
 
     if (!d->is_over) {
-        demo_turn(d);
+        demo_tick(d);
     }
     if (d->is_over) {
         uv_stop(timer->loop);
@@ -257,16 +257,16 @@ static void demo_play(struct demo *d)
     d->began_at = now(d);
     (void)uv_signal_init(loop, &d->suspend);
     (void)uv_signal_init(loop, &d->quit);
-    (void)uv_timer_init(loop, &d->turn);
+    (void)uv_timer_init(loop, &d->tick);
     signal_watch(d, &d->suspend, SIGTSTP);
     signal_watch(d, &d->quit, SIGQUIT);
-    d->turn.data = d;
-    (void)uv_timer_start(&d->turn, on_turn, 0, TURN_MS);
+    d->tick.data = d;
+    (void)uv_timer_start(&d->tick, on_tick, 0, TICK_MS);
     while (!d->is_over) {
         (void)uv_run(loop, UV_RUN_DEFAULT);
     }
     term_leave(&d->term);
-    uv_close((uv_handle_t *)&d->turn, NULL);
+    uv_close((uv_handle_t *)&d->tick, NULL);
     uv_close((uv_handle_t *)&d->suspend, NULL);
     uv_close((uv_handle_t *)&d->quit, NULL);
 }
@@ -341,7 +341,7 @@ static void result_print(struct demo *d, bool is_deleted)
 }
 
 /* Prints the result and returns the exit status. */
-static int demo_judge(struct demo *d, bool is_deleted)
+static int demo_report(struct demo *d, bool is_deleted)
 {
     struct ledger *l = &d->load.ledger;
     struct ledger_texts texts;
@@ -436,7 +436,7 @@ static int demo_run(struct demo *d)
     demo_nodes_close(&d->nodes);
     is_clean = local_close(&d->local);
     if (status == CTL_OK) {
-        status = demo_judge(d, is_clean && options.keep == NULL);
+        status = demo_report(d, is_clean && options.keep == NULL);
     }
     return status == CTL_OK && !is_clean ? CTL_DATA : status;
 }

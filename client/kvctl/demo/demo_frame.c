@@ -153,7 +153,7 @@ const char *demo_number(uint64_t number, char out[DEMO_NUMBER_BYTES])
     return at;
 }
 
-uint32_t demo_together(const struct demo_view *v)
+uint32_t demo_available_count(const struct demo_view *v)
 {
     uint32_t count = 0;
 
@@ -221,7 +221,7 @@ static void bars_draw(struct page *p, const struct demo_view *v)
 {
     static const char *const blocks[LEVELS] = {"▁", "▂", "▃", "▄", "▅", "▆", "▇", "▇"};
     static const char *const signs[LEVELS] = {"_", ".", ":", "-", "=", "+", "#", "#"};
-    uint32_t room =
+    uint32_t width =
         p->columns - KV_MIN(p->columns, p->lines[p->count - 1].width + BESIDE_BARS);
     uint64_t rate = (v->bars[DEMO_BARS - 1] + v->bars[DEMO_BARS - 2]) * 1000ull /
                     (2ull * DEMO_BAR_MS);
@@ -232,7 +232,7 @@ static void bars_draw(struct page *p, const struct demo_view *v)
         most = KV_MAX(most, (uint64_t)v->bars[i]);
     }
     add(p, PLAIN, "writes  ");
-    for (uint32_t i = DEMO_BARS - KV_MIN(room, (uint32_t)DEMO_BARS); i < DEMO_BARS;
+    for (uint32_t i = DEMO_BARS - KV_MIN(width, (uint32_t)DEMO_BARS); i < DEMO_BARS;
          i++) {
         uint64_t level = (v->bars[i] * (uint64_t)(LEVELS - 1) + most - 1) / most;
 
@@ -303,12 +303,13 @@ static void foot_draw(struct page *p, const struct demo_view *v)
     add(p, PLAIN, " 1-%u select", v->nodes_count);
     flow_all(p, PLAIN, 3, "|",
              "k kill|p pause|c cut off|b bring back|a all back|q quit");
-    if (2 * demo_together(v) <= v->nodes_count) {
+    if (2 * demo_available_count(v) <= v->nodes_count) {
         (void)snprintf(
             text, sizeof text,
             "No majority: %u of %u nodes are unavailable. Reads and writes wait until "
             "%u can communicate.",
-            v->nodes_count - demo_together(v), v->nodes_count, v->nodes_count / 2 + 1);
+            v->nodes_count - demo_available_count(v), v->nodes_count,
+            v->nodes_count / 2 + 1);
     } else if (v->trouble != NULL) {
         parse_escape(v->trouble, text, sizeof text);
     } else {

@@ -60,7 +60,7 @@ void demo_frame(const struct demo_view *v, const struct demo_screen *screen,
                 struct buf *out);
 
 /* Returns the number of nodes that are running, not paused and not partitioned. */
-uint32_t demo_together(const struct demo_view *v);
+uint32_t demo_available_count(const struct demo_view *v);
 
 /* Formats a number with thousands separators, such as "61,804". */
 const char *demo_number(uint64_t number, char out[DEMO_NUMBER_BYTES]);

@@ -11,7 +11,7 @@ enum {
     END_OF_INPUT = 4, /* Ctrl-D */
 };
 
-static const char blanks[] = " \t\r\n";
+static const char whitespace[] = " \t\r\n";
 static const char digits[] = "0123456789";
 static const char keys_of_one[] = "kpcb";
 static const char keys_of_all[] = "aq";
@@ -23,9 +23,9 @@ static bool is_among(const char *set, int c)
 
 bool demo_script_next(const char **script, struct kv_bytes *out_word)
 {
-    const char *word = *script + strspn(*script, blanks);
+    const char *word = *script + strspn(*script, whitespace);
 
-    *out_word = kv_bytes(word, strcspn(word, blanks));
+    *out_word = kv_bytes(word, strcspn(word, whitespace));
     *script = word + out_word->len;
     return out_word->len > 0;
 }

@@ -67,7 +67,7 @@ struct kv_request ledger_put(struct ledger *l, uint32_t key, struct ledger_texts
         kv_put(kv_str(ledger_name(key, out)), value_of(k->count + 1, out));
 
     KV_ASSERT(k->is_taken);
-    k->is_rollback_suspected = true;
+    k->is_write_pending = true;
     put.has_if_rev = true;
     put.if_rev = k->rev;
     return put;
@@ -99,9 +99,9 @@ void ledger_get_done(struct ledger *l, uint32_t key, const struct kv_result *r)
     struct ledger_key *k = &l->keys[key];
 
     KV_ASSERT(k->is_taken && r->error == 0);
-    if (k->is_rollback_suspected && holds(r, k->count + 1)) {
+    if (k->is_write_pending && holds(r, k->count + 1)) {
         k->count++;
-        k->is_rollback_suspected = false;
+        k->is_write_pending = false;
     } else if (k->is_promised && !holds(r, k->count)) {
         if (l->lost++ == 0) {
             l->first_lost = key;

@@ -23,7 +23,7 @@ struct ledger_key {
     uint32_t count;   /* If is_promised, the value must be "write COUNT". */
     bool is_promised; /* A write was acknowledged and has not been found lost. */
     /* Write count + 1 was sent and may have been applied. */
-    bool is_rollback_suspected;
+    bool is_write_pending;
     bool is_taken;
 };
 

@@ -117,8 +117,8 @@ int demo_load_open(struct demo_load *l, struct ctl *ctl, const char *endpoints)
 {
     l->ctl = ctl;
     l->endpoints = endpoints;
-    l->turned_at = demo_load_now(l);
-    l->bar_at = l->turned_at + DEMO_BAR_MS;
+    l->ticked_at = demo_load_now(l);
+    l->bar_at = l->ticked_at + DEMO_BAR_MS;
     for (uint32_t i = 0; i < DEMO_WORKERS; i++) {
         l->workers[i] = (struct demo_worker){.load = l};
     }
@@ -138,9 +138,9 @@ static uint64_t wait_longest_ms(const struct demo_load *l)
 void demo_load_turn(struct demo_load *l)
 {
     uint64_t now = demo_load_now(l);
-    uint64_t passed = now - l->turned_at;
+    uint64_t passed = now - l->ticked_at;
 
-    l->turned_at = now;
+    l->ticked_at = now;
     l->writes_due = KV_MIN(l->writes_due + passed * WRITES_PER_MS,
                            (uint64_t)SAVED_MS * WRITES_PER_MS);
     l->reads_due =

@@ -33,7 +33,7 @@ struct demo_load {
     struct kv_client *client;
     /* Total time that kvctl was suspended; updated by the caller. */
     uint64_t asleep_ms;
-    uint64_t turned_at;
+    uint64_t ticked_at;
     uint64_t writes_due, reads_due; /* Token buckets. */
     uint64_t gap_ms;                /* The longest wait of any writer. */
     uint64_t bar_at;                /* When the next bar is complete. */

@@ -144,7 +144,7 @@ void term_draw(struct term *t, const struct demo_view *v)
     buf_close(&frame);
 }
 
-int term_read(const struct term *t, uint8_t *out, size_t room)
+int term_read(const struct term *t, uint8_t *out, size_t capacity)
 {
     struct pollfd in = {.fd = STDIN_FILENO, .events = POLLIN};
     ssize_t got;
@@ -155,7 +155,7 @@ int term_read(const struct term *t, uint8_t *out, size_t room)
     if (in.revents != POLLIN) {
         return -1;
     }
-    got = t->is_taken && is_foreground() ? read(STDIN_FILENO, out, room) : 0;
+    got = t->is_taken && is_foreground() ? read(STDIN_FILENO, out, capacity) : 0;
     return got > 0 ? (int)got : 0;
 }
 

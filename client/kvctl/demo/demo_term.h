@@ -27,7 +27,7 @@ bool term_is_there(void);
 void term_draw(struct term *t, const struct demo_view *v);
 
 /* Reads input without blocking. Returns its length, or -1 if the terminal is closed. */
-int term_read(const struct term *t, uint8_t *out, size_t room);
+int term_read(const struct term *t, uint8_t *out, size_t capacity);
 
 /* Restores the terminal's original state. */
 void term_leave(struct term *t);
