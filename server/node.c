@@ -16,7 +16,6 @@
 #include "server/cluster/rescue.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
-#include "server/admin/metrics.h"
 #include "server/admin/readiness.h"
 #include "server/cluster/leader_cache.h"
 #include "server/deadlock.h"
@@ -33,6 +32,7 @@
 #include "server/request/lock_view.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
+#include "server/request/request_stats.h"
 #include "server/request/router.h"
 #include "server/redis/redis.h"
 #include "server/redis/eval/eval.h"
@@ -130,7 +130,8 @@ static int parts_new(struct node *n)
     n->groups_cap = KV_GROUPS_MAX;
     n->groups = kv_mem_zalloc(n->groups_cap * sizeof(struct group *));
     n->timers = kv_mem_zalloc(sizeof(*n->timers));
-    if (n->groups == NULL || n->timers == NULL) {
+    n->request_stats = kv_mem_zalloc(sizeof(*n->request_stats));
+    if (n->groups == NULL || n->timers == NULL || n->request_stats == NULL) {
         return KV_ENOMEM;
     }
     timers_init(n->timers, KV_GROUPS_MAX);
@@ -142,7 +143,6 @@ static int parts_new(struct node *n)
     /* A half for requests, a quarter for clients' buffers; the rest is left to peers'
      * queues and ranges, which have bounds of their own. */
     rc = request_pool_new(n, n->config.requests_max, memory / 2, &n->requests);
-    rc = rc != 0 ? rc : metrics_new(&n->metrics);
     rc = rc != 0 ? rc : stages_new(&n->stages);
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
@@ -282,7 +282,7 @@ void node_free(struct node *n)
     leader_cache_free(n->leaders);
     warm_free(n->warm);
     disk_free(n->disk);
-    metrics_free(n->metrics);
+    kv_mem_free(n->request_stats);
     stages_free(n->stages);
     request_pool_free(n->requests);
     if (n->decoder_open) {

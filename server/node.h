@@ -114,7 +114,7 @@ struct conns;
 struct bootstrap;
 struct cluster_map;
 struct balance;
-struct metrics;
+struct request_stats;
 struct ranges;
 struct quorums;
 struct index_reads;
@@ -193,7 +193,6 @@ struct node {
     struct node_lifecycle
         *node_lifecycle;          /* cluster/roster.c: who comes and who goes */
     struct replica_gc *unwanted;  /* cluster/unwanted.c: replicas that go */
-    struct metrics *metrics;      /* server/admin/metrics.c */
     struct diag_collect *gather;  /* admin/gather.c: NULL until somebody looks */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */
@@ -214,6 +213,7 @@ struct node {
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
     struct eval *run;    /* server/redis/eval/: NULL until a run is evaluated here */
     struct request_pool *requests;
+    struct request_stats *request_stats;
     struct rpc_decoder decoder; /* For the message at hand. */
 
     uint64_t touched[NODE_GROUP_WORDS]; /* Groups that had an event this turn. */

@@ -6,6 +6,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/cluster/replica_gc.h"
@@ -337,6 +338,72 @@ void node_group_changed(struct node *n, struct group *g)
     peers_state_changed(n, id);
     router_wake(n, id);
     node_group_touch(n, id);
+}
+
+/* ---- status ---- */
+
+/* In ascending order, whatever the numbers of their replicas are. */
+static void voter_add(struct rpc_group_status *out, uint32_t node)
+{
+    uint32_t at = out->voters_count++;
+
+    for (; at > 0 && out->voters[at - 1] > node; at--) {
+        out->voters[at] = out->voters[at - 1];
+    }
+    out->voters[at] = node;
+}
+
+static void voters_take(const struct node *n, const raft_id *voters, uint32_t count,
+                        uint32_t w, struct rpc_group_status *out)
+{
+    for (uint32_t i = 0; i < count && i < KV_ARRAY_COUNT(out->voters); i++) {
+        uint32_t node = node_of_replica(n, out->id, voters[i]);
+
+        if (node != 0) { /* Else it was replaced, and is on its way out. */
+            voter_add(out, node);
+        }
+    }
+    out->w = w != 0 ? w : count / 2 + 1;
+}
+
+/* Voters as node ids: from the replica's own log, else from the map or, of `meta`, from
+ * its leader. */
+static void status_voters(const struct node *n, group_id id,
+                          struct rpc_group_status *out)
+{
+    const struct group *g = node_group(n, id);
+    const struct map_group *mg =
+        n->map_known ? map_group_find(&n->map, (uint16_t)id) : NULL;
+    struct peer_status_group told;
+    uint32_t i;
+
+    if (g != NULL) {
+        const struct raft_config *c = group_config(g);
+
+        voters_take(n, c->voters, c->voters_count, c->w, out);
+    } else if (mg != NULL) {
+        for (i = 0; i < mg->replicas_count; i++) {
+            out->voters[out->voters_count++] = mg->replicas[i].node;
+        }
+        out->w = mg->w != 0 ? mg->w : (uint32_t)mg->replicas_count / 2 + 1;
+    } else if (id == NODE_META_GROUP && status_broadcast_of_group(n, id, &told)) {
+        voters_take(n, told.voters, told.voters_count, told.w, out);
+    }
+}
+
+void node_group_status(const struct node *n, group_id id, struct rpc_group_status *out)
+{
+    const struct group *g = node_group(n, id);
+    struct raft_status status;
+
+    *out = (struct rpc_group_status){.id = id, .leader = leader_cache_find(n, id)};
+    if (g != NULL) {
+        group_raft_status(g, &status);
+        out->term = status.term;
+        out->commit = status.commit;
+        out->applied = status.applied;
+    }
+    status_voters(n, id, out);
 }
 
 /* ---- the turn ---- */

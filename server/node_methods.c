@@ -29,18 +29,6 @@ static const uint64_t read_defaults = RPC_OPT_BIT(RPC_OPT_level) |
 /* Sessions are below it: clients whose numbers are doubles keep them exactly. */
 #define NODE_SESSION_MAX ((uint64_t)1 << 53)
 
-void node_reply_encoded(struct request *req, struct buf *b)
-{
-    struct kv_bytes tail;
-    uint32_t msgid;
-
-    if (b->error != 0 || rpc_response_split(buf_bytes(b), &msgid, &tail) != 0) {
-        reply_error(req, KV_EBUSY, "no memory for the reply");
-    } else {
-        reply_tail(req, tail);
-    }
-}
-
 static struct rpc_at node_at(const struct node *n)
 {
     return (struct rpc_at){.node = n->config.id, .level = RPC_LINEARIZABLE};
@@ -92,7 +80,7 @@ static void request_hello(struct node *n, struct request *req)
     }
     buf_init(&b, 64 * 1024);
     rpc_reply_hello(&b, 0, &at, &hello);
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 
@@ -113,72 +101,8 @@ static void request_session(struct node *n, struct request *req)
         }
         rpc_reply_session(&b, 0, &at, &session);
     }
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
-}
-
-/* In ascending order, whatever the numbers of their replicas are. */
-static void voter_add(struct rpc_group_status *out, uint32_t node)
-{
-    uint32_t at = out->voters_count++;
-
-    for (; at > 0 && out->voters[at - 1] > node; at--) {
-        out->voters[at] = out->voters[at - 1];
-    }
-    out->voters[at] = node;
-}
-
-static void voters_take(const struct node *n, const raft_id *voters, uint32_t count,
-                        uint32_t w, struct rpc_group_status *out)
-{
-    for (uint32_t i = 0; i < count && i < KV_ARRAY_COUNT(out->voters); i++) {
-        uint32_t node = node_of_replica(n, out->id, voters[i]);
-
-        if (node != 0) { /* Else it was replaced, and is on its way out. */
-            voter_add(out, node);
-        }
-    }
-    out->w = w != 0 ? w : count / 2 + 1;
-}
-
-/* Voters as node ids: from the replica's own log, else from the map or, of `meta`, from
- * its leader. */
-static void status_voters(const struct node *n, group_id id,
-                          struct rpc_group_status *out)
-{
-    const struct group *g = node_group(n, id);
-    const struct map_group *mg =
-        n->map_known ? map_group_find(&n->map, (uint16_t)id) : NULL;
-    struct peer_status_group told;
-    uint32_t i;
-
-    if (g != NULL) {
-        const struct raft_config *c = group_config(g);
-
-        voters_take(n, c->voters, c->voters_count, c->w, out);
-    } else if (mg != NULL) {
-        for (i = 0; i < mg->replicas_count; i++) {
-            out->voters[out->voters_count++] = mg->replicas[i].node;
-        }
-        out->w = mg->w != 0 ? mg->w : (uint32_t)mg->replicas_count / 2 + 1;
-    } else if (id == NODE_META_GROUP && status_broadcast_of_group(n, id, &told)) {
-        voters_take(n, told.voters, told.voters_count, told.w, out);
-    }
-}
-
-void node_group_status(const struct node *n, group_id id, struct rpc_group_status *out)
-{
-    const struct group *g = node_group(n, id);
-    struct raft_status status;
-
-    *out = (struct rpc_group_status){.id = id, .leader = leader_cache_find(n, id)};
-    if (g != NULL) {
-        group_raft_status(g, &status);
-        out->term = status.term;
-        out->commit = status.commit;
-        out->applied = status.applied;
-    }
-    status_voters(n, id, out);
 }
 
 static void request_status(struct node *n, struct request *req)
@@ -210,7 +134,7 @@ static void request_status(struct node *n, struct request *req)
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_status(&b, 0, &at, &n->map, &cluster, groups, count);
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 
@@ -235,7 +159,7 @@ static void request_moves(struct node *n, struct request *req)
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_moves(&b, 0, &at, moves, count);
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 
@@ -256,7 +180,7 @@ static void request_map(struct node *n, struct request *req)
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_map(&b, 0, &at, &n->map, leaders);
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 

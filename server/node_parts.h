@@ -48,23 +48,17 @@ void node_groups_settle(struct node *n);
 void node_groups_tick(struct node *n);
 /* Groups that this node leads. */
 bool node_leads(const struct node *n, group_id group);
+/* What cluster.status says of a group. */
+struct rpc_group_status;
+void node_group_status(const struct node *n, group_id id, struct rpc_group_status *out);
 
 /* ---- request/methods.c ---- */
 
 /* Answers a method of RPC_KIND_NODE. */
 void node_answer(struct node *n, struct request *req);
-/* Ends a request with an encoded whole response. */
-struct buf;
-void node_reply_encoded(struct request *req, struct buf *b);
-/* What cluster.status says of a group. */
-struct rpc_group_status;
-void node_group_status(const struct node *n, group_id id, struct rpc_group_status *out);
 
 /* ---- node_stop.c ---- */
 
 void node_stop_tick(struct node *n);
-/* Begins to hand a group that this node leads to the follower that is best prepared, if
- * there is one that can be reached. */
-void node_hand_over(struct node *n, struct group *g);
 
 #endif

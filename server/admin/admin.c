@@ -19,10 +19,10 @@
 #include "server/admin/page.h"
 #include "server/admin/print.h"
 #include "server/admin/readiness.h"
-#include "server/admin/tojson.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/request/router.h"
+#include "server/tojson.h"
 #include "storage/failpoint.h"
 
 enum {

@@ -139,7 +139,7 @@ static void report_send(struct request *req, const struct buf *report)
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_get(&b, 0, &at, &(struct rpc_item){.value = buf_bytes(report)});
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 

@@ -1,4 +1,4 @@
-/* server/admin/metrics.c - counting, and writing what Prometheus reads.
+/* server/admin/metrics.c - writing what Prometheus reads.
  *
  * Each family is written whole, HELP and TYPE first, as the text format wants. Names
  * end in their unit; counters in _total. Source: prometheus.io, exposition formats.
@@ -22,79 +22,16 @@
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"
+#include "server/request/request_stats.h"
 #include "server/request/router.h"
 #include "server/stages.h"
 #include "server/upkeep.h"
 #include "server/watch/watch.h"
 
 enum {
-    METRICS_CODES = KV_ERR_LAST - KV_ERR_FIRST + 2, /* 0, and each KV_E*. */
     METRICS_LINE_BYTES = 512,
     METRICS_BLOCK_BYTES = 16 * 1024,
 };
-
-/* Upper bounds of the buckets in microseconds; the last one is infinity. */
-static const uint64_t bucket_us[METRICS_BUCKETS] = {
-    100,   250,   500,    1000,   2500,    5000,     10000,
-    25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
-};
-
-struct histogram {
-    uint64_t buckets[METRICS_BUCKETS]; /* Not cumulative. */
-    uint64_t sum_us;
-};
-
-struct metrics {
-    uint64_t requests[RPC_METHODS_COUNT][METRICS_CODES];
-    struct histogram latency[RPC_METHODS_COUNT];
-};
-
-/* ---- counting ---- */
-
-int metrics_new(struct metrics **out)
-{
-    struct metrics *m = kv_mem_zalloc(sizeof(*m));
-
-    if (m == NULL) {
-        return KV_ENOMEM;
-    }
-    *out = m;
-    return 0;
-}
-
-void metrics_free(struct metrics *m)
-{
-    kv_mem_free(m);
-}
-
-static uint32_t code_slot(int code)
-{
-    return code >= KV_ERR_FIRST && code <= KV_ERR_LAST
-               ? (uint32_t)(code - KV_ERR_FIRST) + 1
-               : 0;
-}
-
-void metrics_count(struct metrics *m, enum rpc_method method, int code, uint64_t us)
-{
-    struct histogram *h;
-    uint32_t i = 0;
-
-    KV_ASSERT(method < RPC_METHODS_COUNT);
-    m->requests[method][code_slot(code)]++;
-    h = &m->latency[method];
-    h->sum_us += us;
-    while (us > bucket_us[i]) {
-        i++;
-    }
-    h->buckets[i]++;
-}
-
-uint64_t metrics_requests(const struct metrics *m, enum rpc_method method, int code)
-{
-    return m->requests[method][code_slot(code)];
-}
-
-/* ---- writing ---- */
 
 static void line(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
 static void line(struct buf *b, const char *format, ...)
@@ -139,14 +76,14 @@ static const char *method_label(uint32_t method)
     return method == RPC_UNKNOWN ? "unknown" : rpc_method_name((enum rpc_method)method);
 }
 
-static void write_requests(const struct metrics *m, struct buf *b)
+static void write_requests(const struct request_stats *m, struct buf *b)
 {
     uint32_t method, slot;
 
     family(b, "requests_total", "counter",
            "Requests of clients that this node answered, by method and outcome.");
     for (method = 0; method < RPC_METHODS_COUNT; method++) {
-        for (slot = 0; slot < METRICS_CODES; slot++) {
+        for (slot = 0; slot < REQUEST_STATS_OUTCOMES; slot++) {
             const char *word =
                 slot == 0 ? "ok" : kv_err_word((int)slot - 1 + KV_ERR_FIRST);
 
@@ -182,9 +119,10 @@ static void write_series(struct buf *b, const struct series *s)
     line(b, "kvd_%s_count{%s} %" PRIu64, s->name, s->labels, sum);
 }
 
-static void write_latency(const struct metrics *m, struct buf *b)
+static void write_latency(const struct request_stats *m, struct buf *b)
 {
-    struct series s = {.name = "request_duration_seconds", .bounds_us = bucket_us};
+    struct series s = {.name = "request_duration_seconds",
+                       .bounds_us = request_stats_bucket_us};
 
     family(b, s.name, "histogram",
            "Time from a request's last byte to its reply, by method.");
@@ -641,8 +579,8 @@ static void write_stages(const struct node *n, struct buf *b)
 void metrics_write(struct node *n, struct buf *b)
 {
     write_node(n, b);
-    write_requests(n->metrics, b);
-    write_latency(n->metrics, b);
+    write_requests(n->request_stats, b);
+    write_latency(n->request_stats, b);
     write_groups(n, b);
     write_cluster(n, b);
     write_disk(n, b);

@@ -2,7 +2,7 @@
 #include "server/admin/overview.h"
 
 #include "rpc/map.h"
-#include "server/admin/tojson.h"
+#include "server/tojson.h"
 
 /* ---- nodes ---- */
 

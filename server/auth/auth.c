@@ -427,7 +427,7 @@ void auth_answer(struct node *n, struct request *req)
         auth.state = n->config.auth;
         rpc_reply_auth(&b, 0, &at, &auth);
     }
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 

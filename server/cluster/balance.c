@@ -2,6 +2,7 @@
 #include "server/cluster/balance.h"
 
 #include "common/base/err.h"
+#include "server/cluster/handover.h"
 #include "server/disk.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
@@ -163,7 +164,7 @@ static void flee(struct node *n)
     b->flee_ms = n->now_ms + BALANCE_FLEE_MS;
     node_log(n, LOG_WARN, "disk log=stuck leaders=%u", b->leading_count);
     while (node_bits_next(b->leading, &cursor, &group)) {
-        node_hand_over(n, n->groups[group]);
+        handover_begin(n, n->groups[group]);
     }
 }
 

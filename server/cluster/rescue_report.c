@@ -2,13 +2,13 @@
 #include "server/cluster/rescue_report.h"
 
 #include "common/base/err.h"
+#include "common/util/encoding.h"
 #include "raft/record.h"
 #include "rpc/feature_level.h"
-#include "server/admin/print.h"
-#include "server/admin/tojson.h"
 #include "server/apply/apply.h"
 #include "server/apply/command.h"
 #include "server/cluster/rescue.h"
+#include "server/tojson.h"
 
 /* ---- reading ---- */
 
@@ -216,15 +216,15 @@ static json_t *map_hex(const struct map *map)
 {
     struct buf encoded, hex;
     json_t *string = NULL;
+    char *digits;
 
     buf_init(&encoded, REPORT_BYTES_MAX);
     buf_init(&hex, REPORT_BYTES_MAX);
     map_encode(&encoded, map);
-    for (size_t i = 0; i < encoded.len; i++) {
-        print_text(&hex, "%02x", encoded.data[i]);
-    }
-    if (encoded.error == 0 && hex.error == 0) {
-        string = json_stringn((const char *)hex.data, hex.len);
+    digits = encoded.error == 0 ? (char *)buf_reserve(&hex, 2 * encoded.len) : NULL;
+    if (digits != NULL) {
+        (void)encoding_hex(buf_bytes(&encoded), digits);
+        string = json_stringn(digits, hex.len);
     }
     buf_close(&hex);
     buf_close(&encoded);

@@ -10,8 +10,8 @@
  */
 #include "server/redis/redis_internal.h"
 
-#include "server/admin/metrics.h"
 #include "server/audit/audit.h"
+#include "server/request/request_stats.h"
 #include "server/request/subrequest.h"
 
 enum {
@@ -74,8 +74,8 @@ static void request_on_done(struct node *n, void *owner, const struct rpc_reply 
                    : method == RPC_LOCK_KEEPALIVE ? (int64_t)reply->ttl_ms
                    : method == RPC_LOCK_RELEASE   ? reply->released
                                                 : is_holder(reply, call->request.token);
-    metrics_count(n->metrics, method, reply->error,
-                  now_us - KV_MIN(now_us, call->begin_us));
+    request_stats_add(n->request_stats, method, reply->error,
+                      now_us - KV_MIN(now_us, call->begin_us));
     s->is_waiting = false;
     redis_wake(s);
 }

@@ -1,8 +1,8 @@
 /* server/redis/redis_part.c - parts under way as runs, and their answers in order. */
 #include "server/redis/redis_internal.h"
 
-#include "server/admin/metrics.h"
 #include "server/request/conn.h"
+#include "server/request/request_stats.h"
 #include "server/times.h"
 #include "server/stages.h"
 #include "server/request/admission.h"
@@ -399,8 +399,8 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     uint64_t now_us = node_recent_us(n); /* reply.c has just read it. */
 
     redis_session_fetch(s);
-    metrics_count(n->metrics, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
-                  reply->error, now_us - KV_MIN(now_us, p->begin_us));
+    request_stats_add(n->request_stats, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
+                      reply->error, now_us - KV_MIN(now_us, p->begin_us));
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
         struct buf *idle = &s->auth->lanes[p->group].idle;

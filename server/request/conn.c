@@ -16,11 +16,11 @@
 #include "common/base/prefetch.h"
 #include "rpc/resp.h"
 #include "common/util/idmap.h"
-#include "server/admin/metrics.h"
 #include "server/auth/principal.h"
 #include "server/redis/redis.h"
 #include "server/request/conn_rpc.h"
 #include "server/cluster/leader_cache.h"
+#include "server/request/request_stats.h"
 #include "server/watch/watch.h"
 #include "server/request/admission.h"
 
@@ -420,8 +420,8 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
     struct conn *c = idmap_find(&cs->table, req->conn);
     uint64_t now_us = node_clock_us(n);
 
-    metrics_count(n->metrics, req->rpc.method, code,
-                  now_us > req->begin_us ? now_us - req->begin_us : 0);
+    request_stats_add(n->request_stats, req->rpc.method, code,
+                      now_us > req->begin_us ? now_us - req->begin_us : 0);
     if (c == NULL) {
         return;
     }

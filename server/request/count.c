@@ -58,7 +58,7 @@ static void answer(struct count *c)
     result.ats = ats;
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_count(&b, 0, &result);
-    node_reply_encoded(parent, &b);
+    reply_encoded(parent, &b);
     buf_close(&b);
 }
 

@@ -109,7 +109,7 @@ static void answer_done(struct delrange *d)
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_delrange(&b, 0, &result);
     if (b.error == 0) {
-        node_reply_encoded(parent, &b);
+        reply_encoded(parent, &b);
     } else {
         reply_error(parent, KV_EUNKNOWN,
                     "keys were deleted, but there is no memory "

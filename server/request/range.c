@@ -257,7 +257,7 @@ static void range_answer(struct range *g)
     g->parent = NULL;
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_range(&b, 0, &result);
-    node_reply_encoded(parent, &b);
+    reply_encoded(parent, &b);
     buf_close(&b);
 }
 

@@ -498,3 +498,15 @@ void reply_tail(struct request *req, struct kv_bytes tail)
     stages_end(req, code);
     request_free(req);
 }
+
+void reply_encoded(struct request *req, struct buf *b)
+{
+    struct kv_bytes tail;
+    uint32_t msgid;
+
+    if (b->error != 0 || rpc_response_split(buf_bytes(b), &msgid, &tail) != 0) {
+        reply_error(req, KV_EBUSY, "no memory for the reply");
+    } else {
+        reply_tail(req, tail);
+    }
+}

@@ -55,4 +55,8 @@ bool reply_has_room(const struct request *req);
 /* Ends it with the tail (error and result) of another node's response. */
 void reply_tail(struct request *req, struct kv_bytes tail);
 
+/* Completes the request with the whole response that is encoded in `b`, or with
+ * KV_EBUSY if b->error is set. The caller still owns `b`. */
+void reply_encoded(struct request *req, struct buf *b);
+
 #endif

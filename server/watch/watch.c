@@ -444,7 +444,7 @@ static void watch_reply(struct watches *ws, struct request *req, struct watch *w
     } else {
         watch_told(ws, w);
     }
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 
@@ -511,7 +511,7 @@ void watch_end_submit(struct node *n, struct request *req)
     }
     buf_init(&b, 4096);
     rpc_reply_unwatch(&b, 0, &at, is_there);
-    node_reply_encoded(req, &b);
+    reply_encoded(req, &b);
     buf_close(&b);
 }
 

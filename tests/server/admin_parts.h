@@ -20,6 +20,7 @@
 #include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/range.h"
+#include "server/request/request_stats.h"
 #include "server/request/router.h"
 #include "server/stages.h"
 #include "server/upkeep.h"
@@ -347,7 +348,7 @@ static inline void parts_open(void)
                                             .to = {7, 9}}};
     parts.moves[2] = parts.moves[0];
     parts_tls_open();
-    assert_int_equal(metrics_new(&n->metrics), 0);
+    n->request_stats = kv_mem_zalloc(sizeof *n->request_stats);
 }
 
 #endif

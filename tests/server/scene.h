@@ -16,6 +16,7 @@
 #include "raft/raft.h"
 #include "rpc/feature_level.h"
 #include "server/apply/command.h"
+#include "server/cluster/handover.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/change.h"
@@ -149,7 +150,7 @@ int node_groups_open(struct node *n, bool is_start)
     return scene.answer;
 }
 
-void node_hand_over(struct node *n, struct group *g)
+void handover_begin(struct node *n, struct group *g)
 {
     (void)n;
     say("hand over %u\n", g->id);

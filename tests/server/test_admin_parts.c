@@ -40,7 +40,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    metrics_free(n->metrics);
+    kv_mem_free(n->request_stats);
     arena_close(&arena);
     return 0;
 }
@@ -397,13 +397,14 @@ static void requests_count_by_outcome_and_in_the_bucket_of_their_time(void **sta
 {
     (void)state;
     for (size_t i = 0; i < DIAG_BUCKETS - 1; i++) {
-        metrics_count(n->metrics, RPC_KV_GET, 0, diag_bucket_us[i]);
-        metrics_count(n->metrics, RPC_KV_GET, KV_EBUSY, diag_bucket_us[i] + 1);
+        request_stats_add(n->request_stats, RPC_KV_GET, 0, diag_bucket_us[i]);
+        request_stats_add(n->request_stats, RPC_KV_GET, KV_EBUSY,
+                          diag_bucket_us[i] + 1);
     }
-    metrics_count(n->metrics, RPC_UNKNOWN, KV_EBADREQUEST, 1);
+    request_stats_add(n->request_stats, RPC_UNKNOWN, KV_EBADREQUEST, 1);
     for (int code = KV_ERR_FIRST; code <= KV_ERR_LAST; code++) {
-        metrics_count(n->metrics, RPC_KV_PUT, code, 1);
-        assert_int_equal(metrics_requests(n->metrics, RPC_KV_PUT, code), 1);
+        request_stats_add(n->request_stats, RPC_KV_PUT, code, 1);
+        assert_int_equal(request_stats_count(n->request_stats, RPC_KV_PUT, code), 1);
     }
     (void)get("/metrics", NULL, 200);
     assert_string_equal(

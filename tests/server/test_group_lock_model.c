@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "server/cluster/handover.h"
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 
@@ -461,7 +462,7 @@ static void nobody_is_told_that_it_holds_when_another_does(void **state)
         if (step % 400 == 399) {
             struct node *n = net->nodes[1 + step / 400 % 3].node;
 
-            node_hand_over(n, node_group(n, 1));
+            handover_begin(n, node_group(n, 1));
             node_turn_end(n);
         }
         net_run_ms(net, 3);

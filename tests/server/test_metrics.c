@@ -12,6 +12,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/peer/peer.h"
 #include "server/admin/metrics.h"
+#include "server/request/request_stats.h"
 #include "tests/lib/node_net.h"
 
 static char text[1 << 20];
@@ -77,7 +78,8 @@ static void counts_by_method_and_outcome(void **state)
     assert_int_equal(
         value("kvd_request_duration_seconds_bucket{method=\"kv.put\",le=\"+Inf\"}"), 3);
     assert_true(value("kvd_request_duration_seconds_sum{method=\"kv.put\"}") > 0);
-    assert_int_equal(metrics_requests(net->nodes[1].node->metrics, RPC_KV_PUT, 0), 2);
+    assert_int_equal(
+        request_stats_count(net->nodes[1].node->request_stats, RPC_KV_PUT, 0), 2);
     /* Forwarded ones are counted where they came in, once. */
     scrape(net, 2);
     assert_int_equal(value("kvd_requests_total{method=\"kv.put\",outcome=\"ok\"}"), 0);
@@ -244,7 +246,7 @@ static void every_family_is_listed(void **state)
 static void buckets_add_up(void **state)
 {
     struct net *net = ready();
-    struct metrics *m = net->nodes[1].node->metrics;
+    struct request_stats *m = net->nodes[1].node->request_stats;
     static const uint64_t us[] = {0, 100, 101, 999999, 10000000, 10000001, 99999999};
     double last = 0;
     static const char *const bounds[] = {
@@ -254,7 +256,7 @@ static void buckets_add_up(void **state)
 
     (void)state;
     for (i = 0; i < KV_ARRAY_COUNT(us); i++) {
-        metrics_count(m, RPC_KV_CAS, 0, us[i]);
+        request_stats_add(m, RPC_KV_CAS, 0, us[i]);
     }
     scrape(net, 1);
     for (i = 0; i < KV_ARRAY_COUNT(bounds); i++) {

@@ -7,6 +7,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/peer/peers.h"
 #include "server/cluster/replica_gc.h"
 #include "server/node_parts.h"
@@ -206,6 +207,26 @@ uint32_t watches_of_group(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].watches;
+}
+
+/* Only node_group_status() calls these three; test_router_steps.c tests it. */
+const struct raft_config *group_config(const struct group *g)
+{
+    (void)g;
+    KV_UNREACHABLE();
+}
+
+uint32_t leader_cache_find(const struct node *n, group_id group)
+{
+    (void)n, (void)group;
+    KV_UNREACHABLE();
+}
+
+bool status_broadcast_of_group(const struct node *n, group_id group,
+                               struct peer_status_group *out)
+{
+    (void)n, (void)group, (void)out;
+    KV_UNREACHABLE();
 }
 
 static int log_load(struct store *s, group_id group, struct log_state *out)

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "server/cluster/handover.h"
 #include "server/peer/peers.h"
 #include "server/audit/audit.h"
 #include "server/node_parts.h"
@@ -146,7 +147,7 @@ static uint32_t successor(void)
 {
     world.handed_to = 0;
     node.touched[0] = 0;
-    node_hand_over(&node, &group);
+    handover_begin(&node, &group);
     assert_int_equal(node.touched[0], world.handed_to != 0 ? 1 << 2 : 0);
     return world.handed_to;
 }

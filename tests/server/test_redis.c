@@ -2,12 +2,12 @@
  * transactions. */
 #include <stdlib.h>
 
-#include "server/admin/metrics.h"
+#include "server/request/request_stats.h"
 #include "tests/server/redis_test.h"
 
 static uint64_t runs_of(struct net *net, uint32_t node, enum rpc_method method)
 {
-    return metrics_requests(net->nodes[node].node->metrics, method, 0);
+    return request_stats_count(net->nodes[node].node->request_stats, method, 0);
 }
 
 static void nodes_that_nobody_asks_by_resp_have_no_auth(void **state)

@@ -3,8 +3,8 @@
 #include "tests/server/redis_alone.h"
 
 #include "common/base/step_size.h"
-#include "server/admin/metrics.h"
 #include "server/request/conn.h"
+#include "server/request/request_stats.h"
 #include "tests/lib/fault_malloc.h"
 
 #define ECHOES    "\"return ARGV[1]\""
@@ -248,7 +248,7 @@ static void a_node_without_a_map_says_so(void **state)
 
 static uint64_t runs_of(struct net *net, enum rpc_method method)
 {
-    return metrics_requests(net->nodes[1].node->metrics, method, 0);
+    return request_stats_count(net->nodes[1].node->request_stats, method, 0);
 }
 
 static void commands_of_a_slot_and_a_kind_make_one_run(void **state)

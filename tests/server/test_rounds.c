@@ -172,7 +172,7 @@ static void say_report(const struct diag_report *r)
     say("\n");
 }
 
-void node_reply_encoded(struct request *req, struct buf *b)
+void reply_encoded(struct request *req, struct buf *b)
 {
     struct diag_report report;
     struct rpc_reply reply;

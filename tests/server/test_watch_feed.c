@@ -175,7 +175,7 @@ static void say_pos(struct kv_bytes pos)
     say("\n");
 }
 
-void node_reply_encoded(struct request *req, struct buf *b)
+void reply_encoded(struct request *req, struct buf *b)
 {
     struct rpc_reply r;
 

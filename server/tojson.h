@@ -1,4 +1,4 @@
-/* server/admin/tojson.h - builds the server's JSON documents with jansson.
+/* server/tojson.h - builds the server's JSON documents with jansson.
  *
  * A NULL value means that memory ran out. Every function accepts NULL and passes it
  * on, so a caller builds the whole document and checks only the output buffer.
@@ -6,8 +6,8 @@
  *
  * Threads:  any.
  */
-#ifndef KV_SERVER_ADMIN_TOJSON_H
-#define KV_SERVER_ADMIN_TOJSON_H
+#ifndef KV_SERVER_TOJSON_H
+#define KV_SERVER_TOJSON_H
 
 #include <jansson.h>
 

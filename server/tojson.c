@@ -1,5 +1,5 @@
-/* server/admin/tojson.c - builds the server's JSON documents with jansson. */
-#include "server/admin/tojson.h"
+/* server/tojson.c - builds the server's JSON documents with jansson. */
+#include "server/tojson.h"
 
 #include "common/base/err.h"
 #include "common/util/text.h"

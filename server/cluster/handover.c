@@ -1,0 +1,51 @@
+/* server/cluster/handover.c - picks a successor and transfers leadership to it. */
+#include "server/cluster/handover.h"
+
+#include "common/base/err.h"
+#include "server/peer/peers.h"
+#include "storage/failpoint.h"
+
+uint32_t handover_successor(const struct node *n, const struct group *g)
+{
+    const struct raft_config *config = group_config(g);
+    struct raft_status status;
+    raft_index best_match = 0;
+    uint32_t best = 0, i, j;
+
+    group_raft_status(g, &status);
+    for (i = 0; i < status.peers_count; i++) {
+        const struct raft_peer_status *p = &status.peers[i];
+        uint32_t node = node_of_replica(n, group_id_get(g), p->id);
+        bool votes = false;
+
+        for (j = 0; j < config->voters_count; j++) {
+            votes = votes || config->voters[j] == p->id;
+        }
+        if (votes && node != 0 && node != n->config.id && peers_is_up(n, node) &&
+            !p->amnesiac && !p->in_snapshot && (best == 0 || p->match > best_match)) {
+            best = node;
+            best_match = p->match;
+        }
+    }
+    return best;
+}
+
+void handover_begin(struct node *n, struct group *g)
+{
+    struct raft_status status;
+    uint32_t to = group_is_leader(g) ? handover_successor(n, g) : 0;
+    int rc;
+
+    if (to == 0) {
+        return;
+    }
+    group_raft_status(g, &status);
+    if (status.transferring) {
+        return;
+    }
+    node_group_touch(n, group_id_get(g));
+    (void)KV_FAILPOINT(stop_hand_over);
+    rc = group_transfer(g, to);
+    node_log(n, LOG_DEBUG, "group=%u node=%u transfer_to=%u result=%s", group_id_get(g),
+             n->config.id, to, rc == 0 ? "begun" : kv_err_name(rc));
+}
