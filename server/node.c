@@ -146,7 +146,9 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : stages_new(&n->stages);
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
-    rc = rc != 0 ? rc : conns_new(n, n->config.max_connections, memory / 4, &n->conns);
+    rc = rc != 0 ? rc
+                 : conns_new(&redis_protocol, n->config.max_connections, memory / 4,
+                             &n->conns);
     rc = rc != 0 ? rc : auth_new(n, &n->auth);
     rc = rc != 0 ? rc : peers_new(n, &n->peers);
     rc = rc != 0 ? rc : router_new(n, n->config.requests_max, &n->router);

@@ -63,14 +63,13 @@ struct redis *redis_frontend(struct node *n)
     return auth;
 }
 
-int redis_open(struct node *n, uint64_t conn, struct principal *principal,
-               struct redis_session **out)
+static void *redis_open(struct node *n, uint64_t conn, struct principal *principal)
 {
     struct redis *auth = redis_frontend(n);
     struct redis_session *s = auth == NULL ? NULL : kv_mem_zalloc(sizeof *s);
 
     if (s == NULL) {
-        return KV_ENOMEM;
+        return NULL;
     }
     s->auth = auth;
     s->conn = conn;
@@ -90,8 +89,7 @@ int redis_open(struct node *n, uint64_t conn, struct principal *principal,
     }
     auth->sessions = s;
     auth->sessions_count++;
-    *out = s;
-    return 0;
+    return s;
 }
 
 static size_t waiting_bytes(const struct redis_session *s)
@@ -166,8 +164,10 @@ void redis_wake(struct redis_session *s)
     }
 }
 
-void redis_closed(struct redis_session *s)
+static void redis_closed(void *session)
 {
+    struct redis_session *s = session;
+
     s->is_gone = s->is_freed = true;
     s->auth->sessions_count--;
     redis_wake(s);
@@ -241,12 +241,13 @@ static void record_last(struct redis_session *s, const char *why)
 
 void redis_session_fetch(const struct redis_session *s)
 {
-    kv_prefetch(s, offsetof(struct redis_session, written));
+    kv_prefetch(s, redis_protocol.prefetch_bytes);
 }
 
-int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
-               size_t *out_part, bool *io_drops)
+static int redis_feed(void *session, const uint8_t *data, size_t len, size_t *out_part,
+                      bool *io_drops)
 {
+    struct redis_session *s = session;
     int rc = s->is_deaf ? KV_ECLOSED : resp_scan_feed(&s->scan, data, len, out_part);
 
     if (rc == KV_EPROTO) {
@@ -256,29 +257,18 @@ int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
     return rc;
 }
 
-bool redis_command(struct redis_session *s, struct kv_bytes command)
+/* redis_feed() has queued the error as the last reply, which closes the connection. */
+static const char *redis_reject(void *session, int code)
 {
-    struct buf *text = &s->auth->text;
-
-    if (!s->scan.is_inline) {
-        record_add(s, RECORD_COMMAND, command);
-    } else if (resp_line_is_foreign(command)) {
-        s->is_gone = s->is_deaf = true;
-        return false;
-    } else if (!resp_line_convert(command, text)) {
-        redis_rest(text);
-        record_last(s, "unbalanced quotes in request");
-    } else if (text->error != 0) {
-        redis_dropped(s);
-    } else {
-        record_add(s, RECORD_COMMAND, buf_bytes(text));
-    }
-    redis_rest(text);
-    return true;
+    (void)session;
+    return code == KV_EPROTO ? "not a request" : NULL;
 }
 
-void redis_dropped(struct redis_session *s)
+static void redis_dropped(void *session, const char *busy)
 {
+    struct redis_session *s = session;
+
+    (void)busy;
     if (s->scan.is_inline) { /* It may have been the first line of a browser. */
         record_last(s, "no memory for an inline request");
         return;
@@ -291,6 +281,28 @@ void redis_dropped(struct redis_session *s)
                 : "-TRYAGAIN the node's memory for input is used up\r\n"));
 }
 
+static bool redis_command(void *session, struct kv_bytes command)
+{
+    struct redis_session *s = session;
+    struct buf *text = &s->auth->text;
+
+    if (!s->scan.is_inline) {
+        record_add(s, RECORD_COMMAND, command);
+    } else if (resp_line_is_foreign(command)) {
+        s->is_gone = s->is_deaf = true;
+        return false;
+    } else if (!resp_line_convert(command, text)) {
+        redis_rest(text);
+        record_last(s, "unbalanced quotes in request");
+    } else if (text->error != 0) {
+        redis_dropped(s, "");
+    } else {
+        record_add(s, RECORD_COMMAND, buf_bytes(text));
+    }
+    redis_rest(text);
+    return true;
+}
+
 /* What comes behind a stranger's command may be a user's, with other bounds. */
 static bool is_in_frontend(const struct redis_session *s)
 {
@@ -298,23 +310,43 @@ static bool is_in_frontend(const struct redis_session *s)
            principal_is_outside(s->principal);
 }
 
-bool redis_is_full(const struct redis_session *s)
+static bool redis_has_room(const void *session)
 {
+    const struct redis_session *s = session;
+
+    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !is_in_frontend(s);
+}
+
+static bool redis_is_full(const void *session)
+{
+    const struct redis_session *s = session;
+
     return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX || is_in_frontend(s) ||
            (!redis_has_room(s) && s->auth->in_bytes >= s->auth->bytes_max);
 }
 
-bool redis_has_room(const struct redis_session *s)
+static void redis_drained(void *session)
 {
-    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !is_in_frontend(s);
-}
+    struct redis_session *s = session;
 
-void redis_drained(struct redis_session *s)
-{
     if (s->is_stalled) {
         redis_wake(s);
     }
 }
+
+const struct conn_protocol redis_protocol = {
+    .open = redis_open,
+    .close = redis_closed,
+    .prefetch_bytes = offsetof(struct redis_session, written),
+    .feed = redis_feed,
+    .reject = redis_reject,
+    .execute = redis_command,
+    .dropped = redis_dropped,
+    .is_full = redis_is_full,
+    .has_room = redis_has_room,
+    .drained = redis_drained,
+    .reauthorize = redis_reauthorize,
+};
 
 /* ---- one command ---- */
 

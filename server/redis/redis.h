@@ -14,40 +14,14 @@
 
 #include "server/apply/history.h"
 #include "server/node.h"
-
-struct redis_session;
+#include "server/request/conn.h"
 
 /* After all requests have ended and all conns are closed. */
 void redis_free(struct redis *auth);
 
-/* ---- a connection (server/request/conn.c) ---- */
-
-/* 0 or KV_ENOMEM. */
-KV_MUST_CHECK int redis_open(struct node *n, uint64_t conn, struct principal *principal,
-                             struct redis_session **out);
-/* The client has gone. What it has sent is carried out, up to the first failure. */
-void redis_closed(struct redis_session *s);
-/* Its bytes have come (common/base/prefetch.h). NULL is fine. */
-void redis_session_fetch(const struct redis_session *s);
-
-/* Looks for the end of a command. 0: it is after *out_part bytes; KV_EAGAIN; KV_EPROTO,
- * and from then on KV_ECLOSED: the session closes when all before is answered.
- * Sets *io_drops when the command is too large to be kept. */
-KV_MUST_CHECK int redis_feed(struct redis_session *s, const uint8_t *data, size_t len,
-                             size_t *out_part, bool *io_drops);
-/* A whole command, which is copied. False: this is no Redis client; nothing more of it
- * is carried out. */
-KV_MUST_CHECK bool redis_command(struct redis_session *s, struct kv_bytes command);
-/* In its place: it was not kept. */
-void redis_dropped(struct redis_session *s);
-
-/* Should reading stop; may it go on? */
-bool redis_is_full(const struct redis_session *s);
-bool redis_has_room(const struct redis_session *s);
-/* Its guest may have other rights, or wait no more. */
-void redis_reauthorize(struct redis_session *s);
-/* The client may have read some of its answers. */
-void redis_drained(struct redis_session *s);
+/* RESP on a client's connection. When the connection closes, the commands that it has
+ * sent are still executed, up to the first failure. */
+extern const struct conn_protocol redis_protocol;
 
 /* ---- the turn ---- */
 

@@ -485,8 +485,10 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
     return false;
 }
 
-void redis_reauthorize(struct redis_session *s)
+void redis_reauthorize(void *session)
 {
+    struct redis_session *s = session;
+
     for (const struct named *sub = name_table_next(&s->subscriptions, NULL);
          sub != NULL; sub = name_table_next(&s->subscriptions, sub)) {
         if (!may_subscribe(s, sub->kind, sub->name)) {

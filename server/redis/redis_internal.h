@@ -230,6 +230,8 @@ struct redis_call {
 /* NULL: no memory. */
 struct redis *redis_frontend(struct node *n);
 void redis_wake(struct redis_session *s);
+/* Prefetches the members that every command uses. `s` may be NULL. */
+void redis_session_fetch(const struct redis_session *s);
 /* Empties a buffer, and gives large memory back. */
 void redis_rest(struct buf *b);
 /* Nothing more is carried out; the client is closed behind its answers, or at once. */
@@ -314,6 +316,8 @@ void redis_places_free(struct redis *auth);
 
 /* ---- redis_channels.c ---- */
 
+/* Implements conn_protocol.reauthorize. */
+void redis_reauthorize(void *session);
 void redis_unsubscribe_all(struct redis_session *s);
 void redis_channels_free(struct redis *auth);
 /* To this node's subscribers of the name, and of patterns of keys that match it, who

@@ -17,7 +17,6 @@
 #include "rpc/resp.h"
 #include "common/util/idmap.h"
 #include "server/auth/principal.h"
-#include "server/redis/redis.h"
 #include "server/request/conn_rpc.h"
 #include "server/cluster/leader_cache.h"
 #include "server/request/request_stats.h"
@@ -38,11 +37,13 @@ enum {
 struct conn {
     uint32_t magic;
     uint64_t id;
+    struct node *node;
     struct conn *prev_partial, *next_partial; /* Oldest begun message first. */
     struct conn *next_dirty;                  /* List of this turn. */
     struct conn *prev_slow, *next_slow;       /* Unread output. */
     struct conn_rpc rpc;
-    struct redis_session *resp;  /* NULL: it speaks MessagePack. */
+    const struct conn_protocol *protocol;
+    void *session;
     struct principal *principal; /* NULL: the node has no door. */
     bool has_spoken;
     struct buf in;  /* Not paused: the message at hand, scanned. Paused: unscanned. */
@@ -58,6 +59,7 @@ struct conn {
 };
 
 struct conns {
+    const struct conn_protocol *resp;
     struct idmap table;
     struct conn *dirty;
     struct conn *partial_head, *partial_tail;
@@ -74,12 +76,11 @@ struct conns {
 
 /* ---- life ---- */
 
-int conns_new(struct node *n, uint32_t connections_max, size_t memory_bytes_max,
-              struct conns **out)
+int conns_new(const struct conn_protocol *resp, uint32_t connections_max,
+              size_t memory_bytes_max, struct conns **out)
 {
     struct conns *cs = kv_mem_zalloc(sizeof(*cs));
 
-    (void)n;
     if (cs == NULL) {
         return KV_ENOMEM;
     }
@@ -87,6 +88,7 @@ int conns_new(struct node *n, uint32_t connections_max, size_t memory_bytes_max,
         kv_mem_free(cs);
         return KV_ENOMEM;
     }
+    cs->resp = resp;
     cs->input_bytes_max = memory_bytes_max / 2;
     cs->output_bytes_max = memory_bytes_max - memory_bytes_max / 2;
     *out = cs;
@@ -96,8 +98,8 @@ int conns_new(struct node *n, uint32_t connections_max, size_t memory_bytes_max,
 /* Gives a conn's buffers back. */
 static void conn_release(struct conns *cs, struct conn *c)
 {
-    if (c->resp != NULL) {
-        redis_closed(c->resp);
+    if (c->protocol->close != NULL) {
+        c->protocol->close(c->session);
     }
     principal_release(c->principal);
     cs->stats.input_bytes -= c->in.cap;
@@ -223,25 +225,14 @@ static void conn_forget(struct conns *cs, struct conn *c)
 
 /* ---- pausing ---- */
 
-/* May a paused one go on? Requests that wait for long, as for a lock, must not keep
- * those behind them from being read. */
 static bool conn_has_room(const struct conn *c)
 {
-    if (c->resp != NULL) {
-        return redis_has_room(c->resp);
-    }
-    return c->inflight < KV_INFLIGHT_PER_CONN_MAX &&
-           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2 && !principal_waits(c->principal);
+    return c->protocol->has_room(c->session);
 }
 
 static bool conn_is_full(const struct conn *c)
 {
-    if (c->resp != NULL) {
-        return redis_is_full(c->resp);
-    }
-    return c->inflight >= lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
-           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES ||
-           principal_waits(c->principal);
+    return c->protocol->is_full(c->session);
 }
 
 /* Must the message that begins here wait? With all its requests open a conn is still
@@ -319,16 +310,6 @@ static void conn_out_release(struct conns *cs, struct conn *c)
     }
 }
 
-/* Answers the message at hand with an error. */
-static void conn_refuse(struct conns *cs, struct conn *c, int code, const char *text)
-{
-    if (c->resp != NULL) {
-        redis_dropped(c->resp);
-    } else {
-        conn_rpc_refuse(&c->rpc, code, text, conn_out(cs, c));
-    }
-}
-
 struct buf *conn_resp_out(struct node *n, uint64_t conn)
 {
     return conn_out(n->conns, idmap_find(&n->conns->table, conn));
@@ -365,8 +346,8 @@ void conn_reauthorize(struct node *n, uint64_t conn)
     if (c == NULL) {
         return;
     }
-    if (c->resp != NULL) {
-        redis_reauthorize(c->resp);
+    if (c->protocol->reauthorize != NULL) {
+        c->protocol->reauthorize(c->session);
     }
     watches_reauthorize(n, conn, c->principal);
     conn_resp_go_on(n, conn);
@@ -432,33 +413,53 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
     }
 }
 
-/* ---- input ---- */
+/* ---- MessagePack-RPC ---- */
 
-/* One whole message. */
-static void conn_message(struct node *n, struct conn *c, struct kv_bytes message)
+static int rpc_feed(void *session, const uint8_t *data, size_t len, size_t *out_part,
+                    bool *io_drops)
 {
+    struct conn *c = session;
+
+    (void)io_drops; /* A message that is too large is an error here. */
+    return conn_rpc_feed(&c->rpc, data, len, out_part);
+}
+
+static const char *rpc_reject(void *session, int code)
+{
+    struct conn *c = session;
+
+    conn_rpc_refuse(&c->rpc, code == KV_ETOOLARGE ? KV_ETOOLARGE : KV_EBADREQUEST,
+                    conn_rpc_why(&c->rpc), conn_out(c->node->conns, c));
+    c->is_closing = true;
+    return conn_rpc_why(&c->rpc);
+}
+
+static void rpc_dropped(void *session, const char *busy)
+{
+    struct conn *c = session;
+
+    conn_rpc_refuse(&c->rpc, KV_EBUSY, busy, conn_out(c->node->conns, c));
+}
+
+static bool rpc_execute(void *session, struct kv_bytes message)
+{
+    struct conn *c = session;
+    struct node *n = c->node;
     struct rpc_error error;
     struct request *req;
     bool is_request;
 
-    if (c->resp != NULL) {
-        if (!redis_command(c->resp, message)) {
-            conn_break(n, c, "not a request");
-        }
-        return;
-    }
     if (conn_rpc_check(message, &is_request) != 0) {
-        conn_break(n, c, "not a request");
-        return;
+        return false;
     }
     if (!is_request) {
-        return;
+        return true;
     }
     req = admission_admit(n, message, &error);
     if (req == NULL) {
         n->conns->stats.busy++;
-        conn_refuse(n->conns, c, KV_EBUSY, error.text);
-        return;
+        rpc_dropped(c, error.text);
+        return true;
     }
     req->origin = REQ_FROM_CONN;
     req->conn = c->id;
@@ -469,7 +470,38 @@ static void conn_message(struct node *n, struct conn *c, struct kv_bytes message
     if (c->principal != NULL && principal_is_plain(c->principal)) {
         conn_finish(n, c->id, false);
     }
+    return true;
 }
+
+static bool rpc_is_full(const void *session)
+{
+    const struct conn *c = session;
+
+    return c->inflight >= lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
+           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES ||
+           principal_waits(c->principal);
+}
+
+/* Requests that wait for long, as for a lock, must not keep those behind them from
+ * being read. */
+static bool rpc_has_room(const void *session)
+{
+    const struct conn *c = session;
+
+    return c->inflight < KV_INFLIGHT_PER_CONN_MAX &&
+           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2 && !principal_waits(c->principal);
+}
+
+static const struct conn_protocol rpc_protocol = {
+    .feed = rpc_feed,
+    .reject = rpc_reject,
+    .execute = rpc_execute,
+    .dropped = rpc_dropped,
+    .is_full = rpc_is_full,
+    .has_room = rpc_has_room,
+};
+
+/* ---- input ---- */
 
 static bool conn_append(struct conns *cs, struct conn *c, const uint8_t *data,
                         size_t len)
@@ -524,11 +556,10 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
         admission_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
                         "the node's memory for input is used up; try again later",
                         &error);
-        conn_refuse(cs, c, KV_EBUSY, error.text);
-    } else if (c->in.len > 0) {
-        conn_message(n, c, buf_bytes(&c->in));
-    } else {
-        conn_message(n, c, kv_bytes(data, len));
+        c->protocol->dropped(c->session, error.text);
+    } else if (!c->protocol->execute(c->session, c->in.len > 0 ? buf_bytes(&c->in)
+                                                               : kv_bytes(data, len))) {
+        conn_break(n, c, "not a request");
     }
     conn_in_release(cs, c);
     c->is_dropping = false;
@@ -548,8 +579,7 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
             conn_keep_rest(n, c, data, len);
             return;
         }
-        rc = c->resp != NULL ? redis_feed(c->resp, data, len, &part, &c->is_dropping)
-                             : conn_rpc_feed(&c->rpc, data, len, &part);
+        rc = c->protocol->feed(c->session, data, len, &part, &c->is_dropping);
         if (c->principal != NULL &&
             !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
             conn_break(n, c, "too much input before a login");
@@ -563,16 +593,12 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
             }
             return;
         }
-        if (rc != 0 && c->resp != NULL) {
-            if (rc == KV_EPROTO) {
-                conn_blame(n, c, "not a request");
-            }
-            return; /* It closes when the commands before have their answers. */
-        }
         if (rc != 0) {
-            conn_refuse(cs, c, rc == KV_ETOOLARGE ? KV_ETOOLARGE : KV_EBADREQUEST,
-                        conn_rpc_why(&c->rpc));
-            conn_break(n, c, conn_rpc_why(&c->rpc));
+            const char *why = c->protocol->reject(c->session, rc);
+
+            if (why != NULL) {
+                conn_blame(n, c, why);
+            }
             return;
         }
         conn_whole(n, c, data, part);
@@ -604,6 +630,9 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     }
     c->magic = CONN_MAGIC;
     c->id = id;
+    c->node = n;
+    c->protocol = &rpc_protocol;
+    c->session = c;
     conn_rpc_init(&c->rpc);
     buf_init(&c->in, KV_REQUEST_BYTES_MAX + CONN_STALE_BYTES_MAX);
     buf_init(&c->out, CONN_OUTPUT_BYTES_MAX);
@@ -624,14 +653,18 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     }
     KV_ASSERT(c->magic == CONN_MAGIC);
     principal_fetch(c->principal);
-    redis_session_fetch(c->resp);
+    kv_prefetch(c->session, c->protocol->prefetch_bytes);
     cs->stats.bytes_in += len;
     if (!c->has_spoken && len > 0 && resp_begins(data[0])) {
+        void *session = cs->resp->open(n, id, c->principal);
+
         conn_rpc_keep_head(&c->rpc, kv_bytes(data, len));
-        if (redis_open(n, id, c->principal, &c->resp) != 0) {
+        if (session == NULL) {
             conn_finish(n, id, false);
             return;
         }
+        c->protocol = cs->resp;
+        c->session = session;
     }
     c->has_spoken |= len > 0;
     if (c->is_paused && c->in.len > 0 && !c->is_partial) {
@@ -722,8 +755,8 @@ static bool conn_send(struct node *n, struct conn *c)
         conn_end(n, c, false);
         return false;
     }
-    if (c->resp != NULL) {
-        redis_drained(c->resp);
+    if (c->protocol->drained != NULL) {
+        c->protocol->drained(c->session);
     }
     if (conn_is_full(c)) {
         conn_pause(n, c);
@@ -760,8 +793,8 @@ static void conns_look(struct node *n)
         if (c->is_paused && conn_has_room(c)) {
             cs->resumable++;
         }
-        if (c->resp != NULL) {
-            redis_drained(c->resp);
+        if (c->protocol->drained != NULL) {
+            c->protocol->drained(c->session);
         }
         worst = c->is_slow && (worst == NULL || c->queued > worst->queued) ? c : worst;
         c = next;

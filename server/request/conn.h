@@ -27,11 +27,49 @@ enum {
     CONN_PARTIAL_MS_MAX = 30 * 1000,
 };
 
+/* A wire protocol of the client port: MessagePack-RPC (conn.c) or RESP (server/redis/).
+ * conn.c owns the buffers and their limits; the protocol finds messages and executes
+ * them. `session` is the protocol's state for one connection. */
+struct conn_protocol {
+    /* Creates the session; returns NULL if memory runs out. Unused for MessagePack-RPC,
+     * whose session is the connection itself. */
+    void *(*open)(struct node *n, uint64_t conn, struct principal *principal);
+    /* The connection has closed; `session` is not passed again. May be NULL. */
+    void (*close)(void *session);
+    /* So many bytes of the session are prefetched when input arrives. */
+    size_t prefetch_bytes;
+
+    /* Scans new input for the end of a message. Returns 0 if the message ends after
+     * *out_part bytes, KV_EAGAIN if it needs more input, or an error for reject().
+     * Sets *io_drops if the message is too large to be kept. */
+    int (*feed)(void *session, const uint8_t *data, size_t len, size_t *out_part,
+                bool *io_drops);
+    /* feed() has failed with `code`, and the connection closes after the replies that
+     * are due. Returns the reason to log, or NULL if it was logged before. */
+    const char *(*reject)(void *session, int code);
+    /* Executes or queues a whole message, which is borrowed. Returns false if the
+     * message is not of this protocol; the connection is then closed. */
+    bool (*execute)(void *session, struct kv_bytes message);
+    /* Replaces execute() for a message that was not kept. `busy` is the text of a
+     * KV_EBUSY error; a protocol may send its own. */
+    void (*dropped)(void *session, const char *busy);
+
+    /* Backpressure: reading stops when is_full() and resumes when has_room(). */
+    bool (*is_full)(const void *session);
+    bool (*has_room)(const void *session);
+    /* The client may have read some of its output. May be NULL. */
+    void (*drained)(void *session);
+    /* The client's permissions may have changed, or its login may have completed. May
+     * be NULL. */
+    void (*reauthorize)(void *session);
+};
+
 /* ---- life ---- */
 
 /* Makes the table of connections. memory_bytes_max bounds all their input buffers
- * together, and all their unread output. 0 or KV_ENOMEM. */
-KV_MUST_CHECK int conns_new(struct node *n, uint32_t connections_max,
+ * together, and all their unread output. `resp` serves connections whose first byte
+ * begins a RESP command. 0 or KV_ENOMEM. */
+KV_MUST_CHECK int conns_new(const struct conn_protocol *resp, uint32_t connections_max,
                             size_t memory_bytes_max, struct conns **out);
 void conns_free(struct conns *cs);
 

@@ -118,7 +118,7 @@ static void input_add(struct net *net, const char *step, uint32_t times)
     book_expand(&expanded, step);
     (void)book_commands(&b, (const char *)expanded.data);
     while (times-- > 0) {
-        assert_true(redis_command(auth_of(net)->sessions, buf_bytes(&b)));
+        assert_true(redis_protocol.execute(auth_of(net)->sessions, buf_bytes(&b)));
     }
     buf_close(&expanded);
     buf_close(&b);
@@ -138,14 +138,14 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
         s = auth->sessions;
         input_add(net, less ? "select <65504*x>" : "select <65505*x>", 1);
         assert_int_equal(auth->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
-        assert_int_equal(redis_has_room(s), less);
+        assert_int_equal(redis_protocol.has_room(s), less);
         auth->bytes_max = auth->in_bytes + 1;
-        assert_false(redis_is_full(s));
+        assert_false(redis_protocol.is_full(s));
         auth->bytes_max--;
-        assert_int_equal(redis_is_full(s), !less);
+        assert_int_equal(redis_protocol.is_full(s), !less);
         auth->bytes_max = 2 * (size_t)REDIS_INPUT_BYTES_MAX;
         input_add(net, "select <65505*x>", 255);
-        assert_int_equal(redis_is_full(s), !less);
+        assert_int_equal(redis_protocol.is_full(s), !less);
         for (int i = 0; i < 256; i++) {
             assert_int_equal(hear_raw(net, c).data[0], '-');
         }
