@@ -119,6 +119,37 @@ static const char *config_wrong(const struct node_config *c)
     return config_wrong_node(c);
 }
 
+/* ---- hooks ---- */
+
+static void on_batch_applied(struct node *n, struct group *g)
+{
+    watches_on_batch(n, g);
+    redis_on_batch(n, group_history(g));
+}
+
+static void on_history_reset(struct node *n, struct group *g)
+{
+    redis_on_gap(n);
+    watches_on_reset(n, g);
+}
+
+static const struct node_hooks hooks = {
+    .dispatch = node_request,
+    .hello_resume = node_answer,
+    .conn_closed = watches_conn_closed,
+    .permissions_changed = watches_reauthorize,
+    .batch_applied = on_batch_applied,
+    .history_reset = on_history_reset,
+    .watches_count = watches_of_group,
+    .wants_prev_values = watches_want_prev,
+    .peer_wants_prev_values = watches_prev_wanted,
+    .subscribers_count = redis_listeners,
+    .publish = redis_publish_all,
+    .peer_channels = redis_channels_take,
+    .peer_reply = diag_collect_heard,
+    .peer_lost = redis_link_lost,
+};
+
 /* ---- life ---- */
 
 /* Everything but groups. After an error node_free() cleans up. */
@@ -212,6 +243,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
     n->magic = NODE_MAGIC;
     n->phase = NODE_FORMING;
     n->config = *c;
+    n->hooks = &hooks;
     n->env = env;
     n->store = store;
     nodes_init(n);

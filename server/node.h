@@ -139,6 +139,9 @@ struct redis;
 struct eval;
 struct stages;
 struct diag_collect;
+struct group;
+struct principal;
+struct request;
 
 enum {
     NODE_MAGIC = 0x4e4f4445,
@@ -153,10 +156,54 @@ struct group_backlog {
     bool is_limited; /* bytes_max applies. */
 };
 
+/* The only way from a lower layer into a higher one (docs/architecture.md), apart from
+ * struct conn_protocol and the completion callbacks of requests and disk jobs. node.c
+ * sets every member. Hooks run synchronously, and borrow their byte strings. */
+struct node_hooks {
+    /* Decodes, authorizes and routes a new request; takes ownership of it. */
+    void (*dispatch)(struct node *n, struct request *req);
+    /* Continues a `hello` that has waited for a password hash; takes ownership. */
+    void (*hello_resume)(struct node *n, struct request *hello);
+
+    /* A client's connection has closed. */
+    void (*conn_closed)(struct node *n, uint64_t conn);
+    /* The permissions of a connection's principal may have changed. */
+    void (*permissions_changed)(struct node *n, uint64_t conn,
+                                const struct principal *principal);
+
+    /* The group has applied an entry that changed keys: its history's newest batch. */
+    void (*batch_applied)(struct node *n, struct group *g);
+    /* The group's history has a gap, for example after a snapshot was installed. */
+    void (*history_reset)(struct node *n, struct group *g);
+    /* Returns the number of watches that cover the group. */
+    uint32_t (*watches_count)(const struct node *n, group_id group);
+    /* Returns true if a watch on this node needs the previous values of keys. */
+    bool (*wants_prev_values)(const struct node *n);
+    /* A watch on another node needs previous values, and may resume on this node. */
+    void (*peer_wants_prev_values)(struct node *n);
+
+    /* Returns how many Pub/Sub subscribers in the cluster a message would reach, and
+     * adds the cost of matching patterns to *io_work. */
+    uint32_t (*subscribers_count)(struct node *n, struct kv_bytes channel,
+                                  uint64_t *io_work);
+    /* Delivers the messages of a command batch (eval_result.published). */
+    void (*publish)(struct node *n, struct kv_bytes published);
+
+    /* Handles a CHANNELS frame. Returns 0, KV_EPROTO or KV_ENOMEM. */
+    int (*peer_channels)(struct node *n, uint32_t from, struct kv_bytes body);
+    /* A peer has replied to an id that belongs to no forwarded request. Returns true if
+     * the reply is to a router_ask() that is still awaited. */
+    bool (*peer_reply)(struct node *n, uint32_t from, uint64_t id,
+                       struct kv_bytes tail);
+    /* The link to a peer has closed. */
+    void (*peer_lost)(struct node *n, uint32_t node);
+};
+
 struct node {
     uint32_t magic;
     enum node_phase phase;
     struct node_config config;
+    const struct node_hooks *hooks;
     struct env *env;
     struct store *store;
     struct store_identity identity;

@@ -12,7 +12,6 @@
 #include "server/cluster/replica_gc.h"
 #include "server/request/router.h"
 #include "server/cluster/leader_cache.h"
-#include "server/watch/watch.h"
 
 enum {
     NODE_DELTA_BYTES = 16 * 1024 * 1024,
@@ -278,7 +277,7 @@ bool node_group_leave(struct node *n, group_id id)
 {
     struct group *g = n->groups[id];
 
-    if (!group_is_idle(g) || watches_of_group(n, id) > 0) {
+    if (!group_is_idle(g) || n->hooks->watches_count(n, id) > 0) {
         return false;
     }
     n->groups[id] = NULL;

@@ -353,7 +353,7 @@ static void wake(struct principal *g, bool only_late)
         reply_error(hello, KV_EBUSY,
                     "too many passwords wait to be checked; try again");
     } else if (hello != NULL) {
-        node_answer(n, hello);
+        n->hooks->hello_resume(n, hello);
     }
     conn_reauthorize(n, g->conn);
 }

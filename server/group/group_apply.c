@@ -7,8 +7,6 @@
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
 #include "server/group/group_internal.h"
-#include "server/redis/redis.h"
-#include "server/watch/watch.h"
 #include "storage/failpoint.h"
 #include "common/base/prefetch.h"
 
@@ -210,7 +208,7 @@ static void reply_done(struct group *g, struct done *d)
                         "it read; read the keys");
             return;
         }
-        redis_publish_all(g->node, d->req->run.published);
+        g->node->hooks->publish(g->node, d->req->run.published);
         group_held_reply(g, d->req, &reply);
         return;
     case KV_ETOOLARGE:
@@ -375,14 +373,13 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         group_store_touched(g);
     }
     if (out->result.is_change) {
-        watches_on_batch(g->node, g);
-        redis_on_batch(g->node, &g->history);
+        g->node->hooks->batch_applied(g->node, g);
     } else if (out->result.is_change_lost) {
-        watches_on_reset(g->node, g);
+        g->node->hooks->history_reset(g->node, g);
     }
     if (out->result.is_founded) { /* No position from before leads on from here. */
         history_reset(&g->history, group_rev(g));
-        watches_on_reset(g->node, g);
+        g->node->hooks->history_reset(g->node, g);
         group_write_founded(g);
     }
     g->cross.may_go_on |= out->result.is_unlocked;

@@ -24,7 +24,6 @@
 
 #include "common/base/hash.h"
 #include "rpc/slot.h"
-#include "server/redis/redis.h"
 #include "server/request/eval_request.h"
 #include "server/warm.h"
 
@@ -120,7 +119,9 @@ static int sight_range(void *ctx, struct eval_range *io, struct arena *arena)
 
 static uint32_t sight_listeners(void *ctx, struct kv_bytes channel, uint64_t *io_work)
 {
-    return redis_listeners(((const struct sight *)ctx)->g->node, channel, io_work);
+    struct node *n = ((const struct sight *)ctx)->g->node;
+
+    return n->hooks->subscribers_count(n, channel, io_work);
 }
 
 static uint64_t sight_wall_ms(void *ctx)

@@ -9,7 +9,6 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/group/group_internal.h"
-#include "server/watch/watch.h"
 
 /* ---- what an update says ---- */
 
@@ -290,7 +289,7 @@ static void install_done(struct group *g, const struct disk_job *job)
     }
     history_reset(&g->history, group_rev(g));
     if (!KV_BUG(g->node->config, K53)) {
-        watches_on_reset(g->node, g);
+        g->node->hooks->history_reset(g->node, g);
     }
     group_state_replaced(g);
     group_write_lost(g, g->install.last.pos.index);

@@ -6,7 +6,6 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/status_broadcast.h"
-#include "server/redis/redis.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"
@@ -300,7 +299,7 @@ void peers_cut(struct node *n, struct peer *p)
         router_forward_unsent(n, p->node, unsent);
     }
     router_link_lost(n, p->node);
-    redis_link_lost(n, p->node);
+    n->hooks->peer_lost(n, p->node);
 }
 
 void peers_flush(struct node *n)

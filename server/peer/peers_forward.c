@@ -125,7 +125,7 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
         req->is_part = true;
         req->group = f->head.flags & (PEERS_FLAG_PART - 1);
     }
-    node_request(n, req);
+    n->hooks->dispatch(n, req);
     return 0;
 }
 

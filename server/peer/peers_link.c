@@ -5,7 +5,6 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/auth/auth.h"
-#include "server/redis/redis.h"
 #include "server/node_parts.h"
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers_parts.h"
@@ -253,7 +252,7 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
     case PEER_STATUS:
         return status_broadcast_take(n, p->node, f->body);
     case PEER_CHANNELS:
-        return redis_channels_take(n, p->node, f->body);
+        return n->hooks->peer_channels(n, p->node, f->body);
     case PEER_HELLO:
     case PEER_MAP:
     case PEER_KINDS_END:

@@ -5,7 +5,6 @@
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
-#include "server/watch/watch.h"
 
 void state_frame(struct node *n, struct peer *p, bool whole)
 {
@@ -34,7 +33,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
                                               .applied = status.applied};
     }
     head.flags =
-        (uint16_t)((watches_want_prev(n) ? PEERS_FLAG_PREV : 0) |
+        (uint16_t)((n->hooks->wants_prev_values(n) ? PEERS_FLAG_PREV : 0) |
                    (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
                    (n->config.auth != RPC_AUTH_OFF ? PEERS_FLAG_TLS : 0) |
                    (n->config.auth == RPC_AUTH_REQUIRED ? PEERS_FLAG_LOCKED : 0));
@@ -67,7 +66,7 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
               : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_AUTH_OPTIONAL
                                                        : RPC_AUTH_OFF;
     if ((f->head.flags & PEERS_FLAG_PREV) != 0) {
-        watches_prev_wanted(n);
+        n->hooks->peer_wants_prev_values(n);
     }
     if ((f->head.flags & PEERS_FLAG_USERS) != 0 && count > 0) {
         auth_heard(n, states[--count].applied);

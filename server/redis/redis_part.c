@@ -506,7 +506,7 @@ static void part_send(struct redis_part *p)
     req->owner = p;
     req->on_done = part_done;
     p->begin_us = node_recent_us(n);
-    node_request(n, req);
+    n->hooks->dispatch(n, req);
 }
 
 /* The first that may go again. */

@@ -20,7 +20,6 @@
 #include "server/request/conn_rpc.h"
 #include "server/cluster/leader_cache.h"
 #include "server/request/request_stats.h"
-#include "server/watch/watch.h"
 #include "server/request/admission.h"
 
 enum {
@@ -349,7 +348,7 @@ void conn_reauthorize(struct node *n, uint64_t conn)
     if (c->protocol->reauthorize != NULL) {
         c->protocol->reauthorize(c->session);
     }
-    watches_reauthorize(n, conn, c->principal);
+    n->hooks->permissions_changed(n, conn, c->principal);
     conn_resp_go_on(n, conn);
 }
 
@@ -466,7 +465,7 @@ static bool rpc_execute(void *session, struct kv_bytes message)
     req->defaults = &c->reads;
     req->principal = c->principal;
     c->inflight++;
-    node_request(n, req);
+    n->hooks->dispatch(n, req);
     if (c->principal != NULL && principal_is_plain(c->principal)) {
         conn_finish(n, c->id, false);
     }
@@ -679,7 +678,7 @@ void conn_closed(struct node *n, uint64_t id)
     struct conn *c = idmap_find(&n->conns->table, id);
 
     if (c != NULL) {
-        watches_conn_closed(n, id);
+        n->hooks->conn_closed(n, id);
         leader_cache_conn_closed(n, id);
         conn_forget(n->conns, c);
     }
@@ -689,7 +688,7 @@ void conn_closed(struct node *n, uint64_t id)
 static void conn_end(struct node *n, struct conn *c, bool now)
 {
     n->env->ops->conn_close(n->env, c->id, now);
-    watches_conn_closed(n, c->id);
+    n->hooks->conn_closed(n, c->id);
     leader_cache_conn_closed(n, c->id);
     conn_forget(n->conns, c);
 }

@@ -8,7 +8,6 @@
 #include "common/base/err.h"
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
-#include "server/admin/diagnostics_collect.h"
 #include "common/util/idmap.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
@@ -584,7 +583,8 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
     int code;
 
     if (req == NULL || req->sent_to != from_node) {
-        r->stats.forwards_stale += !diag_collect_heard(n, from_node, forward_id, tail);
+        r->stats.forwards_stale +=
+            !n->hooks->peer_reply(n, from_node, forward_id, tail);
         return;
     }
     forward_remove(n, req);

@@ -100,6 +100,6 @@ void subrequest_as_user(struct node *n, struct principal *principal,
 
     if (req != NULL) {
         req->principal = principal;
-        node_request(n, req);
+        n->hooks->dispatch(n, req);
     }
 }

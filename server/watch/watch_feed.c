@@ -4,7 +4,6 @@
 #include "rpc/event.h"
 #include "server/apply/effect.h"
 #include "server/auth/principal.h"
-#include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/node_parts.h"
 #include "server/watch/watch_parts.h"
@@ -110,7 +109,6 @@ void watches_on_reset(struct node *n, struct group *g)
     uint32_t cursor = 0;
     struct watch *w;
 
-    redis_on_gap(n);
     if (ws->groups[group_id_get(g)].count == 0) {
         return;
     }

@@ -41,9 +41,7 @@
 #include "server/auth/auth.h"
 #include "server/node.h"
 #include "server/warm.h"
-#include "server/watch/watch.h"
 #include "server/peer/peers.h"
-#include "server/redis/redis.h"
 #include "server/request/reply.h"
 #include "server/times.h"
 #include "tests/lib/mem_store.h"
@@ -212,6 +210,7 @@ static inline void fake_node_start(struct fake_world *w, uint32_t id)
     n->magic = NODE_MAGIC;
     n->phase = NODE_RUNNING;
     n->config.id = id;
+    n->hooks = &fake_hooks;
     n->env = &f->env;
     n->store = mem_store_base(f->mem);
     n->now_ms = w->now_ms;

@@ -191,44 +191,33 @@ void times_look(struct node *n, group_id group, raft_term term,
 }
 
 /* No client speaks RESP here. */
-uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
+static uint32_t fake_subscribers(struct node *n, struct kv_bytes channel,
+                                 uint64_t *io_work)
 {
     (void)n;
     *io_work += channel.len;
     return 0;
 }
 
-void redis_publish_all(struct node *n, struct kv_bytes published)
+static void fake_publish(struct node *n, struct kv_bytes published)
 {
     (void)n;
     assert_int_equal(published.len, 0);
 }
 
-void redis_on_batch(struct node *n, const struct history *h)
-{
-    (void)n;
-    (void)h;
-}
-
 /* Nobody watches here. */
-void watches_on_batch(struct node *n, struct group *g)
+static void fake_ignore(struct node *n, struct group *g)
 {
     (void)n;
     (void)g;
 }
 
-void watches_on_reset(struct node *n, struct group *g)
-{
-    (void)n;
-    (void)g;
-}
-
-void node_request(struct node *n, struct request *req)
-{
-    (void)n;
-    (void)req;
-    fail();
-}
+static struct node_hooks fake_hooks = {
+    .batch_applied = fake_ignore,
+    .history_reset = fake_ignore,
+    .subscribers_count = fake_subscribers,
+    .publish = fake_publish,
+};
 
 void router_submit(struct node *n, struct request *req)
 {

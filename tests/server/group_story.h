@@ -32,7 +32,6 @@
 #define leader_cache_find       plain_leaders_find
 #define peers_fetch_entry       plain_peers_fetch_entry
 #define router_submit           plain_router_submit
-#define watches_on_reset        plain_watches_on_reset
 #include "server/request/router.h"
 #include "tests/server/fake_env.h"
 #undef hash_check_forget
@@ -46,7 +45,6 @@
 #undef leader_cache_find
 #undef peers_fetch_entry
 #undef router_submit
-#undef watches_on_reset
 
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
@@ -216,7 +214,6 @@ uint32_t leader_cache_find(const struct node *n, group_id group);
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
                        uint64_t hash);
 void router_submit(struct node *n, struct request *req);
-void watches_on_reset(struct node *n, struct group *g);
 
 static inline void add_vote(const struct rpc_reply *r)
 {
@@ -437,7 +434,7 @@ void hash_check_forget(struct node *n, group_id group)
     }
 }
 
-void watches_on_reset(struct node *n, struct group *g)
+static void tell_history_reset(struct node *n, struct group *g)
 {
     if (line(n)) {
         add("watches begin anew at %llu", (ull)group_rev(g));
@@ -749,6 +746,7 @@ static inline int story_begin(void **state, group_id id)
     step_size_set(0);
     memset(&around, 0, sizeof around);
     me = NULL;
+    fake_hooks.history_reset = tell_history_reset;
     *state = world = fake_world_new(3);
     world->group_id = id;
     world->options.election_timeout_ms = 30000;

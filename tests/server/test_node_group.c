@@ -13,7 +13,6 @@
 #include "server/node_parts.h"
 #include "server/request/router.h"
 #include "server/cluster/leader_cache.h"
-#include "server/watch/watch.h"
 #include "tests/server/said.h"
 
 enum {
@@ -203,7 +202,7 @@ bool replica_gc_is_going(const struct node *n, group_id group)
     return groups[group].is_going;
 }
 
-uint32_t watches_of_group(const struct node *n, group_id group)
+static uint32_t watches_count(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].watches;
@@ -288,6 +287,7 @@ static int setup(void **state)
 {
     static const struct store_ops ops = {.log_load = log_load,
                                          .state_load = state_load};
+    static const struct node_hooks hooks = {.watches_count = watches_count};
 
     (void)state;
     memset(&world, 0, sizeof world);
@@ -300,6 +300,7 @@ static int setup(void **state)
     self->phase = NODE_RUNNING;
     self->config.id = 2;
     self->now_ms = 1000;
+    self->hooks = &hooks;
     self->store = &world.store;
     self->timers = &world.timers;
     self->groups = world.open;

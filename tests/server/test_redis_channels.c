@@ -83,6 +83,7 @@ static void a_subscriber_that_does_not_read_is_closed(void **state)
 static void changes_of_keys_are_told_to_who_names_them(void **state)
 {
     struct net *net = *state;
+    struct node *n = net->nodes[2].node;
     struct net_client *events = net_connect(net, 1), *space = net_connect(net, 2);
     struct net_client *all = net_connect(net, 2), *c = net_connect(net, 3);
 
@@ -99,7 +100,7 @@ static void changes_of_keys_are_told_to_who_names_them(void **state)
     assert_has(hear(net, space, 1), "@0__:plain set");
     assert_false(has_answer(net, all));
 
-    redis_on_gap(net->nodes[2].node);
+    n->hooks->history_reset(n, node_group(n, 1));
     net_run_ms(net, 100);
     assert_true(!space->open && all->open);
 }

@@ -12,7 +12,6 @@
 #include "server/peer/peers.h"
 #include "server/auth/principal.h"
 #include "server/node_parts.h"
-#include "server/redis/redis.h"
 #include "server/request/conn.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -120,12 +119,6 @@ void peers_tell_state(struct node *n)
 {
     (void)n;
     say("tell peers\n");
-}
-
-void redis_on_gap(struct node *n)
-{
-    (void)n;
-    say("gap\n");
 }
 
 bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions)
@@ -337,7 +330,7 @@ static void snapshot(group_id id, uint64_t rev)
     world.groups[id].rev = rev;
     history_reset(&world.groups[id].history, rev);
     watches_on_reset(self, &world.groups[id]);
-    said("gap\n");
+    said("");
 }
 
 static void stats_are(uint32_t open, uint32_t behind, uint64_t events, uint64_t over)
