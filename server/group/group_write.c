@@ -103,7 +103,7 @@ void group_write_founded(struct group *g)
 }
 
 /* False: it was refused. */
-static bool touch_request(const struct group *g, struct request *req)
+static bool touch_request(struct group *g, struct request *req)
 {
     uint32_t level = g->node->map.level;
 
@@ -119,6 +119,35 @@ static bool touch_request(const struct group *g, struct request *req)
     }
     return false;
 }
+
+static bool map_change_request(struct group *g, struct request *req)
+{
+    return change_request(g->node, req);
+}
+
+/* Method-specific checks that the leader makes before the checks common to all
+ * requests. A validator returns false after it has completed the request. */
+static bool (*const validators[RPC_METHODS_COUNT])(struct group *, struct request *) = {
+    [RPC_CLUSTER_UPGRADE] = map_change_request,
+    [RPC_CLUSTER_REPLACE] = map_change_request,
+    [RPC_CLUSTER_REPLACE_WITH] = map_change_request,
+    [RPC_CLUSTER_ADD] = map_change_request,
+    [RPC_CLUSTER_REMOVE] = map_change_request,
+    [RPC_CLUSTER_SET_REPLICAS] = map_change_request,
+    [RPC_CLUSTER_SET_HEAL] = map_change_request,
+    [RPC_CLUSTER_CANCEL] = map_change_request,
+    [RPC_CLUSTER_NOTE] = map_change_request,
+    [RPC_CLUSTER_CLOSE] = map_change_request,
+    [RPC_CLUSTER_OPEN] = map_change_request,
+    [RPC_KV_TOUCH] = touch_request,
+    [RPC_TXN_PREPARE] = group_cross_request,
+    [RPC_TXN_DECIDE] = group_cross_request,
+    [RPC_TXN_END] = group_cross_request,
+    [RPC_TXN_ASK] = group_cross_request,
+    [RPC_TXN_READ] = group_cross_request,
+    [RPC_USER_SET] = group_user_request,
+    [RPC_AUDIT_SEAL] = group_seal_request,
+};
 
 void group_submit(struct group *g, struct request *req)
 {
@@ -138,12 +167,7 @@ void group_submit(struct group *g, struct request *req)
         router_submit(g->node, req);
         return;
     }
-    if ((rpc_method_changes_map(req->rpc.method) && !change_request(g->node, req)) ||
-        (req->rpc.method == RPC_KV_TOUCH && !touch_request(g, req)) ||
-        (rpc_method_kind(req->rpc.method) == RPC_KIND_PART &&
-         !group_cross_request(g, req)) ||
-        (req->rpc.method == RPC_USER_SET && !group_user_request(g, req)) ||
-        (req->rpc.method == RPC_AUDIT_SEAL && !group_seal_request(g, req))) {
+    if (validators[req->rpc.method] != NULL && !validators[req->rpc.method](g, req)) {
         return;
     }
     if (req->is_cross && !group_held_refuses(g, req)) {
