@@ -22,8 +22,9 @@ struct deadlock {
     uint64_t next_ms;                  /* Of the next round. */
 };
 
-void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
-                  uint64_t deadline_ms, request_done *done, void *owner)
+/* Sends `lock.waits` to a group, as subrequest_group() does. */
+static void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
+                         uint64_t deadline_ms, request_done *done, void *owner)
 {
     struct rpc_request q;
 

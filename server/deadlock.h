@@ -27,9 +27,6 @@ enum deadlock_verb {
     DEADLOCK_END = 'e',  /* u64 claim, u16 bytes of the name, name, why */
 };
 
-/* Sends `lock.waits` to a group, as subrequest_group() does. */
-void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
-                  uint64_t deadline_ms, request_done *done, void *owner);
 /* This node leads `group`, and has an old wait with `under` there. */
 void deadlock_tell(struct node *n, group_id group);
 /* This node leads meta, and has heard that. */

@@ -2,16 +2,13 @@
 #include "server/request/delrange.h"
 
 #include "common/base/err.h"
-#include "server/node_parts.h"
-#include "server/request/subrequest.h"
+#include "server/request/fanout.h"
 #include "server/request/reply.h"
 #include "server/request/admission.h"
 
 /* One group's step. */
 struct delrange_part {
-    struct delrange *delrange;
-    group_id group;
-    struct rpc_at where; /* Of its answer, with what stands beside `at`. */
+    struct fanout_part base; /* Its `at` includes `replicas` and `repeated`. */
     bool more;
     size_t next_len;
     uint8_t next[KV_BOUND_BYTES_MAX]; /* more: from where on. */
@@ -19,24 +16,9 @@ struct delrange_part {
 
 /* All steps of one request; lives in the request's arena, until the last one ended. */
 struct delrange {
-    struct node *node;
-    struct request *parent;
-    uint32_t asked; /* Parts under way. */
-    bool is_asking; /* Parts are being sent: the answer waits for the end of that. */
-    struct delrange_part *parts;
-    uint32_t parts_count;
-    uint64_t deleted; /* By the parts that are done. */
-    int code; /* Of a part that failed; an unknown outcome goes before others. */
-    char text[KV_ERROR_TEXT_MAX + 1];
+    struct fanout fanout; /* In its `error`, an unknown outcome goes before others. */
+    uint64_t deleted;     /* By the parts that are done. */
 };
-
-/* Options that each part has as well. */
-static const uint64_t delrange_part_options =
-    RPC_OPT_BIT(RPC_OPT_w) | RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
-    RPC_OPT_BIT(RPC_OPT_ack) | RPC_OPT_BIT(RPC_OPT_idem) |
-    RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) | RPC_OPT_BIT(RPC_OPT_stamp) |
-    RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under) |
-    RPC_OPT_BIT(RPC_OPT_limit);
 
 /* ---- the answer ---- */
 
@@ -50,16 +32,17 @@ static bool is_unknown(int code)
 static struct kv_bytes next_of(const struct delrange *d)
 {
     static const uint8_t first[1] = {0};
+    const struct delrange_part *parts = d->fanout.parts;
     struct kv_bytes next = kv_bytes(NULL, 0);
 
-    if (d->code != 0) {
-        next = d->parent->rpc.begin;
+    if (d->fanout.error.code != 0) {
+        next = d->fanout.req->rpc.begin;
         return next.len > 0 ? next : kv_bytes(first, 1);
     }
-    for (uint32_t i = 0; i < d->parts_count; i++) {
-        struct kv_bytes its = kv_bytes(d->parts[i].next, d->parts[i].next_len);
+    for (uint32_t i = 0; i < d->fanout.parts_count; i++) {
+        struct kv_bytes its = kv_bytes(parts[i].next, parts[i].next_len);
 
-        if (d->parts[i].more && (next.len == 0 || kv_bytes_compare(its, next) < 0)) {
+        if (parts[i].more && (next.len == 0 || kv_bytes_compare(its, next) < 0)) {
             next = its;
         }
     }
@@ -71,9 +54,9 @@ static uint32_t ats_of(const struct delrange *d, struct rpc_at *ats)
 {
     uint32_t count = 0;
 
-    for (uint32_t i = 0; i < d->parts_count; i++) {
-        if (d->parts[i].where.group != 0) {
-            ats[count++] = d->parts[i].where;
+    for (uint32_t i = 0; i < d->fanout.parts_count; i++) {
+        if (ats[i].group != 0) {
+            ats[count++] = ats[i];
         }
     }
     for (uint32_t i = 1; i < count; i++) {
@@ -85,9 +68,9 @@ static uint32_t ats_of(const struct delrange *d, struct rpc_at *ats)
 
 static void answer_done(struct delrange *d)
 {
-    struct request *parent = d->parent;
+    struct request *parent = d->fanout.req;
     struct rpc_delrange_result result = {.deleted = d->deleted};
-    struct rpc_at *ats = arena_zalloc(&parent->arena, d->parts_count * sizeof *ats);
+    struct rpc_at *ats = fanout_ats(&d->fanout, &parent->arena);
     struct buf b;
 
     if (ats == NULL) {
@@ -118,17 +101,16 @@ static void answer_done(struct delrange *d)
     buf_close(&b);
 }
 
-static void answer(struct delrange *d)
+static void answer(void *state)
 {
-    if (d->asked > 0 || d->is_asking) {
-        return;
-    }
-    if (is_unknown(d->code)) {
-        reply_error(d->parent, KV_EUNKNOWN,
+    struct delrange *d = state;
+
+    if (is_unknown(d->fanout.error.code)) {
+        reply_error(d->fanout.req, KV_EUNKNOWN,
                     "%llu keys were deleted, and perhaps others: %s",
-                    (unsigned long long)d->deleted, d->text);
-    } else if (d->code != 0 && d->deleted == 0) {
-        reply_error(d->parent, d->code, "%s", d->text);
+                    (unsigned long long)d->deleted, d->fanout.error.text);
+    } else if (d->fanout.error.code != 0 && d->deleted == 0) {
+        reply_error(d->fanout.req, d->fanout.error.code, "%s", d->fanout.error.text);
     } else {
         answer_done(d);
     }
@@ -137,105 +119,51 @@ static void answer(struct delrange *d)
 
 /* ---- parts ---- */
 
-static void part_failed(struct delrange *d, int code, struct kv_bytes text)
+static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
 {
-    size_t len = KV_MIN(text.len, sizeof d->text - 1);
+    struct delrange *d = state;
+    struct delrange_part *p = part;
+    struct kv_bytes text = reply->error_detail;
 
-    if (d->code == 0 || (is_unknown(code) && !is_unknown(d->code))) {
-        d->code = code;
-        memcpy(d->text, len > 0 ? text.data : (const uint8_t *)"", len);
-        d->text[len] = '\0';
-    }
-}
-
-static void part_take(struct delrange_part *p, const struct rpc_reply *reply)
-{
-    struct delrange *d = p->delrange;
-
-    d->deleted += reply->deleted_count;
-    p->where = reply->at;
-    p->where.replicas = reply->replicas;
-    p->where.repeated = reply->repeated;
-    p->more = reply->more;
-    p->next_len = KV_MIN(reply->next.len, sizeof p->next);
-    if (p->next_len > 0) {
-        memcpy(p->next, reply->next.data, p->next_len);
-    }
-}
-
-static void part_done(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    struct delrange_part *p = owner;
-    struct delrange *d = p->delrange;
-
-    (void)n;
-    KV_ASSERT(d->asked > 0);
-    d->asked--;
-    if (reply->error != 0) {
-        part_failed(d, reply->error, reply->error_detail);
-    } else {
-        part_take(p, reply);
-    }
-    answer(d);
-}
-
-/* ---- the request ---- */
-
-static struct delrange *delrange_make(struct node *n, struct request *req)
-{
-    struct delrange *d = arena_zalloc(&req->arena, sizeof *d);
-    uint32_t count = n->map.groups_count;
-
-    if (d == NULL) {
-        return NULL;
-    }
-    d->parts = arena_zalloc(&req->arena, count * sizeof *d->parts);
-    if (d->parts == NULL) {
-        return NULL;
-    }
-    d->node = n;
-    d->parent = req;
-    for (uint32_t i = 0; i < count; i++) {
-        if (n->map.groups[i].id != MAP_GROUP_META) {
-            struct delrange_part *p = &d->parts[d->parts_count++];
-
-            p->delrange = d;
-            p->group = n->map.groups[i].id;
+    if (reply->error == 0) {
+        d->deleted += reply->deleted_count;
+        p->base.at.replicas = reply->replicas;
+        p->base.at.repeated = reply->repeated;
+        p->more = reply->more;
+        p->next_len = KV_MIN(reply->next.len, sizeof p->next);
+        if (p->next_len > 0) {
+            memcpy(p->next, reply->next.data, p->next_len);
         }
+    } else if (is_unknown(reply->error) && !is_unknown(d->fanout.error.code)) {
+        (void)rpc_error_set(&d->fanout.error, reply->error, "%.*s", (int)text.len,
+                            text.len > 0 ? (const char *)text.data : "");
     }
-    return d;
+    return false;
 }
+
+static const struct fanout_ops delrange_ops = {
+    .state_bytes = sizeof(struct delrange),
+    .part_bytes = sizeof(struct delrange_part),
+    .options = RPC_OPT_BIT(RPC_OPT_w) | RPC_OPT_BIT(RPC_OPT_session) |
+               RPC_OPT_BIT(RPC_OPT_seq) | RPC_OPT_BIT(RPC_OPT_ack) |
+               RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+               RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
+               RPC_OPT_BIT(RPC_OPT_under) | RPC_OPT_BIT(RPC_OPT_limit),
+    .gather = part_gather,
+    .finish = answer,
+};
 
 void delrange_submit(struct node *n, struct request *req)
 {
-    struct delrange *d = NULL;
-    struct rpc_request q;
+    struct fanout *f;
 
-    if (admission_refuses_bulk(n, req)) {
+    if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
         return;
     }
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
-        return;
-    }
-    d = delrange_make(n, req);
-    if (d == NULL || d->parts_count == 0) {
+    f = fanout_new(&delrange_ops, req, &req->arena);
+    if (f == NULL || f->parts_count == 0) {
         reply_error(req, KV_EBUSY, "no memory for the parts of the range; try again");
         return;
     }
-    rpc_request_init(&q, RPC_KV_DELRANGE, 0);
-    q.begin = req->rpc.begin;
-    q.end = req->rpc.end;
-    q.options = req->rpc.options;
-    q.options.has &= delrange_part_options;
-    request_move(req, REQ_WAITING);
-    d->is_asking = true;
-    for (uint32_t i = 0; i < d->parts_count; i++) {
-        d->asked++;
-        subrequest_group(n, d->parts[i].group, &q, req->deadline_ms, part_done,
-                         &d->parts[i]);
-    }
-    d->is_asking = false;
-    answer(d);
+    fanout_round(f);
 }

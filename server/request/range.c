@@ -4,38 +4,30 @@
 
 #include "common/base/err.h"
 #include "common/base/step_size.h"
-#include "server/node_parts.h"
-#include "server/request/subrequest.h"
+#include "server/request/fanout.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/admission.h"
 
 /* One group's share. `items` from `at` on are not merged yet. */
 struct range_part {
-    struct range *range;
-    group_id group;
-    bool is_asked;          /* A request for it is under way. */
+    struct fanout_part base;
     uint32_t asks;          /* How often it was asked: each time for twice as much, */
     bool is_long;           /* until that is as much as an answer can need. */
     bool is_done;           /* The group has no keys behind `items`. */
     struct rpc_item *items; /* Of one answer, so of one moment. */
     uint32_t items_count, at;
-    struct rpc_at where; /* That moment. */
 };
 
 /* A range under way. Lives until its request is answered and no part is under way. */
 struct range {
-    struct node *node;
-    struct request *parent; /* NULL: answered. */
-    struct arena arena;     /* Everything here, the range itself included. */
-    size_t bytes;           /* Counted in ranges. */
+    struct fanout fanout; /* Its `req` is NULL once the request is answered. */
+    struct arena arena;   /* Everything here, the range itself included. */
+    size_t bytes;         /* Counted in ranges. */
     uint32_t limit;
-    uint32_t asked; /* Parts under way. */
-    bool is_asking; /* Parts are being sent: answers wait for the end of that. */
-    bool has_items; /* Of some part. */
-    struct range_part *parts;
-    uint32_t parts_count;
-    uint32_t *heap; /* Parts that have items, by their next key. */
+    bool has_items;           /* Of some part. */
+    struct range_part *parts; /* fanout.parts */
+    uint32_t *heap;           /* Parts that have items, by their next key. */
     uint32_t heap_count;
     struct rpc_item *items; /* Merged. */
     uint32_t items_count;
@@ -50,12 +42,6 @@ struct ranges {
 enum {
     RANGE_ARENA_BLOCK_BYTES = 16 * 1024,
 };
-
-/* Options that each part has as well. */
-static const uint64_t range_part_options =
-    RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
-    RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_ttl) |
-    RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_by);
 
 #define RANGE_BUSY_TEXT \
     "the node's memory for ranges is used up; try again later, or with a lower limit"
@@ -93,33 +79,28 @@ uint32_t ranges_count(const struct ranges *rs)
 
 static void range_account(struct range *g)
 {
-    struct ranges *rs = g->node->ranges;
+    struct ranges *rs = g->fanout.node->ranges;
 
     rs->bytes = rs->bytes - g->bytes + g->arena.taken_bytes;
     g->bytes = g->arena.taken_bytes;
 }
 
-/* Frees it when nothing of it is needed any more. */
-static void range_release(struct range *g)
+static void range_free(struct range *g)
 {
-    struct ranges *rs = g->node->ranges;
-    struct arena arena;
+    struct ranges *rs = g->fanout.node->ranges;
+    struct arena arena = g->arena;
 
-    if (g->parent != NULL || g->asked > 0 || g->is_asking) {
-        return;
-    }
     rs->bytes -= g->bytes;
     rs->count--;
-    arena = g->arena;
     arena_close(&arena);
 }
 
 static void range_fail(struct range *g, int code, struct kv_bytes text)
 {
-    struct request *parent = g->parent;
+    struct request *parent = g->fanout.req;
 
     if (parent != NULL) {
-        g->parent = NULL;
+        g->fanout.req = NULL;
         reply_error(parent, code, "%.*s", (int)text.len,
                     text.len > 0 ? (const char *)text.data : "");
     }
@@ -161,7 +142,7 @@ static void heap_build(struct range *g)
     uint32_t i;
 
     g->heap_count = 0;
-    for (i = 0; i < g->parts_count; i++) {
+    for (i = 0; i < g->fanout.parts_count; i++) {
         if (g->parts[i].at < g->parts[i].items_count) {
             g->heap[g->heap_count++] = i;
         }
@@ -190,12 +171,12 @@ static bool range_merge(struct range *g)
 
     g->items_count = 0;
     g->items_bytes = 0;
-    for (uint32_t i = 0; i < g->parts_count; i++) {
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
         g->parts[i].at = 0;
         is_short = is_short || part_is_short(&g->parts[i]);
     }
     if (is_short) {
-        return false; /* Nobody was asked yet. */
+        return false;
     }
     heap_build(g);
     while (g->heap_count > 0 && !range_is_full(g)) {
@@ -213,7 +194,7 @@ static bool range_merge(struct range *g)
             break;
         }
     }
-    for (uint32_t i = 0; i < g->parts_count; i++) {
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
         is_short = is_short || part_is_short(&g->parts[i]);
         is_long = is_long || (part_is_short(&g->parts[i]) && g->parts[i].is_long);
     }
@@ -224,9 +205,9 @@ static bool range_merge(struct range *g)
 
 static void range_answer(struct range *g)
 {
-    struct request *parent = g->parent;
+    struct request *parent = g->fanout.req;
     struct rpc_range_result result = {.items = g->items, .items_count = g->items_count};
-    struct rpc_at *ats = arena_alloc(&g->arena, g->parts_count * sizeof(*ats));
+    struct rpc_at *ats = fanout_ats(&g->fanout, &g->arena);
     uint8_t next[KV_KEY_BYTES_MAX + 1];
     struct buf b;
     uint32_t i;
@@ -235,18 +216,17 @@ static void range_answer(struct range *g)
         range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
         return;
     }
-    for (i = 0; i < g->parts_count; i++) {
+    for (i = 0; i < g->fanout.parts_count; i++) {
         const struct range_part *p = &g->parts[i];
 
-        ats[i] = p->where;
         result.more = result.more || !p->is_done || p->at < p->items_count;
     }
-    if (!reply_token(parent, ats, g->parts_count, &result.token)) {
+    if (!reply_token(parent, ats, g->fanout.parts_count, &result.token)) {
         range_fail(g, KV_EBUSY, kv_bytes_str("no memory for the token; try again"));
         return;
     }
     result.ats = ats;
-    result.ats_count = g->parts_count;
+    result.ats_count = g->fanout.parts_count;
     if (result.more && g->items_count > 0) {
         struct kv_bytes last = g->items[g->items_count - 1].key;
 
@@ -254,7 +234,7 @@ static void range_answer(struct range *g)
         next[last.len] = 0;
         result.next = kv_bytes(next, last.len + 1);
     }
-    g->parent = NULL;
+    g->fanout.req = NULL;
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_range(&b, 0, &result);
     reply_encoded(parent, &b);
@@ -263,12 +243,10 @@ static void range_answer(struct range *g)
 
 /* ---- parts ---- */
 
-static void part_done(struct node *n, void *owner, const struct rpc_reply *reply);
-
 /* Bytes that are taken of a part's answer. */
-static size_t part_bytes_max(const struct range_part *p)
+static size_t part_bytes_max(const struct range *g, const struct range_part *p)
 {
-    size_t share = step_size(2 * KV_RANGE_BYTES_MAX / p->range->parts_count);
+    size_t share = step_size(2 * KV_RANGE_BYTES_MAX / g->fanout.parts_count);
 
     return KV_MIN(share << KV_MIN(p->asks - 1, 20u), (size_t)KV_RANGE_BYTES_MAX);
 }
@@ -276,51 +254,37 @@ static size_t part_bytes_max(const struct range_part *p)
 /* Asks for a part: for little more than its share first, then for more. Always from the
  * begin: an answer that joins two moments of a group would have its token lie about the
  * first one. */
-static void part_ask(struct range *g, struct range_part *p)
+static bool part_prepare(void *state, void *part, struct rpc_request *q)
 {
-    struct rpc_request q;
+    const struct range *g = state;
+    struct range_part *p = part;
     uint32_t share;
 
-    rpc_request_init(&q, g->parent->rpc.method, 0);
-    q.begin = g->parent->rpc.begin;
-    q.end = g->parent->rpc.end;
-    share = step_size(2 * g->limit / g->parts_count + RANGE_PART_ITEMS_MIN)
+    if (!part_is_short(p)) {
+        return false;
+    }
+    share = step_size(2 * g->limit / g->fanout.parts_count + RANGE_PART_ITEMS_MIN)
             << KV_MIN(p->asks, 16u);
     p->asks++;
-    p->is_long = share >= g->limit && part_bytes_max(p) == KV_RANGE_BYTES_MAX;
-    q.options = g->parent->rpc.options; /* Its level, bound and token. */
-    q.options.limit = KV_MIN(share, g->limit);
-    q.options.has = (q.options.has & range_part_options) | RPC_OPT_BIT(RPC_OPT_limit);
-    p->is_asked = true;
-    g->asked++;
-    subrequest_group(g->node, p->group, &q, g->parent->deadline_ms, part_done, p);
+    p->is_long = share >= g->limit && part_bytes_max(g, p) == KV_RANGE_BYTES_MAX;
+    q->options.limit = KV_MIN(share, g->limit);
+    q->options.has |= RPC_OPT_BIT(RPC_OPT_limit);
+    return true;
 }
 
 /* Answers when nothing is missing; else asks all parts that have run out. */
-static void range_step(struct range *g)
+static void round_finish(void *state)
 {
-    uint32_t i;
+    struct range *g = state;
 
-    if (g->is_asking || g->asked > 0) {
-        return;
-    }
-    if (g->parent != NULL && range_merge(g)) {
+    if (g->fanout.req != NULL && range_merge(g)) {
         range_answer(g);
     }
-    g->is_asking = true;
-    for (i = 0; g->parent != NULL && i < g->parts_count; i++) {
-        struct range_part *p = &g->parts[i];
-
-        if (part_is_short(p)) {
-            part_ask(g, p);
-        }
+    if (g->fanout.req != NULL) {
+        fanout_round(&g->fanout);
+    } else {
+        range_free(g);
     }
-    g->is_asking = false;
-    if (g->parent != NULL && g->asked == 0) {
-        range_step(g); /* All parts were answered at once. */
-        return;
-    }
-    range_release(g);
 }
 
 /* Makes key and value the arena's, in one piece. */
@@ -342,10 +306,11 @@ static int item_copy(struct arena *a, struct rpc_item *item)
 
 /* Copies a part's items out of its reply, at first only as many as an answer is likely
  * to need. 0 or KV_ENOMEM. */
-static int part_take(struct range_part *p, const struct rpc_reply *reply)
+static int part_take(struct range *g, struct range_part *p,
+                     const struct rpc_reply *reply)
 {
-    struct arena *a = &p->range->arena;
-    size_t bytes_max = part_bytes_max(p);
+    struct arena *a = &g->arena;
+    size_t bytes_max = part_bytes_max(g, p);
     size_t bytes = 0;
     uint32_t i;
 
@@ -365,37 +330,44 @@ static int part_take(struct range_part *p, const struct rpc_reply *reply)
     }
     p->items_count = i;
     p->at = 0;
-    p->where = reply->at;
     p->is_done = i == reply->items.count && !reply->more;
     return 0;
 }
 
-static void part_done(struct node *n, void *owner, const struct rpc_reply *reply)
+static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
 {
-    struct range_part *p = owner;
-    struct range *g = p->range;
+    struct range *g = state;
+    struct node *n = g->fanout.node;
 
-    KV_ASSERT(p->is_asked && g->asked > 0);
-    p->is_asked = false;
-    g->asked--;
     if (reply->error != 0) {
         range_fail(g, reply->error, reply->error_detail);
-    } else if (g->parent != NULL && !g->has_items && range_memory_is_used(n)) {
+    } else if (g->fanout.req != NULL && !g->has_items && range_memory_is_used(n)) {
         struct rpc_error error;
 
-        admission_error(n, g->parent->lane, n->ranges->bytes / 1024, RANGE_BUSY_TEXT,
-                        &error);
+        admission_error(n, g->fanout.req->lane, n->ranges->bytes / 1024,
+                        RANGE_BUSY_TEXT, &error);
         range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len)); /* Others get on. */
-    } else if (g->parent != NULL) {
+    } else if (g->fanout.req != NULL) {
         g->has_items = true;
-        if (part_take(p, reply) != 0) {
+        if (part_take(g, part, reply) != 0) {
             range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
         }
         range_account(g);
     }
-    range_step(g);
-    /* g may be gone. */
+    return false;
 }
+
+static const struct fanout_ops range_ops = {
+    .state_bytes = sizeof(struct range),
+    .part_bytes = sizeof(struct range_part),
+    .options = RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
+               RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence) |
+               RPC_OPT_BIT(RPC_OPT_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl) |
+               RPC_OPT_BIT(RPC_OPT_by),
+    .prepare = part_prepare,
+    .gather = part_gather,
+    .finish = round_finish,
+};
 
 /* ---- the request ---- */
 
@@ -404,29 +376,21 @@ static struct range *range_make(struct node *n, struct request *req)
     struct arena arena;
     struct range *g;
     uint32_t limit = req->rpc.options.limit;
-    uint32_t i, count = n->map.groups_count;
 
     arena_init(&arena, RANGE_ARENA_BLOCK_BYTES, n->ranges->bytes_max / 2);
-    g = arena_zalloc(&arena, sizeof(*g));
+    g = fanout_new(&range_ops, req, &arena);
     if (g == NULL) {
+        arena_close(&arena);
         return NULL;
     }
     g->limit = limit == 0 ? KV_RANGE_ITEMS_DEFAULT
                           : KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX);
-    g->parts = arena_zalloc(&arena, count * sizeof(*g->parts));
-    g->heap = arena_zalloc(&arena, count * sizeof(*g->heap));
+    g->parts = g->fanout.parts;
+    g->heap = arena_zalloc(&arena, g->fanout.parts_count * sizeof(*g->heap));
     g->items = arena_zalloc(&arena, g->limit * sizeof(*g->items));
-    if (g->parts == NULL || g->heap == NULL || g->items == NULL) {
+    if (g->heap == NULL || g->items == NULL) {
         arena_close(&arena);
         return NULL;
-    }
-    g->node = n;
-    g->parent = req;
-    for (i = 0; i < count; i++) {
-        if (n->map.groups[i].id != MAP_GROUP_META) {
-            g->parts[g->parts_count++] =
-                (struct range_part){.range = g, .group = n->map.groups[i].id};
-        }
     }
     g->arena = arena;
     n->ranges->count++;
@@ -438,12 +402,7 @@ void range_submit(struct node *n, struct request *req)
 {
     struct range *g;
 
-    if (admission_refuses_bulk(n, req)) {
-        return;
-    }
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
+    if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
         return;
     }
     if (n->map.groups_count == 1 && n->map.groups[0].id != MAP_GROUP_META) {
@@ -457,8 +416,7 @@ void range_submit(struct node *n, struct request *req)
         admission_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
         return;
     }
-    request_move(req, REQ_WAITING);
-    range_step(g);
+    fanout_round(&g->fanout);
 }
 
 /* ---- accounts ---- */
@@ -466,21 +424,15 @@ void range_submit(struct node *n, struct request *req)
 /* Between turns a range waits for parts: it is counted with the first of them. */
 static void range_add_up(const struct request *req, void *ctx)
 {
-    const struct range_part *p = req->owner;
-    const struct range_part *first;
+    const struct fanout *f = fanout_of_first(req);
     struct ranges *sum = ctx;
 
-    if (req->origin != REQ_FROM_INTERNAL || req->on_done != part_done) {
-        return;
-    }
-    first = p->range->parts;
-    while (!first->is_asked) {
-        first++;
-    }
-    if (p == first) {
+    if (f != NULL && f->ops == &range_ops) {
+        const struct range *g = (const struct range *)f;
+
         sum->count++;
-        sum->bytes += p->range->arena.taken_bytes;
-        arena_check(&p->range->arena);
+        sum->bytes += g->arena.taken_bytes;
+        arena_check(&g->arena);
     }
 }
 

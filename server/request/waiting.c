@@ -6,7 +6,7 @@
 #include "rpc/slot.h"
 #include "rpc/waits.h"
 #include "server/deadlock.h"
-#include "server/node_parts.h"
+#include "server/request/fanout.h"
 #include "server/request/reply.h"
 
 enum {
@@ -15,11 +15,9 @@ enum {
 
 /* A list under way; lives in the request's arena, until the last group has answered. */
 struct waiting {
-    struct request *req;
-    uint32_t asked;
+    struct fanout fanout;
     struct buf list;
     bool is_cut;
-    struct rpc_error error; /* Of the first group that failed. */
 };
 
 /* False: it was answered. */
@@ -84,9 +82,10 @@ static void list_take(struct waiting *w, struct kv_bytes list)
             w->is_cut = true;
             return;
         }
-        is_seen = one.kind == RPC_WAIT_LOCK ? may_see(w->req, one.text) : is_seen;
+        is_seen =
+            one.kind == RPC_WAIT_LOCK ? may_see(w->fanout.req, one.text) : is_seen;
         while (rpc_under_next(&one.under, &held)) {
-            p = may_see(w->req, held.lock) ? rpc_under_put(p, &held) : p;
+            p = may_see(w->fanout.req, held.lock) ? rpc_under_put(p, &held) : p;
         }
         one.under = kv_bytes(under, (size_t)(p - under));
         if (is_seen) {
@@ -95,69 +94,66 @@ static void list_take(struct waiting *w, struct kv_bytes list)
     }
 }
 
-static void answer(struct node *n, struct waiting *w)
+static void answer(void *state)
 {
+    struct waiting *w = state;
+    const struct fanout *f = &w->fanout;
     struct buf list = w->list; /* `w` goes with the request. */
 
     if (w->is_cut) {
         rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
     }
-    if (w->error.code != 0) {
-        reply_error(w->req, w->error.code, "%s", w->error.text);
+    if (f->error.code != 0) {
+        reply_error(f->req, f->error.code, "%s", f->error.text);
     } else if (list.error != 0) {
-        reply_error(w->req, KV_EBUSY, "no memory for the waits; try again");
+        reply_error(f->req, KV_EBUSY, "no memory for the waits; try again");
     } else {
-        reply_result(w->req, &(struct reply_result){.at.node = n->config.id,
+        reply_result(f->req, &(struct reply_result){.at.node = f->node->config.id,
                                                     .found = list.len > 0,
                                                     .value = buf_bytes(&list)});
     }
     buf_close(&list);
 }
 
-static void part_done(struct node *n, void *owner, const struct rpc_reply *reply)
+static bool part_prepare(void *state, void *part, struct rpc_request *q)
 {
-    struct waiting *w = owner;
+    static const uint8_t body[] = {DEADLOCK_ALL};
 
-    if (reply->error == 0) {
-        list_take(w, reply->value);
-    } else if (w->error.code == 0) {
-        (void)rpc_error_set(&w->error, reply->error, "%.*s",
-                            (int)reply->error_detail.len,
-                            (const char *)reply->error_detail.data);
-    }
-    if (--w->asked == 0) {
-        answer(n, w);
-    }
+    (void)state, (void)part;
+    rpc_request_init(q, RPC_LOCK_WAITS, 0);
+    q->value = kv_bytes(body, sizeof body);
+    return true;
 }
+
+static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
+{
+    (void)part;
+    if (reply->error == 0) {
+        list_take(state, reply->value);
+    }
+    return false;
+}
+
+static const struct fanout_ops waiting_ops = {
+    .state_bytes = sizeof(struct waiting),
+    .part_bytes = sizeof(struct fanout_part),
+    .prepare = part_prepare,
+    .gather = part_gather,
+    .finish = answer,
+};
 
 void waiting_list_submit(struct node *n, struct request *req)
 {
-    static const uint8_t body[] = {DEADLOCK_ALL};
     struct waiting *w;
 
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
+    if (fanout_refuse_without_map(n, req) || !level_allows(n, req, "cluster.waits")) {
         return;
     }
-    if (!level_allows(n, req, "cluster.waits")) {
-        return;
-    }
-    w = arena_zalloc(&req->arena, sizeof *w);
+    w = fanout_new(&waiting_ops, req, &req->arena);
     if (w == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the waits; try again");
         return;
     }
-    w->req = req;
-    w->asked = 1; /* Until all are: a group may answer at once. */
     buf_init(&w->list, (size_t)2 * WAITING_BYTES_MAX);
-    request_move(req, REQ_WAITING);
-    for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        if (n->map.groups[i].id != MAP_GROUP_META) {
-            w->asked++;
-            deadlock_ask(n, n->map.groups[i].id, kv_bytes(body, sizeof body),
-                         req->deadline_ms, part_done, w);
-        }
-    }
-    part_done(n, w, &(struct rpc_reply){0});
+    fanout_round(&w->fanout);
 }

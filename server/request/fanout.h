@@ -1,0 +1,67 @@
+/* server/request/fanout.h - scatter-gather: one client request becomes a subrequest to
+ * each data group.
+ *
+ * A round sends all subrequests at once and ends when the last one has completed. A
+ * group may reply before subrequest_group() returns; the fan-out hides that case from
+ * its callers, and calls finish() exactly once per round.
+ *
+ * Threads:  loop thread.
+ */
+#ifndef KV_SERVER_REQUEST_FANOUT_H
+#define KV_SERVER_REQUEST_FANOUT_H
+
+#include "server/node.h"
+#include "server/request/request.h"
+
+/* One group's share. First member of the caller's per-group state. */
+struct fanout_part {
+    struct fanout *fanout;
+    group_id group;
+    struct rpc_at at; /* Of its last successful reply; zero before. */
+    bool is_due, is_sending, is_in_flight;
+};
+
+/* First member of the caller's state. */
+struct fanout {
+    const struct fanout_ops *ops;
+    struct node *node;
+    struct request *req;    /* Set it to NULL after completing it within a round. */
+    uint64_t deadline_ms;   /* Of subrequests; initially the request's. */
+    struct rpc_error error; /* Of the first subrequest that failed; code 0: none. */
+    void *parts;            /* Array of the caller's per-group state. */
+    uint32_t parts_count;
+    uint32_t pending; /* Subrequests in flight, plus one during fanout_round(). */
+};
+
+struct fanout_ops {
+    size_t state_bytes, part_bytes; /* Sizes of the caller's two structs. */
+    uint64_t options; /* RPC_OPT_BIT() of the request's options that parts inherit. */
+    /* Adjusts or replaces a subrequest, which starts with the request's method, bounds
+     * and `options`. Returns false to skip the part. May be NULL. */
+    bool (*prepare)(void *state, void *part, struct rpc_request *io_q);
+    /* Takes a reply, which may be an error. Returns true to have another subrequest
+     * prepared for the part in this round. */
+    bool (*gather)(void *state, void *part, const struct rpc_reply *reply);
+    /* The round has ended. May start another round, or free the state. */
+    void (*finish)(void *state);
+};
+
+/* If the groups are not known yet, completes `req` with an error and returns true. */
+KV_MUST_CHECK bool fanout_refuse_without_map(const struct node *n, struct request *req);
+
+/* Allocates zeroed state with a part for each data group in `arena`, and moves `req` to
+ * REQ_WAITING. Returns the state, or NULL if memory runs out. */
+void *fanout_new(const struct fanout_ops *ops, struct request *req,
+                 struct arena *arena);
+
+/* Starts a round. finish() may have run when this returns. */
+void fanout_round(struct fanout *f);
+
+/* Returns the `at` of every part as an array in `arena`, or NULL if memory runs out. */
+struct rpc_at *fanout_ats(const struct fanout *f, struct arena *arena);
+
+/* For node_check(): returns the fan-out whose first subrequest in flight is `req`, or
+ * NULL. A walk over all requests thus finds each waiting fan-out once. */
+const struct fanout *fanout_of_first(const struct request *req);
+
+#endif
