@@ -38,13 +38,13 @@ static struct rpc_at node_at(const struct node *n)
 static bool hello_login(struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
-    struct rpc_error error;
+    struct login_error error;
     int rc = req->principal == NULL || o->user.len + o->secret.len == 0
                  ? 0
                  : principal_login(req->principal, o->user, o->secret, req, &error);
 
     if (rc != 0 && rc != KV_EAGAIN) {
-        reply_error(req, rc, "%s", error.text);
+        reply_error(req, rc, "%s", error.rpc.text);
     }
     return rc == 0;
 }

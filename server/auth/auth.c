@@ -238,7 +238,7 @@ static enum password_verdict made_check(const struct user *row, struct kv_bytes 
 
 int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                struct kv_bytes secret, struct user_secret *out_secret,
-               struct rpc_error *out_error)
+               struct login_error *out_error)
 {
     const struct account *a =
         user_name_is_valid(user) ? users_find(&d->users, user) : NULL;
@@ -248,7 +248,7 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     uint32_t place = 0;
 
     if (auth_is_behind(d)) {
-        return auth_refuse_behind(d, out_error);
+        return auth_refuse_behind(d, &out_error->rpc);
     }
     if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
         verdict = secret_is_made(secret)
@@ -260,7 +260,7 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
         return KV_EAGAIN;
     }
     if (verdict == PASSWORD_BUSY) {
-        return rpc_error_set(out_error, KV_EBUSY,
+        return rpc_error_set(&out_error->rpc, KV_EBUSY,
                              "too many passwords wait to be checked; try again");
     }
     if (verdict == PASSWORD_RIGHT &&
@@ -268,7 +268,8 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
         return 0;
     }
     d->stats.logins_refused++;
-    return rpc_error_set(out_error, KV_EDENIED, "%s",
+    out_error->is_wrong_secret = verdict != PASSWORD_TOO_OFTEN;
+    return rpc_error_set(&out_error->rpc, KV_EDENIED, "%s",
                          verdict == PASSWORD_TOO_OFTEN
                              ? "too many wrong passwords have come from this address; "
                                "wait a minute"
@@ -307,7 +308,7 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret)
 {
     struct user_secret which;
-    struct rpc_error error;
+    struct login_error error;
     struct auth *d = n->auth;
 
     if (d == NULL || !from->is_tls) {

@@ -97,7 +97,7 @@ int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error);
  * error. */
 int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                struct kv_bytes secret, struct user_secret *out_secret,
-               struct rpc_error *out_error);
+               struct login_error *out_error);
 /* Does the certificate of a user or of root let him in? */
 bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
 

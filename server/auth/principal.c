@@ -242,17 +242,19 @@ bool principal_takes(struct principal *g, size_t bytes, bool is_whole)
 }
 
 int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes secret,
-                    struct request *hello, struct rpc_error *out_error)
+                    struct request *hello, struct login_error *out_error)
 {
     struct auth *d = g->auth;
     struct account *a = users_find(&d->users, user);
     struct user_secret which = {0};
-    int rc = g->from.is_tls
-                 ? auth_login(d, &g->from, user, secret, &which, out_error)
-                 : rpc_error_set(out_error, KV_EDENIED,
-                                 "a login needs TLS; what you sent could be read on "
-                                 "the way, so change this secret");
+    int rc;
 
+    out_error->is_wrong_secret = false;
+    rc = g->from.is_tls
+             ? auth_login(d, &g->from, user, secret, &which, out_error)
+             : rpc_error_set(&out_error->rpc, KV_EDENIED,
+                             "a login needs TLS; what you sent could be read on "
+                             "the way, so change this secret");
     (void)wait_end(g);
     if (rc == KV_EAGAIN) {
         g->is_waiting = true;
@@ -260,7 +262,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
         d->waiting_count++;
         return rc;
     }
-    rc = rc != 0 ? rc : room_check(g, a, out_error);
+    rc = rc != 0 ? rc : room_check(g, a, &out_error->rpc);
     audit_login(d, &g->from, user, "secret", rc);
     if (rc != 0) {
         refuse(g, rc);

@@ -41,11 +41,18 @@ void principal_release(struct principal *g);
 /* Counts input, and with `is_whole` a message. False: a stranger has sent too much. */
 bool principal_takes(struct principal *g, size_t bytes, bool is_whole);
 
+struct login_error {
+    struct rpc_error rpc;
+    /* The user or secret is wrong. False for every other KV_EDENIED, such as a login
+     * without TLS or from a throttled address. */
+    bool is_wrong_secret;
+};
+
 /* 0; an error for the client; KV_EAGAIN: a password is being hashed. Then `hello` is
  * held and comes to node_answer() again; without one the Redis session is woken. */
 KV_MUST_CHECK int principal_login(struct principal *g, struct kv_bytes user,
                                   struct kv_bytes secret, struct request *hello,
-                                  struct rpc_error *out_error);
+                                  struct login_error *out_error);
 /* He is what he was when he connected. */
 void principal_logout(struct principal *g);
 

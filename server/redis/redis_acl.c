@@ -74,7 +74,7 @@ bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
 
 bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes secret)
 {
-    struct rpc_error error;
+    struct login_error error = {0};
     int rc;
 
     if (c->s->principal == NULL) { /* There is one user, and any password is his. */
@@ -83,17 +83,17 @@ bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes sec
         }
         return c->out.buf->len == 0;
     }
-    rc = c->s->is_gone ? rpc_error_set(&error, KV_EDENIED, "gone")
+    rc = c->s->is_gone ? rpc_error_set(&error.rpc, KV_EDENIED, "gone")
                        : principal_login(c->s->principal, user, secret, NULL, &error);
     c->is_last = c->s->is_gone; /* What follows is not done for somebody else. */
     if (rc == KV_EAGAIN) {
         c->stays = true;
-    } else if (rc == KV_EDENIED && strncmp(error.text, "wrong", 5) == 0) {
+    } else if (error.is_wrong_secret) {
         resp_error(c->out, WRONGPASS);
     } else if (rc == KV_EDENIED) {
-        resp_error(c->out, "WRONGPASS %s", error.text);
+        resp_error(c->out, "WRONGPASS %s", error.rpc.text);
     } else if (rc != 0) {
-        refuse(c, &error);
+        refuse(c, &error.rpc);
     }
     return rc == 0;
 }
