@@ -3,6 +3,7 @@
 
 #include "rpc/feature_level.h"
 #include "server/apply/fields.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/wait_graph.h"

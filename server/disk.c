@@ -15,6 +15,7 @@
 #include "common/base/step_size.h"
 #include "rpc/limits.h"
 #include "server/env.h"
+#include "server/group/group.h"
 #include "server/node.h"
 #include "storage/failpoint.h"
 

@@ -4,7 +4,7 @@
  * threads and LMDB (server/uv/), the simulator with a heap of events
  * (tests/sim/). A node never blocks, never asks the clock behind this table's back,
  * and never gets a callback while it is still on the stack: what happens later comes
- * as one of the node_* events below, in a new turn.
+ * as one of the events in server/node.h, in a new turn.
  *
  * A turn: the environment delivers any number of events (node_link_data, node_tick,
  * ...) and then calls node_turn_end() once; there the node proposes what queued,
@@ -143,32 +143,5 @@ struct env_ops {
 struct env {
     const struct env_ops *ops;
 };
-
-/* ---- events: what the environment tells a node (server/node.h) ---- */
-
-/* A link is up. dialed: the id came from link_dial(); else a peer connected. `from` is
- * borrowed; NULL: plain, on loopback. */
-void node_link_open(struct node *n, uint64_t link, bool dialed,
-                    const struct env_from *from);
-/* Bytes of a link, in order, in any portions. Borrowed for the call. */
-void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
-/* A link ended, or a dial failed. refused: nobody listens there (ECONNREFUSED). */
-void node_link_closed(struct node *n, uint64_t link, bool refused);
-
-/* A client connected; `from` as of a link. Returns false when it must be closed at once
- * (too many). */
-bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from);
-void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len);
-void node_conn_closed(struct node *n, uint64_t conn);
-
-/* A disk job ended; job->result says how. */
-void node_disk_done(struct node *n, struct disk_job *job);
-
-/* Time has passed: to be called at node_deadline_ms() or later. */
-void node_tick(struct node *n);
-/* When node_tick() wants to be called next, on the env's now_ms. */
-uint64_t node_deadline_ms(const struct node *n);
-/* Ends a turn: proposes, hands out disk jobs, sends. */
-void node_turn_end(struct node *n);
 
 #endif

@@ -8,6 +8,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
+#include "server/group/group.h"
 #include "server/request/conn.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/cluster_map.h"

@@ -1,7 +1,7 @@
 /* server/node.h - one node: its groups, its peers, its clients, its cluster map.
  *
  * A node is a value without globals: kvd makes one, the simulator seven. It is told
- * what happened through the events in server/env.h and acts through struct env. This
+ * what happened through the events below and acts through struct env. This
  * header is for server/ itself, server/uv/ and tests; struct node is opened here
  * because its parts (router, peers, forming, balance) are files of their own.
  *
@@ -13,11 +13,11 @@
 #include "common/base/arena.h"
 #include "common/base/bug.h"
 #include "rpc/map.h"
+#include "rpc/msg.h"
 #include "rpc/user.h"
 #include "server/disk.h"
 #include "server/env.h"
-#include "server/group/group.h"
-#include "server/request/request.h"
+#include "server/group/group_limits.h"
 #include "storage/store.h"
 
 enum {
@@ -301,6 +301,33 @@ void node_check(const struct node *n, bool is_quiet);
 /* Frees everything; links and conns are the environment's to close. No job running. */
 void node_free(struct node *n);
 
+/* ---- events: what the environment tells a node ---- */
+
+/* A link is up. dialed: the id came from link_dial(); else a peer connected. `from` is
+ * borrowed; NULL: plain, on loopback. */
+void node_link_open(struct node *n, uint64_t link, bool dialed,
+                    const struct env_from *from);
+/* Bytes of a link, in order, in any portions. Borrowed for the call. */
+void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
+/* A link ended, or a dial failed. refused: nobody listens there (ECONNREFUSED). */
+void node_link_closed(struct node *n, uint64_t link, bool refused);
+
+/* A client connected; `from` as of a link. Returns false when it must be closed at once
+ * (too many). */
+bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from);
+void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len);
+void node_conn_closed(struct node *n, uint64_t conn);
+
+/* A disk job ended; job->result says how. */
+void node_disk_done(struct node *n, struct disk_job *job);
+
+/* Time has passed: to be called at node_deadline_ms() or later. */
+void node_tick(struct node *n);
+/* When node_tick() wants to be called next, on the env's now_ms. */
+uint64_t node_deadline_ms(const struct node *n);
+/* Ends a turn: proposes, hands out disk jobs, sends. */
+void node_turn_end(struct node *n);
+
 /* ---- for the files of server/ ---- */
 
 static inline struct group *node_group(const struct node *n, group_id id)
@@ -349,34 +376,5 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node);
 raft_id node_own_replica(const struct node *n, group_id group);
 /* A group's role, leader or term changed: hints, waiting requests, log line. */
 void node_group_changed(struct node *n, struct group *g);
-
-/* ---- stations of a request (server/README.md tells the story) ---- */
-
-/* A whole message of a client or a forwarding node: decodes and routes it. */
-void node_request(struct node *n, struct request *req);
-/* Where to: local leader, another node, or waiting for a leader. */
-void router_submit(struct node *n, struct request *req);
-/* Sends a raft message to the node of msg->to; entries are fetched with
- * group_records(). Cannot fail: what cannot be sent is lost, as on any network. */
-void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg);
-/* Asks the nodes of a group's other replicas for a damaged entry; hash 0: not known,
- * any entry at that index will be looked at. */
-void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
-                       uint64_t hash);
-/* Records (begin, begin + count] of a group for a message, from the tail or the log:
- * encoded bytes, valid until the next call or turn end. Returns how many, maybe 0. */
-uint32_t group_records(struct group *g, raft_index begin, uint32_t count,
-                       struct kv_bytes *out_records);
-/* Bytes of a snapshot chunk to send; 0 or an error of snapshot_read. */
-KV_MUST_CHECK int group_chunk(struct group *g, const struct raft_chunk *chunk,
-                              uint8_t *out);
-
-/* ---- what operators see ---- */
-
-/* Answers GET `path` of the HTTP port into `out` (server/admin/admin.c).
- * Returns the HTTP status; *out_type the content type (static). */
-struct buf;
-int admin_get(struct node *n, const char *path, const char *query, struct buf *out,
-              const char **out_type);
 
 #endif

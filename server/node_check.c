@@ -1,5 +1,6 @@
 /* server/node_check.c - the accounts of a node, owner by owner. */
 #include "server/cluster/balance.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node.h"
 #include "server/auth/auth.h"

@@ -52,8 +52,10 @@ bool node_leads(const struct node *n, group_id group);
 struct rpc_group_status;
 void node_group_status(const struct node *n, group_id id, struct rpc_group_status *out);
 
-/* ---- request/methods.c ---- */
+/* ---- node_request.c, node_methods.c ---- */
 
+/* A whole message of a client or a forwarding node: decodes and routes it. */
+void node_request(struct node *n, struct request *req);
 /* Answers a method of RPC_KIND_NODE. */
 void node_answer(struct node *n, struct request *req);
 

@@ -4,6 +4,7 @@
 #include "rpc/slot.h"
 #include "rpc/token.h"
 #include "server/apply/txn.h"
+#include "server/group/group_fence_outer.h"
 #include "server/request/count.h"
 #include "server/request/lock_revoke.h"
 #include "server/request/delrange.h"

@@ -1,5 +1,6 @@
 /* server/node_stop.c - the clean end: hand over, finish what is under way, be done. */
 #include "server/cluster/handover.h"
+#include "server/group/group.h"
 #include "server/request/conn.h"
 #include "server/audit/audit.h"
 #include "server/node_parts.h"

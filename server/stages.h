@@ -16,6 +16,7 @@
 #include "rpc/admin/diagnostics.h"
 #include "rpc/trace.h"
 #include "server/node.h"
+#include "server/request/request.h"
 
 enum {
     STAGES_BUCKETS = 17,

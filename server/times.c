@@ -7,6 +7,7 @@
 
 #include "common/base/err.h"
 #include "server/apply/fields.h"
+#include "server/group/group.h"
 
 enum {
     TIMES_VERSION = 1,

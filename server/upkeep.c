@@ -2,6 +2,7 @@
 #include "server/upkeep.h"
 
 #include "common/base/err.h"
+#include "server/group/group.h"
 
 enum {
     UPKEEP_ROOM_PER_DELTA = 4, /* Bytes on disk that a byte of a delta may need. */

@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "server/env.h"
+#include "server/group/group.h"
 #include "server/node.h"
 
 struct warm {

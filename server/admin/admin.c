@@ -19,6 +19,7 @@
 #include "server/admin/page.h"
 #include "server/admin/print.h"
 #include "server/admin/readiness.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/request/router.h"

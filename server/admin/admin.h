@@ -11,8 +11,6 @@
  *   /v1/slot?n=12182    JSON: its group, and that one's leader and voters
  *   /index.html         the page (page.h); uv_http.c takes a browser's / for it
  *
- * admin_get() itself is declared in server/node.h.
- *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_ADMIN_ADMIN_H
@@ -38,5 +36,10 @@ enum {
 
 /* Asks all of them; true when clients can be sent here. */
 bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS]);
+
+/* Answers GET `path` of the HTTP port into `out`.
+ * Returns the HTTP status; *out_type the content type (static). */
+int admin_get(struct node *n, const char *path, const char *query, struct buf *out,
+              const char **out_type);
 
 #endif

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "server/admin/readiness.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 
 void banner_state_get(const struct node *n, struct banner_state *out)

@@ -8,6 +8,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 #include "server/request/conn.h"

@@ -6,7 +6,6 @@
 #include "rpc/feature_level.h"
 #include "server/admin/diagnostics.h"
 #include "server/peer/peers.h"
-#include "server/node_parts.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/admission.h"

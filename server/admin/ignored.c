@@ -6,6 +6,7 @@
 
 #include "common/util/address.h"
 #include "server/cluster/bootstrap.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 
 /* Each of these returns true, and fills in the texts, if its setting is ignored. */

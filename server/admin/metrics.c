@@ -16,6 +16,7 @@
 #include "server/auth/auth.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
+#include "server/group/group.h"
 #include "server/request/conn.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"

@@ -1,6 +1,7 @@
 /* server/admin/readiness.c - see readiness.h. */
 #include "server/admin/readiness.h"
 
+#include "server/group/group.h"
 #include "server/node_parts.h"
 
 uint32_t readiness_behind(const struct node *n)

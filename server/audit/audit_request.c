@@ -10,6 +10,7 @@
 
 #include "server/redis/eval/eval.h"
 #include "server/redis/eval/eval_table.h"
+#include "server/request/request.h"
 
 enum {
     REFUSED_KEY_BYTES = 128, /* So much of a key is kept with a refusal. */

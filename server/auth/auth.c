@@ -9,8 +9,8 @@
 #include <stdio.h>
 
 #include "rpc/feature_level.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
-#include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/reply.h"
 #include "common/tls/secret.h"

@@ -2,7 +2,6 @@
 #include "server/auth/auth_internal.h"
 
 #include "common/util/address.h"
-#include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/reply.h"
 #include "common/base/prefetch.h"

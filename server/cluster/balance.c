@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "server/cluster/handover.h"
 #include "server/disk.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/cluster/placement.h"

@@ -9,6 +9,7 @@
 #include "server/apply/apply.h"
 #include "server/cluster/change_internal.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 #include "server/request/reply.h"

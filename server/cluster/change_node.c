@@ -11,6 +11,7 @@
 #include "server/cluster/rescue.h"
 #include "server/cluster/desired_config.h"
 #include "server/node_parts.h"
+#include "server/request/request.h"
 
 static enum answer refuse_stranger(const struct asked *a, uint32_t node)
 {

@@ -7,6 +7,7 @@
 #include "common/util/text.h"
 #include "server/cluster/change_internal.h"
 #include "server/node_parts.h"
+#include "server/request/request.h"
 
 enum {
     NOTE_AHEAD_MS_MAX =

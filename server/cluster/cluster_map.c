@@ -11,6 +11,7 @@
 #include "server/cluster/change.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/cluster/placement.h"
 #include "server/cluster/rescue.h"

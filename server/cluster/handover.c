@@ -2,6 +2,7 @@
 #include "server/cluster/handover.h"
 
 #include "common/base/err.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "storage/failpoint.h"
 

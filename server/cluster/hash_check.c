@@ -3,6 +3,7 @@
 
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
+#include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
 

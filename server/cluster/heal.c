@@ -2,6 +2,7 @@
 #include "server/cluster/heal.h"
 
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 

@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "rpc/leaders.h"
 #include "common/util/idmap.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/request/conn.h"
 #include "server/request/router.h"

@@ -7,6 +7,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 

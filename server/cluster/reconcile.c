@@ -5,6 +5,7 @@
 #include "rpc/feature_level.h"
 #include "server/apply/command.h"
 #include "server/cluster/moves.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 

@@ -18,6 +18,7 @@
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 
 enum {

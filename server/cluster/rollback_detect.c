@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers.h"

@@ -6,6 +6,7 @@
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/moves.h"
+#include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
 

@@ -11,37 +11,13 @@
 
 #include "raft/raft.h"
 #include "server/disk.h"
+#include "server/group/group_limits.h"
 #include "server/request/request.h"
 
 struct command;
 struct history;
 
 struct group; /* Opaque; starts with a magic number. */
-
-/* Bounds that make something wait, be refused or be done in parts. The defaults are for
- * kvd; the simulator sets them so low that the rare branches behind them are common. */
-struct group_limits {
-    uint32_t queued_max;    /* Writes not yet proposed; more get BUSY. */
-    uint32_t batch_max;     /* Writes in one PROPOSE event, */
-    size_t batch_bytes_max; /* and their bytes, at least one write. */
-    uint32_t ring_max;      /* Indexes with requests, not yet applied; up to 4096. */
-    size_t undurable_bytes_max; /* Above it new writes get BUSY. */
-    uint32_t read_batches_max;  /* ReadIndex rounds not yet served; up to 128. */
-    uint32_t read_count_max;    /* Requests in one of them. */
-    size_t serve_bytes_max;     /* Given to readers in a turn of the node. */
-    uint32_t count_max;         /* Keys in one step of kv.count. */
-    uint32_t apply_flush_max;   /* Entries applied in one go. */
-    uint32_t read_ahead_count;  /* Entries read from the log, when apply is behind, */
-    size_t read_ahead_bytes;    /* and their bytes, at least one entry. */
-    uint32_t retention_ms;      /* See server/apply/apply.h; the same on all nodes, */
-    uint32_t results_max;       /* and this one. */
-    /* Received chunks on their way to the disk: at least what a leader keeps in flight
-     * (raft.snapshot_flight_max); more come only from two leaders at a time. */
-    uint32_t chunks_max;
-    struct raft_options raft; /* The core's bounds; its id, seed and times are set. */
-};
-
-void group_limits_init(struct group_limits *l);
 
 struct group_options {
     group_id id;
@@ -93,11 +69,6 @@ KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_
 struct lock_view;
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view);
-/* The lock of the first fence of a request whose token is not validated yet. */
-struct kv_bytes group_fence_unverified_lock(const struct request *req);
-/* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
- * false after it has completed the request with an error. */
-KV_MUST_CHECK bool group_fence_take_outer(struct node *n, struct request *req);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
  * lies in `arena` or in the state, valid until it changes. */
 struct peer_quorum_answer;
@@ -144,6 +115,14 @@ KV_MUST_CHECK int group_propose_config(struct group *g,
                                        const struct raft_config *config);
 
 /* ---- looking in ---- */
+
+/* Records (begin, begin + count] of a group for a message, from the tail or the log:
+ * encoded bytes, valid until the next call or turn end. Returns how many, maybe 0. */
+uint32_t group_records(struct group *g, raft_index begin, uint32_t count,
+                       struct kv_bytes *out_records);
+/* Bytes of a snapshot chunk to send; 0 or an error of snapshot_read. */
+KV_MUST_CHECK int group_chunk(struct group *g, const struct raft_chunk *chunk,
+                              uint8_t *out);
 
 group_id group_id_get(const struct group *g);
 uint64_t group_deadline_ms(const struct group *g);

@@ -2,6 +2,7 @@
 #include "raft/record.h"
 #include "server/disk.h"
 #include "server/group/group_internal.h"
+#include "server/peer/peers.h"
 #include "storage/failpoint.h"
 
 enum {

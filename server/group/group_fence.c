@@ -26,6 +26,7 @@
 #include "server/group/group_fence_outer.h"
 #include "server/group/group_internal.h"
 #include "server/request/lock_view.h"
+#include "server/request/router.h"
 
 enum {
     /* Less is left to a request: its lock's group is not asked a second time. */

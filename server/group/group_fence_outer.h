@@ -11,4 +11,10 @@
 /* Finds the first outer fence that is not validated yet. Returns false if all are. */
 bool group_fence_outer_unverified(const struct request *req, struct command_fence *out);
 
+/* The lock of the first fence of a request whose token is not validated yet. */
+struct kv_bytes group_fence_unverified_lock(const struct request *req);
+/* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
+ * false after it has completed the request with an error. */
+KV_MUST_CHECK bool group_fence_take_outer(struct node *n, struct request *req);
+
 #endif

@@ -13,6 +13,7 @@
  */
 #include "raft/record.h"
 #include "server/group/group_internal.h"
+#include "server/peer/peers.h"
 
 void group_entry_damaged(struct group *g, raft_index index)
 {

@@ -10,6 +10,7 @@
 #include "server/cluster/change.h"
 #include "server/group/group_internal.h"
 #include "server/request/admission.h"
+#include "server/request/router.h"
 
 /* ---- admission ---- */
 

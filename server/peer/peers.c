@@ -6,6 +6,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"

@@ -68,6 +68,14 @@ void peers_identity_stored(struct node *n);
 
 /* ---- work ---- */
 
+/* Sends a raft message to the node of msg->to; entries are fetched with
+ * group_records(). Cannot fail: what cannot be sent is lost, as on any network. */
+void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg);
+/* Asks the nodes of a group's other replicas for a damaged entry; hash 0: not known,
+ * any entry at that index will be looked at. */
+void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
+                       uint64_t hash);
+
 /* Passes a request on. It is sent at the turn's end; router_forward_unsent() follows
  * when even that fails. 0; KV_ECLOSED (no link), KV_EBUSY (its queue is full): then
  * nothing was sent and nothing will be. */

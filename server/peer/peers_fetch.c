@@ -1,5 +1,6 @@
 /* server/peer/peers_fetch.c - damaged entries, asked for at other nodes. */
 #include "raft/record.h"
+#include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64_t hash)

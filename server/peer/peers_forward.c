@@ -1,7 +1,6 @@
 /* server/peer/peers_forward.c - requests passed on, and their answers. */
 #include "common/base/err.h"
 #include "rpc/scan.h"
-#include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"
 #include "server/request/admission.h"

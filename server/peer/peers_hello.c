@@ -28,6 +28,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/auth/auth.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"

@@ -2,6 +2,7 @@
 #include "common/base/err.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/quorum_read.h"
+#include "server/request/request.h"
 
 /* Room for a frame to this node? What is not sent is lost, as on any network. */
 static struct peer *peer_with_room(struct node *n, uint32_t node)

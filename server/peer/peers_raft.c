@@ -1,6 +1,7 @@
 /* server/peer/peers_raft.c - Raft messages: those of a turn to one node share a
  * frame. */
 #include "common/base/err.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "storage/failpoint.h"

@@ -1,6 +1,7 @@
 /* server/peer/peers_state.c - who leads what, told to each other. */
 #include "common/base/err.h"
 #include "server/cluster/balance.h"
+#include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/auth/auth.h"
 #include "server/node_parts.h"

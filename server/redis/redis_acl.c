@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
+#include "server/request/lane.h"
 
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
 

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "server/group/group.h"
 #include "server/request/conn.h"
 
 enum {

@@ -2,6 +2,7 @@
 #include "server/request/index_read.h"
 
 #include "common/base/err.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/reply.h"

@@ -3,6 +3,8 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "server/group/group.h"
+#include "server/group/group_fence_outer.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/reply.h"

@@ -4,6 +4,7 @@
 
 #include "common/base/err.h"
 #include "common/util/idmap.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/request/quorum_rule.h"
 #include "server/request/reply.h"

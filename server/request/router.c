@@ -1,5 +1,6 @@
 /* server/request/router.c - finds the leader for a request, or lets it wait for one. */
 #include "server/cluster/change.h"
+#include "server/group/group.h"
 #include "server/request/router.h"
 
 #include <stdio.h>

@@ -54,6 +54,8 @@ uint64_t router_deadline_ms(const struct router *r);
 
 /* ---- work ---- */
 
+/* Where to: local leader, another node, or waiting for a leader. */
+void router_submit(struct node *n, struct request *req);
 /* Sends one node a request of this node's own, once. Returns the number that its answer
  * will carry (server/admin/diagnostics_collect.h hears it); 0: it cannot be sent. */
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,

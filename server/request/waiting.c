@@ -8,6 +8,7 @@
 #include "server/deadlock.h"
 #include "server/request/fanout.h"
 #include "server/request/reply.h"
+#include "server/request/router.h"
 
 enum {
     WAITING_BYTES_MAX = 1024 * 1024, /* Of the answer; what follows is cut. */

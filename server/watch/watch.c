@@ -3,7 +3,7 @@
 #include "common/util/encoding.h"
 #include "rpc/slot.h"
 #include "server/cluster/bootstrap.h"
-#include "server/node_parts.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"

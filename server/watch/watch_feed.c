@@ -4,6 +4,7 @@
 #include "rpc/event.h"
 #include "server/apply/effect.h"
 #include "server/auth/principal.h"
+#include "server/group/group.h"
 #include "server/request/conn.h"
 #include "server/node_parts.h"
 #include "server/watch/watch_parts.h"

@@ -19,6 +19,7 @@
 #include "rpc/peer/peer.h"
 #include "rpc/scan.h"
 #include "server/env.h"
+#include "server/group/group.h"
 #include "server/node.h"
 #include "tests/lib/mem_store.h"
 

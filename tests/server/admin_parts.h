@@ -15,6 +15,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/nodes.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/auth/auth.h"
 #include "server/node_parts.h"

@@ -40,6 +40,7 @@
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
 #include "server/node.h"
+#include "server/request/router.h"
 #include "server/warm.h"
 #include "server/peer/peers.h"
 #include "server/request/reply.h"

@@ -24,6 +24,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/node_lifecycle.h"

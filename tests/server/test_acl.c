@@ -1,6 +1,7 @@
 /* tests/server/test_acl.c - each method, option and verb needs what the manual
  * says. */
 #include "rpc/waits.h"
+#include "server/node_parts.h"
 #include "tests/server/auth_test.h"
 
 /* What a method needs on the keys of net_request_of(); "A": admin; "": a login. */

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "server/admin/banner.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 
 /* Stubs instead of server/group/group.c: a group is its leader's node. */

@@ -1,6 +1,8 @@
 /* tests/server/test_bootstrap_steps.c - one node forms a cluster or joins one, notes
  * its map and doubts its folder: all that it stores and says, in order. */
+#include "server/admin/admin.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/group/group.h"
 #include "tests/server/lone.h"
 
 static void say_waiting(void)

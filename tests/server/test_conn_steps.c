@@ -1,5 +1,6 @@
 /* tests/server/test_conn_steps.c - clients' connections at each of their bounds, to the
  * byte and the millisecond; what is logged and counted then. */
+#include "server/request/request.h"
 #include "tests/server/lone_client.h"
 
 enum {

@@ -14,6 +14,7 @@
 #include "raft/record.h"
 #include "server/disk.h"
 #include "server/env.h"
+#include "server/group/group.h"
 #include "server/node.h"
 #include "tests/lib/mem_store.h"
 

@@ -15,7 +15,6 @@
 
 #include "common/base/err.h"
 #include "server/cluster/handover.h"
-#include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 
 enum {

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "rpc/leaders.h"
+#include "server/group/group.h"
 #include "server/node.h"
 #include "server/request/conn.h"
 #include "server/request/router.h"

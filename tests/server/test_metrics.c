@@ -12,6 +12,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/peer/peer.h"
 #include "server/admin/metrics.h"
+#include "server/peer/peers.h"
 #include "server/request/request_stats.h"
 #include "tests/lib/node_net.h"
 

@@ -3,6 +3,7 @@
 #include "tests/server/nodes_test.h"
 
 #include "common/base/step_size.h"
+#include "server/admin/admin.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/status_broadcast.h"
 

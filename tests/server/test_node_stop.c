@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "server/cluster/handover.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/audit/audit.h"
 #include "server/node_parts.h"

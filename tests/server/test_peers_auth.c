@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "server/admin/admin.h"
 #include "server/admin/expiry.h"
 #include "server/peer/peers_parts.h"
 #include "tests/server/auth_test.h"

@@ -3,6 +3,7 @@
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/request/range.h"
+#include "server/request/request.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
 

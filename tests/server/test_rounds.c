@@ -6,6 +6,7 @@
 #include "rpc/slot.h"
 #include "server/admin/diagnostics.h"
 #include "server/admin/diagnostics_collect.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/deadlock.h"
 #include "server/node_parts.h"

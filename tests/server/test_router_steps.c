@@ -1,6 +1,7 @@
 /* tests/server/test_router_steps.c - the way of one request through one node: where it
  * is sent and when, and each answer that the node gives by itself. */
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
 #include "server/request/quorum_read.h"
 #include "tests/server/lone_client.h"
 

@@ -6,6 +6,7 @@
  * by its msgid. */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
+#include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/index_read.h"

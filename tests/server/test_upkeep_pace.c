@@ -10,6 +10,7 @@
 
 #include "common/base/err.h"
 #include "server/disk.h"
+#include "server/group/group.h"
 #include "server/upkeep.h"
 
 /* Stubs instead of the group and the disk's queue. */

@@ -11,6 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "server/disk.h"
+#include "server/group/group.h"
 #include "server/node.h"
 #include "server/warm.h"
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
+#include "server/group/group.h"
 
 /* ---- keys and values ---- */
 

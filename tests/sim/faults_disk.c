@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "tests/lib/mem_store.h"
 #include "raft/quorum.h"
+#include "server/group/group.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/store_lmdb.h"
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"

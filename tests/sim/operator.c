@@ -6,6 +6,7 @@
  * changes: with fewer voters one harmed disk may be one too many.
  */
 #include "raft/quorum.h"
+#include "server/group/group.h"
 #include "tests/sim/peace.h"
 
 enum {

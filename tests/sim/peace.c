@@ -1,6 +1,7 @@
 /* tests/sim/peace.c - a core of nodes, what it must be able to do, whether it did. */
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
+#include "server/group/group.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 

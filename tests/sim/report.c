@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "raft/trace.h"
+#include "server/group/group.h"
 #include "tests/sim/options.h"
 
 enum {

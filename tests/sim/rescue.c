@@ -6,6 +6,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/rescue.h"
+#include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"

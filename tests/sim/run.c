@@ -7,6 +7,7 @@
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "server/request/conn.h"
+#include "server/request/request.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/auth_sim.h"

@@ -1,5 +1,6 @@
 /* tests/sim/watch.c - what the judge, the trace and the coverage are told. */
 #include "raft/quorum.h"
+#include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/holders.h"
