@@ -629,20 +629,20 @@ def situation_full(c, r):
 
 
 SITUATIONS = {
-    "calm": situation_calm,
-    "cut now": situation_cut_now,
-    "leader cut off": situation_cut_leader,
-    "follower cut off": situation_cut_follower,
-    "leader killed": situation_kill,
-    "leader pauses": situation_pause,
-    "paused": situation_paused,
-    "one down": situation_one_down,
-    "one down, W=N": situation_w_all,
+    "no fault": situation_calm,
+    "leader just isolated": situation_cut_now,
+    "leader isolated": situation_cut_leader,
+    "follower isolated": situation_cut_follower,
+    "leader just killed": situation_kill,
+    "leader just paused": situation_pause,
+    "node paused": situation_paused,
+    "follower down": situation_one_down,
+    "follower down, W=N": situation_w_all,
     "majority down": situation_majority,
-    "restarts": situation_restart,
+    "follower restarted": situation_restart,
     "disk full": situation_full,
 }
-ELECTIONS = ("leader killed", "leader pauses", "restarts")
+ELECTIONS = ("leader just killed", "leader just paused", "follower restarted")
 READS = ("get", "range", "watch")  # How the questions that write nothing begin.
 # Of nodes with a small quota.
 FULL_ARGS = ["--quota-bytes", "40M", "--log-bytes", "2M", "--delta-bytes", "2M"]
