@@ -362,7 +362,7 @@ void redis_refuse_subcommand(struct redis_call *c)
     resp_error(
         c->out,
         "ERR unknown subcommand '%.*s', or wrong number of arguments for '%s'; see "
-        "docs/redis.md of kvd",
+        "kvd's docs/redis.md",
         (int)KV_MIN(c->a.v[1].len, (size_t)REDIS_NAME_BYTES),
         (const char *)c->a.v[1].data, c->command->name);
 }
@@ -389,8 +389,10 @@ static bool kvd_unwrap(struct redis_call *c)
     if (redis_sub_is(c, "fence", -5)) {
         if (!resp_parse_int(c->a.v[3], &token) || token < 1 || c->a.v[2].len == 0 ||
             c->a.v[2].len > KV_LOCK_NAME_BYTES_MAX || c->s->is_multi) {
-            resp_error(c->out, "ERR KVD FENCE takes a lock, its token and a command, "
-                               "outside of MULTI");
+            resp_error(
+                c->out,
+                "ERR KVD FENCE takes a lock name, a fencing token and a command, and "
+                "is not allowed inside MULTI");
             return false;
         }
         c->lock = c->a.v[2];
@@ -492,7 +494,7 @@ static bool step(struct redis_session *s)
     }
     redis_say(s, auth->text.error == 0
                      ? buf_bytes(&auth->text)
-                     : kv_bytes_str("-ERR no memory for the answer\r\n"));
+                     : kv_bytes_str("-ERR no memory for the reply\r\n"));
     auth->turn_work += REDIS_WORK_COMMAND + auth->text.len + bytes.len / 4;
     redis_rest(&auth->text);
     arena_reset(&auth->scratch);

@@ -35,8 +35,10 @@ bool redis_admits(struct redis_call *c)
     audit_command(g, c->command, 0, kv_bytes(NULL, 0), error.code);
     buf_reset(c->out.buf);
     if (principal_is_plain(g)) {
-        resp_error(c->out, "DENIED this port wants TLS: redis-cli --tls, or rediss://. "
-                           "What you sent could be read on the way");
+        resp_error(
+            c->out,
+            "DENIED this port requires TLS; use redis-cli --tls or a rediss:// URL. "
+            "Your request was sent unencrypted");
         c->is_last = true;
     } else if (error.code == KV_EDENIED) {
         resp_error(c->out, "NOAUTH Authentication required.");
@@ -52,12 +54,13 @@ void redis_refuse(struct redis_call *c, uint32_t action)
 
     audit_command(c->s->principal, c->command, action,
                   action == USER_WRITE ? c->a.v[1] : kv_bytes(NULL, 0), KV_EDENIED);
-    resp_error(c->out, "NOPERM %.*s may not %s%s; see kvctl user allow", (int)user.len,
-               (const char *)user.data,
-               action == USER_ADMIN ? "administer" : user_action_word(action),
-               action == USER_ADMIN    ? ""
-               : action == USER_DELETE ? " all of these keys"
-                                       : " this channel");
+    resp_error(
+        c->out,
+        "NOPERM user %.*s lacks the %s permission%s; grant it with: kvctl user allow",
+        (int)user.len, (const char *)user.data, user_action_word(action),
+        action == USER_ADMIN    ? ""
+        : action == USER_DELETE ? " on some of these keys"
+                                : " on this channel");
 }
 
 bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
@@ -178,9 +181,10 @@ static void users_tell(struct redis_call *c)
     size_t count = 0;
 
     if (principal_name(c->s->principal).len == 0) {
-        resp_error(c->out,
-                   "NOPERM users are shown to administrators who are logged in, "
-                   "over TLS; see docs/security.md of kvd");
+        resp_error(
+            c->out,
+            "NOPERM listing users requires an administrator who is logged in over TLS; "
+            "see kvd's docs/security.md");
         return;
     }
     if (!redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {
@@ -213,7 +217,7 @@ void redis_cmd_acl(struct redis_call *c)
             resp_str(c->out, user_action_word(left));
         }
     } else if (resp_is(c->a.v[1], "setuser") || resp_is(c->a.v[1], "deluser")) {
-        resp_error(c->out, "ERR users of kvd are changed by: kvctl user");
+        resp_error(c->out, "ERR ACL cannot change users in kvd; use: kvctl user");
     } else {
         redis_refuse_subcommand(c);
     }

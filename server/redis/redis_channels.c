@@ -519,7 +519,7 @@ static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t 
 static bool name_fits(struct redis_call *c, struct kv_bytes name)
 {
     if (name.len > EVAL_CHANNEL_BYTES_MAX) {
-        resp_error(c->out, "ERR a channel's name has %d bytes at most",
+        resp_error(c->out, "ERR a channel name must have at most %d bytes",
                    EVAL_CHANNEL_BYTES_MAX);
     }
     return name.len <= EVAL_CHANNEL_BYTES_MAX;
@@ -553,8 +553,8 @@ void redis_cmd_subscribe(struct redis_call *c)
         if (is_new && !has_place(c->s->auth, kind, c->a.v[i])) {
             resp_error(
                 c->out,
-                "ERR a node has %d subscriptions at most, and %d patterns of keys; a "
-                "cluster has %d patterns, of %d bytes together",
+                "ERR subscription limit reached: %d subscriptions and %d keyspace "
+                "patterns per node, %d patterns with a total of %d bytes per cluster",
                 REDIS_CHANNELS_MAX, REDIS_KEY_PATTERNS_MAX, REDIS_PATTERNS_MAX,
                 REDIS_PATTERNS_BYTES_MAX);
             return;
@@ -597,7 +597,7 @@ void redis_cmd_publish(struct redis_call *c)
 {
     if (c->n->map_known && c->n->map.level < LEVEL_REDIS) {
         resp_error(c->out,
-                   "ERR channels need feature level %d; run: kvctl cluster upgrade",
+                   "ERR Pub/Sub needs feature level %d; run: kvctl cluster upgrade",
                    LEVEL_REDIS);
     } else if (name_fits(c, c->a.v[1]) && redis_may(c, USER_WRITE, c->a.v[1])) {
         resp_int(c->out,
@@ -618,7 +618,10 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
         work += c->a.count == 2 ? 0 : c->a.v[2].len * ch->name.len;
         if (work > 4 * (size_t)EVAL_WORK_MAX) {
             buf_reset(c->out.buf);
-            resp_error(c->out, "ERR the pattern is too long for so many channels");
+            resp_error(
+                c->out,
+                "ERR the pattern is too long to match against this many channels; use "
+                "a shorter pattern");
             return;
         }
         if (ch->kind == kind && (c->a.count == 2 || eval_glob(c->a.v[2], ch->name)) &&

@@ -176,7 +176,8 @@ void redis_cmd_cluster(struct redis_call *c)
     } else if (shows && !f.is_up) { /* One client cuts the first word off, and looks. */
         resp_error(
             c->out,
-            "CLUSTERDOWN CLUSTERDOWN this node hears no majority; ask another one");
+            "CLUSTERDOWN CLUSTERDOWN this node cannot reach a majority of the nodes; "
+            "connect to another node");
     } else if (redis_sub_is(c, "nodes", 2)) {
         cluster_nodes(c, &f);
     } else if (shows) {

@@ -199,7 +199,7 @@ void redis_cmd_config(struct redis_call *c)
     if (!redis_sub_is(c, "get", -3)) {
         resp_error(
             c->out,
-            "ERR kvd has CONFIG GET only; it takes settings at its start, see kvd "
+            "ERR kvd supports only CONFIG GET; settings are read at startup, see kvd "
             "--help");
         return;
     }
@@ -337,11 +337,14 @@ void redis_cmd_save(struct redis_call *c)
 {
     resp_error(
         c->out,
-        "ERR every acknowledged write is on disk already; for a copy: kvctl export");
+        "ERR every acknowledged write is already on disk; to copy the data, use: kvctl "
+        "export");
 }
 
 void redis_cmd_replicate(struct redis_call *c)
 {
-    resp_error(c->out,
-               "ERR kvd replicates and places slots by itself; see kvctl status");
+    resp_error(
+        c->out,
+        "ERR kvd manages replication and slot assignment automatically; see kvctl "
+        "status");
 }

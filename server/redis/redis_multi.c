@@ -4,9 +4,9 @@
 
 #include "rpc/slot.h"
 
-#define CROSSSLOT                                                                      \
-    "CROSSSLOT Keys in request don't hash to the same slot; in the databases 1 to 15 " \
-    "all keys do"
+#define CROSSSLOT                                                                     \
+    "CROSSSLOT Keys in request don't hash to the same slot; use a {hash tag} or one " \
+    "of the databases 1 to 15"
 
 static void unwatch(struct redis_session *s)
 {
@@ -60,10 +60,11 @@ static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
         (b->len > REDIS_INPUT_BYTES_LEAST &&
          s->auth->in_bytes > 2 * s->auth->bytes_max)) {
         buf_rewind(b, mark);
-        resp_error(c->out, "%s",
-                   is_large ? "ERR a transaction has 1.5 MiB at most. For bulk loads: "
-                              "pipeline(transaction=False)"
-                            : "TRYAGAIN the node's memory for input is used up");
+        resp_error(
+            c->out, "%s",
+            is_large ? "ERR a transaction must not exceed 1.5 MiB. For bulk loads, use "
+                       "pipeline(transaction=False)"
+                     : "TRYAGAIN the node's memory for input is used up");
         return false;
     }
     s->auth->in_bytes += b->len - mark;
@@ -195,7 +196,7 @@ void redis_cmd_watch(struct redis_call *c)
     if (s->is_multi) {
         resp_error(c->out, "ERR WATCH inside MULTI is not allowed");
     } else if (c->a.count > REDIS_PART_COMMANDS_MAX) {
-        resp_error(c->out, "ERR one WATCH takes %d keys at most",
+        resp_error(c->out, "ERR one WATCH takes at most %d keys",
                    REDIS_PART_COMMANDS_MAX - 1);
     } else if (!keys_fit(c)) {
         resp_error(c->out, CROSSSLOT);

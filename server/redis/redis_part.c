@@ -173,12 +173,12 @@ static void joined_answer(struct redis_session *s, const struct redis_part *last
     if (s->joined_error.len > 0 && !(last->is_write && s->joined_count > 0)) {
         buf_append_bytes(out.buf, buf_bytes(&s->joined_error));
     } else if (s->joined_error.len > 0 || s->joined_error.error != 0) {
-        resp_error(out, "UNKNOWN some of the keys were deleted, others may not be");
+        resp_error(out, "UNKNOWN some keys were deleted, but others may still exist");
     } else if (s->joined.error != 0) {
         resp_error(out, "%s",
                    s->joined.is_starved
-                       ? "TRYAGAIN the node's memory for answers is used up"
-                       : "ERR the answer has more than 16 MiB; ask for fewer keys");
+                       ? "TRYAGAIN the node's memory for replies is used up"
+                       : "ERR the reply exceeds 16 MiB; request fewer keys");
     } else if (last->join == JOIN_SUM) {
         resp_int(out, s->joined_count);
     } else {
@@ -419,8 +419,10 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         part_refuse(p, p->count, reply->error, reply->error_detail);
     } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
                s->auth->held_bytes > 2 * s->auth->bytes_max) {
-        part_refuse(p, count, KV_EUNKNOWN,
-                    kv_bytes_str("it was done, but there is no room for its answer"));
+        part_refuse(
+            p, count, KV_EUNKNOWN,
+            kv_bytes_str(
+                "the command was executed, but the node has no memory for its reply"));
     } else {
         hand_out(p, reply->value, count, false);
     }

@@ -23,7 +23,8 @@ enum {
     CENSUS_PAUSE_TIMES = 20, /* and so many times what the last one took. */
 };
 
-_Static_assert(REDIS_SCANS_MAX == 1 << WALK_PLACE_BITS, "a cursor names any place");
+_Static_assert(REDIS_SCANS_MAX == 1 << WALK_PLACE_BITS,
+               "a cursor can index every entry");
 
 enum walk_kind {
     WALK_KEYS,
@@ -305,7 +306,7 @@ static void step(struct redis_walk *w)
     if (body.error != 0 || w->filter.error != 0 || n->phase != NODE_RUNNING) {
         walk_end(w, &(struct rpc_reply){.error = KV_EBUSY,
                                         .error_detail = kv_bytes_str(
-                                            "the node stops, or has no memory")});
+                                            "the node is stopping or out of memory")});
     } else {
         subrequest_group(n, g->id, &q, deadline_ms, step_done, w);
     }
@@ -370,7 +371,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
 
     if (w == NULL) {
         resp_error(c->out, "%s",
-                   c->n->map_known ? "TRYAGAIN no memory for it"
+                   c->n->map_known ? "TRYAGAIN no memory for the command"
                                    : "CLUSTERDOWN the cluster has no map yet");
         return NULL;
     }
@@ -422,8 +423,8 @@ static void keys_answer(struct redis_call *c)
         buf_reset(c->out.buf);
         resp_error(c->out, "%s",
                    w->found.is_starved
-                       ? "TRYAGAIN the node's memory for answers is used up"
-                       : "ERR these keys take more than 16 MiB; use SCAN");
+                       ? "TRYAGAIN the node's memory for replies is used up"
+                       : "ERR the matching keys exceed 16 MiB; use SCAN");
     } else {
         resp_list(c->out, RESP_ARRAY, w->counts[0]);
         buf_append_bytes(c->out.buf, buf_bytes(&w->found));

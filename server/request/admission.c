@@ -22,8 +22,8 @@ void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out)
     admission_error(
         n, lane, request_pool_bytes(n->requests) / 1024,
         lane == LANE_BULK
-            ? "the node is loaded, and large ranges, counts and range deletes "
-              "give way; try again later"
+            ? "the node is under load and rejects large ranges, counts and range "
+              "deletes; try again later"
             : "the node's memory for requests is used up; try again later",
         out);
 }

@@ -106,7 +106,8 @@ static bool is_taken(const struct node *n, struct request *req)
                     "kvctl cluster upgrade",
                     LEVEL_CROSS, n->map.level);
     } else if (req->rpc.count == 0 || req->rpc.count > KV_MOMENT_HOLD_MS_MAX) {
-        reply_error(req, KV_EBADREQUEST, "cluster.moment: writes wait for 1 to %d ms",
+        reply_error(req, KV_EBADREQUEST,
+                    "cluster.moment: the write pause must be 1 to %d ms",
                     KV_MOMENT_HOLD_MS_MAX);
     } else {
         return true;
@@ -123,7 +124,7 @@ void backup_barrier_submit(struct node *n, struct request *req)
     }
     m = fanout_new(&barrier_ops, req, &req->arena);
     if (m == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for the moment; try again");
+        reply_error(req, KV_EBUSY, "no memory for the backup barrier; try again");
         return;
     }
     m->round = MOMENT_LOOK;

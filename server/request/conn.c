@@ -529,7 +529,7 @@ static void conn_keep_rest(struct node *n, struct conn *c, const uint8_t *data,
 {
     if (c->in.len + len > CONN_STALE_BYTES_MAX ||
         !conn_append(n->conns, c, data, len)) {
-        conn_break(n, c, "more input than was asked for");
+        conn_break(n, c, "too much input while the connection was paused");
     }
 }
 
@@ -581,7 +581,7 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
         rc = c->protocol->feed(c->session, data, len, &part, &c->is_dropping);
         if (c->principal != NULL &&
             !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
-            conn_break(n, c, "too much input before a login");
+            conn_break(n, c, "too much input before authentication");
             return;
         }
         if (rc == KV_EAGAIN) {

@@ -76,12 +76,12 @@ const char *conn_rpc_looks(const struct conn_rpc *r)
     static const struct {
         const char *begin, *text;
     } rows[] = {
-        {"\x16\x03", "TLS\" next=\"turn it off: kvd has none"},
+        {"\x16\x03", "TLS\" next=\"disable TLS in the client, or start kvd with --tls"},
         {"PROXY ", "the PROXY protocol\" next=\"turn it off in the proxy"},
         {"\r\n\r\n", "the PROXY protocol\" next=\"turn it off in the proxy"},
-        {"GET ", "HTTP\" next=\"ask the port of --http"},
-        {"HEAD", "HTTP\" next=\"ask the port of --http"},
-        {"POST", "HTTP\" next=\"ask the port of --http"},
+        {"GET ", "HTTP\" next=\"connect to the --http port"},
+        {"HEAD", "HTTP\" next=\"connect to the --http port"},
+        {"POST", "HTTP\" next=\"connect to the --http port"},
         {"PRI ", "HTTP/2 or gRPC\" next=\"use MessagePack-RPC or a Redis client"},
     };
 

@@ -186,7 +186,7 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
     if (reply->error != 0) {
         error_note(s, reply->error, reply->error_detail);
     } else if (!vote_decode(reply->value, &s->vote)) {
-        error_note(s, KV_EUNKNOWN, kv_bytes_str("a group's answer cannot be read"));
+        error_note(s, KV_EUNKNOWN, kv_bytes_str("a group's reply cannot be decoded"));
     } else {
         answer_take(s, reply);
     }
@@ -280,15 +280,16 @@ static void refuse(struct cross *x)
     struct request *req = request_take(x);
 
     if (s == NULL) {
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed while others used the transaction's "
-                    "keys; nothing was changed, try again",
-                    req->group);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: the deadline passed while other transactions held the keys; "
+            "nothing was changed; try again",
+            req->group);
     } else if (kv_err_outcome(s->error) == KV_OUTCOME_UNKNOWN) {
         reply_error(
             req, KV_ETIMEOUT,
-            "group %u did not answer for its keys in time; nothing was changed, "
-            "see kvctl status",
+            "group %u did not reply for its keys before the deadline; nothing was "
+            "changed; see kvctl status",
             s->member.group);
     } else {
         reply_error(req, is_passing(s->error) ? KV_ETIMEOUT : s->error, "%s", x->text);
@@ -544,10 +545,11 @@ static void tell(struct cross *x)
     if (x->req != NULL && n->now_ms >= x->req->deadline_ms) {
         struct request *req = request_take(x);
 
-        reply_error(req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
-                    "the transaction is decided, and group %u has not carried out its "
-                    "part yet; it will, see kvctl status",
-                    untold->member.group);
+        reply_error(
+            req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
+            "the transaction is decided, but group %u has not applied its part yet and "
+            "will do so later; see kvctl status",
+            untold->member.group);
     }
     if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
         cross_end(x); /* The next leader finds the decision. */

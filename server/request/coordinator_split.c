@@ -19,7 +19,7 @@ static bool level_is_unknown(const struct node *n, struct request *req)
                     n->waiting_for);
     } else if (req->origin == REQ_FROM_PEER) {
         reply_error(req, KV_ENOLEADER,
-                    "this node has not heard of the cluster's feature level yet");
+                    "this node has not learned the cluster's feature level yet");
     } else {
         return false;
     }
@@ -36,11 +36,12 @@ static void refuse_slots(struct request *req, const struct txn_shape *s,
 {
     char one[TEXT_QUOTE_BYTES], two[TEXT_QUOTE_BYTES];
 
-    reply_error(req, KV_ECROSSSLOT,
-                "kv.txn: %s (slot %u) and %s (slot %u); all keys must share one slot, "
-                "give them the same {tag}%s",
-                text_quote(s->key, one), s->slot, text_quote(s->other, two),
-                slot_of(s->other), why);
+    reply_error(
+        req, KV_ECROSSSLOT,
+        "kv.txn: %s (slot %u) and %s (slot %u) are in different slots; give all keys "
+        "the same {tag}%s",
+        text_quote(s->key, one), s->slot, text_quote(s->other, two), slot_of(s->other),
+        why);
 }
 
 /* The groups of a body's items, each once and in their order. Returns how many. */
@@ -83,13 +84,15 @@ static bool wide_request(const struct node *n, struct request *req,
     } else if (s->far_lock.len > 0) {
         reply_error(
             req, KV_EBADREQUEST,
-            "kv.txn: the lock %s must have the slot of the first compare; put it "
-            "first. Nothing was changed",
+            "kv.txn: the lock %s must be in the slot of the first compare; put the "
+            "lock first. Nothing was changed",
             text_quote(s->far_lock, quoted));
     } else if (req->txn.len > PART_TXN_BYTES_MAX) {
-        reply_error(req, KV_ETOOLARGE,
-                    "kv.txn: %zu bytes, %d are allowed over several slots; use several",
-                    req->txn.len, PART_TXN_BYTES_MAX);
+        reply_error(
+            req, KV_ETOOLARGE,
+            "kv.txn: %zu bytes exceed the limit of %d for a transaction over several "
+            "slots; split it",
+            req->txn.len, PART_TXN_BYTES_MAX);
     } else {
         req->is_wide = true;
         req->is_cross = groups_of(n, req->txn, groups, 2) > 1;
@@ -275,11 +278,11 @@ void cross_answer(struct cross *x)
 
     x->req = NULL;
     if (ats == NULL || x->is_lost) {
-        reply_error(req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
-                    req->is_write
-                        ? "the transaction was carried out, but what it read is "
-                          "lost; read the keys"
-                        : "what the transaction read is lost; try again");
+        reply_error(
+            req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
+            req->is_write
+                ? "the transaction was applied, but its results are lost; read the keys"
+                : "the transaction's results are lost; try again");
         return;
     }
     for (uint32_t i = 0; i < x->shares_count; i++) {

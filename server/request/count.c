@@ -56,7 +56,7 @@ static void answer(void *state)
     result.ats = fanout_ats(f, &f->req->arena);
     if (result.ats == NULL ||
         !reply_token(f->req, result.ats, f->parts_count, &result.token)) {
-        reply_error(f->req, KV_EBUSY, "no memory for the answer; try again");
+        reply_error(f->req, KV_EBUSY, "no memory for the reply; try again");
         return;
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);

@@ -107,7 +107,7 @@ static void answer(void *state)
 
     if (is_unknown(d->fanout.error.code)) {
         reply_error(d->fanout.req, KV_EUNKNOWN,
-                    "%llu keys were deleted, and perhaps others: %s",
+                    "%llu keys were deleted, and possibly more: %s",
                     (unsigned long long)d->deleted, d->fanout.error.text);
     } else if (d->fanout.error.code != 0 && d->deleted == 0) {
         reply_error(d->fanout.req, d->fanout.error.code, "%s", d->fanout.error.text);

@@ -47,13 +47,15 @@ static int bloom_body(struct request *req)
 void eval_request_refuse_level(const struct node *n, struct request *req)
 {
     if (req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER, "this node has not heard of the new level yet");
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not learned the cluster's feature level yet");
         return;
     }
-    reply_error(req, KV_EBADREQUEST,
-                "Redis commands and filters need feature level %d, the cluster has %u; "
-                "run: kvctl cluster upgrade",
-                LEVEL_REDIS, n->map.level);
+    reply_error(
+        req, KV_EBADREQUEST,
+        "Redis commands and Bloom filters need feature level %d, the cluster has %u; "
+        "run: kvctl cluster upgrade",
+        LEVEL_REDIS, n->map.level);
 }
 
 void eval_request_submit(struct node *n, struct request *req)
@@ -63,18 +65,21 @@ void eval_request_submit(struct node *n, struct request *req)
 
     req->run.body = req->rpc.value;
     if (is_of_nodes(req->rpc.method) && req->origin == REQ_FROM_CONN) {
-        reply_error(req, KV_EBADREQUEST, "%s is for nodes; speak RESP to this port",
-                    name);
+        reply_error(
+            req, KV_EBADREQUEST,
+            "%s is reserved for nodes; connect a Redis client to this port instead",
+            name);
     } else if (req->rpc.options.level == RPC_QUORUM ||
                req->rpc.options.level == RPC_SESSION) {
         reply_error(req, KV_EBADREQUEST,
-                    "%s is served at the levels linearizable and stale", name);
+                    "%s supports only the consistency levels linearizable and stale",
+                    name);
     } else if (n->map_known && n->map.level < LEVEL_REDIS) {
         eval_request_refuse_level(n, req);
     } else if (!is_of_nodes(req->rpc.method) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
     } else if (!eval_head_decode(req->run.body, &head)) {
-        reply_error(req, KV_EBADREQUEST, "these are no commands");
+        reply_error(req, KV_EBADREQUEST, "the command batch is malformed");
     } else {
         req->slot = head.slot;
         req->run.frees = (head.flags & EVAL_FREES) != 0;

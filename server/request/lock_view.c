@@ -79,7 +79,8 @@ void lock_view_ask(struct node *n, struct request *req)
     if (q == NULL || !kv_bytes_equal(name_of(q), name)) {
         q = kv_mem_zalloc(sizeof *q);
         if (q == NULL) {
-            reply_error(req, KV_EBUSY, "no memory for a question; try again");
+            reply_error(req, KV_EBUSY,
+                        "no memory to verify the fencing token; try again");
             return;
         }
         q->deadline_ms = UINT64_MAX;

@@ -358,9 +358,11 @@ static void look(struct node *n, struct quorum *q)
         uint32_t r = q->req->rpc.options.r;
         group_id group = q->req->group;
 
-        reply_error(quorum_end(n->quorums, q), KV_EBADQUORUM,
-                    "group %u: r is %u; it can be %u to %u, so that W and R overlap",
-                    group, r, d.r_least, d.r_most);
+        reply_error(
+            quorum_end(n->quorums, q), KV_EBADQUORUM,
+            "group %u: r is %u; it must be %u to %u so that the read and write quorums "
+            "overlap",
+            group, r, d.r_least, d.r_most);
         return;
     }
     case QUORUM_MORE:
@@ -430,7 +432,7 @@ void quorum_submit(struct node *n, struct request *req)
     }
     if (q == NULL) {
         admission_reply(req, request_pool_count(n->requests),
-                        "too many quorum reads are under way; try again");
+                        "too many quorum reads are in flight; try again");
         return;
     }
     request_move(req, REQ_WAITING);
@@ -566,15 +568,16 @@ static void answer_late(struct node *n, struct quorum *q)
     }
     req = quorum_end(n->quorums, q);
     if (waits) {
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: a write of the key was not decided before the deadline; "
-                    "%u of %u replicas answered, has the group a leader?",
-                    req->group, have, all);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: a write of the key was still pending at the deadline; %u of %u "
+            "replicas replied; check that the group has a leader: kvctl status",
+            req->group, have, all);
     } else {
         reply_error(
             req, KV_ETIMEOUT,
-            "group %u: %u of %u replicas answered before the deadline, which is "
-            "not enough; are most of its nodes up? see kvctl status",
+            "group %u: only %u of %u replicas replied before the deadline; check that "
+            "a majority of its nodes is up: kvctl status",
             req->group, have, all);
     }
 }

@@ -224,7 +224,7 @@ static void encode_without_room(struct buf *b, size_t mark, const struct request
 
     buf_rewind(b, mark);
     rpc_error_set(&error, without_room(req, code),
-                  "no memory for the reply; read the key to see what is there");
+                  "no memory for the reply; read the key to see its current value");
     rpc_reply_error(b, req->rpc.msgid, &error);
     if (b->error != 0) {
         buf_rewind(b, mark); /* The client runs into its deadline. */
@@ -300,7 +300,7 @@ static void tell_owner(const struct request *req, struct kv_bytes tail)
         0) {
         reply = (struct rpc_reply){.error = without_room(req, 0),
                                    .error_detail =
-                                       kv_bytes_str("no memory for a group's answer")};
+                                       kv_bytes_str("no memory for a group's reply")};
     }
     tell(req, &reply);
 }
@@ -394,13 +394,13 @@ static void send_error(struct request *req, const struct rpc_error *error)
     struct rpc_error unknown;
 
     if (hides_earlier_attempt(req, error->code)) {
-        rpc_error_set(&unknown, KV_EUNKNOWN,
-                      "an earlier attempt may have %s. The last attempt: %s %s",
-                      rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE
-                          ? "acquired the lock; ask again as the same owner, or "
-                            "release it"
-                          : "been applied; read the key to find out",
-                      kv_err_word(error->code), error->text);
+        rpc_error_set(
+            &unknown, KV_EUNKNOWN,
+            "an earlier attempt may have %s. The last attempt: %s %s",
+            rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE
+                ? "acquired the lock; retry as the same owner, or release the lock"
+                : "been applied; read the key to find out",
+            kv_err_word(error->code), error->text);
         error = &unknown;
     }
     send_answer(req, error->code, &(struct answer){.error = error});
@@ -454,10 +454,12 @@ void reply_result(struct request *req, const struct reply_result *result)
     }
     if (!reply_token(req, more != NULL ? more->ats : &result->at,
                      more != NULL ? more->ats_count : 1, &full.at.token)) {
-        reply_error(req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
-                    req->is_write ? "no memory to say that the write was done; read "
-                                    "the key to see it"
-                                  : "no memory for the token; try again");
+        reply_error(
+            req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
+            req->is_write
+                ? "the write was applied, but there is no memory for the reply; read "
+                  "the key"
+                : "no memory for the token; try again");
         return;
     }
     send_answer(req, 0, &answer);

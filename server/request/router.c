@@ -113,7 +113,7 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
 
     if (r->waiting[list].count >= lane_bound(lane, n->config.waiting_max)) {
         admission_reply(req, r->waiting[list].count,
-                        "too many requests wait for a leader; try again later");
+                        "too many requests are waiting for a leader; try again later");
         return;
     }
     stages_enter(req, TRACE_QUEUE, node_recent_us(n));
@@ -149,16 +149,17 @@ static void back_off(struct node *n, struct request *req)
 static void answer_may_be_held(struct request *req)
 {
     if (request_is_run(req)) {
-        reply_error(req, KV_EUNKNOWN,
-                    "group %u: no answer in time; read the key to see "
-                    "whether it was done",
-                    req->group);
+        reply_error(
+            req, KV_EUNKNOWN,
+            "group %u: no reply before the deadline; read the key to see whether the "
+            "write was applied",
+            req->group);
         return;
     }
     reply_error(
         req, KV_EUNKNOWN,
-        "group %u: no answer in time, and the lock may be held; ask again as the "
-        "same owner, or release it",
+        "group %u: no reply before the deadline, and the lock may be held; retry as "
+        "the same owner, or release the lock",
         req->group);
 }
 
@@ -170,7 +171,7 @@ void router_send_to(struct node *n, struct request *req, uint32_t leader)
     if (req->may_be_held && req->origin == REQ_FROM_PEER) {
         answer_may_be_held(req); /* The other node asks the next leader. */
     } else if (m == NULL) {
-        reply_error(req, KV_ENOLEADER, "group %u: no leader is known here; try again",
+        reply_error(req, KV_ENOLEADER, "group %u: this node knows no leader; try again",
                     req->group);
     } else {
         (void)address_print(m->host, m->client_port, address);
@@ -192,12 +193,13 @@ bool router_refuses_closed(struct node *n, struct request *req)
     if (req->may_be_held) {
         answer_may_be_held(req);
     } else if (req->rpc.options.restore == 0) {
-        reply_error(req, KV_ENOLEADER,
-                    "the cluster is being restored, and opens when it is whole; if "
-                    "kvctl restore has ended, run it again");
+        reply_error(
+            req, KV_ENOLEADER,
+            "the cluster is being restored and accepts requests when the restore "
+            "completes; if kvctl restore has exited, run it again");
     } else {
         reply_error(req, KV_ENOLEADER,
-                    "node %u does not know the cluster to be closed for this restore",
+                    "node %u has no record that the cluster is closed for this restore",
                     n->config.id);
     }
     return true;
@@ -216,14 +218,15 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
     } else if (leader_cache_find(n, list) == 0) {
         reply_error(
             req, KV_ENOLEADER,
-            "group %u: no leader before the deadline; are most of its nodes up? "
-            "see kvctl status",
+            "group %u: no leader before the deadline; check that a majority of its "
+            "nodes is up: kvctl status",
             list);
     } else {
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed before it was sent; are most of its "
-                    "nodes up? see kvctl status",
-                    list);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: the deadline passed before the request was sent; check that a "
+            "majority of its nodes is up: kvctl status",
+            list);
     }
 }
 
@@ -420,7 +423,8 @@ static bool group_find(struct node *n, struct request *req)
         return true;
     }
     if (req->is_part) {
-        reply_error(req, KV_ENOLEADER, "group %u is not known here", req->group);
+        reply_error(req, KV_ENOLEADER, "group %u is not known to this node",
+                    req->group);
     } else {
         reply_error(req, KV_EBADREQUEST, "there is no group %u", req->group);
     }
@@ -635,8 +639,8 @@ void router_link_lost(struct node *n, uint32_t node)
             r->stats.forwards_unknown++;
             reply_error(
                 req, KV_EUNKNOWN,
-                "group %u: the link to node %u was lost after the write was sent; "
-                "read the key to see whether it was done",
+                "group %u: the link to node %u was lost after the write was sent; read "
+                "the key to see whether the write was applied",
                 req->group, node);
         } else {
             req->may_be_held = req->is_write;
@@ -663,7 +667,7 @@ static void forwarded_sweep(struct node *n)
                 forward_remove(n, req);
                 r->stats.forwards_unknown += req->is_write ? 1 : 0;
                 reply_error(req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
-                            "group %u: no answer from node %u before the deadline",
+                            "group %u: no reply from node %u before the deadline",
                             req->group, req->sent_to);
             }
             req = next;

@@ -107,7 +107,8 @@ static void answer(void *state)
     if (f->error.code != 0) {
         reply_error(f->req, f->error.code, "%s", f->error.text);
     } else if (list.error != 0) {
-        reply_error(f->req, KV_EBUSY, "no memory for the waits; try again");
+        reply_error(f->req, KV_EBUSY,
+                    "no memory for the list of lock waits; try again");
     } else {
         reply_result(f->req, &(struct reply_result){.at.node = f->node->config.id,
                                                     .found = list.len > 0,
@@ -152,7 +153,7 @@ void waiting_list_submit(struct node *n, struct request *req)
     }
     w = fanout_new(&waiting_ops, req, &req->arena);
     if (w == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for the waits; try again");
+        reply_error(req, KV_EBUSY, "no memory for the list of lock waits; try again");
         return;
     }
     buf_init(&w->list, (size_t)2 * WAITING_BYTES_MAX);

@@ -292,18 +292,20 @@ static bool group_serves(struct node *n, struct request *req, group_id id, bool 
     }
     req->group = id;
     if (g != NULL && (leader == n->config.id || leader == 0 || !is_only)) {
-        reply_error(req, KV_ENOLEADER, "group %u is not ready here; try again", id);
+        reply_error(req, KV_ENOLEADER, "group %u is not ready on this node; try again",
+                    id);
     } else if (is_only) {
         if (leader == 0 && mg != NULL && mg->replicas_count > 0) {
             leader = mg->replicas[0].node;
         }
         router_send_to(n, req, leader);
     } else {
-        reply_error(req, KV_EBADREQUEST,
-                    "node %u has no replica of group %u, and a watch over several "
-                    "groups needs one of each; watch group by group (option group), "
-                    "single keys, or keys of one {tag}",
-                    n->config.id, id);
+        reply_error(
+            req, KV_EBADREQUEST,
+            "node %u has no replica of group %u, and a watch over several groups needs "
+            "a replica of each; watch each group separately (option group), single "
+            "keys, or the keys of one {tag}",
+            n->config.id, id);
     }
     return false;
 }
@@ -329,8 +331,8 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
     *encoding_hex(kv_bytes(token, len), hex) = '\0';
     reply_error(
         req, KV_ECOMPACTED,
-        "node %u keeps what group %u changed behind revision %llu, position %s; "
-        "another node may keep more, else read the keys and watch from there",
+        "node %u retains changes of group %u only after revision %llu, position %s; "
+        "try another node, or read the keys and start a new watch",
         n->config.id, part->group, (unsigned long long)floor, hex);
     return false;
 }
@@ -348,7 +350,8 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
         w = kv_mem_zalloc(bytes);
     }
     if (w == NULL) {
-        reply_error(req, KV_EBUSY, "node %u has as many watches as it can take (%u)",
+        reply_error(req, KV_EBUSY,
+                    "node %u has no capacity for more watches (%u are open)",
                     ws->node->config.id, ws->stats.open);
         return NULL;
     }
@@ -472,8 +475,8 @@ void watch_submit(struct node *n, struct request *req)
         }
     }
     if (parts == 0 && what.group != 0) {
-        reply_error(req, KV_EBADREQUEST, "group %u is none, or owns none of these keys",
-                    what.group);
+        reply_error(req, KV_EBADREQUEST,
+                    "group %u does not exist or owns none of these keys", what.group);
         return;
     }
     if (parts == 0) {

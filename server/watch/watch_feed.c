@@ -265,21 +265,23 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
     char text[KV_ERROR_TEXT_MAX + 1];
     struct rpc_event event = {.type = RPC_EVENT_END, .has_value = true};
 
-    (void)snprintf(text, sizeof text,
-                   w->end_code == KV_ENOLEADER
-                       ? "%s node %u heard of no leader of a group for long (its "
-                         "revision there: %llu); go on from pos at another node"
-                   : w->end_code == KV_EOVERFLOW
-                       ? "%s node %u keeps changes behind revision %llu only, and this "
-                         "watch was slower; go on from pos, where a node still keeps it"
-                       : "%s node %u took over a snapshot at revision %llu; go on from "
-                         "pos at another node",
-                   kv_err_word(w->end_code), ws->node->config.id,
-                   (unsigned long long)w->end_floor);
-    event.value = kv_bytes_str(w->end_code == KV_EDENIED
-                                   ? "DENIED you may not watch these keys any more; "
-                                     "once you may again, go on from pos"
-                                   : text);
+    (void)snprintf(
+        text, sizeof text,
+        w->end_code == KV_ENOLEADER
+            ? "%s node %u has lost contact with the leader of a group (local revision "
+              "%llu); resume from pos on another node"
+        : w->end_code == KV_EOVERFLOW
+            ? "%s the watch fell behind: node %u retains only changes after revision "
+              "%llu; resume from pos on a node that retains more"
+            : "%s node %u installed a snapshot at revision %llu; resume from pos on "
+              "another node",
+        kv_err_word(w->end_code), ws->node->config.id,
+        (unsigned long long)w->end_floor);
+    event.value = kv_bytes_str(
+        w->end_code == KV_EDENIED
+            ? "DENIED the user has lost the permission to watch these keys; resume "
+              "from pos after it is granted again"
+            : text);
     rpc_event_begin(&out, b, w->id);
     rpc_event_add(&out, &event);
     rpc_event_end(&out, watch_token(ws, w));

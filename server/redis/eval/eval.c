@@ -110,14 +110,15 @@ bool eval_spend(struct eval *r, uint64_t work)
     if (r->work > r->work_max && r->in_script) {
         eval_fail(
             r,
-            "ERR the script takes more than %d ms of CPU time or %d million units "
-            "of work; nothing was changed, do it in smaller steps",
+            "ERR the script exceeds %d ms of CPU time or %d million units of work; "
+            "nothing was changed; split it into smaller steps",
             EVAL_CPU_US_MAX / 1000, EVAL_WORK_MAX / 1000000);
     } else if (r->work > r->work_max) {
-        eval_fail(r,
-                  "ERR the command or MULTI takes more than %d million units of work; "
-                  "nothing was changed, do it in smaller steps",
-                  EVAL_WORK_MAX / 1000000);
+        eval_fail(
+            r,
+            "ERR the command or MULTI exceeds %d million units of work; nothing was "
+            "changed; split it into smaller steps",
+            EVAL_WORK_MAX / 1000000);
     }
     return !eval_is_over(r);
 }
@@ -166,10 +167,11 @@ static void answers_check(struct eval *r)
     memory_check(r, &r->answers);
     memory_check(r, &r->published);
     if (r->answers.error != 0 || r->published.error != 0) {
-        eval_fail(r,
-                  "ERR the answer has more than %d bytes; nothing was changed, "
-                  "ask for less at a time",
-                  EVAL_ANSWER_BYTES_MAX);
+        eval_fail(
+            r,
+            "ERR the reply exceeds %d bytes; nothing was changed; request less data "
+            "at a time",
+            EVAL_ANSWER_BYTES_MAX);
     }
 }
 
@@ -362,10 +364,11 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         count = units(r, most);
         if (r->error == KV_ENOMEM && r->arena.taken_bytes > RUN_MEMORY_MAX / 2) {
             r->error = 0; /* It would be the same next time. */
-            eval_fail(r,
-                      "ERR it needs more than %d MiB; nothing was changed, do it in "
-                      "smaller steps",
-                      RUN_MEMORY_MAX >> 20);
+            eval_fail(
+                r,
+                "ERR the command, MULTI or script needs more than %d MiB of memory; "
+                "nothing was changed; split it into smaller steps",
+                RUN_MEMORY_MAX >> 20);
         }
         if (r->error != 0 || (r->failure[0] == '\0' && effects_fit(r))) {
             return count;
@@ -377,8 +380,8 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         most = r->failure[0] != '\0' ? count : count / 2;
     }
     eval_fail(r,
-              "ERR a command, MULTI or script changes at most %d keys and %d bytes; "
-              "nothing was changed. For bulk loads: pipeline(transaction=False)",
+              "ERR a command, MULTI or script may change at most %d keys and %d bytes; "
+              "nothing was changed. For bulk loads, use pipeline(transaction=False)",
               EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
     eval_audit_unit_end(r, 0);
     memcpy(failure, r->failure, sizeof failure);
@@ -391,8 +394,10 @@ static void refuse_fenced(struct eval *r)
 {
     struct resp_args a;
 
-    eval_refuse(r, "FENCED the token is not the newest that was seen, or is not held "
-                   "any more; take the lock again");
+    eval_refuse(
+        r,
+        "FENCED the fencing token is outdated or its lock is no longer held; acquire "
+        "the lock again");
     eval_audit_begin(r);
     if (command_next(r, &a)) {
         eval_audit_command_begin(r, a);

@@ -137,9 +137,9 @@ static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
 static bool filter_read(struct eval *r, const struct eval_key *k, struct filter *out)
 {
     if (filter_find(r, k, out) == NULL) {
-        eval_refuse(r,
-                    "ERR this key is only the head of a filter, as an export has it; "
-                    "delete it and add the items again");
+        eval_refuse(
+            r, "ERR the key holds a Bloom filter header without its bits, as after an "
+               "import; delete the key and add the items again");
         return false;
     }
     return true;
@@ -253,9 +253,10 @@ static void filter_add(struct eval *r, struct eval_key *k, struct filter *f,
     }
     if (last->items == last->capacity) {
         if (f->expansion == 0 || f->count == BLOOM_LAYERS_MAX) {
-            eval_refuse(r, f->expansion == 0
-                               ? "ERR non scaling filter is full"
-                               : "ERR the filter is full: it has 32 layers");
+            eval_refuse(
+                r, f->expansion == 0
+                       ? "ERR non scaling filter is full"
+                       : "ERR the filter is full: it has the maximum of 32 layers");
             return;
         }
         layer_add(f, KV_MAX(last->capacity * f->expansion, (uint64_t)1));
@@ -275,7 +276,7 @@ static const char *reserve_read(struct resp_args a, struct filter *f, int64_t *c
 
     if (!resp_parse_double(a.v[2], &f->rate) || f->rate < BLOOM_RATE_MIN ||
         f->rate >= 1) {
-        return "ERR the error rate must be from 0.000000000001 to below 1";
+        return "ERR the error rate must be at least 0.000000000001 and less than 1";
     }
     if (!resp_parse_int(a.v[3], capacity) || *capacity < 1) {
         return "ERR (capacity should be larger than 0)";
@@ -308,7 +309,8 @@ void eval_cmd_bf_reserve(struct eval *r, struct resp_args a)
     } else if (k != NULL) {
         layer_add(&f, (uint64_t)capacity);
         if (f.layers[0].capacity < (uint64_t)capacity) {
-            resp_error(r->out, "ERR at this error rate the capacity is %llu at most",
+            resp_error(r->out,
+                       "ERR at this error rate the capacity must be at most %llu",
                        (unsigned long long)f.layers[0].capacity);
         } else if (filter_make(r, k, &f)) {
             resp_simple(r->out, "OK");
@@ -502,7 +504,8 @@ void eval_cmd_bf_load(struct eval *r, struct resp_args a)
         return;
     }
     if (!k->exists || !filter_decode(k->row.value, &f) || !parts_fit(&f, parts)) {
-        eval_refuse(r, "ERR the key holds no filter that these rows belong to");
+        eval_refuse(r,
+                    "ERR the key does not hold a Bloom filter that matches these rows");
         return;
     }
     if (filter_find(r, k, &f) == NULL && !filter_make(r, k, &f)) {

@@ -183,7 +183,7 @@ void eval_cmd_memory(struct eval *r, struct resp_args a)
     struct eval_key *k;
 
     if (a.count < 3 || !resp_is(a.v[1], "usage")) {
-        eval_refuse(r, "ERR unknown subcommand: kvd has MEMORY USAGE key");
+        eval_refuse(r, "ERR unknown subcommand; kvd supports only MEMORY USAGE key");
         return;
     }
     k = eval_key(r, a.v[2]);
@@ -239,11 +239,11 @@ void eval_cmd_copy(struct eval *r, struct resp_args a)
         return;
     }
     if (a.count > 3 && !replaces) {
-        eval_refuse(r, "ERR syntax error: kvd has COPY source destination [REPLACE]");
+        eval_refuse(r, "ERR syntax error; use COPY source destination [REPLACE]");
     } else if (from == to) {
         eval_refuse(r, "ERR source and destination objects are the same");
     } else if (from->exists && eval_key_type(r, from) == OBJECT_BLOOM) {
-        eval_refuse(r, "ERR a filter cannot be copied");
+        eval_refuse(r, "ERR a Bloom filter cannot be copied");
     } else if (from->exists && (replaces || !to->exists)) {
         duplicate(r, from, to);
         resp_int(r->out, 1);
@@ -289,7 +289,7 @@ void eval_cmd_publish(struct eval *r, struct resp_args a)
     struct resp_out published = {.buf = &r->published};
 
     if (a.v[1].len > EVAL_CHANNEL_BYTES_MAX) {
-        resp_error(r->out, "ERR a channel's name has %d bytes at most",
+        resp_error(r->out, "ERR a channel name must have at most %d bytes",
                    EVAL_CHANNEL_BYTES_MAX);
     } else if (!r->may_write) {
         eval_refuse(r, "ERR Write commands are not allowed from read-only scripts.");

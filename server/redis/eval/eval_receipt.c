@@ -58,9 +58,9 @@ static void receipt_answer(struct eval *r, const struct receipt *rec)
 {
     buf_append_bytes(&r->answers, rec->answers);
     for (uint32_t i = 0; rec->answers.len == 0 && i < rec->count; i++) {
-        eval_refuse(r,
-                    "UNKNOWN it was done, but its answer was too long to be kept; read "
-                    "the keys");
+        eval_refuse(
+            r, "UNKNOWN the command was executed, but its reply was too large to store "
+               "for a retry; read the keys");
     }
 }
 
@@ -158,7 +158,9 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
                              kv_bytes(NULL, 0)) &
          (USER_WRITE | USER_DELETE)) == 0) {
         eval_audit_denied(r, kv_bytes(NULL, 0));
-        eval_refuse(r, "NOPERM KVD ONCE stores its answer, and you may write nothing");
+        eval_refuse(r,
+                    "NOPERM KVD ONCE stores its reply, so it needs the write or delete "
+                    "permission on some prefix");
         return;
     }
     (void)fields_put_bytes(key + RECEIPT_KEY_HEAD_BYTES, name);
@@ -171,8 +173,10 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
             receipt_answer(r, &old);
             r->audit.is_applied = true;
         } else {
-            eval_refuse(r, "ERR this name was used for another command, or in another "
-                           "protocol; nothing was changed");
+            eval_refuse(
+                r,
+                "ERR this KVD ONCE name was used with a different command, database, "
+                "user or RESP version; nothing was changed");
         }
         return;
     }
@@ -196,6 +200,8 @@ void eval_cmd_kvd(struct eval *r, struct resp_args a)
     } else if (resp_is(a.v[1], "once") && a.count > 3 && r->may_write) {
         once(r, a.v[2], (struct resp_args){a.v + 3, a.count - 3});
     } else {
-        eval_refuse(r, "ERR here KVD takes REV key, or ONCE name command...");
+        eval_refuse(r,
+                    "ERR in a script or MULTI, KVD supports only REV key and ONCE name "
+                    "command...");
     }
 }

@@ -44,10 +44,13 @@ bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key)
         return r->error == 0;
     }
     eval_audit_denied(r, key);
-    eval_fail(r, "NOPERM %.*s may not %s %s; nothing was changed, see kvctl user allow",
-              (int)w->user.len, (const char *)w->user.data,
-              user_action_word(actions & ~user_actions_on(w->permissions, key)),
-              text_quote(key, quoted));
+    eval_fail(
+        r,
+        "NOPERM user %.*s lacks the %s permission on %s; nothing was changed; grant it "
+        "with: kvctl user allow",
+        (int)w->user.len, (const char *)w->user.data,
+        user_action_word(actions & ~user_actions_on(w->permissions, key)),
+        text_quote(key, quoted));
     return false;
 }
 
@@ -127,8 +130,10 @@ static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t 
     struct kv_bytes key = kv_bytes(room, prefix.len + name.len);
 
     if (key.len < KV_KEY_BYTES_MIN || key.len > KV_KEY_BYTES_MAX) {
-        eval_fail(r, "ERR the key has %zu bytes; in database %u it may have %d to %zu",
-                  name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
+        eval_fail(
+            r,
+            "ERR the key has %zu bytes; in database %u a key must have %d to %zu bytes",
+            name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
         return NULL;
     }
     (void)fields_put_bytes(room + prefix.len, name);
@@ -304,10 +309,11 @@ void eval_object_changed(struct eval *r, struct eval_key *k)
     k->exists = true;
     eval_key_changed(r, k);
     if (k->object->bytes > KV_VALUE_BYTES_MAX) {
-        eval_fail(r,
-                  "ERR a hash, set or sorted set holds %d bytes at most; nothing was "
-                  "changed, spread it over several keys",
-                  KV_VALUE_BYTES_MAX);
+        eval_fail(
+            r,
+            "ERR a hash, set or sorted set may hold at most %d bytes; nothing was "
+            "changed; split it over several keys",
+            KV_VALUE_BYTES_MAX);
     }
 }
 

@@ -108,7 +108,7 @@ bool eval_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
         }
     }
     if (KV_MAX(scan->match.len, scan->type.len) > WALK_PATTERN_BYTES_MAX) {
-        error = "ERR a pattern has 1024 bytes at most";
+        error = "ERR a pattern must have at most 1024 bytes";
     }
     if (error != NULL) {
         resp_error(out, "%s", error);
@@ -200,8 +200,9 @@ static bool database_read(struct eval *r, struct kv_bytes match)
 
     if (r->head.db == 0) {
         eval_fail(
-            r, "CROSSSLOT in database 0 a script or MULTI has one slot, not all keys; "
-               "use one of the databases 1 to 15");
+            r,
+            "CROSSSLOT in database 0 a script or MULTI can access only one slot, not "
+            "all keys; use one of the databases 1 to 15");
         return false;
     }
     range.end = eval_prefix(r->head.db, (char *)end);

@@ -77,8 +77,10 @@ void script_poll(lua_State *lua)
 bool script_memory_check(struct script *s, size_t bytes)
 {
     if (s->memory + bytes > EVAL_SCRIPT_MEMORY_MAX) {
-        eval_fail(s->run, "ERR the script needs more than %d MiB; nothing was changed",
-                  EVAL_SCRIPT_MEMORY_MAX >> 20);
+        eval_fail(
+            s->run,
+            "ERR the script needs more than %d MiB of memory; nothing was changed",
+            EVAL_SCRIPT_MEMORY_MAX >> 20);
         return false;
     }
     return true;
@@ -166,7 +168,7 @@ static int script_main(lua_State *lua)
     (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
     /* Compiled code is not checked by Lua, and could write anywhere. */
     if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
-        return luaL_error(lua, "Error compiling script: it is no text");
+        return luaL_error(lua, "Error compiling script: Lua bytecode is not accepted");
     }
     if (lua_load(lua, script_read, s, "@user_script") != 0) {
         return luaL_error(lua, "Error compiling script (new function): %s",
@@ -362,7 +364,8 @@ bool eval_script_check(struct eval *r, const struct eval_world *w, struct kv_byt
     eval_begin(r);
     script_run(&s);
     if (eval_is_over(r)) {
-        resp_error(out, "%s", r->error != 0 ? "TRYAGAIN no memory for it" : r->failure);
+        resp_error(out, "%s",
+                   r->error != 0 ? "TRYAGAIN no memory for the script" : r->failure);
     }
     return !eval_is_over(r);
 }

@@ -273,7 +273,7 @@ void script_answer(lua_State *lua, int depth)
     lua_Number number;
 
     if (depth > ANSWER_DEPTH_MAX || !lua_checkstack(lua, 8) || out.buf->error != 0) {
-        (void)luaL_error(lua, "the script's answer is too large, or nested too deeply");
+        (void)luaL_error(lua, "the script's reply is too large or nested too deeply");
     }
     switch (lua_type(lua, -1)) {
     case LUA_TSTRING:
