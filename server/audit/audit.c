@@ -256,10 +256,11 @@ void audit_on_job(struct node *n)
         a->durable.heads[chain] = end->head;
     }
     if (w->error != 0 && a->error == 0) {
-        node_log(n, LOG_ERROR,
-                 "audit lines=lost error=%s (look at the space and the permissions of "
-                 "audit/ in the data directory)",
-                 kv_err_name(w->error));
+        node_log(
+            n, LOG_ERROR,
+            "audit lines=lost error=%s (check the free space and the permissions of "
+            "audit/ in the data directory)",
+            kv_err_name(w->error));
     } else if (w->error == 0 && a->error != 0) {
         node_log(n, LOG_INFO, "audit lines=written lost=%llu",
                  (unsigned long long)n->auth->stats.audit_lost);

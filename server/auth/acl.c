@@ -50,13 +50,13 @@ static int refuse_key(const struct asking *a, uint32_t lacking, struct kv_bytes 
                                   : kv_bytes_str("PREFIX");
 
     shown = key.len == 0 ? kv_bytes_str("all keys") : shown;
-    return rpc_error_set(a->error, KV_EDENIED,
-                         "%.*s may not %s %.*s. An administrator can allow it: kvctl "
-                         "user allow %.*s %s:%.*s",
-                         (int)a->name.len, (const char *)a->name.data, action,
-                         (int)shown.len, (const char *)shown.data, (int)a->name.len,
-                         (const char *)a->name.data, action, (int)advised.len,
-                         advised.len > 0 ? (const char *)advised.data : "");
+    return rpc_error_set(
+        a->error, KV_EDENIED,
+        "user %.*s lacks the %s permission on %.*s; grant it with: kvctl user allow "
+        "%.*s %s:%.*s",
+        (int)a->name.len, (const char *)a->name.data, action, (int)shown.len,
+        (const char *)shown.data, (int)a->name.len, (const char *)a->name.data, action,
+        (int)advised.len, advised.len > 0 ? (const char *)advised.data : "");
 }
 
 static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes key)
@@ -103,12 +103,11 @@ static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes 
                                 (const char *)last.data);
     }
     last = last.len > 0 ? last : kv_bytes_str("PREFIX");
-    return rpc_error_set(a->error, KV_EDENIED,
-                         "%.*s may %s only a part of this range%s%s. Try: kvctl %s "
-                         "--prefix %.*s",
-                         (int)a->name.len, (const char *)a->name.data,
-                         user_action_word(action), len > 0 ? ":" : "", list, command,
-                         (int)last.len, (const char *)last.data);
+    return rpc_error_set(
+        a->error, KV_EDENIED,
+        "user %.*s may %s only part of this range%s%s; try: kvctl %s --prefix %.*s",
+        (int)a->name.len, (const char *)a->name.data, user_action_word(action),
+        len > 0 ? ":" : "", list, command, (int)last.len, (const char *)last.data);
 }
 
 static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes begin,
@@ -198,11 +197,12 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
     if (actions == RPC_NEEDS_ADMIN) {
         return (user_actions_on(a->permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0
                    ? 0
-                   : rpc_error_set(a->error, KV_EDENIED,
-                                   "%.*s is no administrator. One can make him one: "
-                                   "kvctl user allow %.*s admin",
-                                   (int)a->name.len, (const char *)a->name.data,
-                                   (int)a->name.len, (const char *)a->name.data);
+                   : rpc_error_set(
+                         a->error, KV_EDENIED,
+                         "user %.*s lacks the admin permission; grant it with: kvctl "
+                         "user allow %.*s admin",
+                         (int)a->name.len, (const char *)a->name.data, (int)a->name.len,
+                         (const char *)a->name.data);
     }
     switch (rpc_method_kind(q->method)) {
     case RPC_KIND_KEY:
@@ -243,15 +243,15 @@ static int sign(struct request *req, const struct asking *a,
     uint8_t *by = arena_alloc(&req->arena, len);
 
     if (req->message.len + len + PERMISSIONS_RUN_BESIDE_BYTES > KV_REQUEST_BYTES_MAX) {
-        return rpc_error_set(a->error, KV_ETOOLARGE,
-                             "together with the %zu bytes of your rights it has more "
-                             "than %d; send less at a time",
-                             permissions.len,
-                             KV_REQUEST_BYTES_MAX - PERMISSIONS_RUN_BESIDE_BYTES);
+        return rpc_error_set(
+            a->error, KV_ETOOLARGE,
+            "the request and the %zu bytes of your permissions exceed %d bytes; send "
+            "less at a time",
+            permissions.len, KV_REQUEST_BYTES_MAX - PERMISSIONS_RUN_BESIDE_BYTES);
     }
     if (by == NULL) {
         return rpc_error_set(a->error, KV_EBUSY,
-                             "no memory for the request; try again");
+                             "out of memory for the request; try again");
     }
     (void)fields_put_bytes(fields_put_bytes(fields_put_u8(by, a->name.len), a->name),
                            permissions);
@@ -272,10 +272,11 @@ static int refuse_nameless(const struct node *n, struct rpc_error *error)
 {
     return rpc_error_set(
         error, KV_EDENIED, "%s",
-        n->auth == NULL ? "users need TLS, and this node runs without: see kvctl "
-                          "cert create, and kvd --tls"
-                        : "only an administrator who is logged in may see or change "
-                          "users: kvctl cert root makes one");
+        n->auth == NULL
+            ? "users require TLS, which is off on this node; see kvctl cert create and "
+              "kvd --tls"
+            : "listing or changing users requires an administrator's login; create one "
+              "with: kvctl cert root");
 }
 
 /* While this node is behind, root may see what it has, and nothing is passed on. */
@@ -287,10 +288,11 @@ static int root_check(struct auth *d, struct request *req, struct rpc_error *err
         (rpc_method_reads_keys(q->method) && q->options.level == RPC_STALE)) {
         return 0;
     }
-    return rpc_error_set(error, KV_ENOLEADER,
-                         "node %u has not heard a leader of meta, and only serves the "
-                         "level stale; are most nodes up? see kvctl status",
-                         d->node->config.id);
+    return rpc_error_set(
+        error, KV_ENOLEADER,
+        "node %u has not reached a leader of meta and serves only stale reads; check "
+        "that a majority of nodes is up: kvctl status",
+        d->node->config.id);
 }
 
 static int principal_check(struct node *n, struct request *req, struct rpc_error *error)
@@ -301,7 +303,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     int rc;
 
     if (g == NULL) {
-        return rpc_error_set(error, KV_EDENIED, "nobody has asked for this");
+        return rpc_error_set(error, KV_EDENIED, "the request has no principal");
     }
     if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !principal_is_plain(g)) {
         return 0;
@@ -343,7 +345,7 @@ bool permissions_check(struct node *n, struct request *req)
         return true; /* The node that took it has looked. */
     }
     if (rpc_method_needs(method) == RPC_NEEDS_NODE || req->rpc.options.by.len > 0) {
-        rc = rpc_error_set(&error, KV_EDENIED, "%s is for nodes",
+        rc = rpc_error_set(&error, KV_EDENIED, "%s is reserved for nodes",
                            req->rpc.options.by.len > 0 ? "option by"
                                                        : rpc_method_name(method));
     } else if (n->auth != NULL &&

@@ -24,7 +24,7 @@ enum {
 
 _Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
                    (int)SECRET_HASH_BYTES == (int)USER_HASH_BYTES,
-               "rows hold what common/tls/secret.h makes");
+               "user rows match the sizes of common/tls/secret.h");
 
 /* ---- life ---- */
 
@@ -157,10 +157,11 @@ bool auth_is_behind(const struct auth *d)
 
 int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error)
 {
-    return rpc_error_set(out_error, KV_ENOLEADER,
-                         "node %u has not heard who the users are now; ask another "
-                         "node, or see kvctl status as root",
-                         d->node->config.id);
+    return rpc_error_set(
+        out_error, KV_ENOLEADER,
+        "node %u does not have the current user table; try another node, or run kvctl "
+        "status as root",
+        d->node->config.id);
 }
 
 /* ---- time ---- */
@@ -261,7 +262,7 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     }
     if (verdict == PASSWORD_BUSY) {
         return rpc_error_set(&out_error->rpc, KV_EBUSY,
-                             "too many passwords wait to be checked; try again");
+                             "too many password checks are pending; try again");
     }
     if (verdict == PASSWORD_RIGHT &&
         (out_secret->until_ms == 0 || out_secret->until_ms > auth_wall_ms(d))) {
@@ -269,11 +270,11 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     }
     d->stats.logins_refused++;
     out_error->is_wrong_secret = verdict != PASSWORD_TOO_OFTEN;
-    return rpc_error_set(&out_error->rpc, KV_EDENIED, "%s",
-                         verdict == PASSWORD_TOO_OFTEN
-                             ? "too many wrong passwords have come from this address; "
-                               "wait a minute"
-                             : "wrong user or secret");
+    return rpc_error_set(
+        &out_error->rpc, KV_EDENIED, "%s",
+        verdict == PASSWORD_TOO_OFTEN
+            ? "too many wrong passwords from this address; wait a minute"
+            : "wrong user or secret");
 }
 
 bool auth_is_cut(const struct node *n, const struct tls_name *name)

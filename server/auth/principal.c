@@ -96,18 +96,19 @@ static int room_check(const struct principal *g, const struct account *a,
 
     if (a->connections_max != 0 &&
         a->connections - (g->account == a && g->conn != 0) >= a->connections_max) {
-        return rpc_error_set(out_error, KV_EBUSY,
-                             "%.*s has as many connections to this node as he may, %u",
-                             (int)a->item.name.len, (const char *)a->item.name.data,
-                             a->connections_max);
+        return rpc_error_set(
+            out_error, KV_EBUSY,
+            "user %.*s has reached the limit of %u connections to this node",
+            (int)a->item.name.len, (const char *)a->item.name.data, a->connections_max);
     }
     if (d->node->config.auth == RPC_AUTH_REQUIRED &&
         others + outside_max(d) >= KV_MAX(d->node->config.max_connections, 2u) &&
         (user_actions_on(permissions, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
-        return rpc_error_set(out_error, KV_EBUSY,
-                             "node %u has %u clients, and keeps the rest of "
-                             "--max-connections for logins and administrators",
-                             d->node->config.id, others);
+        return rpc_error_set(
+            out_error, KV_EBUSY,
+            "node %u has %u clients and reserves the rest of --max-connections for "
+            "logins and administrators",
+            d->node->config.id, others);
     }
     return 0;
 }
@@ -205,7 +206,7 @@ void principal_closed(struct principal *g)
     g->conn = 0;
     place_find(g);
     if (hello != NULL && g->auth->node->phase != NODE_HALTED) {
-        reply_error(hello, KV_EBUSY, "the login has taken too long; try again");
+        reply_error(hello, KV_EBUSY, "the login timed out; try again");
     }
 }
 
@@ -251,9 +252,10 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
     out_error->is_wrong_secret = false;
     rc = g->from.is_tls
              ? auth_login(d, &g->from, user, secret, &which, out_error)
-             : rpc_error_set(&out_error->rpc, KV_EDENIED,
-                             "a login needs TLS; what you sent could be read on "
-                             "the way, so change this secret");
+             : rpc_error_set(
+                   &out_error->rpc, KV_EDENIED,
+                   "a login requires TLS; the secret was sent unencrypted, so change "
+                   "it");
     (void)wait_end(g);
     if (rc == KV_EAGAIN) {
         g->is_waiting = true;
@@ -351,8 +353,7 @@ static void wake(struct principal *g, bool only_late)
     hello = wait_end(g);
     if (is_late) {
         refuse(g, KV_EBUSY);
-        reply_error(hello, KV_EBUSY,
-                    "too many passwords wait to be checked; try again");
+        reply_error(hello, KV_EBUSY, "too many password checks are pending; try again");
     } else if (hello != NULL) {
         n->hooks->hello_resume(n, hello);
     }
@@ -436,16 +437,17 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
         }
     }
     if (principal_is_plain(g)) {
-        return rpc_error_set(out_error, KV_EDENIED,
-                             "%s wants TLS; write kvds://%s. What you sent could be "
-                             "read on the way",
-                             address, address);
+        return rpc_error_set(
+            out_error, KV_EDENIED,
+            "%s wants TLS; write kvds://%s instead. The request was sent unencrypted",
+            address, address);
     }
     if (g->state == PRINCIPAL_REFUSED && g->refusal != KV_EDENIED) {
-        return rpc_error_set(out_error, g->refusal,
-                             "node %u could not take your login just then, or has no "
-                             "room for one more connection of yours; connect anew",
-                             n->config.id);
+        return rpc_error_set(
+            out_error, g->refusal,
+            "node %u could not process the login, or a connection limit was reached; "
+            "reconnect",
+            n->config.id);
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER &&
         auth_is_behind(g->auth)) {
@@ -454,15 +456,16 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_ROOT) {
         return rpc_error_set(
             out_error, KV_EDENIED,
-            "the certificate of root was cut; kvctl cert root makes a new one");
+            "the certificate of root was revoked; create a new one with: kvctl cert "
+            "root");
     }
     /* One text for all causes: a revoked certificate must not reveal whether its user
      * exists. */
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER) {
         return rpc_error_set(
             out_error, KV_EDENIED,
-            "the certificate of %s is older than kvctl user add or user cut, "
-            "or the user does not exist. Once it does, run: kvctl cert user",
+            "the certificate of %s predates kvctl user add or user cut, or the user "
+            "does not exist; for a new one, run: kvctl cert user",
             name->user);
     }
     return rpc_error_set(out_error, KV_EDENIED,
@@ -484,11 +487,11 @@ static int admit(struct principal *g, bool (*spend)(struct account *a, uint64_t 
     }
     if (spend != NULL && !spend(g->account, g->auth->node->now_ms)) {
         g->auth->stats.limited++;
-        return rpc_error_set(out_error, KV_EBUSY,
-                             "%.*s has had his %u requests of this second at this node",
-                             (int)g->account->item.name.len,
-                             (const char *)g->account->item.name.data,
-                             g->account->per_s_max);
+        return rpc_error_set(
+            out_error, KV_EBUSY,
+            "user %.*s has reached the limit of %u requests per second on this node",
+            (int)g->account->item.name.len, (const char *)g->account->item.name.data,
+            g->account->per_s_max);
     }
     return 0;
 }

@@ -4,7 +4,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
-_Static_assert(USERS_MAX <= UINT16_MAX, "a like is a place");
+_Static_assert(USERS_MAX <= UINT16_MAX, "an account index fits in uint16_t");
 
 /* False: it is no table. */
 static bool table_count(struct kv_bytes table, uint32_t *out)

@@ -286,7 +286,7 @@ static void note_done(struct node *n, struct disk_job *job)
         f->wanted = f->joins;
         f->wanted_dirty = true;
     } else if (job->result != KV_ENOSPACE) { /* The map comes again. */
-        node_halt(n, job->result, "a note cannot be stored: %s",
+        node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
     }
 }
@@ -370,30 +370,32 @@ static bool joining_tell(struct node *n)
     if (f->replaces && (n->config.join == 0 || f->is_taken)) {
         snprintf(
             text, room,
-            "this data directory is empty, and the cluster knows node %u with "
-            "another one. Is its disk mounted? If it is lost: kvctl node replace %u",
+            "this data directory is empty, but the cluster knows node %u with a "
+            "different one; mount its disk or, if it is lost, run: kvctl node replace "
+            "%u",
             n->config.id, n->config.id);
     } else if (f->replaces) {
         snprintf(
             text, room,
-            "the cluster has not let node %u in yet. If that stays so, this --join "
-            "is of a node that was removed or is there already: kvctl node add",
+            "the cluster has not admitted node %u yet; if this persists, --join names "
+            "a node that was removed or has already joined; run: kvctl node add",
             n->config.id);
     } else if (n->config.join != 0) {
         snprintf(
             text, room,
-            "to join the cluster: no node of --join has answered. Are they up, and "
-            "are those their peer ports?");
+            "to join the cluster: no node in --join has responded; check that they are "
+            "running and that --join lists their peer ports");
     } else if (f->refused_by != 0) {
-        snprintf(text, room,
-                 "node %u runs a cluster without this node. Check --initial-cluster, "
-                 "--groups and --replicas; to join that cluster: kvctl node add",
-                 f->refused_by);
+        snprintf(
+            text, room,
+            "node %u belongs to a cluster without this node; check --initial-cluster, "
+            "--groups and --replicas, or join that cluster with: kvctl node add",
+            f->refused_by);
     } else if (f->is_taken) {
-        snprintf(text, room,
-                 "this data directory is empty, and --initial-cluster-state is "
-                 "existing. Mount the disk, or start the other nodes; to bootstrap, "
-                 "set it to new");
+        snprintf(
+            text, room,
+            "this data directory is empty, but --initial-cluster-state is existing; "
+            "mount the disk or start the other nodes; to bootstrap, set it to new");
     } else {
         return false;
     }
@@ -406,7 +408,7 @@ static void forming_tell(struct node *n)
     char *text = n->waiting_for;
     size_t room = sizeof(n->waiting_for);
     const char *trouble = "";
-    int used = snprintf(text, room, "to form the cluster:");
+    int used = snprintf(text, room, "to bootstrap the cluster:");
     const int head = used;
     uint32_t i;
 
@@ -428,7 +430,7 @@ static void forming_tell(struct node *n)
     }
     if (used > 0 && (size_t)used < room) {
         if (used == head) {
-            trouble = " storing who belongs to it"; /* Nobody is missing. */
+            trouble = " storing the member list"; /* Nobody is missing. */
         } else if (trouble[0] == '\0') {
             trouble = "start them with the same --initial-cluster";
         }
@@ -458,7 +460,7 @@ static bool forming_complete(const struct node *n)
 static void listen_note_done(struct node *n, struct disk_job *job)
 {
     if (job->result != 0 && job->result != KV_ENOSPACE) { /* Else at the next start. */
-        node_halt(n, job->result, "a note cannot be stored: %s",
+        node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
     }
 }
@@ -544,7 +546,7 @@ static void run(struct node *n)
              (unsigned long long)n->identity.cluster, n->config.nodes_count);
     rc = cluster_map_start(n);
     if (rc != 0) {
-        node_halt(n, rc, "the meta group cannot be opened: %s", kv_err_text(rc));
+        node_halt(n, rc, "cannot open the meta group: %s", kv_err_text(rc));
     }
 }
 
@@ -560,7 +562,7 @@ void bootstrap_on_job(struct node *n, struct disk_job *job)
         return;
     }
     if (job->result != 0) {
-        node_halt(n, job->result, "the node's identity cannot be stored: %s",
+        node_halt(n, job->result, "cannot store the node's identity: %s",
                   kv_err_text(job->result));
         return;
     }

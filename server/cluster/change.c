@@ -30,18 +30,19 @@ static uint32_t level_spoken(struct node *n, struct request *req)
             continue;
         }
         if (speaks == 0) {
-            reply_error(req, KV_EBADREQUEST,
-                        "node %u is down, so nobody knows what it can read. Start it "
-                        "with this kvd; if its disk is lost, with an empty one; or: "
-                        "kvctl cluster upgrade --without %u",
-                        id, id);
+            reply_error(
+                req, KV_EBADREQUEST,
+                "node %u is down, so its feature level is unknown; start it with this "
+                "kvd (with an empty data directory if its disk is lost), or run: kvctl "
+                "cluster upgrade --without %u",
+                id, id);
             return 0;
         }
         if (speaks <= n->map.level && speaks < level) {
             reply_error(
                 req, KV_EBADREQUEST,
-                "node %u runs %s (level %u). Restart it with the new kvd, then again; "
-                "if it is dead: --without %u",
+                "node %u runs %s (feature level %u); restart it with the new kvd and "
+                "try again, or if it is permanently down, add --without %u",
                 id,
                 speaks == LEVEL_FIRST   ? "0.1.0"
                 : speaks == LEVEL_CROSS ? "0.2.0"
@@ -64,7 +65,7 @@ static enum answer upgrade(const struct asked *a)
     }
     change_level(a->m, KV_MAX(level, a->m->level), &a->n->identity);
     a->out->told.level = a->m->level;
-    return change_tell(a, answer, "the cluster %s at level %u",
+    return change_tell(a, answer, "the cluster %s at feature level %u",
                        a->req->rpc.options.dry_run ? "would be" : "is", a->m->level);
 }
 
@@ -82,12 +83,15 @@ static bool w_is_said(const struct asked *a, uint32_t copies, uint32_t w)
         change_list_add(choices, " | ", i);
     }
     if (w != 0 && (w <= copies / 2 || w > copies)) {
-        (void)change_refuse(a, "W cannot be %u of %u. Say: --w %s", w, copies, choices);
+        (void)change_refuse(a, "W cannot be %u with %u replicas; use --w %s", w, copies,
+                            choices);
         return false;
     }
     if (w == 0 && by_hand != 0 && copies != a->m->copies) {
         (void)change_refuse(
-            a, "W is %u of %u in %s, set by hand. Say what it shall be of %u: --w %s",
+            a,
+            "W is explicitly set to %u of %u in %s; choose W for %u replicas with --w "
+            "%s",
             by_hand, voters, groups, copies, choices);
         return false;
     }
@@ -103,7 +107,7 @@ static enum answer set_replicas(const struct asked *a)
     bool was_automatic = a->m->copies_min != 0;
     struct cost cost;
 
-    if (!change_has_level(a, LEVEL_NODES, "the number of replicas changes")) {
+    if (!change_has_level(a, LEVEL_NODES, "changing the replication factor")) {
         return REFUSED;
     }
     if (q->count < 1 || q->count > KV_REPLICAS_MAX) {
@@ -112,7 +116,9 @@ static enum answer set_replicas(const struct asked *a)
     }
     if (q->count > here) {
         return change_refuse(
-            a, "%u replicas need %u nodes, and there are %u. First: kvctl node add",
+            a,
+            "%u replicas require %u nodes, but the cluster has %u; add nodes with: "
+            "kvctl node add",
             q->count, q->count, here);
     }
     if (!w_is_said(a, q->count, q->w)) {
@@ -123,19 +129,19 @@ static enum answer set_replicas(const struct asked *a)
     }
     a->m->copies_min = 0;
     if (is_so) {
-        return change_tell(
-            a, was_automatic ? CHANGED : NOTHING,
-            "each group has %u replicas already, or gets them%s%s", q->count,
-            !was_automatic       ? ""
-            : q->options.dry_run ? "; the number would no longer follow the nodes"
-                                 : "; the number no longer follows the nodes",
-            q->w != 0 ? ". To change W: kvctl cluster set-w" : "");
+        return change_tell(a, was_automatic ? CHANGED : NOTHING,
+                           "the replication factor is already %u%s%s", q->count,
+                           !was_automatic ? ""
+                           : q->options.dry_run
+                               ? "; it would stop following the cluster's size"
+                               : "; it stops following the cluster's size",
+                           q->w != 0 ? "; to change W, run: kvctl cluster set-w" : "");
     }
     (void)change_copies(a->m, q->count, q->w, change_down(a));
     cost = change_cost(a);
     return change_tell(
         a, CHANGED,
-        "each group %s %u replicas; %u (%s) %s made anew. Look: kvctl moves",
+        "each group %s %u replicas; %u new replicas (%s) %s created; see: kvctl moves",
         q->options.dry_run ? "would get" : "gets", q->count, cost.replicas,
         text_size(cost.bytes, size), q->options.dry_run ? "would be" : "are");
 }
@@ -149,24 +155,25 @@ static enum answer set_heal(const struct asked *a)
     const char *is = a->req->rpc.options.dry_run ? "would be" : "are";
     char span[TEXT_AMOUNT_BYTES];
 
-    if (!change_has_level(a, LEVEL_NODES, "it heals")) {
+    if (!change_has_level(a, LEVEL_NODES, "healing")) {
         return REFUSED;
     }
     if (ms != 0 && ms < KV_HEAL_MS_MIN) {
         return change_refuse(
-            a, "%u ms are too short: say 1s or more, usually 30m; or: off", ms);
+            a, "%u ms is too short; use at least 1s (typically 30m), or off", ms);
     }
     a->m->heal_ms = ms;
     if (ms == 0) {
         return change_tell(a, answer,
-                           "the replicas of a silent node %s left where they are", is);
+                           "the replicas of an unreachable node %s left in place", is);
     }
     return change_tell(
-        a, answer, "the replicas of a node that is silent for %s %s made elsewhere%s",
+        a, answer,
+        "the replicas of a node that is unreachable for %s %s rebuilt on other nodes%s",
         text_span(ms, span), is,
         a->m->copies < 3 ? ", once groups have 3 replicas: kvctl cluster set-replicas 3"
         : change_holders(a->m) <= a->m->copies
-            ? ", once there is a node to spare: kvctl node add"
+            ? ", once there are more nodes than replicas: kvctl node add"
             : "");
 }
 
@@ -180,22 +187,23 @@ static enum answer cancel(const struct asked *a)
     struct peer_status_group g;
     bool is_same;
 
-    if (!change_has_level(a, LEVEL_NODES, "moves are called off")) {
+    if (!change_has_level(a, LEVEL_NODES, "canceling a move")) {
         return REFUSED;
     }
     if (wanted == NULL) {
         return change_refuse(
             a,
             id == NODE_META_GROUP
-                ? "r%u follows the nodes that there are; see: kvctl help node"
-                : "there is no group %u; see: kvctl moves",
+                ? "r%u cannot be canceled, because meta follows the list of nodes; "
+                  "see: kvctl help node"
+                : "group %u does not exist; see: kvctl moves",
             id);
     }
     if (!status_broadcast_of_group(a->n, id, &g) || g.voters_count > KV_REPLICAS_MAX) {
         return change_refuse(
             a,
-            "group %u has no leader to say who votes. Start the nodes that are down, "
-            "then again",
+            "group %u has no leader, so its voters are unknown; start the nodes that "
+            "are down and try again",
             id);
     }
     is_same = g.voters_count == wanted->replicas_count;
@@ -203,8 +211,8 @@ static enum answer cancel(const struct asked *a)
         if (map_node_of_meta(a->m, g.voters[i]) == 0) {
             return change_refuse(
                 a,
-                "r%u replaces a disk that is refused for good. To copy it to another "
-                "node: kvctl node remove NODE",
+                "r%u cannot be canceled, because it replaces a lost disk; to move the "
+                "replica to another node, run: kvctl node remove NODE",
                 id);
         }
         is_same = is_same && map_node_of_replica(wanted, g.voters[i]) != 0;
@@ -214,13 +222,13 @@ static enum answer cancel(const struct asked *a)
         change_back(a->m, (uint16_t)id, g.voters, g.voters_count);
     }
     if (g.voters_count != a->m->copies) {
-        (void)snprintf(
-            rest, sizeof rest,
-            ". Others have %u replicas; to go on: kvctl cluster set-replicas %u",
-            a->m->copies, a->m->copies);
+        (void)snprintf(rest, sizeof rest,
+                       "; other groups have %u replicas; to resume, run: kvctl cluster "
+                       "set-replicas %u",
+                       a->m->copies, a->m->copies);
     }
     return change_tell(a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
-                       is_same ? "nothing moves: " : "", id,
+                       is_same ? "no move in progress: " : "", id,
                        a->req->rpc.options.dry_run ? "would stay" : "stays", nodes,
                        rest);
 }
@@ -307,7 +315,7 @@ bool change_request(struct node *n, struct request *req)
     bool goes_on = false;
 
     if (c == NULL || m == NULL || !change_is_possible(n)) {
-        reply_error(req, KV_EBUSY, "the leader of meta has just begun; try again");
+        reply_error(req, KV_EBUSY, "the leader of meta is not ready yet; try again");
         kv_mem_free(m);
         return false;
     }
@@ -320,7 +328,8 @@ bool change_request(struct node *n, struct request *req)
         if (c->told.epoch == c->epoch_replaced || req->rpc.options.dry_run) {
             reply_result(req, &done);
         } else if (!change_encode(req, m, c)) {
-            reply_error(req, KV_EBUSY, "no memory for the next map; try again");
+            reply_error(req, KV_EBUSY,
+                        "out of memory for the new cluster map; try again");
         } else {
             goes_on = true;
         }

@@ -41,7 +41,7 @@ bool change_has_level(const struct asked *a, uint32_t level, const char *what)
     if (a->m->level < level) {
         (void)change_refuse(
             a,
-            "the cluster is at level %u, and %s from %u on. First: kvctl "
+            "the cluster is at feature level %u, but %s requires level %u; run: kvctl "
             "cluster upgrade",
             a->m->level, what, level);
     }
@@ -187,21 +187,22 @@ static void refuse_short(const struct asked *a, const uint64_t *groups,
             down_count++;
         } else if (!votes(n, g, m->id) &&
                    members_list_has(wish.voters, wish.voters_count, m->meta)) {
-            (void)snprintf(late, sizeof late, ": %u is not copied yet", m->id);
+            (void)snprintf(late, sizeof late, " (node %u is catching up)", m->id);
         }
     }
     if (down_count == 0) {
         reply_error(
             a->req, code,
-            "%s %s %u of %u voters, and the disks of the others were replaced: kvctl "
-            "rescue",
+            "%s %s only %u of %u voters, and the disks of the others were replaced; "
+            "see: kvctl help rescue",
             names, count == 1 ? "has" : "have", voters_there(n, g, without),
             g->voters_count);
         return;
     }
     reply_error(
         a->req, code,
-        "%s %s %u of %u voters%s. Start %s with its old disk; if %s lost: kvctl rescue",
+        "%s %s only %u of %u voters%s; start node %s with its old disk or, if %s lost, "
+        "see: kvctl help rescue",
         names, count == 1 ? "has" : "have", voters_there(n, g, without),
         g->voters_count, late, down,
         down_count == 1   ? "it is"

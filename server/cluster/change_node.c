@@ -15,7 +15,7 @@
 
 static enum answer refuse_stranger(const struct asked *a, uint32_t node)
 {
-    return change_refuse(a, "there is no node %u; see: kvctl status", node);
+    return change_refuse(a, "node %u does not exist; see: kvctl status", node);
 }
 
 /* May the node's disk be done without? False: the request was refused. */
@@ -31,8 +31,9 @@ static bool can_go_on(const struct asked *a, uint32_t node)
     if (w != 0 && !a->req->rpc.options.disk_is_gone) {
         (void)change_refuse(
             a,
-            "W is %u of %u in %s, so writes wait for the old disk of node %u: bring it "
-            "back. If nothing will run on it again: kvctl node %s %u --disk-is-gone",
+            "W is %u of %u in %s, so writes wait for the old disk of node %u; restore "
+            "that disk or, if it will never be used again, run: kvctl node %s %u "
+            "--disk-is-gone",
             w, voters, groups, node,
             a->req->rpc.method == RPC_CLUSTER_REMOVE ? "remove" : "replace", node);
         return false;
@@ -77,11 +78,11 @@ static bool lost_replica_add(const struct asked *a, const struct map_node *old)
         }
     }
     if (entry == NULL) {
-        (void)change_refuse(a,
-                            "%u lost disks may still vote, and the cluster map records "
-                            "one per node. Start the nodes that are down, or first: "
-                            "kvctl node add",
-                            a->m->nodes_count);
+        (void)change_refuse(
+            a,
+            "%u lost disks may still be voters, and the cluster map can record only "
+            "one per node; start the nodes that are down, or first run: kvctl node add",
+            a->m->nodes_count);
         return false;
     }
     entry->gone = old->meta;
@@ -100,16 +101,19 @@ static bool newcomer_take(const struct asked *a, struct map_node *out)
         .id = q->node, .incarnation = q->token, .is_reader = q->options.reader};
     wrong = address_parse(q->value, host, &out->client_port);
     if (wrong == NULL && address_is_wildcard(host)) {
-        wrong = "nobody can connect to this host";
+        wrong = "a wildcard host is not reachable";
     }
     if (wrong != NULL || out->client_port == UINT16_MAX) {
         (void)change_refuse(
-            a, "the node's address: %s; write HOST:PORT, where clients reach it",
-            wrong != NULL ? wrong : "its port leaves none for peers");
+            a,
+            "invalid node address: %s; use the HOST:PORT at which clients reach the "
+            "node",
+            wrong != NULL ? wrong : "the peer port (PORT + 1) would exceed 65535");
         return false;
     }
     if (q->token == 0 || q->token > PEERS_SECRET_MAX) {
-        (void)change_refuse(a, "the secret must be from 1 to %u", PEERS_SECRET_MAX);
+        (void)change_refuse(a, "the join secret must be from 1 to %u",
+                            PEERS_SECRET_MAX);
         return false;
     }
     memcpy(out->host, host, strlen(host));
@@ -161,8 +165,8 @@ static enum answer refuse_address(const struct asked *a, const struct map_node *
 {
     return change_refuse(
         a,
-        "node %u has this port, or the next one, which is for peers. Take another; "
-        "see: kvctl status",
+        "node %u already uses this port or the peer port (PORT + 1); choose another "
+        "port; see: kvctl status",
         there->id);
 }
 
@@ -174,8 +178,8 @@ static enum answer refuse_whole(const struct asked *a, uint32_t node)
 
     return change_refuse(
         a,
-        "node %u is up and its disk is whole (heard %s ago). To empty it first: kvctl "
-        "node remove %u",
+        "node %u is up with its data intact (last contact %s ago); to move its "
+        "replicas away, run: kvctl node remove %u",
         node, text_span(peers_silent_ms(a->n, node), span), node);
 }
 
@@ -217,7 +221,8 @@ static enum answer replace_machine(const struct asked *a, const struct map_node 
     }
     if (now->state == MAP_LEAVING) {
         return change_refuse(
-            a, "node %u is leaving. For another machine: kvctl node add", now->id);
+            a, "node %u is being removed; to add another machine, run: kvctl node add",
+            now->id);
     }
     if (!old_disk_give_up(a, now)) {
         return REFUSED;
@@ -238,14 +243,14 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
     if (now->state == MAP_JOINING) {
         return change_refuse(
             a,
-            "node %u has not come yet. Start it with the line that this prints again: "
+            "node %u has not joined yet; start it with the command line printed by: "
             "kvctl node replace %u --with %s",
             node, node, address_print(now->host, now->client_port, address));
     }
     if (blank == now->incarnation ||
         (blank == 0 && now->meta > now->id && change_is_here(a->n, node))) {
         return change_tell(
-            a, NOTHING, "node %u: its new disk was admitted before. Look: kvctl moves",
+            a, NOTHING, "node %u: its new disk is already admitted; see: kvctl moves",
             node);
     }
     if (blank == 0 && change_is_here(a->n, node)) {
@@ -254,8 +259,8 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
     if (blank == 0) {
         return change_refuse(
             a,
-            "node %u is down, and no empty disk waits in its place. Start "
-            "it there with its old flags and an empty --data-dir, then again",
+            "node %u is down, and no replacement is waiting; start it at the same "
+            "address with the same flags and an empty --data-dir, then try again",
             node);
     }
     if (!old_disk_give_up(a, now)) {
@@ -265,9 +270,9 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
     bytes = replaced(a);
     return change_tell(
         a, CHANGED,
-        "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, about %s. Look: "
-        "kvctl moves",
-        node, is_dry ? "an empty disk waits to be admitted" : "new disk admitted",
+        "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, in about %s; "
+        "see: kvctl moves",
+        node, is_dry ? "an empty disk is waiting to be admitted" : "new disk admitted",
         a->out->told.replicas, text_size(bytes, size), is_dry ? "would be" : "are",
         MOVES_AT_A_TIME, text_span(1000 + bytes / CHANGE_BYTES_PER_MS, span));
 }
@@ -284,7 +289,7 @@ enum answer change_ask_replace(const struct asked *a)
                           q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone
                               ? LEVEL_MEMBERS
                               : LEVEL_NODES,
-                          "nodes are replaced")) {
+                          "replacing a node")) {
         return REFUSED;
     }
     return q->method == RPC_CLUSTER_REPLACE ? replace_disk(a, now)
@@ -332,7 +337,7 @@ enum answer change_ask_add(const struct asked *a)
     struct map_node node;
     uint32_t readers = 0;
 
-    if (!change_has_level(a, LEVEL_NODES, "nodes come and go")) {
+    if (!change_has_level(a, LEVEL_NODES, "adding or removing a node")) {
         return REFUSED;
     }
     if (!newcomer_take(a, &node)) {
@@ -348,18 +353,17 @@ enum answer change_ask_add(const struct asked *a)
     }
     if (node.id == 0) {
         return change_refuse(
-            a, "there is no number above that of the last node; name one");
+            a, "no node ID is left above the highest one used; specify an ID");
     }
     if (old != NULL) {
         return change_refuse(
             a,
-            "there is a node %u; see: kvctl status. To give it another disk: "
-            "kvctl node replace %u",
+            "node %u already exists; to replace its disk, run: kvctl node replace %u",
             q->node, q->node);
     }
     if (a->m->nodes_count >= KV_NODES_MAX) {
         return change_refuse(
-            a, "a cluster has %d nodes at most. First: kvctl node remove NODE",
+            a, "a cluster can have at most %d nodes; first run: kvctl node remove NODE",
             KV_NODES_MAX);
     }
     for (uint32_t i = 0; i < a->m->nodes_count; i++) {
@@ -367,7 +371,8 @@ enum answer change_ask_add(const struct asked *a)
     }
     if (q->options.reader && readers >= KV_READERS_MAX) {
         return change_refuse(
-            a, "a cluster has %d readers at most. First: kvctl node remove NODE",
+            a,
+            "a cluster can have at most %d readers; first run: kvctl node remove NODE",
             KV_READERS_MAX);
     }
     if (there != NULL) {
@@ -397,7 +402,7 @@ static uint32_t leavers_take(const struct asked *a, uint32_t *out)
             return 0;
         }
         if (!members_list_has(out, count, node) && count == RAFT_REPLICAS_MAX) {
-            (void)change_refuse(a, "%d nodes at most are removed at a time",
+            (void)change_refuse(a, "at most %d nodes can be removed at a time",
                                 RAFT_REPLICAS_MAX);
             return 0;
         }
@@ -411,7 +416,8 @@ static uint32_t leavers_take(const struct asked *a, uint32_t *out)
             node = node * 10 + (uint32_t)(rest.data[at] - '0');
         }
         if (has_more && (at == begin || (at < rest.len && rest.data[at] != ','))) {
-            (void)change_refuse(a, "option others must be numbers of nodes, like 3,4");
+            (void)change_refuse(
+                a, "option others must be a list of node IDs, such as 3,4");
             return 0;
         }
     }
@@ -427,15 +433,15 @@ static enum answer removed(const struct asked *a, const char *who)
         (void)snprintf(factor, sizeof factor,
                        "the replication factor drops from %u to %u%s; ",
                        a->n->map.copies, a->m->copies,
-                       a->m->copies < 3 ? ", so no node may fail" : "");
+                       a->m->copies < 3 ? ", which tolerates no node failure" : "");
     }
     if (cost.replicas == 0) {
-        return change_tell(a, CHANGED, "%snothing is to be moved; %s may be stopped",
+        return change_tell(a, CHANGED, "%sno replicas need to move; %s may be stopped",
                            factor, who);
     }
     return change_tell(
         a, CHANGED,
-        "%smoves %u of %u replicas (%u %%, %s) to node%s %s, hands %u leader%s over; "
+        "%smoves %u of %u replicas (%u %%, %s) to node%s %s and transfers %u leader%s; "
         "then %s may be stopped",
         factor, cost.replicas, cost.total, 100 * cost.replicas / cost.total,
         text_size(cost.bytes, size), cost.nodes_count == 1 ? "" : "s", cost.nodes,
@@ -454,17 +460,18 @@ static bool factor_fit(const struct asked *a, uint32_t here, uint32_t going,
     if (here - going < copies) {
         (void)change_refuse(
             a,
-            "%u nodes for %u replicas: nobody can take those of %s. Add "
-            "one: kvctl node add   or keep fewer: kvctl cluster set-replicas %u",
+            "%u nodes for %u replicas: no other node can take the replicas of %s; "
+            "first run kvctl node add, or: kvctl cluster set-replicas %u",
             here, a->m->copies, who, here - going >= 3 ? 3 : 1);
         return false;
     }
     w = copies < a->m->copies ? change_w_by_hand(a->n, 0, &voters, groups) : 0;
     if (w != 0) {
-        (void)change_refuse(a,
-                            "W is %u of %u in %s, set by hand, and only %u replicas "
-                            "would remain. First: kvctl cluster set-w majority",
-                            w, voters, groups, copies);
+        (void)change_refuse(
+            a,
+            "W is explicitly set to %u of %u in %s, but only %u replicas would remain; "
+            "first run: kvctl cluster set-w majority",
+            w, voters, groups, copies);
         return false;
     }
     a->m->copies = copies;
@@ -478,7 +485,7 @@ enum answer change_ask_remove(const struct asked *a)
     uint32_t count, left = 0, staying = 0, going = 0;
     char who[CHANGE_NAMES_BYTES], list[CHANGE_LIST_BYTES] = "";
 
-    count = change_has_level(a, LEVEL_NODES, "nodes come and go")
+    count = change_has_level(a, LEVEL_NODES, "adding or removing a node")
                 ? leavers_take(a, nodes)
                 : 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -500,12 +507,15 @@ enum answer change_ask_remove(const struct asked *a)
         return count == 0
                    ? REFUSED
                    : change_tell(a, NOTHING, "%s: %s", who,
-                                 left == 0 ? "not in the cluster any more"
-                                           : "leaving already. Look: kvctl moves");
+                                 left == 0 ? "already removed"
+                                           : "already being removed; see: kvctl moves");
     }
     if (going == here) {
         return change_refuse(
-            a, "without %s nobody is left; to end the cluster, stop it", who);
+            a,
+            "removing %s would leave no voting node; to shut down the cluster, stop "
+            "its nodes",
+            who);
     }
     if (going > 0 && !factor_fit(a, here, going, who)) {
         return REFUSED;

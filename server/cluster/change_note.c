@@ -21,7 +21,7 @@ enum answer change_ask_note(const struct asked *a)
     char quoted[TEXT_QUOTE_BYTES];
     enum map_note note = MAP_NOTE_BACKUP;
 
-    if (!change_has_level(a, LEVEL_NOTES, "backups are noted")) {
+    if (!change_has_level(a, LEVEL_NOTES, "recording a backup")) {
         return REFUSED;
     }
     while (note < MAP_NOTES_COUNT &&
@@ -29,24 +29,23 @@ enum answer change_ask_note(const struct asked *a)
         note++;
     }
     if (note == MAP_NOTES_COUNT) {
-        return change_refuse(a,
-                             "there is no note %s; there are: backup, drill, restore",
+        return change_refuse(a, "unknown note %s; use backup, drill or restore",
                              text_quote(q->value, quoted));
     }
     if (q->token > wall_ms + NOTE_AHEAD_MS_MAX) {
         return change_refuse(
             a,
-            "this %s lies %llu s ahead of the clock of node %u; set the "
-            "clock that is wrong",
+            "the time of this %s is %llu s ahead of the clock of node %u; correct the "
+            "wrong clock",
             map_note_name(note), (unsigned long long)(q->token - wall_ms) / 1000,
             a->n->config.id);
     }
     if (q->token <= a->m->notes_ms[note]) {
-        return change_tell(a, NOTHING, "this %s or a later one is noted",
+        return change_tell(a, NOTHING, "this %s or a later one is recorded",
                            map_note_name(note));
     }
     a->m->notes_ms[note] = q->token;
-    return change_tell(a, CHANGED, "the %s is noted", map_note_name(note));
+    return change_tell(a, CHANGED, "the %s is recorded", map_note_name(note));
 }
 
 enum answer change_ask_closed(const struct asked *a)
@@ -54,21 +53,21 @@ enum answer change_ask_closed(const struct asked *a)
     const struct rpc_request *q = &a->req->rpc;
     uint64_t closed = q->method == RPC_CLUSTER_CLOSE ? q->token : 0;
 
-    if (!change_has_level(a, LEVEL_NOTES, "a backup is restored")) {
+    if (!change_has_level(a, LEVEL_NOTES, "restoring a backup")) {
         return REFUSED;
     }
     if (q->token == 0) {
-        return change_refuse(a, "a restore needs a number above 0");
+        return change_refuse(a, "the restore id must not be 0");
     }
     if (a->m->closed != 0 && a->m->closed != q->token) {
         return change_refuse(
             a,
-            "the restore of another backup has begun (id %016llx). Run that one "
-            "again, or see: kvctl restore --abandon",
+            "a restore of another backup is in progress (id %016llx); repeat that "
+            "restore, or see: kvctl restore --abandon",
             (unsigned long long)a->m->closed);
     }
     if (a->m->closed == closed) {
-        return change_tell(a, NOTHING, "it is %s already",
+        return change_tell(a, NOTHING, "the cluster is already %s",
                            closed != 0 ? "closed" : "open");
     }
     a->m->closed = closed;

@@ -68,10 +68,10 @@ static void map_of_config(const struct node *n, uint64_t cluster, struct map *ou
 
 _Static_assert(sizeof(((struct map_node *)0)->host) ==
                    sizeof(((struct node_address *)0)->host),
-               "a host is copied whole");
+               "host buffers have the same size");
 _Static_assert(sizeof(((struct map_node *)0)->zone) ==
                    sizeof(((struct node_config *)0)->zone),
-               "a zone is copied whole");
+               "zone buffers have the same size");
 
 /* ---- life ---- */
 
@@ -114,7 +114,7 @@ static void note_done(struct node *n, struct disk_job *job)
     if (job->result == KV_ENOSPACE) {
         note_failed(n);
     } else if (job->result != 0) {
-        node_halt(n, job->result, "a note cannot be stored: %s",
+        node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
     }
 }
@@ -223,7 +223,7 @@ void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch
     buf_reset(b);
     buf_append_bytes(b, encoded);
     if (b->error != 0) {
-        node_halt(n, b->error, "no memory for the cluster map");
+        node_halt(n, b->error, "out of memory for the cluster map");
     }
 }
 
@@ -264,16 +264,16 @@ static bool is_replaced(struct node *n)
         return false;
     }
     if (self == NULL) {
-        node_halt(n, KV_ECLOSED,
-                  "node %u was removed: the cluster does without it, and its data "
-                  "directory may be deleted",
-                  n->config.id);
+        node_halt(
+            n, KV_ECLOSED,
+            "node %u was removed from the cluster; its data directory can be deleted",
+            n->config.id);
         return true;
     }
     node_halt(
         n, KV_ELOST,
-        "node %u was replaced: the cluster goes on with another data directory in "
-        "place of this one, which is not needed any more",
+        "node %u was replaced: the cluster uses another data directory for it, and "
+        "this one is not needed",
         n->config.id);
     return true;
 }
@@ -292,7 +292,7 @@ bool cluster_map_flush(struct node *n)
     buf_close(&m->applied);
     buf_close(&m->told);
     if (rc != 0) {
-        node_halt(n, rc, "the cluster map cannot be read: %s", kv_err_text(rc));
+        node_halt(n, rc, "cannot read the cluster map: %s", kv_err_text(rc));
         return true;
     }
     if (is_replaced(n)) {
@@ -300,7 +300,7 @@ bool cluster_map_flush(struct node *n)
     }
     rc = node_groups_open(n, epoch == 0);
     if (rc != 0) {
-        node_halt(n, rc, "a group of the map cannot be opened: %s", kv_err_text(rc));
+        node_halt(n, rc, "cannot open a group of the cluster map: %s", kv_err_text(rc));
         return true;
     }
     if (n->map.epoch != epoch) {
@@ -352,9 +352,11 @@ static int note_load(struct node *n)
         rc = map_adopt(n, noted);
         n->cluster_map->is_note_due = false;
     } else if (rc == KV_EDAMAGED) {
-        node_log(n, LOG_WARN,
-                 "node=%u damaged=note text=\"the other nodes send the map\"",
-                 n->config.id);
+        node_log(
+            n, LOG_WARN,
+            "node=%u damaged=note text=\"the stored cluster map is damaged; the other "
+            "nodes will send it again\"",
+            n->config.id);
     }
     arena_close(&arena);
     return rc == KV_ENOTFOUND || rc == KV_EDAMAGED ? 0 : rc;
@@ -367,7 +369,7 @@ int cluster_map_start(struct node *n)
     n->cluster_map->begin_ms = n->now_ms;
     n->map.cluster = n->identity.cluster;
     snprintf(n->waiting_for, sizeof(n->waiting_for),
-             "the first cluster map: a majority of the nodes must be up");
+             "for the first cluster map; a majority of the nodes must be up");
     rc = node_meta_open(n);
     rc = rc != 0 ? rc : note_load(n);
     rc = rc != 0 || n->groups[NODE_META_GROUP] == NULL ? rc : map_load(n);

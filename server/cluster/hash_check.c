@@ -130,10 +130,11 @@ static void look(struct node *n, struct group *g, raft_index index)
     if (verdict == HASH_CHECK_MISTAKE && group_can_show(g)) {
         struct store_damage damage = {.group = id, .in_state = true, .index = index};
 
-        node_log(n, LOG_ERROR,
-                 "group=%u node=%u state=differs index=%llu text=\"the other replicas "
-                 "agree on another state: this one takes it over\"",
-                 id, n->config.id, (unsigned long long)index);
+        node_log(
+            n, LOG_ERROR,
+            "group=%u node=%u state=differs index=%llu text=\"this replica's state "
+            "differs from that of the majority; replacing it with a snapshot\"",
+            id, n->config.id, (unsigned long long)index);
         hash_check_forget(n, id);
         node_group_touch(n, id);
         group_on_damage(g, &damage);
@@ -141,8 +142,8 @@ static void look(struct node *n, struct group *g, raft_index index)
         node_log(
             n, LOG_ERROR,
             "group=%u node=%u state=differs index=%llu text=\"the replicas of this "
-            "group hold different data, and too few answer to say which is right: "
-            "start the other nodes\"",
+            "group hold different data, and too few respond to determine which is "
+            "correct; start the other nodes\"",
             id, n->config.id, (unsigned long long)index);
     }
     a->is_disputed = verdict == HASH_CHECK_DIFFER;

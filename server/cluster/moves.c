@@ -220,11 +220,11 @@ static const char *trouble_of(const struct node *n, uint32_t node)
 {
     const struct map_node *m = map_node_find(&n->map, node);
 
-    return m != NULL && m->state == MAP_JOINING ? "has not come yet. Start it"
+    return m != NULL && m->state == MAP_JOINING ? "has not joined yet; start it"
            : peers_blank(n, node) != 0 && !peers_is_up(n, node)
-               ? "has an empty disk. Replace it"
-           : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS ? "is down. Start it"
-           : status_broadcast_is_full(n, node) ? "is full. Free space"
+               ? "has an empty disk; run kvctl node replace"
+           : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS ? "is down; start it"
+           : status_broadcast_is_full(n, node) ? "is full; free disk space"
                                                : NULL;
 }
 
@@ -259,7 +259,7 @@ static enum move_state state_of(const struct node *n, const struct peer_status_g
     }
     if (out->told.still_ms >= MOVES_STUCK_MS && !is_led) {
         (void)snprintf(out->why, sizeof out->why,
-                       "the group has no leader. Start the nodes that are down");
+                       "the group has no leader; start the nodes that are down");
         return MOVE_STUCK;
     }
     if (out->told.still_ms >= MOVES_STUCK_MS && cause_of(n, wish, out)) {
@@ -267,7 +267,7 @@ static enum move_state state_of(const struct node *n, const struct peer_status_g
     }
     if (out->told.still_ms >= MOVES_SLOW_MS) {
         (void)snprintf(out->why, sizeof out->why,
-                       "no cause is known. Read the log of the group's leader");
+                       "unknown cause; check the log of the group's leader");
         return MOVE_STUCK;
     }
     return out->told.to_count == 0                 ? MOVE_VOTING

@@ -134,6 +134,6 @@ void replica_gc_on_job(struct node *n, struct disk_job *job)
     bit_set(u->going, job->group, false);
     rc = node_groups_open(n, false); /* The map may want it again. */
     if (rc != 0) {
-        node_halt(n, rc, "a group of the map cannot be opened: %s", kv_err_text(rc));
+        node_halt(n, rc, "cannot open a group of the cluster map: %s", kv_err_text(rc));
     }
 }

@@ -457,10 +457,11 @@ static int job_make(struct store *s, const struct rescue_order *plan,
         }
         rc = log_look(s, g, &log);
         if (rc == KV_EINVAL) {
-            rc = refuse(text,
-                        "group %u has changed since its report. Stop all nodes, and "
-                        "make reports and plan anew",
-                        g->id);
+            rc = refuse(
+                text,
+                "group %u has changed since its report; stop all nodes, then create "
+                "new reports and a new plan",
+                g->id);
         } else if (rc == KV_EAGAIN) {
             rc = 0;
             log_continue(g, &log,
@@ -490,13 +491,18 @@ static int dir_look(struct store *s, const struct rescue_order *plan,
     }
     rc = rc == KV_ENOTFOUND ? 0 : rc; /* It has no place in `meta`. */
     if (rc == 0 && (plan->cluster != id->cluster || !is_left)) {
-        rc = refuse(text, "the plan was made without this folder's report. Make one "
-                          "with it: kvctl rescue plan");
+        rc = refuse(
+            text,
+            "the plan does not include this data directory's report; create a plan "
+            "that does with: kvctl rescue plan");
     } else if (rc == 0 && now->epoch > plan->map.epoch) {
-        rc = now->epoch >= plan->map.epoch + RESCUE_STEP
-                 ? refuse(text, "this plan, or a later one, was carried out before")
-                 : refuse(text, "the cluster has changed since the reports. Stop all "
-                                "nodes, and make reports and plan anew");
+        rc =
+            now->epoch >= plan->map.epoch + RESCUE_STEP
+                ? refuse(text, "this plan or a later one has already been applied")
+                : refuse(
+                      text,
+                      "the cluster has changed since the reports; stop all nodes, then "
+                      "create new reports and a new plan");
     }
     kv_mem_free(now);
     return rc;
@@ -513,7 +519,7 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t 
     text[0] = '\0';
     rc = rc != 0 ? rc : dir_look(s, plan, &id, text);
     if (rc == 0 && rescue_map(plan, &id, next) != 0) {
-        rc = refuse(text, "the plan contradicts itself; make it anew");
+        rc = refuse(text, "the plan is inconsistent; create a new plan");
     }
     rc = rc != 0 ? rc : job_make(s, plan, next, id.node, wall_ms, &job, text);
     /* The map first: a node that starts between the two refuses the lost disks. */
@@ -528,11 +534,11 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t 
     if (rc == 0) {
         (void)snprintf(
             text, RESCUE_TEXT_BYTES,
-            "node %u is ready, %u of its logs go on. Start it%s once all "
-            "nodes that are left have carried out the plan",
+            "node %u is ready; %u of its logs were continued. Start it%s once the plan "
+            "is applied on all surviving nodes",
             id.node, job.count,
             rollback_detect_would_suspect(s) /* It would wait for the lost ones. */
-                ? " with --trust-data, as this folder is a copy,"
+                ? " with --trust-data, because this data directory is a copy,"
                 : "");
     }
     kv_mem_free(job.writes);

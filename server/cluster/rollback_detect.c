@@ -53,7 +53,7 @@ static void note_done(struct node *n, struct disk_job *job)
         f->dirty = true;
         f->save_ms = n->now_ms + DIR_TELL_MS;
     } else if (job->result != 0) {
-        node_halt(n, job->result, "a note cannot be stored: %s",
+        node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
     }
 }
@@ -123,8 +123,9 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
     } else if (f->doubtful) {
         node_log(
             n, LOG_WARN,
-            "node=%u data=copied text=\"the data folder was copied, or put back out "
-            "of a backup: this node votes again once it has heard all others\"",
+            "node=%u data=copied text=\"suspected rollback: the data directory was "
+            "copied or restored from a backup; this node cannot vote until it has "
+            "reached all other nodes\"",
             n->config.id);
     }
     *out = f;
@@ -214,8 +215,9 @@ void rollback_detect_is_older(struct node *n)
     f->dirty = true;
     node_log(
         n, LOG_WARN,
-        "node=%u data=older text=\"the other nodes know a later start of this one: "
-        "its data folder was put back; it votes again once it has heard them all\"",
+        "node=%u data=older text=\"the data directory was rolled back: other nodes "
+        "have seen a later start of this node; it cannot vote until it has reached all "
+        "other nodes\"",
         n->config.id);
     for (group_id id = 0; id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
@@ -263,10 +265,10 @@ static void waiting_tell(struct node *n, uint32_t groups)
     }
     node_log(
         n, LOG_WARN,
-        "node=%u data=copied groups=%u down=\"%s\" next=\"%s; if one is lost for good: "
-        "docs/recovery.md\"",
+        "node=%u data=copied groups=%u down=\"%s\" next=\"%s; if a node is permanently "
+        "lost, see docs/recovery.md\"",
         n->config.id, groups, used == 0 ? "" : down + 1,
-        used == 0 ? "look for halted or damaged groups in the logs of the other nodes"
+        used == 0 ? "check the logs of the other nodes for halted or damaged groups"
                   : "start the nodes that are down");
 }
 
@@ -280,10 +282,11 @@ void rollback_detect_tick(struct node *n)
         if (groups == 0) {
             f->doubtful = false;
             f->dirty = true;
-            node_log(n, LOG_INFO,
-                     "node=%u data=whole text=\"it has caught up with the "
-                     "others\"",
-                     n->config.id);
+            node_log(
+                n, LOG_INFO,
+                "node=%u data=whole text=\"this node has caught up with the others and "
+                "can vote again\"",
+                n->config.id);
         } else if (n->now_ms >= f->tell_ms) {
             if (f->tell_ms != 0) {
                 waiting_tell(n, groups);

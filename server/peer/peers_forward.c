@@ -47,7 +47,7 @@ int peers_forward(struct node *n, const struct peers_forward *f)
 }
 
 _Static_assert((int)KV_GROUPS_MAX <= (int)PEERS_FLAG_PART,
-               "a group fits beside the flag");
+               "a group id fits below PEERS_FLAG_PART");
 
 /* Has this forward been seen before? Notes it. One that comes more than 64 ids late
  * counts as seen: its sender hears nothing, so the outcome of a write is unknown. */
@@ -107,7 +107,8 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
         return 0;
     }
     if (scan_whole(&scan_limits_request, body.request.data, body.request.len) != 0) {
-        forward_refuse(n, p, body.id, KV_EBADREQUEST, "not a request");
+        forward_refuse(n, p, body.id, KV_EBADREQUEST,
+                       "the forwarded request is malformed");
         return 0;
     }
     req = admission_admit(n, body.request, &error);
@@ -163,7 +164,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
 
         admission_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
                         FORWARD_VALUES_BYTES_MAX / 1024,
-                        "the link to the node that was asked is full; try again",
+                        "the link to the forwarding node is congested; try again",
                         &error);
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
@@ -174,8 +175,9 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
     if (peer_frame_end(&p->out, mark) == 0) {
         n->peers->stats.frames_out++;
     } else if (tail.len > FORWARD_SMALL_BYTES) {
-        forward_refuse(n, p, to->id, is_write ? KV_EUNKNOWN : KV_EBUSY,
-                       "no memory for the answer; read the key to see what is there");
+        forward_refuse(
+            n, p, to->id, is_write ? KV_EUNKNOWN : KV_EBUSY,
+            "out of memory for the response; read the key to check its state");
     }
 }
 

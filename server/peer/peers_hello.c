@@ -42,7 +42,7 @@ static const char *const refusal_texts[REFUSALS_COUNT] = {
 
 const char *hello_refusal_text(enum peers_refusal r)
 {
-    return r < REFUSALS_COUNT ? refusal_texts[r] : "it is refused";
+    return r < REFUSALS_COUNT ? refusal_texts[r] : "rejected for an unknown reason";
 }
 
 /* ---- out ---- */
@@ -86,10 +86,10 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
 
 _Static_assert(sizeof(((struct peer_hello *)0)->host) ==
                    sizeof(((struct node_address *)0)->host),
-               "a host is copied whole");
+               "host buffers have the same size");
 _Static_assert(sizeof(((struct peer_hello *)0)->zone) ==
                    sizeof(((struct node_config *)0)->zone),
-               "a zone is copied whole");
+               "zone buffers have the same size");
 
 void peers_identity_stored(struct node *n)
 {
@@ -283,7 +283,7 @@ bool map_take(struct node *n, struct link *l, const struct peer_frame *f)
     }
     kv_mem_free(map);
     if (rc != 0 && rc != KV_ENOMEM) {
-        link_broken(n, l, rc, "not a map");
+        link_broken(n, l, rc, "malformed cluster map");
         return false;
     }
     if (!is_news || l->state == LINK_UP) {
@@ -306,11 +306,12 @@ static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
     if (r == REFUSAL_NONE) {
         return;
     }
-    node_log(n, LOG_WARN, "peer=%u node=%u %s why=\"%s\"", p->node, n->config.id,
-             by_it ? "refuses_us=yes" : "refused=yes",
-             by_it && r == REFUSAL_STRANGER
-                 ? "this node is no member of its cluster; see: kvctl node add"
-                 : hello_refusal_text(r));
+    node_log(
+        n, LOG_WARN, "peer=%u node=%u %s why=\"%s\"", p->node, n->config.id,
+        by_it ? "refuses_us=yes" : "refused=yes",
+        by_it && r == REFUSAL_STRANGER
+            ? "this node is not a member of the peer's cluster; see: kvctl node add"
+            : hello_refusal_text(r));
 }
 
 /* It has said its secret: nothing is wrong, the next map lets it in. */
@@ -386,11 +387,11 @@ static void dir_lost(struct node *n, uint32_t by)
 {
     node_halt(
         n, KV_ELOST,
-        "node %u knows this node with another data directory: that of node %u "
-        "was lost or replaced, and with it votes and acknowledged writes. Bring "
-        "it back in place of this one, which is new; if it is gone, the others go "
-        "on without this node: kvctl export from them, and kvctl import into a "
-        "new cluster (docs/recovery.md)",
+        "node %u knows this node with a different data directory: the directory of "
+        "node %u was lost or replaced, along with its votes and acknowledged writes. "
+        "Put the original directory back in place of this new one. If it is gone, the "
+        "other nodes continue without this node; run kvctl export against them and "
+        "kvctl import into a new cluster (see docs/recovery.md)",
         by, n->config.id);
 }
 

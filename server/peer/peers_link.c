@@ -283,7 +283,7 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
     }
     if (l->proven.kind == TLS_NODE && f->head.from != l->proven.node) {
         if (l->state == LINK_UP) {
-            link_broken(n, l, KV_EPROTO, "the sender differs from its certificate");
+            link_broken(n, l, KV_EPROTO, "the sender does not match its certificate");
             return false;
         }
         hello_disprove(n, l);
@@ -301,11 +301,11 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
         if (l->dialed || l->awaits_map) {
             return true; /* Overtook HELLO or map: lost, as on any network. */
         }
-        link_broken(n, l, KV_EPROTO, "a frame before HELLO");
+        link_broken(n, l, KV_EPROTO, "frame received before HELLO");
         return false;
     }
     if (!hello_matches(n, l, &f->head)) {
-        link_broken(n, l, KV_EPROTO, "sender or destination differ from HELLO");
+        link_broken(n, l, KV_EPROTO, "the sender or destination does not match HELLO");
         return false;
     }
     rc = frame_take(n, l->peer, f);
@@ -313,7 +313,7 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
     if (rc == 0 || rc == KV_ENOMEM) {
         return n->phase != NODE_HALTED;
     }
-    link_broken(n, l, rc, "a frame that no node sends");
+    link_broken(n, l, rc, "invalid frame type or body");
     return false;
 }
 
@@ -332,13 +332,14 @@ static size_t link_frames(struct node *n, struct link *l, const uint8_t *data,
         if (rc == KV_EAGAIN) {
             if (l->peer == NULL &&
                 need > (l->awaits_map ? PEERS_MAP_BYTES_MAX : PEERS_HELLO_BYTES_MAX)) {
-                link_broken(n, l, KV_ETOOLARGE, "a stranger's frame is too large");
+                link_broken(n, l, KV_ETOOLARGE,
+                            "frame too large for an unidentified peer");
                 return SIZE_MAX;
             }
             return at;
         }
         if (rc != 0) {
-            link_broken(n, l, rc, "not a frame");
+            link_broken(n, l, rc, "malformed frame");
             return SIZE_MAX;
         }
         at += f.frame_bytes;
@@ -370,7 +371,7 @@ void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t 
     }
     buf_append(&l->in, data, len);
     if (l->in.error != 0) {
-        link_broken(n, l, KV_ENOMEM, "no memory for a frame");
+        link_broken(n, l, KV_ENOMEM, "out of memory for a frame");
         return;
     }
     whole = l->in; /* The link may go while its frames are handled. */

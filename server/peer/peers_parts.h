@@ -62,19 +62,20 @@ enum {
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };
 
-/* X(name, what the refused one is told) */
-#define PEERS_REFUSAL_MAP(X)                                                        \
-    X(REFUSAL_NONE, "")                                                             \
-    X(REFUSAL_CLUSTER, "it belongs to another cluster: compare --initial-cluster, " \
-                       "--groups and --replicas")                                   \
-    X(REFUSAL_WRONG_NODE, "another node answers at its address: compare "           \
-                          "--initial-cluster and --id")                             \
-    X(REFUSAL_STRANGER, "it is no node of this cluster")                            \
-    X(REFUSAL_INCARNATION, "its data directory was lost or replaced")               \
-    X(REFUSAL_TWIN, "two processes run with the same id")                           \
-    X(REFUSAL_LEVEL, "its kvd is too old for this cluster: start a newer one")      \
-    X(REFUSAL_CERTIFICATE, "its certificate is that of another node")               \
-    X(REFUSAL_CUT, "its certificate was cut: make a new one with kvctl cert node")
+/* X(name, text). A HELLO carries only the number, so the order must not change. Both
+ * nodes display the text. */
+#define PEERS_REFUSAL_MAP(X)                                                           \
+    X(REFUSAL_NONE, "")                                                                \
+    X(REFUSAL_CLUSTER,                                                                 \
+      "the clusters differ; compare --initial-cluster, --groups and --replicas")       \
+    X(REFUSAL_WRONG_NODE,                                                              \
+      "another node answers at the address; compare --initial-cluster and --id")       \
+    X(REFUSAL_STRANGER, "the rejected node is not a member of the cluster")            \
+    X(REFUSAL_INCARNATION, "the rejected node's data directory was lost or replaced")  \
+    X(REFUSAL_TWIN, "two processes are running with the same --id")                    \
+    X(REFUSAL_LEVEL, "the rejected node's kvd is too old for the cluster; upgrade it") \
+    X(REFUSAL_CERTIFICATE, "the rejected node uses the certificate of another node")   \
+    X(REFUSAL_CUT, "the rejected node's certificate was revoked; run: kvctl cert node")
 
 enum peers_refusal {
 #define PEERS_REFUSAL_ENUM(name, text) name,
