@@ -68,6 +68,8 @@ KV_MUST_CHECK int principal_admit_lease(struct principal *g,
 bool principal_is_plain(const struct principal *g);
 /* Has he to log in before he is served? */
 bool principal_is_outside(const struct principal *g);
+/* Returns true if the client must log in because its certificate names a role. */
+bool principal_has_role_certificate(const struct principal *g);
 /* Nothing more of him may begin until his password is hashed. */
 bool principal_waits(const struct principal *g);
 /* Its bytes have come (common/base/prefetch.h). NULL is fine. */
