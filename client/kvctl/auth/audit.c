@@ -46,8 +46,9 @@ static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
         (void)fclose(in);
     }
     if (code != 0 && code != ENOENT && f->status == CTL_OK) {
-        f->status = ctl_fail(CTL_DATA, "cannot read %s: %s%s", path, strerror(code),
-                             code == EACCES ? "; run this as the user of kvd" : "");
+        f->status = ctl_fail(
+            CTL_DATA, "cannot read %s: %s%s", path, strerror(code),
+            code == EACCES ? "; run this command as the user that runs kvd" : "");
     }
     *out = buf_bytes(&f->file);
     return code == 0;
@@ -63,10 +64,11 @@ static int dir_list(struct directory *f, const char *given)
     f->path = stat(inner, &st) == 0 ? inner : given;
     dir = opendir(f->path);
     if (dir == NULL) {
-        return ctl_fail(errno == ENOENT || errno == ENOTDIR ? CTL_USAGE : CTL_DATA,
-                        "cannot read %s: %s; name the --data-dir of a node, as the "
-                        "user of kvd",
-                        f->path, strerror(errno));
+        return ctl_fail(
+            errno == ENOENT || errno == ENOTDIR ? CTL_USAGE : CTL_DATA,
+            "cannot read %s: %s; name a node's --data-dir, and run this command as the "
+            "user that runs kvd",
+            f->path, strerror(errno));
     }
     while ((entry = readdir(dir)) != NULL) {
         for (int i = 0; i < AUDIT_CHAINS; i++) {
@@ -77,10 +79,11 @@ static int dir_list(struct directory *f, const char *given)
     }
     (void)closedir(dir);
     if (f->newest[AUDIT_USE] + f->newest[AUDIT_ADMIN] == 0) {
-        return ctl_fail(CTL_NO,
-                        "%s has no audit files: they were removed, or it is no data "
-                        "folder of a node that has run with --tls",
-                        f->path);
+        return ctl_fail(
+            CTL_NO,
+            "%s has no audit files: they were removed, or it is not the data directory "
+            "of a node that has run with --tls",
+            f->path);
     }
     return CTL_OK;
 }
@@ -111,10 +114,11 @@ static int whose_find(struct directory *f)
     }
     return f->status != CTL_OK
                ? f->status
-               : ctl_fail(CTL_NO,
-                          "line 1 of each file in %s was changed or removed: none says "
-                          "which node has written it",
-                          f->path);
+               : ctl_fail(
+                     CTL_NO,
+                     "line 1 of every file in %s was changed or removed, so the node "
+                     "that wrote them cannot be identified",
+                     f->path);
 }
 
 static void verdict_print(const struct directory *f, enum audit_chain chain,
@@ -138,12 +142,12 @@ static void verdict_print(const struct directory *f, enum audit_chain chain,
     } else if (v->last_n == 0) {
         printf("node %u, %s: no lines\n", f->whose.node, files);
     } else {
-        printf("node %u, %s: n=%llu to n=%llu are right; %s%s\n", f->whose.node, files,
+        printf("node %u, %s: n=%llu to n=%llu are intact; %s%s\n", f->whose.node, files,
                (unsigned long long)v->first_n, (unsigned long long)v->last_n,
                v->sealed_n < v->first_n ? "none is sealed yet"
                                         : ctl_text(f->ctl, "sealed up to n=%llu",
                                                    (unsigned long long)v->sealed_n),
-               v->is_torn ? "; half a line follows" : "");
+               v->is_torn ? "; an incomplete line follows" : "");
     }
 }
 
@@ -163,8 +167,8 @@ static int dir_judge(const struct directory *f, struct kv_bytes seals)
                ? CTL_OK
                : ctl_fail(
                      CTL_NO,
-                     "all seals of node %u are of another data folder: %s is "
-                     "forged or of another cluster; or the node was replaced, then "
+                     "all seals of node %u belong to another data directory, so %s is "
+                     "forged or from another cluster. If the node was just replaced, "
                      "check again in 10 minutes",
                      f->whose.node, f->path);
 }

@@ -65,8 +65,8 @@ int cert_keyless(const struct cert *c)
 {
     return ctl_fail(
         CTL_DATA,
-        "there is no %s/ca.key. Put your copy there; if it is gone for good: "
-        "kvctl cert rotate %s --new",
+        "%s/ca.key does not exist. Restore it from your copy; if it is permanently "
+        "lost: kvctl cert rotate %s --new",
         c->dir, c->typed);
 }
 
@@ -80,14 +80,14 @@ int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
         if (strcmp(ctl->words[0], "rotate") == 0) {
             return ctl_fail(
                 CTL_USAGE,
-                "there is no %s/ca.crt. If the directory is lost, create it, copy a "
+                "%s/ca.crt does not exist. If the directory is lost, create it, copy a "
                 "node's ca.crt into it, and run: kvctl cert rotate %s --new",
                 out->dir, out->typed);
         }
         return ctl_fail(
             CTL_USAGE,
-            "there is no %s/ca.crt. Name the folder that kvctl cert create has "
-            "made, or make one: kvctl cert create %s HOST...",
+            "%s/ca.crt does not exist. Name the directory that kvctl cert create "
+            "wrote, or create one: kvctl cert create %s HOST...",
             out->dir, out->typed);
     }
     if (key_file != NULL && access(cert_path(out, key_file), F_OK) != 0 &&
@@ -100,7 +100,9 @@ int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
     }
     return status != CTL_OK || out->cluster[0] != '\0'
                ? status
-               : ctl_fail(CTL_USAGE, "%s: name the folder as the cluster, " NAME_RULE,
+               : ctl_fail(CTL_USAGE,
+                          "%s: the directory must be named after the cluster, "
+                          "with " NAME_RULE,
                           out->dir);
 }
 
@@ -155,7 +157,9 @@ int cert_dir_done(struct cert *c, const char *name)
                                     : "you";
     if (o.name.kind == TLS_ROOT) {
         cert_say(
-            c, "%s/%-9s for %s: every right, until %s; again with: kvctl cert root %s",
+            c,
+            "%s/%-9s for %s: all permissions, until %s; reissue with: kvctl cert root "
+            "%s",
             c->dir, ctl_text(ctl, "%s/", name), whom, until, c->typed);
     } else {
         cert_say(c, "%s/%-9s for %s, until %s", c->dir, ctl_text(ctl, "%s/", name),
@@ -183,7 +187,7 @@ static int old_make(const struct cert *c, const char *name, const char **out)
             return CTL_OK;
         }
         if (errno != EEXIST) {
-            return ctl_fail(CTL_DATA, "cannot make the folder %s: %s", *out,
+            return ctl_fail(CTL_DATA, "cannot create the directory %s: %s", *out,
                             strerror(errno));
         }
     }
@@ -317,7 +321,7 @@ void cert_copy_say(struct cert *c, const char *name, const char *files)
     }
     o.hosts[strcspn(o.hosts, "+")] = '\0';
     if (cert_host_is_near(o.hosts)) {
-        cert_say(c, "  cp -p %s/%s/%s DIR/    unless it runs with --tls %s/%s",
+        cert_say(c, "  cp -p %s/%s/%s DIR/    unless the node runs with --tls %s/%s",
                  c->typed, name, files, c->typed, name);
     } else {
         cert_say(c, "  scp -p %s/%s/%s %s:/etc/kvd/tls/", c->typed, name, files,
@@ -327,7 +331,8 @@ void cert_copy_say(struct cert *c, const char *name, const char *files)
 
 void cert_copies_say(struct cert *c, const char *files)
 {
-    cert_say(c, "Next, for each node (kvd takes it after 10 s, or at SIGHUP):");
+    cert_say(c,
+             "Next, for each node (kvd reloads the files within 10 s, or on SIGHUP):");
     for (const char *const *name = cert_dirs(c); *name != NULL; name++) {
         cert_copy_say(c, *name, files);
     }

@@ -15,7 +15,7 @@
 #include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
 
-#define NAME_RULE "1 to 64 of a-z 0-9 . _ @ -"
+#define NAME_RULE "1 to 64 characters of a-z 0-9 . _ @ -"
 
 struct cert {
     struct ctl *ctl;

@@ -60,8 +60,8 @@ static int place_parse(struct ctl *ctl, const char *word, struct place *out)
         if (!tls_host_is_valid(host) || !ports_parse(ctl, ports, out)) {
             return ctl_fail(
                 CTL_USAGE,
-                "\"%s\" is no host; write one word per node, like 10.0.0.1, "
-                "10.0.0.1+db1.example or 10.0.0.1:7410:7411",
+                "\"%s\" is not a valid host; give one argument per node, such as "
+                "10.0.0.1, 10.0.0.1+db1.example or 10.0.0.1:7410:7411",
                 word);
         }
         out->hosts =
@@ -71,7 +71,7 @@ static int place_parse(struct ctl *ctl, const char *word, struct place *out)
     }
     return strlen(out->hosts) < TLS_HOSTS_BYTES
                ? CTL_OK
-               : ctl_fail(CTL_USAGE, "the names of %s have more than %d bytes",
+               : ctl_fail(CTL_USAGE, "the host names of %s exceed %d bytes in total",
                           out->first, TLS_HOSTS_BYTES - 1);
 }
 
@@ -139,9 +139,11 @@ static int context_choose(struct cert *c, const char **out_name, const char **ou
     *out_name = given != NULL ? given : context_free_name(ctl, c->cluster);
     status = context_dir(ctl, *out_name, out_dir);
     if (status == CTL_OK && access(*out_dir, F_OK) == 0) {
-        return ctl_fail(CTL_USAGE,
-                        "the context %s exists; name another, or: kvctl context del %s",
-                        *out_name, ctl_quoted(ctl, *out_name));
+        return ctl_fail(
+            CTL_USAGE,
+            "context %s already exists; choose another name, or delete it: kvctl "
+            "context del %s",
+            *out_name, ctl_quoted(ctl, *out_name));
     }
     return status != CTL_OK ? status : context_home_make(ctl);
 }
@@ -156,7 +158,7 @@ static int context_write(struct cert *c, const char *name, const char *directory
     }
     status = status != CTL_OK ? status : context_use(c->ctl, name);
     if (status == CTL_OK) {
-        cert_say(c, "kvctl uses the context \"%s\" from now on, as root", name);
+        cert_say(c, "kvctl now uses the context \"%s\", as root", name);
         context_warn(c->ctl);
     }
     return status;
@@ -166,7 +168,8 @@ static int create_check(const struct cert *c, uint32_t count)
 {
     if (c->cluster[0] == '\0') {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\": the folder's name is the cluster's, " NAME_RULE
+                        "\"%s\": the directory's name becomes the cluster's name and "
+                        "must have " NAME_RULE
                         "; for example: kvctl cert create prod HOST...",
                         c->dir);
     }
@@ -174,23 +177,25 @@ static int create_check(const struct cert *c, uint32_t count)
         file_exists(c->ctl, c->dir, TLS_CA_KEY)) {
         return ctl_fail(
             CTL_USAGE,
-            "%s/ has an authority, and no key is written over another. One more "
-            "node: kvctl cert node %s NODE HOST. Another cluster: another folder",
+            "%s/ already has a CA, and kvctl does not overwrite its key. To add a "
+            "node: kvctl cert node %s NODE HOST. For another cluster, use another "
+            "directory",
             c->dir, c->typed);
     }
     if (file_names(c->ctl, c->dir)[0] != NULL) {
-        return ctl_fail(CTL_USAGE,
-                        "%s/ has other files; name a folder that is new or empty",
+        return ctl_fail(CTL_USAGE, "%s/ is not empty; name a new or empty directory",
                         c->dir);
     }
     if (strspn(c->dir, "0123456789.") == strlen(c->dir) && tls_host_is_valid(c->dir)) {
-        return ctl_fail(CTL_USAGE,
-                        "the cluster's name comes first: kvctl cert create prod %s ...",
-                        c->dir);
+        return ctl_fail(
+            CTL_USAGE,
+            "the cluster's name must come before the hosts: kvctl cert create prod %s "
+            "...",
+            c->dir);
     }
     return count <= NODES_MAX
                ? CTL_OK
-               : ctl_fail(CTL_USAGE, "a cluster has %d nodes at most", NODES_MAX);
+               : ctl_fail(CTL_USAGE, "a cluster can have at most %d nodes", NODES_MAX);
 }
 
 static int create_write(struct cert *c, const struct place *places, uint32_t count)
@@ -214,7 +219,9 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
     status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);
     if (status == CTL_OK) {
         cert_say(
-            c, "%s/ca.key    signs everything: keep it off the nodes, and keep a copy",
+            c,
+            "%s/ca.key    signs all certificates: keep it off the nodes, and keep a "
+            "copy",
             c->dir);
     }
     for (const char *const *name = cert_dirs(c); status == CTL_OK && *name != NULL;
@@ -255,9 +262,10 @@ static int issue(struct cert *c, const char *name, struct tls_order *o)
 
     if (ttl != NULL &&
         (!parse_time(ttl, 1000, &ms) || ms < 1000 || ms > days * TLS_DAY_MS)) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a time from 1s to %ud; write it like: --ttl 24h",
-                        ttl, (unsigned)days);
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a duration from 1s to %ud; for example: --ttl 24h", ttl,
+            (unsigned)days);
     }
     memcpy(o->name.cluster, c->cluster, sizeof c->cluster);
     o->name.from_ms = ctl_clock_ms();
@@ -280,15 +288,16 @@ static int node_issue(struct cert *c)
     if (!ctl_number_parse(ctl->words[2], UINT32_MAX, &id) || id == 0) {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\" is not the number of a node; write it like: kvctl cert node "
-            "%s 4 10.0.0.4",
+            "\"%s\" is not a node ID; for example: kvctl cert node %s 4 10.0.0.4",
             ctl->words[2], c->typed);
     }
     name = ctl_text(ctl, "node%u", (unsigned)id);
     is_known = tls_order_read(cert_path(c, name), &o, why) == 0;
     if (ctl->words_count < 4 && !is_known) {
-        return ctl_fail(CTL_USAGE, "where is node %u? kvctl cert node %s %u HOST",
-                        (unsigned)id, c->typed, (unsigned)id);
+        return ctl_fail(
+            CTL_USAGE,
+            "the host of node %u is missing; use: kvctl cert node %s %u HOST",
+            (unsigned)id, c->typed, (unsigned)id);
     }
     status = ctl->words_count < 4 ? CTL_OK : place_parse(ctl, ctl->words[3], &place);
     if (status == CTL_OK && place.hosts != NULL) {
@@ -297,7 +306,7 @@ static int node_issue(struct cert *c)
     o.name = (struct tls_name){.kind = TLS_NODE, .node = (uint32_t)id};
     status = status != CTL_OK ? status : issue(c, name, &o);
     if (status == CTL_OK && is_known) {
-        cert_say(c, "Next (kvd takes it after 10 s, or at SIGHUP):");
+        cert_say(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
         cert_copy_say(c, name, "*");
     } else if (status == CTL_OK && !cert_host_is_near(place.first)) {
         cert_say(c, "Next:");
@@ -315,18 +324,23 @@ static int user_issue(struct cert *c)
     int status;
 
     if (strcmp(user, USER_ROOT) == 0) {
-        return ctl_fail(CTL_USAGE, "root's is made by: kvctl cert root %s", c->typed);
+        return ctl_fail(
+            CTL_USAGE,
+            "root is not a user; issue its certificate with: kvctl cert root %s",
+            c->typed);
     }
     if (!user_name_is_valid(kv_bytes_str(user))) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is no name of a user: " NAME_RULE, user);
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a valid user name; use " NAME_RULE,
+                        user);
     }
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", user);
     status = issue(c, name, &o);
     if (status == CTL_OK) {
-        cert_say(c,
-                 "It counts if kvctl user add %s came before it. Try: kvctl --context "
-                 "%s/%s status",
-                 user, c->typed, name);
+        cert_say(
+            c,
+            "The certificate is valid only if kvctl user add %s was run first. Try: "
+            "kvctl --context %s/%s status",
+            user, c->typed, name);
     }
     return status;
 }
@@ -338,7 +352,7 @@ static int root_issue(struct cert *c)
     int status;
 
     if (person != NULL && !cert_word_is_valid(person)) {
-        return ctl_fail(CTL_USAGE, "--for \"%s\" is no name of a person: " NAME_RULE,
+        return ctl_fail(CTL_USAGE, "--for \"%s\" is not a valid name; use " NAME_RULE,
                         person);
     }
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", person != NULL ? person : "");
@@ -367,7 +381,7 @@ static int renew_all(struct cert *c)
     if (status == CTL_OK && has_nodes && ctl->words_count == 2) {
         cert_copies_say(c, "*");
     } else if (status == CTL_OK && has_nodes) {
-        cert_say(c, "Next (kvd takes it after 10 s, or at SIGHUP):");
+        cert_say(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
         for (const char *const *name = names; *name != NULL; name++) {
             cert_copy_say(c, *name, "*");
         }
@@ -395,7 +409,7 @@ int ctl_cert(struct ctl *ctl)
         {"node", "node DIR NODE [HOST[+HOST...]]", 3, 4, CTL_BIT(TTL), signing},
         {"user", "user DIR USER", 3, 3, CTL_BIT(TTL), signing},
         {"root", "root DIR [--for PERSON]", 2, 2, CTL_BIT(TTL) | CTL_BIT(FOR), signing},
-        {"renew", "renew DIR [FOLDER...]", 2, CTL_WORDS_MAX, 0, signing},
+        {"renew", "renew DIR [SUBDIR...]", 2, CTL_WORDS_MAX, 0, signing},
         {"rotate", "rotate DIR", 2, 2, CTL_BIT(NOW) | CTL_BIT(NEW) | CTL_BIT(YES),
          cert_rotate},
     };

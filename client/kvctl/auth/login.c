@@ -62,7 +62,7 @@ static int authority_keep(struct ctl *ctl, const char *directory)
                                                   : "";
 
     if (pem == NULL || (pem[0] == '\0' && ctl->url.has_ca_hash)) {
-        return ctl_fail(CTL_DATA, "the authority's certificate is gone; try it again");
+        return ctl_fail(CTL_DATA, "the CA certificate is not available; try again");
     }
     ctl->url.ca_file[0] = '\0';
     ctl->url.has_ca_hash = false;
@@ -101,10 +101,10 @@ static void current_say(struct ctl *ctl, const char *name, const char *user)
         ctl_json_set(out, "user", json_string(user));
         ctl_json_print(out);
     } else if (name == NULL) {
-        printf("kvctl uses no context from now on\n");
+        printf("kvctl now uses no context\n");
     } else {
-        printf("kvctl uses the context \"%s\" from now on%s%s\n",
-               ctl_escape(ctl, kv_str(name)), user[0] != '\0' ? ", as " : "", user);
+        printf("kvctl now uses the context \"%s\"%s%s\n", ctl_escape(ctl, kv_str(name)),
+               user[0] != '\0' ? ", as " : "", user);
     }
     if (name != NULL) {
         context_warn(ctl);
@@ -119,9 +119,10 @@ int ctl_login(struct ctl *ctl)
     int status = ctl_secret_refuse(url);
 
     if (status == CTL_OK && strchr(url, '@') == NULL) {
-        return ctl_fail(CTL_USAGE,
-                        "who logs in? kvctl login kvds://USER@HOST:PORT. With a "
-                        "certificate: kvctl context FOLDER/");
+        return ctl_fail(
+            CTL_USAGE,
+            "the URL has no user; use: kvctl login kvds://USER@HOST:PORT. To use a "
+            "certificate instead: kvctl context DIR/");
     }
     url = strstr(url, "://") != NULL ? url : ctl_text(ctl, "kvds://%s", url);
     status = status != CTL_OK ? status : ctl_endpoints_typed(ctl, url, "login");
@@ -131,8 +132,11 @@ int ctl_login(struct ctl *ctl)
     name = name_of(ctl);
     status = context_dir(ctl, name, &directory);
     if (status == CTL_OK && file_exists(ctl, directory, "tls.key")) {
-        return ctl_fail(CTL_USAGE,
-                        "the context %s has a key; name another: --context NAME", name);
+        return ctl_fail(
+            CTL_USAGE,
+            "context %s already holds a certificate key; choose another name with "
+            "--context NAME",
+            name);
     }
     status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &r);
     status = status != CTL_OK
@@ -174,7 +178,7 @@ static void context_row(struct ctl_table *t, const char *name, const char *direc
     struct ctl *ctl = t->ctl;
     const char *current = context_current(ctl);
     bool is_current = current != NULL && strcmp(current, name) == 0;
-    const char *user = "", *hosts = "(its file url cannot be read)";
+    const char *user = "", *hosts = "(cannot read its url file)";
     json_t *out;
 
     (void)context_read(ctl, directory, &user, &hosts);
@@ -204,7 +208,8 @@ static int context_list(struct ctl *ctl)
     }
     if (count == 0 && current == NULL) {
         return ctl_fail(
-            CTL_OK, "there is no context; kvctl login or kvctl cert create makes one");
+            CTL_OK,
+            "there are no contexts; create one with kvctl login or kvctl cert create");
     }
     ctl_table_begin(&t, ctl, count + 1, heads, 4);
     for (uint32_t i = 0; i < count; i++) {
@@ -228,12 +233,13 @@ static int context_delete(struct ctl *ctl, const char *name)
                                         "url"};
     const char *current = context_current(ctl);
     const char *directory = NULL;
-    int status = strchr(name, '/') == NULL
-                     ? context_dir(ctl, name, &directory)
-                     : ctl_fail(CTL_USAGE,
-                                "%s is a folder of yours; to stop using it: kvctl "
-                                "context none",
-                                name);
+    int status =
+        strchr(name, '/') == NULL
+            ? context_dir(ctl, name, &directory)
+            : ctl_fail(CTL_USAGE,
+                       "%s is a path, and kvctl deletes only its own contexts; to stop "
+                       "using it: kvctl context none",
+                       name);
 
     if (status != CTL_OK) {
         return status;

@@ -35,14 +35,15 @@ uint32_t permissions_actions_parse(const char *text, size_t len)
 static int word_wrong(struct ctl *ctl, const char *word)
 {
     if (ctl_has(ctl, CTL_OPT_PASSWORD)) { /* It may be the password. */
-        return ctl_fail(CTL_USAGE,
-                        "a word is no right; --password takes no value: it asks, "
-                        "or reads stdin. See: kvctl help user");
+        return ctl_fail(
+            CTL_USAGE,
+            "an argument is not a permission. --password takes no value: it prompts, "
+            "or reads stdin. See: kvctl help user");
     }
     return ctl_fail(
         CTL_USAGE,
-        "\"%s\" is no right; write ACTIONS:PREFIX with read, write, delete, lock, "
-        "watch, all or audit (read,watch:pay/), or admin, or like:USER",
+        "\"%s\" is not a permission; use admin, like:USER, or ACTIONS:PREFIX with "
+        "read, write, delete, lock, watch, all or audit (read,watch:pay/)",
         word);
 }
 
@@ -63,14 +64,14 @@ int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out)
     }
     if ((out->actions & USER_ADMIN) != 0 && len > 0) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\": admin has no prefix; write it as a word of its own",
+                        "\"%s\": admin takes no prefix; give it as a separate argument",
                         word);
     }
     if (len > 0 && prefix[len - 1] == '*') {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\": a prefix is no pattern, and covers all that begins with it; "
-            "write %.*s (a * itself is \\x2a)",
+            "\"%s\": a prefix needs no wildcard, since it covers all keys that begin "
+            "with it; write %.*s (a literal * is \\x2a)",
             word, (int)strlen(word) - 1, word);
     }
     if (bytes == NULL) {
@@ -79,7 +80,8 @@ int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out)
     out->prefix = kv_bytes(bytes, ctl_unescape(prefix, bytes, len));
     return out->prefix.len <= KV_KEY_BYTES_MAX
                ? CTL_OK
-               : ctl_fail(CTL_USAGE, "a prefix has %zu bytes, and a key %d at most",
+               : ctl_fail(CTL_USAGE,
+                          "the prefix has %zu bytes, but a key has at most %d",
                           out->prefix.len, (int)KV_KEY_BYTES_MAX);
 }
 
@@ -132,8 +134,8 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
     if (count > USER_PERMISSIONS_MAX || u->permissions.len > USER_ROW_BYTES_MAX) {
         return ctl_fail(
             CTL_USAGE,
-            "a user has %d prefixes and %d bytes at most; put some into a role: "
-            "kvctl user add ROLE --no-login",
+            "a user can have at most %d prefixes and %d bytes; move some permissions "
+            "to a role: kvctl user add ROLE --no-login",
             USER_PERMISSIONS_MAX, USER_ROW_BYTES_MAX);
     }
     return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
@@ -150,7 +152,8 @@ int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right)
         return CTL_OK;
     }
     if (u->likes_count == USER_LIKES_MAX) {
-        return ctl_fail(CTL_USAGE, "a user is like %d others at most", USER_LIKES_MAX);
+        return ctl_fail(CTL_USAGE, "a user can inherit from at most %d users or roles",
+                        USER_LIKES_MAX);
     }
     u->likes[u->likes_count++] = right.prefix;
     return CTL_OK;
@@ -218,7 +221,7 @@ const char *permissions_text(struct ctl *ctl, const struct user *u)
         buf_append(&b, "; ", i > 0 ? 2 : 0);
         buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, right)));
     }
-    text = b.len == 0 ? "no rights"
+    text = b.len == 0 ? "no permissions"
                       : ctl_text(ctl, "%.*s", (int)b.len, (const char *)b.data);
     buf_close(&b);
     return text;

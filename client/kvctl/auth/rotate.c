@@ -105,7 +105,7 @@ static const char *obstacle(struct cert *c, const struct node_view *v,
     bool knows = false, is_signed_by = false;
 
     if (!v->has_auth) {
-        return ctl_text(c->ctl, "node %u does not tell its authorities (%s)", id,
+        return ctl_text(c->ctl, "node %u did not report its CAs (%s)", id,
                         v->error != NULL ? v->error : kv_strerror(v->code));
     }
     for (size_t i = 0; i < v->auth.authorities_count; i++) {
@@ -118,24 +118,26 @@ static const char *obstacle(struct cert *c, const struct node_view *v,
     }
     if (!knows) {
         return ctl_text(c->ctl,
-                        "node %u does not know the new authority; copy %s/ca.crt to it",
+                        "node %u does not trust the new CA yet; copy %s/ca.crt to it",
                         id, c->dir);
     }
     if (need >= NEED_SIGNED && !is_signed_by) {
         return file_exists(c->ctl, c->dir, ctl_text(c->ctl, "node%u", id))
-                   ? ctl_text(c->ctl,
-                              "node %u has its old certificate; copy %s/node%u/* to it",
-                              id, c->dir, id)
-                   : ctl_text(
+                   ? ctl_text(
                          c->ctl,
-                         "node %u has its old certificate: kvctl cert node %s %u %s",
-                         id, c->typed, id, v->node->host);
+                         "node %u still has its old certificate; copy %s/node%u/* to "
+                         "it",
+                         id, c->dir, id)
+                   : ctl_text(c->ctl,
+                              "node %u still has its old certificate; issue a new one: "
+                              "kvctl cert node %s %u %s",
+                              id, c->typed, id, v->node->host);
     }
     return need == NEED_NOBODY_OLD && by_old > 0
                ? ctl_text(
                      c->ctl,
-                     "at node %u the old authority vouches for %u connections; start "
-                     "those programs with their new certificates",
+                     "node %u still has %u connections with certificates of the old "
+                     "CA; restart those clients with their new certificates",
                      id, by_old)
                : NULL;
 }
@@ -162,10 +164,11 @@ static int nodes_check(struct cert *c, const uint8_t *hash, int step)
         }
     }
     kv_result_free(map);
-    return found == NULL ? CTL_OK
-                         : ctl_fail(CTL_REFUSED,
-                                    "not step %d yet: %s. Then: kvctl cert rotate %s",
-                                    step, found, c->typed);
+    return found == NULL
+               ? CTL_OK
+               : ctl_fail(CTL_REFUSED,
+                          "not ready for step %d: %s. Then: kvctl cert rotate %s", step,
+                          found, c->typed);
 }
 
 /* No node can tell which authorities a client believes. */
@@ -178,9 +181,10 @@ static int clients_ask(struct cert *c)
         return CTL_OK;
     }
     if (isatty(STDIN_FILENO)) {
-        (void)fprintf(stderr,
-                      "All nodes know the new authority. Have all clients been started "
-                      "with the new ca.crt? Type yes: ");
+        (void)fprintf(
+            stderr,
+            "All nodes trust the new CA. Have all clients been restarted with the new "
+            "ca.crt? Type yes to confirm: ");
     }
     answer =
         parse_trim(kv_bytes_str(fgets(line, sizeof line, stdin) != NULL ? line : ""));
@@ -188,8 +192,8 @@ static int clients_ask(struct cert *c)
                ? CTL_OK
                : ctl_fail(
                      CTL_REFUSED,
-                     "not step 2 yet: clients without the new %s/ca.crt would be cut "
-                     "off. When all have it: kvctl cert rotate %s --yes",
+                     "not ready for step 2: clients without the new %s/ca.crt could "
+                     "not connect. When all have it: kvctl cert rotate %s --yes",
                      c->dir, c->typed);
 }
 
@@ -216,8 +220,7 @@ static int step_trust(struct cert *c)
     int status = authority_add(c);
 
     if (status == CTL_OK) {
-        cert_say(c, "step 1 of 3: %s/ca.crt has the old authority and a new one",
-                 c->dir);
+        cert_say(c, "step 1 of 3: %s/ca.crt contains the old CA and a new one", c->dir);
     }
     /* Root's certificate may have ended, and the next step needs it. */
     if (status == CTL_OK && is_new) {
@@ -234,12 +237,12 @@ static int step_trust(struct cert *c)
             cert_copies_say(c, "ca.crt");
         }
         cert_say(
-            c,
-            "Give %s/ca.crt to each client, too: as its ?ca=FILE, or into its context.",
+            c, "Also give %s/ca.crt to each client, as its ?ca=FILE or in its context.",
             c->dir);
-        cert_say(c, "One whose URL has ?ca=HASH needs ?ca=FILE from now on.");
+        cert_say(c, "A client whose URL has ?ca=HASH must switch to ?ca=FILE.");
         cert_say(c, "%s: kvctl cert rotate %s",
-                 is_new ? "Root comes in again once the nodes have it. Then" : "Then",
+                 is_new ? "Root can log in again once the nodes have ca.crt. Then"
+                        : "Then",
                  c->typed);
     }
     return status;
@@ -252,13 +255,13 @@ static int step_sign(struct cert *c, const uint8_t *hash)
     status = status != CTL_OK ? status : clients_ask(c);
     status = status != CTL_OK ? status : key_promote(c);
     if (status == CTL_OK) {
-        cert_say(c, "step 2 of 3: %s/ca.key is new, and signs; keep a copy of it",
+        cert_say(c, "step 2 of 3: %s/ca.key is the new signing key; keep a copy of it",
                  c->dir);
         status = dirs_refresh(c, hash);
     }
     if (status == CTL_OK) {
         cert_copies_say(c, "*");
-        cert_say(c, "Give each user who has a certificate his new folder.");
+        cert_say(c, "Give each user who has a certificate their updated directory.");
         cert_say(c, "Then: kvctl cert rotate %s", c->typed);
     }
     return status;
@@ -272,9 +275,9 @@ static int step_drop(struct cert *c, const uint8_t *hash)
     status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
     status = status != CTL_OK ? status : dirs_refresh(c, NULL);
     if (status == CTL_OK) {
-        cert_say(c, "step 3 of 3: %s/ca.crt has only the new authority", c->dir);
+        cert_say(c, "step 3 of 3: %s/ca.crt contains only the new CA", c->dir);
         cert_copies_say(c, "ca.crt");
-        cert_say(c, "Give it to each client, too. Then the rotation is done.");
+        cert_say(c, "Also give ca.crt to each client. That completes the rotation.");
     }
     return status;
 }
@@ -289,7 +292,7 @@ static int all_at_once(struct cert *c)
     status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
     status = status != CTL_OK ? status : newest_read(c, hash);
     if (status == CTL_OK) {
-        cert_say(c, "%s/ca.key is new, and the only authority; keep a copy of it",
+        cert_say(c, "%s/ca.key is the key of the new and only CA; keep a copy of it",
                  c->dir);
         status = dirs_refresh(c, hash);
     }
@@ -297,8 +300,8 @@ static int all_at_once(struct cert *c)
         cert_copies_say(c, "*");
         cert_say(
             c,
-            "A node with the new files talks to none with the old. Each client needs "
-            "%s/ca.crt. Then look at: kvctl user list",
+            "Nodes with the new files cannot connect to nodes with the old ones. Each "
+            "client needs %s/ca.crt. Then review the users: kvctl user list",
             c->dir);
     }
     return status;
@@ -316,10 +319,11 @@ static int step_next(struct cert *c)
         return all_at_once(c);
     }
     if (ctl_has(ctl, CTL_OPT_NEW) && file_exists(ctl, c->dir, TLS_CA_KEY)) {
-        return ctl_fail(CTL_USAGE,
-                        "--new is for a ca.key that is gone, and %s/ca.key is "
-                        "there. Go on with: kvctl cert rotate %s",
-                        c->dir, c->typed);
+        return ctl_fail(
+            CTL_USAGE,
+            "--new is only for a lost ca.key, but %s/ca.key exists. Continue with: "
+            "kvctl cert rotate %s",
+            c->dir, c->typed);
     }
     if (ctl_has(ctl, CTL_OPT_NEW)) {
         return step_trust(c);

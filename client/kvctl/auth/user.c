@@ -34,8 +34,8 @@ static int limit_take(struct ctl *ctl, enum ctl_option option, uint32_t *out)
                           UINT32_MAX, &number)) {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\" is no limit; write it like: --limit 1000/s --connections 50, "
-            "or 0 for none",
+            "\"%s\" is not a valid limit; for example: --limit 1000/s --connections "
+            "50, or 0 for unlimited",
             given);
     }
     *out = (uint32_t)number;
@@ -55,7 +55,7 @@ static int arguments_take(struct change *c, bool also_reserved)
     if (status == CTL_OK && span != NULL &&
         (!parse_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
          c->for_ms > SECRET_DAYS_MAX * TLS_DAY_MS)) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: --for 24h",
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a duration; for example: --for 24h",
                         span);
     }
     status = status != CTL_OK ? status : limit_take(ctl, CTL_OPT_LIMIT, &c->per_s_max);
@@ -71,15 +71,15 @@ static int password_check(const char *password)
         chars += ((uint8_t)*at & 0xc0) != 0x80;
     }
     if (secret_is_made(kv_bytes_str(password))) {
-        return ctl_fail(CTL_USAGE, "a password may not begin with " SECRET_PREFIX
-                                   ", as secrets do that kvctl makes; choose another");
+        return ctl_fail(CTL_USAGE, "a password must not begin with " SECRET_PREFIX
+                                   ", which marks generated secrets; choose another");
     }
     return chars >= USER_PASSWORD_CHARS_MIN
                ? CTL_OK
                : ctl_fail(
                      CTL_USAGE,
-                     "a password has %d characters at least; choose a longer one, or "
-                     "leave --password out and get a secret",
+                     "a password must have at least %d characters; choose a longer "
+                     "one, or omit --password to generate a secret",
                      USER_PASSWORD_CHARS_MIN);
 }
 
@@ -89,14 +89,15 @@ static int password_take(struct change *c)
     bool is_typed = isatty(STDIN_FILENO);
     int status =
         is_typed
-            ? ctl_secret_ask(ctl_text(c->ctl, "new password of %s: ", c->name), first)
+            ? ctl_secret_ask(ctl_text(c->ctl, "new password for %s: ", c->name), first)
             : ctl_secret_read(c->ctl, "-", first);
 
     status = status != CTL_OK ? status : password_check(first);
-    status =
-        status != CTL_OK || !is_typed ? status : ctl_secret_ask("once more: ", again);
+    status = status != CTL_OK || !is_typed
+                 ? status
+                 : ctl_secret_ask("repeat the password: ", again);
     if (status == CTL_OK && is_typed && strcmp(first, again) != 0) {
-        status = ctl_fail(CTL_USAGE, "the two passwords differ; nothing was done");
+        status = ctl_fail(CTL_USAGE, "the passwords do not match; nothing was changed");
     }
     if (status == CTL_OK &&
         !secret_hash_password(c->secret.salt, kv_bytes_str(first), c->secret.hash)) {
@@ -114,7 +115,7 @@ static int secret_new(struct change *c)
 
     if (!secret_random(c->secret.salt, sizeof c->secret.salt) ||
         (!is_password && !secret_make(c->text))) {
-        return ctl_fail(CTL_DATA, "the system gives no random numbers");
+        return ctl_fail(CTL_DATA, "cannot generate random numbers");
     }
     if (is_password) {
         status = password_take(c);
@@ -157,8 +158,8 @@ static int edit_add(struct change *c)
     if (c->found.rev != 0) {
         return ctl_fail(
             CTL_NO,
-            "the user %s exists; nothing was done. More rights: kvctl user allow "
-            "%s RIGHT. A new secret: kvctl user secret %s",
+            "user %s already exists; nothing was changed. To grant permissions: kvctl "
+            "user allow %s PERMISSION. To issue a new secret: kvctl user secret %s",
             c->name, c->name, c->name);
     }
     /* Certificates of one who had this name before do not count. */
@@ -181,7 +182,9 @@ static int edit_revoke(struct change *c)
 
         if (status == CTL_OK && !had && !c->is_unknown) {
             return ctl_fail(
-                CTL_NO, "%s has no right written as %s; nothing was done. He has: %s",
+                CTL_NO,
+                "user %s has no permission that exactly matches %s; nothing was "
+                "changed. Current permissions: %s",
                 c->name, c->ctl->words[2 + i], permissions_text(c->ctl, &before));
         }
         status = status != CTL_OK ? status
@@ -201,10 +204,11 @@ static int edit_secret(struct change *c)
     uint32_t kept = 0;
 
     if (u->certificates_from_ms == USER_NEVER && u->secrets_count == 0) {
-        return ctl_fail(CTL_NO,
-                        "%s is a role, and does not log in. One who does: kvctl user "
-                        "add NAME like:%s",
-                        c->name, c->name);
+        return ctl_fail(
+            CTL_NO,
+            "%s is a role and cannot log in; create a user who inherits from it: kvctl "
+            "user add NAME like:%s",
+            c->name, c->name);
     }
     for (uint32_t i = 0; i < u->secrets_count && !ctl_has(c->ctl, CTL_OPT_NOW); i++) {
         struct user_secret old = u->secrets[i];
@@ -218,8 +222,8 @@ static int edit_secret(struct change *c)
     if (kept == USER_SECRETS_MAX) {
         return ctl_fail(
             CTL_NO,
-            "%s has %d secrets that still count, and no room for more. Wait, or "
-            "end them: kvctl user secret %s --now",
+            "user %s already has the maximum of %d valid secrets. Wait for one to "
+            "expire, or revoke them: kvctl user secret %s --now",
             c->name, USER_SECRETS_MAX, c->name);
     }
     u->secrets[kept] = c->secret;
@@ -277,19 +281,18 @@ static const char *cut_text(const struct change *c)
     const char *name = c->name;
 
     return strcmp(name, USER_ROOT) == 0
-               ? "all its certificates have ended, yours too. Next: "
-                 "kvctl cert root DIR, then look at: kvctl user list"
+               ? "all root certificates are revoked, including yours. Next: kvctl cert "
+                 "root DIR, then review the users: kvctl user list"
            : user_name_is_reserved(kv_bytes_str(name))
                ? ctl_text(
                      c->ctl,
-                     "it is out until it has a new certificate: kvctl cert node DIR "
-                     "%s. "
-                     "Clients believe the old one until: kvctl cert rotate DIR",
+                     "the node is excluded until it has a new certificate: kvctl cert "
+                     "node DIR %s. Clients trust the old certificate until you run: "
+                     "kvctl cert rotate DIR",
                      name + strlen(USER_NODE_PREFIX))
                : ctl_text(c->ctl,
-                          "his secrets, certificates and connections have ended. Next: "
-                          "kvctl "
-                          "user secret %s",
+                          "secrets and certificates are revoked, and connections are "
+                          "closed. Next: kvctl user secret %s",
                           name);
 }
 
@@ -316,7 +319,7 @@ static void change_print(const struct change *c)
                c->text[0] != '\0' ? "secret, shown only now: " : "", c->text,
                c->text[0] != '\0' ? "    " : "", c->name, c->login);
         if (u.secrets_count > 1) {
-            printf("the one before ends %s\n",
+            printf("the previous secret expires %s\n",
                    ctl_date(ctl, u.secrets[u.secrets_count - 2].until_ms));
         }
     }
@@ -336,7 +339,8 @@ static int remains_say(const struct change *c)
 
         status = user_reason(c->ctl, &u, c->permissions[i], &reason);
         if (reason != NULL) {
-            ctl_say("%s still has %s, by: %s", c->name, c->ctl->words[2 + i], reason);
+            ctl_say("%s still has %s through: %s", c->name, c->ctl->words[2 + i],
+                    reason);
         }
     }
     return status;
@@ -400,9 +404,10 @@ static int add(struct ctl *ctl)
 {
     return ctl_has(ctl, CTL_OPT_NO_LOGIN) &&
                    (ctl_has(ctl, CTL_OPT_PASSWORD) || ctl_has(ctl, CTL_OPT_FOR))
-               ? ctl_fail(CTL_USAGE,
-                          "--no-login makes a role, which has no secret; leave "
-                          "--password and --for out")
+               ? ctl_fail(
+                     CTL_USAGE,
+                     "--no-login creates a role, which has no secret; omit --password "
+                     "and --for")
                : change(ctl, edit_add);
 }
 
@@ -410,10 +415,11 @@ static int limit(struct ctl *ctl)
 {
     return ctl_has(ctl, CTL_OPT_LIMIT) || ctl_has(ctl, CTL_OPT_CONNECTIONS)
                ? change(ctl, edit_limit)
-               : ctl_fail(CTL_USAGE,
-                          "which limit? kvctl user limit %s --limit 1000/s "
-                          "--connections 50",
-                          ctl->words[1]);
+               : ctl_fail(
+                     CTL_USAGE,
+                     "no limit was given; for example: kvctl user limit %s --limit "
+                     "1000/s --connections 50",
+                     ctl->words[1]);
 }
 
 static int other(struct ctl *ctl)
@@ -433,12 +439,12 @@ static int other(struct ctl *ctl)
 int ctl_user(struct ctl *ctl)
 {
     static const struct ctl_word words[] = {
-        {"add", "add USER [RIGHT...]", 2, CTL_WORDS_MAX,
+        {"add", "add USER [PERMISSION...]", 2, CTL_WORDS_MAX,
          OPTIONS_SECRET | OPTIONS_LIMIT | CTL_BIT(NO_LOGIN), add},
         {"del", "del USER", 2, 2, 0, other},
         {"list", "list [USER]", 1, 2, 0, user_list},
-        {"allow", "allow USER RIGHT...", 3, CTL_WORDS_MAX, 0, other},
-        {"revoke", "revoke USER RIGHT...", 3, CTL_WORDS_MAX, 0, other},
+        {"allow", "allow USER PERMISSION...", 3, CTL_WORDS_MAX, 0, other},
+        {"revoke", "revoke USER PERMISSION...", 3, CTL_WORDS_MAX, 0, other},
         {"can", "can USER [ACTION KEY]", 2, 4, 0, user_can},
         {"secret", "secret USER", 2, 2, OPTIONS_SECRET | CTL_BIT(NOW), other},
         {"cut", "cut USER|root|node/N", 2, 2, 0, other},

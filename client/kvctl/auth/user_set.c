@@ -26,10 +26,11 @@ static int row_encode(struct ctl *ctl, const struct user *u, struct kv_bytes *ou
     buf_close(&b);
     return rc == 0
                ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "a user has %d bytes at most; put some rights into a role: "
-                          "kvctl user add ROLE --no-login",
-                          USER_ROW_BYTES_MAX);
+               : ctl_fail(
+                     CTL_USAGE,
+                     "a user's record can have at most %d bytes; move some permissions "
+                     "to a role: kvctl user add ROLE --no-login",
+                     USER_ROW_BYTES_MAX);
 }
 
 static const struct kv_result *ask(struct ctl *ctl, struct kv_request request)
@@ -42,9 +43,9 @@ static int unknown_fail(const struct change *c)
 {
     return ctl_fail(
         CTL_UNKNOWN,
-        "it is not known whether %s was changed. Look: kvctl user list %s%s", c->name,
-        c->name,
-        c->secret.kind != 0 ? "; if so, make a new secret: kvctl user secret" : "");
+        "it is unknown whether user %s was changed. Check with: kvctl user list %s%s",
+        c->name, c->name,
+        c->secret.kind != 0 ? "; if so, issue a new secret: kvctl user secret" : "");
 }
 
 /* *out_is_done: a try whose outcome was unknown has had its effect. */
@@ -117,10 +118,11 @@ int change_make(struct change *c)
         if (ctl_left_ms(c->ctl) <= CHANGE_LOOK_MS) {
             return c->is_unknown
                        ? unknown_fail(c)
-                       : ctl_fail(CTL_REFUSED,
-                                  "others change %s at the same time, or the node "
-                                  "that is asked is behind. Try it again",
-                                  c->name);
+                       : ctl_fail(
+                             CTL_REFUSED,
+                             "user %s is being changed concurrently, or the contacted "
+                             "node is behind; try again",
+                             c->name);
         }
         uv_sleep(CHANGE_LOOK_MS);
     }
@@ -167,7 +169,8 @@ int change_wait(const struct change *c, struct status *s)
         if (now_ms >= until_ms) {
             return ctl_fail(
                 CTL_UNKNOWN,
-                "done, but after 5 s these nodes do not have it: %s. See: kvctl status",
+                "the change is committed, but after 5 s these nodes have not applied "
+                "it: %s. See: kvctl status",
                 behind);
         }
         uv_sleep(CHANGE_LOOK_MS);

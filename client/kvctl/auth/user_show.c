@@ -17,16 +17,19 @@ int user_name_check(const char *name, bool also_reserved)
     if (user_name_is_reserved(kv_bytes_str(name))) {
         return also_reserved
                    ? CTL_OK
-                   : ctl_fail(CTL_USAGE,
-                              "%s is no user: it has every right, by a certificate "
-                              "(kvctl help cert), and can only be cut",
-                              name);
+                   : ctl_fail(
+                         CTL_USAGE,
+                         "%s is not a user: it logs in by certificate (kvctl help "
+                         "cert), has all permissions, and supports only kvctl user cut",
+                         name);
     }
     return user_name_is_valid(kv_bytes_str(name))
                ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "\"%s\" is no name of a user: 1 to 64 of a-z 0-9 . _ @ -",
-                          name);
+               : ctl_fail(
+                     CTL_USAGE,
+                     "\"%s\" is not a valid user name; use 1 to 64 characters of a-z "
+                     "0-9 . _ @ -",
+                     name);
 }
 
 /* Takes the next user off a table. */
@@ -38,7 +41,7 @@ static int item_take(struct ctl *ctl, struct kv_bytes *io_table, struct user_fou
         arena_copy(&ctl->arena, item.row, &out->row) != 0 ||
         !user_decode(out->row, &out->user)) {
         return ctl_fail(CTL_DATA,
-                        "the table of users cannot be read; is kvd newer than kvctl?");
+                        "cannot decode the user table; is kvd newer than kvctl?");
     }
     out->name = ctl_escape(ctl, kv_mem(item.name.data, item.name.len));
     out->rev = item.rev;
@@ -134,12 +137,12 @@ static const char *logins_text(struct ctl *ctl, const struct user *u)
                       s->until_ms == 0
                           ? kind
                           : ctl_text(ctl, "%s %s %s", kind,
-                                     s->until_ms > ctl_clock_ms() ? "until" : "ended",
+                                     s->until_ms > ctl_clock_ms() ? "until" : "expired",
                                      ctl_date(ctl, s->until_ms)));
     }
     return text[0] != '\0' ? text
            : u->certificates_from_ms == USER_NEVER
-               ? "none: a role"
+               ? "none (role)"
                : ctl_text(ctl, "certificates since %s",
                           ctl_date(ctl, u->certificates_from_ms));
 }
@@ -204,7 +207,7 @@ static int table_print(struct ctl *ctl, struct kv_bytes table)
         ctl_table_row(&t, (const char *[]){f.name, logins_text(ctl, &f.user),
                                            limits[0] != '\0' ? limits : "-",
                                            user_name_is_reserved(kv_bytes_str(f.name))
-                                               ? "every right"
+                                               ? "all permissions"
                                                : permissions_text(ctl, &f.user)});
     }
     if (ctl->format != CTL_JSON) {
@@ -223,11 +226,13 @@ int user_list(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    status = r->value.len > 0 ? table_print(ctl, kv_bytes(r->value.data, r->value.len))
-             : name[0] != '\0'
-                 ? user_missing(name)
-                 : ctl_fail(CTL_OK, "there is no user yet: kvctl user add NAME "
-                                    "all:PREFIX");
+    status =
+        r->value.len > 0 ? table_print(ctl, kv_bytes(r->value.data, r->value.len))
+        : name[0] != '\0'
+            ? user_missing(name)
+            : ctl_fail(
+                  CTL_OK,
+                  "there are no users yet; create one: kvctl user add NAME all:PREFIX");
     kv_result_free(r);
     return status;
 }
@@ -282,7 +287,7 @@ static int can_one(struct ctl *ctl, const struct user_found *f,
     } else if (rest == 0) {
         printf("yes: %s\n", reasons);
     } else {
-        printf("no, not %s. %s: %s\n", user_action_word(rest), f->name,
+        printf("no: %s is denied. %s: %s\n", user_action_word(rest), f->name,
                permissions_text(ctl, &f->user));
     }
     return rest == 0 ? CTL_OK : CTL_NO;
@@ -304,7 +309,7 @@ int user_can(struct ctl *ctl)
          (ctl->words_count == 3 && wanted.actions != USER_ADMIN))) {
         return ctl_fail(
             CTL_USAGE,
-            "write it like: kvctl user can %s write pay/7, with read, write, "
+            "invalid arguments; use: kvctl user can %s ACTION KEY, with read, write, "
             "delete, lock, watch or all; or: kvctl user can %s admin",
             ctl->words[1], ctl->words[1]);
     }

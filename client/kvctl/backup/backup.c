@@ -46,12 +46,13 @@ static const char *summary_text(struct ctl *ctl, const struct summary *s,
     char moment[BACKUP_TIME_BYTES];
 
     backup_time_text(s->end->moment_ms, moment);
-    return ctl_text(
-        ctl, "%llu key%s%s%s, %.1f %s%s, as of %.10s %.12s UTC, within %.1f ms",
-        (unsigned long long)c->keys, c->keys == 1 ? "" : "s",
-        some(ctl, c->changes, "change", " meanwhile"), some(ctl, c->users, "user", ""),
-        bytes / (bytes < 1e6 ? 1e3 : 1e6), bytes < 1e6 ? "kB" : "MB", took, moment,
-        moment + 11, (double)s->end->took_us / 1000);
+    return ctl_text(ctl,
+                    "%llu key%s%s%s, %.1f %s%s, as of %.10s %.12s UTC, within %.1f ms",
+                    (unsigned long long)c->keys, c->keys == 1 ? "" : "s",
+                    some(ctl, c->changes, "change", " during the backup"),
+                    some(ctl, c->users, "user", ""), bytes / (bytes < 1e6 ? 1e3 : 1e6),
+                    bytes < 1e6 ? "kB" : "MB", took, moment, moment + 11,
+                    (double)s->end->took_us / 1000);
 }
 
 static json_t *summary_json(struct ctl *ctl, const struct summary *s)
@@ -103,7 +104,7 @@ static void made_print(struct backup *b, uint32_t deleted)
         ctl_json_print(json);
     } else if (b->out.directory != NULL) {
         printf("%s: %s%s\n", ctl_escape(ctl, kv_str(s.file)), text,
-               some(ctl, deleted, "older one", " deleted"));
+               some(ctl, deleted, "older backup", " deleted"));
     } else {
         printf("%s\n", text);
     }
@@ -138,13 +139,15 @@ static int make_run(struct ctl *ctl, const char *where)
     int status;
 
     if (where[0] == '\0') {
-        return ctl_fail(CTL_USAGE, "the file's name is empty; is a variable not set?");
+        return ctl_fail(CTL_USAGE, "the file name is empty; is a variable not set?");
     }
     if (ctl_has(ctl, CTL_OPT_KEEP) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_KEEP], KEEP_MAX, &keep) || keep == 0 ||
          !backup_out_is_dir(where))) {
-        return ctl_fail(CTL_USAGE, "--keep is how many backups stay in a folder, 1 at "
-                                   "least: kvctl backup backups/ --keep 7");
+        return ctl_fail(
+            CTL_USAGE,
+            "--keep must be at least 1 and requires a directory; for example: kvctl "
+            "backup backups/ --keep 7");
     }
     if (b == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
@@ -199,7 +202,7 @@ static int verify(struct ctl *ctl, int fd, const char *file)
     if (ctl->format == CTL_JSON) {
         ctl_json_print(summary_json(ctl, &s));
     } else {
-        printf("whole: %s\n", summary_text(ctl, &s, ""));
+        printf("verified: %s\n", summary_text(ctl, &s, ""));
     }
     (void)fflush(stdout);
     verified_note(ctl, &r);
@@ -231,17 +234,19 @@ int ctl_backup(struct ctl *ctl)
     if (!is_verify && strcmp(first, "drill") != 0) {
         return ctl->words_count == 1
                    ? make_run(ctl, first)
-                   : ctl_fail(CTL_USAGE,
-                              "backup takes one file, or verify FILE, or drill FILE; "
-                              "not \"%s\" and another word",
-                              first);
+                   : ctl_fail(
+                         CTL_USAGE,
+                         "too many arguments after \"%s\"; backup takes one file, or "
+                         "verify FILE, or drill FILE",
+                         first);
     }
     if (ctl->words_count != 2 || ctl_has(ctl, CTL_OPT_FAST) ||
         ctl_has(ctl, CTL_OPT_KEEP)) {
-        return ctl_fail(CTL_USAGE,
-                        "backup %s takes a file or -, and neither --fast nor --keep: "
-                        "kvctl backup %s kvd.jsonl",
-                        first, first);
+        return ctl_fail(
+            CTL_USAGE,
+            "backup %s takes one file or -, without --fast or --keep; for example: "
+            "kvctl backup %s kvd.jsonl",
+            first, first);
     }
     return is_verify ? verify_run(ctl, ctl->words[1]) : ctl_drill(ctl);
 }

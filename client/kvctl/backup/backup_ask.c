@@ -28,15 +28,16 @@ int backup_denied(const struct backup *b, const char *what)
     const char *name = kv_user(b->ctl->client);
 
     return name[0] == '\0'
-               ? ctl_fail(CTL_AUTH,
-                          "DENIED a backup needs %s, and so a login. See: "
-                          "kvctl help login",
-                          what)
-               : ctl_fail(CTL_AUTH,
-                          "DENIED a backup needs %s, and %s may not have that. An "
-                          "administrator can allow it: kvctl user allow %s read,watch: "
-                          "admin",
-                          what, name, name);
+               ? ctl_fail(
+                     CTL_AUTH,
+                     "DENIED a backup needs %s, which requires a login. See: kvctl "
+                     "help login",
+                     what)
+               : ctl_fail(
+                     CTL_AUTH,
+                     "DENIED a backup needs %s, which user %s lacks; grant it with: "
+                     "kvctl user allow %s read,watch: admin",
+                     what, name, name);
 }
 
 int backup_trouble(struct backup *b)
@@ -53,17 +54,20 @@ int backup_trouble(struct backup *b)
         return CTL_UNKNOWN;
     }
     if (b->is_starved || b->merge.held.error != 0) {
-        return ctl_fail(CTL_DATA, "no memory for what changed while the cluster was "
-                                  "asked; the backup is not whole");
+        return ctl_fail(
+            CTL_DATA,
+            "out of memory for the changes made during the backup; the backup is "
+            "incomplete");
     }
     if (b->watch_error == KV_ERR_BAD_REQUEST) {
-        return ctl_fail(CTL_REFUSED,
-                        "a node refuses the watch that a backup needs; does it run an "
-                        "older kvd? (%s) See: kvctl status",
-                        b->watch_why);
+        return ctl_fail(
+            CTL_REFUSED,
+            "a node rejected the watch that a backup needs (%s); it may run an older "
+            "kvd. See: kvctl status",
+            b->watch_why);
     }
     if (b->watch_error == KV_ERR_DENIED) {
-        return backup_denied(b, "a watch of all keys");
+        return backup_denied(b, "permission to watch all keys");
     }
     return b->watch_error == 0                  ? CTL_OK
            : b->watch_error == KV_ERR_COMPACTED ? BACKUP_RESTART
@@ -144,11 +148,13 @@ static int fail(struct backup *b, const struct kv_result *failed)
         }
         kv_result_free(r);
     }
-    return group == 0 ? ctl_result_fail(b->ctl, failed)
-                      : ctl_fail(CTL_REFUSED,
-                                 "group %u has no leader, and a backup needs all "
-                                 "groups. Are most of its nodes up? See: kvctl status",
-                                 group);
+    return group == 0
+               ? ctl_result_fail(b->ctl, failed)
+               : ctl_fail(
+                     CTL_REFUSED,
+                     "group %u has no leader, and a backup needs all groups; check "
+                     "that a majority of its nodes is up: kvctl status",
+                     group);
 }
 
 int backup_ask(struct backup *b, struct kv_request request, int expected,
@@ -186,10 +192,11 @@ int backup_watch_wait(struct backup *b, enum backup_phase phase)
         uint64_t lines = b->writer.tally.lines;
 
         if (backup_now_us() > until_us) {
-            return ctl_fail(CTL_REFUSED,
-                            "no node tells what has changed%s%s. The backup is not "
-                            "whole; see: kvctl status",
-                            b->watch_why[0] != '\0' ? ": " : "", b->watch_why);
+            return ctl_fail(
+                CTL_REFUSED,
+                "the backup's watch makes no progress%s%s. The backup is incomplete; "
+                "see: kvctl status",
+                b->watch_why[0] != '\0' ? ": " : "", b->watch_why);
         }
         status = turn(b, ASK_TURN_MS);
         until_us = b->writer.tally.lines > lines ? backup_now_us() + most_us : until_us;

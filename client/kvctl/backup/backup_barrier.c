@@ -88,12 +88,12 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
     b->end.took_us = backup_now_us() - began_us;
     token = kv_bytes(r->value.data, r->value.len);
     if (r->error != 0) {
-        status = backup_denied(b, "the right admin for its moment");
+        status = backup_denied(b, "the admin permission for the backup barrier");
     } else if (!r->found) {
         *out_group = r->ats_count > 0 ? r->ats[0].group : 0;
         status = BACKUP_RESTART;
     } else if (token.len == 0 || !token_is_valid(token, b->head.cluster)) {
-        status = ctl_fail(CTL_REFUSED, "the endpoints are nodes of different clusters");
+        status = ctl_fail(CTL_REFUSED, "the endpoints belong to different clusters");
     } else {
         (void)token_raise(token, revs);
     }
@@ -112,11 +112,12 @@ static int revs_hold(struct backup *b, uint64_t *revs)
                             ((uint64_t)MOMENT_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
 
         if (tries == MOMENT_HOLDS) {
-            return ctl_fail(CTL_REFUSED,
-                            "%d times the groups did not stand still for the backup's "
-                            "moment, at last group %u within %u ms. The backup is not "
-                            "whole; is a node or a disk slow? See: kvctl check",
-                            tries, group, hold_ms);
+            return ctl_fail(
+                CTL_REFUSED,
+                "the backup barrier failed %d times; in the last attempt, group %u did "
+                "not pause its writes within %u ms. The backup is incomplete; look for "
+                "a slow node or disk: kvctl check",
+                tries, group, hold_ms);
         }
         pause_us += (b->head.id >> 4 * tries) % pause_us;
         hold_ms = KV_MIN(2 * hold_ms, (uint32_t)KV_MOMENT_HOLD_MS_MAX);

@@ -416,31 +416,31 @@ static bool has(const struct backup_reader *r, const char *name)
 
 static bool damaged(struct backup_reader *r)
 {
-    return fail(r, "damaged: line %" PRIu64 " is none of a backup", r->tally.lines);
+    return fail(r, "damaged: line %" PRIu64 " is not a valid backup line",
+                r->tally.lines);
 }
 
 /* What a file is that does not begin as a backup does. */
 static bool stranger(struct backup_reader *r, struct kv_view text)
 {
     static const char *const kinds[][2] = {
-        {"\x28\xb5\x2f\xfd", "it is packed; give it through: zstd -dc"},
-        {"\x1f\x8b", "it is packed; give it through: gzip -dc"},
-        {"\xfd\x37zXZ", "it is packed; give it through: xz -dc"},
-        {"age-encryption", "it is encrypted; give it through: age -d"},
+        {"\x28\xb5\x2f\xfd", "it is compressed; pipe it through: zstd -dc"},
+        {"\x1f\x8b", "it is compressed; pipe it through: gzip -dc"},
+        {"\xfd\x37zXZ", "it is compressed; pipe it through: xz -dc"},
+        {"age-encryption", "it is encrypted; pipe it through: age -d"},
         {"\xff\xfe",
-         "it was saved as UTF-16; give it through: iconv -f UTF-16 -t UTF-8"},
+         "it is encoded as UTF-16; pipe it through: iconv -f UTF-16 -t UTF-8"},
         {"\xfe\xff",
-         "it was saved as UTF-16; give it through: iconv -f UTF-16 -t UTF-8"},
-        {"{\"key",
-         "it lacks the first line of one. An export is read by: kvctl import"},
+         "it is encoded as UTF-16; pipe it through: iconv -f UTF-16 -t UTF-8"},
+        {"{\"key", "the header line is missing. To load an export, use: kvctl import"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
         if (begins(text, kinds[i][0])) {
-            return fail(r, "no backup as it is: %s", kinds[i][1]);
+            return fail(r, "not a readable backup: %s", kinds[i][1]);
         }
     }
-    return fail(r, "no backup: it does not begin with " FIRST_BYTES);
+    return fail(r, "not a backup: it does not begin with " FIRST_BYTES);
 }
 
 static bool head_read(struct backup_reader *r)
@@ -453,8 +453,9 @@ static bool head_read(struct backup_reader *r)
     }
     if (version != BACKUP_VERSION || level > LEVEL_NEWEST) {
         return fail(r,
-                    "of a newer kvd (version %" PRIu64 " of the file, level %" PRIu64
-                    "; this kvctl reads %d and %d): use a newer kvctl",
+                    "written by a newer kvd (format version %" PRIu64
+                    ", feature level %" PRIu64
+                    "; this kvctl supports %d and %d); use a newer kvctl",
                     version, level, BACKUP_VERSION, LEVEL_NEWEST);
     }
     r->head.level = (uint32_t)level;
@@ -471,7 +472,7 @@ static bool check_read(struct backup_reader *r, uint64_t hash)
 
     if (!hex_get(r, "check", &said) || said != hash) {
         return fail(
-            r, "damaged: lines %" PRIu64 " to %" PRIu64 " are not as they were written",
+            r, "damaged: lines %" PRIu64 " to %" PRIu64 " do not match their checksum",
             r->checked_lines + 1, r->tally.lines);
     }
     r->checked_lines = r->tally.lines - 1;
@@ -501,8 +502,8 @@ static bool end_read(struct backup_reader *r, struct kv_view text)
         return false;
     }
     return text.len == 0 || fail(r,
-                                 "damaged: more follows behind its end, line %" PRIu64
-                                 "; were two files joined?",
+                                 "damaged: data follows the end marker in line %" PRIu64
+                                 "; were two files concatenated?",
                                  lines);
 }
 
@@ -543,7 +544,7 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
     if (!r->has_head) {
         *out = without_bom(*out);
         if (out->len == 0) {
-            return fail(r, "not whole: it is empty");
+            return fail(r, "incomplete: the file is empty");
         }
         if (memcmp(out->data, FIRST_BYTES, KV_MIN(out->len, strlen(FIRST_BYTES))) !=
                 0 ||
@@ -552,7 +553,7 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
         }
     }
     if (out->len == 0) {
-        return fail(r, "not whole: it stops behind line %" PRIu64, r->tally.lines);
+        return fail(r, "incomplete: the file ends after line %" PRIu64, r->tally.lines);
     }
     json_decref(r->json);
     r->json = json_loadb(out->data, out->len, 0, &error);
@@ -560,7 +561,8 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
         return fail(r, "out of memory");
     }
     if (r->json == NULL && !has_end) {
-        return fail(r, "not whole: it stops in line %" PRIu64, r->tally.lines);
+        return fail(r, "incomplete: the file ends within line %" PRIu64,
+                    r->tally.lines);
     }
     return r->json != NULL || damaged(r);
 }

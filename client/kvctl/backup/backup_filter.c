@@ -108,8 +108,8 @@ int backup_filters_take(struct backup *b)
     if (at != NULL && b->head.level < LEVEL_NOTES) {
         return ctl_fail(
             CTL_REFUSED,
-            "the cluster has Bloom filters, and at its feature level cannot "
-            "hand out their bits. Raise it: kvctl cluster upgrade");
+            "the cluster has Bloom filters, which cannot be backed up at its feature "
+            "level; raise it with: kvctl cluster upgrade");
     }
     for (; at != NULL && status == CTL_OK; at = json_object_iter_next(b->filters, at)) {
         const json_t *head = json_object_iter_value(at);
@@ -119,9 +119,8 @@ int backup_filters_take(struct backup *b)
             kv_bytes(json_string_value(head), json_string_length(head)));
     }
     if (status == CTL_OK && b->filters_lost > 0) {
-        ctl_say(
-            "Bloom filters left out, as they were deleted before they were read: %u",
-            b->filters_lost);
+        ctl_say("Bloom filters omitted because they were deleted during the backup: %u",
+                b->filters_lost);
     }
     return status;
 }

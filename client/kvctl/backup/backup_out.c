@@ -29,8 +29,8 @@ static int cannot(const struct backup_out *o, const char *what, const char *path
     int error = errno;
 
     return ctl_fail(CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
-                    o->is_file ? ". No backup was made; older ones are as they were"
-                               : ". The backup is not whole");
+                    o->is_file ? ". No backup was written; older backups are unchanged"
+                               : ". The backup is incomplete");
 }
 
 static const char *shown(const struct backup_out *o)
@@ -65,7 +65,7 @@ static int part_open(struct backup_out *o, const char *part)
             o->fd = open(part, flags | O_CREAT, 0600);
         }
         if (o->fd < 0 || fstat(o->fd, &st) != 0) {
-            return cannot(o, "make", part);
+            return cannot(o, "create", part);
         }
         if (flock(o->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
             break;
@@ -83,7 +83,7 @@ static int part_open(struct backup_out *o, const char *part)
         (void)close(o->fd);
         o->fd = -1;
     }
-    return ctl_fail(CTL_REFUSED, "another backup is writing %s; wait for its end",
+    return ctl_fail(CTL_REFUSED, "another backup is writing %s; wait for it to finish",
                     part);
 }
 
@@ -99,9 +99,9 @@ static int stream_open(struct backup_out *o, const char *where)
         return cannot(o, "write", o->path);
     }
     if (isatty(o->fd)) {
-        return ctl_fail(CTL_USAGE,
-                        "a backup is not written to a terminal. Name a file: "
-                        "kvctl backup kvd.jsonl");
+        return ctl_fail(
+            CTL_USAGE,
+            "cannot write a backup to a terminal; name a file: kvctl backup kvd.jsonl");
     }
     o->may_block = !S_ISREG(st.st_mode);
     return CTL_OK;
@@ -122,7 +122,7 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
         o->directory =
             where[strlen(where) - 1] == '/' ? where : ctl_text(ctl, "%s/", where);
         if (mkdir(where, 0700) != 0 && errno != EEXIST) {
-            return cannot(o, "make the folder", where);
+            return cannot(o, "create the directory", where);
         }
         return part_open(o, ctl_text(ctl, "%skvd-%016llx.part", o->directory,
                                      (unsigned long long)cluster));
@@ -158,11 +158,12 @@ void backup_out_close(struct backup_out *o)
 static int overflow(const struct backup_out *o)
 {
     return o->text.is_starved
-               ? ctl_fail(CTL_DATA, "out of memory; the backup is not whole")
-               : ctl_fail(CTL_DATA,
-                          "the output takes less than the cluster changes, and %d MiB "
-                          "wait for it. The backup is not whole; write to a file first",
-                          BACKUP_WAITING_BYTES_MAX >> 20);
+               ? ctl_fail(CTL_DATA, "out of memory; the backup is incomplete")
+               : ctl_fail(
+                     CTL_DATA,
+                     "the output cannot keep up with the cluster's changes, and %d MiB "
+                     "are buffered. The backup is incomplete; write to a file instead",
+                     BACKUP_WAITING_BYTES_MAX >> 20);
 }
 
 int backup_out_write(struct backup_out *o, int wait_ms)
@@ -210,7 +211,7 @@ int backup_out_rewind(struct backup_out *o)
     o->sent = 0;
     return ftruncate(o->fd, 0) == 0 && lseek(o->fd, 0, SEEK_SET) == 0
                ? CTL_OK
-               : cannot(o, "empty", o->part);
+               : cannot(o, "truncate", o->part);
 }
 
 /* ---- the end ---- */
@@ -230,7 +231,8 @@ static int folder_sync(const struct backup_out *o)
     }
     return error == 0 || error == EINVAL
                ? CTL_OK
-               : ctl_fail(CTL_DATA, "%s is whole, but its folder cannot be synced: %s",
+               : ctl_fail(CTL_DATA,
+                          "%s is complete, but fsync of its directory failed: %s",
                           o->path, strerror(error));
 }
 
@@ -242,7 +244,7 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
 
     KV_ASSERT(backup_out_waiting(o) == 0);
     if (!o->may_block && fsync(o->fd) != 0 && errno != EINVAL) {
-        return cannot(o, "sync", shown(o));
+        return cannot(o, "fsync", shown(o));
     }
     if (!o->is_file) {
         return CTL_OK;
@@ -255,7 +257,7 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
                      (unsigned)(moment_ms % 1000), (unsigned long long)o->cluster);
     }
     if (rename(o->part, o->path) != 0) {
-        return cannot(o, "make", o->path);
+        return cannot(o, "create", o->path);
     }
     o->part = NULL;
     return folder_sync(o);
@@ -300,8 +302,9 @@ int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
     *out_deleted = 0;
     buf_init(&list, THIN_FILES_MAX * sizeof *paths);
     if (!others_list(o, &list)) {
-        status = ctl_fail(CTL_DATA, "%s is whole, but its folder cannot be read: %s",
-                          o->path, strerror(errno));
+        status =
+            ctl_fail(CTL_DATA, "%s is complete, but its directory cannot be read: %s",
+                     o->path, strerror(errno));
     }
     paths = (const char **)(void *)list.data;
     count = status == CTL_OK ? list.len / sizeof *paths : 0;
@@ -312,7 +315,7 @@ int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
         if (unlink(paths[i]) == 0) {
             ++*out_deleted;
         } else if (errno != ENOENT && status == CTL_OK) {
-            status = ctl_fail(CTL_DATA, "%s is whole, but %s cannot be deleted: %s",
+            status = ctl_fail(CTL_DATA, "%s is complete, but %s cannot be deleted: %s",
                               o->path, paths[i], strerror(errno));
         }
     }

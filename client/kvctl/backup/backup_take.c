@@ -106,7 +106,7 @@ static int page_take(struct backup *b)
     request.change = b->head.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
     request.level = KV_LEVEL_SESSION;
     if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
-        return ctl_fail(CTL_REFUSED, "the endpoints are nodes of different clusters");
+        return ctl_fail(CTL_REFUSED, "the endpoints belong to different clusters");
     }
     status = backup_ask(b, request, 0, &r);
     if (status != CTL_OK) {
@@ -124,7 +124,8 @@ static int page_take(struct backup *b)
                                                until_of(now_ms, kv_item_ttl_ms(item))});
     }
     if (r->more && (r->next.len == 0 || r->next.len > KV_BOUND_BYTES_MAX)) {
-        status = ctl_fail(CTL_DATA, "%s sent a page that leads nowhere", r->endpoint);
+        status = ctl_fail(CTL_DATA, "%s sent a page with an invalid continuation key",
+                          r->endpoint);
     } else {
         backup_merge_page_end(&b->merge, r->more, kv_bytes(r->next.data, r->next.len));
     }
@@ -177,8 +178,8 @@ static int map_take(struct backup *b)
     for (uint32_t i = 0; i < KV_SLOTS_COUNT && status == CTL_OK; i++) {
         b->slots[i] = r->cluster->slots == NULL ? UINT16_MAX : r->cluster->slots[i];
         if (b->slots[i] >= KV_GROUPS_MAX) {
-            status = ctl_fail(CTL_REFUSED, "the cluster is not formed yet. See: kvctl "
-                                           "status");
+            status = ctl_fail(CTL_REFUSED,
+                              "the cluster is not bootstrapped yet. See: kvctl status");
         }
     }
     kv_result_free(r);
@@ -214,10 +215,10 @@ static int users_take(struct backup *b, bool writes)
                                   .value = kv_mem(item.row.data, item.row.len)});
     }
     if (r->error != 0) {
-        status = backup_denied(b, "the users");
+        status = backup_denied(b, "permission to read the users");
     } else if (!is_whole) {
-        status = ctl_fail(
-            CTL_DATA, "the table of users cannot be read; is kvd newer than kvctl?");
+        status = ctl_fail(CTL_DATA,
+                          "cannot decode the user table; is kvd newer than kvctl?");
     }
     kv_result_free(r);
     return status;
@@ -239,14 +240,15 @@ int backup_prepare(struct backup *b)
     w_describe(r->cluster, b->end.w);
     kv_result_free(r);
     if (b->head.level > LEVEL_NEWEST) {
-        return ctl_fail(CTL_REFUSED,
-                        "the cluster has level %u, and this kvctl knows %d: it might "
-                        "miss data. Use a newer kvctl",
-                        b->head.level, LEVEL_NEWEST);
+        return ctl_fail(
+            CTL_REFUSED,
+            "the cluster is at feature level %u, but this kvctl supports only %d and "
+            "might miss data; use a newer kvctl",
+            b->head.level, LEVEL_NEWEST);
     }
     if (b->head.cluster == 0) {
         return ctl_fail(CTL_REFUSED,
-                        "the cluster is not formed yet. See: kvctl status");
+                        "the cluster is not bootstrapped yet. See: kvctl status");
     }
     all.limit = 1;
     all.level = KV_LEVEL_LINEARIZABLE;
@@ -254,7 +256,7 @@ int backup_prepare(struct backup *b)
     if (status != CTL_OK) {
         return status;
     }
-    status = r->error != 0 ? backup_denied(b, "all keys") : CTL_OK;
+    status = r->error != 0 ? backup_denied(b, "permission to read all keys") : CTL_OK;
     kv_result_free(r);
     b->head.began_ms = ctl_clock_ms();
     if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
@@ -292,7 +294,7 @@ static int begin_anew(struct backup *b)
 {
     int status = CTL_OK;
 
-    ctl_say("the backup begins anew: %s", b->watch_why);
+    ctl_say("restarting the backup: %s", b->watch_why);
     if (b->out.is_file) {
         status = backup_out_rewind(&b->out);
         backup_write_head(&b->writer, &b->out.text, &b->head);
@@ -318,8 +320,8 @@ int backup_take(struct backup *b)
     if (status == BACKUP_RESTART) {
         return ctl_fail(
             CTL_REFUSED,
-            "%d times the nodes had forgotten changes before kvctl heard of "
-            "them. Make the backup nearer to a node, or with --fast",
+            "the backup failed %d times because the nodes discarded changes before "
+            "kvctl received them. Run it closer to a node, or with --fast",
             TAKE_TRIES);
     }
     if (status == CTL_OK && b->has_capped_ttl) {

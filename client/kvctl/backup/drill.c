@@ -47,8 +47,8 @@ static int room_check(const struct drill *d)
                ? CTL_OK
                : ctl_fail(
                      CTL_REFUSED,
-                     "a drill of %s needs %llu MB in %s, which has %llu. Set TMPDIR "
-                     "to a folder with more room",
+                     "a drill of %s needs %llu MB in %s, but only %llu MB are free. "
+                     "Set TMPDIR to a directory with more space",
                      d->source.name, (unsigned long long)wanted / MB + 1, source_dir(),
                      (unsigned long long)has / MB);
 }
@@ -103,9 +103,11 @@ static void report(struct drill *d, const char *directory, uint64_t took_ms,
                                  "noted", is_noted));
         return;
     }
-    printf("restored into a node in %s: %s in %llu s, read back, equal.%s\n",
+    printf("restored into a temporary node in %s: %s in %llu s, read back and "
+           "verified.%s\n",
            ctl_escape(d->ctl, kv_str(directory)), restore_count(d->ctl, d->keys, "key"),
-           (unsigned long long)(took_ms + 500) / 1000, is_gone ? " Deleted" : "");
+           (unsigned long long)(took_ms + 500) / 1000,
+           is_gone ? " The node was deleted." : "");
 }
 
 static int drill_run(struct drill *d)

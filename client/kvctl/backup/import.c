@@ -444,15 +444,14 @@ static void import_report(const struct import *im, uint64_t skip)
     }
     for (int i = 0; i < RECORD_LOSSES; i++) {
         if (im->lost[i].count > 0) {
-            fprintf(stderr, "kvctl: keys that had %s: %llu, from line %llu on\n",
+            fprintf(stderr, "kvctl: keys with %s: %llu, the first in line %llu\n",
                     texts[i], (unsigned long long)im->lost[i].count,
                     (unsigned long long)im->lost[i].line);
         }
     }
     if (im->is_partial) {
-        ctl_say(
-            "%s says that there are more keys than it has: was it made with --limit?",
-            im->name);
+        ctl_say("%s is marked as a partial dump; was it created with --limit?",
+                im->name);
     }
     if (im->is_foreign) { /* All its keys may stand in one line. */
         fprintf(stderr, "kvctl: %s imported",
@@ -460,15 +459,16 @@ static void import_report(const struct import *im, uint64_t skip)
     } else {
         fprintf(stderr, "kvctl: %llu lines imported", (unsigned long long)im->imported);
     }
-    left_print(im, im->left.there, "there already");
-    left_print(im, im->left.elsewhere, "without the prefix");
-    left_print(im, im->left.leased,
-               "left out: they had a lease in etcd and would never end here (--leased "
-               "takes them)");
+    left_print(im, im->left.there, "already present");
+    left_print(im, im->left.elsewhere, "outside the prefix");
+    left_print(
+        im, im->left.leased,
+        "skipped: they had an etcd lease and would never expire in kvd (--leased "
+        "imports them)");
     left_print(im, im->left.too_long,
-               "left out: a key has at most 480 bytes here, a value 1 MiB");
+               "skipped: the key exceeds 480 bytes or the value exceeds 1 MiB");
     if (im->status != CTL_OK) {
-        fprintf(stderr, "; go on with: --skip %llu", (unsigned long long)skip);
+        fprintf(stderr, "; resume with: --skip %llu", (unsigned long long)skip);
     } else if (im->bytes_read == 0) {
         fprintf(stderr, ": %s is empty", im->name);
     }
@@ -521,7 +521,8 @@ int ctl_import(struct ctl *ctl)
     if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], IO_FLIGHT_MAX, &flight) ||
          flight == 0)) {
-        return ctl_fail(CTL_USAGE, "--flight is a number from 1 to %d", IO_FLIGHT_MAX);
+        return ctl_fail(CTL_USAGE, "--flight must be a number from 1 to %d",
+                        IO_FLIGHT_MAX);
     }
     object = arena_alloc(&ctl->arena, IO_OBJECT_MAX);
     if (im != NULL) {

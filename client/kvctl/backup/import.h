@@ -91,12 +91,12 @@ enum {
 };
 
 /* X(name, what keys had that is not in kvd behind an import) */
-#define RECORD_LOSS_MAP(X)                                                 \
-    X(FLAGS, "flags, which kvd does not keep")                             \
-    X(LEASE, "a lease, whose time the file does not tell, so they stay")   \
-    X(SESSION, "a session of Consul, which does not lock them here")       \
-    X(PLACE, "a namespace or partition, which is not part of their names") \
-    X(VALUE, "no value in the file (--keys-only?), so they are empty")
+#define RECORD_LOSS_MAP(X)                                                    \
+    X(FLAGS, "flags (kvd does not store them)")                               \
+    X(LEASE, "a lease (its TTL is not in the file, so they will not expire)") \
+    X(SESSION, "a Consul session (they are not locked in kvd)")               \
+    X(PLACE, "a namespace or partition (it is not added to the key)")         \
+    X(VALUE, "no value in the file (imported as empty; was --keys-only used?)")
 
 enum record_loss {
 #define RECORD_LOSS_ENUM(name, text) RECORD_LOST_##name,

@@ -36,16 +36,16 @@ static void report(struct ctl *ctl, const struct mending *m, int status)
 
     putter_tell(p);
     if (p->there > 0) {
-        text = ctl_text(ctl, "%s; %s there already", text,
+        text = ctl_text(ctl, "%s; %s already present", text,
                         restore_count(ctl, p->there, NULL));
     }
     if (status != CTL_OK) {
-        text = ctl_text(ctl, "%s; the same command does it again", text);
+        text = ctl_text(ctl, "%s; repeat the command to retry", text);
     } else if (m->prefix.len > 0 && m->chosen == 0) {
-        text = ctl_text(ctl, "%s: none in the backup begins with \"%s\"", text,
+        text = ctl_text(ctl, "%s: no key in the backup begins with \"%s\"", text,
                         ctl_escape(ctl, kv_mem(m->prefix.data, m->prefix.len)));
     } else if (m->prefix.len == 0 && users > 0) {
-        text = ctl_text(ctl, "%s; %s left out: only kvctl restore puts users", text,
+        text = ctl_text(ctl, "%s; %s skipped: only kvctl restore loads users", text,
                         restore_count(ctl, users, "user"));
     }
     ctl_say("%s", text);
@@ -57,8 +57,10 @@ int import_backup(struct ctl *ctl, int fd, struct kv_view first)
     int status;
 
     if (ctl_has(ctl, CTL_OPT_SKIP)) {
-        return ctl_fail(CTL_USAGE, "a backup is read whole, so there is no --skip; to "
-                                   "leave alone what is there: --missing");
+        return ctl_fail(
+            CTL_USAGE,
+            "--skip does not apply to a backup; to leave existing keys unchanged, use "
+            "--missing");
     }
     if (m == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");

@@ -6,8 +6,8 @@
 #define CONSUL_HOW                                                                \
     "start `consul agent -dev`, then: consul snapshot restore FILE && consul kv " \
     "export | kvctl import -"
-#define REDIS_HOW                                                                  \
-    "start redis-server --port 6390 in a folder with a copy of it, then: python3 " \
+#define REDIS_HOW                                                                     \
+    "start redis-server --port 6390 in a directory with a copy of it, then: python3 " \
     "/usr/share/kvd/from-redis.py 127.0.0.1:6390 | kvctl import -"
 
 /* The first one that fits counts. */
@@ -31,18 +31,18 @@ static const struct magic_row {
     {0, "\xff\xfe\0\0", 4, "encoded as UTF-32; save it as UTF-8", NULL},
     {0, "\0\0\xfe\xff", 4, "encoded as UTF-32; save it as UTF-8", NULL},
     /* It is a tar, and comes out of the zcat that the first row names. */
-    {0, "meta.json\0", 10, "a snapshot of Consul, which only Consul reads: " CONSUL_HOW,
+    {0, "meta.json\0", 10, "a Consul snapshot, which only Consul can read: " CONSUL_HOW,
      NULL},
     {16, "\xed\xda\x0c\xed", 4,
-     "a snapshot of etcd, which only etcd reads: etcdctl snapshot restore FILE "
-     "--data-dir old; start etcd --data-dir old; then: etcdctl get '' --prefix -w json "
-     "| kvctl import -",
+     "an etcd snapshot, which only etcd can read: etcdctl snapshot restore FILE "
+     "--data-dir old; start etcd --data-dir old; then: etcdctl get '' --prefix -w "
+     "json | kvctl import -",
      NULL},
-    {0, "REDIS0", 6, "a dump.rdb, which only Redis reads: " REDIS_HOW, NULL},
-    {0, "VALKEY0", 7, "a dump.rdb, which only Valkey reads: " REDIS_HOW, NULL},
+    {0, "REDIS0", 6, "a dump.rdb, which only Redis can read: " REDIS_HOW, NULL},
+    {0, "VALKEY0", 7, "a dump.rdb, which only Valkey can read: " REDIS_HOW, NULL},
     {16, "\xde\xc0\xef\xbe", 4,
-     "a file of LMDB, as in a node's data folder: start kvd on a copy of that folder, "
-     "then: kvctl export --level stale",
+     "an LMDB file, as in a node's data directory: start kvd on a copy of that "
+     "directory, then: kvctl export --level stale",
      NULL},
 };
 

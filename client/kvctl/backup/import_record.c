@@ -112,19 +112,19 @@ static const char *error_text(struct ctl *ctl, const struct objects *o,
     struct kv_view text = objects_text(o);
 
     if (memchr(text.data, '\0', text.len) != NULL) {
-        return "it has zero bytes: this part of the file is damaged, or UTF-16 behind "
-               "UTF-8";
+        return "contains NUL bytes; this part of the file is damaged, or UTF-16 "
+               "follows UTF-8";
     }
     switch (json_error_code(error)) {
     case json_error_invalid_utf8:
-        return "it is not encoded as UTF-8. If it is Windows-1252, try: "
-               "iconv -f CP1252 -t UTF-8 FILE | kvctl import -";
+        return "invalid UTF-8. If the file is Windows-1252, try: iconv -f CP1252 -t "
+               "UTF-8 FILE | kvctl import -";
     case json_error_premature_end_of_input:
-        return "it ends in the middle; is all of the file there?";
+        return "the JSON object is incomplete; is the file truncated?";
     case json_error_out_of_memory:
         return "out of memory";
     default:
-        return ctl_text(ctl, "it is no JSON: %s%s. " LINE_LOOKS,
+        return ctl_text(ctl, "invalid JSON: %s%s. " LINE_LOOKS,
                         ctl_escape(ctl, kv_str(error->text)),
                         line == o->begin
                             ? ""
@@ -140,12 +140,14 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
     json_t *object;
 
     if (found == OBJECTS_CUT) {
-        *out_why = "the list that begins here does not end; is all of the file there?";
+        *out_why = "the array that begins here is not closed; is the file truncated?";
         return NULL;
     }
     if (found == OBJECTS_TEXT && memchr(text.data, '\0', text.len) == NULL) {
         *out_why = ctl_text(
-            ctl, "\"%s\" is no JSON object; is it text or CSV? " LINE_LOOKS "%s",
+            ctl,
+            "\"%s\" is not a JSON object; is the file plain text or CSV? " LINE_LOOKS
+            "%s",
             words_of(ctl, text), o->end == 0 ? table_hint(ctl, text) : "");
         return NULL;
     }
@@ -156,7 +158,7 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
     if (object == NULL) {
         *out_why = found == OBJECTS_LONG &&
                            json_error_code(&error) == json_error_premature_end_of_input
-                       ? "it is longer than 8 MiB; a value has at most 1 MiB"
+                       ? "the JSON object exceeds 8 MiB; a value has at most 1 MiB"
                        : error_text(ctl, o, &error);
     }
     return object;
@@ -196,7 +198,7 @@ static const char *shape_hint(struct ctl *ctl, const json_t *object,
         return "";
     }
     if (list == OBJECTS_LINES && json_is_object(json_array_get(value, 0))) {
-        return ". For a list in a field: jq -c '.FIELD[]' FILE | kvctl import -";
+        return ". For an array in a field: jq -c '.FIELD[]' FILE | kvctl import -";
     }
     return ctl_text(ctl,
                     ". For records: jq -c '%s{key: \"user/\\(.id)\", value: tojson}' "
@@ -220,19 +222,20 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
 
     if (strcmp(name, "kvd") == 0 || strcmp(name, "until") == 0 ||
         strcmp(name, "gone") == 0) {
-        return ctl_text(ctl,
-                        "\"%s\" is a field of backups, which are taken whole and as "
-                        "kvctl wrote them; for some keys: kvctl import BACKUP PREFIX",
-                        name);
+        return ctl_text(
+            ctl,
+            "\"%s\" is a field of backups, which must be imported complete and "
+            "unedited; to select keys: kvctl import BACKUP PREFIX",
+            name);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(own); i++) {
         if (strncasecmp(name, own[i][0], ALIKE) == 0 ||
             suggest_distance(name, own[i][0]) <= TYPO_EDITS) {
-            return ctl_text(ctl, "there is no field \"%s\"; did you mean: %s", shown,
+            return ctl_text(ctl, "unknown field \"%s\"; did you mean: %s", shown,
                             own[i][1]);
         }
     }
-    return ctl_text(ctl, "there is no field \"%s\". " LINE_LOOKS "%s", shown,
+    return ctl_text(ctl, "unknown field \"%s\". " LINE_LOOKS "%s", shown,
                     shape_hint(ctl, object, list, name));
 }
 
@@ -300,8 +303,9 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
     }
     if (is_base64 && !is_long) {
         if (!base64_decode(kv_bytes(data, len), p->bytes, len / 4 * 3, &len)) {
-            return ctl_text(ctl, "\"%s\" is no base64%s", name,
-                            p->is_foreign ? ", as those before it are" : "");
+            return ctl_text(ctl, "\"%s\" is not valid base64%s", name,
+                            p->is_foreign ? ", unlike the earlier strings in this file"
+                                          : "");
         }
         data = p->bytes;
         is_long = len > p->most;
@@ -332,8 +336,8 @@ static const char *coding_read(struct ctl *ctl, const struct part *p,
     } else {
         return ctl_text(
             ctl,
-            "\"%s\" can be text or the base64 of bytes. If it is text, keep "
-            "only key and value: jq 'map({key, value})'; if not, for %s",
+            "\"%s\" could be plain text or base64. If it is text, keep only key and "
+            "value: jq 'map({key, value})'; otherwise, for %s",
             p->name,
             p->bytes == out->bytes ? "etcd: import the unedited output of etcdctl"
                                    : "Consul: jq 'map({key, value_b64: .value})'");
@@ -351,8 +355,9 @@ static const char *part_read(struct ctl *ctl, const json_t *object,
     const char *why = NULL;
 
     if ((text == NULL) == (base64 == NULL)) {
-        return ctl_text(ctl, "it must have one of \"%s\" and \"%s\". " LINE_LOOKS,
-                        p->name, p->coded);
+        return ctl_text(
+            ctl, "the object must have exactly one of \"%s\" and \"%s\". " LINE_LOOKS,
+            p->name, p->coded);
     }
     if (base64 != NULL) {
         return string_read(ctl, p, p->coded, base64, true, out);

@@ -88,7 +88,7 @@ static int export_begin(const struct ctl *ctl, struct export *e)
             ctl_unescape(ctl->values[CTL_OPT_FROM], e->begin, sizeof e->begin);
     }
     if (kv_bytes_compare(kv_bytes(e->begin, e->begin_len), kv_bytes_str(prefix)) < 0) {
-        return ctl_fail(CTL_USAGE, "--from lies before the prefix");
+        return ctl_fail(CTL_USAGE, "the --from key sorts before the prefix");
     }
     e->request = kv_range(kv_nil(), kv_nil());
     e->request.limit = step_size(IO_PAGE);
@@ -117,8 +117,10 @@ static int export_read(struct ctl *ctl, struct export *e, const struct kv_result
     ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
     status = ctl_call_with_ttls(ctl, &e->request, out, &e->has_capped_ttl);
     if (status == CTL_REFUSED && e->fallback != KV_LEVEL_DEFAULT) {
-        (void)ctl_fail(CTL_OK, "going on with what replicas have (KVCTL_LEVEL=%s)",
-                       ctl_level_name(e->fallback));
+        (void)ctl_fail(
+            CTL_OK,
+            "continuing with possibly stale data from replicas (KVCTL_LEVEL=%s)",
+            ctl_level_name(e->fallback));
         e->request.level = e->fallback;
         e->fallback = KV_LEVEL_DEFAULT;
         return export_read(ctl, e, out);
@@ -161,14 +163,15 @@ static int export_write(struct export *e, const struct kv_result *r)
 static void export_tell_age(const struct export *e)
 {
     if (e->is_old && e->age_ms >= IO_AGE_UNKNOWN) {
-        (void)ctl_fail(CTL_OK,
-                       "this is what replicas have that heard of no leader since "
-                       "they started: newer writes may be missing");
+        (void)ctl_fail(
+            CTL_OK,
+            "the data is from replicas that have had no contact with a leader since "
+            "they started; newer writes may be missing");
     } else if (e->is_old) {
-        (void)ctl_fail(CTL_OK,
-                       "this is what replicas have: writes of the last %llu ms may be "
-                       "missing",
-                       (unsigned long long)e->age_ms);
+        (void)ctl_fail(
+            CTL_OK,
+            "the data is from replicas; writes of the last %llu ms may be missing",
+            (unsigned long long)e->age_ms);
     }
 }
 

@@ -59,7 +59,7 @@ int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_not
     }
     if (r->error != 0) {
         ctl_say(
-            "the cluster has not noted this %s, so kvctl check does not know of it: %s",
+            "the cluster did not record this %s, so kvctl check will not show it: %s",
             name, r->text);
     }
     kv_result_free(r);
@@ -89,10 +89,11 @@ static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
             return CTL_OK;
         }
         if (ctl_left_ms(ctl) <= 4 * LOOK_AGAIN_MS) {
-            return ctl_fail(CTL_UNKNOWN,
-                            "node %u has not heard that the cluster is %s; mend its "
-                            "network or stop it, then the same command again",
-                            behind, state);
+            return ctl_fail(
+                CTL_UNKNOWN,
+                "node %u has not learned that the cluster is %s; repair its network or "
+                "stop it, then repeat this command",
+                behind, state);
         }
         uv_sleep(LOOK_AGAIN_MS);
     }

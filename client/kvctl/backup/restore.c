@@ -62,8 +62,8 @@ static int empty_check(const struct restore *re, const struct kv_result *r)
     if (r->items_count > 0 || r->more) {
         return refuse(ctl_text(
             ctl,
-            "this cluster has keys, the first is \"%s\". Restore into an empty one. To "
-            "add to this one: kvctl import %s",
+            "this cluster already has keys, starting with \"%s\". Restore into an "
+            "empty cluster, or add the keys to this one: kvctl import %s",
             ctl_escape(ctl, r->items_count > 0 ? r->items[0].key : r->next), s->word));
     }
     /* Within one cluster, revisions go on by themselves. */
@@ -71,9 +71,10 @@ static int empty_check(const struct restore *re, const struct kv_result *r)
         if (r->ats[i].rev < s->end.rev) {
             return refuse(ctl_text(
                 ctl,
-                "the backup has revisions up to %llu, group %u here is at %llu: this "
-                "cluster is older than that one, or a clock was wrong, and old tokens "
-                "would count. Found it anew, with the setting first-rev = %llu",
+                "the backup has revisions up to %llu, but group %u is only at %llu, so "
+                "old tokens would be accepted. This cluster is older than the "
+                "backup's, or a clock was wrong. Bootstrap it again with the setting "
+                "first-rev = %llu",
                 (unsigned long long)s->end.rev, r->ats[i].group,
                 (unsigned long long)r->ats[i].rev,
                 ((unsigned long long)(s->end.rev >> RESTORE_REV_SHIFT) + 1)
@@ -123,10 +124,11 @@ static int cluster_look(struct restore *re)
         return status;
     }
     if (r->cluster->level < re->source.head.level) {
-        status = refuse(ctl_text(re->ctl,
-                                 "the backup is of feature level %u, this cluster has "
-                                 "%u. First: kvctl cluster upgrade",
-                                 re->source.head.level, r->cluster->level));
+        status = refuse(ctl_text(
+            re->ctl,
+            "the backup needs feature level %u, but this cluster is at %u. First run: "
+            "kvctl cluster upgrade",
+            re->source.head.level, r->cluster->level));
     } else if (r->cluster->level < LEVEL_NUMBERS &&
                re->source.until_ms_max > re->source.end.moment_ms + KV_TTL_MS_MAX) {
         status = refuse(
@@ -174,12 +176,12 @@ static int strangers_check(struct restore *re, const struct kv_result *r)
     if (status != CTL_OK || first.is_known) {
         return status;
     }
-    return refuse(ctl_text(re->ctl,
-                           "\"%s\" was written before the cluster was closed, and is "
-                           "not the backup's. To open the cluster as it is: kvctl "
-                           "restore --abandon %016llx",
-                           ctl_escape(re->ctl, first.item->key),
-                           (unsigned long long)re->source.head.id));
+    return refuse(ctl_text(
+        re->ctl,
+        "key \"%s\" was written before the cluster was closed and does not match the "
+        "backup. To reopen the cluster with its current data: kvctl restore --abandon "
+        "%016llx",
+        ctl_escape(re->ctl, first.item->key), (unsigned long long)re->source.head.id));
 }
 
 /* A key may have come since the first look. *out_may_go_on: it is closed, as far as is
@@ -242,14 +244,17 @@ static void report(const struct restore *re)
                                  "users_kept", re->kept, "w", end->w));
         return;
     }
-    printf("restored %s in %llu s, as of %.10s %.12s UTC; read back, equal\n",
+    printf("restored %s in %llu s, as of %.10s %.12s UTC; read back and verified\n",
            restore_count(re->ctl, re->keys, "key"),
            (unsigned long long)(took_ms + 500) / 1000, moment, moment + 11);
-    names_print("users, as they were then:", re->users,
-                ". Was one removed or cut since? kvctl user list");
-    names_print("users who stay as this cluster has them:", re->kept, "");
-    printf("W was %s; here it is not changed: kvctl cluster set-w\n", end->w);
-    printf("The cluster is open. Restart the programs that used the old one.\n");
+    names_print(
+        "restored users:", re->users,
+        ". Check for any that were deleted or revoked after the backup: kvctl user "
+        "list");
+    names_print("users left unchanged in this cluster:", re->kept, "");
+    printf("The write quorum (%s) is not restored; to set it: kvctl cluster set-w\n",
+           end->w);
+    printf("The cluster is open. Restart the clients of the old cluster.\n");
 }
 
 /* ---- all of it ---- */
@@ -262,7 +267,7 @@ static int restore_run(struct restore *re)
 
     status = status != CTL_OK ? status : cluster_close(re, &may_go_on);
     if (status == CTL_OK && re->goes_on) {
-        ctl_say("this backup is being restored here: going on");
+        ctl_say("resuming an interrupted restore of this backup");
     }
     if (status == CTL_OK) {
         status = restore_fill(&re->putter, &re->source, re->goes_on, &re->keys);
@@ -272,18 +277,19 @@ static int restore_run(struct restore *re)
     }
     if (status != CTL_OK) {
         if (may_go_on) {
-            ctl_say("the cluster stays closed; go on with: kvctl restore %s",
+            ctl_say("the cluster stays closed; resume with: kvctl restore %s",
                     re->source.word);
-            ctl_say("or give it up: kvctl restore --abandon");
+            ctl_say("or abandon the restore: kvctl restore --abandon");
         }
         return status;
     }
     status = ctl_restore_open(ctl, re->source.head.id);
     if (status != CTL_OK) {
-        return ctl_fail(status,
-                        "all is restored and equal, but the cluster may still be "
-                        "closed; if kvctl check says so: kvctl restore %s",
-                        re->source.word);
+        return ctl_fail(
+            status,
+            "the data is restored and verified, but the cluster may still be closed; "
+            "if kvctl check confirms that, run: kvctl restore %s",
+            re->source.word);
     }
     report(re);
     return ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
@@ -317,23 +323,22 @@ static int abandon(struct ctl *ctl)
         return status;
     }
     if (id == 0) {
-        printf("The cluster is open: no restore is under way.\n");
+        printf("The cluster is open: no restore is in progress.\n");
         return CTL_OK;
     }
     id_text = ctl_text(ctl, "%016llx", (unsigned long long)id);
     if (ctl->words_count == 0 || strcmp(ctl->words[0], id_text) != 0) {
-        return refuse(
-            ctl_text(ctl,
-                     "the backup with the id %s is being restored. If that is "
-                     "given up, programs meet only a part of its keys and "
-                     "users. End kvctl restore if it still runs; then: kvctl "
-                     "restore --abandon %s",
-                     id_text, id_text));
+        return refuse(ctl_text(
+            ctl,
+            "the backup with ID %s is being restored. If you abandon the restore, "
+            "clients see only part of its keys and users. Stop kvctl restore if it is "
+            "still running, then run: kvctl restore --abandon %s",
+            id_text, id_text));
     }
     status = ctl_restore_open(ctl, id);
     if (status == CTL_OK) {
-        printf("The cluster is open, as it is; nothing was deleted. For the backup's "
-               "other keys: kvctl import FILE --missing\n");
+        printf("The cluster is open with its current data; nothing was deleted. To add "
+               "the backup's remaining keys: kvctl import FILE --missing\n");
     }
     return status;
 }

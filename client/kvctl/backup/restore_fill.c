@@ -114,8 +114,8 @@ static int staying_compare(struct ctl *ctl, struct sum wanted)
     if (status == CTL_OK && (got.count != wanted.count || got.hash != wanted.hash)) {
         return ctl_fail(
             CTL_DATA,
-            "not equal: the backup has %s without an end (sum %016llx), "
-            "the cluster %s (sum %016llx)",
+            "verification failed: the backup has %s without a TTL (checksum %016llx), "
+            "but the cluster has %s (checksum %016llx)",
             restore_count(ctl, wanted.count, "key"), (unsigned long long)wanted.hash,
             restore_count(ctl, got.count, "key"), (unsigned long long)got.hash);
     }

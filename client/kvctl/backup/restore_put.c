@@ -114,14 +114,14 @@ static const char *read_back_compare(const struct putter_slot *slot,
     }
     sum_add(&sum, kv_mem(slot->key, slot->key_len), r->value);
     if (sum.hash != slot->sum.hash) {
-        return "with another value";
+        return "with a different value";
     }
     if (left_ms == 0) {
         return "without its TTL";
     }
     if (left_ms > slot->ttl_ms + drift_ms ||
         slot->ttl_ms - KV_MIN(left_ms, slot->ttl_ms) > passed_ms) {
-        return "with another TTL";
+        return "with a different TTL";
     }
     return NULL;
 }
@@ -134,9 +134,9 @@ static void on_get(struct kv_client *client, const struct kv_result *r, void *ct
 
     (void)client;
     if (difference != NULL && fails_first(p)) {
-        p->status =
-            ctl_fail(CTL_DATA, "not equal: \"%s\" was put, and is read back %s",
-                     ctl_escape(p->ctl, kv_mem(slot->key, slot->key_len)), difference);
+        p->status = ctl_fail(
+            CTL_DATA, "verification failed: key \"%s\" was written but reads back %s",
+            ctl_escape(p->ctl, kv_mem(slot->key, slot->key_len)), difference);
     }
     slot_end(slot, r);
 }
@@ -181,7 +181,7 @@ int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
     if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], PUTTER_FLIGHT_MAX, &flight) ||
          flight == 0)) {
-        return ctl_fail(CTL_USAGE, "--flight is a number from 1 to %d",
+        return ctl_fail(CTL_USAGE, "--flight must be a number from 1 to %d",
                         PUTTER_FLIGHT_MAX);
     }
     slots = arena_zalloc(&ctl->arena, flight * sizeof *slots);
@@ -191,7 +191,7 @@ int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
     *p = (struct putter){.ctl = ctl,
                          .source = source,
                          .put = kv_put(kv_nil(), kv_nil()),
-                         .progress = {.what = "keys put"}};
+                         .progress = {.what = "keys written"}};
     for (uint64_t i = 0; i < flight; i++) {
         slots[i].putter = p;
         slots[i].next = p->free;

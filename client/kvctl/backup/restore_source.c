@@ -68,10 +68,11 @@ static int read_some(const struct source *s, int fd, uint8_t *to, size_t room,
 
 static int copy_fail(const struct source *s)
 {
-    return ctl_fail(CTL_DATA,
-                    "%s is read twice, and its copy cannot be kept in %s: %s. Set "
-                    "TMPDIR, or save it to a file first",
-                    s->name, source_dir(), strerror(errno));
+    return ctl_fail(
+        CTL_DATA,
+        "%s must be read twice, but a temporary copy cannot be written to %s: %s. Set "
+        "TMPDIR, or save the backup to a file first",
+        s->name, source_dir(), strerror(errno));
 }
 
 static int copy_write(const struct source *s, struct kv_view bytes)
@@ -140,10 +141,11 @@ static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_vi
     if (what != NULL || out->len == 0) {
         return ctl_fail(CTL_DATA, "%s is %s", s->name, what != NULL ? what : "empty");
     }
-    return ctl_fail(CTL_DATA,
-                    "%s is no backup: one begins with {\"kvd\":\"backup\". For an "
-                    "export, or other JSON: kvctl import %s",
-                    s->name, s->word);
+    return ctl_fail(
+        CTL_DATA,
+        "%s is not a backup: it does not begin with {\"kvd\":\"backup\". For an export "
+        "or other JSON, use: kvctl import %s",
+        s->name, s->word);
 }
 
 /* ---- reading ---- */
@@ -171,13 +173,16 @@ static int user_note(struct source *s, const struct backup_line *l, uint64_t lin
 
     if ((!user_name_is_valid(item.name) && !user_name_is_reserved(item.name)) ||
         !user_decode(item.row, &user)) {
-        return ctl_fail(CTL_DATA, "%s: line %llu is no user that this kvctl knows",
+        return ctl_fail(CTL_DATA,
+                        "%s: line %llu has a user that this kvctl cannot decode",
                         s->name, (unsigned long long)line);
     }
     user_item_append(&s->users, &item);
     return s->users.error == 0
                ? CTL_OK
-               : ctl_fail(CTL_DATA, "%s: no room for its users", s->name);
+               : ctl_fail(CTL_DATA,
+                          "%s: its users exceed the size limit or the available memory",
+                          s->name);
 }
 
 static int line_note(struct source *s, const struct backup_line *l, uint64_t line)
@@ -283,7 +288,7 @@ int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_lin
         }
     }
     if (status == CTL_OK && r.tally.hash != s->hash) {
-        status = ctl_fail(CTL_DATA, "%s was changed while it was read", s->name);
+        status = ctl_fail(CTL_DATA, "%s changed while it was being read", s->name);
     }
     s->at = s->bytes;
     backup_reader_close(&r);

@@ -46,11 +46,11 @@ int restore_users_check(struct ctl *ctl, const struct source *s)
     if (count == 0 || kv_user(ctl->client)[0] != '\0') {
         return CTL_OK;
     }
-    return ctl_fail(CTL_REFUSED,
-                    "the backup has %s, which only an administrator can put who is "
-                    "logged in over TLS: see kvctl help cert. For the keys alone: "
-                    "kvctl import %s",
-                    restore_count(ctl, count, "user"), s->word);
+    return ctl_fail(
+        CTL_REFUSED,
+        "the backup has %s, and restoring users requires an administrator logged in "
+        "over TLS (see kvctl help cert). To load only the keys: kvctl import %s",
+        restore_count(ctl, count, "user"), s->word);
 }
 
 /* Is `shown`, as user.list has it, that row? Its hashes are zeroes; salts tell. */

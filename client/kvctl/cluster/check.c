@@ -21,9 +21,10 @@ static void finding_refine(struct ctl *ctl, const struct status *s,
     const struct node_view *v = view_node(s, f->node);
 
     if (v != NULL && v->is_empty && strcmp(f->id, "node-down") == 0) {
-        f->what = ctl_text(ctl, "node %u runs with an empty data folder", f->node);
+        f->what =
+            ctl_text(ctl, "node %u is running with an empty data directory", f->node);
         f->command = ctl_text(
-            ctl, "mount its disk; if that is lost: kvctl node replace %u", f->node);
+            ctl, "mount its disk; if the disk is lost: kvctl node replace %u", f->node);
     }
 }
 
@@ -49,7 +50,7 @@ static int health_refine(struct ctl *ctl, const struct status *s, struct health 
     if (!a->spare.is_known && a->leaderless == 0 && leaderless_of(s) > 0) {
         all[count++] = (struct health_finding){
             HEALTH_BAD, "no-leader", 0,
-            ctl_text(ctl, "%u of %zu groups have no leader, and cannot be written",
+            ctl_text(ctl, "%u of %zu groups have no leader and cannot accept writes",
                      leaderless_of(s), s->groups_count),
             "kvctl status"};
         a->worst = HEALTH_BAD;
@@ -207,11 +208,11 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
     } else if (failure != NULL && failure->error != 0) {
         status = ctl_result_fail(ctl, failure);
     } else if (failure != NULL) {
-        status =
-            ctl_fail(CTL_DATA, "the report of %s cannot be read. Try: kvctl status",
-                     failure->endpoint);
+        status = ctl_fail(CTL_DATA,
+                          "cannot decode the diagnostics from %s. Try: kvctl status",
+                          failure->endpoint);
     } else {
-        status = ctl_fail(CTL_NO, "no node of the cluster answers. Try: kvctl status");
+        status = ctl_fail(CTL_NO, "no node of the cluster responds. Try: kvctl status");
     }
     kv_result_free(failure);
     return status;
@@ -252,8 +253,7 @@ int ctl_check(struct ctl *ctl)
 
     if (ctl_has(ctl, CTL_OPT_WITHOUT) &&
         (!ctl_number_parse(node, UINT32_MAX, &without) || without == 0)) {
-        return ctl_fail(CTL_USAGE,
-                        "--without %s: that is no number of a node. See: kvctl status",
+        return ctl_fail(CTL_USAGE, "--without %s is not a node ID. See: kvctl status",
                         ctl_escape(ctl, kv_str(node)));
     }
     status = view_all(ctl, &s, &map);

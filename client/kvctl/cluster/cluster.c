@@ -144,26 +144,29 @@ static const char *down_text(struct ctl *ctl, const struct node_view *newest,
             newest->silent[i] == id ? 1000 * (uint64_t)newest->silent_s[i] : silent_ms;
     }
     if (is_in(newest->joining, newest->joining_count, id)) {
-        return "not there yet";
+        return "not joined yet";
     }
     if (v->is_empty) {
         return v->error;
     }
     if (is_in(newest->away, newest->away_count, id)) {
         return ctl_text(
-            ctl, "away: others hold its replicas. If for good: kvctl node remove %u",
+            ctl,
+            "down, replicas moved to other nodes; if it is lost: kvctl node remove %u",
             id);
     }
     if (silent_ms == 0 || newest->heal_ms == 0 ||
         is_in(newest->readers, newest->readers_count, id)) {
-        return ctl_text(ctl, "%s (%s)", leads > 0 ? "not reached" : "down", v->error);
+        return ctl_text(ctl, "%s (%s)", leads > 0 ? "unreachable from here" : "down",
+                        v->error);
     }
     (void)text_span(silent_ms, span);
     (void)text_span(newest->heal_ms, heal);
     return silent_ms < newest->heal_ms
-               ? ctl_text(ctl, "down for %s, heals in %s (set-heal %s)", span,
+               ? ctl_text(ctl, "down for %s, healing starts in %s (set-heal %s)", span,
                           text_span(newest->heal_ms - silent_ms, left), heal)
-               : ctl_text(ctl, "down for %s, not healed yet: kvctl help cluster", span);
+               : ctl_text(ctl, "down for %s, not healed yet; see: kvctl help cluster",
+                          span);
 }
 
 static const char *state_text(struct ctl *ctl, const struct status *s,
@@ -208,7 +211,7 @@ static void status_tables(struct ctl *ctl, const struct status *s)
             continue; /* It comes from another machine, and has its row. */
         }
         ctl_table_row(&t, (const char *[]){number(ctl, newest->joining[i]), "-",
-                                           "added, not there yet", "-", "-"});
+                                           "added, not joined yet", "-", "-"});
     }
     ctl_table_print(&t);
     printf("\n");
@@ -225,8 +228,9 @@ static void status_tables(struct ctl *ctl, const struct status *s)
     }
     ctl_table_print(&t);
     if (level_of(s) != 0 && level_max_of(s) > level_of(s)) {
-        printf("\nlevel %u; %u is possible: kvctl cluster upgrade\n", level_of(s),
-               level_max_of(s));
+        printf("\n"
+               "feature level %u; %u is available: kvctl cluster upgrade\n",
+               level_of(s), level_max_of(s));
     }
 }
 
@@ -337,12 +341,12 @@ static int status_judge(struct ctl *ctl, const struct status *s)
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         if (!s->views[i].is_up && !s->views[i].is_relayed &&
             s->views[i].code == KV_ERR_DENIED) {
-            return ctl_fail(CTL_NO, "node %u runs, but kvctl does not get in: %s",
+            return ctl_fail(CTL_NO, "node %u is running but denies access to kvctl: %s",
                             s->views[i].node->id, s->views[i].error);
         }
     }
     if (down > 0) {
-        return ctl_fail(CTL_NO, "%u of %zu nodes do not answer. %s", down,
+        return ctl_fail(CTL_NO, "%u of %zu nodes do not respond. %s", down,
                         s->map->nodes_count, ctl_hint_up(ctl));
     }
     if (leaderless > 0) {
@@ -351,10 +355,11 @@ static int status_judge(struct ctl *ctl, const struct status *s)
                         leaderless, s->groups_count);
     }
     if (differing > 0) {
-        return ctl_fail(CTL_NO,
-                        "%u groups have replicas that hold different data; the nodes' "
-                        "logs name them: state=differs",
-                        differing);
+        return ctl_fail(
+            CTL_NO,
+            "%u groups have replicas that hold different data; search the nodes' logs "
+            "for state=differs",
+            differing);
     }
     return CTL_OK;
 }
@@ -468,8 +473,8 @@ static int ring_key(struct ctl *ctl, const struct kv_cluster *map)
         }
     }
     if (g == NULL) {
-        return ctl_fail(CTL_NO, "slot %u belongs to no group yet. Try: kvctl status",
-                        slot);
+        return ctl_fail(
+            CTL_NO, "slot %u is not assigned to a group yet. Try: kvctl status", slot);
     }
     if (ctl->format == CTL_JSON) {
         ring_key_json(ctl, map, g, slot);

@@ -24,8 +24,7 @@ static int node_take(const char *word, uint32_t *out)
     uint64_t number;
 
     if (!ctl_number_parse(word, UINT32_MAX, &number) || number == 0) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not the number of a node; see: kvctl status", word);
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a node ID; see: kvctl status", word);
     }
     *out = (uint32_t)number;
     return CTL_OK;
@@ -56,7 +55,7 @@ static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
 
     *out_ms = wait == NULL ? 0 : ctl_time_parse(wait);
     if (wait != NULL && *out_ms == 0 && strcmp(wait, "0") != 0) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is not a time; write it like: --wait 10m",
+        return ctl_fail(CTL_USAGE, "\"%s\" is not a duration; for example: --wait 10m",
                         wait);
     }
     return CTL_OK;
@@ -86,7 +85,8 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
             return CTL_OK;
         }
         if (now_ms >= until_ms) {
-            return ctl_fail(CTL_UNKNOWN, "%s; the work goes on. Look: kvctl moves",
+            return ctl_fail(CTL_UNKNOWN,
+                            "%s; the change is still in progress. See: kvctl moves",
                             left);
         }
         uv_sleep(LOOK_MS);
@@ -138,8 +138,8 @@ int ctl_move_cancel(struct ctl *ctl)
     uint64_t group;
 
     if (job[0] != 'r' || !ctl_number_parse(job + 1, KV_GROUPS_MAX - 1, &group)) {
-        return ctl_fail(CTL_USAGE, "\"%s\" is not a job like r4; see: kvctl moves",
-                        job);
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a job name such as r4; see: kvctl moves", job);
     }
     return change(ctl, kv_move_cancel((uint32_t)group));
 }
@@ -171,9 +171,10 @@ static int set_replicas(struct ctl *ctl)
         w = count / 2 + 1;
     } else if (said != NULL &&
                (!ctl_number_parse(said, KV_REPLICAS_MAX, &w) || w == 0)) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a number of replicas, or the word majority",
-                        said);
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a write quorum; give a number of replicas or \"majority\"",
+            said);
     }
     request = kv_set_replicas((uint32_t)count);
     request.w = (uint32_t)w;
@@ -188,7 +189,9 @@ static int set_heal(struct ctl *ctl)
     if (ms == 0 && strcmp(word, "off") != 0 && strcmp(word, "0") != 0) {
         return ctl_fail(
             CTL_USAGE,
-            "\"%s\" is not a time of up to 30 days like 30m, or the word off", word);
+            "\"%s\" is not a valid duration; give up to 30 days, such as 30m, or "
+            "\"off\"",
+            word);
     }
     return change(ctl, kv_set_heal(ms));
 }
@@ -253,7 +256,8 @@ static int ticket_make(uint32_t *out)
         int rc = uv_random(NULL, NULL, out, sizeof *out, 0, NULL);
 
         if (rc != 0) {
-            return ctl_fail(CTL_DATA, "no random numbers: %s", uv_strerror(rc));
+            return ctl_fail(CTL_DATA, "cannot generate random numbers: %s",
+                            uv_strerror(rc));
         }
     } while (*out == 0);
     return CTL_OK;
@@ -328,12 +332,13 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
     } else if (has_come) {
-        printf("node %lu is there already\n", node);
+        printf("node %lu has already joined\n", node);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
         printf("node %lu could %s%s%s\n", node,
-               r->op == KV_OP_NODE_ADD ? "be added" : "run there", stop, note);
+               r->op == KV_OP_NODE_ADD ? "be added" : "move to that address", stop,
+               note);
     } else if (r->op == KV_OP_NODE_ADD) {
-        printf("node %lu: added; replicas move to it once it is there%s%s\n"
+        printf("node %lu: added; replicas move to it once it has joined%s%s\n"
                "%sstart there:  %s\n",
                node, stop, note, first, line);
     } else {
@@ -386,8 +391,10 @@ static int add(struct ctl *ctl)
         return status;
     }
     if (!ctl_has(ctl, CTL_OPT_LISTEN)) {
-        return ctl_fail(CTL_USAGE, "where will clients reach the node? kvctl node add "
-                                   "--listen HOST:PORT");
+        return ctl_fail(
+            CTL_USAGE,
+            "the node's client address is missing; use: kvctl node add --listen "
+            "HOST:PORT");
     }
     request.change = ctl_has(ctl, CTL_OPT_READER) ? KV_CHANGE_READER : 0;
     return newcomer(ctl, request, ctl->values[CTL_OPT_LISTEN]);
@@ -401,9 +408,9 @@ static int gone_confirm(uint32_t node)
 
     (void)fprintf(
         stderr,
-        "Writes will not wait for the old disk of node %u. If a kvd still runs on it, "
-        "it may answer "
-        "quorum reads with old values. Type the node's number again: ",
+        "Writes will not wait for the old disk of node %u. If a kvd still runs on that "
+        "disk, it may answer quorum reads with stale values. Type the node ID to "
+        "confirm: ",
         node);
     if (fgets(line, sizeof line, stdin) != NULL) {
         line[strcspn(line, "\r\n")] = '\0';
@@ -413,7 +420,9 @@ static int gone_confirm(uint32_t node)
     }
     return ctl_number_parse(line, UINT32_MAX, &typed) && typed == node
                ? CTL_OK
-               : ctl_fail(CTL_USAGE, "that is not %u; nothing was done", node);
+               : ctl_fail(CTL_USAGE,
+                          "the input does not match node ID %u; nothing was changed",
+                          node);
 }
 
 static int gone_take(const struct ctl *ctl, struct kv_request *request)
@@ -453,7 +462,7 @@ static int remove_nodes(struct ctl *ctl)
     }
     request.value = kv_str(others);
     if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE) && others[0] != '\0') {
-        return ctl_fail(CTL_USAGE, "--disk-is-gone is for one node at a time");
+        return ctl_fail(CTL_USAGE, "--disk-is-gone accepts only one node at a time");
     }
     status = status != CTL_OK ? status : gone_take(ctl, &request);
     return status != CTL_OK ? status : change(ctl, request);

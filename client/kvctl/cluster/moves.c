@@ -113,7 +113,7 @@ static int moves_show(struct ctl *ctl)
     if (ctl->format == CTL_JSON) {
         moves_json(r);
     } else if (r->moves_count == 0) {
-        printf("nothing moves\n");
+        printf("no replica moves in progress\n");
     } else {
         ctl_table_print(&t);
     }

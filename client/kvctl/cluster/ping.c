@@ -162,17 +162,20 @@ static int verdict(const struct ping *ping)
         down += e.state == KV_ENDPOINT_DOWN && e.calls == 0;
     }
     if (denied > 0) {
-        return ctl_fail(CTL_AUTH, "the login or the read is refused. With a key that "
-                                  "this user may read: kvctl ping KEY");
+        return ctl_fail(
+            CTL_AUTH,
+            "the login or the read was denied; name a key that this user may read: "
+            "kvctl ping KEY");
     }
     if (down == ping->count) {
         return ctl_fail(CTL_CONNECT, "cannot reach any endpoint. %s",
                         ctl_hint_up(ping->ctl));
     }
-    return bad == 0 ? CTL_OK
-                    : ctl_fail(CTL_REFUSED,
-                               "%u of %u endpoints %s not serve. Try: kvctl status",
-                               bad, ping->count, bad == 1 ? "does" : "do");
+    return bad == 0
+               ? CTL_OK
+               : ctl_fail(CTL_REFUSED,
+                          "%u of %u endpoints %s not serve reads. Try: kvctl status",
+                          bad, ping->count, bad == 1 ? "does" : "do");
 }
 
 static void on_read(struct kv_client *client, const struct kv_result *r, void *ctx)
@@ -276,8 +279,9 @@ int ctl_ping(struct ctl *ctl)
     if (ctl_has(ctl, CTL_OPT_COUNT) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], PING_READS_MAX, &reads) ||
          reads == 0)) {
-        return ctl_fail(CTL_USAGE, "--count is 1 to 1000000 reads; write it like: "
-                                   "kvctl ping --count 20");
+        return ctl_fail(
+            CTL_USAGE,
+            "--count must be from 1 to 1000000; for example: kvctl ping --count 20");
     }
     ping->ctl = ctl;
     ping->follows = ctl_has(ctl, CTL_OPT_FOLLOW);

@@ -159,8 +159,9 @@ static json_t *report_load(const char *name, json_error_t *error)
         o = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES,
                        error);
     } else {
-        (void)snprintf(error->text, sizeof error->text,
-                       "is no report; make one with: kvd --data-dir DIR --report");
+        (void)snprintf(
+            error->text, sizeof error->text,
+            "not a node report; create one with: kvd --data-dir DIR --report");
     }
     buf_close(&bytes);
     buf_close(&text);
@@ -192,8 +193,8 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
     json_decref(o);
     return ok ? CTL_OK
               : ctl_fail(CTL_USAGE,
-                         "%s is no report of a node; make one there: kvd --data-dir "
-                         "DIR --report > %s",
+                         "%s is not a node report; create one on the node with: kvd "
+                         "--data-dir DIR --report > %s",
                          name, name);
 }
 
@@ -211,15 +212,18 @@ static int lost_read(struct ctl *ctl, uint32_t *out, uint32_t *out_count)
             !ctl_number_parse(ctl_text(ctl, "%.*s", (int)len, rest), UINT32_MAX,
                               &node)) {
             return ctl_fail(CTL_USAGE,
-                            "\"%s\" is no list of nodes; write it like: --lost 2,3",
+                            "\"%s\" is not a list of node IDs; for example: --lost 2,3",
                             ctl->values[CTL_OPT_LOST]);
         }
         out[(*out_count)++] = (uint32_t)node;
         rest += len + (rest[len] == ',');
     }
-    return *out_count > 0 ? CTL_OK
-                          : ctl_fail(CTL_USAGE, "name the nodes whose disks are gone "
-                                                "for good: --lost 2,3");
+    return *out_count > 0
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_USAGE,
+                     "name the nodes whose disks are permanently lost; for example: "
+                     "--lost 2,3");
 }
 
 /* ---- the plan ---- */
@@ -309,14 +313,15 @@ static void groups_tell(const struct rescue_plan *p, uint32_t node)
         if (gmtime_r(&s, &tm) != NULL) {
             (void)strftime(date, sizeof date, "%Y-%m-%d %H:%M:%S", &tm);
         }
-        fprintf(stderr,
-                ": go on with what node %u has, up to %s UTC. Acknowledged writes that "
-                "only lost nodes had are gone\n",
-                node, date);
+        fprintf(
+            stderr,
+            ": continue from the log of node %u, which ends at %s UTC. Acknowledged "
+            "writes that only the lost nodes stored are lost\n",
+            node, date);
     }
     like.way = RESCUE_BEGIN;
     if (groups_list(p, &like, &time_ms) > 0) {
-        fprintf(stderr, ": all their keys are gone; they begin empty, at node %u\n",
+        fprintf(stderr, ": all their keys are lost; they restart empty on node %u\n",
                 node);
     }
 }
@@ -335,17 +340,18 @@ static void plan_tell(const struct rescue_plan *p, const struct rescue_report *r
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(whole); i++) {
         if (groups_list(p, &whole[i], &time_ms) > 0) {
-            fprintf(stderr, ": nothing that was acknowledged is missing\n");
+            fprintf(stderr, ": no acknowledged write is lost\n");
         }
     }
-    fprintf(stderr, "next, for node%s", count > 1 ? "s" : "");
+    fprintf(stderr, "next, on node%s", count > 1 ? "s" : "");
     for (uint32_t i = 0; i < count; i++) {
         fprintf(stderr, " %u", reports[i].self.id);
     }
-    fprintf(stderr,
-            ": kvd --data-dir DIR --rescue PLAN; then start %s. The lost machines stay "
-            "off\n",
-            count > 1 ? "them all" : "it");
+    fprintf(
+        stderr,
+        ": run kvd --data-dir DIR --rescue PLAN, then start %s. Keep the lost machines "
+        "off\n",
+        count > 1 ? "them all" : "it");
 }
 
 int ctl_rescue(struct ctl *ctl)
@@ -361,10 +367,11 @@ int ctl_rescue(struct ctl *ctl)
     int status;
 
     if (strcmp(ctl->words[0], "plan") != 0) {
-        return ctl_fail(CTL_USAGE,
-                        "rescue has no command \"%s\"; it has: kvctl rescue "
-                        "plan --lost NODES REPORT...",
-                        ctl->words[0]);
+        return ctl_fail(
+            CTL_USAGE,
+            "rescue has no subcommand \"%s\"; usage: kvctl rescue plan --lost NODES "
+            "REPORT...",
+            ctl->words[0]);
     }
     status = reports == NULL ? ctl_fail(CTL_DATA, "out of memory")
                              : lost_read(ctl, lost, &lost_count);

@@ -67,11 +67,12 @@ static bool reports_fit(struct decision *d, char *why)
         const struct rescue_report *other = report_of(d, r->self.id);
 
         if (r->cluster != d->reports[0].cluster) {
-            return refuse(why, "%s and %s are of two clusters", d->reports[0].name,
-                          r->name);
+            return refuse(why, "%s and %s are from different clusters",
+                          d->reports[0].name, r->name);
         }
         if (other != r) {
-            return refuse(why, "%s and %s are both of node %u: leave one out",
+            return refuse(why,
+                          "%s and %s are both reports of node %u; omit one of them",
                           other->name, r->name, r->self.id);
         }
         d->newest = r->epoch > d->newest->epoch ? r : d->newest;
@@ -81,10 +82,11 @@ static bool reports_fit(struct decision *d, char *why)
         const struct rescue_node *now = node_find(d->newest, r->self.id);
 
         if (now == NULL || now->incarnation != r->self.incarnation) {
-            return refuse(why,
-                          "%s: the cluster goes on without this folder of node %u, "
-                          "which was replaced. Leave the report out",
-                          r->name, r->self.id);
+            return refuse(
+                why,
+                "%s is from a data directory of node %u that has been replaced; omit "
+                "this report",
+                r->name, r->self.id);
         }
     }
     return true;
@@ -96,22 +98,24 @@ static bool nodes_fit(const struct decision *d, char *why)
         const struct rescue_report *r = report_of(d, d->lost[i]);
 
         if (node_find(d->newest, d->lost[i]) == NULL) {
-            return refuse(why, "there is no node %u to be lost", d->lost[i]);
+            return refuse(why, "--lost names node %u, which is not in the cluster",
+                          d->lost[i]);
         }
         if (r != NULL) {
-            return refuse(why, "node %u is not lost: %s is its report", d->lost[i],
-                          r->name);
+            return refuse(why, "--lost names node %u, but %s is a report of that node",
+                          d->lost[i], r->name);
         }
     }
     for (uint32_t i = 0; i < d->newest->nodes_count; i++) {
         uint32_t node = d->newest->nodes[i].id;
 
         if (!is_lost(d, node) && report_of(d, node) == NULL) {
-            return refuse(why,
-                          "node %u has no report. Stop it, and there: kvd --data-dir "
-                          "DIR --report > n%u.json; or name it in --lost, if its disk "
-                          "is gone for good",
-                          node, node);
+            return refuse(
+                why,
+                "node %u has no report. Stop it and run on its machine: kvd "
+                "--data-dir DIR --report > n%u.json. If its disk is permanently lost, "
+                "add it to --lost",
+                node, node);
         }
     }
     return true;
@@ -371,15 +375,16 @@ bool rescue_decide(const struct rescue_report *reports, uint32_t count,
         if (g->way == RESCUE_BEGIN && (id == 0 || g->node == 0)) {
             return refuse(
                 why,
-                "no node that is left has a whole copy of group %u. Save what "
-                "there is: kvctl export --level stale, and import it into a "
-                "new cluster",
+                "no surviving node has an intact copy of group %u. Save the remaining "
+                "data with kvctl export --level stale, and import it into a new "
+                "cluster",
                 id);
         }
         rescued += g->way != RESCUE_LEAVE;
     }
     return rescued > 0 ||
-           refuse(why, "each group can write, so nothing is to be rescued. Start "
-                       "the nodes that are left, then an empty one in place of each "
-                       "lost one, and: kvctl node replace NODE");
+           refuse(why,
+                  "every group still has a write quorum, so no rescue is needed. Start "
+                  "the surviving nodes, start an empty node in place of each lost one, "
+                  "and run: kvctl node replace NODE");
 }

@@ -25,9 +25,10 @@ static int w_take(const char *word, uint32_t *out)
         return CTL_OK;
     }
     if (!ctl_number_parse(word, SET_W_MAX, &number) || number == 0) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a number of replicas, or the word majority",
-                        word);
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a write quorum; give a number of replicas or \"majority\"",
+            word);
     }
     *out = (uint32_t)number;
     return CTL_OK;
@@ -47,8 +48,8 @@ static int set_one(struct ctl *ctl, const struct kv_group *g, uint32_t w, json_t
     if (w != 0 && w == g->nodes_count && w > majority_of(g)) {
         fprintf(
             stderr,
-            "kvctl: warning: group %u: with W = %u of %zu one node that is down stops "
-            "its writes\n",
+            "kvctl: warning: group %u: with W = %u of %zu, one failed node blocks the "
+            "group's writes\n",
             g->id, w, g->nodes_count);
     }
     status = ctl_call(ctl, kv_set_w(g->id, w), &r);

@@ -57,9 +57,9 @@ static const char *end_line(struct ctl *ctl, const char *what, uint64_t until_ms
     }
     own = own_certificate(ctl);
     return ctl_text(ctl, "%s %s %s: %s\n", what,
-                    until_ms < now_ms ? "has ended," : "ends", ctl_date(ctl, until_ms),
+                    until_ms < now_ms ? "expired" : "expires", ctl_date(ctl, until_ms),
                     verb == NULL
-                        ? "put its renewal into tls.crt"
+                        ? "put the renewed CA certificate into tls.crt"
                         : ctl_text(ctl, "kvctl cert %s %s", verb,
                                    own.cluster[0] != '\0' ? own.cluster : "DIR"));
 }
@@ -73,10 +73,10 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
     const char *open = "";
 
     if (v->auth.state != KV_DOOR_LOCKED) {
-        open = ctl_text(ctl, "door open at node %u%s%s\n", id,
+        open = ctl_text(ctl, "authentication is not required at node %u%s%s\n", id,
                         v->auth.state == KV_DOOR_OPEN  ? ": it runs without --tls"
                         : v->auth.strangers[0] != '\0' ? "; without a login come: "
-                                                       : "; all that come log in",
+                                                       : "; all clients log in",
                         v->auth.strangers);
     }
     return ctl_text(
@@ -96,10 +96,11 @@ static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_
     }
     return 2 * deaf < s->map->nodes_count
                ? ""
-               : ctl_text(ctl,
-                          "the others do not hear node %u: its certificate may be cut "
-                          "or of another authority; see their logs\n",
-                          id);
+               : ctl_text(
+                     ctl,
+                     "the other nodes receive nothing from node %u: its certificate "
+                     "may be revoked or signed by another CA; check their logs\n",
+                     id);
 }
 
 void auth_lines_print(struct ctl *ctl, const struct status *s)
@@ -125,8 +126,9 @@ void auth_lines_print(struct ctl *ctl, const struct status *s)
             }
         }
     }
-    lines = ctl_text(ctl, "%s%s", lines,
-                     end_line(ctl, "the authority", authority_ms, warn_ms, "rotate"));
+    lines =
+        ctl_text(ctl, "%s%s", lines,
+                 end_line(ctl, "the CA certificate", authority_ms, warn_ms, "rotate"));
     if (has_tls && lines[0] != '\0') {
         printf("\n%s", lines);
     }

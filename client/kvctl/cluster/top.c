@@ -249,14 +249,13 @@ static int sample_fail(struct top *t)
     }
     if (t->result != NULL && check_is_too_old(t->result)) {
         return ctl_fail(CTL_REFUSED,
-                        "kvd at %s is too old to say what it does. Try: kvctl status",
+                        "kvd at %s is too old to report diagnostics. Try: kvctl status",
                         t->result->endpoint);
     }
     if (t->result != NULL && t->result->error != 0) {
         return ctl_result_fail(t->ctl, t->result);
     }
-    return ctl_fail(CTL_DATA,
-                    "no node gives a report that can be read. Try: kvctl status");
+    return ctl_fail(CTL_DATA, "no node returned valid diagnostics. Try: kvctl status");
 }
 
 /* ---- showing ---- */
@@ -267,10 +266,10 @@ static void screen_draw(struct top *t, bool is_fresh)
     struct health advice;
 
     terminal_control(STDOUT_FILENO, "\033[H\033[J");
-    printf("cluster %016" PRIx64 ", asked node %" PRIu64 "      q quits\n\n",
+    printf("cluster %016" PRIx64 ", reported by node %" PRIu64 "      q quits\n\n",
            r->cluster, r->asked);
     if (!is_fresh) {
-        printf("!! no node answers; kvctl keeps asking\n");
+        printf("!! no node responds; retrying\n");
         return;
     }
     top_show(t->frame, r, &t->samples[1].report, screen_rows());
@@ -337,9 +336,8 @@ int ctl_top(struct ctl *ctl)
     if (ctl_has(ctl, CTL_OPT_COUNT) &&
         (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &count) ||
          count == 0)) {
-        return ctl_fail(CTL_USAGE,
-                        "--count is how many tables, from 1 on; write it like: "
-                        "kvctl top --count 10");
+        return ctl_fail(
+            CTL_USAGE, "--count must be at least 1; for example: kvctl top --count 10");
     }
     status = ctl_loop_open(ctl);
     status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &map);
