@@ -1,9 +1,8 @@
-/* client/kvctl/auth/audit.c - reads a node's audit files, and asks the cluster for its
- * seals.
+/* client/kvctl/auth/audit.c - `audit check`: verifies a node's audit files against the
+ * seals (chain hashes) that the node has stored in the cluster.
  *
- * The seals are fetched before the lines are read: what a running node has sealed by
- * then is in its files.
- */
+ * The seals are fetched before the lines are read, so the files of a running node
+ * contain every line that the fetched seals cover. */
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
@@ -25,7 +24,7 @@ struct directory {
     uint64_t newest[AUDIT_CHAINS];
     struct audit_opening whose;
     struct buf file;
-    int status; /* Of a file that is there, and cannot be read. */
+    int status; /* Set if a file exists but cannot be read. */
 };
 
 static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
@@ -88,7 +87,8 @@ static int dir_list(struct directory *f, const char *given)
     return CTL_OK;
 }
 
-/* By the newest first line that is as it was written. */
+/* Identifies the node and data directory from the newest intact first line of a
+ * file. */
 static int whose_find(struct directory *f)
 {
     for (int i = 0; i < AUDIT_CHAINS; i++) {
@@ -151,7 +151,8 @@ static void verdict_print(const struct directory *f, enum audit_chain chain,
     }
 }
 
-/* Else who writes all files anew could pass them off as those of another folder. */
+/* Requires that the node's seals, if any, include this data directory. Otherwise an
+ * attacker could rewrite all files under another directory ID, which has no seals. */
 static int dir_judge(const struct directory *f, struct kv_bytes seals)
 {
     struct audit_seal seal;
@@ -217,7 +218,7 @@ static int check(struct ctl *ctl)
     status = status != CTL_OK ? status : ctl_open(ctl);
     status = status != CTL_OK ? status : ctl_call(ctl, seals_request(f.whose.node), &r);
     if (status == CTL_OK) {
-        status = dir_list(&f, ctl->words[1]); /* A file may have begun meanwhile. */
+        status = dir_list(&f, ctl->words[1]); /* The node may have started a file. */
         status = status != CTL_OK
                      ? status
                      : chains_check(&f, kv_bytes(r->value.data, r->value.len));

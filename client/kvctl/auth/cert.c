@@ -1,4 +1,5 @@
-/* client/kvctl/auth/cert.c - the folder of an authority: read, written, told. */
+/* client/kvctl/auth/cert.c - reads and writes the CA directory, and prints how to
+ * distribute its files. */
 #include "client/kvctl/auth/cert.h"
 
 #include <errno.h>
@@ -138,7 +139,6 @@ const char *const *cert_dirs(const struct cert *c)
     return names;
 }
 
-/* Says what is in a folder that was written; those of people get the nodes' URL. */
 int cert_dir_done(struct cert *c, const char *name)
 {
     struct ctl *ctl = c->ctl;
@@ -177,7 +177,7 @@ int cert_dir_done(struct cert *c, const char *name)
                : CTL_OK;
 }
 
-/* A folder in old/ that is new. */
+/* Creates a new numbered directory in old/. */
 static int old_make(const struct cert *c, const char *name, const char **out)
 {
     (void)mkdir(cert_path(c, "old"), 0700);
@@ -210,8 +210,8 @@ int cert_key_retire(const struct cert *c, const char *name)
     return status;
 }
 
-/* Always with a new key: whoever has stolen the old one could use a new certificate for
- * it, which a node shows to everybody. */
+/* Always generates a new key. A node shows its certificate to every client, so a thief
+ * of the old key could use any new certificate for that key. */
 int cert_dir_make(struct cert *c, const char *name, struct tls_order *order)
 {
     const char *path = cert_path(c, name);
@@ -244,7 +244,7 @@ int cert_again(struct cert *c, const char *name)
     }
     span_ms = o.name.until_ms - KV_MIN(o.name.from_ms, o.name.until_ms);
     o.name.from_ms = ctl_clock_ms();
-    /* One that was made for a short time does not become one for years. */
+    /* A short-lived client certificate must stay short-lived. */
     o.name.until_ms = o.name.kind == TLS_NODE ? 0 : o.name.from_ms + span_ms;
     return cert_dir_make(c, name, &o);
 }
@@ -310,7 +310,6 @@ const char *cert_host_text(struct ctl *ctl, const char *host)
     return strchr(host, ':') != NULL ? ctl_text(ctl, "[%s]", host) : host;
 }
 
-/* Of the node in one folder, if it is one. */
 void cert_copy_say(struct cert *c, const char *name, const char *files)
 {
     char why[TLS_WHY_BYTES];

@@ -1,13 +1,12 @@
-/* client/kvctl/auth/cert.h - the folder of a cluster's authority.
+/* client/kvctl/auth/cert.h - the local directory of a cluster's CA, which the `cert`
+ * subcommands share.
  *
- *   prod/ca.key, ca.crt, url         url: where the nodes were said to be
- *   prod/node1/, root/, user-shop/   what is copied to them; the last two are contexts
- *   prod/old/                        keys that were replaced
+ *   prod/ca.key, ca.crt, url        url lists the nodes given to `cert create`
+ *   prod/node1/, root/, user-shop/  certificates; the last two are also contexts
+ *   prod/old/                       replaced keys
  *
- * Functions that return int give CTL_OK, or a status after a message.
- *
- * Threads:  one.
- */
+ * Functions that return int return CTL_OK, or a status after a message.
+ * Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_AUTH_CERT_H
 #define KV_CLIENT_KVCTL_AUTH_CERT_H
 
@@ -20,45 +19,48 @@
 struct cert {
     struct ctl *ctl;
     const char *dir;
-    const char *typed; /* `dir` for a shell. */
+    const char *typed; /* `dir`, quoted for a shell. */
     char cluster[TLS_WORD_BYTES_MAX + 1];
-    struct tls_signers signers;  /* As ca.crt was at the beginning. */
-    json_t *directories, *lines; /* For -o json: what was made, and said. */
+    struct tls_signers signers;  /* From ca.crt when the command started. */
+    json_t *directories, *lines; /* For -o json: directories written, lines printed. */
 };
 
-/* Of the command line's second word. key_file: as for tls_signers_read(). cert_end() is
- * owed after an error, too; it returns `status`. */
+/* Opens the CA directory named by the second argument; tls_signers_read() describes
+ * key_file. Call cert_end() even after an error; it returns `status`. */
 int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out);
-/* The same for a folder that has no authority yet. */
+/* Like cert_begin(), for a directory that has no CA yet. */
 void cert_init(struct ctl *ctl, struct cert *out);
 int cert_end(struct cert *c, int status);
-/* Says what to do without ca.key; returns CTL_DATA. */
+/* Reports that ca.key is missing and returns CTL_DATA. */
 int cert_keyless(const struct cert *c);
 
 void cert_say(struct cert *c, const char *format, ...) KV_PRINTF(2, 3);
-/* The status of what a function of common/tls/make.h has returned. */
+/* Converts the result of a function of common/tls/make.h to an exit status. */
 int cert_status(int rc, const char *why);
 const char *cert_path(const struct cert *c, const char *name);
-/* The folders with a certificate; a NULL ends them. */
+/* Returns the NULL-terminated names of the subdirectories that hold a certificate. */
 const char *const *cert_dirs(const struct cert *c);
 
-/* Writes one of them; says what is in one that was written. */
+/* cert_dir_make() issues a new key and certificate into a subdirectory, then calls
+ * cert_dir_done(). That prints a summary and adds the nodes' URL to a client's
+ * subdirectory. */
 int cert_dir_make(struct cert *c, const char *name, struct tls_order *order);
 int cert_dir_done(struct cert *c, const char *name);
-/* Gives one of them a new key and certificate. */
+/* Replaces the key and certificate in an existing subdirectory. */
 int cert_again(struct cert *c, const char *name);
-/* Moves the key in dir/name, if there is one, to old/. */
+/* Moves the key file dir/name to old/, if it exists. */
 int cert_key_retire(const struct cert *c, const char *name);
-/* Contexts of this cluster get ca.crt; those with a certificate from here the
- * newest. */
+/* Copies ca.crt to the saved contexts of this cluster, and the newest key and
+ * certificate to those whose certificate was issued here. */
 int cert_contexts_refresh(struct cert *c);
-/* Says how files get to each node: "ca.crt", or "*". */
+/* Prints the commands that copy `files` ("ca.crt" or "*") to all nodes, or to the node
+ * of one subdirectory. */
 void cert_copies_say(struct cert *c, const char *files);
 void cert_copy_say(struct cert *c, const char *name, const char *files);
 
-bool cert_word_is_valid(const char *word); /* By NAME_RULE. */
+bool cert_word_is_valid(const char *word); /* See NAME_RULE. */
 bool cert_host_is_near(const char *host);
-/* With brackets if it needs them. */
+/* Puts brackets around an IPv6 address. */
 const char *cert_host_text(struct ctl *ctl, const char *host);
 
 /* rotate.c */

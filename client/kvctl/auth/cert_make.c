@@ -10,10 +10,10 @@
 enum {
     NODES_MAX = 64,
     CLIENT_PORT = 7410,
-    PORT_STEP = 10, /* From one node to the next on one host. */
+    PORT_STEP = 10, /* Between the default ports of nodes on one host. */
 };
 
-/* A node as the command line gives it: 10.0.0.1:7410:7411+db1.example */
+/* A node's HOST argument, such as 10.0.0.1:7410:7411+db1.example. */
 struct place {
     const char *hosts; /* Without ports. */
     const char *first;
@@ -22,7 +22,8 @@ struct place {
 
 /* ---- hosts ---- */
 
-/* Cuts "[::1]:7410:7411" in two. An address of IPv6 without brackets has no ports. */
+/* Splits "[::1]:7410:7411": leaves the host in *io_host and returns the ports. An IPv6
+ * address without brackets has no ports. */
 static const char *ports_cut(struct ctl *ctl, const char **io_host)
 {
     const char *text = *io_host;
@@ -126,7 +127,7 @@ static void starts_say(struct cert *c, const struct place *places, uint32_t coun
     }
 }
 
-/* The context that root gets; *out_dir stays NULL if none is wanted. */
+/* Chooses root's context. *out_dir stays NULL with --context none. */
 static int context_choose(struct cert *c, const char **out_name, const char **out_dir)
 {
     struct ctl *ctl = c->ctl;
@@ -213,7 +214,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
                                                 cert_host_text(ctl, places[i].first),
                                                 (unsigned)places[i].client_port);
     }
-    (void)chmod(cert_path(c, "."), 0700); /* If it was there, empty, and is a folder. */
+    (void)chmod(cert_path(c, "."), 0700); /* The directory may already exist. */
     status = cert_status(
         tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why), why);
     status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);

@@ -19,7 +19,7 @@ enum {
 
 /* ---- login ---- */
 
-/* "shop@10.0.0.1" */
+/* Returns the name of the new context, by default such as "shop@10.0.0.1". */
 static const char *name_of(struct ctl *ctl)
 {
     struct kv_bytes list = kv_bytes_str(ctl->endpoints), first = {0};
@@ -36,7 +36,8 @@ static const char *name_of(struct ctl *ctl)
                     port == USUAL_PORT ? "" : ctl_text(ctl, ":%u", port));
 }
 
-/* With the other nodes, if the cluster's own addresses are those that work here. */
+/* Returns the endpoints to save. If the given endpoint is a node's advertised address,
+ * the other nodes' addresses should work too and are added. */
 static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
 {
     const char *hosts = ctl->endpoints;
@@ -81,7 +82,8 @@ static int login_keep(struct ctl *ctl, const char *name, const char *directory,
     if (status != CTL_OK) {
         return status;
     }
-    /* Between the files, no secret stands beside the URL of another cluster. */
+    /* Delete the secret first, so that it is never paired with another cluster's
+     * URL. */
     (void)unlink(ctl_text(ctl, "%s/secret", directory));
     status = authority_keep(ctl, directory);
     status = status != CTL_OK
@@ -151,7 +153,7 @@ int ctl_login(struct ctl *ctl)
 
 /* ---- context ---- */
 
-/* As whom and where a context goes. False: the folder is none. */
+/* Reads a context's user and endpoints. Returns false if it has no valid url file. */
 static bool context_read(struct ctl *ctl, const char *directory, const char **out_user,
                          const char **out_hosts)
 {

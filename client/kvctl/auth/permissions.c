@@ -1,11 +1,11 @@
-/* client/kvctl/auth/permissions.c - words to rights, and back. */
+/* client/kvctl/auth/permissions.c - parses, edits and formats a user's permissions. */
 #include "client/kvctl/auth/permissions.h"
 
 #include <strings.h>
 
 #include "rpc/limits.h"
 
-/* ---- reading ---- */
+/* ---- parsing ---- */
 
 uint32_t permissions_actions_parse(const char *text, size_t len)
 {
@@ -34,7 +34,7 @@ uint32_t permissions_actions_parse(const char *text, size_t len)
 
 static int word_wrong(struct ctl *ctl, const char *word)
 {
-    if (ctl_has(ctl, CTL_OPT_PASSWORD)) { /* It may be the password. */
+    if (ctl_has(ctl, CTL_OPT_PASSWORD)) { /* Do not echo what may be the password. */
         return ctl_fail(
             CTL_USAGE,
             "an argument is not a permission. --password takes no value: it prompts, "
@@ -97,7 +97,7 @@ static uint32_t like_find(const struct user *u, struct kv_bytes name)
     return i;
 }
 
-/* *out_before: the actions that stood at the prefix. */
+/* Grants or revokes actions on a prefix. *out_before receives its previous actions. */
 static int prefix_change(struct ctl *ctl, struct user *u, struct user_right change,
                          bool gives, uint32_t *out_before)
 {
@@ -180,7 +180,7 @@ int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
     return CTL_OK;
 }
 
-/* ---- writing ---- */
+/* ---- formatting ---- */
 
 static const char *bytes_text(struct ctl *ctl, struct kv_bytes bytes)
 {

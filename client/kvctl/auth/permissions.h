@@ -1,34 +1,32 @@
-/* client/kvctl/auth/permissions.h - rights as people write and read them.
+/* client/kvctl/auth/permissions.h - parses, edits and formats a user's permissions.
  *
  *   read,watch:pay/     all:     admin     like:web
  *
- * Functions that return int give CTL_OK, or a status after a message. Views and texts
- * are in the arena.
- *
- * Threads:  one.
- */
+ * Functions that return int return CTL_OK, or a status after a message. Returned bytes
+ * and strings live in ctl->arena. Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_AUTH_PERMISSIONS_H
 #define KV_CLIENT_KVCTL_AUTH_PERMISSIONS_H
 
 #include "client/kvctl/core/out.h"
 #include "rpc/user.h"
 
-/* One word. Without actions the prefix is the name behind like:. */
+/* Parses one argument. For like:USER, out->actions is 0 and out->prefix is USER. */
 int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out);
-/* "read,watch"; 0: a word of it is none. */
+/* Parses a list such as "read,watch". Returns 0 if an action is unknown. */
 uint32_t permissions_actions_parse(const char *text, size_t len);
 
-/* Gives or takes what a word says. A prefix stands once in a row. */
+/* Grants a permission. Actions on the same prefix are merged into one entry. */
 int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right);
-/* *out_had: some of it stood there, with just this prefix. */
+/* Revokes a permission. *out_had is true if the user had any of its actions on exactly
+ * this prefix. */
 int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
                        bool *out_had);
 
-/* "read write pay/" */
+/* Returns a string such as "read write pay/". */
 const char *permissions_one_text(struct ctl *ctl, struct user_right right);
-/* "like web; admin; read write pay/", or "no rights". */
+/* Returns a string such as "like web; admin; read write pay/", or "no permissions". */
 const char *permissions_text(struct ctl *ctl, const struct user *u);
-/* Adds "like" and "rights". */
+/* Adds the JSON fields "like" and "rights". */
 void permissions_json_add(const struct user *u, json_t *out);
 
 #endif

@@ -1,12 +1,11 @@
-/* client/kvctl/auth/rotate.c - `cert rotate`: a new authority, while everything goes
- * on.
+/* client/kvctl/auth/rotate.c - `cert rotate`: replaces the CA without downtime.
  *
- *   step   ca.crt      signs       is done when
- *   1      old, new    old         ca-next.key is there; with --new: ca.key
- *   2      old, new    new         each folder is signed by the new one
- *   3      new         new
+ *   step   ca.crt     signing CA   complete when
+ *   1      old, new   old          ca-next.key exists (with --new: ca.key)
+ *   2      old, new   new          the new CA has signed every subdirectory
+ *   3      new        new
  *
- * The files alone say which step is next, so a run that broke off is run again. */
+ * The files alone determine the next step, so an interrupted run can be repeated. */
 #include <errno.h>
 #include <stdio.h>
 #include <strings.h>
@@ -19,7 +18,7 @@
 
 #define NEXT_KEY "ca-next.key"
 
-/* Of the new authority, at a node; each has those before it. */
+/* What a step requires of each node. Each value includes the preceding ones. */
 enum need {
     NEED_KNOWN,
     NEED_SIGNED,
@@ -55,7 +54,7 @@ static int authority_add(struct cert *c)
                              why);
 }
 
-/* The hash of the authority that signs at the end. */
+/* Reads the hash of the CA that signs once the rotation is complete. */
 static int newest_read(struct cert *c, uint8_t out[TLS_HASH_BYTES])
 {
     const char *key = file_exists(c->ctl, c->dir, NEXT_KEY) ? NEXT_KEY : TLS_CA_KEY;
@@ -80,8 +79,8 @@ static bool is_signed(struct cert *c, const char *name, const uint8_t *hash)
            memcmp(o.signer, hash, TLS_HASH_BYTES) == 0;
 }
 
-/* Each folder and context gets ca.crt; with a hash, a certificate from that
- * authority. */
+/* Copies ca.crt to every subdirectory and context. If `hash` is not NULL, also reissues
+ * the certificates that this CA has not signed. */
 static int dirs_refresh(struct cert *c, const uint8_t *hash)
 {
     int status = CTL_OK;
@@ -97,7 +96,7 @@ static int dirs_refresh(struct cert *c, const uint8_t *hash)
 
 /* ---- the nodes ---- */
 
-/* What keeps a step from being safe at a node; NULL: nothing. */
+/* Returns why the step is not yet safe for a node, or NULL. */
 static const char *obstacle(struct cert *c, const struct node_view *v,
                             const uint8_t *hash, enum need need)
 {
@@ -156,7 +155,8 @@ static int nodes_check(struct cert *c, const uint8_t *hash, int step)
     if (status != CTL_OK) {
         return status;
     }
-    /* A node that lacks files is the cause of what the others see. */
+    /* Report the most basic problem first: a node that lacks files also causes the
+     * problems that other nodes show. */
     for (enum need need = NEED_KNOWN;
          need <= (step == 2 ? NEED_KNOWN : NEED_NOBODY_OLD); need++) {
         for (size_t i = 0; found == NULL && i < s.map->nodes_count; i++) {
@@ -171,7 +171,7 @@ static int nodes_check(struct cert *c, const uint8_t *hash, int step)
                           found, c->typed);
 }
 
-/* No node can tell which authorities a client believes. */
+/* Nodes cannot know which CAs a client trusts, so the operator must confirm. */
 static int clients_ask(struct cert *c)
 {
     char line[32] = "";
@@ -222,7 +222,7 @@ static int step_trust(struct cert *c)
     if (status == CTL_OK) {
         cert_say(c, "step 1 of 3: %s/ca.crt contains the old CA and a new one", c->dir);
     }
-    /* Root's certificate may have ended, and the next step needs it. */
+    /* Root's certificate may have expired, and the next step needs it. */
     if (status == CTL_OK && is_new) {
         status = key_promote(c);
         status = status != CTL_OK || !file_exists(c->ctl, c->dir, USER_ROOT)

@@ -1,4 +1,5 @@
-/* client/kvctl/auth/user.c - `user`: what changes a row. */
+/* client/kvctl/auth/user.c - the `user` subcommands that change a row of the user
+ * table. */
 #include "client/kvctl/auth/user.h"
 
 #include <stdio.h>
@@ -162,7 +163,7 @@ static int edit_add(struct change *c)
             "user allow %s PERMISSION. To issue a new secret: kvctl user secret %s",
             c->name, c->name, c->name);
     }
-    /* Certificates of one who had this name before do not count. */
+    /* Reject certificates that were issued to an earlier user of this name. */
     u->certificates_from_ms =
         c->secret.kind == 0 ? USER_NEVER : ctl_clock_ms() / 1000 * 1000;
     u->secrets[0] = c->secret;
@@ -231,7 +232,7 @@ static int edit_secret(struct change *c)
     return CTL_OK;
 }
 
-/* Certificates tell only the second in which they were made. */
+/* A certificate's start time has a resolution of one second, so round up. */
 static int edit_cut(struct change *c)
 {
     struct user *u = &c->found.user;
@@ -248,9 +249,10 @@ static int edit_del(struct change *c)
     return CTL_OK;
 }
 
-/* ---- afterwards ---- */
+/* ---- running a change ---- */
 
-/* With the authority's hash, unless this run has believed those of the system. */
+/* Builds the user's login URL. It includes the CA's hash unless this run relied on the
+ * system's trust store. */
 static int login_find(struct change *c)
 {
     struct ctl *ctl = c->ctl;
@@ -326,7 +328,7 @@ static void change_print(const struct change *c)
     (void)fflush(stdout);
 }
 
-/* What was taken may still come from a shorter prefix, or from a role. */
+/* Warns if a shorter prefix or a role still grants a revoked permission. */
 static int remains_say(const struct change *c)
 {
     struct user u = {0};
@@ -351,7 +353,7 @@ static int change_run(struct change *c)
     const struct kv_result *map = NULL;
     struct status s = {0};
     struct user u = {0};
-    /* First: afterwards this login may count no more. */
+    /* Fetch the map first, since the change may invalidate this login. */
     int status = ctl_call(c->ctl, kv_map(), &map);
 
     if (status != CTL_OK) {
@@ -368,13 +370,14 @@ static int change_run(struct change *c)
         change_print(c);
         status = change_wait(c, &s);
     }
-    /* So that the next certificate counts. */
+    /* Wait for the revocation time to pass, so that the next certificate is valid. */
     while (c->edit == edit_cut && user_decode(c->tried, &u) &&
            u.certificates_from_ms > ctl_clock_ms() &&
            u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)CHANGE_SPREAD_MS) {
         uv_sleep(CHANGE_LOOK_MS);
     }
-    /* So that none of his counts for the next user of this name. */
+    /* Wait for the next second, so that no certificate of the deleted user is valid for
+     * a new user of this name. */
     if (status == CTL_OK && c->edit == edit_del) {
         uv_sleep((unsigned)(1000 - ctl_clock_ms() % 1000));
     }
@@ -398,7 +401,7 @@ static int change(struct ctl *ctl, int (*edit)(struct change *c))
     return status;
 }
 
-/* ---- the words ---- */
+/* ---- subcommands ---- */
 
 static int add(struct ctl *ctl)
 {

@@ -1,10 +1,8 @@
-/* client/kvctl/auth/user.h - `user`: rows read and shown, for those who change them.
+/* client/kvctl/auth/user.h - reads, changes and formats rows of the user table for the
+ * `user` subcommands.
  *
- * Functions that return int give CTL_OK, or a status after a message. Views and texts
- * are in the arena.
- *
- * Threads:  one.
- */
+ * Functions that return int return CTL_OK, or a status after a message. Returned bytes
+ * and strings live in ctl->arena. Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_AUTH_USER_H
 #define KV_CLIENT_KVCTL_AUTH_USER_H
 
@@ -14,13 +12,13 @@
 
 enum {
     CHANGE_LOOK_MS = 50,
-    CHANGE_SPREAD_MS = 5000, /* For all nodes to have a change. */
+    CHANGE_SPREAD_MS = 5000, /* Time for all nodes to apply a change. */
 };
 
-/* A user as the node that was asked has him. */
+/* A user's row as the queried node returned it. */
 struct user_found {
     const char *name;
-    uint64_t rev; /* 0: there is none, and the rest is empty. */
+    uint64_t rev; /* 0 if the user does not exist; `row` and `user` are then empty. */
     struct kv_bytes row;
     struct user user;
     uint64_t table_rev;
@@ -29,48 +27,49 @@ struct user_found {
 struct change {
     struct ctl *ctl;
     const char *name;
-    /* Makes `found.user` what it is to be. */
+    /* Applies the change to `found.user`. */
     int (*edit)(struct change *c);
     bool adds, deletes;
     /* From the command line: */
     struct user_right permissions[CTL_WORDS_MAX];
     int permissions_count;
     uint32_t per_s_max, connections_max;
-    uint64_t for_ms;              /* 0: the secret does not end. */
-    struct user_secret secret;    /* kind 0: there is no new one. */
-    char text[SECRET_TEXT_BYTES]; /* Of one that was made. */
-    /* Of the last try: */
+    uint64_t for_ms;              /* Lifetime of the new secret; 0: unlimited. */
+    struct user_secret secret;    /* kind is 0 without a new secret. */
+    char text[SECRET_TEXT_BYTES]; /* The generated secret, if any. */
+    /* State of the last attempt: */
     struct user_found found;
-    struct kv_bytes tried; /* The row as user.list would show it. */
-    bool is_unknown;       /* That one, or one before it, may have been done. */
-    bool is_own;           /* The login of this run may end by it. */
-    uint64_t rev;          /* Of the table that has it; 0: not known. */
-    const char *login;     /* The URL that he logs in with. */
+    struct kv_bytes tried; /* The row written, as user.list would return it. */
+    bool is_unknown;       /* This or an earlier attempt may have been applied. */
+    bool is_own;           /* The change may invalidate kvctl's own login. */
+    uint64_t rev;          /* Table revision that includes the change; 0: unknown. */
+    const char *login;     /* The user's login URL. */
 };
 
 /* ---- user_set.c ---- */
 
-/* Reads, edits and sets the row until that has worked, or the time is over. */
+/* Reads, edits and conditionally writes the row, retrying until success or timeout. */
 int change_make(struct change *c);
-/* Until each node that is up has it. s: a map, and room for its views. */
+/* Waits until every running node has applied the change. `s` must have a map and one
+ * view for each node. */
 int change_wait(const struct change *c, struct status *s);
 
 /* ---- user_show.c ---- */
 
-/* Of an answer to kv_user_list(). */
+/* Decodes the result of kv_user_list(name). */
 int user_take(struct ctl *ctl, const struct kv_result *r, const char *name,
               struct user_found *out);
-/* Says that there is none; returns CTL_NO. */
+/* Reports that the user does not exist and returns CTL_NO. */
 int user_missing(const char *name);
-/* also_reserved: root and node/N are names, too. */
+/* With also_reserved, accepts root and node/N too. */
 int user_name_check(const char *name, bool also_reserved);
 
-/* Why he may do one of these actions on a key: "read pay/, like web". NULL: he may
- * not. */
+/* Sets *out to the permission that allows one of the wanted actions on the key, such as
+ * "read pay/, like web", or to NULL if there is none. */
 int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
                 const char **out);
 
-/* "shop: read rates/; 1000 requests/s" */
+/* Returns a string such as "shop: read rates/; at each node 1000 requests/s". */
 const char *user_text(struct ctl *ctl, const char *name, const struct user *u);
 json_t *user_json(const char *name, const struct user *u, uint64_t rev);
 

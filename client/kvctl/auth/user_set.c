@@ -1,9 +1,9 @@
-/* client/kvctl/auth/user_set.c - how a changed row gets to all nodes.
+/* client/kvctl/auth/user_set.c - writes a user's row with compare-and-swap, and waits
+ * until all nodes have applied it.
  *
- *   read the row ──► edit it ──► set it, if it is still that ──► wait for all nodes
- *        ▲                          │ it is not, or that is unknown
- *        └──────────────────────────┘
- */
+ *   read the row ──► edit it ──► write if unchanged ──► wait for all nodes
+ *        ▲                          │ conflict, or unknown outcome
+ *        └──────────────────────────┘ */
 #include <uv.h>
 
 #include "client/kvctl/auth/user.h"
@@ -13,7 +13,7 @@ enum {
     NS_PER_MS = 1000 * 1000,
 };
 
-/* ---- trying ---- */
+/* ---- writing ---- */
 
 static int row_encode(struct ctl *ctl, const struct user *u, struct kv_bytes *out)
 {
@@ -48,7 +48,7 @@ static int unknown_fail(const struct change *c)
         c->secret.kind != 0 ? "; if so, issue a new secret: kvctl user secret" : "");
 }
 
-/* *out_is_done: a try whose outcome was unknown has had its effect. */
+/* Sets *out_is_done if an earlier attempt with an unknown outcome was applied. */
 static int row_read(struct change *c, bool *out_is_done)
 {
     const struct kv_result *r = ask(c->ctl, kv_user_list(kv_str(c->name)));
@@ -130,7 +130,7 @@ int change_make(struct change *c)
 
 /* ---- waiting ---- */
 
-/* "2, 3": those that answer, and judge by an older table. */
+/* Lists the running nodes that still use an older user table, such as "2, 3". */
 static const char *nodes_behind(const struct change *c, const struct status *s)
 {
     const char *list = "";

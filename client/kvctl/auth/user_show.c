@@ -1,4 +1,4 @@
-/* client/kvctl/auth/user_show.c - `user list`, `user can`, and a user as text and
+/* client/kvctl/auth/user_show.c - `user list` and `user can`; formats users as text and
  * JSON. */
 #include <stdio.h>
 
@@ -32,7 +32,7 @@ int user_name_check(const char *name, bool also_reserved)
                      name);
 }
 
-/* Takes the next user off a table. */
+/* Decodes the next user and advances *io_table. */
 static int item_take(struct ctl *ctl, struct kv_bytes *io_table, struct user_found *out)
 {
     struct user_item item;
@@ -108,7 +108,7 @@ int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
     return CTL_OK;
 }
 
-/* ---- showing ---- */
+/* ---- formatting ---- */
 
 static const char *joined(struct ctl *ctl, const char *a, const char *between,
                           const char *b)
@@ -237,7 +237,7 @@ int user_list(struct ctl *ctl)
     return status;
 }
 
-/* He, then those whom he is like. */
+/* Prints the user's own permissions, then those inherited through like:USER. */
 static int can_all(struct ctl *ctl, const struct user_found *found)
 {
     struct user_found f = *found;
@@ -313,7 +313,7 @@ int user_can(struct ctl *ctl)
             "delete, lock, watch or all; or: kvctl user can %s admin",
             ctl->words[1], ctl->words[1]);
     }
-    /* A watch shows values. */
+    /* A watch reveals values, so it also needs the read permission. */
     wanted.actions |= (wanted.actions & USER_WATCH) != 0 ? USER_READ : 0;
     status = status != CTL_OK ? status : user_read(ctl, ctl->words[1], &f);
     if (status != CTL_OK) {

@@ -1,5 +1,4 @@
-/* client/kvctl/backup/backup.c - `backup` and `backup verify`: words, and what they
- * print. */
+/* client/kvctl/backup/backup.c - `backup` and `backup verify`: arguments and output. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -14,11 +13,11 @@
 
 enum {
     KEEP_MAX = 1000 * 1000,
-    VERIFY_ASK_MS = 1000, /* A file is verified without a cluster, too. */
+    VERIFY_ASK_MS = 1000, /* Short, since verification works without a cluster. */
     NS_PER_MS = 1000 * 1000,
 };
 
-/* What is said of a whole backup. */
+/* Describes a complete backup. */
 struct summary {
     const struct backup_head *head;
     const struct backup_end *end;
@@ -28,7 +27,7 @@ struct summary {
 
 /* ---- printing ---- */
 
-/* ", 3 users"; nothing for none. */
+/* Returns a string such as ", 3 users", or "" if `count` is 0. */
 static const char *some(struct ctl *ctl, uint64_t count, const char *what,
                         const char *rest)
 {
@@ -37,7 +36,7 @@ static const char *some(struct ctl *ctl, uint64_t count, const char *what,
                                  count == 1 ? "" : "s", rest);
 }
 
-/* `took`: what stands behind its size. */
+/* `took` is inserted after the size. */
 static const char *summary_text(struct ctl *ctl, const struct summary *s,
                                 const char *took)
 {
@@ -77,7 +76,7 @@ static json_t *summary_json(struct ctl *ctl, const struct summary *s)
     return out;
 }
 
-/* The backup is whole, whatever comes of this. */
+/* Records the backup in the cluster. A failure does not affect the backup. */
 static void note(struct ctl *ctl, const struct backup_end *end)
 {
     ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
@@ -96,7 +95,7 @@ static void made_print(struct backup *b, uint32_t deleted)
         summary_text(ctl, &s, ctl_text(ctl, " in %.1f s", (double)took_ms / 1000));
     json_t *json;
 
-    if (!b->out.is_file) { /* stdout may be the backup. */
+    if (!b->out.is_file) { /* stdout may carry the backup. */
         (void)fprintf(stderr, "%s\n", text);
     } else if (ctl->format == CTL_JSON) {
         json = summary_json(ctl, &s);
@@ -123,7 +122,7 @@ static int make(struct backup *b, const char *where, uint32_t keep)
     if (status == CTL_OK) {
         status = keep > 0 ? backup_out_thin(&b->out, keep, &deleted) : CTL_OK;
         made_print(b, deleted);
-        if (b->out.is_file) { /* Nobody knows where a pipe's bytes have got to. */
+        if (b->out.is_file) { /* A piped backup may never have been stored. */
             (void)fflush(stdout);
             note(b->ctl, &b->end);
         }
@@ -162,7 +161,8 @@ static int make_run(struct ctl *ctl, const char *where)
 
 /* ---- backup verify FILE ---- */
 
-/* Says nothing of a cluster that is not there, or is another one. */
+/* Records the backup in its cluster. Stays silent if the endpoints are unreachable or
+ * belong to another cluster. */
 static void verified_note(struct ctl *ctl, const struct backup_reader *r)
 {
     struct kv_request request = kv_status();

@@ -1,5 +1,5 @@
-/* client/kvctl/backup/backup_ask.c - a backup asks, pauses and waits, and listens
- * meanwhile. */
+/* client/kvctl/backup/backup_ask.c - a backup's requests, retries and throttling. Every
+ * wait keeps the watch and the output running. */
 #include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
@@ -7,13 +7,14 @@
 #include "client/kvctl/core/loop.h"
 
 enum {
-    ASK_PAUSE_PAGES = 6, /* A pause lasts as long as so many pages. */
+    /* The pause after a page, as a multiple of the page's duration. */
+    ASK_PAUSE_PAGES = 6,
     ASK_PAUSE_US_MAX = 1000 * 1000,
-    ASK_TIMEOUTS = 3, /* For a request, once the backup is under way. */
+    ASK_TIMEOUTS = 3, /* A request is retried for this multiple of --timeout. */
     ASK_RETRY_US = 100 * 1000,
     ASK_STATUS_MS = 2000,
-    ASK_WATCH_MS = 20000, /* A watch leaves a node that is cut off within that. */
-    ASK_WAITING_BYTES = 1024 * 1024, /* With more no page is asked for. */
+    ASK_WATCH_MS = 20000, /* A watch leaves a partitioned node within this time. */
+    ASK_WAITING_BYTES = 1024 * 1024, /* The scan waits while more is buffered. */
     ASK_TURN_MS = 100,
     ASK_PIPE_MS = 5,
 };
@@ -74,7 +75,7 @@ int backup_trouble(struct backup *b)
                                                 : ctl_result_fail(b->ctl, &said);
 }
 
-/* Writes, and listens to the watch; `ms` at most. */
+/* Writes buffered output and runs the event loop for at most `ms`. */
 static int turn(struct backup *b, uint64_t ms)
 {
     int status = backup_out_write(&b->out, (int)KV_MIN(ms, (uint64_t)ASK_PIPE_MS));
@@ -127,7 +128,8 @@ static bool may_pass(int error)
            error == KV_ERR_CLOSED || error == KV_ERR_CONNECT;
 }
 
-/* A deadline that passes says little: has a group no leader? */
+/* Reports a failed request. After a timeout, looks for a group without a leader to name
+ * as the cause. */
 static int fail(struct backup *b, const struct kv_result *failed)
 {
     const struct kv_result *r = NULL;

@@ -1,9 +1,9 @@
-/* client/kvctl/backup/backup_barrier.c - the revisions up to which a backup holds
- * changes.
+/* client/kvctl/backup/backup_barrier.c - obtains the backup barrier, the revision of
+ * each group up to which a backup includes changes.
  *
- * Below LEVEL_CROSS no transaction has two groups, and any revisions will do that are
- * read close together. From there on the nodes find them
- * (server/request/backup_barrier.h). */
+ * Below LEVEL_CROSS no transaction spans groups, so any revisions that are read close
+ * together are consistent. From that feature level on, a node determines them while the
+ * groups briefly hold their writes (server/request/backup_barrier.h). */
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"
@@ -14,16 +14,16 @@ enum {
     MOMENT_READ_GOOD_US = 2000,
     MOMENT_READS_US = 1000 * 1000,
     MOMENT_HOLDS = 12,
-    MOMENT_HOLD_MS_MIN = 100, /* It doubles with each try. */
+    MOMENT_HOLD_MS_MIN = 100, /* Doubles with each attempt. */
     MOMENT_PAUSE_US_MIN = 20 * 1000,
 };
 
-/* ---- below the level ---- */
+/* ---- below LEVEL_CROSS ---- */
 
-/* Of several reads, the one that was the shortest. */
+/* Reads the revisions several times and keeps those of the fastest read. */
 static int revs_read(struct backup *b, uint64_t *revs)
 {
-    /* It goes to all groups, and finds no key: there is none between these two. */
+    /* This range covers all groups but cannot contain a key. */
     struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
     uint64_t until_us = backup_now_us() + MOMENT_READS_US;
 
@@ -66,9 +66,9 @@ static int level_ask(struct backup *b, uint32_t *out)
     return status;
 }
 
-/* ---- from the level on ---- */
+/* ---- from LEVEL_CROSS on ---- */
 
-/* BACKUP_RESTART: *out_group did not stand still for it. */
+/* Returns BACKUP_RESTART if *out_group did not hold its writes in time. */
 static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
                     uint32_t *out_group)
 {
@@ -107,7 +107,8 @@ static int revs_hold(struct backup *b, uint64_t *revs)
     int status = hold_try(b, hold_ms, revs, &group);
 
     for (int tries = 1; status == BACKUP_RESTART; tries++) {
-        /* Groups rest as long as they have held; two backups must not keep in step. */
+        /* A group refuses a new hold for as long as the last one lasted. The jitter
+         * below keeps two backups from retrying in lockstep. */
         uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * 1000) +
                             ((uint64_t)MOMENT_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
 
@@ -130,7 +131,7 @@ static int revs_hold(struct backup *b, uint64_t *revs)
     return status;
 }
 
-/* ---- either ---- */
+/* ---- any feature level ---- */
 
 int backup_moment_take(struct backup *b)
 {
@@ -139,7 +140,7 @@ int backup_moment_take(struct backup *b)
     uint32_t level = b->head.level, count = 0;
     int status = CTL_OK;
 
-    if (level < LEVEL_CROSS) { /* It may have been raised since. */
+    if (level < LEVEL_CROSS) { /* The feature level may have been raised since. */
         status = revs_read(b, revs);
         status = status == CTL_OK ? level_ask(b, &level) : status;
     }

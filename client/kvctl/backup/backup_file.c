@@ -1,4 +1,4 @@
-/* client/kvctl/backup/backup_file.c - the lines of a backup, written and read. */
+/* client/kvctl/backup/backup_file.c - the writer and reader of the backup format. */
 #include "client/kvctl/backup/backup_file.h"
 
 #include <errno.h>
@@ -30,7 +30,7 @@ enum {
     VALUE_ROOM = KV_VALUE_BYTES_MAX + 3,
 };
 
-/* Counts a line, and says whether it `is_later`. */
+/* Counts a line and returns its `is_later`. */
 static bool tally_line(struct backup_tally *t, const struct backup_line *line)
 {
     bool is_later;
@@ -95,7 +95,7 @@ static void put_format(struct buf *b, const char *format, ...)
     put(b, text);
 }
 
-/* UTF-8 without other control characters than tabs and ends of lines. */
+/* True for UTF-8 without control characters other than tab, CR and LF. */
 static bool is_text(struct kv_view bytes)
 {
     const uint8_t *p = bytes.data;
@@ -140,7 +140,7 @@ static void put_base64(struct buf *b, struct kv_view bytes)
     }
 }
 
-/* `name` begins with what stands before it, and the quote. */
+/* `name` includes the preceding punctuation and the opening quote. */
 static void put_field(struct buf *b, const char *name, struct kv_view bytes,
                       bool may_be_text)
 {
@@ -155,7 +155,7 @@ static void put_field(struct buf *b, const char *name, struct kv_view bytes,
     put(b, "\"");
 }
 
-/* Takes what stands in the buffer from `mark` on into the chain. */
+/* Adds the buffer's bytes from `mark` on to the checksum chain. */
 static void line_hash(struct backup_writer *w, size_t mark)
 {
     if (w->out->error == 0) {
@@ -314,8 +314,8 @@ static bool text_fill(struct backup_reader *r)
     return true;
 }
 
-/* The next line that is not empty, without its end; of one that is too long the
- * beginning. Empty: there is none. */
+/* Reads the next nonempty line without its line ending, or the start of a line that is
+ * too long. *out is empty at the end of the file. */
 static bool text_next(struct backup_reader *r, struct kv_view *out, bool *out_has_end)
 {
     size_t looked = 0;
@@ -420,7 +420,7 @@ static bool damaged(struct backup_reader *r)
                 r->tally.lines);
 }
 
-/* What a file is that does not begin as a backup does. */
+/* Fails with a guess at the type of a file that does not begin like a backup. */
 static bool stranger(struct backup_reader *r, struct kv_view text)
 {
     static const char *const kinds[][2] = {
@@ -532,7 +532,7 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
            bytes_get(r, "row", "row_b64", false, &out->value);
 }
 
-/* The next line as r->json. */
+/* Parses the next line into r->json. */
 static bool json_next(struct backup_reader *r, struct kv_view *out)
 {
     json_error_t error;

@@ -1,8 +1,9 @@
-/* client/kvctl/backup/backup_filter.c - the bits of Bloom filters, behind all keys. */
+/* client/kvctl/backup/backup_filter.c - backs up the bits of Bloom filters, after all
+ * keys. */
 #include "client/kvctl/backup/backup_take.h"
 #include "rpc/feature_level.h"
 
-/* How the value of a Bloom filter begins (server/redis/eval/object.h). */
+/* The first bytes of a Bloom filter's value (server/redis/eval/object.h). */
 #define FILTER_HEAD           \
     "\xff\xfekvd\x00\x01\xfd" \
     "b"
@@ -26,8 +27,9 @@ void backup_filter_note(struct backup *b, const struct backup_line *line)
     }
 }
 
-/* Its bits are not there. Unless it is a head that never had any, it was deleted since
- * the moment: a filter that has lost items would lie, so it is gone here, too. */
+/* Handles a filter whose bits are missing. If the key still has the same head, it never
+ * had any. Otherwise it was deleted after the barrier, and is recorded as deleted,
+ * because a filter without its bits would give false negatives. */
 static int filter_miss(struct backup *b, struct kv_view key, struct kv_bytes head)
 {
     struct kv_request request = kv_get(key);
@@ -49,7 +51,7 @@ static int filter_miss(struct backup *b, struct kv_view key, struct kv_bytes hea
     return CTL_OK;
 }
 
-/* Writes what bf.dump has answered; returns the number of the part behind them. */
+/* Writes the parts in a bf.dump response. Returns the number of the next part. */
 static uint32_t parts_write(struct backup *b, struct kv_view key, struct kv_view parts)
 {
     const uint8_t *p = parts.data;
@@ -68,7 +70,8 @@ static uint32_t parts_write(struct backup *b, struct kv_view key, struct kv_view
     return part + 1;
 }
 
-/* Bits are only ever set: read behind the moment, they hold all its items. */
+/* Bits are never cleared, so reading them after the barrier includes every item that
+ * the filter had at the barrier. */
 static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes head)
 {
     struct kv_request request = kv_request_make(KV_OP_FILTER_DUMP, key);

@@ -1,4 +1,4 @@
-/* client/kvctl/backup/backup_merge.c - which changes are written, held back, or
+/* client/kvctl/backup/backup_merge.c - decides which changes are written, held back or
  * dropped. */
 #include "client/kvctl/backup/backup_merge.h"
 
@@ -52,13 +52,13 @@ void backup_merge_change(struct backup_merge *m, const struct backup_change *cha
             m->keep(m->ctx, change);
         }
         break;
-    case BACKUP_UNPLACED: /* The first page will have it. */
+    case BACKUP_UNPLACED: /* The scan will see this change. */
     case BACKUP_DONE:
         break;
     }
 }
 
-/* Judges what was held back as the phase now does, which must hold nothing. */
+/* Replays the held changes. The current phase must be one that holds nothing back. */
 static void release(struct backup_merge *m)
 {
     if (m->held.error != 0) {
@@ -105,7 +105,7 @@ void backup_merge_told(struct backup_merge *m, struct kv_bytes pos)
     }
 }
 
-/* ---- pages, and the moment ---- */
+/* ---- pages and the barrier ---- */
 
 struct kv_bytes backup_merge_page_begin(struct backup_merge *m,
                                         struct kv_bytes *out_token)
@@ -122,7 +122,7 @@ void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes ne
 {
     KV_ASSERT(m->phase == BACKUP_PAGE);
     if (!more) {
-        m->phase = BACKUP_MOMENT; /* What is held waits for that. */
+        m->phase = BACKUP_MOMENT; /* Held changes wait for the barrier. */
         return;
     }
     KV_ASSERT(next.len > 0 && next.len <= sizeof m->cursor);

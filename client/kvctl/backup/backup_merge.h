@@ -1,19 +1,21 @@
-/* client/kvctl/backup/backup_merge.h - a scan and a watch become the keys of one
- * moment.
+/* client/kvctl/backup/backup_merge.h - merges a paged scan and a watch into a
+ * point-in-time snapshot.
  *
- *   UNPLACED ──told──► BETWEEN ──page_begin──► PAGE ──page_end──► MOMENT
- *                         ▲──────────more────────┘                  │ moment
- *                                                  DONE ◄──told── LAST
+ *   UNPLACED ──position──► BETWEEN ──page_begin──► PAGE ──page_end──► MOMENT
+ *                             ▲─────────more────────┘                   │ barrier
+ *                                                  DONE ◄──position── LAST
  *
- * No page is older than what the watch has told when it is asked for. So a change of a
- * key ahead of the scan is dropped, and one behind it is written. While a page is under
- * way nobody knows where it will end: changes are held back until then. Behind the last
- * page all groups are asked for their revisions; changes up to these are written, and
- * no later one. Then the last row of each key is what it was at those revisions.
+ * Each page is at least as new as the watch's position when the page was requested. A
+ * change to a key that the scan has not reached is therefore dropped, and a change to a
+ * key that it has passed is written. While a page is in flight its last key is unknown,
+ * so changes that it might cover are held back.
  *
- * Decides only: it asks nobody and writes nothing.
+ * After the last page, the backup barrier yields one revision per group. Changes up to
+ * these revisions are written and later ones are dropped. The last line for each key is
+ * then its state at the barrier.
  *
- * Used by:  backup_take.c, tests/sim/backup.c. Threads:  one owner at a time. */
+ * This module performs no I/O, so tests/sim/backup.c can run it. A merge belongs to one
+ * thread at a time. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_MERGE_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_MERGE_H
 
@@ -22,17 +24,17 @@
 
 enum backup_phase {
     BACKUP_UNPLACED, /* The watch has no position yet. */
-    BACKUP_BETWEEN,  /* A page is to be asked for. */
+    BACKUP_BETWEEN,  /* The next page can be requested. */
     BACKUP_PAGE,
-    BACKUP_MOMENT, /* The groups are to be asked for their revisions. */
-    BACKUP_LAST,   /* The watch has yet to pass those. */
+    BACKUP_MOMENT, /* Waiting for the barrier's revisions. */
+    BACKUP_LAST,   /* Waiting for the watch to reach them. */
     BACKUP_DONE,
 };
 
 struct backup_change {
     struct kv_bytes key, value;
     uint64_t rev;
-    uint64_t until_ms; /* Only passed on. */
+    uint64_t until_ms; /* Passed through unchanged. */
     uint32_t group;
     bool is_gone;
 };
@@ -46,36 +48,37 @@ struct backup_merge {
 #endif
     backup_keep_fn keep;
     void *ctx;
-    struct buf held; /* With an error a change is lost, and it is never DONE. */
+    struct buf held; /* After an error a change is lost, and DONE is never reached. */
     size_t cursor_len;
     uint8_t cursor[KV_BOUND_BYTES_MAX]; /* The scan has passed all keys below it. */
-    uint32_t cluster;                   /* Folded, as in tokens. */
+    uint32_t cluster;                   /* The folded cluster ID, as in tokens. */
     uint32_t groups_end;
-    uint64_t told[KV_GROUPS_MAX]; /* The watch's position, */
-    uint64_t goal[KV_GROUPS_MAX]; /* and from LAST on the moment. */
+    uint64_t told[KV_GROUPS_MAX]; /* The watch's position. */
+    uint64_t goal[KV_GROUPS_MAX]; /* The barrier's revisions, from LAST on. */
     uint8_t token[KV_TOKEN_BYTES_MAX];
 };
 
-/* `keep` gets the changes that are to be written, behind all that was written. */
+/* `keep` receives each change to append to the backup. */
 void backup_merge_init(struct backup_merge *m, size_t held_bytes_max,
                        backup_keep_fn keep, void *ctx);
 void backup_merge_close(struct backup_merge *m);
 
-/* What the watch tells: its changes, then the position behind them, a valid token. */
+/* For each watch batch, pass its changes and then its position, a valid token. */
 void backup_merge_change(struct backup_merge *m, const struct backup_change *change);
 void backup_merge_told(struct backup_merge *m, struct kv_bytes pos);
 
-/* In BETWEEN, or in PAGE to ask again. Returns where the page begins; it must be read
- * at the level session with *out_token. Both hold until page_end(). */
+/* Call in BETWEEN, or in PAGE to retry. Returns the page's first key. Read the page at
+ * consistency level session with *out_token. Both are valid until
+ * backup_merge_page_end(). */
 struct kv_bytes backup_merge_page_begin(struct backup_merge *m,
                                         struct kv_bytes *out_token);
-/* The caller has written the page's rows. `next` is where the next one begins, if there
- * are `more`. */
+/* Call after writing the page's keys. If `more`, `next` is the start of the next
+ * page. */
 void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes next);
 
-/* In MOMENT: the revisions of all groups, from a cluster.moment or a linearizable read
- * that began in this phase. False: the watch lacks one of these groups, and all was in
- * vain. */
+/* Call in MOMENT with the revisions of all groups, from a cluster.moment or a
+ * linearizable read that began in this phase. Returns false if the watch does not cover
+ * one of the groups; the backup must then restart. */
 KV_MUST_CHECK bool backup_merge_moment(struct backup_merge *m,
                                        const struct token_at *ats, uint32_t count);
 

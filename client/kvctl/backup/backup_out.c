@@ -1,5 +1,5 @@
-/* client/kvctl/backup/backup_out.c - FILE.part, names in a folder, pipes that stand
- * still. */
+/* client/kvctl/backup/backup_out.c - atomic backup files, backup retention and
+ * non-blocking pipe output. */
 #include "client/kvctl/backup/backup_out.h"
 
 #include <dirent.h>
@@ -20,7 +20,9 @@
 
 enum {
     THIN_FILES_MAX = 1024 * 1024,
-    OUT_SYNC_BYTES = 8 * 1024 * 1024, /* A node may share the disk: no great heap. */
+    /* Start writeback after this many bytes, since a node may share the disk and a
+     * large backlog would delay its fsyncs. */
+    OUT_SYNC_BYTES = 8 * 1024 * 1024,
     OUT_LOCK_TRIES = 8,
 };
 
@@ -48,7 +50,8 @@ bool backup_out_is_dir(const char *where)
            (strcmp(where, "-") != 0 && stat(where, &st) == 0 && S_ISDIR(st.st_mode));
 }
 
-/* Sets o->part only when the file is ours: new, so that nobody else has it open. */
+/* Sets o->part only for a file that this call has created and locked, so that no other
+ * process has it open. */
 static int part_open(struct backup_out *o, const char *part)
 {
     const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
@@ -70,13 +73,13 @@ static int part_open(struct backup_out *o, const char *part)
         if (flock(o->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
             break;
         }
-        /* Else who had the lock has just given it its name. */
+        /* The previous lock holder may have just renamed the file. */
         if (lstat(part, &named) == 0 && named.st_ino == st.st_ino) {
             if (is_new) {
                 o->part = part;
                 return CTL_OK;
             }
-            if (unlink(part) != 0) { /* It was left over. */
+            if (unlink(part) != 0) { /* Left over from a failed backup. */
                 return cannot(o, "remove", part);
             }
         }
@@ -116,7 +119,7 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
 
     *o = (struct backup_out){.ctl = ctl, .fd = -1, .path = where, .cluster = cluster};
     buf_init(&o->text, BACKUP_WAITING_BYTES_MAX);
-    (void)sigaction(SIGXFSZ, &ignore, NULL); /* An error like a full disk. */
+    (void)sigaction(SIGXFSZ, &ignore, NULL); /* Fail with EFBIG, as on a full disk. */
     if (backup_out_is_dir(where)) {
         o->is_file = true;
         o->directory =
@@ -130,7 +133,7 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
     if (strcmp(where, "-") == 0 || (stat(where, &st) == 0 && !S_ISREG(st.st_mode))) {
         return stream_open(o, where);
     }
-    if (lstat(where, &st) == 0 && S_ISLNK(st.st_mode)) { /* The link stays one. */
+    if (lstat(where, &st) == 0 && S_ISLNK(st.st_mode)) { /* Keep the symlink. */
         if (realpath(where, real) == NULL) {
             o->is_file = true;
             return cannot(o, "follow the link", where);
@@ -176,7 +179,8 @@ int backup_out_write(struct backup_out *o, int wait_ms)
         size_t len = backup_out_waiting(o);
         ssize_t wrote;
 
-        /* Others share its flags. A pipe that has room takes PIPE_BUF at once. */
+        /* O_NONBLOCK would affect other processes that share the pipe. A writable pipe
+         * accepts PIPE_BUF bytes without blocking. */
         if (o->may_block && poll(&room, 1, wait_ms) <= 0) {
             break;
         }
@@ -214,7 +218,7 @@ int backup_out_rewind(struct backup_out *o)
                : cannot(o, "truncate", o->part);
 }
 
-/* ---- the end ---- */
+/* ---- finishing ---- */
 
 static int folder_sync(const struct backup_out *o)
 {
@@ -223,7 +227,7 @@ static int folder_sync(const struct backup_out *o)
         slash == NULL ? "."
                       : ctl_text(o->ctl, "%.*s", (int)(slash - o->path) + 1, o->path);
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    /* A folder that we may write and not read is synced with all its file system. */
+    /* An unreadable directory cannot be opened for fsync, so use syncfs. */
     int error = (fd >= 0 ? fsync(fd) : syncfs(o->fd)) == 0 ? 0 : errno;
 
     if (fd >= 0) {
@@ -268,8 +272,9 @@ static int newest_first(const void *a, const void *b)
     return strcmp(*(const char *const *)b, *(const char *const *)a);
 }
 
-/* Pointers to the paths of the other backups. Only this cluster's: the first backups of
- * a wiped one must not push out the last good ones. False: see errno. */
+/* Appends pointers to the paths of this cluster's other backups. Backups of other
+ * clusters are excluded, so that those of a wiped cluster cannot evict the last good
+ * ones. On failure returns false and sets errno. */
 static bool others_list(const struct backup_out *o, struct buf *out)
 {
     const char *ours = ctl_text(o->ctl, "kvd-[0-9]???????T??????.???Z-%016llx.jsonl",

@@ -1,13 +1,12 @@
-/* client/kvctl/backup/backup_out.h - where a backup goes: a file, a folder of them, a
- * pipe.
+/* client/kvctl/backup/backup_out.h - the destination of a backup: a file, a directory
+ * of backups, or a pipe.
  *
- * A file is written as FILE.part, which is locked, and takes FILE's place when it is
- * whole and synced: what fails leaves the old one alone. A pipe that takes nothing
- * blocks nobody; what it has not taken waits in memory.
+ * A file is written as FILE.part under a lock, and renamed to FILE once it is complete
+ * and fsynced, so a failure leaves an existing FILE unchanged. Writes to a full pipe do
+ * not block; the data is buffered in memory.
  *
- * Functions that return int give CTL_OK, or a status after a message.
- *
- * Threads:  one. */
+ * Functions that return int return CTL_OK, or a status after a message.
+ * Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 
@@ -20,29 +19,28 @@ enum {
 
 struct backup_out {
     struct ctl *ctl;
-    struct buf text; /* To be appended to; `sent` bytes of it are out. */
+    struct buf text; /* Callers append here; the first `sent` bytes are written. */
     size_t sent;
     size_t unsynced;
     int fd;           /* -1: none. */
-    bool may_block;   /* It is no regular file. */
-    bool is_file;     /* With a name of its own, once it is whole. */
-    const char *path; /* That name; in a folder from backup_out_end() on. */
-    const char *part; /* The file that is written; NULL: there is none, or no more. */
-    const char *directory; /* If the name is ours to choose; ends with a slash. */
+    bool may_block;   /* The output is not a regular file. */
+    bool is_file;     /* The output is renamed to `path` when complete. */
+    const char *path; /* In a directory, set by backup_out_end(). */
+    const char *part; /* The temporary file, or NULL. */
+    const char *directory; /* Set if kvctl chooses the name; ends with a slash. */
     uint64_t cluster;
 };
 
-/* Is `where` a folder, or to become one? */
+/* True if `where` is a directory or ends with a slash. */
 bool backup_out_is_dir(const char *where);
 
-/* where: FILE, DIR/ or "-". Close it in any case. */
+/* `where` is FILE, DIR/ or "-". Call backup_out_close() even after a failure. */
 int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
                     uint64_t cluster);
-/* Removes a file that has not come to its end. */
+/* Removes the temporary file of an unfinished backup. */
 void backup_out_close(struct backup_out *o);
 
-/* Writes what can be written, and waits `wait_ms` at most each time that a pipe is
- * full. */
+/* Writes as much as possible. Waits at most `wait_ms` for a full pipe. */
 int backup_out_write(struct backup_out *o, int wait_ms);
 
 static inline size_t backup_out_waiting(const struct backup_out *o)
@@ -50,14 +48,14 @@ static inline size_t backup_out_waiting(const struct backup_out *o)
     return o->text.len - o->sent;
 }
 
-/* Empties a file. */
+/* Truncates the temporary file and discards buffered data. */
 int backup_out_rewind(struct backup_out *o);
 
-/* Nothing waits: syncs it, and gives a file its name. */
+/* Fsyncs the output and gives a file its final name. No data may be buffered. */
 int backup_out_end(struct backup_out *o, uint64_t moment_ms);
 
-/* Behind backup_out_end() in a folder: deletes this cluster's oldest backups there but
- * `keep`, the new one among them. */
+/* After backup_out_end() in a directory, deletes all but the newest `keep` backups of
+ * this cluster. The new backup is always among those kept. */
 int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted);
 
 #endif

@@ -1,4 +1,5 @@
-/* client/kvctl/backup/backup_take.c - the watch, the pages, the users. */
+/* client/kvctl/backup/backup_take.c - runs a backup: the watch, the paged scan and the
+ * user table. */
 #include "client/kvctl/backup/backup_take.h"
 
 #include <stdio.h>
@@ -69,7 +70,8 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
                             });
     }
     b->is_starved |= batch->events_count > 0 && pos.len == 0;
-    /* A joint watch that waits before its beginning may know only some groups. */
+    /* A multi-group watch that is still starting may have the position of only some
+     * groups. */
     if (batch->text[0] == '\0' && token_is_valid(pos, 0)) {
         backup_merge_told(&b->merge, pos);
     }
@@ -149,9 +151,9 @@ static int scan(struct backup *b)
     return status;
 }
 
-/* ---- what is no key ---- */
+/* ---- cluster settings and users ---- */
 
-/* Of the group that asks the most of its replicas. */
+/* Describes the largest write quorum of any group that owns keys. */
 static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
 {
     size_t most = 0;
@@ -186,7 +188,7 @@ static int map_take(struct backup *b)
     return status;
 }
 
-/* Without `writes` it only finds out whether we may. */
+/* Without `writes`, only checks the permission. */
 static int users_take(struct backup *b, bool writes)
 {
     struct kv_request request = kv_user_list(kv_str(""));
@@ -224,7 +226,7 @@ static int users_take(struct backup *b, bool writes)
     return status;
 }
 
-/* ---- all of it ---- */
+/* ---- the whole backup ---- */
 
 int backup_prepare(struct backup *b)
 {
@@ -289,7 +291,7 @@ static int try_once(struct backup *b)
     return status;
 }
 
-/* All that was written is void. */
+/* Discards or voids all lines written so far. */
 static int begin_anew(struct backup *b)
 {
     int status = CTL_OK;

@@ -1,10 +1,7 @@
-/* client/kvctl/backup/backup_take.h - asks a cluster for all that a backup holds.
+/* client/kvctl/backup/backup_take.h - reads the contents of a backup from a cluster.
  *
- * Functions that return int give CTL_OK, or a status after a message; CTL_UNKNOWN
- * without one: a signal came, ctl->ended_by.
- *
- * Threads:  one.
- */
+ * Functions that return int return CTL_OK, or a status after a message. CTL_UNKNOWN
+ * without a message means that a signal arrived; see ctl->ended_by. Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_TAKE_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_TAKE_H
 
@@ -15,7 +12,8 @@
 #include "client/kvctl/core/scan.h"
 
 enum {
-    BACKUP_RESTART = -1, /* In place of a status: the try was in vain. */
+    /* Returned instead of a status: the attempt must be repeated. */
+    BACKUP_RESTART = -1,
     BACKUP_WHY_BYTES = 512,
 };
 
@@ -26,16 +24,17 @@ struct backup {
     struct backup_head head;
     struct backup_end end;
     struct ctl_progress progress;
-    bool is_under_way; /* Then a request that fails is tried for longer. */
-    uint64_t pause_us; /* That is owed. */
-    /* Of one try: */
+    bool is_under_way; /* From then on, transient failures are retried. */
+    uint64_t pause_us; /* Throttling delay not yet served. */
+    /* State of one attempt: */
     uint16_t slots[KV_SLOTS_COUNT];
     struct backup_merge merge;
-    struct kv_watch *watch;           /* NULL: it is over, */
-    int watch_error;                  /* for this reason. */
-    char watch_why[BACKUP_WHY_BYTES]; /* That, or what it waits for. */
+    struct kv_watch *watch;           /* NULL once the watch has stopped. */
+    int watch_error;                  /* The error that stopped it. */
+    char watch_why[BACKUP_WHY_BYTES]; /* The error text, or what the watch waits for. */
     json_t
-        *filters; /* The keys whose last line is a Bloom filter's head -> that head. */
+        /* Maps each key whose last line is a Bloom filter's head to that head. */
+        *filters;
     uint32_t filters_lost;
     bool is_starved;
     bool has_capped_ttl; /* See backup_ttl_is_capped(). */
@@ -43,44 +42,46 @@ struct backup {
 
 /* ---- backup_take.c ---- */
 
-/* Finds out which cluster it is (`head`), and whether this login may have all of it.
- * Needs ctl_loop_open() and ctl_open(). */
+/* Fills in b->head and checks that the user may read everything that a backup needs.
+ * Call ctl_loop_open() and ctl_open() first. */
 int backup_prepare(struct backup *b);
 
-/* Writes all lines to b->out, until none waits. */
+/* Writes all lines to b->out and drains it. */
 int backup_take(struct backup *b);
 
 /* ---- backup_ask.c ---- */
 
-/* Of a steady clock. */
+/* Monotonic time. */
 uint64_t backup_now_us(void);
-/* `what` is part of a backup, and was refused. */
+/* Reports that the user lacks `what`, and returns CTL_AUTH. */
 int backup_denied(const struct backup *b, const char *what);
-/* Has anything gone wrong beside us? */
+/* Checks for a signal, a failed watch and memory exhaustion. */
 int backup_trouble(struct backup *b);
-/* Until no more than that waits for the output. */
+/* Waits until at most to_bytes are buffered for the output. */
 int backup_drain(struct backup *b, size_t to_bytes);
-/* Listens for so long. What is less than a millisecond stays in *io_us. */
+/* Runs the event loop for *io_us. A remainder below 1 ms stays in *io_us. */
 int backup_rest(struct backup *b, uint64_t *io_us);
-/* Behind a step that began then: lets the cluster work, and the output catch up. */
+/* Throttles after a step that started at began_us, and lets the output catch up. */
 int backup_pace(struct backup *b, uint64_t began_us);
-/* With CTL_OK *out is there, and the caller's to free; its error is 0 or `expected`.
- * The request's deadline is what it gets beyond --timeout. */
+/* Sends a request, retrying transient failures once the backup has started. On CTL_OK
+ * the caller frees *out, whose error is 0 or `expected`. request.deadline_ms is added
+ * to --timeout. */
 int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out);
-/* Until the watch has brought the merge out of this phase. */
+/* Waits until the watch has advanced the merge out of `phase`. */
 int backup_watch_wait(struct backup *b, enum backup_phase phase);
 
 /* ---- backup_barrier.c ---- */
 
-/* Behind the last page: gives the merge its revisions, and fills in b->end. */
+/* After the last page, passes the barrier's revisions to the merge and fills in
+ * b->end. */
 int backup_moment_take(struct backup *b);
 
 /* ---- backup_filter.c ---- */
 
-/* For each line of a key that is written. */
+/* Call for each KEY or GONE line written, to track which keys are Bloom filters. */
 void backup_filter_note(struct backup *b, const struct backup_line *line);
-/* The watch is over, and b->filters has all filters of the moment. */
+/* Writes the bits of all filters in b->filters. Call after the watch has stopped. */
 int backup_filters_take(struct backup *b);
 
 #endif

@@ -1,8 +1,8 @@
-/* client/kvctl/backup/drill.c - `backup drill`: a restore for practice, into a node
- * here.
+/* client/kvctl/backup/drill.c - `backup drill`: tests a backup by restoring it into a
+ * temporary local node.
  *
- * It needs no cluster, and touches none but for the note. The node runs without TLS, so
- * the rows of users are checked, and not put. */
+ * A drill needs no cluster, and contacts the user's cluster only to record that it
+ * succeeded. The node runs without TLS, so user rows are validated but not restored. */
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -17,16 +17,16 @@
 #include "client/kvctl/core/loop.h"
 
 enum {
-    DRILL_TIMEOUT_MS = 60 * 1000, /* Of each call to that node. */
+    DRILL_TIMEOUT_MS = 60 * 1000, /* Per request to the temporary node. */
     DRILL_ASK_MS = 2000,          /* For the user's cluster. */
-    DRILL_ROOM = 3,               /* Times the backup: log, state, and what is free. */
+    DRILL_ROOM = 3, /* Multiple of the backup's size, for log, state and reserve. */
     MB = 1000 * 1000,
     NS_PER_MS = 1000 * 1000,
 };
 
 struct drill {
     struct ctl *ctl;
-    struct ctl own; /* For the user's cluster; ctl goes to the node. */
+    struct ctl own; /* For the user's cluster; `ctl` points to the temporary node. */
     struct source source;
     struct putter putter;
     struct local local;
@@ -40,7 +40,7 @@ static int room_check(const struct drill *d)
     uint64_t has;
 
     if (statvfs(d->local.directory, &about) != 0) {
-        return CTL_OK; /* The node will tell. */
+        return CTL_OK; /* The node will report a full disk. */
     }
     has = (uint64_t)about.f_bavail * about.f_frsize;
     return has >= wanted
@@ -71,7 +71,8 @@ static int node_fill(struct drill *d)
                             : restore_fill(&d->putter, &d->source, false, &d->keys);
 }
 
-/* Only the cluster that the backup is of, and without a word if there is none. */
+/* Records the drill in the backup's cluster. Stays silent if the endpoints are
+ * unreachable or belong to another cluster. */
 static bool note_leave(struct drill *d)
 {
     struct kv_request request = kv_status();
@@ -147,7 +148,7 @@ int ctl_drill(struct ctl *ctl)
     d->ctl = ctl;
     d->own = *ctl;
     arena_init(&d->own.arena, ctl->arena.block_bytes, 0);
-    if (ctl_endpoints(&d->own) != CTL_OK) { /* That was said; a drill needs none. */
+    if (ctl_endpoints(&d->own) != CTL_OK) { /* Reported, but not fatal. */
         d->own.endpoints = NULL;
     }
     status = source_open(&d->source, ctl, ctl->words[1], fd, kv_nil());

@@ -1,11 +1,9 @@
-/* client/kvctl/backup/import.h - how `import` reads a file: text, objects, records.
+/* client/kvctl/backup/import.h - the stages in which `import` parses a file.
  *
- * The parts are pure: bytes go in, and come out as UTF-8 (utf), as JSON objects with
- * their lines (objects), as a key and its value (record). None of them holds more than
- * one object, however long the file is.
- *
- * Threads:  one owner at a time.
- */
+ * Bytes are decoded to UTF-8 (utf_), split into JSON objects with line numbers
+ * (objects_), and converted to keys and values (record_). The stages perform no I/O and
+ * hold at most one object, however long the file is. Each state belongs to one thread
+ * at a time. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_IMPORT_H
 #define KV_CLIENT_KVCTL_BACKUP_IMPORT_H
 
@@ -14,67 +12,70 @@
 /* ---- import_encoding.c ---- */
 
 enum {
-    UTF_HEAD = 20, /* Bytes that tell what a file is. */
+    UTF_HEAD = 20, /* Bytes needed to detect a file's type. */
 };
 
-/* What the first bytes of a file say, UTF_HEAD of them or all that there are: NULL, or
- * that it is no text, as in "it is ...", and what to do. `command` is kvctl's that was
- * given the file: "import". */
+/* Detects unsupported file types from the first UTF_HEAD bytes, or from all of a
+ * shorter file. Returns NULL, or a description and remedy that complete "FILE is ...".
+ * `command` is the kvctl command to suggest, such as "import". */
 const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *command);
 
-/* Writes the bytes as UTF-8, at most 3 for each 2; returns how many of them it took:
- * half a character stays. `high` is parse_utf16_high() of the file. */
+/* Converts `in` to UTF-8, writing at most 3 bytes for every 2. Returns the number of
+ * bytes consumed, which excludes an incomplete character. `high` is the file's
+ * parse_utf16_high(). */
 size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len);
 
 /* ---- import_json.c ---- */
 
 enum objects_found {
-    OBJECTS_NONE, /* Not yet. */
-    OBJECTS_ONE,  /* An object, or one that breaks off where JSON cannot go on. */
-    OBJECTS_LONG, /* The beginning of one that has no room. */
-    OBJECTS_TEXT, /* The beginning of a line that is something else. */
-    OBJECTS_CUT,  /* The end, in the middle of a list. */
+    OBJECTS_NONE, /* More input is needed. */
+    OBJECTS_ONE,  /* An object, complete or cut off at a syntax error. */
+    OBJECTS_LONG, /* The start of an object that exceeds the buffer. */
+    OBJECTS_TEXT, /* The start of a line that is not an object. */
+    OBJECTS_CUT,  /* The input ended inside an array. */
 };
 
 enum objects_list {
-    OBJECTS_LINES, /* In no list. */
+    OBJECTS_LINES, /* Not in an array. */
     OBJECTS_ARRAY, /* [ {...}, {...} ] */
     OBJECTS_KVS,   /* {"header":{...}, "kvs":[ {...} ], ...}, as etcd writes it. */
     OBJECTS_ITEMS, /* {"items":[ {...} ], ...}, as `kvctl range -o json` does. */
 };
 
-/* Objects one behind the other: a line each, over several lines, or in a list. Of an
- * object that has a list, `text` keeps frame_len bytes while its members are read; the
- * object itself comes behind them, with null instead of the list. */
+/* Splits the input into objects, which may span lines or be elements of an array. While
+ * the array of an enclosing object (the frame) is read, `text` keeps the frame's first
+ * frame_len bytes. The frame is returned after its elements, with null in place of the
+ * array. */
 struct objects {
-    char *text; /* room bytes, the caller's; the object is behind frame_len. */
+    /* The caller's buffer of `room` bytes. The object starts at frame_len. */
+    char *text;
     size_t room;
     size_t len;
     size_t frame_len;
     enum objects_list list;
-    char newline;  /* '\n', or '\r' where there is no other. */
-    char before;   /* The last character outside of strings. */
-    uint32_t mark; /* Bytes of a byte-order mark, which files have that were joined. */
+    char newline;  /* '\n', or '\r' if the file has no '\n'. */
+    char before;   /* The last character outside strings. */
+    uint32_t mark; /* BOM bytes matched; concatenated files have several BOMs. */
     uint32_t depth;
     bool in_string;
     bool in_escape;
     bool in_text;
-    size_t name;      /* Where the last string of the object itself begins. */
-    uint64_t skip;    /* Lines that are not looked at. */
-    uint64_t line;    /* Where reading is; counted from 1, as the others. */
-    uint64_t begin;   /* Where the object begins. */
-    uint64_t resume;  /* From which line on it can be read again: often the same. */
-    uint64_t end;     /* Where the last one ended. */
-    uint64_t listing; /* Where the list begins. */
+    size_t name;      /* Offset of the object's last top-level string. */
+    uint64_t skip;    /* Number of leading lines to ignore. */
+    uint64_t line;    /* The current line. Lines count from 1. */
+    uint64_t begin;   /* First line of the current object. */
+    uint64_t resume;  /* Line from which to read that object again. */
+    uint64_t end;     /* Last line of the previous object. */
+    uint64_t listing; /* First line of the array. */
 };
 
 void objects_init(struct objects *o, char *text, size_t room, uint64_t skip);
-/* Reads until something is found; returns how many bytes that took. */
+/* Consumes input until something is found. Returns the number of bytes consumed. */
 size_t objects_take(struct objects *o, const char *in, size_t len,
                     enum objects_found *out);
-/* There are no more bytes: what is left. */
+/* Call at the end of the input. Returns what remains. */
 enum objects_found objects_end(struct objects *o);
-/* Lines of which nothing is needed any more. */
+/* Returns the number of leading lines that are fully consumed. */
 uint64_t objects_lines(const struct objects *o);
 
 static inline struct kv_view objects_text(const struct objects *o)
@@ -87,10 +88,10 @@ static inline struct kv_view objects_text(const struct objects *o)
 enum {
     RECORD_KEY_MAX = 480,
     RECORD_VALUE_MAX = 1024 * 1024,
-    RECORD_BYTES = RECORD_KEY_MAX + RECORD_VALUE_MAX + 4, /* Decoded by threes. */
+    RECORD_BYTES = RECORD_KEY_MAX + RECORD_VALUE_MAX + 4, /* base64 has 3-byte units. */
 };
 
-/* X(name, what keys had that is not in kvd behind an import) */
+/* Attributes that an import loses. X(name, text that completes "keys with ...") */
 #define RECORD_LOSS_MAP(X)                                                    \
     X(FLAGS, "flags (kvd does not store them)")                               \
     X(LEASE, "a lease (its TTL is not in the file, so they will not expire)") \
@@ -107,33 +108,33 @@ enum record_loss {
 
 #define RECORD_LOSS(name) (1u << RECORD_LOST_##name)
 
-/* The strings of another store's dump. */
+/* The encoding of the strings in another store's dump. */
 enum record_coding {
     RECORD_UNKNOWN,
     RECORD_BASE64,
-    RECORD_TEXT, /* They were decoded on the way. */
+    RECORD_TEXT, /* A tool has already decoded them. */
 };
 
 struct record {
-    struct kv_view key; /* Borrowed from the object, or in `bytes`. */
+    struct kv_view key; /* Points into the object or into `bytes`. */
     struct kv_view value;
-    uint64_t ttl_ms;           /* 0: it does not end. */
-    uint32_t lost;             /* RECORD_LOSS() of what it had. */
-    bool is_frame;             /* It only held a list, */
-    bool is_partial;           /* which says that there is more. */
-    bool is_foreign;           /* Of another store's dump, */
-    bool is_long;              /* and too long for kvd; key or value are empty then. */
-    bool is_enveloped;         /* In the list "kvs" of etcdctl's output. */
-    enum record_coding coding; /* Of all records of a file; unknown before the first. */
-    uint8_t *bytes;            /* RECORD_BYTES, the caller's. */
+    uint64_t ttl_ms;           /* 0: no TTL. */
+    uint32_t lost;             /* RECORD_LOSS() bits. */
+    bool is_frame;             /* The object only enclosed an array. */
+    bool is_partial;           /* The frame says that the dump is partial. */
+    bool is_foreign;           /* The object is from another store's dump. */
+    bool is_long; /* The key or value is too long for kvd, and left empty. */
+    bool is_enveloped; /* The object is in the array "kvs" of etcdctl's output. */
+    enum record_coding coding; /* Applies to all records of a file. */
+    uint8_t *bytes;            /* The caller's buffer of RECORD_BYTES. */
 };
 
-/* Parses what was found. Returns the object, the caller's to drop, or NULL and what is
- * wrong. Such texts are in ctl's arena. */
+/* Parses what objects_take() found. Returns an object that the caller must release, or
+ * NULL with an error text in *out_why. Error texts live in ctl->arena. */
 json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_found found,
                      const char **out_why);
-/* Reads a key and its value as kvctl, Consul or etcd write them. NULL, or what is
- * wrong. */
+/* Reads a key and value in the format of kvctl, Consul or etcd. Returns NULL or an
+ * error text. */
 const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list list,
                         struct record *out);
 

@@ -1,8 +1,8 @@
-/* client/kvctl/backup/import_backup.c - `import` of a backup, into a cluster that
- * lives.
+/* client/kvctl/backup/import_backup.c - `import` of a backup into a cluster that is in
+ * use.
  *
- * Each key is put as it was at the backup's moment. Nothing is deleted, and users stay
- * as they are. */
+ * Each key is put with its state at the backup barrier. No key is deleted and no user
+ * is changed. */
 #include "client/kvctl/backup/restore.h"
 
 #include "client/kvctl/core/call.h"

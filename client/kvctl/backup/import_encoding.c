@@ -1,5 +1,5 @@
-/* client/kvctl/backup/import_encoding.c - a file's bytes as UTF-8, or what else it
- * is. */
+/* client/kvctl/backup/import_encoding.c - detects a file's type and decodes it to
+ * UTF-8. */
 #include "client/kvctl/backup/import.h"
 #include "common/util/parse.h"
 
@@ -10,13 +10,13 @@
     "start redis-server --port 6390 in a directory with a copy of it, then: python3 " \
     "/usr/share/kvd/from-redis.py 127.0.0.1:6390 | kvctl import -"
 
-/* The first one that fits counts. */
+/* The first matching row applies. */
 static const struct magic_row {
     size_t at;
     const char *bytes;
     size_t len;
     const char *what;
-    const char *filter; /* What unpacks it; NULL: `what` says all. */
+    const char *filter; /* The command that decodes the file, or NULL. */
 } magic_rows[] = {
     {0, "\x1f\x8b", 2, "compressed by gzip", "zcat"},
     {0, "\x28\xb5\x2f\xfd", 4, "compressed by zstd", "zstdcat"},
@@ -30,7 +30,7 @@ static const struct magic_row {
      NULL},
     {0, "\xff\xfe\0\0", 4, "encoded as UTF-32; save it as UTF-8", NULL},
     {0, "\0\0\xfe\xff", 4, "encoded as UTF-32; save it as UTF-8", NULL},
-    /* It is a tar, and comes out of the zcat that the first row names. */
+    /* A Consul snapshot is a gzipped tar file; this matches it after zcat. */
     {0, "meta.json\0", 10, "a Consul snapshot, which only Consul can read: " CONSUL_HOW,
      NULL},
     {16, "\xed\xda\x0c\xed", 4,

@@ -1,14 +1,13 @@
-/* client/kvctl/backup/import_json.c - JSON objects one behind the other, in whatever
- * layout.
+/* client/kvctl/backup/import_json.c - splits a stream of JSON objects, in any layout.
  *
- * It finds where an object begins and ends, and stops where none can go on: so a line
- * that lacks its brace does not swallow those behind it. What is in an object is read
- * by jansson, which says what is wrong with it. */
+ * The splitter only finds where each object begins and ends. It stops where no object
+ * can continue, so a line without its closing brace does not swallow the following
+ * lines. jansson parses the object and reports syntax errors. */
 #include "client/kvctl/backup/import.h"
 
 enum {
-    TEXT_MAX = 60,  /* So much of a line that is no object is shown. */
-    DOS_END = 0x1a, /* `copy a+b c` writes it behind the last line. */
+    TEXT_MAX = 60,  /* Bytes shown of a line that is not an object. */
+    DOS_END = 0x1a, /* DOS `copy a+b c` appends this byte. */
 };
 
 void objects_init(struct objects *o, char *text, size_t room, uint64_t skip)
@@ -25,7 +24,7 @@ static bool is_blank(char c)
 static void object_begin(struct objects *o, char c)
 {
     o->begin = o->line;
-    /* Behind the end of another one on the same line it cannot be found again. */
+    /* Reading cannot resume at a line on which the previous object ends. */
     if (o->frame_len == 0 && o->line != o->end) {
         o->resume = o->line;
     }
@@ -34,7 +33,7 @@ static void object_begin(struct objects *o, char c)
     o->before = c;
 }
 
-/* The list ends: the object that it stands in goes on. */
+/* Closes the array and continues with its frame, if any. */
 static void list_end(struct objects *o)
 {
     if (o->frame_len > 0) {
@@ -47,7 +46,7 @@ static void list_end(struct objects *o)
     o->list = OBJECTS_LINES;
 }
 
-/* Between objects. */
+/* Handles a character between objects. */
 static void between(struct objects *o, char c)
 {
     static const char mark[] = "\xef\xbb\xbf";
@@ -58,7 +57,7 @@ static void between(struct objects *o, char c)
         o->list = OBJECTS_ARRAY;
         o->listing = o->line;
     } else if (c == ']' && (o->list != OBJECTS_LINES || o->skip > 0)) {
-        list_end(o); /* With lines skipped, the list may have begun in them. */
+        list_end(o); /* The array may have begun in the skipped lines. */
     } else if (c == '{') {
         object_begin(o, c);
         o->depth = 1;
@@ -68,7 +67,7 @@ static void between(struct objects *o, char c)
     }
 }
 
-/* Is the string before a colon the name of a list of keys? */
+/* Returns the kind of key array that the current field name introduces, if any. */
 static enum objects_list list_of(const struct objects *o)
 {
     const char *name = o->text + o->name;
@@ -142,7 +141,7 @@ static enum objects_found step(struct objects *o, char c)
         between(o, c);
         return OBJECTS_NONE;
     }
-    /* A frame leaves room for "null", and for an object's first character. */
+    /* Leave space for a frame's "null" and for an object's first character. */
     return o->len + 8 >= o->room ? OBJECTS_LONG : in_object(o, c);
 }
 
@@ -162,7 +161,7 @@ size_t objects_take(struct objects *o, const char *in, size_t len,
         o->end = o->line;
         o->depth = 0;
         o->in_string = false;
-        /* So the line is known to be read where that is all of it. */
+        /* Consume the rest of the line if it is empty, so that it counts as done. */
         while (at < len && in[at] != o->newline &&
                (is_blank(in[at]) || in[at] == ',')) {
             at++;

@@ -1,16 +1,16 @@
-/* client/kvctl/backup/import_record.c - a JSON object as a key and its value.
+/* client/kvctl/backup/import_record.c - converts a JSON object to a key and value.
  *
- *   {"key":"user/1","value":"ann","rev":12,"ttl_ms":2951}       `kvctl export`
+ *   {"key":"user/1","value":"ann","rev":12,"ttl_ms":2951}     `kvctl export`
  *   {"key_b64":"/w==","value_b64":"AAE="}
- *   {"key":"user/1","flags":0,"value":"YW5u"}                   `consul kv export`
- *   {"Key":"user/1","Flags":0,"Value":"YW5u","LockIndex":0}    Consul's /v1/kv/?recurse
- *   {"key":"dXNlci8x","mod_revision":2,"value":"YW5u"}          `etcdctl get -w json`
+ *   {"key":"user/1","flags":0,"value":"YW5u"}                 `consul kv export`
+ *   {"Key":"user/1","Flags":0,"Value":"YW5u","LockIndex":0}   Consul's /v1/kv/?recurse
+ *   {"key":"dXNlci8x","mod_revision":2,"value":"YW5u"}        `etcdctl get -w json`
  *
- * Which program wrote it is told by fields that only that program writes. Any other
- * program's field is refused, so that nothing is dropped without a word. The strings of
- * other stores may have been decoded on the way (jq's @base64d): the first one that is
- * not empty tells. Within etcdctl's envelope a string that is valid base64 is base64.
- */
+ * The format is detected from fields that only one program writes. Fields outside that
+ * format are rejected, so that no data is dropped silently. A tool such as jq's
+ * @base64d may have decoded another store's strings; the first nonempty string decides
+ * this for the file. Within etcdctl's envelope, a string that is valid base64 is taken
+ * as base64. */
 #include "client/kvctl/backup/import.h"
 #include "rpc/limits.h"
 #include "common/util/parse.h"
@@ -21,7 +21,7 @@
 
 enum {
     TYPO_EDITS = 2,
-    ALIKE = 3, /* Fields that begin with the same letters are meant: ttl, val. */
+    ALIKE = 3, /* A common prefix of this length suggests a field: ttl, val. */
 };
 
 #define LINE_LOOKS "A line looks like: {\"key\":\"user/1\",\"value\":\"ann\"}"
@@ -31,14 +31,14 @@ enum form {
     CONSUL,
     CONSUL_API,
     ETCD,
-    FRAME, /* An object that had a list of keys. */
+    FRAME, /* An object that enclosed an array of keys. */
 };
 
 static const struct field_row {
     const char *name;
     enum form form;
-    bool tells;    /* Only this form has it. */
-    uint32_t lost; /* RECORD_LOSS(), unless it says 0, nothing or "default". */
+    bool tells;    /* Only this format has the field. */
+    uint32_t lost; /* RECORD_LOSS(), unless is_default() holds for the value. */
 } field_rows[] = {
     {"key", KVCTL, false, 0},
     {"value", KVCTL, false, 0},
@@ -46,7 +46,8 @@ static const struct field_row {
     {"key_b64", KVCTL, false, 0},
     {"value_b64", KVCTL, false, 0},
     {"rev", KVCTL, false, 0},
-    {"at", KVCTL, false, 0}, /* This one and the next: `get` and `watch`, -o json. */
+    /* `at` and `found` come from `get` and `watch` with -o json. */
+    {"at", KVCTL, false, 0},
     {"found", KVCTL, false, 0},
     {"type", KVCTL, false, 0},
     {"prev", KVCTL, false, 0},
@@ -81,7 +82,7 @@ static const struct field_row {
 
 /* ---- JSON ---- */
 
-/* The first words of what was found, for a message. */
+/* Returns the text trimmed and escaped for a message. */
 static const char *words_of(struct ctl *ctl, struct kv_view text)
 {
     struct kv_bytes words = parse_trim(kv_bytes(text.data, text.len));
@@ -89,7 +90,8 @@ static const char *words_of(struct ctl *ctl, struct kv_view text)
     return ctl_escape(ctl, kv_mem(words.data, words.len));
 }
 
-/* How Miller makes lines of a table that begins with this line; "": it is none. */
+/* Suggests a Miller command if the line looks like a CSV or TSV header; otherwise
+ * "". */
 static const char *table_hint(struct ctl *ctl, struct kv_view text)
 {
     const char *format = memchr(text.data, '\t', text.len) != NULL  ? "--itsv"
@@ -151,7 +153,7 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
             words_of(ctl, text), o->end == 0 ? table_hint(ctl, text) : "");
         return NULL;
     }
-    /* Whole numbers as others write them are greater than jansson's. */
+    /* Other programs write integers that exceed jansson's range. */
     object = json_loadb(
         text.data, text.len,
         JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, &error);
@@ -177,7 +179,7 @@ static enum form form_of(const json_t *object, enum objects_list list)
     return list == OBJECTS_KVS ? ETCD : KVCTL;
 }
 
-/* 0, as a number or text, no text, and the place that all keys are in. */
+/* True for 0, "0", an empty string and "default", Consul's default namespace. */
 static bool says_nothing(const json_t *value)
 {
     const char *text = json_string_value(value);
@@ -187,7 +189,7 @@ static bool says_nothing(const json_t *value)
                               strcmp(text, "default") == 0;
 }
 
-/* An object without a key is of another shape: how jq makes lines of it. */
+/* Suggests a jq command that converts an object without a key field; otherwise "". */
 static const char *shape_hint(struct ctl *ctl, const json_t *object,
                               enum objects_list list, const char *name)
 {
@@ -239,7 +241,7 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
                     shape_hint(ctl, object, list, name));
 }
 
-/* NULL, or which field is none of this form's. */
+/* Returns NULL, or an error text for a field that the format does not have. */
 static const char *fields_check(struct ctl *ctl, const json_t *object, enum form form,
                                 enum objects_list list, uint32_t *out_lost)
 {
@@ -265,7 +267,7 @@ static const char *fields_check(struct ctl *ctl, const json_t *object, enum form
 
 /* ---- bytes ---- */
 
-/* UTF-8 with no other control characters than tabs and ends of lines. */
+/* True for UTF-8 without control characters other than white space. */
 static bool is_text(struct kv_view bytes)
 {
     json_t *text = json_stringn(bytes.data, bytes.len);
@@ -280,15 +282,17 @@ static bool is_text(struct kv_view bytes)
     return is;
 }
 
-/* The key, or the value. */
+/* Describes how to read the key or the value. */
 struct part {
-    const char *name;  /* Of the field with its text, */
-    const char *coded; /* or its base64. */
-    bool is_foreign;   /* The text is base64, too, unless it was decoded. */
-    size_t most;       /* So many bytes, */
-    uint8_t *bytes;    /* with room for them, should they have to be decoded. */
-    bool may_be_long;  /* Other stores take more, and nobody can mend their dumps. */
-    bool *is_long;     /* Set if it is. */
+    const char *name;  /* The field with the plain text. */
+    const char *coded; /* The field with base64. */
+    bool is_foreign;   /* `name` also holds base64, unless a tool decoded it. */
+    size_t most;       /* Maximum length in bytes. */
+    uint8_t *bytes;    /* Buffer for decoding. */
+    /* Skip the record instead of failing if it exceeds `most`: other stores have higher
+     * limits, and their dumps are hard to edit. */
+    bool may_be_long;
+    bool *is_long;     /* Set if it exceeds `most`. */
 };
 
 static const char *string_read(struct ctl *ctl, const struct part *p, const char *name,
@@ -317,7 +321,8 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
                : NULL;
 }
 
-/* Another store's string: is it still base64? NULL, or that nothing tells. */
+/* Decides whether another store's strings are still base64. Returns NULL, or an error
+ * text if that is ambiguous. */
 static const char *coding_read(struct ctl *ctl, const struct part *p,
                                const json_t *json, struct record *out)
 {
@@ -345,7 +350,7 @@ static const char *coding_read(struct ctl *ctl, const struct part *p,
     return NULL;
 }
 
-/* NULL, or what is wrong. */
+/* Returns NULL or an error text. */
 static const char *part_read(struct ctl *ctl, const json_t *object,
                              const struct part *p, struct record *r,
                              struct kv_view *out)
@@ -370,7 +375,7 @@ static const char *part_read(struct ctl *ctl, const json_t *object,
                                      p->is_foreign && r->coding == RECORD_BASE64, out);
 }
 
-/* What is left of the key's time, if it ends. NULL, or what is wrong. */
+/* Reads the TTL; 0 if there is none. Returns NULL or an error text. */
 static const char *ttl_read(const json_t *object, uint64_t *out)
 {
     const json_t *ttl = json_object_get(object, "ttl_ms");
@@ -420,7 +425,7 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
     if (why != NULL) {
         return why;
     }
-    /* A value that is empty is null in Consul's answers, and nothing in etcd's. */
+    /* Consul's API writes an empty value as null, and etcd omits it. */
     if ((is_api && json_is_null(text)) || (form == ETCD && text == NULL)) {
         out->value = kv_mem("", 0);
         out->lost |= text == NULL ? RECORD_LOSS(VALUE) : 0;

@@ -1,4 +1,5 @@
-/* client/kvctl/backup/notes.c - cluster.note, cluster.close, cluster.open. */
+/* client/kvctl/backup/notes.c - the client side of cluster.note, cluster.close and
+ * cluster.open. */
 #include "client/kvctl/backup/notes.h"
 
 #include <stdlib.h>
@@ -11,16 +12,17 @@
 
 enum {
     LOOK_AGAIN_MS = 20,
-    NO_BACKUP_ID = 2, /* Those of backups are odd. */
+    NO_BACKUP_ID = 2, /* Backup IDs are odd. */
 };
 
-/* Each has the whole timeout, however long the command has run. */
+/* Gives the next step the full timeout, however long the command has run. */
 static void deadline_renew(struct ctl *ctl)
 {
     ctl->deadline_at = uv_hrtime() / 1000000 + ctl->timeout_ms;
 }
 
-/* All three may be sent twice. The result is the caller's to free. */
+/* Retries after an unknown outcome, since all three methods are idempotent. The caller
+ * frees *out. */
 static int ask(struct ctl *ctl, struct kv_request request, const struct kv_result **out)
 {
     deadline_renew(ctl);
@@ -66,7 +68,7 @@ int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_not
     return CTL_OK;
 }
 
-/* Waits until each node that answers has the map of this epoch. */
+/* Waits until every node that responds has the map of this epoch. */
 static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
 {
     deadline_renew(ctl);
@@ -99,7 +101,7 @@ static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
     }
 }
 
-/* Returns the epoch, and whether it was so before. */
+/* Closes or opens the cluster. *out_was is true if it already was in that state. */
 static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id, uint64_t *out_epoch,
                       bool *out_was)
 {
@@ -137,7 +139,7 @@ int ctl_restore_open(struct ctl *ctl, uint64_t id)
     return status == CTL_OK ? epoch_wait(ctl, epoch, "open") : status;
 }
 
-/* The refusal of a wrong id names the right one. */
+/* The error for a wrong ID contains the right one. */
 int ctl_restore_which(struct ctl *ctl, uint64_t *out_id)
 {
     struct kv_request request = kv_request_make(KV_OP_OPEN, kv_nil());

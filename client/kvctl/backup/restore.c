@@ -1,11 +1,11 @@
-/* client/kvctl/backup/restore.c - `restore`: an empty cluster becomes what a backup
- * holds.
+/* client/kvctl/backup/restore.c - `restore`: loads a backup into an empty cluster.
  *
- *   check the file ─► look ─► close ─► look again ─► keys ─► compare ─► users ─► open
+ *   verify file ─► check empty ─► close ─► recheck ─► keys ─► compare ─► users ─► open
  *
- * The first look spares a living cluster the closing. Whatever fails behind the second
- * one leaves the cluster closed, so that nobody meets half a restore; the same command
- * goes on, and only `--abandon` with the backup's id opens it as it is. */
+ * The first check avoids closing a cluster that is in use. A failure after the second
+ * check leaves the cluster closed, so that clients never see a partial restore.
+ * Repeating the command resumes the restore, and only `--abandon` with the backup's ID
+ * opens the cluster with partial data. */
 #include <stdio.h>
 #include <unistd.h>
 #include <uv.h>
@@ -18,10 +18,10 @@
 #include "rpc/feature_level.h"
 
 enum {
-    RESTORE_TIMEOUT_MS = 30 * 1000, /* Of each call: an election must not end it. */
+    RESTORE_TIMEOUT_MS = 30 * 1000, /* Per request; outlasts an election. */
     RESTORE_GLANCE_MS = 300,
     RESTORE_NAMES_SHOWN = 50,
-    RESTORE_REV_SHIFT = 20, /* Founding numbers are multiples of 2^20. */
+    RESTORE_REV_SHIFT = 20, /* Initial revisions are multiples of 2^20. */
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -29,11 +29,11 @@ struct restore {
     struct ctl *ctl;
     struct source source;
     struct putter putter;
-    uint64_t began_ms; /* Of uv_hrtime(). */
+    uint64_t began_ms; /* From uv_hrtime(). */
     uint64_t cluster;
     uint64_t keys;
     bool goes_on;
-    json_t *users, *kept; /* Names. */
+    json_t *users, *kept; /* User names. */
 };
 
 static int refuse(const char *why)
@@ -42,7 +42,7 @@ static int refuse(const char *why)
     return CTL_REFUSED;
 }
 
-/* ---- may it be restored here? ---- */
+/* ---- preconditions ---- */
 
 static struct kv_request first_key(void)
 {
@@ -53,7 +53,8 @@ static struct kv_request first_key(void)
     return request;
 }
 
-/* Judges the answer to first_key(). */
+/* Checks in the response to first_key() that the cluster is empty and that its
+ * revisions are not below the backup's. */
 static int empty_check(const struct restore *re, const struct kv_result *r)
 {
     const struct source *s = &re->source;
@@ -66,7 +67,7 @@ static int empty_check(const struct restore *re, const struct kv_result *r)
             "empty cluster, or add the keys to this one: kvctl import %s",
             ctl_escape(ctl, r->items_count > 0 ? r->items[0].key : r->next), s->word));
     }
-    /* Within one cluster, revisions go on by themselves. */
+    /* In the backup's own cluster, revisions only increase. */
     for (size_t i = 0; i < r->ats_count && re->cluster != s->head.cluster; i++) {
         if (r->ats[i].rev < s->end.rev) {
             return refuse(ctl_text(
@@ -89,8 +90,8 @@ static bool says_closed(const struct kv_result *r)
     return r->error != 0 && strstr(r->text, "being restored") != NULL;
 }
 
-/* Passes a cluster that is empty, or closed. A closed one lets a read wait until its
- * deadline, so that is short at first. */
+/* Accepts an empty or closed cluster. A closed cluster delays a read until its
+ * deadline, so the first attempt has a short deadline. */
 static int open_look(const struct restore *re)
 {
     struct kv_request request = first_key();
@@ -162,8 +163,9 @@ static int first_find(void *ctx, const struct backup_line *l)
     return CTL_OK;
 }
 
-/* A run that ended before its second look may have locked in somebody's keys. It has
- * put none then, so the first key tells. */
+/* A run that was interrupted before its second check may have closed a cluster that
+ * holds other clients' keys. That run has put no keys, so checking the first key
+ * against the backup is enough. */
 static int strangers_check(struct restore *re, const struct kv_result *r)
 {
     struct first first = {.item = r->items};
@@ -184,8 +186,9 @@ static int strangers_check(struct restore *re, const struct kv_result *r)
         ctl_escape(re->ctl, first.item->key), (unsigned long long)re->source.head.id));
 }
 
-/* A key may have come since the first look. *out_may_go_on: it is closed, as far as is
- * known, and another run may get further. */
+/* Closes the cluster and checks it again, since a key may have been written after the
+ * first check. Sets *out_can_resume if the cluster is believed to be closed and another
+ * run could succeed. */
 static int cluster_close(struct restore *re, bool *out_may_go_on)
 {
     uint64_t id = re->source.head.id;
@@ -199,7 +202,7 @@ static int cluster_close(struct restore *re, bool *out_may_go_on)
     status = restore_call(re->ctl, first_key(), &r);
     if (status == CTL_OK && re->goes_on) {
         status = strangers_check(re, r);
-        *out_may_go_on = status != CTL_REFUSED; /* That has said what to do. */
+        *out_may_go_on = status != CTL_REFUSED; /* A refusal has its own remedy. */
     } else if (status == CTL_OK) {
         status = empty_check(re, r);
     }
@@ -210,7 +213,7 @@ static int cluster_close(struct restore *re, bool *out_may_go_on)
     return status;
 }
 
-/* ---- what came of it ---- */
+/* ---- output ---- */
 
 static void names_print(const char *before, const json_t *names, const char *behind)
 {
@@ -257,7 +260,7 @@ static void report(const struct restore *re)
     printf("The cluster is open. Restart the clients of the old cluster.\n");
 }
 
-/* ---- all of it ---- */
+/* ---- the command ---- */
 
 static int restore_run(struct restore *re)
 {
@@ -295,7 +298,8 @@ static int restore_run(struct restore *re)
     return ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
 }
 
-/* Who is there, before a long file is read for nobody. */
+/* Reads the cluster's ID. This fails early, before a long file is verified, if the
+ * cluster is unreachable. */
 static int cluster_find(struct restore *re)
 {
     const struct kv_result *r;
@@ -305,13 +309,13 @@ static int cluster_find(struct restore *re)
         re->cluster = r->cluster->id;
         kv_result_free(r);
     }
-    kv_free(re->ctl->client); /* The puts need one that is on a loop. */
+    kv_free(re->ctl->client); /* The puts need a client on the event loop. */
     re->ctl->client = NULL;
     return status;
 }
 
-/* Without the id it only tells: nobody opens half a restore by a slip, nor a later one
- * than he meant. */
+/* Without the right ID, only explains the consequences. This prevents abandoning a
+ * restore by accident, or a later restore than the intended one. */
 static int abandon(struct ctl *ctl)
 {
     const char *id_text;

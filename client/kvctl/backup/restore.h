@@ -1,12 +1,10 @@
-/* client/kvctl/backup/restore.h - a backup on its way back: `restore`, `drill`,
- * `import`.
+/* client/kvctl/backup/restore.h - loads a backup into a cluster, for `restore`, `backup
+ * drill` and `import`.
  *
- *   source ──► keys as of the moment ──► putter ──► cluster ──► read back, compared
+ *   source ──► final state of each key ──► putter ──► cluster ──► verification
  *
- * A source is read to its end, with all checks, before its first key is handed out.
- * Functions that return int give CTL_OK, or a status after a message.
- *
- * Threads:  one. */
+ * A source is read and verified completely before it yields its first key. Functions
+ * that return int return CTL_OK, or a status after a message. Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 #define KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 
@@ -14,24 +12,25 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 
-/* ---- restore_later.c: which line of a key is its last; pure ---- */
+/* ---- restore_later.c: finds the last line for each key; no I/O ---- */
 
 struct later_row {
     uint64_t hash[2]; /* Of the key. */
     uint64_t line;
 };
 
-/* Zeroed, it is empty. Takes 24 bytes for each key, and up to as many in reserve. */
+/* A zeroed struct is empty. Uses 24 bytes per key, and at most as much again in unused
+ * capacity. */
 struct later {
     struct later_row *rows;
     size_t count, cap;
 };
 
-/* Lines come in ascending order. False: no memory. */
+/* Add lines in ascending order. Returns false if out of memory. */
 bool later_add(struct later *l, struct kv_view key, uint64_t line);
-/* Behind the last later_add(). */
+/* Call after the last later_add() and before later_has(). */
 void later_end(struct later *l);
-/* Was a line behind this one added for the key? */
+/* True if a line after `line` was added for the key. */
 bool later_has(const struct later *l, struct kv_view key, uint64_t line);
 void later_close(struct later *l);
 
@@ -39,61 +38,62 @@ void later_close(struct later *l);
 
 struct source {
     struct ctl *ctl;
-    const char *name; /* For messages, */
-    const char *word; /* and for commands in them. */
+    const char *name; /* The file's name, escaped for messages. */
+    const char *word; /* The file's name, quoted for a shell. */
     struct backup_head head;
     struct backup_end end;
     uint64_t bytes;
-    struct buf users;      /* A table of rpc/user.h, in the order of the file. */
+    struct buf users;      /* An encoded user table, in file order. */
     uint64_t until_ms_max; /* The latest expiry time; 0: no key has a TTL. */
-    int fd;                /* Its own; it can be read again from `begin`. */
+    int fd;                /* Owned; seekable to `begin`. */
     off_t begin;
-    uint64_t void_lines; /* They stand above an "again". */
-    uint64_t hash;       /* Of the first reading. */
-    uint64_t at;         /* Bytes that a walk has behind it. */
+    uint64_t void_lines; /* Lines up to the last "again", which are ignored. */
+    uint64_t hash;       /* Checksum from the verification pass. */
+    uint64_t at;         /* Bytes that the current walk has read. */
     struct later later;
 };
 
-/* Opens the file, or stdin for "-"; *out_fd is the caller's to close. */
+/* Opens the file, or stdin for "-". The caller closes *out_fd. */
 int source_file(struct ctl *ctl, const char *path, int *out_fd);
-/* Reads and checks all of a backup; `first` was taken from `fd` before. A pipe is
- * copied to a file without a name. Close the source also after a failure. */
+/* Reads and verifies a whole backup. `first` holds the bytes already read from `fd`. A
+ * pipe is copied to an unlinked temporary file. Call source_close() even after a
+ * failure. */
 int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
                 struct kv_view first);
 void source_close(struct source *s);
 
-/* Tells each key once, as it was at the moment, and the rows of filters, until `take`
- * fails. */
+/* Calls `take` once for each key, with its state at the backup barrier, and for each
+ * row of a Bloom filter. Stops when `take` fails. */
 int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_line *l),
                 void *ctx);
 
-/* $TMPDIR, or where large files may lie for a while. */
+/* Returns the directory for large temporary files: $TMPDIR, or /var/tmp. */
 const char *source_dir(void);
 
 /* ---- restore_filter.c ---- */
 
-/* The Bloom filters of one walk. Zeroed, there are none. */
+/* The Bloom filters of one walk. A zeroed struct is empty. */
 struct filters {
-    json_t *heads;    /* Not begun yet: key -> [hash of the head, is it empty?] */
-    struct buf parts; /* Of this one, not sent yet: */
+    json_t *heads;    /* Filters not yet loaded: key -> [hash of the head, is empty]. */
+    struct buf parts; /* Unsent rows of the current filter, `key`. */
     uint8_t key[KV_KEY_BYTES_MAX];
     size_t key_len;
     bool is_wanted;
 };
 
 bool filter_is_head(struct kv_view value);
-/* Of a head, without what loading changes. */
+/* Hashes a filter's head without its ID, which loading changes. */
 uint64_t filter_hash(struct kv_view value, uint64_t seed);
-/* For each key that is put. */
+/* Call for each key that is put. */
 int filters_note(struct filters *f, const struct backup_line *l);
-/* For each row, once no put is under way. */
+/* Call for each row of a filter, with no put in flight. */
 int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l);
-/* Loads the rest, unless `status` is a failure, and forgets all. */
+/* Loads the remaining rows unless `status` is a failure, and resets *f. */
 int filters_end(struct filters *f, struct ctl *ctl, int status);
 
 /* ---- restore_put.c ---- */
 
-/* Of keys and their values, in any order. */
+/* An order-independent checksum of keys and values. */
 struct sum {
     uint64_t count, hash;
 };
@@ -102,13 +102,13 @@ void sum_add(struct sum *s, struct kv_view key, struct kv_view value);
 
 struct putter_slot;
 
-/* Puts under way at ctl's client, which is on ctl's loop. */
+/* Pipelines puts through ctl's client, which must run on ctl's loop. */
 struct putter {
     struct ctl *ctl;
     const struct source *source;
-    struct kv_request put; /* What all of them have, as if_rev. */
-    bool reads_back;       /* Each key that ends, right behind its put. */
-    uint64_t done, there;  /* Put; not put, because of if_rev. */
+    struct kv_request put; /* Template for all puts. */
+    bool reads_back;       /* Verify each key with a TTL right after its put. */
+    uint64_t done, there;  /* Keys written; keys skipped because they exist. */
     uint64_t capped;       /* Keys for which backup_ttl_is_capped() is true. */
     struct filters filters;
     struct ctl_progress progress;
@@ -118,42 +118,47 @@ struct putter {
     uint64_t flight_bytes, turns;
 };
 
-/* Takes --flight. The putter has to outlive ctl's client. */
+/* Parses --flight. The putter must outlive ctl's client. */
 int putter_init(struct putter *p, struct ctl *ctl, const struct source *source);
-/* Starts the put of a key, with the time that it had left; or of a row of a filter. */
+/* Starts the put of a key with its remaining TTL, or loads a row of a filter. */
 int putter_put(struct putter *p, const struct backup_line *l);
-/* Lets calls go on; for lines that are not put. */
+/* Keeps the event loop running. Call for each line that is not put. */
 int putter_turn(struct putter *p);
-/* Waits for what is under way. `status` is that of the walk, and goes first. */
+/* Waits for the puts in flight. A failure in `status`, the walk's result, takes
+ * precedence over the putter's. */
 int putter_end(struct putter *p, int status);
-/* Says what did not come along whole. */
+/* Warns about keys whose TTL the backup may have capped. */
 void putter_tell(const struct putter *p);
 
-/* One call, with the timeout for itself and no fence. */
+/* Sends one request, with a full timeout and no fencing token. */
 int restore_call(struct ctl *ctl, struct kv_request request,
                  const struct kv_result **out);
-/* "1,204,112 keys", or for NULL the number alone; in the arena. */
+/* Returns a string such as "1,204,112 keys" in ctl->arena; only the number if `one` is
+ * NULL. */
 const char *restore_count(struct ctl *ctl, uint64_t count, const char *one);
 
 /* ---- restore_fill.c ---- */
 
-/* Puts all keys into a cluster that has no others, reads them back and compares.
- * `goes_on`: some may be there. *out_keys: how many the backup has. */
+/* Puts all keys into a cluster that has no other keys, then reads them back and
+ * compares. With `is_resumed`, some may already exist. Sets *out_keys to the number of
+ * keys in the backup. */
 int restore_fill(struct putter *p, struct source *s, bool goes_on, uint64_t *out_keys);
 
 /* ---- restore_users.c ---- */
 
-/* Those of the backup, without the rows of root and nodes. */
+/* Counts the backup's users, excluding root and nodes. */
 uint32_t restore_users_count(const struct source *s);
-/* Could they be put into this cluster? */
+/* Fails if the backup has users and kvctl is not logged in. */
 int restore_users_check(struct ctl *ctl, const struct source *s);
-/* Puts them, and appends their names to one of two lists. */
+/* Creates the users. Appends each name to `put`, or to `kept` if the cluster's row was
+ * left unchanged. */
 int restore_users_put(struct ctl *ctl, const struct source *s, json_t *put,
                       json_t *kept);
 
 /* ---- import_backup.c ---- */
 
-/* `import` of a backup, of which `first` was read. ctl has neither loop nor client. */
+/* Imports a backup, of which `first` was already read. ctl must have no loop or client
+ * yet. */
 int import_backup(struct ctl *ctl, int fd, struct kv_view first);
 
 #endif

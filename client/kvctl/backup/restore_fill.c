@@ -1,17 +1,17 @@
-/* client/kvctl/backup/restore_fill.c - all keys of a backup into a cluster, and the
- * proof.
+/* client/kvctl/backup/restore_fill.c - puts all keys of a backup into a cluster and
+ * verifies them.
  *
- *   keys that stay ──► all are read back: number and sum ──► keys that end
+ *   put keys without TTL ──► compare count and checksum ──► put keys with TTL
  *
- * Those that end come last, so that the restore takes little of their time; each is
- * read back by itself, as a sum of them would not hold still. */
+ * Keys with a TTL come last, so that the restore consumes little of their TTL. Each is
+ * verified individually, because a checksum over them would change as they expire. */
 #include "client/kvctl/backup/restore.h"
 
 struct fill {
     struct putter *putter;
     struct sum staying;
     uint64_t ending;
-    /* Behind a run that broke off: a page of what is there, and the place in it. */
+    /* When resuming: a page of the cluster's keys, and the position in it. */
     bool goes_on;
     const struct kv_result *page;
     size_t at;
@@ -22,7 +22,8 @@ static int compare(struct kv_view a, struct kv_view b)
     return kv_bytes_compare(kv_bytes(a.data, a.len), kv_bytes(b.data, b.len));
 }
 
-/* Puts the page from `begin` on, which may lie in the old one, in that one's place. */
+/* Replaces *io_page with the page that starts at `begin`, which may point into the old
+ * page. */
 static int page_read(struct ctl *ctl, struct kv_view begin,
                      const struct kv_result **io_page)
 {
@@ -38,8 +39,8 @@ static int page_read(struct ctl *ctl, struct kv_view begin,
     return status;
 }
 
-/* Has an earlier run put this key? Most keys of a backup ascend, and are found by going
- * through the cluster once; the others are sent again. */
+/* Sets *out if an earlier run has put this key. Most keys of a backup are in ascending
+ * order, so one scan of the cluster finds them; the others are sent again. */
 static int is_there(struct fill *f, struct kv_view key, bool *out)
 {
     if (f->page == NULL || (f->page->more && compare(key, f->page->next) >= 0)) {
@@ -71,7 +72,7 @@ static int staying_put(void *ctx, const struct backup_line *l)
         return putter_turn(f->putter);
     }
     sum_add(&f->staying, l->key, l->value);
-    if (f->goes_on && !filter_is_head(l->value)) { /* It may lack bits. */
+    if (f->goes_on && !filter_is_head(l->value)) { /* A filter may lack bits. */
         status = is_there(f, l->key, &is_done);
     }
     return status != CTL_OK ? status
@@ -127,14 +128,14 @@ int restore_fill(struct putter *p, struct source *s, bool goes_on, uint64_t *out
     struct fill f = {.putter = p, .goes_on = goes_on};
     int status;
 
-    p->put.has_if_rev = true; /* Whatever is there, it is not written over. */
+    p->put.has_if_rev = true; /* Never overwrite an existing key. */
     status = putter_end(p, source_walk(s, staying_put, &f));
     kv_result_free(f.page);
     if (status == CTL_OK) {
         status = staying_compare(p->ctl, f.staying);
     }
     if (status == CTL_OK && s->until_ms_max > 0) {
-        p->put.has_if_rev = false; /* Those of an earlier run get their time anew. */
+        p->put.has_if_rev = false; /* Reset the TTLs that an earlier run has set. */
         p->reads_back = true;
         status = putter_end(p, source_walk(s, ending_put, &f));
     }

@@ -1,9 +1,10 @@
-/* client/kvctl/backup/restore_filter.c - the bits of Bloom filters, behind their keys.
+/* client/kvctl/backup/restore_filter.c - restores the bits of Bloom filters, after
+ * their keys.
  *
- * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading sets
- * bits and never clears one, so it may be done twice; the first load gives the head
- * another id. Bits go only where the backup's head stands: a filter that lives on is
- * left alone. */
+ * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading only
+ * sets bits, so it is idempotent; the first load gives the head a new ID. Bits are
+ * loaded only if the key holds the backup's head, so a different filter at that key is
+ * left unchanged. */
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
@@ -16,8 +17,8 @@
 enum {
     FILTER_ID_AT = sizeof FILTER_MAGIC - 1,
     FILTER_ID_END = FILTER_ID_AT + 10,
-    FILTER_ITEMS_AT = FILTER_ID_END + 8 + 4 + 8, /* Of its first layer. */
-    FILTER_PARTS_BYTES = 32 * (4 + 4096),        /* Of one call. */
+    FILTER_ITEMS_AT = FILTER_ID_END + 8 + 4 + 8, /* Item count of the first layer. */
+    FILTER_PARTS_BYTES = 32 * (4 + 4096),        /* Per request. */
     FILTER_TRIES = 5,
 };
 
@@ -51,7 +52,8 @@ int filters_note(struct filters *f, const struct backup_line *l)
                : ctl_fail(CTL_DATA, "out of memory");
 }
 
-/* Makes it the filter that rows go to, if its head was noted and stands at the key. */
+/* Makes `key` the current filter. Its rows are loaded only if its head was noted and
+ * the key still holds that head. */
 static int filter_begin(struct filters *f, struct ctl *ctl, struct kv_view key)
 {
     const json_t *noted = json_object_getn(f->heads, key.data, key.len);
@@ -91,7 +93,7 @@ static int parts_load(struct filters *f, struct ctl *ctl)
             break;
         }
     }
-    /* A key that has ended meanwhile takes no bits. */
+    /* The key may have expired in the meantime. */
     if (status == CTL_OK && r->error == KV_ERR_BAD_REQUEST) {
         const struct kv_result *there = NULL;
 
@@ -139,8 +141,8 @@ int filters_end(struct filters *f, struct ctl *ctl, int status)
     if (status == CTL_OK && f->parts.len > 0) {
         status = parts_load(f, ctl);
     }
-    /* Those without rows. One that counts items had lost its bits before the backup,
-     * and stays a mere head: it would lie. */
+    /* Filters without rows. One whose head counts items had lost its bits before the
+     * backup. It is not loaded, because it would give false negatives. */
     while (status == CTL_OK && (at = json_object_iter(f->heads)) != NULL) {
         bool is_empty = json_is_true(json_array_get(json_object_iter_value(at), 1));
 

@@ -1,8 +1,8 @@
-/* client/kvctl/backup/restore_later.c - the last lines of keys that have several.
+/* client/kvctl/backup/restore_later.c - finds the last line for each key that has
+ * several.
  *
- * Rows are appended; when there is no room they are sorted, and of each key only its
- * last line stays. So a counter that changed a million times takes one row.
- */
+ * Rows are appended. When the array is full it is sorted, and only the last line of
+ * each key is kept, so a counter that changed a million times needs one row. */
 #include <stdlib.h>
 
 #include "client/kvctl/backup/restore.h"

@@ -1,8 +1,7 @@
-/* client/kvctl/backup/restore_put.c - the puts of a backup's keys, many under way.
+/* client/kvctl/backup/restore_put.c - pipelines the puts of a backup's keys.
  *
- * Each key comes once, so their order does not matter. Nothing begins behind the first
- * failure.
- */
+ * Each key occurs once, so their order does not matter. No put starts after the first
+ * failure. */
 #include <stdio.h>
 #include <uv.h>
 
@@ -14,26 +13,27 @@
 enum {
     PUTTER_FLIGHT = 256,
     PUTTER_FLIGHT_MAX = 1024,
-    PUTTER_BYTES = 8 * 1024 * 1024, /* Under way; more would only wait at the nodes. */
+    PUTTER_BYTES = 8 * 1024 * 1024, /* In flight; more would only queue at the nodes. */
     PUTTER_TURN_LINES = 32,
-    PUTTER_DRIFT_MS = 1000, /* By which a leader may count a time faster than we do. */
+    /* Tolerated difference between the leader's clock and ours. */
+    PUTTER_DRIFT_MS = 1000,
     PUTTER_DRIFT_DIVISOR = 1000 * 1000,
     NS_PER_MS = 1000 * 1000,
 };
 
 struct putter_slot {
     struct putter *putter;
-    struct putter_slot *next; /* Free one. */
+    struct putter_slot *next; /* In the free list. */
     size_t bytes;
     /* For reading back: */
-    struct sum sum;   /* Empty: it is not. */
-    uint64_t ttl_ms;  /* That was put. */
-    uint64_t sent_at; /* Of the put; ms of uv_hrtime(). */
+    struct sum sum;   /* count is 0 if the key is not read back. */
+    uint64_t ttl_ms;  /* The TTL of the put. */
+    uint64_t sent_at; /* Time of the put, in ms of uv_hrtime(). */
     size_t key_len;
     uint8_t key[KV_KEY_BYTES_MAX];
 };
 
-/* ---- what the commands share ---- */
+/* ---- shared helpers ---- */
 
 void sum_add(struct sum *s, struct kv_view key, struct kv_view value)
 {
@@ -71,9 +71,10 @@ int restore_call(struct ctl *ctl, struct kv_request request,
     return status;
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
-/* Is this the first failure? Then its message may follow. */
+/* Returns true if nothing has failed yet, and then ends the progress line so that a
+ * message can follow. */
 static bool fails_first(struct putter *p)
 {
     if (p->status == CTL_OK) {
@@ -88,7 +89,7 @@ static void slot_end(struct putter_slot *slot, const struct kv_result *r)
     struct putter *p = slot->putter;
 
     if (r->error != 0 && fails_first(p)) {
-        /* ctl_result_fail() would take our first word for the key. */
+        /* ctl_result_fail() would mistake the file name for the key. */
         p->status = r->outcome == KV_UNKNOWN ? ctl_fail(CTL_UNKNOWN, "%s", r->text)
                                              : ctl_result_fail(p->ctl, r);
     }
@@ -224,7 +225,7 @@ int putter_turn(struct putter *p)
     return p->status;
 }
 
-/* What the key had left at the moment; 0: it does not end. */
+/* Returns the key's remaining TTL at the barrier, at least 1 ms; 0 if it has none. */
 static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
 {
     uint64_t moment_ms = p->source->end.moment_ms;
@@ -267,7 +268,7 @@ static int key_put(struct putter *p, const struct backup_line *l)
         slot->key_len = l->key.len;
         memcpy(slot->key, l->key.data, l->key.len);
     }
-    uv_update_time(ctl_loop_uv(p->ctl)); /* The deadline counts from it. */
+    uv_update_time(ctl_loop_uv(p->ctl)); /* The deadline starts at loop time. */
     if (kv_start(p->ctl->client, request, on_put, slot) != 0) {
         start_fail(p);
         return p->status;

@@ -1,5 +1,5 @@
-/* client/kvctl/backup/restore_source.c - a backup, checked whole, then told key by
- * key. */
+/* client/kvctl/backup/restore_source.c - verifies a whole backup, then yields its keys
+ * one by one. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -15,7 +15,7 @@
 
 enum {
     SOURCE_BUFFER_BYTES = 64 * 1024,
-    SOURCE_HEAD_BYTES = 32, /* What backup_is_one() wants to see. */
+    SOURCE_HEAD_BYTES = 32, /* What backup_is_one() needs. */
     SOURCE_SHOW_LINES = 4096,
 };
 
@@ -52,7 +52,7 @@ const char *source_dir(void)
     return directory != NULL && directory[0] != '\0' ? directory : "/var/tmp";
 }
 
-/* *out_len is 0 at the end. */
+/* *out_len is 0 at the end of the file. */
 static int read_some(const struct source *s, int fd, uint8_t *to, size_t room,
                      size_t *out_len)
 {
@@ -88,7 +88,7 @@ static int copy_write(const struct source *s, struct kv_view bytes)
     return CTL_OK;
 }
 
-/* The copy has no name, so it goes with kvctl, however that ends. */
+/* The copy is unlinked, so it disappears however kvctl exits. */
 static int copy_make(struct source *s, int fd, struct kv_view first)
 {
     uint8_t *buffer = arena_alloc(&s->ctl->arena, SOURCE_BUFFER_BYTES);
@@ -114,7 +114,7 @@ static int copy_make(struct source *s, int fd, struct kv_view first)
     return status;
 }
 
-/* Reads the first bytes into `head`, and refuses what they show to be no backup. */
+/* Reads the first bytes into `head`, and fails if they are not those of a backup. */
 static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_view *out)
 {
     const char *command =
@@ -264,7 +264,7 @@ void source_close(struct source *s)
     }
     s->fd = -1;
     later_close(&s->later);
-    if (s->users.max > 0) { /* Else it was never opened. */
+    if (s->users.max > 0) { /* 0 if the source was never opened. */
         buf_close(&s->users);
     }
 }

@@ -1,13 +1,13 @@
-/* client/kvctl/backup/restore_users.c - the users of a backup, into the new cluster.
+/* client/kvctl/backup/restore_users.c - restores the users of a backup.
  *
- * A user who is there stays as he is: he may be the one who restores. The rows of nodes
- * are those of other machines, and stay behind. Root's comes last: a certificate that
- * was cut must not count again, even if it is that of this run.
- */
+ * An existing user is left unchanged, since that may be the user who runs the restore.
+ * Rows of nodes describe other machines and are skipped. Root's row comes last, because
+ * it may revoke the certificate of this run; a revoked certificate must not become
+ * valid again. */
 #include "client/kvctl/backup/restore.h"
 #include "rpc/user.h"
 
-/* In this order: whom a user is like has to be there before him. */
+/* The order of restoring: a user or role must exist before others inherit from it. */
 enum turn {
     TURN_PLAIN,
     TURN_LIKE,
@@ -53,7 +53,8 @@ int restore_users_check(struct ctl *ctl, const struct source *s)
         restore_count(ctl, count, "user"), s->word);
 }
 
-/* Is `shown`, as user.list has it, that row? Its hashes are zeroes; salts tell. */
+/* True if `shown`, from user.list, is the same row. user.list zeroes the hashes, but
+ * the salts identify the secrets. */
 static bool is_same(struct kv_bytes row, struct kv_bytes shown)
 {
     struct user user;
@@ -73,7 +74,7 @@ static bool is_same(struct kv_bytes row, struct kv_bytes shown)
     return is;
 }
 
-/* *out_is_put: by this run, or one before it. */
+/* Sets *out_is_put if this run or an earlier one has created the row. */
 static int user_put(struct ctl *ctl, const struct user_item *item, bool *out_is_put)
 {
     struct kv_view name = kv_mem(item->name.data, item->name.len);
@@ -116,7 +117,7 @@ int restore_users_put(struct ctl *ctl, const struct source *s, json_t *put,
             if (turn_of(&item) != turn) {
                 continue;
             }
-            if (turn != TURN_ROOT || is_root) { /* Only root changes root. */
+            if (turn != TURN_ROOT || is_root) { /* Only root may change root. */
                 status = user_put(ctl, &item, &is_put);
             }
             (void)json_array_append_new(

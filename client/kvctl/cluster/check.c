@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/check.c - `kvctl check`: what needs doing, and how. */
+/* client/kvctl/cluster/check.c - `kvctl check`: prints health findings and their
+ * remedies. */
 #include "client/kvctl/cluster/check.h"
 
 #include <stdio.h>
@@ -8,13 +9,13 @@
 #include "common/util/text.h"
 
 enum {
-    LINE_COLUMNS = 128, /* A finding and its command share a line up to this. */
+    LINE_COLUMNS = 128, /* A longer finding has its remedy on the next line. */
     OK_SHOWN = 3,
 };
 
-/* ---- what only kvctl knows ---- */
+/* ---- findings that only kvctl can make ---- */
 
-/* Of a node that the others take for down. */
+/* A node that its peers report as down may be running with an empty data directory. */
 static void finding_refine(struct ctl *ctl, const struct status *s,
                            struct health_finding *f)
 {
@@ -28,7 +29,7 @@ static void finding_refine(struct ctl *ctl, const struct status *s,
     }
 }
 
-/* Nodes that are too old for facts still say who leads. */
+/* Uses the status responses, which nodes too old for diagnostics also provide. */
 static uint32_t leaderless_of(const struct status *s)
 {
     uint32_t count = 0;
@@ -133,7 +134,7 @@ static void findings_print(const struct health *a, bool all)
     }
 }
 
-/* Those that have a number to tell are named. */
+/* Summarizes the checks that passed, quoting those that report a measurement. */
 static void rest_print(struct ctl *ctl, const struct health *a)
 {
     static const char *const telling[] = {"clocks", "disk-full", "certificate",

@@ -1,7 +1,5 @@
-/* client/kvctl/cluster/check.h - the facts of all nodes, for `check` and `status`.
- *
- * Threads:  one.
- */
+/* client/kvctl/cluster/check.h - collects the diagnostics of all nodes for `check` and
+ * `status`. Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 #define KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 
@@ -9,20 +7,24 @@
 #include "client/kvctl/core/out.h"
 #include "rpc/admin/health.h"
 
-/* Asks one of the nodes that are up for the report, and those that it has not heard for
- * their own facts. Says nothing itself. The report lives in ctl->arena.
- * Returns NULL, or the failure of the last node if none gave a report; that is the
- * caller's to free. Without any report out->asked is 0, and it only says who is up. */
+/* Requests the cluster's report from one running node, then queries directly the
+ * running nodes that are missing from it. Prints nothing. The report lives in
+ * ctl->arena.
+ *
+ * Returns NULL, or the last node's failure if no node returned a report; the caller
+ * frees that result. Without a report, out->asked is 0 and *out shows only which nodes
+ * are up. */
 const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
                                   struct diag_report *out);
 
-/* Is that how a kvd answers that does not know the question? */
+/* True if the error means that the node does not know the diagnostics method. */
 static inline bool check_is_too_old(const struct kv_result *r)
 {
     return r->error == KV_ERR_BAD_REQUEST;
 }
 
-/* {"nodes", "nodes_whole", "group"} and, with zones, {"zones"}; null: not known. */
+/* Returns {"nodes", "nodes_whole", "group"}, plus "zones" if the cluster has zones;
+ * JSON null if the fault tolerance is unknown. */
 json_t *check_json_spare(const struct fault_tolerance *s);
 
 #endif

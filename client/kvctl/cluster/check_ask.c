@@ -1,20 +1,21 @@
-/* client/kvctl/cluster/check_ask.c - one report out of what several nodes say.
+/* client/kvctl/cluster/check_ask.c - merges the diagnostics of several nodes into one
+ * report.
  *
- * The asked node may be cut off, or another one slow. kvctl may still reach them: else
- * a broken link would look like a node that is down.
- */
+ * The first node may be partitioned from a peer, or the peer may be slow. kvctl queries
+ * such peers directly, because a broken link would otherwise look like a node that is
+ * down. */
 #include <uv.h>
 
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/core/endpoints.h"
 
 enum {
-    ASK_MS = 2000,     /* For one node, */
-    ASK_ALL_MS = 5000, /* and then no other is asked. */
+    ASK_MS = 2000,     /* Deadline for one node. */
+    ASK_ALL_MS = 5000, /* No further node is queried after this time. */
     NS_PER_MS = 1000000,
 };
 
-/* The result is the caller's to free; NULL: there is no memory. */
+/* The caller frees the result. Returns NULL if out of memory. */
 static const struct kv_result *ask(const struct node_view *v, bool is_alone)
 {
     struct kv_request request = kv_diagnostics();
@@ -35,7 +36,8 @@ static const struct kv_result *ask(const struct node_view *v, bool is_alone)
     return r;
 }
 
-/* Any node of the cluster may have answered: the address may be a load balancer's. */
+/* Accepts a report from any node of the cluster, since the address may be that of a
+ * load balancer. */
 static bool report_take(const struct node_view *v, const struct kv_result *r,
                         struct diag_report *out)
 {
@@ -45,7 +47,7 @@ static bool report_take(const struct node_view *v, const struct kv_result *r,
            out->asked != 0 && out->cluster == v->cluster;
 }
 
-/* Of the nodes that are up and were not tried, one with the newest map. */
+/* Returns the untried running node with the newest map, or NULL. */
 static const struct node_view *next_to_ask(const struct status *s, uint64_t *io_tried)
 {
     size_t count = KV_MIN(s->map->nodes_count, (size_t)KV_NODES_MAX), best = count;
@@ -84,7 +86,7 @@ static void report_of_map(struct ctl *ctl, const struct status *s,
     }
 }
 
-/* The asked node's clock was read between `began` and `came`, in ms of ours. */
+/* The local times, in ms, between which a queried node read its clock. */
 struct moment {
     uint64_t began, came;
 };
@@ -94,7 +96,8 @@ static uint64_t now_ms(void)
     return uv_hrtime() / NS_PER_MS;
 }
 
-/* Returns false if another node has answered. */
+/* Queries one node for its own diagnostics. Returns false if a different node
+ * responded. */
 static bool node_ask(const struct node_view *v, struct diag_report *report,
                      struct moment first, struct diag_node *n)
 {

@@ -1,5 +1,5 @@
-/* client/kvctl/cluster/membership.c - `cluster ...`, `node ...`: what an operator
- * changes. */
+/* client/kvctl/cluster/membership.c - `cluster`, `node` and `moves cancel`: commands
+ * that change the cluster's configuration. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -15,7 +15,7 @@
 #include "rpc/limits.h"
 
 enum {
-    LOOK_MS = 200, /* Between looks while it waits. */
+    LOOK_MS = 200, /* Poll interval of --wait. */
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -48,10 +48,11 @@ static void change_print(struct ctl *ctl, const struct kv_result *r)
 
 /* ---- waiting ---- */
 
-/* --wait: how long, 0: not at all. CTL_OK, or CTL_USAGE after a message. */
+/* Parses --wait; *out_ms is 0 without it. Returns CTL_OK, or CTL_USAGE after a
+ * message. */
 static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
 {
-    const char *wait = ctl->values[CTL_OPT_WAIT]; /* NULL: not given. */
+    const char *wait = ctl->values[CTL_OPT_WAIT];
 
     *out_ms = wait == NULL ? 0 : ctl_time_parse(wait);
     if (wait != NULL && *out_ms == 0 && strcmp(wait, "0") != 0) {
@@ -61,7 +62,7 @@ static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
     return CTL_OK;
 }
 
-/* Waits until the cluster is as the map of this epoch wants it. */
+/* Waits until the cluster has reached the configuration of the map with this epoch. */
 static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
                         uint32_t awaited)
 {
@@ -73,7 +74,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
     for (;;) {
         int status;
 
-        ctl->deadline_at = now_ms + ctl->timeout_ms; /* For each look. */
+        ctl->deadline_at = now_ms + ctl->timeout_ms; /* Per poll. */
         status = view_pending(ctl, epoch, awaited, &left);
         if (status != CTL_OK) {
             return status;
@@ -94,8 +95,8 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
     }
 }
 
-/* Asks for a change. CTL_OK: it was made, or would be, and the result is the caller's
- * to free; else a status after a message. */
+/* Requests a change. On CTL_OK the change was accepted, or would be in a dry run, and
+ * the caller frees *out. Any other status follows a message. */
 static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_wait_ms,
                       const struct kv_result **out)
 {
@@ -106,7 +107,7 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
     return status != CTL_OK ? status : ctl_call(ctl, request, out);
 }
 
-/* Asks, says what the cluster has told, and waits if that is wanted. */
+/* Requests a change, prints the response, and waits if --wait is given. */
 static int change(struct ctl *ctl, struct kv_request request)
 {
     const struct kv_result *r;
@@ -196,7 +197,6 @@ static int set_heal(struct ctl *ctl)
     return change(ctl, kv_set_heal(ms));
 }
 
-/* The words behind `cluster`, with the options that they have. */
 static const struct ctl_word cluster_words[] = {
     {"set-w", "set-w W", 2, 2, CTL_BIT(GROUP), ctl_set_w},
     {"set-replicas", "set-replicas N", 2, 2,
@@ -211,7 +211,7 @@ int ctl_cluster(struct ctl *ctl)
     return ctl_word_run(ctl, cluster_words, KV_ARRAY_COUNT(cluster_words));
 }
 
-/* ---- nodes that are to come ---- */
+/* ---- joining nodes ---- */
 
 static bool is_loopback(const char *address)
 {
@@ -222,8 +222,9 @@ static bool is_loopback(const char *address)
            health_is_loopback(host);
 }
 
-/* The nodes that a newcomer asks: all but one. *out_local is one of them that
- * advertises a loopback address, or 0. */
+/* Lists the peer addresses that a joining node contacts: those of all nodes except
+ * `but`. Sets *out_local to a listed node that advertises a loopback address, if
+ * any. */
 static int members_list(struct ctl *ctl, uint32_t but, const char **out,
                         uint32_t *out_local)
 {
@@ -263,8 +264,8 @@ static int ticket_make(uint32_t *out)
     return CTL_OK;
 }
 
-/* What starts the new node. kvd listens on other than loopback addresses only when it
- * is told that this is meant. */
+/* Returns the command line that starts the new node. kvd listens on a non-loopback
+ * address only with --tls or --insecure. */
 static const char *start_line(struct ctl *ctl, const char *listen, const char *ticket,
                               const char *members)
 {
@@ -279,7 +280,7 @@ static const char *start_line(struct ctl *ctl, const char *listen, const char *t
                     ticket, members);
 }
 
-/* What makes the node's certificate; "" in an open cluster. */
+/* Returns the command that issues the node's certificate, or "" without TLS. */
 static const char *certificate_line(struct ctl *ctl, unsigned long node,
                                     const char *listen)
 {
@@ -299,7 +300,7 @@ static const char *certificate_line(struct ctl *ctl, unsigned long node,
                     signers.cluster[0] != '\0' ? signers.cluster : "DIR", node, host);
 }
 
-/* The answer is NODE.SECRET, or NODE alone if that node has joined already. */
+/* A join ticket is NODE.SECRET, or just NODE if the node has already joined. */
 static bool has_secret(const char *ticket)
 {
     return strchr(ticket, '.') != NULL;
@@ -308,7 +309,7 @@ static bool has_secret(const char *ticket)
 static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
                            const char *listen, const char *members)
 {
-    const char *ticket = ctl_escape(ctl, r->told); /* NODE.SECRET */
+    const char *ticket = ctl_escape(ctl, r->told);
     bool has_come = !has_secret(ticket);
     const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
@@ -344,11 +345,10 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
     } else {
         printf("%sstart there:  %s\n", first, line);
     }
-    (void)fflush(stdout); /* Somebody may read it while we wait. */
+    (void)fflush(stdout); /* A script may need the line while kvctl waits. */
 }
 
-/* Lets a machine come that has to say a secret; as a new node if the request names
- * none. */
+/* Admits a machine that will present a new join secret, and prints how to start it. */
 static int newcomer(struct ctl *ctl, struct kv_request request, const char *listen)
 {
     const char *members = "";
@@ -400,7 +400,7 @@ static int add(struct ctl *ctl)
     return newcomer(ctl, request, ctl->values[CTL_OPT_LISTEN]);
 }
 
-/* Nobody can check what the operator vouches for. */
+/* The cluster cannot verify that the disk is gone, so the operator must confirm it. */
 static int gone_confirm(uint32_t node)
 {
     char line[32] = "";

@@ -1,4 +1,4 @@
-/* client/kvctl/cluster/moves.c - `moves`: replicas on their way. */
+/* client/kvctl/cluster/moves.c - `moves`: lists the replica moves in progress. */
 #include "client/kvctl/cluster/moves.h"
 
 #include <stdio.h>
@@ -25,13 +25,14 @@ const char *view_stuck_text(struct ctl *ctl, const struct kv_move *m)
     const char *text = ctl_text(ctl, "STUCK for %s: %s", text_span(m->still_ms, span),
                                 ctl_escape(ctl, m->why));
 
-    /* `meta` follows the nodes, and no lost disk comes back. */
+    /* Moves of `meta`, which follows the node set, and rebuilds of a lost disk cannot
+     * be canceled. */
     return m->group == 0 || m->from_count == 0
                ? text
                : ctl_text(ctl, "%s, or: kvctl moves cancel r%u", text, m->group);
 }
 
-/* "n3 n4", or "-". */
+/* Returns "n3 n4", or "-". */
 static const char *nodes_text(struct ctl *ctl, const uint32_t *nodes, uint32_t count)
 {
     const char *text = count == 0 ? "-" : "";

@@ -1,8 +1,8 @@
-/* client/kvctl/cluster/ping.c - kvctl ping: real reads through each endpoint, and what
- * libkv makes of them.
+/* client/kvctl/cluster/ping.c - `kvctl ping`: reads through each endpoint and prints
+ * libkv's view of its health.
  *
- * Each endpoint has a client of its own, since one client would leave those that do not
- * serve. They all read at the same time. */
+ * Each endpoint has its own client, because a shared client would avoid the failing
+ * endpoints. All clients read concurrently. */
 #include <stdio.h>
 #include <uv.h>
 
@@ -13,20 +13,20 @@
 #include "common/util/address.h"
 
 enum {
-    PING_READS = 5, /* As many as open a breaker. */
+    PING_READS = 5, /* Enough failures to open libkv's circuit breaker. */
     PING_READS_MAX = 1000 * 1000,
-    PING_PAUSE_MS = 200, /* With --follow. */
+    PING_PAUSE_MS = 200, /* Between reads, with --follow. */
     PING_TEXT_BYTES = 1024,
 };
 
 struct pinger {
     struct kv_client *client;
-    uint64_t left; /* Reads to begin. */
+    uint64_t left; /* Reads not yet started. */
     uint64_t next_ms;
     bool is_reading;
-    int error;                  /* Of the last read, */
-    char text[PING_TEXT_BYTES]; /* and its line. */
-    char told[PING_TEXT_BYTES]; /* What --follow printed last, without digits. */
+    int error;                  /* Error code of the last read. */
+    char text[PING_TEXT_BYTES]; /* Error text of the last read. */
+    char told[PING_TEXT_BYTES]; /* The last line of --follow, without digits. */
 };
 
 struct ping {
@@ -36,7 +36,7 @@ struct ping {
     struct pinger all[CTL_ENDPOINTS_MAX];
 };
 
-/* Returns the word for its state. */
+/* Fills in *out and returns the name of the endpoint's state. */
 static const char *look(const struct pinger *p, struct kv_endpoint *out)
 {
     static const char *const words[] = {
@@ -47,7 +47,7 @@ static const char *look(const struct pinger *p, struct kv_endpoint *out)
 
     (void)kv_endpoints(p->client, out, 1);
     if (p->error != 0 &&
-        out->why[0] == '\0') { /* No fault of the node: BUSY, DENIED. */
+        out->why[0] == '\0') { /* Not a fault of the node: BUSY, DENIED. */
         out->why = p->text;
         return "failing";
     }
@@ -93,7 +93,7 @@ static bool change_record(struct pinger *p, const char *state, const char *why)
     return true;
 }
 
-/* Takes nothing from the arena: it may run for years. */
+/* Does not allocate from the arena, since --follow may run indefinitely. */
 static int change_print(const struct ctl *ctl, struct pinger *p)
 {
     struct kv_endpoint e;
@@ -186,13 +186,13 @@ static void on_read(struct kv_client *client, const struct kv_result *r, void *c
     p->is_reading = false;
     p->error = r->error;
     (void)snprintf(p->text, sizeof p->text, "%s", r->text);
-    /* Asking again would only wait for the next attempt to connect. */
+    /* Another read would only wait for the next connection attempt. */
     if (p->next_ms == 0 && r->error != 0 && r->sendings == 0) {
         p->left = 0;
     }
 }
 
-/* Begins its next read if that is due. */
+/* Starts the endpoint's next read if it is due. */
 static int read_next(const struct ping *ping, struct pinger *p)
 {
     struct ctl *ctl = ping->ctl;

@@ -1,5 +1,5 @@
-/* client/kvctl/cluster/rescue.c - `rescue plan`: reports in, a plan for `kvd --rescue`
- * out. */
+/* client/kvctl/cluster/rescue.c - `rescue plan`: reads node reports and writes a plan
+ * for `kvd --rescue`. */
 #include "client/kvctl/cluster/rescue.h"
 
 #include <errno.h>
@@ -82,7 +82,7 @@ static bool log_read(const json_t *o, struct rescue_log *out)
     return ok;
 }
 
-/* The replicas of one group, behind those of the groups before it. */
+/* Appends the replicas of one group to `out`. */
 static bool group_read(const json_t *o, struct rescue_replica *out, uint32_t *io_count)
 {
     const json_t *replicas = json_object_get(o, "replicas");
@@ -102,7 +102,7 @@ static bool group_read(const json_t *o, struct rescue_replica *out, uint32_t *io
     return ok;
 }
 
-/* What the lists of a report hold. */
+/* Reads the nodes, groups and logs of a report. */
 static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *out)
 {
     const json_t *nodes = json_object_get(o, "nodes");
@@ -168,7 +168,7 @@ static json_t *report_load(const char *name, json_error_t *error)
     return o;
 }
 
-/* CTL_OK, or a status after a message. */
+/* Returns CTL_OK, or a status after a message. */
 static int report_read(struct ctl *ctl, const char *name, struct rescue_report *out)
 {
     json_error_t error;
@@ -198,7 +198,7 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
                          name, name);
 }
 
-/* "2,3" */
+/* Parses --lost, such as "2,3". */
 static int lost_read(struct ctl *ctl, uint32_t *out, uint32_t *out_count)
 {
     const char *rest = ctl_has(ctl, CTL_OPT_LOST) ? ctl->values[CTL_OPT_LOST] : "";
@@ -242,7 +242,7 @@ static void say(struct buf *b, const char *format, ...)
     buf_append(b, text, (size_t)len);
 }
 
-/* As server/cluster/rescue.h reads it. */
+/* server/cluster/rescue.h describes the format. */
 static void plan_write(struct buf *b, const struct rescue_plan *p,
                        const struct rescue_report *reports, uint32_t reports_count,
                        const uint32_t *lost, uint32_t lost_count)
@@ -274,10 +274,10 @@ static void plan_write(struct buf *b, const struct rescue_plan *p,
     say(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
 }
 
-/* ---- what people are told ---- */
+/* ---- the explanation on stderr ---- */
 
-/* Names the groups that are as `like`. Returns how many, and when the newest entry of
- * them was written. */
+/* Prints the IDs of the groups whose decision matches `like`. Returns their count and
+ * sets *out_ms to the time of their newest entry. */
 static uint32_t groups_list(const struct rescue_plan *p,
                             const struct rescue_group *like, uint64_t *out_ms)
 {
@@ -289,7 +289,7 @@ static uint32_t groups_list(const struct rescue_plan *p,
 
         if (g->way != like->way || g->is_whole != like->is_whole ||
             (!g->is_whole && g->node != like->node) ||
-            (i + 1 < p->groups_count && g[1].id == g->id)) { /* Not its best log. */
+            (i + 1 < p->groups_count && g[1].id == g->id)) { /* Not the best log. */
             continue;
         }
         fprintf(stderr, count == 0 ? "groups " : " ");

@@ -1,15 +1,17 @@
-/* client/kvctl/cluster/rescue.h - what becomes of groups whose majority is lost: the
- * decision.
+/* client/kvctl/cluster/rescue.h - decides how each group recovers from permanent quorum
+ * loss.
  *
- * Each node that is left has a report (kvd --report). The newest map of all says which
- * replicas count; two that were replaced are no majority. A group that has a majority,
- * and as many replicas as its writes need (W), is left alone. Of another one the log
- * with the highest (term, index) goes on: it has everything that was committed and that
- * any node that is left knows of. Where others could elect a leader without that log,
- * as only W is missed, theirs go on as well, in lower terms: then every majority has
- * all that was acknowledged.
+ * The input is one report (kvd --report) per surviving node. The newest cluster map
+ * among the reports determines which replicas count, so replaced replicas cannot form a
+ * majority.
  *
- * Threads:  any; pure. Lists and texts belong to the caller. */
+ * A group that still has a majority and its write quorum W is left unchanged. Any other
+ * group continues from the log with the highest (term, index), which contains every
+ * committed entry that a surviving node knows. If only W is missed, other replicas
+ * might elect a leader without that log. Their logs then continue too, in lower terms,
+ * so that every majority has all acknowledged entries.
+ *
+ * Pure and thread-safe. The caller owns all arrays and strings. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_RESCUE_H
 #define KV_CLIENT_KVCTL_CLUSTER_RESCUE_H
 
@@ -31,14 +33,16 @@ struct rescue_voters {
 
 struct rescue_log {
     uint32_t group;
-    uint32_t w, w_old; /* Replicas that a write needs; 0: the majority. */
-    uint64_t term;     /* The newest that this replica has heard of. */
+    uint32_t w, w_old; /* Write quorums; 0 means a majority. */
+    uint64_t term;     /* The highest term that this replica has seen. */
     uint64_t end_index, end_term;
     uint64_t hash;
-    uint64_t time_ms; /* Of the last entry. */
-    bool is_damaged; /* Committed entries behind the end cannot be read: it can follow a
-                       * leader, who has them, but not go on by itself. */
-    bool is_dropped; /* The replica was given away: nothing of it is left. */
+    uint64_t time_ms; /* Time of the last entry. */
+    /* Committed entries after end_index are unreadable. The replica can follow a leader
+     * that has them, but the group cannot continue from this log. */
+    bool is_damaged;
+    /* The replica was moved to another node, and its data is deleted. */
+    bool is_dropped;
     struct rescue_voters voters, voters_old;
 };
 
@@ -52,43 +56,45 @@ struct rescue_replica {
 };
 
 struct rescue_report {
-    const char *name; /* Of the file. */
+    const char *name; /* File name. */
     uint64_t cluster;
     struct rescue_node self;
-    uint64_t epoch; /* Of the map that it knows: */
+    /* Epoch of the node's cluster map, from which the next fields come. */
+    uint64_t epoch;
     const struct rescue_node *nodes;
     uint32_t nodes_count;
-    const struct rescue_replica *replicas; /* By group; 0 is meta. */
+    const struct rescue_replica *replicas; /* Sorted by group; 0 is meta. */
     uint32_t replicas_count;
-    const char *map; /* As hex. */
+    const char *map; /* The encoded map, in hex. */
     const struct rescue_log *logs;
     uint32_t logs_count;
 };
 
 enum rescue_way {
-    RESCUE_LEAVE, /* It can write. */
-    RESCUE_GO_ON, /* From the log of one node. */
-    RESCUE_BEGIN, /* Empty: nobody has anything of it. */
+    RESCUE_LEAVE, /* The group still has a write quorum. */
+    RESCUE_GO_ON, /* The group continues from one node's log. */
+    RESCUE_BEGIN, /* No node has data of the group, so it restarts empty. */
 };
 
-/* A group, or one of its logs where several go on. */
+/* The decision for a group. A group has one row for each log that continues. */
 struct rescue_group {
     uint32_t id;
     enum rescue_way way;
-    bool is_whole;                /* GO_ON: nothing that was acknowledged is missing. */
-    uint32_t node;                /* GO_ON, BEGIN: which one. */
-    const struct rescue_log *log; /* GO_ON: its own. */
-    uint64_t term;                /* GO_ON: above all that were reported. */
-    struct rescue_voters voters;  /* GO_ON: those that are left. */
+    bool is_whole;                /* No acknowledged write is missing. */
+    uint32_t node;                /* The node that continues or recreates the group. */
+    const struct rescue_log *log; /* For RESCUE_GO_ON: that node's log, */
+    uint64_t term;                /* a term above all reported terms, */
+    struct rescue_voters voters;  /* and the surviving voters. */
 };
 
 struct rescue_plan {
-    const struct rescue_report *newest; /* The map to go on from. */
-    struct rescue_group *groups;        /* [in] Room for all replicas of that map. */
+    const struct rescue_report *newest; /* The report with the newest map. */
+    struct rescue_group *groups; /* In: capacity for one row per replica of that map. */
     uint32_t groups_count;
 };
 
-/* Decides. why  RESCUE_WHY_BYTES. False: refused, and why says what to do instead. */
+/* Fills in the plan. Returns false if a rescue is unsafe or unnecessary, and writes the
+ * reason and remedy to `why`, which has RESCUE_WHY_BYTES. */
 KV_MUST_CHECK bool rescue_decide(const struct rescue_report *reports, uint32_t count,
                                  const uint32_t *lost, uint32_t lost_count,
                                  struct rescue_plan *io, char *why);

@@ -1,4 +1,5 @@
-/* client/kvctl/cluster/rescue_decide.c - which log goes on, and who is left to vote. */
+/* client/kvctl/cluster/rescue_decide.c - chooses each group's surviving log and
+ * voters. */
 #include "client/kvctl/cluster/rescue.h"
 
 #include <stdarg.h>
@@ -7,7 +8,6 @@
 
 #include "rpc/limits.h"
 
-/* What is asked all the time. */
 struct decision {
     const struct rescue_report *reports;
     uint32_t count;
@@ -57,7 +57,7 @@ static bool is_lost(const struct decision *d, uint32_t node)
     return lost;
 }
 
-/* ---- do the reports fit together? ---- */
+/* ---- validating the reports ---- */
 
 static bool reports_fit(struct decision *d, char *why)
 {
@@ -146,9 +146,10 @@ static const struct rescue_log *log_of(const struct rescue_report *r, uint32_t g
     return NULL;
 }
 
-/* The node's log, if it is of the disk that the newest map has there: a node's replicas
- * have one number, which is that of `meta`. The map says where replicas shall be, not
- * where they are, so a log counts wherever it is. */
+/* Returns the node's log of the group, provided that it is on the disk that the newest
+ * map has for the node. All replicas of a node share one replica ID, that of its `meta`
+ * replica. The map gives the desired placement, not the actual one, so the log counts
+ * even if the map does not place the group on this node. */
 static const struct rescue_log *log_that_counts(const struct decision *d,
                                                 const struct rescue_report *r,
                                                 uint32_t group, uint32_t *out_replica)
@@ -172,7 +173,7 @@ static bool has(const struct rescue_voters *v, uint32_t id)
     return found;
 }
 
-/* Ascending, each once. */
+/* Keeps the IDs sorted and unique. */
 static void voter_add(struct rescue_voters *v, uint32_t id)
 {
     uint32_t at = v->count;
@@ -198,7 +199,7 @@ static uint32_t count_left(const struct rescue_voters *all,
     return count;
 }
 
-/* Can those that are left write, as far as these voters count? */
+/* True if the survivors include a majority and `w` of these voters. */
 static bool can_write(const struct rescue_voters *all, uint32_t w,
                       const struct rescue_voters *left)
 {
@@ -207,7 +208,7 @@ static bool can_write(const struct rescue_voters *all, uint32_t w,
     return all->count == 0 || (count > all->count / 2 && count >= w);
 }
 
-/* Is one of those that are left in each majority of these voters? */
+/* True if every majority of these voters includes a survivor. */
 static bool meets_all(const struct rescue_voters *all, const struct rescue_voters *left)
 {
     return all->count - count_left(all, left) <= all->count / 2;
@@ -219,8 +220,8 @@ static bool ends_before(const struct rescue_log *a, const struct rescue_log *b)
                                       : a->end_index < b->end_index;
 }
 
-/* A replica that was given away keeps its log, and takes none that contradicts it. The
- * node with the furthest such log; 0: there is none. */
+/* A dropped replica keeps its log and rejects a log that contradicts it. Returns the
+ * node with the most advanced dropped log, or 0. */
 static uint32_t node_that_dropped(const struct decision *d, uint32_t group)
 {
     const struct rescue_log *furthest = NULL;
@@ -238,9 +239,10 @@ static uint32_t node_that_dropped(const struct decision *d, uint32_t group)
     return node;
 }
 
-/* Nothing is left of the group: where it begins anew. Behind a log that was given away,
- * else at a node that shall have a replica of it, else at the one with the fewest logs;
- * never at one with an old log. */
+/* Chooses the node on which a group without surviving data restarts: the node with a
+ * dropped log, else a node that the map assigns to the group, else the node with the
+ * fewest logs. Never chooses a node that has any other log of the group. Returns 0 if
+ * no node qualifies. */
 static uint32_t node_for_new(const struct decision *d, uint32_t group)
 {
     const struct rescue_report *best = NULL;
@@ -263,13 +265,12 @@ static uint32_t node_for_new(const struct decision *d, uint32_t group)
     return best == NULL ? 0 : best->self.id;
 }
 
-/* A log that counts, and whose it is. */
 struct candidate {
     const struct rescue_log *log;
     uint32_t node, replica;
 };
 
-/* The order of logs; equal ones have that of their nodes. */
+/* Orders logs by damage, term and index. In a tie, the lower node ID wins. */
 static bool is_behind(const struct candidate *a, const struct candidate *b)
 {
     if (a->log->is_damaged != b->log->is_damaged) {
@@ -283,7 +284,7 @@ static bool is_behind(const struct candidate *a, const struct candidate *b)
                : a->node > b->node;
 }
 
-/* Logs that count, the furthest one last. */
+/* Collects the logs that count, in ascending order. */
 static uint32_t candidates_find(const struct decision *d, uint32_t group,
                                 struct candidate *out)
 {
@@ -307,14 +308,14 @@ static uint32_t candidates_find(const struct decision *d, uint32_t group,
     return count;
 }
 
-/* Decides on a group; adds a row, or one for each log that goes on. */
+/* Appends one row for the group, or one for each log that continues. */
 static void group_decide(const struct decision *d, uint32_t id, struct rescue_plan *io)
 {
     struct rescue_group g = {.id = id, .way = RESCUE_BEGIN};
     struct candidate all[KV_NODES_MAX];
     uint32_t count = candidates_find(d, id, all);
     const struct rescue_log *best = count == 0 ? NULL : all[count - 1].log;
-    uint32_t voters = 0; /* Of those that the best log knows. */
+    uint32_t voters = 0; /* Survivors among the best log's voters. */
     bool all_go_on;
 
     if (best == NULL) {
@@ -326,7 +327,7 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
         g.term = all[i].log->term > g.term ? all[i].log->term : g.term;
         if (i == count - 1 || has(&best->voters, all[i].replica) ||
             has(&best->voters_old, all[i].replica)) {
-            voter_add(&g.voters, all[i].replica); /* Perhaps the best only learned. */
+            voter_add(&g.voters, all[i].replica); /* The best may be a learner. */
         }
     }
     voters = count_left(&best->voters, &g.voters);
@@ -334,13 +335,14 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
                     can_write(&best->voters_old, best->w_old, &g.voters)
                 ? RESCUE_LEAVE
                 : RESCUE_GO_ON;
-    if (g.way == RESCUE_GO_ON && best->is_damaged) { /* Nothing can go on. */
+    if (g.way == RESCUE_GO_ON && best->is_damaged) { /* No log can continue. */
         io->groups[io->groups_count++] = (struct rescue_group){id, .way = RESCUE_BEGIN};
         return;
     }
     g.is_whole =
         meets_all(&best->voters, &g.voters) && meets_all(&best->voters_old, &g.voters);
-    /* More than a majority could elect a leader without the best log. */
+    /* With more survivors than a bare majority, some of them could elect a leader
+     * without the best log. */
     all_go_on = g.way == RESCUE_GO_ON && voters > best->voters.count / 2 + 1;
     for (uint32_t i = all_go_on ? 0 : count - 1; i < count; i++) {
         g.node = all[i].node;

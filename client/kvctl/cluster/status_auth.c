@@ -1,5 +1,5 @@
-/* client/kvctl/cluster/status_auth.c - what `status` says of the context, doors and
- * certificates. */
+/* client/kvctl/cluster/status_auth.c - the context, TLS and certificate parts of
+ * `status`. */
 #include "client/kvctl/cluster/status_auth.h"
 
 #include <stdio.h>
@@ -44,7 +44,9 @@ void auth_head_print(struct ctl *ctl)
     }
 }
 
-/* "" if the expiry is more than warn_ms away. verb NULL: kvctl cannot renew it. */
+/* Returns a warning about a certificate's expiry, or "" if that is more than warn_ms
+ * away. `verb` is the `kvctl cert` subcommand that renews it, or NULL if there is
+ * none. */
 static const char *end_line(struct ctl *ctl, const char *what, uint64_t until_ms,
                             uint64_t warn_ms, const char *verb)
 {
@@ -84,7 +86,8 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
         end_line(ctl, what, v->auth.until_ms, v->auth.warn_ms, is_ca ? NULL : "renew"));
 }
 
-/* It answers, and most of the others do not hear it. */
+/* Returns a warning if the node responds to kvctl but at least half of the nodes
+ * receive nothing from it; otherwise "". */
 static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_t id)
 {
     size_t deaf = 0;

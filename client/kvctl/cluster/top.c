@@ -1,8 +1,8 @@
-/* client/kvctl/cluster/top.c - `kvctl top`: a report each second, from whichever node
- * answers.
+/* client/kvctl/cluster/top.c - `kvctl top`: fetches a diagnostics report every second
+ * from any node that responds.
  *
- * It keeps one connection, since a login costs more than a report. On a terminal it has
- * a screen of its own, and goes on while nobody answers. */
+ * The connection is reused, since a login costs more than a report. On a terminal, top
+ * uses the alternate screen and keeps retrying while no node responds. */
 #include "client/kvctl/cluster/top.h"
 
 #include <inttypes.h>
@@ -23,9 +23,9 @@
 enum {
     EVERY_MS = 1000,
     ASK_MS = 2000,
-    KEYS_MS = 100, /* Between looks at the keyboard. */
+    KEYS_MS = 100, /* Keyboard poll interval. */
     PLACES_MAX = CTL_ENDPOINTS_MAX + KV_NODES_MAX,
-    OTHER_LINES = 9, /* Of the screen, besides those of nodes. */
+    OTHER_LINES = 9, /* Screen lines other than the node rows. */
     ARENA_BLOCK_BYTES = 64 * 1024,
 };
 
@@ -36,18 +36,18 @@ struct sample {
 
 struct top {
     struct ctl *ctl;
-    struct ctl *frame;              /* For texts that last one picture. */
-    const char *places[PLACES_MAX]; /* URLs: the endpoints, then the map's nodes. */
+    struct ctl *frame;              /* Its arena is reset for each frame. */
+    const char *places[PLACES_MAX]; /* The endpoints, then the map's nodes. */
     struct kv_options options;
     uint32_t places_count, place;
-    struct kv_client *client;       /* Of that place; NULL: none yet. */
-    const struct kv_result *result; /* Of the last question; NULL: none has come. */
+    struct kv_client *client;       /* For urls[current]; NULL until needed. */
+    const struct kv_result *result; /* Of the last request; may be NULL. */
     bool is_asking;
-    bool met_other_cluster;   /* In the last round of questions. */
-    uint64_t epoch;           /* Of the map that `places` has the nodes of. */
-    struct sample samples[2]; /* The newest, and the one before it. */
+    bool met_other_cluster;   /* During the last sample_take(). */
+    uint64_t epoch;           /* Of the newest map whose nodes are in `urls`. */
+    struct sample samples[2]; /* The newest, then the previous one. */
     bool has_screen, has_keys, quits;
-    struct termios keys; /* As they were. */
+    struct termios keys; /* The terminal settings to restore. */
 };
 
 static uint64_t now_ms(void)
@@ -62,7 +62,7 @@ static void screen_open(struct top *t)
     struct termios raw;
 
     t->has_screen = true;
-    (void)setvbuf(stdout, NULL, _IOFBF, 0); /* A picture comes in one piece. */
+    (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Write each frame at once. */
     t->has_keys =
         tcgetpgrp(STDIN_FILENO) == getpgrp() && tcgetattr(STDIN_FILENO, &t->keys) == 0;
     if (t->has_keys) {
@@ -70,7 +70,7 @@ static void screen_open(struct top *t)
         raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
         raw.c_cc[VMIN] = raw.c_cc[VTIME] = 0;
         raw.c_cc[VSUSP] = raw.c_cc[VQUIT] =
-            _POSIX_VDISABLE; /* They would leave it so. */
+            _POSIX_VDISABLE; /* They would leave it in raw mode. */
         (void)tcsetattr(STDIN_FILENO, TCSANOW, &raw);
     }
     /* No wrapping, no cursor. Echo is off by now, so no key appears on the screen. */
@@ -98,7 +98,7 @@ static uint32_t screen_rows(void)
     return size.ws_row > OTHER_LINES ? (uint32_t)size.ws_row - OTHER_LINES : 1;
 }
 
-/* One turn of the loop, which a signal or the key q may make the last. */
+/* Runs one event loop iteration, and sets t->quits after a signal or the key q. */
 static void turn(struct top *t, uint64_t ms)
 {
     char key;
@@ -111,9 +111,8 @@ static void turn(struct top *t, uint64_t ms)
     }
 }
 
-/* ---- asking ---- */
+/* ---- fetching reports ---- */
 
-/* Adds a place unless it is there already. */
 static void place_add(struct top *t, const char *address)
 {
     ctl_options(t->ctl, address, &t->options);
@@ -140,7 +139,7 @@ static void places_take(struct top *t, const struct kv_cluster *map)
     t->epoch = map->epoch;
 }
 
-/* Adds nodes that have joined, so that top outlives the nodes that it began with. */
+/* Adds nodes that have joined, so that top outlives the nodes that it started with. */
 static void places_update(struct top *t, const struct diag_report *r)
 {
     for (uint32_t i = 0; r->epoch > t->epoch && i < r->nodes_count; i++) {
@@ -195,7 +194,7 @@ static void ask(struct top *t)
     t->is_asking = false;
 }
 
-/* One that hears only a minority has little to tell. */
+/* A node that reaches only a minority has diagnostics of few nodes. */
 static bool is_cut_off(const struct diag_report *r)
 {
     uint32_t answers = 0;
@@ -206,7 +205,7 @@ static bool is_cut_off(const struct diag_report *r)
     return 2 * answers <= r->nodes_count;
 }
 
-/* Tries each place once at most. False: no report has come. */
+/* Tries each URL at most once. Returns false if no report arrived. */
 static bool sample_take(struct top *t, uint64_t cluster)
 {
     struct sample next;
@@ -258,7 +257,7 @@ static int sample_fail(struct top *t)
     return ctl_fail(CTL_DATA, "no node returned valid diagnostics. Try: kvctl status");
 }
 
-/* ---- showing ---- */
+/* ---- display ---- */
 
 static void screen_draw(struct top *t, bool is_fresh)
 {
@@ -282,7 +281,7 @@ static void screen_draw(struct top *t, bool is_fresh)
     }
 }
 
-/* count: pictures; 0: on a screen, until somebody ends it. */
+/* Prints `count` samples; with 0, redraws the screen until the user quits. */
 static int run(struct top *t, uint64_t cluster, uint64_t count)
 {
     uint64_t due = now_ms() + EVERY_MS;

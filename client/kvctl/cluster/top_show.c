@@ -1,5 +1,5 @@
-/* client/kvctl/cluster/top_show.c - rates and times out of two reports, as a table or
- * JSON. */
+/* client/kvctl/cluster/top_show.c - computes rates and latencies from two reports and
+ * prints them as a table or JSON. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -8,8 +8,8 @@
 #include "common/util/text.h"
 
 enum {
-    /* Nodes are not asked in the same moment: a replica whose state is younger than
-     * this only seems to be behind. */
+    /* Nodes are sampled at slightly different times, so a replica whose state is
+     * younger than this does not count as lagging. */
     FRESH_MS = 1000,
 };
 
