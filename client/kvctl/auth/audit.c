@@ -22,7 +22,7 @@ struct directory {
     struct ctl *ctl;
     const char *path;
     uint64_t newest[AUDIT_CHAINS];
-    struct audit_opening whose;
+    struct audit_opening writer;
     struct buf file;
     int status; /* Set if a file exists but cannot be read. */
 };
@@ -89,7 +89,7 @@ static int dir_list(struct directory *f, const char *given)
 
 /* Identifies the node and data directory from the newest intact first line of a
  * file. */
-static int whose_find(struct directory *f)
+static int writer_find(struct directory *f)
 {
     for (int i = 0; i < AUDIT_CHAINS; i++) {
         enum audit_chain chain = (enum audit_chain)i;
@@ -106,8 +106,8 @@ static int whose_find(struct directory *f)
                     : NULL;
 
             line.len = end == NULL ? 0 : (size_t)(end - line.data);
-            if (audit_opening_parse(line, &f->whose) &&
-                audit_line_follows(line, &f->whose.before, secret_hash)) {
+            if (audit_opening_parse(line, &f->writer) &&
+                audit_line_follows(line, &f->writer.before, secret_hash)) {
                 return CTL_OK;
             }
         }
@@ -129,7 +129,7 @@ static void verdict_print(const struct directory *f, enum audit_chain chain,
     if (f->ctl->format == CTL_JSON) {
         json_t *out = json_object();
 
-        ctl_json_set(out, "node", json_integer(f->whose.node));
+        ctl_json_set(out, "node", json_integer(f->writer.node));
         ctl_json_set(out, "files", json_string(files));
         ctl_json_set(out, "ok", json_boolean(v->finding[0] == '\0'));
         ctl_json_set(out, "first", json_integer((json_int_t)v->first_n));
@@ -140,10 +140,10 @@ static void verdict_print(const struct directory *f, enum audit_chain chain,
     } else if (v->finding[0] != '\0') {
         printf("%s/%s\n", f->path, v->finding);
     } else if (v->last_n == 0) {
-        printf("node %u, %s: no lines\n", f->whose.node, files);
+        printf("node %u, %s: no lines\n", f->writer.node, files);
     } else {
-        printf("node %u, %s: n=%llu to n=%llu are intact; %s%s\n", f->whose.node, files,
-               (unsigned long long)v->first_n, (unsigned long long)v->last_n,
+        printf("node %u, %s: n=%llu to n=%llu are intact; %s%s\n", f->writer.node,
+               files, (unsigned long long)v->first_n, (unsigned long long)v->last_n,
                v->sealed_n < v->first_n ? "none is sealed yet"
                                         : ctl_text(f->ctl, "sealed up to n=%llu",
                                                    (unsigned long long)v->sealed_n),
@@ -153,13 +153,13 @@ static void verdict_print(const struct directory *f, enum audit_chain chain,
 
 /* Requires that the node's seals, if any, include this data directory. Otherwise an
  * attacker could rewrite all files under another directory ID, which has no seals. */
-static int dir_judge(const struct directory *f, struct kv_bytes seals)
+static int directory_id_check(const struct directory *f, struct kv_bytes seals)
 {
     struct audit_seal seal;
     bool has_others = false;
 
     while (audit_seal_next(&seals, &seal)) {
-        if (seal.directory == f->whose.directory) {
+        if (seal.directory == f->writer.directory) {
             return CTL_OK;
         }
         has_others = true;
@@ -171,7 +171,7 @@ static int dir_judge(const struct directory *f, struct kv_bytes seals)
                      "all seals of node %u belong to another data directory, so %s is "
                      "forged or from another cluster. If the node was just replaced, "
                      "check again in 10 minutes",
-                     f->whose.node, f->path);
+                     f->writer.node, f->path);
 }
 
 static int chains_check(struct directory *f, struct kv_bytes seals)
@@ -182,8 +182,8 @@ static int chains_check(struct directory *f, struct kv_bytes seals)
         struct audit_verdict v;
 
         audit_check(&(struct audit_check){.chain = (enum audit_chain)i,
-                                          .node = f->whose.node,
-                                          .directory = f->whose.directory,
+                                          .node = f->writer.node,
+                                          .directory = f->writer.directory,
                                           .seals = seals,
                                           .newest = f->newest[i],
                                           .sha256 = secret_hash,
@@ -196,7 +196,7 @@ static int chains_check(struct directory *f, struct kv_bytes seals)
         verdict_print(f, (enum audit_chain)i, &v);
         status = v.finding[0] != '\0' ? CTL_NO : status;
     }
-    return status != CTL_OK ? status : dir_judge(f, seals);
+    return status != CTL_OK ? status : directory_id_check(f, seals);
 }
 
 static struct kv_request seals_request(uint32_t node)
@@ -214,9 +214,10 @@ static int check(struct ctl *ctl)
     int status = dir_list(&f, ctl->words[1]);
 
     buf_init(&f.file, 4 * (size_t)AUDIT_FILE_BYTES);
-    status = status != CTL_OK ? status : whose_find(&f);
+    status = status != CTL_OK ? status : writer_find(&f);
     status = status != CTL_OK ? status : ctl_open(ctl);
-    status = status != CTL_OK ? status : ctl_call(ctl, seals_request(f.whose.node), &r);
+    status =
+        status != CTL_OK ? status : ctl_call(ctl, seals_request(f.writer.node), &r);
     if (status == CTL_OK) {
         status = dir_list(&f, ctl->words[1]); /* The node may have started a file. */
         status = status != CTL_OK

@@ -14,7 +14,7 @@ enum {
     LINE_BYTES = 32 * 1024,
 };
 
-void cert_say(struct cert *c, const char *format, ...)
+void cert_print(struct cert *c, const char *format, ...)
 {
     char line[LINE_BYTES];
     va_list args;
@@ -156,14 +156,14 @@ int cert_dir_done(struct cert *c, const char *name)
            : o.name.user[0] != '\0' ? o.name.user
                                     : "you";
     if (o.name.kind == TLS_ROOT) {
-        cert_say(
+        cert_print(
             c,
             "%s/%-9s for %s: all permissions, until %s; reissue with: kvctl cert root "
             "%s",
             c->dir, ctl_text(ctl, "%s/", name), whom, until, c->typed);
     } else {
-        cert_say(c, "%s/%-9s for %s, until %s", c->dir, ctl_text(ctl, "%s/", name),
-                 whom, until);
+        cert_print(c, "%s/%-9s for %s, until %s", c->dir, ctl_text(ctl, "%s/", name),
+                   whom, until);
     }
     tls_name_print(&o.name, uri);
     one = json_object();
@@ -233,7 +233,7 @@ int cert_dir_make(struct cert *c, const char *name, struct tls_order *order)
     return status != CTL_OK ? status : cert_dir_done(c, name);
 }
 
-int cert_again(struct cert *c, const char *name)
+int cert_reissue(struct cert *c, const char *name)
 {
     char why[TLS_WHY_BYTES];
     struct tls_order o;
@@ -299,7 +299,7 @@ int cert_contexts_refresh(struct cert *c)
     return status;
 }
 
-bool cert_host_is_near(const char *host)
+bool cert_host_is_local(const char *host)
 {
     return host[0] == '\0' || strncmp(host, "127.", 4) == 0 ||
            strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0;
@@ -310,7 +310,7 @@ const char *cert_host_text(struct ctl *ctl, const char *host)
     return strchr(host, ':') != NULL ? ctl_text(ctl, "[%s]", host) : host;
 }
 
-void cert_copy_say(struct cert *c, const char *name, const char *files)
+void cert_copy_print(struct cert *c, const char *name, const char *files)
 {
     char why[TLS_WHY_BYTES];
     struct tls_order o;
@@ -319,20 +319,20 @@ void cert_copy_say(struct cert *c, const char *name, const char *files)
         return;
     }
     o.hosts[strcspn(o.hosts, "+")] = '\0';
-    if (cert_host_is_near(o.hosts)) {
-        cert_say(c, "  cp -p %s/%s/%s DIR/    unless the node runs with --tls %s/%s",
-                 c->typed, name, files, c->typed, name);
+    if (cert_host_is_local(o.hosts)) {
+        cert_print(c, "  cp -p %s/%s/%s DIR/    unless the node runs with --tls %s/%s",
+                   c->typed, name, files, c->typed, name);
     } else {
-        cert_say(c, "  scp -p %s/%s/%s %s:/etc/kvd/tls/", c->typed, name, files,
-                 cert_host_text(c->ctl, o.hosts));
+        cert_print(c, "  scp -p %s/%s/%s %s:/etc/kvd/tls/", c->typed, name, files,
+                   cert_host_text(c->ctl, o.hosts));
     }
 }
 
-void cert_copies_say(struct cert *c, const char *files)
+void cert_copies_print(struct cert *c, const char *files)
 {
-    cert_say(c,
-             "Next, for each node (kvd reloads the files within 10 s, or on SIGHUP):");
+    cert_print(
+        c, "Next, for each node (kvd reloads the files within 10 s, or on SIGHUP):");
     for (const char *const *name = cert_dirs(c); *name != NULL; name++) {
-        cert_copy_say(c, *name, files);
+        cert_copy_print(c, *name, files);
     }
 }

@@ -34,7 +34,7 @@ int cert_end(struct cert *c, int status);
 /* Reports that ca.key is missing and returns CTL_DATA. */
 int cert_keyless(const struct cert *c);
 
-void cert_say(struct cert *c, const char *format, ...) KV_PRINTF(2, 3);
+void cert_print(struct cert *c, const char *format, ...) KV_PRINTF(2, 3);
 /* Converts the result of a function of common/tls/make.h to an exit status. */
 int cert_status(int rc, const char *why);
 const char *cert_path(const struct cert *c, const char *name);
@@ -47,7 +47,7 @@ const char *const *cert_dirs(const struct cert *c);
 int cert_dir_make(struct cert *c, const char *name, struct tls_order *order);
 int cert_dir_done(struct cert *c, const char *name);
 /* Replaces the key and certificate in an existing subdirectory. */
-int cert_again(struct cert *c, const char *name);
+int cert_reissue(struct cert *c, const char *name);
 /* Moves the key file dir/name to old/, if it exists. */
 int cert_key_retire(const struct cert *c, const char *name);
 /* Copies ca.crt to the saved contexts of this cluster, and the newest key and
@@ -55,11 +55,11 @@ int cert_key_retire(const struct cert *c, const char *name);
 int cert_contexts_refresh(struct cert *c);
 /* Prints the commands that copy `files` ("ca.crt" or "*") to all nodes, or to the node
  * of one subdirectory. */
-void cert_copies_say(struct cert *c, const char *files);
-void cert_copy_say(struct cert *c, const char *name, const char *files);
+void cert_copies_print(struct cert *c, const char *files);
+void cert_copy_print(struct cert *c, const char *name, const char *files);
 
 bool cert_word_is_valid(const char *word); /* See NAME_RULE. */
-bool cert_host_is_near(const char *host);
+bool cert_host_is_local(const char *host);
 /* Puts brackets around an IPv6 address. */
 const char *cert_host_text(struct ctl *ctl, const char *host);
 

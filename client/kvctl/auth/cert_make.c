@@ -97,7 +97,7 @@ static int places_parse(struct ctl *ctl, struct place *out, uint32_t count)
 
 /* ---- create ---- */
 
-static void starts_say(struct cert *c, const struct place *places, uint32_t count)
+static void starts_print(struct cert *c, const struct place *places, uint32_t count)
 {
     struct ctl *ctl = c->ctl;
     const char *members = "";
@@ -109,21 +109,21 @@ static void starts_say(struct cert *c, const struct place *places, uint32_t coun
                      (unsigned)places[i].client_port, (unsigned)places[i].peer_port);
     }
     members = ctl_quoted(ctl, members);
-    cert_say(c, "Next, for each node:");
+    cert_print(c, "Next, for each node:");
     for (uint32_t id = 1; id <= count; id++) {
-        if (cert_host_is_near(places[id - 1].first)) {
-            cert_say(
+        if (cert_host_is_local(places[id - 1].first)) {
+            cert_print(
                 c,
                 "  kvd --id %u --data-dir data%u --tls %s/node%u --initial-cluster %s",
                 id, id, c->typed, id, members);
             continue;
         }
-        cert_say(c, "  scp -rp %s/node%u %s:/etc/kvd/tls", c->typed, id,
-                 cert_host_text(ctl, places[id - 1].first));
-        cert_say(c,
-                 "  kvd --id %u --data-dir /var/lib/kvd --tls /etc/kvd/tls "
-                 "--initial-cluster %s",
-                 id, members);
+        cert_print(c, "  scp -rp %s/node%u %s:/etc/kvd/tls", c->typed, id,
+                   cert_host_text(ctl, places[id - 1].first));
+        cert_print(c,
+                   "  kvd --id %u --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+                   "--initial-cluster %s",
+                   id, members);
     }
 }
 
@@ -159,7 +159,7 @@ static int context_write(struct cert *c, const char *name, const char *directory
     }
     status = status != CTL_OK ? status : context_use(c->ctl, name);
     if (status == CTL_OK) {
-        cert_say(c, "kvctl now uses the context \"%s\", as root", name);
+        cert_print(c, "kvctl now uses the context \"%s\", as root", name);
         context_warn(c->ctl);
     }
     return status;
@@ -219,7 +219,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
         tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why), why);
     status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);
     if (status == CTL_OK) {
-        cert_say(
+        cert_print(
             c,
             "%s/ca.key    signs all certificates: keep it off the nodes, and keep a "
             "copy",
@@ -246,7 +246,7 @@ static int create(struct ctl *ctl)
     status = status != CTL_OK ? status : context_choose(&c, &context, &directory);
     status = status != CTL_OK ? status : create_write(&c, places, count);
     if (status == CTL_OK) {
-        starts_say(&c, places, count);
+        starts_print(&c, places, count);
         status = directory != NULL ? context_write(&c, context, directory) : CTL_OK;
     }
     return cert_end(&c, status);
@@ -307,12 +307,12 @@ static int node_issue(struct cert *c)
     o.name = (struct tls_name){.kind = TLS_NODE, .node = (uint32_t)id};
     status = status != CTL_OK ? status : issue(c, name, &o);
     if (status == CTL_OK && is_known) {
-        cert_say(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
-        cert_copy_say(c, name, "*");
-    } else if (status == CTL_OK && !cert_host_is_near(place.first)) {
-        cert_say(c, "Next:");
-        cert_say(c, "  scp -rp %s/%s %s:/etc/kvd/tls", c->typed, name,
-                 cert_host_text(ctl, place.first));
+        cert_print(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
+        cert_copy_print(c, name, "*");
+    } else if (status == CTL_OK && !cert_host_is_local(place.first)) {
+        cert_print(c, "Next:");
+        cert_print(c, "  scp -rp %s/%s %s:/etc/kvd/tls", c->typed, name,
+                   cert_host_text(ctl, place.first));
     }
     return status;
 }
@@ -337,7 +337,7 @@ static int user_issue(struct cert *c)
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", user);
     status = issue(c, name, &o);
     if (status == CTL_OK) {
-        cert_say(
+        cert_print(
             c,
             "The certificate is valid only if kvctl user add %s was run first. Try: "
             "kvctl --context %s/%s status",
@@ -359,10 +359,11 @@ static int root_issue(struct cert *c)
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", person != NULL ? person : "");
     status = issue(c, USER_ROOT, &o);
     if (status == CTL_OK && context_current(c->ctl) == NULL) {
-        cert_say(c,
-                 "Use it with --context %s/root, or make it the default: kvctl context "
-                 "%s/root",
-                 c->typed, c->typed);
+        cert_print(
+            c,
+            "Use it with --context %s/root, or make it the default: kvctl context "
+            "%s/root",
+            c->typed, c->typed);
     }
     return status;
 }
@@ -376,15 +377,15 @@ static int renew_all(struct cert *c)
 
     for (const char *const *name = names; status == CTL_OK && *name != NULL; name++) {
         has_nodes = has_nodes || strncmp(*name, "node", 4) == 0;
-        status = cert_again(c, *name);
+        status = cert_reissue(c, *name);
     }
     status = status != CTL_OK ? status : cert_contexts_refresh(c);
     if (status == CTL_OK && has_nodes && ctl->words_count == 2) {
-        cert_copies_say(c, "*");
+        cert_copies_print(c, "*");
     } else if (status == CTL_OK && has_nodes) {
-        cert_say(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
+        cert_print(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
         for (const char *const *name = names; *name != NULL; name++) {
-            cert_copy_say(c, *name, "*");
+            cert_copy_print(c, *name, "*");
         }
     }
     return status;

@@ -56,7 +56,7 @@ static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
     return is_node ? hosts : ctl->endpoints;
 }
 
-static int authority_keep(struct ctl *ctl, const char *directory)
+static int ca_save(struct ctl *ctl, const char *directory)
 {
     const char *pem = ctl->url.ca_file[0] != '\0' ? file_text(ctl, ctl->url.ca_file)
                       : ctl->url.has_ca_hash      ? kv_authority_pem(ctl->client)
@@ -85,7 +85,7 @@ static int login_keep(struct ctl *ctl, const char *name, const char *directory,
     /* Delete the secret first, so that it is never paired with another cluster's
      * URL. */
     (void)unlink(ctl_text(ctl, "%s/secret", directory));
-    status = authority_keep(ctl, directory);
+    status = ca_save(ctl, directory);
     status = status != CTL_OK
                  ? status
                  : file_put(ctl, directory, "url", ctl_url(ctl, hosts, false));
@@ -94,7 +94,7 @@ static int login_keep(struct ctl *ctl, const char *name, const char *directory,
     return status != CTL_OK ? status : context_use(ctl, name);
 }
 
-static void current_say(struct ctl *ctl, const char *name, const char *user)
+static void current_print(struct ctl *ctl, const char *name, const char *user)
 {
     if (ctl->format == CTL_JSON) {
         json_t *out = json_object();
@@ -145,7 +145,7 @@ int ctl_login(struct ctl *ctl)
                  ? status
                  : login_keep(ctl, name, directory, hosts_of(ctl, r->cluster));
     if (status == CTL_OK) {
-        current_say(ctl, name, ctl->url.user);
+        current_print(ctl, name, ctl->url.user);
     }
     kv_result_free(r);
     return status;
@@ -285,7 +285,7 @@ int ctl_context(struct ctl *ctl)
     }
     status = status != CTL_OK ? status : context_use(ctl, name);
     if (status == CTL_OK) {
-        current_say(ctl, is_none ? NULL : name, user);
+        current_print(ctl, is_none ? NULL : name, user);
     }
     return status;
 }

@@ -102,7 +102,7 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
                          bool gives, uint32_t *out_before)
 {
     struct kv_bytes rest = u->permissions;
-    struct user_right right;
+    struct user_right grant;
     uint32_t count = 0;
     bool is_given = !gives;
     struct buf b;
@@ -110,15 +110,15 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
 
     *out_before = 0;
     buf_init(&b, (size_t)2 * USER_ROW_BYTES_MAX);
-    while (user_right_next(&rest, &right)) {
-        if (kv_bytes_equal(right.prefix, change.prefix)) {
-            *out_before |= right.actions;
-            right.actions = (uint16_t)(gives ? right.actions | change.actions
-                                             : right.actions & ~change.actions);
+    while (user_right_next(&rest, &grant)) {
+        if (kv_bytes_equal(grant.prefix, change.prefix)) {
+            *out_before |= grant.actions;
+            grant.actions = (uint16_t)(gives ? grant.actions | change.actions
+                                             : grant.actions & ~change.actions);
             is_given = true;
         }
-        if (right.actions != 0) {
-            user_right_append(&b, right);
+        if (grant.actions != 0) {
+            user_right_append(&b, grant);
             count++;
         }
     }
@@ -141,36 +141,36 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
     return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
 }
 
-int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right)
+int permissions_allow(struct ctl *ctl, struct user *u, struct user_right grant)
 {
     uint32_t before;
 
-    if (right.actions != 0) {
-        return prefix_change(ctl, u, right, true, &before);
+    if (grant.actions != 0) {
+        return prefix_change(ctl, u, grant, true, &before);
     }
-    if (like_find(u, right.prefix) < u->likes_count) {
+    if (like_find(u, grant.prefix) < u->likes_count) {
         return CTL_OK;
     }
     if (u->likes_count == USER_LIKES_MAX) {
         return ctl_fail(CTL_USAGE, "a user can inherit from at most %d users or roles",
                         USER_LIKES_MAX);
     }
-    u->likes[u->likes_count++] = right.prefix;
+    u->likes[u->likes_count++] = grant.prefix;
     return CTL_OK;
 }
 
-int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
+int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right grant,
                        bool *out_had)
 {
     uint32_t before, at;
     int status;
 
-    if (right.actions != 0) {
-        status = prefix_change(ctl, u, right, false, &before);
-        *out_had = (before & right.actions) != 0;
+    if (grant.actions != 0) {
+        status = prefix_change(ctl, u, grant, false, &before);
+        *out_had = (before & grant.actions) != 0;
         return status;
     }
-    at = like_find(u, right.prefix);
+    at = like_find(u, grant.prefix);
     *out_had = at < u->likes_count;
     if (*out_had) {
         u->likes_count--;
@@ -187,15 +187,15 @@ static const char *bytes_text(struct ctl *ctl, struct kv_bytes bytes)
     return ctl_escape(ctl, kv_mem(bytes.data, bytes.len));
 }
 
-const char *permissions_one_text(struct ctl *ctl, struct user_right right)
+const char *permissions_one_text(struct ctl *ctl, struct user_right grant)
 {
-    uint32_t on_keys = right.actions & ~(uint32_t)USER_ADMIN;
-    const char *text = on_keys == right.actions ? ""
+    uint32_t on_keys = grant.actions & ~(uint32_t)USER_ADMIN;
+    const char *text = on_keys == grant.actions ? ""
                        : on_keys != 0           ? "admin; "
                                                 : "admin";
 
-    if (right.actions == 0) {
-        return ctl_text(ctl, "like %s", bytes_text(ctl, right.prefix));
+    if (grant.actions == 0) {
+        return ctl_text(ctl, "like %s", bytes_text(ctl, grant.prefix));
     }
     for (uint32_t rest = on_keys; rest != 0; rest &= rest - 1) {
         text = ctl_text(ctl, "%s%s ", text, user_action_word(rest));
@@ -203,23 +203,23 @@ const char *permissions_one_text(struct ctl *ctl, struct user_right right)
     return on_keys == 0
                ? text
                : ctl_text(ctl, "%s%s", text,
-                          right.prefix.len == 0
+                          grant.prefix.len == 0
                               ? "(all keys)"
-                              : ctl_quoted(ctl, bytes_text(ctl, right.prefix)));
+                              : ctl_quoted(ctl, bytes_text(ctl, grant.prefix)));
 }
 
 const char *permissions_text(struct ctl *ctl, const struct user *u)
 {
     struct kv_bytes rest = u->permissions;
-    struct user_right right;
+    struct user_right grant;
     const char *text;
     struct buf b;
 
     buf_init(&b, (size_t)16 * USER_ROW_BYTES_MAX);
-    for (uint32_t i = 0; i < u->likes_count || user_right_next(&rest, &right); i++) {
-        right = i < u->likes_count ? (struct user_right){0, u->likes[i]} : right;
+    for (uint32_t i = 0; i < u->likes_count || user_right_next(&rest, &grant); i++) {
+        grant = i < u->likes_count ? (struct user_right){0, u->likes[i]} : grant;
         buf_append(&b, "; ", i > 0 ? 2 : 0);
-        buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, right)));
+        buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, grant)));
     }
     text = b.len == 0 ? "no permissions"
                       : ctl_text(ctl, "%.*s", (int)b.len, (const char *)b.data);
@@ -231,20 +231,20 @@ void permissions_json_add(const struct user *u, json_t *out)
 {
     json_t *likes = json_array(), *permissions = json_array();
     struct kv_bytes rest = u->permissions;
-    struct user_right right;
+    struct user_right grant;
 
     for (uint32_t i = 0; i < u->likes_count; i++) {
         (void)json_array_append_new(
             likes, json_stringn((const char *)u->likes[i].data, u->likes[i].len));
     }
-    while (user_right_next(&rest, &right)) {
+    while (user_right_next(&rest, &grant)) {
         json_t *one = json_object(), *actions = json_array();
 
-        for (uint32_t bits = right.actions; bits != 0; bits &= bits - 1) {
+        for (uint32_t bits = grant.actions; bits != 0; bits &= bits - 1) {
             (void)json_array_append_new(actions, json_string(user_action_word(bits)));
         }
         ctl_json_set(one, "actions", actions);
-        ctl_json_bytes(one, "prefix", kv_mem(right.prefix.data, right.prefix.len));
+        ctl_json_bytes(one, "prefix", kv_mem(grant.prefix.data, grant.prefix.len));
         (void)json_array_append_new(permissions, one);
     }
     ctl_json_set(out, "like", likes);

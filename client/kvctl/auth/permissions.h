@@ -16,14 +16,14 @@ int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out)
 uint32_t permissions_actions_parse(const char *text, size_t len);
 
 /* Grants a permission. Actions on the same prefix are merged into one entry. */
-int permissions_allow(struct ctl *ctl, struct user *u, struct user_right right);
+int permissions_allow(struct ctl *ctl, struct user *u, struct user_right grant);
 /* Revokes a permission. *out_had is true if the user had any of its actions on exactly
  * this prefix. */
-int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right right,
+int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right grant,
                        bool *out_had);
 
 /* Returns a string such as "read write pay/". */
-const char *permissions_one_text(struct ctl *ctl, struct user_right right);
+const char *permissions_one_text(struct ctl *ctl, struct user_right grant);
 /* Returns a string such as "like web; admin; read write pay/", or "no permissions". */
 const char *permissions_text(struct ctl *ctl, const struct user *u);
 /* Adds the JSON fields "like" and "rights". */

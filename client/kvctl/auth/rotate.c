@@ -42,7 +42,7 @@ static int key_promote(struct cert *c)
                           strerror(errno));
 }
 
-static int authority_add(struct cert *c)
+static int ca_add(struct cert *c)
 {
     char why[TLS_WHY_BYTES];
     int status = cert_key_retire(c, NEXT_KEY);
@@ -88,7 +88,7 @@ static int dirs_refresh(struct cert *c, const uint8_t *hash)
     for (const char *const *name = cert_dirs(c); status == CTL_OK && *name != NULL;
          name++) {
         status = hash != NULL && !is_signed(c, *name, hash)
-                     ? cert_again(c, *name)
+                     ? cert_reissue(c, *name)
                      : file_copy(c->ctl, c->dir, cert_path(c, *name), "ca.crt");
     }
     return status != CTL_OK ? status : cert_contexts_refresh(c);
@@ -200,50 +200,51 @@ static int clients_ask(struct cert *c)
 /* ---- the steps ---- */
 
 /* After the whole directory was lost, there is nothing to renew from. */
-static void rebuild_say(struct cert *c)
+static void rebuild_print(struct cert *c)
 {
-    cert_say(c,
-             "Next, copy %s/ca.crt into each node's --tls directory, and run:", c->dir);
-    cert_say(c, "  echo kvds://HOST:PORT,... > %s/url", c->typed);
-    cert_say(c, "  kvctl cert root %s", c->typed);
-    cert_say(
+    cert_print(
+        c, "Next, copy %s/ca.crt into each node's --tls directory, and run:", c->dir);
+    cert_print(c, "  echo kvds://HOST:PORT,... > %s/url", c->typed);
+    cert_print(c, "  kvctl cert root %s", c->typed);
+    cert_print(
         c,
         "Once all clients have ca.crt, issue and copy a certificate for each node and "
         "user:");
-    cert_say(c, "  kvctl cert node %s NODE HOST", c->typed);
-    cert_say(c, "  kvctl cert user %s USER", c->typed);
+    cert_print(c, "  kvctl cert node %s NODE HOST", c->typed);
+    cert_print(c, "  kvctl cert user %s USER", c->typed);
 }
 
 static int step_trust(struct cert *c)
 {
     bool is_new = ctl_has(c->ctl, CTL_OPT_NEW);
-    int status = authority_add(c);
+    int status = ca_add(c);
 
     if (status == CTL_OK) {
-        cert_say(c, "step 1 of 3: %s/ca.crt contains the old CA and a new one", c->dir);
+        cert_print(c, "step 1 of 3: %s/ca.crt contains the old CA and a new one",
+                   c->dir);
     }
     /* Root's certificate may have expired, and the next step needs it. */
     if (status == CTL_OK && is_new) {
         status = key_promote(c);
         status = status != CTL_OK || !file_exists(c->ctl, c->dir, USER_ROOT)
                      ? status
-                     : cert_again(c, USER_ROOT);
+                     : cert_reissue(c, USER_ROOT);
     }
     status = status != CTL_OK ? status : dirs_refresh(c, NULL);
     if (status == CTL_OK) {
         if (cert_dirs(c)[0] == NULL) {
-            rebuild_say(c);
+            rebuild_print(c);
         } else {
-            cert_copies_say(c, "ca.crt");
+            cert_copies_print(c, "ca.crt");
         }
-        cert_say(
+        cert_print(
             c, "Also give %s/ca.crt to each client, as its ?ca=FILE or in its context.",
             c->dir);
-        cert_say(c, "A client whose URL has ?ca=HASH must switch to ?ca=FILE.");
-        cert_say(c, "%s: kvctl cert rotate %s",
-                 is_new ? "Root can log in again once the nodes have ca.crt. Then"
-                        : "Then",
-                 c->typed);
+        cert_print(c, "A client whose URL has ?ca=HASH must switch to ?ca=FILE.");
+        cert_print(c, "%s: kvctl cert rotate %s",
+                   is_new ? "Root can log in again once the nodes have ca.crt. Then"
+                          : "Then",
+                   c->typed);
     }
     return status;
 }
@@ -255,14 +256,15 @@ static int step_sign(struct cert *c, const uint8_t *hash)
     status = status != CTL_OK ? status : clients_ask(c);
     status = status != CTL_OK ? status : key_promote(c);
     if (status == CTL_OK) {
-        cert_say(c, "step 2 of 3: %s/ca.key is the new signing key; keep a copy of it",
-                 c->dir);
+        cert_print(c,
+                   "step 2 of 3: %s/ca.key is the new signing key; keep a copy of it",
+                   c->dir);
         status = dirs_refresh(c, hash);
     }
     if (status == CTL_OK) {
-        cert_copies_say(c, "*");
-        cert_say(c, "Give each user who has a certificate their updated directory.");
-        cert_say(c, "Then: kvctl cert rotate %s", c->typed);
+        cert_copies_print(c, "*");
+        cert_print(c, "Give each user who has a certificate their updated directory.");
+        cert_print(c, "Then: kvctl cert rotate %s", c->typed);
     }
     return status;
 }
@@ -275,9 +277,9 @@ static int step_drop(struct cert *c, const uint8_t *hash)
     status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
     status = status != CTL_OK ? status : dirs_refresh(c, NULL);
     if (status == CTL_OK) {
-        cert_say(c, "step 3 of 3: %s/ca.crt contains only the new CA", c->dir);
-        cert_copies_say(c, "ca.crt");
-        cert_say(c, "Also give ca.crt to each client. That completes the rotation.");
+        cert_print(c, "step 3 of 3: %s/ca.crt contains only the new CA", c->dir);
+        cert_copies_print(c, "ca.crt");
+        cert_print(c, "Also give ca.crt to each client. That completes the rotation.");
     }
     return status;
 }
@@ -286,19 +288,19 @@ static int all_at_once(struct cert *c)
 {
     uint8_t hash[TLS_HASH_BYTES] = {0};
     char why[TLS_WHY_BYTES];
-    int status = authority_add(c);
+    int status = ca_add(c);
 
     status = status != CTL_OK ? status : key_promote(c);
     status = status != CTL_OK ? status : cert_status(tls_make_sole(c->dir, why), why);
     status = status != CTL_OK ? status : newest_read(c, hash);
     if (status == CTL_OK) {
-        cert_say(c, "%s/ca.key is the key of the new and only CA; keep a copy of it",
-                 c->dir);
+        cert_print(c, "%s/ca.key is the key of the new and only CA; keep a copy of it",
+                   c->dir);
         status = dirs_refresh(c, hash);
     }
     if (status == CTL_OK) {
-        cert_copies_say(c, "*");
-        cert_say(
+        cert_copies_print(c, "*");
+        cert_print(
             c,
             "Nodes with the new files cannot connect to nodes with the old ones. Each "
             "client needs %s/ca.crt. Then review the users: kvctl user list",

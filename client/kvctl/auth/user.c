@@ -329,7 +329,7 @@ static void change_print(const struct change *c)
 }
 
 /* Warns if a shorter prefix or a role still grants a revoked permission. */
-static int remains_say(const struct change *c)
+static int remaining_warn(const struct change *c)
 {
     struct user u = {0};
     int status = CTL_OK;
@@ -374,7 +374,7 @@ static int change_run(struct change *c)
     while (c->edit == edit_cut && user_decode(c->tried, &u) &&
            u.certificates_from_ms > ctl_clock_ms() &&
            u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)CHANGE_SPREAD_MS) {
-        uv_sleep(CHANGE_LOOK_MS);
+        uv_sleep(CHANGE_POLL_MS);
     }
     /* Wait for the next second, so that no certificate of the deleted user is valid for
      * a new user of this name. */
@@ -382,7 +382,7 @@ static int change_run(struct change *c)
         uv_sleep((unsigned)(1000 - ctl_clock_ms() % 1000));
     }
     kv_result_free(map);
-    return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remains_say(c)
+    return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remaining_warn(c)
                                                                     : status;
 }
 

@@ -11,7 +11,7 @@
 #include "common/tls/secret.h"
 
 enum {
-    CHANGE_LOOK_MS = 50,
+    CHANGE_POLL_MS = 50,
     CHANGE_SPREAD_MS = 5000, /* Time for all nodes to apply a change. */
 };
 

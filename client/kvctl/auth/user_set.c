@@ -115,7 +115,7 @@ int change_make(struct change *c)
         if (status != CTL_OK || is_done) {
             return status;
         }
-        if (ctl_left_ms(c->ctl) <= CHANGE_LOOK_MS) {
+        if (ctl_left_ms(c->ctl) <= CHANGE_POLL_MS) {
             return c->is_unknown
                        ? unknown_fail(c)
                        : ctl_fail(
@@ -124,7 +124,7 @@ int change_make(struct change *c)
                              "node is behind; try again",
                              c->name);
         }
-        uv_sleep(CHANGE_LOOK_MS);
+        uv_sleep(CHANGE_POLL_MS);
     }
 }
 
@@ -173,6 +173,6 @@ int change_wait(const struct change *c, struct status *s)
                 "it: %s. See: kvctl status",
                 behind);
         }
-        uv_sleep(CHANGE_LOOK_MS);
+        uv_sleep(CHANGE_POLL_MS);
     }
 }

@@ -78,14 +78,14 @@ static int like_read(struct ctl *ctl, struct kv_bytes name, struct user_found *o
 static const char *own_reason(struct ctl *ctl, struct kv_bytes permissions,
                               struct user_right wanted)
 {
-    struct user_right right;
+    struct user_right grant;
 
-    while (user_right_next(&permissions, &right)) {
-        right.actions &= wanted.actions;
-        if (right.actions != 0 && right.prefix.len <= wanted.prefix.len &&
-            kv_bytes_equal(right.prefix,
-                           kv_bytes(wanted.prefix.data, right.prefix.len))) {
-            return permissions_one_text(ctl, right);
+    while (user_right_next(&permissions, &grant)) {
+        grant.actions &= wanted.actions;
+        if (grant.actions != 0 && grant.prefix.len <= wanted.prefix.len &&
+            kv_bytes_equal(grant.prefix,
+                           kv_bytes(wanted.prefix.data, grant.prefix.len))) {
+            return permissions_one_text(ctl, grant);
         }
     }
     return NULL;

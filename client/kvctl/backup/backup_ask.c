@@ -15,7 +15,7 @@ enum {
     ASK_STATUS_MS = 2000,
     ASK_WATCH_MS = 20000, /* A watch leaves a partitioned node within this time. */
     ASK_WAITING_BYTES = 1024 * 1024, /* The scan waits while more is buffered. */
-    ASK_TURN_MS = 100,
+    ASK_POLL_MS = 100,
     ASK_PIPE_MS = 5,
 };
 
@@ -41,7 +41,7 @@ int backup_denied(const struct backup *b, const char *what)
                      what, name, name);
 }
 
-int backup_trouble(struct backup *b)
+int backup_errors_check(struct backup *b)
 {
     const struct kv_result said = {.op = KV_OP_RANGE,
                                    .error = b->watch_error,
@@ -76,7 +76,7 @@ int backup_trouble(struct backup *b)
 }
 
 /* Writes buffered output and runs the event loop for at most `ms`. */
-static int turn(struct backup *b, uint64_t ms)
+static int loop_step(struct backup *b, uint64_t ms)
 {
     int status = backup_out_write(&b->out, (int)KV_MIN(ms, (uint64_t)ASK_PIPE_MS));
 
@@ -84,16 +84,16 @@ static int turn(struct backup *b, uint64_t ms)
         return status;
     }
     ctl_loop_turn(b->ctl, backup_out_waiting(&b->out) > 0 ? 0 : ms);
-    return backup_trouble(b);
+    return backup_errors_check(b);
 }
 
-int backup_rest(struct backup *b, uint64_t *io_us)
+int backup_pause(struct backup *b, uint64_t *io_us)
 {
     uint64_t until_us = backup_now_us() + *io_us;
     int status = CTL_OK;
 
     while (status == CTL_OK && *io_us >= 1000) {
-        status = turn(b, *io_us / 1000);
+        status = loop_step(b, *io_us / 1000);
         *io_us = until_us - KV_MIN(until_us, backup_now_us());
     }
     return status;
@@ -104,7 +104,7 @@ int backup_drain(struct backup *b, size_t to_bytes)
     int status = backup_out_write(&b->out, 0);
 
     while (status == CTL_OK && backup_out_waiting(&b->out) > to_bytes) {
-        status = turn(b, ASK_PIPE_MS);
+        status = loop_step(b, ASK_PIPE_MS);
     }
     return status;
 }
@@ -117,11 +117,11 @@ int backup_pace(struct backup *b, uint64_t began_us)
         b->pause_us += KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
                               (uint64_t)ASK_PAUSE_US_MAX);
     }
-    status = backup_rest(b, &b->pause_us);
+    status = backup_pause(b, &b->pause_us);
     return status == CTL_OK ? backup_drain(b, ASK_WAITING_BYTES) : status;
 }
 
-static bool may_pass(int error)
+static bool is_transient(int error)
 {
     return error == KV_ERR_TIMEOUT || error == KV_ERR_NO_LEADER ||
            error == KV_ERR_NOT_LEADER || error == KV_ERR_BUSY ||
@@ -176,8 +176,8 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
             return status;
         }
         status =
-            b->is_under_way && may_pass((*out)->error) && backup_now_us() < until_us
-                ? backup_rest(b, &pause_us)
+            b->has_started && is_transient((*out)->error) && backup_now_us() < until_us
+                ? backup_pause(b, &pause_us)
                 : fail(b, *out);
         kv_result_free(*out);
     }
@@ -200,7 +200,7 @@ int backup_watch_wait(struct backup *b, enum backup_phase phase)
                 "see: kvctl status",
                 b->watch_why[0] != '\0' ? ": " : "", b->watch_why);
         }
-        status = turn(b, ASK_TURN_MS);
+        status = loop_step(b, ASK_POLL_MS);
         until_us = b->writer.tally.lines > lines ? backup_now_us() + most_us : until_us;
     }
     return status;

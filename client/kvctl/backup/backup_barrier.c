@@ -10,12 +10,12 @@
 #include "rpc/feature_level.h"
 
 enum {
-    MOMENT_READS = 20,
-    MOMENT_READ_GOOD_US = 2000,
-    MOMENT_READS_US = 1000 * 1000,
-    MOMENT_HOLDS = 12,
-    MOMENT_HOLD_MS_MIN = 100, /* Doubles with each attempt. */
-    MOMENT_PAUSE_US_MIN = 20 * 1000,
+    BARRIER_READS = 20,
+    BARRIER_READ_GOOD_US = 2000,
+    BARRIER_READS_US = 1000 * 1000,
+    BARRIER_HOLDS = 12,
+    BARRIER_HOLD_MS_MIN = 100, /* Doubles with each attempt. */
+    BARRIER_PAUSE_US_MIN = 20 * 1000,
 };
 
 /* ---- below LEVEL_CROSS ---- */
@@ -25,12 +25,12 @@ static int revs_read(struct backup *b, uint64_t *revs)
 {
     /* This range covers all groups but cannot contain a key. */
     struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
-    uint64_t until_us = backup_now_us() + MOMENT_READS_US;
+    uint64_t until_us = backup_now_us() + BARRIER_READS_US;
 
     request.limit = 1;
     request.level = KV_LEVEL_LINEARIZABLE;
     b->end.took_us = UINT64_MAX;
-    for (int i = 0; i < MOMENT_READS && b->end.took_us > MOMENT_READ_GOOD_US &&
+    for (int i = 0; i < BARRIER_READS && b->end.took_us > BARRIER_READ_GOOD_US &&
                     (i == 0 || backup_now_us() < until_us);
          i++) {
         uint64_t moment_ms = ctl_clock_ms();
@@ -103,16 +103,16 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
 
 static int revs_hold(struct backup *b, uint64_t *revs)
 {
-    uint32_t hold_ms = MOMENT_HOLD_MS_MIN, group = 0;
+    uint32_t hold_ms = BARRIER_HOLD_MS_MIN, group = 0;
     int status = hold_try(b, hold_ms, revs, &group);
 
     for (int tries = 1; status == BACKUP_RESTART; tries++) {
         /* A group refuses a new hold for as long as the last one lasted. The jitter
          * below keeps two backups from retrying in lockstep. */
         uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * 1000) +
-                            ((uint64_t)MOMENT_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
+                            ((uint64_t)BARRIER_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
 
-        if (tries == MOMENT_HOLDS) {
+        if (tries == BARRIER_HOLDS) {
             return ctl_fail(
                 CTL_REFUSED,
                 "the backup barrier failed %d times; in the last attempt, group %u did "
@@ -122,7 +122,7 @@ static int revs_hold(struct backup *b, uint64_t *revs)
         }
         pause_us += (b->head.id >> 4 * tries) % pause_us;
         hold_ms = KV_MIN(2 * hold_ms, (uint32_t)KV_MOMENT_HOLD_MS_MAX);
-        status = backup_rest(b, &pause_us);
+        status = backup_pause(b, &pause_us);
         if (status != CTL_OK) {
             return status;
         }
@@ -133,7 +133,7 @@ static int revs_hold(struct backup *b, uint64_t *revs)
 
 /* ---- any feature level ---- */
 
-int backup_moment_take(struct backup *b)
+int backup_barrier_take(struct backup *b)
 {
     uint64_t revs[KV_GROUPS_MAX] = {0};
     struct token_at ats[KV_GROUPS_MAX];

@@ -26,8 +26,8 @@ enum {
     END_CHECK_BYTES = sizeof ",\"check\":\"0123456789abcdef\"}" - 1,
     READ_BYTES = 256 * 1024,
     TEXT_BYTES = BACKUP_LINE_BYTES_MAX + READ_BYTES,
-    KEY_ROOM = KV_KEY_BYTES_MAX + 3,
-    VALUE_ROOM = KV_VALUE_BYTES_MAX + 3,
+    KEY_CAPACITY = KV_KEY_BYTES_MAX + 3,
+    VALUE_CAPACITY = KV_VALUE_BYTES_MAX + 3,
 };
 
 /* Counts a line and returns its `is_later`. */
@@ -275,7 +275,7 @@ bool backup_reader_open(struct backup_reader *r, int fd, struct kv_view first)
     KV_ASSERT(first.len <= TEXT_BYTES);
     *r = (struct backup_reader){.fd = fd, .len = first.len};
     r->text = kv_mem_realloc(NULL, TEXT_BYTES);
-    r->bytes = kv_mem_realloc(NULL, KEY_ROOM + VALUE_ROOM);
+    r->bytes = kv_mem_realloc(NULL, KEY_CAPACITY + VALUE_CAPACITY);
     if (r->text == NULL || r->bytes == NULL) {
         return fail(r, "out of memory");
     }
@@ -363,7 +363,7 @@ static bool bytes_get(const struct backup_reader *r, const char *name,
     *out = string_of(r, name);
     if (out->data == NULL) {
         struct kv_view text = string_of(r, coded);
-        uint8_t *room = r->bytes + (is_key ? 0 : KEY_ROOM);
+        uint8_t *room = r->bytes + (is_key ? 0 : KEY_CAPACITY);
 
         if (text.data == NULL ||
             !base64_decode(kv_bytes(text.data, text.len), room, most, &out->len)) {
@@ -421,7 +421,7 @@ static bool damaged(struct backup_reader *r)
 }
 
 /* Fails with a guess at the type of a file that does not begin like a backup. */
-static bool stranger(struct backup_reader *r, struct kv_view text)
+static bool not_a_backup(struct backup_reader *r, struct kv_view text)
 {
     static const char *const kinds[][2] = {
         {"\x28\xb5\x2f\xfd", "it is compressed; pipe it through: zstd -dc"},
@@ -549,7 +549,7 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
         if (memcmp(out->data, FIRST_BYTES, KV_MIN(out->len, strlen(FIRST_BYTES))) !=
                 0 ||
             (has_end && out->len < strlen(FIRST_BYTES))) {
-            return stranger(r, *out);
+            return not_a_backup(r, *out);
         }
     }
     if (out->len == 0) {

@@ -76,7 +76,7 @@ static void release(struct backup_merge *m)
     buf_reset(&m->held);
 }
 
-static void done_look(struct backup_merge *m)
+static void done_check(struct backup_merge *m)
 {
     for (uint32_t g = 0; g < m->groups_end && !KV_BUG(*m, K142); g++) {
         if (m->told[g] < m->goal[g]) {
@@ -101,7 +101,7 @@ void backup_merge_told(struct backup_merge *m, struct kv_bytes pos)
     if (m->phase == BACKUP_UNPLACED) {
         m->phase = BACKUP_BETWEEN;
     } else if (m->phase == BACKUP_LAST) {
-        done_look(m);
+        done_check(m);
     }
 }
 
@@ -144,6 +144,6 @@ bool backup_merge_moment(struct backup_merge *m, const struct token_at *ats,
     }
     m->phase = BACKUP_LAST;
     release(m);
-    done_look(m);
+    done_check(m);
     return true;
 }

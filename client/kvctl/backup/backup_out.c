@@ -220,7 +220,7 @@ int backup_out_rewind(struct backup_out *o)
 
 /* ---- finishing ---- */
 
-static int folder_sync(const struct backup_out *o)
+static int directory_fsync(const struct backup_out *o)
 {
     const char *slash = strrchr(o->path, '/');
     const char *directory =
@@ -264,7 +264,7 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
         return cannot(o, "create", o->path);
     }
     o->part = NULL;
-    return folder_sync(o);
+    return directory_fsync(o);
 }
 
 static int newest_first(const void *a, const void *b)

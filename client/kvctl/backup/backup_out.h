@@ -22,11 +22,11 @@ struct backup_out {
     struct buf text; /* Callers append here; the first `sent` bytes are written. */
     size_t sent;
     size_t unsynced;
-    int fd;           /* -1: none. */
-    bool may_block;   /* The output is not a regular file. */
-    bool is_file;     /* The output is renamed to `path` when complete. */
-    const char *path; /* In a directory, set by backup_out_end(). */
-    const char *part; /* The temporary file, or NULL. */
+    int fd;                /* -1: none. */
+    bool may_block;        /* The output is not a regular file. */
+    bool is_file;          /* The output is renamed to `path` when complete. */
+    const char *path;      /* In a directory, set by backup_out_end(). */
+    const char *part;      /* The temporary file, or NULL. */
     const char *directory; /* Set if kvctl chooses the name; ends with a slash. */
     uint64_t cluster;
 };

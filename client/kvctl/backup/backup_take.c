@@ -133,7 +133,7 @@ static int page_take(struct backup *b)
     }
     kv_result_free(r);
     ctl_progress_show(&b->progress, b->writer.tally.counts.keys);
-    return status == CTL_OK ? backup_trouble(b) : status;
+    return status == CTL_OK ? backup_errors_check(b) : status;
 }
 
 static int scan(struct backup *b)
@@ -278,13 +278,13 @@ static int try_once(struct backup *b)
     status = map_take(b);
     status = status == CTL_OK ? watch_begin(b) : status;
     status = status == CTL_OK ? scan(b) : status;
-    status = status == CTL_OK ? backup_moment_take(b) : status;
+    status = status == CTL_OK ? backup_barrier_take(b) : status;
     status = status == CTL_OK ? users_take(b, true) : status;
     status = status == CTL_OK ? backup_watch_wait(b, BACKUP_LAST) : status;
     kv_watch_stop(b->watch);
     b->watch = NULL;
     b->watch_error = 0;
-    status = status == CTL_OK ? backup_trouble(b) : status;
+    status = status == CTL_OK ? backup_errors_check(b) : status;
     status = status == CTL_OK ? backup_filters_take(b) : status;
     backup_merge_close(&b->merge);
     json_decref(b->filters);
@@ -292,7 +292,7 @@ static int try_once(struct backup *b)
 }
 
 /* Discards or voids all lines written so far. */
-static int begin_anew(struct backup *b)
+static int restart(struct backup *b)
 {
     int status = CTL_OK;
 
@@ -312,11 +312,11 @@ int backup_take(struct backup *b)
 {
     int status;
 
-    b->is_under_way = true;
+    b->has_started = true;
     backup_write_head(&b->writer, &b->out.text, &b->head);
     status = try_once(b);
     for (int tries = 1; status == BACKUP_RESTART && tries < TAKE_TRIES; tries++) {
-        status = begin_anew(b);
+        status = restart(b);
         status = status == CTL_OK ? try_once(b) : status;
     }
     if (status == BACKUP_RESTART) {

@@ -24,7 +24,7 @@ struct backup {
     struct backup_head head;
     struct backup_end end;
     struct ctl_progress progress;
-    bool is_under_way; /* From then on, transient failures are retried. */
+    bool has_started;  /* From then on, transient failures are retried. */
     uint64_t pause_us; /* Throttling delay not yet served. */
     /* State of one attempt: */
     uint16_t slots[KV_SLOTS_COUNT];
@@ -56,11 +56,11 @@ uint64_t backup_now_us(void);
 /* Reports that the user lacks `what`, and returns CTL_AUTH. */
 int backup_denied(const struct backup *b, const char *what);
 /* Checks for a signal, a failed watch and memory exhaustion. */
-int backup_trouble(struct backup *b);
+int backup_errors_check(struct backup *b);
 /* Waits until at most to_bytes are buffered for the output. */
 int backup_drain(struct backup *b, size_t to_bytes);
 /* Runs the event loop for *io_us. A remainder below 1 ms stays in *io_us. */
-int backup_rest(struct backup *b, uint64_t *io_us);
+int backup_pause(struct backup *b, uint64_t *io_us);
 /* Throttles after a step that started at began_us, and lets the output catch up. */
 int backup_pace(struct backup *b, uint64_t began_us);
 /* Sends a request, retrying transient failures once the backup has started. On CTL_OK
@@ -75,7 +75,7 @@ int backup_watch_wait(struct backup *b, enum backup_phase phase);
 
 /* After the last page, passes the barrier's revisions to the merge and fills in
  * b->end. */
-int backup_moment_take(struct backup *b);
+int backup_barrier_take(struct backup *b);
 
 /* ---- backup_filter.c ---- */
 

@@ -19,7 +19,7 @@
 enum {
     DRILL_TIMEOUT_MS = 60 * 1000, /* Per request to the temporary node. */
     DRILL_ASK_MS = 2000,          /* For the user's cluster. */
-    DRILL_ROOM = 3, /* Multiple of the backup's size, for log, state and reserve. */
+    DRILL_SPACE = 3, /* Multiple of the backup's size, for log, state and reserve. */
     MB = 1000 * 1000,
     NS_PER_MS = 1000 * 1000,
 };
@@ -33,9 +33,9 @@ struct drill {
     uint64_t keys;
 };
 
-static int room_check(const struct drill *d)
+static int space_check(const struct drill *d)
 {
-    uint64_t wanted = DRILL_ROOM * d->source.bytes;
+    uint64_t wanted = DRILL_SPACE * d->source.bytes;
     struct statvfs about;
     uint64_t has;
 
@@ -56,7 +56,7 @@ static int room_check(const struct drill *d)
 static int node_fill(struct drill *d)
 {
     struct ctl *ctl = d->ctl;
-    int status = room_check(d);
+    int status = space_check(d);
 
     status = status != CTL_OK ? status : local_run(&d->local);
     if (status != CTL_OK) {
@@ -96,7 +96,7 @@ static void report(struct drill *d, const char *directory, uint64_t took_ms,
 {
     bool is_noted = note_leave(d);
 
-    putter_tell(&d->putter);
+    putter_warn(&d->putter);
     if (d->ctl->format == CTL_JSON) {
         ctl_json_print(json_pack("{sI sI si sb sb}", "keys", (json_int_t)d->keys,
                                  "took_ms", (json_int_t)took_ms, "users",

@@ -118,12 +118,12 @@ enum record_coding {
 struct record {
     struct kv_view key; /* Points into the object or into `bytes`. */
     struct kv_view value;
-    uint64_t ttl_ms;           /* 0: no TTL. */
-    uint32_t lost;             /* RECORD_LOSS() bits. */
-    bool is_frame;             /* The object only enclosed an array. */
-    bool is_partial;           /* The frame says that the dump is partial. */
-    bool is_foreign;           /* The object is from another store's dump. */
-    bool is_long; /* The key or value is too long for kvd, and left empty. */
+    uint64_t ttl_ms;   /* 0: no TTL. */
+    uint32_t lost;     /* RECORD_LOSS() bits. */
+    bool is_frame;     /* The object only enclosed an array. */
+    bool is_partial;   /* The frame says that the dump is partial. */
+    bool is_foreign;   /* The object is from another store's dump. */
+    bool is_long;      /* The key or value is too long for kvd, and left empty. */
     bool is_enveloped; /* The object is in the array "kvs" of etcdctl's output. */
     enum record_coding coding; /* Applies to all records of a file. */
     uint8_t *bytes;            /* The caller's buffer of RECORD_BYTES. */

@@ -9,7 +9,7 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
 
-struct mending {
+struct backup_import {
     struct source source;
     struct putter putter;
     struct kv_bytes prefix;
@@ -18,7 +18,7 @@ struct mending {
 
 static int line_put(void *ctx, const struct backup_line *l)
 {
-    struct mending *m = ctx;
+    struct backup_import *m = ctx;
 
     if (l->key.len < m->prefix.len ||
         memcmp(l->key.data, m->prefix.data, m->prefix.len) != 0) {
@@ -28,13 +28,13 @@ static int line_put(void *ctx, const struct backup_line *l)
     return putter_put(&m->putter, l);
 }
 
-static void report(struct ctl *ctl, const struct mending *m, int status)
+static void report(struct ctl *ctl, const struct backup_import *m, int status)
 {
     const struct putter *p = &m->putter;
     uint32_t users = restore_users_count(&m->source);
     const char *text = ctl_text(ctl, "%s imported", restore_count(ctl, p->done, "key"));
 
-    putter_tell(p);
+    putter_warn(p);
     if (p->there > 0) {
         text = ctl_text(ctl, "%s; %s already present", text,
                         restore_count(ctl, p->there, NULL));
@@ -53,7 +53,7 @@ static void report(struct ctl *ctl, const struct mending *m, int status)
 
 int import_backup(struct ctl *ctl, int fd, struct kv_view first)
 {
-    struct mending *m = arena_zalloc(&ctl->arena, sizeof *m);
+    struct backup_import *m = arena_zalloc(&ctl->arena, sizeof *m);
     int status;
 
     if (ctl_has(ctl, CTL_OPT_SKIP)) {

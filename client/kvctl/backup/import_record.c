@@ -37,8 +37,8 @@ enum form {
 static const struct field_row {
     const char *name;
     enum form form;
-    bool tells;    /* Only this format has the field. */
-    uint32_t lost; /* RECORD_LOSS(), unless is_default() holds for the value. */
+    bool is_unique; /* Only this format has the field. */
+    uint32_t lost;  /* RECORD_LOSS(), unless is_default() holds for the value. */
 } field_rows[] = {
     {"key", KVCTL, false, 0},
     {"value", KVCTL, false, 0},
@@ -171,7 +171,7 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
 static enum form form_of(const json_t *object, enum objects_list list)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(field_rows); i++) {
-        if (field_rows[i].tells &&
+        if (field_rows[i].is_unique &&
             json_object_get(object, field_rows[i].name) != NULL) {
             return field_rows[i].form;
         }
@@ -180,7 +180,7 @@ static enum form form_of(const json_t *object, enum objects_list list)
 }
 
 /* True for 0, "0", an empty string and "default", Consul's default namespace. */
-static bool says_nothing(const json_t *value)
+static bool is_default(const json_t *value)
 {
     const char *text = json_string_value(value);
 
@@ -260,7 +260,7 @@ static const char *fields_check(struct ctl *ctl, const json_t *object, enum form
         if (row == NULL) {
             return field_unknown(ctl, object, list, name);
         }
-        *out_lost |= says_nothing(value) ? 0 : row->lost;
+        *out_lost |= is_default(value) ? 0 : row->lost;
     }
     return NULL;
 }
@@ -292,7 +292,7 @@ struct part {
     /* Skip the record instead of failing if it exceeds `most`: other stores have higher
      * limits, and their dumps are hard to edit. */
     bool may_be_long;
-    bool *is_long;     /* Set if it exceeds `most`. */
+    bool *is_long; /* Set if it exceeds `most`. */
 };
 
 static const char *string_read(struct ctl *ctl, const struct part *p, const char *name,

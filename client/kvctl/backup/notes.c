@@ -11,7 +11,7 @@
 #include "client/kvctl/core/out.h"
 
 enum {
-    LOOK_AGAIN_MS = 20,
+    POLL_MS = 20,
     NO_BACKUP_ID = 2, /* Backup IDs are odd. */
 };
 
@@ -90,14 +90,14 @@ static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
         if (behind == 0) {
             return CTL_OK;
         }
-        if (ctl_left_ms(ctl) <= 4 * LOOK_AGAIN_MS) {
+        if (ctl_left_ms(ctl) <= 4 * POLL_MS) {
             return ctl_fail(
                 CTL_UNKNOWN,
                 "node %u has not learned that the cluster is %s; repair its network or "
                 "stop it, then repeat this command",
                 behind, state);
         }
-        uv_sleep(LOOK_AGAIN_MS);
+        uv_sleep(POLL_MS);
     }
 }
 

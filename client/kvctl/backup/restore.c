@@ -19,7 +19,7 @@
 
 enum {
     RESTORE_TIMEOUT_MS = 30 * 1000, /* Per request; outlasts an election. */
-    RESTORE_GLANCE_MS = 300,
+    RESTORE_PROBE_MS = 300,
     RESTORE_NAMES_SHOWN = 50,
     RESTORE_REV_SHIFT = 20, /* Initial revisions are multiples of 2^20. */
     NS_PER_MS = 1000 * 1000,
@@ -32,7 +32,7 @@ struct restore {
     uint64_t began_ms; /* From uv_hrtime(). */
     uint64_t cluster;
     uint64_t keys;
-    bool goes_on;
+    bool is_resumed;
     json_t *users, *kept; /* User names. */
 };
 
@@ -92,13 +92,13 @@ static bool says_closed(const struct kv_result *r)
 
 /* Accepts an empty or closed cluster. A closed cluster delays a read until its
  * deadline, so the first attempt has a short deadline. */
-static int open_look(const struct restore *re)
+static int empty_probe(const struct restore *re)
 {
     struct kv_request request = first_key();
     const struct kv_result *r = NULL;
     int status;
 
-    request.deadline_ms = RESTORE_GLANCE_MS;
+    request.deadline_ms = RESTORE_PROBE_MS;
     status = ctl_loop_call(re->ctl, request, &r);
     if (status == CTL_OK && r->error != 0 && !says_closed(r)) {
         kv_result_free(r);
@@ -115,10 +115,10 @@ static int open_look(const struct restore *re)
     return status;
 }
 
-static int cluster_look(struct restore *re)
+static int cluster_check(struct restore *re)
 {
     const struct kv_result *r;
-    int status = open_look(re);
+    int status = empty_probe(re);
 
     status = status != CTL_OK ? status : restore_call(re->ctl, kv_status(), &r);
     if (status != CTL_OK) {
@@ -166,7 +166,7 @@ static int first_find(void *ctx, const struct backup_line *l)
 /* A run that was interrupted before its second check may have closed a cluster that
  * holds other clients' keys. That run has put no keys, so checking the first key
  * against the backup is enough. */
-static int strangers_check(struct restore *re, const struct kv_result *r)
+static int foreign_keys_check(struct restore *re, const struct kv_result *r)
 {
     struct first first = {.item = r->items};
     int status;
@@ -189,26 +189,26 @@ static int strangers_check(struct restore *re, const struct kv_result *r)
 /* Closes the cluster and checks it again, since a key may have been written after the
  * first check. Sets *out_can_resume if the cluster is believed to be closed and another
  * run could succeed. */
-static int cluster_close(struct restore *re, bool *out_may_go_on)
+static int cluster_close(struct restore *re, bool *out_can_resume)
 {
     uint64_t id = re->source.head.id;
     const struct kv_result *r = NULL;
-    int status = ctl_restore_close(re->ctl, id, &re->goes_on);
+    int status = ctl_restore_close(re->ctl, id, &re->is_resumed);
 
-    *out_may_go_on = status == CTL_OK;
+    *out_can_resume = status == CTL_OK;
     if (status != CTL_OK) {
         return status;
     }
     status = restore_call(re->ctl, first_key(), &r);
-    if (status == CTL_OK && re->goes_on) {
-        status = strangers_check(re, r);
-        *out_may_go_on = status != CTL_REFUSED; /* A refusal has its own remedy. */
+    if (status == CTL_OK && re->is_resumed) {
+        status = foreign_keys_check(re, r);
+        *out_can_resume = status != CTL_REFUSED; /* A refusal has its own remedy. */
     } else if (status == CTL_OK) {
         status = empty_check(re, r);
     }
     kv_result_free(r);
-    if (status != CTL_OK && !re->goes_on) {
-        *out_may_go_on = ctl_restore_open(re->ctl, id) != CTL_OK;
+    if (status != CTL_OK && !re->is_resumed) {
+        *out_can_resume = ctl_restore_open(re->ctl, id) != CTL_OK;
     }
     return status;
 }
@@ -239,11 +239,11 @@ static void report(const struct restore *re)
     char moment[BACKUP_TIME_BYTES];
 
     backup_time_text(end->moment_ms, moment);
-    putter_tell(&re->putter);
+    putter_warn(&re->putter);
     if (re->ctl->format == CTL_JSON) {
         ctl_json_print(json_pack("{sI ss sI sb sO sO ss}", "keys", (json_int_t)re->keys,
                                  "moment", moment, "took_ms", (json_int_t)took_ms,
-                                 "went_on", re->goes_on, "users", re->users,
+                                 "went_on", re->is_resumed, "users", re->users,
                                  "users_kept", re->kept, "w", end->w));
         return;
     }
@@ -265,21 +265,21 @@ static void report(const struct restore *re)
 static int restore_run(struct restore *re)
 {
     struct ctl *ctl = re->ctl;
-    bool may_go_on = false;
-    int status = cluster_look(re);
+    bool can_resume = false;
+    int status = cluster_check(re);
 
-    status = status != CTL_OK ? status : cluster_close(re, &may_go_on);
-    if (status == CTL_OK && re->goes_on) {
+    status = status != CTL_OK ? status : cluster_close(re, &can_resume);
+    if (status == CTL_OK && re->is_resumed) {
         ctl_say("resuming an interrupted restore of this backup");
     }
     if (status == CTL_OK) {
-        status = restore_fill(&re->putter, &re->source, re->goes_on, &re->keys);
+        status = restore_fill(&re->putter, &re->source, re->is_resumed, &re->keys);
     }
     if (status == CTL_OK) {
         status = restore_users_put(ctl, &re->source, re->users, re->kept);
     }
     if (status != CTL_OK) {
-        if (may_go_on) {
+        if (can_resume) {
             ctl_say("the cluster stays closed; resume with: kvctl restore %s",
                     re->source.word);
             ctl_say("or abandon the restore: kvctl restore --abandon");

@@ -128,7 +128,7 @@ int putter_turn(struct putter *p);
  * precedence over the putter's. */
 int putter_end(struct putter *p, int status);
 /* Warns about keys whose TTL the backup may have capped. */
-void putter_tell(const struct putter *p);
+void putter_warn(const struct putter *p);
 
 /* Sends one request, with a full timeout and no fencing token. */
 int restore_call(struct ctl *ctl, struct kv_request request,
@@ -142,7 +142,8 @@ const char *restore_count(struct ctl *ctl, uint64_t count, const char *one);
 /* Puts all keys into a cluster that has no other keys, then reads them back and
  * compares. With `is_resumed`, some may already exist. Sets *out_keys to the number of
  * keys in the backup. */
-int restore_fill(struct putter *p, struct source *s, bool goes_on, uint64_t *out_keys);
+int restore_fill(struct putter *p, struct source *s, bool is_resumed,
+                 uint64_t *out_keys);
 
 /* ---- restore_users.c ---- */
 

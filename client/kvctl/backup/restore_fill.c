@@ -9,10 +9,10 @@
 
 struct fill {
     struct putter *putter;
-    struct sum staying;
-    uint64_t ending;
+    struct sum persistent;
+    uint64_t expiring;
     /* When resuming: a page of the cluster's keys, and the position in it. */
-    bool goes_on;
+    bool is_resumed;
     const struct kv_result *page;
     size_t at;
 };
@@ -59,7 +59,7 @@ static int is_there(struct fill *f, struct kv_view key, bool *out)
     return CTL_OK;
 }
 
-static int staying_put(void *ctx, const struct backup_line *l)
+static int persistent_put(void *ctx, const struct backup_line *l)
 {
     struct fill *f = ctx;
     bool is_done = false;
@@ -71,8 +71,8 @@ static int staying_put(void *ctx, const struct backup_line *l)
     if (l->until_ms != 0) {
         return putter_turn(f->putter);
     }
-    sum_add(&f->staying, l->key, l->value);
-    if (f->goes_on && !filter_is_head(l->value)) { /* A filter may lack bits. */
+    sum_add(&f->persistent, l->key, l->value);
+    if (f->is_resumed && !filter_is_head(l->value)) { /* A filter may lack bits. */
         status = is_there(f, l->key, &is_done);
     }
     return status != CTL_OK ? status
@@ -80,18 +80,18 @@ static int staying_put(void *ctx, const struct backup_line *l)
                             : putter_put(f->putter, l);
 }
 
-static int ending_put(void *ctx, const struct backup_line *l)
+static int expiring_put(void *ctx, const struct backup_line *l)
 {
     struct fill *f = ctx;
 
     if (l->kind == BACKUP_KEY && l->until_ms == 0) {
         return putter_turn(f->putter);
     }
-    f->ending += l->kind == BACKUP_KEY;
+    f->expiring += l->kind == BACKUP_KEY;
     return putter_put(f->putter, l);
 }
 
-static int staying_compare(struct ctl *ctl, struct sum wanted)
+static int persistent_compare(struct ctl *ctl, struct sum wanted)
 {
     struct ctl_progress progress = {.what = "keys read back"};
     const struct kv_result *page = NULL;
@@ -123,22 +123,23 @@ static int staying_compare(struct ctl *ctl, struct sum wanted)
     return status;
 }
 
-int restore_fill(struct putter *p, struct source *s, bool goes_on, uint64_t *out_keys)
+int restore_fill(struct putter *p, struct source *s, bool is_resumed,
+                 uint64_t *out_keys)
 {
-    struct fill f = {.putter = p, .goes_on = goes_on};
+    struct fill f = {.putter = p, .is_resumed = is_resumed};
     int status;
 
     p->put.has_if_rev = true; /* Never overwrite an existing key. */
-    status = putter_end(p, source_walk(s, staying_put, &f));
+    status = putter_end(p, source_walk(s, persistent_put, &f));
     kv_result_free(f.page);
     if (status == CTL_OK) {
-        status = staying_compare(p->ctl, f.staying);
+        status = persistent_compare(p->ctl, f.persistent);
     }
     if (status == CTL_OK && s->until_ms_max > 0) {
         p->put.has_if_rev = false; /* Reset the TTLs that an earlier run has set. */
         p->reads_back = true;
-        status = putter_end(p, source_walk(s, ending_put, &f));
+        status = putter_end(p, source_walk(s, expiring_put, &f));
     }
-    *out_keys = f.staying.count + f.ending;
+    *out_keys = f.persistent.count + f.expiring;
     return status;
 }

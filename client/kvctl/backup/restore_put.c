@@ -301,7 +301,7 @@ int putter_end(struct putter *p, int status)
     return p->status;
 }
 
-void putter_tell(const struct putter *p)
+void putter_warn(const struct putter *p)
 {
     if (p->capped > 0) {
         ctl_say("the TTL of %s may be too short: a backup of feature level %u records "

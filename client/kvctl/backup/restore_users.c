@@ -8,23 +8,23 @@
 #include "rpc/user.h"
 
 /* The order of restoring: a user or role must exist before others inherit from it. */
-enum turn {
-    TURN_PLAIN,
-    TURN_LIKE,
-    TURN_ROOT,
-    TURN_NEVER,
+enum pass {
+    PASS_PLAIN,
+    PASS_LIKE,
+    PASS_ROOT,
+    PASS_NEVER,
 };
 
-static enum turn turn_of(const struct user_item *item)
+static enum pass pass_of(const struct user_item *item)
 {
     struct user user;
 
     if (user_name_is_reserved(item->name)) {
-        return kv_bytes_equal(item->name, kv_bytes_str(USER_ROOT)) ? TURN_ROOT
-                                                                   : TURN_NEVER;
+        return kv_bytes_equal(item->name, kv_bytes_str(USER_ROOT)) ? PASS_ROOT
+                                                                   : PASS_NEVER;
     }
-    return user_decode(item->row, &user) && user.likes_count > 0 ? TURN_LIKE
-                                                                 : TURN_PLAIN;
+    return user_decode(item->row, &user) && user.likes_count > 0 ? PASS_LIKE
+                                                                 : PASS_PLAIN;
 }
 
 uint32_t restore_users_count(const struct source *s)
@@ -34,7 +34,7 @@ uint32_t restore_users_count(const struct source *s)
     uint32_t count = 0;
 
     while (user_item_next(&table, &item)) {
-        count += turn_of(&item) < TURN_ROOT;
+        count += pass_of(&item) < PASS_ROOT;
     }
     return count;
 }
@@ -107,17 +107,17 @@ int restore_users_put(struct ctl *ctl, const struct source *s, json_t *put,
     bool is_root = strcmp(kv_user(ctl->client), USER_ROOT) == 0;
     int status = CTL_OK;
 
-    for (enum turn turn = TURN_PLAIN; turn < TURN_NEVER; turn++) {
+    for (enum pass pass = PASS_PLAIN; pass < PASS_NEVER; pass++) {
         struct kv_bytes table = buf_bytes(&s->users);
         struct user_item item;
 
         while (status == CTL_OK && user_item_next(&table, &item)) {
             bool is_put = false;
 
-            if (turn_of(&item) != turn) {
+            if (pass_of(&item) != pass) {
                 continue;
             }
-            if (turn != TURN_ROOT || is_root) { /* Only root may change root. */
+            if (pass != PASS_ROOT || is_root) { /* Only root may change root. */
                 status = user_put(ctl, &item, &is_put);
             }
             (void)json_array_append_new(

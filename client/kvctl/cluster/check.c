@@ -92,7 +92,7 @@ static void json_print(const struct diag_report *r, const struct health *a, bool
     ctl_json_set(out, "ok", json_boolean(a->worst < HEALTH_WARN));
     ctl_json_set(out, "worst", json_string(health_severity_word(a->worst)));
     ctl_json_set(out, "verdict", json_string(a->verdict));
-    ctl_json_set(out, "spare", check_json_spare(&a->spare));
+    ctl_json_set(out, "spare", check_json_tolerance(&a->spare));
     ctl_json_set(out, "findings", findings);
     ctl_json_print(out);
 }
@@ -137,16 +137,16 @@ static void findings_print(const struct health *a, bool all)
 /* Summarizes the checks that passed, quoting those that report a measurement. */
 static void rest_print(struct ctl *ctl, const struct health *a)
 {
-    static const char *const telling[] = {"clocks", "disk-full", "certificate",
-                                          "backup"};
+    static const char *const measured[] = {"clocks", "disk-full", "certificate",
+                                           "backup"};
     const char *some = "";
     uint32_t count = 0, shown = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
         count += a->findings[i].severity == HEALTH_OK;
-        for (size_t k = 0; k < KV_ARRAY_COUNT(telling) && shown < OK_SHOWN; k++) {
+        for (size_t k = 0; k < KV_ARRAY_COUNT(measured) && shown < OK_SHOWN; k++) {
             if (a->findings[i].severity == HEALTH_OK &&
-                strcmp(a->findings[i].id, telling[k]) == 0) {
+                strcmp(a->findings[i].id, measured[k]) == 0) {
                 some = ctl_text(ctl, "%s%s, ", some, a->findings[i].what);
                 shown++;
             }
@@ -219,10 +219,10 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
     return status;
 }
 
-static int judge(struct ctl *ctl, const struct status *s, uint32_t without)
+static int check_run(struct ctl *ctl, const struct status *s, uint32_t without)
 {
     struct diag_report report;
-    struct health advice;
+    struct health health;
     int status = report_get(ctl, s, &report);
 
     if (status != CTL_OK) {
@@ -232,16 +232,16 @@ static int judge(struct ctl *ctl, const struct status *s, uint32_t without)
         return ctl_fail(CTL_USAGE, "this cluster has no node %u. See: kvctl status",
                         without);
     }
-    if ((without != 0 ? health_without(&report, without, &ctl->arena, &advice)
-                      : health_check(&report, &ctl->arena, &advice)) != 0) {
+    if ((without != 0 ? health_without(&report, without, &ctl->arena, &health)
+                      : health_check(&report, &ctl->arena, &health)) != 0) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    status = health_refine(ctl, s, &advice);
+    status = health_refine(ctl, s, &health);
     if (status != CTL_OK) {
         return status;
     }
-    health_print(ctl, &report, &advice);
-    return advice.worst >= HEALTH_WARN ? CTL_NO : CTL_OK;
+    health_print(ctl, &report, &health);
+    return health.worst >= HEALTH_WARN ? CTL_NO : CTL_OK;
 }
 
 int ctl_check(struct ctl *ctl)
@@ -261,7 +261,7 @@ int ctl_check(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    status = judge(ctl, &s, (uint32_t)without);
+    status = check_run(ctl, &s, (uint32_t)without);
     kv_result_free(map);
     return status;
 }

@@ -25,6 +25,6 @@ static inline bool check_is_too_old(const struct kv_result *r)
 
 /* Returns {"nodes", "nodes_whole", "group"}, plus "zones" if the cluster has zones;
  * JSON null if the fault tolerance is unknown. */
-json_t *check_json_spare(const struct fault_tolerance *s);
+json_t *check_json_tolerance(const struct fault_tolerance *s);
 
 #endif

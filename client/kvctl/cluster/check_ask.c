@@ -87,8 +87,8 @@ static void report_of_map(struct ctl *ctl, const struct status *s,
 }
 
 /* The local times, in ms, between which a queried node read its clock. */
-struct moment {
-    uint64_t began, came;
+struct interval {
+    uint64_t began, ended;
 };
 
 static uint64_t now_ms(void)
@@ -99,24 +99,24 @@ static uint64_t now_ms(void)
 /* Queries one node for its own diagnostics. Returns false if a different node
  * responded. */
 static bool node_ask(const struct node_view *v, struct diag_report *report,
-                     struct moment first, struct diag_node *n)
+                     struct interval first, struct diag_node *n)
 {
-    struct moment now = {.began = now_ms()};
+    struct interval now = {.began = now_ms()};
     const struct kv_result *r = ask(v, true);
     const struct diag_node *own;
     struct diag_report one;
     bool has_report;
 
-    now.came = now_ms();
+    now.ended = now_ms();
     has_report = report_take(v, r, &one);
     own = has_report && one.asked == n->id ? diag_node_find(&one, n->id) : NULL;
     if (own != NULL) {
-        uint64_t between = (now.began + now.came - first.began - first.came) / 2;
+        uint64_t between = (now.began + now.ended - first.began - first.ended) / 2;
 
         n->answer = own->answer;
         n->diag = own->diag;
         n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - between);
-        n->trip_ms = now.came - now.began + first.came - first.began + 2;
+        n->trip_ms = now.ended - now.began + first.ended - first.began + 2;
     } else if (r != NULL && check_is_too_old(r)) {
         n->answer = DIAG_NO_MORE;
     }
@@ -129,7 +129,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
 {
     const uint64_t until = now_ms() + ASK_ALL_MS;
     const struct kv_result *failure = NULL;
-    struct moment first = {0};
+    struct interval first = {0};
     bool has_report = false;
     uint64_t tried = 0;
 
@@ -142,7 +142,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
         kv_result_free(failure);
         first.began = now_ms();
         failure = ask(v, false);
-        first.came = now_ms();
+        first.ended = now_ms();
         has_report = report_take(v, failure, out);
     }
     if (!has_report) {
@@ -162,7 +162,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     return NULL;
 }
 
-json_t *check_json_spare(const struct fault_tolerance *s)
+json_t *check_json_tolerance(const struct fault_tolerance *s)
 {
     json_t *out;
 

@@ -285,7 +285,7 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
 }
 
 static void status_json(struct ctl *ctl, const struct status *s,
-                        const struct fault_tolerance *spare)
+                        const struct fault_tolerance *tolerance)
 {
     json_t *out = json_object();
     json_t *nodes = json_array();
@@ -312,14 +312,14 @@ static void status_json(struct ctl *ctl, const struct status *s,
     ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
     auth_json_add(ctl, out);
-    if (spare->is_known) {
-        ctl_json_set(out, "spare", check_json_spare(spare));
+    if (tolerance->is_known) {
+        ctl_json_set(out, "spare", check_json_tolerance(tolerance));
     }
     ctl_json_print(out);
 }
 
 /* One line on stderr about what is wrong, if anything is. */
-static int status_judge(struct ctl *ctl, const struct status *s)
+static int status_verdict(struct ctl *ctl, const struct status *s)
 {
     uint32_t down = 0;
     uint32_t leaderless = 0;
@@ -387,7 +387,7 @@ int ctl_status(struct ctl *ctl)
     const struct kv_result *r, *moves;
     char verdict[HEALTH_VERDICT_BYTES];
     struct diag_report report;
-    struct fault_tolerance spare;
+    struct fault_tolerance tolerance;
     struct status s;
     int status = view_auth(ctl, &s, &r);
 
@@ -402,18 +402,18 @@ int ctl_status(struct ctl *ctl)
         s.views[i].is_relayed =
             !s.views[i].is_up && n != NULL && n->answer == DIAG_GIVEN;
     }
-    spare = fault_tolerance_find(&report, 0);
+    tolerance = fault_tolerance_find(&report, 0);
     if (ctl->format == CTL_JSON) {
-        status_json(ctl, &s, &spare);
+        status_json(ctl, &s, &tolerance);
     } else {
         auth_head_print(ctl);
         status_tables(ctl, &s);
         auth_lines_print(ctl, &s);
-        if (spare.is_known) {
-            printf("\n%s\n", health_verdict(&spare, verdict));
+        if (tolerance.is_known) {
+            printf("\n%s\n", health_verdict(&tolerance, verdict));
         }
     }
-    status = ignored_print(&report, status_judge(ctl, &s));
+    status = ignored_print(&report, status_verdict(ctl, &s));
     kv_result_free(moves);
     kv_result_free(r);
     return status;

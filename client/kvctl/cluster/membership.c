@@ -15,7 +15,7 @@
 #include "rpc/limits.h"
 
 enum {
-    LOOK_MS = 200, /* Poll interval of --wait. */
+    POLL_MS = 200, /* Poll interval of --wait. */
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -90,7 +90,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
                             "%s; the change is still in progress. See: kvctl moves",
                             left);
         }
-        uv_sleep(LOOK_MS);
+        uv_sleep(POLL_MS);
         now_ms = uv_hrtime() / NS_PER_MS;
     }
 }
@@ -160,7 +160,7 @@ static int upgrade(struct ctl *ctl)
 
 static int set_replicas(struct ctl *ctl)
 {
-    const char *said = ctl->values[CTL_OPT_W];
+    const char *w_text = ctl->values[CTL_OPT_W];
     struct kv_request request;
     uint64_t count, w = 0;
 
@@ -168,14 +168,14 @@ static int set_replicas(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "\"%s\" is not a number of replicas from 1 to %d",
                         ctl->words[1], KV_REPLICAS_MAX);
     }
-    if (said != NULL && strcmp(said, "majority") == 0) {
+    if (w_text != NULL && strcmp(w_text, "majority") == 0) {
         w = count / 2 + 1;
-    } else if (said != NULL &&
-               (!ctl_number_parse(said, KV_REPLICAS_MAX, &w) || w == 0)) {
+    } else if (w_text != NULL &&
+               (!ctl_number_parse(w_text, KV_REPLICAS_MAX, &w) || w == 0)) {
         return ctl_fail(
             CTL_USAGE,
             "\"%s\" is not a write quorum; give a number of replicas or \"majority\"",
-            said);
+            w_text);
     }
     request = kv_set_replicas((uint32_t)count);
     request.w = (uint32_t)w;
@@ -270,12 +270,12 @@ static const char *start_line(struct ctl *ctl, const char *listen, const char *t
                               const char *members)
 {
     const char *zone = ctl->values[CTL_OPT_ZONE];
-    bool is_near = is_loopback(listen);
+    bool is_local = is_loopback(listen);
 
     return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %s@%s", listen,
                     zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
                     ctl->url.scheme == URL_TLS ? " --tls /etc/kvd/tls"
-                    : is_near                  ? ""
+                    : is_local                 ? ""
                                                : " --insecure",
                     ticket, members);
 }
@@ -310,10 +310,10 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
                            const char *listen, const char *members)
 {
     const char *ticket = ctl_escape(ctl, r->told);
-    bool has_come = !has_secret(ticket);
-    const char *line = has_come ? "" : start_line(ctl, listen, ticket, members);
+    bool has_joined = !has_secret(ticket);
+    const char *line = has_joined ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
-    const char *certificate = has_come ? "" : certificate_line(ctl, node, listen);
+    const char *certificate = has_joined ? "" : certificate_line(ctl, node, listen);
     const char *note = r->value.len == 0 ? "" : ctl_escape(ctl, r->value);
     const char *stop = note[0] == '\0' ? "" : ". ";
     const char *first =
@@ -332,7 +332,7 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         }
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
-    } else if (has_come) {
+    } else if (has_joined) {
         printf("node %lu has already joined\n", node);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
         printf("node %lu could %s%s%s\n", node,

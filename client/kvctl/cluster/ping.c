@@ -24,9 +24,9 @@ struct pinger {
     uint64_t left; /* Reads not yet started. */
     uint64_t next_ms;
     bool is_reading;
-    int error;                  /* Error code of the last read. */
-    char text[PING_TEXT_BYTES]; /* Error text of the last read. */
-    char told[PING_TEXT_BYTES]; /* The last line of --follow, without digits. */
+    int error;                     /* Error code of the last read. */
+    char text[PING_TEXT_BYTES];    /* Error text of the last read. */
+    char printed[PING_TEXT_BYTES]; /* The last line of --follow, without digits. */
 };
 
 struct ping {
@@ -37,7 +37,7 @@ struct ping {
 };
 
 /* Fills in *out and returns the name of the endpoint's state. */
-static const char *look(const struct pinger *p, struct kv_endpoint *out)
+static const char *endpoint_state(const struct pinger *p, struct kv_endpoint *out)
 {
     static const char *const words[] = {
         [KV_ENDPOINT_UNTRIED] = "failing", [KV_ENDPOINT_SERVING] = "serving",
@@ -57,7 +57,7 @@ static const char *look(const struct pinger *p, struct kv_endpoint *out)
 static json_t *pinger_json(const struct pinger *p)
 {
     struct kv_endpoint e;
-    const char *state = look(p, &e);
+    const char *state = endpoint_state(p, &e);
     json_t *out = json_object();
 
     ctl_json_bytes(out, "endpoint", kv_str(e.name));
@@ -86,10 +86,10 @@ static bool change_record(struct pinger *p, const char *state, const char *why)
         }
     }
     now[len] = '\0';
-    if (strcmp(now, p->told) == 0) {
+    if (strcmp(now, p->printed) == 0) {
         return false;
     }
-    memcpy(p->told, now, len + 1);
+    memcpy(p->printed, now, len + 1);
     return true;
 }
 
@@ -97,7 +97,7 @@ static bool change_record(struct pinger *p, const char *state, const char *why)
 static int change_print(const struct ctl *ctl, struct pinger *p)
 {
     struct kv_endpoint e;
-    const char *state = look(p, &e);
+    const char *state = endpoint_state(p, &e);
 
     if (!change_record(p, state, e.why)) {
         return CTL_OK;
@@ -137,7 +137,7 @@ static void all_print(const struct ping *ping)
     ctl_table_begin(&t, ctl, ping->count, heads, (int)KV_ARRAY_COUNT(heads));
     for (uint32_t i = 0; i < ping->count; i++) {
         struct kv_endpoint e;
-        const char *state = look(&ping->all[i], &e);
+        const char *state = endpoint_state(&ping->all[i], &e);
 
         ctl_table_row(&t, (const char *const[]){
                               e.name, e.node == 0 ? "-" : ctl_text(ctl, "%u", e.node),
@@ -156,7 +156,7 @@ static int verdict(const struct ping *ping)
     for (uint32_t i = 0; i < ping->count; i++) {
         struct kv_endpoint e;
 
-        (void)look(&ping->all[i], &e);
+        (void)endpoint_state(&ping->all[i], &e);
         bad += ping->all[i].error != 0;
         denied += ping->all[i].error == KV_ERR_DENIED;
         down += e.state == KV_ENDPOINT_DOWN && e.calls == 0;
@@ -217,7 +217,7 @@ static int read_next(const struct ping *ping, struct pinger *p)
 static int reads_run(struct ping *ping)
 {
     for (;;) {
-        bool goes_on = false;
+        bool is_active = false;
 
         for (uint32_t i = 0; i < ping->count; i++) {
             struct pinger *p = &ping->all[i];
@@ -226,9 +226,9 @@ static int reads_run(struct ping *ping)
             if (status != CTL_OK) {
                 return status;
             }
-            goes_on = goes_on || p->is_reading || p->left > 0;
+            is_active = is_active || p->is_reading || p->left > 0;
         }
-        if (!goes_on) {
+        if (!is_active) {
             return CTL_OK;
         }
         ctl_loop_turn(ping->ctl, PING_PAUSE_MS / 4);

@@ -229,7 +229,7 @@ static int lost_read(struct ctl *ctl, uint32_t *out, uint32_t *out_count)
 /* ---- the plan ---- */
 
 KV_PRINTF(2, 3)
-static void say(struct buf *b, const char *format, ...)
+static void plan_printf(struct buf *b, const char *format, ...)
 {
     char text[LINE_BYTES_MAX];
     va_list args;
@@ -247,31 +247,32 @@ static void plan_write(struct buf *b, const struct rescue_plan *p,
                        const struct rescue_report *reports, uint32_t reports_count,
                        const uint32_t *lost, uint32_t lost_count)
 {
-    say(b, "kvd-rescue 1\ncluster %016" PRIx64 "\nmap ", p->newest->cluster);
+    plan_printf(b, "kvd-rescue 1\ncluster %016" PRIx64 "\nmap ", p->newest->cluster);
     buf_append_bytes(b, kv_bytes_str(p->newest->map));
-    say(b, "\n");
+    plan_printf(b, "\n");
     for (uint32_t i = 0; i < lost_count; i++) {
-        say(b, "lost %u\n", lost[i]);
+        plan_printf(b, "lost %u\n", lost[i]);
     }
     for (uint32_t i = 0; i < reports_count; i++) {
-        say(b, "left %u %016" PRIx64 "\n", reports[i].self.id,
-            reports[i].self.incarnation);
+        plan_printf(b, "left %u %016" PRIx64 "\n", reports[i].self.id,
+                    reports[i].self.incarnation);
     }
     for (uint32_t i = 0; i < p->groups_count; i++) {
         const struct rescue_group *g = &p->groups[i];
 
         if (g->way == RESCUE_BEGIN) {
-            say(b, "new %u %u\n", g->id, g->node);
+            plan_printf(b, "new %u %u\n", g->id, g->node);
         } else if (g->way == RESCUE_GO_ON) {
-            say(b, "log %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 " %" PRIu64, g->id,
-                g->node, g->log->end_index, g->log->end_term, g->log->hash, g->term);
+            plan_printf(b, "log %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 " %" PRIu64,
+                        g->id, g->node, g->log->end_index, g->log->end_term,
+                        g->log->hash, g->term);
             for (uint32_t v = 0; v < g->voters.count; v++) {
-                say(b, " %u", g->voters.ids[v]);
+                plan_printf(b, " %u", g->voters.ids[v]);
             }
-            say(b, "\n");
+            plan_printf(b, "\n");
         }
     }
-    say(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
+    plan_printf(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
 }
 
 /* ---- the explanation on stderr ---- */
@@ -300,7 +301,7 @@ static uint32_t groups_list(const struct rescue_plan *p,
     return count;
 }
 
-static void groups_tell(const struct rescue_plan *p, uint32_t node)
+static void groups_explain(const struct rescue_plan *p, uint32_t node)
 {
     struct rescue_group like = {.way = RESCUE_GO_ON, .node = node};
     char date[32] = "";
@@ -326,8 +327,8 @@ static void groups_tell(const struct rescue_plan *p, uint32_t node)
     }
 }
 
-static void plan_tell(const struct rescue_plan *p, const struct rescue_report *reports,
-                      uint32_t count)
+static void plan_explain(const struct rescue_plan *p,
+                         const struct rescue_report *reports, uint32_t count)
 {
     static const struct rescue_group whole[] = {
         {.way = RESCUE_GO_ON, .is_whole = true},
@@ -336,7 +337,7 @@ static void plan_tell(const struct rescue_plan *p, const struct rescue_report *r
     uint64_t time_ms;
 
     for (uint32_t i = 0; i < count; i++) {
-        groups_tell(p, reports[i].self.id);
+        groups_explain(p, reports[i].self.id);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(whole); i++) {
         if (groups_list(p, &whole[i], &time_ms) > 0) {
@@ -394,7 +395,7 @@ int ctl_rescue(struct ctl *ctl)
     plan_write(&b, &plan, reports, count, lost, lost_count);
     if (b.error == 0) {
         (void)fwrite(b.data, 1, b.len, stdout);
-        plan_tell(&plan, reports, count);
+        plan_explain(&plan, reports, count);
     }
     status = b.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
     buf_close(&b);

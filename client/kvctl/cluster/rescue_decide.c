@@ -316,7 +316,7 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
     uint32_t count = candidates_find(d, id, all);
     const struct rescue_log *best = count == 0 ? NULL : all[count - 1].log;
     uint32_t voters = 0; /* Survivors among the best log's voters. */
-    bool all_go_on;
+    bool all_continue;
 
     if (best == NULL) {
         g.node = node_for_new(d, id);
@@ -343,8 +343,8 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
         meets_all(&best->voters, &g.voters) && meets_all(&best->voters_old, &g.voters);
     /* With more survivors than a bare majority, some of them could elect a leader
      * without the best log. */
-    all_go_on = g.way == RESCUE_GO_ON && voters > best->voters.count / 2 + 1;
-    for (uint32_t i = all_go_on ? 0 : count - 1; i < count; i++) {
+    all_continue = g.way == RESCUE_GO_ON && voters > best->voters.count / 2 + 1;
+    for (uint32_t i = all_continue ? 0 : count - 1; i < count; i++) {
         g.node = all[i].node;
         g.log = all[i].log;
         g.term++;

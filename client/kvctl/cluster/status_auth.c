@@ -47,8 +47,8 @@ void auth_head_print(struct ctl *ctl)
 /* Returns a warning about a certificate's expiry, or "" if that is more than warn_ms
  * away. `verb` is the `kvctl cert` subcommand that renews it, or NULL if there is
  * none. */
-static const char *end_line(struct ctl *ctl, const char *what, uint64_t until_ms,
-                            uint64_t warn_ms, const char *verb)
+static const char *expiry_line(struct ctl *ctl, const char *what, uint64_t until_ms,
+                               uint64_t warn_ms, const char *verb)
 {
     uint64_t now_ms = ctl_clock_ms();
     struct tls_name own;
@@ -81,23 +81,23 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
                                                        : "; all clients log in",
                         v->auth.strangers);
     }
-    return ctl_text(
-        ctl, "%s%s", open,
-        end_line(ctl, what, v->auth.until_ms, v->auth.warn_ms, is_ca ? NULL : "renew"));
+    return ctl_text(ctl, "%s%s", open,
+                    expiry_line(ctl, what, v->auth.until_ms, v->auth.warn_ms,
+                                is_ca ? NULL : "renew"));
 }
 
 /* Returns a warning if the node responds to kvctl but at least half of the nodes
  * receive nothing from it; otherwise "". */
-static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_t id)
+static const char *isolated_line(struct ctl *ctl, const struct status *s, uint32_t id)
 {
-    size_t deaf = 0;
+    size_t silent_at = 0;
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         for (size_t k = 0; k < s->views[i].silent_count; k++) {
-            deaf += s->views[i].silent[k] == id;
+            silent_at += s->views[i].silent[k] == id;
         }
     }
-    return 2 * deaf < s->map->nodes_count
+    return 2 * silent_at < s->map->nodes_count
                ? ""
                : ctl_text(
                      ctl,
@@ -108,7 +108,7 @@ static const char *outcast_line(struct ctl *ctl, const struct status *s, uint32_
 
 void auth_lines_print(struct ctl *ctl, const struct status *s)
 {
-    uint64_t authority_ms = UINT64_MAX, warn_ms = 0;
+    uint64_t ca_until_ms = UINT64_MAX, warn_ms = 0;
     const char *lines = "";
     bool has_tls = false;
 
@@ -120,18 +120,18 @@ void auth_lines_print(struct ctl *ctl, const struct status *s)
         }
         has_tls = has_tls || v->auth.state != KV_DOOR_OPEN;
         lines = ctl_text(ctl, "%s%s%s", lines, node_lines(ctl, v),
-                         outcast_line(ctl, s, v->node->id));
+                         isolated_line(ctl, s, v->node->id));
         for (size_t k = 0; k < v->auth.authorities_count; k++) {
             if (v->auth.authorities[k].signs_node &&
-                v->auth.authorities[k].until_ms < authority_ms) {
-                authority_ms = v->auth.authorities[k].until_ms;
+                v->auth.authorities[k].until_ms < ca_until_ms) {
+                ca_until_ms = v->auth.authorities[k].until_ms;
                 warn_ms = v->auth.authority_warn_ms;
             }
         }
     }
-    lines =
-        ctl_text(ctl, "%s%s", lines,
-                 end_line(ctl, "the CA certificate", authority_ms, warn_ms, "rotate"));
+    lines = ctl_text(
+        ctl, "%s%s", lines,
+        expiry_line(ctl, "the CA certificate", ca_until_ms, warn_ms, "rotate"));
     if (has_tls && lines[0] != '\0') {
         printf("\n%s", lines);
     }

@@ -24,7 +24,7 @@ enum {
     EVERY_MS = 1000,
     ASK_MS = 2000,
     KEYS_MS = 100, /* Keyboard poll interval. */
-    PLACES_MAX = CTL_ENDPOINTS_MAX + KV_NODES_MAX,
+    URLS_MAX = CTL_ENDPOINTS_MAX + KV_NODES_MAX,
     OTHER_LINES = 9, /* Screen lines other than the node rows. */
     ARENA_BLOCK_BYTES = 64 * 1024,
 };
@@ -36,10 +36,10 @@ struct sample {
 
 struct top {
     struct ctl *ctl;
-    struct ctl *frame;              /* Its arena is reset for each frame. */
-    const char *places[PLACES_MAX]; /* The endpoints, then the map's nodes. */
+    struct ctl *frame;          /* Its arena is reset for each frame. */
+    const char *urls[URLS_MAX]; /* The endpoints, then the map's nodes. */
     struct kv_options options;
-    uint32_t places_count, place;
+    uint32_t urls_count, current;
     struct kv_client *client;       /* For urls[current]; NULL until needed. */
     const struct kv_result *result; /* Of the last request; may be NULL. */
     bool is_asking;
@@ -99,7 +99,7 @@ static uint32_t screen_rows(void)
 }
 
 /* Runs one event loop iteration, and sets t->quits after a signal or the key q. */
-static void turn(struct top *t, uint64_t ms)
+static void loop_step(struct top *t, uint64_t ms)
 {
     char key;
 
@@ -113,49 +113,49 @@ static void turn(struct top *t, uint64_t ms)
 
 /* ---- fetching reports ---- */
 
-static void place_add(struct top *t, const char *address)
+static void url_add(struct top *t, const char *address)
 {
     ctl_options(t->ctl, address, &t->options);
-    for (uint32_t i = 0; i < t->places_count; i++) {
-        if (strcmp(t->places[i], t->options.endpoints) == 0) {
+    for (uint32_t i = 0; i < t->urls_count; i++) {
+        if (strcmp(t->urls[i], t->options.endpoints) == 0) {
             return;
         }
     }
-    if (t->places_count < PLACES_MAX) {
-        t->places[t->places_count++] = t->options.endpoints;
+    if (t->urls_count < URLS_MAX) {
+        t->urls[t->urls_count++] = t->options.endpoints;
     }
 }
 
-static void places_take(struct top *t, const struct kv_cluster *map)
+static void urls_init(struct top *t, const struct kv_cluster *map)
 {
     struct kv_bytes list = kv_bytes_str(t->ctl->endpoints), item;
 
-    while (t->places_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
-        place_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
+    while (t->urls_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
+        url_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
     }
     for (size_t i = 0; i < map->nodes_count; i++) {
-        place_add(t, view_address(t->ctl, &map->nodes[i]));
+        url_add(t, view_address(t->ctl, &map->nodes[i]));
     }
     t->epoch = map->epoch;
 }
 
 /* Adds nodes that have joined, so that top outlives the nodes that it started with. */
-static void places_update(struct top *t, const struct diag_report *r)
+static void urls_update(struct top *t, const struct diag_report *r)
 {
     for (uint32_t i = 0; r->epoch > t->epoch && i < r->nodes_count; i++) {
         const struct kv_node node = {.host = r->nodes[i].host,
                                      .client_port = (uint16_t)r->nodes[i].client_port};
 
-        place_add(t, view_address(t->ctl, &node));
+        url_add(t, view_address(t->ctl, &node));
     }
     t->epoch = KV_MAX(t->epoch, r->epoch);
 }
 
-static void place_leave(struct top *t)
+static void url_next(struct top *t)
 {
     kv_free(t->client);
     t->client = NULL;
-    t->place = (t->place + 1) % t->places_count;
+    t->current = (t->current + 1) % t->urls_count;
 }
 
 static void on_diag(struct kv_client *client, const struct kv_result *r, void *ctx)
@@ -177,7 +177,7 @@ static void ask(struct top *t)
     if (t->client == NULL) {
         struct kv_options options = t->options;
 
-        options.endpoints = t->places[t->place];
+        options.endpoints = t->urls[t->current];
         options.loop = ctl_loop_uv(t->ctl);
         options.deadline_ms = ASK_MS;
         options.connect_rounds = 1;
@@ -189,7 +189,7 @@ static void ask(struct top *t)
     }
     t->is_asking = kv_start(t->client, kv_diagnostics(), on_diag, t) == 0;
     while (t->is_asking && !t->quits) {
-        turn(t, KEYS_MS);
+        loop_step(t, KEYS_MS);
     }
     t->is_asking = false;
 }
@@ -212,7 +212,7 @@ static bool sample_take(struct top *t, uint64_t cluster)
 
     arena_init(&next.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     t->met_other_cluster = false;
-    for (uint32_t i = 0; i < t->places_count && !t->quits; i++) {
+    for (uint32_t i = 0; i < t->urls_count && !t->quits; i++) {
         bool has_report;
 
         ask(t);
@@ -222,17 +222,17 @@ static bool sample_take(struct top *t, uint64_t cluster)
         if (has_report && next.report.cluster != cluster && next.report.cluster != 0) {
             t->met_other_cluster = true;
         } else if (has_report && next.report.cluster == cluster) {
-            places_update(t, &next.report);
+            urls_update(t, &next.report);
             arena_close(&t->samples[1].arena);
             t->samples[1] = t->samples[0];
             t->samples[0] = next;
             if (is_cut_off(&next.report)) {
-                place_leave(t);
+                url_next(t);
             }
             return true;
         }
         arena_reset(&next.arena);
-        place_leave(t);
+        url_next(t);
         if (t->result != NULL && t->result->error == KV_ERR_DENIED) {
             break;
         }
@@ -262,7 +262,7 @@ static int sample_fail(struct top *t)
 static void screen_draw(struct top *t, bool is_fresh)
 {
     const struct diag_report *r = &t->samples[0].report;
-    struct health advice;
+    struct health health;
 
     terminal_control(STDOUT_FILENO, "\033[H\033[J");
     printf("cluster %016" PRIx64 ", reported by node %" PRIu64 "      q quits\n\n",
@@ -272,12 +272,12 @@ static void screen_draw(struct top *t, bool is_fresh)
         return;
     }
     top_show(t->frame, r, &t->samples[1].report, screen_rows());
-    if (health_check(r, &t->frame->arena, &advice) != 0) {
+    if (health_check(r, &t->frame->arena, &health) != 0) {
         return;
     }
-    printf("\n%s", advice.verdict);
-    if (advice.worst >= HEALTH_WARN) {
-        printf("\n!  %s   (all: kvctl check)", advice.findings[0].what);
+    printf("\n%s", health.verdict);
+    if (health.worst >= HEALTH_WARN) {
+        printf("\n!  %s   (all: kvctl check)", health.findings[0].what);
     }
 }
 
@@ -298,7 +298,7 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
          shown++) {
         due = KV_MAX(due, now_ms() + EVERY_MS / 2);
         for (uint64_t now = now_ms(); now < due && !t->quits; now = now_ms()) {
-            turn(t, due - now);
+            loop_step(t, due - now);
         }
         due += EVERY_MS;
         is_fresh = sample_take(t, cluster);
@@ -344,7 +344,7 @@ int ctl_top(struct ctl *ctl)
         return status;
     }
     cluster = map->cluster->id;
-    places_take(&t, map->cluster);
+    urls_init(&t, map->cluster);
     kv_result_free(map);
     arena_init(&frame.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     status = run(&t, cluster, count);

@@ -109,7 +109,7 @@ static json_t *json_node(const struct diag_node *n, const struct top_row *row)
 
 static void json_show(const struct diag_report *now, const struct diag_report *before)
 {
-    struct fault_tolerance spare = fault_tolerance_find(now, 0);
+    struct fault_tolerance tolerance = fault_tolerance_find(now, 0);
     json_t *out = json_object();
     json_t *nodes = json_array();
     char id[TEXT_HEX64_BYTES];
@@ -123,7 +123,7 @@ static void json_show(const struct diag_report *now, const struct diag_report *b
     number_set(out, "at_ms", now->wall_at_ms);
     number_set(out, "asked", now->asked);
     ctl_json_set(out, "nodes", nodes);
-    ctl_json_set(out, "spare", check_json_spare(&spare));
+    ctl_json_set(out, "spare", check_json_tolerance(&tolerance));
     ctl_json_print(out);
 }
 
