@@ -1,5 +1,4 @@
-/* client/kvctl/auth/cert.c - reads and writes the CA directory, and prints how to
- * distribute its files. */
+/* client/kvctl/auth/cert.c - reads and writes the CA directory. */
 #include "client/kvctl/auth/cert.h"
 
 #include <errno.h>
@@ -102,8 +101,7 @@ int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
     return status != CTL_OK || out->cluster[0] != '\0'
                ? status
                : ctl_fail(CTL_USAGE,
-                          "%s: the directory must be named after the cluster, "
-                          "with " NAME_RULE,
+                          "%s: name the directory after the cluster, using " NAME_RULE,
                           out->dir);
 }
 
@@ -330,8 +328,8 @@ void cert_copy_print(struct cert *c, const char *name, const char *files)
 
 void cert_copies_print(struct cert *c, const char *files)
 {
-    cert_print(
-        c, "Next, for each node (kvd reloads the files within 10 s, or on SIGHUP):");
+    cert_print(c,
+               "Next, for each node (kvd reloads the files after 10 s, or on SIGHUP):");
     for (const char *const *name = cert_dirs(c); *name != NULL; name++) {
         cert_copy_print(c, *name, files);
     }

@@ -307,7 +307,7 @@ static int node_issue(struct cert *c)
     o.name = (struct tls_name){.kind = TLS_NODE, .node = (uint32_t)id};
     status = status != CTL_OK ? status : issue(c, name, &o);
     if (status == CTL_OK && is_known) {
-        cert_print(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
+        cert_print(c, "Next (kvd reloads the files after 10 s, or on SIGHUP):");
         cert_copy_print(c, name, "*");
     } else if (status == CTL_OK && !cert_host_is_local(place.first)) {
         cert_print(c, "Next:");
@@ -383,7 +383,7 @@ static int renew_all(struct cert *c)
     if (status == CTL_OK && has_nodes && ctl->words_count == 2) {
         cert_copies_print(c, "*");
     } else if (status == CTL_OK && has_nodes) {
-        cert_print(c, "Next (kvd reloads the files within 10 s, or on SIGHUP):");
+        cert_print(c, "Next (kvd reloads the files after 10 s, or on SIGHUP):");
         for (const char *const *name = names; *name != NULL; name++) {
             cert_copy_print(c, *name, "*");
         }

@@ -1,5 +1,4 @@
-/* client/kvctl/auth/user.c - the `user` subcommands that change a row of the user
- * table. */
+/* client/kvctl/auth/user.c - the `user` subcommands that change a user. */
 #include "client/kvctl/auth/user.h"
 
 #include <stdio.h>

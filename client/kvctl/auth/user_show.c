@@ -1,5 +1,4 @@
-/* client/kvctl/auth/user_show.c - `user list` and `user can`; formats users as text and
- * JSON. */
+/* client/kvctl/auth/user_show.c - `user list`, `user can`, and formatting of users. */
 #include <stdio.h>
 
 #include "client/kvctl/auth/user.h"

@@ -1,5 +1,4 @@
-/* client/kvctl/backup/backup_filter.c - backs up the bits of Bloom filters, after all
- * keys. */
+/* client/kvctl/backup/backup_filter.c - backs up the bits of Bloom filters. */
 #include "client/kvctl/backup/backup_take.h"
 #include "rpc/feature_level.h"
 

@@ -1,5 +1,4 @@
-/* client/kvctl/backup/backup_merge.c - decides which changes are written, held back or
- * dropped. */
+/* client/kvctl/backup/backup_merge.c - writes, holds back or drops each change. */
 #include "client/kvctl/backup/backup_merge.h"
 
 #include "common/base/bug.h"

@@ -1,5 +1,4 @@
-/* client/kvctl/backup/backup_out.c - atomic backup files, backup retention and
- * non-blocking pipe output. */
+/* client/kvctl/backup/backup_out.c - atomic files, retention and pipe output. */
 #include "client/kvctl/backup/backup_out.h"
 
 #include <dirent.h>

@@ -1,5 +1,4 @@
-/* client/kvctl/backup/backup_take.c - runs a backup: the watch, the paged scan and the
- * user table. */
+/* client/kvctl/backup/backup_take.c - a backup's watch, paged scan and user table. */
 #include "client/kvctl/backup/backup_take.h"
 
 #include <stdio.h>

@@ -12,8 +12,7 @@
 #include "client/kvctl/core/scan.h"
 
 enum {
-    /* Returned instead of a status: the attempt must be repeated. */
-    BACKUP_RESTART = -1,
+    BACKUP_RESTART = -1, /* Instead of a status: repeat the attempt. */
     BACKUP_WHY_BYTES = 512,
 };
 
@@ -32,9 +31,7 @@ struct backup {
     struct kv_watch *watch;           /* NULL once the watch has stopped. */
     int watch_error;                  /* The error that stopped it. */
     char watch_why[BACKUP_WHY_BYTES]; /* The error text, or what the watch waits for. */
-    json_t
-        /* Maps each key whose last line is a Bloom filter's head to that head. */
-        *filters;
+    json_t *filters; /* Key -> head, if the key's last line is a Bloom filter. */
     uint32_t filters_lost;
     bool is_starved;
     bool has_capped_ttl; /* See backup_ttl_is_capped(). */

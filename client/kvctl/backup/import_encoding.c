@@ -1,5 +1,4 @@
-/* client/kvctl/backup/import_encoding.c - detects a file's type and decodes it to
- * UTF-8. */
+/* client/kvctl/backup/import_encoding.c - file type detection and UTF-16 decoding. */
 #include "client/kvctl/backup/import.h"
 #include "common/util/parse.h"
 

@@ -1,5 +1,4 @@
-/* client/kvctl/backup/notes.c - the client side of cluster.note, cluster.close and
- * cluster.open. */
+/* client/kvctl/backup/notes.c - calls cluster.note, cluster.close and cluster.open. */
 #include "client/kvctl/backup/notes.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* client/kvctl/backup/restore_source.c - verifies a whole backup, then yields its keys
- * one by one. */
+/* client/kvctl/backup/restore_source.c - verifies a backup and iterates over its
+ * keys. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>

@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/check.h - collects the diagnostics of all nodes for `check` and
- * `status`. Single-threaded. */
+/* client/kvctl/cluster/check.h - collects diagnostics for `check` and `status`. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 #define KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 

@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/membership.c - `cluster`, `node` and `moves cancel`: commands
- * that change the cluster's configuration. */
+/* client/kvctl/cluster/membership.c - the commands that reconfigure the cluster. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/rescue.c - `rescue plan`: reads node reports and writes a plan
- * for `kvd --rescue`. */
+/* client/kvctl/cluster/rescue.c - `rescue plan`: turns node reports into a plan. */
 #include "client/kvctl/cluster/rescue.h"
 
 #include <errno.h>

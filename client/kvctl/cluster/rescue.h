@@ -41,8 +41,7 @@ struct rescue_log {
     /* Committed entries after end_index are unreadable. The replica can follow a leader
      * that has them, but the group cannot continue from this log. */
     bool is_damaged;
-    /* The replica was moved to another node, and its data is deleted. */
-    bool is_dropped;
+    bool is_dropped; /* The replica has moved to another node. */
     struct rescue_voters voters, voters_old;
 };
 
@@ -59,8 +58,7 @@ struct rescue_report {
     const char *name; /* File name. */
     uint64_t cluster;
     struct rescue_node self;
-    /* Epoch of the node's cluster map, from which the next fields come. */
-    uint64_t epoch;
+    uint64_t epoch; /* Of the node's map, the source of the next fields. */
     const struct rescue_node *nodes;
     uint32_t nodes_count;
     const struct rescue_replica *replicas; /* Sorted by group; 0 is meta. */

@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/status_auth.c - the context, TLS and certificate parts of
- * `status`. */
+/* client/kvctl/cluster/status_auth.c - the TLS and authentication parts of `status`. */
 #include "client/kvctl/cluster/status_auth.h"
 
 #include <stdio.h>

@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/status_auth.h - the context, TLS and certificate parts of
- * `status`. */
+/* client/kvctl/cluster/status_auth.h - the TLS and authentication parts of `status`. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_STATUS_AUTH_H
 #define KV_CLIENT_KVCTL_CLUSTER_STATUS_AUTH_H
 

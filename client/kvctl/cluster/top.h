@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/top.h - per-node rates and latencies between two diagnostics
- * reports. Single-threaded. */
+/* client/kvctl/cluster/top.h - per-node rates and latencies between two reports. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_TOP_H
 #define KV_CLIENT_KVCTL_CLUSTER_TOP_H
 

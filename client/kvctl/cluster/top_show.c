@@ -1,5 +1,4 @@
-/* client/kvctl/cluster/top_show.c - computes rates and latencies from two reports and
- * prints them as a table or JSON. */
+/* client/kvctl/cluster/top_show.c - computes and prints the rows of `kvctl top`. */
 #include <inttypes.h>
 #include <stdio.h>
 
