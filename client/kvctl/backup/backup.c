@@ -120,7 +120,7 @@ static int make(struct backup *b, const char *where, uint32_t keep)
     }
     status = status == CTL_OK ? backup_out_end(&b->out, b->end.moment_ms) : status;
     if (status == CTL_OK) {
-        status = keep > 0 ? backup_out_thin(&b->out, keep, &deleted) : CTL_OK;
+        status = keep > 0 ? backup_out_prune(&b->out, keep, &deleted) : CTL_OK;
         made_print(b, deleted);
         if (b->out.is_file) { /* A piped backup may never have been stored. */
             (void)fflush(stdout);

@@ -18,7 +18,7 @@
 #include "client/kvctl/core/out.h"
 
 enum {
-    THIN_FILES_MAX = 1024 * 1024,
+    PRUNE_FILES_MAX = 1024 * 1024,
     /* Start writeback after this many bytes, since a node may share the disk and a
      * large backlog would delay its fsyncs. */
     OUT_SYNC_BYTES = 8 * 1024 * 1024,
@@ -296,7 +296,7 @@ static bool others_list(const struct backup_out *o, struct buf *out)
     return out->error == 0;
 }
 
-int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
+int backup_out_prune(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
 {
     const char **paths;
     struct buf list;
@@ -304,7 +304,7 @@ int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
     size_t count;
 
     *out_deleted = 0;
-    buf_init(&list, THIN_FILES_MAX * sizeof *paths);
+    buf_init(&list, PRUNE_FILES_MAX * sizeof *paths);
     if (!others_list(o, &list)) {
         status =
             ctl_fail(CTL_DATA, "%s is complete, but its directory cannot be read: %s",

@@ -56,6 +56,6 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms);
 
 /* After backup_out_end() in a directory, deletes all but the newest `keep` backups of
  * this cluster. The new backup is always among those kept. */
-int backup_out_thin(struct backup_out *o, uint32_t keep, uint32_t *out_deleted);
+int backup_out_prune(struct backup_out *o, uint32_t keep, uint32_t *out_deleted);
 
 #endif

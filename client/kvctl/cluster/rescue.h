@@ -68,7 +68,7 @@ struct rescue_report {
     uint32_t logs_count;
 };
 
-enum rescue_way {
+enum rescue_action {
     RESCUE_LEAVE, /* The group still has a write quorum. */
     RESCUE_GO_ON, /* The group continues from one node's log. */
     RESCUE_BEGIN, /* No node has data of the group, so it restarts empty. */
@@ -77,7 +77,7 @@ enum rescue_way {
 /* The decision for a group. A group has one row for each log that continues. */
 struct rescue_group {
     uint32_t id;
-    enum rescue_way way;
+    enum rescue_action way;
     bool is_whole;                /* No acknowledged write is missing. */
     uint32_t node;                /* The node that continues or recreates the group. */
     const struct rescue_log *log; /* For RESCUE_GO_ON: that node's log, */
