@@ -1,4 +1,4 @@
-# ops/alerts.yml - Prometheus rules for kvd; docs/page.md explains them.
+# ops/alerts.yml - Prometheus rules for kvd; docs/monitoring.md explains them.
 #
 # Scrape /metrics of every node, once a minute or more often. `severity: page` should
 # wake somebody, `ticket` can wait for the morning.

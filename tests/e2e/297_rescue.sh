@@ -12,7 +12,7 @@ here() { # COMMAND...: in a folder of its own, with kvd and kvctl in the PATH.
 }
 told() { # BEGINNING: runs the documented command that begins so.
   local line
-  line=$(sed -n '/^## A majority is lost/,/^## Levels/p' docs/recovery.md | grep -m 1 "^$1") || return 1
+  line=$(sed -n '/^## Quorum loss/,/^## /p' docs/recovery.md | grep -m 1 "^$1") || return 1
   here bash -c "${line//DIR/\"$DIR\"}"
 }
 keys() { ctl count --prefix user/; }

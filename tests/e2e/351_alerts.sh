@@ -15,7 +15,7 @@ untested() {
   sed -n 's/^ *- alert: //p' ops/alerts.yml | while read -r alert; do
     grep -q "alertname: $alert, exp_alerts: \[\]" ops/alerts_test.yml || echo "$alert is never silent"
     grep -q "alertname: $alert\$" ops/alerts_test.yml || echo "$alert never fires"
-    grep -q "$alert" docs/page.md || echo "$alert is not in docs/page.md"
+    grep -q "$alert" docs/monitoring.md || echo "$alert is not in docs/monitoring.md"
   done
 }
 is "each one fires there, stays silent, and is documented" "" untested

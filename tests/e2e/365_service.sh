@@ -84,7 +84,7 @@ guide() {
   commands=$(sed -n "/$1/,/$2/p" "$e2e/../../docs/install.md" | grep '^kvctl ') &&
     XDG_CONFIG_HOME=$work/admin PATH=$work/bin:$PATH bash -ec "${commands/10.0.0.1 10.0.0.2 10.0.0.3/${hosts[*]}}"
 }
-guide '^## From one node to three' '^systemctl start kvd' > /dev/null
+guide '^## Bootstrap a three-node cluster' '^systemctl start kvd' > /dev/null
 root() { bin/kvctl --context prod/root --timeout 60s "$@"; }
 for i in 1 2 3; do
   machine n$i "id = $i" "tls = $work/n$i/tls" "cold-bytes = 4096" "log-window = 16" "delta-bytes = 64K" \
@@ -98,7 +98,7 @@ unit n2 start
 unit n3 start
 whole() { root check --without 1; }
 ok "the cluster forms" within 60 whole
-ok "the install guide yields a login that works" guide '^systemctl start kvd' '^### '
+ok "the install guide yields a login that works" guide '^systemctl start kvd' '^## '
 unit n3 stop
 echo 'twelve letters' > secret
 work_do() {
