@@ -28,7 +28,7 @@ TYPES = {
 }
 
 
-class Refusal(Exception):
+class RedisError(Exception):
     """An error that Redis answers."""
 
 
@@ -49,10 +49,10 @@ class Redis:
                 raise OSError("the connection ended")
             return data[:-2]
         if kind == b"-":
-            return Refusal(rest.decode(errors="replace"))
+            return RedisError(rest.decode(errors="replace"))
         return int(rest) if kind == b":" else rest if kind == b"+" else None
 
-    def answers(self, commands):
+    def replies(self, commands):
         """Sends all, and yields an answer each: None if the key has another type by now."""
         for command in commands:
             words = [w if isinstance(w, bytes) else os.fsencode(str(w)) for w in command]
@@ -60,13 +60,13 @@ class Redis:
             self.file.writelines(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)
         self.file.flush()
         for _ in commands:
-            answer = self.read()
-            if isinstance(answer, Refusal) and not str(answer).startswith("WRONGTYPE"):
-                raise answer
-            yield None if isinstance(answer, Refusal) else answer
+            reply = self.read()
+            if isinstance(reply, RedisError) and not str(reply).startswith("WRONGTYPE"):
+                raise reply
+            yield None if isinstance(reply, RedisError) else reply
 
-    def ask(self, *command):
-        return list(self.answers([command]))[0]
+    def call(self, *command):
+        return list(self.replies([command]))[0]
 
 
 def sized(data):
@@ -93,10 +93,10 @@ def field(name, data):
         return {name + "_b64": base64.b64encode(data).decode()}
 
 
-def chosen(redis, prefix, keys, left):
+def importable(redis, prefix, keys, left):
     """Those of the keys that may fit, with their types."""
     known = []
-    for key, kind in zip(keys, list(redis.answers([["TYPE", k] for k in keys]))):
+    for key, kind in zip(keys, list(redis.replies([["TYPE", k] for k in keys]))):
         if kind not in TYPES:
             left["of type " + kind.decode()] += kind != b"none"
         elif not prefix and re.match(rb"\Z|\{(db([1-9]|1[0-5])|redis)\}", key):
@@ -105,7 +105,7 @@ def chosen(redis, prefix, keys, left):
             left[TOO_LONG] += 1
         else:
             known.append((key, kind))
-    sizes = list(redis.answers([[TYPES[kind][0], key] for key, kind in known]))
+    sizes = list(redis.replies([[TYPES[kind][0], key] for key, kind in known]))
     fitting = [(k, kind) for (k, kind), n in zip(known, sizes) if (n or 0) <= TYPES[kind][1]]
     left[TOO_LONG] += len(known) - len(fitting)
     return fitting
@@ -116,8 +116,8 @@ def print_keys(redis, prefix, keys, done, left):
     for key, kind in keys:
         verb, *rest = TYPES[kind][2]
         commands += [[verb, key, *rest], ["PTTL", key]]
-    answers = redis.answers(commands)
-    for (key, kind), value, ttl in zip(keys, answers, answers):
+    replies = redis.replies(commands)
+    for (key, kind), value, ttl in zip(keys, replies, replies):
         if value is None or value == [] or ttl == -2:
             left["that went or changed their type meanwhile"] += 1
             continue
@@ -136,8 +136,8 @@ def print_all(redis, wanted):
     done, left = collections.Counter(), collections.Counter()
     if os.environ.get("REDISCLI_AUTH"):
         user = os.environ.get("REDISCLI_USER")
-        redis.ask("AUTH", *([user] if user else []), os.environ["REDISCLI_AUTH"])
-    for db, count in re.findall(rb"^db(\d+):keys=(\d+)", redis.ask("INFO", "keyspace"), re.M):
+        redis.call("AUTH", *([user] if user else []), os.environ["REDISCLI_AUTH"])
+    for db, count in re.findall(rb"^db(\d+):keys=(\d+)", redis.call("INFO", "keyspace"), re.M):
         db = int(db)
         if wanted not in (None, db):
             continue
@@ -145,15 +145,15 @@ def print_all(redis, wanted):
             left[f"of database {db}, which kvd lacks"] += int(count)
             continue
         if db > 0:  # INFO names them in their order, and a cluster has no SELECT.
-            redis.ask("SELECT", db)
+            redis.call("SELECT", db)
         prefix, cursor = b"{db%d}" % db if db > 0 else b"", None
         while cursor != b"0":
-            cursor, keys = redis.ask("SCAN", cursor or 0, "COUNT", 200)
-            print_keys(redis, prefix, chosen(redis, prefix, keys, left), done, left)
+            cursor, keys = redis.call("SCAN", cursor or 0, "COUNT", 200)
+            print_keys(redis, prefix, importable(redis, prefix, keys, left), done, left)
     sys.stdout.flush()
-    told = [f"{done['keys']} keys"]
-    told += [f"left out: {n} {why}" for why, n in sorted(left.items()) if n]
-    print("from-redis: " + "; ".join(told), file=sys.stderr)
+    summary = [f"{done['keys']} keys"]
+    summary += [f"left out: {n} {why}" for why, n in sorted(left.items()) if n]
+    print("from-redis: " + "; ".join(summary), file=sys.stderr)
 
 
 def main(words):
@@ -170,7 +170,7 @@ def main(words):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         print("from-redis: the pipe or the connection was closed; not all was copied", file=sys.stderr)
         return 1
-    except (OSError, Refusal, ValueError, OverflowError) as error:
+    except (OSError, RedisError, ValueError, OverflowError) as error:
         hint = " Set REDISCLI_AUTH" if str(error).startswith("NOAUTH") else ""
         print(f"from-redis: {words[0]}: {error}{hint}", file=sys.stderr)
         return 1

@@ -13,14 +13,14 @@
 #      whole after the restart.
 set -u
 export KVD_CONF=${KVD_CONF:-/etc/kvd/kvd.conf}
-whole_s=${KVD_WHOLE_S:-600}
+healthy_s=${KVD_WHOLE_S:-600}
 self=$(realpath "$0")
 
 unit() {
   systemctl show --value -p "$1" kvd.service
 }
 
-later() {
+postpone() {
   echo "kvd is not restarted: $1. By hand: systemctl restart kvd" >&2
   exit 1
 }
@@ -31,27 +31,27 @@ runs_old_code() {
 
 # Sets id and nodes, from what the running node has told systemd.
 node_read() {
-  [[ $(unit StatusText) =~ ^node=([0-9]+)\ .*\;\ nodes=([0-9]+)$ ]] || later "it does not say which node it is"
+  [[ $(unit StatusText) =~ ^node=([0-9]+)\ .*\;\ nodes=([0-9]+)$ ]] || postpone "it does not say which node it is"
   id=${BASH_REMATCH[1]} nodes=${BASH_REMATCH[2]}
 }
 
 # Settings that were changed since the start must not keep the node down.
 settings_check() {
-  local user said as=()
+  local user output as=()
   user=$(unit User)
   [ -z "$user" ] || as=(runuser -u "$user" --)
-  said=$("${as[@]}" kvd --config "$KVD_CONF" --check 2>&1) || {
-    echo "$said" >&2
-    later "it would not start again"
+  output=$("${as[@]}" kvd --config "$KVD_CONF" --check 2>&1) || {
+    echo "$output" >&2
+    postpone "it would not start again"
   }
 }
 
-# whole_within SECONDS: is the cluster whole, and can it spare this node?
-whole_within() {
-  local said end=$((SECONDS + $1))
-  until said=$(kvctl check --without "$id" 2>&1); do
+# healthy_within SECONDS: is the cluster whole, and can it spare this node?
+healthy_within() {
+  local output end=$((SECONDS + $1))
+  until output=$(kvctl check --without "$id" 2>&1); do
     if [ $SECONDS -ge $end ]; then
-      echo "$said" >&2
+      echo "$output" >&2
       return 1
     fi
     sleep 0.5
@@ -63,19 +63,19 @@ is_ready() {
 }
 
 # Under the lock. The process PID is to be replaced; the queue may have been long.
-turn() {
+restart_locked() {
   local end
   [ "$(unit MainPID)" = "$1" ] || exit 0
   node_read
   settings_check
-  whole_within $((whole_s / 60)) || later "the cluster is not whole, or cannot spare node $id"
+  healthy_within $((healthy_s / 60)) || postpone "the cluster is not whole, or cannot spare node $id"
   echo "restarting node $id"
   systemctl restart kvd.service || exit 1
-  end=$((SECONDS + whole_s))
+  end=$((SECONDS + healthy_s))
   until is_ready || [ $SECONDS -ge $end ]; do
     sleep 0.2
   done
-  if ! whole_within $((end - SECONDS)); then
+  if ! healthy_within $((end - SECONDS)); then
     echo "node $id was restarted, but the cluster is not whole again; see: kvctl check" >&2
     exit 1
   fi
@@ -84,7 +84,7 @@ turn() {
 
 case ${1:-} in
   '' | --always) ;;
-  --turn) turn "$2"; exit ;;
+  --turn) restart_locked "$2"; exit ;;
   *) echo "usage: $0 [--always]" >&2; exit 2 ;;
 esac
 
@@ -93,7 +93,7 @@ if [ "$pid" = 0 ]; then
   echo "kvd is stopped, and stays so"
   exit 0
 fi
-[ -r "/proc/$pid/maps" ] || later "only root can see what it runs"
+[ -r "/proc/$pid/maps" ] || postpone "only root can see what it runs"
 if [ $# -eq 0 ] && ! runs_old_code "$pid"; then
   echo "kvd runs the program and the libraries that are installed"
   exit 0
@@ -114,5 +114,5 @@ KVCTL_CONTEXT=none kvctl lock kvd/restart --ttl 1m --timeout 1m -- "$self" --tur
 # Another upgrade may have come meanwhile.
 pid=$(unit MainPID)
 if [ "$pid" != 0 ] && runs_old_code "$pid"; then
-  later "it was replaced once more"
+  postpone "it was replaced once more"
 fi
