@@ -1,12 +1,12 @@
-# ops/alerts.yml - Prometheus rules for kvd; docs/monitoring.md explains them.
+# ops/alerts.yml - Prometheus alerting rules for kvd; see docs/monitoring.md.
 #
-# Scrape /metrics of every node, once a minute or more often. `severity: page` should
-# wake somebody, `ticket` can wait for the morning.
+# Scrape /metrics of every node, at least once a minute. `severity: page` needs
+# immediate action; `ticket` can wait for working hours.
 groups:
 - name: kvd
   rules:
 
-  # The second half is for jobs of any name, and for targets that vanish (Kubernetes).
+  # The second line covers jobs of any name, and targets that disappear (Kubernetes).
   - alert: KvdNobodyAnswers
     expr: |
       max by (job) (up{job=~".*kvd.*"}) == 0
@@ -14,10 +14,10 @@ groups:
     for: 2m
     labels: {severity: page}
     annotations:
-      summary: "no node of {{ $labels.job }} answers"
+      summary: "no node of {{ $labels.job }} is reachable"
       action: "systemctl status kvd; journalctl -u kvd -p err"
 
-  # A node that is cut off knows no leader; it is enough that another one does.
+  # A partitioned node knows no leader, so the alert fires only if no replica knows one.
   - alert: KvdGroupWithoutLeader
     expr: |
       max by (cluster, group) (kvd_group_has_leader * on (job, instance) group_left (cluster) kvd_node_info) == 0
@@ -27,13 +27,14 @@ groups:
       summary: "group {{ $labels.group }} has no leader: its keys cannot be written"
       action: "kvctl check"
 
-  # Believes the node that sees most. Silent where it is always so: one node, W = N.
+  # A partitioned node underestimates the fault tolerance, so the maximum counts. Does not
+  # fire for clusters that never tolerate a failure, such as a single node or W = N.
   - alert: KvdNextFailureIsFatal
     expr: max by (cluster) (kvd_spare_nodes) < 1 and max by (cluster) (kvd_spare_nodes_whole) > 0
     for: 15m
     labels: {severity: page}
     annotations:
-      summary: "cluster {{ $labels.cluster }} cannot lose another node"
+      summary: "cluster {{ $labels.cluster }} cannot tolerate another node failure"
       action: "kvctl check"
 
   - alert: KvdNoSpace
@@ -41,10 +42,10 @@ groups:
     for: 1m
     labels: {severity: page}
     annotations:
-      summary: "{{ $labels.instance }} is full and refuses writes"
-      action: "delete keys, or give it more disk or quota"
+      summary: "{{ $labels.instance }} is out of space and rejects writes"
+      action: "delete keys, add disk space or raise --quota-bytes"
 
-  # The second line is for what a node found before it was scraped for the first time.
+  # The second line covers corruption that a node found before its first scrape.
   - alert: KvdDamageFound
     expr: |
       ( increase(kvd_damages_found_total[1h]) > 0
@@ -53,7 +54,7 @@ groups:
       ) * on (job, instance) group_left (cluster) kvd_node_info
     labels: {severity: page}
     annotations:
-      summary: "{{ $labels.instance }} found damaged data, or replicas that differ"
+      summary: "{{ $labels.instance }} found corrupt data or diverging replicas"
       action: "kvctl check"
 
   - alert: KvdNodeDown
@@ -61,10 +62,10 @@ groups:
     for: 15m
     labels: {severity: ticket}
     annotations:
-      summary: "nobody hears node {{ $labels.node }}"
-      action: "start it; if its disk is lost: kvctl node replace {{ $labels.node }}"
+      summary: "node {{ $labels.node }} is unreachable from all other nodes"
+      action: "start the node; if its disk is lost: kvctl node replace {{ $labels.node }}"
 
-  # Not while more than 30 % are free: an import is no trend.
+  # Does not fire while more than 30% is free, so that a bulk import is not extrapolated.
   - alert: KvdDiskFillsUp
     expr: |
       predict_linear(kvd_store_free_bytes[6h], 86400) < 0
@@ -72,8 +73,8 @@ groups:
     for: 30m
     labels: {severity: ticket}
     annotations:
-      summary: "the {{ $labels.env }} of {{ $labels.instance }} is full within a day"
-      action: "delete keys, or give it more disk or quota"
+      summary: "the {{ $labels.env }} storage of {{ $labels.instance }} will be full within a day"
+      action: "delete keys, add disk space or raise --quota-bytes"
 
   - alert: KvdSlowDisk
     expr: |
@@ -82,10 +83,10 @@ groups:
     for: 10m
     labels: {severity: ticket}
     annotations:
-      summary: "a sync of the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
-      action: "iostat -x 1; move it to another disk"
+      summary: "fsync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+      action: "iostat -x 1; move the data directory to a faster disk"
 
-  # The median of what all nodes see names the one that is wrong.
+  # The median of all nodes' measurements identifies the clock that is wrong.
   - alert: KvdClockOff
     expr: abs(quantile by (cluster, node) (0.5, kvd_clock_offset_seconds)) > 0.5
     for: 5m
@@ -94,7 +95,7 @@ groups:
       summary: "the clock of node {{ $labels.node }} is off by {{ $value | humanizeDuration }}"
       action: "timedatectl status"
 
-  # A leader that hands over, to spread the load or to stop, is no trouble.
+  # Leadership transfers, for balancing or before a shutdown, are not counted.
   - alert: KvdElectionsOften
     expr: |
       sum by (cluster, group) (
@@ -104,16 +105,16 @@ groups:
     for: 5m
     labels: {severity: ticket}
     annotations:
-      summary: "group {{ $labels.group }} loses its leader again and again"
-      action: "kvctl check; look for lost packets, and for nodes that stand still"
+      summary: "group {{ $labels.group }} has frequent leader elections"
+      action: "kvctl check; look for packet loss and stalled nodes"
 
-  # 8 days, as in `kvctl check`. With daily backups, 26 * 3600 tells sooner.
+  # 8 days, as in `kvctl check`. With daily backups, use 26 * 3600 for an earlier alert.
   - alert: KvdBackupTooOld
     expr: time() - max by (cluster) (kvd_note_timestamp_seconds{note="backup"}) > 8 * 86400
     for: 5m
     labels: {severity: ticket}
     annotations:
-      summary: "cluster {{ $labels.cluster }} has no backup of the last 8 days"
+      summary: "cluster {{ $labels.cluster }} has not been backed up for 8 days"
       action: "kvctl backup FILE"
 
   - alert: KvdCertificateEnds

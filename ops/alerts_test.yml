@@ -1,9 +1,9 @@
-# ops/alerts_test.yml - each alert fires, and stays silent: promtool test rules ops/alerts_test.yml
+# ops/alerts_test.yml - tests each alert firing and not firing: promtool test rules ops/alerts_test.yml
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
 
-- name: one node answers, then none; the targets of another job vanish
+- name: one node is reachable, then none; the targets of another job disappear
   interval: 1m
   input_series:
   - {series: 'up{job="kvd",instance="n1"}', values: '1x10 0x10'}
@@ -17,14 +17,14 @@ tests:
     exp_alerts:
     - exp_labels: {severity: page, job: kvd}
       exp_annotations:
-        summary: "no node of kvd answers"
+        summary: "no node of kvd is reachable"
         action: "systemctl status kvd; journalctl -u kvd -p err"
     - exp_labels: {severity: page, job: store}
       exp_annotations:
-        summary: "no node of store answers"
+        summary: "no node of store is reachable"
         action: "systemctl status kvd; journalctl -u kvd -p err"
 
-- name: an election meets a scrape, a node is cut off; then the leader is gone, though another cluster's is there
+- name: a scrape during an election, and a partitioned node; then one of two clusters loses its leader
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
@@ -44,7 +44,7 @@ tests:
         summary: "group 3 has no leader: its keys cannot be written"
         action: "kvctl check"
 
-- name: a node restarts, and later stays away; one that is cut off sees too little; a node alone
+- name: a node restarts and later stays down; a partitioned node reports -1; a single-node cluster
   interval: 1m
   input_series:
   - {series: 'kvd_spare_nodes{cluster="c",instance="n1"}', values: '1x4 0x4 1x10 0x20'}
@@ -60,10 +60,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: page, cluster: c}
       exp_annotations:
-        summary: "cluster c cannot lose another node"
+        summary: "cluster c cannot tolerate another node failure"
         action: "kvctl check"
 
-- name: full at one scrape, then for good
+- name: full at one scrape, then permanently
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
@@ -76,10 +76,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: page, cluster: c, instance: n1}
       exp_annotations:
-        summary: "n1 is full and refuses writes"
-        action: "delete keys, or give it more disk or quota"
+        summary: "n1 is out of space and rejects writes"
+        action: "delete keys, add disk space or raise --quota-bytes"
 
-- name: damage of long ago; new damage, damage at the start, replicas that differ
+- name: old corruption; new corruption, corruption found at startup, diverging replicas
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
@@ -97,19 +97,19 @@ tests:
     exp_alerts:
     - exp_labels: {severity: page, cluster: c, instance: n1}
       exp_annotations:
-        summary: "n1 found damaged data, or replicas that differ"
+        summary: "n1 found corrupt data or diverging replicas"
         action: "kvctl check"
     - exp_labels: {severity: page, cluster: c, instance: n2}
       exp_annotations:
-        summary: "n2 found damaged data, or replicas that differ"
+        summary: "n2 found corrupt data or diverging replicas"
         action: "kvctl check"
     - exp_labels: {severity: page, cluster: c, instance: n3}
       exp_annotations:
-        summary: "n3 found damaged data, or replicas that differ"
+        summary: "n3 found corrupt data or diverging replicas"
         action: "kvctl check"
   - {eval_time: 80m, alertname: KvdDamageFound, exp_alerts: []}
 
-- name: one link is broken, then the node is gone
+- name: one link is broken, then the node is down
   interval: 1m
   input_series:
   - {series: 'kvd_hears{cluster="c",node="3",instance="n1"}', values: '0x40'}
@@ -122,8 +122,8 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c, node: "3"}
       exp_annotations:
-        summary: "nobody hears node 3"
-        action: "start it; if its disk is lost: kvctl node replace 3"
+        summary: "node 3 is unreachable from all other nodes"
+        action: "start the node; if its disk is lost: kvctl node replace 3"
 
 - name: a disk fills up; another is nearly full and stays so
   interval: 1m
@@ -139,10 +139,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c, env: state, instance: n1}
       exp_annotations:
-        summary: "the state of n1 is full within a day"
-        action: "delete keys, or give it more disk or quota"
+        summary: "the state storage of n1 will be full within a day"
+        action: "delete keys, add disk space or raise --quota-bytes"
 
-- name: a disk turns slow; another has nothing to write
+- name: a disk becomes slow; another is idle
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
@@ -158,10 +158,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c, instance: n1}
       exp_annotations:
-        summary: "a sync of the disk of n1 takes 84ms"
-        action: "iostat -x 1; move it to another disk"
+        summary: "fsync on n1 takes 84ms"
+        action: "iostat -x 1; move the data directory to a faster disk"
 
-- name: one clock of three falls behind, and thinks the others ahead
+- name: one of three clocks falls behind, and its node reports the others as ahead
   interval: 1m
   input_series:
   - {series: 'kvd_clock_offset_seconds{cluster="c",node="1",instance="n1"}', values: '0x20'}
@@ -180,7 +180,7 @@ tests:
         summary: "the clock of node 3 is off by 2s"
         action: "timedatectl status"
 
-- name: group 1 is handed over often; group 2 is lost often, by two nodes in turn
+- name: group 1 has many leadership transfers; group 2 has many elections, won by two nodes
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
@@ -198,10 +198,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c, group: "2"}
       exp_annotations:
-        summary: "group 2 loses its leader again and again"
-        action: "kvctl check; look for lost packets, and for nodes that stand still"
+        summary: "group 2 has frequent leader elections"
+        action: "kvctl check; look for packet loss and stalled nodes"
 
-- name: backups have stopped; in another cluster only one node has not heard of the last
+- name: backups have stopped; in another cluster only one node has missed the latest backup
   interval: 1m
   input_series:
   - {series: 'kvd_note_timestamp_seconds{cluster="c",note="backup",instance="n1"}', values: '-690600x30'}
@@ -215,10 +215,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c}
       exp_annotations:
-        summary: "cluster c has no backup of the last 8 days"
+        summary: "cluster c has not been backed up for 8 days"
         action: "kvctl backup FILE"
 
-- name: a certificate comes near its end
+- name: a certificate approaches expiry
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}
@@ -234,7 +234,7 @@ tests:
         summary: "tls.crt of n1 expires soon, or has expired"
         action: "kvctl check"
 
-- name: a certificate for 30 days is reported in its last quarter
+- name: a 30-day certificate is reported in its last quarter
   interval: 1m
   input_series:
   - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x130'}

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
 """usage: from-redis.py HOST:PORT [DB] | kvctl import -
 
-Prints the keys of a running Redis as JSON lines: strings, hashes, sets and sorted sets, with
-their times to live. Other types, and what is too long for kvd, are counted on stderr.
-Without DB it takes all databases; key K of database 3 becomes {db3}K, where kvd's Redis
-clients find it again. A password comes from REDISCLI_AUTH, a user from REDISCLI_USER.
-Keys that are written meanwhile may be in it or not.
+Prints the strings, hashes, sets and sorted sets of a running Redis as JSON lines, with their
+TTLs. Keys of other types, and keys or values too long for kvd, are skipped and counted on
+stderr. Without DB, all databases are exported. Key K of database 3 becomes {db3}K, which
+Redis clients of kvd see as K in database 3. Credentials come from REDISCLI_AUTH and
+REDISCLI_USER. Keys that are written during the export may or may not be included.
 """
 import base64
 import collections
@@ -19,7 +19,7 @@ import sys
 KEY_MAX, VALUE_MAX, DATABASES = 480, 1 << 20, 16
 MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/redis/eval/object.h.
 TOO_LONG = "too long for kvd"
-# For each type: what tells its size, the most that can fit, and what reads it.
+# For each type: the command that returns the size, the largest size that can fit, the read command.
 TYPES = {
     b"string": ("STRLEN", VALUE_MAX, ["GET"]),
     b"hash": ("HLEN", VALUE_MAX // 2, ["HGETALL"]),
@@ -29,7 +29,7 @@ TYPES = {
 
 
 class RedisError(Exception):
-    """An error that Redis answers."""
+    """An error reply from Redis."""
 
 
 class Redis:
@@ -40,20 +40,20 @@ class Redis:
         line = self.file.readline(1 << 16)
         kind, rest = line[:1], line[1:-2]
         if not line.endswith(b"\r\n") or kind not in b"*$:+-":
-            raise OSError("the connection ended, or this is no Redis without TLS")
+            raise OSError("the connection was closed, or the server is not Redis or requires TLS")
         if kind == b"*":
             return [self.read() for _ in range(int(rest))]
         if kind == b"$" and rest != b"-1":
             data = self.file.read(int(rest) + 2)
             if len(data) < int(rest) + 2:
-                raise OSError("the connection ended")
+                raise OSError("the connection was closed")
             return data[:-2]
         if kind == b"-":
             return RedisError(rest.decode(errors="replace"))
         return int(rest) if kind == b":" else rest if kind == b"+" else None
 
     def replies(self, commands):
-        """Sends all, and yields an answer each: None if the key has another type by now."""
+        """Pipelines the commands and yields each reply, or None if the key's type has changed."""
         for command in commands:
             words = [w if isinstance(w, bytes) else os.fsencode(str(w)) for w in command]
             self.file.write(b"*%d\r\n" % len(words))
@@ -94,7 +94,7 @@ def field(name, data):
 
 
 def importable(redis, prefix, keys, left):
-    """Those of the keys that may fit, with their types."""
+    """Returns the keys that may fit in kvd, with their types."""
     known = []
     for key, kind in zip(keys, list(redis.replies([["TYPE", k] for k in keys]))):
         if kind not in TYPES:
@@ -119,7 +119,7 @@ def print_keys(redis, prefix, keys, done, left):
     replies = redis.replies(commands)
     for (key, kind), value, ttl in zip(keys, replies, replies):
         if value is None or value == [] or ttl == -2:
-            left["that went or changed their type meanwhile"] += 1
+            left["that were deleted or changed type during the export"] += 1
             continue
         value = packed(kind, value)
         if len(value) > VALUE_MAX:
@@ -144,7 +144,7 @@ def print_all(redis, wanted):
         if db >= DATABASES:
             left[f"of database {db}, which kvd lacks"] += int(count)
             continue
-        if db > 0:  # INFO names them in their order, and a cluster has no SELECT.
+        if db > 0:  # INFO lists database 0 first, and Redis Cluster has no SELECT.
             redis.call("SELECT", db)
         prefix, cursor = b"{db%d}" % db if db > 0 else b"", None
         while cursor != b"0":
@@ -168,7 +168,7 @@ def main(words):
         print_all(Redis(address[1], int(address[2])), int(words[1]) if words[1:] else None)
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        print("from-redis: the pipe or the connection was closed; not all was copied", file=sys.stderr)
+        print("from-redis: the pipe or the connection was closed; the export is incomplete", file=sys.stderr)
         return 1
     except (OSError, RedisError, ValueError, OverflowError) as error:
         hint = " Set REDISCLI_AUTH" if str(error).startswith("NOAUTH") else ""

@@ -1,5 +1,5 @@
 #!/bin/sh
-# ops/needrestart.sh - what needrestart runs in place of restarting kvd.service.
+# ops/needrestart.sh - run by needrestart instead of restarting kvd.service.
 #
-# A new library reaches all nodes in the same night; they have to take turns.
+# A library update may reach all nodes at once, but they must restart one at a time.
 exec systemctl start --no-block kvd-restart.service

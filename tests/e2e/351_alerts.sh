@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/351_alerts.sh - ops/alerts.yml: its own tests, and that kvd prints what it reads.
+# tests/e2e/351_alerts.sh - the alerts pass their tests and use only metrics that kvd exports.
 . "$(dirname "$0")/lib.sh"
 plan 12
 
@@ -24,13 +24,13 @@ SECURE=1 ok "three secured nodes start" up 3
 # shows LINE...: /metrics of node 1 has these lines; C stands for the label `cluster`.
 shows() {
   local line
-  curl -sS --max-time 5 -o /dev/null "http://127.0.0.1:$(http_port 1)/v1/cluster" # Spares 15 s.
+  curl -sS --max-time 5 -o /dev/null "http://127.0.0.1:$(http_port 1)/v1/cluster" # Saves 15 s.
   curl -sS --max-time 5 "http://127.0.0.1:$(http_port 1)/metrics" > "$work/metrics" || return
   for line in "$@"; do
     sed -E 's/cluster="[0-9a-f]{16}"/C/' "$work/metrics" | grep -qxF "$line" || { echo "no $line" && return 1; }
   done
 }
-ok "whole, the cluster has a node to spare" within 60 shows \
+ok "a healthy cluster tolerates one failure" within 60 shows \
   'kvd_spare_nodes{C} 1' 'kvd_spare_nodes_whole{C} 1' 'kvd_hears{C,node="3"} 1'
 
 # Prints "name label label ..." of each series of kvd in a file, without Prometheus's own labels.
@@ -51,17 +51,17 @@ recent() {
   awk -v now="$(date +%s)" '/^kvd_note_timestamp_seconds.*note="backup"/ { f = $2 > now - 600 && $2 <= now + 1 }
     END { exit !f }' "$work/metrics"
 }
-ok "before the first backup its age is the cluster's" recent
+ok "before the first backup, the backup time is the bootstrap time" recent
 noted() {
   ctl backup "$work/backup.jsonl" && shows 'kvd_spare_nodes{C} 1' &&
     awk '/note="backup"/ { backup = $2 } /note="drill"/ { drill = $2 } END { exit !(backup > drill) }' "$work/metrics"
 }
-ok "a backup makes it younger" within 60 noted
+ok "a backup advances it" within 60 noted
 has_room() {
   awk '/^kvd_store_[a-z]+_bytes.*env="state"/ { split($1, word, "_"); of[word[3]] = $2 }
     END { exit !(of["free"] > 0 && of["free"] <= of["quota"] - of["used"]) }' "$work/metrics"
 }
-ok "free bytes are what the quota leaves at most" has_room
+ok "free bytes do not exceed the remaining quota" has_room
 if [ -x "$promtool" ]; then
   check_metrics() { "$promtool" check metrics < "$work/metrics"; }
   ok "promtool finds nothing wrong in the metrics" check_metrics
@@ -70,8 +70,8 @@ else
 fi
 
 cluster kill 3
-ok "without node 3 it has none" within 60 shows \
+ok "without node 3, no failure is tolerated" within 60 shows \
   'kvd_spare_nodes{C} 0' 'kvd_spare_nodes_whole{C} 1' 'kvd_hears{C,node="3"} 0' 'kvd_hears{C,node="2"} 1'
 cluster start 3
-ok "and with it one again" within 60 shows 'kvd_spare_nodes{C} 1' 'kvd_hears{C,node="3"} 1'
+ok "with node 3 back, one failure is tolerated" within 60 shows 'kvd_spare_nodes{C} 1' 'kvd_hears{C,node="3"} 1'
 done_testing

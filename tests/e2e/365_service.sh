@@ -1,7 +1,7 @@
 #!/bin/bash
-# tests/e2e/365_service.sh - kvd under the restrictions of its unit; nodes restart in turn.
+# tests/e2e/365_service.sh - kvd runs with the restrictions of its unit; rolling restarts.
 #
-# Three secured nodes, each with a folder as if it were a machine. service.py stands in for
+# Three secured nodes, each with a directory that stands for a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
 plan 31
@@ -40,14 +40,14 @@ stop_all() {
 }
 at_exit stop_all
 told() { unit "$1" show --value -p StatusText | grep -e "$2"; }
-# turns COMMAND...: who went down and came up meanwhile.
+# turns COMMAND...: prints the exit status, and the nodes' stops and starts in order.
 turns() {
   : > "$work/turns"
   "$@" >&2
   echo "$? $(paste -sd ' ' "$work/turns")"
 }
 
-# ---- a node alone ----
+# ---- a single node ----
 
 machine alone "id = 1" "listen = 127.0.0.1:$(client_port 4)"
 NOTIFY_ABSTRACT=1 ok "a node says READY=1, also to an abstract socket" unit alone start
@@ -59,10 +59,10 @@ upgrade alone
 echo "groups = 3" >> alone/kvd.conf
 is "nor with settings that would keep it down" "1 " turns restart alone
 sed -i '$d' alone/kvd.conf
-is "else a node alone is restarted at once" "0 down alone up alone" turns restart alone
+is "otherwise a single node is restarted at once" "0 down alone up alone" turns restart alone
 unit alone stop
-is "it says that it stops, and ends with 0" "STOPPING=1 0" sh -c 'echo $(grep STOPPING alone/told) $(cat alone/status)'
-is "a stopped one stays so" "0 " turns restart alone --always
+is "it reports STOPPING=1 and exits with status 0" "STOPPING=1 0" sh -c 'echo $(grep STOPPING alone/told) $(cat alone/status)'
+is "a stopped node stays stopped" "0 " turns restart alone --always
 echo "nonsense = 1" >> alone/kvd.conf
 unit alone start
 is "wrong settings are status 2, and an error in the journal" "2 <3>kvd:" sh -c 'echo $(cat alone/status) $(tail -n 1 alone/journal | cut -d " " -f 1)'
@@ -105,7 +105,7 @@ work_do() {
   root put greeting hello && root user secret restart --password < ./secret &&
     root bench --mix get=4,put=4,range=1,incr=1,del=1 --clients 8 --keys 2000 --fill --count 4000 --warmup 0s
 }
-ok "it works under load, while node 3 is away" work_do
+ok "it works under load, while node 3 is down" work_do
 script() {
   redis-cli --tls --cacert prod/ca.crt --cert prod/root/tls.crt --key prod/root/tls.key -h localhost -p "$(client_port 1)" \
     eval 'redis.call("set", KEYS[1], cjson.encode({1})) return redis.call("get", KEYS[1])' 1 s
@@ -155,7 +155,7 @@ queued() {
 }
 in_turn() { turns queued | tee >(cat >&2) | grep -xE '0( down (n[123]) up \2){3}'; }
 ok "all three are upgraded at once, and never two are down" in_turn
-is "then nothing is left to do" "0 " turns together
+is "a second run restarts nothing" "0 " turns together
 is "reads come from the disk afterwards" hello root get greeting
 root range --prefix bench/ > /dev/null
 
@@ -163,7 +163,7 @@ root cluster set-w 3 > /dev/null
 KVD_WHOLE_S=1 is "a node that each write needs is not restarted" "1 " turns restart n1 --always
 root cluster set-w majority > /dev/null
 
-# With the rights that docs/install.md names.
+# With the permissions that docs/install.md names.
 backup() {
   local command jail=("$e2e/service.py" jail "$e2e/../../ops/kvd-backup.service")
   [ -z "$jailed" ] || jail=()
@@ -182,7 +182,7 @@ unit n2 stop
 unit n3 stop
 is "no node has made a call that the filter refuses" "0 0" sh -c 'echo $(cat n2/status n3/status)'
 
-# The filter bites, and these settings do reach the cold reads.
+# Shows that the filter is enforced and that these settings cause cold reads.
 without_mincore() {
   sed 's/=mincore /=/' "$e2e/../../ops/kvd.service" > strict.service
   UNIT=$work/strict.service unit n2 start
