@@ -1,0 +1,60 @@
+#!/bin/bash
+# tests/e2e/366_docs.sh - the reference pages are current and complete, and all links resolve.
+. "$(dirname "$0")/lib.sh"
+plan 6
+
+# undocumented KIND PAGE: prints the released names of KIND that begin no table row of PAGE.
+undocumented() {
+  sed -n "s/^$1 //p" tests/data/public_names.txt | tr ' ' '\n' |
+    grep -vxFf <(sed -nE 's/^\| \[?`([a-z0-9_-]+).*/\1/p' "docs/$2.md")
+}
+
+# sources TEST...: lists the source files that pass these tests of find.
+sources() {
+  find -H ./* .ci \( -path ./build -o -path "./${BUILD##*/}" -o -path ./cluster \) -prune -o -type f \( "$@" \) -print
+}
+
+broken_links() {
+  local files
+  mapfile -t files < <(sources -name '*.md')
+  "$python" - "${files[@]}" 2>&1 << 'END'
+import collections, os, re, sys
+
+def without_code_blocks(path):
+    return re.sub(r"^ *```.*?^ *```", "", open(path).read(), flags=re.M | re.S)
+
+def anchors(path):
+    """Yields GitHub's anchor for each heading."""
+    seen = collections.Counter()
+    for heading in re.findall(r"^#+ (.*)", without_code_blocks(path), re.M):
+        text = re.sub(r"\]\(.*?\)", "", heading).strip().lower()
+        anchor = re.sub(r"[^\w -]", "", text).replace(" ", "-")
+        yield f"{anchor}-{seen[anchor]}" if seen[anchor] else anchor
+        seen[anchor] += 1
+
+for path in sys.argv[1:]:
+    text = re.sub(r"`[^`\n]*`", "", without_code_blocks(path))
+    for link in re.findall(r"\]\((?![a-z]+:)([^)\s]+)\)", text):
+        name, _, anchor = link.partition("#")
+        target = os.path.normpath(os.path.join(os.path.dirname(path), name)) if name else path
+        if not os.path.exists(target):
+            print(f"{path}: {link}: no such file")
+        elif anchor and target.endswith(".md") and anchor not in anchors(target):
+            print(f"{path}: {link}: no such heading")
+END
+}
+
+missing_pages() {
+  local file page
+  sources ! -name '*.md' | xargs grep -IoE '\bdocs/[a-z_-]+\.md' | sort -u | while IFS=: read -r file page; do
+    [ -f "$page" ] || echo "$file: $page: no such page"
+  done
+}
+
+ok "the reference pages match the programs" "$python" scripts/reference.py "$BIN" --check
+is "they list every released setting" "" undocumented setting configuration
+is "they list every released command" "" undocumented command kvctl
+is "they list every released metric" "" undocumented metric metrics
+is "every relative link and anchor in Markdown files resolves" "" broken_links
+is "every page that other files cite exists" "" missing_pages
+done_testing
