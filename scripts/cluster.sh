@@ -22,7 +22,7 @@
 # `door`, which says "moving" or "locked".
 #
 # Env: BIN (build), CLUSTER_DIR (cluster), NODES (3), NGROUPS (8), PORT_BASE (7400),
-#      SECURE (1: with TLS and logins), KVD_ARGS (more flags for kvd),
+#      SECURE (1: with TLS and authentication), KVD_ARGS (more flags for kvd),
 #      LEAD (the node that is started with --lead),
 #      REPLICAS (5 from five nodes on, otherwise 3, or 1 on one node).
 #      X_ORIGIN=file says that X is make's default.
@@ -60,7 +60,7 @@ number() {
 # lead_check NODES
 lead_check() {
   [ -z "$LEAD" ] || { [[ $LEAD =~ ^[1-9][0-9]?$ ]] && [ "$LEAD" -le "$1" ]; } ||
-    die "LEAD=$LEAD: the number of a node, 1 to $1" 2
+    die "LEAD=$LEAD: expected a node number from 1 to $1" 2
 }
 
 # replicas_check NODES
@@ -74,7 +74,7 @@ replicas_check() {
 # replicas_flag; fails when there is none.
 load() {
   [ -f "$CLUSTER_DIR/params" ] || return 1
-  [ -r "$CLUSTER_DIR/params" ] || die "$CLUSTER_DIR/ belongs to $(stat -c %U "$CLUSTER_DIR"); was it made with sudo? Go on as that user, or: sudo chown -R $(id -un) $CLUSTER_DIR"
+  [ -r "$CLUSTER_DIR/params" ] || die "$CLUSTER_DIR/ belongs to $(stat -c %U "$CLUSTER_DIR"); it was probably created with sudo. Continue as that user, or run: sudo chown -R $(id -un) $CLUSTER_DIR"
   read -r nodes groups base < "$CLUSTER_DIR/params" || return 1
   number nodes "$nodes" && number groups "$groups" && number base "$base"
   dir=$(cd "$CLUSTER_DIR" && pwd)
@@ -177,7 +177,7 @@ strays_say() {
   local pids
   pids=$(strays)
   [ -z "$pids" ] && return
-  die "$CLUSTER_DIR/ was deleted or moved while its nodes ran; their processes (kvd) still do. End them first: kill$pids"
+  die "$CLUSTER_DIR/ was deleted or moved while its kvd processes are still running. Stop them first: kill$pids"
 }
 
 # taken PORT...: prints the first of the ports that a socket listens on, and that
@@ -196,7 +196,7 @@ holder() {
   fd=$(find /proc/[0-9]*/fd -lname "socket:\[$1\]" -print -quit 2> /dev/null)
   pid=${fd#/proc/}
   pid=${pid%%/*}
-  [ -n "$pid" ] || { echo "another program (its name: sudo ss -ltnp)" && return; }
+  [ -n "$pid" ] || { echo "another program (see: sudo ss -ltnp)" && return; }
   echo "$(cat "/proc/$pid/comm" 2> /dev/null) (pid $pid)"
 }
 
@@ -214,12 +214,12 @@ membership() {
 ports_free() {
   local p socket
   read -r p socket < <(taken "$(client_port "$1")" "$(peer_port "$1")" "$(http_port "$1")") || return 0
-  [ -d "$CLUSTER_DIR/n$1" ] && die "port $p of node $1 is taken by $(holder "$socket"); end that one first"
-  die "port $p is taken by $(holder "$socket"); choose others, for example: make up PORT_BASE=$((base + 200))$here"
+  [ -d "$CLUSTER_DIR/n$1" ] && die "port $p of node $1 is taken by $(holder "$socket"); stop that process first"
+  die "port $p is taken by $(holder "$socket"); choose other ports, for example: make up PORT_BASE=$((base + 200))$here"
 }
 
 # "open", "moving" or "locked".
-door() {
+auth_mode() {
   local state=open
   { read -r state < "$dir/door"; } 2> /dev/null
   echo "$state"
@@ -228,8 +228,8 @@ door() {
 start() {
   local i=$1 home=$dir/n$1 secure=() lead=()
   [ "$i" != "$LEAD" ] || lead=(--lead)
-  [ "$(door)" = open ] || secure=(--tls "$dir/tls/node$i")
-  [ "$(door)" != moving ] || secure+=(--insecure)
+  [ "$(auth_mode)" = open ] || secure=(--tls "$dir/tls/node$i")
+  [ "$(auth_mode)" != moving ] || secure+=(--insecure)
   mkdir -p "$home/data" || exit 1
   # shellcheck disable=SC2046,SC2086 # Both are words without spaces of their own.
   setsid nohup "$kvd" $(membership "$i") --data-dir "$home/data" \
@@ -278,11 +278,11 @@ wait_ready() {
         outlive $i
         removed $i && continue
         ports_free $i
-        echo "node $i has ended meanwhile; starting it"
+        echo "node $i has exited; restarting it"
         start $i
       fi
       if ! pid_of $i > /dev/null; then
-        echo "node $i ended while starting; the end of $CLUSTER_DIR/n$i/log:" >&2
+        echo "node $i exited during startup; the last lines of $CLUSTER_DIR/n$i/log:" >&2
         tail -n 15 "$dir/n$i/log" >&2
         return 1
       fi
@@ -338,9 +338,9 @@ ctl() {
   KVCTL_ENDPOINTS='' KVCTL_CONTEXT='' KVCTL_OUTPUT=simple "$BIN/kvctl" "${where[@]}" "$@"
 }
 
-# ---- the door ----
+# ---- TLS and authentication ----
 
-# The cluster is named "local". Its folder gets its own name when it is whole.
+# The cluster is named "local". Its directory is renamed to tls/ when it is complete.
 certificates_make() {
   local i hosts=()
   [ -d "$dir/tls" ] && return
@@ -354,14 +354,14 @@ certificates_make() {
   mv "$dir/local" "$dir/tls" || exit 1
 }
 
-# Root's certificate lasts a week: one that is older than a day is made anew.
+# Root's certificate lasts a week: it is renewed when it is older than a day.
 root_renew() {
   [ -n "$(find "$dir/tls/root/tls.crt" -mmin -1440 2> /dev/null)" ] ||
     "$BIN/kvctl" cert root "$dir/tls" > /dev/null || exit 1
 }
 
-# The door of the process that node I is.
-door_of() {
+# The authentication mode of node I: open, moving (optional) or locked (required).
+auth_of() {
   local pid line
   pid=$(pid_of "$1") && line=$(tr '\0' '\n' < "/proc/$pid/cmdline") || return
   if ! grep -qx -e --tls <<< "$line"; then
@@ -373,44 +373,44 @@ door_of() {
   fi
 }
 
-# Starts those nodes again, one at a time, whose door is not yet as the file says.
-door_roll() {
+# Restarts, one at a time, the nodes whose mode differs from the file `door`.
+auth_roll() {
   local i
   for ((i = 1; i <= nodes; i++)); do
-    if removed $i || [ "$(door_of $i)" = "$(door)" ]; then
+    if removed $i || [ "$(auth_of $i)" = "$(auth_mode)" ]; then
       continue
     fi
-    echo "node $i starts again with $1"
+    echo "restarting node $i with $1"
     end TERM $i
     start $i
     wait_ready || exit 1
   done
 }
 
-# Secures a cluster that runs; it goes on where an earlier run ended. The door stays open
-# while a program comes without a login.
-door_move() {
-  local strangers
-  if [ "$(door)" = open ]; then
+# Secures a running cluster, resuming an interrupted attempt. Authentication stays optional
+# while an unauthenticated client is connected.
+auth_move() {
+  local anonymous
+  if [ "$(auth_mode)" = open ]; then
     echo moving > "$dir/door"
   fi
-  if [ "$(door)" = moving ]; then
-    door_roll "--tls --insecure"
+  if [ "$(auth_mode)" = moving ]; then
+    auth_roll "--tls --insecure"
     url_write
     ctl --timeout 30s cluster upgrade > /dev/null || exit 1
-    strangers=$(ctl status 2> /dev/null | grep -E 'without a login come: [^ ,]+(,|$)') # Now.
-    if [ -n "$strangers" ]; then
-      echo "$strangers"
-      echo "Give these programs users (kvctl help user) and kvds:// URLs, or end them. Then: make up SECURE=1$here"
+    anonymous=$(ctl status 2> /dev/null | grep -E 'unauthenticated clients: [^ ,]+(,|$)') # Now.
+    if [ -n "$anonymous" ]; then
+      echo "$anonymous"
+      echo "Give these programs users (kvctl help user) and kvds:// URLs, or stop them. Then run: make up SECURE=1$here"
       return
     fi
     echo locked > "$dir/door"
   fi
-  door_roll --tls
+  auth_roll --tls
 }
 
-# Before nodes start: where none runs, there is nothing to move.
-door_prepare() {
+# If no node runs, authentication can be required from the start.
+auth_prepare() {
   local i
   if [ "$asked_secure" = 1 ]; then
     certificates_make
@@ -509,10 +509,10 @@ up() {
     '') ;;
     1 | yes | true | on) asked_secure=1 ;;
     0 | no | false | off) asked_secure=0 ;;
-    *) die "SECURE=$asked_secure: write SECURE=1 for TLS and logins, or leave it out" 2 ;;
+    *) die "SECURE=$asked_secure: use SECURE=1 for TLS and authentication, or omit it" 2 ;;
   esac
   if load; then
-    if [ "$asked_secure" = 0 ] && [ "$(door)" != open ]; then
+    if [ "$asked_secure" = 0 ] && [ "$(auth_mode)" != open ]; then
       die "$CLUSTER_DIR/ is a secured cluster. Either keep it (make up$here), or delete it and its data (make wipe$here) and then: make up$here" 2
     fi
     if [ "${asked_nodes:-0}" -gt "$nodes" ] 2> /dev/null; then
@@ -526,7 +526,7 @@ up() {
       die "$CLUSTER_DIR/ is a cluster of $groups groups, not $asked_groups. Either keep it (make up$here), or delete it and its data (make wipe$here) and then: make up NGROUPS=$asked_groups$here" 2
     fi
     if [ -n "$asked_base" ] && [ "$asked_base" != "$base" ]; then
-      die "$CLUSTER_DIR/ has its ports from $base on, not $asked_base. Either keep it (make up$here), or start another beside it: make up CLUSTER_DIR=${CLUSTER_DIR}2 PORT_BASE=$asked_base" 2
+      die "$CLUSTER_DIR/ uses PORT_BASE=$base, not $asked_base. Either keep it (make up$here), or start another beside it: make up CLUSTER_DIR=${CLUSTER_DIR}2 PORT_BASE=$asked_base" 2
     fi
     lead_check "${wanted:-$nodes}"
     replicas_check "${wanted:-$nodes}"
@@ -546,10 +546,10 @@ up() {
     lead_check "$nodes"
     replicas_check "$nodes"
     if [ "$groups" -lt 1 ] || [ "$groups" -gt 1023 ]; then
-      die "NGROUPS=$groups: 1 to 1023" 2
+      die "NGROUPS=$groups: expected 1 to 1023" 2
     fi
     if [ "$base" -lt 1024 ] || [ "$base" -gt $((65535 - 10 * nodes - 2)) ]; then
-      die "PORT_BASE=$base: 1024 to $((65535 - 10 * nodes - 2))" 2
+      die "PORT_BASE=$base: expected 1024 to $((65535 - 10 * nodes - 2))" 2
     fi
     if [ -e "$CLUSTER_DIR" ] && [ -n "$(ls -A "$CLUSTER_DIR" 2> /dev/null)" ]; then
       die "$CLUSTER_DIR/ exists and is not a cluster; move it away" 2
@@ -579,7 +579,7 @@ up() {
     to_start="$to_start $i"
   done
   endpoints_write
-  door_prepare
+  auth_prepare
   if [ -n "$to_start" ]; then
     echo "starting node$to_start, data in $CLUSTER_DIR/"
     for i in $to_start; do
@@ -587,7 +587,7 @@ up() {
     done
   fi
   wait_ready "${running[@]}" || exit 1
-  [ "$asked_secure" != 1 ] || door_move
+  [ "$asked_secure" != 1 ] || auth_move
   if [ -n "$wanted" ]; then
     # Set first where possible, so that the factor does not rise only to drop again.
     [ -z "$asked_replicas" ] || [ "$asked_replicas" -gt "$nodes" ] || replicas_ask
@@ -615,7 +615,7 @@ up() {
   if [ -f "$dir/tls/root/url" ]; then
     [ "$CLUSTER_DIR" = cluster ] || ctl="$ctl --context $(printf %q "$CLUSTER_DIR/tls/root")"
     secured=$'\n'"  $ctl user add shop all:shop/     (you are root; others need $CLUSTER_DIR/tls/ca.crt)"
-    [ "$(door)" = locked ] || secured="$secured"$'\n'"  make up SECURE=1$here     (closes the door, which is still open)"
+    [ "$(auth_mode)" = locked ] || secured="$secured"$'\n'"  make up SECURE=1$here     (makes authentication mandatory; it is still optional)"
   elif [ "$CLUSTER_DIR" != cluster ]; then
     ctl="$ctl --endpoints $(cat "$dir/endpoints")"
   fi
@@ -644,10 +644,10 @@ end() {
     done
     [ -z "$left" ] && break
     if [ $waited -ge 200 ] && [ $killed -eq 1 ]; then
-      die "node$left cannot be ended; does the process belong to another user?"
+      die "node$left cannot be stopped; the process may belong to another user"
     fi
     if [ $waited -ge 200 ]; then
-      echo "node$left did not end within 20 s, killing" >&2
+      echo "node$left did not exit within 20 s; killing it" >&2
       for i in $left; do
         pid=$(pid_of "$i") && kill -KILL "$pid" 2> /dev/null
       done
@@ -664,7 +664,7 @@ end() {
       in_use "$i" || break
       sleep 0.1
     done
-    in_use "$i" && die "node $i still runs, but not with $CLUSTER_DIR/n$i/data: was the folder moved? End it first: kill $(cat "$dir/n$i/data/LOCK" 2> /dev/null)"
+    in_use "$i" && die "node $i still runs, but not with $CLUSTER_DIR/n$i/data: the directory may have been moved. Stop the node first: kill $(cat "$dir/n$i/data/LOCK" 2> /dev/null)"
     rm -f "$dir/n$i/pid"
   done
 }

@@ -12,9 +12,9 @@
 # quick ones first, in these rounds:
 #
 #   own        the file's unit tests
-#   folder     the others of its folder
-#   above      those of other folders, which use it
-#   asan       own and folder as .ci/run has them a second time: with sanitizers, in small steps
+#   directory     the others of its directory
+#   above      those of other directories, which use it
+#   asan       own and directory as .ci/run has them a second time: with sanitizers, in small steps
 #   simulator  a few seeds
 #   script     for client/: end-to-end scripts, with the mistake in kvctl
 #
@@ -24,7 +24,7 @@
 # Not counted: what make refuses to compile (drawn again), what leaves the machine code as it is, and
 # the mistakes in tests/mutate.tsv, which no test could notice.
 #
-# Output: a line per mistake, a table per folder, the survivors' diffs; those are also in
+# Output: a line per mistake, a table per directory, the survivors' diffs; those are also in
 #         build/mutate/survivors.diff and, as rows for tests/mutate.tsv, survivors.tsv.
 #         Ctrl-C ends it with a report on the mistakes that are done.
 #         --unreached makes no mistake and prints the statements that no test reaches.
@@ -44,14 +44,14 @@ import time
 sys.dont_write_bytecode = True
 from mistakes import places
 from mutate_build import House, check_namespaces, make
-from mutate_reach import OUT, SOURCES, Reach, folders, own_names, read, sources, tests_for
+from mutate_reach import OUT, SOURCES, Reach, directories, own_names, read, sources, tests_for
 
 LISTED = "tests/mutate.tsv"
 # The rounds, and the seconds of tests after which each gives up.
-ROUNDS = {"own": 60, "folder": 25, "above": 6, "asan": 6, "simulator": 60, "script": 45}
+ROUNDS = {"own": 60, "directory": 25, "above": 6, "asan": 6, "simulator": 60, "script": 45}
 SURVIVED = ("SURVIVED", "UNREACHED")
 NO_MISTAKE = ("same code", "listed")
-QUICK = {"own": 3, "folder": 2}
+QUICK = {"own": 3, "directory": 2}
 SLOWEST = 10  # So many seconds more, if nothing quicker reaches the line.
 START = 0.2  # Seconds to link and start a test.
 SANITIZED = {"KV_PORTION": "1", "ASAN_OPTIONS": "max_allocation_size_mb=4096"}
@@ -89,9 +89,9 @@ def rounds(place, tests, limits):
     names, of = own_names(place.file), collections.defaultdict(list)
     for test in tests:
         is_own = any(fnmatch.fnmatch(test.name, name) for name in names)
-        unit = "own" if is_own else "folder" if test.folder in folders(place.file) else "above"
-        of[{"sim": "simulator", "e2e": "script"}.get(test.folder, unit)].append(test)
-    of["asan"] = of["own"] + of["folder"]
+        unit = "own" if is_own else "directory" if test.directory in directories(place.file) else "above"
+        of[{"sim": "simulator", "e2e": "script"}.get(test.directory, unit)].append(test)
+    of["asan"] = of["own"] + of["directory"]
     own_scripts = [test for test in of["script"] if test.name in names and test.reaching(place.file, place.probe)]
     of["script"] = (own_scripts or of["script"]) if place.file.startswith("client/") else []
     for name, seconds in limits.items():
@@ -109,9 +109,9 @@ class Judge:
         self.known, self.stop = listed(), threading.Event()
         self.originals = {}
 
-    def fails(self, trial, mode, mistake, folder):
+    def fails(self, trial, mode, mistake, directory):
         """What fails of a trial, with an object (file, path) in the place of that file's."""
-        program = f"{folder}/{os.path.basename(trial.test.program)}"
+        program = f"{directory}/{os.path.basename(trial.test.program)}"
         env = {"PROBE_CASES": f",{','.join(map(str, trial.cases))},", **(SANITIZED if mode == "asan" else {})}
         if not self.houses[mode].link(trial.test.program, program, before=mistake):
             return "does not link"
@@ -119,25 +119,25 @@ class Judge:
         os.remove(program)
         return problem
 
-    def notices(self, trial, mode, file, folder):
+    def notices(self, trial, mode, file, directory):
         """What fails with the mistake in a file, twice, and not without it."""
-        problem = self.fails(trial, mode, (file, f"{folder}/{mode}.o"), folder)
-        if not problem or not self.fails(trial, mode, (file, f"{folder}/{mode}.o"), folder):
+        problem = self.fails(trial, mode, (file, f"{directory}/{mode}.o"), directory)
+        if not problem or not self.fails(trial, mode, (file, f"{directory}/{mode}.o"), directory):
             return None
-        self.houses[mode].compile(file, read(file), f"{folder}/original.o")
-        if without := self.fails(trial, mode, (file, f"{folder}/original.o"), folder):
+        self.houses[mode].compile(file, read(file), f"{directory}/original.o")
+        if without := self.fails(trial, mode, (file, f"{directory}/original.o"), directory):
             print(f"{trial.test.name} fails without a mistake, too ({mode}, cases {trial.cases}: {without})", flush=True)
             return None
         return problem
 
-    def verdict(self, place, folder):
+    def verdict(self, place, directory):
         """Returns (outcome, what noticed it) of a mistake, None when it does not compile."""
         text, debug, reached = read(place.file), self.houses["debug"], False
         wrong = text[: place.start] + place.put + text[place.end :]
-        if (code := debug.compile(place.file, wrong, f"{folder}/debug.o")) is None:
+        if (code := debug.compile(place.file, wrong, f"{directory}/debug.o")) is None:
             return None
         if place.file not in self.originals:
-            self.originals[place.file] = debug.compile(place.file, text, f"{folder}/original.o")
+            self.originals[place.file] = debug.compile(place.file, text, f"{directory}/original.o")
         if code == self.originals[place.file]:
             return "same code", ""
         if key(place.file, place.function, place.old, place.new) in self.known:
@@ -146,11 +146,11 @@ class Judge:
             mode = "asan" if name == "asan" else "debug"
             if not some:
                 continue
-            if mode == "asan" and self.houses[mode].compile(place.file, wrong, f"{folder}/asan.o") is None:
+            if mode == "asan" and self.houses[mode].compile(place.file, wrong, f"{directory}/asan.o") is None:
                 return None
             reached = reached or mode == "debug"
             for trial in some:
-                if problem := self.notices(trial, mode, place.file, folder):
+                if problem := self.notices(trial, mode, place.file, directory):
                     return name, f"{trial.test.name} ({problem})"
         return SURVIVED[not reached], ""
 
@@ -160,9 +160,9 @@ class Judge:
 
         def one(number):
             start, place, draws = time.monotonic(), found[(number - 1) % len(found)], random.Random(f"{seed} {number}")
-            with tempfile.TemporaryDirectory(dir=self.work) as folder:
-                os.chmod(folder, 0o755)
-                while not (verdict := self.verdict(place, folder)):
+            with tempfile.TemporaryDirectory(dir=self.work) as directory:
+                os.chmod(directory, 0o755)
+                while not (verdict := self.verdict(place, directory)):
                     place = draws.choice(found)
             if not self.stop.is_set():
                 results.append((number, place, verdict[0]))
@@ -179,15 +179,15 @@ class Judge:
 
 
 def report(results):
-    """Prints the share that was noticed per folder, and the survivors."""
+    """Prints the share that was noticed per directory, and the survivors."""
     outcomes = (*ROUNDS, *SURVIVED, *NO_MISTAKE)
     count = collections.Counter((place.file.split("/")[0], outcome) for _, place, outcome in results)
     print("\nthe round that noticed it; SURVIVED the tests that reach it; UNREACHED by any; no mistake")
     print(f"{'':8}" + "".join(f"{word:>10}" for word in (*outcomes, "noticed")))
-    for folder in (*SOURCES, "all"):
-        row = [sum(count[f, outcome] for f in SOURCES if folder in (f, "all")) for outcome in outcomes]
+    for directory in (*SOURCES, "all"):
+        row = [sum(count[f, outcome] for f in SOURCES if directory in (f, "all")) for outcome in outcomes]
         if tried := sum(row[: -len(NO_MISTAKE)]):
-            print(f"{folder:8}" + "".join(f"{n:10}" for n in row) + f"{sum(row[: len(ROUNDS)]) / tried:10.1%}")
+            print(f"{directory:8}" + "".join(f"{n:10}" for n in row) + f"{sum(row[: len(ROUNDS)]) / tried:10.1%}")
     with open(f"{OUT}/survivors.diff", "w") as diffs, open(f"{OUT}/survivors.tsv", "w") as rows:
         for number, place, outcome in (result for result in results if result[2] in SURVIVED):
             lines = ["-" + line for line in place.old.split("\n")]
@@ -199,19 +199,19 @@ def report(results):
 
 def options():
     parser = argparse.ArgumentParser(description="Puts small mistakes into the sources and counts those that tests notice.")
-    parser.add_argument("where", nargs="*", help="folders or C files; all without")
+    parser.add_argument("where", nargs="*", help="directories or C files; all without")
     parser.add_argument("--count", type=int, default=40)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(10**6))
     parser.add_argument("--only", type=lambda text: [int(n) for n in text.split(",")], help="repeat these mistakes of a seed")
     parser.add_argument("--jobs", type=int, default=os.cpu_count())
-    parser.add_argument("--quick", action="store_true", help="ask only the unit tests of the file's folder")
+    parser.add_argument("--quick", action="store_true", help="ask only the unit tests of the file's directory")
     parser.add_argument("--tests", default="*", help="ask only the tests with such a name: 'client/test_kvctl*'")
     parser.add_argument("--unreached", action="store_true", help="print the statements that no test reaches")
     given = parser.parse_args()
     given.where = " ".join(given.where)
     for word in given.where.split():
         if not sources(word):
-            sys.exit(f"mutate.py: {word} is no folder or C file that a unit test contains; try T=storage or T=rpc/ring.c")
+            sys.exit(f"mutate.py: {word} is no directory or C file that a unit test contains; try T=storage or T=rpc/ring.c")
     return given
 
 
@@ -227,12 +227,12 @@ def main():
     check_namespaces()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     tests = [test for test in tests_for(files, given.quick) if fnmatch.fnmatch(test.name, given.tests)]
-    if any(test.folder == "e2e" for test in tests):
+    if any(test.directory == "e2e" for test in tests):
         make("release", f"-j{given.jobs}", "all")
     houses = {"debug": House("debug", sorted({test.program for test in tests}), given.jobs)}
     if not given.quick and not given.unreached:
-        wanted = {folder for file in files for folder in folders(file)}
-        houses["asan"] = House("asan", [test.program for test in tests if test.folder in wanted], given.jobs)
+        wanted = {directory for file in files for directory in directories(file)}
+        houses["asan"] = House("asan", [test.program for test in tests if test.directory in wanted], given.jobs)
     with tempfile.TemporaryDirectory(prefix="mutate-", dir="/dev/shm") as work:
         os.chmod(work, 0o755)
         reach = Reach(houses["debug"], work, given.jobs)

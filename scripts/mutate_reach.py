@@ -48,22 +48,22 @@ def digest_of(path):
 
 
 def sources(wanted=""):
-    """The C files of a folder, or those that a pattern names; all without. main() is in no test program."""
-    files = [f for folder in SOURCES for f in sorted(glob.glob(f"{folder}/**/*.c", recursive=True))]
+    """The C files of a directory, or those that a pattern names; all without. main() is in no test program."""
+    files = [f for directory in SOURCES for f in sorted(glob.glob(f"{directory}/**/*.c", recursive=True))]
     files = [f for f in files if os.path.basename(f) != "main.c" and "/examples/" not in f and f not in CHECKS]
     named = {f for word in wanted.split() for f in glob.glob(word) + glob.glob(f"{word.rstrip('/')}/**/*.c", recursive=True)}
     return [f for f in files if not wanted or f in named]
 
 
-def folders(file):
-    """The folders below tests/ that test a source."""
+def directories(file):
+    """The directories below tests/ that test a source."""
     return ["common", "raft"] if file.startswith("common/base/") else [file.split("/")[0]]
 
 
 def own_names(file):
     """Patterns of a file's own tests: by its name, by tests/tested_by.tsv; one runs all of kvctl's commands."""
-    stem, folder = os.path.basename(file)[:-2], folders(file)[0]
-    names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in folders(file) for end in ("", "_*")]
+    stem, directory = os.path.basename(file)[:-2], directories(file)[0]
+    names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in directories(file) for end in ("", "_*")]
     for row in read("tests/tested_by.tsv").splitlines():
         source, _, tests = row.partition("\t")
         if source == file:
@@ -75,18 +75,18 @@ class Test:
     """A program of unit tests (storage/test_row), seeds of the simulator (sim/lmdb), or a script that runs kvctl."""
 
     def __init__(self, name):
-        self.name, self.folder, self.cases = name, name.split("/")[0], []
-        self.program = {"sim": "kvsim", "e2e": "kvctl"}.get(self.folder, f"tests/{name}")
+        self.name, self.directory, self.cases = name, name.split("/")[0], []
+        self.program = {"sim": "kvsim", "e2e": "kvctl"}.get(self.directory, f"tests/{name}")
 
     def reaching(self, file, line):
         return [number for number, case in enumerate(self.cases) if case.reached.get(file, 0) >> line & 1]
 
     def run(self, program, seconds, stop, **env):
-        """Runs it with that program, which is alone in its folder; returns what failed."""
-        if self.folder == "sim":
+        """Runs it with that program, which is alone in its directory; returns what failed."""
+        if self.directory == "sim":
             seeds = [*SEEDS[self.name[len("sim/") :]], "--time", "20s", "--quiet"]
             return run(["sh", "-c", '"$@" && echo 1..0', "sh", program, *seeds], seconds, stop, **env)
-        if self.folder == "e2e":
+        if self.directory == "e2e":
             for name in BESIDE_KVCTL:
                 if not os.path.lexists(link := f"{os.path.dirname(program)}/{name}"):
                     os.symlink(os.path.abspath(f"{BUILD}/{name}"), link)
@@ -105,8 +105,8 @@ class Test:
 
 def tests_for(files, quick):
     """The tests that are asked about these files."""
-    wanted = sorted({folder for file in (files if quick else sources()) for folder in folders(file)})
-    names = [test[len("tests/") : -2] for folder in wanted for test in sorted(glob.glob(f"tests/{folder}/test_*.c"))]
+    wanted = sorted({directory for file in (files if quick else sources()) for directory in directories(file)})
+    names = [test[len("tests/") : -2] for directory in wanted for test in sorted(glob.glob(f"tests/{directory}/test_*.c"))]
     if not quick:
         names += [f"sim/{store}" for store in SEEDS]
         names += sorted({name for file in files if file.startswith("client/") for name in own_names(file) if name.startswith("e2e/")})
@@ -176,9 +176,9 @@ class Reach:
         parts = [member for word in self.house.linkers[test.program] for member in self.members.get(word, [])]
         if (parts := digest([self.house.probe, *parts, *test.inputs()])) == known[0] and test.cases:
             return
-        with tempfile.TemporaryDirectory(dir=self.work) as folder:
-            os.chmod(folder, 0o755)  # Scripts run kvctl as other users, too.
-            program = f"{folder}/{os.path.basename(test.program)}"
+        with tempfile.TemporaryDirectory(dir=self.work) as directory:
+            os.chmod(directory, 0o755)  # Scripts run kvctl as other users, too.
+            program = f"{directory}/{os.path.basename(test.program)}"
             if not self.house.link(test.program, program, self.instead):
                 sys.exit(f"mutate.py: {test.name} does not link; `make tests` says why")
             if (whole := digest([program, *test.inputs()])) != known[1] or not test.cases:

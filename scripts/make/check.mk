@@ -34,5 +34,9 @@ test-long: ## run the tests that are too slow for CI, before a release
 ci: ## run .ci/run: make test and the longer stages (tests/README.md)
 	@BUILD='$(BUILD)' .ci/run
 
+.PHONY: docs stats
+docs: server client ## regenerate docs/configuration.md, docs/kvctl.md and docs/metrics.md
+	@scripts/reference.py '$(O)'
+
 stats: ## count lines, comments and assertions per directory
 	@scripts/stats.sh

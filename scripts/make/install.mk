@@ -7,7 +7,7 @@ $(O)/share/kvd.%: $(O)/kvd
 $(O)/share/kvctl.%: $(O)/kvctl
 	$(Q)mkdir -p $(@D) && $< $(if $(filter 1,$*),help --man,completion $*) > $@
 
-# What is installed, each as MODE:FILE:FOLDER's variable:NAME there.
+# What is installed, each as MODE:FILE:DIRECTORY-VARIABLE:NAME.
 SHARED := 644:$(O)/share/kvd.8:MANDIR:man8/kvd.8 644:$(O)/share/kvd.conf.5:MANDIR:man5/kvd.conf.5 \
   644:$(O)/share/kvctl.1:MANDIR:man1/kvctl.1 644:$(O)/share/kvctl.zsh:ZSHDIR:_kvctl \
   644:$(O)/share/kvctl.bash:DATADIR:bash-completion/completions/kvctl \

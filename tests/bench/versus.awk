@@ -104,9 +104,9 @@ function is_second(j) { return system_of[j] == "spread" && ("etcd" in seen_syste
 function above(j) { return is_second(j) ? "spread" : system_of[1] }
 function below(j) { return is_second(j) ? "etcd" : system_of[j] }
 
-# The table of tests/bench/README.md.
+# The table of docs/benchmarks.md.
 function write_markdown(    i, j, part) {
-  printf "| work | %s: per second | p99 ms | processor µs |", system_of[1] > markdown
+  printf "| work | %s: per second | p99 ms | CPU µs |", system_of[1] > markdown
   for (j = 2; j <= systems; j++) printf " %s: per second | p99 ms | %s / %s |", system_of[j], above(j), below(j) > markdown
   printf "\n|---|" > markdown
   for (j = 1; j <= systems; j++) printf "---|---|---|" > markdown

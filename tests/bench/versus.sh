@@ -16,7 +16,7 @@
 # Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000), VALUE_BYTES (256),
 #      SHAPES ("get:1:1 ...": op, clients, requests under way on each),
 #      SYSTEMS ("kvd etcd redis spread"), OUT (build/versus: OUT.tsv, OUT.json, OUT.svg, OUT.md),
-#      WRITE (1: OUT.md replaces the table in tests/bench/README.md).
+#      WRITE (1: OUT.md replaces the table in docs/benchmarks.md).
 . "$(dirname "$0")/lib.sh"
 
 rounds=${ROUNDS:-5}
@@ -134,5 +134,5 @@ if [ -n "${WRITE:-}" ]; then
     /^<!-- versus: end/ { is_old = 0 }
     !is_old { print }
     /^<!-- versus: begin/ { is_old = 1; while ((getline line < table) > 0) print line; print "" }' \
-    tests/bench/README.md > "$work/README.md" && cp "$work/README.md" tests/bench/README.md
+    docs/benchmarks.md > "$work/README.md" && cp "$work/README.md" docs/benchmarks.md
 fi

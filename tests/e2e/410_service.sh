@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/410_service.sh - kvctl service and touch, as docs/services.md tells them.
+# tests/e2e/410_service.sh - kvctl service and touch, as docs/recipes.md tells them.
 . "$(dirname "$0")/lib.sh"
 
 listed() { [ "$(ctl service list "$1" | cut -d' ' -f1 | paste -sd' ')" = "$2" ]; }

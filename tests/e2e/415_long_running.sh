@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/415_long_running.sh - the table of docs/commands.md: each long-running kvctl
+# tests/e2e/415_long_running.sh - the table of docs/recipes.md: each long-running kvctl
 # command against each event. long_running.py runs all of them at the same time.
 . "$(dirname "$0")/lib.sh"
 plan "$("$python" "$e2e/long_running.py" count)"

@@ -321,8 +321,8 @@ int backup_take(struct backup *b)
     if (status == BACKUP_RESTART) {
         return ctl_fail(
             CTL_REFUSED,
-            "the backup failed %d times because the nodes discarded changes before "
-            "kvctl received them. Run it closer to a node, or with --fast",
+            "the backup failed %d times because the groups changed or the nodes "
+            "discarded changes before kvctl received them. Run it closer to a node, or with --fast",
             TAKE_TRIES);
     }
     if (status == CTL_OK && b->has_capped_ttl) {

@@ -76,7 +76,7 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
     if (v->auth.state != KV_DOOR_LOCKED) {
         open = ctl_text(ctl, "authentication is not required at node %u%s%s\n", id,
                         v->auth.state == KV_DOOR_OPEN  ? ": it runs without --tls"
-                        : v->auth.strangers[0] != '\0' ? "; without a login come: "
+                        : v->auth.strangers[0] != '\0' ? "; unauthenticated clients: "
                                                        : "; all clients log in",
                         v->auth.strangers);
     }
