@@ -1,111 +1,161 @@
 /* server/config/config_help.c - --help, kvd(8) and kvd.conf(5), from the same
  * tables. */
+#include <string.h>
+
 #include "common/util/roff.h"
 #include "server/config/config_keys.h"
 
+#define UNITS "Sizes may be written as 64M or 1GiB, and times as 500ms or 10m."
+
+enum {
+    HELP_COLUMNS = 72, /* Of a description, without its indentation. */
+};
+
 static const char examples[] =
-    "  A node alone, on 127.0.0.1:7410:\n"
+    "  Start a single node on 127.0.0.1:7410:\n"
     "    kvd --id 1 --data-dir data\n"
-    "  The first of three; start the others with --id 2 and --id 3:\n"
+    "  Start the first of three nodes; start the others with --id 2 and --id 3:\n"
     "    kvd --id 1 --data-dir n1 --initial-cluster "
     "1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421,3=127.0.0.1:7430:7431\n"
-    "  With TLS and logins, after kvctl cert create prod 10.0.0.1:\n"
+    "  Start with TLS and authentication, after kvctl cert create prod 10.0.0.1:\n"
     "    kvd --id 1 --data-dir data --listen 10.0.0.1:7410 --tls prod/node1\n"
-    "  Settings from a file (key = value, the names below):\n"
+    "  Read the settings from a file:\n"
     "    kvd --config /etc/kvd/kvd.conf\n"
-    "  Is it well?\n"
+    "  Check whether a node is ready:\n"
     "    curl 'http://127.0.0.1:7412/readyz?verbose'\n";
 
-/* Flags that are no settings. */
+/* Each heading precedes the setting that it names. */
+static const struct roff_row topics[] = {
+    {"id", "Node and cluster"},
+    {"listen", "Network"},
+    {"tls", "Security"},
+    {"election-timeout-ms", "Raft"},
+    {"max-connections", "Limits and timeouts"},
+    {"quota-bytes", "Storage"},
+    {"trust-data", "Recovery"},
+};
+
+/* Flags that a configuration file cannot contain. */
 static const struct {
     const char *name, *arg, *help;
 } flags[] = {
     {"config", "FILE",
-     "lines \"name = value\" with any of these; # and ; begin comments; flags "
-     "win over it"},
+     "read settings from FILE, one \"name = value\" per line; # and ; begin comments; "
+     "flags take precedence"},
     {"check", "",
-     "look at settings, certificates, data directory, limits, ports, clock and "
-     "disk, change nothing, and end with the status that a start would fail with"},
+     "check the settings, certificates, data directory, limits, ports, clock and disk "
+     "without changing anything; exit with 0, or with the status that a start would "
+     "fail with"},
     {"back-to-0.1", "",
-     "make the data directory readable for kvd 0.1.0 again, and end"},
+     "convert the data directory of a stopped node to the format of kvd 0.1.0, and "
+     "exit"},
     {"report", "",
-     "print what the data directory of a stopped node holds, for kvctl rescue"},
-    {"rescue", "PLAN", "let it go on as kvctl rescue plan has planned, and end"},
-    {"man, --man-conf", "", "print the manual pages kvd(8), kvd.conf(5)"},
-    {"help, --version", "", "print the settings, the version"},
+     "print a report on the data directory of a stopped node for kvctl rescue, and "
+     "exit"},
+    {"rescue", "PLAN",
+     "apply a plan from kvctl rescue plan to the data directory of a stopped node "
+     "after permanent quorum loss, and exit"},
+    {"man, --man-conf", "", "print the manual page kvd(8) or kvd.conf(5)"},
+    {"help, --version", "", "print this help or the version"},
 };
 
 static const struct roff_row statuses[] = {
-    {"0", "stopped when asked to"}, {"2", "wrong settings"},
-    {"3", "cannot listen"},         {"7", "data or I/O error"},
-    {"70", "a broken invariant"},
+    {"0", "clean shutdown"},          {"2", "invalid settings"},
+    {"3", "cannot listen on a port"}, {"7", "data or I/O error"},
+    {"70", "internal error"},
 };
 
 static const struct roff_row signals[] = {
     {"SIGTERM, SIGINT",
-     "hands the groups that it leads to others, and stops; a second one ends it "
-     "at once"},
-    {"SIGHUP", "with --tls: reads the certificates again; otherwise ignored"},
+     "transfer the leadership of this node's groups, then exit; a second signal exits "
+     "immediately"},
+    {"SIGHUP", "reload the certificates; ignored without --tls"},
 };
 
 static const struct roff_row variables[] = {
     {"NOTIFY_SOCKET",
-     "systemd hears there that the ports are open, and how the node stands"},
+     "the socket on which kvd tells systemd that its ports are open, and reports its "
+     "status"},
     {"JOURNAL_STREAM",
-     "if it names standard error, log lines have a level for the journal, and no time"},
+     "if it identifies standard error, log lines carry a journald priority and no "
+     "timestamp"},
 };
 
 static const struct roff_row files[] = {
     {"/etc/kvd/kvd.conf", "the settings of kvd.service"},
     {"/etc/kvd/login/",
-     "on a secured cluster: as whom kvd-restart.service and kvd-backup.service come"},
-    {"/var/lib/kvd/", "its data; stays when the package is purged"},
+     "the credentials of kvd-restart.service and kvd-backup.service, if the cluster "
+     "requires authentication"},
+    {"/var/lib/kvd/", "the data of kvd.service; kept when the package is purged"},
     {"/var/lib/kvd-backup/", "the backups of kvd-backup.timer"},
 };
 
+/* Prints the heading of the topic that begins at `key`, if one does. */
+static void topic_print(FILE *to, const struct config_key *key, bool is_roff)
+{
+    for (size_t i = 0; i < KV_ARRAY_COUNT(topics); i++) {
+        if (strcmp(topics[i].name, key->name) == 0) {
+            fprintf(to, is_roff ? ".SS %s\n" : "\n%s:\n", topics[i].text);
+        }
+    }
+}
+
+/* Prints a flag, and its description wrapped to 80 columns. */
+static void entry_print(FILE *to, const char *name, const char *arg, const char *help)
+{
+    fprintf(to, "  --%s%s%s\n", name, arg[0] != '\0' ? " " : "", arg);
+    while (help[0] != '\0') {
+        size_t len = strlen(help);
+        const char *space =
+            len > HELP_COLUMNS ? memrchr(help, ' ', HELP_COLUMNS) : NULL;
+
+        len = space != NULL ? (size_t)(space - help) : len;
+        fprintf(to, "        %.*s\n", (int)len, help);
+        help += len + (space != NULL);
+    }
+}
+
 void config_help(FILE *to)
 {
-    fprintf(
-        to,
-        "kvd - one node of a replicated key-value store\n\nExamples:\n%s\nSettings:\n",
-        examples);
+    fprintf(to, "kvd - one node of a replicated key-value store\n\nExamples:\n%s",
+            examples);
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
-        fprintf(to, "  --%s %s\n        %s\n", config_keys[i].name, config_keys[i].arg,
-                config_keys[i].help);
+        topic_print(to, &config_keys[i], false);
+        entry_print(to, config_keys[i].name, config_keys[i].arg, config_keys[i].help);
     }
+    fputs("\nCommand line only:\n", to);
     for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
-        fprintf(to, "  --%s%s%s\n        %s\n", flags[i].name,
-                flags[i].arg[0] != '\0' ? " " : "", flags[i].arg, flags[i].help);
+        entry_print(to, flags[i].name, flags[i].arg, flags[i].help);
     }
-    fputs("\nExit status:", to);
+    fputs("\n" UNITS "\nLogs go to standard error.\n\nExit status:\n", to);
     for (size_t i = 0; i < KV_ARRAY_COUNT(statuses); i++) {
-        fprintf(to, "%s%s %s",
-                i == 0   ? " "
-                : i == 3 ? ";\n"
-                         : "; ",
-                statuses[i].name, statuses[i].text);
+        fprintf(to, "  %-3s %s\n", statuses[i].name, statuses[i].text);
     }
-    fputs(". Logs go to standard error.\n", to);
 }
 
 void config_man(FILE *to)
 {
     roff_head(to, "KVD", 8);
-    fputs(".SH NAME\nkvd \\- one node of a replicated key-value store\n"
-          ".SH SYNOPSIS\n.B kvd\n[\\fB\\-\\-config\\fR \\fIFILE\\fR] "
-          "[\\fB\\-\\-\\fISETTING VALUE\\fR]...\n"
-          ".SH DESCRIPTION\n"
-          "kvd keeps keys and values on three or five nodes, or on one alone.\n"
-          "A write is acknowledged once a majority of its replicas hold it on disk.\n"
-          "A node has three ports: for clients (kvctl, libkv, any client of Redis),\n"
-          "for the other nodes, and for HTTP (a page, /readyz, /metrics).\n"
-          "It stays in the foreground and logs to standard error.\n"
-          ".SH OPTIONS\n",
-          to);
+    fputs(
+        ".SH NAME\n"
+        "kvd \\- one node of a replicated key-value store\n"
+        ".SH SYNOPSIS\n"
+        ".B kvd\n"
+        "[\\fB\\-\\-config\\fR \\fIFILE\\fR] [\\fB\\-\\-\\fISETTING VALUE\\fR]...\n"
+        ".SH DESCRIPTION\n"
+        "kvd replicates keys and values with Raft, usually on three or five nodes.\n"
+        "A write is acknowledged once a majority of its replicas have it on disk.\n"
+        "A node listens on three ports: for clients (kvctl, libkv and Redis clients),\n"
+        "for the other nodes, and for HTTP (the status page, /readyz and /metrics).\n"
+        "It runs in the foreground and logs to standard error.\n" UNITS
+        "\n.SH OPTIONS\n",
+        to);
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        topic_print(to, &config_keys[i], true);
         roff_item(to, "--", config_keys[i].name, kv_bytes_str(config_keys[i].arg),
                   config_keys[i].help);
     }
+    fputs(".SS Command line only\n", to);
     for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
         roff_item(to, "--", flags[i].name, kv_bytes_str(flags[i].arg), flags[i].help);
     }
@@ -125,21 +175,19 @@ void config_man_file(FILE *to)
           ".SH SYNOPSIS\n.I /etc/kvd/kvd.conf\n.SH DESCRIPTION\n",
           to);
     roff_line(
-        to,
-        "Each line is \"name = value\", with the name of a flag of kvd(8); "
-        "flags win over\n"
-        "the file. # and ; begin comments, behind a value only after a blank. A line\n"
-        "whose name is a number is a node of initial-cluster. Sizes may be "
-        "written like\n"
-        "64M or 1GiB, times like 500ms or 10m.");
+        to, "Each line is \"name = value\", where name is a flag of kvd(8).\n"
+            "Flags on the command line take precedence over the file.\n"
+            "# and ; begin a comment; after a value, they must follow a space.\n"
+            "A line whose name is a number adds that node to initial-cluster.\n" UNITS);
     fputs(".PP\n", to);
-    roff_line(to, "The file is read when the node starts. To see whether it would:");
+    roff_line(to, "kvd reads the file at startup. To check it beforehand:");
     fputs(".PP\n", to);
     roff_block(to, "  runuser -u kvd -- kvd --config /etc/kvd/kvd.conf --check\n");
     fputs(".SH SETTINGS\n", to);
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
         const struct config_key *key = &config_keys[i];
 
+        topic_print(to, key, true);
         roff_item(to, key->name, " =",
                   kv_bytes_str(key->type == CONFIG_SWITCH ? "true|false" : key->arg),
                   key->help);

@@ -18,100 +18,123 @@
 #define AT(field) offsetof(struct config, field)
 #define GIB       (1024ull * 1024 * 1024)
 
+/* Ordered by topic; see topics[] in config_help.c. */
 const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
-    {"id", CONFIG_U32, AT(node.id), 1, 999999999, "N", "this node's number; required"},
+    {"id", CONFIG_U32, AT(node.id), 1, 999999999, "N",
+     "this node's id, unique in the cluster; required unless --join is set"},
     {"data-dir", CONFIG_PATH, AT(data_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
-     "where it keeps its data; made if missing; required"},
+     "directory for this node's data, created if missing; required"},
     {"initial-cluster", CONFIG_TEXT, AT(cluster), 1, CONFIG_CLUSTER_BYTES - 1,
      "ID=HOST:CLIENTPORT:PEERPORT,...",
-     "all nodes, this one included, the same on every node; default: this one alone"},
+     "all nodes of a new cluster, including this one; must be the same on every node; "
+     "default: a single-node cluster"},
     {"initial-cluster-state", CONFIG_NAME, AT(cluster_state), 1, 63, "new|existing",
-     "existing: an empty data directory never bootstraps a cluster, but waits for "
-     "kvctl node replace; set it after the first start; default new"},
+     "with existing, a node with an empty data directory waits for kvctl node replace "
+     "instead of bootstrapping a cluster; set it after the first start; default new"},
     {"join", CONFIG_TEXT, AT(join), 1, CONFIG_CLUSTER_BYTES - 1,
      "ID.SECRET@HOST:PEERPORT,...",
-     "join a running cluster, as kvctl node add prints it; in place of --id and "
-     "--initial-cluster"},
-    {"listen", CONFIG_ADDRESS, AT(listen), 0, 0, "HOST:PORT",
-     "for clients; default: its entry in --initial-cluster, else 127.0.0.1:7400+10*id"},
-    {"peer", CONFIG_ADDRESS, AT(peer), 0, 0, "HOST:PORT",
-     "for the other nodes; default: its entry in --initial-cluster, else listen + 1"},
-    {"http", CONFIG_ADDRESS, AT(http), 0, 0, "HOST:PORT",
-     "for health checks and metrics; default: the peer port + 1"},
-    {"advertise", CONFIG_NAME, AT(node.advertise), 1, KV_HOST_BYTES_MAX, "HOST",
-     "where clients and other nodes reach this node; default: its entry in "
-     "--initial-cluster, else the host of --listen, but never a wildcard address"},
-    {"tls", CONFIG_PATH, AT(tls_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
-     "encrypt everything and demand logins; DIR is this node's from kvctl cert "
-     "create, and is read again when it changes and at SIGHUP"},
-    {"insecure", CONFIG_SWITCH, AT(insecure), 0, 0, "",
-     "serve anybody without TLS and login, also on other than loopback addresses; "
-     "with --tls: while an open cluster becomes a secured one"},
-    {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
-     "a data folder that was copied is the newest: do not wait for the other nodes"},
+     "join a running cluster with the value that kvctl node add prints; replaces --id "
+     "and --initial-cluster"},
     {"groups", CONFIG_U32, AT(node.groups), 1, KV_GROUPS_MAX - 1, "N",
-     "Raft groups that share the keys; the same on every node; default 8"},
+     "number of Raft groups that the keys are sharded over; fixed at bootstrap and "
+     "must be the same on every node; default 8"},
     {"replicas", CONFIG_U32, AT(node.replicas), 1, KV_REPLICAS_MAX, "N",
-     "replicas of each group; default 3, or the number of nodes if that is smaller; "
-     "5 in a new cluster of five or more nodes"},
+     "replicas of each group at bootstrap (the replication factor); default 3, or the "
+     "number of nodes if that is smaller, or 5 in a new cluster of five or more nodes"},
     {"zone", CONFIG_NAME, AT(node.zone), 0, KV_ZONE_BYTES_MAX, "NAME",
-     "where this node stands; replicas spread over zones; default none"},
+     "this node's failure domain, such as a rack; the replicas of a group are spread "
+     "over zones; default none"},
     {"lead", CONFIG_SWITCH, AT(node.wants_to_lead), 0, 0, "",
-     "lead the groups that this node votes in, or share them with others that say "
-     "this; default: leaders spread over all nodes"},
-    {"max-connections", CONFIG_U32, AT(node.max_connections), 1, KV_CONNECTIONS_MAX,
-     "N", "clients at a time; default 4096"},
+     "prefer this node as the leader of the groups that it votes in; nodes with this "
+     "flag share those groups; default: leaders are spread over all nodes"},
     {"log-level", CONFIG_LEVEL, AT(log_level), 0, 0, "error|warn|info|debug",
-     "what is written to standard error; default info"},
-    {"election-timeout-ms", CONFIG_MS, AT(node.election_timeout_ms), 20, 60000, "MS",
-     "a follower waits once to twice this long for its leader; default 200"},
-    {"heartbeat-ms", CONFIG_MS, AT(node.heartbeat_ms), 5, 30000, "MS",
-     "a leader speaks at least this often; at most half the former; default 50"},
-    {"request-deadline-ms", CONFIG_MS, AT(node.request_deadline_ms), 10, 60000, "MS",
-     "for requests that name no deadline; default 5000"},
-    {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
-     "for commands of Redis clients, whose own patience must be longer; default 1500"},
+     "lowest severity that is logged to standard error; default info"},
+    {"listen", CONFIG_ADDRESS, AT(listen), 0, 0, "HOST:PORT",
+     "address for client connections; default: this node's entry in "
+     "--initial-cluster, otherwise 127.0.0.1 with port 7400 + 10 * id"},
+    {"peer", CONFIG_ADDRESS, AT(peer), 0, 0, "HOST:PORT",
+     "address for connections from other nodes; default: this node's entry in "
+     "--initial-cluster, otherwise the --listen port + 1"},
+    {"http", CONFIG_ADDRESS, AT(http), 0, 0, "HOST:PORT",
+     "address for health checks, metrics and the status page; default: the --peer "
+     "port + 1"},
+    {"advertise", CONFIG_NAME, AT(node.advertise), 1, KV_HOST_BYTES_MAX, "HOST",
+     "host at which clients and other nodes reach this node; default: this node's "
+     "entry in --initial-cluster, otherwise the --listen host unless it is a wildcard "
+     "address"},
+    {"tls", CONFIG_PATH, AT(tls_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
+     "enable TLS on all ports and require authentication; DIR is this node's "
+     "directory from kvctl cert create, and is reloaded when it changes and on "
+     "SIGHUP; default off"},
+    {"insecure", CONFIG_SWITCH, AT(insecure), 0, 0, "",
+     "accept clients without TLS or authentication, even on non-loopback addresses; "
+     "use it together with --tls while enabling TLS on a running cluster; default off"},
     {"disable-scripts", CONFIG_SWITCH, AT(node.disable_scripts), 0, 0, "",
-     "refuse the Lua scripts of Redis clients; set it on every node; default: scripts "
-     "run"},
-    {"slow-ms", CONFIG_MS, AT(slow_ms), 100, 3600000, "MS",
-     "a socket that stops in the middle of something is closed after this; default "
-     "30000"},
+     "reject Lua scripts from Redis clients; set it on every node; default: scripts "
+     "are allowed"},
+    {"election-timeout-ms", CONFIG_MS, AT(node.election_timeout_ms), 20, 60000, "MS",
+     "a follower starts an election after one to two times this long without a "
+     "message from its leader; default 200 ms"},
+    {"heartbeat-ms", CONFIG_MS, AT(node.heartbeat_ms), 5, 30000, "MS",
+     "interval between a leader's heartbeats; at most half of --election-timeout-ms; "
+     "default 50 ms"},
     {"log-window", CONFIG_U32, AT(node.log_window), 16, 100000000, "N",
-     "applied entries kept for slow followers before they need a snapshot; default "
-     "32768"},
-    {"log-bytes", CONFIG_U64, AT(node.log_bytes_max), 64 * 1024, 1024 * GIB, "N",
-     "the same in bytes of a group's log, whichever comes first; default 128M"},
+     "number of applied log entries at which a group compacts its log; a follower "
+     "that lags behind the retained entries needs a snapshot; default 32768"},
+    {"log-bytes", CONFIG_U64, AT(node.log_bytes_max), 64 * 1024, 1024 * GIB, "BYTES",
+     "size at which a group compacts its log, if that comes before --log-window; "
+     "default 128M"},
+    {"max-connections", CONFIG_U32, AT(node.max_connections), 1, KV_CONNECTIONS_MAX,
+     "N", "maximum number of concurrent client connections; default 4096"},
     {"memory-bytes", CONFIG_SIZE, AT(node.memory_bytes_max), 16 * 1024 * 1024,
-     1024 * GIB, "N",
-     "budget over requests, buffers, queues and applied changes; default 256M"},
-    {"delta-bytes", CONFIG_SIZE, AT(node.delta_bytes_max), 64 * 1024, 16 * GIB, "N",
-     "applied changes of a group in memory before a checkpoint, regardless of "
-     "--memory-bytes; default 16M, or less to stay within --memory-bytes"},
-    {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "N",
-     "reads of a state that is larger look first whether it is in memory; default "
-     "256M"},
-    {"checkpoint-ms", CONFIG_MS, AT(node.checkpoint_ms_max), 10, 3600000, "MS",
-     "and at least this often, or after a 30th of it without changes; default 30000"},
-    {"scrub-bytes-per-s", CONFIG_U64, AT(node.scrub_bytes_per_s), 0, 16 * GIB, "N",
-     "reading over stored data in the background, 0 for off; default 8M"},
-    {"scrub-pause-s", CONFIG_S, AT(node.scrub_pause_s), 0, 30 * 86400, "S",
-     "between two rounds of that over everything; default 600"},
-    {"quota-bytes", CONFIG_U64, AT(quota_bytes), 0, 1024 * GIB, "N",
-     "ordinary writes stop when log or state take that much; default 7/8 of the map"},
-    {"map-bytes", CONFIG_U64, AT(map_bytes), 0, 1024 * GIB, "N",
-     "address space for log and for state, sparse; default 48G"},
-    {"journal-bytes", CONFIG_U64, AT(journal_bytes), 1024 * 1024, 64 * GIB, "N",
+     1024 * GIB, "BYTES",
+     "memory budget for requests, buffers, queues and changes that are not yet "
+     "checkpointed; default 256M"},
+    {"request-deadline-ms", CONFIG_MS, AT(node.request_deadline_ms), 10, 60000, "MS",
+     "deadline of requests that do not specify one; default 5000 ms"},
+    {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
+     "deadline of Redis commands; keep it shorter than the Redis clients' own "
+     "timeout; default 1500 ms"},
+    {"slow-ms", CONFIG_MS, AT(slow_ms), 100, 3600000, "MS",
+     "close a client or peer connection that reads none of its pending output for "
+     "this long; default 30000 ms"},
+    {"quota-bytes", CONFIG_U64, AT(quota_bytes), 0, 1024 * GIB, "BYTES",
+     "size of the Raft log or of the state at which writes other than deletes are "
+     "rejected; default 7/8 of --map-bytes"},
+    {"map-bytes", CONFIG_U64, AT(map_bytes), 0, 1024 * GIB, "BYTES",
+     "size of the LMDB memory maps of the Raft log and of the state, each; reserves "
+     "address space, not disk space; default 48G"},
+    {"journal-bytes", CONFIG_U64, AT(journal_bytes), 1024 * 1024, 64 * GIB, "BYTES",
      "size of the write-ahead journal in front of LMDB, at least 1M; 0 commits every "
-     "write directly to LMDB, which is slower; default: as the data directory has it; "
-     "in a new one 256M, less on a small disk"},
-    {"reserve-bytes", CONFIG_U64, AT(reserve_bytes), 0, GIB, "N",
-     "kept free for elections and deletes when the disk is full; default 64M"},
+     "write directly to LMDB, which is slower; default: unchanged in an existing data "
+     "directory; 256M in a new one, or less on a small disk"},
+    {"reserve-bytes", CONFIG_U64, AT(reserve_bytes), 0, GIB, "BYTES",
+     "disk space reserved for elections and deletes when the disk is full; default "
+     "64M"},
+    {"delta-bytes", CONFIG_SIZE, AT(node.delta_bytes_max), 64 * 1024, 16 * GIB, "BYTES",
+     "size of the applied changes that a group holds in memory before a checkpoint; "
+     "an explicit value may exceed --memory-bytes; default 16M, or less to stay "
+     "within --memory-bytes"},
+    {"checkpoint-ms", CONFIG_MS, AT(node.checkpoint_ms_max), 10, 3600000, "MS",
+     "maximum interval between a group's checkpoints; an idle group checkpoints after "
+     "1/30 of this; default 30000 ms"},
+    {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "BYTES",
+     "size of the state above which reads check the page cache first, and fetch "
+     "missing pages in the background; default 256M"},
+    {"scrub-bytes-per-s", CONFIG_U64, AT(node.scrub_bytes_per_s), 0, 16 * GIB, "BYTES",
+     "bytes per second at which the scrubber verifies stored data in the background; "
+     "0 disables it; default 8M"},
+    {"scrub-pause-s", CONFIG_S, AT(node.scrub_pause_s), 0, 30 * 86400, "S",
+     "pause between two passes of the scrubber over all stored data; default 600 s"},
     {"network-disk", CONFIG_SWITCH, AT(network_disk), 0, 0, "",
-     "make the data directory also on NFS, SMB or another network file system"},
+     "allow creating the data directory on NFS, SMB or another network file system, "
+     "where fsync may not be durable; default off"},
+    {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
+     "vote with a copied or restored data directory without waiting for the other "
+     "nodes; loses writes unless this is the newest copy; default off"},
     {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
-     "a new cluster's revisions begin above it, where kvctl restore asks for "
-     "that; the same on every node; default: by the clock"},
+     "start a new cluster's revisions above N, if kvctl restore asks for it; must be "
+     "the same on every node; default: derived from the clock"},
 };
 
 /* ---- one setting ---- */
@@ -189,10 +212,10 @@ int config_path_settle(const char *flag, const char *value, char *bare,
         return 0;
     }
     if (!parse_home(bare, getenv("HOME"), path, KV_MIN(sizeof path, bare_bytes))) {
-        return config_fail(error, error_bytes,
-                           "--%s %.200s: only a shell knows what the %c stands for; "
-                           "write the whole path",
-                           flag, bare, bare[0]);
+        return config_fail(
+            error, error_bytes,
+            "--%s %.200s: kvd cannot expand the leading %c; write the full path", flag,
+            bare, bare[0]);
     }
     memcpy(bare, path, strlen(path) + 1);
     return 0;
@@ -220,7 +243,7 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
     const char *wrong;
 
     if (view.len >= sizeof bare) {
-        return config_fail(error, error_bytes, "--%s: is longer than %zu characters",
+        return config_fail(error, error_bytes, "--%s: longer than %zu characters",
                            key->name, sizeof bare - 1);
     }
     memcpy(bare, view.data, view.len);
@@ -244,10 +267,11 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
     case CONFIG_NAME:
     case CONFIG_TEXT:
         if (key->type == CONFIG_NAME && !text_is_name(kv_bytes_str(bare), SIZE_MAX)) {
-            return config_fail(error, error_bytes,
-                               "--%s \"%.60s\": must be letters, digits and signs of "
-                               "ASCII without blanks; write it like rack-3",
-                               key->name, bare);
+            return config_fail(
+                error, error_bytes,
+                "--%s \"%.60s\": must be printable ASCII without spaces, such as "
+                "rack-3",
+                key->name, bare);
         }
         if (strlen(bare) < key->min || strlen(bare) > key->max) {
             return config_fail(
