@@ -82,7 +82,7 @@ static void write_requests(const struct request_stats *m, struct buf *b)
     uint32_t method, slot;
 
     family(b, "requests_total", "counter",
-           "Requests of clients that this node answered, by method and outcome.");
+           "Client requests that this node completed, by method and outcome.");
     for (method = 0; method < RPC_METHODS_COUNT; method++) {
         for (slot = 0; slot < REQUEST_STATS_OUTCOMES; slot++) {
             const char *word =
@@ -126,7 +126,7 @@ static void write_latency(const struct request_stats *m, struct buf *b)
                        .bounds_us = request_stats_bucket_us};
 
     family(b, s.name, "histogram",
-           "Time from a request's last byte to its reply, by method.");
+           "Time from receiving a request's last byte to its reply, by method.");
     for (uint32_t method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {
         (void)snprintf(s.labels, sizeof s.labels, "method=\"%s\"",
                        method_label(method));
@@ -138,61 +138,67 @@ static void write_latency(const struct request_stats *m, struct buf *b)
 
 /* X(family, type, help, format of the value, expression over g, st, gs, meta) */
 #define METRICS_GROUP_MAP(X)                                                           \
-    X("group_has_leader", "gauge", "1 when this replica knows a leader.",              \
+    X("group_has_leader", "gauge", "1 if this replica knows its group's leader.",      \
       group_leader_node(g) != 0 ? 1 : 0)                                               \
-    X("group_is_leader", "gauge", "1 when this replica leads the group.",              \
+    X("group_is_leader", "gauge", "1 if this replica is its group's leader.",          \
       group_is_leader(g) ? 1 : 0)                                                      \
     X("group_term", "gauge", "Current Raft term.", st.term)                            \
     X("group_last_index", "gauge", "Index of the last log entry.", st.last.index)      \
-    X("group_durable_index", "gauge", "Last log entry on this node's disk.",           \
-      st.last_durable)                                                                 \
-    X("group_commit_index", "gauge", "Last committed log entry.", st.commit)           \
-    X("group_applied_index", "gauge", "Last applied log entry.", st.applied)           \
-    X("group_base_index", "gauge", "Log entries up to here are compacted.",            \
+    X("group_durable_index", "gauge",                                                  \
+      "Index of the last log entry that is durable on this node.", st.last_durable)    \
+    X("group_commit_index", "gauge", "Index of the last committed log entry.",         \
+      st.commit)                                                                       \
+    X("group_applied_index", "gauge", "Index of the last applied log entry.",          \
+      st.applied)                                                                      \
+    X("group_base_index", "gauge", "Index up to which the log is compacted.",          \
       st.base.pos.index)                                                               \
-    X("group_rows", "gauge", "Rows; replaced ones until a checkpoint.",                \
+    X("group_rows", "gauge",                                                           \
+      "Rows in the group's state; overwritten rows may count until a checkpoint.",     \
       meta->rows_count)                                                                \
-    X("group_rows_bytes", "gauge", "Bytes of keys and values of the group's state.",   \
+    X("group_rows_bytes", "gauge", "Bytes of keys and values in the group's state.",   \
       meta->rows_bytes)                                                                \
-    X("group_delta_bytes", "gauge", "Bytes applied and not yet checkpointed.",         \
-      gs.delta_bytes)                                                                  \
+    X("group_delta_bytes", "gauge",                                                    \
+      "Bytes of applied changes that are not yet checkpointed.", gs.delta_bytes)       \
     X("group_tail_bytes", "gauge", "Bytes of log entries held in memory.",             \
       gs.tail_bytes)                                                                   \
-    X("group_requests_waiting", "gauge", "Requests that wait in the group.",           \
+    X("group_requests_waiting", "gauge", "Requests waiting in the group.",             \
       group_requests_count(g))                                                         \
-    X("group_proposals_total", "counter", "Writes proposed.", gs.proposals)            \
-    X("group_applied_total", "counter", "Entries applied.", gs.applied)                \
-    X("group_reads_total", "counter", "Reads served.", gs.reads)                       \
+    X("group_proposals_total", "counter", "Writes proposed to Raft.", gs.proposals)    \
+    X("group_applied_total", "counter", "Log entries applied.", gs.applied)            \
+    X("group_reads_total", "counter", "Reads served by this replica.", gs.reads)       \
     X("group_reads_following_total", "counter",                                        \
-      "Linearizable reads served at the index of another node, which leads.",          \
+      "Linearizable reads served as a follower, using the leader's ReadIndex.",        \
       gs.reads_following)                                                              \
     X("group_reads_cold_total", "counter",                                             \
-      "Reads that waited until their rows were read from the disk.", gs.reads_cold)    \
-    X("group_unknown_total", "counter", "Writes that ended with unknown outcome.",     \
-      gs.unknown)                                                                      \
-    X("group_busy_total", "counter", "Requests refused because a queue was full.",     \
+      "Reads that waited for pages that were not in the page cache.", gs.reads_cold)   \
+    X("group_unknown_total", "counter",                                                \
+      "Writes that completed with an unknown outcome.", gs.unknown)                    \
+    X("group_busy_total", "counter",                                                   \
+      "Requests that the group rejected for lack of queue, memory or disk space.",     \
       gs.busy)                                                                         \
-    X("group_role_changes_total", "counter", "Changes of role, leader or term.",       \
+    X("group_role_changes_total", "counter", "Changes of Raft role, leader or term.",  \
       gs.role_changes)                                                                 \
-    X("group_elections_won_total", "counter", "Elections won.", gs.elections_won)      \
+    X("group_elections_won_total", "counter", "Raft elections won.", gs.elections_won) \
     X("group_elections_asked_total", "counter",                                        \
-      "Elections won because the leader before handed over.", gs.elections_asked)      \
+      "Raft elections won through a leadership transfer.", gs.elections_asked)         \
     X("group_checkpoints_total", "counter", "Checkpoints written.", gs.checkpoints)    \
-    X("group_snapshots_made_total", "counter", "Snapshots made for other nodes.",      \
+    X("group_snapshots_made_total", "counter", "Snapshots created for other nodes.",   \
       gs.snapshots_made)                                                               \
     X("group_snapshots_installed_total", "counter",                                    \
       "Snapshots received and installed.", gs.snapshots_installed)                     \
     X("group_compactions_total", "counter", "Log compactions.", gs.compactions)        \
-    X("txn_open", "gauge", "Parts of transactions over groups that hold locks.",       \
-      gs.txn_open)                                                                     \
-    X("txn_decisions", "gauge", "Decisions that are kept until all parts have heard.", \
+    X("txn_open", "gauge",                                                             \
+      "Prepared cross-group transactions that hold locks in the group.", gs.txn_open)  \
+    X("txn_decisions", "gauge",                                                        \
+      "Transaction decisions retained until all participants have received them.",     \
       gs.txn_decisions)                                                                \
-    X("txn_waits_total", "counter", "Requests that waited for a transaction's keys.",  \
-      gs.txn_waits)                                                                    \
-    X("txn_steps_back_total", "counter", "Tries that were sent back by a lock.",       \
+    X("txn_waits_total", "counter",                                                    \
+      "Requests that waited for keys locked by a transaction.", gs.txn_waits)          \
+    X("txn_steps_back_total", "counter",                                               \
+      "Transaction attempts that backed off because of a lock conflict.",              \
       gs.txn_steps_back)                                                               \
-    X("txn_asked_total", "counter", "Questions what has become of a part.",            \
-      gs.txn_asked)
+    X("txn_asked_total", "counter",                                                    \
+      "Queries for the outcome of a prepared transaction.", gs.txn_asked)
 
 struct group_facts {
     const struct group *g;
@@ -247,15 +253,15 @@ static void write_cluster(struct node *n, struct buf *b)
     while (moves_next(n, &group, &move)) {
         states[move.state]++;
     }
-    family(b, "moves", "gauge", "Groups whose replicas move, by state.");
+    family(b, "moves", "gauge", "Groups with a replica move in progress, by state.");
     for (uint32_t i = 0; i < MOVE_STATES_COUNT; i++) {
         line(b, "kvd_moves{state=\"%s\"} %u", moves_state_word((enum move_state)i),
              states[i]);
     }
     counter(b, "move_bytes_total", moves_bytes_copied(n),
-            "Bytes that groups led here copied to new replicas.");
+            "Bytes that this node's leaders copied to new replicas.");
     gauge(b, "replicas_missing", moves_replicas_missing(n),
-          "Replicas that the map wants and that do not vote yet.");
+          "Replicas in the cluster map that are not voters yet.");
     gauge(b, "level", n->map.level, "Feature level of the cluster.");
     gauge(b, "groups_differing", hash_check_disputed(n),
           "Groups whose replicas hold different data.");
@@ -272,41 +278,50 @@ static void write_disk(struct node *n, struct buf *b)
     n->store->ops->stats(n->store, &s);
     upkeep_stats_get(n->upkeep, &u);
     family(b, "log_commit_duration_seconds", "summary",
-           "Time of commits to the log, waiting for the disk thread included.");
+           "Duration of Raft log commits, including the wait for the disk thread.");
     line(b, "kvd_log_commit_duration_seconds_sum %.6f", seconds(d.log_us_total));
     line(b, "kvd_log_commit_duration_seconds_count %" PRIu64, d.log_jobs);
     counter(b, "log_loop_commits_total", 0,
             "Deprecated and always 0: the disk thread writes every commit.");
     counter(b, "log_writes_total", d.log_writes,
-            "Groups' writes in commits to the log.");
-    counter(b, "log_records_total", d.log_records, "Log entries written.");
-    counter(b, "log_written_bytes_total", d.log_bytes, "Bytes of log entries written.");
+            "Per-group writes included in Raft log commits.");
+    counter(b, "log_records_total", d.log_records, "Raft log entries written.");
+    counter(b, "log_written_bytes_total", d.log_bytes,
+            "Bytes of Raft log entries written.");
     gauge(b, "log_queued_writes", d.log_queued,
-          "Writes that wait for the disk thread.");
-    family(b, "state_jobs_total", "counter", "Jobs of the state thread, by kind.");
+          "Raft log writes queued for the disk thread.");
+    family(b, "state_jobs_total", "counter",
+           "Jobs run by the disk thread for the state, by kind.");
     for (i = 0; i < DISK_KINDS_COUNT; i++) {
         if (disk_job_lane((enum disk_kind)i) == DISK_LANE_STATE) {
             line(b, "kvd_state_jobs_total{kind=\"%s\"} %" PRIu64,
                  disk_kind_text((enum disk_kind)i), d.state_jobs[i]);
         }
     }
-    family(b, "store_used_bytes", "gauge", "Bytes in use, by environment.");
+    family(b, "store_used_bytes", "gauge",
+           "Bytes in use, by LMDB environment (log or state).");
     line(b, "kvd_store_used_bytes{env=\"log\"} %" PRIu64, s.log_bytes);
     line(b, "kvd_store_used_bytes{env=\"state\"} %" PRIu64, s.state_bytes);
-    family(b, "store_quota_bytes", "gauge", "Most bytes that may be in use.");
+    family(b, "store_quota_bytes", "gauge",
+           "Quota in bytes, by LMDB environment (log or state).");
     line(b, "kvd_store_quota_bytes{env=\"log\"} %" PRIu64, s.log_bytes_max);
     line(b, "kvd_store_quota_bytes{env=\"state\"} %" PRIu64, s.state_bytes_max);
-    family(b, "store_file_bytes", "gauge", "Size of the LMDB file, by environment.");
+    family(b, "store_file_bytes", "gauge",
+           "Size of the data file, by LMDB environment (log or state).");
     line(b, "kvd_store_file_bytes{env=\"log\"} %" PRIu64, s.log_file_bytes);
     line(b, "kvd_store_file_bytes{env=\"state\"} %" PRIu64, s.state_file_bytes);
     counter(b, "store_defrags_total", u.defrags,
-            "LMDB files that were defragmented to return space.");
-    gauge(b, "disk_no_space", disk_no_space(n->disk) ? 1 : 0,
-          "1 while ordinary writes are refused because the disk or the quota is full.");
+            "LMDB file defragmentations completed.");
+    gauge(
+        b, "disk_no_space", disk_no_space(n->disk) ? 1 : 0,
+        "1 if writes other than deletes are rejected because the disk or the quota is "
+        "full.");
     counter(b, "scrubbed_bytes_total", u.scrub_bytes,
             "Bytes that the scrubber verified.");
-    counter(b, "scrub_rounds_total", u.scrub_rounds, "Passes of the scrubber.");
-    counter(b, "damages_found_total", u.damages, "Damaged records that it found.");
+    counter(b, "scrub_rounds_total", u.scrub_rounds,
+            "Completed passes of the scrubber over all stored data.");
+    counter(b, "damages_found_total", u.damages,
+            "Damaged records that the scrubber found.");
 }
 
 static void write_watches(struct node *n, struct buf *b)
@@ -314,12 +329,12 @@ static void write_watches(struct node *n, struct buf *b)
     struct watches_stats w;
 
     watches_stats_get(n->watches, &w);
-    gauge(b, "watches", w.open, "Watches of clients.");
-    gauge(b, "watches_behind", w.behind, "Watches that have not been told everything.");
-    gauge(b, "watches_bytes", w.bytes, "Memory of the watches.");
+    gauge(b, "watches", w.open, "Open watches.");
+    gauge(b, "watches_behind", w.behind, "Watches with events that are not yet sent.");
+    gauge(b, "watches_bytes", w.bytes, "Bytes of memory used by watches.");
     counter(b, "watch_events_total", w.events, "Events sent to watches.");
     counter(b, "watch_overflows_total", w.overflows,
-            "Watches ended because the client read too slowly.");
+            "Watches canceled because the client read too slowly.");
 }
 
 static void write_network(struct node *n, struct buf *b)
@@ -331,49 +346,58 @@ static void write_network(struct node *n, struct buf *b)
     peers_stats_get(n, &p);
     conns_stats_get(n->conns, &c);
     router_stats_get(n->router, &r);
-    gauge(b, "peers_up", p.up, "Other nodes with a link that is up.");
-    family(b, "peer_frames_total", "counter", "Frames between nodes, by direction.");
+    gauge(b, "peers_up", p.up, "Other nodes that this node is connected to.");
+    family(b, "peer_frames_total", "counter",
+           "Frames exchanged with other nodes, by direction.");
     line(b, "kvd_peer_frames_total{direction=\"in\"} %" PRIu64, p.frames_in);
     line(b, "kvd_peer_frames_total{direction=\"out\"} %" PRIu64, p.frames_out);
-    family(b, "peer_bytes_total", "counter", "Bytes between nodes, by direction.");
+    family(b, "peer_bytes_total", "counter",
+           "Bytes exchanged with other nodes, by direction.");
     line(b, "kvd_peer_bytes_total{direction=\"in\"} %" PRIu64, p.bytes_in);
     line(b, "kvd_peer_bytes_total{direction=\"out\"} %" PRIu64, p.bytes_out);
     family(b, "raft_messages_total", "counter", "Raft messages, by direction.");
     line(b, "kvd_raft_messages_total{direction=\"in\"} %" PRIu64, p.messages_in);
     line(b, "kvd_raft_messages_total{direction=\"out\"} %" PRIu64, p.messages_out);
     counter(b, "raft_messages_dropped_total", p.messages_dropped,
-            "Raft messages not sent: no link, or its queue was full.");
+            "Raft messages dropped because the peer was disconnected or its queue was "
+            "full.");
     counter(b, "peers_refused_total", p.refused,
-            "Other nodes' hellos that were refused.");
+            "Peer handshakes that this node rejected.");
     counter(b, "peer_protocol_errors_total", p.closed_protocol,
-            "Links closed because of broken frames.");
+            "Peer connections closed because of malformed frames.");
     gauge(b, "peer_queued_bytes", p.queued_bytes,
-          "Bytes that wait to be sent to nodes.");
-    gauge(b, "connections", c.open, "Clients' connections.");
-    gauge(b, "connections_paused", c.paused, "Connections that are not read for now.");
-    counter(b, "connections_accepted_total", c.accepted, "Connections accepted.");
-    counter(b, "connections_refused_total", c.refused, "Connections above the limit.");
+          "Bytes queued for sending to other nodes.");
+    gauge(b, "connections", c.open, "Open client connections.");
+    gauge(b, "connections_paused", c.paused,
+          "Client connections from which reading is paused.");
+    counter(b, "connections_accepted_total", c.accepted,
+            "Client connections accepted.");
+    counter(b, "connections_refused_total", c.refused,
+            "Client connections rejected at the connection limit.");
     counter(b, "connections_slow_total", c.closed_slow,
-            "Connections closed because the client read or sent too slowly.");
+            "Client connections closed for reading or sending too slowly.");
     counter(b, "client_protocol_errors_total", c.closed_protocol,
-            "Connections closed because of bytes that are no request.");
-    family(b, "client_bytes_total", "counter", "Bytes of clients, by direction.");
+            "Client connections closed because of malformed input.");
+    family(b, "client_bytes_total", "counter",
+           "Bytes exchanged with clients, by direction.");
     line(b, "kvd_client_bytes_total{direction=\"in\"} %" PRIu64, c.bytes_in);
     line(b, "kvd_client_bytes_total{direction=\"out\"} %" PRIu64, c.bytes_out);
     counter(b, "requests_busy_total", c.busy,
-            "Requests refused before they were read.");
-    family(b, "lane_busy_total", "counter", "Requests refused for load, by lane.");
+            "Requests rejected with BUSY before they were decoded.");
+    family(b, "lane_busy_total", "counter",
+           "Requests rejected because of overload, by priority class.");
     for (enum lane lane = 0; lane < LANES_COUNT; lane++) {
         line(b, "kvd_lane_busy_total{lane=\"%s\"} %" PRIu64, lane_name(lane),
              request_pool_refusals(n->requests)[lane]);
     }
     gauge(b, "requests_waiting_for_leader", r.waiting,
-          "Requests that wait for a leader.");
-    gauge(b, "requests_forwarded", r.forwarded, "Requests under way at other nodes.");
-    counter(b, "forwards_total", r.forwards, "Requests passed on to other nodes.");
-    counter(b, "forward_retries_total", r.retries, "Requests passed on again.");
+          "Requests waiting for a group to have a leader.");
+    gauge(b, "requests_forwarded", r.forwarded,
+          "Forwarded requests in flight at other nodes.");
+    counter(b, "forwards_total", r.forwards, "Requests forwarded to other nodes.");
+    counter(b, "forward_retries_total", r.retries, "Retries of forwarded requests.");
     counter(b, "forwards_unknown_total", r.forwards_unknown,
-            "Writes passed on whose outcome stayed unknown.");
+            "Forwarded writes that completed with an unknown outcome.");
 }
 
 static void write_node(struct node *n, struct buf *b)
@@ -381,29 +405,32 @@ static void write_node(struct node *n, struct buf *b)
     struct conns_stats c;
 
     conns_stats_get(n->conns, &c);
-    family(b, "build_info", "gauge", "Version of the program.");
+    family(b, "build_info", "gauge", "Always 1; the label holds the version of kvd.");
     line(b, "kvd_build_info{version=\"%s\"} 1", KV_VERSION_STRING);
-    family(b, "node_info", "gauge", "Which node of which cluster this is.");
+    family(b, "node_info", "gauge",
+           "Always 1; the labels hold the node id and the cluster id.");
     line(b, "kvd_node_info{node=\"%u\",cluster=\"%016" PRIx64 "\"} 1", n->config.id,
          bootstrap_cluster(n));
-    family(b, "uptime_seconds", "gauge", "Time since the process began.");
+    family(b, "uptime_seconds", "gauge", "Time since the process started.");
     line(b, "kvd_uptime_seconds %.3f", (double)(n->now_ms - n->start_ms) / 1e3);
-    gauge(b, "map_epoch", n->map.epoch, "Epoch of the cluster map; 0: none yet.");
+    gauge(b, "map_epoch", n->map.epoch,
+          "Epoch (version) of the cluster map; 0 until this node has one.");
     gauge(b, "groups_led", balance_leading(n),
-          "Groups that this node leads, meta included.");
+          "Groups that this node leads, including meta.");
     counter(b, "balance_transfers_total", balance_transfers(n),
-            "Leaderships handed over to spread them.");
-    gauge(b, "requests_in_use", request_pool_count(n->requests), "Requests under way.");
+            "Leadership transfers made to balance leaders across nodes.");
+    gauge(b, "requests_in_use", request_pool_count(n->requests),
+          "Requests in flight on this node.");
     family(b, "memory_bytes", "gauge",
-           "Bytes of the node's budget in use, by purpose.");
+           "Bytes of the memory budget in use, by purpose.");
     line(b, "kvd_memory_bytes{purpose=\"requests\"} %zu",
          request_pool_bytes(n->requests));
     line(b, "kvd_memory_bytes{purpose=\"client_input\"} %zu", c.input_bytes);
     line(b, "kvd_memory_bytes{purpose=\"client_output\"} %zu", c.output_bytes);
     line(b, "kvd_memory_bytes{purpose=\"deltas\"} %zu", n->deltas.bytes);
     gauge(b, "memory_budget_bytes", n->config.memory_bytes_max,
-          "The node's memory budget.");
-    gauge(b, "ranges", ranges_count(n->ranges), "Range requests under way.");
+          "The memory budget (--memory-bytes).");
+    gauge(b, "ranges", ranges_count(n->ranges), "Range requests in flight.");
 }
 
 static void seconds_left(struct buf *b, const char *file, uint64_t until_ms,
@@ -429,7 +456,7 @@ static void write_tls(struct node *n, struct buf *b)
     }
     wall_ms = n->env->ops->wall_ms(n->env);
     family(b, "certificate_seconds", "gauge",
-           "Until a certificate ends; below 0: since.");
+           "Time until a certificate expires; negative once it has expired.");
     seconds_left(b, "tls.crt", tls.own.until_ms, wall_ms);
     seconds_left(b, "ca.crt", tls.authority_until_ms, wall_ms);
     if (tls.public_until_ms != 0) {
@@ -442,12 +469,12 @@ static void write_tls(struct node *n, struct buf *b)
     if (tls.public_until_ms != 0) {
         seconds_warned(b, "public.crt", tls.warnings.public_ms);
     }
-    counter(b, "tls_handshakes_total", tls.handshakes, "Handshakes that were done.");
+    counter(b, "tls_handshakes_total", tls.handshakes, "TLS handshakes completed.");
     counter(b, "tls_refusals_total", tls.refusals,
-            "Connections that ended for their TLS, or for the lack of it.");
-    counter(b, "tls_reloads_total", tls.reloads, "New sets of certificates taken.");
+            "Connections closed because TLS failed or was not used.");
+    counter(b, "tls_reloads_total", tls.reloads, "Successful certificate reloads.");
     counter(b, "tls_reloads_failed_total", tls.reloads_failed,
-            "New sets of certificates refused; the old one stayed.");
+            "Failed certificate reloads; the previous certificates stayed in use.");
 }
 
 static void write_auth(struct node *n, struct buf *b)
@@ -458,19 +485,23 @@ static void write_auth(struct node *n, struct buf *b)
         return;
     }
     auth_stats_get(n, &d);
-    gauge(b, "users", d.users, "Users, roles and cuts in this node's table.");
+    gauge(b, "users", d.users,
+          "Users, roles and credential revocations in this node's user table.");
     gauge(b, "users_behind", d.is_behind,
-          "1: it serves no user; its table may be old.");
-    gauge(b, "connections_outside", d.strangers, "Clients that have not logged in.");
-    counter(b, "logins_total", d.logins, "Logins by a secret or password.");
-    counter(b, "logins_refused_total", d.logins_refused, "Wrong ones.");
-    counter(b, "password_hashes_total", d.hashes, "Passwords that were hashed.");
-    counter(b, "denied_total", d.denied, "Requests that were answered with DENIED.");
-    counter(b, "limited_total", d.limited, "Requests beyond their user's limit.");
+          "1 if this node serves only root because its user table may be stale.");
+    gauge(b, "connections_outside", d.strangers,
+          "Client connections that are not authenticated.");
+    counter(b, "logins_total", d.logins, "Logins with a secret or password.");
+    counter(b, "logins_refused_total", d.logins_refused,
+            "Logins rejected because of wrong credentials.");
+    counter(b, "password_hashes_total", d.hashes, "Password hashes computed.");
+    counter(b, "denied_total", d.denied, "Requests rejected with DENIED.");
+    counter(b, "limited_total", d.limited, "Requests rejected by a per-user limit.");
     counter(b, "thrown_out_total", d.thrown_out,
-            "Connections whose secret or certificate counted no more.");
-    counter(b, "audit_lines_total", d.audit_lines, "Lines of the audit log.");
-    counter(b, "audit_lost_total", d.audit_lost, "Lines that found no room.");
+            "Connections closed because their secret or certificate became invalid.");
+    counter(b, "audit_lines_total", d.audit_lines, "Audit records written.");
+    counter(b, "audit_lost_total", d.audit_lost,
+            "Audit records dropped for lack of memory or disk space.");
 }
 
 /* ---- from the report of the cluster ---- */
@@ -483,16 +514,20 @@ static void write_spare(struct buf *b, const struct diag_report *r, bool is_gath
     struct fault_tolerance spare =
         is_gathered ? fault_tolerance_find(r, 0) : (struct fault_tolerance){0};
 
-    family(b, "spare_nodes", "gauge",
-           "Nodes that the cluster can still lose; -1: a group has too few already.");
+    family(
+        b, "spare_nodes", "gauge",
+        "Further node failures that the cluster tolerates; -1 if a group has already "
+        "lost its quorum.");
     if (spare.is_known) {
         line(b, "kvd_spare_nodes{" CLUSTER "} %d", r->cluster, spare.nodes);
     }
-    family(b, "spare_nodes_whole", "gauge", "Nodes that it could lose if all were up.");
+    family(b, "spare_nodes_whole", "gauge",
+           "Node failures that the cluster would tolerate if all nodes were up.");
     if (spare.is_known) {
         line(b, "kvd_spare_nodes_whole{" CLUSTER "} %d", r->cluster, spare.nodes_whole);
     }
-    family(b, "clock_offset_seconds", "gauge", "A node's clock less that of this one.");
+    family(b, "clock_offset_seconds", "gauge",
+           "The labeled node's clock minus this node's clock.");
     for (uint32_t i = 0; is_gathered && i < r->nodes_count; i++) {
         if (r->nodes[i].answer == DIAG_GIVEN) {
             line(b, "kvd_clock_offset_seconds{" CLUSTER ",node=\"%" PRIu64 "\"} %.3f",
@@ -513,20 +548,23 @@ static void write_own(struct buf *b, const struct diag_report *r)
     static const char *const notes[] = {"backup", "drill"};
     const struct diag *f = &diag_node_find(r, r->asked)->diag;
 
-    family(b, "hears", "gauge", "1 when this node hears that other one.");
+    family(b, "hears", "gauge",
+           "1 if this node is receiving messages from the labeled node.");
     for (uint32_t i = 0; i < f->peers_count; i++) {
         line(b, "kvd_hears{" CLUSTER ",node=\"%" PRIu64 "\"} %d", r->cluster,
              f->peers[i].id, f->peers[i].is_heard);
     }
-    family(b, "store_free_bytes", "gauge",
-           "What is left of the quota, or of the disk if that is less.");
+    family(
+        b, "store_free_bytes", "gauge",
+        "Remaining quota or free disk space, whichever is less, by LMDB environment.");
     line(b, "kvd_store_free_bytes{" CLUSTER ",env=\"log\"} %" PRIu64, r->cluster,
          free_bytes(f, f->log_bytes, f->log_quota_bytes));
     line(b, "kvd_store_free_bytes{" CLUSTER ",env=\"state\"} %" PRIu64, r->cluster,
          free_bytes(f, f->state_bytes, f->state_quota_bytes));
     family(
         b, "note_timestamp_seconds", "gauge",
-        "Time of the last backup, or drill; without one, of the cluster's founding.");
+        "Unix time of the last backup or drill, or of the cluster's bootstrap if there "
+        "was none.");
     for (size_t i = 0; r->keeps_notes && i < KV_ARRAY_COUNT(notes); i++) {
         uint64_t at_ms = diag_note_at_ms(r, notes[i]);
 
@@ -562,7 +600,7 @@ static void write_stages(const struct node *n, struct buf *b)
     struct series s = {.name = "stage_duration_seconds", .bounds_us = stages_bucket_us};
 
     family(b, s.name, "histogram",
-           "Time that the requests carried out here spent in each stage.");
+           "Time that requests executed on this node spent in each stage.");
     for (enum stages_kind kind = 0; kind < STAGES_KINDS; kind++) {
         for (enum trace_stage stage = 0; stage < TRACE_STAGES; stage++) {
             const struct stages_histogram *h = stages_histogram(n, kind, stage);
