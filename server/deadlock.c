@@ -144,7 +144,7 @@ static void round_judge(struct node *n, struct deadlock *d)
     d->next_ms = n->now_ms + DEADLOCK_PAUSE_MS;
     arena_init(&arena, 16384, 0);
     if (wait_graph_find_victims(&rounds, &arena, &victims, &count) == 0 && count > 0) {
-        node_log(n, LOG_INFO, "deadlocks=%u: the youngest wait of each is given up",
+        node_log(n, LOG_INFO, "deadlocks=%u: canceling the newest wait in each cycle",
                  count);
         for (uint32_t i = 0; i < count; i++) {
             victim_end(n, d, &victims[i]);

@@ -242,7 +242,7 @@ void disk_log_add(struct disk *d, const struct log_write *w,
         q = write_take(d);
     }
     if (q == NULL) {
-        node_halt(d->node, KV_ENOMEM, "no memory for a write to the log");
+        node_halt(d->node, KV_ENOMEM, "out of memory for a write to the log");
         return;
     }
     q->w.group = w->group;
@@ -250,7 +250,7 @@ void disk_log_add(struct disk *d, const struct log_write *w,
         if (is_new) {
             write_give(d, q);
         }
-        node_halt(d->node, KV_ENOMEM, "no memory for a write to the log");
+        node_halt(d->node, KV_ENOMEM, "out of memory for a write to the log");
         return;
     }
     if (is_new) {
@@ -437,7 +437,7 @@ static void flush_job(struct disk *d, uint32_t count)
         struct log_write *writes = kv_mem_realloc(d->writes, count * sizeof *writes);
 
         if (writes == NULL) {
-            node_halt(d->node, KV_ENOMEM, "no memory for a write to the log");
+            node_halt(d->node, KV_ENOMEM, "out of memory for a write to the log");
             return;
         }
         d->writes = writes;

@@ -63,8 +63,8 @@ static void on_sigbus(int number)
 {
     static const char text[] =
         "kvd: SIGBUS: a page of the database could not be read; a data file was "
-        "truncated or overwritten, or the disk is damaged; repair that, then start "
-        "this node again\n";
+        "truncated or overwritten, or the disk is damaged; repair it, then restart "
+        "this node\n";
     ssize_t wrote = write(STDERR_FILENO, text, sizeof text - 1);
 
     (void)wrote;
@@ -195,15 +195,22 @@ static int complain(const char *text)
     return -1;
 }
 
-/* What a person should do when the data directory cannot be opened. */
-static const char *store_advice(int code)
+/* Returns the remedy to append to the store's error `text`. The store puts its own
+ * remedy, if it has one, after a semicolon. */
+static const char *store_advice(int code, const char *text)
 {
     switch (code) {
     case KV_EEXIST:
         return "; stop that process, or give this node another --data-dir";
     case KV_EFORMAT:
-        return "; another version of kvd wrote it: start that one, kvctl export, and "
-               "kvctl import here";
+        return "; another version of kvd wrote it: run kvctl export with that version, "
+               "then kvctl import into a new cluster";
+    case KV_ELOST:
+    case KV_EDAMAGED:
+        return strchr(text, ';') != NULL
+                   ? ""
+                   : "; restore the original files, or start with an empty --data-dir "
+                     "and run kvctl node replace (docs/recovery.md)";
     default:
         return "";
     }
@@ -232,7 +239,7 @@ static int kvd_store_open(struct kvd *k)
 
     if (rc != 0) {
         fprintf(stderr, "%skvd: --data-dir: %s%s\n", mark(LOG_ERROR), text,
-                store_advice(rc));
+                store_advice(rc, text));
         return UV_ENV_EXIT_DATA;
     }
     while ((warning = strsep(&rest, "\n")) != NULL) {
@@ -311,18 +318,19 @@ static int kvd_go_back(struct kvd *k)
     }
     level = level_stored(k->store);
     if (level > LEVEL_FIRST) {
-        fprintf(stderr,
-                "kvd: %s stays as it is: its cluster is at level %u, which kvd 0.1.0 "
-                "cannot read. There is no way back behind kvctl cluster upgrade\n",
-                k->config.data_dir, level);
+        fprintf(
+            stderr,
+            "kvd: %s is unchanged: its cluster is at feature level %u, which kvd 0.1.0 "
+            "cannot read; kvctl cluster upgrade cannot be undone\n",
+            k->config.data_dir, level);
         return UV_ENV_EXIT_DATA;
     }
     s = k->store;
     k->store = NULL;
     rc = store_close_as_v1(s);
     if (rc != 0) {
-        fprintf(stderr, "kvd: %s stays as it is: %s%s\n", k->config.data_dir,
-                kv_err_text(rc), rc == KV_ENOSPACE ? "; free space there" : "");
+        fprintf(stderr, "kvd: %s is unchanged: %s%s\n", k->config.data_dir,
+                kv_err_text(rc), rc == KV_ENOSPACE ? "; free some disk space" : "");
         return UV_ENV_EXIT_DATA;
     }
     fprintf(stderr, "kvd: %s is ready for kvd 0.1.0\n", k->config.data_dir);
@@ -375,9 +383,12 @@ static bool plan_read(const char *path, struct rescue_order *out)
     rc = b.error != 0 ? b.error : rescue_order_read(buf_bytes(&b), out);
     buf_close(&b);
     if (rc != 0) {
-        fprintf(stderr,
-                "kvd: --rescue %s: %s. Make it with this version's kvctl rescue plan\n",
-                path, rc == KV_EPROTO ? "this is no whole plan" : kv_err_text(rc));
+        fprintf(
+            stderr,
+            "kvd: --rescue %s: %s; create the plan with this version's kvctl rescue "
+            "plan\n",
+            path,
+            rc == KV_EPROTO ? "the plan is incomplete or invalid" : kv_err_text(rc));
     }
     return rc == 0;
 }
@@ -531,11 +542,12 @@ static int kvd_run(struct kvd *k)
     if (k->files_short != 0) {
         uv_env_log(
             &k->env, LOG_WARN,
-            "open_files=%llu max_connections=%u next=\"raise it with ulimit -n\"",
+            "open_files=%llu max_connections=%u next=\"raise the limit with ulimit "
+            "-n\"",
             (unsigned long long)k->files_short, k->config.node.max_connections);
     }
     if (kvd_handles_start(k) != 0) {
-        complain("cannot watch for signals: out of descriptors or memory");
+        complain("cannot install signal handlers: out of file descriptors or memory");
         return UV_ENV_EXIT_BROKEN;
     }
     if (uv_monitor_start(&k->env, k->store) != 0) {
@@ -650,7 +662,7 @@ static int failpoints_begin(int argc, char **argv)
         return 0;
     }
     if (armed != NULL && armed[0] != '\0' && !failpoint_arm(armed)) {
-        complain("KVD_FAILPOINTS: no such point, or it cannot do that; see kvd "
+        complain("KVD_FAILPOINTS: unknown failpoint or unsupported action; see kvd "
                  "--failpoints");
         return EXIT_USAGE;
     }
@@ -691,7 +703,7 @@ static int bug_begin(struct config *c)
             return -1;
         }
     }
-    complain("KVD_BUG names no bug of common/base/bug.h");
+    complain("KVD_BUG: unknown bug; see common/base/bug.h");
     return EXIT_USAGE;
 }
 #else

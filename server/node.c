@@ -84,10 +84,10 @@ static const char *config_wrong_node(const struct node_config *c)
     }
     for (i = 0; i < c->nodes_count; i++) {
         if (c->nodes[i].id == 0 || c->nodes[i].host[0] == '\0') {
-            return "initial-cluster: every node needs an id from 1 on and a host";
+            return "initial-cluster: every node needs a positive id and a host";
         }
         if (i > 0 && c->nodes[i].id <= c->nodes[i - 1].id) {
-            return "initial-cluster: ids must be different and ascend";
+            return "initial-cluster: ids must be unique and ascending";
         }
         found = found || c->nodes[i].id == c->id;
     }
@@ -265,8 +265,8 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         rc = auth_start(n);
         snprintf(
             error_text, error_bytes, "%s",
-            "has users, and without --tls everybody passes them by. Add --tls DIR, or "
-            "--insecure");
+            "has users, but without --tls clients are not authenticated; add --tls "
+            "DIR, or --insecure");
     }
     if (rc != 0) {
         node_free(n);

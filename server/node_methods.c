@@ -118,7 +118,7 @@ static void request_status(struct node *n, struct request *req)
 
     groups = arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof(*groups));
     if (groups == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for the reply");
+        reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
     }
     for (i = 0; i < n->map.groups_count; i++) {
@@ -154,7 +154,7 @@ static void request_moves(struct node *n, struct request *req)
         ok = arena_copy(&req->arena, move.told.why, &moves[count++].why) == 0;
     }
     if (!ok) {
-        reply_error(req, KV_EBUSY, "no memory for the reply");
+        reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
@@ -172,7 +172,7 @@ static void request_map(struct node *n, struct request *req)
 
     leaders = arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof(*leaders));
     if (leaders == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for the reply");
+        reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
     }
     for (i = 0; i < n->map.groups_count; i++) {

@@ -99,7 +99,7 @@ static int request_tokens(const struct node *n, const struct request *req,
                              "the cluster has no map yet; waiting: %s", n->waiting_for);
     }
     return rpc_error_set(error, KV_EBADREQUEST,
-                         "option %s is none of this cluster's, or was changed",
+                         "option %s belongs to another cluster or is corrupted",
                          token ? "pos" : "token");
 }
 
@@ -126,20 +126,21 @@ static bool request_decode(struct node *n, struct request *req)
     }
     if (rc == 0 && asked.fence_lock.len > 0 && asked.level != RPC_LINEARIZABLE) {
         rc = rpc_error_set(&error, KV_EBADREQUEST,
-                           "option fence needs the level linearizable");
+                           "option fence requires consistency level linearizable");
     }
     if (rc == 0 && (asked.has & RPC_OPT_BIT(RPC_OPT_r)) != 0 &&
         asked.level != RPC_QUORUM) {
-        rc = rpc_error_set(&error, KV_EBADREQUEST, "option r needs the level quorum");
+        rc = rpc_error_set(&error, KV_EBADREQUEST,
+                           "option r requires consistency level quorum");
     }
     if (rc == 0) {
         rc = request_tokens(n, req, &error);
     }
     if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "no memory to decode the request");
+        reply_error(req, KV_EBUSY, "out of memory while decoding the request");
     } else if (rc != 0) {
         reply_error(req, rc == KV_EPROTO ? KV_EBADREQUEST : rc, "%s",
-                    error.text[0] != '\0' ? error.text : "not a request");
+                    error.text[0] != '\0' ? error.text : "malformed request");
     }
     return rc == 0;
 }
@@ -213,7 +214,8 @@ static void request_range(struct node *n, struct request *req)
     if (req->rpc.options.level == RPC_QUORUM) {
         reply_error(
             req, KV_EBADREQUEST,
-            "%s is not served at level quorum; linearizable is the same promise",
+            "%s does not support consistency level quorum; use linearizable, which "
+            "gives the same guarantee",
             rpc_method_name(req->rpc.method));
         return;
     }
@@ -304,23 +306,23 @@ void node_request(struct node *n, struct request *req)
         return;
     }
     if (req->rpc.method == RPC_USER_SET && request_rewrite(req) != 0) { /* With `by`. */
-        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the request; try again");
         return;
     }
     if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
         !request_is_run(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
-        reply_error(req, KV_EBADREQUEST, "%s has no parts",
+        reply_error(req, KV_EBADREQUEST, "%s cannot be addressed to a single group",
                     rpc_method_name(req->rpc.method));
         return;
     }
     if (!req->is_part && rpc_method_kind(req->rpc.method) == RPC_KIND_PART) {
-        reply_error(req, KV_EBADREQUEST, "%s names no group",
+        reply_error(req, KV_EBADREQUEST, "%s must be addressed to a group",
                     rpc_method_name(req->rpc.method));
         return;
     }
     if (n->phase == NODE_STOPPING && req->origin != REQ_FROM_PEER &&
         is_of_keys(req->rpc.method)) {
-        reply_error(req, KV_ENOLEADER, "node %u is stopping; ask another node",
+        reply_error(req, KV_ENOLEADER, "node %u is stopping; try another node",
                     n->config.id);
         return;
     }

@@ -290,7 +290,7 @@ static void ring_tell(const struct judge *j, const struct edge *victim, char *ou
             memcpy(out + len, step, step_len);
             len += step_len;
         } else {
-            (void)snprintf(over, sizeof over, ", over %u more lock%s,", hidden + 1,
+            (void)snprintf(over, sizeof over, ", through %u more lock%s,", hidden + 1,
                            hidden == 0 ? "" : "s");
             hidden++;
         }

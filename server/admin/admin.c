@@ -82,18 +82,18 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
               n->waiting_for);
     check_set(&out[1], "map", n->map_known, "waiting: %s", n->waiting_for);
     check_set(&out[2], "groups", n->phase != NODE_FORMING && leaderless == 0,
-              "%u groups without a known leader, the first is %u", leaderless, first);
-    check_set(
-        &out[CHECK_DISK], "disk", !disk_no_space(n->disk),
-        "no space: writes are refused, reads and deletes work; free or add space");
+              "%u groups have no known leader, starting with group %u", leaderless,
+              first);
+    check_set(&out[CHECK_DISK], "disk", !disk_no_space(n->disk),
+              "disk full: only reads and deletes are served; free or add space");
     check_set(&out[4], "running", n->phase == NODE_RUNNING || n->phase == NODE_FORMING,
               "the node is stopping");
     check_set(
         &out[5], "data", !rollback_detect_is_suspected(n),
-        "the data folder was copied or put back: this node votes again once it has "
-        "heard all others");
+        "suspected rollback: the data directory was copied or restored; this node "
+        "votes again after contact with all other nodes");
     check_set(&out[6], "catchup", readiness_behind(n) == 0,
-              "%u replicas have not caught up with their leaders since the start",
+              "%u replicas have not caught up with their leaders since startup",
               readiness_behind(n));
     for (i = 0; i < ADMIN_CHECKS; i++) {
         /* Disks fill up everywhere at once, and the deletes that help need a way in. */
@@ -115,7 +115,7 @@ static bool expiry_get(const struct node *n, struct expiry *out)
         size_t len = strlen(out->words);
 
         (void)snprintf(out->words + len, sizeof out->words - len,
-                       "%sthe new files were refused, see the log",
+                       "%sthe new certificate files were rejected, see the log",
                        len > 0 ? "; " : "");
     }
     return true;
@@ -133,11 +133,13 @@ static void auth_sim_tell(const struct node *n, struct buf *out)
     }
     for (uint32_t i = 0; has_tls && i < n->map.nodes_count; i++) {
         if (peers_auth(n, n->map.nodes[i].id, &auth) && auth != RPC_AUTH_REQUIRED) {
-            print_text(out, "[-]door open at node %u: %s\n", n->map.nodes[i].id,
-                       auth == RPC_AUTH_OFF
-                           ? "start it with --tls DIR --insecure"
-                           : "once all have --tls and everybody logs in, start it "
-                             "without --insecure");
+            print_text(
+                out, "[-]authentication is not required at node %u: %s\n",
+                n->map.nodes[i].id,
+                auth == RPC_AUTH_OFF
+                    ? "restart it with --tls DIR --insecure"
+                    : "once all nodes use --tls and all clients authenticate, restart "
+                      "it without --insecure");
         }
     }
 }
@@ -173,7 +175,8 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     }
     while (verbose && moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {
-            print_text(out, "[-]move r%u is stuck: %s\n", move.told.group, move.why);
+            print_text(out, "[-]move of group %u is stuck: %s\n", move.told.group,
+                       move.why);
         }
     }
     print_text(out, "%s\n",
@@ -324,7 +327,8 @@ static int get_slot(struct node *n, const char *query, struct buf *b,
     json_t *o;
 
     if (slot == KV_SLOTS) {
-        print_text(b, "name a slot from 0 to %d: /v1/slot?n=12182\n", KV_SLOTS - 1);
+        print_text(b, "n must be a slot from 0 to %d, as in /v1/slot?n=12182\n",
+                   KV_SLOTS - 1);
         return HTTP_BAD_REQUEST;
     }
     if (!is_in_cluster(n, b)) {
@@ -350,7 +354,8 @@ static int get_failpoints(const char *query, struct buf *b)
     struct failpoint_about about;
 
     if (query != NULL && query[0] != '\0' && !failpoint_arm(query)) {
-        print_text(b, "no such point, or it cannot do that; see kvd --failpoints\n");
+        print_text(b,
+                   "unknown failpoint or unsupported action; see kvd --failpoints\n");
         return HTTP_NOT_FOUND;
     }
     for (size_t i = 0; failpoint_about(i, &about); i++) {
@@ -400,7 +405,7 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
     if (out->error != 0) {
         buf_reset(out);
         *out_type = "text/plain; charset=utf-8";
-        print_text(out, "no memory for the answer\n");
+        print_text(out, "out of memory for the response\n");
         status = HTTP_ERROR;
     }
     return status;

@@ -43,8 +43,8 @@ void banner_status(const struct node *n, const struct banner_state *s, char *out
     } else if (s->leaderless > 0) {
         snprintf(
             out, size,
-            "node=%u waiting: for a leader of %u groups; a majority of their nodes "
-            "must be up",
+            "node=%u waiting: for leaders in %u groups; a majority of each group's "
+            "nodes must be up",
             n->config.id, s->leaderless);
     } else if (s->behind > 0) {
         snprintf(out, size, "node=%u waiting: for %u replicas to catch up",
@@ -72,7 +72,7 @@ static void tls_line(const struct config *c, const struct node *n, char *out,
         (void)strftime(day, sizeof day, "%Y-%m-%d", &tm);
     }
     tls_name_print(&tls.own, uri);
-    snprintf(out, size, "  tls       %s: %s, until %s\n", c->tls_dir, uri, day);
+    snprintf(out, size, "  tls       %s: %s, expires %s\n", c->tls_dir, uri, day);
 }
 
 /* Until the node has a cluster map, only the settings for a new cluster are known. */
@@ -95,7 +95,7 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
                     size_t size)
 {
     struct banner_state s;
-    char cluster[64] = "not formed yet";
+    char cluster[64] = "not bootstrapped yet";
     char of[16] = ""; /* The flags of a node that joins do not name all. */
     char groups[64];
     char status[256];
@@ -134,7 +134,7 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
                  tls[0] != '\0' ? "https" : "http",
                  address_print(c->http.host, c->http.port, http), tls, cluster, groups,
                  !c->insecure     ? ""
-                 : tls[0] != '\0' ? "INSECURE: also without TLS and login; "
+                 : tls[0] != '\0' ? "INSECURE: TLS and authentication are optional; "
                                   : "INSECURE: no TLS, no authentication; ",
                  status);
     KV_ASSERT(len > 0);

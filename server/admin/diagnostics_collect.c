@@ -133,7 +133,8 @@ static void report_send(struct request *req, const struct buf *report)
     struct buf b;
 
     if (report->error != 0 || !reply_has_room(req)) {
-        reply_error(req, KV_EBUSY, "no room for the report; try again");
+        reply_error(req, KV_EBUSY,
+                    "out of memory for the diagnostics report; try again");
         return;
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
@@ -264,7 +265,7 @@ void diag_collect_request(struct node *n, struct request *req)
     g = gather_get(n);
     if (g == NULL || g->waiting.count >= DIAG_COLLECT_WAITING_MAX) {
         admission_reply(req, DIAG_COLLECT_WAITING_MAX,
-                        "too many wait for the nodes' facts; try again");
+                        "too many requests are waiting for diagnostics; try again");
         return;
     }
     if (!g->is_asking) {

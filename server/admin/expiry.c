@@ -13,17 +13,18 @@ static bool say(struct expiry *out, const char *which, uint64_t until_ms,
     size_t len = strlen(out->words);
     bool has_ended = until_ms <= wall_ms;
     uint64_t days = has_ended ? 0 : (until_ms - wall_ms + DAY_MS - 1) / DAY_MS;
-    char left[32] = "has ended";
+    char left[32] = "has expired";
 
     if (!has_ended && until_ms - wall_ms > warn_ms) {
         return false;
     }
     if (!has_ended) {
-        (void)snprintf(left, sizeof left, "%u day%s left", (unsigned)days,
+        (void)snprintf(left, sizeof left, "expires in %u day%s", (unsigned)days,
                        days == 1 ? "" : "s");
     }
-    (void)snprintf(out->words + len, sizeof out->words - len, "%s%s %s: %s%s",
-                   len > 0 ? "; " : "", which, left, help, cluster);
+    (void)snprintf(out->words + len, sizeof out->words - len,
+                   "%s%s certificate %s: %s%s", len > 0 ? "; " : "", which, left, help,
+                   cluster);
     out->has_ended |= has_ended;
     return has_ended;
 }
@@ -36,12 +37,11 @@ void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *ou
     out->bars_client |=
         warn->is_intermediate_first
             ? say(out, "intermediate CA", tls->own.until_ms, warn->own_ms, wall_ms,
-                  "put its renewed certificate into tls.crt", "")
+                  "put the renewed certificate into tls.crt", "")
             : say(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
                   "kvctl cert renew ", tls->own.cluster);
-    out->bars_client |=
-        say(out, "authority", tls->authority_until_ms, warn->authority_ms, wall_ms,
-            "kvctl cert rotate ", tls->own.cluster);
+    out->bars_client |= say(out, "CA", tls->authority_until_ms, warn->authority_ms,
+                            wall_ms, "kvctl cert rotate ", tls->own.cluster);
     if (tls->public_until_ms != 0) {
         (void)say(out, "public", tls->public_until_ms, warn->public_ms, wall_ms,
                   "replace public.crt and public.key", "");

@@ -10,7 +10,7 @@
 struct expiry {
     bool has_ended;   /* One of them. */
     bool bars_client; /* The node's or its authority's: no client believes the node. */
-    char words[360];  /* "node 31 days left: kvctl cert renew prod"; "": all is well. */
+    char words[400];  /* The warnings with their remedies; "" if there are none. */
 };
 
 void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out);

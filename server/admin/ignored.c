@@ -84,7 +84,8 @@ static bool check_zone(const struct node *n, struct ignored_setting *out)
 
     SET(out->what, "--zone %s is ignored: the cluster map has %s%s", n->config.zone,
         zone[0] != '\0' ? "zone " : "no zone", zone);
-    SET(out->command, "set it back, or remove the node and add it with this --zone");
+    SET(out->command,
+        "restore the previous --zone, or remove the node and add it again");
     return n->config.zone[0] != '\0' && strcmp(n->config.zone, zone) != 0;
 }
 
@@ -101,7 +102,7 @@ static bool check_first_rev(const struct node *n, struct ignored_setting *out)
     SET(out->what,
         "--first-rev %" PRIu64 " is ignored: the cluster began with lower revisions",
         n->config.first_rev);
-    SET(out->command, "remove it, or bootstrap a new cluster with it");
+    SET(out->command, "remove --first-rev, or bootstrap a new cluster with it");
     return is_below;
 }
 
@@ -119,7 +120,8 @@ static bool check_listen(const struct node *n, struct ignored_setting *out)
             SET(out->what,
                 "--listen %.90s is not advertised: the cluster map has %.90s", a->host,
                 advertised);
-            SET(out->command, "set --advertise to the host at which others reach it");
+            SET(out->command,
+                "set --advertise to the host at which others reach this node");
             return true;
         }
     }

@@ -147,7 +147,7 @@ static void shape_end(struct log_sink *s, struct log_shape *shape, uint64_t wall
     char text[LOG_SHAPE_TEXT + 96];
 
     if (shape->dropped > 0) {
-        snprintf(text, sizeof text, "%s... and %u more like it in %u s", shape->text,
+        snprintf(text, sizeof text, "%s... and %u similar lines in %u s", shape->text,
                  (unsigned)shape->dropped, (unsigned)(LOG_WINDOW_MS / 1000));
         line_out(s, shape->level, wall_ms, text);
     }

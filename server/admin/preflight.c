@@ -98,8 +98,8 @@ void preflight_look(const struct config *c, struct preflight *out)
     bool is_missing = lstat(c->data_dir, &st) != 0 && errno == ENOENT;
 
     snprintf(path, sizeof path, "%s", c->data_dir);
-    *out =
-        (struct preflight){.is_new = true, .failed = is_missing ? "make" : "write to"};
+    *out = (struct preflight){.is_new = true,
+                              .failed = is_missing ? "create" : "write to"};
     snprintf(out->dir, sizeof out->dir, "%s", is_missing ? dirname(path) : c->data_dir);
     out->is_in_use = is_locked(c->data_dir);
     for (size_t i = 0; out->error == 0 && i < KV_ARRAY_COUNT(parts); i++) {
@@ -136,13 +136,13 @@ static void disk_print(const struct preflight *p, FILE *to)
     bool is_full = m->disk_free_bytes < m->disk_bytes / 100 * (100 - DISK_FULL_PERCENT);
     bool is_slow = p->sync_us > SYNC_SLOW_US;
 
-    say(to, is_full ? "!" : "ok", "disk: %.1f of %.1f GB are free%s",
+    say(to, is_full ? "!" : "ok", "disk: %.1f of %.1f GB free%s",
         (double)m->disk_free_bytes / 1e9, (double)m->disk_bytes / 1e9,
-        is_full ? "; writes stop when it is full" : "");
+        is_full ? "; writes are rejected when the disk is full" : "");
     if (p->error == 0) {
-        say(to, is_slow ? "!" : "ok", "disk: the slowest of %d syncs took %.1f ms%s",
+        say(to, is_slow ? "!" : "ok", "disk: the slowest of %d fsyncs took %.1f ms%s",
             SYNCS, p->sync_us / 1e3,
-            is_slow ? "; each write waits that long. Use a faster disk" : "");
+            is_slow ? "; every write waits for an fsync, so use a faster disk" : "");
     }
 }
 
@@ -155,25 +155,25 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
 
     if (p->error != 0 && !is_full) {
         say(to, "NO",
-            "data: user %lu cannot %s %s: %s; give a --data-dir that this user "
-            "may write to, or make in a folder that exists",
+            "data: user %lu cannot %s %s: %s; choose a --data-dir that this user can "
+            "write to, or can create in an existing directory",
             (unsigned long)geteuid(), p->failed, c->data_dir, strerror(p->error));
         return false;
     }
     if (is_remote && p->is_new && !c->network_disk) {
         say(to, "NO",
-            "data: %s is on %s; give a folder on a local disk, or add --network-disk",
+            "data: %s is on %s; use a directory on a local disk, or add --network-disk",
             c->data_dir, fs);
         return false;
     }
     if (is_remote || suggest_one_of(fs, " tmpfs ramfs overlay fuse 9p ")) {
         say(to, "!",
-            "data: %s is on %s, which may lose acknowledged writes; use a local "
-            "disk, or a volume",
+            "data: %s is on %s, which may lose acknowledged writes; use a local disk "
+            "or a volume",
             c->data_dir, fs);
     } else {
         say(to, "ok", "data: %s, %s", c->data_dir,
-            p->is_new ? "new" : "has a node's data");
+            p->is_new ? "new" : "contains a node's data");
     }
     disk_print(p, to);
     return true;
@@ -185,28 +185,29 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
     bool is_fit;
 
     say(to, c->insecure ? "!" : "ok", "settings: node %u, %s", c->node.id,
-        c->insecure ? "insecure: who can connect may read and write all data"
-        : c->tls_dir[0] != '\0' ? "its certificates can be read"
-                                : "on loopback only");
+        c->insecure ? "insecure: anyone who can connect may read and write all data"
+        : c->tls_dir[0] != '\0' ? "certificates loaded"
+                                : "listening on loopback only");
     is_fit = dir_print(c, p, to);
     say(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
         address_print(c->listen.host, c->listen.port, listen),
         address_print(c->peer.host, c->peer.port, peer),
         address_print(c->http.host, c->http.port, http),
-        p->is_in_use ? ", not tried" : "");
+        p->is_in_use ? ", not checked while a node is running" : "");
     say(to, p->files_short != 0 ? "!" : "ok", "open files: enough for %u clients%s",
         c->node.max_connections,
-        p->files_short != 0 ? " only; raise the limit with ulimit -n, or LimitNOFILE"
+        p->files_short != 0 ? " only; raise the limit with ulimit -n or LimitNOFILE"
                             : "");
     say(to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
         p->machine.is_clock_unsynced
-            ? "not synchronised; certificates and backups go by it. Run chrony "
+            ? "not synchronized; certificates and backups depend on it, so run chrony "
               "or systemd-timesyncd"
-            : "synchronised");
+            : "synchronized");
     fputs(
         !is_fit || p->is_deaf ? "This node cannot start.\n"
         : p->is_in_use
-            ? "A node runs on this data directory; this one could start in its place.\n"
+            ? "A node is running on this data directory; this node can start after it "
+              "stops.\n"
             : "This node can start.\n",
         to);
     return is_fit;

@@ -72,8 +72,7 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             snprintf(name, sizeof name, "%.*s", (int)strcspn(word, "="), word);
             rc = option == ':'
                      ? config_fail(error, error_bytes,
-                                   "--%.60s: needs a value; kvd --help shows which",
-                                   name)
+                                   "--%.60s: needs a value; see: kvd --help", name)
                      : config_key_unknown("--", name, error, error_bytes);
         } else if (option == OPTION_HELP || option == 'h') {
             *action = CONFIG_HELP;
@@ -110,9 +109,11 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
         }
     }
     if (rc == 0 && optind < argc) {
-        rc = config_fail(error, error_bytes,
-                         "%.60s: kvd takes flags only; write --NAME VALUE (kvd --help)",
-                         argv[optind]);
+        rc = config_fail(
+            error, error_bytes,
+            "%.60s: unexpected argument; write settings as --NAME VALUE (see kvd "
+            "--help)",
+            argv[optind]);
     }
     return rc;
 }
@@ -165,8 +166,8 @@ static int address_settle(struct config_address *address, const char *flag,
     if (address->port != port || !hosts_agree(address->host, own->host)) {
         return config_fail(
             error, error_bytes,
-            "--%s %s: the other nodes look for node %u at %s, as "
-            "--initial-cluster says; make them the same, or leave --%s out",
+            "--%s %s: differs from --initial-cluster, which has node %u at %s; make "
+            "them match, or omit --%s",
             flag, address_print(address->host, address->port, given), own->id,
             address_print(own->host, port, told), flag);
     }
@@ -193,9 +194,9 @@ static int loopback_check(struct config *c, char *error, size_t error_bytes)
         }
         return config_fail(
             error, error_bytes,
-            "--%s %s: is no loopback address, so anybody could read and write all "
-            "data. Add --tls DIR (kvctl cert create makes it), or --insecure in a "
-            "network that you trust",
+            "--%s %s: not a loopback address, so anyone who can connect could read and "
+            "write all data; add --tls DIR (from kvctl cert create), or --insecure on "
+            "a trusted network",
             flags[i], address_print(host, addresses[i]->port, text));
     }
     return 0;
@@ -208,9 +209,10 @@ static int own_settle(struct config *c, char *error, size_t error_bytes)
     uint32_t port = 7400 + 10 * c->node.id;
 
     if (!c->listen.given && port > 65533) {
-        return config_fail(error, error_bytes,
-                           "--id %u: has no default port; add --listen HOST:PORT",
-                           c->node.id);
+        return config_fail(
+            error, error_bytes,
+            "--id %u: too large for a default port; add --listen HOST:PORT",
+            c->node.id);
     }
     if (c->listen.given) {
         memcpy(own.host, c->listen.host, sizeof own.host);
@@ -240,9 +242,9 @@ static int addresses_settle(struct config *c, char *error, size_t error_bytes)
     if (own == NULL) {
         return config_fail(
             error, error_bytes,
-            "--initial-cluster: does not name node %u, which --id says this is; "
-            "to join a running cluster: kvctl node add; for a new one, add "
-            "%u=HOST:CLIENTPORT:PEERPORT to it on every node",
+            "--initial-cluster: does not include this node (--id %u); to join a "
+            "running cluster, use kvctl node add; for a new cluster, add "
+            "%u=HOST:CLIENTPORT:PEERPORT to the list on every node",
             c->node.id, c->node.id);
     }
     rc =
@@ -262,7 +264,7 @@ static int addresses_settle(struct config *c, char *error, size_t error_bytes)
         return config_fail(
             error, error_bytes,
             "--listen, --peer and --http: ports %u, %u, %u must be three different "
-            "ones; set them with --listen, --peer and --http",
+            "nonzero ports",
             c->listen.port, c->peer.port, c->http.port);
     }
     own->http_port = c->http.port;
@@ -278,16 +280,16 @@ static int join_settle(struct config *c, char *error, size_t error_bytes)
     if (c->cluster[0] != '\0') {
         return config_fail(
             error, error_bytes,
-            "--join, --initial-cluster: a node joins a cluster or founds "
-            "one; leave one of them out");
+            "--join and --initial-cluster cannot be combined; use --join for a running "
+            "cluster, or --initial-cluster to bootstrap a new one");
     }
     if (config_join_parse(c->join, &c->node, error, error_bytes) != 0) {
         return KV_EINVAL;
     }
     if (id != 0 && id != c->node.id) {
         return config_fail(error, error_bytes,
-                           "--id %u: --join says that this is node %u; leave --id out",
-                           id, c->node.id);
+                           "--id %u: differs from node id %u in --join; omit --id", id,
+                           c->node.id);
     }
     return 0;
 }
@@ -305,10 +307,11 @@ static int advertise_settle(struct config *c, char *error, size_t error_bytes)
     if (address_parse(kv_bytes_str(text), parsed, &port) != NULL ||
         strcmp(parsed, host) != 0 || address_is_wildcard(host) ||
         (strchr(host, ':') != NULL && !config_host_is_number(host))) {
-        return config_fail(error, error_bytes,
-                           "--advertise %.254s: is no host that others can connect to; "
-                           "write a name or an IP address, without a port",
-                           host);
+        return config_fail(
+            error, error_bytes,
+            "--advertise %.254s: not a host that others can connect to; give a host "
+            "name or an IP address, without a port",
+            host);
     }
     return 0;
 }
@@ -363,7 +366,7 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
         return config_fail(
             error, error_bytes,
             "--heartbeat-ms %u: must be at most half of --election-timeout-ms %u, or "
-            "followers lose patience with a healthy leader; set --heartbeat-ms %u",
+            "followers start elections against a healthy leader; set --heartbeat-ms %u",
             c->node.heartbeat_ms, c->node.election_timeout_ms,
             c->node.election_timeout_ms / 3);
     }
@@ -371,8 +374,8 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
         if (c->replicas_given) {
             return config_fail(
                 error, error_bytes,
-                "--replicas %u: --initial-cluster names only %u nodes; set "
-                "--replicas %u or name more nodes",
+                "--replicas %u: --initial-cluster lists only %u nodes; set --replicas "
+                "%u or list more nodes",
                 c->node.replicas, c->node.nodes_count, c->node.nodes_count);
         }
         c->node.replicas = c->node.nodes_count;
@@ -405,9 +408,10 @@ int config_parse(int argc, char **argv, struct config *out,
         rc = flags_read(argc, argv, false, c, &action, error, error_bytes);
     }
     if (rc == 0 && action != CONFIG_RUN && c->is_check) {
-        rc = config_fail(error, error_bytes,
-                         "--check: is about a start, and does not go with --report, "
-                         "--rescue or --back-to-0.1; leave one of them out");
+        rc = config_fail(
+            error, error_bytes,
+            "--check cannot be combined with --report, --rescue or --back-to-0.1; omit "
+            "one of them");
     } else if (rc == 0 && action != CONFIG_RUN && c->data_dir[0] == '\0') {
         rc = config_fail(error, error_bytes,
                          "--data-dir is missing; write kvd --data-dir DIR %s",

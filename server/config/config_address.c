@@ -199,22 +199,20 @@ int config_cluster_parse(const char *text, struct node_config *out, char *error,
         memcpy(node.host, client.host, strlen(client.host));
         node.client_port = client.port;
         if (out->nodes_count == STORE_NODES_MAX) {
-            return config_fail(
-                error, error_bytes,
-                "--initial-cluster: more than %d nodes; a cluster has at most that",
-                (int)STORE_NODES_MAX);
+            return config_fail(error, error_bytes,
+                               "--initial-cluster: more than the maximum of %d nodes",
+                               (int)STORE_NODES_MAX);
         }
         if (!config_node_insert(out, &node)) {
             return config_fail(
                 error, error_bytes,
-                "--initial-cluster: node %u is named twice; each id may stand there "
-                "once",
+                "--initial-cluster: node %u is listed twice; give each node its own id",
                 node.id);
         }
     }
     if (out->nodes_count == 0) {
         return config_fail(error, error_bytes,
-                           "--initial-cluster: names no node; write for example "
+                           "--initial-cluster: the list is empty; write for example "
                            "1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421");
     }
     clash = node_clash(out, &other);
@@ -257,7 +255,8 @@ int config_join_parse(const char *text, struct node_config *out, char *error,
     if (ok && out->nodes_count + out->contacts_count > 0) {
         return 0;
     }
-    return config_fail(error, error_bytes,
-                       "--join: is not ID.SECRET@HOST:PEERPORT,...; take the line "
-                       "that this prints: kvctl node add --listen HOST:PORT");
+    return config_fail(
+        error, error_bytes,
+        "--join: expected ID.SECRET@HOST:PEERPORT,...; use the value printed by: kvctl "
+        "node add --listen HOST:PORT");
 }

@@ -51,16 +51,17 @@ static int comment_take(struct ini *f, const struct config_key *key, char *value
         return 0;
     }
     if (is_path && *comment == '#' && strchr("# \t", comment[1]) == NULL) {
-        return config_fail(f->error, f->error_bytes,
-                           "%s: is \"%.80s\" a comment? Put a blank behind the #; or "
-                           "quotes around the path, if it belongs to it",
-                           key->name, comment);
+        return config_fail(
+            f->error, f->error_bytes,
+            "%s: \"%.80s\" could be a comment or part of the path; put a space after "
+            "the #, or quote the path",
+            key->name, comment);
     }
     *comment = '\0';
     if (is_path && !parse_is_utf8(kv_bytes_str(value))) {
-        return config_fail(
-            f->error, f->error_bytes,
-            "%s: has letters of an old code page; save the file as UTF-8", key->name);
+        return config_fail(f->error, f->error_bytes,
+                           "%s: the path is not valid UTF-8; save the file as UTF-8",
+                           key->name);
     }
     return 0;
 }
@@ -88,8 +89,8 @@ static int ini_set(struct ini *f, const char *name, char *value, size_t comment_
     }
     if (f->seen[i] != 0) {
         return config_fail(f->error, f->error_bytes,
-                           "%s: is set twice, first in line %u; delete one", key->name,
-                           f->seen[i]);
+                           "%s: already set on line %u; delete one of the two lines",
+                           key->name, f->seen[i]);
     }
     f->seen[i] = f->line;
     return config_key_set(f->config, key, value, f->error, f->error_bytes);
@@ -132,11 +133,11 @@ static int line_apply(struct ini *f, const struct ini_line *line, char *room)
     if (line->kind == INI_BLANK) {
         return 0;
     }
-    return config_fail(f->error, f->error_bytes,
-                       "\"%.*s\" is not \"key = value\"; write for example: id = 1, "
-                       "or # in front of a comment",
-                       (int)KV_MIN(line->text.len, (size_t)60),
-                       (const char *)line->text.data);
+    return config_fail(
+        f->error, f->error_bytes,
+        "\"%.*s\" is not \"key = value\"; write for example id = 1, or begin a comment "
+        "with #",
+        (int)KV_MIN(line->text.len, (size_t)60), (const char *)line->text.data);
 }
 
 int config_ini_parse(const char *text, size_t len, const char *name, struct config *c,
@@ -152,7 +153,7 @@ int config_ini_parse(const char *text, size_t len, const char *name, struct conf
 
     buf_init(&lines, 2 * len + 1);
     if (!parse_decode(kv_bytes(text, len), &lines)) {
-        rc = config_fail(cause, sizeof cause, "is not a text file");
+        rc = config_fail(cause, sizeof cause, "not a text file");
     } else if (lines.error != 0 || room == NULL) {
         rc = config_fail(cause, sizeof cause, "cannot be read: out of memory");
     }
@@ -179,8 +180,8 @@ int config_file_read(struct config *c, char *error, size_t error_bytes)
     if (file == NULL) {
         return config_fail(
             error, error_bytes,
-            "--config %.200s: cannot be opened: %s; give the path of an INI file "
-            "that you may read",
+            "--config %.200s: cannot be opened: %s; give the path of a readable INI "
+            "file",
             c->file, strerror(errno));
     }
     text = kv_mem_zalloc(FILE_BYTES_MAX + 1);
@@ -194,8 +195,8 @@ int config_file_read(struct config *c, char *error, size_t error_bytes)
         rc = config_fail(error, error_bytes, "--config %.200s: cannot be read: %s",
                          c->file, strerror(errno));
     } else if (len > FILE_BYTES_MAX) {
-        rc = config_fail(error, error_bytes, "--config %.200s: is larger than 64 KiB",
-                         c->file);
+        rc = config_fail(error, error_bytes,
+                         "--config %.200s: the file is larger than 64 KiB", c->file);
     } else {
         rc = config_ini_parse(text, len, c->file, c, error, error_bytes);
     }

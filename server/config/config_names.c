@@ -96,6 +96,6 @@ int config_key_unknown(const char *what, const char *name, char *error,
                            "%s%.60s: no such setting; did you mean %s%s?", what, name,
                            what, near);
     }
-    return config_fail(error, error_bytes,
-                       "%s%.60s: no such setting; kvd --help lists all", what, name);
+    return config_fail(error, error_bytes, "%s%.60s: no such setting; see: kvd --help",
+                       what, name);
 }

@@ -149,14 +149,14 @@ static const char *halt_advice(int code)
 {
     switch (code) {
     case KV_EIO:
-        return "mend the disk, then start this node again";
+        return "repair the disk, then restart this node";
     case KV_ENOSPACE:
-        return "free space on the data directory's file system, then start this "
-               "node again";
+        return "free space on the data directory's file system, then restart this node";
     case KV_ELOST:
-        return "bring the right data directory back, unless this one was replaced";
+        return "restore this node's current data directory, unless the node was "
+               "replaced";
     default:
-        return "keep the data directory as it is and report this";
+        return "leave the data directory untouched and report this as a bug";
     }
 }
 

@@ -15,9 +15,9 @@ enum {
 };
 
 _Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_HANDSHAKE_PLACES,
-               "each dial has a place");
+               "every outgoing link has a handshake slot");
 _Static_assert((int)UV_HANDSHAKE_PEER_PLACES < (int)UV_NET_LINKS_IN_MAX,
-               "strangers leave sockets to links");
+               "pending handshakes leave sockets for established links");
 
 static void log_refusal(const struct uv_sock *s, const char *why)
 {
@@ -359,8 +359,10 @@ static void first_bytes(struct uv_sock *s, struct kv_bytes bytes)
         admit(s); /* What a plain client may do, the node says. */
         uv_sock_deliver(s, bytes);
     } else {
-        log_refusal(s, "it speaks without TLS; start that node with --tls, or this one "
-                       "with --insecure until all have it");
+        log_refusal(
+            s,
+            "the peer connected without TLS; start it with --tls, or start this node "
+            "with --insecure until all nodes use TLS");
         uv_sock_close(s);
     }
 }

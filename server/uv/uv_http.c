@@ -279,18 +279,20 @@ static void auth_refuse(struct uv_http_conn *c, int rc)
     if (rc == KV_EPROTO) {
         refuse(
             c, 400,
-            "this node wants TLS; write https://. What you sent could be read on the "
-            "way");
+            "this node requires TLS; use https://. This request was sent unencrypted");
     } else if (rc == KV_EINVAL) {
         refuse(c, 421,
-               "this request names another host or came through a proxy; "
-               "use https:// with a login, or ask localhost directly");
+               "this request names another host or came through a proxy; use https:// "
+               "with authentication, or connect to localhost directly");
     } else if (rc != KV_EDENIED) {
-        refuse(c, 503, "logins cannot be judged now; try again, or another node");
+        refuse(c, 503,
+               "credentials cannot be verified now; try again, or try another node");
     } else if (c->login_bytes > 0) {
         refuse(c, 401, "wrong user or secret");
     } else {
-        refuse(c, 401, "log in first, with Basic or a certificate: curl --user NAME");
+        refuse(c, 401,
+               "authentication required; use HTTP Basic (curl --user NAME) or a client "
+               "certificate");
     }
 }
 
@@ -337,7 +339,7 @@ static void request_serve(struct uv_http_conn *c)
     }
     c->ending |= !c->keep_alive || c->out.len > UV_HTTP_OUT_BYTES;
     if (h->body.error != 0) {
-        refuse(c, 503, "the answer is too large; out of memory");
+        refuse(c, 503, "out of memory: the response is too large");
         return;
     }
     answer(c, status, type, buf_bytes(&h->body));
@@ -363,12 +365,12 @@ static void request_end(struct uv_http_conn *c)
     if (method != HTTP_GET && method != HTTP_HEAD &&
         !(method == HTTP_OPTIONS && c->is_health)) {
         refuse(c, 405,
-               c->is_health ? "this path only answers GET, HEAD and OPTIONS"
-                            : "this path only answers GET and HEAD");
+               c->is_health ? "this path supports only GET, HEAD and OPTIONS"
+                            : "this path supports only GET and HEAD");
         return;
     }
     if (c->has_body) {
-        refuse(c, 413, "requests have no body here");
+        refuse(c, 413, "request bodies are not supported");
         return;
     }
     if (c->url_too_long) {
@@ -380,7 +382,7 @@ static void request_end(struct uv_http_conn *c)
         return;
     }
     if (!host_is_right(c)) {
-        refuse(c, 400, "HTTP/1.1 needs one Host header, with a host");
+        refuse(c, 400, "HTTP/1.1 requires exactly one valid Host header");
         return;
     }
     request_serve(c);
@@ -537,7 +539,7 @@ static size_t conn_feed(struct uv_http_conn *c, const char *data, size_t len)
         c->head_bytes += (uint32_t)piece;
         if (c->head_bytes > UV_HTTP_HEAD_BYTES_MAX) {
             refuse(c, c->url_too_long ? 414 : 431,
-                   "request line and headers take too much");
+                   "the request line and headers are too large");
             return 0;
         }
         if (!c->head_begun) {
@@ -562,10 +564,10 @@ static size_t conn_feed(struct uv_http_conn *c, const char *data, size_t len)
             (uint64_t)(c->phase == UV_HTTP_ASKING ? UV_HTTP_HEAD_MS : UV_HTTP_IDLE_MS);
         return used;
     case HPE_INVALID_METHOD:
-        refuse(c, 405, "this port only answers GET and HEAD, in HTTP/1.1");
+        refuse(c, 405, "this port supports only GET and HEAD over HTTP/1.1");
         return 0;
     default:
-        refuse(c, 400, "this is not HTTP/1.1");
+        refuse(c, 400, "malformed HTTP/1.1 request");
         return 0;
     }
 }
@@ -797,7 +799,7 @@ void uv_http_sweep(struct uv_http *h, uint64_t now_ms)
             continue;
         }
         if (c->head_begun && !c->writing && !c->ending) {
-            refuse(c, 408, "the request did not come in time");
+            refuse(c, 408, "timed out waiting for the request");
             uv_http_conn_flush(c);
         } else {
             uv_http_conn_close(c);

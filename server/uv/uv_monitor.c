@@ -57,9 +57,10 @@ static void monitor_main(void *arg)
 
 static void halt(struct uv_monitor *m)
 {
-    uv_env_halt(m->env, KV_ELOST, m->text,
-                "put the original back and start this node again; if its data is gone, "
-                "replace the node: kvctl help node");
+    uv_env_halt(
+        m->env, KV_ELOST, m->text,
+        "restore the original and restart this node; if its data is lost, replace the "
+        "node: kvctl help node");
 }
 
 static void on_change(uv_async_t *async)

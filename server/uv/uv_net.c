@@ -54,10 +54,11 @@ static void files_look(struct uv_net *net, uint64_t now_ms)
         (void)uv_net_has_files(net);
     } else if (errno == EMFILE && now_ms >= net->used_up_ms) {
         net->used_up_ms = now_ms + UV_NET_AWAY_MS;
-        uv_env_log(net->e, LOG_WARN,
-                   "open_files=used_up clients=%u next=\"raise ulimit -n, or "
-                   "LimitNOFILE= of the service, and start again\"",
-                   net->counts[UV_SOCK_CLIENT]);
+        uv_env_log(
+            net->e, LOG_WARN,
+            "open_files=used_up clients=%u next=\"raise ulimit -n or the service's "
+            "LimitNOFILE=, then restart\"",
+            net->counts[UV_SOCK_CLIENT]);
     }
 }
 
@@ -76,8 +77,8 @@ static void away_log(struct uv_listener *l, uint32_t max, bool has_files)
     }
     if (!has_files || (l->kind == UV_SOCK_CLIENT && net->files_short)) {
         next =
-            " cause=\"too few open files\" next=\"raise ulimit -n, or LimitNOFILE= of "
-            "the service, and start again\"";
+            " cause=\"the open file limit is too low\" next=\"raise ulimit -n or the "
+            "service's LimitNOFILE=, then restart\"";
     } else if (l->kind == UV_SOCK_CLIENT) {
         next = " next=\"raise --max-connections\"";
     }
@@ -246,14 +247,13 @@ static const char *bind_hint(int rc)
 {
     switch (rc) {
     case UV_EADDRINUSE:
-        return "stop the process that does, or choose another port";
+        return "stop the process that uses the port, or choose another port";
     case UV_EACCES:
-        return "ports below 1024 are for root; choose another port";
+        return "ports below 1024 require root; choose another port";
     case UV_EADDRNOTAVAIL:
-        return "give an address of this machine";
+        return "use an address of this machine";
     default:
-        return "does the name resolve? Give one that does, or an address of this "
-               "machine";
+        return "use a host name that resolves, or an address of this machine";
     }
 }
 
@@ -278,7 +278,7 @@ int uv_net_bind(struct uv_env *e, uv_tcp_t *tcp, const char *flag,
         rc = uv_tcp_getsockname(tcp, (struct sockaddr *)&address, &length);
     }
     if (rc != 0) {
-        snprintf(error, error_bytes, "--%s %s: cannot listen there: %s; %s", flag,
+        snprintf(error, error_bytes, "--%s %s: cannot listen: %s; %s", flag,
                  address_print(at->host, at->port, text), uv_strerror(rc),
                  bind_hint(rc));
         uv_close((uv_handle_t *)tcp, NULL);
@@ -410,7 +410,7 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port)
     /* A node dials each of at most KV_NODES_MAX others, one attempt at a time. */
     KV_ASSERT(net->counts[UV_SOCK_LINK_OUT] < UV_NET_LINKS_OUT_MAX);
     if (s == NULL || !uv_sock_place(net, s)) {
-        net->e->env.ops->halt(&net->e->env, KV_ENOMEM, "no memory for a socket");
+        net->e->env.ops->halt(&net->e->env, KV_ENOMEM, "out of memory for a socket");
         return ++net->id_counter << UV_SOCK_SLOT_BITS;
     }
     s->phase = UV_SOCK_DIALING;
@@ -451,7 +451,7 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
         if (s->writing) {
             net->stats.stalled++;
             uv_env_log(net->e, LOG_WARN,
-                       "%s=closed cause=\"does not read\" waited_ms=%u",
+                       "%s=closed cause=\"stopped reading\" waited_ms=%u",
                        s->kind == UV_SOCK_CLIENT ? "client" : "peer", net->slow_ms);
         }
         uv_sock_close(s);

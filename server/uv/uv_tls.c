@@ -16,7 +16,7 @@ enum {
 };
 
 _Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_AUTH_AUTHORITIES_MAX,
-               "all are told");
+               "every CA is reported");
 
 /* ---- who is there ---- */
 
@@ -185,10 +185,11 @@ static int context_read(struct uv_tls *t, struct tls_context **out,
     t->changed_ms = 0;
     rc = tls_context_new(&t->source, out, why);
     if (rc == 0 && tls_context_info(*out)->is_key_readable) {
-        uv_env_log(t->e, LOG_WARN,
-                   "tls=odd why=\"everybody on this machine can read a key\" "
-                   "next=\"chmod 600 %s/*.key\"",
-                   t->source.dir);
+        uv_env_log(
+            t->e, LOG_WARN,
+            "tls=odd why=\"a private key is readable by all users\" next=\"chmod 600 "
+            "%s/*.key\"",
+            t->source.dir);
     }
     return rc;
 }
@@ -229,10 +230,11 @@ void uv_tls_reload(struct uv_tls *t)
     int rc = context_read(t, &next, why);
 
     if (rc == 0 && strcmp(tls_context_info(next)->own.cluster, cluster) != 0) {
-        (void)snprintf(why, sizeof why,
-                       "tls.crt is of the cluster %s, and this is %s; copy the right "
-                       "folder",
-                       tls_context_info(next)->own.cluster, cluster);
+        (void)snprintf(
+            why, sizeof why,
+            "tls.crt belongs to cluster %s, not to %s; install this cluster's "
+            "certificates",
+            tls_context_info(next)->own.cluster, cluster);
         rc = KV_EINVAL;
     }
     t->is_stale = rc != 0;
