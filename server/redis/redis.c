@@ -10,9 +10,9 @@
 enum {
     RECORD_HEAD_BYTES = 5,
     REDIS_SCRATCH_BLOCK_BYTES = 4096,
-    REDIS_TURN_WORK_MAX = 4 * 1024 * 1024,
+    REDIS_LOOP_WORK_MAX = 4 * 1024 * 1024,
     REDIS_WORK_COMMAND = 256,
-    REDIS_TURN_COMMANDS = 2 * REDIS_PART_COMMANDS_MAX, /* Of one session at a time. */
+    REDIS_LOOP_COMMANDS = 2 * REDIS_PART_COMMANDS_MAX, /* Of one session at a time. */
 };
 
 /* What waits in a session's input. */
@@ -23,59 +23,61 @@ enum record {
 };
 
 static void (*const frontend_commands[])(struct redis_call *c) = {
-#define AUTH_ROW(name, arity, flags, first, last, step, family, in_run, in_frontend) \
+#define FRONTEND_ROW(name, arity, flags, first, last, step, family, in_eval, \
+                     in_frontend)                                            \
     redis_cmd_##in_frontend,
-    EVAL_COMMANDS(AUTH_ROW)
-#undef AUTH_ROW
+    EVAL_COMMANDS(FRONTEND_ROW)
+#undef FRONTEND_ROW
 };
 
 /* ---- life ---- */
 
 struct redis *redis_frontend(struct node *n)
 {
-    struct redis *auth = n->redis;
-    char room[EVAL_PREFIX_BYTES];
+    struct redis *frontend = n->redis;
+    char space[EVAL_PREFIX_BYTES];
 
-    if (auth != NULL) {
-        return auth;
+    if (frontend != NULL) {
+        return frontend;
     }
-    auth = kv_mem_zalloc(sizeof *auth);
-    if (auth == NULL) {
+    frontend = kv_mem_zalloc(sizeof *frontend);
+    if (frontend == NULL) {
         return NULL;
     }
-    auth->node = n;
-    auth->ready_end = &auth->ready;
-    auth->bytes_max = n->config.memory_bytes_max / 8;
-    auth->seed = n->env->ops->random(n->env);
-    auth->scripts.seed = auth->channels.seed = auth->patterns.seed = auth->seed;
+    frontend->node = n;
+    frontend->ready_end = &frontend->ready;
+    frontend->bytes_max = n->config.memory_bytes_max / 8;
+    frontend->seed = n->env->ops->random(n->env);
+    frontend->scripts.seed = frontend->channels.seed = frontend->patterns.seed =
+        frontend->seed;
     for (uint32_t db = 1; db < EVAL_DATABASES; db++) {
-        auth->slots[db] = slot_of(eval_prefix((uint8_t)db, room));
+        frontend->slots[db] = slot_of(eval_prefix((uint8_t)db, space));
     }
-    auth->slots[EVAL_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
-    arena_init(&auth->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
-    buf_init(&auth->text, REDIS_ANSWER_BYTES_MAX);
+    frontend->slots[EVAL_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
+    arena_init(&frontend->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
+    buf_init(&frontend->text, REDIS_ANSWER_BYTES_MAX);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        buf_init(&auth->lanes[group].idle, SIZE_MAX / 2);
+        buf_init(&frontend->dedup[group].idle, SIZE_MAX / 2);
     }
-    buf_init(&auth->news, KV_PEER_BODY_BYTES_MAX);
-    buf_init(&auth->note, KV_RESPONSE_BYTES_MAX);
-    n->redis = auth;
-    return auth;
+    buf_init(&frontend->broadcast, KV_PEER_BODY_BYTES_MAX);
+    buf_init(&frontend->push, KV_RESPONSE_BYTES_MAX);
+    n->redis = frontend;
+    return frontend;
 }
 
 static void *redis_open(struct node *n, uint64_t conn, struct principal *principal)
 {
-    struct redis *auth = redis_frontend(n);
-    struct redis_session *s = auth == NULL ? NULL : kv_mem_zalloc(sizeof *s);
+    struct redis *frontend = redis_frontend(n);
+    struct redis_session *s = frontend == NULL ? NULL : kv_mem_zalloc(sizeof *s);
 
     if (s == NULL) {
         return NULL;
     }
-    s->auth = auth;
+    s->frontend = frontend;
     s->conn = conn;
     s->principal = principal_keep(principal);
     s->begin_ms = s->last_ms = n->now_ms;
-    s->subscriptions.seed = auth->seed;
+    s->subscriptions.seed = frontend->seed;
     buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
     buf_init(&s->joined, REDIS_ANSWER_BYTES_MAX);
     buf_init(&s->joined_error, REDIS_SPARE_BYTES_MAX);
@@ -83,12 +85,12 @@ static void *redis_open(struct node *n, uint64_t conn, struct principal *princip
     buf_init(&s->multi, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->watched, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->fence_lock, KV_LOCK_NAME_BYTES_MAX);
-    s->next = auth->sessions;
+    s->next = frontend->sessions;
     if (s->next != NULL) {
         s->next->prev = s;
     }
-    auth->sessions = s;
-    auth->sessions_count++;
+    frontend->sessions = s;
+    frontend->sessions_count++;
     return s;
 }
 
@@ -99,7 +101,7 @@ static size_t waiting_bytes(const struct redis_session *s)
 
 static void session_free(struct redis_session *s)
 {
-    struct redis *auth = s->auth;
+    struct redis *frontend = s->frontend;
     struct buf *all[] = {&s->in,    &s->joined,  &s->joined_error, &s->fetched,
                          &s->multi, &s->watched, &s->fence_lock};
 
@@ -108,49 +110,49 @@ static void session_free(struct redis_session *s)
     redis_walk_free(s->walk);
     kv_mem_free(s->lock_call);
     principal_release(s->principal);
-    redis_gathered(auth, &s->joined);
+    redis_gathered(frontend, &s->joined);
     while (s->head != NULL) { /* Only when the node ends. */
         struct redis_part *p = s->head;
 
         s->head = p->next;
-        p->next = auth->spare;
-        auth->spare = p;
+        p->next = frontend->spare;
+        frontend->spare = p;
     }
-    auth->in_bytes -= waiting_bytes(s);
+    frontend->in_bytes -= waiting_bytes(s);
     for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
         buf_close(all[i]);
     }
-    *(s->prev != NULL ? &s->prev->next : &auth->sessions) = s->next;
+    *(s->prev != NULL ? &s->prev->next : &frontend->sessions) = s->next;
     if (s->next != NULL) {
         s->next->prev = s->prev;
     }
     kv_mem_free(s);
 }
 
-void redis_free(struct redis *auth)
+void redis_free(struct redis *frontend)
 {
-    if (auth == NULL) {
+    if (frontend == NULL) {
         return;
     }
-    for (struct redis_session *s = auth->sessions, *next; s != NULL; s = next) {
+    for (struct redis_session *s = frontend->sessions, *next; s != NULL; s = next) {
         next = s->next;
         session_free(s);
     }
-    while (auth->inputs_count > 0) {
-        buf_close(&auth->inputs[--auth->inputs_count]);
+    while (frontend->inputs_count > 0) {
+        buf_close(&frontend->inputs[--frontend->inputs_count]);
     }
-    redis_parts_free(auth);
-    redis_scripts_free(auth);
-    redis_places_free(auth);
-    redis_channels_free(auth);
-    arena_close(&auth->scratch);
-    buf_close(&auth->text);
+    redis_parts_free(frontend);
+    redis_scripts_free(frontend);
+    redis_cursors_free(frontend);
+    redis_channels_free(frontend);
+    arena_close(&frontend->scratch);
+    buf_close(&frontend->text);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        buf_close(&auth->lanes[group].idle);
+        buf_close(&frontend->dedup[group].idle);
     }
-    buf_close(&auth->news);
-    buf_close(&auth->note);
-    kv_mem_free(auth);
+    buf_close(&frontend->broadcast);
+    buf_close(&frontend->push);
+    kv_mem_free(frontend);
 }
 
 void redis_wake(struct redis_session *s)
@@ -159,8 +161,8 @@ void redis_wake(struct redis_session *s)
     if (!s->is_ready) {
         s->is_ready = true;
         s->next_ready = NULL;
-        *s->auth->ready_end = s;
-        s->auth->ready_end = &s->next_ready;
+        *s->frontend->ready_end = s;
+        s->frontend->ready_end = &s->next_ready;
     }
 }
 
@@ -168,20 +170,20 @@ static void redis_closed(void *session)
 {
     struct redis_session *s = session;
 
-    s->is_gone = s->is_freed = true;
-    s->auth->sessions_count--;
+    s->is_closing = s->is_closed = true;
+    s->frontend->sessions_count--;
     redis_wake(s);
 }
 
 void redis_finish(struct redis_session *s, bool is_slow)
 {
-    if (!s->is_gone) {
-        conn_finish(s->auth->node, s->conn, is_slow);
+    if (!s->is_closing) {
+        conn_finish(s->frontend->node, s->conn, is_slow);
     }
-    s->is_gone = s->is_deaf = true;
+    s->is_closing = s->ignores_input = true;
 }
 
-void redis_rest(struct buf *b)
+void redis_buf_reset(struct buf *b)
 {
     if (b->cap > REDIS_SPARE_BYTES_MAX) {
         buf_close(b);
@@ -195,11 +197,11 @@ void redis_rest(struct buf *b)
  * processor's cache. */
 static void input_give(struct redis_session *s)
 {
-    struct redis *auth = s->auth;
+    struct redis *frontend = s->frontend;
 
-    redis_rest(&s->in);
-    if (s->in.cap > 0 && auth->inputs_count < REDIS_SPARE_INPUTS) {
-        auth->inputs[auth->inputs_count++] = s->in;
+    redis_buf_reset(&s->in);
+    if (s->in.cap > 0 && frontend->inputs_count < REDIS_SPARE_INPUTS) {
+        frontend->inputs[frontend->inputs_count++] = s->in;
         buf_init(&s->in, s->in.max);
     }
 }
@@ -213,8 +215,8 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
         buf_rewind(&s->in, waiting_bytes(s));
         s->in_at = 0;
     }
-    if (s->in.cap == 0 && s->auth->inputs_count > 0) {
-        s->in = s->auth->inputs[--s->auth->inputs_count];
+    if (s->in.cap == 0 && s->frontend->inputs_count > 0) {
+        s->in = s->frontend->inputs[--s->frontend->inputs_count];
     }
     p = buf_reserve(&s->in, RECORD_HEAD_BYTES + bytes.len);
     if (p == NULL) {
@@ -224,19 +226,19 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
     kv_put_u32le(p, (uint32_t)bytes.len);
     p[4] = (uint8_t)kind;
     memcpy(p + RECORD_HEAD_BYTES, bytes.data, bytes.len);
-    s->auth->in_bytes += RECORD_HEAD_BYTES + bytes.len;
+    s->frontend->in_bytes += RECORD_HEAD_BYTES + bytes.len;
     redis_wake(s);
 }
 
 static void record_last(struct redis_session *s, const char *why)
 {
-    struct buf *text = &s->auth->text;
+    struct buf *text = &s->frontend->text;
 
     resp_error((struct resp_out){.buf = text}, "ERR Protocol error: %s", why);
     record_add(s, RECORD_LAST,
                text->error == 0 ? buf_bytes(text) : kv_bytes_str("-ERR\r\n"));
-    redis_rest(text);
-    s->is_deaf = true;
+    redis_buf_reset(text);
+    s->ignores_input = true;
 }
 
 void redis_session_fetch(const struct redis_session *s)
@@ -248,7 +250,8 @@ static int redis_feed(void *session, const uint8_t *data, size_t len, size_t *ou
                       bool *io_drops)
 {
     struct redis_session *s = session;
-    int rc = s->is_deaf ? KV_ECLOSED : resp_scan_feed(&s->scan, data, len, out_part);
+    int rc =
+        s->ignores_input ? KV_ECLOSED : resp_scan_feed(&s->scan, data, len, out_part);
 
     if (rc == KV_EPROTO) {
         record_last(s, s->scan.why);
@@ -284,27 +287,27 @@ static void redis_dropped(void *session, const char *busy)
 static bool redis_command(void *session, struct kv_bytes command)
 {
     struct redis_session *s = session;
-    struct buf *text = &s->auth->text;
+    struct buf *text = &s->frontend->text;
 
     if (!s->scan.is_inline) {
         record_add(s, RECORD_COMMAND, command);
     } else if (resp_line_is_foreign(command)) {
-        s->is_gone = s->is_deaf = true;
+        s->is_closing = s->ignores_input = true;
         return false;
     } else if (!resp_line_convert(command, text)) {
-        redis_rest(text);
+        redis_buf_reset(text);
         record_last(s, "unbalanced quotes in request");
     } else if (text->error != 0) {
         redis_dropped(s, "");
     } else {
         record_add(s, RECORD_COMMAND, buf_bytes(text));
     }
-    redis_rest(text);
+    redis_buf_reset(text);
     return true;
 }
 
 /* What comes behind a stranger's command may be a user's, with other bounds. */
-static bool is_in_frontend(const struct redis_session *s)
+static bool has_unauthenticated_input(const struct redis_session *s)
 {
     return s->principal != NULL && waiting_bytes(s) > 0 &&
            principal_is_outside(s->principal);
@@ -314,15 +317,15 @@ static bool redis_has_room(const void *session)
 {
     const struct redis_session *s = session;
 
-    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !is_in_frontend(s);
+    return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !has_unauthenticated_input(s);
 }
 
 static bool redis_is_full(const void *session)
 {
     const struct redis_session *s = session;
 
-    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX || is_in_frontend(s) ||
-           (!redis_has_room(s) && s->auth->in_bytes >= s->auth->bytes_max);
+    return waiting_bytes(s) >= REDIS_INPUT_BYTES_MAX || has_unauthenticated_input(s) ||
+           (!redis_has_room(s) && s->frontend->in_bytes >= s->frontend->bytes_max);
 }
 
 static void redis_drained(void *session)
@@ -418,17 +421,18 @@ static void call(struct redis_call *c)
 {
     struct redis_session *s = c->s;
 
-    c->command =
-        eval_command_check(eval_command_again(&s->auth->last, c->a.v[0]), c->a, c->out);
+    c->command = eval_command_check(eval_command_again(&s->frontend->last, c->a.v[0]),
+                                    c->a, c->out);
     if (s->principal != NULL && !redis_admits(c)) {
-        s->is_spoiled |= s->is_multi && !c->stays;
-        if (!c->stays && c->command != NULL && strcmp(c->command->name, "exec") == 0) {
+        s->multi_failed |= s->is_multi && !c->is_deferred;
+        if (!c->is_deferred && c->command != NULL &&
+            strcmp(c->command->name, "exec") == 0) {
             redis_multi_end(s);
         }
         return;
     }
     if (c->command == NULL || (resp_is(c->a.v[0], "kvd") && !kvd_unwrap(c))) {
-        s->is_spoiled = s->is_multi;
+        s->multi_failed = s->is_multi;
         return;
     }
     c->is_write |= (c->command->flags & CMD_W) != 0;
@@ -443,7 +447,7 @@ static void call(struct redis_call *c)
     }
     if ((c->command->flags & CMD_SCRIPT) != 0 && c->n->config.disable_scripts) {
         resp_error(c->out, EVAL_SCRIPTS_DISABLED);
-        s->is_spoiled = s->is_multi;
+        s->multi_failed = s->is_multi;
         return;
     }
     if (c->token != 0 && !redis_fence_check(c)) {
@@ -452,13 +456,13 @@ static void call(struct redis_call *c)
     if ((c->command->flags & CMD_SCRIPT) != 0) {
         redis_script_find(c);
     }
-    if (c->stays) {
+    if (c->is_deferred) {
         return;
     }
     if (s->is_multi && (c->command->flags & CMD_AT_ONCE) == 0) {
         redis_multi_queue(c);
     } else if ((c->command->flags & CMD_WAITS) != 0 && s->head != NULL) {
-        c->stays = true;
+        c->is_deferred = true;
     } else {
         if (s->principal != NULL && !s->has_fetched) {
             audit_walk(s->principal, c->command, s->db);
@@ -470,46 +474,47 @@ static void call(struct redis_call *c)
 /* Begins the first command that waits. False: it cannot now. */
 static bool step(struct redis_session *s)
 {
-    struct redis *auth = s->auth;
+    struct redis *frontend = s->frontend;
     const uint8_t *record = s->in.data + s->in_at;
     struct kv_bytes bytes = kv_bytes(record + RECORD_HEAD_BYTES, kv_get_u32le(record));
     struct redis_call c = {
-        .n = auth->node, .s = s, .raw = bytes, .out = {&auth->text, s->is_3}};
+        .n = frontend->node, .s = s, .raw = bytes, .out = {&frontend->text, s->is_3}};
     bool has_failed = s->has_fetched && s->fetched.len > 0 && s->fetched.data[0] == '-';
     struct kv_bytes rest = has_failed ? buf_bytes(&s->fetched) : bytes;
 
     if (record[4] != RECORD_COMMAND || has_failed) {
         const uint8_t *begin = rest.data;
 
-        c.stays = record[4] == RECORD_LAST && s->head != NULL;
-        buf_append(&auth->text, begin,
-                   !c.stays && resp_skip(&rest) ? (size_t)(rest.data - begin) : 0);
-        s->is_spoiled = s->is_multi;
-    } else if (resp_split(&rest, &auth->scratch, &c.a) != 0) {
-        auth->text.error = KV_ENOMEM;
-        s->is_spoiled = s->is_multi;
+        c.is_deferred = record[4] == RECORD_LAST && s->head != NULL;
+        buf_append(&frontend->text, begin,
+                   !c.is_deferred && resp_skip(&rest) ? (size_t)(rest.data - begin)
+                                                      : 0);
+        s->multi_failed = s->is_multi;
+    } else if (resp_split(&rest, &frontend->scratch, &c.a) != 0) {
+        frontend->text.error = KV_ENOMEM;
+        s->multi_failed = s->is_multi;
     } else if (c.a.count > 0) {
         c.all = c.a;
         call(&c);
     }
-    redis_say(s, auth->text.error == 0
-                     ? buf_bytes(&auth->text)
-                     : kv_bytes_str("-ERR no memory for the reply\r\n"));
-    auth->turn_work += REDIS_WORK_COMMAND + auth->text.len + bytes.len / 4;
-    redis_rest(&auth->text);
-    arena_reset(&auth->scratch);
-    s->is_begun = c.stays;
-    if (c.stays) {
+    redis_reply_queue(s, frontend->text.error == 0
+                             ? buf_bytes(&frontend->text)
+                             : kv_bytes_str("-ERR no memory for the reply\r\n"));
+    frontend->loop_work += REDIS_WORK_COMMAND + frontend->text.len + bytes.len / 4;
+    redis_buf_reset(&frontend->text);
+    arena_reset(&frontend->scratch);
+    s->is_begun = c.is_deferred;
+    if (c.is_deferred) {
         return false;
     }
     if (record[4] == RECORD_LAST || c.is_last) {
         redis_finish(s, false);
     }
-    auth->commands++;
-    auth->in_bytes -= RECORD_HEAD_BYTES + bytes.len;
+    frontend->commands++;
+    frontend->in_bytes -= RECORD_HEAD_BYTES + bytes.len;
     s->in_at += RECORD_HEAD_BYTES + bytes.len;
     s->has_fetched = false;
-    redis_rest(&s->fetched);
+    redis_buf_reset(&s->fetched);
     return true;
 }
 
@@ -517,30 +522,31 @@ static bool step(struct redis_session *s)
 
 static void session_flush(struct redis_session *s)
 {
-    uint32_t left = step_size(REDIS_TURN_COMMANDS);
+    uint32_t left = step_size(REDIS_LOOP_COMMANDS);
     bool is_over;
 
-    s->last_ms = s->auth->node->now_ms;
-    if (s->is_gone) {
+    s->last_ms = s->frontend->node->now_ms;
+    if (s->is_closing) {
         redis_lock_cancel(s);
     }
     redis_parts_send(s, true);
-    while (waiting_bytes(s) > 0 && !s->is_waiting && !(s->is_gone && s->is_deaf) &&
-           s->parts < REDIS_PARTS_MAX && redis_may_answer(s) && step(s)) {
-        if (--left == 0 || s->auth->turn_work > REDIS_TURN_WORK_MAX) {
+    while (waiting_bytes(s) > 0 && !s->is_waiting &&
+           !(s->is_closing && s->ignores_input) && s->parts < REDIS_PARTS_MAX &&
+           redis_may_reply(s) && step(s)) {
+        if (--left == 0 || s->frontend->loop_work > REDIS_LOOP_WORK_MAX) {
             redis_wake(s);
             break;
         }
     }
     redis_parts_send(s, false);
-    is_over = waiting_bytes(s) == 0 || (s->is_gone && s->is_deaf);
+    is_over = waiting_bytes(s) == 0 || (s->is_closing && s->ignores_input);
     if (is_over) {
-        s->auth->in_bytes -= waiting_bytes(s);
+        s->frontend->in_bytes -= waiting_bytes(s);
         s->in_at = 0;
         input_give(s);
     }
-    if (!s->is_freed) {
-        conn_resp_go_on(s->auth->node, s->conn);
+    if (!s->is_closed) {
+        conn_resp_go_on(s->frontend->node, s->conn);
     } else if (is_over && s->head == NULL && !s->is_waiting && !s->is_ready) {
         session_free(s);
     }
@@ -548,17 +554,19 @@ static void session_flush(struct redis_session *s)
 
 void redis_flush(struct node *n)
 {
-    struct redis *auth = n->redis;
-    struct redis_session **end = auth == NULL ? NULL : auth->ready_end;
-    bool is_last = auth == NULL;
+    struct redis *frontend = n->redis;
+    struct redis_session **end = frontend == NULL ? NULL : frontend->ready_end;
+    bool is_last = frontend == NULL;
 
     /* Who is woken meanwhile comes in the next pass. */
-    while (!is_last && auth->ready != NULL && auth->turn_work <= REDIS_TURN_WORK_MAX) {
-        struct redis_session *s = auth->ready;
+    while (!is_last && frontend->ready != NULL &&
+           frontend->loop_work <= REDIS_LOOP_WORK_MAX) {
+        struct redis_session *s = frontend->ready;
 
         is_last = end == &s->next_ready;
-        auth->ready = s->next_ready;
-        auth->ready_end = auth->ready == NULL ? &auth->ready : auth->ready_end;
+        frontend->ready = s->next_ready;
+        frontend->ready_end =
+            frontend->ready == NULL ? &frontend->ready : frontend->ready_end;
         s->is_ready = false;
         session_flush(s);
     }
@@ -566,14 +574,14 @@ void redis_flush(struct node *n)
 
 uint64_t redis_deadline_ms(const struct node *n)
 {
-    return n->redis != NULL && (n->redis->ready != NULL || n->redis->news.len > 0)
+    return n->redis != NULL && (n->redis->ready != NULL || n->redis->broadcast.len > 0)
                ? 0
                : UINT64_MAX;
 }
 
 /* ---- accounts ---- */
 
-static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
+static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
 {
     uint32_t parts = 0, parked = 0, sent = 0;
     size_t held = 0;
@@ -585,39 +593,40 @@ static void parts_check(const struct redis_session *s, uint32_t *io_lanes)
         sent += p->state == PART_SENT;
         parked += p->state == PART_PARKED;
         held += p->answer.len;
-        *io_lanes += p->state == PART_SENT && p->is_write;
+        *io_dedup += p->state == PART_SENT && p->is_write;
     }
     KV_ASSERT(parts == s->parts && parked == s->parked);
     KV_ASSERT(held == s->held_bytes);
     /* Something will wake whoever has work left. */
     KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0,
                       s->is_ready || s->is_stalled || s->is_waiting || sent > 0 ||
-                          s->is_gone || principal_waits(s->principal));
+                          s->is_closing || principal_waits(s->principal));
 }
 
 void redis_check(const struct node *n, bool is_quiet)
 {
-    const struct redis *auth = n->redis;
-    uint32_t open = 0, lanes = 0, subscriptions = 0;
+    const struct redis *frontend = n->redis;
+    uint32_t open = 0, dedup = 0, subscriptions = 0;
     size_t in = 0, held = 0, taken = 0;
 
-    if (auth == NULL) {
+    if (frontend == NULL) {
         return;
     }
-    for (const struct redis_session *s = auth->sessions; s != NULL; s = s->next) {
-        parts_check(s, &lanes);
-        open += !s->is_freed;
+    for (const struct redis_session *s = frontend->sessions; s != NULL; s = s->next) {
+        parts_check(s, &dedup);
+        open += !s->is_closed;
         in += waiting_bytes(s) + s->multi.len + s->watched.len;
         held += s->held_bytes;
         subscriptions += s->subscriptions.count;
     }
-    KV_ASSERT(open == auth->sessions_count && subscriptions == auth->subscriptions);
-    KV_ASSERT(in == auth->in_bytes && held == auth->held_bytes);
+    KV_ASSERT(open == frontend->sessions_count &&
+              subscriptions == frontend->subscriptions);
+    KV_ASSERT(in == frontend->in_bytes && held == frontend->held_bytes);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        taken +=
-            auth->lanes[group].count - auth->lanes[group].idle.len / sizeof(uint32_t);
+        taken += frontend->dedup[group].count -
+                 frontend->dedup[group].idle.len / sizeof(uint32_t);
     }
-    KV_ASSERT(lanes <= taken); /* One for which there was no memory stays taken. */
-    KV_ASSERT_IMPLIES(auth->sessions == NULL, auth->gathered_bytes == 0);
-    KV_ASSERT_IMPLIES(is_quiet, auth->sessions == NULL || auth->ready != NULL);
+    KV_ASSERT(dedup <= taken); /* One for which there was no memory stays taken. */
+    KV_ASSERT_IMPLIES(frontend->sessions == NULL, frontend->gathered_bytes == 0);
+    KV_ASSERT_IMPLIES(is_quiet, frontend->sessions == NULL || frontend->ready != NULL);
 }

@@ -17,7 +17,7 @@
 #include "server/request/conn.h"
 
 /* After all requests have ended and all conns are closed. */
-void redis_free(struct redis *auth);
+void redis_free(struct redis *frontend);
 
 /* RESP on a client's connection. When the connection closes, the commands that it has
  * sent are still executed, up to the first failure. */

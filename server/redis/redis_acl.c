@@ -25,7 +25,7 @@ bool redis_admits(struct redis_call *c)
     struct rpc_error error;
 
     if (logs_in && c->s->head != NULL) { /* What is under way stays his who asked. */
-        c->stays = true;
+        c->is_deferred = true;
         return false;
     }
     if ((logs_in && !principal_is_plain(g)) || c->s->is_begun ||
@@ -87,11 +87,12 @@ bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes sec
         }
         return c->out.buf->len == 0;
     }
-    rc = c->s->is_gone ? rpc_error_set(&error.rpc, KV_EDENIED, "gone")
-                       : principal_login(c->s->principal, user, secret, NULL, &error);
-    c->is_last = c->s->is_gone; /* What follows is not done for somebody else. */
+    rc = c->s->is_closing
+             ? rpc_error_set(&error.rpc, KV_EDENIED, "gone")
+             : principal_login(c->s->principal, user, secret, NULL, &error);
+    c->is_last = c->s->is_closing; /* What follows is not done for somebody else. */
     if (rc == KV_EAGAIN) {
-        c->stays = true;
+        c->is_deferred = true;
     } else if (error.is_wrong_secret) {
         resp_error(c->out, WRONGPASS);
     } else if (rc == KV_EDENIED) {
@@ -147,7 +148,7 @@ static void permissions_print(struct buf *b, const struct user *row)
     }
 }
 
-static void user_tell(struct redis_call *c, const struct user_item *item)
+static void user_write(struct redis_call *c, const struct user_item *item)
 {
     struct buf line;
     struct user row;
@@ -175,7 +176,7 @@ static void user_tell(struct redis_call *c, const struct user_item *item)
 }
 
 /* USERS, LIST, GETUSER name */
-static void users_tell(struct redis_call *c)
+static void users_write(struct redis_call *c)
 {
     struct user_item item;
     size_t count = 0;
@@ -193,7 +194,7 @@ static void users_tell(struct redis_call *c)
     for (uint32_t i = 0; auth_user_at(c->n, i, &item); i++) {
         if (!user_name_is_reserved(item.name) &&
             (c->a.count == 2 || kv_bytes_equal(item.name, c->a.v[2]))) {
-            user_tell(c, &item);
+            user_write(c, &item);
             count++;
         }
     }
@@ -210,7 +211,7 @@ void redis_cmd_acl(struct redis_call *c)
         resp_bulk(c->out, redis_user(c->s));
     } else if (redis_sub_is(c, "users", 2) || redis_sub_is(c, "list", 2) ||
                redis_sub_is(c, "getuser", 3)) {
-        users_tell(c);
+        users_write(c);
     } else if (redis_sub_is(c, "cat", 2)) {
         resp_list(c->out, RESP_ARRAY, (size_t)__builtin_popcount(USER_ACTIONS));
         for (uint32_t left = USER_ACTIONS; left != 0; left &= left - 1) {

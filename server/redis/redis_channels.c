@@ -14,7 +14,7 @@
 #include "server/request/conn.h"
 
 enum {
-    NEWS_BYTES_ENOUGH = 1024 * 1024,
+    BROADCAST_BYTES_ENOUGH = 1024 * 1024,
     PATTERN_WORK = 16,
     FAN_OUT_TIMES = 4, /* Of the door's bytes_max: all messages of a turn. */
 };
@@ -44,15 +44,15 @@ static enum channel_kind kind_of(const char *name)
 
 /* ---- channels ---- */
 
-static struct name_table *table_of(struct redis *auth, enum channel_kind kind)
+static struct name_table *table_of(struct redis *frontend, enum channel_kind kind)
 {
-    return kind == CHANNEL_PATTERN ? &auth->patterns : &auth->channels;
+    return kind == CHANNEL_PATTERN ? &frontend->patterns : &frontend->channels;
 }
 
-static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
+static struct channel *channel_get(struct redis *frontend, enum channel_kind kind,
                                    struct kv_bytes name)
 {
-    struct channel *ch = name_table_find(table_of(auth, kind), (uint8_t)kind, name);
+    struct channel *ch = name_table_find(table_of(frontend, kind), (uint8_t)kind, name);
 
     if (ch == NULL) {
         ch = kv_mem_zalloc(sizeof *ch + name.len);
@@ -60,19 +60,19 @@ static struct channel *channel_get(struct redis *auth, enum channel_kind kind,
             memcpy(ch + 1, name.data, name.len);
             ch->named = (struct named){.kind = (uint8_t)kind,
                                        .name = kv_bytes(ch + 1, name.len)};
-            name_table_add(table_of(auth, kind), &ch->named);
-            auth->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
+            name_table_add(table_of(frontend, kind), &ch->named);
+            frontend->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
         }
     }
     return ch;
 }
 
-static void channel_release(struct redis *auth, struct channel *ch)
+static void channel_release(struct redis *frontend, struct channel *ch)
 {
     if (ch->all == 0) {
-        name_table_remove(table_of(auth, (enum channel_kind)ch->named.kind),
+        name_table_remove(table_of(frontend, (enum channel_kind)ch->named.kind),
                           &ch->named);
-        auth->patterns_bytes -=
+        frontend->patterns_bytes -=
             ch->named.kind == CHANNEL_PATTERN ? ch->named.name.len : 0;
         kv_mem_free(ch->there);
         kv_mem_free(ch);
@@ -80,9 +80,9 @@ static void channel_release(struct redis *auth, struct channel *ch)
 }
 
 /* Forgets the subscribers of one node, or with UINT32_MAX of all. */
-static void node_forget(struct redis *auth, uint32_t position)
+static void node_forget(struct redis *frontend, uint32_t position)
 {
-    struct name_table *tables[] = {&auth->channels, &auth->patterns};
+    struct name_table *tables[] = {&frontend->channels, &frontend->patterns};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(tables); i++) {
         for (struct channel *ch = name_table_next(tables[i], NULL), *next; ch != NULL;
@@ -94,38 +94,38 @@ static void node_forget(struct redis *auth, uint32_t position)
                 ch->all -= ch->there[position];
                 ch->there[position] = 0;
             }
-            channel_release(auth, ch);
+            channel_release(frontend, ch);
         }
     }
 }
 
-void redis_channels_free(struct redis *auth)
+void redis_channels_free(struct redis *frontend)
 {
-    node_forget(auth, UINT32_MAX);
-    name_table_close(&auth->channels);
-    name_table_close(&auth->patterns);
+    node_forget(frontend, UINT32_MAX);
+    name_table_close(&frontend->channels);
+    name_table_close(&frontend->patterns);
 }
 
 /* ---- other nodes ---- */
 
-static bool is_told(const struct node *n, uint32_t position)
+static bool is_recipient(const struct node *n, uint32_t position)
 {
     return n->nodes[position].id != 0 && n->nodes[position].id != n->config.id &&
            n->map.level >= LEVEL_REDIS && n->phase != NODE_HALTED;
 }
 
-static void news_send(struct redis *auth)
+static void broadcast_send(struct redis *frontend)
 {
-    struct node *n = auth->node;
+    struct node *n = frontend->node;
 
-    for (uint32_t i = 0; i < n->nodes_end && auth->news.len > 0; i++) {
-        if (is_told(n, i) &&
-            (auth->news.error != 0 ||
-             !peers_channels(n, n->nodes[i].id, buf_bytes(&auth->news)))) {
-            auth->told &= ~((uint64_t)1 << i);
+    for (uint32_t i = 0; i < n->nodes_end && frontend->broadcast.len > 0; i++) {
+        if (is_recipient(n, i) &&
+            (frontend->broadcast.error != 0 ||
+             !peers_channels(n, n->nodes[i].id, buf_bytes(&frontend->broadcast)))) {
+            frontend->synced_nodes &= ~((uint64_t)1 << i);
         }
     }
-    redis_rest(&auth->news);
+    redis_buf_reset(&frontend->broadcast);
 }
 
 static void record_begin(struct buf *b, uint8_t kind, struct kv_bytes name)
@@ -140,18 +140,19 @@ static void count_write(struct buf *b, const struct channel *ch)
     resp_int((struct resp_out){.buf = b}, ch->here);
 }
 
-static void news_added(struct redis *auth)
+static void broadcast_send_if_full(struct redis *frontend)
 {
-    if (auth->news.len >= NEWS_BYTES_ENOUGH || auth->news.error != 0) {
-        news_send(auth);
+    if (frontend->broadcast.len >= BROADCAST_BYTES_ENOUGH ||
+        frontend->broadcast.error != 0) {
+        broadcast_send(frontend);
     }
 }
 
 /* All counts, behind a record of no kind, which voids the earlier ones. */
-static bool counts_send(struct redis *auth, uint32_t node)
+static bool counts_send(struct redis *frontend, uint32_t node)
 {
-    struct name_table *tables[] = {&auth->channels, &auth->patterns};
-    struct buf *b = &auth->news;
+    struct name_table *tables[] = {&frontend->channels, &frontend->patterns};
+    struct buf *b = &frontend->broadcast;
     bool ok = true;
 
     record_begin(b, CHANNEL_KINDS, kv_bytes(NULL, 0));
@@ -162,38 +163,40 @@ static bool counts_send(struct redis *auth, uint32_t node)
             if (ch->here > 0) {
                 count_write(b, ch);
             }
-            if (b->len >= NEWS_BYTES_ENOUGH) {
-                ok = b->error == 0 && peers_channels(auth->node, node, buf_bytes(b));
+            if (b->len >= BROADCAST_BYTES_ENOUGH) {
+                ok =
+                    b->error == 0 && peers_channels(frontend->node, node, buf_bytes(b));
                 buf_reset(b);
             }
         }
     }
-    ok = ok && b->error == 0 && peers_channels(auth->node, node, buf_bytes(b));
-    redis_rest(b);
+    ok = ok && b->error == 0 && peers_channels(frontend->node, node, buf_bytes(b));
+    redis_buf_reset(b);
     return ok;
 }
 
 void redis_tell_peers(struct node *n)
 {
-    struct redis *auth = n->redis;
+    struct redis *frontend = n->redis;
 
-    if (auth == NULL) {
+    if (frontend == NULL) {
         return;
     }
-    auth->turn_work = auth->turn_messages = 0;
-    if (auth->news.len > 0) {
-        news_send(auth);
+    frontend->loop_work = frontend->loop_push_bytes = 0;
+    if (frontend->broadcast.len > 0) {
+        broadcast_send(frontend);
     }
-    for (uint32_t i = 0;
-         auth->has_listened && n->now_ms >= auth->tell_ms && i < n->nodes_end; i++) {
-        if ((auth->told >> i & 1) != 0 || !is_told(n, i) ||
+    for (uint32_t i = 0; frontend->had_subscribers &&
+                         n->now_ms >= frontend->sync_retry_ms && i < n->nodes_end;
+         i++) {
+        if ((frontend->synced_nodes >> i & 1) != 0 || !is_recipient(n, i) ||
             !peers_is_up(n, n->nodes[i].id)) {
             continue;
         }
-        if (counts_send(auth, n->nodes[i].id)) {
-            auth->told |= (uint64_t)1 << i;
+        if (counts_send(frontend, n->nodes[i].id)) {
+            frontend->synced_nodes |= (uint64_t)1 << i;
         } else {
-            auth->tell_ms =
+            frontend->sync_retry_ms =
                 n->now_ms + n->config.election_timeout_ms; /* Its link is full. */
         }
     }
@@ -204,7 +207,7 @@ void redis_link_lost(struct node *n, uint32_t node)
     uint32_t position = n->redis == NULL ? UINT32_MAX : node_position(n, node);
 
     if (position != UINT32_MAX) {
-        n->redis->told &= ~((uint64_t)1 << position);
+        n->redis->synced_nodes &= ~((uint64_t)1 << position);
         node_forget(n->redis, position);
     }
 }
@@ -212,7 +215,7 @@ void redis_link_lost(struct node *n, uint32_t node)
 /* ---- messages ---- */
 
 /* To those who may watch `watched`. */
-static void channel_deliver(struct redis *auth, const struct channel *ch,
+static void channel_deliver(struct redis *frontend, const struct channel *ch,
                             struct kv_bytes watched, struct kv_bytes name,
                             struct kv_bytes message)
 {
@@ -221,10 +224,10 @@ static void channel_deliver(struct redis *auth, const struct channel *ch,
 
     for (const struct subscription *sub = ch->first; sub != NULL; sub = sub->next) {
         struct redis_session *s = sub->session;
-        struct resp_out out = {&auth->note, s->is_3};
+        struct resp_out out = {&frontend->push, s->is_3};
         bool is_tight = false;
 
-        if (s->is_gone || !principal_may(s->principal, USER_WATCH, watched)) {
+        if (s->is_closing || !principal_may(s->principal, USER_WATCH, watched)) {
             continue;
         }
         resp_list(out, RESP_PUSH, is_pattern ? 4 : 3);
@@ -234,77 +237,79 @@ static void channel_deliver(struct redis *auth, const struct channel *ch,
         }
         resp_bulk(out, name);
         resp_bulk(out, message);
-        auth->turn_work += auth->note.len;
-        auth->turn_messages += auth->note.len;
-        if (auth->note.error != 0 ||
-            auth->turn_messages > FAN_OUT_TIMES * auth->bytes_max ||
-            conn_resp_unread(auth->node, s->conn, &is_tight) + s->held_bytes >
+        frontend->loop_work += frontend->push.len;
+        frontend->loop_push_bytes += frontend->push.len;
+        if (frontend->push.error != 0 ||
+            frontend->loop_push_bytes > FAN_OUT_TIMES * frontend->bytes_max ||
+            conn_resp_unread(frontend->node, s->conn, &is_tight) + s->held_bytes >
                 2 * REDIS_UNREAD_BYTES_MAX) {
             redis_finish(s, true); /* It must not miss one and not know. */
         }
-        redis_say(s, buf_bytes(&auth->note));
-        buf_reset(&auth->note);
+        redis_reply_queue(s, buf_bytes(&frontend->push));
+        buf_reset(&frontend->push);
     }
-    redis_rest(&auth->note);
+    redis_buf_reset(&frontend->push);
 }
 
 /* At worst, to hold a name against all patterns. */
-static size_t patterns_work(const struct redis *auth, struct kv_bytes name)
+static size_t patterns_work(const struct redis *frontend, struct kv_bytes name)
 {
-    return (size_t)auth->patterns.count * PATTERN_WORK +
-           auth->patterns_bytes * name.len / 4;
+    return (size_t)frontend->patterns.count * PATTERN_WORK +
+           frontend->patterns_bytes * name.len / 4;
 }
 
 /* Gives it to this node's subscribers, if there is a message. Returns those of all
  * nodes. */
-static uint32_t deliver(struct redis *auth, enum channel_kind kind,
+static uint32_t deliver(struct redis *frontend, enum channel_kind kind,
                         struct kv_bytes name, const struct kv_bytes *message)
 {
-    const struct channel *ch = name_table_find(&auth->channels, (uint8_t)kind, name);
+    const struct channel *ch =
+        name_table_find(&frontend->channels, (uint8_t)kind, name);
     uint32_t count = ch == NULL ? 0 : ch->all;
 
     if (ch != NULL && message != NULL) {
-        channel_deliver(auth, ch, name, name, *message);
+        channel_deliver(frontend, ch, name, name, *message);
     }
     if (kind != CHANNEL_PLAIN) {
         return count;
     }
-    auth->turn_work += patterns_work(auth, name);
-    for (ch = name_table_next(&auth->patterns, NULL); ch != NULL;
-         ch = name_table_next(&auth->patterns, &ch->named)) {
+    frontend->loop_work += patterns_work(frontend, name);
+    for (ch = name_table_next(&frontend->patterns, NULL); ch != NULL;
+         ch = name_table_next(&frontend->patterns, &ch->named)) {
         if (!eval_glob(ch->named.name, name)) {
             continue;
         }
         count += ch->all;
         if (message != NULL) {
-            channel_deliver(auth, ch, name, name, *message);
+            channel_deliver(frontend, ch, name, name, *message);
         }
     }
     return count;
 }
 
-void redis_deliver_of_keys(struct redis *auth, struct kv_bytes key,
-                           struct kv_bytes name, struct kv_bytes message)
+void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
+                            struct kv_bytes name, struct kv_bytes message)
 {
-    const struct channel *ch = name_table_find(&auth->channels, CHANNEL_PLAIN, name);
+    const struct channel *ch =
+        name_table_find(&frontend->channels, CHANNEL_PLAIN, name);
 
     if (ch != NULL) {
-        channel_deliver(auth, ch, key, name, message);
+        channel_deliver(frontend, ch, key, name, message);
     }
-    for (uint32_t i = 0; i < auth->key_patterns_count; i++) {
-        if (eval_glob(auth->key_patterns[i]->named.name, name)) {
-            channel_deliver(auth, auth->key_patterns[i], key, name, message);
+    for (uint32_t i = 0; i < frontend->key_patterns_count; i++) {
+        if (eval_glob(frontend->key_patterns[i]->named.name, name)) {
+            channel_deliver(frontend, frontend->key_patterns[i], key, name, message);
         }
     }
 }
 
-static uint32_t publish(struct redis *auth, enum channel_kind kind,
+static uint32_t publish(struct redis *frontend, enum channel_kind kind,
                         struct kv_bytes name, struct kv_bytes message)
 {
-    record_begin(&auth->news, (uint8_t)kind, name);
-    resp_bulk((struct resp_out){.buf = &auth->news}, message);
-    news_added(auth);
-    return deliver(auth, kind, name, &message);
+    record_begin(&frontend->broadcast, (uint8_t)kind, name);
+    resp_bulk((struct resp_out){.buf = &frontend->broadcast}, message);
+    broadcast_send_if_full(frontend);
+    return deliver(frontend, kind, name, &message);
 }
 
 uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
@@ -326,10 +331,10 @@ void redis_publish_all(struct node *n, struct kv_bytes published)
     }
 }
 
-static int count_take(struct redis *auth, uint32_t position, enum channel_kind kind,
+static int count_take(struct redis *frontend, uint32_t position, enum channel_kind kind,
                       struct kv_bytes name, uint32_t count)
 {
-    struct channel *ch = channel_get(auth, kind, name);
+    struct channel *ch = channel_get(frontend, kind, name);
 
     if (ch == NULL) {
         return KV_ENOMEM;
@@ -337,20 +342,20 @@ static int count_take(struct redis *auth, uint32_t position, enum channel_kind k
     ch->there = ch->there != NULL ? ch->there
                                   : kv_mem_zalloc(STORE_NODES_MAX * sizeof *ch->there);
     if (ch->there == NULL) {
-        channel_release(auth, ch);
+        channel_release(frontend, ch);
         return KV_ENOMEM;
     }
     ch->all += count - ch->there[position];
     ch->there[position] = count;
-    channel_release(auth, ch);
+    channel_release(frontend, ch);
     return 0;
 }
 
 int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
 {
-    struct redis *auth = redis_frontend(n);
+    struct redis *frontend = redis_frontend(n);
     uint32_t position = node_position(n, from);
-    int rc = auth == NULL ? KV_ENOMEM : 0;
+    int rc = frontend == NULL ? KV_ENOMEM : 0;
 
     while (rc == 0 && body.len > 0 && position != UINT32_MAX) {
         struct resp_item kind, name, what;
@@ -363,12 +368,13 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
                 (what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX)) {
             rc = KV_EPROTO;
         } else if (kind.number == CHANNEL_KINDS) {
-            node_forget(auth, position);
+            node_forget(frontend, position);
         } else if (what.type == '$') {
-            (void)deliver(auth, (enum channel_kind)kind.number, name.text, &what.text);
+            (void)deliver(frontend, (enum channel_kind)kind.number, name.text,
+                          &what.text);
         } else {
-            rc = count_take(auth, position, (enum channel_kind)kind.number, name.text,
-                            (uint32_t)what.number);
+            rc = count_take(frontend, position, (enum channel_kind)kind.number,
+                            name.text, (uint32_t)what.number);
         }
     }
     return rc;
@@ -378,53 +384,53 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
 
 static bool is_key_pattern(uint8_t kind, struct kv_bytes name)
 {
-    return kind == CHANNEL_PATTERN && redis_is_of_keys(name);
+    return kind == CHANNEL_PATTERN && redis_is_keyspace_name(name);
 }
 
 /* It has got its first subscriber here, or lost its last. */
-static void key_pattern_note(struct redis *auth, const struct channel *ch)
+static void key_pattern_note(struct redis *frontend, const struct channel *ch)
 {
     uint32_t at = 0;
 
     if (ch->here > 0) {
-        KV_ASSERT(auth->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
-        auth->key_patterns[auth->key_patterns_count++] = ch;
+        KV_ASSERT(frontend->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
+        frontend->key_patterns[frontend->key_patterns_count++] = ch;
         return;
     }
-    while (auth->key_patterns[at] != ch) {
+    while (frontend->key_patterns[at] != ch) {
         at++;
     }
-    auth->key_patterns[at] = auth->key_patterns[--auth->key_patterns_count];
+    frontend->key_patterns[at] = frontend->key_patterns[--frontend->key_patterns_count];
 }
 
 /* `change` is 1 or -1. */
 static void subscription_count(struct subscription *sub, uint32_t change)
 {
-    struct redis *auth = sub->session->auth;
+    struct redis *frontend = sub->session->frontend;
 
     sub->channel->here += change;
     sub->channel->all += change;
     sub->session->subscribed[sub->named.kind] += change;
-    auth->subscriptions += change;
-    auth->key_subscriptions += redis_is_of_keys(sub->named.name) ? change : 0;
-    auth->has_listened = true;
+    frontend->subscriptions += change;
+    frontend->key_subscriptions += redis_is_keyspace_name(sub->named.name) ? change : 0;
+    frontend->had_subscribers = true;
     if (is_key_pattern(sub->named.kind, sub->named.name) &&
         sub->channel->here == (change == 1 ? 1 : 0)) {
-        key_pattern_note(auth, sub->channel);
+        key_pattern_note(frontend, sub->channel);
     }
-    count_write(&auth->news, sub->channel);
-    news_added(auth);
+    count_write(&frontend->broadcast, sub->channel);
+    broadcast_send_if_full(frontend);
 }
 
 static bool subscribe(struct redis_session *s, enum channel_kind kind,
                       struct kv_bytes name)
 {
-    struct channel *ch = channel_get(s->auth, kind, name);
+    struct channel *ch = channel_get(s->frontend, kind, name);
     struct subscription *sub = ch == NULL ? NULL : kv_mem_zalloc(sizeof *sub);
 
     if (sub == NULL) {
         if (ch != NULL) {
-            channel_release(s->auth, ch);
+            channel_release(s->frontend, ch);
         }
         return false;
     }
@@ -447,7 +453,7 @@ static void unsubscribe(struct subscription *sub)
     }
     name_table_remove(&sub->session->subscriptions, &sub->named);
     subscription_count(sub, UINT32_MAX);
-    channel_release(sub->session->auth, sub->channel);
+    channel_release(sub->session->frontend, sub->channel);
     kv_mem_free(sub);
 }
 
@@ -471,10 +477,10 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
     if (!principal_permissions(s->principal, &permissions)) {
         return true;
     }
-    if (kind != CHANNEL_PATTERN && !redis_is_of_keys(name)) {
+    if (kind != CHANNEL_PATTERN && !redis_is_keyspace_name(name)) {
         return (user_actions_on(permissions, name) & USER_WATCH) != 0;
     }
-    head.len = redis_is_of_keys(name) ? 0 : head.len;
+    head.len = redis_is_keyspace_name(name) ? 0 : head.len;
     while (user_right_next(&permissions, &right)) {
         if ((right.actions & USER_WATCH) != 0 &&
             memcmp(right.prefix.data, head.data, KV_MIN(right.prefix.len, head.len)) ==
@@ -525,17 +531,18 @@ static bool name_fits(struct redis_call *c, struct kv_bytes name)
     return name.len <= EVAL_CHANNEL_BYTES_MAX;
 }
 
-static bool has_place(struct redis *auth, enum channel_kind kind, struct kv_bytes name)
+static bool has_capacity(struct redis *frontend, enum channel_kind kind,
+                         struct kv_bytes name)
 {
     const struct channel *ch =
-        name_table_find(table_of(auth, kind), (uint8_t)kind, name);
+        name_table_find(table_of(frontend, kind), (uint8_t)kind, name);
 
-    return auth->subscriptions < REDIS_CHANNELS_MAX &&
+    return frontend->subscriptions < REDIS_CHANNELS_MAX &&
            (kind != CHANNEL_PATTERN || ch != NULL ||
-            (auth->patterns.count < REDIS_PATTERNS_MAX &&
-             auth->patterns_bytes + name.len <= REDIS_PATTERNS_BYTES_MAX)) &&
+            (frontend->patterns.count < REDIS_PATTERNS_MAX &&
+             frontend->patterns_bytes + name.len <= REDIS_PATTERNS_BYTES_MAX)) &&
            (!is_key_pattern((uint8_t)kind, name) || (ch != NULL && ch->here > 0) ||
-            auth->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
+            frontend->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
 }
 
 void redis_cmd_subscribe(struct redis_call *c)
@@ -550,7 +557,7 @@ void redis_cmd_subscribe(struct redis_call *c)
             redis_refuse(c, USER_WATCH);
             return;
         }
-        if (is_new && !has_place(c->s->auth, kind, c->a.v[i])) {
+        if (is_new && !has_capacity(c->s->frontend, kind, c->a.v[i])) {
             resp_error(
                 c->out,
                 "ERR subscription limit reached: %d subscriptions and %d keyspace "
@@ -600,14 +607,14 @@ void redis_cmd_publish(struct redis_call *c)
                    "ERR Pub/Sub needs feature level %d; run: kvctl cluster upgrade",
                    LEVEL_REDIS);
     } else if (name_fits(c, c->a.v[1]) && redis_may(c, USER_WRITE, c->a.v[1])) {
-        resp_int(c->out,
-                 publish(c->s->auth, kind_of(c->command->name), c->a.v[1], c->a.v[2]));
+        resp_int(c->out, publish(c->s->frontend, kind_of(c->command->name), c->a.v[1],
+                                 c->a.v[2]));
     }
 }
 
 static void names_list(struct redis_call *c, enum channel_kind kind)
 {
-    const struct name_table *all = &c->s->auth->channels;
+    const struct name_table *all = &c->s->frontend->channels;
     size_t count = 0, work = 0;
 
     if (c->a.count > 2 && !name_fits(c, c->a.v[2])) {
@@ -630,7 +637,7 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
             count++;
         }
     }
-    c->s->auth->turn_work += (size_t)all->count * 64;
+    c->s->frontend->loop_work += (size_t)all->count * 64;
     resp_list_before(c->out, 0, RESP_ARRAY, count);
 }
 
@@ -644,12 +651,12 @@ void redis_cmd_pubsub(struct redis_call *c)
         c->a.count <= 3) {
         names_list(c, kind);
     } else if (redis_sub_is(c, "numpat", 2)) {
-        resp_int(c->out, c->s->auth->patterns.count);
+        resp_int(c->out, c->s->frontend->patterns.count);
     } else if (redis_sub_is(c, is_shard ? "shardnumsub" : "numsub", -2)) {
         resp_list(c->out, RESP_ARRAY, 2 * (size_t)(c->a.count - 2));
         for (uint32_t i = 2; i < c->a.count; i++) {
             const struct channel *ch =
-                name_table_find(&c->s->auth->channels, (uint8_t)kind, c->a.v[i]);
+                name_table_find(&c->s->frontend->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
             resp_int(c->out,

@@ -179,10 +179,10 @@ void redis_cmd_client(struct redis_call *c)
 {
     struct redis_session *s = c->s;
     bool names = redis_sub_is(c, "setname", 3);
-    bool tells = redis_sub_is(c, "setinfo", 4) &&
-                 (resp_is(c->a.v[2], "lib-name") || resp_is(c->a.v[2], "lib-ver"));
+    bool sets_info = redis_sub_is(c, "setinfo", 4) &&
+                     (resp_is(c->a.v[2], "lib-name") || resp_is(c->a.v[2], "lib-ver"));
 
-    if (names || tells) {
+    if (names || sets_info) {
         char *name = names                            ? s->name
                      : resp_is(c->a.v[2], "lib-name") ? s->library
                                                       : s->version;
@@ -200,13 +200,13 @@ void redis_cmd_client(struct redis_call *c)
         bool sees_all = resp_is(c->a.v[1], "list") &&
                         principal_may(s->principal, USER_ADMIN, kv_bytes(NULL, 0));
 
-        for (const struct redis_session *at = s->auth->sessions; at != NULL;
+        for (const struct redis_session *at = s->frontend->sessions; at != NULL;
              at = at->next) {
-            if (at == s || (!at->is_gone && sees_all)) {
+            if (at == s || (!at->is_closing && sees_all)) {
                 client_line(c, at);
             }
         }
-        redis_answer_text(c);
+        redis_reply_text(c);
     } else if (redis_sub_is(c, "no-evict", 3) || redis_sub_is(c, "no-touch", 3)) {
         redis_cmd_ok(c); /* Nothing is ever evicted. */
     } else {

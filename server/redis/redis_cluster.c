@@ -16,10 +16,10 @@
 
 enum {
     /* Then a node is left out, and its neighbours have its part. */
-    FACE_SILENT_MS = 1500,
+    TOPOLOGY_SILENT_MS = 1500,
 };
 
-struct face {
+struct topology {
     const struct map_node *nodes[KV_NODES_MAX];
     uint32_t count;
     bool is_up; /* Most nodes are heard; else clients must ask another one. */
@@ -31,42 +31,42 @@ void redis_node_name(const struct node *n, uint32_t node, char out[41])
                    (unsigned long long)bootstrap_cluster_told(n));
 }
 
-const struct map_node *redis_own_address(const struct node *n, struct map_node *room)
+const struct map_node *redis_own_address(const struct node *n, struct map_node *space)
 {
     const struct map_node *m = map_node_find(&n->map, n->config.id);
     const struct node_address *own = node_address_find(n, n->config.id);
 
-    *room = (struct map_node){.id = n->config.id};
+    *space = (struct map_node){.id = n->config.id};
     if (own != NULL) {
-        memcpy(room->host, own->host, sizeof room->host);
-        room->client_port = own->client_port;
+        memcpy(space->host, own->host, sizeof space->host);
+        space->client_port = own->client_port;
     }
-    return m != NULL ? m : room;
+    return m != NULL ? m : space;
 }
 
-static struct face face_of(const struct node *n)
+static struct topology topology_of(const struct node *n)
 {
-    struct face f = {0};
-    uint32_t all = 0, heard = 0;
+    struct topology f = {0};
+    uint32_t all = 0, reachable = 0;
 
     for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
         const struct map_node *m = &n->map.nodes[i];
         bool counts =
             !m->is_reader && (m->state == MAP_HERE || m->state == MAP_LEAVING);
-        bool is_heard =
-            m->state != MAP_JOINING && peers_silent_ms(n, m->id) < FACE_SILENT_MS;
+        bool is_reachable =
+            m->state != MAP_JOINING && peers_silent_ms(n, m->id) < TOPOLOGY_SILENT_MS;
 
         all += counts;
-        heard += counts && is_heard;
-        if (is_heard) {
+        reachable += counts && is_reachable;
+        if (is_reachable) {
             f.nodes[f.count++] = m;
         }
     }
-    f.is_up = 2 * heard > all;
+    f.is_up = 2 * reachable > all;
     return f;
 }
 
-static uint32_t first_slot(const struct face *f, uint32_t i)
+static uint32_t first_slot(const struct topology *f, uint32_t i)
 {
     return i * KV_SLOTS / f->count;
 }
@@ -100,7 +100,8 @@ static void shard_write(struct resp_out out, const struct map_node *m, const cha
 }
 
 /* SLOTS, SHARDS */
-static void cluster_ranges(struct redis_call *c, const struct face *f, bool as_shards)
+static void cluster_ranges(struct redis_call *c, const struct topology *f,
+                           bool as_shards)
 {
     char name[41];
 
@@ -125,7 +126,7 @@ static void cluster_ranges(struct redis_call *c, const struct face *f, bool as_s
     }
 }
 
-static void cluster_nodes(struct redis_call *c, const struct face *f)
+static void cluster_nodes(struct redis_call *c, const struct topology *f)
 {
     char name[41];
 
@@ -138,10 +139,10 @@ static void cluster_nodes(struct redis_call *c, const struct face *f)
                     m->id == c->n->config.id ? "myself," : "", m->id, first_slot(f, i),
                     first_slot(f, i + 1) - 1);
     }
-    redis_answer_text(c);
+    redis_reply_text(c);
 }
 
-static void cluster_info(struct redis_call *c, const struct face *f)
+static void cluster_info(struct redis_call *c, const struct topology *f)
 {
     redis_print(
         c->out.buf,
@@ -151,7 +152,7 @@ static void cluster_info(struct redis_call *c, const struct face *f)
         f->is_up ? "ok" : "fail", KV_SLOTS, f->is_up ? KV_SLOTS : 0,
         f->is_up ? 0 : KV_SLOTS, f->count, f->count,
         (unsigned long long)c->n->map.epoch, c->n->config.id);
-    redis_answer_text(c);
+    redis_reply_text(c);
 }
 
 void redis_cmd_cluster(struct redis_call *c)
@@ -159,7 +160,7 @@ void redis_cmd_cluster(struct redis_call *c)
     static const char *const changes[] = {"meet",     "addslots",  "addslotsrange",
                                           "delslots", "setslot",   "failover",
                                           "forget",   "replicate", "reset"};
-    struct face f = face_of(c->n);
+    struct topology f = topology_of(c->n);
     bool shows = redis_sub_is(c, "slots", 2) || redis_sub_is(c, "shards", 2) ||
                  redis_sub_is(c, "nodes", 2);
     char name[41];
@@ -225,9 +226,9 @@ static void sentinel_describe(struct redis_call *c, const struct map_node *m,
 
 void redis_cmd_sentinel(struct redis_call *c)
 {
-    struct face f = face_of(c->n);
-    struct map_node room;
-    const struct map_node *own = redis_own_address(c->n, &room);
+    struct topology f = topology_of(c->n);
+    struct map_node space;
+    const struct map_node *own = redis_own_address(c->n, &space);
     uint32_t others = f.count - KV_MIN(f.count, 1u);
     char port[RESP_NUMBER_BYTES];
     size_t count = 0;

@@ -10,26 +10,26 @@
 
 /* The run that one of this slot cannot pass; NULL: there is none, and *out_is_full says
  * whether the session has enough under way. */
-static struct redis_part *in_the_way(const struct redis_session *s,
-                                     struct eval_head head, bool *out_is_full)
+static struct redis_part *blocking_part_find(const struct redis_session *s,
+                                             struct eval_head head, bool *out_is_full)
 {
-    uint32_t runs = 0;
+    uint32_t batches = 0;
     size_t bytes = 0;
 
     for (struct redis_part *p = s->head; p != NULL; p = p->next) {
-        if (p->state == PART_DONE || p->state == PART_RIDING) {
+        if (p->state == PART_DONE || p->state == PART_MERGED) {
             continue;
         }
         if ((p->head.slot == head.slot ||
              ((p->head.flags | head.flags) & EVAL_LOOSE) != 0) &&
-            !KV_BUG(s->auth->node->config, K117)) {
+            !KV_BUG(s->frontend->node->config, K117)) {
             return p;
         }
-        runs += p->is_write && p->tells;
+        batches += p->is_write && p->returns_values;
         bytes += p->body.len;
     }
     *out_is_full =
-        runs >= REDIS_WINDOW_LEAST + s->window || bytes >= REDIS_SENT_BYTES_MAX;
+        batches >= REDIS_WINDOW_LEAST + s->window || bytes >= REDIS_SENT_BYTES_MAX;
     return NULL;
 }
 
@@ -45,17 +45,17 @@ static bool may_join(const struct redis_call *c, const struct redis_part *p,
 /* False: there is no place for its answer. */
 static bool join(struct redis_session *s, struct redis_part *p)
 {
-    struct redis_part *place = p->last_rider;
+    struct redis_part *last = p->last_merged;
 
-    if (place != s->tail) {
-        place = redis_part_push(s, PART_RIDING);
-        if (place == NULL) {
+    if (last != s->tail) {
+        last = redis_part_push(s, PART_MERGED);
+        if (last == NULL) {
             return false;
         }
-        p->last_rider->next_rider = place;
-        p->last_rider = place;
+        p->last_merged->next_merged = last;
+        p->last_merged = last;
     }
-    place->own++;
+    last->own++;
     p->count++;
     return true;
 }
@@ -65,15 +65,15 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
 {
     struct redis_session *s = c->s;
     bool is_full = false;
-    struct redis_part *p = in_the_way(s, head, &is_full);
+    struct redis_part *p = blocking_part_find(s, head, &is_full);
 
-    c->stays = true;
+    c->is_deferred = true;
     if (is_full || s->parts >= REDIS_PARTS_MAX) {
         return NULL;
     }
     if (p != NULL) {
-        c->stays = is_alone || !may_join(c, p, head) || !join(s, p);
-        return c->stays ? NULL : p;
+        c->is_deferred = is_alone || !may_join(c, p, head) || !join(s, p);
+        return c->is_deferred ? NULL : p;
     }
     s->window = s->head == NULL && s->in_at == 0 ? 0 : s->window;
     p = redis_part_push(s, PART_OPEN);
@@ -81,14 +81,14 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
         return NULL;
     }
     *(s->open == NULL ? &s->open : &s->open_last->next_open) = p;
-    s->open_last = p->last_rider = p;
+    s->open_last = p->last_merged = p;
     p->head = head;
     p->head.flags |= EVAL_FREES;
     p->is_alone = is_alone;
     p->max_age_ms = s->max_age_ms;
     p->count = p->own = 1;
     eval_head_encode(&p->body, &head);
-    c->stays = false;
+    c->is_deferred = false;
     return p;
 }
 
@@ -111,7 +111,7 @@ struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
         p->count = p->own = 0;
         c->s->is_waiting = true;
     }
-    c->stays = true;
+    c->is_deferred = true;
     return p;
 }
 
@@ -122,7 +122,8 @@ bool redis_slot_of(const struct redis_call *c, uint16_t *out)
     if (c->s->db == 0 && keys.first == keys.end) {
         return false;
     }
-    *out = c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->auth->slots[c->s->db];
+    *out =
+        c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->frontend->slots[c->s->db];
     return true;
 }
 
@@ -145,7 +146,7 @@ static void spread(struct redis_call *c, struct eval_head head)
 {
     struct redis_session *s = c->s;
 
-    s->auth->turn_work += (size_t)c->a.count * 16;
+    s->frontend->loop_work += (size_t)c->a.count * 16;
     /* A key that is refused must not find others deleted already. */
     for (uint32_t i = 1; c->is_write && s->spread_at == 0 && i < c->a.count; i++) {
         if (!principal_may(s->principal, USER_DELETE, c->a.v[i])) {
@@ -191,7 +192,7 @@ void redis_cmd_keyed(struct redis_call *c)
         resp_command(&p->body, c->all);
     }
     p->is_write |= c->is_write;
-    p->tells |=
+    p->returns_values |=
         (c->command->flags & (CMD_R | CMD_SCRIPT)) != 0 || c->command->name[0] == 'g';
     p->token = c->token;
     buf_append_bytes(&p->lock, c->lock);

@@ -23,12 +23,12 @@ void redis_print(struct buf *b, const char *format, ...)
     buf_append_bytes(b, kv_bytes_str(line));
 }
 
-void redis_answer_text(struct redis_call *c)
+void redis_reply_text(struct redis_call *c)
 {
     struct kv_bytes text;
 
     if (c->out.buf->error != 0 ||
-        arena_copy(&c->s->auth->scratch, buf_bytes(c->out.buf), &text) != 0) {
+        arena_copy(&c->s->frontend->scratch, buf_bytes(c->out.buf), &text) != 0) {
         c->out.buf->error = KV_ENOMEM;
         return;
     }
@@ -63,7 +63,7 @@ static void info_node(struct redis_call *c)
 {
     const struct node *n = c->n;
     unsigned long long up_s = (n->now_ms - n->start_ms) / 1000;
-    struct map_node room;
+    struct map_node space;
     struct conns_stats conns;
     char name[41];
 
@@ -76,12 +76,12 @@ static void info_node(struct redis_call *c)
             "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:%.24s%016llx\r\n"
             "tcp_port:%u\r\nuptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\n",
             8 * sizeof(void *), name, (unsigned long long)n->boot_nonce,
-            redis_own_address(n, &room)->client_port, up_s, up_s / 86400);
+            redis_own_address(n, &space)->client_port, up_s, up_s / 86400);
     }
     if (section(c, "clients", "Clients")) {
         redis_print(c->out.buf,
                     "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:0\r\n",
-                    c->s->auth->sessions_count, n->config.max_connections);
+                    c->s->frontend->sessions_count, n->config.max_connections);
     }
     if (section(c, "stats", "Stats")) {
         redis_print(
@@ -91,10 +91,10 @@ static void info_node(struct redis_call *c)
             "rejected_connections:%llu\r\nevicted_keys:0\r\npubsub_channels:%u\r\n"
             "pubsub_patterns:%u\r\n",
             (unsigned long long)conns.accepted,
-            (unsigned long long)c->s->auth->commands,
+            (unsigned long long)c->s->frontend->commands,
             (unsigned long long)conns.bytes_in, (unsigned long long)conns.bytes_out,
-            (unsigned long long)conns.refused, c->s->auth->channels.count,
-            c->s->auth->patterns.count);
+            (unsigned long long)conns.refused, c->s->frontend->channels.count,
+            c->s->frontend->patterns.count);
     }
 }
 
@@ -114,15 +114,15 @@ static uint64_t rows_bytes(const struct node *n)
  * for the keys to be counted. */
 void redis_cmd_info(struct redis_call *c)
 {
-    const uint64_t *keys = c->s->auth->keys;
+    const uint64_t *keys = c->s->frontend->keys;
 
     if (c->a.count == 1 || is_named(c, "keyspace") || is_named(c, "all")) {
-        c->stays = is_named(c, "keyspace") && c->s->head != NULL;
-        if (!c->stays) {
-            redis_census(c, is_named(c, "keyspace"));
+        c->is_deferred = is_named(c, "keyspace") && c->s->head != NULL;
+        if (!c->is_deferred) {
+            redis_key_count_refresh(c, is_named(c, "keyspace"));
         }
     }
-    if (c->stays || c->out.buf->len > 0) {
+    if (c->is_deferred || c->out.buf->len > 0) {
         return;
     }
     info_node(c);
@@ -152,7 +152,7 @@ void redis_cmd_info(struct redis_call *c)
             }
         }
     }
-    redis_answer_text(c);
+    redis_reply_text(c);
 }
 
 void redis_cmd_role(struct redis_call *c)
@@ -166,11 +166,11 @@ void redis_cmd_role(struct redis_call *c)
 void redis_cmd_time(struct redis_call *c)
 {
     int64_t ms = (int64_t)c->n->env->ops->wall_ms(c->n->env);
-    char room[RESP_NUMBER_BYTES];
+    char space[RESP_NUMBER_BYTES];
 
     resp_list(c->out, RESP_ARRAY, 2);
-    resp_bulk(c->out, resp_print_int(ms / 1000, room));
-    resp_bulk(c->out, resp_print_int(ms % 1000 * 1000, room));
+    resp_bulk(c->out, resp_print_int(ms / 1000, space));
+    resp_bulk(c->out, resp_print_int(ms % 1000 * 1000, space));
 }
 
 /* ---- CONFIG ---- */

@@ -57,7 +57,7 @@ enum redis_part_state {
     PART_OPEN,
     PART_SENT,
     PART_PARKED,
-    PART_RIDING, /* Its commands travel in an earlier part of their slot. */
+    PART_MERGED, /* Its commands travel in an earlier part of their slot. */
     PART_DONE,
 };
 
@@ -66,22 +66,22 @@ enum redis_part_state {
 struct redis_part {
     struct redis_part *next;
     struct redis_part *next_open;
-    struct redis_part *next_rider, *last_rider;
+    struct redis_part *next_merged, *last_merged;
     struct redis_session *session;
     enum redis_part_state state;
     enum redis_join join;
     bool is_last; /* Of those that are joined. */
     bool is_write;
-    bool tells;    /* Values. */
-    bool is_alone; /* No neighbour joins it. */
-    bool is_own;   /* As request_run.is_own. */
+    bool returns_values; /* Values. */
+    bool is_alone;       /* No neighbour joins it. */
+    bool is_own;         /* As request_run.is_own. */
     struct eval_head head;
     uint32_t count; /* Units of `body` that have no answer yet. */
     uint32_t own;   /* Of them, the first ones, whose answers come here. */
     uint32_t tries;
     uint32_t max_age_ms; /* Of a read; 0: it is linearizable. */
     group_id group;      /* SENT, is_write */
-    uint32_t lane;       /* SENT, is_write */
+    uint32_t dedup_id;   /* SENT, is_write */
     uint64_t begin_us;
     uint64_t token; /* KVD FENCE; 0: none. */
     struct buf lock, body, answer;
@@ -97,19 +97,19 @@ enum channel_kind {
 struct channel;
 struct redis_lock_call;
 struct redis_walk;
-struct redis_place;
+struct redis_cursor;
 struct redis_script;
 
 struct redis_session {
-    struct redis *auth;
+    struct redis *frontend;
     struct redis_session *prev, *next; /* Of all. */
     struct redis_session *next_ready;
     uint64_t conn;
     struct principal *principal; /* NULL: the node has no door. */
     uint64_t begin_ms, last_ms;
-    bool is_gone;  /* The client has, or is being closed. */
-    bool is_freed; /* Its conn is. */
-    bool is_deaf;  /* No more input counts. */
+    bool is_closing;    /* The client has, or is being closed. */
+    bool is_closed;     /* Its conn is. */
+    bool ignores_input; /* No more input counts. */
     bool is_ready, is_stalled;
 
     /* What it has chosen. */
@@ -137,7 +137,7 @@ struct redis_session {
     struct redis_walk *walk;
 
     /* MULTI and WATCH. */
-    bool is_multi, is_spoiled, multi_writes, has_slot;
+    bool is_multi, multi_failed, multi_writes, has_slot;
     uint16_t multi_slot;
     uint32_t multi_count, watched_count;
     struct buf multi, watched; /* Commands; bulk strings: a row's key, its revision. */
@@ -156,7 +156,7 @@ struct redis_session {
 };
 
 /* What numbered writes to one group need. A lane has one under way at a time. */
-struct redis_lanes {
+struct redis_dedup_pool {
     struct buf idle; /* u32 each; the last one is taken first. */
     uint32_t count;
     uint64_t skew_ms; /* The group's time less now_ms; 0: not heard. */
@@ -169,8 +169,8 @@ struct redis {
     size_t in_bytes, held_bytes; /* Of all sessions, */
     size_t bytes_max;            /* and the bound of each of these. */
     size_t gathered_bytes;       /* Of answers that are put together: MGET, KEYS. */
-    size_t turn_messages;        /* Bytes for subscribers in this turn. */
-    size_t turn_work;            /* About bytes, in this turn. */
+    size_t loop_push_bytes;      /* Bytes for subscribers in this turn. */
+    size_t loop_work;            /* About bytes, in this turn. */
     uint64_t commands;
     const struct eval_command *last; /* For eval_command_again(). */
     uint64_t seed;
@@ -185,16 +185,16 @@ struct redis {
     uint32_t spare_count;
     uint64_t seq;
     uint64_t latest_ms, latest_at_ms;
-    struct redis_lanes lanes[KV_GROUPS_MAX];
+    struct redis_dedup_pool dedup[KV_GROUPS_MAX];
 
     struct name_table scripts;
     struct redis_script *scripts_oldest, *scripts_newest;
     size_t scripts_bytes;
 
-    struct redis_place **places; /* REDIS_SCANS_MAX of them, or NULL. */
-    uint32_t place_next;
-    struct redis_walk *census;
-    uint64_t census_next_ms;
+    struct redis_cursor **cursors; /* REDIS_SCANS_MAX of them, or NULL. */
+    uint32_t cursor_next;
+    struct redis_walk *key_count_walk;
+    uint64_t key_count_next_ms;
     uint64_t keys[EVAL_DATABASES]; /* What the last one has counted. */
 
     struct name_table channels, patterns;
@@ -202,11 +202,11 @@ struct redis {
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
     const struct channel *key_patterns[REDIS_KEY_PATTERNS_MAX]; /* Of them. */
     uint32_t key_patterns_count;
-    struct buf news;   /* For all other nodes. */
-    struct buf note;   /* One message for one subscriber. */
-    uint64_t told;     /* Nodes that know all counts, by position. */
-    uint64_t tell_ms;  /* The others are not told before. */
-    bool has_listened; /* Somebody has subscribed here. */
+    struct buf broadcast;   /* For all other nodes. */
+    struct buf push;        /* One message for one subscriber. */
+    uint64_t synced_nodes;  /* Nodes that know all counts, by position. */
+    uint64_t sync_retry_ms; /* The others are not told before. */
+    bool had_subscribers;   /* Somebody has subscribed here. */
 };
 
 /* The command at hand. */
@@ -221,8 +221,8 @@ struct redis_call {
     struct kv_bytes lock; /* KVD FENCE */
     uint64_t token;
     struct resp_out out;
-    bool stays;   /* [out] It has not begun, and is called again. */
-    bool is_last; /* [out] The connection is closed behind its answer. */
+    bool is_deferred; /* [out] It has not begun, and is called again. */
+    bool is_last;     /* [out] The connection is closed behind its answer. */
 };
 
 /* ---- redis.c ---- */
@@ -233,7 +233,7 @@ void redis_wake(struct redis_session *s);
 /* Prefetches the members that every command uses. `s` may be NULL. */
 void redis_session_fetch(const struct redis_session *s);
 /* Empties a buffer, and gives large memory back. */
-void redis_rest(struct buf *b);
+void redis_buf_reset(struct buf *b);
 /* Nothing more is carried out; the client is closed behind its answers, or at once. */
 void redis_finish(struct redis_session *s, bool is_slow);
 void redis_refuse_subcommand(struct redis_call *c);
@@ -256,19 +256,19 @@ struct kv_bytes redis_user(const struct redis_session *s);
 /* ---- redis_part.c ---- */
 
 /* An answer of the door's own, behind all that came before. */
-void redis_say(struct redis_session *s, struct kv_bytes answer);
+void redis_reply_queue(struct redis_session *s, struct kv_bytes answer);
 /* Is there room for more answers? If not, redis_drained() wakes the session. */
-bool redis_may_answer(struct redis_session *s);
+bool redis_may_reply(struct redis_session *s);
 /* Adds to an answer that is put together from many. Where all clients have too much of
  * that or unread, the buffer is starved instead. redis_gathered() gives it back. */
-void redis_gather(struct redis *auth, struct buf *b, struct kv_bytes bytes);
-void redis_gathered(struct redis *auth, struct buf *b);
+void redis_gather(struct redis *frontend, struct buf *b, struct kv_bytes bytes);
+void redis_gathered(struct redis *frontend, struct buf *b);
 /* A new place behind all others; NULL: no memory, and the session is over. */
 struct redis_part *redis_part_push(struct redis_session *s,
                                    enum redis_part_state state);
 /* Sends what is open; with `parked` what may go again, and answers that had no room. */
 void redis_parts_send(struct redis_session *s, bool parked);
-void redis_parts_free(struct redis *auth);
+void redis_parts_free(struct redis *frontend);
 /* One of kvd's errors in the words that Redis clients act on. */
 void redis_error(struct resp_out out, const struct rpc_reply *reply);
 
@@ -304,50 +304,50 @@ void redis_multi_end(struct redis_session *s);
 
 /* EVAL notes its script; EVALSHA becomes an EVAL if the script is known. */
 void redis_script_find(struct redis_call *c);
-void redis_scripts_free(struct redis *auth);
+void redis_scripts_free(struct redis *frontend);
 
 /* ---- redis_walk.c ---- */
 
 /* Has the keys of all databases counted, if that is due; `waits`: now, for this
  * call. */
-void redis_census(struct redis_call *c, bool waits);
+void redis_key_count_refresh(struct redis_call *c, bool waits);
 void redis_walk_free(struct redis_walk *w);
-void redis_places_free(struct redis *auth);
+void redis_cursors_free(struct redis *frontend);
 
 /* ---- redis_channels.c ---- */
 
 /* Implements conn_protocol.reauthorize. */
 void redis_reauthorize(void *session);
 void redis_unsubscribe_all(struct redis_session *s);
-void redis_channels_free(struct redis *auth);
+void redis_channels_free(struct redis *frontend);
 /* To this node's subscribers of the name, and of patterns of keys that match it, who
  * may watch `key`. */
-void redis_deliver_of_keys(struct redis *auth, struct kv_bytes key,
-                           struct kv_bytes name, struct kv_bytes message);
+void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
+                            struct kv_bytes name, struct kv_bytes message);
 
 /* ---- redis_notify.c ---- */
 
 /* Does this name or pattern ask for changes of keys? */
-bool redis_is_of_keys(struct kv_bytes name);
+bool redis_is_keyspace_name(struct kv_bytes name);
 
 /* ---- redis_cluster.c ---- */
 
 /* 40 hex digits and a NUL. */
 void redis_node_name(const struct node *n, uint32_t node, char out[41]);
 /* Where clients reach this node. */
-const struct map_node *redis_own_address(const struct node *n, struct map_node *room);
+const struct map_node *redis_own_address(const struct node *n, struct map_node *space);
 
 /* ---- redis_info.c ---- */
 
 /* Appends text. */
 void redis_print(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
 /* What the call has written so far becomes one verbatim string. */
-void redis_answer_text(struct redis_call *c);
+void redis_reply_text(struct redis_call *c);
 
 /* ---- the commands of server/redis/eval/eval_table.h ---- */
 
-#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_run, \
-                      in_frontend)                                           \
+#define REDIS_DECLARE(name, arity, flags, first, last, step, family, in_eval, \
+                      in_frontend)                                            \
     void redis_cmd_##in_frontend(struct redis_call *c);
 EVAL_COMMANDS(REDIS_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef REDIS_DECLARE

@@ -100,7 +100,7 @@ static void request_send(struct redis_call *c)
     call->deadline_ms = now_ms + o->deadline_ms;
     call->begin_us = node_clock_us(c->n);
     c->s->is_waiting = true;
-    c->stays = true;
+    c->is_deferred = true;
     if (call->request.method == RPC_LOCK_INFO) {
         subrequest_key(c->n, &call->request, call->deadline_ms, request_on_done, c->s);
     } else {
@@ -190,7 +190,7 @@ bool redis_fence_check(struct redis_call *c)
     if (!is_held) {
         audit_command_refused(s->principal, c->all, s->db, call->error.code);
         error_write(c, &call->error);
-        s->is_deaf |= s->is_gone;
+        s->ignores_input |= s->is_closing;
     }
     call_end(s);
     return is_held;
@@ -240,7 +240,7 @@ static void acquire_begin(struct redis_call *c)
         o->ttl_ms = (uint32_t)ttl_ms;
         o->has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
         call->wait_end_ms =
-            wait_ms == 0 || c->s->is_gone ? 0 : c->n->now_ms + (uint64_t)wait_ms;
+            wait_ms == 0 || c->s->is_closing ? 0 : c->n->now_ms + (uint64_t)wait_ms;
         request_send(c);
     }
 }
@@ -308,8 +308,9 @@ void redis_lock_command(struct redis_call *c, enum rpc_method method)
     struct redis_lock_call *call = s->lock_call;
 
     if (call == NULL) {
-        c->stays = s->head != NULL; /* An UNLOCK must not overtake a fenced write. */
-        if (!c->stays) {
+        c->is_deferred =
+            s->head != NULL; /* An UNLOCK must not overtake a fenced write. */
+        if (!c->is_deferred) {
             command_begin(c, method);
         }
         return;
@@ -328,7 +329,7 @@ void redis_lock_command(struct redis_call *c, enum rpc_method method)
         resp_int(c->out, call->result);
         token_remember(s, call->request.key, (uint64_t)call->result);
     }
-    s->is_deaf |= s->is_gone && (call->error.code != 0 || call->is_cancelled);
+    s->ignores_input |= s->is_closing && (call->error.code != 0 || call->is_cancelled);
     call_end(s);
 }
 
@@ -348,7 +349,7 @@ static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *
 void redis_lock_cancel(struct redis_session *s)
 {
     struct redis_lock_call *call = s->lock_call;
-    struct node *n = s->auth->node;
+    struct node *n = s->frontend->node;
     struct rpc_request request;
 
     if (call == NULL || call->wait_end_ms == 0 || call->is_cancelled) {

@@ -10,18 +10,18 @@
 
 static void unwatch(struct redis_session *s)
 {
-    s->auth->in_bytes -= s->watched.len;
-    redis_rest(&s->watched);
+    s->frontend->in_bytes -= s->watched.len;
+    redis_buf_reset(&s->watched);
     s->watched_count = 0;
     s->has_slot = false;
 }
 
 void redis_multi_end(struct redis_session *s)
 {
-    s->auth->in_bytes -= s->multi.len;
-    redis_rest(&s->multi);
+    s->frontend->in_bytes -= s->multi.len;
+    redis_buf_reset(&s->multi);
     s->multi_count = 0;
-    s->is_multi = s->is_spoiled = s->multi_writes = false;
+    s->is_multi = s->multi_failed = s->multi_writes = false;
     unwatch(s);
 }
 
@@ -50,7 +50,7 @@ static bool keys_fit(struct redis_call *c)
 }
 
 /* What was appended behind `mark` counts as input. False: it is too much, and gone. */
-static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
+static bool input_charge(struct redis_call *c, struct buf *b, size_t mark)
 {
     struct redis_session *s = c->s;
     bool is_large = (b->error != 0 && !b->is_starved) ||
@@ -58,7 +58,7 @@ static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
 
     if (is_large || b->error != 0 ||
         (b->len > REDIS_INPUT_BYTES_LEAST &&
-         s->auth->in_bytes > 2 * s->auth->bytes_max)) {
+         s->frontend->in_bytes > 2 * s->frontend->bytes_max)) {
         buf_rewind(b, mark);
         resp_error(
             c->out, "%s",
@@ -67,7 +67,7 @@ static bool keeps(struct redis_call *c, struct buf *b, size_t mark)
                      : "TRYAGAIN the node's memory for input is used up");
         return false;
     }
-    s->auth->in_bytes += b->len - mark;
+    s->frontend->in_bytes += b->len - mark;
     return true;
 }
 
@@ -82,14 +82,14 @@ void redis_multi_queue(struct redis_call *c)
         resp_error(c->out, CROSSSLOT);
     } else {
         resp_command(&s->multi, c->all);
-        if (keeps(c, &s->multi, mark)) {
+        if (input_charge(c, &s->multi, mark)) {
             s->multi_count++;
             s->multi_writes |= c->is_write || resp_is(c->a.v[0], "publish");
             resp_simple(c->out, "QUEUED");
             return;
         }
     }
-    s->is_spoiled = true;
+    s->multi_failed = true;
 }
 
 void redis_cmd_multi(struct redis_call *c)
@@ -116,8 +116,8 @@ void redis_cmd_exec(struct redis_call *c)
 {
     struct redis_session *s = c->s;
     struct eval_head head = {
-        .db = s->db, .slot = s->has_slot ? s->multi_slot : s->auth->slots[s->db]};
-    char room[RESP_NUMBER_BYTES];
+        .db = s->db, .slot = s->has_slot ? s->multi_slot : s->frontend->slots[s->db]};
+    char space[RESP_NUMBER_BYTES];
     struct redis_part *p;
     struct resp_out body;
 
@@ -125,7 +125,7 @@ void redis_cmd_exec(struct redis_call *c)
         resp_error(c->out, "ERR EXEC without MULTI");
         return;
     }
-    if (s->is_spoiled) {
+    if (s->multi_failed) {
         resp_error(c->out,
                    "EXECABORT Transaction discarded because of previous errors.");
         redis_multi_end(s);
@@ -140,11 +140,11 @@ void redis_cmd_exec(struct redis_call *c)
     body = (struct resp_out){.buf = &p->body};
     resp_list(body, RESP_ARRAY, 2 + 2 * (size_t)s->watched_count);
     resp_str(body, "kvd.exec");
-    resp_bulk(body, resp_print_int(s->multi_count, room));
+    resp_bulk(body, resp_print_int(s->multi_count, space));
     buf_append_bytes(&p->body, buf_bytes(&s->watched));
     buf_append_bytes(&p->body, buf_bytes(&s->multi));
     p->head = head;
-    p->tells = true;
+    p->returns_values = true;
     /* A read might be asked of a replica that is behind what WATCH has seen. */
     p->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
     redis_multi_end(s);
@@ -153,7 +153,8 @@ void redis_cmd_exec(struct redis_call *c)
 /* Argument `i` as its row's key, in the scratch arena; empty: no memory. */
 static struct kv_bytes row_key(struct redis_call *c, uint32_t i)
 {
-    char *key = arena_alloc(&c->s->auth->scratch, EVAL_PREFIX_BYTES + c->a.v[i].len);
+    char *key =
+        arena_alloc(&c->s->frontend->scratch, EVAL_PREFIX_BYTES + c->a.v[i].len);
     size_t prefix;
 
     if (key == NULL) {
@@ -181,7 +182,7 @@ static void watch_note(struct redis_call *c)
         resp_bulk(watched, row_key(c, i));
         resp_bulk(watched, rev.text);
     }
-    if (keeps(c, &s->watched, mark)) {
+    if (input_charge(c, &s->watched, mark)) {
         s->watched_count += c->a.count - 1;
         resp_simple(c->out, "OK");
     }
@@ -211,7 +212,7 @@ void redis_cmd_watch(struct redis_call *c)
             redis_part_add(p, (struct resp_args){words, 3}, false);
         }
     }
-    s->has_slot &= s->is_multi || s->watched_count > 0 || c->stays;
+    s->has_slot &= s->is_multi || s->watched_count > 0 || c->is_deferred;
 }
 
 void redis_cmd_unwatch(struct redis_call *c)

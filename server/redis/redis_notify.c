@@ -26,12 +26,12 @@ static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
     return key.len >= prefix.len && memcmp(key.data, prefix.data, prefix.len) == 0;
 }
 
-bool redis_is_of_keys(struct kv_bytes name)
+bool redis_is_keyspace_name(struct kv_bytes name)
 {
     return begins_with(name, kv_bytes_str("__key"));
 }
 
-static void change_tell(struct redis *auth, const struct history_change *change)
+static void change_notify(struct redis *frontend, const struct history_change *change)
 {
     struct kv_bytes event = kv_bytes_str(event_of(change)), key;
     char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
@@ -45,10 +45,10 @@ static void change_tell(struct redis *auth, const struct history_change *change)
     key = kv_bytes(change->key.data + len, change->key.len - len);
     len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
     memcpy(name + len, key.data, key.len);
-    redis_deliver_of_keys(auth, change->key, kv_bytes(name, len + key.len), event);
+    redis_keyspace_deliver(frontend, change->key, kv_bytes(name, len + key.len), event);
     (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
                    (const char *)event.data);
-    redis_deliver_of_keys(auth, change->key, kv_bytes_str(name), key);
+    redis_keyspace_deliver(frontend, change->key, kv_bytes_str(name), key);
 }
 
 void redis_on_batch(struct node *n, const struct history *h)
@@ -67,7 +67,7 @@ void redis_on_batch(struct node *n, const struct history *h)
     while (history_take(&batch.changes, &change)) {
         if (!begins_with(change.key, kv_bytes_str(REDIS_OWN_PREFIX))) {
             if (change.cause != HISTORY_TOUCH) {
-                change_tell(n->redis, &change);
+                change_notify(n->redis, &change);
             }
         }
     }
@@ -81,7 +81,7 @@ void redis_on_gap(struct node *n)
     for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
         for (const struct named *sub = name_table_next(&s->subscriptions, NULL);
              sub != NULL; sub = name_table_next(&s->subscriptions, sub)) {
-            if (redis_is_of_keys(sub->name)) {
+            if (redis_is_keyspace_name(sub->name)) {
                 redis_finish(s, false);
             }
         }

@@ -38,13 +38,13 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply)
 
 struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_state state)
 {
-    struct redis *auth = s->auth;
-    struct redis_part *p = auth->spare;
+    struct redis *frontend = s->frontend;
+    struct redis_part *p = frontend->spare;
 
     if (p != NULL) {
-        auth->spare = p->next;
-        auth->spare_count--;
-        kv_prefetch(auth->spare, sizeof *p);
+        frontend->spare = p->next;
+        frontend->spare_count--;
+        kv_prefetch(frontend->spare, sizeof *p);
         kv_prefetch(p->body.data, FETCH_LINE_BYTES);
     } else {
         p = kv_mem_zalloc(sizeof *p);
@@ -81,23 +81,23 @@ static void part_pop(struct redis_session *s)
 
     s->head = p->next;
     s->parts--;
-    if (s->auth->spare_count >= PARTS_SPARE_MAX) {
+    if (s->frontend->spare_count >= PARTS_SPARE_MAX) {
         part_free(p);
         return;
     }
     buf_reset(&p->lock);
-    redis_rest(&p->body);
-    p->next = s->auth->spare;
-    s->auth->spare = p;
-    s->auth->spare_count++;
+    redis_buf_reset(&p->body);
+    p->next = s->frontend->spare;
+    s->frontend->spare = p;
+    s->frontend->spare_count++;
 }
 
-void redis_parts_free(struct redis *auth)
+void redis_parts_free(struct redis *frontend)
 {
-    while (auth->spare != NULL) {
-        struct redis_part *p = auth->spare;
+    while (frontend->spare != NULL) {
+        struct redis_part *p = frontend->spare;
 
-        auth->spare = p->next;
+        frontend->spare = p->next;
         part_free(p);
     }
 }
@@ -106,8 +106,8 @@ void redis_parts_free(struct redis *auth)
 
 static void write_out(struct redis_session *s, struct kv_bytes answer)
 {
-    if (!s->is_gone && answer.len > 0) {
-        buf_append_bytes(conn_resp_out(s->auth->node, s->conn), answer);
+    if (!s->is_closing && answer.len > 0) {
+        buf_append_bytes(conn_resp_out(s->frontend->node, s->conn), answer);
     }
 }
 
@@ -117,7 +117,7 @@ static void hold(struct redis_part *p, struct kv_bytes answer)
 
     buf_append_bytes(&p->answer, answer);
     p->session->held_bytes += p->answer.len - before;
-    p->session->auth->held_bytes += p->answer.len - before;
+    p->session->frontend->held_bytes += p->answer.len - before;
     if (p->answer.error != 0) {
         /* Later answers would be taken for this one. */
         redis_finish(p->session, false);
@@ -129,46 +129,46 @@ static bool has_room(struct redis_session *s, bool is_first)
 {
     bool is_tight = false;
     size_t unread =
-        s->is_gone ? 0 : conn_resp_unread(s->auth->node, s->conn, &is_tight);
+        s->is_closing ? 0 : conn_resp_unread(s->frontend->node, s->conn, &is_tight);
 
     if (!is_first) {
         unread += s->held_bytes;
-        is_tight |= s->auth->held_bytes > s->auth->bytes_max;
+        is_tight |= s->frontend->held_bytes > s->frontend->bytes_max;
     }
     s->is_stalled |= is_tight || unread >= REDIS_UNREAD_BYTES_MAX;
     return !is_tight && unread < REDIS_UNREAD_BYTES_MAX;
 }
 
-bool redis_may_answer(struct redis_session *s)
+bool redis_may_reply(struct redis_session *s)
 {
     return has_room(s, s->head == NULL);
 }
 
-void redis_gather(struct redis *auth, struct buf *b, struct kv_bytes bytes)
+void redis_gather(struct redis *frontend, struct buf *b, struct kv_bytes bytes)
 {
     size_t before = b->len;
     struct conns_stats conns;
 
     if (b->error == 0 && b->len + bytes.len > PART_LARGE_BYTES) {
-        conns_stats_get(auth->node->conns, &conns);
-        b->is_starved =
-            auth->gathered_bytes + conns.output_bytes > 2 * auth->bytes_max + b->len;
+        conns_stats_get(frontend->node->conns, &conns);
+        b->is_starved = frontend->gathered_bytes + conns.output_bytes >
+                        2 * frontend->bytes_max + b->len;
         b->error = b->is_starved ? KV_ENOMEM : 0;
     }
     buf_append_bytes(b, bytes);
-    auth->gathered_bytes += b->len - before;
+    frontend->gathered_bytes += b->len - before;
 }
 
-void redis_gathered(struct redis *auth, struct buf *b)
+void redis_gathered(struct redis *frontend, struct buf *b)
 {
-    auth->gathered_bytes -= b->len;
-    redis_rest(b);
+    frontend->gathered_bytes -= b->len;
+    redis_buf_reset(b);
 }
 
 /* What all keys have said, as one answer. */
 static void joined_answer(struct redis_session *s, const struct redis_part *last)
 {
-    struct resp_out out = {.buf = conn_resp_out(s->auth->node, s->conn)};
+    struct resp_out out = {.buf = conn_resp_out(s->frontend->node, s->conn)};
 
     if (s->joined_error.len > 0 && !(last->is_write && s->joined_count > 0)) {
         buf_append_bytes(out.buf, buf_bytes(&s->joined_error));
@@ -201,17 +201,17 @@ static void join(struct redis_session *s, const struct redis_part *p)
         }
     } else {
         s->joined_count += item.number;
-        redis_gather(s->auth, &s->joined, rest);
+        redis_gather(s->frontend, &s->joined, rest);
     }
     if (!p->is_last) {
         return;
     }
-    if (!s->is_gone) {
+    if (!s->is_closing) {
         joined_answer(s, p);
     }
     s->joined_count = 0;
-    redis_gathered(s->auth, &s->joined);
-    redis_rest(&s->joined_error);
+    redis_gathered(s->frontend, &s->joined);
+    redis_buf_reset(&s->joined_error);
 }
 
 /* Hands on the answers that have their turn. */
@@ -239,8 +239,8 @@ static void drain(struct redis_session *s)
             }
         }
         s->held_bytes -= p->answer.len;
-        s->auth->held_bytes -= p->answer.len;
-        redis_rest(&p->answer);
+        s->frontend->held_bytes -= p->answer.len;
+        redis_buf_reset(&p->answer);
         if (p->state != PART_DONE) {
             return;
         }
@@ -248,11 +248,11 @@ static void drain(struct redis_session *s)
     }
 }
 
-void redis_say(struct redis_session *s, struct kv_bytes answer)
+void redis_reply_queue(struct redis_session *s, struct kv_bytes answer)
 {
     struct redis_part *p;
 
-    if (answer.len == 0 || s->is_gone) {
+    if (answer.len == 0 || s->is_closing) {
         return;
     }
     if (s->head == NULL) {
@@ -271,13 +271,13 @@ void redis_say(struct redis_session *s, struct kv_bytes answer)
 
 /* Gives `count` answers to the parts that they are for. `is_one`: it is the same for
  * all. */
-static void hand_out(struct redis_part *p, struct kv_bytes answers, uint32_t count,
-                     bool is_one)
+static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
+                               uint32_t count, bool is_one)
 {
     struct redis_session *s = p->session;
 
     p->count -= count;
-    for (; count > 0; p = p->next_rider) {
+    for (; count > 0; p = p->next_merged) {
         uint32_t own = KV_MIN(p->own, count);
         struct kv_bytes mine = answers;
 
@@ -291,7 +291,7 @@ static void hand_out(struct redis_part *p, struct kv_bytes answers, uint32_t cou
         mine.len = is_one ? 0 : own < count ? mine.len - answers.len : mine.len;
         if (p->join == JOIN_NONE && p->answer.len == 0 &&
             (mine.len <= PART_SMALL_BYTES || has_room(s, true)) &&
-            (p == s->head || KV_BUG(s->auth->node->config, K125))) {
+            (p == s->head || KV_BUG(s->frontend->node->config, K125))) {
             write_out(s, mine);
         } else {
             hold(p, mine);
@@ -307,7 +307,7 @@ static void part_end(struct redis_part *p)
     struct redis_session *s = p->session;
     struct redis_part *next = p;
 
-    for (; next != NULL && next->own == 0; next = next->next_rider) {
+    for (; next != NULL && next->own == 0; next = next->next_merged) {
         next->state = PART_DONE;
     }
     if (next != NULL) {
@@ -318,13 +318,13 @@ static void part_end(struct redis_part *p)
         next->count = p->count;
         next->head = p->head;
         next->is_write = p->is_write;
-        next->tells = p->tells;
+        next->returns_values = p->returns_values;
         next->max_age_ms = p->max_age_ms;
         next->state = PART_PARKED;
         s->parked++;
     }
     drain(s);
-    if (s->in.len > 0 || s->is_freed || s->parked > 0) {
+    if (s->in.len > 0 || s->is_closed || s->parked > 0) {
         redis_wake(s);
     }
 }
@@ -338,15 +338,16 @@ static void part_refuse(struct redis_part *p, uint32_t count, int code,
     buf_init(&text, REDIS_SPARE_BYTES_MAX);
     redis_error((struct resp_out){.buf = &text},
                 &(struct rpc_reply){.error = code, .error_detail = why});
-    hand_out(
+    replies_distribute(
         p, text.error == 0 ? buf_bytes(&text) : kv_bytes_str("-UNKNOWN no memory\r\n"),
         count, true);
     buf_close(&text);
-    p->session->is_deaf |= p->session->is_gone; /* Nobody will see how the rest went. */
+    p->session->ignores_input |=
+        p->session->is_closing; /* Nobody will see how the rest went. */
 }
 
 /* A number at the front of a text, behind `word`. */
-static bool number_behind(struct kv_bytes text, const char *word, int64_t *out)
+static bool number_after(struct kv_bytes text, const char *word, int64_t *out)
 {
     size_t begin = strlen(word), end = begin;
 
@@ -358,8 +359,8 @@ static bool number_behind(struct kv_bytes text, const char *word, int64_t *out)
 }
 
 /* Did it do nothing, and is worth another try? */
-static bool part_corrects(struct node *n, struct redis_part *p,
-                          const struct rpc_reply *reply)
+static bool part_prepare_retry(struct node *n, struct redis_part *p,
+                               const struct rpc_reply *reply)
 {
     struct redis_session *s = p->session;
     int64_t number;
@@ -373,13 +374,12 @@ static bool part_corrects(struct node *n, struct redis_part *p,
     if (p->tries++ >= PART_TRIES_MAX) {
         return false;
     }
-    if (reply->error == KV_ESESSION &&
-        number_behind(reply->error_detail, "", &number)) {
-        s->auth->lanes[p->group].skew_ms = (uint64_t)number - n->now_ms;
+    if (reply->error == KV_ESESSION && number_after(reply->error_detail, "", &number)) {
+        s->frontend->dedup[p->group].skew_ms = (uint64_t)number - n->now_ms;
         return true;
     }
     if ((p->head.flags & EVAL_LOOSE) != 0 && reply->error == 0 &&
-        number_behind(reply->value, "-" EVAL_ELSEWHERE, &number) && number < KV_SLOTS) {
+        number_after(reply->value, "-" EVAL_ELSEWHERE, &number) && number < KV_SLOTS) {
         p->head.slot = (uint16_t)number;
         p->head.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
@@ -403,28 +403,28 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
                       reply->error, now_us - KV_MIN(now_us, p->begin_us));
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
-        struct buf *idle = &s->auth->lanes[p->group].idle;
+        struct buf *idle = &s->frontend->dedup[p->group].idle;
 
-        buf_append(idle, &p->lane, sizeof p->lane);
+        buf_append(idle, &p->dedup_id, sizeof p->dedup_id);
         buf_rewind(idle, idle->len);
     }
     s->window = reply->value.len > PART_LARGE_BYTES
                     ? 0
                     : KV_MIN(s->window + 1, (uint32_t)REDIS_PARTS_MAX);
-    if (part_corrects(n, p, reply)) {
+    if (part_prepare_retry(n, p, reply)) {
         part_end(p);
         return;
     }
     if (reply->error != 0) {
         part_refuse(p, p->count, reply->error, reply->error_detail);
     } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
-               s->auth->held_bytes > 2 * s->auth->bytes_max) {
+               s->frontend->held_bytes > 2 * s->frontend->bytes_max) {
         part_refuse(
             p, count, KV_EUNKNOWN,
             kv_bytes_str(
                 "the command was executed, but the node has no memory for its reply"));
     } else {
-        hand_out(p, reply->value, count, false);
+        replies_distribute(p, reply->value, count, false);
     }
     for (uint32_t i = 0; p->count > 0 && i < count; i++) {
         KV_ASSERT(resp_skip(&rest));
@@ -439,26 +439,27 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 /* ---- sending ---- */
 
 /* Numbers a write, so that the router may send it again. */
-static void part_number(struct redis *auth, struct redis_part *p, struct rpc_options *o)
+static void part_number(struct redis *frontend, struct redis_part *p,
+                        struct rpc_options *o)
 {
-    struct node *n = auth->node;
+    struct node *n = frontend->node;
     group_id group = n->map.slots[p->head.slot] % KV_GROUPS_MAX;
-    struct redis_lanes *lanes = &auth->lanes[group];
+    struct redis_dedup_pool *dedup = &frontend->dedup[group];
 
     p->group = group;
-    if (lanes->idle.len > 0) {
-        buf_rewind(&lanes->idle, lanes->idle.len - sizeof p->lane);
-        memcpy(&p->lane, lanes->idle.data + lanes->idle.len, sizeof p->lane);
+    if (dedup->idle.len > 0) {
+        buf_rewind(&dedup->idle, dedup->idle.len - sizeof p->dedup_id);
+        memcpy(&p->dedup_id, dedup->idle.data + dedup->idle.len, sizeof p->dedup_id);
     } else {
-        p->lane = lanes->count++;
+        p->dedup_id = dedup->count++;
     }
-    if (auth->latest_at_ms != n->now_ms || auth->latest_ms == 0) {
-        auth->latest_at_ms = n->now_ms;
-        auth->latest_ms = times_latest_ms(n);
+    if (frontend->latest_at_ms != n->now_ms || frontend->latest_ms == 0) {
+        frontend->latest_at_ms = n->now_ms;
+        frontend->latest_ms = times_latest_ms(n);
     }
-    o->session = (auth->seed >> 1) + 1 + ((uint64_t)group << 32 | p->lane);
-    o->seq = ++auth->seq;
-    o->stamp = lanes->skew_ms != 0 ? n->now_ms + lanes->skew_ms : auth->latest_ms;
+    o->session = (frontend->seed >> 1) + 1 + ((uint64_t)group << 32 | p->dedup_id);
+    o->seq = ++frontend->seq;
+    o->stamp = dedup->skew_ms != 0 ? n->now_ms + dedup->skew_ms : frontend->latest_ms;
     o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
               RPC_OPT_BIT(RPC_OPT_stamp);
     p->session->written[group / 64] |= (uint64_t)1 << (group % 64);
@@ -467,7 +468,7 @@ static void part_number(struct redis *auth, struct redis_part *p, struct rpc_opt
 static void part_send(struct redis_part *p)
 {
     struct redis_session *s = p->session;
-    struct node *n = s->auth->node;
+    struct node *n = s->frontend->node;
     struct request *req = NULL;
     struct rpc_options *o;
     size_t len = p->body.len;
@@ -491,7 +492,7 @@ static void part_send(struct redis_part *p)
     o->deadline_ms = n->config.redis_deadline_ms;
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
-        part_number(s->auth, p, o);
+        part_number(s->frontend, p, o);
     } else if (p->max_age_ms > 0) {
         o->level = RPC_STALE;
         o->max_age_ms = p->max_age_ms;

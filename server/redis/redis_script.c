@@ -26,76 +26,76 @@ struct redis_script {
 
 /* ---- the cache ---- */
 
-static void oldest_forget(struct redis *auth)
+static void oldest_forget(struct redis *frontend)
 {
-    struct redis_script *s = auth->scripts_oldest;
+    struct redis_script *s = frontend->scripts_oldest;
 
-    auth->scripts_oldest = s->newer;
-    auth->scripts_bytes -= s->text.len;
-    name_table_remove(&auth->scripts, &s->named);
+    frontend->scripts_oldest = s->newer;
+    frontend->scripts_bytes -= s->text.len;
+    name_table_remove(&frontend->scripts, &s->named);
     kv_mem_free(s);
 }
 
-void redis_scripts_free(struct redis *auth)
+void redis_scripts_free(struct redis *frontend)
 {
-    while (auth->scripts_oldest != NULL) {
-        oldest_forget(auth);
+    while (frontend->scripts_oldest != NULL) {
+        oldest_forget(frontend);
     }
-    name_table_close(&auth->scripts);
+    name_table_close(&frontend->scripts);
 }
 
-static void cache_put(struct redis *auth, struct kv_bytes key, struct kv_bytes text)
+static void cache_put(struct redis *frontend, struct kv_bytes key, struct kv_bytes text)
 {
     struct redis_script *s;
-    uint8_t *behind;
+    uint8_t *text_at;
 
-    if (name_table_find(&auth->scripts, 0, key) != NULL) {
+    if (name_table_find(&frontend->scripts, 0, key) != NULL) {
         return;
     }
-    while (auth->scripts.count >= REDIS_SCRIPTS_MAX ||
-           auth->scripts_bytes + text.len > REDIS_SCRIPTS_BYTES_MAX) {
-        oldest_forget(auth);
+    while (frontend->scripts.count >= REDIS_SCRIPTS_MAX ||
+           frontend->scripts_bytes + text.len > REDIS_SCRIPTS_BYTES_MAX) {
+        oldest_forget(frontend);
     }
     s = kv_mem_zalloc(sizeof *s + key.len + text.len);
     if (s == NULL) {
         return;
     }
-    behind = fields_put_bytes((uint8_t *)(s + 1), key);
-    (void)fields_put_bytes(behind, text);
+    text_at = fields_put_bytes((uint8_t *)(s + 1), key);
+    (void)fields_put_bytes(text_at, text);
     s->named.name = kv_bytes(s + 1, key.len);
-    s->text = kv_bytes(behind, text.len);
-    *(auth->scripts_oldest == NULL ? &auth->scripts_oldest
-                                   : &auth->scripts_newest->newer) = s;
-    auth->scripts_newest = s;
-    auth->scripts_bytes += text.len;
-    name_table_add(&auth->scripts, &s->named);
+    s->text = kv_bytes(text_at, text.len);
+    *(frontend->scripts_oldest == NULL ? &frontend->scripts_oldest
+                                       : &frontend->scripts_newest->newer) = s;
+    frontend->scripts_newest = s;
+    frontend->scripts_bytes += text.len;
+    name_table_add(&frontend->scripts, &s->named);
 }
 
 /* The key of a script's name; what is no name gets one that no script has. */
 static struct kv_bytes key_of_name(struct kv_bytes name,
-                                   char room[SCRIPT_KEY_BYTES + 1])
+                                   char space[SCRIPT_KEY_BYTES + 1])
 {
     size_t len = name.len == SCRIPT_NAME_BYTES ? name.len : 0;
 
-    memcpy(room, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
+    memcpy(space, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
     for (size_t i = 0; i < len; i++) {
-        room[SCRIPT_PREFIX_BYTES + i] = (char)tolower(name.data[i]);
+        space[SCRIPT_PREFIX_BYTES + i] = (char)tolower(name.data[i]);
     }
-    return kv_bytes(room, SCRIPT_PREFIX_BYTES + len);
+    return kv_bytes(space, SCRIPT_PREFIX_BYTES + len);
 }
 
-static struct kv_bytes key_of_text(struct redis *auth, struct kv_bytes text,
-                                   char room[SCRIPT_KEY_BYTES + 1])
+static struct kv_bytes key_of_text(struct redis *frontend, struct kv_bytes text,
+                                   char space[SCRIPT_KEY_BYTES + 1])
 {
-    memcpy(room, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
-    eval_script_name(text, room + SCRIPT_PREFIX_BYTES);
-    auth->turn_work += 2 * text.len;
-    return kv_bytes(room, SCRIPT_KEY_BYTES);
+    memcpy(space, SCRIPT_PREFIX, SCRIPT_PREFIX_BYTES);
+    eval_script_name(text, space + SCRIPT_PREFIX_BYTES);
+    frontend->loop_work += 2 * text.len;
+    return kv_bytes(space, SCRIPT_KEY_BYTES);
 }
 
 static struct redis_part *fetch(struct redis_call *c)
 {
-    struct redis_part *p = redis_fetch(c, c->s->auth->slots[EVAL_DATABASES]);
+    struct redis_part *p = redis_fetch(c, c->s->frontend->slots[EVAL_DATABASES]);
 
     if (p != NULL) {
         p->is_own = true;
@@ -123,19 +123,19 @@ static void text_put_in(struct redis_call *c, struct kv_bytes text)
 
 void redis_script_find(struct redis_call *c)
 {
-    struct redis *auth = c->s->auth;
-    char room[SCRIPT_KEY_BYTES + 1];
-    struct kv_bytes words[] = {kv_bytes_str("get"), key_of_name(c->a.v[1], room)};
+    struct redis *frontend = c->s->frontend;
+    char space[SCRIPT_KEY_BYTES + 1];
+    struct kv_bytes words[] = {kv_bytes_str("get"), key_of_name(c->a.v[1], space)};
     struct kv_bytes rest = buf_bytes(&c->s->fetched);
     const struct redis_script *known;
     struct redis_part *p;
     struct resp_item item;
 
     if (strstr(c->command->name, "sha") == NULL) {
-        cache_put(auth, key_of_text(auth, c->a.v[1], room), c->a.v[1]);
+        cache_put(frontend, key_of_text(frontend, c->a.v[1], space), c->a.v[1]);
         return;
     }
-    known = name_table_find(&auth->scripts, 0, words[1]);
+    known = name_table_find(&frontend->scripts, 0, words[1]);
     if (known != NULL) {
         text_put_in(c, known->text);
     } else if (!c->s->has_fetched) {
@@ -145,7 +145,7 @@ void redis_script_find(struct redis_call *c)
             redis_part_add(p, (struct resp_args){words, 2}, false);
         }
     } else if (resp_next(&rest, &item) && item.type == '$') {
-        cache_put(auth, words[1], item.text);
+        cache_put(frontend, words[1], item.text);
         text_put_in(c, item.text);
     }
 }
@@ -170,7 +170,7 @@ static bool compiles(struct redis_call *c, struct kv_bytes text)
                            .cpu_us =
                                c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
 
-    c->s->auth->turn_work += 64 * text.len;
+    c->s->frontend->loop_work += 64 * text.len;
     if (c->n->run == NULL && eval_new(&c->n->run) != 0) {
         resp_error(c->out, "TRYAGAIN no memory for the script");
         return false;
@@ -180,14 +180,15 @@ static bool compiles(struct redis_call *c, struct kv_bytes text)
 
 static void script_load(struct redis_call *c)
 {
-    char room[SCRIPT_KEY_BYTES + 1];
+    char space[SCRIPT_KEY_BYTES + 1];
     struct kv_bytes words[] = {kv_bytes_str("setnx"),
-                               key_of_text(c->s->auth, c->a.v[2], room), c->a.v[2]};
+                               key_of_text(c->s->frontend, c->a.v[2], space),
+                               c->a.v[2]};
     struct redis_part *p;
 
     if (c->s->has_fetched) {
-        cache_put(c->s->auth, words[1], words[2]);
-        resp_str(c->out, room + SCRIPT_PREFIX_BYTES);
+        cache_put(c->s->frontend, words[1], words[2]);
+        resp_str(c->out, space + SCRIPT_PREFIX_BYTES);
     } else if (compiles(c, words[2])) {
         p = fetch(c);
         if (p != NULL) {
@@ -200,22 +201,22 @@ static void script_exists(struct redis_call *c)
 {
     struct redis_part *p = c->s->has_fetched ? NULL : fetch(c);
     struct kv_bytes rest = buf_bytes(&c->s->fetched);
-    char room[SCRIPT_KEY_BYTES + 1];
+    char space[SCRIPT_KEY_BYTES + 1];
 
     if (c->s->has_fetched) {
         resp_list(c->out, RESP_ARRAY, c->a.count - 2);
     }
     for (uint32_t i = 2; i < c->a.count; i++) {
         struct kv_bytes words[] = {kv_bytes_str("exists"),
-                                   key_of_name(c->a.v[i], room)};
+                                   key_of_name(c->a.v[i], space)};
         struct resp_item stored;
 
         if (p != NULL) {
             redis_part_add(p, (struct resp_args){words, 2}, false);
         } else if (c->s->has_fetched) {
-            resp_int(c->out,
-                     (resp_next(&rest, &stored) && stored.number == 1) ||
-                         name_table_find(&c->s->auth->scripts, 0, words[1]) != NULL);
+            resp_int(c->out, (resp_next(&rest, &stored) && stored.number == 1) ||
+                                 name_table_find(&c->s->frontend->scripts, 0,
+                                                 words[1]) != NULL);
         }
     }
 }
@@ -228,7 +229,7 @@ void redis_cmd_script(struct redis_call *c)
         script_exists(c);
     } else if (redis_sub_is(c, "flush", -2)) {
         if (c->s->has_fetched || redis_may(c, USER_ADMIN, kv_bytes(NULL, 0))) {
-            redis_scripts_free(c->s->auth);
+            redis_scripts_free(c->s->frontend);
             redis_cmd_flush(c);
         }
     } else if (redis_sub_is(c, "kill", 2)) {

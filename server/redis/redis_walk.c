@@ -15,15 +15,15 @@
 
 enum {
     WALK_OWN = EVAL_DATABASES, /* The door's own keys, as one more database. */
-    WALK_PLACE_BITS = 14,
-    WALK_TICKET_BITS = 52 - WALK_PLACE_BITS, /* JavaScript keeps 53. */
+    CURSOR_INDEX_BITS = 14,
+    CURSOR_RANDOM_BITS = 52 - CURSOR_INDEX_BITS, /* JavaScript keeps 53. */
     WALK_STEP_KEYS = 1000,
     WALK_SCAN_KEYS_MAX = 10000,
-    CENSUS_PAUSE_MS = 1000,  /* At least, */
-    CENSUS_PAUSE_TIMES = 20, /* and so many times what the last one took. */
+    KEY_COUNT_PAUSE_MS = 1000,   /* At least, */
+    KEY_COUNT_PAUSE_FACTOR = 20, /* and so many times what the last one took. */
 };
 
-_Static_assert(REDIS_SCANS_MAX == 1 << WALK_PLACE_BITS,
+_Static_assert(REDIS_SCANS_MAX == 1 << CURSOR_INDEX_BITS,
                "a cursor can index every entry");
 
 enum walk_kind {
@@ -38,14 +38,14 @@ struct bound {
     uint8_t bytes[KV_BOUND_BYTES_MAX];
 };
 
-struct redis_place {
+struct redis_cursor {
     uint64_t cursor;
     uint32_t group_at;
     struct bound from;
 };
 
 struct redis_walk {
-    struct redis *auth;
+    struct redis *frontend;
     struct redis_session *session; /* NULL: a census that nobody waits for. */
     enum walk_kind kind;
     uint32_t databases;     /* A bit for each. */
@@ -62,7 +62,7 @@ struct redis_walk {
 
     uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] replicas that hold all. */
     struct buf found;                    /* Bulk strings. */
-    bool is_through;
+    bool is_complete;
 };
 
 static struct kv_bytes bytes_of(const struct bound *b)
@@ -77,7 +77,7 @@ static void bound_set(struct bound *b, struct kv_bytes bytes)
 }
 
 /* Makes it the least bytes behind all that begin with it; empty: there are none. */
-static void bound_behind(struct bound *b)
+static void bound_after_prefix(struct bound *b)
 {
     while (b->len > 0 && b->bytes[b->len - 1] == 0xff) {
         b->len--;
@@ -97,57 +97,58 @@ static void bound_lower(struct bound *end, struct kv_bytes to)
 /* ---- stretches ---- */
 
 /* Sets `db` and `to` for the stretch that begins at `from`. */
-static void stretch_at(struct redis_walk *w, group_id group)
+static void span_at(struct redis_walk *w, group_id group)
 {
-    const struct node *n = w->auth->node;
-    char room[EVAL_PREFIX_BYTES];
-    struct bound behind;
+    const struct node *n = w->frontend->node;
+    char space[EVAL_PREFIX_BYTES];
+    struct bound after;
 
     w->db = 0;
     w->to = w->high;
     for (uint32_t db = 1; db <= WALK_OWN; db++) {
         struct kv_bytes prefix = db == WALK_OWN ? kv_bytes_str(REDIS_OWN_PREFIX)
-                                                : eval_prefix((uint8_t)db, room);
+                                                : eval_prefix((uint8_t)db, space);
 
-        if (n->map.slots[w->auth->slots[db]] != group) {
+        if (n->map.slots[w->frontend->slots[db]] != group) {
             continue;
         }
-        bound_set(&behind, prefix);
-        bound_behind(&behind);
+        bound_set(&after, prefix);
+        bound_after_prefix(&after);
         if (kv_bytes_compare(bytes_of(&w->from), prefix) < 0) {
             bound_lower(&w->to, prefix);
-        } else if (kv_bytes_compare(bytes_of(&w->from), bytes_of(&behind)) < 0) {
+        } else if (kv_bytes_compare(bytes_of(&w->from), bytes_of(&after)) < 0) {
             w->db = db;
-            bound_lower(&w->to, bytes_of(&behind));
+            bound_lower(&w->to, bytes_of(&after));
         }
     }
 }
 
 /* Ends the stretch where the client's rights change. False: he lacks them in it. */
-static bool stretch_is_his(struct redis_walk *w)
+static bool span_is_permitted(struct redis_walk *w)
 {
-    uint8_t room[KV_KEY_BYTES_MAX];
+    uint8_t space[KV_KEY_BYTES_MAX];
     struct kv_bytes permissions, until;
-    bool is_his;
+    bool is_permitted;
 
     if (w->needs == 0 || !principal_permissions(w->session->principal, &permissions)) {
         return true;
     }
-    is_his = user_stretch(permissions, w->needs, bytes_of(&w->from), room, &until);
+    is_permitted =
+        user_stretch(permissions, w->needs, bytes_of(&w->from), space, &until);
     bound_lower(&w->to, until);
-    return is_his;
+    return is_permitted;
 }
 
-static void group_leave_behind(struct redis_walk *w)
+static void group_advance(struct redis_walk *w)
 {
     w->group_at++;
     w->from = w->low;
 }
 
-static void stretch_leave_behind(struct redis_walk *w)
+static void span_advance(struct redis_walk *w)
 {
     if (kv_bytes_equal(bytes_of(&w->to), bytes_of(&w->high))) {
-        group_leave_behind(w);
+        group_advance(w);
     } else {
         w->from = w->to;
     }
@@ -161,7 +162,7 @@ static uint32_t w_of(const struct map_group *g)
 static bool is_wanted(struct redis_walk *w, const struct map_group *g)
 {
     if (g->id == NODE_META_GROUP ||
-        (w->only_led && !node_leads(w->auth->node, g->id))) {
+        (w->only_led && !node_leads(w->frontend->node, g->id))) {
         return false;
     }
     if (w->kind != WALK_WAIT) {
@@ -178,25 +179,25 @@ static bool is_wanted(struct redis_walk *w, const struct map_group *g)
 }
 
 /* The next stretch of the walk's databases; NULL: it is through. */
-static const struct map_group *stretch_next(struct redis_walk *w)
+static const struct map_group *span_next(struct redis_walk *w)
 {
-    const struct map *m = &w->auth->node->map;
+    const struct map *m = &w->frontend->node->map;
 
     while (w->group_at < m->groups_count) {
         const struct map_group *g = &m->groups[w->group_at];
 
         if (!is_wanted(w, g)) {
-            group_leave_behind(w);
+            group_advance(w);
             continue;
         }
-        stretch_at(w, g->id);
+        span_at(w, g->id);
         if (w->kind == WALK_WAIT ||
-            ((w->databases >> w->db & 1) != 0 && stretch_is_his(w))) {
+            ((w->databases >> w->db & 1) != 0 && span_is_permitted(w))) {
             return g;
         }
-        stretch_leave_behind(w);
+        span_advance(w);
     }
-    w->is_through = true;
+    w->is_complete = true;
     return NULL;
 }
 
@@ -206,22 +207,22 @@ void redis_walk_free(struct redis_walk *w)
 {
     if (w != NULL) {
         buf_close(&w->filter);
-        redis_gathered(w->auth, &w->found);
+        redis_gathered(w->frontend, &w->found);
         buf_close(&w->found);
         kv_mem_free(w);
     }
 }
 
-static void census_note(struct redis_walk *w)
+static void key_count_store(struct redis_walk *w)
 {
-    uint64_t now_ms = w->auth->node->now_ms;
+    uint64_t now_ms = w->frontend->node->now_ms;
 
-    if (w->is_through) {
-        memcpy(w->auth->keys, w->counts, sizeof w->auth->keys);
+    if (w->is_complete) {
+        memcpy(w->frontend->keys, w->counts, sizeof w->frontend->keys);
     }
-    w->auth->census_next_ms =
-        now_ms +
-        KV_MAX((uint64_t)CENSUS_PAUSE_MS, CENSUS_PAUSE_TIMES * (now_ms - w->begin_ms));
+    w->frontend->key_count_next_ms =
+        now_ms + KV_MAX((uint64_t)KEY_COUNT_PAUSE_MS,
+                        KEY_COUNT_PAUSE_FACTOR * (now_ms - w->begin_ms));
 }
 
 /* `failed` NULL: it has what it wanted. */
@@ -230,8 +231,8 @@ static void walk_end(struct redis_walk *w, const struct rpc_reply *failed)
     struct redis_session *s = w->session;
 
     if (s == NULL) {
-        census_note(w);
-        w->auth->census = NULL;
+        key_count_store(w);
+        w->frontend->key_count_walk = NULL;
         redis_walk_free(w);
         return;
     }
@@ -258,7 +259,7 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
 static void step_keys(struct redis_walk *w, struct buf *body)
 {
     struct resp_out out = {.buf = body};
-    char room[RESP_NUMBER_BYTES];
+    char space[RESP_NUMBER_BYTES];
 
     eval_head_encode(body, &(struct eval_head){.db = (uint8_t)w->db});
     resp_list(out, RESP_ARRAY, 6);
@@ -266,7 +267,7 @@ static void step_keys(struct redis_walk *w, struct buf *body)
     resp_bulk(out, bytes_of(&w->from));
     resp_bulk(out, bytes_of(&w->to));
     resp_bulk(out, resp_print_int((int64_t)KV_MIN(w->wanted, (uint64_t)WALK_STEP_KEYS),
-                                  room));
+                                  space));
     buf_append_bytes(body, buf_bytes(&w->filter));
 }
 
@@ -276,8 +277,8 @@ static void step(struct redis_walk *w)
                                               [WALK_COUNT] = RPC_KV_COUNT,
                                               [WALK_DELETE] = RPC_KV_DELRANGE,
                                               [WALK_WAIT] = RPC_REDIS_WRITE};
-    struct node *n = w->auth->node;
-    const struct map_group *g = stretch_next(w);
+    struct node *n = w->frontend->node;
+    const struct map_group *g = span_next(w);
     uint64_t deadline_ms = n->now_ms + n->config.redis_deadline_ms;
     struct kv_bytes ping = kv_bytes_str("ping");
     struct rpc_request q;
@@ -321,7 +322,7 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
 
     for (; resp_next(&answer, &item) && item.type != ':'; begin = answer.data) {
         if (item.type == '$') {
-            redis_gather(w->auth, &w->found,
+            redis_gather(w->frontend, &w->found,
                          kv_bytes(begin, (size_t)(answer.data - begin)));
             w->counts[0]++;
         }
@@ -339,7 +340,7 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
         uint32_t least = w_of(&n->map.groups[w->group_at]);
 
         w->counts[0] = KV_MIN(w->counts[0], (uint64_t)KV_MAX(reply->replicas, least));
-        group_leave_behind(w);
+        group_advance(w);
         step(w);
         return;
     }
@@ -356,7 +357,7 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
     if (next.len > 0) {
         bound_set(&w->from, next);
     } else {
-        stretch_leave_behind(w);
+        span_advance(w);
     }
     step(w);
 }
@@ -375,7 +376,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                                    : "CLUSTERDOWN the cluster has no map yet");
         return NULL;
     }
-    *w = (struct redis_walk){.auth = c->s->auth,
+    *w = (struct redis_walk){.frontend = c->s->frontend,
                              .session = c->s,
                              .kind = kind,
                              .databases = databases,
@@ -384,7 +385,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
     buf_init(&w->filter, REDIS_SPARE_BYTES_MAX);
     buf_init(&w->found, REDIS_ANSWER_BYTES_MAX - REDIS_SPARE_BYTES_MAX);
     c->s->walk = w;
-    c->s->is_waiting = c->stays = true;
+    c->s->is_waiting = c->is_deferred = true;
     return w;
 }
 
@@ -408,7 +409,7 @@ static struct redis_walk *keys_walk_new(struct redis_call *c,
     (void)fields_put_bytes(w->low.bytes + w->low.len, head);
     w->low.len += head.len;
     w->from = w->high = w->low;
-    bound_behind(&w->high);
+    bound_after_prefix(&w->high);
     w->wanted = KV_MIN(scan->count, (uint32_t)WALK_SCAN_KEYS_MAX);
     resp_bulk((struct resp_out){.buf = &w->filter}, match);
     resp_bulk((struct resp_out){.buf = &w->filter}, scan->type);
@@ -477,67 +478,68 @@ void redis_cmd_randomkey(struct redis_call *c)
     walk_forget(c->s);
 }
 
-void redis_places_free(struct redis *auth)
+void redis_cursors_free(struct redis *frontend)
 {
-    for (uint32_t i = 0; auth->places != NULL && i < REDIS_SCANS_MAX; i++) {
-        kv_mem_free(auth->places[i]);
+    for (uint32_t i = 0; frontend->cursors != NULL && i < REDIS_SCANS_MAX; i++) {
+        kv_mem_free(frontend->cursors[i]);
     }
-    kv_mem_free(auth->places);
+    kv_mem_free(frontend->cursors);
 }
 
-static struct redis_place **place_find(struct redis *auth, uint64_t cursor)
+static struct redis_cursor **cursor_find(struct redis *frontend, uint64_t cursor)
 {
-    struct redis_place **at =
-        auth->places == NULL ? NULL : &auth->places[cursor % REDIS_SCANS_MAX];
+    struct redis_cursor **at =
+        frontend->cursors == NULL ? NULL : &frontend->cursors[cursor % REDIS_SCANS_MAX];
 
     return at != NULL && *at != NULL && (*at)->cursor == cursor ? at : NULL;
 }
 
 /* The cursor for where the walk is. A scan keeps its one place, so that a fast one does
  * not push slow ones out. 0: no memory. */
-static uint64_t place_keep(struct redis *auth, struct redis_place **at,
-                           const struct redis_walk *w)
+static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
+                            const struct redis_walk *w)
 {
-    struct env *env = auth->node->env;
+    struct env *env = frontend->node->env;
 
-    if (auth->places == NULL) {
-        auth->places = kv_mem_zalloc(REDIS_SCANS_MAX * sizeof(struct redis_place *));
+    if (frontend->cursors == NULL) {
+        frontend->cursors =
+            kv_mem_zalloc(REDIS_SCANS_MAX * sizeof(struct redis_cursor *));
     }
-    if (at == NULL && auth->places != NULL) {
-        at = &auth->places[auth->place_next++ % REDIS_SCANS_MAX];
+    if (at == NULL && frontend->cursors != NULL) {
+        at = &frontend->cursors[frontend->cursor_next++ % REDIS_SCANS_MAX];
         *at = *at != NULL ? *at : kv_mem_zalloc(sizeof **at);
     }
     if (at == NULL || *at == NULL) {
         return 0;
     }
-    **at = (struct redis_place){
-        .cursor = (1 + (env->ops->random(env) >> (64 - WALK_TICKET_BITS)))
-                      << WALK_PLACE_BITS |
-                  (uint64_t)(at - auth->places),
+    **at = (struct redis_cursor){
+        .cursor = (1 + (env->ops->random(env) >> (64 - CURSOR_RANDOM_BITS)))
+                      << CURSOR_INDEX_BITS |
+                  (uint64_t)(at - frontend->cursors),
         .group_at = w->group_at,
         .from = w->from};
     return (*at)->cursor;
 }
 
-static void scan_answer(struct redis_call *c, struct redis_place **at)
+static void scan_answer(struct redis_call *c, struct redis_cursor **at)
 {
     const struct redis_walk *w = c->s->walk;
-    uint64_t cursor = w->is_through ? 0 : place_keep(c->s->auth, at, w);
-    char room[RESP_NUMBER_BYTES];
+    uint64_t cursor = w->is_complete ? 0 : cursor_save(c->s->frontend, at, w);
+    char space[RESP_NUMBER_BYTES];
 
-    if (w->is_through && at != NULL) {
+    if (w->is_complete && at != NULL) {
         kv_mem_free(*at);
         *at = NULL;
     }
     resp_list(c->out, RESP_ARRAY, 2);
-    resp_bulk(c->out, resp_print_int((int64_t)cursor, room));
-    c->out.buf->error = cursor == 0 && !w->is_through ? KV_ENOMEM : c->out.buf->error;
+    resp_bulk(c->out, resp_print_int((int64_t)cursor, space));
+    c->out.buf->error = cursor == 0 && !w->is_complete ? KV_ENOMEM : c->out.buf->error;
     keys_answer(c);
 }
 
 void redis_cmd_scan(struct redis_call *c)
 {
-    struct redis_place **at;
+    struct redis_cursor **at;
     struct redis_walk *w;
     struct eval_scan scan;
     int64_t cursor;
@@ -546,7 +548,7 @@ void redis_cmd_scan(struct redis_call *c)
         resp_error(c->out, "ERR invalid cursor");
         return;
     }
-    at = place_find(c->s->auth, (uint64_t)cursor);
+    at = cursor_find(c->s->frontend, (uint64_t)cursor);
     if (c->s->has_fetched) {
         scan_answer(c, at);
         return;
@@ -559,7 +561,7 @@ void redis_cmd_scan(struct redis_call *c)
         w->group_at = (*at)->group_at;
         if (w->high.len > 0 &&
             kv_bytes_compare(bytes_of(&(*at)->from), bytes_of(&w->high)) >= 0) {
-            group_leave_behind(w);
+            group_advance(w);
         } else if (kv_bytes_compare(bytes_of(&(*at)->from), bytes_of(&w->low)) > 0) {
             w->from = (*at)->from;
         }
@@ -582,18 +584,18 @@ void redis_cmd_dbsize(struct redis_call *c)
     }
 }
 
-void redis_census(struct redis_call *c, bool waits)
+void redis_key_count_refresh(struct redis_call *c, bool waits)
 {
-    struct redis *auth = c->s->auth;
+    struct redis *frontend = c->s->frontend;
     struct redis_walk *w;
 
     if (c->s->has_fetched) {
-        census_note(c->s->walk);
+        key_count_store(c->s->walk);
         walk_forget(c->s);
         return;
     }
-    if (!c->n->map_known ||
-        (!waits && (auth->census != NULL || c->n->now_ms < auth->census_next_ms))) {
+    if (!c->n->map_known || (!waits && (frontend->key_count_walk != NULL ||
+                                        c->n->now_ms < frontend->key_count_next_ms))) {
         return;
     }
     w = walk_new(c, WALK_COUNT, (1u << EVAL_DATABASES) - 1);
@@ -603,9 +605,9 @@ void redis_census(struct redis_call *c, bool waits)
     w->needs = 0; /* Its counts are for all. */
     if (!waits) {
         c->s->walk = NULL;
-        c->s->is_waiting = c->stays = false;
+        c->s->is_waiting = c->is_deferred = false;
         w->session = NULL;
-        auth->census = w;
+        frontend->key_count_walk = w;
     }
     step(w);
 }

@@ -10,13 +10,13 @@
 #include "server/request/fanout.h"
 #include "server/request/reply.h"
 
-struct moment_group {
+struct barrier_group {
     struct fanout_part base;
     uint64_t ticket; /* 0: it is not known to hold. */
 };
 
 /* Lives in the request's arena, until the last group has answered. */
-struct moment {
+struct barrier {
     struct fanout fanout; /* Its deadline is that of this round. */
     enum moment_round round;
     group_id failed; /* The first one that did not say yes; 0: none. */
@@ -27,8 +27,8 @@ struct moment {
 
 static bool group_prepare(void *state, void *part, struct rpc_request *q)
 {
-    struct moment *m = state;
-    const struct moment_group *g = part;
+    struct barrier *m = state;
+    const struct barrier_group *g = part;
 
     rpc_request_init(q, RPC_MOMENT_HOLD, 0);
     (void)fields_put_u64(fields_put_u8(m->body, m->round), g->ticket);
@@ -38,8 +38,8 @@ static bool group_prepare(void *state, void *part, struct rpc_request *q)
 
 static bool group_gather(void *state, void *part, const struct rpc_reply *reply)
 {
-    struct moment *m = state;
-    struct moment_group *g = part;
+    struct barrier *m = state;
+    struct barrier_group *g = part;
 
     if (reply->error != 0 || !reply->found) {
         m->failed = m->failed != 0 ? m->failed : g->base.group;
@@ -51,7 +51,7 @@ static bool group_gather(void *state, void *part, const struct rpc_reply *reply)
     return false;
 }
 
-static void answer(struct node *n, struct moment *m)
+static void answer(struct node *n, struct barrier *m)
 {
     struct reply_result r = {.at = {.group = m->failed, .node = n->config.id},
                              .found = m->failed == 0};
@@ -65,7 +65,7 @@ static void answer(struct node *n, struct moment *m)
 
 static void round_finish(void *state)
 {
-    struct moment *m = state;
+    struct barrier *m = state;
     struct fanout *f = &m->fanout;
     struct node *n = f->node;
 
@@ -90,15 +90,15 @@ static void round_finish(void *state)
 }
 
 static const struct fanout_ops barrier_ops = {
-    .state_bytes = sizeof(struct moment),
-    .part_bytes = sizeof(struct moment_group),
+    .state_bytes = sizeof(struct barrier),
+    .part_bytes = sizeof(struct barrier_group),
     .prepare = group_prepare,
     .gather = group_gather,
     .finish = round_finish,
 };
 
 /* False: it was answered. */
-static bool is_taken(const struct node *n, struct request *req)
+static bool validate_or_reply(const struct node *n, struct request *req)
 {
     if (n->map.level < LEVEL_CROSS) {
         reply_error(req, KV_EBADREQUEST,
@@ -117,9 +117,9 @@ static bool is_taken(const struct node *n, struct request *req)
 
 void backup_barrier_submit(struct node *n, struct request *req)
 {
-    struct moment *m;
+    struct barrier *m;
 
-    if (fanout_refuse_without_map(n, req) || !is_taken(n, req)) {
+    if (fanout_refuse_without_map(n, req) || !validate_or_reply(n, req)) {
         return;
     }
     m = fanout_new(&barrier_ops, req, &req->arena);

@@ -17,10 +17,10 @@
 #include "server/stages.h"
 
 enum {
-    CROSS_LOOKS_MAX = 3,
-    CROSS_PAUSE_MS = 10,          /* After a refusal that came at once. */
-    CROSS_PATIENCE_MS_MAX = 1600, /* It doubles: rounds may be slow. */
-    CROSS_END_DEADLINE_MS = 1000, /* Where no client waits. */
+    CROSS_LOCKLESS_TRIES_MAX = 3,
+    CROSS_PAUSE_MS = 10,                 /* After a refusal that came at once. */
+    CROSS_PREPARE_TIMEOUT_MS_MAX = 1600, /* It doubles: rounds may be slow. */
+    CROSS_END_DEADLINE_MS = 1000,        /* Where no client waits. */
     CROSS_AGE_SHIFT = 20,
 };
 
@@ -86,9 +86,9 @@ static void cross_add(struct node *n, struct cross *x)
     make_ready(x);
 }
 
-static void cross_end(struct cross *x)
+static void cross_free(struct cross *x)
 {
-    KV_ASSERT(x->req == NULL && x->asked == 0);
+    KV_ASSERT(x->req == NULL && x->pending == 0);
     *(x->prev == NULL ? &x->node->crosses->all : &x->prev->next) = x->next;
     if (x->next != NULL) {
         x->next->prev = x->prev;
@@ -110,7 +110,7 @@ static struct group *group_of(const struct cross *x)
 /* ---- asking ---- */
 
 /* Does another try, or a later END, help? */
-static bool is_passing(int code)
+static bool is_transient(int code)
 {
     return code == KV_ETIMEOUT || code == KV_ENOLEADER ||
            kv_err_outcome(code) == KV_OUTCOME_UNKNOWN;
@@ -121,7 +121,7 @@ static void error_note(struct share *s, int code, struct kv_bytes text)
     struct cross *x = s->cross;
 
     s->error = code;
-    if (x->failed == NULL || (is_passing(x->failed->error) && !is_passing(code))) {
+    if (x->failed == NULL || (is_transient(x->failed->error) && !is_transient(code))) {
         x->failed = s;
         (void)snprintf(x->text, sizeof x->text, "%.*s", (int)text.len,
                        text.len > 0 ? (const char *)text.data : "");
@@ -132,7 +132,7 @@ static void end_take(struct share *s, const struct rpc_reply *reply)
 {
     struct cross *x = s->cross;
 
-    s->is_told = true;
+    s->has_ended = true;
     s->at = reply->at;
     if (x->req != NULL) {
         cross_results_take(s, reply);
@@ -143,7 +143,7 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
 {
     struct cross *x = s->cross;
 
-    if (x->phase == CROSS_TELL) {
+    if (x->phase == CROSS_END) {
         end_take(s, reply);
         return;
     }
@@ -170,10 +170,10 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
     }
 }
 
-static void asked_one_less(struct cross *x)
+static void pending_release(struct cross *x)
 {
-    KV_ASSERT(x->asked > 0);
-    if (--x->asked == 0) {
+    KV_ASSERT(x->pending > 0);
+    if (--x->pending == 0) {
         make_ready(x);
     }
 }
@@ -190,12 +190,12 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
     } else {
         answer_take(s, reply);
     }
-    asked_one_less(s->cross);
+    pending_release(s->cross);
 }
 
 /* options: those of the request that go along. */
-static void share_ask(struct share *s, enum rpc_method method, const struct part *p,
-                      uint64_t options, uint64_t deadline_ms)
+static void share_send(struct share *s, enum rpc_method method, const struct part *p,
+                       uint64_t options, uint64_t deadline_ms)
 {
     struct cross *x = s->cross;
     uint8_t *bytes = kv_mem_zalloc(part_bytes(p));
@@ -214,7 +214,7 @@ static void share_ask(struct share *s, enum rpc_method method, const struct part
         q.options = x->req->rpc.options;
         q.options.has &= options;
     }
-    x->asked++;
+    x->pending++;
     subrequest_group(x->node, s->member.group, &q, deadline_ms, share_done, s);
     kv_mem_free(bytes);
 }
@@ -224,15 +224,15 @@ static void step_begin(struct cross *x, enum cross_phase phase)
 {
     x->phase = phase;
     x->failed = NULL;
-    x->asked++;
+    x->pending++;
 }
 
 static void step_end(struct cross *x)
 {
-    asked_one_less(x);
+    pending_release(x);
 }
 
-static void nobody_hears(struct node *n, void *owner, const struct rpc_reply *reply)
+static void reply_ignore(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     (void)n;
     (void)owner;
@@ -252,7 +252,7 @@ static void share_drop(struct share *s)
         rpc_request_init(&q, RPC_TXN_END, 0);
         q.value = part_encode(&p, bytes);
         subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_PATIENCE_MS,
-                         nobody_hears, NULL);
+                         reply_ignore, NULL);
     }
 }
 
@@ -292,14 +292,15 @@ static void refuse(struct cross *x)
             "changed; see kvctl status",
             s->member.group);
     } else {
-        reply_error(req, is_passing(s->error) ? KV_ETIMEOUT : s->error, "%s", x->text);
+        reply_error(req, is_transient(s->error) ? KV_ETIMEOUT : s->error, "%s",
+                    x->text);
     }
-    cross_end(x);
+    cross_free(x);
 }
 
 /* ---- the steps ---- */
 
-static void ask_reads(struct cross *x, enum cross_phase phase, uint32_t count)
+static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
 {
     step_begin(x, phase);
     for (uint32_t i = 0; i < count; i++) {
@@ -310,18 +311,18 @@ static void ask_reads(struct cross *x, enum cross_phase phase, uint32_t count)
             p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
             p.rev = s->at.rev;
         }
-        share_ask(s, RPC_TXN_READ, &p, 0, x->req->deadline_ms);
+        share_send(s, RPC_TXN_READ, &p, 0, x->req->deadline_ms);
     }
     step_end(x);
 }
 
 /* Asks `alone`, or else all that have not voted. */
-static void ask_votes(struct cross *x, const struct share *alone)
+static void prepares_send(struct cross *x, const struct share *alone)
 {
     uint64_t deadline_ms = x->req->deadline_ms;
 
     if (alone == NULL) {
-        deadline_ms = KV_MIN(deadline_ms, x->node->now_ms + x->patience_ms);
+        deadline_ms = KV_MIN(deadline_ms, x->node->now_ms + x->prepare_timeout_ms);
     }
     step_begin(x, CROSS_PREPARE);
     for (uint32_t i = 1; i < x->shares_count; i++) {
@@ -333,9 +334,9 @@ static void ask_votes(struct cross *x, const struct share *alone)
 
         if (alone == NULL ? !s->has_vote : s == alone) {
             s->is_sent = true;
-            share_ask(s, RPC_TXN_PREPARE, &p,
-                      RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under),
-                      deadline_ms);
+            share_send(s, RPC_TXN_PREPARE, &p,
+                       RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under),
+                       deadline_ms);
         }
     }
     step_end(x);
@@ -353,12 +354,12 @@ static void try_begin(struct cross *x)
     }
     if (g == NULL || !group_is_leader(g)) {
         router_submit(n, request_take(x));
-        cross_end(x);
+        cross_free(x);
         return;
     }
     x->first = NULL;
     if (first == x->shares) {
-        ask_reads(x, CROSS_WAIT, 1);
+        reads_send(x, CROSS_WAIT, 1);
         return;
     }
     x->id.term = group_term(g);
@@ -371,10 +372,10 @@ static void try_begin(struct cross *x)
         x->shares[i].vote.word = VOTE_DONE;
         x->shares[i].member.rev = 0;
     }
-    if (x->tries++ < CROSS_LOOKS_MAX && !x->req->is_write) {
-        ask_reads(x, CROSS_LOOK, x->shares_count);
+    if (x->tries++ < CROSS_LOCKLESS_TRIES_MAX && !x->req->is_write) {
+        reads_send(x, CROSS_COMPARE, x->shares_count);
     } else {
-        ask_votes(x, x->shares_count == 2 ? &x->shares[1] : first);
+        prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
     }
 }
 
@@ -382,7 +383,7 @@ static void try_begin(struct cross *x)
 static void try_again(struct cross *x, struct share *s)
 {
     shares_drop(x);
-    if (x->failed != NULL && !is_passing(x->failed->error)) {
+    if (x->failed != NULL && !is_transient(x->failed->error)) {
         refuse(x);
         return;
     }
@@ -395,16 +396,16 @@ static void try_again(struct cross *x, struct share *s)
     }
 }
 
-static void looks_came(struct cross *x)
+static void on_compares(struct cross *x)
 {
     x->succeeded = true;
     for (uint32_t i = 0; i < x->shares_count; i++) {
         x->succeeded = x->succeeded && x->shares[i].holds;
     }
-    ask_reads(x, CROSS_READ, x->shares_count);
+    reads_send(x, CROSS_READ, x->shares_count);
 }
 
-static void reads_came(struct cross *x)
+static void on_reads(struct cross *x)
 {
     for (uint32_t i = 0; i < x->shares_count; i++) {
         if (x->shares[i].vote.word != VOTE_DONE) {
@@ -418,12 +419,12 @@ static void reads_came(struct cross *x)
     } else {
         cross_answer(x);
     }
-    cross_end(x);
+    cross_free(x);
 }
 
 /* Also when a compare has failed or a sum overflows: without a receipt a late copy
  * could succeed, after the client was told that it did not. */
-static void ask_decision(struct cross *x)
+static void decision_send(struct cross *x)
 {
     uint8_t members[PART_MEMBERS_MAX * PART_MEMBER_BYTES], *end = members;
     struct kv_bytes whole = x->req->txn;
@@ -444,18 +445,19 @@ static void ask_decision(struct cross *x)
     }
     p.members = kv_bytes(members, (size_t)(end - members));
     step_begin(x, CROSS_DECIDE);
-    share_ask(x->shares, RPC_TXN_DECIDE, &p, x->req->is_write ? cross_once_options : 0,
-              x->req->deadline_ms);
+    share_send(x->shares, RPC_TXN_DECIDE, &p, x->req->is_write ? cross_once_options : 0,
+               x->req->deadline_ms);
     step_end(x);
 }
 
-static void votes_came(struct cross *x)
+static void on_votes(struct cross *x)
 {
     struct share *refused = x->failed;
     bool are_all = true;
 
     if (refused != NULL) {
-        x->patience_ms = KV_MIN(2 * x->patience_ms, (uint32_t)CROSS_PATIENCE_MS_MAX);
+        x->prepare_timeout_ms =
+            KV_MIN(2 * x->prepare_timeout_ms, (uint32_t)CROSS_PREPARE_TIMEOUT_MS_MAX);
     }
     for (uint32_t i = 1; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
@@ -468,34 +470,34 @@ static void votes_came(struct cross *x)
     if (refused != NULL) {
         try_again(x, refused);
     } else if (!are_all) {
-        ask_votes(x, NULL);
+        prepares_send(x, NULL);
     } else {
-        ask_decision(x);
+        decision_send(x);
     }
 }
 
 /* Option w: an END that finds nothing, in each group. An entry that w replicas hold has
  * all before it there. It comes last, so that no lock and no decision waits for it. */
-static void ask_replicas(struct cross *x)
+static void replica_counts_send(struct cross *x)
 {
     x->replicas = UINT32_MAX;
     step_begin(x, CROSS_COUNT);
     for (uint32_t i = 0; i < x->shares_count; i++) {
-        share_ask(&x->shares[i], RPC_TXN_END, &(struct part){.id = x->id},
-                  RPC_OPT_BIT(RPC_OPT_w), x->req->deadline_ms);
+        share_send(&x->shares[i], RPC_TXN_END, &(struct part){.id = x->id},
+                   RPC_OPT_BIT(RPC_OPT_w), x->req->deadline_ms);
     }
     step_end(x);
 }
 
-static void replicas_came(struct cross *x)
+static void on_replicas(struct cross *x)
 {
     x->replicas =
         x->failed == NULL ? x->replicas : 1; /* No more is known of a group. */
     cross_answer(x);
-    cross_end(x);
+    cross_free(x);
 }
 
-static void tell_finish(struct cross *x)
+static void on_ends(struct cross *x)
 {
     struct group *g = group_of(x);
     bool has_row = false;
@@ -507,19 +509,19 @@ static void tell_finish(struct cross *x)
         group_cross_told(g, &x->id);
     }
     if (x->req != NULL && x->req->rpc.options.w > 0) {
-        ask_replicas(x);
+        replica_counts_send(x);
         return;
     }
     if (x->req != NULL) {
         cross_answer(x);
     }
-    cross_end(x);
+    cross_free(x);
 }
 
-static struct share *share_untold(struct cross *x)
+static struct share *share_find_unended(struct cross *x)
 {
     for (uint32_t i = 0; i < x->shares_count; i++) {
-        if (!x->shares[i].is_told) {
+        if (!x->shares[i].has_ended) {
             return &x->shares[i];
         }
     }
@@ -527,14 +529,14 @@ static struct share *share_untold(struct cross *x)
 }
 
 /* Asks those that have not heard it. */
-static void tell(struct cross *x)
+static void ends_send(struct cross *x)
 {
-    const struct share *untold = share_untold(x);
+    const struct share *unended = share_find_unended(x);
     struct node *n = x->node;
     struct group *g = node_group(n, x->id.group);
 
-    if (untold == NULL) {
-        tell_finish(x);
+    if (unended == NULL) {
+        on_ends(x);
         return;
     }
     if (x->failed != NULL) {
@@ -549,21 +551,21 @@ static void tell(struct cross *x)
             req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
             "the transaction is decided, but group %u has not applied its part yet and "
             "will do so later; see kvctl status",
-            untold->member.group);
+            unended->member.group);
     }
     if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
-        cross_end(x); /* The next leader finds the decision. */
+        cross_free(x); /* The next leader finds the decision. */
         return;
     }
-    step_begin(x, CROSS_TELL);
+    step_begin(x, CROSS_END);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
         struct part p = {.id = x->id, .rev = s->member.rev, .list = x->list};
 
-        if (!s->is_told) {
-            share_ask(s, RPC_TXN_END, &p, 0,
-                      x->req != NULL ? x->req->deadline_ms
-                                     : n->now_ms + CROSS_END_DEADLINE_MS);
+        if (!s->has_ended) {
+            share_send(s, RPC_TXN_END, &p, 0,
+                       x->req != NULL ? x->req->deadline_ms
+                                      : n->now_ms + CROSS_END_DEADLINE_MS);
         }
     }
     step_end(x);
@@ -582,10 +584,10 @@ static void decision_unknown(struct cross *x)
         return;
     }
     reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
-    cross_end(x);
+    cross_free(x);
 }
 
-static void decision_came(struct cross *x)
+static void on_decision(struct cross *x)
 {
     struct share *own = x->shares;
 
@@ -603,21 +605,21 @@ static void decision_came(struct cross *x)
     for (uint32_t i = 0; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
 
-        s->is_told = s == own || !txn_rule_has_work(&s->member, x->list);
-        if (s->is_told) {
+        s->has_ended = s == own || !txn_rule_has_work(&s->member, x->list);
+        if (s->has_ended) {
             share_drop(s);
         }
     }
-    x->phase = CROSS_TELL;
+    x->phase = CROSS_END;
     if (KV_BUG(x->node->config, K106) && group_of(x) != NULL) {
         group_cross_told(group_of(x), &x->id);
     }
-    tell(x);
+    ends_send(x);
 }
 
 static void step(struct cross *x)
 {
-    if (x->failed != NULL && x->phase >= CROSS_LOOK && x->phase <= CROSS_WAIT) {
+    if (x->failed != NULL && x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT) {
         try_again(x, NULL);
         return;
     }
@@ -626,23 +628,23 @@ static void step(struct cross *x)
     case CROSS_WAIT:
         try_begin(x);
         return;
-    case CROSS_LOOK:
-        looks_came(x);
+    case CROSS_COMPARE:
+        on_compares(x);
         return;
     case CROSS_READ:
-        reads_came(x);
+        on_reads(x);
         return;
     case CROSS_PREPARE:
-        votes_came(x);
+        on_votes(x);
         return;
     case CROSS_DECIDE:
-        decision_came(x);
+        on_decision(x);
         return;
-    case CROSS_TELL:
-        tell(x);
+    case CROSS_END:
+        ends_send(x);
         return;
     case CROSS_COUNT:
-        replicas_came(x);
+        on_replicas(x);
         return;
     }
 }
@@ -652,7 +654,7 @@ static void step(struct cross *x)
 void coordinator_submit(struct node *n, struct request *req)
 {
     struct cross *x = crosses_of(n) == NULL ? NULL : cross_split(n, req);
-    uint64_t chance = n->env->ops->random(n->env);
+    uint64_t random_bits = n->env->ops->random(n->env);
 
     if (x == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
@@ -661,9 +663,9 @@ void coordinator_submit(struct node *n, struct request *req)
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     x->id.group = x->shares[0].member.group;
     x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
-             chance >> (64 - CROSS_AGE_SHIFT);
+             random_bits >> (64 - CROSS_AGE_SHIFT);
     x->begin_ms = n->now_ms;
-    x->patience_ms = COORDINATOR_PATIENCE_MS;
+    x->prepare_timeout_ms = COORDINATOR_PATIENCE_MS;
     cross_add(n, x);
 }
 
@@ -701,13 +703,13 @@ int coordinator_resume(struct node *n, const struct part *decision)
         return KV_ENOMEM;
     }
     x->id = decision->id;
-    x->phase = CROSS_TELL;
+    x->phase = CROSS_END;
     x->list = decision->list;
     x->shares_count = count;
-    x->shares[0].is_told = true;
+    x->shares[0].has_ended = true;
     for (struct share *s = x->shares + 1;
          s < x->shares + count && part_member_next(&members, &s->member); s++) {
-        s->is_told = !txn_rule_has_work(&s->member, x->list);
+        s->has_ended = !txn_rule_has_work(&s->member, x->list);
     }
     cross_add(n, x);
     return 0;
@@ -783,7 +785,7 @@ void coordinator_free(struct node *n)
             reply_error(request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,
                         "the node has stopped");
         }
-        cross_end(x);
+        cross_free(x);
     }
     kv_mem_free(n->crosses);
     n->crosses = NULL;
@@ -797,9 +799,9 @@ void coordinator_check(const struct node *n)
         return;
     }
     for (const struct cross *x = n->crosses->all; x != NULL; x = x->next) {
-        KV_ASSERT(x->req != NULL || x->phase == CROSS_TELL);
+        KV_ASSERT(x->req != NULL || x->phase == CROSS_END);
         KV_ASSERT(x->pause_ms == 0 || x->pause_ms >= n->crosses->pause_ms);
-        idle += x->asked == 0 && x->pause_ms == 0;
+        idle += x->pending == 0 && x->pause_ms == 0;
     }
     for (const struct cross *x = n->crosses->ready; x != NULL; x = x->next_ready) {
         idle--;

@@ -16,7 +16,7 @@ struct share {
     /* Of this try. */
     bool is_sent;  /* Its PREPARE: it may hold locks. */
     bool has_vote; /* Then `member.rev`, `holds` and `vote` are its vote. */
-    bool is_told;
+    bool has_ended;
     bool holds;
     int error; /* Of its last answer. */
     struct vote vote;
@@ -25,12 +25,12 @@ struct share {
 
 enum cross_phase {
     CROSS_BEGIN,
-    CROSS_LOOK, /* A read's first round, */
-    CROSS_READ, /* and its second. */
-    CROSS_WAIT, /* For the first group's own keys, holding nothing. */
+    CROSS_COMPARE, /* A read's first round, */
+    CROSS_READ,    /* and its second. */
+    CROSS_WAIT,    /* For the first group's own keys, holding nothing. */
     CROSS_PREPARE,
     CROSS_DECIDE,
-    CROSS_TELL,
+    CROSS_END,
     CROSS_COUNT, /* Option w: the replicas that hold it. */
 };
 
@@ -40,14 +40,14 @@ struct cross {
     struct cross *prev, *next;
     struct cross *next_ready;
     enum cross_phase phase;
-    uint32_t asked;    /* Answers to come; with the last one it is ready. */
+    uint32_t pending;  /* Answers to come; with the last one it is ready. */
     uint64_t pause_ms; /* It is ready then; 0: it does not pause. */
 
     struct try_id id;
     uint64_t age; /* The same in all tries. */
     uint64_t begin_ms;
     uint32_t tries, waited_ms;
-    uint32_t patience_ms;
+    uint32_t prepare_timeout_ms;
     struct share *first; /* Where the last try has failed; NULL: nowhere. */
 
     /* What came of it. */

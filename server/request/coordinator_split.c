@@ -12,7 +12,7 @@
 /* ---- which way a transaction goes ---- */
 
 /* What it needs waits for a feature level. True: it was answered. */
-static bool level_is_unknown(const struct node *n, struct request *req)
+static bool refuse_if_level_unknown(const struct node *n, struct request *req)
 {
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
@@ -78,7 +78,7 @@ static bool wide_request(const struct node *n, struct request *req,
     if (req->rpc.options.one_slot) {
         refuse_slots(req, s, "");
     } else if (!has_level(n, LEVEL_CROSS)) {
-        if (!level_is_unknown(n, req)) {
+        if (!refuse_if_level_unknown(n, req)) {
             refuse_slots(req, s, ", or run: kvctl cluster upgrade");
         }
     } else if (s->far_lock.len > 0) {
@@ -127,7 +127,7 @@ bool coordinator_request(struct node *n, struct request *req)
         return false;
     }
     if (!has_level(n, LEVEL_PATTERNS) && txn_adds(&req->rpc)) {
-        if (!level_is_unknown(n, req)) {
+        if (!refuse_if_level_unknown(n, req)) {
             reply_error(req, KV_EBADREQUEST,
                         "numbered keys need feature level %d, the cluster has %u; run: "
                         "kvctl cluster upgrade",
@@ -182,9 +182,9 @@ struct cross *cross_split(struct node *n, struct request *req)
     uint32_t results = KV_MAX(req->txn.data[RPC_TXN_THEN], req->txn.data[RPC_TXN_ELSE]);
     uint8_t *p =
         arena_alloc(&req->arena, req->txn.len + (size_t)count * TXN_HEAD_BYTES);
-    struct rpc_txn_result *room =
-        arena_alloc(&req->arena, (results + 1) * sizeof *room);
-    struct cross *x = p == NULL || room == NULL
+    struct rpc_txn_result *space =
+        arena_alloc(&req->arena, (results + 1) * sizeof *space);
+    struct cross *x = p == NULL || space == NULL
                           ? NULL
                           : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
 
@@ -192,7 +192,7 @@ struct cross *cross_split(struct node *n, struct request *req)
         return NULL;
     }
     x->req = req;
-    x->results = room;
+    x->results = space;
     x->shares_count = count;
     for (uint32_t i = 0; i < count; i++) {
         x->shares[i].member.group = groups[i];

@@ -7,7 +7,7 @@
 #include "server/request/router.h"
 #include "server/redis/eval/eval.h"
 
-static bool is_of_nodes(enum rpc_method method)
+static bool is_node_method(enum rpc_method method)
 {
     return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE;
 }
@@ -18,7 +18,7 @@ static int bloom_body(struct request *req)
     bool reserves = q->method == RPC_BF_RESERVE;
     bool has_item = q->method == RPC_BF_ADD || q->method == RPC_BF_EXISTS ||
                     q->method == RPC_BF_DUMP || q->method == RPC_BF_LOAD;
-    char room[RESP_NUMBER_BYTES];
+    char space[RESP_NUMBER_BYTES];
     struct buf b;
     struct resp_out out = {.buf = &b};
     int rc;
@@ -30,8 +30,8 @@ static int bloom_body(struct request *req)
     resp_str(out, rpc_method_name(q->method));
     resp_bulk(out, q->key);
     if (reserves) {
-        resp_bulk(out, resp_print_double(1.0 / (double)q->one_in, room));
-        resp_bulk(out, resp_print_int(q->capacity, room));
+        resp_bulk(out, resp_print_double(1.0 / (double)q->one_in, space));
+        resp_bulk(out, resp_print_int(q->capacity, space));
     } else if (has_item) {
         resp_bulk(out, q->value);
     }
@@ -64,7 +64,7 @@ void eval_request_submit(struct node *n, struct request *req)
     struct eval_head head;
 
     req->run.body = req->rpc.value;
-    if (is_of_nodes(req->rpc.method) && req->origin == REQ_FROM_CONN) {
+    if (is_node_method(req->rpc.method) && req->origin == REQ_FROM_CONN) {
         reply_error(
             req, KV_EBADREQUEST,
             "%s is reserved for nodes; connect a Redis client to this port instead",
@@ -76,7 +76,7 @@ void eval_request_submit(struct node *n, struct request *req)
                     name);
     } else if (n->map_known && n->map.level < LEVEL_REDIS) {
         eval_request_refuse_level(n, req);
-    } else if (!is_of_nodes(req->rpc.method) && bloom_body(req) != 0) {
+    } else if (!is_node_method(req->rpc.method) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
     } else if (!eval_head_decode(req->run.body, &head)) {
         reply_error(req, KV_EBADREQUEST, "the command batch is malformed");
@@ -92,7 +92,7 @@ bool eval_request_failed(const struct request *req, struct rpc_error *out)
     struct kv_bytes rest = req->run.answers;
     struct resp_item item;
 
-    while (!is_of_nodes(req->rpc.method) && resp_next(&rest, &item)) {
+    while (!is_node_method(req->rpc.method) && resp_next(&rest, &item)) {
         if (item.type == '-') {
             size_t skip =
                 item.text.len > 4 && memcmp(item.text.data, "ERR ", 4) == 0 ? 4 : 0;

@@ -15,35 +15,35 @@ enum {
 };
 
 /* A question to a lock's group. Its requests all name the same lock. */
-struct lock_question {
+struct lock_query {
     uint64_t deadline_ms;
     struct request_list waiting; /* For the answer; never empty. */
-    struct lock_question *next;  /* Of those that are not sent yet. */
+    struct lock_query *next;     /* Of those that are not sent yet. */
 };
 
 /* Of all locks whose names hash to it. */
-struct lock_place {
-    struct lock_question *open; /* The last one that is not sent yet, or NULL. */
+struct lock_bucket {
+    struct lock_query *open; /* The last one that is not sent yet, or NULL. */
     struct lock_view view;
     size_t name_len; /* 0: no view. */
     uint8_t name[KV_LOCK_NAME_BYTES_MAX];
 };
 
 struct lock_views {
-    struct lock_question *first; /* Not sent yet. */
-    struct lock_place places[LOCK_VIEWS_MAX];
+    struct lock_query *first; /* Not sent yet. */
+    struct lock_bucket buckets[LOCK_VIEWS_MAX];
 };
 
 /* ---- the table ---- */
 
-static struct lock_place *place_of(const struct node *n, struct kv_bytes name)
+static struct lock_bucket *bucket_of(const struct node *n, struct kv_bytes name)
 {
-    return &n->lock_views->places[kv_hash64(name.data, name.len) % LOCK_VIEWS_MAX];
+    return &n->lock_views->buckets[kv_hash64(name.data, name.len) % LOCK_VIEWS_MAX];
 }
 
 struct lock_view lock_view_find(const struct node *n, struct kv_bytes name)
 {
-    const struct lock_place *p = place_of(n, name);
+    const struct lock_bucket *p = bucket_of(n, name);
 
     return kv_bytes_equal(kv_bytes(p->name, p->name_len), name) ? p->view
                                                                 : (struct lock_view){0};
@@ -51,7 +51,7 @@ struct lock_view lock_view_find(const struct node *n, struct kv_bytes name)
 
 void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view *view)
 {
-    struct lock_place *p = place_of(n, name);
+    struct lock_bucket *p = bucket_of(n, name);
 
     KV_ASSERT(name.len >= 1 && name.len <= sizeof p->name);
     if (view->rev > lock_view_find(n, name).rev) {
@@ -63,7 +63,7 @@ void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view
 
 /* ---- questions ---- */
 
-static struct kv_bytes name_of(const struct lock_question *q)
+static struct kv_bytes name_of(const struct lock_query *q)
 {
     return group_fence_unverified_lock(q->waiting.head);
 }
@@ -71,8 +71,8 @@ static struct kv_bytes name_of(const struct lock_question *q)
 void lock_view_ask(struct node *n, struct request *req)
 {
     struct kv_bytes name = group_fence_unverified_lock(req);
-    struct lock_place *p = place_of(n, name);
-    struct lock_question *q = p->open;
+    struct lock_bucket *p = bucket_of(n, name);
+    struct lock_query *q = p->open;
     uint64_t left = req->deadline_ms - KV_MIN(req->deadline_ms, n->now_ms);
 
     KV_ASSERT(req->phase == REQ_WAITING);
@@ -95,18 +95,18 @@ void lock_view_ask(struct node *n, struct request *req)
 }
 
 /* Takes a question that is not sent yet. */
-static struct lock_question *open_take(struct node *n)
+static struct lock_query *open_take(struct node *n)
 {
-    struct lock_question *q = n->lock_views->first;
+    struct lock_query *q = n->lock_views->first;
 
     n->lock_views->first = q->next;
-    place_of(n, name_of(q))->open = NULL;
+    bucket_of(n, name_of(q))->open = NULL;
     return q;
 }
 
 /* What waits for it goes on. view NULL: there was no answer. */
-static void question_end(struct node *n, struct lock_question *q,
-                         const struct lock_view *view)
+static void query_complete(struct node *n, struct lock_query *q,
+                           const struct lock_view *view)
 {
     struct request *req;
 
@@ -116,13 +116,13 @@ static void question_end(struct node *n, struct lock_question *q,
     kv_mem_free(q);
 }
 
-static void question_done(struct node *n, void *owner, const struct rpc_reply *reply)
+static void query_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct lock_view view = {reply->at.rev, reply->at.rev, reply->at.rev};
     struct rpc_lock_holder first;
 
     if (reply->error != 0 || n->lock_views == NULL) { /* NULL: the node ends. */
-        question_end(n, owner, NULL);
+        query_complete(n, owner, NULL);
         return;
     }
     if (reply->holders.count > 0) {
@@ -131,18 +131,18 @@ static void question_done(struct node *n, void *owner, const struct rpc_reply *r
         view.newest = reply->last_token;
     }
     lock_view_note(n, name_of(owner), &view);
-    question_end(n, owner, &view);
+    query_complete(n, owner, &view);
 }
 
 void lock_views_flush(struct node *n)
 {
     while (n->lock_views->first != NULL) {
-        struct lock_question *q = open_take(n);
+        struct lock_query *q = open_take(n);
         struct rpc_request info;
 
         rpc_request_init(&info, RPC_LOCK_INFO, 0);
         info.key = name_of(q);
-        subrequest_key(n, &info, q->deadline_ms, question_done, q);
+        subrequest_key(n, &info, q->deadline_ms, query_done, q);
     }
 }
 
@@ -157,7 +157,7 @@ int lock_views_new(struct lock_views **out)
 void lock_views_free(struct node *n)
 {
     while (n->lock_views != NULL && n->lock_views->first != NULL) {
-        question_end(n, open_take(n), NULL);
+        query_complete(n, open_take(n), NULL);
     }
     kv_mem_free(n->lock_views);
     n->lock_views = NULL;

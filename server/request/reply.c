@@ -278,7 +278,7 @@ static void tell(const struct request *req, const struct rpc_reply *reply)
 }
 
 /* The door gets its answers as they are. */
-static void tell_auth(const struct request *req, const struct answer *a)
+static void send_to_frontend(const struct request *req, const struct answer *a)
 {
     struct rpc_reply reply = {.value = req->run.answers, .count = req->run.count};
 
@@ -358,7 +358,7 @@ static void send_answer(struct request *req, int code, const struct answer *a)
     request_move(req, REQ_REPLIED); /* Asserts that it happens once. */
     if (req->origin == REQ_FROM_REDIS) {
         (void)node_clock_us(req->node); /* For the door's figures, and the stages. */
-        tell_auth(req, a);
+        send_to_frontend(req, a);
     } else if (req->origin != REQ_FROM_CONN) {
         send_as_tail(req, a);
     } else {

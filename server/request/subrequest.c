@@ -12,8 +12,8 @@
 #include "server/request/admission.h"
 
 /* A request with a copy of `q`, not decoded yet. NULL: *out_error says why not. */
-static struct request *ask_new(struct node *n, const struct rpc_request *q,
-                               struct rpc_error *out_error)
+static struct request *subrequest_new(struct node *n, const struct rpc_request *q,
+                                      struct rpc_error *out_error)
 {
     struct request *req = NULL;
     struct rpc_request plain = *q;
@@ -33,11 +33,11 @@ static struct request *ask_new(struct node *n, const struct rpc_request *q,
 }
 
 /* The same for a request whose reply goes to `done`. NULL: `done` has been called. */
-static struct request *ask_begin(struct node *n, const struct rpc_request *q,
-                                 request_done *done, void *owner)
+static struct request *subrequest_begin(struct node *n, const struct rpc_request *q,
+                                        request_done *done, void *owner)
 {
     struct rpc_error error;
-    struct request *req = ask_new(n, q, &error);
+    struct request *req = subrequest_new(n, q, &error);
 
     if (req == NULL) {
         const struct rpc_reply busy = {.error = KV_EBUSY,
@@ -53,10 +53,11 @@ static struct request *ask_begin(struct node *n, const struct rpc_request *q,
 }
 
 /* group NULL: that of the key. */
-static void ask(struct node *n, const group_id *group, const struct rpc_request *q,
-                uint64_t deadline_ms, request_done *done, void *owner)
+static void subrequest_send(struct node *n, const group_id *group,
+                            const struct rpc_request *q, uint64_t deadline_ms,
+                            request_done *done, void *owner)
 {
-    struct request *req = ask_begin(n, q, done, owner);
+    struct request *req = subrequest_begin(n, q, done, owner);
     struct rpc_error error;
     int rc;
 
@@ -85,19 +86,19 @@ static void ask(struct node *n, const group_id *group, const struct rpc_request 
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                       uint64_t deadline_ms, request_done *done, void *owner)
 {
-    ask(n, &group, q, deadline_ms, done, owner);
+    subrequest_send(n, &group, q, deadline_ms, done, owner);
 }
 
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
                     request_done *done, void *owner)
 {
-    ask(n, NULL, q, deadline_ms, done, owner);
+    subrequest_send(n, NULL, q, deadline_ms, done, owner);
 }
 
 void subrequest_as_user(struct node *n, struct principal *principal,
                         const struct rpc_request *q, request_done *done, void *owner)
 {
-    struct request *req = ask_begin(n, q, done, owner);
+    struct request *req = subrequest_begin(n, q, done, owner);
 
     if (req != NULL) {
         req->principal = principal;

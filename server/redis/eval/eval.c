@@ -13,13 +13,13 @@
 #include "server/redis/eval/eval_internal.h"
 
 enum {
-    RUN_UNITS_MAX = 1024,
-    RUN_BLOCK_BYTES = 16 * 1024,
-    RUN_MEMORY_MAX = 96 * 1024 * 1024,
-    RUN_SPARE_BYTES_MAX = 64 * 1024, /* Of a buffer, between runs. */
-    RUN_ANSWER_BYTES_ENOUGH = 1024 * 1024,
-    RUN_AUDIT_BYTES_ENOUGH = 64 * 1024,
-    RUN_RECEIPT_BYTES = EVAL_KEPT_BYTES_MAX + 1024,
+    BATCH_COMMANDS_MAX = 1024,
+    BATCH_BLOCK_BYTES = 16 * 1024,
+    BATCH_MEMORY_MAX = 96 * 1024 * 1024,
+    BATCH_SPARE_BYTES_MAX = 64 * 1024, /* Of a buffer, between runs. */
+    BATCH_ANSWER_BYTES_ENOUGH = 1024 * 1024,
+    BATCH_AUDIT_BYTES_ENOUGH = 64 * 1024,
+    BATCH_RECEIPT_BYTES = EVAL_KEPT_BYTES_MAX + 1024,
 };
 
 /* ---- life ---- */
@@ -35,7 +35,7 @@ int eval_new(struct eval **out)
     buf_init(&r->effects, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->published, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->audit.report, EVAL_AUDIT_BYTES_MAX);
-    arena_init(&r->arena, RUN_BLOCK_BYTES, RUN_MEMORY_MAX);
+    arena_init(&r->arena, BATCH_BLOCK_BYTES, BATCH_MEMORY_MAX);
     *out = r;
     return 0;
 }
@@ -52,9 +52,9 @@ void eval_free(struct eval *r)
     }
 }
 
-static void buffer_rest(struct buf *b)
+static void buffer_reset(struct buf *b)
 {
-    if (b->cap > RUN_SPARE_BYTES_MAX) {
+    if (b->cap > BATCH_SPARE_BYTES_MAX) {
         buf_close(b);
     }
     buf_reset(b);
@@ -63,16 +63,16 @@ static void buffer_rest(struct buf *b)
 /* The audit report stays: it also covers a unit that was rolled back. */
 static void results_discard(struct eval *r)
 {
-    buffer_rest(&r->answers);
-    buffer_rest(&r->effects);
-    buffer_rest(&r->published);
+    buffer_reset(&r->answers);
+    buffer_reset(&r->effects);
+    buffer_reset(&r->published);
     arena_reset(&r->arena);
 }
 
 void eval_rest(struct eval *r)
 {
     results_discard(r);
-    buffer_rest(&r->audit.report);
+    buffer_reset(&r->audit.report);
 }
 
 void eval_begin(struct eval *r)
@@ -96,7 +96,7 @@ void eval_fail(struct eval *r, const char *format, ...)
 {
     va_list args;
 
-    if (eval_is_over(r)) {
+    if (eval_has_failed(r)) {
         return;
     }
     va_start(args, format);
@@ -120,7 +120,7 @@ bool eval_spend(struct eval *r, uint64_t work)
             "changed; split it into smaller steps",
             EVAL_WORK_MAX / 1000000);
     }
-    return !eval_is_over(r);
+    return !eval_has_failed(r);
 }
 
 void *eval_alloc(struct eval *r, size_t bytes)
@@ -214,7 +214,7 @@ static bool command_next(struct eval *r, struct resp_args *out)
 }
 
 /* Has a key of WATCH another revision by now? */
-static bool is_overtaken(struct eval *r, struct resp_args a)
+static bool watched_key_changed(struct eval *r, struct resp_args a)
 {
     for (uint32_t i = 2; i + 1 < a.count; i += 2) {
         bool fits = a.v[i].len >= KV_KEY_BYTES_MIN && a.v[i].len <= KV_KEY_BYTES_MAX;
@@ -235,18 +235,19 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
     struct resp_args next;
     int64_t count;
 
-    if (!resp_parse_int(a.v[1], &count) || count < 0 || is_overtaken(r, a)) {
+    if (!resp_parse_int(a.v[1], &count) || count < 0 || watched_key_changed(r, a)) {
         resp_nil_array(r->out);
         r->rest.len = 0;
         return;
     }
     resp_list(r->out, RESP_ARRAY, (size_t)count);
-    for (; count > 0 && !eval_is_over(r) && command_next(r, &next); count--) {
+    for (; count > 0 && !eval_has_failed(r) && command_next(r, &next); count--) {
         size_t mark = buf_mark(&r->answers);
 
         eval_audit_command_begin(r, next);
         eval_call(r, next);
-        if (!eval_is_over(r) && r->answers.len > mark && r->answers.data[mark] == '-') {
+        if (!eval_has_failed(r) && r->answers.len > mark &&
+            r->answers.data[mark] == '-') {
             eval_fail(r, "EXECABORT Transaction discarded because of: %.*s",
                       (int)(r->answers.len - mark - 3),
                       (const char *)r->answers.data + mark + 1);
@@ -257,14 +258,14 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
 
 /* ---- units ---- */
 
-static void unit(struct eval *r)
+static void top_level_execute(struct eval *r)
 {
     size_t mark = buf_mark(&r->answers);
     const struct eval_command *c;
     struct resp_args a;
 
     r->work_max = r->work + EVAL_WORK_MAX;
-    r->audit.unit_mark = buf_mark(&r->audit.report);
+    r->audit.top_level_mark = buf_mark(&r->audit.report);
     if (!command_next(r, &a)) {
         return;
     }
@@ -275,11 +276,11 @@ static void unit(struct eval *r)
     } else {
         carry_out(r, c, a);
     }
-    eval_audit_unit_end(r, mark);
+    eval_audit_outcome_set(r, mark);
 }
 
 /* Carries out up to `most` units. Returns how many; r->failure is of the next one. */
-static uint32_t units(struct eval *r, uint32_t most)
+static uint32_t batch_execute(struct eval *r, uint32_t most)
 {
     uint64_t enough = r->work + EVAL_WORK_ENOUGH;
     uint32_t count = 0;
@@ -288,7 +289,7 @@ static uint32_t units(struct eval *r, uint32_t most)
         size_t mark = buf_mark(&r->answers), published = buf_mark(&r->published);
         uint32_t changes = r->changes;
 
-        unit(r);
+        top_level_execute(r);
         if (r->error != 0 || (r->failure[0] != '\0' && r->changes != changes) ||
             (r->answers.error != 0 && count > 0)) {
             break;
@@ -301,8 +302,8 @@ static uint32_t units(struct eval *r, uint32_t most)
         }
         count++;
     } while (count < most && r->rest.len > 0 && r->work < enough &&
-             r->answers.len < RUN_ANSWER_BYTES_ENOUGH &&
-             r->audit.report.len < RUN_AUDIT_BYTES_ENOUGH);
+             r->answers.len < BATCH_ANSWER_BYTES_ENOUGH &&
+             r->audit.report.len < BATCH_AUDIT_BYTES_ENOUGH);
     return count;
 }
 
@@ -331,9 +332,9 @@ static bool effects_fit(struct eval *r)
 {
     return r->rows < EFFECTS_MAX &&
            effects_encode(r, r->changed) <=
-               EVAL_WRITTEN_BYTES_MAX - RUN_RECEIPT_BYTES &&
+               EVAL_WRITTEN_BYTES_MAX - BATCH_RECEIPT_BYTES &&
            r->effects.error == 0 &&
-           r->effects.len <= EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES;
+           r->effects.len <= EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES;
 }
 
 static struct kv_bytes commands_of(struct kv_bytes body)
@@ -354,21 +355,21 @@ static void begin(struct eval *r, const struct eval_head *head, struct kv_bytes 
 static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes body)
 {
     char failure[sizeof r->failure];
-    uint32_t most = step_size(RUN_UNITS_MAX);
+    uint32_t most = step_size(BATCH_COMMANDS_MAX);
 
     while (most > 0) {
         uint32_t count;
 
         begin(r, &head, body);
         eval_audit_begin(r);
-        count = units(r, most);
-        if (r->error == KV_ENOMEM && r->arena.taken_bytes > RUN_MEMORY_MAX / 2) {
+        count = batch_execute(r, most);
+        if (r->error == KV_ENOMEM && r->arena.taken_bytes > BATCH_MEMORY_MAX / 2) {
             r->error = 0; /* It would be the same next time. */
             eval_fail(
                 r,
                 "ERR the command, MULTI or script needs more than %d MiB of memory; "
                 "nothing was changed; split it into smaller steps",
-                RUN_MEMORY_MAX >> 20);
+                BATCH_MEMORY_MAX >> 20);
         }
         if (r->error != 0 || (r->failure[0] == '\0' && effects_fit(r))) {
             return count;
@@ -382,8 +383,8 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
     eval_fail(r,
               "ERR a command, MULTI or script may change at most %d keys and %d bytes; "
               "nothing was changed. For bulk loads, use pipeline(transaction=False)",
-              EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - RUN_RECEIPT_BYTES);
-    eval_audit_unit_end(r, 0);
+              EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
+    eval_audit_outcome_set(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &head, body);
     eval_refuse(r, failure);
@@ -401,7 +402,7 @@ static void refuse_fenced(struct eval *r)
     eval_audit_begin(r);
     if (command_next(r, &a)) {
         eval_audit_command_begin(r, a);
-        eval_audit_unit_end(r, 0);
+        eval_audit_outcome_set(r, 0);
     }
 }
 
@@ -478,7 +479,7 @@ bool eval_head_decode(struct kv_bytes body, struct eval_head *out)
 void eval_keys_each(struct kv_bytes body, struct arena *arena,
                     void (*found)(void *ctx, struct kv_bytes key), void *ctx)
 {
-    uint8_t room[KV_KEY_BYTES_MAX];
+    uint8_t space[KV_KEY_BYTES_MAX];
     struct eval_head head;
     struct resp_args a;
     size_t prefix;
@@ -486,19 +487,20 @@ void eval_keys_each(struct kv_bytes body, struct arena *arena,
     if (!eval_head_decode(body, &head)) {
         return;
     }
-    prefix = eval_prefix(head.db, (char *)room).len;
+    prefix = eval_prefix(head.db, (char *)space).len;
     body = commands_of(body);
     for (uint32_t n = 0;
-         n < RUN_UNITS_MAX && resp_split(&body, arena, &a) == 0 && a.count > 0; n++) {
+         n < BATCH_COMMANDS_MAX && resp_split(&body, arena, &a) == 0 && a.count > 0;
+         n++) {
         const struct eval_command *c = eval_command_find(a.v[0]);
         struct eval_keys keys = c != NULL && eval_arity_fits(c, a)
                                     ? eval_command_keys(c, a)
                                     : (struct eval_keys){0};
 
         for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
-            if (prefix + a.v[i].len > 0 && prefix + a.v[i].len <= sizeof room) {
-                (void)fields_put_bytes(room + prefix, a.v[i]);
-                found(ctx, kv_bytes(room, prefix + a.v[i].len));
+            if (prefix + a.v[i].len > 0 && prefix + a.v[i].len <= sizeof space) {
+                (void)fields_put_bytes(space + prefix, a.v[i]);
+                found(ctx, kv_bytes(space, prefix + a.v[i].len));
             }
         }
     }

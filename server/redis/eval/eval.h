@@ -116,8 +116,8 @@ struct eval_key {
     bool has_before; /* `before` is what the state will hold when the entry comes. */
     struct kv_bytes before;
     uint64_t until_before_ms; /* row.until_ms as it was read. */
-    uint8_t *room;            /* row.value, if it may be changed in place, */
-    size_t room_bytes;
+    uint8_t *space;           /* row.value, if it may be changed in place, */
+    size_t space_bytes;
     struct object *object; /* or unpacked; then row.value is old until the run ends. */
 };
 
@@ -179,7 +179,7 @@ KV_MUST_CHECK bool eval_head_decode(struct kv_bytes body, struct eval_head *out)
 
 /* What stands before each key of a database: nothing, or "{db1}". A view into
  * `room`. */
-struct kv_bytes eval_prefix(uint8_t db, char room[EVAL_PREFIX_BYTES]);
+struct kv_bytes eval_prefix(uint8_t db, char space[EVAL_PREFIX_BYTES]);
 
 /* Calls `found` for the keys that a body names, as rows have them. */
 void eval_keys_each(struct kv_bytes body, struct arena *arena,

@@ -64,7 +64,7 @@ void eval_audit_begin(struct eval *r)
 
     buf_reset(&r->audit.report);
     r->audit.command = NULL;
-    r->audit.unit_mark = 0;
+    r->audit.top_level_mark = 0;
     r->audit.has_audited_keys =
         w->is_judged &&
         (user_actions_within(w->permissions, all, all) & USER_AUDIT) != 0;
@@ -77,7 +77,7 @@ void eval_audit_begin(struct eval *r)
         return;
     }
     (void)fields_put_u32(header, 0);
-    r->audit.unit_mark = HEADER_BYTES;
+    r->audit.top_level_mark = HEADER_BYTES;
 }
 
 static void record_append(struct eval *r, struct eval_audit_record record)
@@ -121,7 +121,7 @@ static void record_append_once(struct eval *r, struct eval_audit_record record)
 
 static bool is_recording(const struct eval *r)
 {
-    return r->audit.has_audited_keys && r->audit.command != NULL && !eval_is_over(r);
+    return r->audit.has_audited_keys && r->audit.command != NULL && !eval_has_failed(r);
 }
 
 void eval_audit_key(struct eval *r, struct kv_bytes key)
@@ -173,9 +173,9 @@ static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
                          const struct kv_bytes *denied)
 {
     struct buf *report = &r->audit.report;
-    struct kv_bytes rest =
-        kv_bytes(report->data + r->audit.unit_mark, report->len - r->audit.unit_mark);
-    uint8_t *at = report->data + r->audit.unit_mark, *match = NULL;
+    struct kv_bytes rest = kv_bytes(report->data + r->audit.top_level_mark,
+                                    report->len - r->audit.top_level_mark);
+    uint8_t *at = report->data + r->audit.top_level_mark, *match = NULL;
     struct eval_audit_record record;
 
     for (; eval_audit_read_record(&rest, &record);
@@ -195,7 +195,7 @@ static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
 
 void eval_audit_denied(struct eval *r, struct kv_bytes key)
 {
-    if (r->audit.command != NULL && !eval_is_over(r) &&
+    if (r->audit.command != NULL && !eval_has_failed(r) &&
         !outcomes_set(r, EVAL_AUDIT_DENIED, &key)) {
         record_append(
             r, (struct eval_audit_record){.outcome = EVAL_AUDIT_DENIED_KEY,
@@ -204,12 +204,12 @@ void eval_audit_denied(struct eval *r, struct kv_bytes key)
     }
 }
 
-void eval_audit_unit_end(struct eval *r, size_t mark)
+void eval_audit_outcome_set(struct eval *r, size_t mark)
 {
     bool is_error_reply = r->answers.len > mark && r->answers.data[mark] == '-';
 
-    if (r->audit.report.len > r->audit.unit_mark &&
-        (eval_is_over(r) || (is_error_reply && !r->audit.is_applied))) {
+    if (r->audit.report.len > r->audit.top_level_mark &&
+        (eval_has_failed(r) || (is_error_reply && !r->audit.is_applied))) {
         (void)outcomes_set(r, EVAL_AUDIT_FAILED, NULL);
     }
 }

@@ -90,7 +90,7 @@ static bool filter_decode(struct kv_bytes value, struct filter *out)
 
 static void filter_store(struct eval *r, struct eval_key *k, const struct filter *f)
 {
-    uint8_t *p = eval_key_room(r, k, BLOOM_HEAD_BYTES + f->count * BLOOM_LAYER_BYTES);
+    uint8_t *p = eval_key_resize(r, k, BLOOM_HEAD_BYTES + f->count * BLOOM_LAYER_BYTES);
     uint64_t bits;
 
     if (p == NULL) {
@@ -182,7 +182,7 @@ static bool filter_make(struct eval *r, struct eval_key *k, struct filter *f)
         eval_key_put(r, owner, k->named.name);
         filter_store(r, k, f);
     }
-    return !eval_is_over(r);
+    return !eval_has_failed(r);
 }
 
 /* ---- bits ---- */
@@ -206,7 +206,7 @@ static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
     uint32_t section = BLOOM_ROW_BITS / l->k;
     uint8_t key[BLOOM_KEY_BYTES] = {'r'};
     struct eval_key *row;
-    uint8_t *room = NULL;
+    uint8_t *space = NULL;
     bool has = true;
 
     memcpy(key + 1, f->id, BLOOM_ID_BYTES);
@@ -216,7 +216,7 @@ static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
               ? eval_row(r, ROW_BLOOM, kv_bytes(key, sizeof key))
               : NULL;
     if (row != NULL && sets) {
-        room = eval_key_room(r, row, BLOOM_ROW_BYTES);
+        space = eval_key_resize(r, row, BLOOM_ROW_BYTES);
     }
     if (row == NULL || row->row.value.len != BLOOM_ROW_BYTES) {
         return false;
@@ -225,8 +225,8 @@ static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
         uint32_t bit = i * section + draw(&state, section);
 
         has &= (row->row.value.data[bit / 8] >> bit % 8 & 1) != 0;
-        if (room != NULL) {
-            room[bit / 8] |= (uint8_t)(1u << bit % 8);
+        if (space != NULL) {
+            space[bit / 8] |= (uint8_t)(1u << bit % 8);
         }
     }
     return has;
@@ -336,7 +336,7 @@ void eval_cmd_bf_items(struct eval *r, struct resp_args a)
     if ((a.v[0].data[3] | 0x20) == 'm') {
         resp_list(r->out, RESP_ARRAY, a.count - 2);
     }
-    for (uint32_t i = 2; i < a.count && !eval_is_over(r); i++) {
+    for (uint32_t i = 2; i < a.count && !eval_has_failed(r); i++) {
         if (adds) {
             filter_add(r, k, &f, a.v[i]);
         } else {
@@ -405,7 +405,7 @@ void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
     if (owner != NULL && owner->row.value.len > 0) {
         head = eval_row(r, ROW_KV, owner->row.value);
     }
-    if (owner == NULL || !owner->exists || eval_is_over(r) ||
+    if (owner == NULL || !owner->exists || eval_has_failed(r) ||
         (head != NULL && eval_bloom_is_head(a.v[1], head->row.value))) {
         return;
     }
@@ -511,14 +511,14 @@ void eval_cmd_bf_load(struct eval *r, struct resp_args a)
     if (filter_find(r, k, &f) == NULL && !filter_make(r, k, &f)) {
         return;
     }
-    for (size_t at = 0; at < parts.len && !eval_is_over(r); at += BLOOM_PART_BYTES) {
+    for (size_t at = 0; at < parts.len && !eval_has_failed(r); at += BLOOM_PART_BYTES) {
         uint8_t key[BLOOM_KEY_BYTES];
         struct eval_key *row =
             eval_row(r, ROW_BLOOM, part_key(&f, kv_get_u32be(parts.data + at), key));
-        uint8_t *room = row != NULL ? eval_key_room(r, row, BLOOM_ROW_BYTES) : NULL;
+        uint8_t *space = row != NULL ? eval_key_resize(r, row, BLOOM_ROW_BYTES) : NULL;
 
-        for (size_t i = 0; room != NULL && i < BLOOM_ROW_BYTES; i++) {
-            room[i] |= parts.data[at + 4 + i];
+        for (size_t i = 0; space != NULL && i < BLOOM_ROW_BYTES; i++) {
+            space[i] |= parts.data[at + 4 + i];
         }
     }
     resp_simple(r->out, "OK");

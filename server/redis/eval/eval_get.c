@@ -36,19 +36,19 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
 {
     const struct eval_world *w = r->world;
     struct resp_out out = {&r->answers, (head->flags & EVAL_RESP3) != 0};
-    uint8_t room[KV_KEY_BYTES_MAX];
+    uint8_t space[KV_KEY_BYTES_MAX];
     struct kv_bytes key = name_of(commands);
-    size_t prefix = eval_prefix(head->db, (char *)room).len;
+    size_t prefix = eval_prefix(head->db, (char *)space).len;
     struct eval_row row;
     int rc;
 
-    if (key.len == 0 || prefix + key.len > sizeof room || w->may_write ||
+    if (key.len == 0 || prefix + key.len > sizeof space || w->may_write ||
         w->lane != 0 || w->is_fenced || (head->db == 0 && slot_of(key) != head->slot)) {
         return false;
     }
     if (prefix > 0) {
-        (void)fields_put_bytes(room + prefix, key);
-        key = kv_bytes(room, prefix + key.len);
+        (void)fields_put_bytes(space + prefix, key);
+        key = kv_bytes(space, prefix + key.len);
     }
     if (!eval_may(r, USER_READ, key) ||
         (w->is_judged && eval_may(r, USER_AUDIT, key))) {
@@ -56,7 +56,7 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
     }
     rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);
     r->error = rc == KV_ENOTFOUND ? 0 : rc;
-    if (rc != 0 || eval_row_has_ended(w, &row)) {
+    if (rc != 0 || eval_row_is_expired(w, &row)) {
         resp_nil(out);
     } else if (!object_has_magic(row.value)) {
         resp_bulk(out, row.value);

@@ -31,7 +31,7 @@ struct eval_audit {
     bool has_audited_keys; /* The user has the audit permission on some prefix. */
     const char *command;   /* The client's command; NULL for a node's own command. */
     struct name_table recorded; /* The keys that have a record for `command`. */
-    size_t unit_mark;           /* The offset of the current unit's first record. */
+    size_t top_level_mark;      /* The offset of the current unit's first record. */
     bool is_applied; /* The command took effect even if its reply is an error. */
 };
 
@@ -68,7 +68,7 @@ struct eval {
 
 /* ---- eval.c ---- */
 
-static inline bool eval_is_over(const struct eval *r)
+static inline bool eval_has_failed(const struct eval *r)
 {
     return r->error != 0 || r->failure[0] != '\0';
 }
@@ -111,7 +111,7 @@ void eval_audit_walk(struct eval *r, const struct eval_command *c);
 void eval_audit_denied(struct eval *r, struct kv_bytes key);
 /* Sets the outcome of the current unit's records. The unit's reply begins at offset
  * `mark` of r->answers. */
-void eval_audit_unit_end(struct eval *r, size_t mark);
+void eval_audit_outcome_set(struct eval *r, size_t mark);
 
 /* ---- eval_get.c ---- */
 
@@ -121,8 +121,8 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
 
 /* ---- eval_view.c ---- */
 
-static inline bool eval_row_has_ended(const struct eval_world *w,
-                                      const struct eval_row *row)
+static inline bool eval_row_is_expired(const struct eval_world *w,
+                                       const struct eval_row *row)
 {
     return row->until_ms != 0 && row->until_ms <= w->gone_ms;
 }
@@ -152,7 +152,7 @@ void eval_key_changed(struct eval *r, struct eval_key *k);
 /* Both leave its time as it is. */
 void eval_key_put(struct eval *r, struct eval_key *k, struct kv_bytes value);
 /* Its value with this size, zeroes behind the old one, to be changed in place. */
-uint8_t *eval_key_room(struct eval *r, struct eval_key *k, size_t bytes);
+uint8_t *eval_key_resize(struct eval *r, struct eval_key *k, size_t bytes);
 void eval_key_del(struct eval *r, struct eval_key *k);
 void eval_fail_too_large(struct eval *r);
 
@@ -176,7 +176,7 @@ struct eval_time {
 /* When a key ends that is given this time; now_ms or less: at once. */
 KV_MUST_CHECK bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
                               struct eval_time time, int64_t *out_until_ms);
-void eval_key_ends(struct eval *r, struct eval_key *k, int64_t until_ms);
+void eval_key_expire_at(struct eval *r, struct eval_key *k, int64_t until_ms);
 
 /* ---- eval_string.c ---- */
 
@@ -194,9 +194,9 @@ void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
 
 /* ---- the commands of eval_table.h ---- */
 
-#define EVAL_DECLARE(name, arity, flags, first, last, step, family, in_run, \
-                     in_frontend)                                           \
-    void eval_cmd_##in_run(struct eval *r, struct resp_args a);
+#define EVAL_DECLARE(name, arity, flags, first, last, step, family, in_eval, \
+                     in_frontend)                                            \
+    void eval_cmd_##in_eval(struct eval *r, struct resp_args a);
 EVAL_COMMANDS(EVAL_DECLARE) /* NOLINT(readability-redundant-declaration) */
 #undef EVAL_DECLARE
 

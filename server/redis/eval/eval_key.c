@@ -20,7 +20,7 @@ bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
     return true;
 }
 
-void eval_key_ends(struct eval *r, struct eval_key *k, int64_t until_ms)
+void eval_key_expire_at(struct eval *r, struct eval_key *k, int64_t until_ms)
 {
     if (until_ms <= (int64_t)r->world->now_ms) {
         eval_key_del(r, k);
@@ -86,7 +86,7 @@ void eval_cmd_expire(struct eval *r, struct resp_args a)
                                       : !c.nx && (!c.gt || until_ms > old_ms) &&
                                             (!c.lt || until_ms < old_ms));
     if (holds) {
-        eval_key_ends(r, k, until_ms);
+        eval_key_expire_at(r, k, until_ms);
     }
     resp_int(r->out, holds);
 }
@@ -198,7 +198,7 @@ static void duplicate(struct eval *r, struct eval_key *from, struct eval_key *to
 {
     to->row.until_ms = from->row.until_ms;
     eval_key_put(r, to, eval_key_value(r, from));
-    from->room = NULL; /* Both have these bytes now. */
+    from->space = NULL; /* Both have these bytes now. */
     r->work += to->row.value.len / 4;
 }
 
@@ -275,12 +275,12 @@ void eval_cmd_ping(struct eval *r, struct resp_args a)
 void eval_cmd_time(struct eval *r, struct resp_args a)
 {
     int64_t ms = (int64_t)r->world->wall_ms(r->world->ctx);
-    char room[RESP_NUMBER_BYTES];
+    char space[RESP_NUMBER_BYTES];
 
     (void)a;
     resp_list(r->out, RESP_ARRAY, 2);
-    resp_bulk(r->out, resp_print_int(ms / 1000, room));
-    resp_bulk(r->out, resp_print_int(ms % 1000 * 1000, room));
+    resp_bulk(r->out, resp_print_int(ms / 1000, space));
+    resp_bulk(r->out, resp_print_int(ms % 1000 * 1000, space));
 }
 
 /* The message leaves when the effects are applied. */

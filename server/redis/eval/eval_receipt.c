@@ -66,7 +66,7 @@ static void receipt_answer(struct eval *r, const struct receipt *rec)
 
 /* ---- lanes ---- */
 
-static struct eval_key *lane_row(struct eval *r)
+static struct eval_key *session_row(struct eval *r)
 {
     uint8_t key[RECEIPT_KEY_HEAD_BYTES + 8] = {0xff, 0xff, 'l'};
 
@@ -77,7 +77,7 @@ static struct eval_key *lane_row(struct eval *r)
 bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 {
     const struct eval_world *w = r->world;
-    const struct eval_key *k = w->lane == 0 ? NULL : lane_row(r);
+    const struct eval_key *k = w->lane == 0 ? NULL : session_row(r);
     struct receipt rec;
     bool is_there;
 
@@ -101,7 +101,7 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 void eval_receipt_keep(struct eval *r, uint32_t count)
 {
     const struct eval_world *w = r->world;
-    struct eval_key *k = w->lane == 0 || r->error != 0 ? NULL : lane_row(r);
+    struct eval_key *k = w->lane == 0 || r->error != 0 ? NULL : session_row(r);
     struct receipt rec = {.until_ms = KV_MAX(w->now_ms, w->stamp_ms) + w->retention_ms,
                           .number = w->seq,
                           .count = count,
@@ -182,7 +182,7 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
     }
     eval_call(r, a);
     rec.answers = kv_bytes(r->answers.data + mark, r->answers.len - mark);
-    if (!eval_is_over(r) && rec.answers.len > 0 &&
+    if (!eval_has_failed(r) && rec.answers.len > 0 &&
         (rec.answers.data[0] != '-' || r->changes != changes)) {
         receipt_write(r, k, rec);
     }

@@ -193,7 +193,7 @@ static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
         k->row.until_ms = o->keep ? k->row.until_ms : 0;
         string_put(r, k, value);
         if (o->has_time) {
-            eval_key_ends(r, k, o->until_ms);
+            eval_key_expire_at(r, k, o->until_ms);
         }
     }
 }
@@ -259,7 +259,7 @@ void eval_cmd_getex(struct eval *r, struct resp_args a)
     }
     answer(r, k);
     if (k->exists && o.has_time) {
-        eval_key_ends(r, k, o.until_ms);
+        eval_key_expire_at(r, k, o.until_ms);
     } else if (o.persist && k->row.until_ms != 0) {
         k->row.until_ms = 0;
         eval_key_changed(r, k);
@@ -311,7 +311,7 @@ static void overwrite(struct eval *r, struct eval_key *k, uint64_t at,
                       struct kv_bytes text)
 {
     size_t len = string_of(k).len;
-    uint8_t *room;
+    uint8_t *space;
 
     if (at + text.len > KV_VALUE_BYTES_MAX) {
         eval_fail_too_large(r);
@@ -321,9 +321,9 @@ static void overwrite(struct eval *r, struct eval_key *k, uint64_t at,
         eval_key_put(r, k, string_of(k));
     }
     len = KV_MAX(len, at + text.len);
-    room = eval_key_room(r, k, len);
-    if (room != NULL) {
-        (void)fields_put_bytes(room + at, text);
+    space = eval_key_resize(r, k, len);
+    if (space != NULL) {
+        (void)fields_put_bytes(space + at, text);
         if (object_has_magic(k->row.value)) {
             r->work += len;
             string_put(r, k, k->row.value);
@@ -365,38 +365,38 @@ void eval_cmd_setrange(struct eval *r, struct resp_args a)
 
 bool eval_add_int(struct eval *r, int64_t a, int64_t b, struct kv_bytes *out)
 {
-    char *room = eval_alloc(r, RESP_NUMBER_BYTES);
+    char *space = eval_alloc(r, RESP_NUMBER_BYTES);
 
-    if (room == NULL) {
+    if (space == NULL) {
         return false;
     }
     if (__builtin_add_overflow(a, b, &a)) {
         eval_refuse(r, "ERR increment or decrement would overflow");
         return false;
     }
-    *out = resp_print_int(a, room);
+    *out = resp_print_int(a, space);
     return true;
 }
 
 static long double float_of(struct kv_bytes text)
 {
-    char room[FLOAT_BYTES];
+    char space[FLOAT_BYTES];
 
-    KV_ASSERT(text.len < sizeof room);
-    *fields_put_bytes((uint8_t *)room, text) = '\0';
-    return strtold(room, NULL);
+    KV_ASSERT(text.len < sizeof space);
+    *fields_put_bytes((uint8_t *)space, text) = '\0';
+    return strtold(space, NULL);
 }
 
 /* Adds with more digits than it prints, so that 0.1 and 0.2 make 0.3. */
 bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
                     struct kv_bytes *out)
 {
-    char *room = eval_alloc(r, FLOAT_BYTES);
+    char *space = eval_alloc(r, FLOAT_BYTES);
     long double sum;
     double valid;
     size_t len;
 
-    if (room == NULL) {
+    if (space == NULL) {
         return false;
     }
     if (!resp_parse_double(a, &valid) || !resp_parse_double(b, &valid)) {
@@ -408,11 +408,11 @@ bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
         eval_refuse(r, "ERR increment would produce NaN or Infinity");
         return false;
     }
-    len = (size_t)snprintf(room, FLOAT_BYTES, "%.17Lf", sum);
-    while (room[len - 1] == '0') {
+    len = (size_t)snprintf(space, FLOAT_BYTES, "%.17Lf", sum);
+    while (space[len - 1] == '0') {
         len--;
     }
-    *out = kv_bytes(room, len - (room[len - 1] == '.'));
+    *out = kv_bytes(space, len - (space[len - 1] == '.'));
     *out = kv_bytes_equal(*out, kv_bytes_str("-0")) ? kv_bytes_str("0") : *out;
     return true;
 }

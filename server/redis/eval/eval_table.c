@@ -13,9 +13,9 @@ enum {
 #define eval_cmd_none NULL
 
 const struct eval_command run_commands[] = {
-#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_run, \
-                    in_frontend)                                           \
-    {name, family, arity, first, last, step, flags, eval_cmd_##in_run},
+#define COMMAND_ROW(name, arity, flags, first, last, step, family, in_eval, \
+                    in_frontend)                                            \
+    {name, family, arity, first, last, step, flags, eval_cmd_##in_eval},
     EVAL_COMMANDS(COMMAND_ROW)
 #undef COMMAND_ROW
 };

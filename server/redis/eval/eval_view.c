@@ -8,20 +8,20 @@
 #include "server/apply/fields.h"
 #include "server/redis/eval/eval_internal.h"
 
-struct kv_bytes eval_prefix(uint8_t db, char room[EVAL_PREFIX_BYTES])
+struct kv_bytes eval_prefix(uint8_t db, char space[EVAL_PREFIX_BYTES])
 {
     size_t len = 3;
 
     if (db == 0) {
-        return kv_bytes(room, 0);
+        return kv_bytes(space, 0);
     }
-    (void)fields_put_bytes((uint8_t *)room, kv_bytes_str("{db"));
+    (void)fields_put_bytes((uint8_t *)space, kv_bytes_str("{db"));
     if (db >= 10) {
-        room[len++] = '1';
+        space[len++] = '1';
     }
-    room[len++] = (char)('0' + db % 10);
-    room[len++] = '}';
-    return kv_bytes(room, len);
+    space[len++] = (char)('0' + db % 10);
+    space[len++] = '}';
+    return kv_bytes(space, len);
 }
 
 /* ---- rights ---- */
@@ -65,7 +65,7 @@ static bool row_read(struct eval *r, struct eval_key *k)
         r->error = rc;
         return false;
     }
-    k->exists = rc == 0 && !eval_row_has_ended(w, &k->row);
+    k->exists = rc == 0 && !eval_row_is_expired(w, &k->row);
     if (!k->exists) {
         k->row = (struct eval_row){0};
     }
@@ -115,7 +115,8 @@ static bool is_in_slot(struct eval *r, struct kv_bytes key)
     }
     if ((r->head.flags & EVAL_LOOSE) != 0) {
         eval_fail(r, EVAL_ELSEWHERE "%u", slot);
-        buf_rewind(&r->audit.report, r->audit.unit_mark); /* The unit is sent again. */
+        buf_rewind(&r->audit.report,
+                   r->audit.top_level_mark); /* The unit is sent again. */
     } else {
         eval_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
     }
@@ -125,9 +126,9 @@ static bool is_in_slot(struct eval *r, struct kv_bytes key)
 static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t actions,
                                  bool is_blind)
 {
-    uint8_t room[KV_KEY_BYTES_MAX];
-    struct kv_bytes prefix = eval_prefix(r->head.db, (char *)room);
-    struct kv_bytes key = kv_bytes(room, prefix.len + name.len);
+    uint8_t space[KV_KEY_BYTES_MAX];
+    struct kv_bytes prefix = eval_prefix(r->head.db, (char *)space);
+    struct kv_bytes key = kv_bytes(space, prefix.len + name.len);
 
     if (key.len < KV_KEY_BYTES_MIN || key.len > KV_KEY_BYTES_MAX) {
         eval_fail(
@@ -136,7 +137,7 @@ static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t 
             name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
         return NULL;
     }
-    (void)fields_put_bytes(room + prefix.len, name);
+    (void)fields_put_bytes(space + prefix.len, name);
     return eval_needs(r, actions, key) && is_in_slot(r, key)
                ? row_find(r, ROW_KV, key, is_blind)
                : NULL;
@@ -190,14 +191,14 @@ struct kv_bytes eval_key_value(struct eval *r, struct eval_key *k)
 
 void eval_key_changed(struct eval *r, struct eval_key *k)
 {
-    bool has_new_end = k->row.until_ms != 0 && k->row.until_ms != k->until_before_ms;
+    bool has_new_expiry = k->row.until_ms != 0 && k->row.until_ms != k->until_before_ms;
 
     KV_ASSERT(r->may_write);
     r->changes++;
     if (r->world->is_judged && k->named.kind == ROW_KV) {
         (void)eval_needs(r,
                          (k->exists ? USER_WRITE : 0) |
-                             (!k->exists || has_new_end ? USER_DELETE : 0),
+                             (!k->exists || has_new_expiry ? USER_DELETE : 0),
                          k->named.name);
     }
     k->row.rev = k->exists ? r->world->rev : 0;
@@ -224,41 +225,41 @@ void eval_key_put(struct eval *r, struct eval_key *k, struct kv_bytes value)
     }
     k->exists = true;
     k->row.value = value;
-    k->room = NULL;
+    k->space = NULL;
     k->object = NULL;
     eval_key_changed(r, k);
 }
 
-uint8_t *eval_key_room(struct eval *r, struct eval_key *k, size_t bytes)
+uint8_t *eval_key_resize(struct eval *r, struct eval_key *k, size_t bytes)
 {
     struct kv_bytes old = k->row.value;
-    uint8_t *room = k->room;
+    uint8_t *space = k->space;
 
     KV_ASSERT(bytes >= old.len);
     if (bytes > KV_VALUE_BYTES_MAX) {
         eval_fail_too_large(r);
         return NULL;
     }
-    if (room == NULL || bytes > k->room_bytes) {
-        k->room_bytes = room == NULL ? bytes + 1 : 2 * bytes;
-        room = eval_alloc(r, k->room_bytes);
-        if (room == NULL) {
+    if (space == NULL || bytes > k->space_bytes) {
+        k->space_bytes = space == NULL ? bytes + 1 : 2 * bytes;
+        space = eval_alloc(r, k->space_bytes);
+        if (space == NULL) {
             return NULL;
         }
-        (void)fields_put_bytes(room, old);
+        (void)fields_put_bytes(space, old);
         r->work += bytes / 4;
     }
-    memset(room + old.len, 0, bytes - old.len);
-    eval_key_put(r, k, kv_bytes(room, bytes));
-    k->room = room;
-    return room;
+    memset(space + old.len, 0, bytes - old.len);
+    eval_key_put(r, k, kv_bytes(space, bytes));
+    k->space = space;
+    return space;
 }
 
 void eval_key_del(struct eval *r, struct eval_key *k)
 {
     k->exists = false;
     k->row = (struct eval_row){0};
-    k->room = NULL;
+    k->space = NULL;
     k->object = NULL;
     eval_key_changed(r, k);
 }
@@ -320,7 +321,7 @@ void eval_object_changed(struct eval *r, struct eval_key *k)
 void eval_object_store(struct eval *r, struct eval_key *k, struct object *o)
 {
     k->row = (struct eval_row){0};
-    k->room = NULL;
+    k->space = NULL;
     k->object = o;
     eval_object_changed(r, k);
 }

@@ -136,7 +136,7 @@ static bool range_read(struct eval *r, struct eval_range *range)
 }
 
 /* The least key above `key`, in the arena. */
-static struct kv_bytes key_behind(struct eval *r, struct kv_bytes key)
+static struct kv_bytes key_after(struct eval *r, struct kv_bytes key)
 {
     uint8_t *next = eval_alloc(r, key.len + 1);
 
@@ -155,9 +155,9 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
 {
     struct eval_range range = {.kind = ROW_KV, .begin = a.v[1], .end = a.v[2]};
     struct eval_scan scan = {.match = a.v[4], .type = a.v[5]};
-    char room[EVAL_PREFIX_BYTES];
-    size_t prefix = eval_prefix(r->head.db, room).len, mark = buf_mark(&r->answers);
-    uint32_t looked = 0, found = 0;
+    char space[EVAL_PREFIX_BYTES];
+    size_t prefix = eval_prefix(r->head.db, space).len, mark = buf_mark(&r->answers);
+    uint32_t examined = 0, found = 0;
     int64_t count;
 
     if (!eval_int(r, a.v[3], &count)) {
@@ -168,9 +168,9 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
     if (!range_read(r, &range)) {
         return;
     }
-    for (; looked < range.count && (looked == 0 || r->work < EVAL_WORK_ENOUGH);
-         looked++) {
-        const struct row *row = &range.rows[looked];
+    for (; examined < range.count && (examined == 0 || r->work < EVAL_WORK_ENOUGH);
+         examined++) {
+        const struct row *row = &range.rows[examined];
         size_t skip = KV_MIN(prefix, row->key.len);
         struct kv_bytes name = kv_bytes(row->key.data + skip, row->key.len - skip);
 
@@ -179,9 +179,9 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
             found++;
         }
     }
-    resp_int(r->out, looked);
-    resp_bulk(r->out, range.more || looked < range.count
-                          ? key_behind(r, range.rows[looked - 1].key)
+    resp_int(r->out, examined);
+    resp_bulk(r->out, range.more || examined < range.count
+                          ? key_after(r, range.rows[examined - 1].key)
                           : kv_bytes(NULL, 0));
     resp_list_before(r->out, mark, RESP_ARRAY, found + 2);
 }
@@ -210,7 +210,7 @@ static bool database_read(struct eval *r, struct kv_bytes match)
     (void)fields_put_bytes(begin + prefix, head);
     range.begin = kv_bytes(begin, len);
     while (range.more && eval_spend(r, 0) && range_read(r, &range)) {
-        for (uint32_t i = 0; i < range.count && !eval_is_over(r); i++) {
+        for (uint32_t i = 0; i < range.count && !eval_has_failed(r); i++) {
             struct kv_bytes key = range.rows[i].key;
 
             if (key.len < len || memcmp(key.data, begin, len) != 0) {
@@ -220,23 +220,23 @@ static bool database_read(struct eval *r, struct kv_bytes match)
             r->work += range.rows[i].value.len / 4;
         }
         range.begin =
-            range.more ? key_behind(r, range.rows[range.count - 1].key) : range.begin;
+            range.more ? key_after(r, range.rows[range.count - 1].key) : range.begin;
     }
-    return !eval_is_over(r);
+    return !eval_has_failed(r);
 }
 
-enum deed {
-    DEED_LIST,
-    DEED_COUNT,
-    DEED_DELETE,
+enum action {
+    ACTION_LIST,
+    ACTION_COUNT,
+    ACTION_DELETE,
 };
 
 /* Returns how many keys match. */
 static size_t database_each(struct eval *r, const struct eval_scan *scan,
-                            enum deed deed)
+                            enum action action)
 {
-    char room[EVAL_PREFIX_BYTES];
-    size_t prefix = eval_prefix(r->head.db, room).len, count = 0;
+    char space[EVAL_PREFIX_BYTES];
+    size_t prefix = eval_prefix(r->head.db, space).len, count = 0;
 
     if (!database_read(r, scan->match)) {
         return 0;
@@ -246,7 +246,7 @@ static size_t database_each(struct eval *r, const struct eval_scan *scan,
         struct kv_bytes key = k->named.name, name;
 
         if (k->named.kind != ROW_KV || !k->exists || key.len < prefix ||
-            !eval_may(r, deed == DEED_DELETE ? USER_DELETE : USER_READ, key)) {
+            !eval_may(r, action == ACTION_DELETE ? USER_DELETE : USER_READ, key)) {
             continue;
         }
         name = kv_bytes(key.data + prefix, key.len - prefix);
@@ -256,9 +256,9 @@ static size_t database_each(struct eval *r, const struct eval_scan *scan,
             continue;
         }
         count++;
-        if (deed == DEED_LIST) {
+        if (action == ACTION_LIST) {
             resp_bulk(r->out, name);
-        } else if (deed == DEED_DELETE) {
+        } else if (action == ACTION_DELETE) {
             eval_key_del(r, k);
         }
     }
@@ -269,7 +269,7 @@ static void database_list(struct eval *r, const struct eval_scan *scan)
 {
     size_t mark = buf_mark(&r->answers);
 
-    resp_list_before(r->out, mark, RESP_ARRAY, database_each(r, scan, DEED_LIST));
+    resp_list_before(r->out, mark, RESP_ARRAY, database_each(r, scan, ACTION_LIST));
 }
 
 void eval_cmd_keys(struct eval *r, struct resp_args a)
@@ -299,13 +299,13 @@ void eval_cmd_dbsize(struct eval *r, struct resp_args a)
     struct eval_scan all = {.match = kv_bytes_str("*")};
 
     (void)a;
-    resp_int(r->out, (int64_t)database_each(r, &all, DEED_COUNT));
+    resp_int(r->out, (int64_t)database_each(r, &all, ACTION_COUNT));
 }
 
 void eval_cmd_flushdb(struct eval *r, struct resp_args a)
 {
     struct eval_scan all = {.match = kv_bytes_str("*")};
 
-    (void)database_each(r, &all, DEED_DELETE);
+    (void)database_each(r, &all, ACTION_DELETE);
     eval_cmd_ok(r, a);
 }

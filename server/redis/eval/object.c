@@ -8,7 +8,7 @@
 #include "server/apply/fields.h"
 
 enum {
-    OBJECT_LOOKS_PLAIN = 4,
+    OBJECT_LINEAR_LOOKUPS = 4,
     OBJECT_WORK_MEMBER = 20, /* Unpacked, packed or indexed. */
     OBJECT_WORK_SORT = 300,
     OBJECT_CACHED_MEMBERS = 8192, /* More are not in the processor's cache, */
@@ -29,7 +29,7 @@ uint8_t *object_head(uint8_t *p, enum object_type type)
     return fields_put_u8(p, type);
 }
 
-static struct kv_bytes behind_head(struct kv_bytes value)
+static struct kv_bytes after_head(struct kv_bytes value)
 {
     return kv_bytes(value.data + OBJECT_HEAD_BYTES, value.len - OBJECT_HEAD_BYTES);
 }
@@ -37,7 +37,7 @@ static struct kv_bytes behind_head(struct kv_bytes value)
 struct kv_bytes object_string(struct kv_bytes value)
 {
     return object_has_magic(value) && value.data[OBJECT_MAGIC_BYTES] == OBJECT_STRING
-               ? behind_head(value)
+               ? after_head(value)
                : value;
 }
 
@@ -104,7 +104,7 @@ enum object_type object_type_of(struct kv_bytes value)
     if (type != OBJECT_HASH && type != OBJECT_SET && type != OBJECT_ZSET) {
         return type == OBJECT_BLOOM ? OBJECT_BLOOM : OBJECT_STRING;
     }
-    f = fields_of(behind_head(value));
+    f = fields_of(after_head(value));
     while (f.left > 0 && !f.bad) {
         (void)member_read(&f, type);
     }
@@ -123,7 +123,7 @@ static void *object_alloc(struct object *o, size_t bytes)
 
 static bool is_indexed(const struct object *o)
 {
-    return o->looks > OBJECT_LOOKS_PLAIN;
+    return o->lookups > OBJECT_LINEAR_LOOKUPS;
 }
 
 static bool grow(struct object *o)
@@ -162,7 +162,7 @@ static void append(struct object *o, const struct member *from)
 
 void object_unpack(struct object *o, struct kv_bytes value)
 {
-    struct fields f = fields_of(behind_head(value));
+    struct fields f = fields_of(after_head(value));
 
     while (f.left > 0 && !f.bad && *o->error == 0) {
         struct member m = member_read(&f, o->type);
@@ -203,7 +203,7 @@ static void index_make(struct object *o)
     for (uint32_t i = 0; i < o->used; i++) {
         struct member *m = o->members[i];
 
-        if (m->is_gone) {
+        if (m->is_removed) {
             continue;
         }
         if (name_table_find(&o->index, 0, m->named.name) != NULL) {
@@ -217,10 +217,10 @@ static void index_make(struct object *o)
 
 struct member *object_find(struct object *o, struct kv_bytes name)
 {
-    if (o->looks == OBJECT_LOOKS_PLAIN) {
+    if (o->lookups == OBJECT_LINEAR_LOOKUPS) {
         index_make(o);
     }
-    o->looks += !is_indexed(o);
+    o->lookups += !is_indexed(o);
     if (is_indexed(o)) {
         *o->work +=
             o->used > OBJECT_CACHED_MEMBERS ? OBJECT_WORK_FAR : OBJECT_WORK_MEMBER;
@@ -228,7 +228,7 @@ struct member *object_find(struct object *o, struct kv_bytes name)
     }
     *o->work += o->used;
     for (uint32_t i = 0; i < o->used; i++) {
-        if (!o->members[i]->is_gone &&
+        if (!o->members[i]->is_removed &&
             kv_bytes_equal(o->members[i]->named.name, name)) {
             return o->members[i];
         }
@@ -238,8 +238,8 @@ struct member *object_find(struct object *o, struct kv_bytes name)
 
 void object_remove(struct object *o, struct member *m)
 {
-    KV_ASSERT(!m->is_gone);
-    m->is_gone = true;
+    KV_ASSERT(!m->is_removed);
+    m->is_removed = true;
     o->count--;
     o->bytes -= member_bytes(o->type, m);
     if (is_indexed(o)) {
@@ -303,7 +303,7 @@ struct member **object_list(struct object *o)
 
     if (o->count < o->used) {
         for (uint32_t i = 0; i < o->used; i++) {
-            if (!o->members[i]->is_gone) {
+            if (!o->members[i]->is_removed) {
                 ordered += i < o->ordered;
                 o->members[kept++] = o->members[i];
             }

@@ -38,7 +38,7 @@ struct member {
     struct named named;
     struct kv_bytes value; /* HASH */
     double score;          /* ZSET */
-    bool is_gone;
+    bool is_removed;
 };
 
 /* count <= used <= cap; ordered <= used. */
@@ -48,7 +48,7 @@ struct object {
     struct member **members; /* Those that are gone stay until object_list(). */
     uint32_t count, used, cap;
     uint32_t ordered; /* ZSET: so many at the front are. */
-    uint32_t looks;   /* A few go through all members; then `index` is made. */
+    uint32_t lookups; /* A few go through all members; then `index` is made. */
     struct name_table index;
     size_t bytes;   /* When packed. */
     uint64_t *work; /* Counts what it does. */

@@ -32,9 +32,9 @@ struct script *script_of(lua_State *lua)
 /* Raises the run's work to the equivalent of its CPU time, so that all scripts of a
  * MULTI share one limit, and a slow script ends the turn. Reading the CPU clock is a
  * system call, so it is read only when the wall clock has advanced. */
-static bool goes_on(struct script *s, uint64_t work)
+static bool limits_check(struct script *s, uint64_t work)
 {
-    struct eval *r = s->run;
+    struct eval *r = s->eval;
     struct eval_clock *clock = &r->clock;
     const struct eval_world *w = r->world;
     uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
@@ -59,7 +59,7 @@ static void on_instructions(lua_State *lua, lua_Debug *where)
 
 void script_spend(lua_State *lua, uint64_t work)
 {
-    if (!goes_on(script_of(lua), work)) {
+    if (!limits_check(script_of(lua), work)) {
         /* Whoever catches it meets it again at the next instruction. */
         (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, 1);
         lua_pushnil(lua);
@@ -78,7 +78,7 @@ bool script_memory_check(struct script *s, size_t bytes)
 {
     if (s->memory + bytes > EVAL_SCRIPT_MEMORY_MAX) {
         eval_fail(
-            s->run,
+            s->eval,
             "ERR the script needs more than %d MiB of memory; nothing was changed",
             EVAL_SCRIPT_MEMORY_MAX >> 20);
         return false;
@@ -94,7 +94,7 @@ static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
 
     if (ok &&
         (bytes >= SCRIPT_LARGE_BYTES || ++s->allocations % SCRIPT_POLL_COUNT == 0)) {
-        ok = goes_on(s, 0);
+        ok = limits_check(s, 0);
     }
     count = ok ? count : 1;
     if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
@@ -117,10 +117,10 @@ static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
         p = kv_mem_realloc(old, bytes);
     }
     if (p == NULL && bytes > old_bytes) {
-        s->run->error = KV_ENOMEM;
+        s->eval->error = KV_ENOMEM;
         return NULL;
     }
-    s->run->work += bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0;
+    s->eval->work += bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0;
     s->memory += bytes - old_bytes;
     return p == NULL && bytes > 0 ? old : p; /* Lua counts on shrinking. */
 }
@@ -142,7 +142,7 @@ static const char *script_read(lua_State *lua, void *ctx, size_t *out_len)
 
     (void)lua;
     *out_len = KV_MIN(s->text.len, (size_t)SCRIPT_READ_BYTES);
-    *out_len = goes_on(s, *out_len * EVAL_WORK_MEMBER) ? *out_len : 0;
+    *out_len = limits_check(s, *out_len * EVAL_WORK_MEMBER) ? *out_len : 0;
     s->text = kv_bytes(at + *out_len, s->text.len - *out_len);
     return (const char *)at;
 }
@@ -208,7 +208,7 @@ static int script_failed(lua_State *lua)
     }
     text = lua_isstring(lua, -1) ? script_text(lua, -1)
                                  : kv_bytes_str("the script failed");
-    eval_fail(script_of(lua)->run, "%s%.*s", has_code(text) ? "" : "ERR ",
+    eval_fail(script_of(lua)->eval, "%s%.*s", has_code(text) ? "" : "ERR ",
               (int)text.len, (const char *)text.data);
     return 0;
 }
@@ -255,7 +255,7 @@ static void flags_apply(struct eval *r, struct kv_bytes flags)
     static const char *const known[] = {"no-writes", "allow-oom", "allow-stale",
                                         "no-cluster", "allow-cross-slot-keys"};
 
-    while (flags.len > 0 && !eval_is_over(r)) {
+    while (flags.len > 0 && !eval_has_failed(r)) {
         struct kv_bytes flag = word_take(&flags, ",");
         size_t i = 0;
 
@@ -274,7 +274,7 @@ static void flags_apply(struct eval *r, struct kv_bytes flags)
  * that errors have the right line numbers. */
 static void shebang_apply(struct script *s)
 {
-    static const char blanks[] = " \t\r";
+    static const char spaces[] = " \t\r";
     struct kv_bytes rest = s->text, line, word;
 
     if (rest.len < 2 || memcmp(rest.data, "#!", 2) != 0) {
@@ -282,19 +282,19 @@ static void shebang_apply(struct script *s)
     }
     line = word_take(&rest, "\n");
     s->text = kv_bytes(s->text.data + line.len, s->text.len - line.len);
-    (void)eval_spend(s->run, line.len * EVAL_WORK_MEMBER);
-    word = word_take(&line, blanks);
+    (void)eval_spend(s->eval, line.len * EVAL_WORK_MEMBER);
+    word = word_take(&line, spaces);
     if (!kv_bytes_equal(word, kv_bytes_str("#!lua"))) {
-        shebang_refuse(s->run, "Unexpected engine in script shebang", word);
+        shebang_refuse(s->eval, "Unexpected engine in script shebang", word);
     }
-    while (line.len > 0 && !eval_is_over(s->run)) {
-        struct kv_bytes value = word = word_take(&line, blanks);
+    while (line.len > 0 && !eval_has_failed(s->eval)) {
+        struct kv_bytes value = word = word_take(&line, spaces);
         struct kv_bytes option = word_take(&value, "=");
 
         if (option.len < word.len && kv_bytes_equal(option, kv_bytes_str("flags"))) {
-            flags_apply(s->run, value);
+            flags_apply(s->eval, value);
         } else if (word.len > 0) {
-            shebang_refuse(s->run, "Unknown lua shebang option", word);
+            shebang_refuse(s->eval, "Unknown lua shebang option", word);
         }
     }
 }
@@ -303,14 +303,14 @@ static void shebang_apply(struct script *s)
 
 static void script_run(struct script *s)
 {
-    struct eval *r = s->run;
+    struct eval *r = s->eval;
     lua_State *lua;
 
     if (r->world->disable_scripts) { /* Another node has forwarded the script. */
         eval_fail(r, EVAL_SCRIPTS_DISABLED);
     }
     shebang_apply(s);
-    if (eval_is_over(r)) {
+    if (eval_has_failed(r)) {
         return;
     }
     lua = lua_newstate(script_alloc, s);
@@ -328,7 +328,7 @@ static void script_run(struct script *s)
 /* EVAL, EVAL_RO */
 void eval_cmd_eval(struct eval *r, struct resp_args a)
 {
-    struct script s = {.run = r, .text = a.v[1], .args = {a.v + 3, a.count - 3}};
+    struct script s = {.eval = r, .text = a.v[1], .args = {a.v + 3, a.count - 3}};
     bool may_write = r->may_write;
     int64_t keys;
 
@@ -358,16 +358,16 @@ void eval_cmd_evalsha(struct eval *r, struct resp_args a)
 bool eval_script_check(struct eval *r, const struct eval_world *w, struct kv_bytes text,
                        struct resp_out out)
 {
-    struct script s = {.run = r, .text = text, .only_compiles = true};
+    struct script s = {.eval = r, .text = text, .only_compiles = true};
 
     r->world = w;
     eval_begin(r);
     script_run(&s);
-    if (eval_is_over(r)) {
+    if (eval_has_failed(r)) {
         resp_error(out, "%s",
                    r->error != 0 ? "TRYAGAIN no memory for the script" : r->failure);
     }
-    return !eval_is_over(r);
+    return !eval_has_failed(r);
 }
 
 void eval_script_name(struct kv_bytes text, char out[41])

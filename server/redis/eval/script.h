@@ -40,7 +40,7 @@
 #include "server/redis/eval/eval_internal.h"
 
 struct script {
-    struct eval *run;
+    struct eval *eval;
     struct kv_bytes text;  /* What the compiler has not read yet. */
     struct resp_args args; /* KEYS, then ARGV. */
     uint32_t keys_count;

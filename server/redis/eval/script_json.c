@@ -83,7 +83,7 @@ void script_json_reserve(lua_State *lua)
         s->json_bytes = bytes;
         /* If memory is short, fail here rather than in the library. */
         trial = kv_mem_realloc(NULL, JSON_BUFFER_FACTOR * bytes);
-        s->run->error = trial == NULL ? KV_ENOMEM : s->run->error;
+        s->eval->error = trial == NULL ? KV_ENOMEM : s->eval->error;
         kv_mem_free(trial);
     }
     script_spend(lua, 0);

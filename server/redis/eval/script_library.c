@@ -48,7 +48,7 @@ static struct kv_bytes text_arg(lua_State *lua, int index)
     return script_text(lua, index);
 }
 
-static size_t place_arg(lua_State *lua, size_t len)
+static size_t offset_arg(lua_State *lua, size_t len)
 {
     lua_Integer at = luaL_optinteger(lua, 3, 1);
 
@@ -66,7 +66,7 @@ static void pattern_spend(lua_State *lua, struct kv_bytes pattern, size_t from,
 
 static int string_match(lua_State *lua)
 {
-    pattern_spend(lua, text_arg(lua, 2), place_arg(lua, text_arg(lua, 1).len), 0);
+    pattern_spend(lua, text_arg(lua, 2), offset_arg(lua, text_arg(lua, 1).len), 0);
     return call_wrapped(lua);
 }
 
@@ -74,7 +74,7 @@ static int string_match(lua_State *lua)
 static int string_find(lua_State *lua)
 {
     struct kv_bytes text = text_arg(lua, 1), part = text_arg(lua, 2);
-    size_t from = place_arg(lua, text.len);
+    size_t from = offset_arg(lua, text.len);
     const uint8_t *at;
 
     if (lua_toboolean(lua, 4) == 0 &&
@@ -183,7 +183,7 @@ static int table_insert(lua_State *lua)
 
 static int math_random(lua_State *lua)
 {
-    struct prng *prng = &script_of(lua)->run->prng;
+    struct prng *prng = &script_of(lua)->eval->prng;
     int count = lua_gettop(lua);
     lua_Number low = count > 1 ? floor(luaL_checknumber(lua, 1)) : 1;
     lua_Number high = count > 0 ? floor(luaL_checknumber(lua, count > 1 ? 2 : 1)) : 1;
@@ -196,7 +196,7 @@ static int math_random(lua_State *lua)
 
 static int math_randomseed(lua_State *lua)
 {
-    prng_init(&script_of(lua)->run->prng, (uint64_t)luaL_checkinteger(lua, 1));
+    prng_init(&script_of(lua)->eval->prng, (uint64_t)luaL_checkinteger(lua, 1));
     return 0;
 }
 
@@ -273,7 +273,7 @@ static int global_missing(lua_State *lua)
                                       {"insert", table_insert},
                                       {"remove", table_moves},
                                       {NULL, NULL}};
-    static const luaL_Reg chance[] = {
+    static const luaL_Reg randoms[] = {
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
     const char *name = luaL_checkstring(lua, 2);
 
@@ -289,7 +289,7 @@ static int global_missing(lua_State *lua)
         lua_setfield(lua, -2, "foreach");
     } else if (strcmp(name, "math") == 0) {
         open_with(lua, luaopen_math);
-        luaL_register(lua, NULL, chance);
+        luaL_register(lua, NULL, randoms);
     } else if (strcmp(name, "cjson") == 0) {
         open_json(lua);
     } else {

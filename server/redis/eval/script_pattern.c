@@ -149,7 +149,7 @@ static size_t deeper(struct trial *t, size_t p, size_t at)
 
 static size_t capture(struct trial *t, size_t p, size_t at)
 {
-    bool is_place = pattern_at(t, p + 1) == ')';
+    bool is_position = pattern_at(t, p + 1) == ')';
     uint32_t open = t->count;
     size_t end;
 
@@ -157,9 +157,10 @@ static size_t capture(struct trial *t, size_t p, size_t at)
         if (t->count == PATTERN_CAPTURES_MAX) {
             return at;
         }
-        t->captures[t->count].begin = is_place ? 1 : at; /* A place equals no text. */
-        t->captures[t->count++].end = is_place ? 0 : UNCLOSED;
-        end = deeper(t, p + 1 + is_place, at);
+        t->captures[t->count].begin =
+            is_position ? 1 : at; /* A place equals no text. */
+        t->captures[t->count++].end = is_position ? 0 : UNCLOSED;
+        end = deeper(t, p + 1 + is_position, at);
         t->count -= end == NO_MATCH;
         return end;
     }

@@ -67,7 +67,7 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
 static struct resp_args call_args(lua_State *lua, struct eval *r)
 {
     struct resp_args a = {.count = (uint32_t)lua_gettop(lua)};
-    char room[RESP_NUMBER_BYTES];
+    char space[RESP_NUMBER_BYTES];
 
     if (a.count == 0) {
         (void)luaL_error(
@@ -77,7 +77,7 @@ static struct resp_args call_args(lua_State *lua, struct eval *r)
     script_spend(lua, (uint64_t)a.count * EVAL_WORK_MEMBER);
     for (int i = 1; i <= (int)a.count; i++) {
         struct kv_bytes text = lua_type(lua, i) == LUA_TNUMBER
-                                   ? resp_print_double(lua_tonumber(lua, i), room)
+                                   ? resp_print_double(lua_tonumber(lua, i), space)
                                    : script_text(lua, i);
 
         if (text.data == NULL) {
@@ -89,7 +89,7 @@ static struct resp_args call_args(lua_State *lua, struct eval *r)
         } else {
             r->error = arena_copy(&r->arena, text, &a.v[i - 1]);
         }
-        if (eval_is_over(r) || text.len > EVAL_WORK_ROW) {
+        if (eval_has_failed(r) || text.len > EVAL_WORK_ROW) {
             script_spend(lua, text.len);
         }
     }
@@ -100,7 +100,7 @@ static struct resp_args call_args(lua_State *lua, struct eval *r)
 static bool call(lua_State *lua)
 {
     struct script *s = script_of(lua);
-    struct eval *r = s->run;
+    struct eval *r = s->eval;
     struct resp_args a = call_args(lua, r);
     size_t mark = buf_mark(&r->answers);
     bool is_3 = r->out.is_3, ok;
@@ -172,7 +172,7 @@ static int redis_setresp(lua_State *lua)
 }
 
 /* Effects are always what is replicated, and values are never logged. */
-static int redis_agrees(lua_State *lua)
+static int redis_noop(lua_State *lua)
 {
     lua_pushboolean(lua, true);
     return 1;
@@ -187,8 +187,8 @@ void script_open_redis(lua_State *lua)
         {"status_reply", redis_status_reply},
         {"sha1hex", redis_sha1hex},
         {"setresp", redis_setresp},
-        {"log", redis_agrees},
-        {"replicate_commands", redis_agrees},
+        {"log", redis_noop},
+        {"replicate_commands", redis_noop},
         {NULL, NULL},
     };
     static const char *const levels[] = {"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE",
@@ -249,7 +249,7 @@ static void answer_table(lua_State *lua, struct resp_out out, int depth)
     } else if (field_is(lua, "ok", LUA_TSTRING)) {
         resp_line(out, '+', script_text(lua, -1));
     } else if (field_is(lua, "double", LUA_TNUMBER)) {
-        eval_score(script_of(lua)->run, out, lua_tonumber(lua, -1));
+        eval_score(script_of(lua)->eval, out, lua_tonumber(lua, -1));
     } else if (field_is(lua, "map", LUA_TTABLE)) {
         resp_list_before(out, mark, RESP_MAP, answer_pairs(lua, depth, true));
     } else if (field_is(lua, "set", LUA_TTABLE)) {
@@ -268,7 +268,7 @@ static void answer_table(lua_State *lua, struct resp_out out, int depth)
 void script_answer(lua_State *lua, int depth)
 {
     struct script *s = script_of(lua);
-    struct resp_out out = s->run->out;
+    struct resp_out out = s->eval->out;
     size_t mark = buf_mark(out.buf);
     lua_Number number;
 
