@@ -1,4 +1,4 @@
-/* server/redis/redis.c - sessions: commands wait, and begin in the order they came. */
+/* server/redis/redis.c - sessions: queues commands and starts them in arrival order. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/prefetch.h"
@@ -12,14 +12,14 @@ enum {
     REDIS_SCRATCH_BLOCK_BYTES = 4096,
     REDIS_LOOP_WORK_MAX = 4 * 1024 * 1024,
     REDIS_WORK_COMMAND = 256,
-    REDIS_LOOP_COMMANDS = 2 * REDIS_PART_COMMANDS_MAX, /* Of one session at a time. */
+    REDIS_LOOP_COMMANDS = 2 * REDIS_PART_COMMANDS_MAX, /* Per session and pass. */
 };
 
-/* What waits in a session's input. */
+/* The kinds of record in a session's input. */
 enum record {
     RECORD_COMMAND,
-    RECORD_ERROR, /* In place of one: its answer. */
-    RECORD_LAST,  /* The same, and then the connection is closed. */
+    RECORD_ERROR, /* An error reply in place of a command. */
+    RECORD_LAST,  /* An error reply after which the connection closes. */
 };
 
 static void (*const frontend_commands[])(struct redis_call *c) = {
@@ -30,7 +30,7 @@ static void (*const frontend_commands[])(struct redis_call *c) = {
 #undef FRONTEND_ROW
 };
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct redis *redis_frontend(struct node *n)
 {
@@ -111,7 +111,7 @@ static void session_free(struct redis_session *s)
     kv_mem_free(s->lock_call);
     principal_release(s->principal);
     redis_gathered(frontend, &s->joined);
-    while (s->head != NULL) { /* Only when the node ends. */
+    while (s->head != NULL) { /* Only at shutdown. */
         struct redis_part *p = s->head;
 
         s->head = p->next;
@@ -193,8 +193,8 @@ void redis_buf_reset(struct buf *b)
 
 /* ---- input ---- */
 
-/* A session that has nothing waiting needs no buffer, and the next one finds it in the
- * processor's cache. */
+/* Pools an idle session's buffer, so that the next session finds it in the CPU
+ * cache. */
 static void input_give(struct redis_session *s)
 {
     struct redis *frontend = s->frontend;
@@ -220,7 +220,7 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
     }
     p = buf_reserve(&s->in, RECORD_HEAD_BYTES + bytes.len);
     if (p == NULL) {
-        redis_finish(s, false); /* Later answers would be taken for this one's. */
+        redis_finish(s, false); /* Later replies would be mismatched. */
         return;
     }
     kv_put_u32le(p, (uint32_t)bytes.len);
@@ -272,7 +272,7 @@ static void redis_dropped(void *session, const char *busy)
     struct redis_session *s = session;
 
     (void)busy;
-    if (s->scan.is_inline) { /* It may have been the first line of a browser. */
+    if (s->scan.is_inline) { /* It may be a browser's HTTP request line. */
         record_last(s, "no memory for an inline request");
         return;
     }
@@ -306,7 +306,8 @@ static bool redis_command(void *session, struct kv_bytes command)
     return true;
 }
 
-/* What comes behind a stranger's command may be a user's, with other bounds. */
+/* Reading stops after each unauthenticated command, because a login changes the limits
+ * for the input that follows. */
 static bool has_unauthenticated_input(const struct redis_session *s)
 {
     return s->principal != NULL && waiting_bytes(s) > 0 &&
@@ -375,7 +376,7 @@ static bool is_keyed(const struct eval_command *command)
     return frontend_commands[command - run_commands] == redis_cmd_keyed;
 }
 
-/* Takes `count` words off the front: the real command is behind them. */
+/* Removes the `count` words that precede the wrapped command. */
 static void unwrap(struct redis_call *c, uint32_t count)
 {
     c->a = (struct resp_args){c->a.v + count, c->a.count - count};
@@ -383,7 +384,7 @@ static void unwrap(struct redis_call *c, uint32_t count)
     c->is_write = true;
 }
 
-/* KVD FENCE lock token ..., KVD ONCE name ..., KVD REV key. False: it was refused. */
+/* Handles KVD FENCE, ONCE and REV. Returns false after writing an error reply. */
 static bool kvd_unwrap(struct redis_call *c)
 {
     const struct eval_command *kvd = c->command;
@@ -408,7 +409,7 @@ static bool kvd_unwrap(struct redis_call *c)
         unwrap(c, 3);
     } else if (c->command == kvd && redis_sub_is(c, "rev", 3)) {
         c->a = (struct resp_args){c->a.v + 1, 2};
-        c->command = eval_command_find(kv_bytes_str("get")); /* It goes the same way. */
+        c->command = eval_command_find(kv_bytes_str("get")); /* Routed like GET. */
     }
     if (c->command != NULL && c->is_write && !is_keyed(c->command)) {
         resp_error(c->out, "ERR KVD FENCE and KVD ONCE take a command that has a key");
@@ -471,7 +472,7 @@ static void call(struct redis_call *c)
     }
 }
 
-/* Begins the first command that waits. False: it cannot now. */
+/* Calls the current command. Returns false if the command is deferred. */
 static bool step(struct redis_session *s)
 {
     struct redis *frontend = s->frontend;
@@ -518,7 +519,7 @@ static bool step(struct redis_session *s)
     return true;
 }
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
 static void session_flush(struct redis_session *s)
 {
@@ -558,7 +559,7 @@ void redis_flush(struct node *n)
     struct redis_session **end = frontend == NULL ? NULL : frontend->ready_end;
     bool is_last = frontend == NULL;
 
-    /* Who is woken meanwhile comes in the next pass. */
+    /* Sessions that wake during this pass run in the next one. */
     while (!is_last && frontend->ready != NULL &&
            frontend->loop_work <= REDIS_LOOP_WORK_MAX) {
         struct redis_session *s = frontend->ready;
@@ -579,7 +580,7 @@ uint64_t redis_deadline_ms(const struct node *n)
                : UINT64_MAX;
 }
 
-/* ---- accounts ---- */
+/* ---- invariants ---- */
 
 static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
 {
@@ -597,7 +598,7 @@ static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
     }
     KV_ASSERT(parts == s->parts && parked == s->parked);
     KV_ASSERT(held == s->held_bytes);
-    /* Something will wake whoever has work left. */
+    /* A session with work left has an event pending that will wake it. */
     KV_ASSERT_IMPLIES(waiting_bytes(s) > 0 || parts > 0,
                       s->is_ready || s->is_stalled || s->is_waiting || sent > 0 ||
                           s->is_closing || principal_waits(s->principal));
@@ -626,7 +627,7 @@ void redis_check(const struct node *n, bool is_quiet)
         taken += frontend->dedup[group].count -
                  frontend->dedup[group].idle.len / sizeof(uint32_t);
     }
-    KV_ASSERT(dedup <= taken); /* One for which there was no memory stays taken. */
+    KV_ASSERT(dedup <= taken); /* An id leaks if memory ran out on its release. */
     KV_ASSERT_IMPLIES(frontend->sessions == NULL, frontend->gathered_bytes == 0);
     KV_ASSERT_IMPLIES(is_quiet, frontend->sessions == NULL || frontend->ready != NULL);
 }

@@ -1,14 +1,13 @@
-/* server/redis/redis.h - the door for Redis clients, as the rest of the node sees it.
+/* server/redis/redis.h - the Redis front end's interface to the rest of the node.
  *
- *   bytes ──► commands wait in their session ──► begun, in order ──► answers, in order
- *                                                 ├─ by the door itself
- *                                                 └─ as a run (server/redis/eval/)
+ *   bytes ──► commands queue in a session ──► start in order ──► replies in order
+ *                                              ├─ in the front end
+ *                                              └─ in a batch (server/redis/eval/)
  *
- * The door is made when the first client speaks RESP, or another node tells of a
- * channel. Until then each of these calls is one branch.
+ * The front end is allocated when the first RESP client connects or a peer sends
+ * Pub/Sub traffic. Until then these functions return immediately.
  *
- * Threads:  loop thread.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REDIS_REDIS_H
 #define KV_SERVER_REDIS_REDIS_H
 
@@ -16,35 +15,35 @@
 #include "server/node.h"
 #include "server/request/conn.h"
 
-/* After all requests have ended and all conns are closed. */
+/* Call after all requests have completed and all connections are closed. */
 void redis_free(struct redis *frontend);
 
 /* RESP on a client's connection. When the connection closes, the commands that it has
  * sent are still executed, up to the first failure. */
 extern const struct conn_protocol redis_protocol;
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
-/* Begins the commands that may begin. */
+/* Starts the queued commands that can start. */
 void redis_flush(struct node *n);
-/* Once, before peers_flush(): messages and counts of subscribers. */
+/* Sends Pub/Sub messages and subscriber counts. Call once before peers_flush(). */
 void redis_tell_peers(struct node *n);
-/* 0 while something is to be done; else UINT64_MAX. */
+/* Returns 0 if work is pending, otherwise UINT64_MAX. */
 uint64_t redis_deadline_ms(const struct node *n);
 /* Part of node_check(). */
 void redis_check(const struct node *n, bool is_quiet);
 
-/* ---- channels ---- */
+/* ---- Pub/Sub ---- */
 
-/* Subscribers on all nodes that a message would reach. Adds what it costs. */
+/* Returns the channel's subscribers on all nodes. Adds the cost to *io_work. */
 uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work);
-/* Publishes what a run has: eval_result.published. */
+/* Publishes the messages in eval_result.published. */
 void redis_publish_all(struct node *n, struct kv_bytes published);
-/* Keys have changed: the newest batch. */
+/* Sends keyspace notifications for the newest batch of changes in `h`. */
 void redis_on_batch(struct node *n, const struct history *h);
-/* Changes were passed over: who listens to keys is closed, and so knows. */
+/* Changes were skipped: disconnects the keyspace subscribers so that they notice. */
 void redis_on_gap(struct node *n);
-/* A CHANNELS frame. 0, KV_EPROTO, KV_ENOMEM. */
+/* Processes a CHANNELS frame. Returns 0, KV_EPROTO or KV_ENOMEM. */
 KV_MUST_CHECK int redis_channels_take(struct node *n, uint32_t from,
                                       struct kv_bytes body);
 void redis_link_lost(struct node *n, uint32_t node);

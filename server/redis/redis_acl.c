@@ -1,4 +1,4 @@
-/* server/redis/redis_acl.c - logins and users in the words of Redis. */
+/* server/redis/redis_acl.c - AUTH, ACL and the front end's permission checks. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/err.h"
@@ -24,7 +24,7 @@ bool redis_admits(struct redis_call *c)
     bool is_counted = c->s->is_multi || !lane_is_of_lease(redis_lock_method(c->a));
     struct rpc_error error;
 
-    if (logs_in && c->s->head != NULL) { /* What is under way stays his who asked. */
+    if (logs_in && c->s->head != NULL) { /* Commands in flight must keep their user. */
         c->is_deferred = true;
         return false;
     }
@@ -81,7 +81,8 @@ bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes sec
     struct login_error error = {0};
     int rc;
 
-    if (c->s->principal == NULL) { /* There is one user, and any password is his. */
+    /* Authentication is off: `default` has any password. */
+    if (c->s->principal == NULL) {
         if (!kv_bytes_equal(user, kv_bytes_str("default"))) {
             resp_error(c->out, WRONGPASS);
         }
@@ -90,7 +91,8 @@ bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes sec
     rc = c->s->is_closing
              ? rpc_error_set(&error.rpc, KV_EDENIED, "gone")
              : principal_login(c->s->principal, user, secret, NULL, &error);
-    c->is_last = c->s->is_closing; /* What follows is not done for somebody else. */
+    /* Later commands must not run as the previous user. */
+    c->is_last = c->s->is_closing;
     if (rc == KV_EAGAIN) {
         c->is_deferred = true;
     } else if (error.is_wrong_secret) {
@@ -126,7 +128,7 @@ struct kv_bytes redis_user(const struct redis_session *s)
 
 /* ---- ACL ---- */
 
-/* As kvctl user takes them: "like:web read,write:shop/". */
+/* Uses the syntax of kvctl user: "like:web read,write:shop/". */
 static void permissions_print(struct buf *b, const struct user *row)
 {
     struct kv_bytes rest = row->permissions;

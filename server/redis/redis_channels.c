@@ -1,12 +1,10 @@
-/* server/redis/redis_channels.c - publish and subscribe, over all nodes.
+/* server/redis/redis_channels.c - cluster-wide Pub/Sub.
  *
- * A message goes to every other node in a CHANNELS frame, not through the log, and is
- * lost where a link is. Nodes also tell each other how many subscribers a name has
- * there, so that PUBLISH can answer the sum. A frame's body is records of three RESP
- * items:
+ * A message goes to every peer in a CHANNELS frame, bypassing the Raft log, and is lost
+ * if the link fails. Nodes also exchange their subscriber counts, so that PUBLISH can
+ * return the total. A frame's body is a sequence of records of three RESP items:
  *
- *   :kind  $name  $message        or        :kind  $name  :subscribers
- */
+ *   :kind  $name  $message        or        :kind  $name  :subscribers */
 #include "server/redis/redis_internal.h"
 
 #include "server/cluster/nodes.h"
@@ -16,15 +14,16 @@
 enum {
     BROADCAST_BYTES_ENOUGH = 1024 * 1024,
     PATTERN_WORK = 16,
-    FAN_OUT_TIMES = 4, /* Of the door's bytes_max: all messages of a turn. */
+    FAN_OUT_TIMES = 4, /* Times bytes_max: the message bytes per loop iteration. */
 };
 
-/* A name that has a subscriber on some node. */
+/* A channel or pattern that has a subscriber on some node. */
 struct channel {
     struct named named;
     struct subscription *first;
     uint32_t here, all;
-    uint32_t *there; /* By the node's position; NULL: none ever had one. */
+    /* Counts by node position; NULL if no peer ever had a subscriber. */
+    uint32_t *there;
 };
 
 struct subscription {
@@ -34,7 +33,7 @@ struct subscription {
     struct subscription *prev, *next; /* Of the channel. */
 };
 
-/* Of a command: PSUBSCRIBE, SUNSUBSCRIBE, ... */
+/* Derives the kind from a command name such as PSUBSCRIBE or SUNSUBSCRIBE. */
 static enum channel_kind kind_of(const char *name)
 {
     return name[0] == 'p' && name[2] != 'b'   ? CHANNEL_PATTERN
@@ -79,7 +78,7 @@ static void channel_release(struct redis *frontend, struct channel *ch)
     }
 }
 
-/* Forgets the subscribers of one node, or with UINT32_MAX of all. */
+/* Removes the subscriber counts of one node, or of all if `position` is UINT32_MAX. */
 static void node_forget(struct redis *frontend, uint32_t position)
 {
     struct name_table *tables[] = {&frontend->channels, &frontend->patterns};
@@ -106,7 +105,7 @@ void redis_channels_free(struct redis *frontend)
     name_table_close(&frontend->patterns);
 }
 
-/* ---- other nodes ---- */
+/* ---- peers ---- */
 
 static bool is_recipient(const struct node *n, uint32_t position)
 {
@@ -148,7 +147,7 @@ static void broadcast_send_if_full(struct redis *frontend)
     }
 }
 
-/* All counts, behind a record of no kind, which voids the earlier ones. */
+/* Sends all local counts, after a CHANNEL_KINDS record that resets the earlier ones. */
 static bool counts_send(struct redis *frontend, uint32_t node)
 {
     struct name_table *tables[] = {&frontend->channels, &frontend->patterns};
@@ -197,7 +196,7 @@ void redis_tell_peers(struct node *n)
             frontend->synced_nodes |= (uint64_t)1 << i;
         } else {
             frontend->sync_retry_ms =
-                n->now_ms + n->config.election_timeout_ms; /* Its link is full. */
+                n->now_ms + n->config.election_timeout_ms; /* The link is full. */
         }
     }
 }
@@ -214,7 +213,7 @@ void redis_link_lost(struct node *n, uint32_t node)
 
 /* ---- messages ---- */
 
-/* To those who may watch `watched`. */
+/* Delivers to the local subscribers that may watch `watched`. */
 static void channel_deliver(struct redis *frontend, const struct channel *ch,
                             struct kv_bytes watched, struct kv_bytes name,
                             struct kv_bytes message)
@@ -243,7 +242,7 @@ static void channel_deliver(struct redis *frontend, const struct channel *ch,
             frontend->loop_push_bytes > FAN_OUT_TIMES * frontend->bytes_max ||
             conn_resp_unread(frontend->node, s->conn, &is_tight) + s->held_bytes >
                 2 * REDIS_UNREAD_BYTES_MAX) {
-            redis_finish(s, true); /* It must not miss one and not know. */
+            redis_finish(s, true); /* A message is never dropped silently. */
         }
         redis_reply_queue(s, buf_bytes(&frontend->push));
         buf_reset(&frontend->push);
@@ -251,15 +250,15 @@ static void channel_deliver(struct redis *frontend, const struct channel *ch,
     redis_buf_reset(&frontend->push);
 }
 
-/* At worst, to hold a name against all patterns. */
+/* The worst-case work of matching a name against all patterns. */
 static size_t patterns_work(const struct redis *frontend, struct kv_bytes name)
 {
     return (size_t)frontend->patterns.count * PATTERN_WORK +
            frontend->patterns_bytes * name.len / 4;
 }
 
-/* Gives it to this node's subscribers, if there is a message. Returns those of all
- * nodes. */
+/* Delivers `message`, unless it is NULL, to the local subscribers. Returns the number
+ * of subscribers on all nodes. */
 static uint32_t deliver(struct redis *frontend, enum channel_kind kind,
                         struct kv_bytes name, const struct kv_bytes *message)
 {
@@ -317,7 +316,7 @@ uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_w
     if (n->redis == NULL) {
         return 0;
     }
-    *io_work += 2 * patterns_work(n->redis, channel); /* Now, and when it is sent. */
+    *io_work += 2 * patterns_work(n->redis, channel); /* Counting, then sending. */
     return deliver(n->redis, CHANNEL_PLAIN, channel, NULL);
 }
 
@@ -387,7 +386,7 @@ static bool is_key_pattern(uint8_t kind, struct kv_bytes name)
     return kind == CHANNEL_PATTERN && redis_is_keyspace_name(name);
 }
 
-/* It has got its first subscriber here, or lost its last. */
+/* Called when a keyspace pattern gains its first or loses its last local subscriber. */
 static void key_pattern_note(struct redis *frontend, const struct channel *ch)
 {
     uint32_t at = 0;
@@ -467,7 +466,8 @@ void redis_unsubscribe_all(struct redis_session *s)
     name_table_close(&s->subscriptions);
 }
 
-/* Might he hear anything by it? Each message is looked at again. */
+/* Returns true if the user may receive any message through this subscription. Delivery
+ * checks each message again. */
 static bool may_subscribe(const struct redis_session *s, uint8_t kind,
                           struct kv_bytes name)
 {
@@ -498,7 +498,7 @@ void redis_reauthorize(void *session)
     for (const struct named *sub = name_table_next(&s->subscriptions, NULL);
          sub != NULL; sub = name_table_next(&s->subscriptions, sub)) {
         if (!may_subscribe(s, sub->kind, sub->name)) {
-            redis_finish(s, false); /* The protocol has no other way to say so. */
+            redis_finish(s, false); /* RESP cannot revoke a subscription. */
         }
     }
     if (s->is_begun) {
@@ -506,10 +506,11 @@ void redis_reauthorize(void *session)
     }
 }
 
-/* `name` NULL: there was none. `less`: it is about to go. */
+/* `name` is NULL if there was no subscription. `less` is 1 if the subscription is about
+ * to be removed. */
 static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t less)
 {
-    uint32_t shards = c->s->subscribed[CHANNEL_SHARD]; /* They are counted apart. */
+    uint32_t shards = c->s->subscribed[CHANNEL_SHARD]; /* Counted separately. */
     bool is_shard = kind_of(c->command->name) == CHANNEL_SHARD;
 
     resp_list(c->out, RESP_PUSH, 3);

@@ -1,4 +1,4 @@
-/* server/redis/redis_client.c - what a client says about itself and its connection. */
+/* server/redis/redis_client.c - connection commands such as HELLO and CLIENT. */
 #include "server/redis/redis_internal.h"
 
 void redis_cmd_ok(struct redis_call *c)
@@ -78,9 +78,9 @@ void redis_cmd_kvd(struct redis_call *c)
     }
 }
 
-/* ---- who it is ---- */
+/* ---- client identity ---- */
 
-/* Names stand in the lines of CLIENT LIST; a long one is cut. */
+/* Names appear in CLIENT LIST, which limits their characters. Truncates a long name. */
 static bool name_set(struct redis_call *c, char *name, struct kv_bytes text)
 {
     size_t len = KV_MIN(text.len, (size_t)REDIS_NAME_BYTES - 1);
@@ -147,7 +147,7 @@ void redis_cmd_hello(struct redis_call *c)
     resp_str(c->out, "id");
     resp_int(c->out, (int64_t)c->s->conn);
     resp_str(c->out, "mode");
-    resp_str(c->out, "standalone"); /* Else some clients refuse databases above 0. */
+    resp_str(c->out, "standalone"); /* Otherwise some clients reject SELECT. */
     resp_str(c->out, "role");
     resp_str(c->out, "master");
     resp_str(c->out, "modules");

@@ -1,10 +1,10 @@
-/* server/redis/redis_cluster.c - the face for cluster clients, and for those of
- * Sentinel.
+/* server/redis/redis_cluster.c - the topology shown to Redis Cluster and Sentinel
+ * clients.
  *
- * Any node answers any key, so the face only spreads clients: each node that is heard
- * shows one range of slots, as a master without replicas. The ring's real ranges would
- * be thousands. For Sentinel each node names itself as the master.
- */
+ * Any node serves any key, so the topology only spreads the clients: each reachable
+ * node appears as a master without replicas that owns one range of slots. The ring's
+ * real ranges would number thousands. For Sentinel, each node names itself as the
+ * master. */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>
@@ -15,14 +15,14 @@
 #include "server/peer/peers.h"
 
 enum {
-    /* Then a node is left out, and its neighbours have its part. */
+    /* A node that is silent this long is omitted; the others share its slots. */
     TOPOLOGY_SILENT_MS = 1500,
 };
 
 struct topology {
     const struct map_node *nodes[KV_NODES_MAX];
     uint32_t count;
-    bool is_up; /* Most nodes are heard; else clients must ask another one. */
+    bool is_up; /* A majority is reachable; otherwise clients must use another node. */
 };
 
 void redis_node_name(const struct node *n, uint32_t node, char out[41])
@@ -71,7 +71,7 @@ static uint32_t first_slot(const struct topology *f, uint32_t i)
     return i * KV_SLOTS / f->count;
 }
 
-/* Pairs of texts, as a map. */
+/* Writes alternating keys and values as a map. */
 static void map_of(struct resp_out out, const char *const *texts, size_t count)
 {
     resp_list(out, RESP_MAP, count / 2);
@@ -172,9 +172,10 @@ void redis_cmd_cluster(struct redis_call *c)
         }
     }
     if (strcmp(c->s->library, "SE.Redis") == 0) {
-        /* It refuses databases at a cluster. */
+        /* StackExchange.Redis rejects SELECT if the server is a cluster. */
         resp_error(c->out, "ERR This instance has cluster support disabled");
-    } else if (shows && !f.is_up) { /* One client cuts the first word off, and looks. */
+        /* One client strips the first word before matching. */
+    } else if (shows && !f.is_up) {
         resp_error(
             c->out,
             "CLUSTERDOWN CLUSTERDOWN this node cannot reach a majority of the nodes; "

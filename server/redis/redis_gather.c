@@ -1,15 +1,14 @@
-/* server/redis/redis_gather.c - which commands travel together, and which must wait.
+/* server/redis/redis_gather.c - groups a session's commands into batches.
  *
- * A session has at most one run per slot under way, so the commands of a slot happen in
- * the order in which they came. Runs of different slots go side by side. Until a run is
- * sent, later commands of its slot join it, also with others between them.
- */
+ * A session has at most one batch per slot in flight, so the commands of a slot execute
+ * in arrival order. Batches of different slots run concurrently. Until a batch is sent,
+ * later commands of its slot join it, even across commands of other slots. */
 #include "server/redis/redis_internal.h"
 
 #include "rpc/slot.h"
 
-/* The run that one of this slot cannot pass; NULL: there is none, and *out_is_full says
- * whether the session has enough under way. */
+/* Returns the batch that a command with `head` must not overtake. If there is none,
+ * returns NULL and sets *out_is_full if the session's window is full. */
 static struct redis_part *blocking_part_find(const struct redis_session *s,
                                              struct eval_head head, bool *out_is_full)
 {
@@ -42,7 +41,7 @@ static bool may_join(const struct redis_call *c, const struct redis_part *p,
            c->raw.len > 0 && p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
 }
 
-/* False: there is no place for its answer. */
+/* Adds a command to the batch of `p`. Returns false if memory runs out. */
 static bool join(struct redis_session *s, struct redis_part *p)
 {
     struct redis_part *last = p->last_merged;
@@ -141,13 +140,13 @@ static bool spreads(const struct redis_call *c, uint16_t slot)
     return c->s->spread_at != 0;
 }
 
-/* Key by key; where one has to wait, the command stays and goes on from there. */
+/* Sends one part per key. If a key must wait, the command later resumes there. */
 static void spread(struct redis_call *c, struct eval_head head)
 {
     struct redis_session *s = c->s;
 
     s->frontend->loop_work += (size_t)c->a.count * 16;
-    /* A key that is refused must not find others deleted already. */
+    /* Checks all keys first, so that a denied command deletes nothing. */
     for (uint32_t i = 1; c->is_write && s->spread_at == 0 && i < c->a.count; i++) {
         if (!principal_may(s->principal, USER_DELETE, c->a.v[i])) {
             redis_refuse(c, USER_DELETE);

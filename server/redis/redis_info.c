@@ -1,5 +1,4 @@
-/* server/redis/redis_info.c - what clients ask about the server: INFO, CONFIG,
- * COMMAND. */
+/* server/redis/redis_info.c - server commands such as INFO, CONFIG and COMMAND. */
 #include "server/redis/redis_internal.h"
 
 #include <stdarg.h>
@@ -48,7 +47,7 @@ static bool is_named(const struct redis_call *c, const char *word)
     return false;
 }
 
-/* Writes its title if the section is wanted. */
+/* If the section was requested, writes its title and returns true. */
 static bool section(struct redis_call *c, const char *word, const char *title)
 {
     if (c->a.count > 1 && !is_named(c, word) && !is_named(c, "all") &&
@@ -98,7 +97,7 @@ static void info_node(struct redis_call *c)
     }
 }
 
-/* Keys and values of this node's replicas. */
+/* Returns the size of the keys and values in this node's replicas. */
 static uint64_t rows_bytes(const struct node *n)
 {
     uint64_t bytes = 0;
@@ -110,8 +109,8 @@ static uint64_t rows_bytes(const struct node *n)
     return bytes;
 }
 
-/* It needs no leader: clients ask it before anything else. Only `INFO keyspace` waits
- * for the keys to be counted. */
+/* Needs no leader, because clients send INFO before anything else. Only `INFO keyspace`
+ * waits for a key count. */
 void redis_cmd_info(struct redis_call *c)
 {
     const uint64_t *keys = c->s->frontend->keys;
@@ -193,7 +192,7 @@ void redis_cmd_config(struct redis_call *c)
     size_t count = 0;
 
     if (redis_sub_is(c, "set", 4) && resp_is(c->a.v[2], "notify-keyspace-events")) {
-        resp_simple(c->out, "OK"); /* Whoever subscribes to them gets them. */
+        resp_simple(c->out, "OK"); /* Notifications are always enabled. */
         return;
     }
     if (!redis_sub_is(c, "get", -3)) {
@@ -244,7 +243,7 @@ static void command_describe(struct resp_out out, const struct eval_command *com
     resp_int(out, command->key_first);
     resp_int(out, command->key_last);
     resp_int(out, command->key_step);
-    /* Categories, tips, specifications of keys, subcommands. */
+    /* ACL categories, tips, key specifications, subcommands. */
     for (int i = 0; i < 4; i++) {
         resp_list(out, i == 0 ? RESP_SET : RESP_ARRAY, 0);
     }
@@ -315,9 +314,9 @@ void redis_cmd_command(struct redis_call *c)
     }
 }
 
-/* ---- what kvd has not ---- */
+/* ---- unsupported features ---- */
 
-/* SLOWLOG, LATENCY, MODULE, FUNCTION: tools ask for their lists. */
+/* SLOWLOG, LATENCY, MODULE, FUNCTION: empty lists, because tools query them. */
 void redis_cmd_nothing(struct redis_call *c)
 {
     if (redis_sub_is(c, "list", -2) || redis_sub_is(c, "get", -2) ||

@@ -1,13 +1,11 @@
 /* server/redis/redis_lock.c - KVD LOCK, RENEW and UNLOCK; the check of KVD FENCE.
  *
  * Each command becomes a native lock request on behalf of the session's user, so
- * permissions, auditing and retries are those of the native methods. The command stays
- * in the session's input while its request is in flight, and is called again with the
- * reply. Later commands wait behind it.
+ * permissions, auditing and retries are those of the native methods. The command is
+ * deferred while its request is in flight, and later commands wait for it.
  *
  * A long WAIT is a series of requests. A request that reaches its deadline keeps the
- * owner's place in the queue, and the next request finds that place or the grant.
- */
+ * owner's place in the queue, and the next request finds that place or the grant. */
 #include "server/redis/redis_internal.h"
 
 #include "server/audit/audit.h"
@@ -109,7 +107,7 @@ static void request_send(struct redis_call *c)
     }
 }
 
-/* Returns NULL if there is no memory; the command then has its error. */
+/* If memory runs out, writes an error reply and returns NULL. */
 static struct redis_lock_call *call_begin(struct redis_call *c, enum rpc_method method,
                                           struct kv_bytes name, uint64_t token)
 {

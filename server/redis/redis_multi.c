@@ -1,5 +1,5 @@
-/* server/redis/redis_multi.c - MULTI gathers commands for one unit; WATCH notes
- * revisions, which that unit compares before anything else. */
+/* server/redis/redis_multi.c - MULTI queues commands for atomic execution. WATCH
+ * records revisions, which EXEC compares first. */
 #include "server/redis/redis_internal.h"
 
 #include "rpc/slot.h"
@@ -25,7 +25,7 @@ void redis_multi_end(struct redis_session *s)
     unwatch(s);
 }
 
-/* Do all keys lie in the transaction's slot? The first one says which that is. */
+/* Returns true if all keys are in the transaction's slot, which its first key sets. */
 static bool keys_fit(struct redis_call *c)
 {
     struct redis_session *s = c->s;
@@ -49,7 +49,8 @@ static bool keys_fit(struct redis_call *c)
     return true;
 }
 
-/* What was appended behind `mark` counts as input. False: it is too much, and gone. */
+/* Charges the bytes after `mark` to the input budget. If they do not fit, removes them,
+ * writes an error reply and returns false. */
 static bool input_charge(struct redis_call *c, struct buf *b, size_t mark)
 {
     struct redis_session *s = c->s;
@@ -145,12 +146,13 @@ void redis_cmd_exec(struct redis_call *c)
     buf_append_bytes(&p->body, buf_bytes(&s->multi));
     p->head = head;
     p->returns_values = true;
-    /* A read might be asked of a replica that is behind what WATCH has seen. */
+    /* A stale read could reach a replica that lags the revisions of WATCH. */
     p->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
     redis_multi_end(s);
 }
 
-/* Argument `i` as its row's key, in the scratch arena; empty: no memory. */
+/* Returns argument `i` with its database prefix, in the scratch arena; empty if memory
+ * runs out. */
 static struct kv_bytes row_key(struct redis_call *c, uint32_t i)
 {
     char *key =

@@ -1,8 +1,7 @@
-/* server/redis/redis_notify.c - keyspace notifications: changes of keys as messages.
+/* server/redis/redis_notify.c - keyspace notifications.
  *
- * They do not travel between nodes: each node tells its own subscribers what its
- * replicas apply.
- */
+ * Notifications are not sent between nodes: each node notifies its own subscribers of
+ * the changes that its replicas apply. */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>

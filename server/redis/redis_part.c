@@ -1,4 +1,4 @@
-/* server/redis/redis_part.c - parts under way as runs, and their answers in order. */
+/* server/redis/redis_part.c - sends batches and writes their replies in order. */
 #include "server/redis/redis_internal.h"
 
 #include "server/request/conn.h"
@@ -10,15 +10,15 @@
 
 enum {
     PARTS_SPARE_MAX = 1024,
-    PART_TRIES_MAX = 2, /* With another stamp or slot. */
+    PART_TRIES_MAX = 2, /* Retries with a corrected timestamp or slot. */
     PART_LARGE_BYTES = 64 * 1024,
-    PART_SMALL_BYTES = 1024, /* An answer that is kept in any case. */
+    PART_SMALL_BYTES = 1024, /* A reply up to this size is always kept. */
 };
 
 void redis_error(struct resp_out out, const struct rpc_reply *reply)
 {
     int code = reply->error;
-    /* Nobody tries again by himself after a word that he does not know. */
+    /* Clients do not automatically retry after an error word that they do not know. */
     const char *word =
         kv_err_outcome(code) != KV_OUTCOME_NOT_DONE ? "UNKNOWN"
         : code == KV_ENOLEADER || code == KV_ENOTLEADER || code == KV_ETIMEOUT
@@ -34,7 +34,7 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply)
                                            : "");
 }
 
-/* ---- the list ---- */
+/* ---- the reply queue ---- */
 
 struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_state state)
 {
@@ -102,7 +102,7 @@ void redis_parts_free(struct redis *frontend)
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void write_out(struct redis_session *s, struct kv_bytes answer)
 {
@@ -119,12 +119,12 @@ static void hold(struct redis_part *p, struct kv_bytes answer)
     p->session->held_bytes += p->answer.len - before;
     p->session->frontend->held_bytes += p->answer.len - before;
     if (p->answer.error != 0) {
-        /* Later answers would be taken for this one. */
+        /* Later replies would be mismatched. */
         redis_finish(p->session, false);
     }
 }
 
-/* `is_first`: for what does not wait behind the answers that are held. */
+/* With `is_first`, for the head of the queue, buffered replies do not count. */
 static bool has_room(struct redis_session *s, bool is_first)
 {
     bool is_tight = false;
@@ -165,7 +165,7 @@ void redis_gathered(struct redis *frontend, struct buf *b)
     redis_buf_reset(b);
 }
 
-/* What all keys have said, as one answer. */
+/* Writes the combined reply of a command that was split by key. */
 static void joined_answer(struct redis_session *s, const struct redis_part *last)
 {
     struct resp_out out = {.buf = conn_resp_out(s->frontend->node, s->conn)};
@@ -187,7 +187,7 @@ static void joined_answer(struct redis_session *s, const struct redis_part *last
     }
 }
 
-/* One key's answer of a command that went key by key. */
+/* Adds one key's reply to the combined reply. */
 static void join(struct redis_session *s, const struct redis_part *p)
 {
     struct kv_bytes rest = buf_bytes(&p->answer);
@@ -214,7 +214,7 @@ static void join(struct redis_session *s, const struct redis_part *p)
     redis_buf_reset(&s->joined_error);
 }
 
-/* Hands on the answers that have their turn. */
+/* Delivers the replies at the head of the queue. */
 static void drain(struct redis_session *s)
 {
     while (s->head != NULL) {
@@ -267,10 +267,10 @@ void redis_reply_queue(struct redis_session *s, struct kv_bytes answer)
     }
 }
 
-/* ---- a run has ended ---- */
+/* ---- batch completion ---- */
 
-/* Gives `count` answers to the parts that they are for. `is_one`: it is the same for
- * all. */
+/* Distributes `count` replies to `p` and its merged parts. With `is_one`, `answers` is
+ * one reply that all commands get. */
 static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
                                uint32_t count, bool is_one)
 {
@@ -301,7 +301,7 @@ static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
     }
 }
 
-/* The first part that still lacks an answer carries what is left. */
+/* Marks finished parts. The first unfinished part takes the remaining commands. */
 static void part_end(struct redis_part *p)
 {
     struct redis_session *s = p->session;
@@ -329,7 +329,7 @@ static void part_end(struct redis_part *p)
     }
 }
 
-/* The next `count` units have this error. */
+/* Fails the next `count` commands with this error. */
 static void part_refuse(struct redis_part *p, uint32_t count, int code,
                         struct kv_bytes why)
 {
@@ -343,10 +343,10 @@ static void part_refuse(struct redis_part *p, uint32_t count, int code,
         count, true);
     buf_close(&text);
     p->session->ignores_input |=
-        p->session->is_closing; /* Nobody will see how the rest went. */
+        p->session->is_closing; /* Stop at the first failure. */
 }
 
-/* A number at the front of a text, behind `word`. */
+/* Parses the number that follows the prefix `word` in `text`. */
 static bool number_after(struct kv_bytes text, const char *word, int64_t *out)
 {
     size_t begin = strlen(word), end = begin;
@@ -358,7 +358,8 @@ static bool number_after(struct kv_bytes text, const char *word, int64_t *out)
            resp_parse_int(kv_bytes(text.data + begin, end - begin), out);
 }
 
-/* Did it do nothing, and is worth another try? */
+/* Returns true if the batch had no effect and should be sent again. Corrects its
+ * timestamp or slot if necessary. */
 static bool part_prepare_retry(struct node *n, struct redis_part *p,
                                const struct rpc_reply *reply)
 {
@@ -396,7 +397,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         (uint32_t)KV_MIN(KV_MAX(reply->count, (uint64_t)1), (uint64_t)p->count);
     struct kv_bytes rest =
         kv_bytes(p->body.data + EVAL_HEAD_BYTES, p->body.len - EVAL_HEAD_BYTES);
-    uint64_t now_us = node_recent_us(n); /* reply.c has just read it. */
+    uint64_t now_us = node_recent_us(n); /* reply.c has just read the clock. */
 
     redis_session_fetch(s);
     request_stats_add(n->request_stats, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ,
@@ -438,7 +439,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 
 /* ---- sending ---- */
 
-/* Numbers a write, so that the router may send it again. */
+/* Gives a write a session and sequence number, so that the router can retry it. */
 static void part_number(struct redis *frontend, struct redis_part *p,
                         struct rpc_options *o)
 {
@@ -512,7 +513,7 @@ static void part_send(struct redis_part *p)
     n->hooks->dispatch(n, req);
 }
 
-/* The first that may go again. */
+/* Returns the first parked part that can be sent again, or NULL. */
 static struct redis_part *parked_next(struct redis_session *s)
 {
     for (struct redis_part *p = s->head; p != NULL && s->parked > 0; p = p->next) {

@@ -1,9 +1,8 @@
-/* server/redis/redis_script.c - scripts by their names.
+/* server/redis/redis_script.c - the script cache, EVALSHA and SCRIPT.
  *
- * A script always travels to its leader as text. SCRIPT LOAD stores it under
- * {redis}script/NAME, where each node finds it, also after a restart. EVAL only fills
- * this node's cache: some programs make a new text each time.
- */
+ * A script is always sent to the leader as text. SCRIPT LOAD stores it under
+ * {redis}script/SHA1, where every node finds it, even after a restart. EVAL only fills
+ * this node's cache, because some programs generate a new script for every call. */
 #include "server/redis/redis_internal.h"
 
 #include <ctype.h>
@@ -19,7 +18,7 @@ enum {
 };
 
 struct redis_script {
-    struct named named; /* Its key. */
+    struct named named; /* The script's key. */
     struct redis_script *newer;
     struct kv_bytes text;
 };
@@ -71,7 +70,7 @@ static void cache_put(struct redis *frontend, struct kv_bytes key, struct kv_byt
     name_table_add(&frontend->scripts, &s->named);
 }
 
-/* The key of a script's name; what is no name gets one that no script has. */
+/* Returns the key for a SHA1. An invalid SHA1 gets a key that no script has. */
 static struct kv_bytes key_of_name(struct kv_bytes name,
                                    char space[SCRIPT_KEY_BYTES + 1])
 {
@@ -113,7 +112,7 @@ static void text_put_in(struct redis_call *c, struct kv_bytes text)
     c->a.v[0] = kv_bytes_str((c->command->flags & CMD_W) != 0 ? "eval" : "eval_ro");
     c->a.v[1] = text;
     c->raw.len = 0;
-    /* So it may join others. */
+    /* Only a command with a raw encoding can join a batch. */
     if (bytes < REDIS_PART_BYTES_ENOUGH && !c->s->has_fetched) {
         buf_reset(b);
         resp_command(b, c->all);

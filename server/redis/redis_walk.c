@@ -1,11 +1,11 @@
-/* server/redis/redis_walk.c - commands that go over all groups, a step at a time.
+/* server/redis/redis_walk.c - commands that walk over all groups in bounded steps.
  *
- * A walk goes through the groups, and in each through the stretches of keys that belong
- * to its databases. Database 0 is what lies around the prefixes of the others.
+ * In each group, a walk visits the spans of keys that belong to its databases. Database
+ * 0 consists of the keys outside the other databases' prefixes.
  *
- * A cursor of SCAN is a number, and keys are none. So the node keeps where each scan
- * is, and the cursor names that place; one that is not known begins anew, as SCAN may.
- */
+ * A SCAN cursor must be a number, so it cannot hold a key. The node therefore stores
+ * each scan's position, and the cursor identifies that entry. An unknown cursor
+ * restarts the scan, which SCAN's guarantees allow. */
 #include "server/redis/redis_internal.h"
 
 #include "server/apply/fields.h"
@@ -14,13 +14,13 @@
 #include "server/request/quorum_rule.h"
 
 enum {
-    WALK_OWN = EVAL_DATABASES, /* The door's own keys, as one more database. */
+    WALK_OWN = EVAL_DATABASES, /* The internal keys, as an extra database. */
     CURSOR_INDEX_BITS = 14,
-    CURSOR_RANDOM_BITS = 52 - CURSOR_INDEX_BITS, /* JavaScript keeps 53. */
+    CURSOR_RANDOM_BITS = 52 - CURSOR_INDEX_BITS, /* JavaScript numbers have 53 bits. */
     WALK_STEP_KEYS = 1000,
     WALK_SCAN_KEYS_MAX = 10000,
-    KEY_COUNT_PAUSE_MS = 1000,   /* At least, */
-    KEY_COUNT_PAUSE_FACTOR = 20, /* and so many times what the last one took. */
+    KEY_COUNT_PAUSE_MS = 1000,   /* The minimum pause between key counts. */
+    KEY_COUNT_PAUSE_FACTOR = 20, /* Times the duration of the last count. */
 };
 
 _Static_assert(REDIS_SCANS_MAX == 1 << CURSOR_INDEX_BITS,
@@ -46,21 +46,21 @@ struct redis_cursor {
 
 struct redis_walk {
     struct redis *frontend;
-    struct redis_session *session; /* NULL: a census that nobody waits for. */
+    struct redis_session *session; /* NULL for a background key count. */
     enum walk_kind kind;
-    uint32_t databases;     /* A bit for each. */
-    uint32_t needs;         /* Keys on which the client lacks this are passed over. */
-    bool only_led;          /* Groups that this node leads. */
-    struct bound low, high; /* No key outside matches; high empty: no end. */
+    uint32_t databases;     /* A bitmap. */
+    uint32_t needs;         /* Skips keys on which the user lacks this permission. */
+    bool only_led;          /* Skips groups that this node does not lead. */
+    struct bound low, high; /* Enclose all matches; an empty `high` is unbounded. */
     struct buf filter;      /* KEYS: pattern and type, as bulk strings. */
-    uint64_t wanted;        /* KEYS: keys still to look at; WAIT: replicas. */
+    uint64_t wanted;        /* KEYS: keys left to examine; WAIT: replicas. */
     uint64_t begin_ms, end_ms;
 
-    uint32_t group_at; /* Of the map's groups. */
+    uint32_t group_at; /* An index into the map's groups. */
     struct bound from, to;
-    uint32_t db; /* Of the stretch at hand. */
+    uint32_t db; /* Of the current span. */
 
-    uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] replicas that hold all. */
+    uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] is the replica count. */
     struct buf found;                    /* Bulk strings. */
     bool is_complete;
 };
@@ -76,7 +76,7 @@ static void bound_set(struct bound *b, struct kv_bytes bytes)
     (void)fields_put_bytes(b->bytes, kv_bytes(bytes.data, b->len));
 }
 
-/* Makes it the least bytes behind all that begin with it; empty: there are none. */
+/* Advances `b` past all keys with prefix `b`; empties it if no key follows them. */
 static void bound_after_prefix(struct bound *b)
 {
     while (b->len > 0 && b->bytes[b->len - 1] == 0xff) {
@@ -94,9 +94,9 @@ static void bound_lower(struct bound *end, struct kv_bytes to)
     }
 }
 
-/* ---- stretches ---- */
+/* ---- spans ---- */
 
-/* Sets `db` and `to` for the stretch that begins at `from`. */
+/* Sets `db` and `to` for the span that begins at `from`. */
 static void span_at(struct redis_walk *w, group_id group)
 {
     const struct node *n = w->frontend->node;
@@ -123,7 +123,8 @@ static void span_at(struct redis_walk *w, group_id group)
     }
 }
 
-/* Ends the stretch where the client's rights change. False: he lacks them in it. */
+/* Ends the span where the user's permissions change. Returns false if the user lacks
+ * the needed permission in the span. */
 static bool span_is_permitted(struct redis_walk *w)
 {
     uint8_t space[KV_KEY_BYTES_MAX];
@@ -178,7 +179,7 @@ static bool is_wanted(struct redis_walk *w, const struct map_group *g)
     return false;
 }
 
-/* The next stretch of the walk's databases; NULL: it is through. */
+/* Advances to the next span to visit. Returns its group, or NULL at the end. */
 static const struct map_group *span_next(struct redis_walk *w)
 {
     const struct map *m = &w->frontend->node->map;
@@ -225,7 +226,7 @@ static void key_count_store(struct redis_walk *w)
                         KEY_COUNT_PAUSE_FACTOR * (now_ms - w->begin_ms));
 }
 
-/* `failed` NULL: it has what it wanted. */
+/* `failed` is NULL on success. */
 static void walk_end(struct redis_walk *w, const struct rpc_reply *failed)
 {
     struct redis_session *s = w->session;
@@ -239,7 +240,7 @@ static void walk_end(struct redis_walk *w, const struct rpc_reply *failed)
     if (failed != NULL) {
         struct rpc_reply reply = *failed;
 
-        /* "Not done" is not true of the steps before. */
+        /* Earlier steps have deleted keys, so "not applied" would be wrong. */
         reply.error =
             w->kind == WALK_DELETE && w->counts[0] > 0 ? KV_EUNKNOWN : reply.error;
         redis_error((struct resp_out){.buf = &s->fetched}, &reply);
@@ -293,7 +294,8 @@ static void step(struct redis_walk *w)
     rpc_request_init(&q, methods[w->kind], 0);
     if (w->kind == WALK_KEYS) {
         step_keys(w, &body);
-    } else if (w->kind == WALK_WAIT) { /* Who holds this entry holds all before it. */
+        /* A replica with this entry has all earlier ones. */
+    } else if (w->kind == WALK_WAIT) {
         eval_head_encode(&body, &(struct eval_head){.flags = EVAL_FREES});
         resp_command(&body, (struct resp_args){&ping, 1});
         q.options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);
@@ -314,7 +316,7 @@ static void step(struct redis_walk *w)
     buf_close(&body);
 }
 
-/* Takes the answer of kvd.keys. Returns where to go on. */
+/* Processes the reply to kvd.keys. Returns the key to continue from, or nothing. */
 static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
 {
     const uint8_t *begin = answer.data;
@@ -364,7 +366,8 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
 
 /* ---- commands ---- */
 
-/* A walk to be filled in and begun with step(). NULL: the call has its error. */
+/* Returns a walk for the caller to configure and start with step(), or NULL after
+ * writing an error reply. */
 static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                                    uint32_t databases)
 {
@@ -450,7 +453,7 @@ void redis_cmd_keys(struct redis_call *c)
     }
 }
 
-/* One of the first thousand. */
+/* Picks one of the first 1,000 keys. */
 void redis_cmd_randomkey(struct redis_call *c)
 {
     struct eval_scan scan = {.match = kv_bytes_str("*"), .count = WALK_STEP_KEYS};
@@ -494,8 +497,8 @@ static struct redis_cursor **cursor_find(struct redis *frontend, uint64_t cursor
     return at != NULL && *at != NULL && (*at)->cursor == cursor ? at : NULL;
 }
 
-/* The cursor for where the walk is. A scan keeps its one place, so that a fast one does
- * not push slow ones out. 0: no memory. */
+/* Saves the walk's position and returns its cursor, or 0 if memory runs out. A scan
+ * reuses its entry, so that a fast scan does not evict slow ones. */
 static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
                             const struct redis_walk *w)
 {
@@ -557,7 +560,7 @@ void redis_cmd_scan(struct redis_call *c)
     if (w == NULL) {
         return;
     }
-    if (at != NULL) { /* Its pattern may be another one by now. */
+    if (at != NULL) { /* The pattern may have changed since the last call. */
         w->group_at = (*at)->group_at;
         if (w->high.len > 0 &&
             kv_bytes_compare(bytes_of(&(*at)->from), bytes_of(&w->high)) >= 0) {
@@ -569,7 +572,8 @@ void redis_cmd_scan(struct redis_call *c)
     step(w);
 }
 
-/* In database 0 what this node leads: cluster clients add up what all nodes say. */
+/* In database 0, counts only the groups that this node leads, because cluster clients
+ * add up the replies of all nodes. */
 void redis_cmd_dbsize(struct redis_call *c)
 {
     struct redis_walk *w =
@@ -602,7 +606,7 @@ void redis_key_count_refresh(struct redis_call *c, bool waits)
     if (w == NULL) {
         return;
     }
-    w->needs = 0; /* Its counts are for all. */
+    w->needs = 0; /* All users share the counts. */
     if (!waits) {
         c->s->walk = NULL;
         c->s->is_waiting = c->is_deferred = false;
@@ -638,8 +642,8 @@ void redis_cmd_flush(struct redis_call *c)
     }
 }
 
-/* WAIT replicas ms, WAITAOF local replicas ms: each replica that holds a write has
- * synced it. */
+/* WAIT replicas ms, WAITAOF local replicas ms. The two are equivalent, because a
+ * replica acknowledges a write only after fsync. */
 void redis_cmd_wait(struct redis_call *c)
 {
     struct redis_walk *w = c->s->walk;

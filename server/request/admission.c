@@ -1,5 +1,4 @@
-/* server/request/admission.c - admits requests by lane, and words and counts
- * refusals. */
+/* server/request/admission.c - admits requests; formats and counts BUSY errors. */
 #include "server/request/admission.h"
 
 #include <stdarg.h>

@@ -1,29 +1,29 @@
-/* server/request/admission.h - a node that is overloaded: whom it takes, and how it
- * says no.
+/* server/request/admission.h - admission control for an overloaded node.
  *
- * Each refusal for load reads "BUSY <N> ms: <cause>", and is counted by its lane
- * (lane.h) at the node that made it. A client should stay away for about N ms.
+ * Every rejection due to load reads "BUSY <N> ms: <cause>", and the client should back
+ * off for about N ms. The rejecting node counts it by priority class (lane.h).
  *
- * Threads:  loop thread. */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_ADMISSION_H
 #define KV_SERVER_REQUEST_ADMISSION_H
 
 #include "server/request/request.h"
 
-/* Takes a request from the pool, in the lane of its MessagePack message. NULL: there is
- * no room, and *out_error says so. */
+/* Allocates a request in the priority class of its MessagePack message. Returns NULL
+ * and sets *out_error if the pool is full for that class. */
 struct request *admission_admit(struct node *n, struct kv_bytes message,
                                 struct rpc_error *out_error);
-/* Moves a new, decoded request into the bulk lane if it belongs there. True: the pool
- * is too full for it, and it was answered. */
+/* Moves a newly decoded request to the bulk class if it belongs there. If the pool is
+ * full for that class, completes the request with BUSY and returns true. */
 KV_MUST_CHECK bool admission_refuses_bulk(struct node *n, struct request *req);
 
-/* Counts a refusal, and words it. `length`: of the full queue, in requests or KiB. */
+/* Counts a rejection and formats its error. `length` is the size of the full queue, in
+ * requests or KiB. */
 void admission_error(struct node *n, enum lane lane, uint64_t length, const char *cause,
                      struct rpc_error *out);
-/* The same, when the pool is what is full. */
+/* As admission_error(), for a full request pool. */
 void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out);
-/* Ends a request with such a refusal. */
+/* Completes `req` with an admission_error(). */
 void admission_reply(struct request *req, uint64_t length, const char *format, ...)
     KV_PRINTF(3, 4);
 

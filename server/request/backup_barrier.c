@@ -1,4 +1,4 @@
-/* server/request/backup_barrier.c - the rounds of cluster.moment, at the asked node. */
+/* server/request/backup_barrier.c - the rounds of cluster.moment. */
 #include "server/request/backup_barrier.h"
 
 #include "common/base/bug.h"
@@ -12,16 +12,16 @@
 
 struct barrier_group {
     struct fanout_part base;
-    uint64_t ticket; /* 0: it is not known to hold. */
+    uint64_t ticket; /* Identifies the group's hold; 0 if none is known. */
 };
 
-/* Lives in the request's arena, until the last group has answered. */
+/* Allocated in the request's arena. */
 struct barrier {
-    struct fanout fanout; /* Its deadline is that of this round. */
+    struct fanout fanout; /* Its deadline applies to the current round. */
     enum moment_round round;
-    group_id failed; /* The first one that did not say yes; 0: none. */
+    group_id failed; /* The first group that did not confirm; 0 if none. */
     uint8_t body[MOMENT_ASK_BYTES];
-    uint64_t revs[KV_GROUPS_MAX]; /* By id. */
+    uint64_t revs[KV_GROUPS_MAX]; /* By group id. */
     uint8_t token[KV_TOKEN_BYTES_MAX];
 };
 
@@ -69,7 +69,7 @@ static void round_finish(void *state)
     struct fanout *f = &m->fanout;
     struct node *n = f->node;
 
-    /* After LOOK, errors count only as `failed`: the holds must still be ended. */
+    /* After LOOK, an error only sets `failed`: the holds must still be released. */
     if (m->round == MOMENT_LOOK && f->error.code != 0) {
         reply_error(f->req, f->error.code, "%s", f->error.text);
         return;
@@ -97,7 +97,7 @@ static const struct fanout_ops barrier_ops = {
     .finish = round_finish,
 };
 
-/* False: it was answered. */
+/* Returns false if it has completed `req` with an error. */
 static bool validate_or_reply(const struct node *n, struct request *req)
 {
     if (n->map.level < LEVEL_CROSS) {

@@ -1,36 +1,39 @@
-/* server/request/backup_barrier.h - cluster.moment: one revision of each group, such
- * that all keys together once were as these say, and no transaction is there in part.
+/* server/request/backup_barrier.h - cluster.moment, the backup barrier: one revision
+ * per group, such that all keys had these states at one point in time and no
+ * transaction is partly included.
  *
- * The asked node goes through four rounds of `moment.hold`. Each asks all groups by a
- * linearizable read, and begins when the one before has all its answers.
+ * The receiving node sends four rounds of `moment.hold`. Each round is a linearizable
+ * read in every group, and begins when the previous round has completed.
  *
- *   LOOK   is every group there? If one is not, nobody has waited for it.
- *   HOLD   the leader proposes nothing that changes keys any more, but ENDs. It answers
- *          with a ticket when its log of then is applied, and it has no decision left.
- *   READ   its revision.
- *   END    has the hold of this ticket stood all the time, in one term? It ends.
+ *   LOOK  Checks that every group is available before any writes are paused.
+ *   HOLD  The leader stops proposing changes of keys, except txn.end. It returns a
+ *         ticket once its log is applied and it has no unfinished decision.
+ *   READ  The leader returns its revision.
+ *   END   The leader confirms that the ticket's hold was never interrupted and
+ *         stayed in one term, and releases the hold.
  *
- * Why that is right, if all say yes. From the last answer to HOLD to the first question
- * of END all groups are held, and no other leader commits anything. So nothing is
- * decided then. What was decided before is carried out everywhere: a decision stays in
- * its group until all its ENDs are applied. An END can only drop a part then, no key
- * changes, and READ lies within that time. Parts that are only prepared have written
- * nothing, and will be decided later or never.
+ * Safety, if all groups confirm: from the last reply to HOLD until the first END is
+ * sent, all groups are held and no other leader commits, so no transaction is decided.
+ * Earlier decisions are applied everywhere, because a decision stays in its group until
+ * all its txn.end entries are applied. A txn.end in that interval can thus only abort a
+ * part, so no key changes, and READ falls within the interval. Prepared parts have
+ * written nothing; they are decided later or never.
  *
- * ENDs are not held: a group would wait for them for ever. READ and END are two rounds:
- * who went on behind its READ could send an END to a group that is not read yet.
+ * txn.end is not held, because a group would wait for it forever. READ and END are
+ * separate rounds, because a group that resumed right after its READ could send a
+ * txn.end to a group that has not been read yet.
  *
- * A hold ends by itself at the deadline of its HOLD, and as long as it has lasted no
- * other one begins. Locks, leases and reads are never held.
+ * A hold expires at the deadline of its HOLD. The next hold cannot begin until as much
+ * time has passed as the last one took. Locks, leases and reads are never held.
  *
- * Threads:  loop thread. */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_BACKUP_BARRIER_H
 #define KV_SERVER_REQUEST_BACKUP_BARRIER_H
 
 #include "server/request/request.h"
 
-/* The parameter of `moment.hold`: u8 round, u64 ticket (of END; little-endian). The
- * answer is that of a get: `found` is yes, and `rev` the ticket. */
+/* The parameter of `moment.hold` is u8 round, u64le ticket (for END). The reply has the
+ * form of a get: `found` confirms, and `rev` is the ticket. */
 enum moment_round {
     MOMENT_LOOK,
     MOMENT_HOLD,
@@ -42,7 +45,7 @@ enum {
     MOMENT_ASK_BYTES = 1 + 8,
 };
 
-/* Takes a cluster.moment of a client. */
+/* Executes and completes a client's cluster.moment. */
 void backup_barrier_submit(struct node *n, struct request *req);
 
 #endif

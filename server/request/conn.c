@@ -43,7 +43,7 @@ struct conn {
     struct conn_rpc rpc;
     const struct conn_protocol *protocol;
     void *session;
-    struct principal *principal; /* NULL: the node has no door. */
+    struct principal *principal; /* NULL if authentication is off. */
     bool has_spoken;
     struct buf in;  /* Not paused: the message at hand, scanned. Paused: unscanned. */
     struct buf out; /* Replies of this turn. */

@@ -119,9 +119,9 @@ void conn_resp_go_on(struct node *n, uint64_t conn);
 /* Closes it at the turn's end: behind its answers, or as a slow reader without them. */
 void conn_finish(struct node *n, uint64_t conn, bool is_slow);
 
-/* ---- the door (server/auth/) ---- */
+/* ---- authentication (server/auth/) ---- */
 
-/* Its guest may have other rights, or wait no more. It may have gone. */
+/* The client's permissions or login state may have changed. `conn` may be closed. */
 void conn_reauthorize(struct node *n, uint64_t conn);
 
 /* ---- looking in ---- */

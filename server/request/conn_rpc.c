@@ -1,4 +1,4 @@
-/* server/request/conn_rpc.c - scans a stream and keeps the head of each message. */
+/* server/request/conn_rpc.c - MessagePack-RPC framing and protocol errors. */
 #include "server/request/conn_rpc.h"
 
 #include <string.h>

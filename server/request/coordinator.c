@@ -1,8 +1,7 @@
-/* server/request/coordinator.c - the steps of a transaction over groups.
+/* server/request/coordinator.c - the phases of a cross-group transaction.
  *
- * Each step asks some groups. Answers are only noted; when the last one has come, the
- * next step is taken at the turn's end.
- */
+ * Each phase sends subrequests to some groups. Replies are only recorded; after the
+ * last one, coordinator_flush() starts the next phase. */
 #include <stdio.h>
 
 #include "common/base/err.h"
@@ -18,35 +17,35 @@
 
 enum {
     CROSS_LOCKLESS_TRIES_MAX = 3,
-    CROSS_PAUSE_MS = 10,                 /* After a refusal that came at once. */
-    CROSS_PREPARE_TIMEOUT_MS_MAX = 1600, /* It doubles: rounds may be slow. */
-    CROSS_END_DEADLINE_MS = 1000,        /* Where no client waits. */
+    CROSS_PAUSE_MS = 10,                 /* Before a retry after an error. */
+    CROSS_PREPARE_TIMEOUT_MS_MAX = 1600, /* The timeout doubles up to this. */
+    CROSS_END_DEADLINE_MS = 1000,        /* If no client is waiting. */
     CROSS_AGE_SHIFT = 20,
 };
 
 struct crosses {
     struct cross *all;
     struct cross *ready, **ready_end;
-    uint64_t number;   /* Of the last try. */
-    uint64_t pause_ms; /* No pause ends before. */
+    uint64_t number;   /* Of the latest attempt. */
+    uint64_t pause_ms; /* The earliest end of a pause. */
     raft_term terms[KV_GROUPS_MAX];
 };
 
-/* Options that DECIDE takes over. */
+/* The client's options that txn.decide inherits. */
 static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) | RPC_OPT_BIT(RPC_OPT_ack) |
     RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
     RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
     RPC_OPT_BIT(RPC_OPT_under);
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 static struct crosses *crosses_of(struct node *n)
 {
     if (n->crosses == NULL &&
         (n->crosses = kv_mem_zalloc(sizeof *n->crosses)) != NULL) {
         n->crosses->ready_end = &n->crosses->ready;
-        n->crosses->number = n->boot_nonce; /* A rescued group may meet a term again. */
+        n->crosses->number = n->boot_nonce; /* A rescued group may reuse a term. */
         n->crosses->pause_ms = UINT64_MAX;
     }
     return n->crosses;
@@ -61,7 +60,7 @@ static void make_ready(struct cross *x)
     xs->ready_end = &x->next_ready;
 }
 
-/* None behind the deadline: the answer is due. */
+/* Skips the pause if the deadline has passed, because the reply is due. */
 static void make_pause(struct cross *x)
 {
     if (x->req != NULL && x->node->now_ms >= x->req->deadline_ms) {
@@ -96,7 +95,7 @@ static void cross_free(struct cross *x)
     kv_mem_free(x);
 }
 
-/* The first group's replica here, to be changed; NULL: there is none. */
+/* Returns the local replica of the first group, marked for flushing, or NULL. */
 static struct group *group_of(const struct cross *x)
 {
     struct group *g = node_group(x->node, x->id.group);
@@ -107,9 +106,9 @@ static struct group *group_of(const struct cross *x)
     return g;
 }
 
-/* ---- asking ---- */
+/* ---- subrequests ---- */
 
-/* Does another try, or a later END, help? */
+/* Returns true if a retry may succeed. */
 static bool is_transient(int code)
 {
     return code == KV_ETIMEOUT || code == KV_ENOLEADER ||
@@ -161,7 +160,7 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         x->succeeded = reply->succeeded;
         x->is_repeated = reply->repeated;
         x->rev = reply->rev;
-    } else if (x->phase == CROSS_READ) { /* What is too much is not kept. */
+    } else if (x->phase == CROSS_READ) { /* Results over the limit are dropped. */
         txn_sum_add(&x->sum, &s->vote.sums[0]);
     }
     if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
@@ -193,7 +192,7 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
     pending_release(s->cross);
 }
 
-/* options: those of the request that go along. */
+/* `options` selects the client's options that the subrequest inherits. */
 static void share_send(struct share *s, enum rpc_method method, const struct part *p,
                        uint64_t options, uint64_t deadline_ms)
 {
@@ -219,7 +218,7 @@ static void share_send(struct share *s, enum rpc_method method, const struct par
     kv_mem_free(bytes);
 }
 
-/* Between these two, groups are asked. */
+/* The subrequests of a phase are sent between step_begin() and step_end(). */
 static void step_begin(struct cross *x, enum cross_phase phase)
 {
     x->phase = phase;
@@ -239,7 +238,8 @@ static void reply_ignore(struct node *n, void *owner, const struct rpc_reply *re
     (void)reply;
 }
 
-/* Nobody waits for it: a part that does not hear it asks. */
+/* Aborts a prepared part without waiting. If the abort is lost, the participant
+ * requests the outcome. */
 static void share_drop(struct share *s)
 {
     struct node *n = s->cross->node;
@@ -263,7 +263,7 @@ static void shares_drop(struct cross *x)
     }
 }
 
-/* ---- the ends of a request ---- */
+/* ---- completion ---- */
 
 static struct request *request_take(struct cross *x)
 {
@@ -273,7 +273,7 @@ static struct request *request_take(struct cross *x)
     return req;
 }
 
-/* It certainly was not done; x is gone. */
+/* Completes the request as not applied, and frees `x`. */
 static void refuse(struct cross *x)
 {
     const struct share *s = x->failed;
@@ -298,7 +298,7 @@ static void refuse(struct cross *x)
     cross_free(x);
 }
 
-/* ---- the steps ---- */
+/* ---- phases ---- */
 
 static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
 {
@@ -316,7 +316,7 @@ static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
     step_end(x);
 }
 
-/* Asks `alone`, or else all that have not voted. */
+/* Sends txn.prepare to `alone` or, if that is NULL, to all that have not voted. */
 static void prepares_send(struct cross *x, const struct share *alone)
 {
     uint64_t deadline_ms = x->req->deadline_ms;
@@ -379,7 +379,7 @@ static void try_begin(struct cross *x)
     }
 }
 
-/* The try has failed at `s`: all is given back, and the next one begins there. */
+/* Aborts an attempt that failed at `s`. The next attempt begins with that share. */
 static void try_again(struct cross *x, struct share *s)
 {
     shares_drop(x);
@@ -422,8 +422,8 @@ static void on_reads(struct cross *x)
     cross_free(x);
 }
 
-/* Also when a compare has failed or a sum overflows: without a receipt a late copy
- * could succeed, after the client was told that it did not. */
+/* Runs even if a compare failed or a size limit is exceeded. Without a receipt, a
+ * delayed duplicate could succeed after the client has been sent a failure. */
 static void decision_send(struct cross *x)
 {
     uint8_t members[PART_MEMBERS_MAX * PART_MEMBER_BYTES], *end = members;
@@ -476,8 +476,8 @@ static void on_votes(struct cross *x)
     }
 }
 
-/* Option w: an END that finds nothing, in each group. An entry that w replicas hold has
- * all before it there. It comes last, so that no lock and no decision waits for it. */
+/* Implements the option w with a no-op txn.end in each group: replicas that store an
+ * entry also store all earlier ones. It runs last, to delay no lock or decision. */
 static void replica_counts_send(struct cross *x)
 {
     x->replicas = UINT32_MAX;
@@ -491,8 +491,7 @@ static void replica_counts_send(struct cross *x)
 
 static void on_replicas(struct cross *x)
 {
-    x->replicas =
-        x->failed == NULL ? x->replicas : 1; /* No more is known of a group. */
+    x->replicas = x->failed == NULL ? x->replicas : 1; /* A group's count is unknown. */
     cross_answer(x);
     cross_free(x);
 }
@@ -528,7 +527,7 @@ static struct share *share_find_unended(struct cross *x)
     return NULL;
 }
 
-/* Asks those that have not heard it. */
+/* Sends txn.end to the participants that have not acknowledged it. */
 static void ends_send(struct cross *x)
 {
     const struct share *unended = share_find_unended(x);
@@ -554,7 +553,7 @@ static void ends_send(struct cross *x)
             unended->member.group);
     }
     if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
-        cross_free(x); /* The next leader finds the decision. */
+        cross_free(x); /* The next leader finds the decision in its state. */
         return;
     }
     step_begin(x, CROSS_END);
@@ -571,7 +570,7 @@ static void ends_send(struct cross *x)
     step_end(x);
 }
 
-/* Its DECIDE may be in the log: the group finds out, and no part is told by us. */
+/* The txn.decide may be in the log, so the group resolves it and sends txn.end. */
 static void decision_unknown(struct cross *x)
 {
     struct group *g = group_of(x);
@@ -649,7 +648,7 @@ static void step(struct cross *x)
     }
 }
 
-/* ---- for requests and groups ---- */
+/* ---- entry points ---- */
 
 void coordinator_submit(struct node *n, struct request *req)
 {
@@ -673,7 +672,7 @@ static const struct cross *cross_find(const struct node *n, const struct try_id 
 {
     const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
 
-    /* One that counts replicas does nothing for its decision any more. */
+    /* A transaction in CROSS_COUNT no longer drives its decision. */
     while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COUNT)) {
         x = x->next;
     }
@@ -727,7 +726,7 @@ bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
     return n->crosses != NULL && id->term < n->crosses->terms[id->group];
 }
 
-/* ---- the node's turn ---- */
+/* ---- event loop ---- */
 
 bool coordinator_flush(struct node *n)
 {
@@ -806,5 +805,5 @@ void coordinator_check(const struct node *n)
     for (const struct cross *x = n->crosses->ready; x != NULL; x = x->next_ready) {
         idle--;
     }
-    KV_ASSERT(idle == 0); /* Each waits for something. */
+    KV_ASSERT(idle == 0); /* Every transaction is pending, paused or ready. */
 }

@@ -1,26 +1,27 @@
-/* server/request/coordinator.h - a transaction over groups, at its first group's
- * leader.
+/* server/request/coordinator.h - the coordinator of cross-group transactions, which
+ * runs at the leader of a transaction's first group.
  *
  *   kv.txn ──► txn.prepare elsewhere ──all votes──► txn.decide ──► txn.end ──► done
- *      ▲          └──a lock, or silence──┐              └──a lock──┐
- *      └── first there, holding nothing ◄┴─ all parts are dropped ◄┘
+ *      ▲          └──conflict, timeout───┐              └──conflict┐
+ *      └── wait there, holding no locks ◄┴──── abort all parts ◄───┘
  *
- *   it only reads ──► txn.read: compares ──► txn.read: nothing changed? ──► done
+ *   read-only ──► txn.read: compares ──► txn.read: results, if unchanged ──► done
  *
- * Two-phase commit in which each vote is an entry of its group's log. The decision, the
- * first group's own part and the receipt are one entry: the transaction's moment. Then
- * all other parts are locked, since before it and until after it. The client is
- * answered when all have been carried out.
+ * This is two-phase commit in which each vote is an entry in its group's log. One entry
+ * holds the decision, the first group's own part and the receipt; it is the commit
+ * point, and all other parts are locked from before it until after it. The client gets
+ * its reply when all parts are applied.
  *
- * A copy of a transaction that was done goes the same way, and DECIDE finds the
- * receipt. Its votes have waited for the locks of the first sending: so all that one
- * writes is written, too.
+ * A retry of an applied transaction takes the same path, and txn.decide finds the
+ * receipt. The retry's votes have waited for the locks of the original, so all writes
+ * of the original are applied by then.
  *
- * A read is of one moment if no group has changed or locked its keys between the two
- * rounds. After three failures it takes locks.
+ * A read-only transaction is atomic if no group changed or locked its keys between the
+ * two rounds. After three failed attempts it takes locks.
  *
- * Threads:  loop thread. Source:   minitransactions of Sinfonia, SOSP 2007; wait-die,
- * TODS 1978. */
+ * Threads: loop thread.
+ *
+ * Source: minitransactions of Sinfonia, SOSP 2007; wait-die, TODS 1978. */
 #ifndef KV_SERVER_REQUEST_COORDINATOR_H
 #define KV_SERVER_REQUEST_COORDINATOR_H
 
@@ -28,37 +29,39 @@
 #include "server/request/request.h"
 
 enum {
-    /* Who holds locks waits no longer for others; a part then asks why. */
+    /* How long a transaction that holds locks waits for other locks, and how long a
+     * prepared part waits before it requests the outcome. */
     COORDINATOR_PATIENCE_MS = 100,
 };
 
 /* ---- requests ---- */
 
-/* A kv.txn or kv.add has just come: makes its body and finds its way. False: it was
- * answered. */
+/* Validates and encodes a new kv.txn or kv.add, and sets its routing fields. Returns
+ * false if it has completed `req` with an error. */
 bool coordinator_request(struct node *n, struct request *req);
-/* Takes a request that is_cross, at the leader of its group. */
+/* Executes and completes a request with is_cross, at the leader of its group. */
 void coordinator_submit(struct node *n, struct request *req);
-/* Ends a transaction that reads or replaces too much. */
+/* Completes a transaction that reads or replaces too much data with KV_ETOOLARGE. */
 void coordinator_refuse_too_large(struct request *req);
 
 /* ---- for groups ---- */
 
-/* Is this try under way here, and not known to be decided? */
+/* Returns true if the attempt is in progress here and not known to be decided. */
 bool coordinator_is_open(const struct node *n, const struct try_id *id);
-/* Tells the parts of a decision, unless that is under way. 0 or KV_ENOMEM. */
+/* Sends a decision to its participants, unless that is already in progress. Returns 0
+ * or KV_ENOMEM. */
 KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision);
-/* A group has reached this term; tries of its older ones are not worth a lock. */
+/* Records a group's term. Attempts from its older terms get no locks. */
 void coordinator_term_heard(struct node *n, group_id group, raft_term term);
 bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
 
-/* ---- the node's turn ---- */
+/* ---- event loop ---- */
 
-/* Those go on whose answers have come. True: there was one. */
+/* Advances the transactions that have all their replies; true if there was one. */
 bool coordinator_flush(struct node *n);
 void coordinator_tick(struct node *n);
 uint64_t coordinator_deadline_ms(const struct node *n);
-/* Behind groups and router, which end what is asked. */
+/* Call after freeing the groups and the router, which complete the subrequests. */
 void coordinator_free(struct node *n);
 /* Part of node_check(). */
 void coordinator_check(const struct node *n);

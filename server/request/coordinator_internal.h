@@ -1,77 +1,77 @@
-/* server/request/coordinator_internal.h - what coordinator.c and coordinator_split.c
- * share. Private to them.
+/* server/request/coordinator_internal.h - state shared by coordinator.c and
+ * coordinator_split.c.
  *
- * Threads:  loop thread. */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_COORDINATOR_INTERNAL_H
 #define KV_SERVER_REQUEST_COORDINATOR_INTERNAL_H
 
 #include "server/request/coordinator.h"
 
-/* One group of a transaction. */
+/* One participant: a group and its share of a transaction. */
 struct share {
     struct cross *cross;
     struct part_member member;
-    struct kv_bytes txn; /* Its items, in the request's arena. */
+    struct kv_bytes txn; /* The group's items, in the request's arena. */
 
-    /* Of this try. */
-    bool is_sent;  /* Its PREPARE: it may hold locks. */
-    bool has_vote; /* Then `member.rev`, `holds` and `vote` are its vote. */
+    /* State of the current attempt. */
+    bool is_sent;  /* txn.prepare was sent, so the group may hold locks. */
+    bool has_vote; /* `member.rev`, `holds` and `vote` are valid. */
     bool has_ended;
     bool holds;
-    int error; /* Of its last answer. */
+    int error; /* Of the latest reply. */
     struct vote vote;
     struct rpc_at at;
 };
 
 enum cross_phase {
     CROSS_BEGIN,
-    CROSS_COMPARE, /* A read's first round, */
-    CROSS_READ,    /* and its second. */
-    CROSS_WAIT,    /* For the first group's own keys, holding nothing. */
+    CROSS_COMPARE, /* Read-only: the first round. */
+    CROSS_READ,    /* Read-only: the second round. */
+    CROSS_WAIT,    /* Waits for the first group's keys, holding no locks. */
     CROSS_PREPARE,
     CROSS_DECIDE,
     CROSS_END,
-    CROSS_COUNT, /* Option w: the replicas that hold it. */
+    CROSS_COUNT, /* Option w: counts replicas. */
 };
 
 struct cross {
     struct node *node;
-    struct request *req; /* NULL: nobody waits, and only TELL is left. */
+    struct request *req; /* NULL if no client waits; only CROSS_END remains. */
     struct cross *prev, *next;
     struct cross *next_ready;
     enum cross_phase phase;
-    uint32_t pending;  /* Answers to come; with the last one it is ready. */
-    uint64_t pause_ms; /* It is ready then; 0: it does not pause. */
+    uint32_t pending;  /* Replies outstanding in this phase. */
+    uint64_t pause_ms; /* When the pause ends; 0 if not paused. */
 
     struct try_id id;
-    uint64_t age; /* The same in all tries. */
+    uint64_t age; /* The wait-die timestamp, which all attempts share. */
     uint64_t begin_ms;
     uint32_t tries, waited_ms;
     uint32_t prepare_timeout_ms;
-    struct share *first; /* Where the last try has failed; NULL: nowhere. */
+    struct share *first; /* Where the last attempt failed, or NULL. */
 
-    /* What came of it. */
-    enum rpc_txn_list list; /* That the parts carry out; RPC_TXN_COMPARES: none. */
+    /* The outcome. */
+    enum rpc_txn_list list; /* The branch to apply; RPC_TXN_COMPARES for none. */
     bool succeeded, is_repeated;
     bool is_lost; /* Results are missing. */
     uint64_t rev;
     uint32_t replicas;
-    struct txn_sum sum;               /* What a read has read so far. */
+    struct txn_sum sum;               /* The size of the results so far. */
     struct rpc_txn_result *results;   /* In the request's arena. */
-    char text[KV_ERROR_TEXT_MAX + 1]; /* Of the error of `failed`. */
-    struct share *failed;             /* The one whose error counts; NULL: none. */
+    char text[KV_ERROR_TEXT_MAX + 1]; /* The error text of `failed`. */
+    struct share *failed;             /* The share whose error is reported, or NULL. */
 
     uint32_t shares_count;
-    struct share shares[]; /* The first group's first. */
+    struct share shares[]; /* [0] is the coordinator's group. */
 };
 
 /* ---- coordinator_split.c ---- */
 
-/* A request's items by their groups. NULL: no memory. */
+/* Splits a request's items by group. Returns NULL if memory runs out. */
 struct cross *cross_split(struct node *n, struct request *req);
-/* Copies the results that a share has of the list x->succeeded. */
+/* Copies a share's results for the branch that x->succeeded selects. */
 void cross_results_take(struct share *s, const struct rpc_reply *reply);
-/* Ends x->req with all results. */
+/* Completes x->req with the combined results. */
 void cross_answer(struct cross *x);
 
 #endif

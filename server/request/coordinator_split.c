@@ -1,5 +1,5 @@
-/* server/request/coordinator_split.c - a transaction falls into the shares of its
- * groups, and their results make one answer. */
+/* server/request/coordinator_split.c - splits a transaction by group, and combines the
+ * results into one reply. */
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
@@ -9,9 +9,9 @@
 #include "server/request/coordinator_internal.h"
 #include "server/request/reply.h"
 
-/* ---- which way a transaction goes ---- */
+/* ---- routing ---- */
 
-/* What it needs waits for a feature level. True: it was answered. */
+/* Completes `req` and returns true if this node may not know the feature level. */
 static bool refuse_if_level_unknown(const struct node *n, struct request *req)
 {
     if (!n->map_known) {
@@ -44,7 +44,7 @@ static void refuse_slots(struct request *req, const struct txn_shape *s,
         why);
 }
 
-/* The groups of a body's items, each once and in their order. Returns how many. */
+/* Stores the distinct groups of a body's items in order, and returns their number. */
 static uint32_t groups_of(const struct node *n, struct kv_bytes body,
                           uint16_t out[PART_MEMBERS_MAX], uint32_t most)
 {
@@ -68,7 +68,7 @@ static uint32_t groups_of(const struct node *n, struct kv_bytes body,
     return count;
 }
 
-/* Keys of several slots. False: it was answered. */
+/* Validates a multi-slot transaction. Returns false if it has completed `req`. */
 static bool wide_request(const struct node *n, struct request *req,
                          const struct txn_shape *s)
 {
@@ -101,8 +101,9 @@ static bool wide_request(const struct node *n, struct request *req,
     return false;
 }
 
-/* Does it go without an entry? Only an entry keeps a key of idem, notes a token, is
- * held by w replicas, or sees a lock at the moment of other groups' keys. */
+/* Returns true if the transaction needs no log entry. An entry is needed to store an
+ * idempotency key or a fencing token, to count w replicas, or to check a lock
+ * atomically with keys of other groups. */
 static bool only_reads(const struct node *n, const struct request *req,
                        const struct txn_shape *s)
 {
@@ -149,7 +150,7 @@ void coordinator_refuse_too_large(struct request *req)
 
 /* ---- shares ---- */
 
-/* Writes a share's body to `p`, which has room. Returns its end. */
+/* Encodes a share's body at `p`, which must be large enough. Returns the body's end. */
 static uint8_t *share_write(struct share *s, const struct node *n,
                             struct kv_bytes whole, uint8_t *p)
 {

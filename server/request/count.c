@@ -1,4 +1,4 @@
-/* server/request/count.c - asks every group for its steps, adds up, answers once. */
+/* server/request/count.c - counts a range in every group and adds up the results. */
 #include "server/request/count.h"
 
 #include "common/base/err.h"
@@ -6,14 +6,14 @@
 #include "server/request/reply.h"
 #include "server/request/admission.h"
 
-/* One group's way through the range. */
+/* One group's progress through the range. */
 struct count_part {
     struct fanout_part base;
     size_t next_len;
     uint8_t next[KV_BOUND_BYTES_MAX]; /* Where the next step begins. */
 };
 
-/* A count under way; lives in the request's arena, until its last step ended. */
+/* Allocated in the request's arena. */
 struct count {
     struct fanout fanout;
     uint64_t keys;

@@ -1,17 +1,16 @@
-/* server/request/count.h - how many keys a range has, over all groups.
+/* server/request/count.h - kv.count: the number of keys in a range, over all groups.
  *
- * Each group counts its part step by step, a bounded number of keys at a time, and
- * sends numbers only. A step is of one moment and as fresh as its level says; keys that
- * are written or deleted between two steps may be counted or not.
+ * Each group counts a bounded number of keys per step and returns only numbers. A step
+ * is atomic and has the request's consistency level. Keys that are written or deleted
+ * between two steps may or may not be counted.
  *
- * Threads:  loop thread.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_COUNT_H
 #define KV_SERVER_REQUEST_COUNT_H
 
 #include "server/node.h"
 
-/* Takes a decoded kv.count of a client. */
+/* Executes and completes a client's decoded kv.count. */
 void count_submit(struct node *n, struct request *req);
 
 #endif

@@ -1,4 +1,4 @@
-/* server/request/eval_request.c - bodies of runs, found or made. */
+/* server/request/eval_request.c - prepares command batches for routing. */
 #include "server/request/eval_request.h"
 
 #include "rpc/feature_level.h"
@@ -98,7 +98,7 @@ bool eval_request_failed(const struct request *req, struct rpc_error *out)
                 item.text.len > 4 && memcmp(item.text.data, "ERR ", 4) == 0 ? 4 : 0;
             bool is_first = item.text.data == req->run.answers.data + 1;
 
-            /* A filter that gets full has taken the items before. */
+            /* A filter that became full has already added the earlier items. */
             (void)rpc_error_set(out, is_first ? KV_EBADREQUEST : KV_EUNKNOWN,
                                 "%s: %.*s", rpc_method_name(req->rpc.method),
                                 (int)(item.text.len - skip),

@@ -1,23 +1,23 @@
-/* server/request/eval_request.h - requests that are runs (server/redis/eval/eval.h).
+/* server/request/eval_request.h - requests that carry a Redis command batch
+ * (server/redis/eval/eval.h).
  *
- * redis.read and redis.write carry their body, and only nodes send them. The methods
- * bf.* are for clients: each becomes the Redis command of its name, and its answer a
- * value.
+ * Only nodes send redis.read and redis.write, whose value is the batch. The bf.*
+ * methods are for clients: each becomes the Redis command of the same name, and returns
+ * the RESP reply as its value.
  *
- * Threads:  loop thread.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_EVAL_REQUEST_H
 #define KV_SERVER_REQUEST_EVAL_REQUEST_H
 
 #include "server/request/request.h"
 
-/* Finds the body and slot of a decoded request, and hands it to the router. */
+/* Sets the batch and slot of a decoded request, and routes the request. */
 void eval_request_submit(struct node *n, struct request *req);
 
-/* Ends it: the cluster's feature level is too low. */
+/* Completes `req` with an error because the cluster's feature level is too low. */
 void eval_request_refuse_level(const struct node *n, struct request *req);
 
-/* Is the answer of a bf.* an error? Then *out is that. */
+/* If the reply to a bf.* method contains an error, sets *out and returns true. */
 bool eval_request_failed(const struct request *req, struct rpc_error *out);
 
 #endif

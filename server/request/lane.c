@@ -1,8 +1,8 @@
-/* server/request/lane.c - which lane a request is in, and what that gives it. */
+/* server/request/lane.c - classifies requests and computes each class's limits. */
 #include "server/request/lane.h"
 
 enum {
-    LANE_SERVED_PER_MS = 50, /* About what a loaded node gets done. */
+    LANE_SERVED_PER_MS = 50, /* The approximate throughput of a loaded node. */
 };
 
 bool lane_is_of_lease(enum rpc_method method)
@@ -18,12 +18,12 @@ enum lane lane_of_message(struct kv_bytes message)
         message.len > LANE_URGENT_BYTES_MAX ? RPC_UNKNOWN : rpc_head_method(message);
     enum rpc_kind kind = rpc_method_kind(method);
 
-    /* One question for waits becomes one to each group, and none is in a hurry. */
+    /* A list of lock waits fans out to every group and is not time-critical. */
     if (method == RPC_UNKNOWN || method == RPC_CLUSTER_WAITS ||
         method == RPC_LOCK_WAITS) {
         return LANE_ORDINARY;
     }
-    /* Those who fill the queues may wait for the keys that an END gives back. */
+    /* The requests in the queues may be waiting for keys that a txn.end unlocks. */
     return method == RPC_TXN_END || method == RPC_TXN_ASK || kind == RPC_KIND_NODE ||
                    kind == RPC_KIND_GROUP || lane_is_of_lease(method)
                ? LANE_URGENT
@@ -35,14 +35,14 @@ bool lane_is_bulk(const struct rpc_request *q, bool is_part)
     uint32_t limit = q->options.limit == 0 ? KV_RANGE_ITEMS_DEFAULT : q->options.limit;
 
     if (q->method == RPC_KV_DELRANGE) {
-        return !is_part; /* What has begun to delete goes on. */
+        return !is_part; /* A delete that has started is not rejected. */
     }
-    /* An empty range asks a leader how far it is. */
+    /* An empty range only requests the leader's read index. */
     if (q->method == RPC_KV_RANGE || q->method == RPC_LOCK_LIST) {
         return limit > LANE_RANGE_ITEMS_MAX &&
                (q->end.len == 0 || !kv_bytes_equal(q->begin, q->end));
     }
-    /* Parts that run are steps of KEYS and SCAN. */
+    /* A redis.read to one group is a step of KEYS or SCAN. */
     return q->method == RPC_KV_COUNT || (q->method == RPC_REDIS_READ && is_part);
 }
 

@@ -1,4 +1,4 @@
-/* server/request/lock_view.c - keeps views of locks, and asks for new ones. */
+/* server/request/lock_view.c - caches lock views and queries lock groups. */
 #include "server/request/lock_view.h"
 
 #include "common/base/err.h"
@@ -11,26 +11,26 @@
 
 enum {
     LOCK_VIEWS_MAX = 256,
-    LOCK_VIEW_ANSWER_MS = 100, /* Left of a request's deadline for its answer. */
+    LOCK_VIEW_ANSWER_MS = 100, /* Reserved for a request's reply before its deadline. */
 };
 
-/* A question to a lock's group. Its requests all name the same lock. */
+/* A lock.info query. All its requests name the same lock. */
 struct lock_query {
     uint64_t deadline_ms;
-    struct request_list waiting; /* For the answer; never empty. */
-    struct lock_query *next;     /* Of those that are not sent yet. */
+    struct request_list waiting; /* Never empty. */
+    struct lock_query *next;     /* In the list of unsent queries. */
 };
 
-/* Of all locks whose names hash to it. */
+/* Shared by all locks whose names hash to it. */
 struct lock_bucket {
-    struct lock_query *open; /* The last one that is not sent yet, or NULL. */
+    struct lock_query *open; /* The latest unsent query, or NULL. */
     struct lock_view view;
-    size_t name_len; /* 0: no view. */
+    size_t name_len; /* 0 if there is no view. */
     uint8_t name[KV_LOCK_NAME_BYTES_MAX];
 };
 
 struct lock_views {
-    struct lock_query *first; /* Not sent yet. */
+    struct lock_query *first; /* Unsent queries. */
     struct lock_bucket buckets[LOCK_VIEWS_MAX];
 };
 
@@ -61,7 +61,7 @@ void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view
     }
 }
 
-/* ---- questions ---- */
+/* ---- queries ---- */
 
 static struct kv_bytes name_of(const struct lock_query *q)
 {
@@ -87,14 +87,14 @@ void lock_view_ask(struct node *n, struct request *req)
         q->next = n->lock_views->first;
         n->lock_views->first = p->open = q;
     }
-    /* No other group can say it, so the question lasts as long as the request. */
+    /* Only the lock's group can reply, so the query may use most of the deadline. */
     q->deadline_ms =
         KV_MIN(q->deadline_ms,
                req->deadline_ms - KV_MIN(left / 4, (uint64_t)LOCK_VIEW_ANSWER_MS));
     request_list_push(&q->waiting, req);
 }
 
-/* Takes a question that is not sent yet. */
+/* Removes and returns an unsent query. */
 static struct lock_query *open_take(struct node *n)
 {
     struct lock_query *q = n->lock_views->first;
@@ -104,7 +104,7 @@ static struct lock_query *open_take(struct node *n)
     return q;
 }
 
-/* What waits for it goes on. view NULL: there was no answer. */
+/* Resumes the waiting requests and frees `q`. `view` is NULL if the query failed. */
 static void query_complete(struct node *n, struct lock_query *q,
                            const struct lock_view *view)
 {
@@ -121,7 +121,7 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
     struct lock_view view = {reply->at.rev, reply->at.rev, reply->at.rev};
     struct rpc_lock_holder first;
 
-    if (reply->error != 0 || n->lock_views == NULL) { /* NULL: the node ends. */
+    if (reply->error != 0 || n->lock_views == NULL) { /* The node is stopping. */
         query_complete(n, owner, NULL);
         return;
     }
@@ -146,7 +146,7 @@ void lock_views_flush(struct node *n)
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int lock_views_new(struct lock_views **out)
 {

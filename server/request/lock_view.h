@@ -1,43 +1,42 @@
-/* server/request/lock_view.h - what this node knows of locks that live in other groups
- * than the keys which they guard (server/group/group_fence.c).
+/* server/request/lock_view.h - a cache of the locks that fence keys of other groups,
+ * used to verify fencing tokens (server/group/group_fence.c).
  *
- * A view is a lock as it was at one revision of its group. What it says stays true:
- * tokens are revisions, so all later ones lie above it. The newest views are kept in a
- * table of fixed size; one that was displaced costs a question.
+ * A view is the state of a lock at one revision of its group. A view never becomes
+ * wrong: tokens are revisions, so all later tokens are above it. A fixed-size table
+ * keeps the newest views, and a miss costs a query.
  *
- * One question per lock and turn serves all requests of that turn: a `lock.info`, which
- * nodes of every version answer. It leaves after they came, so its view covers every
- * token that their clients can have been given.
+ * All requests for a lock in one event loop iteration share one query: a `lock.info`,
+ * which every kvd version supports. The query is sent after the requests arrived, so
+ * its view covers every token that their clients can have received.
  *
- * Threads:  loop thread.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_LOCK_VIEW_H
 #define KV_SERVER_REQUEST_LOCK_VIEW_H
 
 #include "server/request/request.h"
 
-/* oldest <= newest <= rev; all are the same for a lock that nobody holds. */
+/* oldest <= newest <= rev; all three are equal if the lock is not held. */
 struct lock_view {
     uint64_t rev;    /* Of the lock's group. */
-    uint64_t newest; /* No token above it was given until then. */
-    uint64_t oldest; /* No token below it is held, then or later. */
+    uint64_t newest; /* No higher token was issued up to `rev`. */
+    uint64_t oldest; /* No lower token is held, at `rev` or later. */
 };
 
 struct lock_views;
 
 KV_MUST_CHECK int lock_views_new(struct lock_views **out);
-/* Ends what it holds; before the router goes, which has the questions under way. */
+/* Fails the unsent queries. Call before router_free(), which fails the sent ones. */
 void lock_views_free(struct node *n);
 
-/* The newest view of a lock that is kept; all 0: none. */
+/* Returns the cached view of a lock, or all zeroes. */
 struct lock_view lock_view_find(const struct node *n, struct kv_bytes name);
-/* Keeps a view, unless a newer one of that lock is there. */
+/* Caches a view, unless a newer view of the lock is cached. */
 void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view *view);
-/* Asks about the lock in the fence of a request in phase WAITING, which goes to
- * group_fence_heard() with the answer. Without memory it is refused. */
+/* Queries the lock that fences `req`, which must be in REQ_WAITING, and then passes
+ * `req` to group_fence_heard(). Completes `req` with BUSY if memory runs out. */
 void lock_view_ask(struct node *n, struct request *req);
 
-/* Turn end: sends the questions of this turn. */
+/* Sends the unsent queries; called at the end of an event loop iteration. */
 void lock_views_flush(struct node *n);
 
 #endif

@@ -277,7 +277,7 @@ static void tell(const struct request *req, const struct rpc_reply *reply)
     req->on_done(req->node, req->owner, reply);
 }
 
-/* The door gets its answers as they are. */
+/* The Redis front end gets its replies without encoding. */
 static void send_to_frontend(const struct request *req, const struct answer *a)
 {
     struct rpc_reply reply = {.value = req->run.answers, .count = req->run.count};
@@ -357,7 +357,7 @@ static void send_answer(struct request *req, int code, const struct answer *a)
     (void)KV_FAILPOINT(reply);
     request_move(req, REQ_REPLIED); /* Asserts that it happens once. */
     if (req->origin == REQ_FROM_REDIS) {
-        (void)node_clock_us(req->node); /* For the door's figures, and the stages. */
+        (void)node_clock_us(req->node); /* For the front end's statistics. */
         send_to_frontend(req, a);
     } else if (req->origin != REQ_FROM_CONN) {
         send_as_tail(req, a);

@@ -66,11 +66,11 @@ struct read_defaults {
     uint32_t max_age_ms;
 };
 
-/* Of a request that is a run (server/redis/eval/eval.h); all in its arena. */
+/* A Redis command batch (server/redis/eval/eval.h), in the request's arena. */
 struct request_run {
     struct kv_bytes body;
     bool frees;                /* It only deletes. */
-    bool is_own;               /* It touches only keys that the door keeps for all. */
+    bool is_own;               /* It touches only the front end's internal keys. */
     uint32_t count;            /* Evaluated: so many commands, */
     struct kv_bytes answers;   /* with these answers, */
     struct kv_bytes published; /* and these messages for channels. */
@@ -87,7 +87,7 @@ struct request_stages {
     bool counts;          /* A client's, of keys, and not meant to wait. */
 };
 
-/* Hears the end of a request FROM_INTERNAL or FROM_DOOR. */
+/* Hears the end of a request FROM_INTERNAL or FROM_REDIS. */
 typedef void request_done(struct node *n, void *owner, const struct rpc_reply *reply);
 
 struct request {
@@ -100,15 +100,15 @@ struct request {
     uint64_t conn; /* FROM_CONN */
     /* FROM_CONN, READING: those of its connection; NULL otherwise. */
     struct read_defaults *defaults;
-    /* FROM_CONN, FROM_DOOR, READING: who asks, at a node that has a door. */
+    /* FROM_CONN, FROM_REDIS, READING: the client, if authentication is on. */
     struct principal *principal;
     struct audit_note *note;    /* For the audit log, in `arena`; or NULL. */
     struct request_asker asker; /* FROM_PEER */
-    void *owner;                /* FROM_INTERNAL, FROM_DOOR */
+    void *owner;                /* FROM_INTERNAL, FROM_REDIS */
     request_done *on_done;      /* The same. */
 
     /* What is asked. */
-    struct kv_bytes message; /* The whole message, in `arena`; FROM_DOOR: its body. */
+    struct kv_bytes message; /* The whole message, in `arena`; FROM_REDIS: the batch. */
     struct rpc_request rpc;  /* Views into message. */
     struct kv_bytes txn;     /* kv.txn: its command's body, in `arena`. */
     struct change *change;   /* cluster.upgrade, .replace: what it does, in `arena`. */

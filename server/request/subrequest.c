@@ -1,4 +1,4 @@
-/* server/request/subrequest.c - makes the request and hands it to the router. */
+/* server/request/subrequest.c - creates internal requests and routes them. */
 #include "server/request/subrequest.h"
 
 #include "common/base/err.h"
@@ -11,7 +11,7 @@
 #include "server/request/eval_request.h"
 #include "server/request/admission.h"
 
-/* A request with a copy of `q`, not decoded yet. NULL: *out_error says why not. */
+/* Returns an undecoded request with a copy of `q`, or NULL and sets *out_error. */
 static struct request *subrequest_new(struct node *n, const struct rpc_request *q,
                                       struct rpc_error *out_error)
 {
@@ -19,7 +19,7 @@ static struct request *subrequest_new(struct node *n, const struct rpc_request *
     struct rpc_request plain = *q;
     struct buf b;
 
-    plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* It is of the whole. */
+    plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* Only the parent is traced. */
     buf_init(&b, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(&b, &plain);
     if (b.error == 0) {
@@ -32,7 +32,8 @@ static struct request *subrequest_new(struct node *n, const struct rpc_request *
     return req;
 }
 
-/* The same for a request whose reply goes to `done`. NULL: `done` has been called. */
+/* As subrequest_new(), with a completion callback. On failure, calls `done` and returns
+ * NULL. */
 static struct request *subrequest_begin(struct node *n, const struct rpc_request *q,
                                         request_done *done, void *owner)
 {
@@ -52,7 +53,7 @@ static struct request *subrequest_begin(struct node *n, const struct rpc_request
     return req;
 }
 
-/* group NULL: that of the key. */
+/* If `group` is NULL, the key determines the group. */
 static void subrequest_send(struct node *n, const group_id *group,
                             const struct rpc_request *q, uint64_t deadline_ms,
                             request_done *done, void *owner)

@@ -1,30 +1,30 @@
-/* server/request/subrequest.h - a request of this node's own to one group.
+/* server/request/subrequest.h - requests that the node itself sends to one group.
  *
  *   subrequest_group ──► router ──► the group's leader, local or remote ──► done
  *
- * It is routed, forwarded and tried again like a client's. Ranges (range.h, delrange.h)
- * and questions about a leader's index (index_read.h) or a lock (lock_view.h) are made
- * of these.
+ * A subrequest is routed, forwarded and retried like a client's request. Ranges
+ * (range.h), fan-outs (fanout.h), read index queries (index_read.h) and lock queries
+ * (lock_view.h) are built on subrequests.
  *
- * Threads:  loop thread. */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_SUBREQUEST_H
 #define KV_SERVER_REQUEST_SUBREQUEST_H
 
 #include "server/request/request.h"
 
-/* Asks `group` for its part of `q`, which is copied. Other nodes take parts of
- * ranges and runs only.
+/* Sends a copy of `q` to `group`. Other nodes accept only the methods that have
+ * per-group parts, such as ranges and command batches.
  *
- * done  called exactly once, perhaps before this returns. `reply` has an error, or what
- *       the group said; it is gone with the next message that the node decodes. */
+ * `done` is called exactly once, possibly before this function returns. Its reply is
+ * valid until the node decodes the next message. */
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                       uint64_t deadline_ms, request_done *done, void *owner);
-/* The same for a whole request, which goes to the group of its key or lock. */
+/* As subrequest_group(), to the group that owns the request's key or lock. */
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
                     request_done *done, void *owner);
-/* As subrequest_key(), but validates, authorizes and audits the request as one that
- * `guest` has sent. `guest` is NULL on a node without authentication. The deadline is
- * the request's option deadline_ms. */
+/* As subrequest_key(), but validates, authorizes and audits the request as if
+ * `principal` had sent it. `principal` is NULL if authentication is off. The deadline
+ * is the request's option deadline_ms. */
 void subrequest_as_user(struct node *n, struct principal *principal,
                         const struct rpc_request *q, request_done *done, void *owner);
 

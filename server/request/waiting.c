@@ -1,4 +1,4 @@
-/* server/request/waiting.c - the level that waits need; the waits of all groups. */
+/* server/request/waiting.c - routes lock requests; lists lock waits. */
 #include "server/request/waiting.h"
 
 #include "common/base/err.h"
@@ -11,17 +11,17 @@
 #include "server/request/router.h"
 
 enum {
-    WAITING_BYTES_MAX = 1024 * 1024, /* Of the answer; what follows is cut. */
+    WAITING_BYTES_MAX = 1024 * 1024, /* A longer reply is truncated. */
 };
 
-/* A list under way; lives in the request's arena, until the last group has answered. */
+/* Allocated in the request's arena. */
 struct waiting {
     struct fanout fanout;
     struct buf list;
     bool is_cut;
 };
 
-/* False: it was answered. */
+/* Returns false if it has completed `req` with an error. */
 static bool level_allows(const struct node *n, struct request *req, const char *what)
 {
     if (req->origin == REQ_FROM_PEER || !n->map_known ||
@@ -99,7 +99,7 @@ static void answer(void *state)
 {
     struct waiting *w = state;
     const struct fanout *f = &w->fanout;
-    struct buf list = w->list; /* `w` goes with the request. */
+    struct buf list = w->list; /* Completing the request frees `w`. */
 
     if (w->is_cut) {
         rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_CUT});

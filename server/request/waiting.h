@@ -1,8 +1,7 @@
-/* server/request/waiting.h - what clients say and ask of waits for locks: the options
- * `under` and `after`, and `cluster.waits`, which joins the lists of all groups.
+/* server/request/waiting.h - requests about lock waits: the options `under` and
+ * `after`, and `cluster.waits`, which merges the wait lists of all groups.
  *
- * Threads:  loop thread.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_WAITING_H
 #define KV_SERVER_REQUEST_WAITING_H
 
@@ -10,7 +9,8 @@
 
 /* Routes a request of kind RPC_KIND_LOCK that has just been decoded. */
 void waiting_lock_submit(struct node *n, struct request *req);
-/* cluster.waits. With option `by` it shows only locks that these rights allow. */
+/* Executes cluster.waits. With the option `by`, lists only the locks for which that
+ * user has the lock permission. */
 void waiting_list_submit(struct node *n, struct request *req);
 
 #endif

@@ -1,8 +1,8 @@
-/* server/redis/eval/eval.c - units one after the other; their changes become effects.
+/* server/redis/eval/eval.c - executes a batch and encodes its changes as effects.
  *
- * Nothing is ever undone. When a unit fails after a change, the run begins anew and
- * ends before that unit; as the first one of the next run it fails alone.
- */
+ * There is no undo log. If a top-level command fails after a change, the batch is
+ * evaluated again and stops before that command. The command is then the first of the
+ * next batch, where it fails alone. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -16,13 +16,13 @@ enum {
     BATCH_COMMANDS_MAX = 1024,
     BATCH_BLOCK_BYTES = 16 * 1024,
     BATCH_MEMORY_MAX = 96 * 1024 * 1024,
-    BATCH_SPARE_BYTES_MAX = 64 * 1024, /* Of a buffer, between runs. */
+    BATCH_SPARE_BYTES_MAX = 64 * 1024, /* A buffer's capacity between batches. */
     BATCH_ANSWER_BYTES_ENOUGH = 1024 * 1024,
     BATCH_AUDIT_BYTES_ENOUGH = 64 * 1024,
     BATCH_RECEIPT_BYTES = EVAL_KEPT_BYTES_MAX + 1024,
 };
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int eval_new(struct eval **out)
 {
@@ -60,7 +60,7 @@ static void buffer_reset(struct buf *b)
     buf_reset(b);
 }
 
-/* The audit report stays: it also covers a unit that was rolled back. */
+/* Keeps the audit report, which also covers a command that was rolled back. */
 static void results_discard(struct eval *r)
 {
     buffer_reset(&r->answers);
@@ -145,7 +145,7 @@ bool eval_int(struct eval *r, struct kv_bytes arg, int64_t *out)
     return true;
 }
 
-/* Memory that is missing now is no limit: the same run may be sent again. */
+/* A failed allocation, unlike an exceeded limit, is transient and may be retried. */
 static void memory_check(struct eval *r, const struct buf *b)
 {
     if (r->error == 0 && b->error != 0 && b->is_starved) {
@@ -213,7 +213,7 @@ static bool command_next(struct eval *r, struct resp_args *out)
     return r->error == 0;
 }
 
-/* Has a key of WATCH another revision by now? */
+/* Returns true if a key of WATCH has a different revision. */
 static bool watched_key_changed(struct eval *r, struct resp_args a)
 {
     for (uint32_t i = 2; i + 1 < a.count; i += 2) {
@@ -229,7 +229,7 @@ static bool watched_key_changed(struct eval *r, struct resp_args a)
     return false;
 }
 
-/* kvd.exec COUNT [row's key, revision]...: the rest of the body is one unit. */
+/* kvd.exec COUNT [row key, revision]...: executes the rest of the body atomically. */
 void eval_cmd_exec(struct eval *r, struct resp_args a)
 {
     struct resp_args next;
@@ -256,7 +256,7 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
     r->rest.len = 0;
 }
 
-/* ---- units ---- */
+/* ---- top-level commands ---- */
 
 static void top_level_execute(struct eval *r)
 {
@@ -272,14 +272,15 @@ static void top_level_execute(struct eval *r)
     eval_audit_command_begin(r, a);
     c = eval_command_again(&r->last, a.v[0]);
     if (c == NULL || c->carry_out == NULL || !eval_arity_fits(c, a)) {
-        eval_call(r, a); /* Says why: the sender is of another version. */
+        eval_call(r, a); /* Writes the error; the sender has another kvd version. */
     } else {
         carry_out(r, c, a);
     }
     eval_audit_outcome_set(r, mark);
 }
 
-/* Carries out up to `most` units. Returns how many; r->failure is of the next one. */
+/* Executes up to `most` top-level commands and returns their number. r->failure belongs
+ * to the next command. */
 static uint32_t batch_execute(struct eval *r, uint32_t most)
 {
     uint64_t enough = r->work + EVAL_WORK_ENOUGH;
@@ -307,7 +308,7 @@ static uint32_t batch_execute(struct eval *r, uint32_t most)
     return count;
 }
 
-/* Encodes the changed rows from `first` on. Returns the bytes that they will have. */
+/* Encodes the changed rows from `first` on. Returns the total size of their values. */
 static size_t effects_encode(struct eval *r, struct eval_key *first)
 {
     size_t written = 0;
@@ -327,7 +328,7 @@ static size_t effects_encode(struct eval *r, struct eval_key *first)
     return written;
 }
 
-/* With room for a receipt. */
+/* Encodes the effects. Returns true if they and a receipt fit into one entry. */
 static bool effects_fit(struct eval *r)
 {
     return r->rows < EFFECTS_MAX &&
@@ -345,13 +346,13 @@ static struct kv_bytes commands_of(struct kv_bytes body)
 static void begin(struct eval *r, const struct eval_head *head, struct kv_bytes body)
 {
     eval_begin(r);
-    (void)buf_grow(&r->answers, 1); /* So a mark in it is always an address. */
+    (void)buf_grow(&r->answers, 1); /* Ensures that r->answers.data is not NULL. */
     r->head = *head;
     r->out = (struct resp_out){&r->answers, (head->flags & EVAL_RESP3) != 0};
     r->rest = commands_of(body);
 }
 
-/* Returns the units that have an answer. */
+/* Returns the number of top-level commands that have a reply. */
 static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes body)
 {
     char failure[sizeof r->failure];
@@ -364,7 +365,7 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         eval_audit_begin(r);
         count = batch_execute(r, most);
         if (r->error == KV_ENOMEM && r->arena.taken_bytes > BATCH_MEMORY_MAX / 2) {
-            r->error = 0; /* It would be the same next time. */
+            r->error = 0; /* A retry would fail in the same way. */
             eval_fail(
                 r,
                 "ERR the command, MULTI or script needs more than %d MiB of memory; "

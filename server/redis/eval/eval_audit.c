@@ -166,8 +166,8 @@ void eval_audit_command_begin(struct eval *r, struct resp_args a)
     }
 }
 
-/* Gives `outcome` to the current unit's records that have none yet. If `denied` is not
- * NULL, the last record with that key gets EVAL_AUDIT_DENIED_KEY instead, and the
+/* Gives `outcome` to the top-level command's records that have none yet. If `denied` is
+ * not NULL, the last record with that key gets EVAL_AUDIT_DENIED_KEY instead, and the
  * result says whether there was such a record. */
 static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
                          const struct kv_bytes *denied)

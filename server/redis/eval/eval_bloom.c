@@ -1,19 +1,18 @@
-/* server/redis/eval/eval_bloom.c - Bloom filters: split blocks of one row each, in
- * layers.
+/* server/redis/eval/eval_bloom.c - scalable split-block Bloom filters.
  *
- * An item's hash picks one row of a layer. The row is split into k sections, and the
- * item has one bit in each. So an add changes one row however large the filter is, and
- * a question reads one row per layer. A row that is missing is all zeroes. A full layer
- * is followed by a larger one with half its rate of false positives; the first has half
- * of what was asked for, so all together stay below that.
+ * An item's hash selects one row (block) of a layer. The row has k sections, and the
+ * item has one bit in each. An add therefore changes one row regardless of the filter's
+ * size, and a lookup reads one row per layer. A missing row is all zeroes. A full layer
+ * is followed by a larger one with half its false positive rate. The first layer has
+ * half the requested rate, so the total stays below that rate.
  *
- *   the key's value    the head of object.h, id, f64 rate, u32 expansion (0: none),
+ *   the key's value    the header of object.h, id, f64 rate, u32 expansion (0: none),
  *                      and per layer u64 capacity, u64 items, u32 rows, u8 k
- *   ROW_BLOOM 'o' id   the filter's key; empty once its rows are being deleted
+ *   ROW_BLOOM 'o' id   owner row: the filter's key; empty during deletion of the rows
  *   ROW_BLOOM 'r' id, u8 layer, u32be number      4 KiB of bits
  *
- * The id is u64be revision and u16 count: no other filter of the group ever has it. The
- * key ends or is replaced like any other; its rows are swept later (group_bloom.c).
+ * The id, u64be revision and u16 count, is unique in the group. The key expires or is
+ * overwritten like any other key, and its rows are deleted later (group_bloom.c).
  *
  * Source: Putze, Sanders, Singler: Cache-, Hash- and Space-Efficient Bloom Filters;
  * Almeida et al.: Scalable Bloom Filters. */
@@ -27,7 +26,7 @@
 enum {
     BLOOM_ROW_BYTES = 4096,
     BLOOM_ROW_BITS = 8 * BLOOM_ROW_BYTES,
-    BLOOM_ROWS_MAX = 65536, /* Of a layer. */
+    BLOOM_ROWS_MAX = 65536, /* Per layer. */
     BLOOM_LAYERS_MAX = 32,
     BLOOM_EXPANSION_MAX = 32768,
     BLOOM_ID_BYTES = 10,
@@ -43,7 +42,7 @@ enum {
 
 #define BLOOM_RATE_DEFAULT 0.01
 #define BLOOM_RATE_MIN     1e-12
-/* Some rows get more items than others. */
+/* Compensates for the uneven distribution of items over rows. */
 #define BLOOM_SLACK 1.03
 
 struct layer {
@@ -60,7 +59,7 @@ struct filter {
     struct layer layers[BLOOM_LAYERS_MAX];
 };
 
-/* ---- the head ---- */
+/* ---- the header ---- */
 
 static bool filter_decode(struct kv_bytes value, struct filter *out)
 {
@@ -122,7 +121,7 @@ bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
            memcmp(owner_key.data + 1, f.id, BLOOM_ID_BYTES) == 0;
 }
 
-/* The owner's row of a key that is a filter with its rows; else NULL. */
+/* Returns the owner row if the key is a filter that has its rows, otherwise NULL. */
 static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
                                     struct filter *out)
 {
@@ -156,11 +155,11 @@ void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
     }
 }
 
-/* Adds a layer for so many items, or as many of them as a layer holds. */
+/* Adds a layer for `capacity` items, capped at the maximum layer size. */
 static void layer_add(struct filter *f, uint64_t capacity)
 {
     double k = -log2(f->rate) + f->count + 1;
-    double bits = BLOOM_SLACK * k / M_LN2; /* Of an item. */
+    double bits = BLOOM_SLACK * k / M_LN2; /* Per item. */
 
     capacity = KV_MIN(
         capacity, (uint64_t)((double)BLOOM_ROWS_MAX * (double)BLOOM_ROW_BITS / bits));
@@ -170,7 +169,7 @@ static void layer_add(struct filter *f, uint64_t capacity)
         .k = (uint8_t)lround(k)};
 }
 
-/* Gives a filter with one layer its id, and the key. */
+/* Assigns an id to a new filter and stores the filter in `k`. */
 static bool filter_make(struct eval *r, struct eval_key *k, struct filter *f)
 {
     struct eval_key *owner;
@@ -187,7 +186,8 @@ static bool filter_make(struct eval *r, struct eval_key *k, struct filter *f)
 
 /* ---- bits ---- */
 
-/* Stored filters depend on it: the next of a sequence that an item's hash begins. */
+/* Returns the next number of a sequence seeded with an item's hash. Stored filters
+ * depend on this function, so it must not change. */
 static uint32_t draw(uint64_t *io_state, uint32_t below)
 {
     uint64_t x = *io_state += 0x9e3779b97f4a7c15;
@@ -197,7 +197,7 @@ static uint32_t draw(uint64_t *io_state, uint32_t below)
     return (uint32_t)((x >> 32) * below >> 32);
 }
 
-/* Are all bits of the item set in this layer? With `sets` they are afterwards. */
+/* Returns true if the item's bits are set in this layer. With `sets`, sets them. */
 static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
                       struct kv_bytes item, bool sets)
 {
@@ -388,8 +388,8 @@ void eval_cmd_bf_info(struct eval *r, struct resp_args a)
     }
 }
 
-/* kvd.sweep OWNER: deletes some rows of a filter whose key is gone, the owner's
- * last. */
+/* kvd.sweep OWNER: deletes some rows of a filter whose key is gone. The owner row is
+ * deleted last. */
 void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
 {
     uint8_t begin[1 + BLOOM_ID_BYTES] = {'r'}, end[2 + BLOOM_ID_BYTES];
@@ -439,8 +439,9 @@ static struct kv_bytes part_key(const struct filter *f, uint32_t part,
     return kv_bytes(out, BLOOM_KEY_BYTES);
 }
 
-/* bf.dump KEY FROM+HEAD: some rows from part FROM on; nil: they are being deleted. They
- * are found by the head, as the key may have been renamed since it was read. */
+/* bf.dump KEY FROM+HEADER: returns some rows from part FROM on, or nil if they are
+ * being deleted. The header identifies the rows, because the key may have been
+ * renamed. */
 void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
 {
     uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES], *parts, *p;
@@ -492,8 +493,8 @@ static bool parts_fit(const struct filter *f, struct kv_bytes parts)
     return fit;
 }
 
-/* bf.load KEY PARTS: sets these bits, too. A head without rows becomes a filter of this
- * group by it, with another id. */
+/* bf.load KEY PARTS: ORs the bits into the filter. A header without rows becomes a
+ * filter of this group, with a new id. */
 void eval_cmd_bf_load(struct eval *r, struct resp_args a)
 {
     struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);

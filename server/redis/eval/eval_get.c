@@ -1,15 +1,14 @@
-/* server/redis/eval/eval_get.c - the short way of a GET that travels alone.
+/* server/redis/eval/eval_get.c - the fast path for a batch that is a single GET.
  *
- * Most runs are that, and it needs neither arguments in a list nor a view of rows that
- * change. Whatever is unusual about one takes the way of all commands, which
- * tests/server/test_eval_get.c compares with this one.
- */
+ * This most common batch needs neither an argument list nor a view of changed rows. Any
+ * unusual case takes the general path. tests/server/test_eval_get.c compares the
+ * two. */
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/apply/fields.h"
 #include "server/redis/eval/eval_internal.h"
 
-/* The key, if that is all of `commands`; else empty. */
+/* Returns the key if `commands` is exactly one GET, otherwise an empty string. */
 static struct kv_bytes name_of(struct kv_bytes commands)
 {
     static const char upper[] = "*2\r\n$3\r\nGET\r\n$",

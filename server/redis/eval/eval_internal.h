@@ -1,10 +1,11 @@
-/* server/redis/eval/eval_internal.h - what the commands of a run share. Private to
- * server/redis/eval/.
+/* server/redis/eval/eval_internal.h - the evaluator's state and the helpers for
+ * commands. Private to server/redis/eval/.
  *
- * A command checks its arguments, then changes keys, and writes one answer. A function
- * that returns NULL or false has said why, or ended the unit: its caller just returns.
+ * A command validates its arguments, changes keys, and writes one reply. A helper that
+ * returns NULL or false has written an error reply or failed the top-level command, so
+ * its caller just returns.
  *
- * Threads:  one owner at a time. */
+ * Threads: one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_EVAL_INTERNAL_H
 #define KV_SERVER_REDIS_EVAL_EVAL_INTERNAL_H
 
@@ -18,7 +19,7 @@ enum {
     EVAL_WORK_COMMAND = 300,
     EVAL_WORK_ROW = 500,
     EVAL_WORK_MEMBER = 20,
-    EVAL_WORK_DIGITS = 1000, /* To print a double that is not short. */
+    EVAL_WORK_DIGITS = 1000, /* Formatting a double with many digits. */
 };
 
 #define EVAL_NOT_AN_INT   "ERR value is not an integer or out of range"
@@ -31,13 +32,13 @@ struct eval_audit {
     bool has_audited_keys; /* The user has the audit permission on some prefix. */
     const char *command;   /* The client's command; NULL for a node's own command. */
     struct name_table recorded; /* The keys that have a record for `command`. */
-    size_t top_level_mark;      /* The offset of the current unit's first record. */
+    size_t top_level_mark;      /* The top-level command's first record. */
     bool is_applied; /* The command took effect even if its reply is an error. */
 };
 
-/* The CPU time of a run's scripts (script.c). */
+/* The CPU time of a batch's scripts (script.c). */
 struct eval_clock {
-    uint64_t begin_work;   /* The run's work before its first unit. */
+    uint64_t begin_work;   /* The work before the batch's first command. */
     uint64_t begin_cpu_us; /* 0 until the wall clock has advanced once. */
     uint64_t wall_ms;      /* At the last check; 0 before the first. */
 };
@@ -46,24 +47,24 @@ struct eval {
     const struct eval_command *last; /* For eval_command_again(). */
     const struct eval_world *world;
     struct eval_head head;
-    struct kv_bytes rest; /* Commands of the body that are still to come. */
+    struct kv_bytes rest; /* The commands that remain in the body. */
     struct resp_out out;  /* Into `answers`. */
     struct buf answers, effects, published;
-    struct arena arena; /* All that a command is given lives as long as it. */
+    struct arena arena; /* Holds everything that commands receive. */
     struct name_table keys;
     struct eval_audit audit;
     struct eval_key *changed, **changed_end;
-    uint32_t changes; /* Grows with each one. */
-    uint32_t rows;    /* That are changed. */
-    uint16_t filters; /* That it has made. */
+    uint32_t changes; /* Incremented by every change. */
+    uint32_t rows;    /* The number of changed rows. */
+    uint16_t filters; /* The number of Bloom filters created. */
     bool may_write;
     bool in_script;
     struct prng prng;
     struct eval_clock clock;
-    uint64_t work;     /* Since eval_evaluate() began, */
-    uint64_t work_max; /* and where the unit at hand must end. */
-    int error;         /* The evaluation ends. */
-    char failure[512]; /* The unit ends, is undone, and has this error; or "". */
+    uint64_t work;     /* Since eval_evaluate() began. */
+    uint64_t work_max; /* The limit for the current top-level command. */
+    int error;         /* Aborts the evaluation. */
+    char failure[512]; /* Unless "", the top-level command aborts with this error. */
 };
 
 /* ---- eval.c ---- */
@@ -73,11 +74,11 @@ static inline bool eval_has_failed(const struct eval *r)
     return r->error != 0 || r->failure[0] != '\0';
 }
 void eval_fail(struct eval *r, const char *format, ...) KV_PRINTF(2, 3);
-/* Counts work. False: the unit has done too much, or is over anyway. */
+/* Charges work. Returns false if the limit is exceeded or the command has failed. */
 bool eval_spend(struct eval *r, uint64_t work);
 void *eval_alloc(struct eval *r, size_t bytes);
 void eval_refuse(struct eval *r, const char *error);
-/* Writes a double of an answer that may have many, and counts that. */
+/* Writes a double and charges the work of formatting it. */
 void eval_score(struct eval *r, struct resp_out out, double score);
 KV_MUST_CHECK bool eval_int(struct eval *r, struct kv_bytes arg, int64_t *out);
 static inline bool eval_arity_fits(const struct eval_command *c, struct resp_args a)
@@ -85,20 +86,21 @@ static inline bool eval_arity_fits(const struct eval_command *c, struct resp_arg
     return c->arity < 0 ? a.count >= (uint32_t)-c->arity
                         : a.count == (uint32_t)c->arity;
 }
-/* A command inside a script, a MULTI or KVD ONCE. */
+/* Executes a command inside a script, a MULTI or KVD ONCE. */
 void eval_call(struct eval *r, struct resp_args a);
-/* Forgets all that was looked at, changed and said. */
+/* Discards all accessed rows, changes and replies. */
 void eval_begin(struct eval *r);
 
 /* ---- eval_receipt.c ---- */
 
-/* Answers from the lane's receipt if it can. False: the run is to be carried out. */
+/* Replies from the session's receipt if this is a retry. Returns false if the batch
+ * must be executed. */
 bool eval_receipt_repeat(struct eval *r, uint32_t *out_count);
 void eval_receipt_keep(struct eval *r, uint32_t count);
 
 /* ---- eval_audit.c ---- */
 
-/* Discards the report. If the run has a user, begins a new report without records. */
+/* Discards the report. If the batch has a user, begins a new, empty report. */
 void eval_audit_begin(struct eval *r);
 /* Begins a command of a client, and records the audited keys that it names. Commands
  * that a script calls count as part of the EVAL. */
@@ -107,15 +109,15 @@ void eval_audit_command_begin(struct eval *r, struct resp_args a);
 void eval_audit_key(struct eval *r, struct kv_bytes key);
 /* Records `c` if the command covers a whole database. */
 void eval_audit_walk(struct eval *r, const struct eval_command *c);
-/* Records that the current unit lacks a permission on `key`, which may be empty. */
+/* Records a denied access to `key`, which may be empty. */
 void eval_audit_denied(struct eval *r, struct kv_bytes key);
-/* Sets the outcome of the current unit's records. The unit's reply begins at offset
+/* Sets the outcome of the top-level command's records. Its reply begins at offset
  * `mark` of r->answers. */
 void eval_audit_outcome_set(struct eval *r, size_t mark);
 
 /* ---- eval_get.c ---- */
 
-/* True: `commands` were one GET, and r has its answer or its error. */
+/* Returns true if `commands` is a single GET, whose reply or error is then in `r`. */
 bool eval_get_alone(struct eval *r, const struct eval_head *head,
                     struct kv_bytes commands);
 
@@ -127,60 +129,61 @@ static inline bool eval_row_is_expired(const struct eval_world *w,
     return row->until_ms != 0 && row->until_ms <= w->gone_ms;
 }
 
-/* Has the run's user these actions on a row's key or a channel? */
+/* Returns true if the user may perform `actions` on a prefixed key or a channel. */
 bool eval_may(struct eval *r, uint32_t actions, struct kv_bytes key);
-/* The same; if not, the unit ends. Either way the access is recorded for auditing. */
+/* As eval_may(), but audits the access, and fails the top-level command if denied. */
 bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key);
 
-/* A row of any kind, whether it exists or not. */
+/* Returns a row of any kind, whether or not it exists. */
 struct eval_key *eval_row(struct eval *r, uint8_t kind, struct kv_bytes key);
-/* A client's key in the run's database; and the same for a command that replaces it
- * unseen. */
+/* Returns a client's key in the batch's database. eval_key_blind() does not read the
+ * row, and is for commands that overwrite it. */
 struct eval_key *eval_key(struct eval *r, struct kv_bytes name);
 struct eval_key *eval_key_blind(struct eval *r, struct kv_bytes name);
-/* For a command that tells only whether it is there, and so needs no right to read. */
+/* For commands that reveal only whether the key exists, and need no read permission. */
 struct eval_key *eval_key_for(struct eval *r, struct kv_bytes name, uint32_t actions);
-/* As eval_key(), if it is of this type or missing. */
+/* As eval_key(), but replies WRONGTYPE if the key exists with another type. */
 struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name,
                              enum object_type type);
 enum object_type eval_key_type(struct eval *r, const struct eval_key *k);
-/* Its row's value as of now, packed if it is an object. */
+/* Returns the row's current value, packed if it is an object. */
 struct kv_bytes eval_key_value(struct eval *r, struct eval_key *k);
 
-/* Needs the right to write, and to delete if it is gone or has got a time. */
+/* Records a change. Requires the write permission if the key exists, and the delete
+ * permission if it was deleted or got a new TTL. */
 void eval_key_changed(struct eval *r, struct eval_key *k);
-/* Both leave its time as it is. */
+/* Sets the value and keeps the TTL. */
 void eval_key_put(struct eval *r, struct eval_key *k, struct kv_bytes value);
-/* Its value with this size, zeroes behind the old one, to be changed in place. */
+/* Zero-extends the value to `bytes` and returns it for writing. Keeps the TTL. */
 uint8_t *eval_key_resize(struct eval *r, struct eval_key *k, size_t bytes);
 void eval_key_del(struct eval *r, struct eval_key *k);
 void eval_fail_too_large(struct eval *r);
 
-/* The members of a key of this type; none if it is missing. */
+/* Returns the unpacked members of a key of this type; a missing key has none. */
 struct object *eval_object(struct eval *r, struct kv_bytes name, enum object_type type,
                            struct eval_key **out_key);
-/* Members were changed; without any the key goes. */
+/* Records a change of members. Deletes the key if no members remain. */
 void eval_object_changed(struct eval *r, struct eval_key *k);
-/* The key becomes this object, and does not end. */
+/* Replaces the key's value with `o` and removes its TTL. */
 void eval_object_store(struct eval *r, struct eval_key *k, struct object *o);
-/* An empty one that belongs to no key. */
+/* Returns an empty object that belongs to no key. */
 struct object *eval_object_new(struct eval *r, enum object_type type);
 
 /* ---- eval_key.c ---- */
 
-/* How a command names a time. */
+/* The format of a command's time argument. */
 struct eval_time {
     int64_t unit_ms;  /* 1 or 1000 */
-    bool is_absolute; /* Since 1970, by the leader's wall clock. */
+    bool is_absolute; /* Unix time, by the leader's wall clock. */
 };
-/* When a key ends that is given this time; now_ms or less: at once. */
+/* Converts a time argument to an expiry in group time, which may be in the past. */
 KV_MUST_CHECK bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
                               struct eval_time time, int64_t *out_until_ms);
 void eval_key_expire_at(struct eval *r, struct eval_key *k, int64_t until_ms);
 
 /* ---- eval_string.c ---- */
 
-/* The sum as text, in the arena. */
+/* Returns the sum as text in the arena. */
 KV_MUST_CHECK bool eval_add_int(struct eval *r, int64_t a, int64_t b,
                                 struct kv_bytes *out);
 KV_MUST_CHECK bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
@@ -188,7 +191,7 @@ KV_MUST_CHECK bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_b
 
 /* ---- eval_bloom.c ---- */
 
-/* The filter of `from` belongs to `to` from now on. */
+/* Transfers the filter of `from` to `to`. */
 void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
                         const struct eval_key *to);
 

@@ -1,8 +1,7 @@
-/* server/redis/eval/eval_key.c - keys of any type and their times; commands without a
- * key. */
+/* server/redis/eval/eval_key.c - generic key commands, TTLs, keyless commands. */
 #include "server/redis/eval/eval_internal.h"
 
-/* ---- times ---- */
+/* ---- TTLs ---- */
 
 bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
                 struct eval_time time, int64_t *out_until_ms)
@@ -177,7 +176,7 @@ void eval_cmd_type(struct eval *r, struct resp_args a)
     }
 }
 
-/* MEMORY USAGE key: the bytes of its row. */
+/* MEMORY USAGE key: returns the size of the key's row. */
 void eval_cmd_memory(struct eval *r, struct resp_args a)
 {
     struct eval_key *k;
@@ -198,7 +197,7 @@ static void duplicate(struct eval *r, struct eval_key *from, struct eval_key *to
 {
     to->row.until_ms = from->row.until_ms;
     eval_key_put(r, to, eval_key_value(r, from));
-    from->space = NULL; /* Both have these bytes now. */
+    from->space = NULL; /* Both keys share the bytes, so neither may write in place. */
     r->work += to->row.value.len / 4;
 }
 
@@ -283,7 +282,7 @@ void eval_cmd_time(struct eval *r, struct resp_args a)
     resp_bulk(r->out, resp_print_int(ms % 1000 * 1000, space));
 }
 
-/* The message leaves when the effects are applied. */
+/* The message is published after the effects are applied. */
 void eval_cmd_publish(struct eval *r, struct resp_args a)
 {
     struct resp_out published = {.buf = &r->published};

@@ -1,10 +1,10 @@
-/* server/redis/eval/eval_members.c - what hashes, sets and sorted sets have in common.
- * The first letter of a command says which it is for. */
+/* server/redis/eval/eval_members.c - commands common to hashes, sets and sorted sets. A
+ * command's first letter gives the type. */
 #include "server/redis/eval/eval_internal.h"
 
 enum {
     RANDOM_COUNT_MAX = 1000 * 1000,
-    RANDOM_WORK_DRAW = 250, /* A member from anywhere, and its answer. */
+    RANDOM_WORK_DRAW = 250, /* A random access and its reply. */
 };
 
 static struct object *object_for(struct eval *r, struct resp_args a,
@@ -71,7 +71,7 @@ static bool cursor_read(struct eval *r, struct kv_bytes arg)
     return true;
 }
 
-/* HSCAN, SSCAN, ZSCAN: all in one step, as Redis does for small ones. */
+/* HSCAN, SSCAN, ZSCAN: return all members at once, as Redis does for small objects. */
 void eval_cmd_members_scan(struct eval *r, struct resp_args a)
 {
     struct eval_scan scan;
@@ -105,10 +105,10 @@ void eval_cmd_members_scan(struct eval *r, struct resp_args a)
     resp_list_before(r->out, mark, RESP_ARRAY, count);
 }
 
-/* ---- by chance ---- */
+/* ---- random members ---- */
 
 struct draw {
-    int64_t count; /* Negative: one may come twice. */
+    int64_t count; /* If negative, members may repeat. */
     bool with_values;
     bool pops;
 };
@@ -179,7 +179,7 @@ void eval_cmd_random(struct eval *r, struct resp_args a)
             list[d.count < 0 || a.count == 2 ? prng_below(&r->prng, all) : at];
 
         if (d.count >= 0 && a.count > 2 && prng_below(&r->prng, all - at) >= count) {
-            continue; /* Each is taken with the chance of wanted to left. */
+            continue; /* Selection sampling: the probability is wanted / remaining. */
         }
         draw_answer(r, o, m, d.with_values);
         count--;

@@ -1,12 +1,12 @@
-/* server/redis/eval/eval_receipt.c - exactly once: a run keeps its answer beside its
- * effects.
+/* server/redis/eval/eval_receipt.c - exactly-once execution. A batch stores a receipt,
+ * its replies, with its effects, and a retry gets the stored replies.
  *
- * Rows of ROW_RECEIPT, forgotten like the others (server/apply/apply_receipt.h):
+ * Receipts are ROW_RECEIPT rows and expire like others (server/apply/apply_receipt.h):
  *
- *   key    0xff 0xff 'l', u64be lane     the last run of a lane in this group
+ *   key    0xff 0xff 'l', u64be session  a session's latest batch in this group
  *          u16be slot, 'o', name         KVD ONCE
- *   value  u8 version (2), u64 until ms, u64 seq or hash of the command, u32 units,
- *          the answers; none where they were too long to keep */
+ *   value  u8 version (2), u64 expiry ms, u64 seq or hash of the command,
+ *          u32 reply count, the replies (omitted if too large) */
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/apply/apply_receipt.h"
@@ -25,7 +25,7 @@ struct receipt {
     struct kv_bytes answers;
 };
 
-/* One whose time is over counts as none: an entry that deletes it may be on its way. */
+/* Ignores an expired receipt, because an entry that deletes it may be in flight. */
 static bool receipt_read(const struct eval *r, const struct eval_key *k,
                          struct receipt *out)
 {
@@ -64,7 +64,7 @@ static void receipt_answer(struct eval *r, const struct receipt *rec)
     }
 }
 
-/* ---- lanes ---- */
+/* ---- sessions ---- */
 
 static struct eval_key *session_row(struct eval *r)
 {
@@ -110,7 +110,7 @@ void eval_receipt_keep(struct eval *r, uint32_t count)
 
     if (k != NULL) {
         if (receipt_read(r, k, &old)) {
-            /* Copies of that one are refused by this row. */
+            /* This row also rejects duplicates of the previous batch. */
             rec.until_ms = KV_MAX(rec.until_ms, old.until_ms);
         }
         receipt_write(r, k, rec);
@@ -124,7 +124,7 @@ static uint64_t hash_of(const struct eval *r, struct resp_args a)
     uint64_t hash = (uint64_t)r->head.db << 1 | r->out.is_3;
     const struct eval_command *c = eval_command_find(a.v[0]);
 
-    if (r->world->is_judged) { /* Nobody is told what another was answered. */
+    if (r->world->is_judged) { /* A user must not get another user's reply. */
         hash = kv_hash64_seed(r->world->user.data, r->world->user.len, hash);
     }
     for (uint32_t i = 0; i < a.count; i++) {

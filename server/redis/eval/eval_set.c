@@ -1,7 +1,7 @@
 /* server/redis/eval/eval_set.c - sets. */
 #include "server/redis/eval/eval_internal.h"
 
-/* False: it was there. */
+/* Returns false if the member already exists. */
 static bool set_add(struct object *o, struct kv_bytes name)
 {
     if (object_find(o, name) != NULL) {
@@ -56,7 +56,7 @@ void eval_cmd_smove(struct eval *r, struct resp_args a)
     resp_int(r->out, m != NULL);
 }
 
-/* Takes one more set into the result: 'u' unites, 'i' intersects, 'd' takes away. */
+/* Combines `other` into `result`: 'u' for union, 'i' intersection, 'd' difference. */
 static void combine(struct object *result, struct object *other, char how)
 {
     struct object *walked = how == 'u' ? other : result;

@@ -15,7 +15,7 @@ static struct kv_bytes string_of(const struct eval_key *k)
     return object_string(k->row.value);
 }
 
-/* Leaves its time as it is. */
+/* Keeps the TTL. */
 static void string_put(struct eval *r, struct eval_key *k, struct kv_bytes text)
 {
     uint8_t *value;
@@ -104,7 +104,7 @@ void eval_cmd_getrange(struct eval *r, struct resp_args a)
                                                           (size_t)(last - first + 1)));
 }
 
-/* ---- SET and its kin ---- */
+/* ---- SET and its variants ---- */
 
 struct set_options {
     bool nx, xx, get, keep, persist, has_ifeq, has_time;
@@ -120,7 +120,7 @@ static bool time_option(struct kv_bytes word, struct eval_time *out)
     return out->unit_ms == 1000 || out->is_absolute || resp_is(word, "px");
 }
 
-/* A time that must be above 0. */
+/* Parses a time, which must be positive. */
 static bool time_read(struct eval *r, struct kv_bytes command, struct kv_bytes arg,
                       struct eval_time time, int64_t *out_until_ms)
 {
@@ -130,7 +130,7 @@ static bool time_read(struct eval *r, struct kv_bytes command, struct kv_bytes a
            eval_until(r, command, number > 0 ? number : INT64_MAX, time, out_until_ms);
 }
 
-/* Of SET, from 3 on, or of GETEX, from 2 on. */
+/* Parses the options of SET (`first` is 3) or GETEX (`first` is 2). */
 static bool options_read(struct eval *r, struct resp_args a, uint32_t first,
                          struct set_options *o)
 {
@@ -305,7 +305,7 @@ void eval_cmd_delex(struct eval *r, struct resp_args a)
     resp_int(r->out, holds);
 }
 
-/* ---- parts of a string ---- */
+/* ---- substrings ---- */
 
 static void overwrite(struct eval *r, struct eval_key *k, uint64_t at,
                       struct kv_bytes text)
@@ -387,7 +387,7 @@ static long double float_of(struct kv_bytes text)
     return strtold(space, NULL);
 }
 
-/* Adds with more digits than it prints, so that 0.1 and 0.2 make 0.3. */
+/* Adds with more precision than it prints, so that 0.1 + 0.2 gives 0.3. */
 bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
                     struct kv_bytes *out)
 {

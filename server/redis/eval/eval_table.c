@@ -1,4 +1,4 @@
-/* server/redis/eval/eval_table.c - commands found by name; where their keys are. */
+/* server/redis/eval/eval_table.c - command lookup, arity checks and key positions. */
 #include "server/redis/eval/eval_table.h"
 
 #include <stdio.h>
@@ -7,7 +7,7 @@
 
 enum {
     NAME_BYTES_MAX = 20,
-    QUOTED_BYTES_MAX = 128, /* Of what an error repeats. */
+    QUOTED_BYTES_MAX = 128, /* Of an argument quoted in an error. */
 };
 
 #define eval_cmd_none NULL
@@ -22,7 +22,7 @@ const struct eval_command run_commands[] = {
 
 const uint32_t run_commands_count = KV_ARRAY_COUNT(run_commands);
 
-/* The order of a name in any case and one of the table. */
+/* Compares a name, ignoring its case, with a name in the table. */
 static int name_compare(struct kv_bytes name, const char *ours)
 {
     for (size_t i = 0; i < name.len; i++) {

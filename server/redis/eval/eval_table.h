@@ -1,41 +1,40 @@
-/* server/redis/eval/eval_table.h - every Redis command that kvd knows, in one table.
+/* server/redis/eval/eval_table.h - the table of all Redis commands that kvd knows.
  *
- * COMMAND, the check of arities, slots and the list in docs/redis.md come from it.
+ * COMMAND, the arity checks, slot routing and the list in docs/redis.md derive from it.
  *
- * Threads:  any.
- */
+ * Threads: any. */
 #ifndef KV_SERVER_REDIS_EVAL_EVAL_TABLE_H
 #define KV_SERVER_REDIS_EVAL_EVAL_TABLE_H
 
 #include "rpc/resp.h"
 
-/* The Redis version that clients and scripts are told, as text and as 0x00MMmmpp. */
+/* The Redis version reported to clients and scripts, as text and as 0x00MMmmpp. */
 #define REDIS_VERSION        "7.2.4"
 #define REDIS_VERSION_NUMBER 0x00070204
 
-/* What is true of a command. */
+/* Command flags. */
 enum {
-    CMD_R = 1,          /* It reads keys. */
-    CMD_W = 2,          /* It may change some: its run is logged. */
-    CMD_FREES = 4,      /* It is taken while the disk is full. */
-    CMD_SPREADS = 8,    /* With keys of several slots it goes key by key. */
+    CMD_R = 1,          /* Reads keys. */
+    CMD_W = 2,          /* May change keys, so its batch goes through the log. */
+    CMD_FREES = 4,      /* Allowed while the disk is full. */
+    CMD_SPREADS = 8,    /* Split by key if its keys are in several slots. */
     CMD_SCRIPT = 16,    /* A script, the number of keys, the keys. */
-    CMD_WAITS = 32,     /* At the door it waits for all commands before it. */
+    CMD_WAITS = 32,     /* The front end first waits for all earlier commands. */
     CMD_AT_ONCE = 64,   /* MULTI does not queue it. */
-    CMD_LISTENS = 128,  /* A subscriber may send it in RESP2. */
-    CMD_OURS = 256,     /* Nodes send it; no client may. */
-    CMD_REFUSED = 512,  /* It is known only to say what to do instead. */
-    CMD_LOGS_IN = 1024, /* It changes who the client is; a stranger may send it. */
+    CMD_LISTENS = 128,  /* Allowed for a RESP2 subscriber. */
+    CMD_OURS = 256,     /* Internal: only nodes may send it. */
+    CMD_REFUSED = 512,  /* Unsupported; the error names the alternative. */
+    CMD_LOGS_IN = 1024, /* Changes the user; allowed before authentication. */
     CMD_SOURCES = 2048, /* A destination, the number of source keys, the sources. */
     CMD_WRAPS = 4096,   /* KVD: the subcommand decides where the keys are. */
 };
 
-/* X(name, arity, flags, first key, last key, step, family, in a run, at the door)
+/* X(name, arity, flags, first key, last key, step, family, evaluator, front end)
  *
- * Ascending by name. Arity and keys count as in COMMAND: the name is 0, a negative
- * arity is the least, a negative key counts from the end. The last two are functions of
- * server/redis/eval/ (eval_cmd_...) and of server/redis/ (redis_cmd_...); `none`: MULTI
- * and scripts refuse it, `keyed`: it becomes a run. */
+ * Sorted by name. Arity and key positions are as in COMMAND: the name is argument 0, a
+ * negative arity is a minimum, and a negative position counts from the end. The last
+ * two columns name the handlers eval_cmd_* and redis_cmd_*. `none` means that MULTI and
+ * scripts reject the command; `keyed` means that the front end sends it in a batch. */
 /* clang-format off */
 #define EVAL_COMMANDS(X) \
     X("acl", -2, 0, 0, 0, 0, "server", none, acl) \
@@ -217,20 +216,20 @@ struct eval_command {
     const char *family;
     int8_t arity, key_first, key_last, key_step;
     uint16_t flags;
-    void (*carry_out)(struct eval *r, struct resp_args a); /* NULL: not in a run. */
+    void (*carry_out)(struct eval *r, struct resp_args a); /* NULL: front end only. */
 };
 
 extern const struct eval_command run_commands[];
 extern const uint32_t run_commands_count;
 
-/* In any case; NULL: there is none. */
+/* Ignores case. Returns NULL for an unknown name. */
 const struct eval_command *eval_command_find(struct kv_bytes name);
-/* The same, with a look at the last one first: commands come in series. */
+/* As eval_command_find(), but tries *io_last first, because commands often repeat. */
 const struct eval_command *eval_command_again(const struct eval_command **io_last,
                                               struct kv_bytes name);
 
-/* `c`, which was found by a's name, if a client may mean it. NULL: none of this name
- * and arity, and `out` has the error. */
+/* Returns `c`, the result of looking up a.v[0], if a client may call it with these
+ * arguments. Otherwise writes an error to `out` and returns NULL. */
 const struct eval_command *eval_command_check(const struct eval_command *c,
                                               struct resp_args a, struct resp_out out);
 void eval_command_refuse_arity(struct kv_bytes name, struct resp_out out);

@@ -1,5 +1,5 @@
-/* server/redis/eval/eval_view.c - rows as a run sees them: the world's, under its own
- * changes. */
+/* server/redis/eval/eval_view.c - a batch's view of the rows: the stored rows, overlaid
+ * with the batch's own changes. */
 #include <stdio.h>
 
 #include "common/base/err.h"
@@ -24,7 +24,7 @@ struct kv_bytes eval_prefix(uint8_t db, char space[EVAL_PREFIX_BYTES])
     return kv_bytes(space, len);
 }
 
-/* ---- rights ---- */
+/* ---- permissions ---- */
 
 bool eval_may(struct eval *r, uint32_t actions, struct kv_bytes key)
 {
@@ -54,7 +54,7 @@ bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key)
     return false;
 }
 
-/* ---- finding ---- */
+/* ---- lookup ---- */
 
 static bool row_read(struct eval *r, struct eval_key *k)
 {
@@ -69,7 +69,7 @@ static bool row_read(struct eval *r, struct eval_key *k)
     if (!k->exists) {
         k->row = (struct eval_row){0};
     }
-    /* A key that is gone may or may not be deleted by the time of the entry. */
+    /* An expired key may or may not have been deleted when the entry is applied. */
     k->has_before =
         k->exists ? k->named.kind != ROW_RECEIPT : k->named.kind == ROW_BLOOM;
     k->before = k->row.value;
@@ -116,7 +116,7 @@ static bool is_in_slot(struct eval *r, struct kv_bytes key)
     if ((r->head.flags & EVAL_LOOSE) != 0) {
         eval_fail(r, EVAL_ELSEWHERE "%u", slot);
         buf_rewind(&r->audit.report,
-                   r->audit.top_level_mark); /* The unit is sent again. */
+                   r->audit.top_level_mark); /* The command is resent. */
     } else {
         eval_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
     }
@@ -187,7 +187,7 @@ struct kv_bytes eval_key_value(struct eval *r, struct eval_key *k)
                                                            : k->row.value;
 }
 
-/* ---- changing ---- */
+/* ---- changes ---- */
 
 void eval_key_changed(struct eval *r, struct eval_key *k)
 {
@@ -213,7 +213,7 @@ void eval_key_changed(struct eval *r, struct eval_key *k)
 
 void eval_fail_too_large(struct eval *r)
 {
-    r->changes++; /* A key that was to be replaced unseen is not what it seems. */
+    r->changes++; /* Forces reevaluation, which discards rows that were not read. */
     eval_fail(r, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 }
 

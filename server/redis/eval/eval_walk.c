@@ -1,5 +1,5 @@
-/* server/redis/eval/eval_walk.c - keys by pattern: a step of the door's walks, and a
- * whole database inside a script or MULTI. */
+/* server/redis/eval/eval_walk.c - glob matching and key scans: one step of a front end
+ * walk, or a whole database inside a script or MULTI. */
 #include <strings.h>
 
 #include "common/base/step_size.h"
@@ -14,7 +14,7 @@ enum {
 
 /* ---- patterns ---- */
 
-/* Is `c` in the class whose first byte is at *io_at? Steps behind it. */
+/* Returns true if `c` is in the character class at *io_at. Advances past the class. */
 static bool class_has(struct kv_bytes p, size_t *io_at, uint8_t c)
 {
     size_t at = *io_at;
@@ -48,7 +48,7 @@ static bool one_matches(struct kv_bytes p, size_t *io_at, uint8_t c)
     return first == '?' || first == c;
 }
 
-/* Only the last star ever takes more: what an earlier one could take, it can too. */
+/* Backtracks only to the last star, which can absorb whatever an earlier star could. */
 bool eval_glob(struct kv_bytes pattern, struct kv_bytes text)
 {
     size_t p = 0, t = 0, star_p = 0, star_t = 0;
@@ -135,7 +135,7 @@ static bool range_read(struct eval *r, struct eval_range *range)
     return r->error == 0;
 }
 
-/* The least key above `key`, in the arena. */
+/* Returns the smallest key after `key`, in the arena. */
 static struct kv_bytes key_after(struct eval *r, struct kv_bytes key)
 {
     uint8_t *next = eval_alloc(r, key.len + 1);
@@ -147,10 +147,10 @@ static struct kv_bytes key_after(struct eval *r, struct kv_bytes key)
     return kv_bytes(next, key.len + 1);
 }
 
-/* ---- for the door ---- */
+/* ---- for the front end ---- */
 
-/* kvd.keys BEGIN END COUNT PATTERN TYPE answers: keys looked at, where to go on (empty:
- * nowhere), and the names that match. */
+/* kvd.keys BEGIN END COUNT PATTERN TYPE returns the matching names, the number of keys
+ * examined, and the key to continue from (empty at the end). */
 void eval_cmd_walk(struct eval *r, struct resp_args a)
 {
     struct eval_range range = {.kind = ROW_KV, .begin = a.v[1], .end = a.v[2]};
@@ -186,9 +186,9 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
     resp_list_before(r->out, mark, RESP_ARRAY, found + 2);
 }
 
-/* ---- inside a unit ---- */
+/* ---- inside a script or MULTI ---- */
 
-/* Looks at each key of the database that may match, so that r->keys has them all. */
+/* Loads every key of the database that may match into r->keys. */
 static bool database_read(struct eval *r, struct kv_bytes match)
 {
     uint8_t begin[KV_KEY_BYTES_MAX], end[EVAL_PREFIX_BYTES];
@@ -282,7 +282,7 @@ void eval_cmd_keys(struct eval *r, struct resp_args a)
     }
 }
 
-/* All in one step. */
+/* Returns all keys at once. */
 void eval_cmd_scan(struct eval *r, struct resp_args a)
 {
     struct eval_scan scan;

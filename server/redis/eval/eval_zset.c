@@ -16,7 +16,7 @@ static bool score_read(struct eval *r, struct kv_bytes arg, double *out)
 
 struct add_options {
     bool nx, xx, gt, lt, ch, incr;
-    uint32_t first; /* Argument: the first score. */
+    uint32_t first; /* The argument index of the first score. */
 };
 
 static bool add_options_read(struct eval *r, struct resp_args a, struct add_options *o)
@@ -31,7 +31,7 @@ static bool add_options_read(struct eval *r, struct resp_args a, struct add_opti
         if (resp_is(a.v[0], "zadd") && resp_is(a.v[o->first], words[i])) {
             *flags[i] = true;
             o->first++;
-            i = SIZE_MAX; /* They come in any order. */
+            i = SIZE_MAX; /* Restarts the loop: options may come in any order. */
         }
     }
     if (o->first == a.count || (a.count - o->first) % 2 != 0) {
@@ -163,7 +163,7 @@ struct bound {
     int64_t rank;
     double score;
     struct kv_bytes name;
-    char mark; /* '[' included, '(' excluded; by name also '-' and '+'. */
+    char mark; /* '[' inclusive, '(' exclusive; BY_LEX also has '-' and '+'. */
 };
 
 struct range {
@@ -171,7 +171,7 @@ struct range {
     bool is_reverse, with_scores, has_limit;
     int64_t offset, limit;
     struct bound low, high;
-    uint32_t begin, end; /* Members that it covers. */
+    uint32_t begin, end; /* The indexes of the members in the range. */
 };
 
 static enum by by_of(struct kv_bytes command)
@@ -204,7 +204,7 @@ static bool bound_read(struct eval *r, enum by by, struct kv_bytes arg, struct b
     return false;
 }
 
-/* How many members lie below the bound, or with `or_at` not above it. */
+/* Counts the members below the bound; with `or_at`, also those equal to it. */
 static uint32_t count_below(struct object *o, enum by by, const struct bound *b,
                             bool or_at)
 {
@@ -394,7 +394,7 @@ void eval_cmd_zpop(struct eval *r, struct resp_args a)
 
 struct mix {
     uint32_t sets;
-    uint32_t weights; /* Argument of the first; 0: all are 1. */
+    uint32_t weights; /* The argument index of the first weight; 0 if all are 1. */
     char how;         /* 'u' sum, 'i' min, 'a' max: the second letter. */
 };
 
@@ -430,7 +430,7 @@ static bool mix_read(struct eval *r, struct resp_args a, struct mix *o)
     return ok;
 }
 
-/* Takes the members of `from` into `result`; `adds` false: only those that it has. */
+/* Aggregates `from` into `result`. Without `adds`, updates only existing members. */
 static void store_take(struct object *result, struct object *from, double weight,
                        char how, bool adds)
 {

@@ -1,4 +1,4 @@
-/* server/redis/eval/object.c - members unpacked, found, changed and packed again. */
+/* server/redis/eval/object.c - unpacks, searches, changes and packs objects. */
 #include "server/redis/eval/object.h"
 
 #include <math.h>
@@ -9,10 +9,10 @@
 
 enum {
     OBJECT_LINEAR_LOOKUPS = 4,
-    OBJECT_WORK_MEMBER = 20, /* Unpacked, packed or indexed. */
+    OBJECT_WORK_MEMBER = 20, /* To unpack, pack or index a member. */
     OBJECT_WORK_SORT = 300,
-    OBJECT_CACHED_MEMBERS = 8192, /* More are not in the processor's cache, */
-    OBJECT_WORK_FAR = 100,        /* and finding one takes this. */
+    OBJECT_CACHED_MEMBERS = 8192, /* More members do not fit into the CPU cache. */
+    OBJECT_WORK_FAR = 100,        /* A lookup that misses the cache. */
 };
 
 /* ---- the packed form ---- */
@@ -197,7 +197,7 @@ struct kv_bytes object_pack(struct object *o)
     return kv_bytes(value, o->bytes);
 }
 
-/* A value that came by another way may name a member twice: the first one counts. */
+/* A value written by a native put may contain a member twice; the first one wins. */
 static void index_make(struct object *o)
 {
     for (uint32_t i = 0; i < o->used; i++) {
@@ -255,7 +255,7 @@ void object_set(struct object *o, struct member *old, struct member to)
         return;
     }
     if (old != NULL) {
-        object_remove(o, old); /* It gets another place. */
+        object_remove(o, old); /* Its position in the order changes. */
     }
     append(o, &to);
 }
@@ -275,7 +275,7 @@ static int compare_pointers(const void *a, const void *b)
     return object_compare(*(struct member *const *)a, *(struct member *const *)b);
 }
 
-/* Sorts the members that came last, and merges them into the others from behind. */
+/* Sorts the new members and merges them, from the end, into the sorted prefix. */
 static void order(struct object *o)
 {
     uint32_t late = o->used - o->ordered, old = o->ordered, at = o->used;

@@ -1,19 +1,19 @@
-/* server/redis/eval/object.h - hashes, sets and sorted sets: packed in a key's value,
- * unpacked for a run.
+/* server/redis/eval/object.h - hashes, sets and sorted sets, stored packed in a key's
+ * value and unpacked during a batch.
  *
- * A value that is no plain string begins with OBJECT_MAGIC and a type. So DEL, times to
- * live, watches, ranges and exports know nothing of types. Behind that head:
+ * A value other than a plain string has a header of OBJECT_MAGIC and a type byte, so
+ * DEL, TTLs, watches, ranges and exports need not know about types. After the header:
  *
- *   STRING  its bytes, for a string that itself begins with OBJECT_MAGIC
- *   HASH    (length, field, length, value)...   in the order in which they came
- *   SET     (length, member)...                 the same
+ *   STRING  the bytes of a string that itself begins with OBJECT_MAGIC
+ *   HASH    (length, field, length, value)...   in insertion order
+ *   SET     (length, member)...                 in insertion order
  *   ZSET    (length, member, f64le score)...    by score, then by member
  *   BLOOM   see eval_bloom.c
  *
- * Lengths have 7 bits a byte, lowest first. What does not parse is a plain string. No
- * count stands in front: a change leaves both ends of the value as they were.
+ * Lengths are LEB128 varints. A value that does not parse is a plain string. There is
+ * no member count, so that a change leaves the bytes before and after it intact.
  *
- * Threads:  one owner at a time. */
+ * Threads: one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_OBJECT_H
 #define KV_SERVER_REDIS_EVAL_OBJECT_H
 
@@ -45,34 +45,34 @@ struct member {
 struct object {
     enum object_type type;
     struct arena *arena;
-    struct member **members; /* Those that are gone stay until object_list(). */
+    struct member **members; /* Includes removed members until object_list(). */
     uint32_t count, used, cap;
-    uint32_t ordered; /* ZSET: so many at the front are. */
-    uint32_t lookups; /* A few go through all members; then `index` is made. */
+    uint32_t ordered; /* ZSET: the length of the sorted prefix. */
+    uint32_t lookups; /* The first few are linear; then `index` is built. */
     struct name_table index;
-    size_t bytes;   /* When packed. */
-    uint64_t *work; /* Counts what it does. */
-    int *error;     /* Gets KV_ENOMEM. */
+    size_t bytes;   /* The packed size. */
+    uint64_t *work; /* Accumulates the work. */
+    int *error;     /* Set to KV_ENOMEM if an allocation fails. */
 };
 
 enum object_type object_type_of(struct kv_bytes value);
 bool object_has_magic(struct kv_bytes value);
-/* Writes the head; returns what is behind it. */
+/* Writes the header and returns its end. */
 uint8_t *object_head(uint8_t *p, enum object_type type);
-/* The bytes of a value that is a STRING. */
+/* Returns the bytes of a STRING value, without a header. */
 struct kv_bytes object_string(struct kv_bytes value);
 
-/* Fills an empty object from a value of its type; members are views into that. */
+/* Fills an empty object from a value of its type, into which the members point. */
 void object_unpack(struct object *o, struct kv_bytes value);
-/* In the arena; empty without memory. */
+/* Returns the packed value in the arena; empty if memory runs out. */
 struct kv_bytes object_pack(struct object *o);
 
 struct member *object_find(struct object *o, struct kv_bytes name);
-/* Adds a member, or changes `old`, which is what object_find() has said of its name.
+/* Adds a member or replaces `old`, the result of object_find() for the member's name.
  * The bytes are borrowed. */
 void object_set(struct object *o, struct member *old, struct member to);
 void object_remove(struct object *o, struct member *m);
-/* Its `count` members, in order. The list outlives object_remove(). */
+/* Returns the `count` members in order. The list survives object_remove(). */
 struct member **object_list(struct object *o);
 /* The order of a ZSET. */
 int object_compare(const struct member *a, const struct member *b);

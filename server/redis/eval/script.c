@@ -1,5 +1,4 @@
-/* server/redis/eval/script.c - EVAL: a Lua state is made, bounded, used once and
- * closed. */
+/* server/redis/eval/script.c - EVAL: runs a script in a new, limited Lua state. */
 #include "server/redis/eval/script.h"
 
 #include <sha1.h>
@@ -7,19 +6,19 @@
 #include "common/base/err.h"
 
 enum {
-    SCRIPT_HOOK_COUNT = 100, /* Instructions between two looks. */
+    SCRIPT_HOOK_COUNT = 100, /* Instructions between two checks. */
     SCRIPT_POLL_COUNT = 32,  /* Allocations, or strings pushed, between two checks. */
     SCRIPT_WORK_INSTRUCTION = 8,
     SCRIPT_WORK_STATE = 20 * 1000,
-    SCRIPT_QUOTED_BYTES = 64, /* Of a word that an error repeats. */
-    SCRIPT_READ_BYTES = 256,  /* For the compiler between two looks. */
-    /* One instruction may go through the largest string or table: so many bytes of
-     * that between two looks. */
+    SCRIPT_QUOTED_BYTES = 64, /* Of a word quoted in an error. */
+    SCRIPT_READ_BYTES = 256,  /* Source bytes compiled between two checks. */
+    /* One instruction may traverse the largest string or table. The hook interval
+     * shrinks so that at most this many bytes are traversed between two checks. */
     SCRIPT_HOOK_BYTES = 1024 * 1024,
-    SCRIPT_LARGE_BYTES = 4096, /* To take as many is a reason for a look. */
+    SCRIPT_LARGE_BYTES = 4096, /* An allocation of this size triggers a check. */
 };
 
-/* ---- bounds ---- */
+/* ---- limits ---- */
 
 struct script *script_of(lua_State *lua)
 {
@@ -29,8 +28,8 @@ struct script *script_of(lua_State *lua)
     return s;
 }
 
-/* Raises the run's work to the equivalent of its CPU time, so that all scripts of a
- * MULTI share one limit, and a slow script ends the turn. Reading the CPU clock is a
+/* Raises the batch's work to the equivalent of its CPU time, so that all scripts of a
+ * MULTI share one limit, and a slow script ends the batch. Reading the CPU clock is a
  * system call, so it is read only when the wall clock has advanced. */
 static bool limits_check(struct script *s, uint64_t work)
 {
@@ -60,7 +59,7 @@ static void on_instructions(lua_State *lua, lua_Debug *where)
 void script_spend(lua_State *lua, uint64_t work)
 {
     if (!limits_check(script_of(lua), work)) {
-        /* Whoever catches it meets it again at the next instruction. */
+        /* If the script catches the error, the next instruction raises it again. */
         (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, 1);
         lua_pushnil(lua);
         (void)lua_error(lua);
@@ -86,7 +85,7 @@ bool script_memory_check(struct script *s, size_t bytes)
     return true;
 }
 
-/* May it have more memory? This also stops a library in the middle of a long text. */
+/* Checks the limits before an allocation, which also interrupts library functions. */
 static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
 {
     size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
@@ -122,7 +121,7 @@ static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
     }
     s->eval->work += bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0;
     s->memory += bytes - old_bytes;
-    return p == NULL && bytes > 0 ? old : p; /* Lua counts on shrinking. */
+    return p == NULL && bytes > 0 ? old : p; /* Lua assumes that shrinking succeeds. */
 }
 
 /* ---- running ---- */
@@ -159,14 +158,14 @@ static void list_set(lua_State *lua, const char *name, const struct kv_bytes *v,
     lua_setglobal(lua, name);
 }
 
-/* All that may raise an error. */
+/* Contains everything that may raise a Lua error. */
 static int script_main(lua_State *lua)
 {
     struct script *s = script_of(lua);
 
     s->lua = lua;
     (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
-    /* Compiled code is not checked by Lua, and could write anywhere. */
+    /* Lua does not verify bytecode, which could write to any address. */
     if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
         return luaL_error(lua, "Error compiling script: Lua bytecode is not accepted");
     }
@@ -186,7 +185,7 @@ static int script_main(lua_State *lua)
     return 0;
 }
 
-/* Does it begin with a word like ERR or WRONGTYPE? */
+/* Returns true if the text begins with an error word such as ERR or WRONGTYPE. */
 static bool has_code(struct kv_bytes text)
 {
     size_t len = 0;
@@ -197,7 +196,7 @@ static bool has_code(struct kv_bytes text)
     return len > 1 && (len == text.len || text.data[len] == ' ');
 }
 
-/* Its argument is the error. */
+/* Fails the command with the Lua error that is its argument. */
 static int script_failed(lua_State *lua)
 {
     struct kv_bytes text;
@@ -344,11 +343,11 @@ void eval_cmd_eval(struct eval *r, struct resp_args a)
     s.keys_count = (uint32_t)keys;
     r->may_write = may_write && resp_is(a.v[0], "eval");
     script_run(&s);
-    r->audit.is_applied = true; /* Unless the unit fails; a reply does not undo it. */
+    r->audit.is_applied = true; /* Unless it fails; an error reply undoes nothing. */
     r->may_write = may_write;
 }
 
-/* The door has put the text in place of each name that it knows. */
+/* The front end rewrites EVALSHA to EVAL for every script that it knows. */
 void eval_cmd_evalsha(struct eval *r, struct resp_args a)
 {
     (void)a;

@@ -1,9 +1,10 @@
-/* server/redis/eval/script.h - one Lua script at work. Private to server/redis/eval/.
+/* server/redis/eval/script.h - the execution of one Lua script. Private to
+ * server/redis/eval/.
  *
- * Each script gets a Lua state of its own, so none sees what another has left. It stops
- * at the first of three bounds: counted work (instructions, bytes, calls), processor
- * time, and memory. Library functions that could take long without any instruction or
- * allocation are measured before they are called (script_library.c).
+ * Each script gets a new Lua state, so scripts share nothing. A script stops at the
+ * first of three limits: counted work (instructions, bytes, calls), CPU time and
+ * memory. Library functions that could run long without an instruction or allocation
+ * are charged before they are called (script_library.c).
  *
  * Lua 5.1 interns every string and hashes at most 32 of its bytes. Creating n strings
  * that differ only in other bytes takes time proportional to n * n, which the counted
@@ -29,8 +30,7 @@
  * Bytecode is refused, and bit, struct and cmsgpack are absent. --disable-scripts keeps
  * all Lua code off a node.
  *
- * Threads:  one owner at a time.
- */
+ * Threads: one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_SCRIPT_H
 #define KV_SERVER_REDIS_EVAL_SCRIPT_H
 
@@ -46,7 +46,7 @@ struct script {
     uint32_t keys_count;
     bool only_compiles;
     bool is_3;      /* redis.setresp(3) */
-    lua_State *lua; /* NULL while it is made or closed. */
+    lua_State *lua; /* NULL while the state is being created or closed. */
     size_t memory;
     size_t json_bytes; /* The part of `memory` that is lua-cjson's buffer. */
     uint32_t allocations, polls;
@@ -55,11 +55,11 @@ struct script {
 /* ---- script.c ---- */
 
 struct script *script_of(lua_State *lua);
-/* Counts work; raises an error that no pcall holds up when the script is over. */
+/* Charges work. If the script has failed, raises an error that pcall cannot stop. */
 void script_spend(lua_State *lua, uint64_t work);
 /* For loops in C: checks the limits like script_spend(), but only every few calls. */
 void script_poll(lua_State *lua);
-/* Returns whether `bytes` more fit into the memory limit; if not, the unit fails. */
+/* Returns whether `bytes` more fit into the memory limit; if not, the script fails. */
 bool script_memory_check(struct script *s, size_t bytes);
 struct kv_bytes script_text(lua_State *lua, int index);
 
@@ -67,12 +67,12 @@ struct kv_bytes script_text(lua_State *lua, int index);
 
 /* Pushes the table `redis`. */
 void script_open_redis(lua_State *lua);
-/* Writes the value on top of the stack as an answer. */
+/* Pops the value on top of the stack and writes it as a reply. */
 void script_answer(lua_State *lua, int depth);
 
 /* ---- script_library.c ---- */
 
-/* Fills the globals. */
+/* Sets up the globals. */
 void script_open_library(lua_State *lua);
 
 /* ---- script_json.c ---- */
@@ -85,9 +85,9 @@ int script_json_decode(lua_State *lua);
 
 /* ---- script_pattern.c ---- */
 
-/* Steps that Lua's own matcher takes for the first match at or behind `from`, or with
- * `each` > 0 for all, and so many more for each one. More than `most` if it would take
- * more, or nest too deeply. */
+/* Returns the steps that Lua's matcher takes for the first match at or after `from`. If
+ * `each` > 0, counts all matches and adds `each` per match. The result exceeds `most`
+ * if matching would take longer or nest too deeply. */
 uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
                               size_t from, uint32_t each, uint64_t most);
 

@@ -1,6 +1,6 @@
-/* server/redis/eval/script_library.c - what a script finds: Lua's libraries, less what
- * leaves the state, and with a meter before each function that could take long by
- * itself. */
+/* server/redis/eval/script_library.c - the Lua libraries available to scripts.
+ * Functions that reach outside the Lua state are removed, and potentially slow
+ * functions charge their work first. */
 #include "server/redis/eval/script.h"
 
 #include <lua-cjson.h>
@@ -8,11 +8,11 @@
 #include <math.h>
 
 enum {
-    PATTERN_WORK_STEP = 6,   /* Once measured, once done. */
-    PATTERN_STEPS_MATCH = 8, /* What is made of a match, but for its replacement. */
+    PATTERN_WORK_STEP = 6,   /* A step runs twice: in the estimate and in Lua. */
+    PATTERN_STEPS_MATCH = 8, /* Per match, excluding its replacement. */
 };
 
-/* Calls what the wrapper stands for with the wrapper's arguments. */
+/* Calls the wrapped function with the wrapper's arguments. */
 static int call_wrapped(lua_State *lua)
 {
     lua_pushvalue(lua, lua_upvalueindex(1));
@@ -21,7 +21,7 @@ static int call_wrapped(lua_State *lua)
     return lua_gettop(lua);
 }
 
-/* Puts each function in front of the one of its name, in the table on top. */
+/* Wraps the functions of the same names in the table on top of the stack. */
 static void wrap_all(lua_State *lua, const luaL_Reg *wrappers)
 {
     for (; wrappers->name != NULL; wrappers++) {
@@ -31,7 +31,8 @@ static void wrap_all(lua_State *lua, const luaL_Reg *wrappers)
     }
 }
 
-/* Into a new table: one that the script has had could catch what is not wrapped yet. */
+/* Opens a library into a new table. With a table that it has seen, the script could
+ * capture functions before they are wrapped. */
 static void open_with(lua_State *lua, lua_CFunction open)
 {
     lua_pushnil(lua);
@@ -70,7 +71,7 @@ static int string_match(lua_State *lua)
     return call_wrapped(lua);
 }
 
-/* A text is looked for in linear time; Lua would compare at each place. */
+/* Searches for plain text in linear time; Lua would compare at every offset. */
 static int string_find(lua_State *lua)
 {
     struct kv_bytes text = text_arg(lua, 1), part = text_arg(lua, 2);
@@ -93,7 +94,7 @@ static int string_find(lua_State *lua)
     return 2;
 }
 
-/* Each match costs its replacement, even if nothing comes of that. */
+/* Each match costs the length of the replacement, even if that expands to nothing. */
 static int string_gsub(lua_State *lua)
 {
     size_t each = lua_type(lua, 3) == LUA_TSTRING ? script_text(lua, 3).len
@@ -107,7 +108,7 @@ static int string_gmatch(lua_State *lua)
 {
     int top = lua_gettop(lua);
 
-    /* Here ^ is a character like any other. */
+    /* In gmatch, ^ is an ordinary character. */
     lua_pushstring(lua, luaL_checkstring(lua, 2)[0] == '^' ? "%" : "");
     lua_pushvalue(lua, 2);
     lua_concat(lua, 2);
@@ -160,8 +161,8 @@ static int table_sort(lua_State *lua)
     return call_wrapped(lua);
 }
 
-/* It moves all between the place and the end; the place may be far below 1, and the end
- * of a table with holes far above its size. */
+/* Charges for shifting the elements between the position and the end. The position may
+ * be far below 1, and the end of a table with holes far above its size. */
 static int table_moves(lua_State *lua)
 {
     int64_t at;
@@ -226,7 +227,7 @@ static void open_json(lua_State *lua)
 
 /* ---- globals ---- */
 
-/* Lua's own calls the handler with hooks off when a hook has raised the error. */
+/* Lua's xpcall runs the handler with hooks disabled if a hook raised the error. */
 static int base_xpcall(lua_State *lua)
 {
     luaL_checkany(lua, 2);
@@ -244,7 +245,7 @@ static int base_xpcall(lua_State *lua)
     return 2;
 }
 
-/* Lua's own counts the values in an int, and writes behind its stack if that wraps. */
+/* Lua's unpack overruns its stack if the number of values overflows an int. */
 static int base_unpack(lua_State *lua)
 {
     int64_t first, last;
@@ -266,7 +267,7 @@ static int base_unpack(lua_State *lua)
     return (int)(last - first + 1);
 }
 
-/* Most scripts use few libraries: each is opened when it is first named. */
+/* Opens a library on first use, because most scripts need few. */
 static int global_missing(lua_State *lua)
 {
     static const luaL_Reg tables[] = {{"sort", table_sort},

@@ -1,9 +1,10 @@
-/* server/redis/eval/script_pattern.c - how long a Lua pattern takes, found out by
- * trying it.
+/* server/redis/eval/script_pattern.c - measures the cost of a Lua pattern by simulating
+ * the match.
  *
- * Lua's matcher backtracks in C, where no hook can stop it, and has no bound on its
- * depth. This one tries the same ways in the same order, but counts and gives up. A
- * pattern that is malformed matches at that point: Lua raises its error there.
+ * Lua's matcher backtracks in C, where no hook can interrupt it, and has no depth
+ * limit. This matcher tries the same alternatives in the same order, but counts its
+ * steps and stops at a limit. A malformed pattern counts as a match at the point where
+ * Lua raises its error.
  *
  * Source: Lua 5.1 Reference Manual, 5.4.1. */
 #include <ctype.h>
@@ -28,7 +29,7 @@ struct trial {
     } captures[PATTERN_CAPTURES_MAX];
 };
 
-/* 0 behind its end. */
+/* Returns 0 past the end of the pattern. */
 static uint8_t pattern_at(const struct trial *t, size_t p)
 {
     return p < t->pattern.len ? t->pattern.data[p] : 0;
@@ -48,7 +49,7 @@ static bool is_of_class(uint8_t c, uint8_t letter)
            (islower(letter) != 0);
 }
 
-/* Behind the item at `p`: a character, a class, or a set. */
+/* Returns the end of the item at `p`: a character, a class or a set. */
 static size_t item_end(struct trial *t, size_t p)
 {
     size_t at = p + 1;
@@ -96,7 +97,8 @@ static bool takes_at(struct trial *t, size_t p, size_t end, size_t at)
            item_takes(t, p, end, t->text.data[at]);
 }
 
-/* %bxy, %f[set] and %1: behind what they take, or NO_MATCH. Steps *io_p over them. */
+/* Matches %bxy, %f[set] or %1. Returns the end of the match or NO_MATCH, and advances
+ * *io_p past the item. */
 static size_t special(struct trial *t, size_t *io_p, size_t at)
 {
     const uint8_t *text = t->text.data;
@@ -158,7 +160,7 @@ static size_t capture(struct trial *t, size_t p, size_t at)
             return at;
         }
         t->captures[t->count].begin =
-            is_position ? 1 : at; /* A place equals no text. */
+            is_position ? 1 : at; /* A position capture matches no text. */
         t->captures[t->count++].end = is_position ? 0 : UNCLOSED;
         end = deeper(t, p + 1 + is_position, at);
         t->count -= end == NO_MATCH;
@@ -176,7 +178,7 @@ static size_t capture(struct trial *t, size_t p, size_t at)
     return end;
 }
 
-/* An item with * + - or ? behind it. */
+/* Matches an item followed by *, +, - or ?. */
 static size_t repeat(struct trial *t, size_t p, size_t end, size_t at)
 {
     uint8_t how = pattern_at(t, end);

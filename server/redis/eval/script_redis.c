@@ -1,5 +1,5 @@
-/* server/redis/eval/script_redis.c - the table `redis`; answers into Lua's values, and
- * back. */
+/* server/redis/eval/script_redis.c - the Lua table `redis`, and conversion between RESP
+ * replies and Lua values. */
 #include <math.h>
 
 #include "server/redis/eval/script.h"
@@ -16,7 +16,7 @@ static void wrap(lua_State *lua, const char *name)
     lua_setfield(lua, -2, name);
 }
 
-/* ---- answers into values ---- */
+/* ---- replies to Lua values ---- */
 
 /* NOLINTNEXTLINE(misc-no-recursion): commands nest their answers twice at most. */
 static void push_answer(lua_State *lua, struct kv_bytes *io)
@@ -63,7 +63,7 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
     }
 }
 
-/* The arguments on the stack, copied: keys keep views into them. */
+/* Copies the arguments from the stack, because changed keys keep views into them. */
 static struct resp_args call_args(lua_State *lua, struct eval *r)
 {
     struct resp_args a = {.count = (uint32_t)lua_gettop(lua)};
@@ -96,7 +96,7 @@ static struct resp_args call_args(lua_State *lua, struct eval *r)
     return a;
 }
 
-/* Pushes the answer. False: it is an error. */
+/* Executes the command and pushes its reply. Returns false if the reply is an error. */
 static bool call(lua_State *lua)
 {
     struct script *s = script_of(lua);
@@ -112,7 +112,7 @@ static bool call(lua_State *lua)
     script_spend(lua, 0);
     answer = kv_bytes(r->answers.data + mark, r->answers.len - mark);
     ok = answer.data[0] != '-';
-    buf_rewind(&r->answers, mark); /* The bytes stay until the next command. */
+    buf_rewind(&r->answers, mark); /* The bytes stay valid until the next command. */
     push_answer(lua, &answer);
     return ok;
 }
@@ -171,7 +171,8 @@ static int redis_setresp(lua_State *lua)
     return 0;
 }
 
-/* Effects are always what is replicated, and values are never logged. */
+/* redis.log and redis.replicate_commands: kvd never logs values, and always replicates
+ * effects. */
 static int redis_noop(lua_State *lua)
 {
     lua_pushboolean(lua, true);
@@ -206,9 +207,9 @@ void script_open_redis(lua_State *lua)
     lua_setfield(lua, -2, "REDIS_VERSION_NUM");
 }
 
-/* ---- values into answers ---- */
+/* ---- Lua values to replies ---- */
 
-/* Pushes the table's field if it has this type. */
+/* If the table's field has this type, pushes it and returns true. */
 static bool field_is(lua_State *lua, const char *name, int type)
 {
     lua_pushstring(lua, name);
@@ -263,7 +264,6 @@ static void answer_table(lua_State *lua, struct resp_out out, int depth)
     }
 }
 
-/* Pops it. */
 /* NOLINTNEXTLINE(misc-no-recursion): ANSWER_DEPTH_MAX */
 void script_answer(lua_State *lua, int depth)
 {
