@@ -22,7 +22,7 @@ enum {
 };
 
 _Static_assert(KV_REQUEST_BYTES_MAX <= CROSS_PIECES * KV_VALUE_BYTES_MAX,
-               "the largest part has room in its rows");
+               "the largest part must fit in its rows");
 
 /* ---- rows ---- */
 

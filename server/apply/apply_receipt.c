@@ -33,7 +33,7 @@ enum {
 _Static_assert((int)RECEIPT_HEAD_BYTES +
                        (int)RECEIPT_RESULTS_MAX * (int)RECEIPT_RESULT_BYTES <=
                    (int)RECEIPT_VALUE_BYTES_MAX,
-               "a row holds all results of a session");
+               "all results of a session must fit in one row");
 
 /* ---- rows ---- */
 

@@ -7,7 +7,7 @@
 
 _Static_assert((int)APPLY_TXN_REPLACED_BYTES_MAX + 2 * (int)KV_REQUEST_BYTES_MAX <=
                    (int)STATE_ENTRY_BYTES_MAX,
-               "what is taken back has room, or every replica would halt");
+               "undoing a txn must fit in the delta, or every replica would halt");
 
 /* A row as it was before a write. */
 struct before {

@@ -10,7 +10,7 @@ enum {
 };
 
 _Static_assert(RPC_TXN_RANGE + 2 == TXN_PUT_TTL && RPC_TXN_VERBS_COUNT + 1 == TXN_ADD,
-               "they are written in logs");
+               "these numbers are stored in Raft logs");
 
 /* ---- the lists of a request ---- */
 
@@ -104,10 +104,11 @@ static int slot_add_range(struct slot_check *c, struct kv_bytes begin,
 
     if (tag.len == begin.len || end.len < len ||
         memcmp(begin.data, end.data, len) != 0) {
-        return rpc_error_set(c->error, KV_ECROSSSLOT,
-                             "kv.txn: keys from %s to %s may have several slots; both "
-                             "bounds must begin with the same {tag}",
-                             text_quote(begin, one), text_quote(end, two));
+        return rpc_error_set(
+            c->error, KV_ECROSSSLOT,
+            "kv.txn: the range from %s to %s may span several slots; both bounds must "
+            "begin with the same {tag}",
+            text_quote(begin, one), text_quote(end, two));
     }
     (void)slot_add(c, begin);
     return 0;
@@ -119,17 +120,18 @@ static int slot_add_prefix(struct slot_check *c, struct kv_bytes prefix)
     char quoted[TEXT_QUOTE_BYTES];
 
     if (prefix.len > RPC_TXN_PREFIX_BYTES_MAX) {
-        return rpc_error_set(c->error, KV_ETOOLARGE,
-                             "add: the prefix has %zu bytes; %d are allowed, since %d "
-                             "digits follow",
-                             prefix.len, RPC_TXN_PREFIX_BYTES_MAX,
-                             RPC_TXN_NUMBER_BYTES);
+        return rpc_error_set(
+            c->error, KV_ETOOLARGE,
+            "add: the prefix has %zu bytes; the limit is %d, because %d digits are "
+            "appended",
+            prefix.len, RPC_TXN_PREFIX_BYTES_MAX, RPC_TXN_NUMBER_BYTES);
     }
     if (slot_tag(prefix).len == prefix.len) {
-        return rpc_error_set(c->error, KV_ECROSSSLOT,
-                             "add: each key behind the prefix %s would have another "
-                             "slot; give it a {tag}, like {mail}q/",
-                             text_quote(prefix, quoted));
+        return rpc_error_set(
+            c->error, KV_ECROSSSLOT,
+            "add: keys with the prefix %s would hash to different slots; add a {tag}, "
+            "as in {mail}q/",
+            text_quote(prefix, quoted));
     }
     (void)slot_add(c, prefix);
     return 0;
@@ -285,17 +287,19 @@ int txn_encode(const struct rpc_request *q, struct arena *arena,
     }
     if (slots.shape.key.len == 0) {
         return rpc_error_set(out_error, KV_EBADREQUEST,
-                             "kv.txn: there is neither a compare nor an operation");
+                             "kv.txn: the transaction has no compare and no operation");
     }
     /* Numbers take more bytes here than in the message. */
     if (bytes > KV_REQUEST_BYTES_MAX) {
-        return rpc_error_set(out_error, KV_ETOOLARGE,
-                             "kv.txn: %zu bytes, %u are allowed; use several", bytes,
-                             (unsigned)KV_REQUEST_BYTES_MAX);
+        return rpc_error_set(
+            out_error, KV_ETOOLARGE,
+            "kv.txn: the transaction has %zu bytes, the limit is %u; split it into "
+            "several",
+            bytes, (unsigned)KV_REQUEST_BYTES_MAX);
     }
     body = arena_alloc(arena, bytes);
     if (body == NULL) {
-        return rpc_error_set(out_error, KV_ENOMEM, "no memory for the transaction");
+        return rpc_error_set(out_error, KV_ENOMEM, "out of memory for the transaction");
     }
     p = body + TXN_HEAD_BYTES;
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT; l++) {

@@ -10,7 +10,7 @@ enum {
 _Static_assert(PART_HEAD_BYTES + PART_MEMBERS_MAX * PART_MEMBER_BYTES +
                        PART_TXN_BYTES_MAX <=
                    KV_RUN_BYTES_MAX,
-               "the largest DECIDE is one parameter");
+               "the largest DECIDE must fit in one parameter");
 
 /* Their places are written in logs. */
 static const int sum_codes[] = {0, KV_EBADREQUEST, KV_EOVERFLOW, KV_ETOOLARGE};

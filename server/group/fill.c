@@ -130,16 +130,19 @@ void fill_stop(struct group *g)
 static const char *why_wrong(const struct request *req)
 {
     if (req->is_write) {
-        return has_option(req, RPC_OPT_if_rev) ? "takes fill or if_rev, not both"
-                                               : NULL;
+        return has_option(req, RPC_OPT_if_rev)
+                   ? "options fill and if_rev cannot be combined"
+                   : NULL;
     }
     if (!has_option(req, RPC_OPT_fill_ms)) {
         return "options fill and early_ms need fill_ms";
     }
     if (req->rpc.options.fill_ms == 0 && !has_option(req, RPC_OPT_fill)) {
-        return "option fill_ms is 0 only with fill, to give that token back";
+        return "option fill_ms can be 0 only with option fill, to release that token";
     }
-    return has_option(req, RPC_OPT_fence) ? "takes fill_ms or fence, not both" : NULL;
+    return has_option(req, RPC_OPT_fence)
+               ? "options fill_ms and fence cannot be combined"
+               : NULL;
 }
 
 bool fill_refuses(struct node *n, struct request *req)
@@ -152,7 +155,8 @@ bool fill_refuses(struct node *n, struct request *req)
     } else if (n->map_known && n->map.level >= LEVEL_PATTERNS) {
         return false;
     } else if (!n->map_known || req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER, "this node has not heard of the level yet");
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not learned the cluster's feature level yet");
     } else {
         reply_error(req, KV_EBADREQUEST,
                     "fill tokens need feature level %d, the cluster has %u; run: kvctl "
@@ -208,10 +212,9 @@ static bool refuse_busy(struct group *g, struct request *req, bool found)
 {
     if (!found) {
         g->stats.busy++;
-        reply_error(
-            req, KV_EBUSY,
-            "group %u: too many keys are being filled, or waited for; try again",
-            g->id);
+        reply_error(req, KV_EBUSY,
+                    "group %u: too many fill tokens or waiting reads; try again",
+                    g->id);
     }
     return found;
 }
@@ -437,10 +440,11 @@ static uint64_t expire_waiting(struct group *g, struct fill *f)
             group_reroute(g, req, false); /* For its old value. */
         } else if (f->token == 0 || req->wanted_rev == 0) {
             g->stats.not_done++;
-            reply_error(req, KV_ETIMEOUT,
-                        "group %u: the deadline passed before a write of the key was "
-                        "decided; try again",
-                        g->id);
+            reply_error(
+                req, KV_ETIMEOUT,
+                "group %u: timed out waiting for an in-flight write of the key; try "
+                "again",
+                g->id);
         } else {
             reply_result(req,
                          &(struct reply_result){.at = group_at(g, req->wanted_rev)});

@@ -488,7 +488,7 @@ void group_flush(struct group *g)
     }
     if (g->halted != 0 && !g->requests_dropped) {
         g->requests_dropped = true;
-        drop_requests(g, "this replica has stopped");
+        drop_requests(g, "this replica has halted");
     }
     if (g->changed) {
         g->changed = false;

@@ -90,38 +90,42 @@ static void reply_record(struct group *g, struct request *req,
     switch (r->code) {
     case KV_EEXIST:
         if (req->change != NULL) {
-            reply_error(req, KV_EBUSY,
-                        "another change of the cluster came first; nothing was "
-                        "changed, try again");
+            reply_error(
+                req, KV_EBUSY,
+                "a concurrent cluster change was applied first; nothing was changed, "
+                "try again");
             return;
         }
         reply_error(req, KV_EBADREQUEST,
-                    "%s was used for another request; nothing was changed",
-                    req->rpc.options.session != 0 ? "this seq of the session"
-                                                  : "this idem key");
+                    "%s was used for a different request; nothing was changed",
+                    req->rpc.options.session != 0
+                        ? "this sequence number of the session"
+                        : "this idempotency key");
         return;
     case KV_ESESSION:
         g->stats.not_done++;
-        reply_error(req, r->code,
-                    "%llu is the group's time in ms: this request is too old, or a "
-                    "copy of one that has ended, and its result is not kept any more; "
-                    "this sending changed nothing",
-                    (unsigned long long)r->time_ms);
+        reply_error(
+            req, r->code,
+            "%llu is the group's time in ms: the request is too old or duplicates a "
+            "completed one, and its result is no longer stored; this attempt changed "
+            "nothing",
+            (unsigned long long)r->time_ms);
         return;
     case KV_EAGAIN:
         reply_error(
             req, KV_EBUSY,
-            "%llu is the group's time in ms, and the stamp lies %llu s ahead of it; is "
-            "a node's clock wrong?",
+            "%llu is the group's time in ms, and the request's stamp is %llu s ahead "
+            "of it; check the clocks of the nodes",
             (unsigned long long)r->time_ms,
             (unsigned long long)(req->rpc.options.stamp - r->time_ms) / 1000);
         return;
     default:
         KV_ASSERT(r->code == KV_EBUSY);
-        reply_error(req, r->code,
-                    "%u results of this session are kept in this slot; acknowledge "
-                    "some with option ack",
-                    g->apply.results_max);
+        reply_error(
+            req, r->code,
+            "the session has %u unacknowledged results in this slot; acknowledge some "
+            "with option ack",
+            g->apply.results_max);
         return;
     }
 }
@@ -129,10 +133,12 @@ static void reply_record(struct group *g, struct request *req,
 static void reply_too_large(struct request *req)
 {
     if (req->rpc.method == RPC_USER_SET) {
-        reply_error(req, KV_ETOOLARGE,
-                    "a cluster has %d users at most, of %d bytes together; nothing was "
-                    "changed. Users may share rights: kvctl user allow NAME like:ROLE",
-                    USERS_MAX, USERS_BYTES_MAX);
+        reply_error(
+            req, KV_ETOOLARGE,
+            "a cluster is limited to %d users and %d bytes of user data; nothing was "
+            "changed. Share permissions through a role: kvctl user allow NAME "
+            "like:ROLE",
+            USERS_MAX, USERS_BYTES_MAX);
         return;
     }
     coordinator_refuse_too_large(req);
@@ -178,7 +184,7 @@ static void reply_not_a_number(struct request *req)
 {
     reply_error(req, KV_EBADREQUEST,
                 "%s is not a decimal 64-bit integer; nothing was changed",
-                req->txn.len > 0 ? "an incr of the transaction meets a value that"
+                req->txn.len > 0 ? "a value that the transaction increments"
                                  : "the key's value");
 }
 
@@ -203,9 +209,10 @@ static void reply_done(struct group *g, struct done *d)
     switch (r->code) {
     case 0:
         if (r->results_lost) {
-            reply_error(d->req, KV_EUNKNOWN,
-                        "the write was carried out, but there is no memory for what "
-                        "it read; read the keys");
+            reply_error(
+                d->req, KV_EUNKNOWN,
+                "the write was applied, but there is no memory for its results; read "
+                "the keys");
             return;
         }
         g->node->hooks->publish(g->node, d->req->run.published);
@@ -228,15 +235,16 @@ static void reply_done(struct group *g, struct done *d)
         return;
     case KV_EOVERFLOW:
         reply_error(d->req, r->code,
-                    "the sum does not fit into 64 bits; nothing was changed");
+                    "the result would overflow a 64-bit integer; nothing was changed");
         return;
     case KV_ENOTFOUND: /* The map is not right yet, or a key was locked meanwhile. */
         g->stats.not_done++;
         group_reroute(g, d->req, true);
         return;
     default:
-        reply_error(d->req, KV_EBUSY,
-                    "no memory for the current value; nothing was changed, try again");
+        reply_error(
+            d->req, KV_EBUSY,
+            "out of memory for the current value; nothing was changed, try again");
         return;
     }
 }
@@ -274,7 +282,8 @@ static void apply_failed(struct group *g, int rc, raft_index index)
 {
     switch (rc) {
     case KV_ENOMEM:
-        node_halt(g->node, rc, "group=%u index=%llu no memory to apply an entry", g->id,
+        node_halt(g->node, rc,
+                  "group=%u index=%llu out of memory while applying an entry", g->id,
                   (unsigned long long)index);
         return;
     case KV_EIO:
@@ -282,9 +291,10 @@ static void apply_failed(struct group *g, int rc, raft_index index)
                   (unsigned long long)index);
         return;
     case KV_EFORMAT:
-        group_halt(g, rc,
-                   "an entry has a kind or version that this program does not know; "
-                   "a newer kvd is needed");
+        group_halt(
+            g, rc,
+            "a log entry has a kind or version that this kvd does not support; install "
+            "a newer kvd");
         return;
     case KV_EDAMAGED:
         group_state_damaged(g);

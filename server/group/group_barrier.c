@@ -77,7 +77,7 @@ void group_moment_serve(struct group *g, struct request *req)
 
     if (body.len != MOMENT_ASK_BYTES || body.data[0] > MOMENT_END ||
         g->id == NODE_META_GROUP) {
-        reply_error(req, KV_EBADREQUEST, "moment.hold: this is no round of a moment");
+        reply_error(req, KV_EBADREQUEST, "moment.hold: invalid backup barrier request");
     } else if (body.data[0] == MOMENT_HOLD) {
         hold_begin(g, req);
     } else if (body.data[0] == MOMENT_END) {
@@ -107,7 +107,7 @@ bool group_moment_takes(struct group *g, struct request *req)
     g->stats.busy++;
     admission_reply(
         req, writes->count,
-        "group %u: too many writes wait for the moment of a backup; try again", g->id);
+        "group %u: too many writes are waiting for a backup barrier; try again", g->id);
     return true;
 }
 

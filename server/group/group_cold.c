@@ -166,7 +166,8 @@ bool group_cold_take(struct group *g, struct request *req)
     if (rc != 0) {
         g->stats.busy++;
         admission_reply(req, g->reads_cold.count,
-                        "group %u: too many reads wait for the disk; try again", g->id);
+                        "group %u: too many reads are waiting for the disk; try again",
+                        g->id);
         return true;
     }
     if (warm_is_done(g->node, req->warm)) {
@@ -212,9 +213,9 @@ void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 
     while ((req = request_list_pop(&late)) != NULL) {
         g->stats.not_done++;
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed before node %u had read the rows "
-                    "from its disk; try again",
-                    g->id, g->node->config.id);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: timed out while node %u was reading from its disk; try again",
+            g->id, g->node->config.id);
     }
 }

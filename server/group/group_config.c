@@ -43,7 +43,7 @@ void group_on_peer_gone(struct group *g, raft_id replica)
 void group_config_submit(struct group *g, struct request *req)
 {
     if (g->set_w.count >= GROUP_SET_W_MAX) {
-        reply_error(req, KV_EBUSY, "group %u: too many changes of W are under way",
+        reply_error(req, KV_EBUSY, "group %u: too many changes of W are in progress",
                     g->id);
         return;
     }
@@ -61,9 +61,8 @@ static bool w_is_possible(struct request *req, const struct raft_config *c)
     if (w == 0 || (w >= least && w <= c->voters_count)) {
         return true;
     }
-    reply_error(req, KV_EBADQUORUM,
-                "group %u: W can be %u to %u, or 0 for the majority", req->group, least,
-                c->voters_count);
+    reply_error(req, KV_EBADQUORUM, "group %u: W must be %u to %u, or 0 for a majority",
+                req->group, least, c->voters_count);
     return false;
 }
 
@@ -82,7 +81,8 @@ static bool set_w_propose(struct group *g)
     if (rc == KV_EINVAL || rc == KV_EBADQUORUM) {
         request_list_remove(&g->set_w, req);
         if (w_is_possible(req, &c)) {
-            reply_error(req, KV_EBADQUORUM, "group %u cannot have this W", g->id);
+            reply_error(req, KV_EBADQUORUM,
+                        "group %u: this W is not valid for the group", g->id);
         }
         return false;
     }
@@ -114,7 +114,8 @@ static void set_w_unknown(struct group *g, struct request *req, const char *why)
     g->set_w_asked = (struct raft_pos){0};
     g->stats.unknown++;
     reply_error(req, KV_EUNKNOWN,
-                "group %u: %s; see W in kvctl status, and set it again", g->id, why);
+                "group %u: %s; check W with kvctl status, and set it again", g->id,
+                why);
 }
 
 void group_config_flush(struct group *g)
@@ -155,11 +156,11 @@ void group_config_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         if (req->phase == REQ_PROPOSED) {
             set_w_unknown(
                 g, req,
-                "the deadline passed before both write quorums had the change of W");
+                "timed out before the old and the new write quorum had stored the "
+                "change of W");
         } else {
             reply_error(req, KV_ETIMEOUT,
-                        "group %u: the deadline passed while another change of its "
-                        "configuration was going on",
+                        "group %u: timed out waiting for another configuration change",
                         g->id);
         }
     }

@@ -205,13 +205,14 @@ static void refuse(struct group *g, struct request *req, int rc)
     if (rc == KV_ESESSION) {
         reply_error(
             req, rc,
-            "%llu is the group's time in ms: this request is too old, or a copy "
-            "of one that has ended; this sending changed nothing",
+            "%llu is the group's time in ms: the request is too old or duplicates a "
+            "completed one; this attempt changed nothing",
             (unsigned long long)group_time_ms(g));
     } else if (rc == KV_EPROTO) {
-        reply_error(req, KV_EBADREQUEST, "these are no commands");
+        reply_error(req, KV_EBADREQUEST,
+                    "the request does not contain valid Redis commands");
     } else if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "no memory for the command; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the command; try again");
     } else {
         reply_error(req, KV_EDAMAGED,
                     "group %u: node %u cannot read its copy of a key; another replica "

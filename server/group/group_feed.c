@@ -9,7 +9,8 @@ enum {
     /* The core hands out at most a full proposal or message, and a few of its own. */
     FEED_ENTRIES_MAX = RAFT_PROPOSALS_MAX + 64,
 };
-_Static_assert((int)RAFT_ENTRIES_MAX <= (int)RAFT_PROPOSALS_MAX, "one bound for both");
+_Static_assert((int)RAFT_ENTRIES_MAX <= (int)RAFT_PROPOSALS_MAX,
+               "the bound on proposals must also cover received entries");
 
 /* ---- duty 1: store ---- */
 
@@ -102,7 +103,8 @@ static void feed_store(struct group *g, const struct raft_update *up)
 
         if (!encode_entries(g, up, records, &urgent)) {
             g->halted = KV_ENOMEM; /* The caller must not go on with the event. */
-            node_halt(g->node, KV_ENOMEM, "group=%u no memory for log records", g->id);
+            node_halt(g->node, KV_ENOMEM, "group=%u out of memory for log records",
+                      g->id);
             return;
         }
         last = up->entries[up->entries_count - 1].pos;
@@ -217,10 +219,12 @@ int group_feed(struct group *g, struct raft_event *ev)
     if (rc == KV_ENOMEM) {
         /* Not this log's fault: the process begins anew, with all its replicas. */
         g->halted = KV_ENOMEM;
-        node_halt(g->node, KV_ENOMEM, "group=%u no memory to read its log", g->id);
+        node_halt(g->node, KV_ENOMEM, "group=%u out of memory while reading the log",
+                  g->id);
     } else if (is_fatal(rc)) {
-        group_halt(g, rc,
-                   "the log of this replica contradicts the others or cannot be read");
+        group_halt(
+            g, rc,
+            "this replica's log is unreadable or conflicts with the other replicas");
     } else {
         note_commit(g, &up);
         (void)KV_FAILPOINT(feed_store);

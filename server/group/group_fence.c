@@ -55,10 +55,10 @@ void group_fence_refused(struct group *g, struct request *req)
 
     reply_error(
         req, KV_EFENCED,
-        "group %u: token %llu of the lock%s is not the newest that was seen or is "
-        "not held any more; take the lock again",
+        "group %u: token %llu of the lock%s has been superseded or is no longer held; "
+        "acquire the lock again",
         g->id, (unsigned long long)o->fence_token,
-        req->outer_fences.len > 0 ? ", or that of an outer lock," : "");
+        req->outer_fences.len > 0 ? ", or the token of an outer lock," : "");
 }
 
 /* ---- tokens that nobody was given ---- */
@@ -180,19 +180,21 @@ void group_fence_heard(struct node *n, struct request *req,
     struct group *g = node_group(n, req->group);
 
     if (view != NULL && token > view->newest) {
-        reply_error(req, KV_EFENCED,
-                    "token %llu of the lock was never given: group %u, where the lock "
-                    "lives, has given none above %llu; is it mistyped, or of another "
-                    "lock or cluster? take the lock again",
-                    (unsigned long long)token, home, (unsigned long long)view->newest);
+        reply_error(
+            req, KV_EFENCED,
+            "token %llu of the lock was never issued: group %u, which owns the lock, "
+            "has issued none above %llu; it may be mistyped or from another lock or "
+            "cluster; acquire the lock again",
+            (unsigned long long)token, home, (unsigned long long)view->newest);
     } else if (view != NULL && g != NULL && group_is_leader(g)) {
         node_group_touch(n, req->group);
         group_submit(g, req);
     } else if (view == NULL && req->deadline_ms <= n->now_ms + FENCE_ASK_MS_MIN) {
-        reply_error(req, KV_EBUSY,
-                    "group %u, where the lock lives, did not say in time whether its "
-                    "token is real; nothing was done, see kvctl status",
-                    home);
+        reply_error(
+            req, KV_EBUSY,
+            "group %u, which owns the lock, did not validate the token in time; "
+            "nothing was changed, see kvctl status",
+            home);
     } else {
         req->tries++;
         router_submit(n, req);

@@ -44,7 +44,7 @@ static bool under_drop(struct request *req)
     rc = b.error != 0 ? b.error : arena_copy(&req->arena, buf_bytes(&b), &req->message);
     buf_close(&b);
     if (rc != 0) {
-        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the request; try again");
     }
     return rc == 0;
 }
@@ -59,7 +59,7 @@ bool group_fence_take_outer(struct node *n, struct request *req)
         return true;
     }
     if (o->fence_lock.len == 0) {
-        reply_error(req, KV_EBADREQUEST, "option under of a write needs option fence");
+        reply_error(req, KV_EBADREQUEST, "option under on a write needs option fence");
         return false;
     }
     if (!n->map_known) {
@@ -73,7 +73,7 @@ bool group_fence_take_outer(struct node *n, struct request *req)
                                                         (COMMAND_OUTER_FENCE_BYTES -
                                                          RPC_UNDER_HEAD_BYTES));
     if (begin == NULL || arena_copy(&req->arena, o->under, &o->under) != 0) {
-        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the request; try again");
         return false;
     }
     end = begin;

@@ -163,11 +163,11 @@ static bool local_look(struct group *g, struct request *req, uint64_t now_ms)
     if (token_is_void(g, req, now_ms)) {
         request_list_remove(&g->reads_local, req);
         g->stats.not_done++;
-        reply_error(req, KV_EBADREQUEST,
-                    "group %u: the token names revision %llu, which there is not: were "
-                    "the cluster's data deleted since? begin a new token",
-                    g->id,
-                    (unsigned long long)token_rev(req->rpc.options.token, g->id));
+        reply_error(
+            req, KV_EBADREQUEST,
+            "group %u: the session token names revision %llu, which does not exist; "
+            "the cluster's data may have been deleted; start with a new token",
+            g->id, (unsigned long long)token_rev(req->rpc.options.token, g->id));
         return false;
     }
     req->look_ms = now_ms + GROUP_BEHIND_MS;
@@ -179,14 +179,14 @@ static void answer_late(struct group *g, struct request *req)
     if (index_wanted(g, req) <= group_applied(g)) {
         reply_error(
             req, KV_ETIMEOUT,
-            "group %u: the deadline passed while node %u served others; try again",
+            "group %u: timed out while node %u was serving other reads; try again",
             g->id, g->node->config.id);
         return;
     }
     reply_error(
         req, KV_ETIMEOUT,
-        "group %u: node %u has applied revision %llu, the token names %llu; ask "
-        "another node, or wait longer",
+        "group %u: node %u has applied revision %llu, but the session token needs "
+        "%llu; try another node or a longer timeout",
         g->id, g->node->config.id,
         (unsigned long long)apply_rev(&g->apply, group_applied(g)),
         (unsigned long long)token_rev(req->rpc.options.token, g->id));

@@ -186,7 +186,8 @@ static void follower_begin(struct group *g, struct request *req)
     }
     l = leases_add(&g->locks.leases, &ask);
     if (l == NULL) {
-        reply_error(req, KV_EBUSY, "no memory to wait; try again");
+        reply_error(req, KV_EBUSY,
+                    "out of memory while waiting for the lock; try again");
         return;
     }
     request_move(req, REQ_WAITING);
@@ -271,12 +272,15 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
 void group_lock_refused(struct request *req, int code)
 {
     if (code == KV_EBADREQUEST) {
-        reply_error(req, code,
-                    "it is held with another number of permits; nothing was changed");
+        reply_error(
+            req, code,
+            "the lock is held with a different number of permits; nothing was changed");
     } else {
         KV_ASSERT(code == KV_EBUSY);
-        reply_error(req, code, "%d hold the lock or wait for it; try again later",
-                    KV_LOCK_CLAIMS_MAX);
+        reply_error(
+            req, code,
+            "the lock has reached its limit of %d holders and waiters; try again later",
+            KV_LOCK_CLAIMS_MAX);
     }
 }
 
@@ -458,10 +462,11 @@ static void lease_due(struct group *g, struct lease *l)
         leases_set(&g->locks.leases, l, UINT64_MAX);
         if (req != NULL) {
             (void)lease_take_request(l);
-            reply_error(req, KV_EUNKNOWN,
-                        "group %u: the deadline passed before it was decided; ask "
-                        "again as the same owner",
-                        g->id);
+            reply_error(
+                req, KV_EUNKNOWN,
+                "group %u: timed out before the lock request was decided; retry with "
+                "the same owner",
+                g->id);
         }
         return;
     }
@@ -546,7 +551,7 @@ static void serve_keepalive(struct group *g, struct request *req,
     struct reply_result reply = {.at = at_applied(g)};
 
     if (c == NULL) {
-        reply_error(req, KV_EFENCED, "the lock is not held with token %llu any more",
+        reply_error(req, KV_EFENCED, "the lock is no longer held with token %llu",
                     (unsigned long long)req->rpc.token);
         return;
     }
@@ -573,7 +578,7 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
     struct reply_result reply = {.at = at_applied(g)};
 
     if (holders == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for the reply; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the reply; try again");
         return;
     }
     for (uint32_t i = 0; i < lock->holders_count; i++) {
@@ -595,7 +600,7 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
 void group_lock_unreadable(struct group *g, struct request *req, int rc)
 {
     if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "no memory for the lock; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the lock; try again");
         return;
     }
     reply_error(req, KV_EDAMAGED,
@@ -656,8 +661,9 @@ void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
     struct request *req;
 
     while ((req = request_list_pop(&late)) != NULL) {
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the lease has run out, and that is not decided yet",
-                    g->id);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: the lease has run out, but its expiry is not committed yet",
+            g->id);
     }
 }

@@ -193,7 +193,7 @@ static void serve_get(struct group *g, struct request *req)
             reply_result(req, &reply);
         }
     } else if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "no memory for the value; try again");
+        reply_error(req, KV_EBUSY, "out of memory for the value; try again");
     } else {
         reply_error(
             req, KV_EDAMAGED,
@@ -306,7 +306,7 @@ static void serve_range(struct group *g, struct request *req)
         reply_result(req, &reply);
     } else if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY,
-                    "no memory for the range; try again with a lower limit");
+                    "out of memory for the range; try again with a lower limit");
     } else {
         reply_error(
             req, KV_EDAMAGED,
@@ -322,15 +322,16 @@ void group_read_answer(struct group *g, struct request *req)
     if (!reply_has_room(req)) {
         g->stats.busy++;
         admission_reply(req, g->reads_waiting,
-                        "too many answers were not read yet; read them and try again");
+                        "too many replies are unread; read them and try again");
         return;
     }
     if (group_token_is_older(g, req)) {
         g->stats.not_done++;
-        reply_error(req, KV_EBADREQUEST,
-                    "group %u: the token is from before this cluster was founded, or "
-                    "rescued; begin a new token",
-                    g->id);
+        reply_error(
+            req, KV_EBADREQUEST,
+            "group %u: the session token predates this cluster's bootstrap or rescue; "
+            "start with a new token",
+            g->id);
         return;
     }
     if (group_cold_take(g, req) ||
@@ -448,10 +449,10 @@ static uint32_t expire_list(struct group *g, struct request_list *l, uint64_t no
 
     while ((req = request_list_pop(&late)) != NULL) {
         g->stats.not_done++;
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed before a majority confirmed that "
-                    "the leader still leads; try again",
-                    g->id);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: timed out before a majority confirmed the leader; try again",
+            g->id);
     }
     return count;
 }

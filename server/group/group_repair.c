@@ -33,13 +33,15 @@ void group_state_damaged(struct group *g)
     }
     g->lost.is_lost = true;
     if (group_state_meta(g)->rows_count == STATE_ROWS_DROPPED) {
-        group_log(g, LOG_INFO,
-                  "is=back why=\"it was given away, and gets a snapshot\"");
+        group_log(
+            g, LOG_INFO,
+            "is=back why=\"the replica was moved away and has returned; it needs a "
+            "snapshot\"");
     } else {
         group_log(
             g, LOG_ERROR,
-            "is=state_lost why=\"a row of the state failed its checksum: this replica "
-            "serves again when it has a snapshot\"");
+            "is=state_lost why=\"a row of the state failed its checksum; this replica "
+            "will serve again after it installs a snapshot\"");
     }
     group_wake(g);
 }
@@ -66,9 +68,10 @@ static void lost_flush(struct group *g)
         return; /* What is being installed may be all that is needed. */
     }
     if (is_alone(g)) {
-        group_halt(g, KV_EDAMAGED,
-                   "a row of the state failed its checksum, and there is no other "
-                   "replica: the group cannot go on");
+        group_halt(
+            g, KV_EDAMAGED,
+            "a row of the state failed its checksum and there is no other replica; the "
+            "group cannot continue");
         return;
     }
     g->lost.told = true;
@@ -284,10 +287,11 @@ static bool give_up(struct group *g)
     if (d->tries <= GROUP_FETCH_TRIES || d->index > g->commit || g->lost.is_lost) {
         return false;
     }
-    group_log(g, LOG_ERROR,
-              "damaged_entry=%llu is=state_lost why=\"no peer has this entry any more: "
-              "this replica serves again when it has a snapshot\"",
-              (unsigned long long)d->index);
+    group_log(
+        g, LOG_ERROR,
+        "damaged_entry=%llu is=state_lost why=\"no peer still has this entry; this "
+        "replica will serve again after it installs a snapshot\"",
+        (unsigned long long)d->index);
     g->lost.is_lost = true;
     g->lost.least = d->index;
     group_wake(g);
@@ -306,9 +310,10 @@ static void fetch(struct group *g)
         return;
     }
     if (is_alone(g)) {
-        group_halt(g, KV_EDAMAGED,
-                   "an entry of the log failed its checksum, and there is no other "
-                   "replica: the group cannot go on");
+        group_halt(
+            g, KV_EDAMAGED,
+            "a log entry failed its checksum and there is no other replica; the group "
+            "cannot continue");
         return;
     }
     if (raft_meta_get(g->raft, index, &meta) != 0) {

@@ -215,7 +215,7 @@ static void install_flush(struct group *g)
     }
     if (contradicts_log(g, &g->install.last)) {
         group_halt(g, KV_ECORRUPT,
-                   "the leader's snapshot contradicts a committed entry");
+                   "the leader's snapshot conflicts with a committed entry");
         return;
     }
     g->install_phase = GROUP_INSTALL_INSTALLING;
@@ -284,7 +284,7 @@ static void install_done(struct group *g, const struct disk_job *job)
     }
     if (group_applied(g) != g->install.last.pos.index) {
         node_halt(g->node, KV_ECORRUPT,
-                  "group=%u installed another snapshot than asked for", g->id);
+                  "group=%u the installed snapshot is not the requested one", g->id);
         return;
     }
     history_reset(&g->history, group_rev(g));
@@ -311,8 +311,8 @@ void group_announce_map(struct group *g)
     } else if (rc == KV_EDAMAGED) {
         group_state_damaged(g); /* The next snapshot brings it. */
     } else if (rc != KV_ENOTFOUND) {
-        node_halt(g->node, rc, "group=%u cannot read the installed map: %s", g->id,
-                  kv_err_text(rc));
+        node_halt(g->node, rc, "group=%u cannot read the installed cluster map: %s",
+                  g->id, kv_err_text(rc));
     }
 }
 
@@ -346,7 +346,7 @@ static void install_finished(struct group *g)
     ev.u.snapshot = &g->install;
     rc = group_feed(g, &ev);
     if (rc != 0 && g->halted == 0 && g->node->phase != NODE_HALTED) {
-        group_halt(g, rc, "the core refused a snapshot that is installed");
+        group_halt(g, rc, "the Raft core rejected an installed snapshot");
     }
     if (rc == 0) {
         take_over_end(g);
@@ -380,7 +380,8 @@ static void mark_cleared(struct group *g, int rc)
         g->clear_ms = g->now_ms + GROUP_NO_SPACE_MS;
         group_log(g, LOG_WARN, "mark_clear=no_space retry_ms=%d", GROUP_NO_SPACE_MS);
     } else {
-        node_halt(g->node, KV_EIO, "group=%u cannot clear the mark: %s", g->id,
+        node_halt(g->node, KV_EIO,
+                  "group=%u cannot clear the snapshot install mark: %s", g->id,
                   kv_err_text(rc));
     }
 }

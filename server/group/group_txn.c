@@ -34,7 +34,7 @@ static void unreadable(struct group *g, struct request *req, int rc)
 {
     if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY,
-                    "no memory for what the transaction reads; try again");
+                    "out of memory for the transaction's results; try again");
         return;
     }
     reply_error(req, KV_EDAMAGED,
@@ -191,11 +191,11 @@ bool group_cross_request(struct group *g, struct request *req)
 
     if (n->map.level < LEVEL_CROSS) {
         reply_error(req, KV_ENOLEADER,
-                    "this node has not heard of the cluster's feature level yet");
+                    "this node has not learned the cluster's feature level yet");
         return false;
     }
     if (!part_decode(req->rpc.value, &p) || !part_fits(req, &p)) {
-        reply_error(req, KV_EBADREQUEST, "%s: this is no part of a transaction",
+        reply_error(req, KV_EBADREQUEST, "%s: invalid transaction message",
                     rpc_method_name(req->rpc.method));
         return false;
     }
@@ -230,8 +230,8 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
         g->stats.busy++;
         reply_error(
             req, KV_EBUSY,
-            "group %u: too many transactions over groups are under way; nothing "
-            "was changed, try again",
+            "group %u: too many cross-group transactions are in progress; nothing was "
+            "changed, try again",
             g->id);
         return true;
     } else if (held != NULL) { /* One that has waited long may have outlived its try. */

@@ -131,7 +131,8 @@ static void step_back(struct group *g, struct request *req)
 
 static void no_memory(struct request *req)
 {
-    reply_error(req, KV_EBUSY, "no memory to wait for a transaction; try again");
+    reply_error(req, KV_EBUSY,
+                "out of memory while waiting for a transaction; try again");
 }
 
 static void park(struct group *g, struct request *req)
@@ -143,7 +144,7 @@ static void park(struct group *g, struct request *req)
         g->stats.busy++;
         admission_reply(
             req, g->cross.parked.count,
-            "group %u: too many requests wait for keys that transactions hold; "
+            "group %u: too many requests are waiting for keys locked by transactions; "
             "try again",
             g->id);
         return;
@@ -386,23 +387,24 @@ static void answer_late(struct group *g, struct request *req)
 
     g->stats.not_done++;
     if (holder == NULL) {
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed while others waited for the same "
-                    "keys; try again",
-                    g->id);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: timed out while queued with other requests for the same keys; "
+            "try again",
+            g->id);
         return;
     }
     wanted = claims_meet(&req->parked->claims, &holder->claims);
     reply_error(
         req, KV_ETIMEOUT,
-        "group %u: %s%s is locked by a transaction for %llu ms; group %u, which "
-        "decides it, %s",
-        g->id, wanted->span == CLAIM_KEY ? "" : "a key from ",
+        "group %u: %s%s has been locked by a transaction for %llu ms; group %u, its "
+        "coordinator, %s",
+        g->id, wanted->span == CLAIM_KEY ? "" : "a key at or after ",
         text_quote(wanted->begin, quoted), (unsigned long long)held_ms(g, holder),
         holder->part.id.group,
         holder->is_unheard || leader_cache_find(g->node, holder->part.id.group) == 0
             ? "has no leader; see kvctl status"
-            : "has not ended it yet; try again");
+            : "has not completed it yet; try again");
 }
 
 void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)

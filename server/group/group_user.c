@@ -68,7 +68,7 @@ static void refuse_unread(struct group *g, struct request *req, int rc)
     const char *what = req->rpc.method == RPC_AUDIT_SEALS ? "seals" : "users";
 
     if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "no memory for the %s; try again", what);
+        reply_error(req, KV_EBUSY, "out of memory for the %s; try again", what);
         return;
     }
     reply_error(req, KV_EDAMAGED,
@@ -103,10 +103,10 @@ bool group_seal_request(struct group *g, struct request *req)
 
     if (g->node->map.level < LEVEL_USERS || !audit_seal_next(&rest, &seal) ||
         rest.len > 0 || seal.node != asker) {
-        reply_error(req, KV_EBADREQUEST,
-                    "audit.seal takes a seal of the node that sends it, from feature "
-                    "level %d on",
-                    LEVEL_USERS);
+        reply_error(
+            req, KV_EBADREQUEST,
+            "audit.seal needs one seal of the sending node, and feature level %d",
+            LEVEL_USERS);
         return false;
     }
     return true;
@@ -165,31 +165,33 @@ static int request_check(struct setting *s)
                              LEVEL_USERS, s->g->node->map.level);
     }
     if (!is_reserved && !user_name_is_valid(q->key)) {
-        return rpc_error_set(&s->error, KV_EBADREQUEST,
-                             "%s is no name of a user: 1 to 64 of a-z 0-9 . _ @ -",
-                             text_quote(q->key, quoted));
+        return rpc_error_set(
+            &s->error, KV_EBADREQUEST,
+            "%s is not a valid user name; use 1 to 64 characters of a-z 0-9 . _ @ -",
+            text_quote(q->key, quoted));
     }
     memcpy(s->name, q->key.data, q->key.len);
     if ((by.len == 0 && !KV_BUG(s->g->node->config, K136)) ||
         (is_reserved && !kv_bytes_equal(by, kv_bytes_str(USER_ROOT)))) {
-        return rpc_error_set(&s->error, KV_EDENIED,
-                             "only root may change %s: kvctl cert root makes his "
-                             "certificate",
-                             s->name);
+        return rpc_error_set(
+            &s->error, KV_EDENIED,
+            "only root may change %s; create root's certificate with: kvctl cert root",
+            s->name);
     }
     if (q->has_replacement && !user_decode(q->replacement, &s->row)) {
-        return rpc_error_set(&s->error, KV_EBADREQUEST,
-                             "user.set: this is no row of a user, or it has more than "
-                             "%d secrets, %d likes or %d rights",
-                             USER_SECRETS_MAX, USER_LIKES_MAX, USER_PERMISSIONS_MAX);
+        return rpc_error_set(
+            &s->error, KV_EBADREQUEST,
+            "user.set: the user record is invalid, or has more than %d secrets, %d "
+            "roles or %d permissions",
+            USER_SECRETS_MAX, USER_LIKES_MAX, USER_PERMISSIONS_MAX);
     }
     if (is_reserved &&
         (s->row.secrets_count + s->row.likes_count + s->row.permissions.len > 0 ||
          s->row.certificates_from_ms == USER_NEVER)) {
         return rpc_error_set(
             &s->error, KV_EBADREQUEST,
-            "%s comes in by a certificate, and has no secrets or rights "
-            "of his own; he can only be cut",
+            "%s authenticates by certificate and cannot have secrets or permissions; "
+            "only kvctl user cut applies",
             s->name);
     }
     return 0;
@@ -207,8 +209,8 @@ static int moment_check(struct setting *s)
     }
     return rpc_error_set(
         &s->error, KV_EBADREQUEST,
-        "user %s was created or cut at a time %llu s ahead of the clock of node "
-        "%u; correct that clock, or the one that gave the time. Nothing was changed",
+        "user %s has a creation or revocation time %llu s ahead of the clock of node "
+        "%u; nothing was changed; correct the clock of that node or of the client",
         s->name, (unsigned long long)(from_ms - wall_ms) / 1000, s->g->node->config.id);
 }
 
@@ -224,11 +226,11 @@ static int likes_check(struct setting *s)
             return rc;
         }
         if (rev == 0 || like.likes_count > 0 || kv_bytes_equal(name, s->req->rpc.key)) {
-            return rpc_error_set(&s->error, KV_EBADREQUEST,
-                                 "%s cannot be like %.*s, %s; see kvctl user list",
-                                 s->name, (int)name.len, (const char *)name.data,
-                                 rev == 0 ? "who does not exist"
-                                          : "who is like somebody himself");
+            return rpc_error_set(
+                &s->error, KV_EBADREQUEST,
+                "user %s cannot have the role %.*s, %s; see kvctl user list", s->name,
+                (int)name.len, (const char *)name.data,
+                rev == 0 ? "which does not exist" : "because roles cannot be nested");
         }
     }
     return 0;
@@ -254,7 +256,8 @@ static int role_check(struct setting *s)
             if (kv_bytes_equal(other.likes[i], q->key)) {
                 return rpc_error_set(
                     &s->error, KV_EBADREQUEST,
-                    "%.*s is like %s; first: kvctl user revoke %.*s like:%s",
+                    "user %.*s has the role %s; first run: kvctl user revoke %.*s "
+                    "like:%s",
                     (int)item.name.len, (const char *)item.name.data, s->name,
                     (int)item.name.len, (const char *)item.name.data, s->name);
             }
@@ -279,7 +282,7 @@ static int secret_keep(struct setting *s, struct user_secret *secret)
         }
     }
     return rpc_error_set(&s->error, KV_EBADREQUEST,
-                         "user.set: %s has no secret with this salt to be kept",
+                         "user.set: user %s has no stored secret with this salt",
                          s->name);
 }
 

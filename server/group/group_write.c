@@ -36,22 +36,21 @@ static int write_refusal(const struct group *g, const struct request *req,
     enum lane lane = KV_BUG(g->node->config, K159) ? LANE_ORDINARY : req->lane;
 
     if (disk_no_space(g->node->disk) && !goes_on_full(req)) {
-        *out_why = "the disk or quota of the leader is full; delete keys or free space";
+        *out_why = "the leader's disk or quota is full; delete keys or free space";
         return KV_ENOSPACE;
     }
     if (rpc_method_tells_values(req->rpc.method) && !reply_has_room(req)) {
-        *out_why = "too many answers were not read yet; read them and try again";
+        *out_why = "too many replies are unread; read them and try again";
         return KV_EBUSY;
     }
     if (lane != LANE_URGENT && state_full(g->st)) {
         *out_why =
-            "the leader's memory for changes is full until its disk has caught up; "
-            "try again";
+            "the leader's write buffer is full until a checkpoint completes; try again";
         return KV_EBUSY;
     }
     if (g->queued.count >= lane_bound(lane, g->options.limits.queued_max) ||
         (lane != LANE_URGENT && undurable_full(g))) {
-        *out_why = "too many writes of this group are under way; try again";
+        *out_why = "too many writes are in flight; try again";
         return KV_EBUSY;
     }
     return 0;
@@ -82,10 +81,11 @@ static bool is_from_before(const struct group *g, const struct request *req)
 static void refuse_from_before(struct group *g, struct request *req)
 {
     g->stats.not_done++;
-    reply_error(req, KV_ESESSION,
-                "%llu is the group's time in ms: this request is from before the "
-                "cluster was founded; this sending changed nothing",
-                (unsigned long long)group_time_ms(g));
+    reply_error(
+        req, KV_ESESSION,
+        "%llu is the group's time in ms: the request predates the cluster's bootstrap; "
+        "this attempt changed nothing",
+        (unsigned long long)group_time_ms(g));
 }
 
 void group_write_founded(struct group *g)
@@ -114,7 +114,7 @@ static bool touch_request(struct group *g, struct request *req)
                     "cluster upgrade",
                     LEVEL_PATTERNS, level);
     } else if (req->rpc.count > KV_TTL_MS_MAX) {
-        reply_error(req, KV_EBADREQUEST, "kv.touch: a time to live has up to 30 days");
+        reply_error(req, KV_EBADREQUEST, "kv.touch: the TTL must be at most 30 days");
     } else {
         return true;
     }
@@ -158,7 +158,7 @@ void group_submit(struct group *g, struct request *req)
     KV_ASSERT(g->magic == GROUP_MAGIC);
     if (g->id == NODE_META_GROUP &&
         rpc_method_kind(req->rpc.method) != RPC_KIND_GROUP) {
-        reply_error(req, KV_EBADREQUEST, "the group meta holds no keys");
+        reply_error(req, KV_EBADREQUEST, "the meta group stores no keys");
         return;
     }
     request_move(req, REQ_WAITING);
@@ -176,7 +176,7 @@ void group_submit(struct group *g, struct request *req)
             coordinator_submit(g->node, req);
         } else {
             write_refuse(g, req, KV_EBUSY,
-                         "too many answers were not read yet; read them and try again");
+                         "too many replies are unread; read them and try again");
         }
         return;
     }
@@ -190,9 +190,10 @@ void group_submit(struct group *g, struct request *req)
         group_config_submit(g, req);
         return;
     } else if (group_held_refuses(g, req)) {
-        reply_error(req, KV_EBADQUORUM,
-                    "group %u: w is %u, and it has %u voters; nothing was done", g->id,
-                    req->rpc.options.w, group_config(g)->voters_count);
+        reply_error(
+            req, KV_EBADQUORUM,
+            "group %u: w is %u, but the group has %u voters; nothing was changed",
+            g->id, req->rpc.options.w, group_config(g)->voters_count);
         return;
     } else if (is_from_before(g, req)) {
         refuse_from_before(g, req);
@@ -352,7 +353,8 @@ static void end_unknown(struct group *g, struct request *req, const char *why)
     if (!req->is_write) {
         g->stats.not_done++;
         reply_error(req, KV_ETIMEOUT,
-                    "group %u: the read's token was not noted in time: %s", g->id, why);
+                    "group %u: the read's fencing token was not recorded in time: %s",
+                    g->id, why);
         return;
     }
     g->stats.unknown++;
@@ -381,7 +383,8 @@ void group_write_lost(struct group *g, raft_index index)
         }
         end_chain_unknown(
             g, group_write_take(g, at),
-            "this node fell behind and took a snapshot that covers the write");
+            "this node fell behind and installed a snapshot that covers the write's "
+            "log index");
     }
 }
 
@@ -589,8 +592,8 @@ static void refuse_queued(struct group *g)
             g->stats.busy++;
             reply_error(
                 req, KV_ENOSPACE,
-                "group %u: the disk or quota of the leader is full; delete keys or "
-                "free space",
+                "group %u: the leader's disk or quota is full; delete keys or free "
+                "space",
                 g->id);
         }
         req = next;
@@ -649,10 +652,11 @@ static void expire_queued(struct group *g, uint64_t now_ms, uint64_t *io_next_ms
 
     while ((req = request_list_pop(&late)) != NULL) {
         g->stats.not_done++;
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: the deadline passed before the write could be appended; "
-                    "try again, or with a longer deadline",
-                    g->id);
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: timed out before the write was appended to the log; try again, "
+            "or use a longer timeout",
+            g->id);
     }
 }
 
@@ -675,9 +679,9 @@ static void expire_slot(struct group *g, struct request **slot, uint64_t now_ms,
         end_unknown(
             g, req,
             group_leads(g)
-                ? "the deadline passed before enough replicas had the write"
-                : "leadership changed and the deadline passed before the write was "
-                  "decided");
+                ? "timed out before enough replicas had stored the write"
+                : "leadership changed, and the write timed out before its outcome "
+                  "was known");
     }
 }
 
