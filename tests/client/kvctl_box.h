@@ -298,7 +298,7 @@ static inline json_t *parse(const struct box *box)
     return out;
 }
 
-static inline int setup(void **state)
+static inline int box_setup(void **state)
 {
     static struct box boxes[1];
     struct box *box = &boxes[0];
@@ -325,7 +325,7 @@ static inline int setup(void **state)
     return 0;
 }
 
-static inline int teardown(void **state)
+static inline int box_teardown(void **state)
 {
     struct box *box = *state;
 
@@ -351,7 +351,7 @@ static inline int kvctl_main(int argc, char **argv)
     return status;
 }
 
-#define WITH_BOX(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+#define WITH_BOX(test) cmocka_unit_test_setup_teardown(test, box_setup, box_teardown)
 
 /* main() of such a test. */
 #define BOX_MAIN(name, tests)                                        \

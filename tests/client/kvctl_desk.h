@@ -27,12 +27,12 @@
 #include "client/kvctl/core/loop.h"
 #include "common/tls/make.h"
 
-#define DESK_BEGIN_MS UINT64_C(1900000000000) /* 2030-03-17 17:46:40 */
+#define TRANSCRIPT_DATE_MS UINT64_C(1900000000000) /* 2030-03-17 17:46:40 */
 
 enum {
-    DESK_FILES_MAX = 512,
-    DESK_LINE_BYTES = 512,
-    DESK_PEM_BYTES = 4096,
+    FILES_MAX = 512,
+    LINE_BYTES = 512,
+    PEM_BYTES = 4096,
 };
 
 struct text {
@@ -40,23 +40,23 @@ struct text {
     size_t len;
 };
 
-struct desk_files {
-    char lines[DESK_FILES_MAX][DESK_LINE_BYTES];
+struct file_list {
+    char lines[FILES_MAX][LINE_BYTES];
     size_t count;
 };
 
 /* What was seen of PEM files, and of authorities. */
-struct desk_seen {
-    char pem[DESK_FILES_MAX][DESK_PEM_BYTES];
-    char told[DESK_FILES_MAX][DESK_LINE_BYTES / 2];
-    uint8_t hashes[DESK_FILES_MAX][TLS_HASH_BYTES];
+struct pem_table {
+    char pem[FILES_MAX][PEM_BYTES];
+    char label[FILES_MAX][LINE_BYTES / 2];
+    uint8_t hashes[FILES_MAX][TLS_HASH_BYTES];
     uint32_t count, keys, certificates, authorities;
 };
 
-static struct desk_seen desk_seen;
-static _Atomic uint64_t desk_now_ms = DESK_BEGIN_MS;
+static struct pem_table pems;
+static _Atomic uint64_t desk_now_ms = TRANSCRIPT_DATE_MS;
 static int desk_raised;
-static bool desk_shows_files;
+static bool transcript_has_files;
 
 /* ---- in front of the system ---- */
 
@@ -167,8 +167,8 @@ static inline void file_write(const char *path, const char *text)
     assert_int_equal(fclose(file), 0);
 }
 
-static inline int desk_remove(const char *path, const struct stat *st, int kind,
-                              struct FTW *at)
+static inline int entry_remove(const char *path, const struct stat *st, int kind,
+                               struct FTW *at)
 {
     (void)st, (void)kind, (void)at;
     return strcmp(path, ".") == 0 ? 0 : remove(path);
@@ -176,12 +176,12 @@ static inline int desk_remove(const char *path, const struct stat *st, int kind,
 
 static inline void tree_remove(const char *path)
 {
-    assert_int_equal(nftw(path, desk_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
+    assert_int_equal(nftw(path, entry_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
 }
 
-static inline uint32_t desk_authority(const uint8_t *hash)
+static inline uint32_t ca_number(const uint8_t *hash)
 {
-    struct desk_seen *s = &desk_seen;
+    struct pem_table *s = &pems;
     uint32_t i = 0;
 
     memcpy(s->hashes[s->authorities], hash, TLS_HASH_BYTES);
@@ -192,36 +192,36 @@ static inline uint32_t desk_authority(const uint8_t *hash)
     return i + 1;
 }
 
-static inline const char *desk_pem_read(const char *dir, const char *name)
+static inline const char *pem_describe(const char *dir, const char *name)
 {
     char why[TLS_WHY_BYTES], uri[TLS_URI_BYTES];
-    const char *told = "authority";
+    const char *label = "authority";
     struct tls_signers signers;
     struct tls_order o;
 
     if (strcmp(name, "tls.crt") == 0) {
         assert_int_equal(tls_order_read(dir, &o, why), 0);
         tls_name_print(&o.name, uri);
-        return textf("#%u by %u %s%s%.40s, %lld s + %.7g d", ++desk_seen.certificates,
-                     desk_authority(o.signer), uri, o.hosts[0] != '\0' ? " " : "",
-                     o.hosts, (long long)(o.name.from_ms - DESK_BEGIN_MS) / 1000,
+        return textf("#%u by %u %s%s%.40s, %lld s + %.7g d", ++pems.certificates,
+                     ca_number(o.signer), uri, o.hosts[0] != '\0' ? " " : "", o.hosts,
+                     (long long)(o.name.from_ms - TRANSCRIPT_DATE_MS) / 1000,
                      (double)(o.name.until_ms - o.name.from_ms) / TLS_DAY_MS);
     }
     if (strcmp(name, "ca.crt") != 0) {
-        return textf("key %u", ++desk_seen.keys);
+        return textf("key %u", ++pems.keys);
     }
     assert_int_equal(tls_signers_read(dir, NULL, &signers, why), 0);
     for (uint32_t i = 0; i < signers.count; i++) {
-        told = textf("%s %u", told, desk_authority(signers.all[i].hash));
+        label = textf("%s %u", label, ca_number(signers.all[i].hash));
     }
-    return told;
+    return label;
 }
 
 /* What a file holds, in a line. */
-static inline const char *desk_file_read(const char *dir, const char *name)
+static inline const char *file_describe(const char *dir, const char *name)
 {
     static struct text t;
-    struct desk_seen *s = &desk_seen;
+    struct pem_table *s = &pems;
 
     t.len = slurp(textf("%s/%s", dir, name), t.bytes);
     if (strncmp(t.bytes, "-----BEGIN", 10) != 0) {
@@ -233,17 +233,17 @@ static inline const char *desk_file_read(const char *dir, const char *name)
     }
     for (uint32_t i = 0; i < s->count; i++) {
         if (strcmp(s->pem[i], t.bytes) == 0) {
-            return s->told[i];
+            return s->label[i];
         }
     }
-    assert_true(s->count < DESK_FILES_MAX && t.len < DESK_PEM_BYTES);
+    assert_true(s->count < FILES_MAX && t.len < PEM_BYTES);
     memcpy(s->pem[s->count], t.bytes, t.len + 1);
-    (void)snprintf(s->told[s->count], sizeof s->told[0], "%.200s",
-                   desk_pem_read(dir, name));
-    return s->told[s->count++];
+    (void)snprintf(s->label[s->count], sizeof s->label[0], "%.200s",
+                   pem_describe(dir, name));
+    return s->label[s->count++];
 }
 
-static inline void desk_files_read(const char *dir, struct desk_files *out)
+static inline void file_list_read(const char *dir, struct file_list *out)
 {
     struct dirent **names;
     int count = scandir(dir, &names, NULL, alphasort);
@@ -256,12 +256,12 @@ static inline void desk_files_read(const char *dir, struct desk_files *out)
         (void)snprintf(path, sizeof path, "%.120s/%.70s", dir, name);
         if (strstr(" . .. in out err ", textf(" %s ", name)) == NULL &&
             lstat(path, &st) == 0) {
-            assert_true(out->count < DESK_FILES_MAX);
-            (void)snprintf(out->lines[out->count++], DESK_LINE_BYTES, "%s %o %.280s",
+            assert_true(out->count < FILES_MAX);
+            (void)snprintf(out->lines[out->count++], LINE_BYTES, "%s %o %.280s",
                            path + 2, st.st_mode & 0777,
-                           S_ISREG(st.st_mode) ? desk_file_read(dir, name) : "/");
+                           S_ISREG(st.st_mode) ? file_describe(dir, name) : "/");
             if (S_ISDIR(st.st_mode)) {
-                desk_files_read(path, out);
+                file_list_read(path, out);
             }
         }
         free(names[i]);
@@ -272,9 +272,8 @@ static inline void desk_files_read(const char *dir, struct desk_files *out)
 }
 
 /* Adds the lines of `a` that `b` has not; with '-' only paths count. */
-static inline void desk_files_differ(const struct desk_files *a,
-                                     const struct desk_files *b, char mark,
-                                     struct text *out)
+static inline void file_list_diff(const struct file_list *a, const struct file_list *b,
+                                  char mark, struct text *out)
 {
     for (size_t i = 0; i < a->count; i++) {
         size_t len = strcspn(a->lines[i], mark == '-' ? " " : "");
@@ -292,9 +291,9 @@ static inline void desk_files_differ(const struct desk_files *a,
 /* ---- runs ---- */
 
 /* Instead of the command that the words name. */
-typedef int desk_part(struct ctl *ctl);
+typedef int part_fn(struct ctl *ctl);
 
-static inline int desk_part_run(struct box *box, const char *words, desk_part *part)
+static inline int run_part(struct box *box, const char *words, part_fn *part)
 {
     char *argv[64] = {(char *)"kvctl"}, *rest = textf("%s", words), line[OWN_MAX];
     struct ctl ctl = {0};
@@ -334,9 +333,9 @@ static inline int desk_part_run(struct box *box, const char *words, desk_part *p
 }
 
 /* Runs a part of kvctl with these words; NULL: all of it. */
-static inline struct text *told(struct box *box, const char *words, desk_part *part)
+static inline struct text *transcript(struct box *box, const char *words, part_fn *part)
 {
-    static struct desk_files before, after;
+    static struct file_list before, after;
     static struct text t;
     char line[OWN_MAX];
     int status;
@@ -344,21 +343,21 @@ static inline struct text *told(struct box *box, const char *words, desk_part *p
     (void)snprintf(line, sizeof line, "%s", words);
     before.count = after.count = 0;
     desk_raised = 0;
-    if (desk_shows_files) {
-        desk_files_read(".", &before);
+    if (transcript_has_files) {
+        file_list_read(".", &before);
     }
-    status = part != NULL ? desk_part_run(box, line, part) : run(box, line);
+    status = part != NULL ? run_part(box, line, part) : run(box, line);
     __fpurge(stdin);
     clearerr(stdin);
     box->in_len = 0;
-    if (desk_shows_files) {
-        desk_files_read(".", &after);
+    if (transcript_has_files) {
+        file_list_read(".", &after);
     }
     text_clear(&t);
     text_lines(&t, '|', box->out);
     text_lines(&t, '!', box->err);
-    desk_files_differ(&after, &before, '+', &t);
-    desk_files_differ(&before, &after, '-', &t);
+    file_list_diff(&after, &before, '+', &t);
+    file_list_diff(&before, &after, '-', &t);
     if (desk_raised != 0) {
         text_add(&t, "= signal %d\n", desk_raised);
     } else if (status != 0) {
@@ -369,18 +368,19 @@ static inline struct text *told(struct box *box, const char *words, desk_part *p
     return &t;
 }
 
-#define says(box, words, all) assert_string_equal(told(box, words, NULL)->bytes, all)
+#define says(box, words, all) \
+    assert_string_equal(transcript(box, words, NULL)->bytes, all)
 #define part_says(box, part, words, all) \
-    assert_string_equal(told(box, words, part)->bytes, all)
+    assert_string_equal(transcript(box, words, part)->bytes, all)
 
 /* For what a test needs before it begins. */
-static inline void does(struct box *box, const char *words)
+static inline void run_ok(struct box *box, const char *words)
 {
     assert_int_equal(run(box, words), 0);
 }
 
 /* The stdin of the next run. */
-static inline void types(struct box *box, const char *text)
+static inline void stdin_set(struct box *box, const char *text)
 {
     box->in_len = (size_t)snprintf(box->in, sizeof box->in, "%s", text);
 }
@@ -391,19 +391,19 @@ static inline void variable_set(const char *name, const char *value)
     assert_int_equal(value == NULL ? unsetenv(name) : setenv(name, value, 1), 0);
 }
 
-static inline int desk_setup(void **state)
+static inline int transcript_setup(void **state)
 {
     struct box *box;
 
-    (void)setup(state);
+    (void)box_setup(state);
     box = *state;
     assert_non_null(getcwd(box->directory, sizeof box->directory)); /* Without links. */
     box->without_endpoints = true;
     box->runs_here = true;
-    desk_seen.count = desk_seen.keys = 0;
-    desk_seen.certificates = desk_seen.authorities = 0;
-    desk_now_ms = DESK_BEGIN_MS;
-    desk_shows_files = true;
+    pems.count = pems.keys = 0;
+    pems.certificates = pems.authorities = 0;
+    desk_now_ms = TRANSCRIPT_DATE_MS;
+    transcript_has_files = true;
     (void)umask(022);
     variable_set("XDG_CONFIG_HOME", textf("%s/config", box->directory));
     variable_set("HOME", textf("%s/home", box->directory));
@@ -412,12 +412,13 @@ static inline int desk_setup(void **state)
     return 0;
 }
 
-static inline int desk_teardown(void **state)
+static inline int transcript_teardown(void **state)
 {
     tree_remove(".");
-    return teardown(state);
+    return box_teardown(state);
 }
 
-#define AT_DESK(test) cmocka_unit_test_setup_teardown(test, desk_setup, desk_teardown)
+#define WITH_TRANSCRIPT(test) \
+    cmocka_unit_test_setup_teardown(test, transcript_setup, transcript_teardown)
 
 #endif

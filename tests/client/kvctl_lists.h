@@ -25,20 +25,20 @@ static inline uint64_t number_next(char **rest)
 /* ---- reports ---- */
 
 /* NULL: facts have no such number. */
-static inline uint64_t *fact_number(struct diag *f, const char *name, char **rest)
+static inline uint64_t *diag_field(struct diag *f, const char *name, char **rest)
 {
-#define FACT(member)        \
+#define FIELD(member)       \
     {                       \
 #member, &f->member \
     }
     const struct {
         const char *name;
         uint64_t *number;
-    } rows[] = {FACT(reads),           FACT(writes),      FACT(uptime_ms),
-                FACT(disk_bytes),      FACT(log_bytes),   FACT(log_quota_bytes),
-                FACT(disk_free_bytes), FACT(state_bytes), FACT(state_quota_bytes),
-                FACT(swap_bytes),      FACT(auth),        FACT(damages)};
-#undef FACT
+    } rows[] = {FIELD(reads),           FIELD(writes),      FIELD(uptime_ms),
+                FIELD(disk_bytes),      FIELD(log_bytes),   FIELD(log_quota_bytes),
+                FIELD(disk_free_bytes), FIELD(state_bytes), FIELD(state_quota_bytes),
+                FIELD(swap_bytes),      FIELD(auth),        FIELD(damages)};
+#undef FIELD
     struct diag_times *times = strcmp(name, "gets") == 0    ? &f->gets
                                : strcmp(name, "puts") == 0  ? &f->puts
                                : strcmp(name, "syncs") == 0 ? &f->syncs
@@ -59,7 +59,7 @@ static inline void diag_change(char *rest)
     uint32_t node = (uint32_t)number_next(&rest);
 
     for (const char *name; (name = word_next(&rest)) != NULL;) {
-        uint64_t *number = fact_number(world_diag(node), name, &rest);
+        uint64_t *number = diag_field(world_diag(node), name, &rest);
 
         if (number != NULL) {
             *number = number_next(&rest);

@@ -83,8 +83,8 @@ static pthread_mutex_t model_lock = PTHREAD_MUTEX_INITIALIZER;
 
 /* ---- text ---- */
 
-static inline void say(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
-static inline void say(struct buf *out, const char *format, ...)
+static inline void emit(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
+static inline void emit(struct buf *out, const char *format, ...)
 {
     char text[MODEL_LINE_BYTES];
     va_list args;
@@ -95,19 +95,19 @@ static inline void say(struct buf *out, const char *format, ...)
     buf_append(out, text, strlen(text));
 }
 
-#define SAY_IF(is_wanted, ...) ((is_wanted) ? say(__VA_ARGS__) : (void)0)
+#define EMIT_IF(is_wanted, ...) ((is_wanted) ? emit(__VA_ARGS__) : (void)0)
 
 /* Of more than `most` bytes: both ends, and how many lie between. */
-static inline void say_bytes(struct buf *out, struct kv_bytes bytes, size_t most)
+static inline void emit_bytes(struct buf *out, struct kv_bytes bytes, size_t most)
 {
     for (size_t i = 0; i < bytes.len; i++) {
         uint8_t c = bytes.data[i];
 
         if (bytes.len > most && i == most / 8) {
-            say(out, "(%zu bytes)", bytes.len - 2 * i);
+            emit(out, "(%zu bytes)", bytes.len - 2 * i);
             i = bytes.len - i - 1;
         } else if (c < ' ' || c > '~') {
-            say(out, "\\x%02x", c);
+            emit(out, "\\x%02x", c);
         } else {
             buf_append(out, &c, 1);
         }
@@ -124,7 +124,7 @@ static inline uint64_t number_of(const char *word)
     return word == NULL ? 0 : (uint64_t)strtoll(word, NULL, 0);
 }
 
-static inline void *model_room(size_t len)
+static inline void *model_alloc(size_t len)
 {
     void *room = arena_zalloc(&model.ctl.arena, len + 1);
 
@@ -132,9 +132,9 @@ static inline void *model_room(size_t len)
     return room;
 }
 
-static inline struct kv_bytes model_keep(struct kv_bytes bytes)
+static inline struct kv_bytes model_copy(struct kv_bytes bytes)
 {
-    void *room = model_room(bytes.len);
+    void *room = model_alloc(bytes.len);
 
     return kv_bytes(bytes.len > 0 ? memcpy(room, bytes.data, bytes.len) : room,
                     bytes.len);
@@ -142,7 +142,7 @@ static inline struct kv_bytes model_keep(struct kv_bytes bytes)
 
 static inline char *model_text(const char *text)
 {
-    return memcpy(model_room(strlen(text)), text, strlen(text));
+    return memcpy(model_alloc(strlen(text)), text, strlen(text));
 }
 
 /* With \n, \xNN and <N*c>; BLOOMn is the head of a filter that has n items. */
@@ -152,7 +152,7 @@ static inline struct kv_bytes bytes_of(const char *text)
     struct buf b;
 
     if (strncmp(text, "BLOOM", 5) == 0) {
-        uint8_t *head = memset(model_room(BLOOM_HEAD_BYTES), 'h', BLOOM_HEAD_BYTES);
+        uint8_t *head = memset(model_alloc(BLOOM_HEAD_BYTES), 'h', BLOOM_HEAD_BYTES);
 
         memcpy(head, BLOOM_MAGIC, BLOOM_ID_AT);
         kv_put_u64le(head + BLOOM_ITEMS_AT, number_of(text + 5));
@@ -176,7 +176,7 @@ static inline struct kv_bytes bytes_of(const char *text)
         }
         memset(buf_reserve(&b, count), c, count);
     }
-    out = model_keep(buf_bytes(&b));
+    out = model_copy(buf_bytes(&b));
     buf_close(&b);
     return out;
 }
@@ -187,15 +187,15 @@ static inline bool is_bloom(struct kv_bytes value)
            memcmp(value.data, BLOOM_MAGIC, BLOOM_ID_AT) == 0;
 }
 
-static inline void say_value(struct buf *out, struct kv_bytes value)
+static inline void emit_value(struct buf *out, struct kv_bytes value)
 {
     if (is_bloom(value)) {
-        say(out, " BLOOM%" PRIu64, kv_get_u64le(value.data + BLOOM_ITEMS_AT));
+        emit(out, " BLOOM%" PRIu64, kv_get_u64le(value.data + BLOOM_ITEMS_AT));
         return;
     }
-    say(out, " '");
-    say_bytes(out, value, 64);
-    say(out, "'");
+    emit(out, " '");
+    emit_bytes(out, value, 64);
+    emit(out, "'");
 }
 
 static inline bool has_hash(const struct user_secret *s)
@@ -204,28 +204,28 @@ static inline bool has_hash(const struct user_secret *s)
 }
 
 /* Times count from the beginning of the command. */
-static inline void say_row(struct buf *out, struct kv_bytes row)
+static inline void emit_row(struct buf *out, struct kv_bytes row)
 {
     struct user u;
 
     if (!user_decode(row, &u)) {
-        say_value(out, row);
+        emit_value(out, row);
         return;
     }
-    say(out, " {%s;", permissions_text(&model.ctl, &u));
-    say(out, u.certificates_from_ms == USER_NEVER ? " role" : " certs:%" PRId64,
-        (int64_t)(u.certificates_from_ms - STILL_DATE_MS));
+    emit(out, " {%s;", permissions_text(&model.ctl, &u));
+    emit(out, u.certificates_from_ms == USER_NEVER ? " role" : " certs:%" PRId64,
+         (int64_t)(u.certificates_from_ms - MODEL_DATE_MS));
     for (uint32_t i = 0; i < u.secrets_count; i++) {
         const struct user_secret *s = &u.secrets[i];
 
-        say(out, " %s%s", has_hash(s) ? "" : "kept-",
-            s->kind == USER_SECRET_MADE ? "secret" : "password");
-        SAY_IF(s->until_ms != 0, out, ":%" PRId64,
-               (int64_t)(s->until_ms - STILL_DATE_MS));
+        emit(out, " %s%s", has_hash(s) ? "" : "kept-",
+             s->kind == USER_SECRET_MADE ? "secret" : "password");
+        EMIT_IF(s->until_ms != 0, out, ":%" PRId64,
+                (int64_t)(s->until_ms - MODEL_DATE_MS));
     }
-    SAY_IF(u.per_s_max != 0, out, " limit:%u", u.per_s_max);
-    SAY_IF(u.connections_max != 0, out, " connections:%u", u.connections_max);
-    say(out, "}");
+    EMIT_IF(u.per_s_max != 0, out, " limit:%u", u.per_s_max);
+    EMIT_IF(u.connections_max != 0, out, " connections:%u", u.connections_max);
+    emit(out, "}");
 }
 
 /* ---- keys ---- */
@@ -236,10 +236,10 @@ static inline struct kv_bytes model_token(uint64_t cluster, bool has_grown)
     uint32_t count = MODEL_GROUPS + has_grown;
     uint8_t bytes[KV_TOKEN_BYTES_MAX];
 
-    return model_keep(kv_bytes(bytes, token_build(cluster, ats, count, bytes)));
+    return model_copy(kv_bytes(bytes, token_build(cluster, ats, count, bytes)));
 }
 
-static inline void model_tell(const struct rpc_event *event)
+static inline void model_notify(const struct rpc_event *event)
 {
     struct rpc_event_writer w;
 
@@ -283,13 +283,13 @@ static inline uint64_t item_set(struct kv_bytes key, const struct kv_bytes *valu
     model.items_count += has - had;
     if (value != NULL) {
         model.items[at] =
-            (struct rpc_item){model_keep(key), model_keep(*value), rev, ttl_ms};
+            (struct rpc_item){model_copy(key), model_copy(*value), rev, ttl_ms};
         event.type = RPC_EVENT_PUT;
         event.has_value = true;
         event.value = *value;
         event.ttl_ms = ttl_ms;
     }
-    model_tell(&event);
+    model_notify(&event);
     return rev;
 }
 
@@ -304,7 +304,7 @@ static inline void answer_range(struct buf *b, const struct rpc_request *q)
                                  KV_MIN(count, most), .more = count > most};
 
     if (r.more) {
-        r.next = model_keep(model.items[first + most - 1].key);
+        r.next = model_copy(model.items[first + most - 1].key);
         r.next.len++;
     }
     rpc_reply_range(b, q->msgid, &r);
@@ -315,7 +315,7 @@ static inline void answer_dump(struct buf *b, const struct rpc_request *q,
                                const struct rpc_at *at)
 {
     const struct rpc_item *item = item_find(q->key);
-    struct rpc_item parts = {.value = {model_room(2 * (4 + BLOOM_PART_BYTES)), 0}};
+    struct rpc_item parts = {.value = {model_alloc(2 * (4 + BLOOM_PART_BYTES)), 0}};
     uint32_t first = (kv_get_u32be(q->value.data) + 2) / 3;
     bool has =
         model.bits > 0 && item != NULL &&
@@ -333,7 +333,7 @@ static inline void answer_dump(struct buf *b, const struct rpc_request *q,
 
 /* ---- users ---- */
 
-static inline struct user_item *user_find(struct kv_bytes name)
+static inline struct user_item *model_user_find(struct kv_bytes name)
 {
     for (uint32_t i = 0; i < model.users_count; i++) {
         if (kv_bytes_equal(model.users[i].name, name)) {
@@ -346,7 +346,7 @@ static inline struct user_item *user_find(struct kv_bytes name)
 /* An empty row deletes him. */
 static inline void user_store(struct kv_bytes name, struct kv_bytes row)
 {
-    uint32_t at = 0, had = user_find(name) != NULL, has = row.len > 0;
+    uint32_t at = 0, had = model_user_find(name) != NULL, has = row.len > 0;
 
     while (at < model.users_count && kv_bytes_compare(model.users[at].name, name) < 0) {
         at++;
@@ -358,7 +358,7 @@ static inline void user_store(struct kv_bytes name, struct kv_bytes row)
     model.users_rev = KV_MAX(model.users_rev, (uint64_t)40) + 1;
     if (has) {
         model.users[at] =
-            (struct user_item){model_keep(name), model_keep(row), model.users_rev};
+            (struct user_item){model_copy(name), model_copy(row), model.users_rev};
     }
 }
 
@@ -369,15 +369,15 @@ static inline struct kv_bytes row_of(const struct user *u)
 
     buf_init(&b, MODEL_BYTES);
     user_encode(&b, u);
-    row = model_keep(buf_bytes(&b));
+    row = model_copy(buf_bytes(&b));
     buf_close(&b);
     return row;
 }
 
-/* Words as say_row() writes them, and rights as kvctl takes them. */
+/* Words as emit_row() writes them, and rights as kvctl takes them. */
 static inline struct kv_bytes row_parse(char *rest)
 {
-    struct user u = {.certificates_from_ms = STILL_DATE_MS - 1000 * 1000 * 1000};
+    struct user u = {.certificates_from_ms = MODEL_DATE_MS - 1000 * 1000 * 1000};
 
     for (char *w = word_next(&rest); w != NULL; w = word_next(&rest)) {
         const char *colon = strchr(w, ':');
@@ -388,12 +388,12 @@ static inline struct kv_bytes row_parse(char *rest)
             return kv_bytes_str("junk");
         }
         if (is_word(w, "role") || strncmp(w, "certs:", 6) == 0) {
-            u.certificates_from_ms = w[0] == 'r' ? USER_NEVER : STILL_DATE_MS + number;
+            u.certificates_from_ms = w[0] == 'r' ? USER_NEVER : MODEL_DATE_MS + number;
         } else if (strncmp(w, "secret", 6) == 0 || strncmp(w, "password", 8) == 0) {
             struct user_secret *s = &u.secrets[u.secrets_count++];
 
             s->kind = w[0] == 's' ? USER_SECRET_MADE : USER_SECRET_PASSWORD;
-            s->until_ms = colon == NULL ? 0 : STILL_DATE_MS + number;
+            s->until_ms = colon == NULL ? 0 : MODEL_DATE_MS + number;
             memset(s->salt, (int)u.secrets_count, sizeof s->salt);
             memset(s->hash, 7, sizeof s->hash);
         } else if (strncmp(w, "limit:", 6) == 0) {
@@ -434,7 +434,7 @@ static inline void answer_users(struct buf *b, const struct rpc_request *q,
     }
     buf_append(&table, "\7odd", KV_MIN(model.foreign, (uint64_t)4));
     rpc_reply_get(b, q->msgid, at,
-                  &(struct rpc_item){.value = model_keep(buf_bytes(&table)),
+                  &(struct rpc_item){.value = model_copy(buf_bytes(&table)),
                                      .rev = model.users_rev});
     buf_close(&table);
 }
@@ -442,7 +442,7 @@ static inline void answer_users(struct buf *b, const struct rpc_request *q,
 static inline void answer_user_set(struct buf *b, const struct rpc_request *q,
                                    const struct rpc_at *at)
 {
-    const struct user_item *had = user_find(q->key);
+    const struct user_item *had = model_user_find(q->key);
     struct rpc_cas_result r = {.rev = had == NULL ? 0 : had->rev};
 
     r.swapped = q->options.if_rev == r.rev;
@@ -578,7 +578,7 @@ static inline void model_answer(struct buf *b, const struct rpc_request *q)
         rpc_reply_get(b, q->msgid, &at, model.moving != 0 ? NULL : &found);
         break;
     case RPC_AUDIT_SEALS:
-        found.value = model_keep(buf_bytes(&model.seals));
+        found.value = model_copy(buf_bytes(&model.seals));
         rpc_reply_get(b, q->msgid, &at, &found);
         break;
     case RPC_USER_LIST:
@@ -644,66 +644,66 @@ static inline bool model_change(const char *line)
     return true;
 }
 
-static inline void say_parts(struct buf *out, struct kv_bytes parts)
+static inline void emit_parts(struct buf *out, struct kv_bytes parts)
 {
     for (size_t at = 0; at < parts.len; at += 4 + BLOOM_PART_BYTES) {
         KV_ASSERT(at + 4 + BLOOM_PART_BYTES <= parts.len);
-        say(out, " %u%c", kv_get_u32be(parts.data + at), parts.data[at + 4]);
+        emit(out, " %u%c", kv_get_u32be(parts.data + at), parts.data[at + 4]);
     }
 }
 
-static inline void say_options(struct buf *out, const struct rpc_options *o)
+static inline void emit_options(struct buf *out, const struct rpc_options *o)
 {
     if (o->level != RPC_LINEARIZABLE) {
-        say(out, " level=%s", rpc_level_name(o->level));
+        emit(out, " level=%s", rpc_level_name(o->level));
     }
     if (o->token.len > 0) {
-        say(out, " token=%" PRIu64 ",%" PRIu64, token_rev(o->token, 1),
-            token_rev(o->token, 2));
+        emit(out, " token=%" PRIu64 ",%" PRIu64, token_rev(o->token, 1),
+             token_rev(o->token, 2));
     }
-    SAY_IF(o->limit != 0, out, " limit=%u", o->limit);
-    say(out, "%s%s%s", o->prefix ? " prefix" : "", o->ttl ? " ttl" : "",
-        o->hashes ? " hashes" : "");
-    say(out, "%s", o->long_ttl ? " long_ttl" : "");
-    SAY_IF(o->ttl_ms != 0, out, " ttl_ms=%u", o->ttl_ms);
-    SAY_IF(o->long_ttl_ms != 0, out, " long_ttl_ms=%" PRIu64, o->long_ttl_ms);
-    SAY_IF((o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0, out, " if_rev=%" PRIu64,
-           o->if_rev);
-    SAY_IF(o->fence_token != 0, out, " fence=%" PRIu64, o->fence_token);
-    SAY_IF(o->restore != 0, out, " restore=%" PRIx64, o->restore);
-    say(out, " in %u", o->deadline_ms);
+    EMIT_IF(o->limit != 0, out, " limit=%u", o->limit);
+    emit(out, "%s%s%s", o->prefix ? " prefix" : "", o->ttl ? " ttl" : "",
+         o->hashes ? " hashes" : "");
+    emit(out, "%s", o->long_ttl ? " long_ttl" : "");
+    EMIT_IF(o->ttl_ms != 0, out, " ttl_ms=%u", o->ttl_ms);
+    EMIT_IF(o->long_ttl_ms != 0, out, " long_ttl_ms=%" PRIu64, o->long_ttl_ms);
+    EMIT_IF((o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0, out, " if_rev=%" PRIu64,
+            o->if_rev);
+    EMIT_IF(o->fence_token != 0, out, " fence=%" PRIu64, o->fence_token);
+    EMIT_IF(o->restore != 0, out, " restore=%" PRIx64, o->restore);
+    emit(out, " in %u", o->deadline_ms);
 }
 
-static inline void say_request(struct buf *out, const struct rpc_request *q)
+static inline void emit_request(struct buf *out, const struct rpc_request *q)
 {
     struct stat st;
 
-    say(out, "> %s", rpc_method_name(q->method));
+    emit(out, "> %s", rpc_method_name(q->method));
     if (q->key.len > 0) {
-        say_value(out, q->key);
+        emit_value(out, q->key);
     }
     if (q->method == RPC_KV_RANGE) {
-        say_value(out, q->begin);
-        say_value(out, q->end);
+        emit_value(out, q->begin);
+        emit_value(out, q->end);
     } else if (q->method == RPC_KV_PUT) {
-        say_value(out, q->value);
+        emit_value(out, q->value);
     } else if (q->method == RPC_USER_SET && q->has_replacement) {
-        say_row(out, q->replacement);
+        emit_row(out, q->replacement);
     } else if (q->method == RPC_BF_DUMP) {
-        say(out, " %u", kv_get_u32be(q->value.data));
-        say_value(out, kv_bytes(q->value.data + 4, q->value.len - 4));
+        emit(out, " %u", kv_get_u32be(q->value.data));
+        emit_value(out, kv_bytes(q->value.data + 4, q->value.len - 4));
     } else if (q->method == RPC_BF_LOAD) {
-        say_parts(out, q->value);
+        emit_parts(out, q->value);
     } else if (q->method == RPC_CLUSTER_NOTE) {
-        say_value(out, q->value);
-        say(out, " %" PRId64, (int64_t)(q->token - STILL_DATE_MS));
+        emit_value(out, q->value);
+        emit(out, " %" PRId64, (int64_t)(q->token - MODEL_DATE_MS));
     } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
-        say(out, " %" PRIx64, q->token);
+        emit(out, " %" PRIx64, q->token);
     } else if (q->method == RPC_CLUSTER_MOMENT || q->method == RPC_AUDIT_SEALS) {
-        say(out, " %u", q->method == RPC_AUDIT_SEALS ? q->node : q->count);
+        emit(out, " %u", q->method == RPC_AUDIT_SEALS ? q->node : q->count);
     }
-    say_options(out, &q->options);
-    say(out, stat("out", &st) == 0 && st.st_size > 0 ? ", behind output\n" : "\n");
+    emit_options(out, &q->options);
+    emit(out, stat("out", &st) == 0 && st.st_size > 0 ? ", behind output\n" : "\n");
 }
 
 /* Does what was ordered for this request. Returns what is to come of it: "" is the
@@ -711,50 +711,50 @@ static inline void say_request(struct buf *out, const struct rpc_request *q)
 static inline const char *hooks_run(const struct rpc_request *q)
 {
     uint32_t number = ++model.requests[q->method];
-    const char *fate = "";
+    const char *action = "";
 
     for (uint32_t i = 0; i < model.hooks_count; i++) {
         const struct model_hook *h = &model.hooks[i];
 
         if (h->method == q->method && number >= h->first && number <= h->last &&
             !model_change(h->line)) {
-            fate = h->line;
+            action = h->line;
         }
     }
-    return fate;
+    return action;
 }
 
 /* For FAKE_SAYS of node 1. */
 static inline void model_says(struct buf *b, const struct rpc_request *q)
 {
-    const char *fate;
+    const char *action;
     size_t mark;
 
     (void)pthread_mutex_lock(&model_lock);
     if (q->method != RPC_CLUSTER_MAP && q->method != RPC_KV_UNWATCH) {
-        say_request(&model.log, q);
+        emit_request(&model.log, q);
     }
-    fate = hooks_run(q);
+    action = hooks_run(q);
     if (q->method == RPC_CLUSTER_MAP || q->method == RPC_KV_RANGE) {
         /* Between them a backup waits for its watch. */
         still_pace =
-            q->method == RPC_KV_RANGE || model.hurry != 0 ? STILL_FLIES : STILL_STANDS;
+            q->method == RPC_KV_RANGE || model.hurry != 0 ? TIMERS_SKIP : TIMERS_HOLD;
     }
-    if (model.muted == 0 && model.events.len > 0 && !is_word(fate, "hold")) {
+    if (model.muted == 0 && model.events.len > 0 && !is_word(action, "hold")) {
         buf_append_bytes(b, buf_bytes(&model.events));
         buf_reset(&model.events);
     }
     mark = b->len;
-    if (strncmp(fate, "error ", 6) == 0) {
-        answer_error(b, q, fate + 6);
-    } else if (is_word(fate, "signal") || is_word(fate, "silence")) {
-        (void)pthread_kill(pthread_self(), is_word(fate, "signal") ? SIGINT : 0);
-    } else if (is_word(fate, "hold")) {
+    if (strncmp(action, "error ", 6) == 0) {
+        answer_error(b, q, action + 6);
+    } else if (is_word(action, "signal") || is_word(action, "silence")) {
+        (void)pthread_kill(pthread_self(), is_word(action, "signal") ? SIGINT : 0);
+    } else if (is_word(action, "hold")) {
         model_answer(&model.events, q);
     } else {
         model_answer(b, q);
     }
-    if (is_word(fate, "lose")) {
+    if (is_word(action, "lose")) {
         buf_rewind(b, mark);
         answer_error(b, q, "UNKNOWN the answer is lost");
     }

@@ -40,7 +40,7 @@ int nodes_bind(int fd, const struct sockaddr *to, socklen_t len)
     struct sockaddr_in a;
     uint16_t port;
 
-    function_behind("bind", &real);
+    next_symbol("bind", &real);
     if (to->sa_family != AF_INET) {
         return real(fd, to, len);
     }
@@ -93,7 +93,7 @@ int nodes_connect(int fd, const struct sockaddr *to, socklen_t len)
     int (*real)(int, const struct sockaddr *, socklen_t);
     struct sockaddr_in a;
 
-    function_behind("connect", &real);
+    next_symbol("connect", &real);
     if (to->sa_family != AF_INET) {
         return real(fd, to, len);
     }
@@ -147,7 +147,7 @@ static inline int nodes_setup(void **state)
     struct box *box;
 
     memset(&ports, 0, sizeof ports);
-    (void)stage_setup(state);
+    (void)frozen_setup(state);
     box = *state;
     ports.page = -1;
     ports.server = fake_server_port(box->server);
@@ -161,7 +161,7 @@ static inline int nodes_teardown(void **state)
 {
     page_close();
     assert_int_equal(waitpid(-1, NULL, WNOHANG), -1);
-    return desk_teardown(state);
+    return transcript_teardown(state);
 }
 
 #define WITH_NODES(test) \

@@ -20,17 +20,17 @@ enum {
     STAGE_BEGIN_MS = 1000 * 1000
 };
 
-struct stage {
+struct loop_hooks {
     struct ctl *ctl;
     /* kvctl would wait for so long. True: it does, in real time. */
     bool (*on_wait)(uint64_t ms);
     /* Comes before each turn of a timer that repeats, which is then a quick one. */
-    void (*on_turn)(void);
+    void (*on_tick)(void);
     uv_timer_cb turn;
     uint64_t wait_ms;
 };
 
-static _Thread_local struct stage stage;
+static _Thread_local struct loop_hooks loop_hooks;
 static _Atomic uint64_t stage_ms; /* Since the case began. */
 
 /* Lets time pass, in the calendar as well. */
@@ -41,7 +41,7 @@ static inline void stage_pass(uint64_t ms)
 }
 
 /* It has come when this returns. */
-static inline void stage_signal(int number)
+static inline void signal_self(int number)
 {
     assert_int_equal(pthread_kill(pthread_self(), number), 0);
 }
@@ -59,7 +59,7 @@ static inline bool child_await(void)
 }
 
 /* Sets a pointer to the function that one of ours stands in front of. */
-static inline void function_behind(const char *name, void *out)
+static inline void next_symbol(const char *name, void *out)
 {
     void *found = dlsym(RTLD_NEXT, name);
 
@@ -78,10 +78,10 @@ uint64_t uv_now(const uv_loop_t *loop)
     return STAGE_BEGIN_MS + stage_ms;
 }
 
-static inline void stage_turn(uv_timer_t *timer)
+static inline void hooked_tick(uv_timer_t *timer)
 {
-    stage.on_turn();
-    stage.turn(timer);
+    loop_hooks.on_tick();
+    loop_hooks.turn(timer);
 }
 
 int uv_timer_start(uv_timer_t *handle, uv_timer_cb cb, uint64_t timeout,
@@ -89,37 +89,39 @@ int uv_timer_start(uv_timer_t *handle, uv_timer_cb cb, uint64_t timeout,
 {
     int (*real)(uv_timer_t *, uv_timer_cb, uint64_t, uint64_t);
 
-    function_behind("uv_timer_start", &real);
-    stage.wait_ms = timeout;
-    if (repeat == 0 || stage.on_turn == NULL || cb == stage_turn) {
+    next_symbol("uv_timer_start", &real);
+    loop_hooks.wait_ms = timeout;
+    if (repeat == 0 || loop_hooks.on_tick == NULL || cb == hooked_tick) {
         return real(handle, cb, timeout, repeat);
     }
-    stage.turn = cb;
-    return real(handle, stage_turn, timeout, 1);
+    loop_hooks.turn = cb;
+    return real(handle, hooked_tick, timeout, 1);
 }
 
 int uv_run(uv_loop_t *loop, uv_run_mode mode)
 {
     int (*real)(uv_loop_t *, uv_run_mode);
-    bool is_idle = stage.on_wait != NULL && mode == UV_RUN_ONCE && stage.ctl != NULL &&
-                   (stage.ctl->client == NULL || stage.ctl->client->calls_count == 0);
+    bool is_idle =
+        loop_hooks.on_wait != NULL && mode == UV_RUN_ONCE && loop_hooks.ctl != NULL &&
+        (loop_hooks.ctl->client == NULL || loop_hooks.ctl->client->calls_count == 0);
 
-    function_behind("uv_run", &real);
-    return real(loop, is_idle && !stage.on_wait(stage.wait_ms) ? UV_RUN_NOWAIT : mode);
+    next_symbol("uv_run", &real);
+    return real(loop, is_idle && !loop_hooks.on_wait(loop_hooks.wait_ms) ? UV_RUN_NOWAIT
+                                                                         : mode);
 }
 
 /* The command itself, as a part. */
-static inline int staged(struct ctl *ctl)
+static inline int run_hooked(struct ctl *ctl)
 {
     int status;
 
-    stage.ctl = ctl;
+    loop_hooks.ctl = ctl;
     status = ctl->command->run(ctl);
-    stage.ctl = NULL;
+    loop_hooks.ctl = NULL;
     return status;
 }
 
-static inline int stage_setup(void **state)
+static inline int frozen_setup(void **state)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP};
 
@@ -128,13 +130,14 @@ static inline int stage_setup(void **state)
     }
     signal_set(SIGPIPE, SIG_IGN); /* As in all of kvctl. */
     (void)alarm(RUN_SECONDS_MAX); /* A clock that stands ends no wait. */
-    stage = (struct stage){0};
+    loop_hooks = (struct loop_hooks){0};
     stage_ms = 0;
-    (void)desk_setup(state);
-    desk_shows_files = false;
+    (void)transcript_setup(state);
+    transcript_has_files = false;
     return 0;
 }
 
-#define ON_STAGE(test) cmocka_unit_test_setup_teardown(test, stage_setup, desk_teardown)
+#define WITH_FROZEN_CLOCK(test) \
+    cmocka_unit_test_setup_teardown(test, frozen_setup, transcript_teardown)
 
 #endif

@@ -20,7 +20,7 @@
 
 #include "tests/client/kvctl_box.h"
 
-#define STILL_DATE_MS UINT64_C(1709618828123) /* 2024-03-05T06:07:08.123Z */
+#define MODEL_DATE_MS UINT64_C(1709618828123) /* 2024-03-05T06:07:08.123Z */
 
 enum {
     STILL_BEGIN_MS = 7000 * 1000, /* Of the steady clock. */
@@ -29,9 +29,9 @@ enum {
 };
 
 enum still_pace {
-    STILL_FLIES,  /* A pause is over at once. */
-    STILL_STANDS, /* kvctl waits for a thread, which takes no time. */
-    STILL_GOES,   /* It waits for a process: pauses are real. */
+    TIMERS_SKIP, /* A pause is over at once. */
+    TIMERS_HOLD, /* kvctl waits for a thread, which takes no time. */
+    TIMERS_WAIT, /* It waits for a process: pauses are real. */
 };
 
 static _Atomic uint64_t still_ms; /* Since the command began. */
@@ -67,7 +67,7 @@ int clock_gettime(clockid_t clock_id, struct timespec *tp)
     if (clock_id != CLOCK_REALTIME) {
         return (int)syscall(SYS_clock_gettime, clock_id, tp);
     }
-    ms = STILL_DATE_MS + still_ms;
+    ms = MODEL_DATE_MS + still_ms;
     *tp = (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000 * 1000};
     return 0;
 }
@@ -83,9 +83,9 @@ int uv_timer_start(uv_timer_t *handle, uv_timer_cb cb, uint64_t timeout,
     memcpy((void *)&real, (void *)&found, sizeof real);
     if (handle->data != NULL) {
         timeout = timeout < STILL_SHORT_MS ? timeout : STILL_NEVER_MS;
-    } else if (pace != STILL_STANDS) {
+    } else if (pace != TIMERS_HOLD) {
         still_pass(timeout);
-        timeout = pace == STILL_FLIES ? 0 : timeout;
+        timeout = pace == TIMERS_SKIP ? 0 : timeout;
     }
     return real(handle, cb, timeout, repeat);
 }

@@ -25,7 +25,7 @@ struct nonces {
 };
 
 /* Puts a text in place of `len` bytes, which are no fewer. */
-static inline void vague_put(char *at, size_t len, const char *text)
+static inline void replace_span(char *at, size_t len, const char *text)
 {
     size_t used = strlen(text);
 
@@ -50,7 +50,7 @@ static inline char nonce_letter(struct nonces *n, const char *nonce)
 }
 
 /* In requests: '3 NONCE' as '3 A', or as 'PID A'; the present time as 'NOW'. */
-static inline void vague_proofs(char *text, struct nonces *n, bool has_pid)
+static inline void mask_proofs(char *text, struct nonces *n, bool has_pid)
 {
     for (char *at = text; (at = strchr(at, '\'')) != NULL;) {
         size_t digits = strspn(++at, DIGITS);
@@ -58,21 +58,21 @@ static inline void vague_proofs(char *text, struct nonces *n, bool has_pid)
 
         if (digits == NOW_DIGITS && *behind == '\'' &&
             ctl_clock_ms() - strtoull(at, NULL, 10) < NOW_OFF_MS_MAX) {
-            vague_put(at, digits, "NOW");
+            replace_span(at, digits, "NOW");
         } else if (digits > 0 && *behind == ' ' &&
                    strspn(behind + 1, DIGITS "abcdef") == NONCE_DIGITS) {
             char name[NONCE_DIGITS];
 
             (void)snprintf(name, sizeof name, "%.*s %c", has_pid ? 3 : (int)digits,
                            has_pid ? "PID" : at, nonce_letter(n, behind + 1));
-            vague_put(at, digits + 1 + NONCE_DIGITS, name);
+            replace_span(at, digits + 1 + NONCE_DIGITS, name);
         }
     }
 }
 
 /* In the requests from `begin` on: the number behind the first one's node as S, unless
  * it is 0. */
-static inline void vague_secret(struct buf *requests, size_t begin)
+static inline void mask_secret(struct buf *requests, size_t begin)
 {
     char *at;
 
@@ -83,14 +83,14 @@ static inline void vague_secret(struct buf *requests, size_t begin)
         at += *at != '\0';
     }
     if (*at >= '1' && *at <= '9') {
-        vague_put(at, strspn(at, DIGITS), "S");
+        replace_span(at, strspn(at, DIGITS), "S");
     }
     buf_rewind(requests, begin + strlen((char *)requests->data + begin));
 }
 
 /* In output: numbers with so many places as T, as are those of JSON that are named
  * _ms, or _us and not 0. Many blanks are one. */
-static inline void vague_times(char *text, size_t places)
+static inline void mask_times(char *text, size_t places)
 {
     for (char *at = text; *at != '\0'; at++) {
         bool is_named = strncmp(at, "_ms\":", 5) == 0 ||
@@ -98,17 +98,17 @@ static inline void vague_times(char *text, size_t places)
         size_t digits;
 
         if (is_named && strspn(at + 5, DIGITS) > 0) {
-            vague_put(at + 5, strspn(at + 5, DIGITS), "T");
+            replace_span(at + 5, strspn(at + 5, DIGITS), "T");
         }
         if (*at != ' ') {
             continue;
         }
-        vague_put(at, strspn(at, " "), " ");
+        replace_span(at, strspn(at, " "), " ");
         digits = strspn(at + 1, DIGITS);
         if (digits > 0 && at[1 + digits] == '.' &&
             strspn(at + 2 + digits, DIGITS) == places &&
             at[2 + digits + places] != '.') {
-            vague_put(at + 1, digits + 1 + places, "T");
+            replace_span(at + 1, digits + 1 + places, "T");
         }
     }
 }

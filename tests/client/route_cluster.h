@@ -47,7 +47,7 @@ static inline struct kv_options cluster_options(struct cluster *c)
     return options;
 }
 
-static inline int setup(void **state)
+static inline int cluster_setup(void **state)
 {
     static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     static struct cluster clusters[1];
@@ -71,7 +71,7 @@ static inline int setup(void **state)
     return 0;
 }
 
-static inline int teardown(void **state)
+static inline int cluster_teardown(void **state)
 {
     struct cluster *c = *state;
 
@@ -84,7 +84,8 @@ static inline int teardown(void **state)
     return 0;
 }
 
-#define WITH_CLUSTER(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+#define WITH_CLUSTER(test) \
+    cmocka_unit_test_setup_teardown(test, cluster_setup, cluster_teardown)
 
 /* Runs the loop until the client has a map of that epoch. */
 static inline void wait_for_map(struct cluster *c, uint64_t epoch)

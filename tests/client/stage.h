@@ -2,7 +2,7 @@
  *
  *   kv_start(stage.client, ...);
  *   EXPECT("1< kv.get k\n");             all that has happened since the last time
- *   say_error(1, KV_EBUSY, "later");     node 1 answers its oldest request
+ *   fx_reply_error(1, KV_EBUSY, "later");     node 1 answers its oldest request
  *   AFTER(20, "1< kv.get k\n");          nothing for 19 ms, and then that
  *
  * Definitions, not declarations: include it in one file of a program, and use no
@@ -17,19 +17,19 @@
 #include "tests/client/stage_uv.h"
 
 #if defined(__SANITIZE_THREAD__)
-#define STAGE_HAS_FAULTS 0 /* ThreadSanitizer takes memory before it can watch. */
+#define FX_HAS_FAULTS 0 /* ThreadSanitizer takes memory before it can watch. */
 #elif defined(__has_feature)
-#define STAGE_HAS_FAULTS !__has_feature(thread_sanitizer)
+#define FX_HAS_FAULTS !__has_feature(thread_sanitizer)
 #else
-#define STAGE_HAS_FAULTS 1
+#define FX_HAS_FAULTS 1
 #endif
 
-#if STAGE_HAS_FAULTS
+#if FX_HAS_FAULTS
 #include "tests/lib/fault_malloc.h"
 
 static bool malloc_fails(void)
 {
-    return stage.fails_in > 0 && stage.is_busy == 0 && --stage.fails_in == 0;
+    return fx.fail_alloc_in > 0 && fx.depth == 0 && --fx.fail_alloc_in == 0;
 }
 #endif
 
@@ -38,146 +38,146 @@ static bool malloc_fails(void)
 #define NODE3 "127.0.0.1:7003"
 
 enum {
-    STAGE_CLUSTER = 0xc1,
-    STAGE_DEADLINE_MS = 8000,
-    STAGE_CONNECT_MS = 700,
-    STAGE_BYTES_MAX = 128 * 1024 * 1024,
-    STAGE_SHOWN_MAX = 24, /* Of more bytes only their number is shown. */
+    FX_CLUSTER = 0xc1,
+    FX_DEADLINE_MS = 8000,
+    FX_CONNECT_MS = 700,
+    FX_BYTES_MAX = 128 * 1024 * 1024,
+    FX_SHOWN_MAX = 24, /* Of more bytes only their number is shown. */
 };
 
 /* ---- what is shown ---- */
 
-static inline void show_bytes(const char *name, struct kv_bytes bytes)
+static inline void trace_bytes(const char *name, struct kv_bytes bytes)
 {
-    if (bytes.len > STAGE_SHOWN_MAX) {
-        SAY(" %s(%zu bytes)", name, bytes.len);
+    if (bytes.len > FX_SHOWN_MAX) {
+        TRACE(" %s(%zu bytes)", name, bytes.len);
     } else if (bytes.len > 0) {
-        SAY(" %s%.*s", name, (int)bytes.len, (const char *)bytes.data);
+        TRACE(" %s%.*s", name, (int)bytes.len, (const char *)bytes.data);
     }
 }
 
-static inline void show_number(const char *name, uint64_t number)
+static inline void trace_number(const char *name, uint64_t number)
 {
     if (number != 0) {
-        SAY(" %s=%llu", name, (unsigned long long)number);
+        TRACE(" %s=%llu", name, (unsigned long long)number);
     }
 }
 
 /* " @1:5,2:7" */
-static inline void show_pos(struct kv_bytes pos)
+static inline void trace_pos(struct kv_bytes pos)
 {
     const char *before = " @";
 
-    if (!token_is_valid(pos, STAGE_CLUSTER)) {
-        show_bytes("@", pos);
+    if (!token_is_valid(pos, FX_CLUSTER)) {
+        trace_bytes("@", pos);
         return;
     }
     for (uint32_t group = 0; group < 8; group++) {
         if (token_rev(pos, group) != 0) {
-            SAY("%s%u:%llu", before, group, (unsigned long long)token_rev(pos, group));
+            TRACE("%s%u:%llu", before, group,
+                  (unsigned long long)token_rev(pos, group));
             before = ",";
         }
     }
 }
 
-static inline void show_txn(const struct rpc_request *q)
+static inline void trace_txn(const struct rpc_request *q)
 {
     for (uint32_t i = 0; i < q->txn[0].count; i++) {
         struct rpc_txn_compare c;
 
         rpc_txn_compare_get(&q->txn[0], i, &c);
-        show_bytes("if ", c.key);
-        SAY(" %s %s %llu;", rpc_txn_what_name(c.what), rpc_txn_test_name(c.test),
-            (unsigned long long)c.rev);
+        trace_bytes("if ", c.key);
+        TRACE(" %s %s %llu;", rpc_txn_what_name(c.what), rpc_txn_test_name(c.test),
+              (unsigned long long)c.rev);
     }
     for (uint32_t i = 0; i < q->txn[1].count; i++) {
         struct rpc_txn_op op;
 
         rpc_txn_op_get(&q->txn[1], i, &op);
-        SAY(" %s", rpc_txn_verb_name(op.verb));
-        show_bytes("", op.key);
-        show_bytes("", op.value);
-        SAY(";");
+        TRACE(" %s", rpc_txn_verb_name(op.verb));
+        trace_bytes("", op.key);
+        trace_bytes("", op.value);
+        TRACE(";");
     }
 }
 
-static inline void show_request(uint32_t node, const struct rpc_request *q)
+static inline void trace_request(uint32_t node, const struct rpc_request *q)
 {
     const struct rpc_options *o = &q->options;
 
-    SAY("%u< %s", node, rpc_method_name(q->method));
+    TRACE("%u< %s", node, rpc_method_name(q->method));
     if (q->method == RPC_KV_TXN) {
-        show_txn(q);
+        trace_txn(q);
     } else {
-        show_bytes("", q->is_range ? q->begin : q->key);
+        trace_bytes("", q->is_range ? q->begin : q->key);
     }
-    show_bytes("to ", q->end);
-    show_bytes("", q->value);
-    show_number("watch", q->watch);
-    show_number("prefix", o->prefix);
-    show_number("prev", o->prev);
-    show_number("ttl", o->ttl);
-    show_number("only", o->only);
-    show_number("group", o->group);
-    show_pos(o->pos);
-    show_number("fill", o->fill);
-    show_number("fill_ms", o->fill_ms);
-    show_number("early_ms", o->early_ms);
-    show_number("wait_ms", o->wait_ms);
-    show_number("ttl_ms", o->ttl_ms);
-    show_number("leaders", o->leaders);
-    show_bytes("user=", o->user);
-    show_bytes("secret=", o->secret);
-    show_number("deadline_ms", stage.shows_deadlines ? o->deadline_ms : 0);
+    trace_bytes("to ", q->end);
+    trace_bytes("", q->value);
+    trace_number("watch", q->watch);
+    trace_number("prefix", o->prefix);
+    trace_number("prev", o->prev);
+    trace_number("ttl", o->ttl);
+    trace_number("only", o->only);
+    trace_number("group", o->group);
+    trace_pos(o->pos);
+    trace_number("fill", o->fill);
+    trace_number("fill_ms", o->fill_ms);
+    trace_number("early_ms", o->early_ms);
+    trace_number("wait_ms", o->wait_ms);
+    trace_number("ttl_ms", o->ttl_ms);
+    trace_number("leaders", o->leaders);
+    trace_bytes("user=", o->user);
+    trace_bytes("secret=", o->secret);
+    trace_number("deadline_ms", fx.traces_deadlines ? o->deadline_ms : 0);
     if (o->level != RPC_LINEARIZABLE) {
-        SAY(" %s", rpc_level_name(o->level));
+        TRACE(" %s", rpc_level_name(o->level));
     }
-    SAY("\n");
+    TRACE("\n");
 }
 
-static inline void show_result(const char *name, const struct kv_result *r)
+static inline void trace_result(const char *name, const struct kv_result *r)
 {
-    SAY("%s: %s%s", name, kv_errname(r->error),
-        r->outcome == KV_UNKNOWN ? " unknown" : "");
+    TRACE("%s: %s%s", name, kv_errname(r->error),
+          r->outcome == KV_UNKNOWN ? " unknown" : "");
     assert_int_equal(r->outcome == KV_DONE, r->error == 0);
     assert_non_null(r->endpoint);
     if (r->text[0] != '\0') {
-        SAY(" \"%s\"", r->text);
+        TRACE(" \"%s\"", r->text);
     }
-    show_number("found", r->found);
-    show_number("swapped", r->swapped);
-    show_bytes("value=", kv_bytes(r->value.data, r->value.len));
-    show_number("rev", r->rev);
-    show_number("ttl_ms", r->ttl_ms);
-    show_number("succeeded", r->succeeded);
-    show_number("number", (uint64_t)r->number);
-    show_number("results", r->results_count);
-    show_number("runs", r->runs);
-    SAY("\n");
+    trace_number("found", r->found);
+    trace_number("swapped", r->swapped);
+    trace_bytes("value=", kv_bytes(r->value.data, r->value.len));
+    trace_number("rev", r->rev);
+    trace_number("ttl_ms", r->ttl_ms);
+    trace_number("succeeded", r->succeeded);
+    trace_number("number", (uint64_t)r->number);
+    trace_number("results", r->results_count);
+    trace_number("runs", r->runs);
+    TRACE("\n");
 }
 
 /* ctx: the name of the call. */
-static inline void stage_on_done(struct kv_client *c, const struct kv_result *r,
-                                 void *ctx)
+static inline void fx_on_done(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c;
-    show_result(ctx, r);
+    trace_result(ctx, r);
 }
 
-static inline void stage_on_log(void *ctx, enum kv_log_level level, const char *line)
+static inline void fx_on_log(void *ctx, enum kv_log_level level, const char *line)
 {
     (void)ctx;
     if (level != KV_LOG_DEBUG) {
-        SAY("%s: %s\n", level == KV_LOG_WARN ? "warn" : "info", line);
+        TRACE("%s: %s\n", level == KV_LOG_WARN ? "warn" : "info", line);
     }
 }
 
 /* ---- what nodes say ---- */
 
 /* The client reads these bytes, or an error of libuv if there are none. */
-static inline void stage_deliver(uint32_t node, struct kv_bytes bytes, int error)
+static inline void fx_deliver(uint32_t node, struct kv_bytes bytes, int error)
 {
-    struct stage_node *n = &stage.nodes[node];
+    struct fx_node *n = &fx.nodes[node];
 
     assert_non_null(n->reader);
     do {
@@ -193,104 +193,104 @@ static inline void stage_deliver(uint32_t node, struct kv_bytes bytes, int error
 }
 
 /* Sends what stands in stage.b. */
-static inline void stage_send(uint32_t node)
+static inline void fx_send(uint32_t node)
 {
-    struct tls *tls = stage.nodes[node].auth.tls;
+    struct tls *tls = fx.nodes[node].auth.tls;
     struct buf sealed;
 
-    buf_init(&sealed, STAGE_BYTES_MAX);
-    stage.is_busy++;
+    buf_init(&sealed, FX_BYTES_MAX);
+    fx.depth++;
     if (tls != NULL) {
-        assert_int_equal(tls_seal(tls, buf_bytes(&stage.b), &sealed), 0);
+        assert_int_equal(tls_seal(tls, buf_bytes(&fx.out), &sealed), 0);
     } else {
-        buf_append_bytes(&sealed, buf_bytes(&stage.b));
+        buf_append_bytes(&sealed, buf_bytes(&fx.out));
     }
-    stage.is_busy--;
-    buf_reset(&stage.b);
-    stage_deliver(node, buf_bytes(&sealed), 0);
+    fx.depth--;
+    buf_reset(&fx.out);
+    fx_deliver(node, buf_bytes(&sealed), 0);
     buf_close(&sealed);
 }
 
 /* The msgid of its oldest request, which it is about to answer. */
-static inline uint32_t stage_asked(uint32_t node)
+static inline uint32_t fx_pop_request(uint32_t node)
 {
-    struct stage_node *n = &stage.nodes[node];
+    struct fx_node *n = &fx.nodes[node];
     uint32_t msgid;
 
-    (void)stage_run();
-    if (n->asked_count == 0) {
+    (void)fx_run();
+    if (n->pending_count == 0) {
         fail_msg("node %u was not asked; since the last look:\n%s", node,
-                 stage.log.text);
+                 fx.trace.text);
     }
-    msgid = n->asked[0];
-    memmove(n->asked, n->asked + 1, --n->asked_count * sizeof n->asked[0]);
+    msgid = n->pending[0];
+    memmove(n->pending, n->pending + 1, --n->pending_count * sizeof n->pending[0]);
     return msgid;
 }
 
-static inline struct rpc_at stage_at(uint32_t node)
+static inline struct rpc_at fx_at(uint32_t node)
 {
     return (struct rpc_at){.group = 1, .node = node, .rev = 9, .term = 3};
 }
 
-static inline struct rpc_hello stage_hello(uint32_t node)
+static inline struct rpc_hello fx_hello(uint32_t node)
 {
     return (struct rpc_hello){.server = kv_bytes_str("kvd"),
                               .version = kv_bytes_str("0.1.0"),
                               .proto = RPC_PROTO,
                               .node = node,
-                              .cluster = STAGE_CLUSTER,
+                              .cluster = FX_CLUSTER,
                               .time_ms = 1};
 }
 
-static inline void say_hello(uint32_t node)
+static inline void fx_reply_hello(uint32_t node)
 {
-    const struct rpc_hello hello = stage_hello(node);
-    const struct rpc_at at = stage_at(node);
+    const struct rpc_hello hello = fx_hello(node);
+    const struct rpc_at at = fx_at(node);
 
-    rpc_reply_hello(&stage.b, stage_asked(node), &at, &hello);
-    stage_send(node);
+    rpc_reply_hello(&fx.out, fx_pop_request(node), &at, &hello);
+    fx_send(node);
 }
 
-static inline void say_error(uint32_t node, int code, const char *text)
+static inline void fx_reply_error(uint32_t node, int code, const char *text)
 {
     struct rpc_error error;
 
     (void)rpc_error_set(&error, code, "%s", text);
-    rpc_reply_error(&stage.b, stage_asked(node), &error);
-    stage_send(node);
+    rpc_reply_error(&fx.out, fx_pop_request(node), &error);
+    fx_send(node);
 }
 
 /* value NULL: there is none. Its revision is 4. */
-static inline void say_got(uint32_t node, const char *value, uint64_t fill)
+static inline void fx_reply_get(uint32_t node, const char *value, uint64_t fill)
 {
     const struct rpc_item item = {.value = kv_bytes_str(value != NULL ? value : ""),
                                   .rev = 4};
-    struct rpc_at at = stage_at(node);
+    struct rpc_at at = fx_at(node);
 
     at.fill = fill;
-    rpc_reply_get(&stage.b, stage_asked(node), &at, value != NULL ? &item : NULL);
-    stage_send(node);
+    rpc_reply_get(&fx.out, fx_pop_request(node), &at, value != NULL ? &item : NULL);
+    fx_send(node);
 }
 
 /* Its revision is 6. */
-static inline void say_put(uint32_t node)
+static inline void fx_reply_put(uint32_t node)
 {
-    const struct rpc_at at = stage_at(node);
+    const struct rpc_at at = fx_at(node);
 
-    rpc_reply_put(&stage.b, stage_asked(node), &at, 6);
-    stage_send(node);
+    rpc_reply_put(&fx.out, fx_pop_request(node), &at, 6);
+    fx_send(node);
 }
 
-static inline void stage_drop(uint32_t node)
+static inline void fx_disconnect(uint32_t node)
 {
-    (void)stage_run();
-    stage_deliver(node, kv_bytes(NULL, 0), UV_EOF);
+    (void)fx_run();
+    fx_deliver(node, kv_bytes(NULL, 0), UV_EOF);
 }
 
 /* The rest of a write has gone out, or has not. */
-static inline void stage_written(uint32_t node, int status)
+static inline void fx_complete_write(uint32_t node, int status)
 {
-    struct stage_node *n = &stage.nodes[node];
+    struct fx_node *n = &fx.nodes[node];
     struct stream *write = n->write;
 
     assert_non_null(write);
@@ -300,184 +300,185 @@ static inline void stage_written(uint32_t node, int status)
 }
 
 /* Opens what has come sealed. True: TLS had something to answer. */
-static inline bool stage_node_open(uint32_t node)
+static inline bool node_decrypt(uint32_t node)
 {
-    struct stage_node *n = &stage.nodes[node];
-    bool goes_on, has_answer;
+    struct fx_node *n = &fx.nodes[node];
+    bool stays_open, has_answer;
     struct buf out;
 
     if (n->auth.tls == NULL || n->in.len == n->in_plain) {
         return false;
     }
-    buf_init(&out, STAGE_BYTES_MAX);
-    stage.is_busy++;
-    goes_on = fake_auth_take(&n->auth, &n->in, n->in_plain, &out);
-    stage.is_busy--;
+    buf_init(&out, FX_BYTES_MAX);
+    fx.depth++;
+    stays_open = fake_auth_take(&n->auth, &n->in, n->in_plain, &out);
+    fx.depth--;
     n->in_plain = n->in.len;
-    has_answer = out.len > 0 || !goes_on;
+    has_answer = out.len > 0 || !stays_open;
     if (has_answer) {
-        stage_deliver(node, buf_bytes(&out), UV_EOF);
+        fx_deliver(node, buf_bytes(&out), UV_EOF);
     }
     buf_close(&out);
     return has_answer;
 }
 
-static bool stage_node_read(uint32_t node)
+static bool fx_node_read(uint32_t node)
 {
-    struct stage_node *n = &stage.nodes[node];
-    const struct rpc_hello hello = stage_hello(node);
-    const struct rpc_at at = stage_at(node);
+    struct fx_node *n = &fx.nodes[node];
+    const struct rpc_hello hello = fx_hello(node);
+    const struct rpc_at at = fx_at(node);
     struct rpc_error error = {0};
     struct rpc_request q;
     struct scan scan;
-    bool is_greeting;
+    bool is_auto_hello;
     size_t used = 0;
 
-    if (stage_node_open(node)) {
+    if (node_decrypt(node)) {
         return true;
     }
     scan_init(&scan, &scan_limits_request);
     if (n->in.len == 0 || scan_feed(&scan, n->in.data, n->in.len, &used) != 0) {
         return false;
     }
-    stage.is_busy++;
+    fx.depth++;
     assert_int_equal(
-        rpc_request_decode(&stage.decoder, kv_bytes(n->in.data, used), &q, &error), 0);
-    stage.is_busy--;
-    is_greeting = q.method == RPC_HELLO && q.options.deadline_ms == 0 && !n->is_mute;
-    if (!is_greeting || stage.shows_sockets) {
-        show_request(node, &q);
+        rpc_request_decode(&fx.decoder, kv_bytes(n->in.data, used), &q, &error), 0);
+    fx.depth--;
+    is_auto_hello =
+        q.method == RPC_HELLO && q.options.deadline_ms == 0 && !n->has_manual_hello;
+    if (!is_auto_hello || fx.traces_sockets) {
+        trace_request(node, &q);
     }
-    if (is_greeting && n->auth.tls != NULL) {
-        fake_auth_hello(&n->auth, &q, hello, &stage.b);
-    } else if (is_greeting) {
-        rpc_reply_hello(&stage.b, q.msgid, &at, &hello);
+    if (is_auto_hello && n->auth.tls != NULL) {
+        fake_auth_hello(&n->auth, &q, hello, &fx.out);
+    } else if (is_auto_hello) {
+        rpc_reply_hello(&fx.out, q.msgid, &at, &hello);
     } else {
-        KV_ASSERT(n->asked_count < STAGE_ASKED);
-        n->asked[n->asked_count++] = q.msgid;
+        KV_ASSERT(n->pending_count < FX_PENDING_MAX);
+        n->pending[n->pending_count++] = q.msgid;
     }
     memmove(n->in.data, n->in.data + used, n->in.len - used);
     n->in.len -= used;
     n->in_plain = n->in.len;
-    if (is_greeting) {
-        stage_send(node);
+    if (is_auto_hello) {
+        fx_send(node);
     }
     return true;
 }
 
 /* ---- time, and what has happened ---- */
 
-static inline void stage_pass(uint64_t ms)
+static inline void fx_advance(uint64_t ms)
 {
-    uint64_t until = stage.now + ms;
+    uint64_t until = fx.now + ms;
 
-    (void)stage_run();
-    while (stage.now < until) {
-        const struct stage_timer *next = stage_timer_next();
+    (void)fx_run();
+    while (fx.now < until) {
+        const struct fx_timer *next = fx_timer_next();
 
-        stage.now = next != NULL ? KV_MIN(next->at, until) : until;
-        (void)stage_run();
+        fx.now = next != NULL ? KV_MIN(next->at, until) : until;
+        (void)fx_run();
     }
 }
 
 /* Lets all happen that is due, and passes over it. */
-static inline void stage_forget(void)
+static inline void fx_clear_trace(void)
 {
-    (void)stage_run();
-    stage.log.len = 0;
-    stage.log.text[0] = '\0';
+    (void)fx_run();
+    fx.trace.len = 0;
+    fx.trace.text[0] = '\0';
 }
 
-static inline void stage_expect(const char *lines, const char *file, int line)
+static inline void fx_expect(const char *lines, const char *file, int line)
 {
-    (void)stage_run();
-    _assert_string_equal(stage.log.text, lines, file, line);
-    stage_forget();
+    (void)fx_run();
+    _assert_string_equal(fx.trace.text, lines, file, line);
+    fx_clear_trace();
 }
 
-#define EXPECT(lines) stage_expect(lines, __FILE__, __LINE__)
+#define EXPECT(lines) fx_expect(lines, __FILE__, __LINE__)
 #define AFTER(ms, lines) \
-    (stage_pass((uint64_t)(ms)-1), EXPECT(""), stage_pass(1), EXPECT(lines))
+    (fx_advance((uint64_t)(ms)-1), EXPECT(""), fx_advance(1), EXPECT(lines))
 
 /* The pause that the client draws next, if it draws from 1 to `top`. */
-static inline uint64_t stage_draw(uint64_t top)
+static inline uint64_t fx_next_backoff(uint64_t top)
 {
-    struct prng prng = stage.client->prng;
+    struct prng prng = fx.client->prng;
 
     return prng_between(&prng, 1, top);
 }
 
 /* ---- the client ---- */
 
-static inline struct kv_options stage_options(const char *endpoints)
+static inline struct kv_options fx_options(const char *endpoints)
 {
     struct kv_options options;
 
     kv_options_init(&options);
-    options.loop = &stage.loop;
+    options.loop = &fx.loop;
     options.endpoints = endpoints;
     options.routing = KV_ROUTE_ENDPOINTS;
-    options.deadline_ms = STAGE_DEADLINE_MS;
-    options.connect_ms = STAGE_CONNECT_MS;
+    options.deadline_ms = FX_DEADLINE_MS;
+    options.connect_ms = FX_CONNECT_MS;
     options.seed = 1;
     options.sessions = KV_SESSIONS_OFF;
     options.jitter = KV_JITTER_NONE;
     return options;
 }
 
-static inline void stage_free(void)
+static inline void fx_free_client(void)
 {
-    struct kv_client *c = stage.client;
+    struct kv_client *c = fx.client;
 
-    stage.client = NULL;
+    fx.client = NULL;
     kv_free(c);
 }
 
 /* Replaces the client. */
-static inline void stage_client(const struct kv_options *options)
+static inline void fx_new_client(const struct kv_options *options)
 {
-    stage_free();
-    stage_forget();
-    assert_int_equal(stage.handles, 0);
-    assert_int_equal(kv_new(options, &stage.client), 0);
+    fx_free_client();
+    fx_clear_trace();
+    assert_int_equal(fx.handles, 0);
+    assert_int_equal(kv_new(options, &fx.client), 0);
 }
 
-static inline void stage_start(const char *name, struct kv_request request)
+static inline void fx_start(const char *name, struct kv_request request)
 {
-    assert_int_equal(kv_start(stage.client, request, stage_on_done, (void *)name), 0);
+    assert_int_equal(kv_start(fx.client, request, fx_on_done, (void *)name), 0);
 }
 
-static inline int stage_setup(void **state)
+static inline int fx_setup(void **state)
 {
-    const struct kv_options options = stage_options(NODE1);
+    const struct kv_options options = fx_options(NODE1);
 
     (void)state;
-    memset(&stage, 0, sizeof stage);
-    stage.now = STAGE_BEGIN;
-    for (uint32_t node = 0; node <= STAGE_NODES; node++) {
-        buf_init(&stage.nodes[node].in, STAGE_BYTES_MAX);
+    memset(&fx, 0, sizeof fx);
+    fx.now = FX_BEGIN_MS;
+    for (uint32_t node = 0; node <= FX_NODES; node++) {
+        buf_init(&fx.nodes[node].in, FX_BYTES_MAX);
     }
-    buf_init(&stage.b, STAGE_BYTES_MAX);
-    assert_int_equal(buf_grow(&stage.b, 65536), 0);
-    assert_int_equal(rpc_decoder_init(&stage.decoder), 0);
-    stage_client(&options);
+    buf_init(&fx.out, FX_BYTES_MAX);
+    assert_int_equal(buf_grow(&fx.out, 65536), 0);
+    assert_int_equal(rpc_decoder_init(&fx.decoder), 0);
+    fx_new_client(&options);
     return 0;
 }
 
-static inline int stage_teardown(void **state)
+static inline int fx_teardown(void **state)
 {
     (void)state;
-    stage.fails_in = 0;
-    stage.shows_nothing = true;
-    stage_free();
-    (void)stage_run();
-    assert_int_equal(stage.handles, 0);
-    assert_int_equal(stage.lookups, 0);
-    buf_close(&stage.b);
-    rpc_decoder_close(&stage.decoder);
+    fx.fail_alloc_in = 0;
+    fx.traces_nothing = true;
+    fx_free_client();
+    (void)fx_run();
+    assert_int_equal(fx.handles, 0);
+    assert_int_equal(fx.lookups, 0);
+    buf_close(&fx.out);
+    rpc_decoder_close(&fx.decoder);
     return 0;
 }
 
-#define STAGED(test) cmocka_unit_test_setup_teardown(test, stage_setup, stage_teardown)
+#define WITH_FAKE_UV(test) cmocka_unit_test_setup_teardown(test, fx_setup, fx_teardown)
 
 #endif

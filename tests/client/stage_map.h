@@ -9,23 +9,23 @@
 
 /* groups: the nodes of group 1, 2 ... as digits, "123 23"; the first one leads. `meta`
  * is on node 1. */
-static inline void say_map(uint32_t node, uint32_t nodes_count, const char *groups)
+static inline void fx_reply_map(uint32_t node, uint32_t nodes_count, const char *groups)
 {
-    const struct rpc_at at = stage_at(node);
-    const uint32_t msgid = stage_asked(node);
+    const struct rpc_at at = fx_at(node);
+    const uint32_t msgid = fx_pop_request(node);
     uint32_t leaders[KV_GROUPS_MAX] = {1};
     struct map *map;
 
-    stage.is_busy++;
+    fx.depth++;
     map = kv_mem_zalloc(sizeof *map);
     assert_non_null(map);
-    map_init(map, STAGE_CLUSTER);
+    map_init(map, FX_CLUSTER);
     map->epoch = 5;
     map->vnodes = KV_VNODES_DEFAULT;
     map->nodes_count = nodes_count;
     for (uint32_t i = 0; i < nodes_count; i++) {
         map->nodes[i] = (struct map_node){.id = i + 1,
-                                          .client_port = (uint16_t)(STAGE_PORT + i + 1),
+                                          .client_port = (uint16_t)(FX_PORT + i + 1),
                                           .peer_port = 1,
                                           .host = "127.0.0.1"};
     }
@@ -51,10 +51,10 @@ static inline void say_map(uint32_t node, uint32_t nodes_count, const char *grou
         assert_int_equal(map_derive_slots(map, &scratch), 0);
         arena_close(&scratch);
     }
-    rpc_reply_map(&stage.b, msgid, &at, map, leaders);
+    rpc_reply_map(&fx.out, msgid, &at, map, leaders);
     kv_mem_free(map);
-    stage.is_busy--;
-    stage_send(node);
+    fx.depth--;
+    fx_send(node);
 }
 
 #endif

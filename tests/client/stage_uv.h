@@ -21,23 +21,23 @@
 #include "tests/lib/fake_server_auth.h"
 
 enum {
-    STAGE_NODES = 6,
-    STAGE_PORT = 7000,
-    STAGE_HANDLES = 64,
-    STAGE_ASKED = 64,
-    STAGE_TURNS = 2000,   /* At one moment; more is a loop without an end. */
-    STAGE_HANGS = 1,      /* For `dialled`: it is never answered. */
-    STAGE_BEGIN = 500000, /* The clock, ms. */
+    FX_NODES = 6,
+    FX_PORT = 7000,
+    FX_HANDLES = 64,
+    FX_PENDING_MAX = 64,
+    FX_CALLBACKS_MAX = 2000, /* At one moment; more is a loop without an end. */
+    FX_HANGS = 1,            /* For `dialled`: it is never answered. */
+    FX_BEGIN_MS = 500000,    /* The clock, ms. */
 };
 
-struct stage_node {
+struct fx_node {
     /* How it behaves. */
-    int dialled;           /* What comes of it: 0, an error of libuv, STAGE_HANGS. */
-    bool is_mute;          /* The test answers the first hello. */
-    bool is_deaf;          /* It does not even read. */
-    size_t takes;          /* Bytes of a write that go at once; 0: all. */
-    int write_error;       /* Of stream_try_write(); 0. */
-    struct fake_lock lock; /* Of connections from now on. */
+    int connect_result;     /* What comes of it: 0, an error of libuv, FX_HANGS. */
+    bool has_manual_hello;  /* The test answers the first hello. */
+    bool is_stalled;        /* It does not even read. */
+    size_t write_bytes_max; /* Bytes of a write that go at once; 0: all. */
+    int write_error;        /* Of stream_try_write(); 0. */
+    struct fake_lock lock;  /* Of connections from now on. */
     /* Its one connection. */
     uv_tcp_t *tcp;
     uv_connect_t *connect;
@@ -48,11 +48,11 @@ struct stage_node {
     struct buf in;
     size_t in_plain; /* Bytes of it that are not sealed. */
     struct fake_auth auth;
-    uint32_t asked[STAGE_ASKED]; /* What it has not answered, the oldest first. */
-    uint32_t asked_count;
+    uint32_t pending[FX_PENDING_MAX]; /* What it has not answered, the oldest first. */
+    uint32_t pending_count;
 };
 
-struct stage_timer {
+struct fx_timer {
     uv_timer_t *timer; /* NULL: free. */
     uv_timer_cb callback;
     uint64_t at, repeat, order;
@@ -60,38 +60,38 @@ struct stage_timer {
 
 static struct {
     uint64_t now;
-    struct result_text log;
-    bool shows_sockets, shows_deadlines, shows_nothing;
-    struct stage_node nodes[STAGE_NODES + 1];
-    struct stage_timer timers[STAGE_HANDLES];
+    struct result_text trace;
+    bool traces_sockets, traces_deadlines, traces_nothing;
+    struct fx_node nodes[FX_NODES + 1];
+    struct fx_timer timers[FX_HANDLES];
     uint64_t timers_order;
     uv_prepare_t *prepare;
     uv_prepare_cb on_prepare;
     uv_idle_t *idle;
     uv_idle_cb on_idle;
-    uv_handle_t *closing[STAGE_HANDLES];
-    uv_close_cb on_closed[STAGE_HANDLES];
+    uv_handle_t *closing[FX_HANDLES];
+    uv_close_cb on_closed[FX_HANDLES];
     uint32_t closing_count, handles;
     uv_getaddrinfo_t *lookup; /* The test ends it. */
     uv_getaddrinfo_cb on_lookup;
     uint32_t lookups; /* Whose lists were not given back. */
     /* The next call of this name fails, once. */
     int init_error, connect_error, read_error, write_error, lookup_error;
-    void (*answers)(void); /* For node 1, while the client blocks. */
-    uint32_t fails_in;     /* Takings of memory; 0: none fails. */
-    uint32_t is_busy;      /* The stage's own memory does not fail. */
+    void (*on_block)(void); /* For node 1, while the client blocks. */
+    uint32_t fail_alloc_in; /* Takings of memory; 0: none fails. */
+    uint32_t depth;         /* The stage's own memory does not fail. */
     uv_loop_t loop;
     struct kv_client *client;
     struct rpc_decoder decoder;
-    struct buf b; /* What a node is about to say. */
-} stage;
+    struct buf out; /* What a node is about to say. */
+} fx;
 
-#define SAY(...) (stage.shows_nothing ? (void)0 : text_add(&stage.log, __VA_ARGS__))
+#define TRACE(...) (fx.traces_nothing ? (void)0 : text_add(&fx.trace, __VA_ARGS__))
 
 /* False: it has nothing to read. */
-static bool stage_node_read(uint32_t node);
+static bool fx_node_read(uint32_t node);
 
-static int stage_once(int *error)
+static int take_error(int *error)
 {
     int rc = *error;
 
@@ -99,11 +99,11 @@ static int stage_once(int *error)
     return rc;
 }
 
-static uint32_t stage_node_of(const void *tcp)
+static uint32_t node_of(const void *tcp)
 {
-    uint32_t node = STAGE_NODES;
+    uint32_t node = FX_NODES;
 
-    while (node > 0 && (const void *)stage.nodes[node].tcp != tcp) {
+    while (node > 0 && (const void *)fx.nodes[node].tcp != tcp) {
         node--;
     }
     return node;
@@ -113,7 +113,7 @@ static uint32_t stage_node_of(const void *tcp)
 
 uint64_t uv_hrtime(void)
 {
-    return stage.now * 1000000;
+    return fx.now * 1000000;
 }
 
 void uv_update_time(uv_loop_t *loop)
@@ -123,28 +123,28 @@ void uv_update_time(uv_loop_t *loop)
 
 void uv_sleep(unsigned ms)
 {
-    SAY("sleep %u\n", ms);
-    stage.now += ms;
+    TRACE("sleep %u\n", ms);
+    fx.now += ms;
 }
 
-static int stage_handle_init(void *handle, uv_handle_type type)
+static int handle_init(void *handle, uv_handle_type type)
 {
     ((uv_handle_t *)handle)->type = type;
-    stage.handles++;
+    fx.handles++;
     return 0;
 }
 
 int uv_timer_init(uv_loop_t *loop, uv_timer_t *timer)
 {
     (void)loop;
-    return stage_handle_init(timer, UV_TIMER);
+    return handle_init(timer, UV_TIMER);
 }
 
 int uv_timer_stop(uv_timer_t *timer)
 {
-    for (uint32_t i = 0; i < STAGE_HANDLES; i++) {
-        if (stage.timers[i].timer == timer) {
-            stage.timers[i].timer = NULL;
+    for (uint32_t i = 0; i < FX_HANDLES; i++) {
+        if (fx.timers[i].timer == timer) {
+            fx.timers[i].timer = NULL;
         }
     }
     return 0;
@@ -159,21 +159,21 @@ int uv_timer_start(uv_timer_t *timer, uv_timer_cb callback, uint64_t ms,
         return UV_EINVAL; /* It is closing. */
     }
     (void)uv_timer_stop(timer);
-    while (stage.timers[i].timer != NULL) {
-        KV_ASSERT(i + 1 < STAGE_HANDLES);
+    while (fx.timers[i].timer != NULL) {
+        KV_ASSERT(i + 1 < FX_HANDLES);
         i++;
     }
-    stage.timers[i] = (struct stage_timer){timer, callback, stage.now + ms, repeat,
-                                           stage.timers_order++};
+    fx.timers[i] =
+        (struct fx_timer){timer, callback, fx.now + ms, repeat, fx.timers_order++};
     return 0;
 }
 
 /* The one that fires first; NULL. */
-static struct stage_timer *stage_timer_next(void)
+static struct fx_timer *fx_timer_next(void)
 {
-    struct stage_timer *first = NULL;
+    struct fx_timer *first = NULL;
 
-    for (struct stage_timer *t = stage.timers; t < stage.timers + STAGE_HANDLES; t++) {
+    for (struct fx_timer *t = fx.timers; t < fx.timers + FX_HANDLES; t++) {
         if (t->timer != NULL && (first == NULL || t->at < first->at ||
                                  (t->at == first->at && t->order < first->order))) {
             first = t;
@@ -201,7 +201,7 @@ void stream_set_close(struct stream_set *set)
     (void)set;
 }
 
-/* stage_deliver() reads. */
+/* fx_deliver() reads. */
 void stream_set_read(struct stream_set *set)
 {
     (void)set;
@@ -215,15 +215,15 @@ void stream_set_write(struct stream_set *set, struct batch_op *ops, uint32_t cou
 
 int stream_init(struct stream *s, struct stream_set *set, uv_loop_t *loop, void *data)
 {
-    int rc = stage_once(&stage.init_error);
+    int rc = take_error(&fx.init_error);
 
     (void)loop;
     *s = (struct stream){
         .data = data, .set = set, .ops = set->ops, .fd = -1, .tcp.data = s};
-    return rc != 0 ? rc : stage_handle_init(&s->tcp, UV_TCP);
+    return rc != 0 ? rc : handle_init(&s->tcp, UV_TCP);
 }
 
-static void stage_stream_closed(uv_handle_t *handle)
+static void stream_closed(uv_handle_t *handle)
 {
     struct stream *s = handle->data;
 
@@ -232,32 +232,32 @@ static void stage_stream_closed(uv_handle_t *handle)
 
 void stream_close(struct stream *s)
 {
-    uv_close((uv_handle_t *)&s->tcp, stage_stream_closed);
+    uv_close((uv_handle_t *)&s->tcp, stream_closed);
 }
 
 int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *to,
                    uv_connect_cb callback)
 {
-    uint32_t node = ntohs(((const struct sockaddr_in *)to)->sin_port) - STAGE_PORT;
+    uint32_t node = ntohs(((const struct sockaddr_in *)to)->sin_port) - FX_PORT;
     char address[64];
-    struct stage_node *n;
+    struct fx_node *n;
 
-    assert_in_range(node, 1, STAGE_NODES);
-    n = &stage.nodes[node];
+    assert_in_range(node, 1, FX_NODES);
+    n = &fx.nodes[node];
     assert_null(n->tcp);
-    if (stage.connect_error != 0) {
-        return stage_once(&stage.connect_error);
+    if (fx.connect_error != 0) {
+        return take_error(&fx.connect_error);
     }
     assert_int_equal(uv_ip_name(to, address, sizeof address), 0);
-    if (stage.shows_sockets) {
-        SAY("%u dialled at %s\n", node, address);
+    if (fx.traces_sockets) {
+        TRACE("%u dialled at %s\n", node, address);
     }
     n->tcp = tcp;
     n->connect = request;
     n->on_connect = callback;
-    stage.is_busy++;
+    fx.depth++;
     fake_auth_open(&n->auth, &n->lock, node);
-    stage.is_busy--;
+    fx.depth--;
     return 0;
 }
 
@@ -269,33 +269,34 @@ int stream_open(struct stream *s)
 
 int stream_read_start(struct stream *s)
 {
-    stage.nodes[stage_node_of(&s->tcp)].reader = s;
-    return stage_once(&stage.read_error);
+    fx.nodes[node_of(&s->tcp)].reader = s;
+    return take_error(&fx.read_error);
 }
 
 ssize_t stream_try_write(struct stream *s, struct kv_bytes bytes)
 {
-    struct stage_node *n = &stage.nodes[stage_node_of(&s->tcp)];
-    size_t len = n->takes != 0 ? KV_MIN(n->takes, bytes.len) : bytes.len;
+    struct fx_node *n = &fx.nodes[node_of(&s->tcp)];
+    size_t len =
+        n->write_bytes_max != 0 ? KV_MIN(n->write_bytes_max, bytes.len) : bytes.len;
 
     assert_null(n->write);
     if (n->write_error != 0) {
-        return stage_once(&n->write_error);
+        return take_error(&n->write_error);
     }
-    stage.is_busy++;
+    fx.depth++;
     buf_append(&n->in, bytes.data, len);
-    stage.is_busy--;
+    fx.depth--;
     return (ssize_t)len;
 }
 
-/* It is under way until stage_written(). */
+/* It is under way until fx_complete_write(). */
 int stream_write(struct stream *s, struct kv_bytes bytes)
 {
-    struct stage_node *n = &stage.nodes[stage_node_of(&s->tcp)];
+    struct fx_node *n = &fx.nodes[node_of(&s->tcp)];
 
     assert_null(n->write);
-    if (stage.write_error != 0) {
-        return stage_once(&stage.write_error);
+    if (fx.write_error != 0) {
+        return take_error(&fx.write_error);
     }
     n->write = s;
     n->unwritten = bytes;
@@ -307,28 +308,28 @@ int uv_getaddrinfo(uv_loop_t *loop, uv_getaddrinfo_t *request,
                    const struct addrinfo *hints)
 {
     (void)loop;
-    assert_null(stage.lookup);
+    assert_null(fx.lookup);
     assert_int_equal(hints->ai_socktype, SOCK_STREAM);
-    if (stage.lookup_error != 0) {
-        return stage_once(&stage.lookup_error);
+    if (fx.lookup_error != 0) {
+        return take_error(&fx.lookup_error);
     }
-    SAY("lookup of %s, port %s\n", host, port);
-    stage.lookup = request;
-    stage.on_lookup = callback;
-    stage.lookups++;
+    TRACE("lookup of %s, port %s\n", host, port);
+    fx.lookup = request;
+    fx.on_lookup = callback;
+    fx.lookups++;
     return 0;
 }
 
 void uv_freeaddrinfo(struct addrinfo *list)
 {
     (void)list;
-    stage.lookups--;
+    fx.lookups--;
 }
 
 int uv_cancel(uv_req_t *request)
 {
-    assert_ptr_equal(request, stage.lookup);
-    SAY("lookup cancelled\n");
+    assert_ptr_equal(request, fx.lookup);
+    TRACE("lookup cancelled\n");
     return 0;
 }
 
@@ -343,7 +344,7 @@ int uv_loop_init(uv_loop_t *loop)
 int uv_loop_close(uv_loop_t *loop)
 {
     (void)loop;
-    return stage.handles == 0 ? 0 : UV_EBUSY;
+    return fx.handles == 0 ? 0 : UV_EBUSY;
 }
 
 void uv_stop(uv_loop_t *loop)
@@ -364,40 +365,40 @@ void uv_unref(uv_handle_t *handle)
 int uv_prepare_init(uv_loop_t *loop, uv_prepare_t *prepare)
 {
     (void)loop;
-    return stage_handle_init(prepare, UV_PREPARE);
+    return handle_init(prepare, UV_PREPARE);
 }
 
 int uv_prepare_start(uv_prepare_t *prepare, uv_prepare_cb callback)
 {
-    stage.prepare = prepare;
-    stage.on_prepare = callback;
+    fx.prepare = prepare;
+    fx.on_prepare = callback;
     return 0;
 }
 
 int uv_prepare_stop(uv_prepare_t *prepare)
 {
     (void)prepare;
-    stage.prepare = NULL;
+    fx.prepare = NULL;
     return 0;
 }
 
 int uv_idle_init(uv_loop_t *loop, uv_idle_t *idle)
 {
     (void)loop;
-    return stage_handle_init(idle, UV_IDLE);
+    return handle_init(idle, UV_IDLE);
 }
 
 int uv_idle_start(uv_idle_t *idle, uv_idle_cb callback)
 {
-    stage.idle = idle;
-    stage.on_idle = callback;
+    fx.idle = idle;
+    fx.on_idle = callback;
     return 0;
 }
 
 int uv_idle_stop(uv_idle_t *idle)
 {
     (void)idle;
-    stage.idle = NULL;
+    fx.idle = NULL;
     return 0;
 }
 
@@ -405,7 +406,7 @@ int uv_idle_stop(uv_idle_t *idle)
 int uv_check_init(uv_loop_t *loop, uv_check_t *check)
 {
     (void)loop;
-    return stage_handle_init(check, UV_CHECK);
+    return handle_init(check, UV_CHECK);
 }
 
 int uv_check_start(uv_check_t *check, uv_check_cb callback)
@@ -423,32 +424,32 @@ int uv_check_stop(uv_check_t *check)
 
 void uv_close(uv_handle_t *handle, uv_close_cb callback)
 {
-    struct stage_node *n = &stage.nodes[stage_node_of(handle)];
+    struct fx_node *n = &fx.nodes[node_of(handle)];
 
     assert_int_not_equal(handle->type, UV_UNKNOWN_HANDLE);
-    KV_ASSERT(stage.closing_count < STAGE_HANDLES);
+    KV_ASSERT(fx.closing_count < FX_HANDLES);
     if (handle->type == UV_TIMER) {
         (void)uv_timer_stop((uv_timer_t *)handle);
     } else if (handle->type == UV_PREPARE) {
-        stage.prepare = NULL;
+        fx.prepare = NULL;
     } else if (handle->type == UV_IDLE) {
-        stage.idle = NULL;
-    } else if (n != stage.nodes) {
+        fx.idle = NULL;
+    } else if (n != fx.nodes) {
         n->reader = NULL;
-        if (stage.shows_sockets) {
-            SAY("%u closed\n", stage_node_of(handle));
+        if (fx.traces_sockets) {
+            TRACE("%u closed\n", node_of(handle));
         }
     }
     handle->type = UV_UNKNOWN_HANDLE;
-    stage.closing[stage.closing_count] = handle;
-    stage.on_closed[stage.closing_count++] = callback;
+    fx.closing[fx.closing_count] = handle;
+    fx.on_closed[fx.closing_count++] = callback;
 }
 
-static void stage_close_one(void)
+static void close_one(void)
 {
-    uv_handle_t *handle = stage.closing[--stage.closing_count];
-    uv_close_cb callback = stage.on_closed[stage.closing_count];
-    struct stage_node *n = &stage.nodes[stage_node_of(handle)];
+    uv_handle_t *handle = fx.closing[--fx.closing_count];
+    uv_close_cb callback = fx.on_closed[fx.closing_count];
+    struct fx_node *n = &fx.nodes[node_of(handle)];
 
     if (n->connect != NULL) {
         n->on_connect(n->connect, UV_ECANCELED);
@@ -459,49 +460,49 @@ static void stage_close_one(void)
     n->tcp = NULL;
     n->connect = NULL;
     n->write = NULL;
-    n->asked_count = 0;
+    n->pending_count = 0;
     n->in_plain = 0;
     buf_close(&n->in);
     fake_auth_close(&n->auth);
-    stage.handles--;
+    fx.handles--;
     callback(handle);
 }
 
 /* One callback; false: there is none at this moment. */
-static bool stage_turn(void)
+static bool fx_run_one(void)
 {
-    struct stage_timer *next = stage_timer_next();
+    struct fx_timer *next = fx_timer_next();
 
-    if (stage.closing_count > 0) {
-        stage_close_one();
+    if (fx.closing_count > 0) {
+        close_one();
         return true;
     }
-    if (next != NULL && next->at <= stage.now) {
-        struct stage_timer t = *next;
+    if (next != NULL && next->at <= fx.now) {
+        struct fx_timer t = *next;
 
-        next->at = stage.now + t.repeat;
+        next->at = fx.now + t.repeat;
         next->timer = t.repeat != 0 ? t.timer : NULL;
         t.callback(t.timer);
         return true;
     }
-    if (stage.idle != NULL) {
-        stage.on_idle(stage.idle);
+    if (fx.idle != NULL) {
+        fx.on_idle(fx.idle);
         return true;
     }
-    if (stage.prepare != NULL) {
-        stage.on_prepare(stage.prepare);
+    if (fx.prepare != NULL) {
+        fx.on_prepare(fx.prepare);
         return true;
     }
-    for (uint32_t node = 1; node <= STAGE_NODES; node++) {
-        struct stage_node *n = &stage.nodes[node];
+    for (uint32_t node = 1; node <= FX_NODES; node++) {
+        struct fx_node *n = &fx.nodes[node];
         uv_connect_t *request = n->connect;
 
-        if (request != NULL && n->dialled != STAGE_HANGS) {
+        if (request != NULL && n->connect_result != FX_HANGS) {
             n->connect = NULL;
-            n->on_connect(request, n->dialled);
+            n->on_connect(request, n->connect_result);
             return true;
         }
-        if (n->reader != NULL && !n->is_deaf && stage_node_read(node)) {
+        if (n->reader != NULL && !n->is_stalled && fx_node_read(node)) {
             return true;
         }
     }
@@ -509,12 +510,12 @@ static bool stage_turn(void)
 }
 
 /* All that happens at this moment; false: nothing. */
-static bool stage_run(void)
+static bool fx_run(void)
 {
     uint32_t turns = 0;
 
-    while (stage_turn()) {
-        assert_true(++turns < STAGE_TURNS);
+    while (fx_run_one()) {
+        assert_true(++turns < FX_CALLBACKS_MAX);
     }
     return turns > 0;
 }
@@ -523,16 +524,16 @@ static bool stage_run(void)
 int uv_run(uv_loop_t *loop, uv_run_mode mode)
 {
     (void)loop;
-    if (stage_run() || mode != UV_RUN_ONCE) {
+    if (fx_run() || mode != UV_RUN_ONCE) {
         return 0;
     }
-    if (stage.answers != NULL && stage.nodes[1].asked_count > 0) {
-        stage.answers();
+    if (fx.on_block != NULL && fx.nodes[1].pending_count > 0) {
+        fx.on_block();
     } else {
-        const struct stage_timer *next = stage_timer_next();
+        const struct fx_timer *next = fx_timer_next();
 
         KV_ASSERT(next != NULL);
-        stage.now = next->at;
+        fx.now = next->at;
     }
     return 0;
 }

@@ -18,49 +18,49 @@ static char big[MIB + 1];
 static const char *script; /* A letter for each answer. */
 static uint32_t answer_ms; /* Each takes so long. */
 
-static void say_txn(bool succeeded)
+static void send_txn(bool succeeded)
 {
     const struct rpc_txn_result put = {.verb = RPC_TXN_PUT, .rev = 8};
-    const struct rpc_at at = stage_at(1);
+    const struct rpc_at at = fx_at(1);
 
-    rpc_reply_txn(&stage.b, stage_asked(1), &at, succeeded, 8, &put, 1);
-    stage_send(1);
+    rpc_reply_txn(&fx.out, fx_pop_request(1), &at, succeeded, 8, &put, 1);
+    fx_send(1);
 }
 
 static void answer(void)
 {
-    stage.now += answer_ms;
+    fx.now += answer_ms;
     switch (*script++) {
     case 'v':
-        say_got(1, "100", 0);
+        fx_reply_get(1, "100", 0);
         break;
     case '-':
-        say_got(1, NULL, 0);
+        fx_reply_get(1, NULL, 0);
         break;
     case 'y':
     case 'n':
-        say_txn(script[-1] == 'y');
+        send_txn(script[-1] == 'y');
         break;
     case 'e':
-        say_error(1, KV_EDENIED, "no right");
+        fx_reply_error(1, KV_EDENIED, "no right");
         break;
     case 'd':
-        stage_drop(1);
+        fx_disconnect(1);
         break;
     default:
-        fail_msg("one request too many: %s", stage.log.text);
+        fail_msg("one request too many: %s", fx.trace.text);
     }
 }
 
 static void client_make(uint32_t deadline_ms)
 {
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
 
     options.loop = NULL;
     options.deadline_ms = deadline_ms;
     options.level = KV_LEVEL_STALE; /* Not for kv_atomic(). */
-    stage_client(&options);
-    stage.answers = answer;
+    fx_new_client(&options);
+    fx.on_block = answer;
     answer_ms = 0;
 }
 
@@ -69,12 +69,12 @@ static void run(const char *answers, kv_atomic_body body, void *ctx)
     const struct kv_result *r;
 
     script = answers;
-    r = kv_atomic(stage.client, body, ctx);
+    r = kv_atomic(fx.client, body, ctx);
     assert_int_equal(r->op, KV_OP_TXN);
     if (r->error != 0) {
-        assert_string_equal(kv_last_error(stage.client), r->text);
+        assert_string_equal(kv_last_error(fx.client), r->text);
     }
-    show_result("all", r);
+    trace_result("all", r);
     kv_result_free(r);
     assert_string_equal(script, "");
 }
@@ -95,7 +95,7 @@ static void each_story_has_its_requests_and_its_result(void **state)
 {
     static const struct {
         const char *script;
-        int verdict;
+        int body_result;
         const char *lines;
     } rows[] = {
         {"v-y", 0, READS COMMIT "all: OK rev=8 succeeded=1 runs=1\n"},
@@ -123,11 +123,11 @@ static void each_story_has_its_requests_and_its_result(void **state)
     };
 
     (void)state;
-    client_make(STAGE_DEADLINE_MS);
+    client_make(FX_DEADLINE_MS);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        int verdict = rows[i].verdict;
+        int body_result = rows[i].body_result;
 
-        run(rows[i].script, body_moves, &verdict);
+        run(rows[i].script, body_moves, &body_result);
         EXPECT(rows[i].lines);
     }
     run("", NULL, NULL);
@@ -141,7 +141,7 @@ static void each_call_has_what_is_left_of_the_deadline(void **state)
 {
     (void)state;
     client_make(5000);
-    stage.shows_deadlines = true;
+    fx.traces_deadlines = true;
     answer_ms = 30;
     run("v-y", body_moves, NULL);
     EXPECT(
@@ -152,7 +152,7 @@ static void each_call_has_what_is_left_of_the_deadline(void **state)
 /* ctx: how long it takes. */
 static int body_slow(struct kv_draft *d, void *ctx)
 {
-    stage.now += *(uint32_t *)ctx;
+    fx.now += *(uint32_t *)ctx;
     return kv_atomic_del(d, kv_str("ann"));
 }
 
@@ -189,7 +189,7 @@ static void no_run_begins_that_cannot_end_in_time(void **state)
 /* ---- limits ---- */
 
 /* One call of the draft, and what it returns. */
-struct deed {
+struct draft_call {
     char what; /* get, put, del */
     size_t key, value;
     int error;
@@ -198,15 +198,16 @@ struct deed {
 
 static int body_does(struct kv_draft *d, void *ctx)
 {
-    const struct deed *deed = ctx;
-    struct kv_view key = kv_mem(big, deed->key), got = kv_str("before");
-    int rc = deed->what == 'g'   ? kv_atomic_get(d, key, &got)
-             : deed->what == 'p' ? kv_atomic_put(d, key, kv_mem(big, deed->value))
-                                 : kv_atomic_del(d, key);
+    const struct draft_call *draft_call = ctx;
+    struct kv_view key = kv_mem(big, draft_call->key), got = kv_str("before");
+    int rc = draft_call->what == 'g' ? kv_atomic_get(d, key, &got)
+             : draft_call->what == 'p'
+                 ? kv_atomic_put(d, key, kv_mem(big, draft_call->value))
+                 : kv_atomic_del(d, key);
 
-    assert_int_equal(rc, deed->error);
+    assert_int_equal(rc, draft_call->error);
     if (rc != 0) { /* It stays so. */
-        assert_true(deed->what != 'g' || got.data == NULL);
+        assert_true(draft_call->what != 'g' || got.data == NULL);
         assert_int_equal(kv_atomic_get(d, kv_str("ann"), &got), rc);
         assert_null(got.data);
         assert_int_equal(kv_atomic_put(d, kv_str("ann"), kv_nil()), rc);
@@ -220,7 +221,7 @@ static void keys_and_values_have_their_sizes(void **state)
     static const char empty[] = REFUSED("INVALID", "a key is empty") " runs=1\n",
                       key[] = REFUSED("TOO_LARGE",
                                       "a key is longer than 480 bytes") " runs=1\n";
-    struct deed rows[] = {
+    struct draft_call rows[] = {
         {'g', 0, 0, KV_ERR_INVALID, "", empty},
         {'p', 0, 0, KV_ERR_INVALID, "", empty},
         {'d', 0, 0, KV_ERR_INVALID, "", empty},
@@ -239,7 +240,7 @@ static void keys_and_values_have_their_sizes(void **state)
 
     (void)state;
     memset(big, 'x', sizeof big);
-    client_make(STAGE_DEADLINE_MS);
+    client_make(FX_DEADLINE_MS);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         run(rows[i].script, body_does, &rows[i]);
         EXPECT(rows[i].lines);
@@ -261,7 +262,7 @@ static void each_run_has_64_mib(void **state)
     size_t more = 0;
 
     (void)state;
-    client_make(STAGE_DEADLINE_MS);
+    client_make(FX_DEADLINE_MS);
     run("ny", body_fills, &more);
     EXPECT("1< kv.txn del k;\nsleep 2\n1< kv.txn del k;\n"
            "all: OK rev=8 succeeded=1 runs=2\n");
@@ -275,7 +276,7 @@ static int body_counts(struct kv_draft *d, void *ctx)
 {
     struct kv_view value;
 
-    stage.shows_nothing = true;
+    fx.traces_nothing = true;
     for (int i = 0; i <= 128; i++) {
         struct kv_view key = kv_mem(&i, sizeof i);
 
@@ -291,15 +292,15 @@ static void a_run_has_128_keys_of_each_kind(void **state)
     char answers[130] = "";
 
     (void)state;
-    client_make(STAGE_DEADLINE_MS);
+    client_make(FX_DEADLINE_MS);
     memset(answers, '-', 128);
     answers[128] = 'y';
     run(answers, body_counts, "reads");
-    assert_string_equal(kv_last_error(stage.client),
+    assert_string_equal(kv_last_error(fx.client),
                         "kv_atomic: TOO_LARGE: the body reads more than 128 keys; "
                         "nothing was written");
     run("", body_counts, "writes");
-    assert_string_equal(kv_last_error(stage.client),
+    assert_string_equal(kv_last_error(fx.client),
                         "kv_atomic: TOO_LARGE: the body writes more than 128 keys; "
                         "nothing was written");
 }
@@ -307,7 +308,7 @@ static void a_run_has_128_keys_of_each_kind(void **state)
 static int body_lacks_memory(struct kv_draft *d, void *ctx)
 {
     (void)ctx;
-    stage.fails_in = 1;
+    fx.fail_alloc_in = 1;
     assert_int_equal(kv_atomic_put(d, kv_str("k"), kv_str("v")), KV_ERR_NO_MEMORY);
     return 0;
 }
@@ -317,15 +318,15 @@ static void a_lack_of_memory_is_named(void **state)
     const struct kv_result *r;
 
     (void)state;
-    if (!STAGE_HAS_FAULTS) {
+    if (!FX_HAS_FAULTS) {
         return;
     }
-    client_make(STAGE_DEADLINE_MS);
+    client_make(FX_DEADLINE_MS);
     run("", body_lacks_memory, NULL);
     EXPECT(REFUSED("NO_MEMORY", "out of memory") " runs=1\n");
-    stage.fails_in = 1;
-    r = kv_atomic(stage.client, body_moves, NULL);
-    show_result("all", r);
+    fx.fail_alloc_in = 1;
+    r = kv_atomic(fx.client, body_moves, NULL);
+    trace_result("all", r);
     kv_result_free(r);
     EXPECT(REFUSED("NO_MEMORY", "out of memory") "\n");
 }
@@ -333,13 +334,13 @@ static void a_lack_of_memory_is_named(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(each_story_has_its_requests_and_its_result),
-        STAGED(each_call_has_what_is_left_of_the_deadline),
-        STAGED(no_run_begins_that_cannot_end_in_time),
-        STAGED(keys_and_values_have_their_sizes),
-        STAGED(each_run_has_64_mib),
-        STAGED(a_run_has_128_keys_of_each_kind),
-        STAGED(a_lack_of_memory_is_named),
+        WITH_FAKE_UV(each_story_has_its_requests_and_its_result),
+        WITH_FAKE_UV(each_call_has_what_is_left_of_the_deadline),
+        WITH_FAKE_UV(no_run_begins_that_cannot_end_in_time),
+        WITH_FAKE_UV(keys_and_values_have_their_sizes),
+        WITH_FAKE_UV(each_run_has_64_mib),
+        WITH_FAKE_UV(a_run_has_128_keys_of_each_kind),
+        WITH_FAKE_UV(a_lack_of_memory_is_named),
     };
 
     if (argc > 1) {

@@ -10,13 +10,13 @@
 #define SHOP "shop:kvd_hush@"
 #define FAILED(word, why) \
     "get: " word " \"kv.get \"k\": " word ": " why " (" NODE1 ")\"\n"
-#define ANEW "info: certificates were read anew\n"
+#define RELOADED "info: certificates were read anew\n"
 
 enum {
     PATH_BYTES = 256,
 };
 
-static struct stage_node *const node = &stage.nodes[1];
+static struct fx_node *const node = &fx.nodes[1];
 static char dir[] = "/tmp/kv-door-XXXXXX";
 static char node_dirs[3][PATH_BYTES];
 
@@ -68,13 +68,13 @@ static struct kv_options options_of(const char *login, const char *hosts,
                                     const char *directory)
 {
     static char url[1024];
-    struct kv_options options = stage_options(url);
+    struct kv_options options = fx_options(url);
 
     (void)snprintf(url, sizeof url, "kvds://%s%s/?ca=%s/ca.crt", login, hosts, dir);
     options.tls_dir = directory != NULL ? path_of(directory) : NULL;
     options.retries = 0;
     for (uint32_t i = 0; i < 3; i++) {
-        stage.nodes[i + 1].lock = (struct fake_lock){node_dirs[i], "shop", "kvd_hush"};
+        fx.nodes[i + 1].lock = (struct fake_lock){node_dirs[i], "shop", "kvd_hush"};
     }
     return options;
 }
@@ -83,19 +83,19 @@ static void client_make(const char *login, const char *hosts, const char *direct
 {
     const struct kv_options options = options_of(login, hosts, directory);
 
-    stage_client(&options);
+    fx_new_client(&options);
 }
 
 static void get(void)
 {
-    stage_start("get", kv_get(kv_str("k")));
+    fx_start("get", kv_get(kv_str("k")));
 }
 
 static void expect_works(void)
 {
-    stage_pass(1000);
+    fx_advance(1000);
     get();
-    say_got(1, "v", 0);
+    fx_reply_get(1, "v", 0);
     EXPECT("1< kv.get k\nget: OK found=1 value=v rev=4\n");
 }
 
@@ -135,14 +135,14 @@ static void each_wrong_login_is_named(void **state)
     (void)state;
     memset(xs, 'x', sizeof xs - 1);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct kv_options options = stage_options(rows[i].url);
+        struct kv_options options = fx_options(rows[i].url);
 
-        stage_free();
+        fx_free_client();
         options.user = rows[i].user;
         options.secret = rows[i].secret;
         options.tls_dir = rows[i].dir;
-        options.log = stage_on_log;
-        assert_int_equal(kv_new(&options, &stage.client),
+        options.log = fx_on_log;
+        assert_int_equal(kv_new(&options, &fx.client),
                          rows[i].lines[0] != '\0' ? KV_ERR_INVALID : 0);
         EXPECT(rows[i].lines);
     }
@@ -161,13 +161,13 @@ static void hello_has_the_login_if_there_is_a_secret(void **state)
     };
 
     (void)state;
-    node->is_mute = true;
+    node->has_manual_hello = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct kv_options options = options_of(rows[i].login, NODE1, NULL);
 
         options.user = rows[i].user;
         options.secret = rows[i].secret;
-        stage_client(&options);
+        fx_new_client(&options);
         get();
         EXPECT(rows[i].hello);
     }
@@ -188,28 +188,28 @@ static void the_handshake_and_the_login_have_a_time_each(void **state)
     };
 
     (void)state;
-    node->is_mute = true;
+    node->has_manual_hello = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         client_make(rows[i].login, NODE1, NULL);
-        node->is_deaf = true;
+        node->is_stalled = true;
         get();
-        stage_pass(699);
-        node->is_deaf = false;
-        stage_forget();
+        fx_advance(699);
+        node->is_stalled = false;
+        fx_clear_trace();
         AFTER(rows[i].ms, rows[i].lines);
-        stage_pass(1000);
-        node->is_deaf = true;
+        fx_advance(1000);
+        node->is_stalled = true;
         get();
         AFTER(700, FAILED("CONNECT", "no TLS handshake within 700 ms"));
     }
-    stage_pass(1000);
+    fx_advance(1000);
     get();
-    stage_drop(1);
+    fx_disconnect(1);
     EXPECT(FAILED("CONNECT",
                   "the server closed the connection in the TLS handshake; it "
                   "is too busy, or runs without --tls"));
-    stage_pass(1000);
-    node->dialled = STAGE_HANGS;
+    fx_advance(1000);
+    node->connect_result = FX_HANGS;
     get();
     AFTER(700, FAILED("CONNECT", "no connection within 700 ms"));
 }
@@ -230,25 +230,25 @@ static void with_tls_no_error_is_a_greeting(void **state)
 
     (void)state;
     client_make(SHOP, NODE1, NULL);
-    node->is_mute = true;
+    node->has_manual_hello = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         get();
-        stage_forget();
-        say_error(1, rows[i].error, "not now");
+        fx_clear_trace();
+        fx_reply_error(1, rows[i].error, "not now");
         EXPECT(rows[i].lines);
-        stage_pass(1000);
+        fx_advance(1000);
     }
 }
 
-static void say_who(uint32_t id, const char *user)
+static void send_hello_user(uint32_t id, const char *user)
 {
-    struct rpc_hello hello = stage_hello(id);
-    const struct rpc_at at = stage_at(1);
+    struct rpc_hello hello = fx_hello(id);
+    const struct rpc_at at = fx_at(1);
 
     hello.user = kv_bytes_str(user);
-    rpc_reply_hello(&stage.b, stage_asked(1), &at, &hello);
-    stage_forget();
-    stage_send(1);
+    rpc_reply_hello(&fx.out, fx_pop_request(1), &at, &hello);
+    fx_clear_trace();
+    fx_send(1);
 }
 
 static void nobody_is_told_what_to_do(void **state)
@@ -274,11 +274,11 @@ static void nobody_is_told_what_to_do(void **state)
     };
 
     (void)state;
-    node->is_mute = true;
+    node->has_manual_hello = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         client_make(rows[i].login, NODE1, rows[i].directory);
         get();
-        say_who(0, "");
+        send_hello_user(0, "");
         EXPECT(rows[i].lines);
     }
 }
@@ -292,13 +292,13 @@ static void the_user_is_who_the_last_hello_has_said(void **state)
 
     (void)state;
     client_make(SHOP, NODE1, NULL);
-    node->is_mute = true;
+    node->has_manual_hello = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         get();
-        say_who(rows[i].node, rows[i].user);
+        send_hello_user(rows[i].node, rows[i].user);
         EXPECT("1< kv.get k\n");
-        assert_string_equal(kv_user(stage.client), rows[i].user);
-        stage_drop(1);
+        assert_string_equal(kv_user(fx.client), rows[i].user);
+        fx_disconnect(1);
     }
 }
 
@@ -306,17 +306,17 @@ static void the_user_is_who_the_last_hello_has_said(void **state)
 
 static void greet(uint32_t id, bool is_refused)
 {
-    stage.nodes[id].lock.secret = is_refused ? "kvd_other" : "kvd_hush";
-    kv_conn_wake(stage.client->conns[id - 1]);
-    stage_forget();
+    fx.nodes[id].lock.secret = is_refused ? "kvd_other" : "kvd_hush";
+    kv_conn_wake(fx.client->conns[id - 1]);
+    fx_clear_trace();
 }
 
-static void expect_auth(const char *refuser, bool is_shut)
+static void expect_auth(const char *refuser, bool is_denied)
 {
-    const struct kv_conn *conn = kv_auth_refuser(stage.client);
+    const struct kv_conn *conn = kv_auth_refuser(fx.client);
 
     assert_string_equal(conn != NULL ? conn->name : "", refuser);
-    assert_int_equal(kv_auth_is_denied(stage.client), is_shut);
+    assert_int_equal(kv_auth_is_denied(fx.client), is_denied);
 }
 
 static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
@@ -325,14 +325,14 @@ static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
 
     (void)state;
     client_make(SHOP, NODE1 "," NODE2 "," NODE3, NULL);
-    third = stage.client->conns[2];
+    third = fx.client->conns[2];
     expect_auth("", false);
     greet(2, true);
     expect_auth(NODE2, false);
-    stage_pass(100);
+    fx_advance(100);
     greet(1, true);
     expect_auth(NODE1, true);
-    stage_pass(900);
+    fx_advance(900);
     greet(2, true);
     expect_auth(NODE2, true);
     greet(3, false);
@@ -342,11 +342,11 @@ static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
     third->is_suspect = false;
     third->is_retired = true;
     expect_auth(NODE2, true);
-    stage_pass(9100);
+    fx_advance(9100);
     expect_auth(NODE2, true);
-    stage_pass(1);
+    fx_advance(1);
     expect_auth(NODE2, false);
-    stage_pass(900);
+    fx_advance(900);
     expect_auth("", false);
 }
 
@@ -379,23 +379,23 @@ static void each_file_is_read_anew_once_when_it_has_changed(void **state)
     static const struct {
         const char *directory, *file, *lines;
     } rows[] = {
-        {"root", "root/ca.crt", ANEW},  {"root", "root/tls.crt", ANEW},
-        {"root", "root/tls.key", ANEW}, {"root", "ann/tls.key", ""},
-        {"root", "ca.crt", ANEW},       {NULL, "ca.crt", ANEW},
+        {"root", "root/ca.crt", RELOADED},  {"root", "root/tls.crt", RELOADED},
+        {"root", "root/tls.key", RELOADED}, {"root", "ann/tls.key", ""},
+        {"root", "ca.crt", RELOADED},       {NULL, "ca.crt", RELOADED},
     };
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct kv_options options = options_of("", NODE1, rows[i].directory);
 
-        options.log = stage_on_log;
-        stage_client(&options);
-        assert_non_null(kv_auth_context(stage.client));
+        options.log = fx_on_log;
+        fx_new_client(&options);
+        assert_non_null(kv_auth_context(fx.client));
         EXPECT("");
         file_change(rows[i].file);
-        assert_non_null(kv_auth_context(stage.client));
+        assert_non_null(kv_auth_context(fx.client));
         EXPECT(rows[i].lines);
-        assert_non_null(kv_auth_context(stage.client));
+        assert_non_null(kv_auth_context(fx.client));
         EXPECT("");
     }
 }
@@ -406,19 +406,19 @@ static void neighbours_with_the_same_files_read_them_once(void **state)
     struct kv_client *same, *other, *plain;
 
     (void)state;
-    stage_client(&options);
-    options.beside = stage.client;
+    fx_new_client(&options);
+    options.beside = fx.client;
     assert_int_equal(kv_new(&options, &same), 0);
     options.tls_dir = path_of("ann");
     assert_int_equal(kv_new(&options, &other), 0);
     options.endpoints = NODE1;
     options.tls_dir = NULL;
     assert_int_equal(kv_new(&options, &plain), 0);
-    assert_ptr_equal(kv_auth_context(same), kv_auth_context(stage.client));
-    assert_ptr_not_equal(kv_auth_context(other), kv_auth_context(stage.client));
-    stage_free();
+    assert_ptr_equal(kv_auth_context(same), kv_auth_context(fx.client));
+    assert_ptr_not_equal(kv_auth_context(other), kv_auth_context(fx.client));
+    fx_free_client();
     kv_free(other);
-    stage_forget();
+    fx_clear_trace();
     assert_int_equal(tls_context_info(kv_auth_context(same))->own.kind, TLS_ROOT);
     kv_free(same);
     kv_free(plain);
@@ -439,42 +439,42 @@ static void the_authority_is_that_of_an_open_connection(void **state)
         used += snprintf(url + used, 3, "%02x", signers.all[0].hash[i]);
     }
     options.endpoints = url;
-    stage_client(&options);
-    assert_string_equal(kv_authority_pem(stage.client), "");
+    fx_new_client(&options);
+    assert_string_equal(kv_authority_pem(fx.client), "");
     expect_works();
-    stage_drop(1);
-    assert_string_equal(kv_authority_pem(stage.client), pem);
+    fx_disconnect(1);
+    assert_string_equal(kv_authority_pem(fx.client), pem);
 
     client_make(SHOP, NODE1 "," NODE2, NULL);
     greet(1, false);
-    stage_drop(1);
-    assert_string_equal(kv_authority_pem(stage.client), "");
+    fx_disconnect(1);
+    assert_string_equal(kv_authority_pem(fx.client), "");
     greet(2, false);
-    assert_string_equal(kv_authority_pem(stage.client), pem);
+    assert_string_equal(kv_authority_pem(fx.client), pem);
 }
 
 /* ---- sealed bytes ---- */
 
 static void sealed_bytes_may_go_out_and_come_in_pieces(void **state)
 {
-    const struct rpc_at at = stage_at(1);
+    const struct rpc_at at = fx_at(1);
     struct buf sealed;
 
     (void)state;
     client_make(SHOP, NODE1, NULL);
-    node->takes = 7;
+    node->write_bytes_max = 7;
     get();
-    for ((void)stage_run(); node->write != NULL; (void)stage_run()) {
-        stage_written(1, 0);
+    for ((void)fx_run(); node->write != NULL; (void)fx_run()) {
+        fx_complete_write(1, 0);
     }
     EXPECT("1< kv.get k\n");
     buf_init(&sealed, 4096);
-    rpc_reply_get(&stage.b, stage_asked(1), &at, NULL);
-    assert_int_equal(tls_seal(node->auth.tls, buf_bytes(&stage.b), &sealed), 0);
-    buf_reset(&stage.b);
+    rpc_reply_get(&fx.out, fx_pop_request(1), &at, NULL);
+    assert_int_equal(tls_seal(node->auth.tls, buf_bytes(&fx.out), &sealed), 0);
+    buf_reset(&fx.out);
     for (size_t i = 0; i < sealed.len; i++) {
         EXPECT("");
-        stage_deliver(1, kv_bytes(sealed.data + i, 1), 0);
+        fx_deliver(1, kv_bytes(sealed.data + i, 1), 0);
     }
     EXPECT("get: OK\n");
     buf_close(&sealed);
@@ -483,7 +483,7 @@ static void sealed_bytes_may_go_out_and_come_in_pieces(void **state)
 /* That is no refusal: the next call connects at once. */
 static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
 {
-    const struct rpc_at at = stage_at(1);
+    const struct rpc_at at = fx_at(1);
     struct buf sealed;
 
     (void)state;
@@ -492,16 +492,16 @@ static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
     get();
     buf_init(&sealed, 4096);
     for (int i = 0; i < 2; i++) {
-        rpc_reply_get(&stage.b, stage_asked(1), &at, NULL);
-        assert_int_equal(tls_seal(node->auth.tls, buf_bytes(&stage.b), &sealed), 0);
-        buf_reset(&stage.b);
+        rpc_reply_get(&fx.out, fx_pop_request(1), &at, NULL);
+        assert_int_equal(tls_seal(node->auth.tls, buf_bytes(&fx.out), &sealed), 0);
+        buf_reset(&fx.out);
     }
-    stage_forget();
+    fx_clear_trace();
     sealed.data[sealed.len - 1] ^= 1;
-    stage_deliver(1, buf_bytes(&sealed), 0);
+    fx_deliver(1, buf_bytes(&sealed), 0);
     buf_close(&sealed);
-    assert_memory_equal(stage.log.text, "get: OK\nget: CLOSED ", 20);
-    stage_forget();
+    assert_memory_equal(fx.trace.text, "get: OK\nget: CLOSED ", 20);
+    fx_clear_trace();
     get();
     EXPECT("1< kv.get k\n");
 }
@@ -509,18 +509,18 @@ static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(each_wrong_login_is_named),
-        STAGED(hello_has_the_login_if_there_is_a_secret),
-        STAGED(the_handshake_and_the_login_have_a_time_each),
-        STAGED(with_tls_no_error_is_a_greeting),
-        STAGED(nobody_is_told_what_to_do),
-        STAGED(the_user_is_who_the_last_hello_has_said),
-        STAGED(refusals_count_for_ten_seconds_while_nothing_is_open),
-        STAGED(each_file_is_read_anew_once_when_it_has_changed),
-        STAGED(neighbours_with_the_same_files_read_them_once),
-        STAGED(the_authority_is_that_of_an_open_connection),
-        STAGED(sealed_bytes_may_go_out_and_come_in_pieces),
-        STAGED(an_answer_counts_that_came_before_a_spoilt_record),
+        WITH_FAKE_UV(each_wrong_login_is_named),
+        WITH_FAKE_UV(hello_has_the_login_if_there_is_a_secret),
+        WITH_FAKE_UV(the_handshake_and_the_login_have_a_time_each),
+        WITH_FAKE_UV(with_tls_no_error_is_a_greeting),
+        WITH_FAKE_UV(nobody_is_told_what_to_do),
+        WITH_FAKE_UV(the_user_is_who_the_last_hello_has_said),
+        WITH_FAKE_UV(refusals_count_for_ten_seconds_while_nothing_is_open),
+        WITH_FAKE_UV(each_file_is_read_anew_once_when_it_has_changed),
+        WITH_FAKE_UV(neighbours_with_the_same_files_read_them_once),
+        WITH_FAKE_UV(the_authority_is_that_of_an_open_connection),
+        WITH_FAKE_UV(sealed_bytes_may_go_out_and_come_in_pieces),
+        WITH_FAKE_UV(an_answer_counts_that_came_before_a_spoilt_record),
     };
 
     if (argc > 1) {

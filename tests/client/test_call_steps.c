@@ -11,36 +11,36 @@
 
 static void client_make(const char *endpoints, uint32_t deadline_ms)
 {
-    struct kv_options options = stage_options(endpoints);
+    struct kv_options options = fx_options(endpoints);
 
     options.deadline_ms = deadline_ms;
     options.sessions = KV_SESSIONS_ON;
-    stage_client(&options);
+    fx_new_client(&options);
 }
 
 static void get(void)
 {
-    stage_start("get", kv_get(kv_str("k")));
+    fx_start("get", kv_get(kv_str("k")));
 }
 
 static void put(void)
 {
-    stage_start("put", kv_put(kv_str("k"), kv_str("v")));
+    fx_start("put", kv_put(kv_str("k"), kv_str("v")));
 }
 
 /* A sign of life that answers nothing. */
-static void say_something(uint32_t node)
+static void send_heartbeat(uint32_t node)
 {
-    buf_append(&stage.b, "\x93\x02\xa1x\x90", 5);
-    stage_send(node);
+    buf_append(&fx.out, "\x93\x02\xa1x\x90", 5);
+    fx_send(node);
 }
 
 static void all_open(void)
 {
-    for (uint32_t i = 0; i < stage.client->conns_count; i++) {
-        kv_conn_wake(stage.client->conns[i]);
+    for (uint32_t i = 0; i < fx.client->conns_count; i++) {
+        kv_conn_wake(fx.client->conns[i]);
     }
-    stage_forget();
+    fx_clear_trace();
 }
 
 /* ---- deadlines ---- */
@@ -52,7 +52,7 @@ static void the_server_gets_a_twentieth_less_and_100_ms_at_most(void **state)
     char line[64];
 
     (void)state;
-    stage.shows_deadlines = true;
+    fx.traces_deadlines = true;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         client_make(NODE1, rows[i][0]);
         get();
@@ -69,24 +69,24 @@ static void only_silence_until_the_deadline_closes_a_connection(void **state)
     client_make(NODE1, 900);
     get();
     EXPECT(GET(1));
-    stage.shows_sockets = true;
-    stage_pass(1);
-    say_something(1);
+    fx.traces_sockets = true;
+    fx_advance(1);
+    send_heartbeat(1);
     AFTER(899, SILENT(900, NODE1));
-    (void)kv_endpoints(stage.client, &e, 1);
+    (void)kv_endpoints(fx.client, &e, 1);
     assert_int_equal(e.failures, 0);
-    say_something(1);
+    send_heartbeat(1);
     get();
     EXPECT(GET(1));
     AFTER(900, "1 closed\n" SILENT(900, NODE1));
-    stage_pass(7);
-    (void)kv_endpoints(stage.client, &e, 1);
+    fx_advance(7);
+    (void)kv_endpoints(fx.client, &e, 1);
     assert_true(e.calls == 1 && e.failures == 1 && e.since_ms == 7 && e.node == 1);
     assert_int_equal(e.state, KV_ENDPOINT_FAILING);
     assert_string_equal(e.why, "no answer in time");
-    stage.shows_sockets = false;
+    fx.traces_sockets = false;
     client_make(NODE1, 300);
-    stage.nodes[1].dialled = STAGE_HANGS;
+    fx.nodes[1].connect_result = FX_HANGS;
     get();
     AFTER(300,
           "get: TIMEOUT \"kv.get \"k\": TIMEOUT: not connected within the deadline "
@@ -106,21 +106,21 @@ static void many_calls_keep_their_own_deadlines(void **state)
         struct kv_request request = kv_get(kv_str("k"));
 
         request.deadline_ms = 100 + 2 * (i * 37 % CALLS);
-        stage_start("get", request);
+        fx_start("get", request);
     }
-    stage_pass(1);
+    fx_advance(1);
     for (uint32_t i = 0; i < 20; i++) {
-        say_got(1, NULL, 0);
+        fx_reply_get(1, NULL, 0);
     }
-    stage.shows_nothing = true;
+    fx.traces_nothing = true;
     for (uint32_t ms = 2; ms < 230; ms++) {
         size_t left = 0;
 
-        stage_pass(1);
+        fx_advance(1);
         for (uint32_t i = 20; i < CALLS; i++) {
             left += 100 + 2 * (i * 37 % CALLS) > ms;
         }
-        assert_int_equal(kv_calls_count(stage.client), left);
+        assert_int_equal(kv_calls_count(fx.client), left);
     }
 }
 
@@ -143,7 +143,7 @@ static void a_read_leaves_a_silent_node_once_after_a_third(void **state)
         get();
         EXPECT(GET(1));
         AFTER(rows[i].after_ms, GET(2));
-        assert_null(stage.nodes[1].tcp);
+        assert_null(fx.nodes[1].tcp);
         AFTER(rows[i].deadline_ms - rows[i].after_ms, rows[i].end);
     }
 }
@@ -156,15 +156,15 @@ static void a_node_that_talks_keeps_reads_but_not_writes(void **state)
     get();
     put();
     EXPECT(GET(1) PUT(1));
-    stage_pass(1);
-    say_something(1);
+    fx_advance(1);
+    send_heartbeat(1);
     AFTER(2999, PUT(2));
-    stage_pass(1);
-    say_something(2);
+    fx_advance(1);
+    send_heartbeat(2);
     AFTER(2999, PUT(1));
-    stage_pass(3001);
+    fx_advance(3001);
     EXPECT("");
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("get: OK\n");
     AFTER(1, "put: UNKNOWN unknown \"kv.put \"k\": UNKNOWN: no answer within the "
              "deadline of 9002 ms (" NODE1 "); it may or may not have been applied: "
@@ -176,23 +176,23 @@ static void the_only_node_is_dialled_anew_if_it_was_idle_for_a_second(void **sta
     (void)state;
     client_make(NODE1, 900);
     all_open();
-    stage_pass(999);
+    fx_advance(999);
     get();
     EXPECT(GET(1));
     AFTER(900, SILENT(900, NODE1));
     all_open();
-    stage_pass(1000);
+    fx_advance(1000);
     get();
     EXPECT(GET(1));
     AFTER(300, GET(1));
-    stage_pass(1000);
+    fx_advance(1000);
     all_open();
-    stage_pass(1000);
+    fx_advance(1000);
     put();
     EXPECT(PUT(1));
-    stage_pass(1);
-    say_something(1);
-    stage_pass(898);
+    fx_advance(1);
+    send_heartbeat(1);
+    fx_advance(898);
     EXPECT("");
 }
 
@@ -201,15 +201,15 @@ static void what_was_not_written_yet_leaves_a_silent_node_too(void **state)
     (void)state;
     client_make(TWO, 900);
     all_open();
-    stage.nodes[1].takes = 3;
+    fx.nodes[1].write_bytes_max = 3;
     get();
-    stage_pass(200);
+    fx_advance(200);
     put();
-    stage_pass(99);
+    fx_advance(99);
     EXPECT("");
-    stage_pass(1);
-    assert_int_equal(stage.nodes[2].asked_count, 2);
-    assert_null(stage.nodes[1].tcp);
+    fx_advance(1);
+    assert_int_equal(fx.nodes[2].pending_count, 2);
+    assert_null(fx.nodes[1].tcp);
 }
 
 /* ---- pauses ---- */
@@ -233,7 +233,7 @@ static void each_error_has_its_pauses(void **state)
         get();
         EXPECT(GET(1));
         for (size_t k = 0; k < KV_ARRAY_COUNT(rows[i].ms); k++) {
-            say_error(1, rows[i].error, rows[i].text);
+            fx_reply_error(1, rows[i].error, rows[i].text);
             if (rows[i].ms[k] == 0) {
                 EXPECT(GET(1));
             } else {
@@ -248,22 +248,22 @@ static void no_pause_reaches_the_deadline(void **state)
     (void)state;
     client_make(NODE1, 20);
     get();
-    say_error(1, KV_EBUSY, "later");
+    fx_reply_error(1, KV_EBUSY, "later");
     EXPECT(GET(1) "get: BUSY \"kv.get \"k\": BUSY: later (" NODE1 ")\"\n");
     client_make(NODE1, 21);
     get();
-    say_error(1, KV_EBUSY, "later");
+    fx_reply_error(1, KV_EBUSY, "later");
     EXPECT(GET(1));
     AFTER(20, GET(1));
     client_make(NODE1, 300);
     get();
-    say_error(1, KV_EBUSY, "300 ms: too much");
+    fx_reply_error(1, KV_EBUSY, "300 ms: too much");
     EXPECT(GET(1));
     AFTER(150, GET(1));
     client_make(NODE1, 30); /* Who does not know what he did asks while he can. */
     put();
-    say_error(1, KV_EUNKNOWN, "perhaps");
-    say_error(1, KV_EBUSY, "later");
+    fx_reply_error(1, KV_EUNKNOWN, "perhaps");
+    fx_reply_error(1, KV_EBUSY, "later");
     EXPECT(PUT(1) PUT(1));
     AFTER(15, PUT(1));
 }
@@ -272,14 +272,14 @@ static void no_pause_reaches_the_deadline(void **state)
 
 static void router_make(const char *endpoints)
 {
-    struct kv_options options = stage_options(endpoints);
+    struct kv_options options = fx_options(endpoints);
 
     options.routing = KV_ROUTE_LEADER;
     options.sessions = KV_SESSIONS_ON;
-    stage_client(&options);
-    stage.client->cursor = 0;
+    fx_new_client(&options);
+    fx.client->cursor = 0;
     get();
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT(GET(1) "1< cluster.map\nget: OK\n");
 }
 
@@ -290,30 +290,30 @@ static void a_map_that_does_not_come_is_asked_for_less_and_less(void **state)
     (void)state;
     router_make(NODE1);
     for (size_t i = 0; i < KV_ARRAY_COUNT(tops); i++) {
-        struct prng prng = stage.client->prng;
+        struct prng prng = fx.client->prng;
         uint64_t ms = prng_between(&prng, 50, tops[i]);
 
         if (tops[i] == 100) {
-            say_map(1, 1, "1");
-            kv_route_suspect(stage.client, stage.client->conns[0]);
+            fx_reply_map(1, 1, "1");
+            kv_route_suspect(fx.client, fx.client->conns[0]);
         } else {
-            say_error(1, KV_EDENIED, "no");
+            fx_reply_error(1, KV_EDENIED, "no");
         }
-        stage_pass(ms - 1);
-        kv_route_refresh(stage.client);
+        fx_advance(ms - 1);
+        kv_route_refresh(fx.client);
         EXPECT("");
-        stage_pass(1);
-        kv_route_refresh(stage.client);
+        fx_advance(1);
+        kv_route_refresh(fx.client);
         EXPECT("1< cluster.map\n");
     }
 }
 
-static void say_leader(uint32_t node, uint32_t leader, uint64_t term)
+static void send_leader(uint32_t node, uint32_t leader, uint64_t term)
 {
-    rpc_leaders_begin(&stage.b, 2);
-    rpc_leaders_add(&stage.b, &(struct rpc_leader){.group = 9, .node = 1, .term = 99});
-    rpc_leaders_add(&stage.b, &(struct rpc_leader){1, leader, term});
-    stage_send(node);
+    rpc_leaders_begin(&fx.out, 2);
+    rpc_leaders_add(&fx.out, &(struct rpc_leader){.group = 9, .node = 1, .term = 99});
+    rpc_leaders_add(&fx.out, &(struct rpc_leader){1, leader, term});
+    fx_send(node);
 }
 
 static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
@@ -322,48 +322,48 @@ static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
 
     (void)state;
     router_make(NODE1);
-    say_map(1, 3, "123");
+    fx_reply_map(1, 3, "123");
     all_open();
     stale.level = KV_LEVEL_STALE;
-    stage_start("stale", stale);
+    fx_start("stale", stale);
     put();
     EXPECT("1< kv.get s stale\n" PUT(1));
-    say_leader(2, 1, 4);
-    say_leader(2, 3, 4); /* No news. */
-    say_leader(2, 0, 9);
-    stage_pass(20);
-    say_leader(2, 3, 5);
-    stage_pass(5);
-    say_leader(2, 3, 6);
+    send_leader(2, 1, 4);
+    send_leader(2, 3, 4); /* No news. */
+    send_leader(2, 0, 9);
+    fx_advance(20);
+    send_leader(2, 3, 5);
+    fx_advance(5);
+    send_leader(2, 3, 6);
     AFTER(5, PUT(3));
-    say_leader(1, 2, 7);
+    send_leader(1, 2, 7);
     AFTER(10, PUT(2));
-    say_leader(1, 1, 8); /* It has moved often enough. */
-    stage_pass(50);
-    say_put(2);
+    send_leader(1, 1, 8); /* It has moved often enough. */
+    fx_advance(50);
+    fx_reply_put(2);
     EXPECT("put: OK rev=6\n");
     get();
     EXPECT(GET(1));
 }
 
-static void say_hello_as(uint32_t at, uint32_t node, uint64_t cluster)
+static void send_hello_as(uint32_t at, uint32_t node, uint64_t cluster)
 {
-    struct rpc_hello hello = stage_hello(node);
-    const struct rpc_at from = stage_at(node);
+    struct rpc_hello hello = fx_hello(node);
+    const struct rpc_at from = fx_at(node);
 
     hello.cluster = cluster;
-    rpc_reply_hello(&stage.b, stage_asked(at), &from, &hello);
-    stage_forget();
-    stage_send(at);
+    rpc_reply_hello(&fx.out, fx_pop_request(at), &from, &hello);
+    fx_clear_trace();
+    fx_send(at);
 }
 
 static void expect_why(uint32_t place, const char *why)
 {
     struct kv_endpoint e[3];
 
-    assert_int_equal(kv_endpoints(stage.client, e, 3), 3);
+    assert_int_equal(kv_endpoints(fx.client, e, 3), 3);
     assert_string_equal(e[place].why, why);
-    stage_pass(1000);
+    fx_advance(1000);
     all_open();
 }
 
@@ -371,17 +371,17 @@ static void an_address_of_the_map_must_lead_to_its_node(void **state)
 {
     (void)state;
     router_make(NODE1);
-    stage.nodes[2].is_mute = true;
-    say_map(1, 3, "213");
+    fx.nodes[2].has_manual_hello = true;
+    fx_reply_map(1, 3, "213");
     get();
-    say_got(1, NULL, 0); /* Meanwhile another node forwards. */
-    say_hello_as(2, 2, 0xd2);
+    fx_reply_get(1, NULL, 0); /* Meanwhile another node forwards. */
+    send_hello_as(2, 2, 0xd2);
     expect_why(1,
                "this node belongs to another cluster (00000000000000d2) than the one "
                "that this client began with (00000000000000c1)");
-    say_hello_as(2, 3, STAGE_CLUSTER);
+    send_hello_as(2, 3, FX_CLUSTER);
     expect_why(1, "node 3 answers there, the cluster has another one there");
-    say_hello_as(2, 2, STAGE_CLUSTER);
+    send_hello_as(2, 2, FX_CLUSTER);
     expect_why(1, "");
 }
 
@@ -391,11 +391,11 @@ static void a_node_is_asked_at_the_endpoint_that_leads_to_it(void **state)
 
     (void)state;
     router_make(NODE1 ",127.0.0.1:7005");
-    stage.nodes[5].is_mute = true;
-    say_map(1, 2, "21");
-    assert_int_equal(kv_endpoints(stage.client, e, 4), 3);
-    say_hello_as(5, 2, STAGE_CLUSTER);
-    assert_int_equal(kv_endpoints(stage.client, e, 4), 2);
+    fx.nodes[5].has_manual_hello = true;
+    fx_reply_map(1, 2, "21");
+    assert_int_equal(kv_endpoints(fx.client, e, 4), 3);
+    send_hello_as(5, 2, FX_CLUSTER);
+    assert_int_equal(kv_endpoints(fx.client, e, 4), 2);
     put();
     EXPECT(PUT(5));
 }
@@ -405,9 +405,9 @@ static void a_node_that_is_named_is_asked_next(void **state)
     (void)state;
     client_make(ALL, 9000);
     put();
-    say_error(1, KV_ENOTLEADER, NODE3 " leads");
-    say_error(3, KV_ENOTLEADER, "127.0.0.2:7002");
-    say_error(1, KV_ENOTLEADER, NODE2);
+    fx_reply_error(1, KV_ENOTLEADER, NODE3 " leads");
+    fx_reply_error(3, KV_ENOTLEADER, "127.0.0.2:7002");
+    fx_reply_error(1, KV_ENOTLEADER, NODE2);
     EXPECT(PUT(1) PUT(3) PUT(1) PUT(2));
 }
 
@@ -417,8 +417,8 @@ static void reads(uint32_t count, uint32_t each_ms)
 {
     for (uint32_t i = 0; i < count; i++) {
         get();
-        stage_pass(each_ms);
-        say_got(1, NULL, 0);
+        fx_advance(each_ms);
+        fx_reply_get(1, NULL, 0);
         EXPECT(GET(1) "get: OK\n");
     }
 }
@@ -427,43 +427,43 @@ static void on_sendings(struct kv_client *c, const struct kv_result *r, void *ct
 {
     (void)c;
     (void)ctx;
-    SAY("%s after %u from %s\n", kv_errname(r->error), r->sendings, r->endpoint);
+    TRACE("%s after %u from %s\n", kv_errname(r->error), r->sendings, r->endpoint);
 }
 
 static void hedged_begin(uint32_t after_ms)
 {
-    assert_int_equal(kv_start(stage.client, kv_get(kv_str("k")), on_sendings, NULL), 0);
+    assert_int_equal(kv_start(fx.client, kv_get(kv_str("k")), on_sendings, NULL), 0);
     EXPECT(GET(1));
     AFTER(after_ms, GET(2));
 }
 
 static void twenty_reads_earn_a_hedge_and_the_first_answer_counts(void **state)
 {
-    struct kv_options options = stage_options(TWO);
+    struct kv_options options = fx_options(TWO);
 
     (void)state;
     options.hedge_ms = 50;
-    stage_client(&options);
+    fx_new_client(&options);
     all_open();
     reads(20, 60);
     hedged_begin(50);
-    say_got(2, NULL, 0);
-    say_got(1, NULL, 0);
+    fx_reply_get(2, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("OK after 2 from " NODE2 "\n");
     reads(19, 60);
     hedged_begin(50);
-    say_got(1, NULL, 0);
-    say_got(2, NULL, 0);
+    fx_reply_get(1, NULL, 0);
+    fx_reply_get(2, NULL, 0);
     EXPECT("OK after 2 from " NODE1 "\n");
     reads(19, 60);
     hedged_begin(50);
-    say_error(2, KV_EBUSY, "later");
-    stage_pass(2000);
-    say_got(1, NULL, 0);
+    fx_reply_error(2, KV_EBUSY, "later");
+    fx_advance(2000);
+    fx_reply_get(1, NULL, 0);
     EXPECT("OK after 2 from " NODE1 "\n");
 
     options.hedge_ms = KV_HEDGE_AUTO;
-    stage_client(&options);
+    fx_new_client(&options);
     all_open();
     reads(32, 0);
     hedged_begin(2);
@@ -471,34 +471,34 @@ static void twenty_reads_earn_a_hedge_and_the_first_answer_counts(void **state)
 
 static void a_node_that_fails_is_avoided_until_a_probe_succeeds(void **state)
 {
-    struct kv_options options = stage_options(TWO);
+    struct kv_options options = fx_options(TWO);
     struct kv_endpoint e;
 
     (void)state;
-    options.log = stage_on_log;
-    stage_client(&options);
+    options.log = fx_on_log;
+    fx_new_client(&options);
     all_open();
     for (int i = 0; i < 5; i++) {
         get();
-        say_error(1, KV_EUNKNOWN, "cut off");
-        say_got(2, NULL, 0);
+        fx_reply_error(1, KV_EUNKNOWN, "cut off");
+        fx_reply_get(2, NULL, 0);
         EXPECT(i < 4 ? GET(1) GET(2) "get: OK\n"
                      : GET(1) "info: avoiding " NODE1
                               ": UNKNOWN: cut off\n" GET(2) "get: OK\n");
     }
-    stage_pass(499);
+    fx_advance(499);
     get();
-    say_got(2, NULL, 0);
+    fx_reply_get(2, NULL, 0);
     EXPECT(GET(2) "get: OK\n");
-    stage_pass(1);
+    fx_advance(1);
     get();
-    say_got(2, NULL, 0);
+    fx_reply_get(2, NULL, 0);
     EXPECT(GET(2) "get: OK\n" GET(1));
-    (void)kv_endpoints(stage.client, &e, 1);
+    (void)kv_endpoints(fx.client, &e, 1);
     assert_int_equal(e.state, KV_ENDPOINT_PROBED);
     assert_true(e.calls == 5 && e.failures == 5 && e.since_ms == 500);
-    stage_pass(2009); /* Its answer may lie unread at its deadline. */
-    say_got(1, NULL, 0);
+    fx_advance(2009); /* Its answer may lie unread at its deadline. */
+    fx_reply_get(1, NULL, 0);
     EXPECT("info: " NODE1 " serves again\n");
     reads(1, 0);
 }
@@ -523,37 +523,37 @@ static void users_have_their_sizes(void **state)
     };
 
     (void)state;
-    stage.nodes[1].dialled = STAGE_HANGS;
+    fx.nodes[1].connect_result = FX_HANGS;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct kv_request request =
             kv_user_set(kv_mem(bytes, rows[i].name), kv_mem(bytes, rows[i].row));
 
-        assert_int_equal(kv_start(stage.client, request, stage_on_done, "set"),
+        assert_int_equal(kv_start(fx.client, request, fx_on_done, "set"),
                          rows[i].error);
-        assert_string_equal(kv_last_error(stage.client), rows[i].text);
+        assert_string_equal(kv_last_error(fx.client), rows[i].text);
     }
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(the_server_gets_a_twentieth_less_and_100_ms_at_most),
-        STAGED(only_silence_until_the_deadline_closes_a_connection),
-        STAGED(many_calls_keep_their_own_deadlines),
-        STAGED(a_read_leaves_a_silent_node_once_after_a_third),
-        STAGED(a_node_that_talks_keeps_reads_but_not_writes),
-        STAGED(the_only_node_is_dialled_anew_if_it_was_idle_for_a_second),
-        STAGED(what_was_not_written_yet_leaves_a_silent_node_too),
-        STAGED(each_error_has_its_pauses),
-        STAGED(no_pause_reaches_the_deadline),
-        STAGED(a_map_that_does_not_come_is_asked_for_less_and_less),
-        STAGED(a_call_follows_a_new_leader_after_ten_milliseconds),
-        STAGED(an_address_of_the_map_must_lead_to_its_node),
-        STAGED(a_node_is_asked_at_the_endpoint_that_leads_to_it),
-        STAGED(a_node_that_is_named_is_asked_next),
-        STAGED(twenty_reads_earn_a_hedge_and_the_first_answer_counts),
-        STAGED(a_node_that_fails_is_avoided_until_a_probe_succeeds),
-        STAGED(users_have_their_sizes),
+        WITH_FAKE_UV(the_server_gets_a_twentieth_less_and_100_ms_at_most),
+        WITH_FAKE_UV(only_silence_until_the_deadline_closes_a_connection),
+        WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
+        WITH_FAKE_UV(a_read_leaves_a_silent_node_once_after_a_third),
+        WITH_FAKE_UV(a_node_that_talks_keeps_reads_but_not_writes),
+        WITH_FAKE_UV(the_only_node_is_dialled_anew_if_it_was_idle_for_a_second),
+        WITH_FAKE_UV(what_was_not_written_yet_leaves_a_silent_node_too),
+        WITH_FAKE_UV(each_error_has_its_pauses),
+        WITH_FAKE_UV(no_pause_reaches_the_deadline),
+        WITH_FAKE_UV(a_map_that_does_not_come_is_asked_for_less_and_less),
+        WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
+        WITH_FAKE_UV(an_address_of_the_map_must_lead_to_its_node),
+        WITH_FAKE_UV(a_node_is_asked_at_the_endpoint_that_leads_to_it),
+        WITH_FAKE_UV(a_node_that_is_named_is_asked_next),
+        WITH_FAKE_UV(twenty_reads_earn_a_hedge_and_the_first_answer_counts),
+        WITH_FAKE_UV(a_node_that_fails_is_avoided_until_a_probe_succeeds),
+        WITH_FAKE_UV(users_have_their_sizes),
     };
 
     if (argc > 1) {

@@ -3,10 +3,10 @@
 #include "common/base/step_size.h"
 #include "tests/client/stage.h"
 
-#define NAME    "db.invalid:7001"
-#define LOOKUP  "lookup of db.invalid, port 7001\n"
-#define DIALLED "1 dialled at 127.0.0.1\n"
-#define GREETED "1< hello\ninfo: connected to " NODE1 "\n"
+#define NAME      "db.invalid:7001"
+#define LOOKUP    "lookup of db.invalid, port 7001\n"
+#define DIALLED   "1 dialled at 127.0.0.1\n"
+#define CONNECTED "1< hello\ninfo: connected to " NODE1 "\n"
 #define FAILED(at, word, why)                                                     \
     "warn: " at ": " why "\nget: " word " \"kv.get \"k\": " word ": " why " (" at \
     ")\"\n"
@@ -17,38 +17,38 @@
     "later: CLOSED \"kv.put \"k\": CLOSED: " why " (" NODE1 "); it was not " \
     "applied: try again\"\n"
 
-static struct stage_node *const node = &stage.nodes[1];
+static struct fx_node *const node = &fx.nodes[1];
 static char big[KV_VALUE_BYTES_MAX];
 
 static void client_make(const char *endpoints, int32_t retries)
 {
-    struct kv_options options = stage_options(endpoints);
+    struct kv_options options = fx_options(endpoints);
 
     options.retries = retries;
-    options.log = stage_on_log;
+    options.log = fx_on_log;
     options.deadline_ms = 60000;
-    stage_client(&options);
-    stage.shows_sockets = true;
+    fx_new_client(&options);
+    fx.traces_sockets = true;
 }
 
 static void get(void)
 {
-    stage_start("get", kv_get(kv_str("k")));
-    assert_null(strstr(stage.log.text, "get:")); /* Not before it has returned. */
+    fx_start("get", kv_get(kv_str("k")));
+    assert_null(strstr(fx.trace.text, "get:")); /* Not before it has returned. */
 }
 
 static void put(const char *name, const char *value)
 {
-    stage_start(name, kv_put(kv_str("k"), kv_str(value)));
+    fx_start(name, kv_put(kv_str("k"), kv_str(value)));
 }
 
 /* From no connection to an open one. */
 static void expect_works(void)
 {
-    stage_pass(1000);
+    fx_advance(1000);
     get();
-    say_got(1, NULL, 0);
-    EXPECT(DIALLED GREETED "1< kv.get k\nget: OK\n");
+    fx_reply_get(1, NULL, 0);
+    EXPECT(DIALLED CONNECTED "1< kv.get k\nget: OK\n");
 }
 
 /* ---- connecting ---- */
@@ -60,15 +60,15 @@ static void each_step_of_connecting_may_fail_again_and_again(void **state)
         int error;
         const char *lines;
     } rows[] = {
-        {&stage.init_error, UV_EMFILE,
+        {&fx.init_error, UV_EMFILE,
          FAILED(NODE1, "CONNECT", "socket: too many open files")},
-        {&stage.connect_error, UV_ENETDOWN,
+        {&fx.connect_error, UV_ENETDOWN,
          FAILED(NODE1, "CONNECT", "connect: network is down")},
-        {&stage.nodes[1].dialled, UV_ECONNREFUSED,
+        {&fx.nodes[1].connect_result, UV_ECONNREFUSED,
          DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "connection refused")},
-        {&stage.read_error, UV_EIO,
+        {&fx.read_error, UV_EIO,
          DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "i/o error")},
-        {&stage.nodes[1].write_error, UV_EPIPE,
+        {&fx.nodes[1].write_error, UV_EPIPE,
          DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "write: broken pipe")},
     };
 
@@ -76,14 +76,14 @@ static void each_step_of_connecting_may_fail_again_and_again(void **state)
     client_make(NODE1, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         for (int again = 0; again < 2; again++) {
-            stage_pass(1000);
+            fx_advance(1000);
             *rows[i].step = rows[i].error;
             get();
             EXPECT(rows[i].lines);
         }
         *rows[i].step = 0;
         expect_works();
-        stage_drop(1);
+        fx_disconnect(1);
         EXPECT("1 closed\nwarn: " NODE1 ": the server closed the connection\n");
     }
 }
@@ -92,21 +92,21 @@ static void connecting_and_hello_have_one_time_together(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
-    node->dialled = STAGE_HANGS;
+    node->connect_result = FX_HANGS;
     get();
     EXPECT(DIALLED);
     AFTER(700, "1 closed\n" FAILED(NODE1, "CONNECT", "no connection within 700 ms"));
-    stage_pass(1000);
+    fx_advance(1000);
     get();
-    stage_pass(300);
-    node->dialled = 0;
-    node->is_mute = true;
+    fx_advance(300);
+    node->connect_result = 0;
+    node->has_manual_hello = true;
     EXPECT(DIALLED "1< hello\n");
     AFTER(400,
           "1 closed\n" FAILED(NODE1, "CONNECT", "no answer to hello within 700 ms"));
-    node->is_mute = false;
+    node->has_manual_hello = false;
     expect_works();
-    stage_pass(60000);
+    fx_advance(60000);
     EXPECT("");
 }
 
@@ -117,21 +117,21 @@ static void pauses_double_up_to_a_second_and_begin_anew(void **state)
     (void)state;
     client_make(NODE1, KV_RETRIES_UNLIMITED);
     for (int round = 0; round < 2; round++) {
-        node->dialled = STAGE_HANGS;
+        node->connect_result = FX_HANGS;
         get();
         EXPECT(DIALLED);
         for (size_t i = 0; i < KV_ARRAY_COUNT(tops); i++) {
-            uint64_t ms = stage_draw(tops[i]);
+            uint64_t ms = fx_next_backoff(tops[i]);
 
-            node->dialled = UV_ECONNREFUSED;
+            node->connect_result = UV_ECONNREFUSED;
             EXPECT("1 closed\nwarn: " NODE1 ": connection refused\n");
-            node->dialled = STAGE_HANGS;
+            node->connect_result = FX_HANGS;
             AFTER(ms, DIALLED);
         }
-        node->dialled = 0;
-        say_got(1, NULL, 0);
-        stage_drop(1);
-        stage_forget();
+        node->connect_result = 0;
+        fx_reply_get(1, NULL, 0);
+        fx_disconnect(1);
+        fx_clear_trace();
     }
 }
 
@@ -139,40 +139,40 @@ static void a_node_that_refuses_the_client_is_left_alone_for_a_second(void **sta
 {
     (void)state;
     client_make(NODE1, KV_RETRIES_UNLIMITED);
-    node->is_mute = true;
+    node->has_manual_hello = true;
     get();
     EXPECT(DIALLED "1< hello\n");
-    say_error(1, KV_EDENIED, "it wants TLS");
+    fx_reply_error(1, KV_EDENIED, "it wants TLS");
     EXPECT("1 closed\n" FAILED(NODE1, "DENIED", "it wants TLS"));
-    stage_pass(999);
-    kv_conn_wake(stage.client->conns[0]);
+    fx_advance(999);
+    kv_conn_wake(fx.client->conns[0]);
     get();
     EXPECT("get: DENIED \"kv.get \"k\": DENIED: it wants TLS (" NODE1 ")\"\n");
-    stage_pass(1);
-    kv_conn_wake(stage.client->conns[0]);
+    fx_advance(1);
+    kv_conn_wake(fx.client->conns[0]);
     EXPECT(DIALLED "1< hello\n");
-    say_hello(1);
+    fx_reply_hello(1);
     EXPECT("info: connected to " NODE1 "\n");
-    stage_drop(1);
-    node->dialled = UV_ECONNREFUSED;
-    stage_forget();
+    fx_disconnect(1);
+    node->connect_result = UV_ECONNREFUSED;
+    fx_clear_trace();
     get();
-    stage.shows_nothing = true;
-    stage_pass(60000); /* The refusal is not told any more. */
-    assert_non_null(strstr(kv_last_error(stage.client), "CONNECT: connection refused"));
+    fx.traces_nothing = true;
+    fx_advance(60000); /* The refusal is not told any more. */
+    assert_non_null(strstr(kv_last_error(fx.client), "CONNECT: connection refused"));
 }
 
 static void a_client_that_routes_asks_who_leads(void **state)
 {
-    struct kv_options options = stage_options("[::1]:7001");
+    struct kv_options options = fx_options("[::1]:7001");
 
     (void)state;
     options.routing = KV_ROUTE_LEADER;
-    stage_client(&options);
-    stage.shows_sockets = true;
+    fx_new_client(&options);
+    fx.traces_sockets = true;
     put("put", "v");
     EXPECT("1 dialled at ::1\n1< hello leaders=1\n1< kv.put k v\n1< cluster.map\n");
-    assert_true(stage.client->conns[0]->is_local);
+    assert_true(fx.client->conns[0]->is_local);
 }
 
 /* ---- names ---- */
@@ -180,21 +180,21 @@ static void a_client_that_routes_asks_who_leads(void **state)
 /* The lookup ends with 127.0.0.11, 127.0.0.12 ... */
 static void resolve(int status, uint32_t count)
 {
-    uv_getaddrinfo_t *request = stage.lookup;
+    uv_getaddrinfo_t *request = fx.lookup;
     struct sockaddr_in addrs[8];
     struct addrinfo list[8];
 
     assert_non_null(request);
     for (uint32_t i = 0; i < count; i++) {
         addrs[i] = (struct sockaddr_in){.sin_family = AF_INET,
-                                        .sin_port = htons(STAGE_PORT + 1),
+                                        .sin_port = htons(FX_PORT + 1),
                                         .sin_addr = {htonl(0x7f00000b + i)}};
         list[i] = (struct addrinfo){.ai_addr = (struct sockaddr *)&addrs[i],
                                     .ai_addrlen = sizeof addrs[i],
                                     .ai_next = i + 1 < count ? &list[i + 1] : NULL};
     }
-    stage.lookup = NULL;
-    stage.on_lookup(request, status, count > 0 ? list : NULL);
+    fx.lookup = NULL;
+    fx.on_lookup(request, status, count > 0 ? list : NULL);
 }
 
 #define AT(n)      "1 dialled at 127.0.0." #n "\n"
@@ -204,26 +204,26 @@ static void four_addresses_of_a_name_are_tried_in_their_order(void **state)
 {
     (void)state;
     client_make(NAME, 0);
-    node->dialled = UV_ECONNREFUSED;
+    node->connect_result = UV_ECONNREFUSED;
     for (int again = 0; again < 2; again++) {
         get();
         resolve(0, 5);
         EXPECT(LOOKUP AT(11) "1 closed\n" AT(12) "1 closed\n" AT(13) "1 closed\n" AT(
             14) "1 closed\n" FAILED(NAME, "CONNECT", "connection refused"));
-        stage_pass(1000);
+        fx_advance(1000);
     }
-    node->dialled = STAGE_HANGS;
+    node->connect_result = FX_HANGS;
     get();
     resolve(0, 3);
     EXPECT(LOOKUP AT(11));
     AFTER(700, "1 closed\n" FAILED(NAME, "CONNECT", "no connection within 700 ms"));
-    stage_pass(1000);
-    node->dialled = 0;
+    fx_advance(1000);
+    node->connect_result = 0;
     get();
     EXPECT(AT(12) NAME_WORKS);
-    assert_true(stage.client->conns[0]->is_local);
-    stage_drop(1);
-    stage_forget();
+    assert_true(fx.client->conns[0]->is_local);
+    fx_disconnect(1);
+    fx_clear_trace();
     get();
     resolve(0, 1);
     EXPECT(LOOKUP AT(11) NAME_WORKS);
@@ -237,15 +237,15 @@ static void a_lookup_may_fail_in_each_way(void **state)
     resolve(UV_EAI_NONAME, 0);
     EXPECT(LOOKUP FAILED(NAME, "CONNECT",
                          "cannot resolve \"db.invalid\": unknown node or service"));
-    stage_pass(1000);
+    fx_advance(1000);
     get();
     resolve(0, 0);
     EXPECT(LOOKUP FAILED(NAME, "CONNECT", "cannot resolve \"db.invalid\": no address"));
-    stage_pass(1000);
-    stage.lookup_error = UV_ENOMEM;
+    fx_advance(1000);
+    fx.lookup_error = UV_ENOMEM;
     get();
     EXPECT(FAILED(NAME, "CONNECT", "getaddrinfo: not enough memory"));
-    stage_pass(1000);
+    fx_advance(1000);
     get();
     resolve(0, 1);
     EXPECT(LOOKUP AT(11) NAME_WORKS);
@@ -259,7 +259,7 @@ static void a_slow_lookup_serves_the_next_try_or_nobody(void **state)
         get();
         EXPECT(LOOKUP);
         AFTER(700, FAILED(NAME, "CONNECT", "no connection within 700 ms"));
-        stage_pass(1000);
+        fx_advance(1000);
         if (again == 0) {
             resolve(0, 1);
             EXPECT("");
@@ -269,10 +269,10 @@ static void a_slow_lookup_serves_the_next_try_or_nobody(void **state)
     EXPECT("");
     resolve(0, 1);
     EXPECT(AT(11) NAME_WORKS);
-    stage_drop(1);
-    stage_forget();
+    fx_disconnect(1);
+    fx_clear_trace();
     get();
-    stage_free();
+    fx_free_client();
     resolve(0, 1); /* It was too late for that. */
     EXPECT(LOOKUP "get: CLOSED \"kv.get \"k\": CLOSED: the client was freed while the "
                   "call was under way (" NAME ")\"\nlookup cancelled\n");
@@ -286,16 +286,16 @@ static void what_the_socket_does_not_take_goes_out_before_the_next(void **state)
     client_make(NODE1, 0);
     expect_works();
     for (size_t takes = 0; takes <= 5; takes++) {
-        node->takes = takes;
+        node->write_bytes_max = takes;
         node->write_error = takes == 0 ? UV_EAGAIN : 0;
         put("first", "1");
         EXPECT("");
         put("second", "2");
         EXPECT("");
-        node->takes = 0;
-        stage_written(1, 0);
-        say_put(1);
-        say_put(1);
+        node->write_bytes_max = 0;
+        fx_complete_write(1, 0);
+        fx_reply_put(1);
+        fx_reply_put(1);
         EXPECT("1< kv.put k 1\n1< kv.put k 2\nfirst: OK rev=6\nsecond: OK rev=6\n");
     }
 }
@@ -304,12 +304,12 @@ static void hello_may_go_out_in_two_parts_too(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
-    node->takes = 3;
+    node->write_bytes_max = 3;
     get();
     EXPECT(DIALLED);
-    node->takes = 0;
-    stage_written(1, 0);
-    EXPECT(GREETED "1< kv.get k\n");
+    node->write_bytes_max = 0;
+    fx_complete_write(1, 0);
+    EXPECT(CONNECTED "1< kv.get k\n");
 }
 
 #define BROKE(why) "1 closed\nwarn: " NODE1 ": " why "\n"
@@ -319,32 +319,32 @@ static void only_what_was_handed_to_the_system_is_unknown(void **state)
     (void)state;
     client_make(NODE1, 0);
     expect_works();
-    node->takes = 3;
+    node->write_bytes_max = 3;
     put("put", "1");
     EXPECT("");
     put("later", "2");
-    stage_written(1, UV_EPIPE);
+    fx_complete_write(1, UV_EPIPE);
     EXPECT(BROKE("broken pipe") UNKNOWN("CLOSED", "broken pipe") UNSENT("broken pipe"));
-    node->takes = 0;
+    node->write_bytes_max = 0;
     expect_works();
-    node->takes = 3;
+    node->write_bytes_max = 3;
     put("put", "1");
-    stage_drop(1);
+    fx_disconnect(1);
     EXPECT(BROKE("the server closed the connection")
                UNKNOWN("CLOSED", "the server closed the connection"));
-    node->takes = 0;
+    node->write_bytes_max = 0;
     expect_works();
-    node->takes = 3;
-    stage.write_error = UV_EPIPE;
+    node->write_bytes_max = 3;
+    fx.write_error = UV_EPIPE;
     put("put", "1");
     EXPECT(BROKE("write: broken pipe") UNKNOWN("CLOSED", "write: broken pipe"));
-    node->takes = 0;
+    node->write_bytes_max = 0;
     expect_works();
     node->write_error = UV_ECONNRESET;
     put("put", "1");
-    kv_conn_flush(stage.client->conns[0]);
+    kv_conn_flush(fx.client->conns[0]);
     put("later", "2");
-    kv_conn_flush(stage.client->conns[0]);
+    kv_conn_flush(fx.client->conns[0]);
     EXPECT(BROKE("write: connection reset by peer")
                UNKNOWN("CLOSED", "write: connection reset by peer")
                    UNSENT("write: connection reset by peer"));
@@ -354,19 +354,19 @@ static void only_what_was_handed_to_the_system_is_unknown(void **state)
 static void a_request_without_memory_is_not_sent(void **state)
 {
     (void)state;
-    if (!STAGE_HAS_FAULTS) {
+    if (!FX_HAS_FAULTS) {
         return;
     }
     client_make(NODE1, 0);
     expect_works();
-    stage_start("later", kv_put(kv_str("k"), kv_mem(big, 200000)));
-    stage.fails_in = 1;
+    fx_start("later", kv_put(kv_str("k"), kv_mem(big, 200000)));
+    fx.fail_alloc_in = 1;
     EXPECT(BROKE("write buffer: not enough memory")
                UNSENT("write buffer: not enough memory"));
     expect_works();
     put("first", "1"); /* It goes out, and then there is memory again. */
-    stage_start("second", kv_put(kv_str("k"), kv_mem(big, 200000)));
-    stage.fails_in = step_size(100000) == 100000; /* Else each is a write. */
+    fx_start("second", kv_put(kv_str("k"), kv_mem(big, 200000)));
+    fx.fail_alloc_in = step_size(100000) == 100000; /* Else each is a write. */
     EXPECT("1< kv.put k 1\n1< kv.put k (200000 bytes)\n");
 }
 
@@ -374,7 +374,7 @@ static void a_request_without_memory_is_not_sent(void **state)
 
 static void answers_may_be_cut_anywhere(void **state)
 {
-    const struct rpc_at at = stage_at(1);
+    const struct rpc_at at = fx_at(1);
     bool has_more = true;
 
     (void)state;
@@ -385,22 +385,22 @@ static void answers_may_be_cut_anywhere(void **state)
         put("b", "2");
         put("c", "3");
         for (uint64_t rev = 11; rev <= 13; rev++) {
-            rpc_reply_put(&stage.b, stage_asked(1), &at, rev);
+            rpc_reply_put(&fx.out, fx_pop_request(1), &at, rev);
         }
-        stage_forget();
-        for (size_t from = 0; from < stage.b.len; from += cut) {
-            stage_deliver(
-                1, kv_bytes(stage.b.data + from, KV_MIN(cut, stage.b.len - from)), 0);
-            stage_deliver(1, kv_bytes(NULL, 0), 0); /* There was nothing after all. */
+        fx_clear_trace();
+        for (size_t from = 0; from < fx.out.len; from += cut) {
+            fx_deliver(1, kv_bytes(fx.out.data + from, KV_MIN(cut, fx.out.len - from)),
+                       0);
+            fx_deliver(1, kv_bytes(NULL, 0), 0); /* There was nothing after all. */
         }
-        has_more = cut < stage.b.len;
-        buf_reset(&stage.b);
+        has_more = cut < fx.out.len;
+        buf_reset(&fx.out);
         EXPECT("a: OK rev=11\nb: OK rev=12\nc: OK rev=13\n");
     }
 }
 
-#define BYTES(text) text, sizeof(text) - 1
-#define SPOILT(why) BROKE(why) UNKNOWN("PROTOCOL", why)
+#define BYTES(text)    text, sizeof(text) - 1
+#define MALFORMED(why) BROKE(why) UNKNOWN("PROTOCOL", why)
 
 /* Half a message stands behind each, which the next connection must not have. */
 static void what_is_no_answer_is_named(void **state)
@@ -412,11 +412,11 @@ static void what_is_no_answer_is_named(void **state)
     } rows[] = {
         {BYTES("\x94\x00\x01\xa1x\x90\x94\x01"),
          "the server sent what is not a response",
-         SPOILT("the server sent what is not a response")},
+         MALFORMED("the server sent what is not a response")},
         {BYTES("\x93\x07\x01\x01\x94\x01"), "the server sent what is not a response",
-         SPOILT("the server sent what is not a response")},
+         MALFORMED("the server sent what is not a response")},
         {BYTES("\x93\x02\xa8kv.event\x90\x94\x01"), "its answer to hello is malformed",
-         SPOILT("a notification is malformed, or too large")},
+         MALFORMED("a notification is malformed, or too large")},
         {BYTES("\x94\x01\xce\xff\xff\xff\xfe\xc0\x07\x94\x01"),
          "its answer to hello is malformed", NULL},
         {BYTES("\x94\x01\x07\xa4"
@@ -432,56 +432,55 @@ static void what_is_no_answer_is_named(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const struct kv_bytes bytes = kv_bytes(rows[i].bytes, rows[i].len);
 
-        node->is_mute = true;
+        node->has_manual_hello = true;
         get();
-        stage_forget();
-        stage_deliver(1, bytes, 0);
+        fx_clear_trace();
+        fx_deliver(1, bytes, 0);
         (void)snprintf(text, sizeof text, "kv.get \"k\": CONNECT: %s (" NODE1 ")",
                        rows[i].greeting);
-        assert_string_equal(kv_last_error(stage.client), text);
-        node->is_mute = false;
-        stage_forget();
+        assert_string_equal(kv_last_error(fx.client), text);
+        node->has_manual_hello = false;
+        fx_clear_trace();
         expect_works();
         put("put", "1");
-        stage_forget();
-        stage_deliver(1, rows[i].open != NULL ? bytes : kv_bytes(NULL, 0),
-                      UV_ETIMEDOUT);
+        fx_clear_trace();
+        fx_deliver(1, rows[i].open != NULL ? bytes : kv_bytes(NULL, 0), UV_ETIMEDOUT);
         EXPECT(rows[i].open != NULL ? rows[i].open
                                     : BROKE("connection timed out")
                                           UNKNOWN("CLOSED", "connection timed out"));
     }
     put("put", "1");
-    rpc_response_join(&stage.b, stage_asked(1), kv_bytes("\xc0\x07", 2));
-    stage_forget();
-    stage_send(1);
-    EXPECT(SPOILT("the server's response is malformed"));
+    rpc_response_join(&fx.out, fx_pop_request(1), kv_bytes("\xc0\x07", 2));
+    fx_clear_trace();
+    fx_send(1);
+    EXPECT(MALFORMED("the server's response is malformed"));
 }
 
 static void the_room_of_a_large_answer_is_given_back(void **state)
 {
     const struct rpc_item item = {.value = kv_bytes(big, sizeof big), .rev = 4};
-    const struct rpc_at at = stage_at(1);
+    const struct rpc_at at = fx_at(1);
     const struct buf *in;
 
     (void)state;
     client_make(NODE1, 0);
-    in = &stage.client->conns[0]->in;
+    in = &fx.client->conns[0]->in;
     expect_works();
     assert_int_equal(in->cap, 0); /* Whole messages need none. */
     get();
-    rpc_reply_get(&stage.b, stage_asked(1), &at, &item);
-    stage_send(1);
+    rpc_reply_get(&fx.out, fx_pop_request(1), &at, &item);
+    fx_send(1);
     EXPECT("1< kv.get k\nget: OK found=1 value=(1048576 bytes) rev=4\n");
     assert_int_equal(in->cap, 0);
-    if (!STAGE_HAS_FAULTS) {
+    if (!FX_HAS_FAULTS) {
         return;
     }
     get();
     EXPECT("1< kv.get k\n");
-    rpc_reply_get(&stage.b, stage_asked(1), &at, &item);
-    stage.b.len = 100; /* Only a part of a message needs room. */
-    stage.fails_in = 1;
-    stage_send(1);
+    rpc_reply_get(&fx.out, fx_pop_request(1), &at, &item);
+    fx.out.len = 100; /* Only a part of a message needs room. */
+    fx.fail_alloc_in = 1;
+    fx_send(1);
     EXPECT("1 closed\n" FAILED(NODE1, "CLOSED", "no buffer space available"));
     expect_works();
 }
@@ -494,42 +493,42 @@ static void a_new_name_has_no_past(void **state)
 
     (void)state;
     client_make(NODE2, 0);
-    stage.nodes[2].is_mute = true;
+    fx.nodes[2].has_manual_hello = true;
     put("put", "v");
-    say_error(2, KV_EDENIED, "no");
-    stage_pass(5);
-    stage_forget();
-    stage.client->conns[0]->is_retired = true;
-    kv_conn_name(stage.client->conns[0], "127.0.0.1", STAGE_PORT + 1);
-    stage_pass(3);
-    assert_int_equal(kv_endpoints(stage.client, &endpoint, 1), 1);
+    fx_reply_error(2, KV_EDENIED, "no");
+    fx_advance(5);
+    fx_clear_trace();
+    fx.client->conns[0]->is_retired = true;
+    kv_conn_name(fx.client->conns[0], "127.0.0.1", FX_PORT + 1);
+    fx_advance(3);
+    assert_int_equal(kv_endpoints(fx.client, &endpoint, 1), 1);
     assert_string_equal(endpoint.name, NODE1);
     assert_int_equal(endpoint.state, KV_ENDPOINT_UNTRIED);
     assert_int_equal(endpoint.since_ms, 3);
-    assert_null(kv_auth_refuser(stage.client));
+    assert_null(kv_auth_refuser(fx.client));
     get();
-    EXPECT(DIALLED GREETED "1< kv.get k\n");
+    EXPECT(DIALLED CONNECTED "1< kv.get k\n");
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(each_step_of_connecting_may_fail_again_and_again),
-        STAGED(connecting_and_hello_have_one_time_together),
-        STAGED(pauses_double_up_to_a_second_and_begin_anew),
-        STAGED(a_node_that_refuses_the_client_is_left_alone_for_a_second),
-        STAGED(a_client_that_routes_asks_who_leads),
-        STAGED(four_addresses_of_a_name_are_tried_in_their_order),
-        STAGED(a_lookup_may_fail_in_each_way),
-        STAGED(a_slow_lookup_serves_the_next_try_or_nobody),
-        STAGED(what_the_socket_does_not_take_goes_out_before_the_next),
-        STAGED(hello_may_go_out_in_two_parts_too),
-        STAGED(only_what_was_handed_to_the_system_is_unknown),
-        STAGED(a_request_without_memory_is_not_sent),
-        STAGED(answers_may_be_cut_anywhere),
-        STAGED(what_is_no_answer_is_named),
-        STAGED(the_room_of_a_large_answer_is_given_back),
-        STAGED(a_new_name_has_no_past),
+        WITH_FAKE_UV(each_step_of_connecting_may_fail_again_and_again),
+        WITH_FAKE_UV(connecting_and_hello_have_one_time_together),
+        WITH_FAKE_UV(pauses_double_up_to_a_second_and_begin_anew),
+        WITH_FAKE_UV(a_node_that_refuses_the_client_is_left_alone_for_a_second),
+        WITH_FAKE_UV(a_client_that_routes_asks_who_leads),
+        WITH_FAKE_UV(four_addresses_of_a_name_are_tried_in_their_order),
+        WITH_FAKE_UV(a_lookup_may_fail_in_each_way),
+        WITH_FAKE_UV(a_slow_lookup_serves_the_next_try_or_nobody),
+        WITH_FAKE_UV(what_the_socket_does_not_take_goes_out_before_the_next),
+        WITH_FAKE_UV(hello_may_go_out_in_two_parts_too),
+        WITH_FAKE_UV(only_what_was_handed_to_the_system_is_unknown),
+        WITH_FAKE_UV(a_request_without_memory_is_not_sent),
+        WITH_FAKE_UV(answers_may_be_cut_anywhere),
+        WITH_FAKE_UV(what_is_no_answer_is_named),
+        WITH_FAKE_UV(the_room_of_a_large_answer_is_given_back),
+        WITH_FAKE_UV(a_new_name_has_no_past),
     };
 
     if (argc > 1) {

@@ -4,13 +4,13 @@
 #include "client/fill.h"
 #include "tests/client/stage.h"
 
-#define GET      "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=2000\n"
-#define KEEP     "1< kv.get k fill=77 fill_ms=900\n"
-#define GIVE_UP  "1< kv.get k fill=77\n"
-#define PUT      "1< kv.put k new fill=77 ttl_ms=65000\n"
-#define STORED   ": OK found=1 swapped=1 value=new rev=6 ttl_ms=65000\n"
-#define THERE    ": OK found=1 value=there rev=4\n"
-#define NO_RIGHT ": DENIED \"kv.get \"k\": DENIED: no right (" NODE1 ")\"\n"
+#define GET     "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=2000\n"
+#define KEEP    "1< kv.get k fill=77 fill_ms=900\n"
+#define GIVE_UP "1< kv.get k fill=77\n"
+#define PUT     "1< kv.put k new fill=77 ttl_ms=65000\n"
+#define STORED  ": OK found=1 swapped=1 value=new rev=6 ttl_ms=65000\n"
+#define THERE   ": OK found=1 value=there rev=4\n"
+#define DENIED  ": DENIED \"kv.get \"k\": DENIED: no right (" NODE1 ")\"\n"
 #define TOO_LATE                                                                  \
     ": TIMEOUT \"TIMEOUT: somebody else still computes the value; ask again, or " \
     "with a longer wait_ms\"\n"
@@ -28,10 +28,10 @@ static struct kv_filling *filling; /* The last one that began to compute. */
 static void compute(struct kv_client *c, struct kv_filling *f, struct kv_view key,
                     void *ctx)
 {
-    assert_ptr_equal(c, stage.client);
-    SAY("%s computes", (const char *)ctx);
-    show_bytes("", kv_bytes(key.data, key.len));
-    SAY("\n");
+    assert_ptr_equal(c, fx.client);
+    TRACE("%s computes", (const char *)ctx);
+    trace_bytes("", kv_bytes(key.data, key.len));
+    TRACE("\n");
     filling = f;
 }
 
@@ -39,7 +39,7 @@ static void on_filled(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     assert_int_equal(r->op, KV_OP_GET);
     assert_int_equal(r->value.data != NULL, r->found);
-    stage_on_done(c, r, ctx);
+    fx_on_done(c, r, ctx);
 }
 
 static struct kv_fill_options options_of(const char *name)
@@ -60,7 +60,7 @@ static struct kv_fill_options options_of(const char *name)
 
 static void fill_with(struct kv_fill_options o)
 {
-    assert_int_equal(kv_fill(stage.client, &o), 0);
+    assert_int_equal(kv_fill(fx.client, &o), 0);
 }
 
 static void fill(const char *name)
@@ -76,21 +76,21 @@ static void fill_waiting(const char *name, uint32_t wait_ms)
     fill_with(o);
 }
 
-static void say_stored(bool swapped)
+static void send_stored(bool swapped)
 {
-    struct rpc_at at = stage_at(1);
+    struct rpc_at at = fx_at(1);
 
     at.has_swapped = true;
     at.swapped = swapped;
-    rpc_reply_put(&stage.b, stage_asked(1), &at, swapped ? 6 : 0);
-    stage_send(1);
+    rpc_reply_put(&fx.out, fx_pop_request(1), &at, swapped ? 6 : 0);
+    fx_send(1);
 }
 
 static void ann_computes(void)
 {
     fill("ann");
     EXPECT(GET);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     EXPECT("ann computes k\n");
 }
 
@@ -112,8 +112,8 @@ static void the_defaults_are_those_of_the_header(void **state)
 
 static void expect_refused(const struct kv_fill_options *o, int error, const char *text)
 {
-    assert_int_equal(kv_fill(stage.client, o), error);
-    assert_string_equal(kv_last_error(stage.client), text);
+    assert_int_equal(kv_fill(fx.client, o), error);
+    assert_string_equal(kv_last_error(fx.client), text);
     EXPECT("");
 }
 
@@ -158,8 +158,8 @@ static void each_option_has_its_bounds(void **state)
             continue;
         }
         fill_with(o);
-        stage_forget();
-        say_got(1, "there", 0);
+        fx_clear_trace();
+        fx_reply_get(1, "there", 0);
         EXPECT("ann" THERE);
     }
 }
@@ -184,9 +184,9 @@ static void what_is_missing_is_named(void **state)
     expect_refused(&o[0], KV_ERR_INVALID, init);
     expect_refused(&o[3], KV_ERR_INVALID, "INVALID: a key has 1 to 480 bytes");
     expect_refused(&o[1], KV_ERR_INVALID, init);
-    stage_start("get", kv_get(kv_str("k")));
-    kv_close(stage.client, NULL, NULL);
-    stage_forget();
+    fx_start("get", kv_get(kv_str("k")));
+    kv_close(fx.client, NULL, NULL);
+    fx_clear_trace();
     expect_refused(&o[4], KV_ERR_CLOSED, "CLOSED: the client was closed");
 }
 
@@ -196,13 +196,13 @@ static void a_client_has_8192_fills_in_flight(void **state)
     const struct kv_fill_options o = options_of("ann");
 
     (void)state;
-    stage.shows_nothing = true;
+    fx.traces_nothing = true;
     for (int round = 0; round < 2; round++) {
         for (int i = 0; i < 8192; i++) {
             fill("ann");
         }
         expect_refused(&o, KV_ERR_BUSY, "BUSY: too many fills under way");
-        say_error(1, KV_EDENIED, "no right");
+        fx_reply_error(1, KV_EDENIED, "no right");
     }
 }
 
@@ -215,15 +215,15 @@ static void the_token_is_renewed_while_it_is_computed_with(void **state)
         ann_computes();
         for (int i = 0; i < 3; i++) {
             AFTER(300, KEEP);
-            say_got(1, NULL, TOKEN);
+            fx_reply_get(1, NULL, TOKEN);
         }
         fill("bob");
         EXPECT("");
         kv_fill_done(filling, kv_str("new"));
         EXPECT(PUT);
-        stage_pass(900);
+        fx_advance(900);
         EXPECT("");
-        say_stored(true);
+        send_stored(true);
         EXPECT("ann" STORED "bob" STORED);
     }
 }
@@ -236,50 +236,50 @@ static void nobody_is_told_what_was_asked_for_before_he_came(void **state)
     EXPECT(GET);
     fill("bob");
     fill("cy");
-    say_got(1, "there", 0);
+    fx_reply_get(1, "there", 0);
     EXPECT("ann" THERE GET);
     fill("dee");
-    say_got(1, "there", 0);
+    fx_reply_get(1, "there", 0);
     EXPECT("bob" THERE "cy" THERE GET);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     EXPECT("dee computes k\n");
     fill("eve");
     kv_fill_done(filling, kv_str("new"));
     fill("fay");
-    say_stored(true);
+    send_stored(true);
     EXPECT(PUT "dee" STORED "eve" STORED GET);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     kv_fill_done(filling, kv_nil());
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("fay computes k\n" GIVE_UP "fay: OK\n");
 }
 
 static void a_value_that_was_not_stored_is_for_those_who_asked(void **state)
 {
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
 
     (void)state;
-    options.log = stage_on_log;
-    stage_client(&options);
+    options.log = fx_on_log;
+    fx_new_client(&options);
     fill("ann");
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     fill("bob");
     kv_fill_done(filling, kv_str("new"));
-    stage_forget();
-    say_stored(false);
+    fx_clear_trace();
+    send_stored(false);
     EXPECT("ann: OK found=1 value=new\n" GET);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     fill("cy");
     kv_fill_done(filling, kv_str("new"));
     EXPECT("bob computes k\n" PUT);
-    say_error(1, KV_EDENIED, "no right");
+    fx_reply_error(1, KV_EDENIED, "no right");
     EXPECT("warn: a value may not be kept: kv.put \"k\": DENIED: no right (" NODE1 ")\n"
            "bob: OK found=1 value=new\n" GET);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     fill("dee");
     kv_fill_done(filling, kv_nil());
     fill("eve");
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("cy computes k\n" GIVE_UP "cy: OK\ndee: OK\n" GET);
 }
 
@@ -288,8 +288,8 @@ static void an_error_is_for_all(void **state)
     (void)state;
     fill("ann");
     fill("bob");
-    say_error(1, KV_EDENIED, "no right");
-    EXPECT(GET "ann" NO_RIGHT "bob" NO_RIGHT);
+    fx_reply_error(1, KV_EDENIED, "no right");
+    EXPECT(GET "ann" DENIED "bob" DENIED);
 }
 
 static void values_of_any_size_are_told_and_1_mib_is_stored(void **state)
@@ -297,17 +297,17 @@ static void values_of_any_size_are_told_and_1_mib_is_stored(void **state)
     (void)state;
     ann_computes();
     kv_fill_done(filling, kv_str(""));
-    say_stored(true);
+    send_stored(true);
     EXPECT("1< kv.put k fill=77 ttl_ms=65000\n"
            "ann: OK found=1 swapped=1 rev=6 ttl_ms=65000\n");
     ann_computes();
     kv_fill_done(filling, kv_mem(big, sizeof big - 1));
-    say_stored(true);
+    send_stored(true);
     EXPECT("1< kv.put k (1048576 bytes) fill=77 ttl_ms=65000\n"
            "ann: OK found=1 swapped=1 value=(1048576 bytes) rev=6 ttl_ms=65000\n");
     ann_computes();
     kv_fill_done(filling, kv_mem(big, sizeof big));
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT(GIVE_UP "ann: OK found=1 value=(1048577 bytes)\n");
 }
 
@@ -328,9 +328,9 @@ static void the_oldest_caller_has_the_say_and_keys_are_copied(void **state)
     fill_with(o);
     fill("dee");
     first[0] = second[0] = 'x';
-    say_got(1, "there", 0);
+    fx_reply_get(1, "there", 0);
     EXPECT(GET "bob" THERE "1< kv.get k fill_ms=200 early_ms=30 wait_ms=2000 stale\n");
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     kv_fill_done(filling, kv_str("new"));
     EXPECT("cy computes k\n1< kv.put k new fill=77 ttl_ms=730\n");
 }
@@ -346,16 +346,16 @@ static void calls_for_other_keys_do_not_join(void **state)
     char key[16];
 
     (void)state;
-    stage.shows_nothing = true;
+    fx.traces_nothing = true;
     for (int round = 0; round < ROUNDS; round++) {
         for (int i = 0; i < 2 * KEYS; i++) {
             (void)snprintf(key, sizeof key, "%d", round * KEYS + i % KEYS);
             o.key = kv_str(key);
             fill_with(o);
         }
-        assert_int_equal(kv_calls_count(stage.client), KEYS);
+        assert_int_equal(kv_calls_count(fx.client), KEYS);
         for (int i = 0; i < 2 * KEYS; i++) {
-            say_got(1, "there", 0);
+            fx_reply_get(1, "there", 0);
         }
     }
 }
@@ -367,18 +367,18 @@ static void each_caller_waits_to_the_millisecond(void **state)
     fill_waiting("bob", 2100);
     fill_waiting("cy", 0);
     EXPECT(GET);
-    stage_pass(2000);
-    say_got(1, NULL, 0);
+    fx_advance(2000);
+    fx_reply_get(1, NULL, 0);
     EXPECT("1< kv.get k fill_ms=900 early_ms=5000\n"); /* cy was not asked for yet. */
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("cy" TOO_LATE "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=100\n");
-    stage_pass(99);
-    say_got(1, NULL, 0);
+    fx_advance(99);
+    fx_reply_get(1, NULL, 0);
     EXPECT("1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1\n");
-    stage_pass(1);
-    say_got(1, NULL, 0);
+    fx_advance(1);
+    fx_reply_get(1, NULL, 0);
     EXPECT("bob" TOO_LATE "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=400\n");
-    say_got(1, "there", 0);
+    fx_reply_get(1, "there", 0);
     EXPECT("ann" THERE);
 }
 
@@ -386,30 +386,30 @@ static void nobody_joins_a_refresh(void **state)
 {
     (void)state;
     fill("ann");
-    say_got(1, "there", TOKEN);
+    fx_reply_get(1, "there", TOKEN);
     EXPECT(GET "ann computes k\nann" THERE);
     fill("bob");
-    say_got(1, "there", 0);
+    fx_reply_get(1, "there", 0);
     EXPECT(GET "bob" THERE);
     AFTER(300, KEEP);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     kv_fill_done(filling, kv_str("new"));
-    say_stored(true);
-    stage_pass(1000);
+    send_stored(true);
+    fx_advance(1000);
     EXPECT(PUT);
 }
 
 /* The get is as early as a computation of so many ms asks for. */
 static void expect_early(struct kv_fill_options o, uint32_t compute_ms)
 {
-    struct prng prng = stage.client->prng;
+    struct prng prng = fx.client->prng;
     uint32_t random = (uint32_t)prng_below(&prng, (uint64_t)1 << 32);
     char line[128];
 
     (void)snprintf(line, sizeof line,
                    "1< kv.get k fill_ms=900 early_ms=%u wait_ms=2000\n",
                    kv_fill_early_ms(&o, compute_ms, random));
-    stage_forget();
+    fx_clear_trace();
     fill_with(o);
     EXPECT(line);
 }
@@ -423,15 +423,15 @@ static void the_last_computation_says_how_early_the_next_begins(void **state)
     o.beta = 1000;
     o.compute_ms = 40;
     expect_early(o, 40);
-    say_got(1, NULL, TOKEN);
-    stage_pass(120);
+    fx_reply_get(1, NULL, TOKEN);
+    fx_advance(120);
     kv_fill_done(filling, kv_str("new"));
-    say_stored(true);
+    send_stored(true);
     expect_early(o, 121); /* Rounded up. */
-    say_got(1, NULL, TOKEN);
-    stage_pass(7);
+    fx_reply_get(1, NULL, TOKEN);
+    fx_advance(7);
     kv_fill_done(filling, kv_nil()); /* A failure says nothing. */
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     expect_early(o, 121);
 }
 
@@ -458,10 +458,10 @@ static void closing_ends_those_who_wait_for_a_computation(void **state)
     (void)state;
     ann_computes();
     fill("bob");
-    kv_close(stage.client, NULL, NULL);
-    stage.client = NULL;
+    kv_close(fx.client, NULL, NULL);
+    fx.client = NULL;
     EXPECT("ann" CLOSED "bob" CLOSED);
-    assert_int_equal(stage.handles, 0);
+    assert_int_equal(fx.handles, 0);
     kv_fill_done(filling, kv_str("late"));
     EXPECT("");
 }
@@ -471,9 +471,9 @@ static void a_closing_client_asks_no_more(void **state)
     (void)state;
     fill("ann");
     fill("bob");
-    kv_close(stage.client, NULL, NULL);
-    stage.client = NULL;
-    say_got(1, "there", 0);
+    kv_close(fx.client, NULL, NULL);
+    fx.client = NULL;
+    fx_reply_get(1, "there", 0);
     EXPECT(GET "ann" THERE
                "bob: CLOSED \"the connection broke or the client was closed\"\n");
 }
@@ -482,8 +482,8 @@ static void a_value_that_cannot_be_put_any_more_is_told(void **state)
 {
     (void)state;
     ann_computes();
-    stage_start("get", kv_get(kv_str("other")));
-    kv_close(stage.client, NULL, NULL);
+    fx_start("get", kv_get(kv_str("other")));
+    kv_close(fx.client, NULL, NULL);
     kv_fill_done(filling, kv_str("new"));
     EXPECT("ann: OK found=1 value=new\n1< kv.get other\n");
 }
@@ -492,7 +492,7 @@ static void compute_and_free(struct kv_client *c, struct kv_filling *f,
                              struct kv_view key, void *ctx)
 {
     compute(c, f, key, ctx);
-    stage_free();
+    fx_free_client();
     kv_fill_done(f, kv_str("late"));
 }
 
@@ -503,7 +503,7 @@ static void a_refresh_may_free_the_client(void **state)
     (void)state;
     o.compute = compute_and_free;
     fill_with(o);
-    say_got(1, "there", TOKEN);
+    fx_reply_get(1, "there", TOKEN);
     EXPECT(GET "ann computes k\nann" CLOSED);
 }
 
@@ -512,45 +512,45 @@ static void a_refresh_may_free_the_client(void **state)
 static void a_call_without_memory_leaves_nothing_behind(void **state)
 {
     const struct kv_fill_options o = options_of("ann");
-    const struct kv_options options = stage_options(NODE1);
+    const struct kv_options options = fx_options(NODE1);
     uint32_t n = 1;
 
     (void)state;
-    for (; STAGE_HAS_FAULTS; n++) {
+    for (; FX_HAS_FAULTS; n++) {
         int rc;
 
-        stage_client(&options);
-        stage.fails_in = n;
-        rc = kv_fill(stage.client, &o);
-        if (stage.fails_in > 0) {
+        fx_new_client(&options);
+        fx.fail_alloc_in = n;
+        rc = kv_fill(fx.client, &o);
+        if (fx.fail_alloc_in > 0) {
             break;
         }
         assert_int_equal(rc, KV_ERR_NO_MEMORY);
-        assert_string_equal(kv_last_error(stage.client),
+        assert_string_equal(kv_last_error(fx.client),
                             "NO_MEMORY: out of memory, or an arena's cap is reached");
         fill("bob");
-        say_got(1, "there", 0);
+        fx_reply_get(1, "there", 0);
         EXPECT(GET "bob" THERE);
     }
-    stage.fails_in = 0;
-    assert_true(n > 4 || !STAGE_HAS_FAULTS);
+    fx.fail_alloc_in = 0;
+    assert_true(n > 4 || !FX_HAS_FAULTS);
 }
 
 static void a_value_without_memory_gives_the_token_back(void **state)
 {
     (void)state;
-    if (!STAGE_HAS_FAULTS) {
+    if (!FX_HAS_FAULTS) {
         return;
     }
     ann_computes();
-    stage.fails_in = 1;
+    fx.fail_alloc_in = 1;
     kv_fill_done(filling, kv_str("new"));
     fill("bob");
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT(GIVE_UP "ann" NO_MEMORY GET);
-    say_got(1, NULL, TOKEN);
+    fx_reply_get(1, NULL, TOKEN);
     kv_fill_done(filling, kv_nil());
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("bob computes k\n" GIVE_UP "bob: OK\n");
 }
 
@@ -562,27 +562,27 @@ static void answer(void)
 {
     switch (*script++) {
     case 't':
-        say_got(1, NULL, TOKEN);
+        fx_reply_get(1, NULL, TOKEN);
         break;
     case 'o':
-        say_got(1, "there", TOKEN);
+        fx_reply_get(1, "there", TOKEN);
         break;
     case 'v':
-        say_got(1, "there", 0);
+        fx_reply_get(1, "there", 0);
         break;
     case 'w':
-        stage.now += 1500;
-        say_got(1, NULL, 0);
+        fx.now += 1500;
+        fx_reply_get(1, NULL, 0);
         break;
     case 's':
     case 'n':
-        say_stored(script[-1] == 's');
+        send_stored(script[-1] == 's');
         break;
     case 'e':
-        say_error(1, KV_EDENIED, "no right");
+        fx_reply_error(1, KV_EDENIED, "no right");
         break;
     default:
-        fail_msg("one request too many: %s", stage.log.text);
+        fail_msg("one request too many: %s", fx.trace.text);
     }
 }
 
@@ -602,7 +602,7 @@ static void a_blocking_call_takes_the_same_steps(void **state)
         const char *lines;
     } rows[] = {
         {"v", "new", 9000, GET "ann" THERE},
-        {"e", "new", 9000, GET "ann" NO_RIGHT},
+        {"e", "new", 9000, GET "ann" DENIED},
         {"ts", "new", 9000, GET PUT "ann" STORED},
         {"tn", "new", 9000, GET PUT "ann: OK found=1 value=new\n"},
         {"te", "new", 9000, GET PUT "ann: OK found=1 value=new\n"},
@@ -617,12 +617,12 @@ static void a_blocking_call_takes_the_same_steps(void **state)
              "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1\nann" THERE},
         {"", "new", 0, "ann: INVALID \"INVALID: a key has 1 to 480 bytes\"\n"},
     };
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
 
     (void)state;
     options.loop = NULL;
-    stage_client(&options);
-    stage.answers = answer;
+    fx_new_client(&options);
+    fx.on_block = answer;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct kv_fill_options o = options_of(rows[i].value);
         const struct kv_result *r;
@@ -631,8 +631,8 @@ static void a_blocking_call_takes_the_same_steps(void **state)
         o.key.len = script[0] != '\0';
         o.compute = compute_at_once;
         o.wait_ms = rows[i].wait_ms;
-        r = kv_fill_wait(stage.client, &o);
-        on_filled(stage.client, r, "ann");
+        r = kv_fill_wait(fx.client, &o);
+        on_filled(fx.client, r, "ann");
         kv_result_free(r);
         EXPECT(rows[i].lines);
     }
@@ -641,28 +641,28 @@ static void a_blocking_call_takes_the_same_steps(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(the_defaults_are_those_of_the_header),
-        STAGED(each_option_has_its_bounds),
-        STAGED(what_is_missing_is_named),
-        STAGED(a_client_has_8192_fills_in_flight),
-        STAGED(the_token_is_renewed_while_it_is_computed_with),
-        STAGED(nobody_is_told_what_was_asked_for_before_he_came),
-        STAGED(a_value_that_was_not_stored_is_for_those_who_asked),
-        STAGED(an_error_is_for_all),
-        STAGED(values_of_any_size_are_told_and_1_mib_is_stored),
-        STAGED(the_oldest_caller_has_the_say_and_keys_are_copied),
-        STAGED(calls_for_other_keys_do_not_join),
-        STAGED(each_caller_waits_to_the_millisecond),
-        STAGED(nobody_joins_a_refresh),
-        STAGED(the_last_computation_says_how_early_the_next_begins),
-        STAGED(early_is_exact_to_one_in_50000),
-        STAGED(closing_ends_those_who_wait_for_a_computation),
-        STAGED(a_closing_client_asks_no_more),
-        STAGED(a_value_that_cannot_be_put_any_more_is_told),
-        STAGED(a_refresh_may_free_the_client),
-        STAGED(a_call_without_memory_leaves_nothing_behind),
-        STAGED(a_value_without_memory_gives_the_token_back),
-        STAGED(a_blocking_call_takes_the_same_steps),
+        WITH_FAKE_UV(the_defaults_are_those_of_the_header),
+        WITH_FAKE_UV(each_option_has_its_bounds),
+        WITH_FAKE_UV(what_is_missing_is_named),
+        WITH_FAKE_UV(a_client_has_8192_fills_in_flight),
+        WITH_FAKE_UV(the_token_is_renewed_while_it_is_computed_with),
+        WITH_FAKE_UV(nobody_is_told_what_was_asked_for_before_he_came),
+        WITH_FAKE_UV(a_value_that_was_not_stored_is_for_those_who_asked),
+        WITH_FAKE_UV(an_error_is_for_all),
+        WITH_FAKE_UV(values_of_any_size_are_told_and_1_mib_is_stored),
+        WITH_FAKE_UV(the_oldest_caller_has_the_say_and_keys_are_copied),
+        WITH_FAKE_UV(calls_for_other_keys_do_not_join),
+        WITH_FAKE_UV(each_caller_waits_to_the_millisecond),
+        WITH_FAKE_UV(nobody_joins_a_refresh),
+        WITH_FAKE_UV(the_last_computation_says_how_early_the_next_begins),
+        WITH_FAKE_UV(early_is_exact_to_one_in_50000),
+        WITH_FAKE_UV(closing_ends_those_who_wait_for_a_computation),
+        WITH_FAKE_UV(a_closing_client_asks_no_more),
+        WITH_FAKE_UV(a_value_that_cannot_be_put_any_more_is_told),
+        WITH_FAKE_UV(a_refresh_may_free_the_client),
+        WITH_FAKE_UV(a_call_without_memory_leaves_nothing_behind),
+        WITH_FAKE_UV(a_value_without_memory_gives_the_token_back),
+        WITH_FAKE_UV(a_blocking_call_takes_the_same_steps),
     };
 
     if (argc > 1) {

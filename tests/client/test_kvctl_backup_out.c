@@ -13,7 +13,7 @@ enum {
     WORDS = 100 * 1000,
 };
 
-struct scene {
+struct fixture {
     struct ctl ctl;
     struct backup_out out;
     int pipe[2];
@@ -21,7 +21,7 @@ struct scene {
 
 static int setup(void **state)
 {
-    static struct scene s;
+    static struct fixture s;
 
     arena_init(&s.ctl.arena, 1024, 0);
     assert_int_equal(pipe(s.pipe), 0);
@@ -34,7 +34,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
 
     backup_out_close(&s->out);
     (void)close(s->pipe[0]);
@@ -45,7 +45,7 @@ static int teardown(void **state)
 
 static void what_it_does_not_take_waits_in_order(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
 
     for (uint32_t i = 0; i < WORDS; i++) {
         buf_append(&s->out.text, &i, sizeof i);
@@ -66,7 +66,7 @@ static void what_it_does_not_take_waits_in_order(void **state)
 
 static void too_much_that_waits_ends_the_backup(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
 
     buf_append(&s->out.text, "x", 1);
     assert_null(buf_reserve(&s->out.text, BACKUP_WAITING_BYTES_MAX));

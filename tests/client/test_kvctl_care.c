@@ -24,14 +24,14 @@ enum {
     BACKUP_AGE_MS = 3600 * 1000 + 456,
 };
 
-struct story {
+struct runner {
     struct box *box;
     struct fake_server *second;
     int third; /* A socket that has the port of node 3, and does not listen. */
     int held;  /* A pipe, terminal or locked file of the next command; or -1. */
     char stdin_path[64];
     size_t room;
-    bool is_hushed;
+    bool counts_only;
     char secret[SECRET_TEXT_BYTES]; /* The last one that was shown. */
     struct audit_head heads[AUDIT_CHAINS][AUDIT_LINES_MAX];
     struct buf got;
@@ -48,7 +48,7 @@ static struct kv_bytes file_get(const char *path)
     uint8_t *bytes;
 
     assert_true(file != NULL && fstat(fileno(file), &st) == 0);
-    bytes = model_room((size_t)st.st_size);
+    bytes = model_alloc((size_t)st.st_size);
     assert_int_equal(fread(bytes, 1, (size_t)st.st_size, file), st.st_size);
     (void)fclose(file);
     return kv_bytes(bytes, (size_t)st.st_size);
@@ -81,7 +81,7 @@ static void backup_add(struct backup_writer *w, char *word)
     }
     if (left != NULL) {
         *left++ = '\0';
-        l.until_ms = STILL_DATE_MS - BACKUP_AGE_MS + number_of(left);
+        l.until_ms = MODEL_DATE_MS - BACKUP_AGE_MS + number_of(left);
     }
     l.key = view_of(bytes_of(word + (strchr("-@#*", word[0]) != NULL)));
     l.value =
@@ -110,8 +110,8 @@ static void backup_add(struct backup_writer *w, char *word)
 static void backup_make(const char *path, char *rest)
 {
     const struct backup_head head = {LEVEL_NOTES, 0xbac1, number_of(word_next(&rest)),
-                                     STILL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
-    const struct backup_end end = {STILL_DATE_MS - BACKUP_AGE_MS, 2345,
+                                     MODEL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
+    const struct backup_end end = {MODEL_DATE_MS - BACKUP_AGE_MS, 2345,
                                    number_of(word_next(&rest)), "4 of 5"};
     struct backup_writer w;
     struct buf b;
@@ -127,7 +127,7 @@ static void backup_make(const char *path, char *rest)
 }
 
 /* Files FIRST to LAST of a chain, with three lines each. */
-static void audit_make(struct story *s, const char *directory, char *rest)
+static void audit_make(struct runner *s, const char *directory, char *rest)
 {
     enum audit_chain chain =
         is_word(word_next(&rest), "admin") ? AUDIT_ADMIN : AUDIT_USE;
@@ -159,7 +159,7 @@ static void audit_make(struct story *s, const char *directory, char *rest)
     buf_close(&b);
 }
 
-static void seal_make(const struct story *s, const char *use, char *rest)
+static void seal_make(const struct runner *s, const char *use, char *rest)
 {
     struct audit_seal seal = {.node = AUDIT_NODE};
 
@@ -176,7 +176,7 @@ static void lines_make(const char *path, uint64_t count)
 
     buf_init(&b, MODEL_BYTES);
     for (uint64_t i = 0; i < count; i++) {
-        say(&b, "{\"key\":\"k%04" PRIu64 "\",\"value\":\"1234\"}\r\n", i);
+        emit(&b, "{\"key\":\"k%04" PRIu64 "\",\"value\":\"1234\"}\r\n", i);
     }
     file_set(path, "we", buf_bytes(&b));
     buf_close(&b);
@@ -195,7 +195,7 @@ static void file_edit(const char *path, char *rest)
              kv_bytes(at + old.len, all.len - old.len - (size_t)(at - all.data)));
 }
 
-static bool files_change(struct story *s, const char *verb, const char *path,
+static bool files_change(struct runner *s, const char *verb, const char *path,
                          char *rest)
 {
     if (is_word(verb, "file") || is_word(verb, "append")) {
@@ -227,7 +227,7 @@ static bool files_change(struct story *s, const char *verb, const char *path,
 /* ---- what came of it ---- */
 
 /* What differs from run to run gets a name. */
-static void say_line(struct story *s, char mark, struct kv_bytes line)
+static void emit_line(struct runner *s, char mark, struct kv_bytes line)
 {
     const char *const names[][2] = {
         {s->box->directory, "."},
@@ -260,25 +260,25 @@ static void say_line(struct story *s, char mark, struct kv_bytes line)
     while (b.len > 0 && b.data[b.len - 1] == ' ') {
         b.len--;
     }
-    say(&s->got, b.len > 0 ? "%c " : "%c", mark);
-    say_bytes(&s->got, buf_bytes(&b), 480);
+    emit(&s->got, b.len > 0 ? "%c " : "%c", mark);
+    emit_bytes(&s->got, buf_bytes(&b), 480);
     buf_close(&b);
 }
 
-static void say_lines(struct story *s, char mark, struct kv_bytes text)
+static void emit_lines(struct runner *s, char mark, struct kv_bytes text)
 {
     while (text.len > 0) {
         const uint8_t *end = memchr(text.data, '\n', text.len);
         size_t len = end == NULL ? text.len : (size_t)(end - text.data);
 
-        say_line(s, mark, kv_bytes(text.data, len));
-        say(&s->got, end == NULL ? "\\\n" : "\n");
+        emit_line(s, mark, kv_bytes(text.data, len));
+        emit(&s->got, end == NULL ? "\\\n" : "\n");
         len += end != NULL;
         text = kv_bytes(text.data + len, text.len - len);
     }
 }
 
-static void say_dir(struct story *s, const char *pattern)
+static void emit_dir(struct runner *s, const char *pattern)
 {
     glob_t found = {0};
 
@@ -287,15 +287,15 @@ static void say_dir(struct story *s, const char *pattern)
         struct stat st;
 
         assert_int_equal(lstat(found.gl_pathv[i], &st), 0);
-        say(&s->got, "| %s %o\n", found.gl_pathv[i], (unsigned)st.st_mode);
+        emit(&s->got, "| %s %o\n", found.gl_pathv[i], (unsigned)st.st_mode);
     }
     globfree(&found);
 }
 
 /* Is this his newest secret? */
-static void say_login(struct story *s, const char *name, const char *typed)
+static void emit_login(struct runner *s, const char *name, const char *typed)
 {
-    const struct user_item *item = user_find(kv_bytes_str(name));
+    const struct user_item *item = model_user_find(kv_bytes_str(name));
     const struct user_secret *last;
     uint8_t hash[SECRET_HASH_BYTES];
     struct user u = {0};
@@ -309,19 +309,19 @@ static void say_login(struct story *s, const char *name, const char *typed)
     } else {
         assert_true(secret_hash_password(last->salt, bytes_of(typed), hash));
     }
-    say(&s->got, "| %s\n",
-        secret_equal(hash, last->hash) ? "it fits" : "it does not fit");
+    emit(&s->got, "| %s\n",
+         secret_equal(hash, last->hash) ? "it fits" : "it does not fit");
 }
 
-static bool looks(struct story *s, const char *verb, const char *first,
-                  const char *rest)
+static bool files_inspect(struct runner *s, const char *verb, const char *first,
+                          const char *rest)
 {
     if (is_word(verb, "show")) {
-        say_lines(s, '|', file_get(first));
+        emit_lines(s, '|', file_get(first));
     } else if (is_word(verb, "ls")) {
-        say_dir(s, first);
+        emit_dir(s, first);
     } else if (is_word(verb, "login")) {
-        say_login(s, first, rest);
+        emit_login(s, first, rest);
     } else {
         return false;
     }
@@ -350,7 +350,7 @@ static void hook_add(char *which, const char *line)
 }
 
 /* Node 2 answers, and node 3 is down. */
-static void nodes_add(struct story *s)
+static void nodes_add(struct runner *s)
 {
     struct sockaddr_in a = {.sin_family = AF_INET,
                             .sin_addr = {htonl(INADDR_LOOPBACK)}};
@@ -374,14 +374,14 @@ static void nodes_add(struct story *s)
 }
 
 /* From now on kvctl comes over TLS: as root, or as ann. */
-static void login_set(struct story *s, const char *who)
+static void login_set(struct runner *s, const char *who)
 {
     const char *node = fake_server_endpoint(s->box->server);
     char why[TLS_WHY_BYTES];
 
     if (!s->box->without_endpoints) {
         assert_int_equal(
-            tls_make_cluster("prod", "prod", NULL, 1, STILL_DATE_MS - TLS_DAY_MS, why),
+            tls_make_cluster("prod", "prod", NULL, 1, MODEL_DATE_MS - TLS_DAY_MS, why),
             0);
         fake_server_lock(s->box->server,
                          (struct fake_lock){"prod/node1", "ann", ANNS_SECRET});
@@ -402,7 +402,7 @@ static void login_set(struct story *s, const char *who)
 }
 
 /* Stdin is a pipe, or a terminal, in which these bytes wait. */
-static void input_set(struct story *s, bool is_typed, struct kv_bytes bytes)
+static void input_set(struct runner *s, bool is_typed, struct kv_bytes bytes)
 {
     int ends[2];
 
@@ -421,7 +421,7 @@ static void input_set(struct story *s, bool is_typed, struct kv_bytes bytes)
     s->box->stdin_path = s->stdin_path;
 }
 
-static bool run_prepare(struct story *s, const char *verb, char *first, char *rest)
+static bool run_prepare(struct runner *s, const char *verb, char *first, char *rest)
 {
     if (is_word(verb, "on")) {
         hook_add(first, rest);
@@ -449,22 +449,22 @@ static bool run_prepare(struct story *s, const char *verb, char *first, char *re
     } else if (is_word(verb, "terminal")) {
         still.has_terminal = true;
     } else if (is_word(verb, "hush")) {
-        s->is_hushed = true;
+        s->counts_only = true;
     } else {
         return false;
     }
     return true;
 }
 
-static void say_requests(struct story *s)
+static void emit_requests(struct runner *s)
 {
-    if (!s->is_hushed) {
+    if (!s->counts_only) {
         buf_append_bytes(&s->got, buf_bytes(&model.log));
     }
-    for (int i = 0; s->is_hushed && i < RPC_METHODS_COUNT; i++) {
+    for (int i = 0; s->counts_only && i < RPC_METHODS_COUNT; i++) {
         if (model.requests[i] > 0 && i != RPC_CLUSTER_MAP && i != RPC_KV_UNWATCH) {
-            say(&s->got, "> %u of %s\n", model.requests[i],
-                rpc_method_name((enum rpc_method)i));
+            emit(&s->got, "> %u of %s\n", model.requests[i],
+                 rpc_method_name((enum rpc_method)i));
         }
     }
 }
@@ -484,7 +484,7 @@ static void seconds_blur(struct box *box, const char *before)
 }
 
 /* The model is locked, but for the run itself. */
-static void run_line(struct story *s, const char *words)
+static void run_line(struct runner *s, const char *words)
 {
     struct box *box = s->box;
     bool is_drill = strstr(words, " drill ") != NULL;
@@ -493,7 +493,7 @@ static void run_line(struct story *s, const char *words)
 
     still.synced[0] = '\0';
     still.syncs_count = still.raised = 0;
-    still_pace = is_drill ? STILL_GOES : STILL_FLIES;
+    still_pace = is_drill ? TIMERS_WAIT : TIMERS_SKIP;
     (void)pthread_mutex_unlock(&model_lock);
     files_limit(s->room);
     status = run(box, words);
@@ -510,20 +510,20 @@ static void run_line(struct story *s, const char *words)
         seconds_blur(box, " keys in ");
         seconds_blur(box, "\"took_ms\":");
     }
-    say_requests(s);
-    say_lines(s, '~', kv_bytes_str(is_drill ? "" : still.synced));
-    say_lines(s, '|', kv_bytes(box->out, box->out_len));
-    say_lines(s, '!', kv_bytes_str(box->err));
-    SAY_IF(still_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
-           (uint64_t)still_ms);
-    SAY_IF(status != 0, &s->got, "= %d\n", still.raised != 0 ? -still.raised : status);
+    emit_requests(s);
+    emit_lines(s, '~', kv_bytes_str(is_drill ? "" : still.synced));
+    emit_lines(s, '|', kv_bytes(box->out, box->out_len));
+    emit_lines(s, '!', kv_bytes_str(box->err));
+    EMIT_IF(still_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
+            (uint64_t)still_ms);
+    EMIT_IF(status != 0, &s->got, "= %d\n", still.raised != 0 ? -still.raised : status);
 
     if (s->held >= 0) {
         (void)close(s->held);
     }
     s->held = -1;
     s->room = 0;
-    s->is_hushed = false;
+    s->counts_only = false;
     box->stdin_path = NULL;
     memset(&still, 0, sizeof still);
     still_ms = 0;
@@ -535,7 +535,7 @@ static void run_line(struct story *s, const char *words)
 }
 
 /* Does what the text says; what comes of it goes to s->got with all other lines. */
-static void run_text(struct story *s, char *text)
+static void run_text(struct runner *s, char *text)
 {
     for (char *line; (line = strsep(&text, "\n")) != NULL && text != NULL;) {
         char *rest = model_text(line);
@@ -545,7 +545,7 @@ static void run_text(struct story *s, char *text)
         if (line[0] != '\0' && strchr(">|!=~", line[0]) != NULL) {
             continue; /* As it was. */
         }
-        say(&s->got, "%s\n", line);
+        emit(&s->got, "%s\n", line);
         if (verb == NULL || verb[0] == '#' || model_change(line)) {
             continue;
         }
@@ -554,7 +554,8 @@ static void run_text(struct story *s, char *text)
             continue;
         }
         first = word_next(&rest);
-        if (!files_change(s, verb, first, rest) && !looks(s, verb, first, rest) &&
+        if (!files_change(s, verb, first, rest) &&
+            !files_inspect(s, verb, first, rest) &&
             !run_prepare(s, verb, first, rest)) {
             fail_msg("what is \"%s\"?", line);
         }
@@ -593,16 +594,16 @@ static int entry_remove(const char *path, const struct stat *st, int kind,
 
 static void run_file(void **state)
 {
-    static struct story s;
+    static struct runner s;
     const char *path = *state, *wanted;
     char own[PATH_MAX] = "";
     void *box = NULL;
-    bool is_right;
+    bool matches;
 
     (void)alarm(4 * RUN_SECONDS_MAX);
     assert_int_equal(setenv("TMPDIR", temporary, 1), 0);
-    assert_int_equal(setup(&box), 0);
-    s = (struct story){.box = box, .third = -1, .held = -1};
+    assert_int_equal(box_setup(&box), 0);
+    s = (struct runner){.box = box, .third = -1, .held = -1};
     s.box->runs_here = true;
     assert_non_null(getcwd(s.box->directory, sizeof s.box->directory));
     assert_int_equal(setenv("TMPDIR", s.box->directory, 1), 0);
@@ -620,7 +621,7 @@ static void run_file(void **state)
         wanted = (const char *)file_get(path).data;
     }
     buf_append(&s.got, "", 1);
-    is_right = is_same(path, wanted, (const char *)s.got.data);
+    matches = is_same(path, wanted, (const char *)s.got.data);
     (void)pthread_mutex_unlock(&model_lock);
 
     if (s.second != NULL) {
@@ -628,10 +629,10 @@ static void run_file(void **state)
         (void)close(s.third);
     }
     assert_int_equal(nftw(".", entry_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
-    assert_int_equal(teardown(&box), 0);
+    assert_int_equal(box_teardown(&box), 0);
     model_close();
     buf_close(&s.got);
-    assert_true(is_right);
+    assert_true(matches);
 }
 
 static void kvd_says(struct buf *b, const struct rpc_request *q)

@@ -58,7 +58,7 @@ static void create_writes_an_authority_its_dirs_and_a_context(void **state)
         "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
         "= 2\n");
     assert_int_equal(rename("prod/ca.key", "prod/ca.crt"), 0);
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(
         box, "cert create prod 10.0.0.1",
         "! kvctl: prod/ has an authority, and no key is written over another. One more "
@@ -93,7 +93,7 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
     struct box *box = *state;
     static char url[OUT_MAX];
 
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(box,
          "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 "
          "--context none",
@@ -167,7 +167,7 @@ static void what_is_no_host_is_refused(void **state)
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(hosts); i++) {
         const char *all =
-            told(box, textf("cert create prod ok %s", hosts[i]), NULL)->bytes;
+            transcript(box, textf("cert create prod ok %s", hosts[i]), NULL)->bytes;
 
         assert_string_equal(
             all,
@@ -182,7 +182,7 @@ static void what_is_no_host_is_refused(void **state)
     says(box, textf("cert create prod %s+ab --context none", box->in),
          "! kvctl: the names of first have more than 2047 bytes\n"
          "= 2\n");
-    does(box, textf("cert create prod %s+a --context none", box->in));
+    run_ok(box, textf("cert create prod %s+a --context none", box->in));
 }
 
 static void a_cluster_has_64_nodes_and_its_url_names_32(void **state)
@@ -191,7 +191,7 @@ static void a_cluster_has_64_nodes_and_its_url_names_32(void **state)
     static struct text words, url;
     static char got[OUT_MAX];
 
-    desk_shows_files = false;
+    transcript_has_files = false;
     text_add(&words, "cert create prod --context none");
     for (int i = 1; i <= 64; i++) {
         text_add(&words, " h%d", i);
@@ -203,7 +203,7 @@ static void a_cluster_has_64_nodes_and_its_url_names_32(void **state)
     says(box, textf("%s h65", words.bytes),
          "! kvctl: a cluster has 64 nodes at most\n"
          "= 2\n");
-    does(box, words.bytes);
+    run_ok(box, words.bytes);
     (void)slurp("prod/root/url", got);
     assert_string_equal(got, url.bytes);
     assert_int_equal(access("prod/node64/tls.crt", F_OK), 0);
@@ -233,7 +233,7 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
     says(box, "cert create prod",
          "! kvctl: an argument is missing; usage: kvctl cert create DIR HOST...\n"
          "= 2\n");
-    desk_shows_files = false;
+    transcript_has_files = false;
     assert_int_equal(mkdir("1.2", 0755), 0);
     says(box, "cert create 1.2// a --context none",
          "| 1.2/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
@@ -270,7 +270,7 @@ static void a_node_gets_a_dir_or_other_names(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod 10.0.0.1+db1 --context none");
+    run_ok(box, "cert create prod 10.0.0.1+db1 --context none");
     desk_now_ms += 5000;
     says(box, "cert node prod 4 fd00::4+db4 --ttl 36h",
          "| prod/node4/    for fd00::4+db4, until 2030-03-19 05:46 UTC\n"
@@ -341,7 +341,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod 10.0.0.1");
+    run_ok(box, "cert create prod 10.0.0.1");
     desk_now_ms += 7000;
     says(box, "cert user prod shop",
          "| prod/user-shop/ for shop, until 2031-03-17\n"
@@ -389,7 +389,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
          "+ prod/old/root.2/tls.key 600 key 6\n"
          "+ prod/root/tls.crt 644 #6 by 1 kvd://prod/root, 7 s + 7 d\n"
          "+ prod/root/tls.key 600 key 7\n");
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(box, "cert root prod --for root --ttl 90",
          "| prod/root/     for root: every right, until 2030-03-17 17:48 UTC; again "
          "with: kvctl cert root prod\n");
@@ -403,7 +403,7 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod 10.0.0.1 --context none");
+    run_ok(box, "cert create prod 10.0.0.1 --context none");
     says(box, "cert user prod root",
          "! kvctl: root's is made by: kvctl cert root prod\n"
          "= 2\n");
@@ -468,9 +468,9 @@ static void the_authority_names_the_cluster_and_not_its_dir(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod 10.0.0.1 --context none");
+    run_ok(box, "cert create prod 10.0.0.1 --context none");
     assert_int_equal(rename("prod", "My Copy"), 0);
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(box, "cert user 'My Copy' shop -o json",
          "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"My Copy/user-shop\","
          "\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1931536000000}],"
@@ -487,9 +487,9 @@ static void renew_keeps_the_span_of_people_and_not_that_of_nodes(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod 10.0.0.1+db1 --context none");
-    does(box, "cert node prod 10 localhost --ttl 1h");
-    does(box, "cert user prod shop --ttl 12h");
+    run_ok(box, "cert create prod 10.0.0.1+db1 --context none");
+    run_ok(box, "cert node prod 10 localhost --ttl 1h");
+    run_ok(box, "cert user prod shop --ttl 12h");
     file_write("prod/notes/a", "");
     desk_now_ms += 60000;
     says(
@@ -526,7 +526,7 @@ static void renew_keeps_the_span_of_people_and_not_that_of_nodes(void **state)
         "+ prod/root/tls.key 600 key 8\n"
         "+ prod/user-shop/tls.crt 644 #8 by 1 kvd://prod/user/shop, 60 s + 0.5 d\n"
         "+ prod/user-shop/tls.key 600 key 9\n");
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(box, "cert renew prod root",
          "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
          "cert root prod\n");
@@ -560,10 +560,10 @@ static void only_contexts_of_that_authority_get_new_certificates(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create other a");
-    does(box, "cert create prod a --context none");
-    does(box, "cert user prod shop");
-    does(box, "cert user prod gone");
+    run_ok(box, "cert create other a");
+    run_ok(box, "cert create prod a --context none");
+    run_ok(box, "cert user prod shop");
+    run_ok(box, "cert user prod gone");
     context_copy("prod/user-shop", "shop", "ca.crt tls.crt tls.key");
     context_copy("prod/user-gone", "gone", "ca.crt tls.crt tls.key");
     context_copy("prod/user-shop", "by-secret", "ca.crt url");
@@ -583,17 +583,17 @@ static void only_contexts_of_that_authority_get_new_certificates(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(create_writes_an_authority_its_dirs_and_a_context),
-    AT_DESK(hosts_get_the_ports_that_are_named_or_the_next_free_ones),
-    AT_DESK(what_is_no_host_is_refused),
-    AT_DESK(a_cluster_has_64_nodes_and_its_url_names_32),
-    AT_DESK(create_wants_a_dir_that_is_new_or_empty),
-    AT_DESK(a_node_gets_a_dir_or_other_names),
-    AT_DESK(users_and_root_get_dirs_with_the_url),
-    AT_DESK(names_and_times_that_cannot_be_are_refused),
-    AT_DESK(the_authority_names_the_cluster_and_not_its_dir),
-    AT_DESK(renew_keeps_the_span_of_people_and_not_that_of_nodes),
-    AT_DESK(only_contexts_of_that_authority_get_new_certificates),
+    WITH_TRANSCRIPT(create_writes_an_authority_its_dirs_and_a_context),
+    WITH_TRANSCRIPT(hosts_get_the_ports_that_are_named_or_the_next_free_ones),
+    WITH_TRANSCRIPT(what_is_no_host_is_refused),
+    WITH_TRANSCRIPT(a_cluster_has_64_nodes_and_its_url_names_32),
+    WITH_TRANSCRIPT(create_wants_a_dir_that_is_new_or_empty),
+    WITH_TRANSCRIPT(a_node_gets_a_dir_or_other_names),
+    WITH_TRANSCRIPT(users_and_root_get_dirs_with_the_url),
+    WITH_TRANSCRIPT(names_and_times_that_cannot_be_are_refused),
+    WITH_TRANSCRIPT(the_authority_names_the_cluster_and_not_its_dir),
+    WITH_TRANSCRIPT(renew_keeps_the_span_of_people_and_not_that_of_nodes),
+    WITH_TRANSCRIPT(only_contexts_of_that_authority_get_new_certificates),
 };
 
 BOX_MAIN("client/kvctl_cert", tests)

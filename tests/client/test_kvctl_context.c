@@ -18,7 +18,7 @@ static int begin(void **state)
 {
     struct box *box;
 
-    (void)setup(state);
+    (void)box_setup(state);
     box = *state;
     box->without_endpoints = true;
     return run(box, "cert create prod 127.0.0.1:1 [::1]:2:5+db2");
@@ -27,7 +27,7 @@ static int begin(void **state)
 static int end(void **state)
 {
     assert_int_equal(nftw(".", one_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
-    return teardown(state);
+    return box_teardown(state);
 }
 
 static bool are_same(const char *a, const char *b)

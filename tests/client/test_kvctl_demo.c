@@ -49,17 +49,17 @@ static void key_answer(struct buf *b, const struct rpc_request *q)
 /* ---- what happens meanwhile ---- */
 
 /* A scene begins once all that it waits for is so; a row of zeroes is the last. */
-struct scene {
+struct step {
     uint32_t puts, gets; /* It waits for so many requests, */
     const char *shown;   /* for this on the screen, */
     uint32_t turns;      /* and for so many turns. */
     uint64_t ms;         /* Then time passes, */
     int signal;
     const char *keys;
-    void (*deed)(void);
+    void (*action)(void);
 };
 
-static const struct scene *scene;
+static const struct step *step;
 static uint32_t puts_before, gets_before, turns;
 static int master = -1;
 static struct text screen;
@@ -76,41 +76,41 @@ static void screen_read(void)
     }
 }
 
-static void scene_play(void)
+static void step_play(void)
 {
     if (master >= 0) {
         screen_read();
     }
-    if (scene->ms == 0 && scene->signal == 0 && scene->keys == NULL &&
-        scene->deed == NULL) {
+    if (step->ms == 0 && step->signal == 0 && step->keys == NULL &&
+        step->action == NULL) {
         return;
     }
-    if (scene->shown != NULL && strstr(screen.bytes, scene->shown) == NULL) {
+    if (step->shown != NULL && strstr(screen.bytes, step->shown) == NULL) {
         assert_int_equal(write(master, "x", 1), 1); /* Any key has it drawn anew. */
         return;
     }
-    if (fake_server_requests(server, RPC_KV_PUT) < puts_before + scene->puts ||
-        fake_server_requests(server, RPC_KV_GET) < gets_before + scene->gets ||
-        turns++ < scene->turns) {
+    if (fake_server_requests(server, RPC_KV_PUT) < puts_before + step->puts ||
+        fake_server_requests(server, RPC_KV_GET) < gets_before + step->gets ||
+        turns++ < step->turns) {
         return;
     }
     text_clear(&screen);
-    stage_pass(scene->ms);
-    if (scene->signal != 0) {
-        stage_signal(scene->signal);
+    stage_pass(step->ms);
+    if (step->signal != 0) {
+        signal_self(step->signal);
     }
-    if (scene->keys != NULL) {
-        assert_int_equal(write(master, scene->keys, strlen(scene->keys)),
-                         strlen(scene->keys));
+    if (step->keys != NULL) {
+        assert_int_equal(write(master, step->keys, strlen(step->keys)),
+                         strlen(step->keys));
     }
-    if (scene->deed != NULL) {
-        scene->deed();
+    if (step->action != NULL) {
+        step->action();
     }
     turns = 0;
-    scene++;
+    step++;
 }
 
-static const char *played(struct box *box, const struct scene *scenes, desk_part *part,
+static const char *played(struct box *box, const struct step *steps, part_fn *part,
                           const char *words)
 {
     static const enum rpc_method methods[] = {RPC_KV_PUT, RPC_KV_GET};
@@ -129,13 +129,13 @@ static const char *played(struct box *box, const struct scene *scenes, desk_part
     }
     puts_before = fake_server_requests(server, RPC_KV_PUT);
     gets_before = fake_server_requests(server, RPC_KV_GET);
-    scene = scenes;
+    step = steps;
     turns = 0;
-    stage.on_turn = scene_play;
+    loop_hooks.on_tick = step_play;
     if (access("kept", F_OK) == 0) {
         tree_remove("kept");
     }
-    all = told(box, textf("demo %s", words), part);
+    all = transcript(box, textf("demo %s", words), part);
     fake_server_forget_script(server);
     for (name = all->bytes; (name = strstr(name, "kvd-demo.")) != NULL; name += 15) {
         memset(name + 9, 'X', 6);
@@ -147,7 +147,7 @@ static const char *played(struct box *box, const struct scene *scenes, desk_part
     return all->bytes;
 }
 
-#define SCENES(...) ((const struct scene[]){__VA_ARGS__, {0}})
+#define STEPS(...) ((const struct step[]){__VA_ARGS__, {0}})
 /* 34 writes are due, and the last two begin when the first two are acknowledged. */
 #define WRITES               \
     {                        \
@@ -167,9 +167,9 @@ static void a_script_is_told_key_by_key(void **state)
     reading = READS_WELL;
     assert_string_equal(
         played(box,
-               SCENES(WRITES, {.puts = 34, .ms = 1482, .deed = words_show},
-                      {.turns = 2, .ms = 1}, {.turns = 2, .ms = 500}),
-               staged,
+               STEPS(WRITES, {.puts = 34, .ms = 1482, .action = words_show},
+                     {.turns = 2, .ms = 1}, {.turns = 2, .ms = 500}),
+               run_hooked,
                "--nodes 3 --keep kept --script 'k 1500ms p2 b1 c 3 b c2 500ms a'"),
         "| q: read back 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
@@ -210,7 +210,7 @@ static void five_nodes_are_usual_and_their_dir_is_deleted(void **state)
                    getenv("TMPDIR") != NULL ? getenv("TMPDIR") : "/tmp");
     variable_set("TMPDIR", "bin");
     assert_string_equal(
-        played(box, SCENES({0}), staged, "--script 'k5 k4 p4 c3 b5 q'"),
+        played(box, STEPS({0}), run_hooked, "--script 'k5 k4 p4 c3 b5 q'"),
         "| q: read back 0 acknowledged writes, 0 lost. Deleted bin/kvd-demo.XXXXXX\n"
         "! kvd demo: 5 nodes in bin/kvd-demo.XXXXXX\n"
         "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
@@ -223,7 +223,7 @@ static void five_nodes_are_usual_and_their_dir_is_deleted(void **state)
         "writes wait\n"
         "!    0.0 s  node 5 back; 0 acknowledged, 0 lost\n");
     assert_string_equal(
-        played(box, SCENES({0}), staged, "--script '' --nodes 3 -o json"),
+        played(box, STEPS({0}), run_hooked, "--script '' --nodes 3 -o json"),
         "| {\"acknowledged\":0,\"lost\":0,\"unread\":0,\"longest_wait_ms\":0,"
         "\"folder\":\"bin/kvd-demo.XXXXXX\",\"kept\":false}\n"
         "! kvd demo: 3 nodes in bin/kvd-demo.XXXXXX\n"
@@ -234,11 +234,11 @@ static void five_nodes_are_usual_and_their_dir_is_deleted(void **state)
     assert_int_equal(unlink("bin/kvd") + rmdir("bin"), 0);
 }
 
-static const char *closing(struct box *box, enum reading how,
-                           const struct scene *scenes, const char *more)
+static const char *closing(struct box *box, enum reading how, const struct step *steps,
+                           const char *more)
 {
     reading = how;
-    return played(box, scenes, staged,
+    return played(box, steps, run_hooked,
                   textf("--nodes 3 --keep kept --script 1s %s", more));
 }
 
@@ -247,10 +247,10 @@ static void writes_end(void)
     gets_before = fake_server_requests(server, RPC_KV_GET);
 }
 
-#define TO_THE_END                               \
-    WRITES, {.puts = 34, .ms = 900},             \
-    {                                            \
-        .turns = 1, .ms = 83, .deed = writes_end \
+#define TO_THE_END                                 \
+    WRITES, {.puts = 34, .ms = 900},               \
+    {                                              \
+        .turns = 1, .ms = 83, .action = writes_end \
     }
 
 static void a_lost_write_is_named(void **state)
@@ -258,7 +258,7 @@ static void a_lost_write_is_named(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        closing(box, READS_NOTHING, SCENES(TO_THE_END), "-o json"),
+        closing(box, READS_NOTHING, STEPS(TO_THE_END), "-o json"),
         "| {\"acknowledged\":2,\"lost\":1,\"unread\":0,\"longest_wait_ms\":900,"
         "\"folder\":\"kept\",\"kept\":true}\n"
         "! kvd demo: 3 nodes in kept\n"
@@ -269,7 +269,7 @@ static void a_lost_write_is_named(void **state)
         "program delete it?\n"
         "= 1\n");
     assert_string_equal(
-        closing(box, READS_ANOTHER, SCENES(WRITES, {.puts = 34, .signal = SIGINT}), ""),
+        closing(box, READS_ANOTHER, STEPS(WRITES, {.puts = 34, .signal = SIGINT}), ""),
         "| q: read back 2 acknowledged writes, 1 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
         "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
@@ -285,7 +285,7 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        closing(box, READS_FAIL, SCENES(TO_THE_END, {.gets = 12, .ms = 90000}), ""),
+        closing(box, READS_FAIL, STEPS(TO_THE_END, {.gets = 12, .ms = 90000}), ""),
         "| q: read back 1 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
         "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
@@ -294,10 +294,10 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
         "! kvctl: not all was read back within 90 s: kv.get \"demo/00001\": DENIED: no "
         "(127.0.0.1:XXXXX). To see the nodes' logs: kvctl demo --keep DIR\n"
         "= 5\n");
-    assert_int_equal(scene->ms, 0);
+    assert_int_equal(step->ms, 0);
     assert_string_equal(
         closing(box, READS_HANG,
-                SCENES(TO_THE_END, {.turns = 2, .ms = 89999}, {.turns = 2, .ms = 1}),
+                STEPS(TO_THE_END, {.turns = 2, .ms = 89999}, {.turns = 2, .ms = 1}),
                 "-o json"),
         "| {\"acknowledged\":2,\"lost\":0,\"unread\":2,\"longest_wait_ms\":900,"
         "\"folder\":\"kept\",\"kept\":true}\n"
@@ -308,7 +308,7 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
         "! kvctl: not all was read back within 90 s: too slow. To see the nodes' logs: "
         "kvctl demo --keep DIR\n"
         "= 5\n");
-    assert_int_equal(scene->ms, 0);
+    assert_int_equal(step->ms, 0);
 }
 
 static void a_signal_is_a_q_or_ends_it_at_once(void **state)
@@ -316,7 +316,7 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        closing(box, READS_WELL, SCENES(WRITES, {.puts = 34, .signal = SIGTERM}), ""),
+        closing(box, READS_WELL, STEPS(WRITES, {.puts = 34, .signal = SIGTERM}), ""),
         "| q: read back 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
         "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
@@ -324,7 +324,7 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
         "! page: http://127.0.0.1:21012\n"
         "= signal 15\n");
     assert_string_equal(
-        closing(box, READS_HANG, SCENES(WRITES, {.puts = 34, .signal = SIGHUP}), ""),
+        closing(box, READS_HANG, STEPS(WRITES, {.puts = 34, .signal = SIGHUP}), ""),
         "| q: read back 0 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
         "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
@@ -332,7 +332,7 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
         "! page: http://127.0.0.1:21012\n"
         "= signal 1\n");
     assert_string_equal(
-        closing(box, READS_HANG, SCENES(WRITES, {.puts = 34, .signal = SIGQUIT}), ""),
+        closing(box, READS_HANG, STEPS(WRITES, {.puts = 34, .signal = SIGQUIT}), ""),
         "| q: read back 0 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
         "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
@@ -341,8 +341,8 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
         "= signal 3\n");
     assert_string_equal(
         closing(box, READS_HANG,
-                SCENES(WRITES, {.puts = 34, .signal = SIGTERM},
-                       {.turns = 3, .signal = SIGINT}),
+                STEPS(WRITES, {.puts = 34, .signal = SIGTERM},
+                      {.turns = 3, .signal = SIGINT}),
                 ""),
         "| q: read back 0 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
@@ -364,9 +364,9 @@ static void ctrl_z_suspends_it_each_time(void **state)
 
     assert_string_equal(
         closing(box, READS_WELL,
-                SCENES({.signal = SIGTSTP}, {.turns = 3, .deed = suspended},
-                       {.signal = SIGTSTP},
-                       {.turns = 3, .ms = 1000, .deed = suspended}),
+                STEPS({.signal = SIGTSTP}, {.turns = 3, .action = suspended},
+                      {.signal = SIGTSTP},
+                      {.turns = 3, .ms = 1000, .action = suspended}),
                 ""),
         "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
@@ -386,7 +386,7 @@ static void what_cannot_be_started_ends_it(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        played(box, SCENES({.turns = 1, .ms = 1, .deed = dir_spoil}), staged,
+        played(box, STEPS({.turns = 1, .ms = 1, .action = dir_spoil}), run_hooked,
                "--nodes 3 --keep kept --script 'k2 1ms q'"),
         "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
@@ -399,14 +399,14 @@ static void what_cannot_be_started_ends_it(void **state)
     ports.from = ports.to = 21011;
     ports.error = EACCES;
     assert_string_equal(
-        played(box, SCENES({0}), staged, "--nodes 3 --keep kept --script q"),
+        played(box, STEPS({0}), run_hooked, "--nodes 3 --keep kept --script q"),
         "! kvctl: no ports of 127.0.0.1 from 21000 to 21099: Permission denied. See: "
         "ip address show lo\n"
         "= 7\n");
     ports.bound_count = 0;
     ports.after = 12;
     assert_string_equal(
-        played(box, SCENES({0}), staged, "--nodes 3 --keep kept --script q"),
+        played(box, STEPS({0}), run_hooked, "--nodes 3 --keep kept --script q"),
         "! kvctl: cannot listen on port 21011: permission denied. Try again\n"
         "= 7\n");
 }
@@ -464,7 +464,7 @@ static int on_screen(struct ctl *ctl)
     variable_set("TERM", "xterm");
     variable_set("NO_COLOR", "1");
     text_clear(&screen);
-    status = staged(ctl);
+    status = run_hooked(ctl);
     if (master < 0) { /* The last line has nowhere to go. */
         __fpurge(stdout);
         clearerr(stdout);
@@ -496,17 +496,16 @@ static void keys_choose_nodes_and_break_them(void **state)
 
     reading = READS_WELL;
     assert_string_equal(
-        played(
-            box,
-            SCENES({.shown = "> node 1   leads 1", .keys = "\033[Ap"},
-                   {.shown = "> node 1   paused, 0 s", .keys = "\033[B\033[B\033[Bk"},
-                   {.shown = "> node 3   killed, 0 s", .keys = "\033[Ac"},
-                   {.shown = "> node 2   cut off, 0 s", .keys = "1b"},
-                   {.shown = "No majority: 2 of 3", .keys = "a"},
-                   {.shown = "node 3   starts", .keys = "q"}),
-            on_screen, "--nodes 3 --keep kept"),
+        played(box,
+               STEPS({.shown = "> node 1   leads 1", .keys = "\033[Ap"},
+                     {.shown = "> node 1   paused, 0 s", .keys = "\033[B\033[B\033[Bk"},
+                     {.shown = "> node 3   killed, 0 s", .keys = "\033[Ac"},
+                     {.shown = "> node 2   cut off, 0 s", .keys = "1b"},
+                     {.shown = "No majority: 2 of 3", .keys = "a"},
+                     {.shown = "node 3   starts", .keys = "q"}),
+               on_screen, "--nodes 3 --keep kept"),
         "! kvd demo: 3 nodes in kept\n");
-    assert_null(scene->keys);
+    assert_null(step->keys);
     assert_string_equal(
         strstr(screen.bytes, "\033[?1049l"),
         "\033[?1049lq: read back 0 acknowledged writes, 0 lost. Kept kept\n");
@@ -517,7 +516,7 @@ static void it_ends_when_its_terminal_is_gone(void **state)
     struct box *box = *state;
 
     assert_string_equal(played(box,
-                               SCENES({.shown = "> node 2   cut", .deed = hang_up}),
+                               STEPS({.shown = "> node 2   cut", .action = hang_up}),
                                on_screen, "--nodes 3 --keep kept --script c2"),
                         "! kvd demo: 3 nodes in kept\n"
                         "= signal 1\n");

@@ -38,7 +38,7 @@ static int begin(void **state)
 {
     static const enum rpc_method methods[] = {RPC_KV_PUT, RPC_KV_GET};
 
-    (void)stage_setup(state);
+    (void)frozen_setup(state);
     server = ((struct box *)*state)->server;
     for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
         fake_server_script(server, (struct fake_step){.method = methods[i],
@@ -60,7 +60,7 @@ static int end(void **state)
     demo_load_close(&load);
     ctl_loop_close(&ctl);
     arena_close(&ctl.arena);
-    return desk_teardown(state);
+    return transcript_teardown(state);
 }
 
 static void settle(void)

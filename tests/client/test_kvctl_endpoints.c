@@ -112,7 +112,7 @@ static void finds_the_endpoints_beside_its_build_dir(void **state)
                                               "top/scripts", "cluster"};
     struct box *box = *state;
     char program[512];
-    char advice[512];
+    char hint[512];
     char command[OWN_MAX * 2];
     char own[OWN_MAX] = "";
 
@@ -132,20 +132,20 @@ static void finds_the_endpoints_beside_its_build_dir(void **state)
     endpoints_write("top/cluster/endpoints", "127.0.0.1:1");
     assert_int_equal(symlink("/bin/true", "top/scripts/cluster.sh"), 0);
     assert_int_equal(run(box, "get greeting"), 3);
-    (void)snprintf(advice, sizeof advice, "Try: make -C '%s/top' up\n", box->directory);
-    assert_message(box, advice);
+    (void)snprintf(hint, sizeof hint, "Try: make -C '%s/top' up\n", box->directory);
+    assert_message(box, hint);
 
     assert_int_equal(unlink("top/cluster/endpoints"), 0);
     assert_int_equal(run(box, "get greeting"), 3);
     assert_message(box, "127.0.0.1:2 (connection refused)");
     assert_int_equal(unlink("cluster/endpoints"), 0);
     assert_int_equal(run(box, "get greeting"), 3);
-    (void)snprintf(advice, sizeof advice,
+    (void)snprintf(hint, sizeof hint,
                    "it is not known which nodes to ask. Start a cluster with: make -C "
                    "'%s/top' up, or name them with: --endpoints HOST:PORT,... (or "
                    "KVCTL_ENDPOINTS)\n",
                    box->directory);
-    assert_message(box, advice);
+    assert_message(box, hint);
 
     (void)unlink("top/scripts/cluster.sh");
     (void)unlink("top/build/kvctl");

@@ -309,8 +309,8 @@ static void a_certificate_counts_until_its_last_moment(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod a --context none");
-    does(box, "cert user prod shop --ttl 1h");
+    run_ok(box, "cert create prod a --context none");
+    run_ok(box, "cert user prod shop --ttl 1h");
     desk_now_ms += 3600 * 1000;
     part_says(box, chosen, "status --context prod/user-shop",
               "| kvds://a:7410 from prod/user-shop/url\n"
@@ -342,7 +342,7 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod a --context none");
+    run_ok(box, "cert create prod a --context none");
     part_says(
         box, wrong, "status --endpoints a:1,b:x,c:y",
         "! kvctl: --endpoints: \"b:x\" has no port from 1 to 65535 behind the colon\n"
@@ -368,19 +368,19 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
               "copy it again\n"
               "= 2\n");
     assert_int_equal(
-        desk_part_run(box, textf("status --endpoints %s", repeated('h', 301)), wrong),
+        run_part(box, textf("status --endpoints %s", repeated('h', 301)), wrong),
         CTL_USAGE);
     assert_message(box, textf("--endpoints: \"%s\" ", repeated('h', 300)));
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(each_source_goes_before_those_that_follow),
-    AT_DESK(a_context_gives_its_login_to_its_own_nodes_only),
-    AT_DESK(a_secret_comes_from_the_option_the_url_or_the_context),
-    AT_DESK(the_node_of_this_machine_is_reached_as_its_settings_say),
-    AT_DESK(only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake),
-    AT_DESK(a_certificate_counts_until_its_last_moment),
-    AT_DESK(it_says_what_is_wrong_with_endpoints),
+    WITH_TRANSCRIPT(each_source_goes_before_those_that_follow),
+    WITH_TRANSCRIPT(a_context_gives_its_login_to_its_own_nodes_only),
+    WITH_TRANSCRIPT(a_secret_comes_from_the_option_the_url_or_the_context),
+    WITH_TRANSCRIPT(the_node_of_this_machine_is_reached_as_its_settings_say),
+    WITH_TRANSCRIPT(only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake),
+    WITH_TRANSCRIPT(a_certificate_counts_until_its_last_moment),
+    WITH_TRANSCRIPT(it_says_what_is_wrong_with_endpoints),
 };
 
 BOX_MAIN("client/kvctl_ends_choice", tests)

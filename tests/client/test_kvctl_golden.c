@@ -28,7 +28,7 @@ enum {
     TEXT_BYTES = 1024 * 1024,
 };
 
-struct book {
+struct runner {
     struct box *box;
     const char *path;
     unsigned line_number;
@@ -49,8 +49,8 @@ struct book {
     bool shows_watches;     /* Those of the next command, behind all else. */
 };
 
-static void say(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
-static void say(struct buf *out, const char *format, ...)
+static void emit(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
+static void emit(struct buf *out, const char *format, ...)
 {
     char text[LINE_BYTES];
     va_list args;
@@ -66,7 +66,7 @@ static void say(struct buf *out, const char *format, ...)
 /* ---- bytes ---- */
 
 /* Printable characters as they are, others as C writes them. */
-static void say_bytes(struct buf *out, const void *bytes, size_t len)
+static void emit_escaped(struct buf *out, const void *bytes, size_t len)
 {
     const uint8_t *p = bytes;
     size_t used;
@@ -75,11 +75,11 @@ static void say_bytes(struct buf *out, const void *bytes, size_t len)
         used = parse_char_len(p + i, len - i);
         used = used == 2 && p[i] == 0xc2 ? 0 : used; /* Some cannot be seen. */
         if (p[i] == '\t') {
-            say(out, "\\t");
+            emit(out, "\\t");
         } else if (p[i] == '\\') {
-            say(out, "\\\\");
+            emit(out, "\\\\");
         } else if (used == 0 || p[i] < ' ' || p[i] == 0x7f) {
-            say(out, "\\x%02x", p[i]);
+            emit(out, "\\x%02x", p[i]);
             used = 1;
         } else {
             buf_append(out, p + i, used);
@@ -122,36 +122,36 @@ static enum rpc_method method_of(const char *name)
     return RPC_UNKNOWN;
 }
 
-static void say_object(struct buf *out, const msgpack_object *o)
+static void emit_object(struct buf *out, const msgpack_object *o)
 {
     bool is_map = o->type == MSGPACK_OBJECT_MAP;
 
     switch (o->type) {
     case MSGPACK_OBJECT_NIL:
-        say(out, "nil");
+        emit(out, "nil");
         return;
     case MSGPACK_OBJECT_BOOLEAN:
-        say(out, o->via.boolean ? "true" : "false");
+        emit(out, o->via.boolean ? "true" : "false");
         return;
     case MSGPACK_OBJECT_POSITIVE_INTEGER:
-        say(out, "%llu", (unsigned long long)o->via.u64);
+        emit(out, "%llu", (unsigned long long)o->via.u64);
         return;
     case MSGPACK_OBJECT_NEGATIVE_INTEGER:
-        say(out, "%lld", (long long)o->via.i64);
+        emit(out, "%lld", (long long)o->via.i64);
         return;
     case MSGPACK_OBJECT_STR:
     case MSGPACK_OBJECT_BIN: /* Both have the same members. */
-        say(out, "'");
-        say_bytes(out, o->via.bin.ptr, o->via.bin.size);
-        say(out, "'");
+        emit(out, "'");
+        emit_escaped(out, o->via.bin.ptr, o->via.bin.size);
+        emit(out, "'");
         return;
     case MSGPACK_OBJECT_ARRAY:
-        say(out, "[");
+        emit(out, "[");
         for (uint32_t i = 0; i < o->via.array.size; i++) {
-            say(out, i > 0 ? " " : "");
-            say_object(out, &o->via.array.ptr[i]);
+            emit(out, i > 0 ? " " : "");
+            emit_object(out, &o->via.array.ptr[i]);
         }
-        say(out, "]");
+        emit(out, "]");
         return;
     default:
         assert_true(is_map);
@@ -194,7 +194,7 @@ static bool is_own_name(const msgpack_object *o)
 
 /* Options as NAME=VALUE. What is drawn by chance is not shown, nor what is usual: the
  * deadline, and the session of a write. */
-static void say_options(struct buf *out, const msgpack_object *map, bool is_write)
+static void emit_options(struct buf *out, const msgpack_object *map, bool is_write)
 {
     static const char *const left_out[] = {"session", "seq", "ack", "stamp", "leaders"};
     bool has_session = false;
@@ -216,25 +216,25 @@ static void say_options(struct buf *out, const msgpack_object *map, bool is_writ
         if (!is_shown || is_own_name(&pair->val)) {
             continue;
         }
-        say(out, " %.*s=", (int)name.len, (const char *)name.data);
+        emit(out, " %.*s=", (int)name.len, (const char *)name.data);
         if (kv_bytes_equal(name, kv_bytes_str("wait_ms"))) {
-            say(out, "%llu", (unsigned long long)round_up(pair->val.via.u64));
+            emit(out, "%llu", (unsigned long long)round_up(pair->val.via.u64));
         } else if (kv_bytes_equal(name, kv_bytes_str("owner"))) {
-            say(out, "%u bytes", pair->val.via.bin.size);
+            emit(out, "%u bytes", pair->val.via.bin.size);
         } else {
-            say_object(out, &pair->val);
+            emit_object(out, &pair->val);
         }
     }
     if (is_write && !has_session) {
-        say(out, " without session");
+        emit(out, " without session");
     }
     if (ms != DEADLINE_MS) {
-        say(out, " deadline_ms=%llu", (unsigned long long)ms);
+        emit(out, " deadline_ms=%llu", (unsigned long long)ms);
     }
 }
 
 /* [0, msgid, method, [params..., options]] */
-static void say_request(struct buf *out, const msgpack_object *message)
+static void emit_request(struct buf *out, const msgpack_object *message)
 {
     const msgpack_object *parts = message->via.array.ptr;
     const msgpack_object *params = &parts[3];
@@ -245,33 +245,33 @@ static void say_request(struct buf *out, const msgpack_object *message)
     if (strcmp(method, "hello") == 0 || strcmp(method, "cluster.map") == 0) {
         return; /* libkv's own. */
     }
-    say(out, "> %s", method);
+    emit(out, "> %s", method);
     for (uint32_t i = 0; i < params->via.array.size; i++) {
         const msgpack_object *o = &params->via.array.ptr[i];
 
         if (o->type == MSGPACK_OBJECT_MAP) {
-            say_options(out, o, rpc_method_is_once(method_of(method)));
+            emit_options(out, o, rpc_method_is_once(method_of(method)));
         } else {
-            say(out, " ");
-            say_object(out, o);
+            emit(out, " ");
+            emit_object(out, o);
         }
     }
-    say(out, "\n");
+    emit(out, "\n");
 }
 
 /* Of those from `begin` on: when watches begin is a matter of chance, as are proofs,
  * the end of a back-off, and whether `cache` has to renew its token. */
-static void job_requests_tidy(struct book *book, size_t begin, bool has_pid)
+static void job_requests_tidy(struct runner *runner, size_t begin, bool has_pid)
 {
     struct nonces nonces = {0};
-    char *text = kv_mem_zalloc(book->got.len - begin + 1);
+    char *text = kv_mem_zalloc(runner->got.len - begin + 1);
     const char *watches[2] = {NULL}; /* The least, and the greatest. */
     char *save = NULL;
 
     assert_non_null(text);
-    memcpy(text, book->got.data + begin, book->got.len - begin);
-    buf_rewind(&book->got, begin);
-    vague_proofs(text, &nonces, has_pid);
+    memcpy(text, runner->got.data + begin, runner->got.len - begin);
+    buf_rewind(&runner->got, begin);
+    mask_proofs(text, &nonces, has_pid);
     for (char *line = strtok_r(text, "\n", &save); line != NULL;
          line = strtok_r(NULL, "\n", &save)) {
         char *later = strstr(line, "'later' ");
@@ -279,8 +279,8 @@ static void job_requests_tidy(struct book *book, size_t begin, bool has_pid)
         uint64_t ms = later == NULL ? 0 : strtoull(later + 8, &end, 10);
 
         if (ms > 10) {
-            say(&book->got, "%.*s~%llu%s\n", (int)(later + 8 - line), line,
-                (unsigned long long)round_up(ms), end);
+            emit(&runner->got, "%.*s~%llu%s\n", (int)(later + 8 - line), line,
+                 (unsigned long long)round_up(ms), end);
         } else if (strncmp(line, "> kv.watch", 10) == 0) {
             bool is_first = watches[0] == NULL;
 
@@ -289,50 +289,50 @@ static void job_requests_tidy(struct book *book, size_t begin, bool has_pid)
         } else if (strncmp(line, "> kv.unwatch", 12) != 0 &&
                    !(strstr(line, " fill=") != NULL &&
                      strstr(line, "fill_ms=5") != NULL)) {
-            say(&book->got, "%s\n", line);
+            emit(&runner->got, "%s\n", line);
         }
     }
-    for (size_t i = 0; book->shows_watches && i < 2 && watches[i] != NULL; i++) {
+    for (size_t i = 0; runner->shows_watches && i < 2 && watches[i] != NULL; i++) {
         if (i == 0 || strcmp(watches[0], watches[1]) != 0) {
-            say(&book->got, "%s\n", watches[i]);
+            emit(&runner->got, "%s\n", watches[i]);
         }
     }
     kv_mem_free(text);
 }
 
-static void say_requests(struct book *book)
+static void emit_requests(struct runner *runner)
 {
     msgpack_unpacked one;
     size_t at = 0;
     size_t last = 0; /* Where the newest line begins, and how long it is. */
     size_t last_len = 0;
 
-    while (fake_server_open(book->box->server) > 0) {
+    while (fake_server_open(runner->box->server) > 0) {
         (void)usleep(200); /* It has not read all yet. */
     }
-    if (book->is_repeated) {
-        buf_reset(&book->seen);
+    if (runner->is_repeated) {
+        buf_reset(&runner->seen);
     }
     msgpack_unpacked_init(&one);
-    while (at < book->seen.len) {
+    while (at < runner->seen.len) {
         size_t begin, len;
 
-        assert_int_equal(msgpack_unpack_next(&one, (const char *)book->seen.data,
-                                             book->seen.len, &at),
+        assert_int_equal(msgpack_unpack_next(&one, (const char *)runner->seen.data,
+                                             runner->seen.len, &at),
                          MSGPACK_UNPACK_SUCCESS);
-        begin = book->got.len;
-        say_request(&book->got, &one.data);
-        len = book->got.len - begin;
-        if (book->is_blurred && len == last_len &&
-            memcmp(book->got.data + last, book->got.data + begin, len) == 0) {
-            buf_rewind(&book->got, begin);
+        begin = runner->got.len;
+        emit_request(&runner->got, &one.data);
+        len = runner->got.len - begin;
+        if (runner->is_blurred && len == last_len &&
+            memcmp(runner->got.data + last, runner->got.data + begin, len) == 0) {
+            buf_rewind(&runner->got, begin);
         } else if (len > 0) {
             last = begin;
             last_len = len;
         }
     }
     msgpack_unpacked_destroy(&one);
-    buf_reset(&book->seen);
+    buf_reset(&runner->seen);
 }
 
 /* ---- answers ---- */
@@ -379,12 +379,12 @@ static void pack_json(struct buf *b, json_t *json)
 }
 
 /* A result, with an `at` if it has none, and messages behind it. */
-static struct kv_bytes tail_make(struct book *book, const char *text)
+static struct kv_bytes tail_make(struct runner *runner, const char *text)
 {
-    struct buf *b = &book->tails[book->tails_count++];
+    struct buf *b = &runner->tails[runner->tails_count++];
     json_error_t error;
 
-    assert_true(book->tails_count < TAILS_MAX);
+    assert_true(runner->tails_count < TAILS_MAX);
     buf_init(b, TEXT_BYTES);
     pack_nil(b);
     while (*text != '\0') {
@@ -392,7 +392,7 @@ static struct kv_bytes tail_make(struct book *book, const char *text)
             json_loads(text, JSON_DISABLE_EOF_CHECK | JSON_ALLOW_NUL, &error);
 
         if (json == NULL) {
-            fail_msg("%s:%u: %s in %s", book->path, book->line_number, error.text,
+            fail_msg("%s:%u: %s in %s", runner->path, runner->line_number, error.text,
                      text);
         }
         if (json_is_object(json) && json_object_get(json, "at") == NULL) {
@@ -421,7 +421,7 @@ static char *cut(char *text)
 }
 
 /* The groups have these leaders; there are as many nodes as the greatest one. */
-static void cluster_make(struct book *book, char *text)
+static void cluster_make(struct runner *runner, char *text)
 {
     uint32_t leaders[16] = {0};
     uint32_t nodes = (uint32_t)strtoul(text, &text, 10);
@@ -432,12 +432,12 @@ static void cluster_make(struct book *book, char *text)
         leaders[groups] = (uint32_t)strtoul(text, &text, 10);
     }
     for (uint32_t i = 1; i < nodes; i++) {
-        book->servers[i] = fake_server_start(i + 1, 0);
-        book->ports[i] = fake_server_port(book->servers[i]);
+        runner->servers[i] = fake_server_start(i + 1, 0);
+        runner->ports[i] = fake_server_port(runner->servers[i]);
     }
-    map = fake_server_map(book->servers, nodes, groups, 6);
+    map = fake_server_map(runner->servers, nodes, groups, 6);
     for (uint32_t i = 0; i < nodes; i++) {
-        fake_server_set_map(book->servers[i], map, leaders);
+        fake_server_set_map(runner->servers[i], map, leaders);
     }
     kv_mem_free(map);
 }
@@ -532,11 +532,12 @@ static void unprepare(struct box *box)
 }
 
 /* The next such request gets these bytes as its value. */
-static void bytes_answer(struct book *book, enum rpc_method method, struct buf *bytes)
+static void bytes_answer(struct runner *runner, enum rpc_method method,
+                         struct buf *bytes)
 {
-    struct buf *b = &book->tails[book->tails_count];
+    struct buf *b = &runner->tails[runner->tails_count];
 
-    (void)tail_make(book, "");
+    (void)tail_make(runner, "");
     pack_map(b, 4);
     pack_str(b, "at");
     pack_array(b, 6);
@@ -551,13 +552,13 @@ static void bytes_answer(struct book *book, enum rpc_method method, struct buf *
     pack_uint(b, 0);
     pack_str(b, "value");
     pack_bin(b, buf_bytes(bytes));
-    fake_server_script(book->on, (struct fake_step){.method = method,
-                                                    .action = FAKE_TAIL,
-                                                    .tail = buf_bytes(b)});
+    fake_server_script(runner->on, (struct fake_step){.method = method,
+                                                      .action = FAKE_TAIL,
+                                                      .tail = buf_bytes(b)});
 }
 
 /* Jobs, reports and waits. False: the line is none of these. */
-static bool prepare_more(struct book *book, const char *line, char *rest)
+static bool prepare_more(struct runner *runner, const char *line, char *rest)
 {
     char text[LINE_BYTES] = "";
     struct buf bytes;
@@ -567,29 +568,29 @@ static bool prepare_more(struct book *book, const char *line, char *rest)
     if (strcmp(line, "jobs") == 0) {
         assert_true(readlink("/proc/self/exe", text, sizeof text - 1) > 0);
         assert_int_equal(setenv("SELF", text, 1), 0);
-        book->has_jobs = true;
+        runner->has_jobs = true;
     } else if (strcmp(line, "watches") == 0) {
-        book->shows_watches = true;
+        runner->shows_watches = true;
     } else if (strcmp(line, "txn") == 0) {
         for (const char *word; (word = word_next(&rest)) != NULL;) {
             (void)snprintf(text, sizeof text,
                            "{\"succeeded\":%s,\"rev\":300,\"results\":[]}", word);
-            fake_server_script(book->on,
+            fake_server_script(runner->on,
                                (struct fake_step){.method = RPC_KV_TXN,
                                                   .action = FAKE_TAIL,
-                                                  .tail = tail_make(book, text)});
+                                                  .tail = tail_make(runner, text)});
         }
     } else if (strcmp(line, "secrets") == 0) {
-        book->has_secret = true;
+        runner->has_secret = true;
     } else if (strcmp(line, "times") == 0) {
-        book->time_places = number_next(&rest);
+        runner->time_places = number_next(&rest);
     } else if (strcmp(line, "endpoints") == 0) {
         while (*rest != '\0') {
-            say(&bytes, "127.0.0.1:%u,", book->ports[number_next(&rest) - 1]);
+            emit(&bytes, "127.0.0.1:%u,", runner->ports[number_next(&rest) - 1]);
         }
         bytes.data[bytes.len - 1] = '\0';
         assert_int_equal(setenv("KVCTL_ENDPOINTS", (const char *)bytes.data, 1), 0);
-        book->box->without_endpoints = true;
+        runner->box->without_endpoints = true;
     } else if (strcmp(line, "world") == 0) {
         uint32_t nodes = (uint32_t)number_next(&rest);
         uint32_t groups = (uint32_t)number_next(&rest);
@@ -600,11 +601,11 @@ static bool prepare_more(struct book *book, const char *line, char *rest)
     } else if (strcmp(line, "report") == 0) {
         world.r.asked = number_next(&rest);
         diag_encode(&bytes, &world.r);
-        bytes_answer(book, RPC_CLUSTER_FACTS, &bytes);
+        bytes_answer(runner, RPC_CLUSTER_FACTS, &bytes);
     } else if (strcmp(line, "waits") == 0) {
         (void)unescape(rest);
         waits_append(&bytes, rest);
-        bytes_answer(book, RPC_CLUSTER_WAITS, &bytes);
+        bytes_answer(runner, RPC_CLUSTER_WAITS, &bytes);
     } else {
         is_known = false;
     }
@@ -613,9 +614,9 @@ static bool prepare_more(struct book *book, const char *line, char *rest)
 }
 
 /* Carries out what stands before a command line. */
-static void prepare(struct book *book, char *line)
+static void prepare(struct runner *runner, char *line)
 {
-    struct fake_server *server = book->on;
+    struct fake_server *server = runner->on;
     char *rest = cut(line);
 
     if (strcmp(line, "put") == 0) {
@@ -629,11 +630,11 @@ static void prepare(struct book *book, char *line)
         fake_server_script(
             server, (struct fake_step){.method = method_of(rest),
                                        .action = FAKE_TAIL,
-                                       .tail = tail_make(book, result),
+                                       .tail = tail_make(runner, result),
                                        .times = line[6] == 's' ? FAKE_FOREVER : 1});
     } else if (strcmp(line, "error") == 0 || strcmp(line, "errors") == 0) {
         char *text = cut(rest);
-        struct buf *b = &book->tails[book->tails_count++];
+        struct buf *b = &runner->tails[runner->tails_count++];
 
         buf_init(b, TEXT_BYTES);
         pack_str(b, text);
@@ -643,7 +644,7 @@ static void prepare(struct book *book, char *line)
                                        .action = FAKE_TAIL,
                                        .tail = buf_bytes(b),
                                        .times = line[5] == 's' ? FAKE_FOREVER : 1});
-        book->is_repeated = line[5] == 's';
+        runner->is_repeated = line[5] == 's';
     } else if (strcmp(line, "silent") == 0) {
         fake_server_script(server, (struct fake_step){.method = method_of(rest),
                                                       .action = FAKE_SILENT});
@@ -651,17 +652,17 @@ static void prepare(struct book *book, char *line)
         fake_server_script(
             server, (struct fake_step){.method = method_of(rest), .action = FAKE_OK});
     } else if (strcmp(line, "node") == 0) {
-        book->on = book->servers[strtoul(rest, NULL, 10) - 1];
+        runner->on = runner->servers[strtoul(rest, NULL, 10) - 1];
     } else if (strcmp(line, "blur") == 0) {
-        book->is_blurred = true;
+        runner->is_blurred = true;
     } else if (strcmp(line, "term") == 0) {
         fake_server_term(server, strtoul(rest, NULL, 10));
     } else if (strcmp(line, "page") == 0) {
         fake_server_limit(server, (uint32_t)strtoul(rest, NULL, 10));
     } else if (strcmp(line, "cluster") == 0) {
-        cluster_make(book, rest);
+        cluster_make(runner, rest);
     } else if (strcmp(line, "stop") == 0) {
-        struct fake_server **one = &book->servers[strtoul(rest, NULL, 10) - 1];
+        struct fake_server **one = &runner->servers[strtoul(rest, NULL, 10) - 1];
 
         fake_server_stop(*one);
         *one = NULL;
@@ -681,10 +682,10 @@ static void prepare(struct book *book, char *line)
                                               .ms = (uint32_t)strtoul(ms, NULL, 10)});
     } else if (strcmp(line, "file") == 0) {
         file_put(rest);
-    } else if (prepare_run(book->box, line, rest)) {
-        book->is_special = book->is_special || strcmp(line, "stdin") != 0;
-    } else if (!prepare_more(book, line, rest)) {
-        fail_msg("%s:%u: what is \"%s\"?", book->path, book->line_number, line);
+    } else if (prepare_run(runner->box, line, rest)) {
+        runner->is_special = runner->is_special || strcmp(line, "stdin") != 0;
+    } else if (!prepare_more(runner, line, rest)) {
+        fail_msg("%s:%u: what is \"%s\"?", runner->path, runner->line_number, line);
     }
 }
 
@@ -708,13 +709,14 @@ static size_t blur(char *text, size_t len)
 }
 
 /* Each line with a mark before it. Ports are shown as those of their nodes. */
-static void say_output(struct book *book, char mark, char *text, size_t len)
+static void emit_output(struct runner *runner, char mark, char *text, size_t len)
 {
     char port[8];
 
     for (int i = 0; i < NODES_MAX; i++) {
-        (void)snprintf(port, sizeof port, ":%u", book->ports[i]);
-        for (char *at = text; book->ports[i] != 0 && (at = strstr(at, port)) != NULL;) {
+        (void)snprintf(port, sizeof port, ":%u", runner->ports[i]);
+        for (char *at = text;
+             runner->ports[i] != 0 && (at = strstr(at, port)) != NULL;) {
             (void)memcpy(at, ":PORT1", strlen(port));
             at[strlen(port) - 1] = (char)('1' + i);
         }
@@ -723,9 +725,9 @@ static void say_output(struct book *book, char mark, char *text, size_t len)
         const char *end = memchr(text, '\n', len);
         size_t line = end == NULL ? len : (size_t)(end - text);
 
-        say(&book->got, line > 0 ? "%c " : "%c", mark);
-        say_bytes(&book->got, text, line);
-        say(&book->got, end == NULL ? "\\\n" : "\n"); /* \: no newline there. */
+        emit(&runner->got, line > 0 ? "%c " : "%c", mark);
+        emit_escaped(&runner->got, text, line);
+        emit(&runner->got, end == NULL ? "\\\n" : "\n"); /* \: no newline there. */
         line += end != NULL;
         text += line;
         len -= line;
@@ -733,7 +735,7 @@ static void say_output(struct book *book, char mark, char *text, size_t len)
 }
 
 /* Unlike FAKE_SILENT, which would begin the watch. */
-static void say_nothing(struct buf *b, const struct rpc_request *q)
+static void send_noop(struct buf *b, const struct rpc_request *q)
 {
     static const uint8_t note[] = {0x93, 0x02, 0xa1, '-', 0x90};
 
@@ -741,57 +743,57 @@ static void say_nothing(struct buf *b, const struct rpc_request *q)
     buf_append(b, note, sizeof note);
 }
 
-static void run_line(struct book *book, const char *words)
+static void run_line(struct runner *runner, const char *words)
 {
-    struct box *box = book->box;
-    size_t begin = book->got.len;
+    struct box *box = runner->box;
+    size_t begin = runner->got.len;
     int status;
 
-    if (book->has_jobs) {
+    if (runner->has_jobs) {
         fake_server_script(box->server, (struct fake_step){.method = RPC_KV_WATCH,
                                                            .action = FAKE_SAYS,
-                                                           .says = say_nothing,
+                                                           .says = send_noop,
                                                            .times = FAKE_FOREVER});
     }
     /* Commands that run others wait for all children. */
-    box->runs_here = !book->is_special && strstr(words, " -- ") == NULL;
+    box->runs_here = !runner->is_special && strstr(words, " -- ") == NULL;
     status = run(box, words);
 
     fake_server_forget_script(box->server);
     for (int i = 1; i < NODES_MAX; i++) {
-        if (book->servers[i] != NULL) {
-            fake_server_forget_script(book->servers[i]);
+        if (runner->servers[i] != NULL) {
+            fake_server_forget_script(runner->servers[i]);
         }
     }
-    if (book->is_blurred) {
+    if (runner->is_blurred) {
         box->out_len = blur(box->out, box->out_len);
     }
-    if (book->time_places > 0) {
-        vague_times(box->out, book->time_places);
-        vague_times(box->err, book->time_places);
+    if (runner->time_places > 0) {
+        mask_times(box->out, runner->time_places);
+        mask_times(box->err, runner->time_places);
         box->out_len = strlen(box->out);
     }
-    say_requests(book);
-    if (book->has_secret) {
-        vague_secret(&book->got, begin);
+    emit_requests(runner);
+    if (runner->has_secret) {
+        mask_secret(&runner->got, begin);
     }
-    if (book->has_jobs) {
-        job_requests_tidy(book, begin, strstr(words, "follow") != NULL);
+    if (runner->has_jobs) {
+        job_requests_tidy(runner, begin, strstr(words, "follow") != NULL);
     }
-    say_output(book, '|', box->out, box->out_len);
-    say_output(book, '!', box->err, strlen(box->err));
+    emit_output(runner, '|', box->out, box->out_len);
+    emit_output(runner, '!', box->err, strlen(box->err));
     if (status != 0) {
-        say(&book->got, "= %d\n", status);
+        emit(&runner->got, "= %d\n", status);
     }
     unprepare(box);
     (void)unlink("ahead");
-    book->is_special = false;
-    book->is_blurred = false;
-    book->is_repeated = false;
-    book->shows_watches = false;
-    book->has_secret = false;
-    book->time_places = 0;
-    book->on = box->server;
+    runner->is_special = false;
+    runner->is_blurred = false;
+    runner->is_repeated = false;
+    runner->shows_watches = false;
+    runner->has_secret = false;
+    runner->time_places = 0;
+    runner->on = box->server;
 }
 
 static bool is_outcome(const char *line)
@@ -800,7 +802,7 @@ static bool is_outcome(const char *line)
 }
 
 /* Does what the text says; what comes of it goes to book->got with all other lines. */
-static void run_text(struct book *book, char *text)
+static void run_text(struct runner *runner, char *text)
 {
     char *save = NULL;
 
@@ -811,24 +813,24 @@ static void run_text(struct book *book, char *text)
         if (save != NULL) {
             *save++ = '\0';
         }
-        book->line_number++;
+        runner->line_number++;
         if (is_outcome(next)) {
             continue; /* As it was. */
         }
-        say(&book->got, "%s\n", next);
+        emit(&runner->got, "%s\n", next);
         (void)snprintf(line, sizeof line, "%s", next);
         if (strncmp(line, "kvctl", 5) == 0) {
-            run_line(book, line + 5);
+            run_line(runner, line + 5);
         } else if (line[0] != '#' && line[0] != '\0') {
-            prepare(book, line);
+            prepare(runner, line);
         }
     }
 }
 
 /* Shows the first line that is another one. */
-static void compare(const struct book *book, const char *wanted)
+static void compare(const struct runner *runner, const char *wanted)
 {
-    const char *got = (const char *)book->got.data;
+    const char *got = (const char *)runner->got.data;
     size_t at = 0;
     size_t begin = 0;
     unsigned line = 1;
@@ -840,8 +842,8 @@ static void compare(const struct book *book, const char *wanted)
         }
     }
     if (wanted[at] != got[at]) {
-        fail_msg("%s:%u\nwanted: %.*s\ngot:    %.*s\n(make rewrite)", book->path, line,
-                 (int)strcspn(wanted + begin, "\n"), wanted + begin,
+        fail_msg("%s:%u\nwanted: %.*s\ngot:    %.*s\n(make rewrite)", runner->path,
+                 line, (int)strcspn(wanted + begin, "\n"), wanted + begin,
                  (int)strcspn(got + begin, "\n"), got + begin);
     }
 }
@@ -861,61 +863,61 @@ static char *file_read(const char *path)
 static void run_file(void **state)
 {
     const char *rewrite = getenv("KV_REWRITE");
-    struct book *book = kv_mem_zalloc(sizeof *book);
+    struct runner *runner = kv_mem_zalloc(sizeof *runner);
     char *text = file_read(*state);
     char *wanted = file_read(*state);
     void *box = NULL;
 
-    assert_non_null(book);
-    book->path = *state;
-    assert_int_equal(setup(&box), 0);
-    book->box = box;
-    book->servers[0] = book->box->server;
-    book->on = book->box->server;
-    book->ports[0] = fake_server_port(book->box->server);
-    buf_init(&book->seen, TEXT_BYTES);
-    buf_init(&book->got, TEXT_BYTES);
-    fake_server_record(book->box->server, &book->seen);
-    run_text(book, text);
-    buf_append(&book->got, "", 1);
+    assert_non_null(runner);
+    runner->path = *state;
+    assert_int_equal(box_setup(&box), 0);
+    runner->box = box;
+    runner->servers[0] = runner->box->server;
+    runner->on = runner->box->server;
+    runner->ports[0] = fake_server_port(runner->box->server);
+    buf_init(&runner->seen, TEXT_BYTES);
+    buf_init(&runner->got, TEXT_BYTES);
+    fake_server_record(runner->box->server, &runner->seen);
+    run_text(runner, text);
+    buf_append(&runner->got, "", 1);
     if (rewrite == NULL || rewrite[0] != '1') {
-        compare(book, wanted);
+        compare(runner, wanted);
     } else {
-        FILE *out = fopen(book->path, "we");
+        FILE *out = fopen(runner->path, "we");
 
         assert_non_null(out);
-        (void)fputs((const char *)book->got.data, out);
+        (void)fputs((const char *)runner->got.data, out);
         assert_int_equal(fclose(out), 0);
     }
     for (int i = 1; i < NODES_MAX; i++) {
-        fake_server_stop(book->servers[i]);
+        fake_server_stop(runner->servers[i]);
     }
     files_remove();
-    assert_int_equal(teardown(&box), 0);
-    for (size_t i = 0; i < book->tails_count; i++) {
-        buf_close(&book->tails[i]);
+    assert_int_equal(box_teardown(&box), 0);
+    for (size_t i = 0; i < runner->tails_count; i++) {
+        buf_close(&runner->tails[i]);
     }
-    buf_close(&book->seen);
-    buf_close(&book->got);
+    buf_close(&runner->seen);
+    buf_close(&runner->got);
     kv_mem_free(text);
     kv_mem_free(wanted);
-    kv_mem_free(book);
+    kv_mem_free(runner);
 }
 
 /* ---- all files ---- */
 
 /* Most of them wait for most of their time: each has a process of its own. */
-struct apart {
+struct worker {
     char path[PATH_MAX]; /* Whole: each box has its own folder. */
     pid_t pid;           /* 0: it has not begun. */
     FILE *log;
 };
 
-static struct apart files[FILES_MAX];
+static struct worker files[FILES_MAX];
 static size_t files_count;
 static size_t files_at_once = 4;
 
-static void apart_start(struct apart *a)
+static void worker_start(struct worker *a)
 {
     char own[PATH_MAX] = "";
     char *argv[] = {own, (char *)"book", a->path, NULL};
@@ -932,15 +934,15 @@ static void apart_start(struct apart *a)
 }
 
 /* Waits for a file, and has the next ones begin. */
-static void run_apart(void **state)
+static void run_in_worker(void **state)
 {
-    struct apart *a = *state;
+    struct worker *a = *state;
     char line[LINE_BYTES];
     int status = -1;
 
     for (size_t i = 0; i < files_at_once && a + i < files + files_count; i++) {
         if (a[i].pid == 0) {
-            apart_start(&a[i]);
+            worker_start(&a[i]);
         }
     }
     assert_int_equal(waitpid(a->pid, &status, 0), a->pid);
@@ -980,7 +982,7 @@ int main(int argc, char **argv)
             return 1;
         }
         tests[i] = (struct CMUnitTest){.name = strrchr(files[i].path, '/') + 1,
-                                       .test_func = run_apart,
+                                       .test_func = run_in_worker,
                                        .initial_state = &files[i]};
     }
     globfree(&found);

@@ -455,12 +455,12 @@ static void other_files_are_told_by_their_first_bytes(void **state)
     }
 }
 
-static void assert_advises(const char *text, const char *advice)
+static void assert_hint(const char *text, const char *hint)
 {
     struct seen s = read_file(text, strlen(text), 1000, 0);
 
-    if (strstr(s.text, advice) == NULL) {
-        print_message("read:   %s\nwanted: %s\n", s.text, advice);
+    if (strstr(s.text, hint) == NULL) {
+        print_message("read:   %s\nwanted: %s\n", s.text, hint);
         fail();
     }
 }
@@ -468,16 +468,15 @@ static void assert_advises(const char *text, const char *advice)
 static void other_shapes_are_told_how_to_become_lines(void **state)
 {
     (void)state;
-    assert_advises("{\"user/1\":\"ann\"}", "jq -c 'to_entries[] | .value |= tostring'");
-    assert_advises("[{\"id\":1}]",
-                   "jq -c '.[] | {key: \"user/\\(.id)\", value: tojson}'");
-    assert_advises("{\"id\":1}", "jq -c '{key: ");
-    assert_advises("{\"data\":[" A "]}", "jq -c '.FIELD[]'");
-    assert_advises("key,value\n", "mlr --icsv --ojsonl");
-    assert_advises("key;value\n", "mlr --icsv --ifs ';' --ojsonl");
-    assert_advises("key\tvalue\n", "mlr --itsv --ojsonl");
-    assert_advises("{\"key\":\"a\",\"gone\":true}", "kvctl import BACKUP PREFIX");
-    assert_advises("{\"key\":\"a\",\"value\":\"\",\"until\":1}", "a field of backups");
+    assert_hint("{\"user/1\":\"ann\"}", "jq -c 'to_entries[] | .value |= tostring'");
+    assert_hint("[{\"id\":1}]", "jq -c '.[] | {key: \"user/\\(.id)\", value: tojson}'");
+    assert_hint("{\"id\":1}", "jq -c '{key: ");
+    assert_hint("{\"data\":[" A "]}", "jq -c '.FIELD[]'");
+    assert_hint("key,value\n", "mlr --icsv --ojsonl");
+    assert_hint("key;value\n", "mlr --icsv --ifs ';' --ojsonl");
+    assert_hint("key\tvalue\n", "mlr --itsv --ojsonl");
+    assert_hint("{\"key\":\"a\",\"gone\":true}", "kvctl import BACKUP PREFIX");
+    assert_hint("{\"key\":\"a\",\"value\":\"\",\"until\":1}", "a field of backups");
 }
 
 static void a_dump_goes_on_behind_what_is_too_long(void **state)

@@ -94,7 +94,7 @@ static int begin(void **state)
     now_ms = BEGIN_MS;
     step_ms = 0;
     answer_ms = 0;
-    assert_int_equal(setup(state), 0);
+    assert_int_equal(box_setup(state), 0);
     box = *state;
     (void)snprintf(line, sizeof line,
                    "kvctl --endpoints %s --timeout 1m queue work m --lease 9s -- true",
@@ -120,7 +120,7 @@ static int end(void **state)
     kv_free(ctl.client);
     ctl_loop_close(&ctl);
     arena_close(&ctl.arena);
-    return teardown(state);
+    return box_teardown(state);
 }
 
 static bool take(const char *letters)

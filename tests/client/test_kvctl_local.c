@@ -19,7 +19,7 @@ static void options_reset(uint32_t nodes)
     options = (struct local_options){
         .name = "t", .parent = ".", .keep = "kept", .nodes = nodes};
     has_loop = true;
-    stage.on_wait = time_pass;
+    loop_hooks.on_wait = time_pass;
     stage_ms = 0;
     text_clear(&ports.bound);
     text_clear(&ports.asked);
@@ -30,7 +30,7 @@ static void options_reset(uint32_t nodes)
 
 static int closed(int status)
 {
-    stage.ctl = NULL;
+    loop_hooks.ctl = NULL;
     return local_close(&local) ? status : -1;
 }
 
@@ -49,7 +49,7 @@ static int begin(struct ctl *ctl)
 {
     int status = has_loop ? ctl_loop_open(ctl) : CTL_OK;
 
-    stage.ctl = ctl;
+    loop_hooks.ctl = ctl;
     status = status != CTL_OK ? status : local_open(&local, ctl, &options);
     return status != CTL_OK ? status : local_run(&local);
 }
@@ -189,7 +189,7 @@ static void kvd_ends(const char *script)
     options_reset(2);
     kvd_write("bin/kvd", textf("[ $2 = 2 ] || exec sleep 300\n%s", script));
     ports.unready = UINT32_MAX;
-    stage.on_wait = end_await;
+    loop_hooks.on_wait = end_await;
 }
 
 static void a_node_that_ends_is_told_with_its_last_words(void **state)
@@ -205,7 +205,7 @@ static void a_node_that_ends_is_told_with_its_last_words(void **state)
               "! kvctl: node 2 has ended with status 137: x\n"
               "= 7\n");
     kvd_ends("echo; cat");
-    types(box, "not for a node\n");
+    stdin_set(box, "not for a node\n");
     part_says(box, runs, "status",
               "! kvctl: node 2 has ended with status 0: it says nothing\n"
               "= 7\n");
@@ -214,10 +214,10 @@ static void a_node_that_ends_is_told_with_its_last_words(void **state)
               "! kvctl: node 2 has ended with status 0: end\n"
               "= 7\n");
     kvd_ends("printf '1%01023d' 0");
-    assert_int_equal(desk_part_run(box, "status", runs), CTL_DATA);
+    assert_int_equal(run_part(box, "status", runs), CTL_DATA);
     assert_message(box, "status 0: 10000");
     options_reset(1);
-    stage.on_wait = end_await;
+    loop_hooks.on_wait = end_await;
     file_write("bin/kvd", "#!/no/such/shell\n");
     part_says(
         box, runs, "status",
@@ -236,7 +236,7 @@ static bool log_await(uint64_t ms)
 static bool interrupt(uint64_t ms)
 {
     (void)ms;
-    stage_signal(SIGINT);
+    signal_self(SIGINT);
     return false;
 }
 
@@ -247,13 +247,13 @@ static void waiting_ends_after_two_minutes_or_at_a_signal(void **state)
     kvd_write("bin/kvd", "echo still busy; exec sleep 300");
     options_reset(1);
     ports.connect_error = ECONNREFUSED;
-    stage.on_wait = log_await;
+    loop_hooks.on_wait = log_await;
     part_says(box, runs, "status",
               "! kvctl: node 1 does not serve after 120 s: still busy\n"
               "= 3\n");
     assert_int_equal(stage_ms, 120050);
     options_reset(1);
-    stage.on_wait = interrupt;
+    loop_hooks.on_wait = interrupt;
     part_says(box, runs, "status", "= signal 2\n");
     assert_string_equal(ports.asked.bytes, " 15012");
     options_reset(1);

@@ -8,8 +8,8 @@ static char auth_dir[300];
 
 static void auth_lock(struct box *box)
 {
-    does(box, textf("cert create prod %s --context none",
-                    fake_server_endpoint(box->server)));
+    run_ok(box, textf("cert create prod %s --context none",
+                      fake_server_endpoint(box->server)));
     (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->directory);
     fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "open sesame"});
     file_write("word", "open sesame\n");
@@ -27,7 +27,7 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
 
     auth_lock(box);
     assert_string_equal(
-        told(box, login(box, "prod/ca.crt", ""), NULL)->bytes,
+        transcript(box, login(box, "prod/ca.crt", ""), NULL)->bytes,
         "| kvctl uses the context \"shop@127.0.0.1:PORT1\" from now on, as shop\n"
         "+ config 700 /\n"
         "+ config/kvctl 700 /\n"
@@ -37,7 +37,7 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
         "+ config/kvctl/shop@127.0.0.1:PORT1/secret 600 open sesame\\n\n"
         "+ config/kvctl/shop@127.0.0.1:PORT1/url 644 kvds://shop@127.0.0.1:PORT1\\n\n");
     says(box, "put a b", "");
-    types(box, "open sesame");
+    stdin_set(box, "open sesame");
     says(box,
          textf("login shop@%s/?ca=prod/ca.crt --secret-file - --context two -o json",
                fake_server_endpoint(box->server)),
@@ -53,15 +53,15 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
          "| *  two                   shop  127.0.0.1:PORT1\n");
     file_write("word", "wrong");
     assert_string_equal(
-        told(box, login(box, "prod/ca.crt", "--context two"), NULL)->bytes,
+        transcript(box, login(box, "prod/ca.crt", "--context two"), NULL)->bytes,
         "! kvctl: DENIED wrong user or secret\n"
         "= 6\n");
     assert_string_equal(
-        told(box, login(box, "prod/ca.crt", "--context prod/root"), NULL)->bytes,
+        transcript(box, login(box, "prod/ca.crt", "--context prod/root"), NULL)->bytes,
         "! kvctl: the context prod/root has a key; name another: --context NAME\n"
         "= 2\n");
     assert_string_equal(
-        told(box, login(box, "prod/ca.crt", "--context none"), NULL)->bytes,
+        transcript(box, login(box, "prod/ca.crt", "--context none"), NULL)->bytes,
         "! kvctl: \"none\" cannot be the name of a context; see: kvctl context\n"
         "= 2\n");
     says(box, "context del two",
@@ -84,7 +84,7 @@ static void an_authority_that_is_named_by_its_hash_is_kept_whole(void **state)
         (void)snprintf(hex + 2 * i, 3, "%02x", signers.all[0].hash[i]);
     }
     variable_set("KVCTL_CONTEXT", "other");
-    assert_string_equal(told(box, login(box, hex, "--context shop"), NULL)->bytes,
+    assert_string_equal(transcript(box, login(box, hex, "--context shop"), NULL)->bytes,
                         "| kvctl uses the context \"shop\" from now on, as shop\n"
                         "! kvctl: here KVCTL_CONTEXT goes before the current context\n"
                         "+ config 700 /\n"
@@ -113,14 +113,14 @@ static void no_secret_stays_beside_a_url_that_could_not_be_written(void **state)
     file_write("config/kvctl/shop/secret", "of another cluster");
     file_write("config/kvctl/shop/url/in-the-way", "");
     assert_string_equal(
-        told(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
+        transcript(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
         "! kvctl: cannot write BOX/config/kvctl/shop/url: Is a directory\n"
         "+ config/kvctl/shop/ca.crt 644 authority 1\n"
         "- config/kvctl/shop/secret\n"
         "= 7\n");
     variable_set("XDG_CONFIG_HOME", textf("%s/word/below", box->directory));
     assert_string_equal(
-        told(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
+        transcript(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
         "! kvctl: cannot make the folder BOX/word/below: Not a directory. "
         "XDG_CONFIG_HOME names another place for contexts\n"
         "= 7\n");
@@ -137,7 +137,7 @@ static void the_other_nodes_are_kept_if_the_one_that_was_named_is_in_the_map(
 
     auth_lock(box);
     fake_server_set_map(box->server, map, (const uint32_t[]){1});
-    does(box, login(box, "prod/ca.crt", "--context shop"));
+    run_ok(box, login(box, "prod/ca.crt", "--context shop"));
     (void)slurp("config/kvctl/shop/url", url);
     assert_string_equal(
         url, textf("kvds://shop@%s,%s\n", first, fake_server_endpoint(nodes[1])));
@@ -169,17 +169,17 @@ static void a_secret_is_one_line_of_1_to_256_bytes(void **state)
 {
     struct box *box = *state;
 
-    types(box, " a password \r\n\n");
+    stdin_set(box, " a password \r\n\n");
     part_says(box, secret_print, "get -", "| 12 bytes: ' a password '\n");
-    types(box, " \"kvd_0123456789abcdefghijklmnopqrstuv\" \n");
+    stdin_set(box, " \"kvd_0123456789abcdefghijklmnopqrstuv\" \n");
     part_says(box, secret_print, "get -",
               "| 36 bytes: 'kvd_0123456789abcdefghijklmnopqrstuv'\n");
-    types(box, "x");
+    stdin_set(box, "x");
     part_says(box, secret_print, "get -", "| 1 bytes: 'x'\n");
-    types(box, repeated('a', 256));
+    stdin_set(box, repeated('a', 256));
     part_says(box, secret_print, "get -",
               "| 256 bytes: 'aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa'\n");
-    types(box, repeated('a', 257));
+    stdin_set(box, repeated('a', 257));
     part_says(box, secret_print, "get -",
               "! kvctl: stdin has more than 256 bytes; it must be the secret alone\n"
               "= 2\n");
@@ -233,9 +233,8 @@ static void a_url_with_a_secret_is_known_by_its_looks(void **state)
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        assert_int_equal(
-            desk_part_run(box, textf("get '%s'", rows[i].word), word_judge),
-            rows[i].status);
+        assert_int_equal(run_part(box, textf("get '%s'", rows[i].word), word_judge),
+                         rows[i].status);
     }
 }
 
@@ -288,8 +287,8 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod a b --context c10");
-    does(box, "cert user prod shop");
+    run_ok(box, "cert create prod a b --context c10");
+    run_ok(box, "cert user prod shop");
     file_write("config/kvctl/c9/url", "kvds://ann@c:3\n");
     file_write("config/kvctl/c9/more", "");
     file_write("config/kvctl/bad/url", "kvd://who@x");
@@ -440,9 +439,9 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
     part_says(box, dir_print, "get 'a\nb'",
               "! kvctl: \"a\\nb\" cannot be the name of a context; see: kvctl context\n"
               "= 2\n");
-    assert_int_equal(desk_part_run(box, textf("get %s", repeated('n', 200)), dir_print),
+    assert_int_equal(run_part(box, textf("get %s", repeated('n', 200)), dir_print),
                      CTL_OK);
-    assert_int_equal(desk_part_run(box, textf("get %s", repeated('n', 201)), dir_print),
+    assert_int_equal(run_part(box, textf("get %s", repeated('n', 201)), dir_print),
                      CTL_USAGE);
     part_says(box, dir_print, "get ~/a", "| BOX/home/a, free: ~/a\n");
     file_write("~/a", "");
@@ -480,7 +479,7 @@ static void a_file_has_less_than_64_kib(void **state)
     struct box *box = *state;
     static char text[64 * 1024 + 1];
 
-    desk_shows_files = false;
+    transcript_has_files = false;
     memset(text, 'a', sizeof text - 1);
     file_write("big", text);
     part_says(box, length_print, "get big",
@@ -499,17 +498,17 @@ static void a_file_has_less_than_64_kib(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(a_login_that_works_is_kept_as_a_context),
-    AT_DESK(an_authority_that_is_named_by_its_hash_is_kept_whole),
-    AT_DESK(no_secret_stays_beside_a_url_that_could_not_be_written),
-    AT_DESK(the_other_nodes_are_kept_if_the_one_that_was_named_is_in_the_map),
-    AT_DESK(a_secret_is_one_line_of_1_to_256_bytes),
-    AT_DESK(a_url_with_a_secret_is_known_by_its_looks),
-    AT_DESK(a_secret_is_asked_for_at_a_terminal_only),
-    AT_DESK(contexts_are_listed_chosen_and_deleted),
-    AT_DESK(a_dir_that_is_the_only_context_is_listed),
-    AT_DESK(contexts_are_below_xdg_config_home_or_home),
-    AT_DESK(a_file_has_less_than_64_kib),
+    WITH_TRANSCRIPT(a_login_that_works_is_kept_as_a_context),
+    WITH_TRANSCRIPT(an_authority_that_is_named_by_its_hash_is_kept_whole),
+    WITH_TRANSCRIPT(no_secret_stays_beside_a_url_that_could_not_be_written),
+    WITH_TRANSCRIPT(the_other_nodes_are_kept_if_the_one_that_was_named_is_in_the_map),
+    WITH_TRANSCRIPT(a_secret_is_one_line_of_1_to_256_bytes),
+    WITH_TRANSCRIPT(a_url_with_a_secret_is_known_by_its_looks),
+    WITH_TRANSCRIPT(a_secret_is_asked_for_at_a_terminal_only),
+    WITH_TRANSCRIPT(contexts_are_listed_chosen_and_deleted),
+    WITH_TRANSCRIPT(a_dir_that_is_the_only_context_is_listed),
+    WITH_TRANSCRIPT(contexts_are_below_xdg_config_home_or_home),
+    WITH_TRANSCRIPT(a_file_has_less_than_64_kib),
 };
 
 BOX_MAIN("client/kvctl_login", tests)

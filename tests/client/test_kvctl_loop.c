@@ -18,7 +18,7 @@ static int begin(void **state)
                     NULL};
 
     (void)alarm(RUN_SECONDS_MAX);
-    assert_int_equal(setup(state), 0);
+    assert_int_equal(box_setup(state), 0);
     box = *state;
     argv[3] = (char *)(uintptr_t)fake_server_endpoint(box->server);
     for (size_t i = 0; i < KV_ARRAY_COUNT(signals); i++) {
@@ -37,7 +37,7 @@ static int end(void **state)
     assert_null(ctl.loop);
     arena_close(&ctl.arena);
     (void)alarm(0);
-    return teardown(state);
+    return box_teardown(state);
 }
 
 static void a_turn_of_no_time_ends_though_more_is_awaited(void **state)

@@ -32,7 +32,7 @@ static void the_page_has_its_sections(void **state)
     struct box *box = *state;
     const char *at = box->out;
 
-    does(box, "help --man");
+    run_ok(box, "help --man");
     assert_string_equal(box->err, "");
     assert_memory_equal(box->out, ".TH KVCTL 1 ", 12);
     for (size_t i = 0; i < KV_ARRAY_COUNT(parts); i++) {
@@ -46,7 +46,7 @@ static void each_command_has_its_usage_texts_and_options(void **state)
     struct box *box = *state;
     const char *at = box->out;
 
-    does(box, "help --man");
+    run_ok(box, "help --man");
     assert_string_equal(
         between(box, ".SS help", ".SH "),
         ".SS help [COMMAND]\n"
@@ -77,7 +77,7 @@ static void help_describes_each_option_of_each_command(void **state)
     struct box *box = *state;
 
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
-        does(box, textf("help %s", c->name));
+        run_ok(box, textf("help %s", c->name));
         for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
             const struct ctl_option_syntax *s = &ctl_option_syntax[i];
 
@@ -93,9 +93,9 @@ static void help_describes_each_option_of_each_command(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(the_page_has_its_sections),
-    AT_DESK(each_command_has_its_usage_texts_and_options),
-    AT_DESK(help_describes_each_option_of_each_command),
+    WITH_TRANSCRIPT(the_page_has_its_sections),
+    WITH_TRANSCRIPT(each_command_has_its_usage_texts_and_options),
+    WITH_TRANSCRIPT(help_describes_each_option_of_each_command),
 };
 
 BOX_MAIN("client/kvctl_man", tests)

@@ -303,10 +303,10 @@ static void numbers_have_commas(void **state)
 static int file_teardown(void **state)
 {
     (void)unlink("b");
-    return teardown(state);
+    return box_teardown(state);
 }
 
-#define WITH_FILE(test) cmocka_unit_test_setup_teardown(test, setup, file_teardown)
+#define WITH_FILE(test) cmocka_unit_test_setup_teardown(test, box_setup, file_teardown)
 
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(a_key_takes_one_row_however_often_it_changes),

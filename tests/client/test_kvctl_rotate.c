@@ -12,7 +12,7 @@ static void cluster_make(struct box *box)
     static const char *const files[] = {"ca.crt", "tls.crt", "tls.key"};
     static char text[OUT_MAX];
 
-    does(box, textf("cert create prod %s", fake_server_endpoint(box->server)));
+    run_ok(box, textf("cert create prod %s", fake_server_endpoint(box->server)));
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
         (void)slurp(textf("prod/node1/%s", files[i]), text);
         file_write(textf("door/%s", files[i]), text);
@@ -94,17 +94,17 @@ static void three_steps_bring_a_new_authority(void **state)
          "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
          "off. When all have it: kvctl cert rotate prod --yes\n"
          "= 4\n");
-    types(box, "yess\n");
+    stdin_set(box, "yess\n");
     says(box, "cert rotate prod",
          "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
          "off. When all have it: kvctl cert rotate prod --yes\n"
          "= 4\n");
-    types(box, "yet\n");
+    stdin_set(box, "yet\n");
     says(box, "cert rotate prod",
          "! kvctl: not step 2 yet: clients without the new prod/ca.crt would be cut "
          "off. When all have it: kvctl cert rotate prod --yes\n"
          "= 4\n");
-    types(box, " YES \n");
+    stdin_set(box, " YES \n");
     says(box, "cert rotate prod",
          "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
          "| prod/node1/    for this machine, until 2035-03-17\n"
@@ -164,11 +164,11 @@ static void a_second_step_that_broke_off_is_run_again(void **state)
     struct box *box = *state;
 
     cluster_make(box);
-    does(box, "cert rotate prod");
+    run_ok(box, "cert rotate prod");
     auth_trusts_all();
     node_tells(box->server, 2, 1, 3);
     assert_int_equal(rename("prod/ca-next.key", "prod/ca.key"), 0);
-    does(box, "cert root prod");
+    run_ok(box, "cert root prod");
     says(box, "cert rotate prod --yes",
          "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
          "| prod/node1/    for this machine, until 2035-03-17\n"
@@ -196,13 +196,13 @@ static void the_node_that_lacks_files_is_named_first(void **state)
     struct map *map = fake_server_map(nodes, 2, 1, 6);
     char why[TLS_WHY_BYTES], dir[320];
     const struct tls_order o = {
-        .name = {.kind = TLS_NODE, .node = 2, .from_ms = DESK_BEGIN_MS}};
+        .name = {.kind = TLS_NODE, .node = 2, .from_ms = TRANSCRIPT_DATE_MS}};
 
     cluster_make(box);
     (void)snprintf(dir, sizeof dir, "%s/door2", box->directory);
     assert_int_equal(tls_make_dir("prod", &o, dir, why), 0);
     fake_server_lock(nodes[1], (struct fake_lock){.dir = dir});
-    does(box, "cert rotate prod");
+    run_ok(box, "cert rotate prod");
     auth_trusts_all();
     assert_int_equal(unlink("door2/ca.crt") + link("door/ca.crt", "door2/ca.crt"), 0);
     for (size_t i = 0; i < 2; i++) {
@@ -219,7 +219,7 @@ static void the_node_that_lacks_files_is_named_first(void **state)
          "prod/ca.crt to it. Then: kvctl cert rotate prod\n"
          "= 4\n");
     node_tells(nodes[1], 2, 1, 3);
-    does(box, "cert rotate prod --yes");
+    run_ok(box, "cert rotate prod --yes");
     node_tells(nodes[0], 2, 2, 3);
     says(
         box, "cert rotate prod",
@@ -241,7 +241,7 @@ static void the_nodes_are_asked_as_root_unless_a_context_is_named(void **state)
     struct box *box = *state;
 
     cluster_make(box);
-    does(box, "cert rotate prod");
+    run_ok(box, "cert rotate prod");
     node_tells(box->server, 2, 1, 3);
     tree_remove("prod/root/url");
     says(box, "cert rotate prod",
@@ -268,7 +268,7 @@ static void a_terminal_is_asked_about_the_clients(void **state)
     int slave = open(name, O_RDWR | O_NOCTTY | O_CLOEXEC);
 
     cluster_make(box);
-    does(box, "cert rotate prod");
+    run_ok(box, "cert rotate prod");
     node_tells(box->server, 2, 1, 3);
     assert_int_equal(write(master, "no\n", 3), 3);
     box->runs_here = false;
@@ -322,7 +322,7 @@ static void a_lost_key_is_replaced_at_the_first_step(void **state)
          "+ prod/root/tls.key 600 key 4\n");
     tree_remove("prod/ca.key");
     tree_remove("prod/root");
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(
         box, "cert rotate prod --new",
         "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
@@ -338,12 +338,12 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
 {
     struct box *box = *state;
 
-    does(box, "cert create prod localhost --context none");
+    run_ok(box, "cert create prod localhost --context none");
     assert_int_equal(rename("prod/node1/ca.crt", "ca.crt"), 0);
     tree_remove("prod");
     assert_int_equal(mkdir("prod", 0700), 0);
     assert_int_equal(rename("ca.crt", "prod/ca.crt"), 0);
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(
         box, "cert rotate prod --new",
         "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
@@ -364,7 +364,7 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
          "cert root prod\n"
          "| Use it with --context prod/root, or make it the default: kvctl context "
          "prod/root\n");
-    does(box, "context prod/root");
+    run_ok(box, "context prod/root");
 }
 
 static void the_next_key_is_enough_to_go_on(void **state)
@@ -372,10 +372,10 @@ static void the_next_key_is_enough_to_go_on(void **state)
     struct box *box = *state;
 
     cluster_make(box);
-    does(box, "cert rotate prod");
+    run_ok(box, "cert rotate prod");
     node_tells(box->server, 2, 1, 3);
     tree_remove("prod/ca.key");
-    desk_shows_files = false;
+    transcript_has_files = false;
     says(box, "cert rotate prod --yes",
          "| step 2 of 3: prod/ca.key is new, and signs; keep a copy of it\n"
          "| prod/node1/    for this machine, until 2035-03-17\n"
@@ -401,7 +401,7 @@ static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
     struct box *box = *state;
 
     cluster_make(box);
-    does(box, "cert rotate prod");
+    run_ok(box, "cert rotate prod");
     says(box, "cert rotate prod --now",
          "| prod/ca.key is new, and the only authority; keep a copy of it\n"
          "| prod/node1/    for this machine, until 2035-03-17\n"
@@ -448,15 +448,15 @@ static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(three_steps_bring_a_new_authority),
-    AT_DESK(a_second_step_that_broke_off_is_run_again),
-    AT_DESK(the_node_that_lacks_files_is_named_first),
-    AT_DESK(the_nodes_are_asked_as_root_unless_a_context_is_named),
-    AT_DESK(a_terminal_is_asked_about_the_clients),
-    AT_DESK(a_lost_key_is_replaced_at_the_first_step),
-    AT_DESK(the_next_key_is_enough_to_go_on),
-    AT_DESK(a_lost_directory_is_rebuilt_from_ca_crt),
-    AT_DESK(now_replaces_all_at_once_also_amid_a_rotation),
+    WITH_TRANSCRIPT(three_steps_bring_a_new_authority),
+    WITH_TRANSCRIPT(a_second_step_that_broke_off_is_run_again),
+    WITH_TRANSCRIPT(the_node_that_lacks_files_is_named_first),
+    WITH_TRANSCRIPT(the_nodes_are_asked_as_root_unless_a_context_is_named),
+    WITH_TRANSCRIPT(a_terminal_is_asked_about_the_clients),
+    WITH_TRANSCRIPT(a_lost_key_is_replaced_at_the_first_step),
+    WITH_TRANSCRIPT(the_next_key_is_enough_to_go_on),
+    WITH_TRANSCRIPT(a_lost_directory_is_rebuilt_from_ca_crt),
+    WITH_TRANSCRIPT(now_replaces_all_at_once_also_amid_a_rotation),
 };
 
 BOX_MAIN("client/kvctl_rotate", tests)

@@ -7,7 +7,7 @@
 /* ---- join ---- */
 
 /* What happens around a run of join. */
-struct story {
+struct join_script {
     /* A letter for each request: n, the condition is false; d, denied; b, a bad
      * request; f, it has failed; u, its outcome is unknown. Others, and those behind
      * the last, succeed. */
@@ -18,7 +18,7 @@ struct story {
     const char *awaits;   /* A file that is there before the signal comes. */
 };
 
-static struct story story;
+static struct join_script join_script;
 static pthread_mutex_t heard_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct text heard;
 static uint32_t heard_count;
@@ -32,7 +32,8 @@ static void key_answer(struct buf *b, const struct rpc_request *q)
     char letter;
 
     (void)pthread_mutex_lock(&heard_lock);
-    letter = story.answers[KV_MIN((size_t)heard_count, strlen(story.answers))];
+    letter =
+        join_script.answers[KV_MIN((size_t)heard_count, strlen(join_script.answers))];
     rev = 11 + heard_count++;
     text_add(&heard, "> %llu: %s %.*s", (unsigned long long)stage_ms,
              rpc_method_name(q->method), (int)KV_MIN(q->key.len, 20u),
@@ -71,34 +72,34 @@ static void key_answer(struct buf *b, const struct rpc_request *q)
 
 static bool join_wait(uint64_t ms)
 {
-    if (story.awaits_children && child_await()) {
+    if (join_script.awaits_children && child_await()) {
         return false;
     }
-    if (story.signal == 0) {
+    if (join_script.signal == 0) {
         return true;
     }
-    if (stage_ms + ms < story.signal_ms) {
+    if (stage_ms + ms < join_script.signal_ms) {
         stage_pass(ms);
         return false;
     }
-    while (story.awaits != NULL && access(story.awaits, F_OK) != 0) {
+    while (join_script.awaits != NULL && access(join_script.awaits, F_OK) != 0) {
         (void)usleep(500);
     }
-    stage_pass(story.signal_ms - stage_ms);
-    stage_signal(story.signal);
-    story.signal = 0;
+    stage_pass(join_script.signal_ms - stage_ms);
+    signal_self(join_script.signal);
+    join_script.signal = 0;
     return false;
 }
 
 /* The requests with their times, then the rest. */
-static const char *joined(struct box *box, struct story with, const char *words)
+static const char *joined(struct box *box, struct join_script with, const char *words)
 {
     static const enum rpc_method methods[] = {RPC_KV_PUT, RPC_KV_TOUCH, RPC_KV_DEL};
     const struct text *all;
 
     (void)pthread_mutex_lock(&heard_lock);
-    story = with;
-    story.answers = with.answers != NULL ? with.answers : "";
+    join_script = with;
+    join_script.answers = with.answers != NULL ? with.answers : "";
     heard_count = 0;
     text_clear(&heard);
     (void)pthread_mutex_unlock(&heard_lock);
@@ -109,12 +110,12 @@ static const char *joined(struct box *box, struct story with, const char *words)
                                                            .times = FAKE_FOREVER});
     }
     stage_ms = 0;
-    desk_now_ms = DESK_BEGIN_MS;
-    stage.on_wait = join_wait;
-    all = told(box,
-               textf("--endpoints %s service join %s",
-                     fake_server_endpoint(box->server), words),
-               staged);
+    desk_now_ms = TRANSCRIPT_DATE_MS;
+    loop_hooks.on_wait = join_wait;
+    all = transcript(box,
+                     textf("--endpoints %s service join %s",
+                           fake_server_endpoint(box->server), words),
+                     run_hooked);
     fake_server_forget_script(box->server);
     (void)pthread_mutex_lock(&heard_lock);
     text_add(&heard, "%s", all->bytes);
@@ -122,7 +123,7 @@ static const char *joined(struct box *box, struct story with, const char *words)
     return heard.bytes;
 }
 
-#define STORY(...) ((struct story){__VA_ARGS__})
+#define JOIN_SCRIPT(...) ((struct join_script){__VA_ARGS__})
 
 static void a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end(
     void **state)
@@ -130,29 +131,31 @@ static void a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end(
     struct box *box = *state;
 
     assert_string_equal(
-        joined(box, STORY("", 12000, SIGINT, false, NULL), "web a:80 --timeout 9s"),
+        joined(box, JOIN_SCRIPT("", 12000, SIGINT, false, NULL),
+               "web a:80 --timeout 9s"),
         "> 0: kv.put {svc/web}/a:80 1900000000000 ttl=15000 within=4900\n"
         "> 5000: kv.touch {svc/web}/a:80 ttl=15000 within=4900 if_rev=11\n"
         "> 10000: kv.touch {svc/web}/a:80 ttl=15000 within=4900 if_rev=12\n"
         "> 12000: kv.del {svc/web}/a:80 ttl=0 within=4900 if_rev=13\n"
         "= signal 2\n");
     assert_string_equal(
-        joined(box, STORY("", 150, SIGHUP, false, NULL), "web a --ttl 300ms"),
+        joined(box, JOIN_SCRIPT("", 150, SIGHUP, false, NULL), "web a --ttl 300ms"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=300 within=95\n"
         "> 100: kv.touch {svc/web}/a ttl=300 within=95 if_rev=11\n"
         "> 150: kv.del {svc/web}/a ttl=0 within=95 if_rev=12\n"
         "= signal 1\n");
-    assert_string_equal(
-        joined(box, STORY("", 1, SIGTERM, false, NULL), "web a --ttl 1m --timeout 7s"),
-        "> 0: kv.put {svc/web}/a 1900000000000 ttl=60000 within=6900\n"
-        "> 1: kv.del {svc/web}/a ttl=0 within=6900 if_rev=11\n"
-        "= signal 15\n");
-    (void)joined(box, STORY(".f", 1, SIGTERM, false, NULL), "web a");
-    assert_int_equal(heard_count, 2); /* One try to delete it. */
-    assert_string_equal(joined(box, STORY(".d", 1, SIGTERM, false, NULL), "web a"),
-                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
-                        "> 1: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+    assert_string_equal(joined(box, JOIN_SCRIPT("", 1, SIGTERM, false, NULL),
+                               "web a --ttl 1m --timeout 7s"),
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=60000 within=6900\n"
+                        "> 1: kv.del {svc/web}/a ttl=0 within=6900 if_rev=11\n"
                         "= signal 15\n");
+    (void)joined(box, JOIN_SCRIPT(".f", 1, SIGTERM, false, NULL), "web a");
+    assert_int_equal(heard_count, 2); /* One try to delete it. */
+    assert_string_equal(
+        joined(box, JOIN_SCRIPT(".d", 1, SIGTERM, false, NULL), "web a"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+        "> 1: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+        "= signal 15\n");
 }
 
 static void a_key_that_has_gone_is_put_again_unless_another_has_it(void **state)
@@ -160,7 +163,7 @@ static void a_key_that_has_gone_is_put_again_unless_another_has_it(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        joined(box, STORY(".nn..n", 4500, SIGINT, false, NULL), "web a --ttl 3s"),
+        joined(box, JOIN_SCRIPT(".nn..n", 4500, SIGINT, false, NULL), "web a --ttl 3s"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
         "> 1000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
@@ -171,7 +174,7 @@ static void a_key_that_has_gone_is_put_again_unless_another_has_it(void **state)
         "> 4500: kv.del {svc/web}/a ttl=0 within=950 if_rev=17\n"
         "= signal 2\n");
     assert_string_equal(
-        joined(box, STORY(".nn", 1500, SIGINT, false, NULL), "web a --ttl 3s"),
+        joined(box, JOIN_SCRIPT(".nn", 1500, SIGINT, false, NULL), "web a --ttl 3s"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
         "> 1000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
@@ -183,7 +186,7 @@ static void failures_are_told_once_and_tried_again_soon(void **state)
     struct box *box = *state;
 
     assert_string_equal(
-        joined(box, STORY("ff.ff", 1900, SIGINT, false, NULL), "web a --ttl 3s"),
+        joined(box, JOIN_SCRIPT("ff.ff", 1900, SIGINT, false, NULL), "web a --ttl 3s"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 100: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 200: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
@@ -197,7 +200,7 @@ static void failures_are_told_once_and_tried_again_soon(void **state)
         "NO_SPACE: no (127.0.0.1:PORT1)\n"
         "= signal 2\n");
     assert_string_equal(
-        joined(box, STORY(".nfu", 2900, SIGINT, false, NULL), "web a --ttl 3s"),
+        joined(box, JOIN_SCRIPT(".nfu", 2900, SIGINT, false, NULL), "web a --ttl 3s"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
         "> 1000: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
@@ -213,18 +216,19 @@ static void a_refusal_ends_it_and_its_command(void **state)
 {
     struct box *box = *state;
 
-    assert_string_equal(joined(box, STORY("d", 0, 0, false, NULL), "web a"),
+    assert_string_equal(joined(box, JOIN_SCRIPT("d", 0, 0, false, NULL), "web a"),
                         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
                         "! kvctl: DENIED no\n"
                         "= 6\n");
-    assert_string_equal(joined(box, STORY(".b", 9000, SIGINT, false, NULL), "web a"),
-                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
-                        "> 5000: kv.touch {svc/web}/a ttl=15000 within=4900 if_rev=11\n"
-                        "> 5000: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
-                        "! refused: no\n"
-                        "= 4\n");
     assert_string_equal(
-        joined(box, STORY("d", 0, 0, false, NULL), "web a -- sleep 300"),
+        joined(box, JOIN_SCRIPT(".b", 9000, SIGINT, false, NULL), "web a"),
+        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+        "> 5000: kv.touch {svc/web}/a ttl=15000 within=4900 if_rev=11\n"
+        "> 5000: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+        "! refused: no\n"
+        "= 4\n");
+    assert_string_equal(
+        joined(box, JOIN_SCRIPT("d", 0, 0, false, NULL), "web a -- sleep 300"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
         "! kvctl: DENIED no\n"
         "= 6\n");
@@ -234,24 +238,24 @@ static void it_ends_as_its_command_does(void **state)
 {
     struct box *box = *state;
 
-    assert_string_equal(joined(box, STORY("", 0, 0, true, NULL),
+    assert_string_equal(joined(box, JOIN_SCRIPT("", 0, 0, true, NULL),
                                "web a -- sh -c 'echo $KVCTL_ENDPOINTS; exit 9'"),
                         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
                         "> 0: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
                         "| 127.0.0.1:PORT1\n"
                         "= 9\n");
+    assert_string_equal(joined(box, JOIN_SCRIPT("", 0, 0, true, NULL),
+                               "web a -- sh -c 'kill -USR1 $$'"),
+                        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
+                        "> 0: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
+                        "= 138\n");
     assert_string_equal(
-        joined(box, STORY("", 0, 0, true, NULL), "web a -- sh -c 'kill -USR1 $$'"),
-        "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
-        "> 0: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
-        "= 138\n");
-    assert_string_equal(
-        joined(box, STORY("", 10, SIGHUP, false, NULL), "web a -- sleep 300"),
+        joined(box, JOIN_SCRIPT("", 10, SIGHUP, false, NULL), "web a -- sleep 300"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
         "> 10: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
         "= signal 1\n");
     assert_string_equal(
-        joined(box, STORY("", 10, SIGINT, false, "ready"),
+        joined(box, JOIN_SCRIPT("", 10, SIGINT, false, "ready"),
                "web a -- sh -c 'trap \"exit 3\" INT; : > ready; while :; do :; done'"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
         "> 10: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
@@ -274,7 +278,7 @@ static void a_signal_between_fork_and_exec_ends_the_command(void **state)
 
     assert_int_equal(pthread_atfork(NULL, NULL, signal_at_fork), 0);
     is_signalled_at_fork = true;
-    said = joined(*state, STORY("", 0, 0, true, NULL), "web a -- true");
+    said = joined(*state, JOIN_SCRIPT("", 0, 0, true, NULL), "web a -- true");
     is_signalled_at_fork = false;
     assert_string_equal(said,
                         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
@@ -291,9 +295,9 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
         "check",
         "echo >> runs; echo noise; ! read line && case $(wc -l < runs) in 5|8|13) ;; "
         "*) false ;; esac");
-    types(box, "not for the check\n");
+    stdin_set(box, "not for the check\n");
     assert_string_equal(
-        joined(box, STORY("", 12500, SIGINT, true, NULL),
+        joined(box, JOIN_SCRIPT("", 12500, SIGINT, true, NULL),
                "web a --ttl 3s --check '. ./check'"),
         "> 4000: kv.put {svc/web}/a 1900000004000 ttl=3000 within=950\n"
         "> 5000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
@@ -312,7 +316,7 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
         "= signal 2\n");
     file_write("check", "echo >> runs2; [ $(wc -l < runs2) = 1 ]");
     assert_string_equal(
-        joined(box, STORY("", 6500, SIGINT, true, NULL),
+        joined(box, JOIN_SCRIPT("", 6500, SIGINT, true, NULL),
                "web a --ttl 3s --check '. ./check'"),
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 1000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=11\n"
@@ -328,11 +332,11 @@ static void a_check_that_takes_too_long_has_failed_and_is_ended(void **state)
 {
     struct box *box = *state;
 
-    assert_string_equal(joined(box, STORY("", 2999, SIGINT, false, NULL),
+    assert_string_equal(joined(box, JOIN_SCRIPT("", 2999, SIGINT, false, NULL),
                                "web a --ttl 3s --check 'exec sleep 300'"),
                         "= signal 2\n");
     assert_string_equal(
-        joined(box, STORY("", 3001, SIGINT, false, NULL),
+        joined(box, JOIN_SCRIPT("", 3001, SIGINT, false, NULL),
                "web a --ttl 3s --check 'exec sleep 300'"),
         "! kvctl: {svc/web}/a is not listed yet: its check has failed three times\n"
         "= signal 2\n");
@@ -416,7 +420,8 @@ static void words_that_cannot_be_are_refused(void **state)
     assert_int_equal(fake_server_connections(box->server), 0);
     assert_int_equal(run(box, textf("service list %s", repeated('n', 128))), CTL_NO);
     assert_string_equal(
-        joined(box, STORY("d", 0, 0, false, NULL), textf("w %s", repeated('a', 300))),
+        joined(box, JOIN_SCRIPT("d", 0, 0, false, NULL),
+               textf("w %s", repeated('a', 300))),
         "> 0: kv.put {svc/w}/aaaaaaaaaaaa 1900000000000 ttl=15000 within=4900\n"
         "! kvctl: DENIED no\n"
         "= 6\n");
@@ -492,35 +497,36 @@ static struct {
     uint32_t lists;
     uint64_t listed_ms;
     struct text times;
-} plot;
+} follow_script;
 
 static bool follow_wait(uint64_t ms)
 {
-    uint32_t lists = fake_server_requests(plot.server, RPC_KV_RANGE);
+    uint32_t lists = fake_server_requests(follow_script.server, RPC_KV_RANGE);
 
     (void)ms;
     if (child_await()) {
         return false;
     }
-    if (lists > plot.lists && *plot.events != NULL) {
-        const char *event = *plot.events++;
+    if (lists > follow_script.lists && *follow_script.events != NULL) {
+        const char *event = *follow_script.events++;
 
-        plot.lists = lists;
-        plot.listed_ms = stage_ms;
-        text_add(&plot.times, " %llu", (unsigned long long)stage_ms);
+        follow_script.lists = lists;
+        follow_script.listed_ms = stage_ms;
+        text_add(&follow_script.times, " %llu", (unsigned long long)stage_ms);
         if (event[0] == '!') {
-            stage_signal(SIGTERM);
+            signal_self(SIGTERM);
         } else if (event[0] == '?') {
-            fake_server_end_watches(plot.server, event + 1);
+            fake_server_end_watches(follow_script.server, event + 1);
         } else if (event[0] == '-') {
-            fails(plot.server, RPC_KV_RANGE, KV_EBADREQUEST, 2);
+            fails(follow_script.server, RPC_KV_RANGE, KV_EBADREQUEST, 2);
         }
         if (event[0] != '\0' && event[0] != '!' && event[0] != '?') {
-            fake_server_put(plot.server,
+            fake_server_put(follow_script.server,
                             textf("{svc/web}/%s", event + (event[0] == '-')), "77");
         }
     }
-    if (plot.listed_ms == UINT64_MAX || stage_ms >= plot.listed_ms + 200) {
+    if (follow_script.listed_ms == UINT64_MAX ||
+        stage_ms >= follow_script.listed_ms + 200) {
         return true;
     }
     stage_pass(50);
@@ -533,18 +539,18 @@ static const char *followed(struct box *box, const char *const *events,
 {
     struct text *all;
 
-    plot.server = box->server;
-    plot.events = events;
-    plot.lists = fake_server_requests(box->server, RPC_KV_RANGE);
-    plot.listed_ms = UINT64_MAX;
-    text_clear(&plot.times);
+    follow_script.server = box->server;
+    follow_script.events = events;
+    follow_script.lists = fake_server_requests(box->server, RPC_KV_RANGE);
+    follow_script.listed_ms = UINT64_MAX;
+    text_clear(&follow_script.times);
     stage_ms = 0;
-    stage.on_wait = follow_wait;
-    all = told(box,
-               textf("--endpoints %s service follow web %s",
-                     fake_server_endpoint(box->server), words),
-               staged);
-    text_add(all, "asked at%s\n", plot.times.bytes);
+    loop_hooks.on_wait = follow_wait;
+    all = transcript(box,
+                     textf("--endpoints %s service follow web %s",
+                           fake_server_endpoint(box->server), words),
+                     run_hooked);
+    text_add(all, "asked at%s\n", follow_script.times.bytes);
     return all->bytes;
 }
 
@@ -621,20 +627,20 @@ static void a_command_gets_each_list_until_it_fails(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    ON_STAGE(a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end),
-    ON_STAGE(a_key_that_has_gone_is_put_again_unless_another_has_it),
-    ON_STAGE(failures_are_told_once_and_tried_again_soon),
-    ON_STAGE(a_refusal_ends_it_and_its_command),
-    ON_STAGE(it_ends_as_its_command_does),
-    ON_STAGE(a_signal_between_fork_and_exec_ends_the_command),
-    ON_STAGE(it_is_listed_until_three_checks_in_a_row_have_failed),
-    ON_STAGE(a_check_that_takes_too_long_has_failed_and_is_ended),
-    ON_STAGE(words_that_cannot_be_are_refused),
-    ON_STAGE(a_list_has_the_addresses_and_since_when),
-    ON_STAGE(follow_tells_each_list_that_is_another_one),
-    ON_STAGE(the_last_list_stands_while_none_can_be_read),
-    ON_STAGE(a_watch_that_is_refused_ends_follow),
-    ON_STAGE(a_command_gets_each_list_until_it_fails),
+    WITH_FROZEN_CLOCK(a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end),
+    WITH_FROZEN_CLOCK(a_key_that_has_gone_is_put_again_unless_another_has_it),
+    WITH_FROZEN_CLOCK(failures_are_told_once_and_tried_again_soon),
+    WITH_FROZEN_CLOCK(a_refusal_ends_it_and_its_command),
+    WITH_FROZEN_CLOCK(it_ends_as_its_command_does),
+    WITH_FROZEN_CLOCK(a_signal_between_fork_and_exec_ends_the_command),
+    WITH_FROZEN_CLOCK(it_is_listed_until_three_checks_in_a_row_have_failed),
+    WITH_FROZEN_CLOCK(a_check_that_takes_too_long_has_failed_and_is_ended),
+    WITH_FROZEN_CLOCK(words_that_cannot_be_are_refused),
+    WITH_FROZEN_CLOCK(a_list_has_the_addresses_and_since_when),
+    WITH_FROZEN_CLOCK(follow_tells_each_list_that_is_another_one),
+    WITH_FROZEN_CLOCK(the_last_list_stands_while_none_can_be_read),
+    WITH_FROZEN_CLOCK(a_watch_that_is_refused_ends_follow),
+    WITH_FROZEN_CLOCK(a_command_gets_each_list_until_it_fails),
 };
 
 BOX_MAIN("client/kvctl_service", tests)

@@ -7,7 +7,7 @@
 #include "client/kvctl/core/cluster_view.h"
 #include "rpc/pack.h"
 
-#define DAYS(count) (DESK_BEGIN_MS + (count)*TLS_DAY_MS)
+#define DAYS(count) (TRANSCRIPT_DATE_MS + (count)*TLS_DAY_MS)
 
 static const struct kv_node nodes[] = {{.id = 3}, {.id = 5}, {.id = 8}, {.id = 9}};
 static struct node_view views[KV_ARRAY_COUNT(nodes)];
@@ -100,7 +100,7 @@ static void ends_are_told_from_60_days_before(void **state)
     views[2].auth =
         (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(0), third, 1, .strangers = ""};
     views[3].auth.until_ms = DAYS(0) - 1;
-    does(box, "cert create prod a --context none");
+    run_ok(box, "cert create prod a --context none");
     part_says(
         box, lines, "status --context prod/root",
         "|\n"
@@ -166,14 +166,14 @@ static void the_head_names_the_context_and_the_user(void **state)
               "| context plain\n"
               "|\n"
               "| {\"context\":\"plain\"}\n");
-    does(box, textf("cert create prod %s", node));
+    run_ok(box, textf("cert create prod %s", node));
     (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->directory);
     fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "word"});
     part_says(box, head, "status",
               "| context prod, as root until 2030-03-24\n"
               "|\n"
               "| {\"context\":\"prod\",\"user\":\"root\"}\n");
-    types(box, "word");
+    stdin_set(box, "word");
     part_says(box, head,
               textf("status --endpoints kvds://shop@%s/?ca=prod/ca.crt --secret-file -",
                     node),
@@ -284,11 +284,11 @@ static void without_memory_a_list_of_nodes_is_whole_or_empty(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    AT_DESK(open_auth_sim_are_told_if_any_node_has_tls),
-    AT_DESK(ends_are_told_from_60_days_before),
-    AT_DESK(a_node_that_half_of_all_do_not_hear_is_named),
-    AT_DESK(the_head_names_the_context_and_the_user),
-    AT_DESK(without_memory_a_list_of_nodes_is_whole_or_empty),
+    WITH_TRANSCRIPT(open_auth_sim_are_told_if_any_node_has_tls),
+    WITH_TRANSCRIPT(ends_are_told_from_60_days_before),
+    WITH_TRANSCRIPT(a_node_that_half_of_all_do_not_hear_is_named),
+    WITH_TRANSCRIPT(the_head_names_the_context_and_the_user),
+    WITH_TRANSCRIPT(without_memory_a_list_of_nodes_is_whole_or_empty),
 };
 
 BOX_MAIN("client/kvctl_door", tests)

@@ -39,9 +39,9 @@ static const struct rpc_move moves[] = {
      .to = {8, 9, 10, 11, 12, 13, 14}},
 };
 
-static void say_moves(uint32_t msgid, const struct rpc_at *at)
+static void send_moves(uint32_t msgid, const struct rpc_at *at)
 {
-    rpc_reply_moves(&stage.b, msgid, at, moves, 2);
+    rpc_reply_moves(&fx.out, msgid, at, moves, 2);
 }
 
 static void check_moves(const struct kv_result *r)
@@ -74,9 +74,9 @@ static const struct rpc_auth auth = {
     0,
     false};
 
-static void say_auth(uint32_t msgid, const struct rpc_at *at)
+static void send_auth(uint32_t msgid, const struct rpc_at *at)
 {
-    rpc_reply_auth(&stage.b, msgid, at, &auth);
+    rpc_reply_auth(&fx.out, msgid, at, &auth);
 }
 
 static void check_auth(const struct kv_result *r)
@@ -94,7 +94,7 @@ static void check_auth(const struct kv_result *r)
     }
 }
 
-static void say_status(uint32_t msgid, const struct rpc_at *at)
+static void send_status(uint32_t msgid, const struct rpc_at *at)
 {
     static const struct rpc_cluster cluster = {2, 3, 4, 5, 2, {6, 7}, {60, 70}};
     static const struct rpc_group_status group = {
@@ -103,14 +103,14 @@ static void say_status(uint32_t msgid, const struct rpc_at *at)
                                      MAP_HERE};
     static struct map map;
 
-    map_init(&map, STAGE_CLUSTER);
+    map_init(&map, FX_CLUSTER);
     map.heal_ms = 8000;
     map.nodes_count = sizeof states;
     for (uint32_t i = 0; i < map.nodes_count; i++) {
         map.nodes[i] = (struct map_node){
             .id = 11 + i, .host = "h", .state = states[i], .is_reader = i == 4};
     }
-    rpc_reply_status(&stage.b, msgid, at, &map, &cluster, &group, 1);
+    rpc_reply_status(&fx.out, msgid, at, &map, &cluster, &group, 1);
 }
 
 static void check_status(const struct kv_result *r)
@@ -127,10 +127,10 @@ static void check_status(const struct kv_result *r)
     assert_true(c->groups[0].nodes[0] == 9 && c->slots == NULL);
 }
 
-static void say_change(uint32_t msgid, const struct rpc_at *at)
+static void send_change(uint32_t msgid, const struct rpc_at *at)
 {
     rpc_reply_change(
-        &stage.b, msgid, at,
+        &fx.out, msgid, at,
         &(struct rpc_change){2, 3, 4, 5, .told = kv_bytes_str("so it is")});
 }
 
@@ -147,12 +147,12 @@ static void each_answer_outlives_its_client_whole(void **state)
         struct kv_request request;
         void (*say)(uint32_t msgid, const struct rpc_at *at);
         void (*check)(const struct kv_result *r);
-    } rows[] = {{kv_moves(), say_moves, check_moves},
-                {kv_door(), say_auth, check_auth},
-                {kv_status(), say_status, check_status},
-                {kv_replace(2), say_change, check_change}};
-    struct kv_options options = stage_options(NODE1);
-    const struct rpc_at at = stage_at(1);
+    } rows[] = {{kv_moves(), send_moves, check_moves},
+                {kv_door(), send_auth, check_auth},
+                {kv_status(), send_status, check_status},
+                {kv_replace(2), send_change, check_change}};
+    struct kv_options options = fx_options(NODE1);
+    const struct rpc_at at = fx_at(1);
 
     (void)state;
     options.retries = 0;
@@ -161,14 +161,14 @@ static void each_answer_outlives_its_client_whole(void **state)
 
         /* The nth taking of memory fails, until there are fewer. */
         for (uint32_t n = 1; has_failed; n++) {
-            stage_client(&options);
-            assert_int_equal(kv_start(stage.client, rows[i].request, on_kept, NULL), 0);
-            rows[i].say(stage_asked(1), &at);
-            stage.fails_in = n;
-            stage_send(1);
-            has_failed = stage.fails_in == 0;
-            stage.fails_in = 0;
-            stage_client(&options);
+            fx_new_client(&options);
+            assert_int_equal(kv_start(fx.client, rows[i].request, on_kept, NULL), 0);
+            rows[i].say(fx_pop_request(1), &at);
+            fx.fail_alloc_in = n;
+            fx_send(1);
+            has_failed = fx.fail_alloc_in == 0;
+            fx.fail_alloc_in = 0;
+            fx_new_client(&options);
             if (kept->error == 0) {
                 rows[i].check(kept);
             }
@@ -298,10 +298,10 @@ static void a_copy_has_all_of_its_own_or_says_that_memory_lacks(void **state)
         const struct kv_result *copy;
 
         whole_make(&from);
-        stage.fails_in = n;
+        fx.fail_alloc_in = n;
         copy = kv_result_copy(&from.r);
-        has_failed = stage.fails_in == 0;
-        stage.fails_in = 0;
+        has_failed = fx.fail_alloc_in == 0;
+        fx.fail_alloc_in = 0;
         memset(&from, 0, sizeof from);
         if (has_failed) {
             assert_true(copy->error == KV_ERR_NO_MEMORY && copy->outcome == KV_UNKNOWN);
@@ -315,8 +315,8 @@ static void a_copy_has_all_of_its_own_or_says_that_memory_lacks(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(each_answer_outlives_its_client_whole),
-        STAGED(a_copy_has_all_of_its_own_or_says_that_memory_lacks),
+        WITH_FAKE_UV(each_answer_outlives_its_client_whole),
+        WITH_FAKE_UV(a_copy_has_all_of_its_own_or_says_that_memory_lacks),
     };
 
     if (argc > 1) {

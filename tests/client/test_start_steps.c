@@ -18,33 +18,33 @@ static struct kv_request request_of(enum kv_op op, const char *key, const char *
 
 static void expect_refused(struct kv_request q, int error, const char *text)
 {
-    assert_int_equal(kv_start(stage.client, q, stage_on_done, "refused"), error);
-    assert_string_equal(kv_last_error(stage.client), text);
+    assert_int_equal(kv_start(fx.client, q, fx_on_done, "refused"), error);
+    assert_string_equal(kv_last_error(fx.client), text);
 }
 
 /* Starts a call, and gives its request as node 1 reads it. */
-static struct rpc_request heard(struct kv_request request)
+static struct rpc_request sent_request(struct kv_request request)
 {
     static uint8_t bytes[2 * sizeof big];
-    struct stage_node *n = &stage.nodes[1];
+    struct fx_node *n = &fx.nodes[1];
     struct rpc_error error = {0};
     struct rpc_request q;
     size_t len;
 
     if (n->tcp == NULL) {
-        kv_conn_wake(stage.client->conns[0]);
+        kv_conn_wake(fx.client->conns[0]);
     }
-    stage_forget();
-    n->is_deaf = true;
-    stage_start("call", request);
-    stage_forget();
+    fx_clear_trace();
+    n->is_stalled = true;
+    fx_start("call", request);
+    fx_clear_trace();
     len = n->in.len;
     assert_in_range(len, 1, sizeof bytes);
     memcpy(bytes, n->in.data, len);
-    n->is_deaf = false;
-    stage_forget();
-    assert_int_equal(
-        rpc_request_decode(&stage.decoder, kv_bytes(bytes, len), &q, &error), 0);
+    n->is_stalled = false;
+    fx_clear_trace();
+    assert_int_equal(rpc_request_decode(&fx.decoder, kv_bytes(bytes, len), &q, &error),
+                     0);
     q.options.has &= ~HAS(deadline_ms);
     return q;
 }
@@ -54,13 +54,13 @@ static void assert_text(struct kv_bytes got, const char *want)
     assert_true(kv_bytes_equal(got, kv_bytes_str(want)));
 }
 
-static void say_changed(void)
+static void send_changed(void)
 {
-    const struct rpc_at at = stage_at(1);
+    const struct rpc_at at = fx_at(1);
 
-    rpc_reply_change(&stage.b, stage_asked(1), &at,
+    rpc_reply_change(&fx.out, fx_pop_request(1), &at,
                      &(struct rpc_change){.epoch = 2, .told = kv_bytes_str("done")});
-    stage_send(1);
+    fx_send(1);
 }
 
 /* ---- requests ---- */
@@ -113,7 +113,7 @@ static void each_operation_has_its_method_and_needs(void **state)
             expect_refused(q, KV_EINVAL, "INVALID: the value is nil");
             q.value = kv_str("v");
         }
-        assert_string_equal(rpc_method_name(heard(q).method), rows[i].method);
+        assert_string_equal(rpc_method_name(sent_request(q).method), rows[i].method);
     }
     expect_refused(request_of(KV_OP_LOCK_REVOKE + 1, "k", "v"), KV_EINVAL,
                    "INVALID: not a request that this library knows");
@@ -122,33 +122,33 @@ static void each_operation_has_its_method_and_needs(void **state)
 static void a_change_of_the_cluster_says_all_that_was_asked(void **state)
 {
     struct kv_request q = kv_node_add(5, 77, kv_str("h:1"));
-    struct rpc_request got = heard(q);
+    struct rpc_request got = sent_request(q);
 
     (void)state;
     assert_true(got.node == 5 && got.token == 77 && got.options.has == 0);
     assert_text(got.value, "h:1");
     q.change = KV_CHANGE_READER;
-    got = heard(q);
+    got = sent_request(q);
     assert_true(got.options.has == HAS(reader) && got.options.reader);
     q = kv_node_remove(6);
-    assert_int_equal(heard(q).options.has, 0);
+    assert_int_equal(sent_request(q).options.has, 0);
     q.change = KV_CHANGE_DISK_IS_GONE;
-    got = heard(q);
+    got = sent_request(q);
     assert_true(got.options.has == HAS(disk_is_gone) && got.options.disk_is_gone);
     q.change = 0;
     q.dry_run = true;
     q.value = kv_str("7");
-    got = heard(q);
+    got = sent_request(q);
     assert_true(got.options.has == (HAS(dry_run) | HAS(others)) && got.options.dry_run);
     assert_text(got.options.others, "7");
     q = kv_set_replicas(5);
     q.w = 4;
-    got = heard(q);
+    got = sent_request(q);
     assert_true(got.count == 5 && got.w == 4 && got.options.has == 0);
-    assert_int_equal(heard(kv_move_cancel(9)).group, 9);
+    assert_int_equal(sent_request(kv_move_cancel(9)).group, 9);
     q = request_of(KV_OP_AUDIT_SEALS, NULL, NULL);
     q.node = 8;
-    assert_int_equal(heard(q).node, 8);
+    assert_int_equal(sent_request(q).node, 8);
 }
 
 static void a_user_has_a_name_and_a_row_of_limited_length(void **state)
@@ -165,12 +165,12 @@ static void a_user_has_a_name_and_a_row_of_limited_length(void **state)
                    "TOO_LARGE: a user's row has more than 16 KiB");
     expect_refused(kv_user_set(kv_str(""), kv_nil()), KV_EINVAL, no_name);
     expect_refused(kv_user_list(kv_str(name)), KV_EINVAL, no_name);
-    got = heard(kv_user_set(kv_str("u"), kv_mem(big, sizeof big - 1)));
+    got = sent_request(kv_user_set(kv_str("u"), kv_mem(big, sizeof big - 1)));
     assert_true(got.has_replacement && got.replacement.len == sizeof big - 1);
-    assert_false(heard(kv_user_set(kv_str("u"), kv_nil())).has_replacement);
-    assert_int_equal(heard(list).options.has, 0);
+    assert_false(sent_request(kv_user_set(kv_str("u"), kv_nil())).has_replacement);
+    assert_int_equal(sent_request(list).options.has, 0);
     list.with_hashes = true;
-    got = heard(list);
+    got = sent_request(list);
     assert_true(got.options.has == HAS(hashes) && got.options.hashes);
     assert_text(got.key, name + 1);
 }
@@ -190,7 +190,7 @@ static void a_lock_names_up_to_16_that_stay_held(void **state)
         held[i] = (struct kv_held){kv_mem(big, i == 0 ? 1 : 256), i + 1};
     }
     for (size_t count = 0; count <= 16; count++) {
-        struct rpc_options o = heard(kv_under(lock, held, count)).options;
+        struct rpc_options o = sent_request(kv_under(lock, held, count)).options;
 
         assert_int_equal((o.has & HAS(under)) != 0, count > 0);
         for (size_t i = 0; i < count; i++) {
@@ -203,7 +203,7 @@ static void a_lock_names_up_to_16_that_stay_held(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         expect_refused(kv_under(lock, &wrong[i], 1), KV_EINVAL, why);
     }
-    assert_int_equal(kv_calls_count(stage.client), 17);
+    assert_int_equal(kv_calls_count(fx.client), 17);
 }
 
 static void waiting_and_filling_have_their_options(void **state)
@@ -211,34 +211,34 @@ static void waiting_and_filling_have_their_options(void **state)
     const struct kv_view k = kv_str("k");
     const struct kv_txn_op add = {.op = KV_OP_ADD, .key = k, .value = kv_str("v")};
     struct kv_request q = kv_get_fill(k, 500, 30);
-    struct rpc_options o = heard(kv_lock_next(k, 7, 1)).options;
+    struct rpc_options o = sent_request(kv_lock_next(k, 7, 1)).options;
 
     (void)state;
     assert_true(o.has == (HAS(after) | HAS(wait_ms)) && o.after == 7 && o.wait_ms == 1);
-    assert_int_equal(heard(kv_lock_next(k, 7, 0)).options.has, 0);
+    assert_int_equal(sent_request(kv_lock_next(k, 7, 0)).options.has, 0);
     q.wait_ms = 40;
-    o = heard(q).options;
+    o = sent_request(q).options;
     assert_int_equal(o.has, HAS(fill_ms) | HAS(early_ms) | HAS(wait_ms));
     assert_true(o.fill_ms == 500 && o.early_ms == 30 && o.wait_ms == 40);
     q.lock_token = 1;
-    assert_int_equal(heard(q).options.fill, 1);
+    assert_int_equal(sent_request(q).options.fill, 1);
     q = kv_put(k, k);
     q.change = KV_CHANGE_FILL;
-    assert_int_equal(heard(q).options.has, HAS(fill));
+    assert_int_equal(sent_request(q).options.has, HAS(fill));
     q = kv_add(k, k);
     q.ttl_ms = 1;
-    assert_int_equal(heard(q).options.ttl_ms, 1);
+    assert_int_equal(sent_request(q).options.ttl_ms, 1);
     q = kv_range(k, k);
     q.with_ttl = true;
-    assert_true(heard(q).options.ttl);
-    assert_int_equal(heard(kv_touch(k, 900)).count, 900);
-    stage_start("txn", kv_transact(&(struct kv_txn){.then = &add, .then_count = 1}));
+    assert_true(sent_request(q).options.ttl);
+    assert_int_equal(sent_request(kv_touch(k, 900)).count, 900);
+    fx_start("txn", kv_transact(&(struct kv_txn){.then = &add, .then_count = 1}));
     EXPECT("1< kv.txn add k v;\n");
 }
 
 static void a_read_takes_from_the_client_what_it_does_not_say(void **state)
 {
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
     const struct kv_view k = kv_str("k");
     struct kv_request q = kv_get(k);
     struct rpc_options o;
@@ -246,26 +246,26 @@ static void a_read_takes_from_the_client_what_it_does_not_say(void **state)
     (void)state;
     options.level = KV_LEVEL_QUORUM;
     options.r = 3;
-    stage_client(&options);
-    o = heard(q).options;
+    fx_new_client(&options);
+    o = sent_request(q).options;
     assert_true(o.level == RPC_QUORUM && o.r == 3);
     q.r = 1;
-    assert_int_equal(heard(q).options.r, 1);
-    assert_int_equal(heard(kv_range(k, k)).options.has, 0);
+    assert_int_equal(sent_request(q).options.r, 1);
+    assert_int_equal(sent_request(kv_range(k, k)).options.has, 0);
     options.level = KV_LEVEL_STALE;
     options.r = q.r = 0;
     options.max_age_ms = 70;
-    stage_client(&options);
-    o = heard(kv_count(k, k)).options;
+    fx_new_client(&options);
+    o = sent_request(kv_count(k, k)).options;
     assert_true(o.level == RPC_STALE && o.max_age_ms == 70);
     q.max_age_ms = 1;
-    assert_int_equal(heard(q).options.max_age_ms, 1);
-    assert_int_equal(heard(kv_del(k)).options.has, 0);
-    assert_int_equal(heard(kv_lock_info(k)).options.has, 0);
+    assert_int_equal(sent_request(q).options.max_age_ms, 1);
+    assert_int_equal(sent_request(kv_del(k)).options.has, 0);
+    assert_int_equal(sent_request(kv_lock_info(k)).options.has, 0);
     q = kv_get(k);
     q.fence_lock = k;
     q.fence_token = 2;
-    assert_int_equal(heard(q).options.has, HAS(fence));
+    assert_int_equal(sent_request(q).options.has, HAS(fence));
 }
 
 static void a_traceparent_holds_until_it_is_taken_back_or_wrong(void **state)
@@ -280,14 +280,14 @@ static void a_traceparent_holds_until_it_is_taken_back_or_wrong(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         rows[i].trace = true;
-        assert_int_equal(kv_trace_parent(stage.client, parent), 0);
-        assert_text(heard(rows[i]).options.trace_parent, i < 3 ? parent : "");
-        assert_int_equal(kv_trace_parent(stage.client, i % 2 == 0 ? NULL : "00"),
+        assert_int_equal(kv_trace_parent(fx.client, parent), 0);
+        assert_text(sent_request(rows[i]).options.trace_parent, i < 3 ? parent : "");
+        assert_int_equal(kv_trace_parent(fx.client, i % 2 == 0 ? NULL : "00"),
                          i % 2 == 0 ? 0 : KV_EINVAL);
-        assert_text(heard(rows[i]).options.trace_parent, "");
-        assert_int_equal(heard(rows[i]).options.trace, i < 3);
+        assert_text(sent_request(rows[i]).options.trace_parent, "");
+        assert_int_equal(sent_request(rows[i]).options.trace, i < 3);
     }
-    assert_string_equal(kv_last_error(stage.client),
+    assert_string_equal(kv_last_error(fx.client),
                         "INVALID: a traceparent is 00-(32 hex digits)-(16)-(2)");
 }
 
@@ -299,13 +299,13 @@ static uint64_t restore_after(enum kv_op op, bool is_dry)
 
     q.lock_token = 77;
     q.dry_run = is_dry;
-    (void)heard(q);
-    say_changed();
+    (void)sent_request(q);
+    send_changed();
     EXPECT("call: OK\n");
-    assert_int_equal(heard(kv_move_cancel(1)).options.has, 0);
-    say_changed();
-    o = heard(kv_get(kv_str("k"))).options;
-    say_got(1, NULL, 0);
+    assert_int_equal(sent_request(kv_move_cancel(1)).options.has, 0);
+    send_changed();
+    o = sent_request(kv_get(kv_str("k"))).options;
+    fx_reply_get(1, NULL, 0);
     assert_int_equal(o.has, o.restore != 0 ? HAS(restore) : 0);
     return o.restore;
 }
@@ -347,19 +347,19 @@ static void a_failure_says_what_to_do_next(void **state)
         {kv_del(kv_str("\x1f ~\x7f\\\"\xa9")), KV_EDENIED,
          "kv.del \"\\x1f ~\\x7f\\x5c\\x22\\xa9\": DENIED", ""},
     };
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
     char want[256];
 
     (void)state;
     options.retries = 0;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        stage_client(&options);
-        stage_start("call", rows[i].request);
-        say_error(1, rows[i].code, "why");
-        stage_forget();
+        fx_new_client(&options);
+        fx_start("call", rows[i].request);
+        fx_reply_error(1, rows[i].code, "why");
+        fx_clear_trace();
         (void)snprintf(want, sizeof want, "%s: why (" NODE1 ")%s", rows[i].before,
                        rows[i].behind);
-        assert_string_equal(kv_last_error(stage.client), want);
+        assert_string_equal(kv_last_error(fx.client), want);
     }
     assert_string_equal(kv_strerror(0), "success");
     assert_string_equal(kv_strerror(KV_EIO), "a system call failed");
@@ -382,14 +382,14 @@ static void the_log_is_told_what_is_wrong_with_endpoints_but_no_secret(void **st
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct kv_options options = stage_options(rows[i][0]);
+        struct kv_options options = fx_options(rows[i][0]);
         struct kv_client *c = NULL;
 
-        options.log = stage_on_log;
+        options.log = fx_on_log;
         assert_int_equal(kv_new(&options, &c), KV_EINVAL);
-        assert_memory_equal(stage.log.text, rows[i][1], strlen(rows[i][1]));
-        assert_int_equal(strstr(stage.log.text, "hush") != NULL, i == 1);
-        stage_forget();
+        assert_memory_equal(fx.trace.text, rows[i][1], strlen(rows[i][1]));
+        assert_int_equal(strstr(fx.trace.text, "hush") != NULL, i == 1);
+        fx_clear_trace();
     }
 }
 
@@ -405,38 +405,38 @@ static void options_have_the_defaults_that_the_header_names(void **state)
     assert_int_equal(((uint8_t *)&options)[old], 0xff);
     assert_true(options.deadline_ms == 5000 && options.connect_ms == 1000);
     assert_int_equal(options.retries, KV_RETRIES_UNLIMITED);
-    options = stage_options(NODE1);
+    options = fx_options(NODE1);
     options.deadline_ms = options.connect_ms = 0;
-    stage_client(&options);
-    assert_int_equal(heard(kv_get(kv_str("k"))).options.deadline_ms, 4900);
-    stage_client(&options);
-    stage.nodes[1].dialled = STAGE_HANGS;
-    stage_start("get", kv_get(kv_str("k")));
-    stage_pass(999);
-    assert_non_null(stage.nodes[1].tcp);
-    stage_pass(1);
-    assert_null(stage.nodes[1].tcp);
+    fx_new_client(&options);
+    assert_int_equal(sent_request(kv_get(kv_str("k"))).options.deadline_ms, 4900);
+    fx_new_client(&options);
+    fx.nodes[1].connect_result = FX_HANGS;
+    fx_start("get", kv_get(kv_str("k")));
+    fx_advance(999);
+    assert_non_null(fx.nodes[1].tcp);
+    fx_advance(1);
+    assert_null(fx.nodes[1].tcp);
 }
 
 static void on_closed(void *ctx)
 {
-    SAY("%s\n", (const char *)ctx);
+    TRACE("%s\n", (const char *)ctx);
 }
 
 static void closing_waits_for_calls_and_is_said_once(void **state)
 {
-    struct kv_client *c = stage.client;
+    struct kv_client *c = fx.client;
 
     (void)state;
-    (void)heard(kv_get(kv_str("k")));
-    (void)heard(kv_get(kv_str("k")));
+    (void)sent_request(kv_get(kv_str("k")));
+    (void)sent_request(kv_get(kv_str("k")));
     kv_close(c, on_closed, "closed");
     kv_close(c, on_closed, "again");
     expect_refused(kv_status(), KV_ECLOSED, "CLOSED: the client was closed");
-    say_got(1, NULL, 0);
+    fx_reply_get(1, NULL, 0);
     EXPECT("call: OK\n");
-    stage.client = NULL;
-    say_got(1, NULL, 0);
+    fx.client = NULL;
+    fx_reply_get(1, NULL, 0);
     EXPECT("call: OK\nclosed\n");
 }
 
@@ -458,7 +458,7 @@ static void a_stamp_follows_the_time_that_a_refusal_begins_with(void **state)
         {"9 is the group's timx", 0},
         {"0 is the group's time", 0},
     };
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
     const struct kv_request del = kv_del(kv_str("k"));
 
     (void)state;
@@ -466,14 +466,14 @@ static void a_stamp_follows_the_time_that_a_refusal_begins_with(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct rpc_options o;
 
-        stage_client(&options);
-        o = heard(del).options;
+        fx_new_client(&options);
+        o = sent_request(del).options;
         assert_true(o.stamp == 1 && o.seq == 1 && o.ack == 1);
-        stage_pass(20);
-        say_error(1, KV_ESESSION, rows[i].text);
-        stage_pass(300);
-        assert_int_equal(kv_calls_count(stage.client), rows[i].stamp != 0);
-        o = heard(del).options;
+        fx_advance(20);
+        fx_reply_error(1, KV_ESESSION, rows[i].text);
+        fx_advance(300);
+        assert_int_equal(kv_calls_count(fx.client), rows[i].stamp != 0);
+        o = sent_request(del).options;
         assert_int_equal(o.stamp, rows[i].stamp != 0 ? rows[i].stamp + 300 : 321);
         assert_true(o.seq == 2 && o.ack == (rows[i].stamp != 0 ? 1 : 2));
     }
@@ -483,7 +483,7 @@ static void a_stamp_follows_the_time_that_a_refusal_begins_with(void **state)
 
 static void range_deletes_and_each_slot_have_an_ack_of_their_own(void **state)
 {
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
     const struct kv_view k = kv_str("k");
     const uint32_t slot = kv_slot(k);
     char near[16] = "k";
@@ -495,70 +495,70 @@ static void range_deletes_and_each_slot_have_an_ack_of_their_own(void **state)
         (void)snprintf(near, sizeof near, "%d", i);
     }
     options.sessions = KV_SESSIONS_ON;
-    stage_client(&options);
-    assert_int_equal(heard(kv_put(k, k)).options.ack, 1);
-    assert_int_equal(heard(kv_del(kv_str(near))).options.ack, 2);
-    assert_int_equal(heard(kv_delrange(k, k)).options.ack, 3);
-    assert_int_equal(heard(kv_delrange(kv_str(near), k)).options.ack, 3);
-    assert_int_equal(heard(kv_lock_release(k, 1)).options.has, 0);
-    assert_int_equal(heard(kv_put(k, k)).options.ack, 1);
-    say_put(1);
-    assert_int_equal(heard(kv_put(k, k)).options.ack, 5);
+    fx_new_client(&options);
+    assert_int_equal(sent_request(kv_put(k, k)).options.ack, 1);
+    assert_int_equal(sent_request(kv_del(kv_str(near))).options.ack, 2);
+    assert_int_equal(sent_request(kv_delrange(k, k)).options.ack, 3);
+    assert_int_equal(sent_request(kv_delrange(kv_str(near), k)).options.ack, 3);
+    assert_int_equal(sent_request(kv_lock_release(k, 1)).options.has, 0);
+    assert_int_equal(sent_request(kv_put(k, k)).options.ack, 1);
+    fx_reply_put(1);
+    assert_int_equal(sent_request(kv_put(k, k)).options.ack, 5);
 }
 
 static void get_at(uint32_t group, uint64_t rev)
 {
-    (void)heard(kv_get(kv_str("k")));
-    rpc_reply_get(&stage.b, stage_asked(1),
+    (void)sent_request(kv_get(kv_str("k")));
+    rpc_reply_get(&fx.out, fx_pop_request(1),
                   &(struct rpc_at){.group = group, .node = 1, .rev = rev}, NULL);
-    stage_send(1);
+    fx_send(1);
 }
 
 static int token_given(uint64_t cluster, uint32_t group, uint64_t rev)
 {
     uint8_t token[KV_TOKEN_BYTES_MAX];
 
-    return kv_token_add(stage.client,
+    return kv_token_add(fx.client,
                         kv_mem(token, token_make(cluster, group, rev, token)));
 }
 
 static void expect_token(const char *want)
 {
-    const struct kv_view token = kv_token(stage.client);
+    const struct kv_view token = kv_token(fx.client);
 
-    stage_forget();
-    show_pos(kv_bytes(token.data, token.len));
+    fx_clear_trace();
+    trace_pos(kv_bytes(token.data, token.len));
     EXPECT(want);
 }
 
 static void a_token_only_grows_and_is_of_one_cluster(void **state)
 {
-    const struct kv_options options = stage_options(NODE1);
+    const struct kv_options options = fx_options(NODE1);
     struct kv_request get = kv_get(kv_str("k"));
     struct kv_view token;
 
     (void)state;
-    assert_int_equal(kv_token_add(stage.client, kv_nil()), 0);
-    assert_int_equal(kv_token(stage.client).len, 0);
+    assert_int_equal(kv_token_add(fx.client, kv_nil()), 0);
+    assert_int_equal(kv_token(fx.client).len, 0);
     get_at(3, 20);
     get_at(1, 10);
     get_at(3, 19);
     get_at(5, 0);
     expect_token(" @1:10,3:20");
-    assert_int_equal(token_given(STAGE_CLUSTER, 1, 9), 0);
-    assert_int_equal(token_given(STAGE_CLUSTER, 2, 1), 0);
-    assert_int_equal(token_given(STAGE_CLUSTER + 1, 4, 1), KV_EINVAL);
-    assert_int_equal(kv_token_add(stage.client, kv_str("x")), KV_EINVAL);
+    assert_int_equal(token_given(FX_CLUSTER, 1, 9), 0);
+    assert_int_equal(token_given(FX_CLUSTER, 2, 1), 0);
+    assert_int_equal(token_given(FX_CLUSTER + 1, 4, 1), KV_EINVAL);
+    assert_int_equal(kv_token_add(fx.client, kv_str("x")), KV_EINVAL);
     get_at(6, 1);
     expect_token(" @1:10,2:1,3:20,6:1");
     get.level = KV_LEVEL_SESSION;
-    assert_int_equal(token_rev(heard(get).options.token, 3), 20);
+    assert_int_equal(token_rev(sent_request(get).options.token, 3), 20);
 
-    stage_client(&options);
-    assert_int_equal(token_given(STAGE_CLUSTER + 1, 4, 7), 0);
-    assert_int_equal(token_given(STAGE_CLUSTER, 4, 8), KV_EINVAL);
+    fx_new_client(&options);
+    assert_int_equal(token_given(FX_CLUSTER + 1, 4, 7), 0);
+    assert_int_equal(token_given(FX_CLUSTER, 4, 8), KV_EINVAL);
     get_at(4, 9);
-    token = kv_token(stage.client);
+    token = kv_token(fx.client);
     assert_int_equal(token_rev(kv_bytes(token.data, token.len), 4), 7);
 }
 
@@ -566,7 +566,7 @@ static void a_token_only_grows_and_is_of_one_cluster(void **state)
 
 static void a_full_table_of_connections_gives_away_only_an_unused_one(void **state)
 {
-    struct kv_client *c = stage.client;
+    struct kv_client *c = fx.client;
     struct kv_conn *first = c->conns[0], *last = NULL;
 
     (void)state;
@@ -578,7 +578,7 @@ static void a_full_table_of_connections_gives_away_only_an_unused_one(void **sta
     last->is_retired = true;
     assert_ptr_equal(kv_client_conn(c, "127.0.0.1", CLIENT_CONNS_MAX - 1), last);
     kv_conn_wake(first);
-    stage_forget();
+    fx_clear_trace();
     first->is_retired = true;
     assert_null(kv_client_conn(c, "127.0.0.2", 1));
     last->is_retired = true;
@@ -589,22 +589,22 @@ static void a_full_table_of_connections_gives_away_only_an_unused_one(void **sta
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(each_operation_has_its_method_and_needs),
-        STAGED(a_change_of_the_cluster_says_all_that_was_asked),
-        STAGED(a_user_has_a_name_and_a_row_of_limited_length),
-        STAGED(a_lock_names_up_to_16_that_stay_held),
-        STAGED(waiting_and_filling_have_their_options),
-        STAGED(a_read_takes_from_the_client_what_it_does_not_say),
-        STAGED(a_traceparent_holds_until_it_is_taken_back_or_wrong),
-        STAGED(who_closed_the_cluster_says_its_id_until_it_opens),
-        STAGED(a_failure_says_what_to_do_next),
-        STAGED(the_log_is_told_what_is_wrong_with_endpoints_but_no_secret),
-        STAGED(options_have_the_defaults_that_the_header_names),
-        STAGED(closing_waits_for_calls_and_is_said_once),
-        STAGED(a_stamp_follows_the_time_that_a_refusal_begins_with),
-        STAGED(range_deletes_and_each_slot_have_an_ack_of_their_own),
-        STAGED(a_token_only_grows_and_is_of_one_cluster),
-        STAGED(a_full_table_of_connections_gives_away_only_an_unused_one),
+        WITH_FAKE_UV(each_operation_has_its_method_and_needs),
+        WITH_FAKE_UV(a_change_of_the_cluster_says_all_that_was_asked),
+        WITH_FAKE_UV(a_user_has_a_name_and_a_row_of_limited_length),
+        WITH_FAKE_UV(a_lock_names_up_to_16_that_stay_held),
+        WITH_FAKE_UV(waiting_and_filling_have_their_options),
+        WITH_FAKE_UV(a_read_takes_from_the_client_what_it_does_not_say),
+        WITH_FAKE_UV(a_traceparent_holds_until_it_is_taken_back_or_wrong),
+        WITH_FAKE_UV(who_closed_the_cluster_says_its_id_until_it_opens),
+        WITH_FAKE_UV(a_failure_says_what_to_do_next),
+        WITH_FAKE_UV(the_log_is_told_what_is_wrong_with_endpoints_but_no_secret),
+        WITH_FAKE_UV(options_have_the_defaults_that_the_header_names),
+        WITH_FAKE_UV(closing_waits_for_calls_and_is_said_once),
+        WITH_FAKE_UV(a_stamp_follows_the_time_that_a_refusal_begins_with),
+        WITH_FAKE_UV(range_deletes_and_each_slot_have_an_ack_of_their_own),
+        WITH_FAKE_UV(a_token_only_grows_and_is_of_one_cluster),
+        WITH_FAKE_UV(a_full_table_of_connections_gives_away_only_an_unused_one),
     };
 
     if (argc > 1) {

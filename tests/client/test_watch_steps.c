@@ -23,29 +23,29 @@ static void on_batch(struct kv_client *c, struct kv_watch *w,
     if (stops) {
         kv_watch_stop(w); /* The batch stays. */
     }
-    SAY("%s: %s", (const char *)ctx, kv_errname(batch->error));
+    TRACE("%s: %s", (const char *)ctx, kv_errname(batch->error));
     if (batch->text[0] != '\0') {
-        SAY(" \"%s\"", batch->text);
+        TRACE(" \"%s\"", batch->text);
     }
     for (size_t i = 0; i < batch->events_count; i++) {
         const struct kv_event *e = &batch->events[i];
 
-        show_bytes("", kv_bytes(e->key.data, e->key.len));
-        show_number("rev", e->rev);
-        show_number("ttl_ms", batch->ttl_ms != NULL ? batch->ttl_ms[i] : 0);
+        trace_bytes("", kv_bytes(e->key.data, e->key.len));
+        trace_number("rev", e->rev);
+        trace_number("ttl_ms", batch->ttl_ms != NULL ? batch->ttl_ms[i] : 0);
     }
-    show_pos(kv_bytes(batch->pos.data, batch->pos.len));
-    SAY("\n");
+    trace_pos(kv_bytes(batch->pos.data, batch->pos.len));
+    TRACE("\n");
 }
 
 /* With one try for each request: the next one is the watch's own. */
 static void client_make(const char *endpoints)
 {
-    struct kv_options options = stage_options(endpoints);
+    struct kv_options options = fx_options(endpoints);
 
     options.retries = 0;
     stops = false;
-    stage_client(&options);
+    fx_new_client(&options);
 }
 
 static struct kv_watch_options options_of(const char *name, enum kv_watch_what what)
@@ -63,7 +63,7 @@ static struct kv_watch_options options_of(const char *name, enum kv_watch_what w
 
 static void start_with(struct kv_watch_options o)
 {
-    assert_int_equal(kv_watch_start(stage.client, &o, &watch), 0);
+    assert_int_equal(kv_watch_start(fx.client, &o, &watch), 0);
 }
 
 static void start(const char *name)
@@ -77,7 +77,7 @@ static struct kv_bytes pos_of(uint64_t first, uint64_t second)
     static uint8_t token[KV_TOKEN_BYTES_MAX];
     const uint64_t revs[] = {0, first, second};
 
-    return kv_bytes(token, token_pack(token_fold(STAGE_CLUSTER), revs, 3, token));
+    return kv_bytes(token, token_pack(token_fold(FX_CLUSTER), revs, 3, token));
 }
 
 static struct kv_view view_of(struct kv_bytes bytes)
@@ -85,31 +85,31 @@ static struct kv_view view_of(struct kv_bytes bytes)
     return kv_mem(bytes.data, bytes.len);
 }
 
-static void say_watch(uint32_t node, uint64_t id, struct kv_bytes pos)
+static void send_watch(uint32_t node, uint64_t id, struct kv_bytes pos)
 {
-    const struct rpc_at at = stage_at(node);
+    const struct rpc_at at = fx_at(node);
 
-    rpc_reply_watch(&stage.b, stage_asked(node), &at, id, pos);
-    stage_send(node);
+    rpc_reply_watch(&fx.out, fx_pop_request(node), &at, id, pos);
+    fx_send(node);
 }
 
-static void say_unwatched(uint32_t node)
+static void send_unwatched(uint32_t node)
 {
-    const struct rpc_at at = stage_at(node);
+    const struct rpc_at at = fx_at(node);
 
-    rpc_reply_unwatch(&stage.b, stage_asked(node), &at, true);
-    stage_send(node);
+    rpc_reply_unwatch(&fx.out, fx_pop_request(node), &at, true);
+    fx_send(node);
 }
 
-static void say_event(uint32_t node, uint64_t id, struct rpc_event e,
-                      struct kv_bytes pos)
+static void send_event(uint32_t node, uint64_t id, struct rpc_event e,
+                       struct kv_bytes pos)
 {
     struct rpc_event_writer w;
 
-    rpc_event_begin(&w, &stage.b, id);
+    rpc_event_begin(&w, &fx.out, id);
     rpc_event_add(&w, &e);
     rpc_event_end(&w, pos);
-    stage_send(node);
+    fx_send(node);
 }
 
 static struct rpc_event put_at(uint64_t rev, uint32_t ttl_ms)
@@ -132,7 +132,7 @@ static struct rpc_event end_with(const char *why)
 static void open_one(void)
 {
     start("w");
-    say_watch(1, 7, pos_of(5, 0));
+    send_watch(1, 7, pos_of(5, 0));
     EXPECT("1< kv.watch k\nw: OK @1:5\n");
 }
 
@@ -145,7 +145,7 @@ static void all_options_reach_the_node_and_are_copied(void **state)
 
     (void)state;
     client_make(NODE1);
-    stage.shows_deadlines = true;
+    fx.traces_deadlines = true;
     o.key = kv_str(key);
     o.end = kv_str(end);
     o.pos = view_of(pos_of(3, 4));
@@ -166,8 +166,8 @@ static void expect_refused(const struct kv_watch_options *o, int error,
 {
     struct kv_watch *none = NULL;
 
-    assert_int_equal(kv_watch_start(stage.client, o, &none), error);
-    assert_string_equal(kv_last_error(stage.client), text);
+    assert_int_equal(kv_watch_start(fx.client, o, &none), error);
+    assert_string_equal(kv_last_error(fx.client), text);
     assert_null(none);
 }
 
@@ -175,7 +175,7 @@ static void each_refusal_says_why(void **state)
 {
     static const char init[] = "INVALID: options without kv_watch_options_init(), or "
                                "without a callback";
-    struct kv_options blocking = stage_options(NODE1);
+    struct kv_options blocking = fx_options(NODE1);
     struct kv_watch_options o[6];
 
     (void)state;
@@ -196,13 +196,13 @@ static void each_refusal_says_why(void **state)
     start_with(o[4]);
     kv_watch_stop(watch);
     kv_watch_stop(NULL);
-    stage_start("get", kv_get(kv_str("k")));
-    kv_close(stage.client, NULL, NULL);
+    fx_start("get", kv_get(kv_str("k")));
+    kv_close(fx.client, NULL, NULL);
     expect_refused(
         &o[5], KV_ERR_CLOSED,
         "CLOSED: a watch needs a client on your own loop that is not closed");
     blocking.loop = NULL;
-    stage_client(&blocking);
+    fx_new_client(&blocking);
     expect_refused(
         &o[5], KV_ERR_INVALID,
         "INVALID: a watch needs a client on your own loop that is not closed");
@@ -224,17 +224,17 @@ static void some_errors_end_it(void **state)
     client_make(NODE1);
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
         open_one();
-        stage_drop(1);
+        fx_disconnect(1);
         EXPECT("1< kv.watch k @1:5\n");
         stops = i % 2 == 1; /* It does no harm. */
-        say_error(1, rows[i / 2].error, "never");
+        fx_reply_error(1, rows[i / 2].error, "never");
         EXPECT(rows[i / 2].lines);
         stops = false;
     }
     start("w");
     EXPECT("1< kv.watch k\n");
-    buf_append(&stage.b, "\x94\x00\x01\xa1x\x90", 6);
-    stage_send(1);
+    buf_append(&fx.out, "\x94\x00\x01\xa1x\x90", 6);
+    fx_send(1);
     EXPECT("w: PROTOCOL \"PROTOCOL: the server sent what is not a response\"\n");
 }
 
@@ -249,16 +249,16 @@ static void pauses_double_up_to_a_second(void **state)
     client_make(NODE1);
     open_one();
     for (int round = 0; round < 2; round++) {
-        stage_drop(1);
+        fx_disconnect(1);
         EXPECT("1< kv.watch k @1:5\n");
         for (size_t i = 0; i < KV_ARRAY_COUNT(tops); i++) {
-            uint64_t ms = stage_draw(tops[i]);
+            uint64_t ms = fx_next_backoff(tops[i]);
 
-            say_error(1, KV_EBUSY, "later");
+            fx_reply_error(1, KV_EBUSY, "later");
             EXPECT(i == 1 ? "w: " TRYING " @1:5\n" : "");
             AFTER(ms, "1< kv.watch k @1:5\n");
         }
-        say_watch(1, 8, pos_of(5, 0));
+        send_watch(1, 8, pos_of(5, 0));
         EXPECT("w: OK @1:5\n");
     }
 }
@@ -281,16 +281,16 @@ static void it_asks_the_node_that_was_named_or_else_the_next(void **state)
     client_make(ALL);
     start("w");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        uint64_t ms = stage_draw((uint64_t)40 << i);
+        uint64_t ms = fx_next_backoff((uint64_t)40 << i);
 
-        say_error(rows[i].node, rows[i].error, rows[i].text);
-        stage_forget();
+        fx_reply_error(rows[i].node, rows[i].error, rows[i].text);
+        fx_clear_trace();
         AFTER(ms, rows[i].next);
     }
-    stage_drop(1);
-    stage_drop(3);
-    say_watch(2, 7, pos_of(5, 0));
-    stage_start("get", kv_get(kv_str("k")));
+    fx_disconnect(1);
+    fx_disconnect(3);
+    send_watch(2, 7, pos_of(5, 0));
+    fx_start("get", kv_get(kv_str("k")));
     EXPECT("w: OK @1:5\n2< kv.get k\n");
 }
 
@@ -302,19 +302,19 @@ static void it_leaves_a_node_that_ends_it(void **state)
     (void)state;
     client_make(ALL);
     open_one();
-    ms = stage_draw(40);
-    say_event(1, 7, end_with("OVERFLOW read faster"), pos_of(6, 0));
+    ms = fx_next_backoff(40);
+    send_event(1, 7, end_with("OVERFLOW read faster"), pos_of(6, 0));
     AFTER(ms, "2< kv.watch k @1:6\n");
-    say_watch(2, 7, pos_of(6, 0));
+    send_watch(2, 7, pos_of(6, 0));
     EXPECT("w: OK @1:6\n");
-    say_event(1, 7, put_at(8, 0), pos_of(8, 0)); /* Another one's number. */
+    send_event(1, 7, put_at(8, 0), pos_of(8, 0)); /* Another one's number. */
     EXPECT("");
-    stage_drop(2);
+    fx_disconnect(2);
     EXPECT("1< kv.watch k @1:6\n");
-    say_watch(1, 9, pos_of(6, 0));
+    send_watch(1, 9, pos_of(6, 0));
     EXPECT("w: OK @1:6\n");
-    ms = stage_draw(40);
-    say_event(1, 9, end_with("DENIED"), kv_bytes(NULL, 0));
+    ms = fx_next_backoff(40);
+    send_event(1, 9, end_with("DENIED"), kv_bytes(NULL, 0));
     AFTER(ms, "2< kv.watch k @1:6\n");
 }
 
@@ -323,10 +323,10 @@ static void a_lost_right_is_told_with_the_last_position(void **state)
     (void)state;
     client_make(NODE1);
     open_one();
-    say_event(1, 7, end_with("DENIED not k, nor any other"), pos_of(6, 0));
+    send_event(1, 7, end_with("DENIED not k, nor any other"), pos_of(6, 0));
     EXPECT("w: DENIED \"DENIED: not k, nor any other\" @1:6\n");
     open_one();
-    say_event(1, 7, end_with("DENIED "), kv_bytes(NULL, 0));
+    send_event(1, 7, end_with("DENIED "), kv_bytes(NULL, 0));
     EXPECT("w: DENIED \"DENIED: \" @1:5\n");
 }
 
@@ -339,28 +339,28 @@ static void events_go_to_their_own_watch(void **state)
     client_make(ALL);
     start("a");
     a = watch;
-    say_watch(1, 1, pos_of(5, 0));
+    send_watch(1, 1, pos_of(5, 0));
     o.ttl = true;
     start_with(o);
     b = watch;
-    say_watch(1, 2, pos_of(5, 0));
+    send_watch(1, 2, pos_of(5, 0));
     start("c");
-    say_watch(1, 3, pos_of(5, 0));
-    stage_forget();
+    send_watch(1, 3, pos_of(5, 0));
+    fx_clear_trace();
     for (uint64_t id = 1; id <= 4; id++) {
-        say_event(1, id, put_at(5 + id, 300), pos_of(5 + id, 0));
+        send_event(1, id, put_at(5 + id, 300), pos_of(5 + id, 0));
     }
     EXPECT("a: OK k rev=6 @1:6\nb: OK k rev=7 ttl_ms=300 @1:7\nc: OK k rev=8 @1:8\n");
     kv_watch_stop(b);
     EXPECT("1< kv.unwatch watch=2\n");
-    say_unwatched(1);
-    stage_drop(1);
+    send_unwatched(1);
+    fx_disconnect(1);
     EXPECT("1< kv.watch k @1:8\n1< kv.watch k @1:6\n");
-    say_watch(1, 4, pos_of(8, 0));
-    say_watch(1, 5, pos_of(6, 0));
+    send_watch(1, 4, pos_of(8, 0));
+    send_watch(1, 5, pos_of(6, 0));
     kv_watch_stop(a);
     stops = true;
-    say_event(1, 4, put_at(9, 0), pos_of(9, 0));
+    send_event(1, 4, put_at(9, 0), pos_of(9, 0));
     EXPECT("c: OK @1:8\na: OK @1:6\nc: OK k rev=9 @1:9\n"
            "1< kv.unwatch watch=5\n1< kv.unwatch watch=4\n");
 }
@@ -373,16 +373,16 @@ static void a_node_is_asked_for_a_sign_after_two_silent_seconds(void **state)
     client_make(NODE1);
     open_one();
     start("second");
-    say_watch(1, 8, pos_of(5, 0));
-    stage_forget();
-    stage.shows_deadlines = true;
+    send_watch(1, 8, pos_of(5, 0));
+    fx_clear_trace();
+    fx.traces_deadlines = true;
     AFTER(2000, "1< hello deadline_ms=2900\n");
-    stage_pass(300);
-    say_hello(1);
+    fx_advance(300);
+    fx_reply_hello(1);
     AFTER(2000, "1< hello deadline_ms=2900\n");
-    say_hello(1);
-    stage_pass(1999);
-    say_event(1, 7, (struct rpc_event){.type = RPC_EVENT_PROGRESS}, pos_of(6, 0));
+    fx_reply_hello(1);
+    fx_advance(1999);
+    send_event(1, 7, (struct rpc_event){.type = RPC_EVENT_PROGRESS}, pos_of(6, 0));
     EXPECT("w: OK @1:6\n");
     AFTER(2000, "1< hello deadline_ms=2900\n");
 }
@@ -395,15 +395,15 @@ static void a_node_without_a_sign_is_left_and_told_so_when_it_is_back(void **sta
     AFTER(2000, "1< hello\n");
     AFTER(2000, "1< hello\n");
     AFTER(1000, "2< kv.watch k @1:5\n");
-    say_watch(2, 8, pos_of(5, 0));
+    send_watch(2, 8, pos_of(5, 0));
     EXPECT("w: OK @1:5\n");
-    say_event(1, 7, put_at(6, 0), pos_of(6, 0));
+    send_event(1, 7, put_at(6, 0), pos_of(6, 0));
     EXPECT("1< kv.unwatch watch=7\n");
-    stage_drop(1);
-    stage_drop(2);
-    say_watch(1, 9, pos_of(5, 0));
-    stage_forget();
-    say_event(1, 7, put_at(6, 0), pos_of(6, 0)); /* A new connection was not left. */
+    fx_disconnect(1);
+    fx_disconnect(2);
+    send_watch(1, 9, pos_of(5, 0));
+    fx_clear_trace();
+    send_event(1, 7, put_at(6, 0), pos_of(6, 0)); /* A new connection was not left. */
     EXPECT("");
 }
 
@@ -428,22 +428,22 @@ static void it_ends_when_the_last_node_has_said_no(void **state)
         client_make(ALL);
         o.pos = view_of(pos_of(5, 0));
         start_with(o);
-        say_error(1, KV_ECOMPACTED, "gone");
-        say_error(3, KV_ECOMPACTED, "gone");
+        fx_reply_error(1, KV_ECOMPACTED, "gone");
+        fx_reply_error(3, KV_ECOMPACTED, "gone");
         EXPECT("1< kv.watch k @1:5\n3< kv.watch k @1:5\n2< kv.watch k @1:5\n");
         for (uint64_t top = 40; top <= 80; top *= 2) {
-            uint64_t ms = stage_draw(top);
+            uint64_t ms = fx_next_backoff(top);
 
-            say_error(2, KV_EBUSY, "later");
+            fx_reply_error(2, KV_EBUSY, "later");
             EXPECT(top == 40 ? "w: " WAITING(NODE2) " @1:5\n" : "");
             AFTER(ms, "2< kv.watch k @1:5\n");
         }
-        say_error(2, rows[i].error, "no");
+        fx_reply_error(2, rows[i].error, "no");
         EXPECT(rows[i].lines);
     }
 }
 
-static void expect_keepers(uint32_t count, const char *names, const char *next)
+static void expect_candidates(uint32_t count, const char *names, const char *next)
 {
     char text[CLIENT_CAUSE_MAX] = "before";
     struct kv_conn *conn;
@@ -457,31 +457,31 @@ static void expect_keepers(uint32_t count, const char *names, const char *next)
 
 static void the_map_says_which_nodes_may_keep_it(void **state)
 {
-    struct kv_options options = stage_options(NODE1);
+    struct kv_options options = fx_options(NODE1);
 
     (void)state;
     options.routing = KV_ROUTE_LEADER;
-    stage_client(&options);
+    fx_new_client(&options);
     start("w");
     EXPECT("1< cluster.map\n1< kv.watch k\n");
     watch->turn = 0;
-    expect_keepers(1, NODE1, NODE1);
+    expect_candidates(1, NODE1, NODE1);
     assert_true(kv_watch_refuse(watch, 1));
     assert_false(kv_watch_refuse(watch, 1));
-    expect_keepers(1, "nodes that are not known yet", "");
-    say_map(1, 5, "5123 5123");
-    expect_keepers(3, N(2) ", " N(3) ", " N(5), NODE2);
+    expect_candidates(1, "nodes that are not known yet", "");
+    fx_reply_map(1, 5, "5123 5123");
+    expect_candidates(3, N(2) ", " N(3) ", " N(5), NODE2);
     watch->options.what = KV_WATCH_PREFIX;
     watch->turn = 5;
-    expect_keepers(4, N(2) ", " N(3) ", " N(4) " and others", NODE3);
+    expect_candidates(4, N(2) ", " N(3) ", " N(4) " and others", NODE3);
     watch->group = 2;
     assert_true(kv_watch_refuse(watch, 3));
     assert_true(kv_watch_refuse(watch, 2));
-    expect_keepers(1, N(5), "127.0.0.1:7005");
+    expect_candidates(1, N(5), "127.0.0.1:7005");
     assert_true(kv_watch_refuse(watch, 5));
-    expect_keepers(0, "", "");
+    expect_candidates(0, "", "");
     watch->group = 3; /* The map does not know it. */
-    expect_keepers(1, N(4), "127.0.0.1:7004");
+    expect_candidates(1, N(4), "127.0.0.1:7004");
     for (uint32_t node = 6; node <= KV_NODES_MAX + 1; node++) {
         assert_true(kv_watch_refuse(watch, node));
     }
@@ -502,11 +502,11 @@ static void a_watch_that_is_stopped_while_it_asks_is_taken_back(void **state)
     kv_watch_stop(watch);
     start("c");
     kv_watch_stop(watch);
-    say_watch(1, 7, pos_of(5, 0));
-    say_error(1, KV_EBUSY, "later");
+    send_watch(1, 7, pos_of(5, 0));
+    fx_reply_error(1, KV_EBUSY, "later");
     EXPECT("1< kv.unwatch watch=7\n");
-    say_unwatched(1);
-    stage_pass(10000);
+    send_unwatched(1);
+    fx_advance(10000);
     EXPECT("");
 }
 
@@ -516,22 +516,22 @@ static void the_end_of_the_client_is_told_in_each_state(void **state)
     client_make(NODE1);
     open_one();
     start("asking");
-    stage_forget();
+    fx_clear_trace();
     start("waiting");
-    stage_free();
+    fx_free_client();
     EXPECT("asking: " CLOSED "\nwaiting: " CLOSED "\nw: " CLOSED " @1:5\n");
     client_make(NODE1);
     open_one();
     start("asking");
     EXPECT("1< kv.watch k\n");
-    stage_start("get", kv_get(kv_str("k")));
+    fx_start("get", kv_get(kv_str("k")));
     EXPECT("1< kv.get k\n");
-    kv_close(stage.client, NULL, NULL);
-    stage.client = NULL;
-    say_watch(1, 8, pos_of(5, 0));
+    kv_close(fx.client, NULL, NULL);
+    fx.client = NULL;
+    send_watch(1, 8, pos_of(5, 0));
     EXPECT("asking: " CLOSED "\n");
-    stage_pass(2500); /* No sign is asked for. */
-    say_got(1, NULL, 0);
+    fx_advance(2500); /* No sign is asked for. */
+    fx_reply_get(1, NULL, 0);
     EXPECT("get: OK\nw: " CLOSED " @1:5\n");
 }
 
@@ -548,21 +548,21 @@ static void joint_ask(struct kv_bytes pos)
     client_make(NODE1);
     o.pos = view_of(pos);
     start_with(o);
-    stage_forget();
-    stage.shows_deadlines = true;
-    say_error(1, KV_EBADREQUEST, "no replica of group 2");
+    fx_clear_trace();
+    fx.traces_deadlines = true;
+    fx_reply_error(1, KV_EBADREQUEST, "no replica of group 2");
     EXPECT("1< cluster.map deadline_ms=2900\n");
-    stage.shows_deadlines = false;
+    fx.traces_deadlines = false;
 }
 
 /* Watch 22 has group 2, watch 11 group 1. */
 static void joint_open(void)
 {
     joint_ask(pos_of(5, 7));
-    say_map(1, 2, "1 2");
+    fx_reply_map(1, 2, "1 2");
     EXPECT("w: OK @1:5,2:7\n" PART(2) " @1:5,2:7\n" PART(1) " @1:5,2:7\n");
-    say_watch(1, 22, pos_of(0, 7));
-    say_watch(1, 11, pos_of(5, 0));
+    send_watch(1, 22, pos_of(0, 7));
+    send_watch(1, 11, pos_of(5, 0));
     EXPECT("w: OK @1:5,2:7\nw: OK @1:5,2:7\n");
 }
 
@@ -570,19 +570,19 @@ static void no_part_begins_before_all_have_a_position(void **state)
 {
     (void)state;
     joint_ask(pos_of(0, 0));
-    say_map(1, 2, "1 2");
+    fx_reply_map(1, 2, "1 2");
     EXPECT(PART(2) "\n" PART(1) "\n");
-    say_watch(1, 20, pos_of(0, 7));
-    say_event(1, 20, put_at(8, 0), pos_of(0, 8));
+    send_watch(1, 20, pos_of(0, 7));
+    send_event(1, 20, put_at(8, 0), pos_of(0, 8));
     EXPECT("1< kv.unwatch watch=20\n");
-    say_watch(1, 10, pos_of(5, 0));
+    send_watch(1, 10, pos_of(5, 0));
     EXPECT(
         "w: OK @1:5,2:7\n1< kv.unwatch watch=10\n" PART(2) " @2:7\n" PART(1) " @1:5\n");
 
     joint_ask(pos_of(0, 7));
-    say_map(1, 2, "1 2");
+    fx_reply_map(1, 2, "1 2");
     EXPECT(PART(1) " @2:7\n");
-    say_watch(1, 10, pos_of(5, 0));
+    send_watch(1, 10, pos_of(5, 0));
     EXPECT(
         "w: OK @1:5,2:7\n1< kv.unwatch watch=10\n" PART(2) " @2:7\n" PART(1) " @1:5\n");
 }
@@ -591,11 +591,11 @@ static void parts_tell_with_the_position_of_all(void **state)
 {
     (void)state;
     joint_open();
-    say_event(1, 11, put_at(6, 0), pos_of(6, 0));
-    say_event(1, 22, put_at(300, 0), pos_of(0, 300));
+    send_event(1, 11, put_at(6, 0), pos_of(6, 0));
+    send_event(1, 22, put_at(300, 0), pos_of(0, 300));
     EXPECT("w: OK k rev=6 @1:6,2:7\nw: OK k rev=300 @1:6,2:300\n");
     stops = true;
-    say_event(1, 11, put_at(8, 0), pos_of(8, 0));
+    send_event(1, 11, put_at(8, 0), pos_of(8, 0));
     EXPECT(
         "w: OK k rev=8 @1:8,2:300\n1< kv.unwatch watch=11\n1< kv.unwatch watch=22\n");
 }
@@ -605,17 +605,17 @@ static void one_part_says_why_they_do_not_go_on(void **state)
     (void)state;
     joint_open();
     for (int round = 0; round < 2; round++) {
-        stage_drop(1);
-        say_error(1, KV_EBUSY, "later");
-        say_error(1, KV_EBUSY, "later");
-        stage_pass(40);
-        stage_forget();
-        say_error(1, KV_EBUSY, "later");
-        say_error(1, KV_EBUSY, "later");
+        fx_disconnect(1);
+        fx_reply_error(1, KV_EBUSY, "later");
+        fx_reply_error(1, KV_EBUSY, "later");
+        fx_advance(40);
+        fx_clear_trace();
+        fx_reply_error(1, KV_EBUSY, "later");
+        fx_reply_error(1, KV_EBUSY, "later");
         EXPECT("w: " TRYING " @1:5,2:7\n");
-        stage_pass(80);
-        say_watch(1, 1, pos_of(5, 7));
-        say_watch(1, 2, pos_of(5, 7));
+        fx_advance(80);
+        send_watch(1, 1, pos_of(5, 7));
+        send_watch(1, 2, pos_of(5, 7));
     }
 }
 
@@ -625,17 +625,17 @@ static void all_parts_end_with_one(void **state)
     for (int i = 0; i < 2; i++) {
         joint_open();
         stops = i == 1;
-        say_event(1, 22, end_with("DENIED no more"), pos_of(0, 7));
+        send_event(1, 22, end_with("DENIED no more"), pos_of(0, 7));
         EXPECT("w: DENIED \"DENIED: no more\" @1:5,2:7\n1< kv.unwatch watch=11\n");
     }
     joint_open();
-    stage_drop(1);
-    stage_forget();
-    say_error(1, KV_EBADREQUEST, "never");
-    say_watch(1, 12, pos_of(5, 0));
+    fx_disconnect(1);
+    fx_clear_trace();
+    fx_reply_error(1, KV_EBADREQUEST, "never");
+    send_watch(1, 12, pos_of(5, 0));
     EXPECT("w: BAD_REQUEST \"BAD_REQUEST: never\" @1:5,2:7\n1< kv.unwatch watch=12\n");
     joint_open();
-    stage_free();
+    fx_free_client();
     EXPECT("w: " CLOSED " @1:5,2:7\n");
 }
 
@@ -645,22 +645,22 @@ static void without_a_map_it_asks_as_a_whole_again(void **state)
 
     (void)state;
     joint_ask(pos_of(5, 0));
-    ms = stage_draw(40);
-    say_error(1, KV_EBUSY, "later");
+    ms = fx_next_backoff(40);
+    fx_reply_error(1, KV_EBUSY, "later");
     AFTER(ms, WHOLE " @1:5\n");
-    say_error(1, KV_EBADREQUEST, "no replica of group 2");
+    fx_reply_error(1, KV_EBADREQUEST, "no replica of group 2");
     EXPECT("1< cluster.map\n");
     kv_watch_stop(watch);
-    say_map(1, 2, "1 2");
+    fx_reply_map(1, 2, "1 2");
     EXPECT("");
     joint_ask(pos_of(5, 0));
-    stage_free();
+    fx_free_client();
     EXPECT("w: " CLOSED " @1:5\n");
     joint_ask(kv_bytes_str("junk"));
-    say_map(1, 2, "1 2");
+    fx_reply_map(1, 2, "1 2");
     EXPECT("w: BAD_REQUEST \"BAD_REQUEST: the position is none\" @junk\n");
     joint_ask(pos_of(5, 0));
-    say_map(1, 2, "2");
+    fx_reply_map(1, 2, "2");
     EXPECT("w: OK @1:5\n" PART(1) " @1:5\n");
 }
 
@@ -668,7 +668,7 @@ static void without_a_map_it_asks_as_a_whole_again(void **state)
 
 static bool has_happened(const char *words)
 {
-    return strstr(stage.log.text, words) != NULL;
+    return strstr(fx.trace.text, words) != NULL;
 }
 
 static void a_start_without_memory_leaves_nothing_behind(void **state)
@@ -677,8 +677,8 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
 
     (void)state;
     o.pos = view_of(pos_of(5, 0));
-    for (uint32_t n = 1; n <= 2 && STAGE_HAS_FAULTS; n++) {
-        stage.fails_in = n;
+    for (uint32_t n = 1; n <= 2 && FX_HAS_FAULTS; n++) {
+        fx.fail_alloc_in = n;
         expect_refused(&o, KV_ERR_NO_MEMORY,
                        "NO_MEMORY: out of memory, or an arena's cap is reached");
         EXPECT("");
@@ -690,12 +690,12 @@ static void a_joint_watch_without_memory_goes_on_or_says_that_it_ends(void **sta
     uint32_t ends = 0;
 
     (void)state;
-    for (uint32_t n = 1; STAGE_HAS_FAULTS; n++) {
+    for (uint32_t n = 1; FX_HAS_FAULTS; n++) {
         joint_ask(pos_of(5, 7));
-        stage.fails_in = n;
-        say_map(1, 2, "1 2");
-        stage_pass(200);
-        if (stage.fails_in > 0) {
+        fx.fail_alloc_in = n;
+        fx_reply_map(1, 2, "1 2");
+        fx_advance(200);
+        if (fx.fail_alloc_in > 0) {
             break;
         }
         if (has_happened("NO_MEMORY")) {
@@ -706,8 +706,8 @@ static void a_joint_watch_without_memory_goes_on_or_says_that_it_ends(void **sta
             assert_true(has_happened(PART(2) " @1:5,2:7\n"));
         }
     }
-    stage.fails_in = 0;
-    assert_true(ends >= 3 || !STAGE_HAS_FAULTS);
+    fx.fail_alloc_in = 0;
+    assert_true(ends >= 3 || !FX_HAS_FAULTS);
 }
 
 static void a_joint_position_without_memory_ends_all_parts(void **state)
@@ -715,18 +715,18 @@ static void a_joint_position_without_memory_ends_all_parts(void **state)
     uint32_t ends = 0;
 
     (void)state;
-    for (uint32_t n = 1; n <= 6 && STAGE_HAS_FAULTS; n++) {
+    for (uint32_t n = 1; n <= 6 && FX_HAS_FAULTS; n++) {
         joint_open();
-        stage.fails_in = n;
-        say_event(1, 11, put_at(6, 0), pos_of(6, 0));
-        stage.fails_in = 0;
+        fx.fail_alloc_in = n;
+        send_event(1, 11, put_at(6, 0), pos_of(6, 0));
+        fx.fail_alloc_in = 0;
         if (has_happened("NO_MEMORY")) {
             EXPECT("w: NO_MEMORY \"NO_MEMORY: for the position of a watch\" @1:5,2:7\n"
                    "1< kv.unwatch watch=22\n");
             ends++;
         }
     }
-    assert_int_equal(ends, STAGE_HAS_FAULTS);
+    assert_int_equal(ends, FX_HAS_FAULTS);
 }
 
 /* A longer position needs more memory; without it the one before must stay. */
@@ -741,23 +741,23 @@ static void a_lack_of_memory_leaves_no_gap(void **state)
         revs[group] = group < 8 ? 0 : UINT32_MAX;
     }
     revs[1] = 6;
-    pos = kv_bytes(token,
-                   token_pack(token_fold(STAGE_CLUSTER), revs, KV_GROUPS_MAX, token));
-    for (uint32_t i = 0; i < 3 * 4 && STAGE_HAS_FAULTS; i++) {
+    pos =
+        kv_bytes(token, token_pack(token_fold(FX_CLUSTER), revs, KV_GROUPS_MAX, token));
+    for (uint32_t i = 0; i < 3 * 4 && FX_HAS_FAULTS; i++) {
         client_make(NODE1);
         open_one();
         if (i % 3 == 2) {
-            stage_drop(1);
-            stage_forget();
+            fx_disconnect(1);
+            fx_clear_trace();
         }
-        stage.fails_in = 1 + i / 3;
+        fx.fail_alloc_in = 1 + i / 3;
         if (i % 3 == 2) {
-            say_watch(1, 8, pos);
+            send_watch(1, 8, pos);
         } else {
-            say_event(1, 7, i % 3 == 0 ? put_at(6, 0) : end_with("BUSY"), pos);
+            send_event(1, 7, i % 3 == 0 ? put_at(6, 0) : end_with("BUSY"), pos);
         }
-        stage_pass(100);
-        stage.fails_in = 0;
+        fx_advance(100);
+        fx.fail_alloc_in = 0;
         assert_false(has_happened("1< kv.watch k\n"));
         assert_false(has_happened("watch\"\n")); /* An end without a position. */
     }
@@ -766,29 +766,29 @@ static void a_lack_of_memory_leaves_no_gap(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STAGED(all_options_reach_the_node_and_are_copied),
-        STAGED(each_refusal_says_why),
-        STAGED(some_errors_end_it),
-        STAGED(pauses_double_up_to_a_second),
-        STAGED(it_asks_the_node_that_was_named_or_else_the_next),
-        STAGED(it_leaves_a_node_that_ends_it),
-        STAGED(a_lost_right_is_told_with_the_last_position),
-        STAGED(events_go_to_their_own_watch),
-        STAGED(a_node_is_asked_for_a_sign_after_two_silent_seconds),
-        STAGED(a_node_without_a_sign_is_left_and_told_so_when_it_is_back),
-        STAGED(it_ends_when_the_last_node_has_said_no),
-        STAGED(the_map_says_which_nodes_may_keep_it),
-        STAGED(a_watch_that_is_stopped_while_it_asks_is_taken_back),
-        STAGED(the_end_of_the_client_is_told_in_each_state),
-        STAGED(no_part_begins_before_all_have_a_position),
-        STAGED(parts_tell_with_the_position_of_all),
-        STAGED(one_part_says_why_they_do_not_go_on),
-        STAGED(all_parts_end_with_one),
-        STAGED(without_a_map_it_asks_as_a_whole_again),
-        STAGED(a_start_without_memory_leaves_nothing_behind),
-        STAGED(a_joint_watch_without_memory_goes_on_or_says_that_it_ends),
-        STAGED(a_joint_position_without_memory_ends_all_parts),
-        STAGED(a_lack_of_memory_leaves_no_gap),
+        WITH_FAKE_UV(all_options_reach_the_node_and_are_copied),
+        WITH_FAKE_UV(each_refusal_says_why),
+        WITH_FAKE_UV(some_errors_end_it),
+        WITH_FAKE_UV(pauses_double_up_to_a_second),
+        WITH_FAKE_UV(it_asks_the_node_that_was_named_or_else_the_next),
+        WITH_FAKE_UV(it_leaves_a_node_that_ends_it),
+        WITH_FAKE_UV(a_lost_right_is_told_with_the_last_position),
+        WITH_FAKE_UV(events_go_to_their_own_watch),
+        WITH_FAKE_UV(a_node_is_asked_for_a_sign_after_two_silent_seconds),
+        WITH_FAKE_UV(a_node_without_a_sign_is_left_and_told_so_when_it_is_back),
+        WITH_FAKE_UV(it_ends_when_the_last_node_has_said_no),
+        WITH_FAKE_UV(the_map_says_which_nodes_may_keep_it),
+        WITH_FAKE_UV(a_watch_that_is_stopped_while_it_asks_is_taken_back),
+        WITH_FAKE_UV(the_end_of_the_client_is_told_in_each_state),
+        WITH_FAKE_UV(no_part_begins_before_all_have_a_position),
+        WITH_FAKE_UV(parts_tell_with_the_position_of_all),
+        WITH_FAKE_UV(one_part_says_why_they_do_not_go_on),
+        WITH_FAKE_UV(all_parts_end_with_one),
+        WITH_FAKE_UV(without_a_map_it_asks_as_a_whole_again),
+        WITH_FAKE_UV(a_start_without_memory_leaves_nothing_behind),
+        WITH_FAKE_UV(a_joint_watch_without_memory_goes_on_or_says_that_it_ends),
+        WITH_FAKE_UV(a_joint_position_without_memory_ends_all_parts),
+        WITH_FAKE_UV(a_lack_of_memory_leaves_no_gap),
     };
 
     if (argc > 1) {
