@@ -1,7 +1,7 @@
 /* tests/client/test_atomic.c - kv_atomic(): what it commits, and when it runs again.
  *
  * Gets go to an honest store; what comes of each commit is scripted. */
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #include "common/util/buf.h"
 

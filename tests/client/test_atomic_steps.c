@@ -1,5 +1,5 @@
 /* tests/client/test_atomic_steps.c - kv_atomic(), request by request and to the ms. */
-#include "tests/client/stage.h"
+#include "tests/lib/client_fixture.h"
 
 #define REFUSED(word, why) \
     "all: " word " \"kv_atomic: " word ": " why "; nothing was written\""

@@ -1,5 +1,6 @@
 /* tests/client/test_auth.c - logins, whom a client believes, and when it gives up. */
-#include "tests/client/locked.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_tls.h"
 
 #define SHOP "shop:" LOCKED_SECRET "@"
 

@@ -4,7 +4,7 @@
 #include <time.h>
 
 #include "client/auth.h"
-#include "tests/client/stage.h"
+#include "tests/lib/client_fixture.h"
 #include "common/tls/make.h"
 
 #define SHOP "shop:kvd_hush@"

@@ -1,6 +1,6 @@
 /* tests/client/test_call.c - calls: one callback, three outcomes, one deadline, no
  * write twice. */
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
 

@@ -1,6 +1,6 @@
 /* tests/client/test_call_end.c - when calls end, in which order, with which text. */
 #include "common/base/prng.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
 

@@ -1,7 +1,7 @@
 /* tests/client/test_call_request.c - what each request says, byte by byte.
  *
  * A row has a request as users make it, and the same as the protocol has it. */
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #include "common/util/buf.h"
 #include "rpc/token.h"

@@ -1,5 +1,5 @@
 /* tests/client/test_call_steps.c - where a call goes and when, to the ms. */
-#include "tests/client/stage_map.h"
+#include "tests/lib/client_fixture.h"
 
 #define TWO NODE1 "," NODE2
 #define ALL NODE1 "," NODE2 "," NODE3

@@ -1,6 +1,6 @@
 /* tests/client/test_client.c - options, endpoints, clients that are never used. */
 #include "rpc/limits.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 static int try_endpoints(const char *endpoints)
 {

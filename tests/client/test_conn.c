@@ -2,7 +2,7 @@
 #include "common/io/batch.h"
 #include "common/base/arena.h"
 #include "common/base/step_size.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 #include "tests/client/twice.h"
 
 #include <arpa/inet.h>

@@ -2,7 +2,7 @@
  * writes, lookups, and when the loop has nothing left. */
 #include "client/client.h"
 #include "common/base/step_size.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #include <poll.h>
 

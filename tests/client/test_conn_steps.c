@@ -1,7 +1,7 @@
 /* tests/client/test_conn_steps.c - a connection, call by call and to the ms. */
 #include "client/auth.h"
 #include "common/base/step_size.h"
-#include "tests/client/stage.h"
+#include "tests/lib/client_fixture.h"
 
 #define NAME      "db.invalid:7001"
 #define LOOKUP    "lookup of db.invalid, port 7001\n"

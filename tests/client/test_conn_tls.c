@@ -1,6 +1,7 @@
 /* tests/client/test_conn_tls.c - sealed bytes: large, small, many, and broken off. */
 #include "client/client.h"
-#include "tests/client/locked.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_tls.h"
 
 enum {
     LARGE_CALLS = 24, /* Of 1 MiB: more than a socket takes at once. */

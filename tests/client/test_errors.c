@@ -1,5 +1,5 @@
 /* tests/client/test_errors.c - errors have words and texts; texts are one line. */
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 static void every_public_error_has_a_word_and_a_text(void **state)
 {

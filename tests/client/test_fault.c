@@ -5,7 +5,7 @@
  * Each call of the user ends once, as it says, and the client goes on. */
 #include "common/io/stream.h"
 #include "common/base/arena.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 /* ---- failing ---- */
 

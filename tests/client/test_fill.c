@@ -3,7 +3,7 @@
 #include <math.h>
 
 #include "client/fill.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 enum {
     TOKEN = 77,

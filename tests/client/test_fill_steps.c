@@ -2,7 +2,7 @@
 #include <math.h>
 
 #include "client/fill.h"
-#include "tests/client/stage.h"
+#include "tests/lib/client_fixture.h"
 
 #define GET     "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=2000\n"
 #define KEEP    "1< kv.get k fill=77 fill_ms=900\n"

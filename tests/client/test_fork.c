@@ -4,7 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #define CHILD_CHECK(condition) ((condition) ? (void)0 : _exit(__LINE__ % 255 + 1))
 

@@ -1,6 +1,7 @@
 /* tests/client/test_health.c - breakers steer calls, and refuse none. */
 #include "client/breaker.h"
-#include "tests/client/route_cluster.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_cluster.h"
 
 static struct kv_endpoint node_of(struct cluster *c, uint32_t node)
 {

@@ -1,5 +1,6 @@
 /* tests/client/test_hedge.c - a slow read is sent to a second node. */
-#include "tests/client/route_cluster.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_cluster.h"
 
 static uint32_t asked(struct cluster *c, uint32_t node, enum rpc_method method)
 {

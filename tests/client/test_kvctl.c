@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl.c - kvctl as its users see it: output, messages, statuses. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 #include <ctype.h>
 
 #include "rpc/token.h"

@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_bench.c - the report of `kvctl bench -o json`. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 /* Runs the line and returns its report, without what `options` must be. */
 static json_t *report(struct box *box, const char *line, const char *options)

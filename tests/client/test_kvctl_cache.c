@@ -2,11 +2,9 @@
  *
  * The rest of `kvctl cache` is in tests/scenarios/kvctl/420_cache.txt.
  */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <sys/prctl.h>
-
-#include "tests/client/kvctl_clock.h"
 
 enum {
     TOKEN = 77,

@@ -1,6 +1,6 @@
 /* tests/client/test_kvctl_call.c - kvctl's status and last words on each error; as much
  * as there may be. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <sys/mman.h>
 

@@ -3,7 +3,8 @@
  * As test_kvctl_golden.c, for the commands that need a cluster which remembers, files
  * and a clock: backup, restore, user, audit. README.md there says how they are written.
  * KV_REWRITE=1 writes what happened into the files instead of comparing. */
-#include "tests/client/kvctl_model.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_model.h"
 
 #include <ftw.h>
 #include <glob.h>
@@ -37,6 +38,7 @@ struct runner {
     struct buf got;
 };
 
+static const struct fake_os usual_os = {.traps_raise = true, .is_enabled = true};
 static char temporary[PATH_MAX] = "/tmp"; /* TMPDIR, as it was in the beginning. */
 
 /* ---- files ---- */
@@ -442,12 +444,12 @@ static bool run_prepare(struct runner *s, const char *verb, char *first, char *r
     } else if (is_word(verb, "room")) {
         s->room = number_of(first);
     } else if (is_word(verb, "unsynced")) {
-        still.sync_fails = (int)number_of(first);
-        still.sync_error = is_word(rest, "EINVAL") ? EINVAL : EIO;
+        fake_os.sync_fails = (int)number_of(first);
+        fake_os.sync_error = is_word(rest, "EINVAL") ? EINVAL : EIO;
     } else if (is_word(verb, "free")) {
-        still.free_blocks = number_of(first);
+        fake_os.free_blocks = number_of(first);
     } else if (is_word(verb, "terminal")) {
-        still.has_terminal = true;
+        fake_os.has_terminal = true;
     } else if (is_word(verb, "hush")) {
         s->counts_only = true;
     } else {
@@ -491,9 +493,9 @@ static void run_line(struct runner *s, const char *words)
     const char *secret;
     int status;
 
-    still.synced[0] = '\0';
-    still.syncs_count = still.raised = 0;
-    still_pace = is_drill ? TIMERS_WAIT : TIMERS_SKIP;
+    fake_os.synced[0] = '\0';
+    fake_os.syncs_count = fake_os.raised = 0;
+    fake_clock.timers = is_drill ? TIMERS_WAIT : TIMERS_SKIP;
     (void)pthread_mutex_unlock(&model_lock);
     files_limit(s->room);
     status = run(box, words);
@@ -511,12 +513,13 @@ static void run_line(struct runner *s, const char *words)
         seconds_blur(box, "\"took_ms\":");
     }
     emit_requests(s);
-    emit_lines(s, '~', kv_bytes_str(is_drill ? "" : still.synced));
+    emit_lines(s, '~', kv_bytes_str(is_drill ? "" : fake_os.synced));
     emit_lines(s, '|', kv_bytes(box->out, box->out_len));
     emit_lines(s, '!', kv_bytes_str(box->err));
-    EMIT_IF(still_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
-            (uint64_t)still_ms);
-    EMIT_IF(status != 0, &s->got, "= %d\n", still.raised != 0 ? -still.raised : status);
+    EMIT_IF(fake_clock.elapsed_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
+            (uint64_t)fake_clock.elapsed_ms);
+    EMIT_IF(status != 0, &s->got, "= %d\n",
+            fake_os.raised != 0 ? -fake_os.raised : status);
 
     if (s->held >= 0) {
         (void)close(s->held);
@@ -525,8 +528,8 @@ static void run_line(struct runner *s, const char *words)
     s->room = 0;
     s->counts_only = false;
     box->stdin_path = NULL;
-    memset(&still, 0, sizeof still);
-    still_ms = 0;
+    fake_os = usual_os;
+    fake_clock.elapsed_ms = 0;
     model.hooks_count = 0;
     model.watch = 0;
     memset(model.requests, 0, sizeof model.requests);
@@ -611,7 +614,7 @@ static void run_file(void **state)
     assert_true(mkdir("bin", 0700) == 0 && symlink(own, "bin/kvd") == 0);
     assert_int_equal(setenv("PATH", "bin", 1), 0);
     buf_init(&s.got, MODEL_BYTES);
-    model_open(s.box->server);
+    model_start(s.box->server);
 
     (void)pthread_mutex_lock(&model_lock);
     wanted = (const char *)file_get(path).data;
@@ -630,7 +633,7 @@ static void run_file(void **state)
     }
     assert_int_equal(nftw(".", entry_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
     assert_int_equal(box_teardown(&box), 0);
-    model_close();
+    model_stop();
     buf_close(&s.got);
     assert_true(matches);
 }
@@ -661,7 +664,7 @@ static int kvd_main(char **argv)
         return puts("no way") > 0;
     }
     server = fake_server_start(1, port);
-    model_open(server);
+    model_start(server);
     fake_server_forget_script(server);
     fake_server_script(server, (struct fake_step){.action = FAKE_SAYS,
                                                   .says = kvd_says,
@@ -693,6 +696,10 @@ int main(int argc, char **argv)
     glob_t found = {0};
     size_t count;
 
+    fake_os = usual_os;
+    fake_clock.date_ms = MODEL_DATE_MS;
+    fake_clock.is_frozen = true;
+    fake_clock.timers = TIMERS_SKIP;
     if (argc > 6 && strcmp(argv[1], "--id") == 0) {
         return kvd_main(argv);
     }

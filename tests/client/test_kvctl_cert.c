@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_cert.c - `kvctl cert` but for rotations: all that it says,
  * and each file that it writes. No host that is named here is ever asked. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 static void create_writes_an_authority_its_dirs_and_a_context(void **state)
 {
@@ -214,8 +215,8 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
     struct box *box = *state;
     struct stat st;
 
-    file_write("full/a", "");
-    file_write("file", "");
+    file_create("full/a", "");
+    file_create("file", "");
     says(box, "cert create full a",
          "! kvctl: full/ has other files; name a folder that is new or empty\n"
          "= 2\n");
@@ -271,7 +272,7 @@ static void a_node_gets_a_dir_or_other_names(void **state)
     struct box *box = *state;
 
     run_ok(box, "cert create prod 10.0.0.1+db1 --context none");
-    desk_now_ms += 5000;
+    fake_clock.elapsed_ms += 5000;
     says(box, "cert node prod 4 fd00::4+db4 --ttl 36h",
          "| prod/node4/    for fd00::4+db4, until 2030-03-19 05:46 UTC\n"
          "| Next:\n"
@@ -342,7 +343,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
     struct box *box = *state;
 
     run_ok(box, "cert create prod 10.0.0.1");
-    desk_now_ms += 7000;
+    fake_clock.elapsed_ms += 7000;
     says(box, "cert user prod shop",
          "| prod/user-shop/ for shop, until 2031-03-17\n"
          "| It counts if kvctl user add shop came before it. Try: kvctl --context "
@@ -352,7 +353,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
          "+ prod/user-shop/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
          "+ prod/user-shop/tls.key 600 key 4\n"
          "+ prod/user-shop/url 644 kvds://10.0.0.1:7410\\n\n");
-    file_write("prod/user-shop/url", "kvds://his:1\n");
+    file_create("prod/user-shop/url", "kvds://his:1\n");
     says(
         box, "cert user prod shop --ttl 1s -o json",
         "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"prod/user-shop\","
@@ -449,11 +450,11 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
          "! kvctl: there is no no such/ca.crt. Name the folder that kvctl cert create "
          "has made, or make one: kvctl cert create 'no such' HOST...\n"
          "= 2\n");
-    file_write("prod/old", "");
+    file_create("prod/old", "");
     says(box, "cert root prod",
          "! kvctl: cannot make the folder prod/old/root.1: Not a directory\n"
          "= 7\n");
-    file_write("prod/ca.key", "no key");
+    file_create("prod/ca.key", "no key");
     says(box, "cert root prod",
          "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
          "= 7\n");
@@ -490,8 +491,8 @@ static void renew_keeps_the_span_of_people_and_not_that_of_nodes(void **state)
     run_ok(box, "cert create prod 10.0.0.1+db1 --context none");
     run_ok(box, "cert node prod 10 localhost --ttl 1h");
     run_ok(box, "cert user prod shop --ttl 12h");
-    file_write("prod/notes/a", "");
-    desk_now_ms += 60000;
+    file_create("prod/notes/a", "");
+    fake_clock.elapsed_ms += 60000;
     says(
         box, "cert renew prod",
         "| prod/node1/    for 10.0.0.1+db1, until 2035-03-17\n"
@@ -552,7 +553,7 @@ static void context_copy(const char *from, const char *name, const char *files)
     (void)snprintf(list, sizeof list, "%s", files);
     for (const char *file; (file = word_next(&rest)) != NULL;) {
         (void)slurp(textf("%s/%s", from, file), text);
-        file_write(textf("config/kvctl/%s/%s", name, file), text);
+        file_create(textf("config/kvctl/%s/%s", name, file), text);
     }
 }
 

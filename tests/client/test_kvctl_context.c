@@ -1,6 +1,6 @@
 /* tests/client/test_kvctl_context.c - contexts, the certificates that get into them,
  * and secrets at a terminal. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <ftw.h>
 #include <netinet/in.h>

@@ -1,6 +1,9 @@
 /* tests/client/test_kvctl_demo.c - `kvctl demo` from start to end, with stand-ins for
  * its nodes. */
-#include "tests/client/kvctl_nodes.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_nodes.h"
+
+#include <stdio_ext.h>
 
 #include "rpc/leaders.h"
 #include "rpc/reply.h"
@@ -95,7 +98,7 @@ static void step_play(void)
         return;
     }
     text_clear(&screen);
-    stage_pass(step->ms);
+    fake_clock.elapsed_ms += step->ms;
     if (step->signal != 0) {
         signal_self(step->signal);
     }
@@ -354,8 +357,8 @@ static void a_signal_is_a_q_or_ends_it_at_once(void **state)
 
 static void suspended(void)
 {
-    assert_int_equal(desk_raised, SIGTSTP);
-    desk_raised = 0;
+    assert_int_equal(fake_os.raised, SIGTSTP);
+    fake_os.raised = 0;
 }
 
 static void ctrl_z_suspends_it_each_time(void **state)
@@ -378,7 +381,7 @@ static void ctrl_z_suspends_it_each_time(void **state)
 static void dir_spoil(void)
 {
     tree_remove("kept/n2");
-    file_write("kept/n2", "");
+    file_create("kept/n2", "");
 }
 
 static void what_cannot_be_started_ends_it(void **state)

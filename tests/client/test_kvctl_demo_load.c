@@ -1,7 +1,9 @@
 /* tests/client/test_kvctl_demo_load.c - how many writes and reads the demo begins, and
  * what it makes of their answers. */
-#include "tests/client/kvctl_stage.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
+#include "client/client.h"
 #include "client/kvctl/demo/demo_load.h"
 #include "rpc/reply.h"
 
@@ -72,7 +74,7 @@ static void settle(void)
 
 static void turn_after(uint64_t ms)
 {
-    stage_pass(ms);
+    fake_clock.elapsed_ms += ms;
     demo_load_turn(&load);
     settle();
 }
@@ -125,12 +127,12 @@ static void at_most_32_write_and_8_read_at_a_time(void **state)
 {
     (void)state;
     turn_after(100);
-    stage_pass(100);
+    fake_clock.elapsed_ms += 100;
     demo_load_turn(&load);
     assert_int_equal(load.client->calls_count, 40);
     demo_load_turn(&load);
     assert_int_equal(load.client->calls_count, 40);
-    stage_pass(700);
+    fake_clock.elapsed_ms += 700;
     settle();
     assert_int_equal(view().gap_ms, 700);
     turn_after(1);
@@ -198,9 +200,9 @@ static void a_key_that_has_changed_is_read_and_its_writer_waits_on(void **state)
     assert_requests(2, 2);
     assert_int_equal(view().acknowledged, 0);
     puts_get = DONE;
-    stage_pass(30);
+    fake_clock.elapsed_ms += 30;
     demo_load_turn(&load);
-    stage_pass(4);
+    fake_clock.elapsed_ms += 4;
     settle();
     assert_int_equal(view().gap_ms, 34);
 }
@@ -216,7 +218,7 @@ static void at_the_end_all_read_each_key_once(void **state)
     assert_int_equal(demo_load_close_begin(&load), 0);
     assert_true(view().is_closing);
     assert_int_equal(view().unread, 200);
-    stage_pass(50);
+    fake_clock.elapsed_ms += 50;
     demo_load_turn(&load);
     assert_int_equal(load.client->calls_count, DEMO_WORKERS);
     settle();
@@ -229,7 +231,7 @@ static void at_the_end_all_read_each_key_once(void **state)
 static void calls_that_end_with_their_client_are_no_trouble(void **state)
 {
     (void)state;
-    stage_pass(1);
+    fake_clock.elapsed_ms += 1;
     demo_load_turn(&load);
     demo_load_close(&load);
     assert_string_equal(load.trouble, "");

@@ -1,7 +1,9 @@
 /* tests/client/test_kvctl_demo_nodes.c - the faults of the demo's nodes, and what is
  * shown of them. */
-#include "tests/client/kvctl_nodes.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_nodes.h"
 
+#include "client/client.h"
 #include "client/kvctl/demo/demo_nodes.h"
 
 static struct ctl ctl;
@@ -98,16 +100,16 @@ static void a_node_starts_serves_and_is_silent_after_two_seconds(void **state)
     (void)state;
     answers_stop();
     assert_int_equal(ask(), 3);
-    stage_pass(3000);
+    fake_clock.elapsed_ms += 3000;
     assert_int_equal(ask(), 3);
     assert_string_equal(shown(), "starts 3000 0, starts 3000 0, starts 3000 0");
     fake_server_forget_script(server);
     assert_int_equal(ask() + ask(), 6);
     answers_stop();
-    stage_pass(2000);
+    fake_clock.elapsed_ms += 2000;
     assert_int_equal(ask(), 3);
     assert_string_equal(shown(), "serves 2000 3, serves 2000 0, serves 2000 2");
-    stage_pass(1);
+    fake_clock.elapsed_ms += 1;
     assert_int_equal(demo_nodes_repair(&all, 2), 0); /* It has no fault. */
     assert_string_equal(shown(), "silent 2001 3, silent 2001 0, silent 2001 2");
 }
@@ -118,19 +120,19 @@ static void each_fault_takes_the_place_of_the_one_before(void **state)
 
     (void)state;
     assert_int_equal(ask(), 3);
-    stage_pass(10);
+    fake_clock.elapsed_ms += 10;
     demo_nodes_break(&all, 1, DEMO_PAUSED);
     assert_paused(first);
-    stage_pass(20);
+    fake_clock.elapsed_ms += 20;
     demo_nodes_break(&all, 1, DEMO_PAUSED);
     demo_nodes_break(&all, 3, DEMO_CUT);
     assert_int_equal(ask(), 1);
-    stage_pass(3000);
+    fake_clock.elapsed_ms += 3000;
     assert_string_equal(shown(), "paused 3020 0, silent 3000 0, cut 3000 0");
     demo_nodes_break(&all, 1, DEMO_CUT);
     assert_not_paused(first);
     demo_nodes_break(&all, 3, DEMO_KILLED);
-    stage_pass(40);
+    fake_clock.elapsed_ms += 40;
     demo_nodes_break(&all, 3, DEMO_PAUSED);
     assert_int_equal(kill(third, 0), -1);
     assert_string_equal(shown(), "cut 40 0, silent 3040 0, killed 40 0");
@@ -141,7 +143,7 @@ static void each_fault_takes_the_place_of_the_one_before(void **state)
         assert_not_paused(local.nodes[id].pid);
     }
     assert_int_equal(local.nodes[1].pid, first);
-    stage_pass(5);
+    fake_clock.elapsed_ms += 5;
     assert_string_equal(shown(), "serves 5 0, serves 5 0, starts 5 0");
     assert_int_equal(ask(), 3);
     assert_string_equal(shown(), "serves 0 3, serves 0 0, serves 0 2");
@@ -153,7 +155,7 @@ static void a_node_that_ends_by_itself_is_shown_so_and_started_again(void **stat
     assert_int_equal(ask(), 3);
     assert_int_equal(kill(local.nodes[2].pid, SIGUSR1), 0);
     assert_true(child_await());
-    stage_pass(70);
+    fake_clock.elapsed_ms += 70;
     assert_int_equal(ask(), 2);
     assert_int_equal(local.nodes[2].ended, 128 + SIGUSR1);
     assert_string_equal(shown(), "serves 0 3, ended 70 0, serves 0 2");

@@ -1,9 +1,11 @@
 /* tests/client/test_kvctl_demo_term.c - what the demo does to its terminal, and that it
  * leaves it as it was. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include <poll.h>
 #include <sys/ioctl.h>
+#include <sys/syscall.h>
 
 #include "client/kvctl/demo/demo_term.h"
 

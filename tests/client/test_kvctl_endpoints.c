@@ -1,6 +1,6 @@
 /* tests/client/test_kvctl_endpoints.c - how kvctl finds the nodes; what it says of
  * them. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 static void nobody_to_connect_to_exits_3(void **state)
 {

@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_endpoints_choice.c - which nodes kvctl would ask, as whom,
  * and what it hands on to commands. Nothing is asked. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include "client/kvctl/core/endpoints.h"
 
@@ -49,10 +50,10 @@ static int wrong(struct ctl *ctl)
 
 static void contexts_make(void)
 {
-    file_write("config/kvctl/shop/url", "kvds://shop@a:1,b:2\n");
-    file_write("config/kvctl/shop/secret", "kept\n");
-    file_write("config/kvctl/shop/ca.crt", "");
-    file_write("config/kvctl/plain/url", "p:3\n");
+    file_create("config/kvctl/shop/url", "kvds://shop@a:1,b:2\n");
+    file_create("config/kvctl/shop/secret", "kept\n");
+    file_create("config/kvctl/shop/ca.crt", "");
+    file_create("config/kvctl/plain/url", "p:3\n");
 }
 
 static void each_source_goes_before_those_that_follow(void **state)
@@ -65,12 +66,12 @@ static void each_source_goes_before_those_that_follow(void **state)
         "! kvctl: it is not known which nodes to ask. Name them with: --endpoints "
         "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
         "= 3\n");
-    file_write("kvd.conf", "id = 3\n");
+    file_create("kvd.conf", "id = 3\n");
     variable_set("KVD_CONF", "kvd.conf");
     part_says(box, chosen, "status",
               "| 127.0.0.1:7430 from kvd.conf\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7430\n");
-    file_write("config/kvctl/.current", "shop\n");
+    file_create("config/kvctl/.current", "shop\n");
     part_says(box, chosen, "status",
               "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
               "| context shop, folder BOX/config/kvctl/shop, secret 'kept'\n"
@@ -79,13 +80,13 @@ static void each_source_goes_before_those_that_follow(void **state)
               "| 127.0.0.1:7430 from kvd.conf\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7430\n");
     part_says(box, first, "status", "");
-    file_write("cluster/endpoints", " l:4\n");
+    file_create("cluster/endpoints", " l:4\n");
     part_says(box, chosen, "status",
               "| l:4 from ./cluster/endpoints\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=l:4\n");
     part_says(box, first, "status",
               "! kvctl: here ./cluster/endpoints goes before the current context\n");
-    file_write("cluster/tls/root/url", "kvds://l:5\n");
+    file_create("cluster/tls/root/url", "kvds://l:5\n");
     part_says(box, chosen, "status",
               "| kvds://l:5 from ./cluster/tls/root/url\n"
               "| context ./cluster/tls/root, folder ./cluster/tls/root, secret ''\n"
@@ -174,8 +175,8 @@ static void a_secret_comes_from_the_option_the_url_or_the_context(void **state)
     struct box *box = *state;
 
     contexts_make();
-    file_write("home/word", "typed\n");
-    file_write("home/ca.pem", "");
+    file_create("home/word", "typed\n");
+    file_create("home/ca.pem", "");
     part_says(box, chosen, "status --context shop --secret-file ~/word",
               "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
               "| context shop, folder BOX/config/kvctl/shop, secret 'typed'\n"
@@ -209,12 +210,12 @@ static void a_secret_comes_from_the_option_the_url_or_the_context(void **state)
         "! kvctl: there is no terminal to ask for the secret of shop; name a file that "
         "has it: --secret-file FILE (- is stdin)\n"
         "= 2\n");
-    file_write("home/mine/url", "m:8");
+    file_create("home/mine/url", "m:8");
     part_says(box, chosen, "status --context ~/mine",
               "| m:8 from BOX/home/mine/url\n"
               "| context ~/mine, folder -, secret ''\n"
               "| KVCTL_CONTEXT=BOX/home/mine KVCTL_ENDPOINTS\n");
-    file_write("config/kvctl/odd/url/a", "");
+    file_create("config/kvctl/odd/url/a", "");
     part_says(box, chosen, "status --context odd",
               "! kvctl: cannot read BOX/config/kvctl/odd/url: Is a directory\n"
               "= 7\n");
@@ -233,33 +234,33 @@ static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state
         "! kvctl: cannot read which nodes to ask from etc/kvd.conf: No such file or "
         "directory. Name them with: --endpoints HOST:PORT,...\n"
         "= 3\n");
-    file_write("etc/kvd.conf", "# id = 1\n");
+    file_create("etc/kvd.conf", "# id = 1\n");
     part_says(
         box, chosen, "status",
         "! kvctl: cannot read which nodes to ask from etc/kvd.conf: it names no node. "
         "Name them with: --endpoints HOST:PORT,...\n"
         "= 3\n");
-    file_write("etc/kvd.conf", "id = 2\ntls = t\n");
+    file_create("etc/kvd.conf", "id = 2\ntls = t\n");
     part_says(
         box, chosen, "status",
         "! kvctl: the node of etc/kvd.conf demands a login, and this user can read "
         "none in etc/login/. Log in: kvctl login "
         "'kvds://USER@127.0.0.1:7420/?ca=FILE'\n"
         "= 6\n");
-    file_write("etc/kvd.conf", "id = 2\ntls = t\ninsecure = yes\n");
+    file_create("etc/kvd.conf", "id = 2\ntls = t\ninsecure = yes\n");
     part_says(box, chosen, "status",
               "| 127.0.0.1:7420 from etc/kvd.conf\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7420\n");
-    file_write("etc/login/url", "kvds://n:9");
+    file_create("etc/login/url", "kvds://n:9");
     part_says(box, chosen, "status",
               "| kvds://n:9 from etc/login/url\n"
               "| context etc/login, folder etc/login, secret ''\n"
               "| KVCTL_CONTEXT=BOX/etc/login KVCTL_ENDPOINTS\n");
-    file_write("etc/kvd.conf", "id = 2\n");
+    file_create("etc/kvd.conf", "id = 2\n");
     part_says(box, chosen, "status",
               "| 127.0.0.1:7420 from etc/kvd.conf\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=127.0.0.1:7420\n");
-    file_write("kvd.conf", "id = 2\ntls = t\n");
+    file_create("kvd.conf", "id = 2\ntls = t\n");
     variable_set("KVD_CONF", "kvd.conf");
     part_says(
         box, chosen, "status",
@@ -274,7 +275,7 @@ static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state
         "levels of symbolic links. Name them with: --endpoints HOST:PORT,...\n"
         "= 3\n");
     tree_remove("cluster");
-    file_write("cluster", "a file");
+    file_create("cluster", "a file");
     variable_set("KVD_CONF", "");
     assert_int_equal(
         mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
@@ -311,24 +312,24 @@ static void a_certificate_counts_until_its_last_moment(void **state)
 
     run_ok(box, "cert create prod a --context none");
     run_ok(box, "cert user prod shop --ttl 1h");
-    desk_now_ms += 3600 * 1000;
+    fake_clock.elapsed_ms += 3600 * 1000;
     part_says(box, chosen, "status --context prod/user-shop",
               "| kvds://a:7410 from prod/user-shop/url\n"
               "| context prod/user-shop, folder prod/user-shop, secret ''\n"
               "| KVCTL_CONTEXT=BOX/prod/user-shop KVCTL_ENDPOINTS\n");
-    desk_now_ms += 1;
+    fake_clock.elapsed_ms += 1;
     part_says(
         box, chosen, "status --context prod/user-shop",
         "! kvctl: the certificate of the context prod/user-shop has ended, 2030-03-17 "
         "18:46 UTC. A new one: kvctl cert user prod shop\n"
         "= 6\n");
-    desk_now_ms += 30 * TLS_DAY_MS;
+    fake_clock.elapsed_ms += 30 * TLS_DAY_MS;
     part_says(
         box, chosen, "status --context prod/root",
         "! kvctl: the certificate of the context prod/root has ended, 2030-03-24. A "
         "new one: kvctl cert root prod\n"
         "= 6\n");
-    file_write("cluster/endpoints", "a:1");
+    file_create("cluster/endpoints", "a:1");
     assert_int_equal(rename("prod", "cluster/tls"), 0);
     assert_int_equal(
         mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
@@ -362,7 +363,7 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
     part_says(box, wrong, "status --context prod/root",
               "! kvctl: the certificates have just changed; try again\n"
               "= 2\n");
-    file_write("prod/root/tls.key", "no key");
+    file_create("prod/root/tls.key", "no key");
     part_says(box, wrong, "status --context prod/root",
               "! kvctl: tls.key holds no complete key in PEM format; "
               "copy it again\n"

@@ -6,7 +6,7 @@
  * happened into the files instead of comparing; commit a rewritten file only when you
  * can explain each changed line.
  */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <ctype.h>
 #include <glob.h>
@@ -15,9 +15,7 @@
 #include "common/base/arena.h"
 #include "rpc/pack.h"
 #include "common/util/parse.h"
-#include "tests/client/kvctl_clock.h"
-#include "tests/client/kvctl_lists.h"
-#include "tests/client/kvctl_vague.h"
+#include "tests/lib/kvctl_fixture_golden.h"
 
 enum {
     FILES_MAX = 128,
@@ -48,20 +46,6 @@ struct runner {
     bool has_jobs;          /* Watches get no answer, and proofs have names. */
     bool shows_watches;     /* Those of the next command, behind all else. */
 };
-
-static void emit(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
-static void emit(struct buf *out, const char *format, ...)
-{
-    char text[LINE_BYTES];
-    va_list args;
-    int len;
-
-    va_start(args, format);
-    len = vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    assert_in_range(len, 0, sizeof text - 1);
-    buf_append(out, text, (size_t)len);
-}
 
 /* ---- bytes ---- */
 
@@ -592,15 +576,11 @@ static bool prepare_more(struct runner *runner, const char *line, char *rest)
         assert_int_equal(setenv("KVCTL_ENDPOINTS", (const char *)bytes.data, 1), 0);
         runner->box->without_endpoints = true;
     } else if (strcmp(line, "world") == 0) {
-        uint32_t nodes = (uint32_t)number_next(&rest);
-        uint32_t groups = (uint32_t)number_next(&rest);
-
-        world_make(nodes, groups, (uint32_t)number_next(&rest));
+        report_reset(rest);
     } else if (strcmp(line, "facts") == 0) {
         diag_change(rest);
     } else if (strcmp(line, "report") == 0) {
-        world.r.asked = number_next(&rest);
-        diag_encode(&bytes, &world.r);
+        report_append(&bytes, rest);
         bytes_answer(runner, RPC_CLUSTER_FACTS, &bytes);
     } else if (strcmp(line, "waits") == 0) {
         (void)unescape(rest);

@@ -2,39 +2,28 @@
  *
  * Whole runs are in tests/scenarios/kvctl/405_work.txt and the files around it.
  */
-#include "tests/client/kvctl_box.h"
-
-#include <stdatomic.h>
+#include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/coord/job.h"
 #include "client/kvctl/core/loop.h"
 #include "rpc/pack.h"
 
 enum {
-    BEGIN_MS = 1000 * 1000,
     LEASE_MS = 9000,
     THIRD_MS = LEASE_MS / 3,
     PAUSE_MS = 200,
 };
 
-static _Atomic uint64_t now_ms;
-static _Atomic uint64_t step_ms;   /* With each reading. */
 static _Atomic uint64_t answer_ms; /* With each transaction. */
 static struct box *box;
 static struct ctl ctl;
 static struct jobs *j;
 
-/* It wins over libuv's. */
-uint64_t uv_hrtime(void)
-{
-    return atomic_fetch_add(&now_ms, step_ms) * 1000 * 1000;
-}
-
 static void reply(struct buf *b, const struct rpc_request *q, bool succeeded)
 {
     struct buf tail;
 
-    now_ms += answer_ms;
+    fake_clock.elapsed_ms += answer_ms;
     buf_init(&tail, 1024);
     pack_nil(&tail);
     pack_map(&tail, 4);
@@ -91,8 +80,9 @@ static int begin(void **state)
     uint32_t chance;
     int argc = 0;
 
-    now_ms = BEGIN_MS;
-    step_ms = 0;
+    fake_clock.is_frozen = true;
+    fake_clock.elapsed_ms = 0;
+    fake_clock.step_ms = 0;
     answer_ms = 0;
     assert_int_equal(box_setup(state), 0);
     box = *state;
@@ -115,7 +105,7 @@ static int begin(void **state)
 
 static int end(void **state)
 {
-    step_ms = 1;
+    fake_clock.step_ms = 1;
     assert_int_equal(job_close(j, CTL_OK), CTL_OK);
     kv_free(ctl.client);
     ctl_loop_close(&ctl);
@@ -148,7 +138,7 @@ static bool keep_at(uint64_t at_ms, uint64_t ms)
 {
     uint32_t before = asked();
 
-    now_ms = BEGIN_MS + at_ms;
+    fake_clock.elapsed_ms = at_ms;
     assert_int_equal(job_keep(j), ms);
     settle();
     return asked() > before;
@@ -208,9 +198,9 @@ static void one_renewal_is_in_flight_and_ends_before_the_next_take(void **state)
 {
     (void)state;
     assert_true(take("yn"));
-    now_ms += THIRD_MS;
+    fake_clock.elapsed_ms += THIRD_MS;
     assert_int_equal(job_keep(j), PAUSE_MS);
-    now_ms += PAUSE_MS;
+    fake_clock.elapsed_ms += PAUSE_MS;
     assert_int_equal(job_keep(j), PAUSE_MS);
     assert_true(take("y"));
     assert_int_equal(asked(), 3);
@@ -226,7 +216,8 @@ static void a_slow_grant_is_confirmed(void **state)
     answer_ms = THIRD_MS + 1;
     assert_true(take("yy"));
     assert_int_equal(asked(), 3);
-    assert_int_equal(j->lease.asked_at, now_ms - answer_ms);
+    assert_int_equal(j->lease.asked_at,
+                     FROZEN_BEGIN_MS + fake_clock.elapsed_ms - answer_ms);
     assert_false(take("yn"));
     assert_false(take("n"));
     assert_int_equal(asked(), 6);
@@ -244,19 +235,19 @@ static void who_is_not_woken_looks_at_all_jobs_again(void **state)
     j->is_woken = true;
     assert_int_equal(job_wait(j, 0, JOB_LOOK_MS), CTL_OK);
     assert_string_equal(j->from, "g");
-    step_ms = 1;
+    fake_clock.step_ms = 1;
     assert_int_equal(job_wait(j, 0, 20), CTL_OK);
-    assert_true(now_ms >= BEGIN_MS + 20);
+    assert_true(fake_clock.elapsed_ms >= 20);
     assert_string_equal(j->from, "");
 }
 
 static void a_pause_lasts_until_its_end_or_a_signal(void **state)
 {
     (void)state;
-    step_ms = 1;
+    fake_clock.step_ms = 1;
     job_pause(j, 10);
-    assert_true(now_ms >= BEGIN_MS + 10);
-    step_ms = 0;
+    assert_true(fake_clock.elapsed_ms >= 10);
+    fake_clock.step_ms = 0;
     assert_int_equal(raise(SIGTERM), 0);
     job_pause(j, JOB_LOOK_MS);
     assert_int_equal(j->signal, SIGTERM);

@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_kv.c - values, keys and lines too long for the book. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 enum {
     MIB = 1024 * 1024,

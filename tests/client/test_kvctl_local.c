@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_local.c - nodes on this machine: their program, ports, words
  * and ends. */
-#include "tests/client/kvctl_nodes.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_nodes.h"
 
 #include "client/kvctl/core/call.h"
 
@@ -10,7 +11,7 @@ static bool has_loop;
 
 static bool time_pass(uint64_t ms)
 {
-    stage_pass(ms);
+    fake_clock.elapsed_ms += ms;
     return false;
 }
 
@@ -20,7 +21,7 @@ static void options_reset(uint32_t nodes)
         .name = "t", .parent = ".", .keep = "kept", .nodes = nodes};
     has_loop = true;
     loop_hooks.on_wait = time_pass;
-    stage_ms = 0;
+    fake_clock.elapsed_ms = 0;
     text_clear(&ports.bound);
     text_clear(&ports.asked);
     if (access("kept", F_OK) == 0) {
@@ -72,8 +73,8 @@ static void kvd_is_the_first_program_of_that_name_in_path(void **state)
     struct box *box = *state;
 
     options_reset(1);
-    file_write("plain/kvd", "");
-    file_write("folder/kvd/a", "");
+    file_create("plain/kvd", "");
+    file_create("folder/kvd/a", "");
     kvd_write("kvd", "");
     kvd_write("last/kvd", "");
     variable_set("PATH", "plain::folder:none:bin:last");
@@ -160,7 +161,7 @@ static void each_node_gets_its_words_and_is_asked_until_it_serves(void **state)
         "2=127.0.0.1:15020:15021,3=127.0.0.1:15030:15031 --peer 127.0.0.1:15031 --http "
         "127.0.0.1:15032 []\n"
         "| asked 15012 15012 15012 15022 15032\n");
-    assert_int_equal(stage_ms, 100);
+    assert_int_equal(fake_clock.elapsed_ms, 100);
     assert_true(read(ports.page, request, sizeof request - 1) > 0);
     assert_string_equal(request, "GET /readyz?brief HTTP/1.1\r\n"
                                  "Host: 127.0.0.1\r\n"
@@ -218,7 +219,7 @@ static void a_node_that_ends_is_told_with_its_last_words(void **state)
     assert_message(box, "status 0: 10000");
     options_reset(1);
     loop_hooks.on_wait = end_await;
-    file_write("bin/kvd", "#!/no/such/shell\n");
+    file_create("bin/kvd", "#!/no/such/shell\n");
     part_says(
         box, runs, "status",
         "! kvctl: node 1 has ended with status 127: cannot run bin/kvd: No such file "
@@ -229,7 +230,7 @@ static void a_node_that_ends_is_told_with_its_last_words(void **state)
 static bool log_await(uint64_t ms)
 {
     (void)lines_await("kept/n1/log", 1);
-    stage_pass(stage_ms == 0 ? 120000 : ms);
+    fake_clock.elapsed_ms += fake_clock.elapsed_ms == 0 ? 120000 : ms;
     return false;
 }
 
@@ -251,7 +252,7 @@ static void waiting_ends_after_two_minutes_or_at_a_signal(void **state)
     part_says(box, runs, "status",
               "! kvctl: node 1 does not serve after 120 s: still busy\n"
               "= 3\n");
-    assert_int_equal(stage_ms, 120050);
+    assert_int_equal(fake_clock.elapsed_ms, 120050);
     options_reset(1);
     loop_hooks.on_wait = interrupt;
     part_says(box, runs, "status", "= signal 2\n");
@@ -269,7 +270,7 @@ static int obstructed(struct ctl *ctl)
 {
     int status = local_open(&local, ctl, &options);
 
-    file_write("kept/n2", "");
+    file_create("kept/n2", "");
     status = status != CTL_OK ? status : local_run(&local);
     tree_remove("kept");
     assert_int_equal(local_start(&local, 2), ENOENT);
@@ -381,7 +382,7 @@ static int temporary(struct ctl *ctl)
 
     if (status == CTL_OK) {
         printf("%.*s\n", (int)strlen(local.directory) - 6, local.directory);
-        file_write(textf("%s/n1/mark", local.directory), "");
+        file_create(textf("%s/n1/mark", local.directory), "");
     }
     status = closed(status);
     assert_true(local.directory == NULL || access(local.directory, F_OK) != 0);

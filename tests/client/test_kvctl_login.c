@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_login.c - `kvctl login` and `kvctl context`: what they say
  * and keep; secrets from files; where contexts are. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include "client/kvctl/core/secret.h"
 
@@ -12,7 +13,7 @@ static void auth_lock(struct box *box)
                       fake_server_endpoint(box->server)));
     (void)snprintf(auth_dir, sizeof auth_dir, "%s/prod/node1", box->directory);
     fake_server_lock(box->server, (struct fake_lock){auth_dir, "shop", "open sesame"});
-    file_write("word", "open sesame\n");
+    file_create("word", "open sesame\n");
 }
 
 static const char *login(const struct box *box, const char *ca, const char *more)
@@ -51,7 +52,7 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
          "|    CONTEXT               USER  NODES\n"
          "|    shop@127.0.0.1:PORT1  shop  127.0.0.1:PORT1\n"
          "| *  two                   shop  127.0.0.1:PORT1\n");
-    file_write("word", "wrong");
+    file_create("word", "wrong");
     assert_string_equal(
         transcript(box, login(box, "prod/ca.crt", "--context two"), NULL)->bytes,
         "! kvctl: DENIED wrong user or secret\n"
@@ -110,8 +111,8 @@ static void no_secret_stays_beside_a_url_that_could_not_be_written(void **state)
     struct box *box = *state;
 
     auth_lock(box);
-    file_write("config/kvctl/shop/secret", "of another cluster");
-    file_write("config/kvctl/shop/url/in-the-way", "");
+    file_create("config/kvctl/shop/secret", "of another cluster");
+    file_create("config/kvctl/shop/url/in-the-way", "");
     assert_string_equal(
         transcript(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
         "! kvctl: cannot write BOX/config/kvctl/shop/url: Is a directory\n"
@@ -183,11 +184,11 @@ static void a_secret_is_one_line_of_1_to_256_bytes(void **state)
     part_says(box, secret_print, "get -",
               "! kvctl: stdin has more than 256 bytes; it must be the secret alone\n"
               "= 2\n");
-    file_write("empty", "\n\n");
+    file_create("empty", "\n\n");
     part_says(box, secret_print, "get empty",
               "! kvctl: empty is empty; it must be the secret alone\n"
               "= 2\n");
-    file_write("two", "\nb");
+    file_create("two", "\nb");
     part_says(box, secret_print, "get two",
               "! kvctl: two has more than one line; it must be the secret alone\n"
               "= 2\n");
@@ -289,10 +290,10 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
 
     run_ok(box, "cert create prod a b --context c10");
     run_ok(box, "cert user prod shop");
-    file_write("config/kvctl/c9/url", "kvds://ann@c:3\n");
-    file_write("config/kvctl/c9/more", "");
-    file_write("config/kvctl/bad/url", "kvd://who@x");
-    file_write("config/kvctl/plain/url", "d:4");
+    file_create("config/kvctl/c9/url", "kvds://ann@c:3\n");
+    file_create("config/kvctl/c9/more", "");
+    file_create("config/kvctl/bad/url", "kvd://who@x");
+    file_create("config/kvctl/plain/url", "d:4");
     says(box, "context",
          "|    CONTEXT  USER  NODES\n"
          "|    bad            (its file url cannot be read)\n"
@@ -389,7 +390,7 @@ static void a_dir_that_is_the_only_context_is_listed(void **state)
 {
     struct box *box = *state;
 
-    file_write("home/mine/url", "a:1");
+    file_create("home/mine/url", "a:1");
     says(box, "context ~/mine",
          "| kvctl uses the context \"~/mine\" from now on\n"
          "+ config 700 /\n"
@@ -398,7 +399,7 @@ static void a_dir_that_is_the_only_context_is_listed(void **state)
     says(box, "context -o json",
          "| {\"context\":\"BOX/home/mine\",\"user\":\"\",\"endpoints\":\"a:1\","
          "\"current\":true}\n");
-    file_write("config/kvctl/.current", "\n");
+    file_create("config/kvctl/.current", "\n");
     says(box, "context",
          "! kvctl: there is no context; kvctl login or kvctl cert create makes one\n");
 }
@@ -423,8 +424,8 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
 {
     struct box *box = *state;
 
-    file_write("config/kvctl/a/url", "");
-    file_write("config/kvctl/a-2/url", "");
+    file_create("config/kvctl/a/url", "");
+    file_create("config/kvctl/a-2/url", "");
     part_says(box, dir_print, "get a", "| BOX/config/kvctl/a, free: a-3\n");
     part_says(box, name_print, "get none", "| none-2\n");
     part_says(box, dir_print, "get none",
@@ -444,7 +445,7 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
     assert_int_equal(run_part(box, textf("get %s", repeated('n', 201)), dir_print),
                      CTL_USAGE);
     part_says(box, dir_print, "get ~/a", "| BOX/home/a, free: ~/a\n");
-    file_write("~/a", "");
+    file_create("~/a", "");
     part_says(box, dir_print, "get ~/a", "| ~/a, free: ~/a\n");
     variable_set("XDG_CONFIG_HOME", "relative");
     part_says(box, dir_print, "get a", "| BOX/home/.config/kvctl/a, free: a\n");
@@ -481,15 +482,15 @@ static void a_file_has_less_than_64_kib(void **state)
 
     transcript_has_files = false;
     memset(text, 'a', sizeof text - 1);
-    file_write("big", text);
+    file_create("big", text);
     part_says(box, length_print, "get big",
               "| File too large\n"
               "! kvctl: cannot read ./big: File too large\n"
               "= 7\n");
-    file_write("big", text + 1);
+    file_create("big", text + 1);
     part_says(box, length_print, "get big", "| 65535\n");
     assert_int_equal(slurp("copy/big", box->in), sizeof text - 2);
-    file_write("empty", "");
+    file_create("empty", "");
     part_says(box, length_print, "get empty", "| 0\n");
     part_says(box, length_print, "get missing",
               "| No such file or directory\n"

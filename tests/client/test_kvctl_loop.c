@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_loop.c - turns, signals, and calls that a signal ends. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"

@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_man.c - the manual page, and completeness of the help. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 /* The page from one text on, and before another; NULL: to its end. */
 static const char *between(const struct box *box, const char *from, const char *to)

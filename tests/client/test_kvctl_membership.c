@@ -2,7 +2,7 @@
  * changed.
  *
  * tests/scenarios/kvctl/045_members.txt has the commands themselves. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include "common/base/err.h"
 

@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_permissions.c - words become rights, and rights a text. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <ctype.h>
 

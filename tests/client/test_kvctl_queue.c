@@ -2,7 +2,7 @@
  *
  * The rest of `kvctl queue` is in tests/scenarios/kvctl/400_queue.txt.
  */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 /* Lists until that has taken less than a second. */
 static void list_with_age(struct box *box, const char *words, uint64_t seconds)

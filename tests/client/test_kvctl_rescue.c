@@ -1,6 +1,6 @@
 /* tests/client/test_kvctl_rescue.c - most disks are lost for good, and the cluster goes
  * on: reports, kvctl's plan, the folders that are left, whole nodes over them. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* tests/client/test_kvctl_restore.c - what a backup's lines come to, and that a cluster
  * which holds something else is noticed: client/kvctl/restore_*.c, import_backup.c. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"

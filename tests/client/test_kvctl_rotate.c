@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_rotate.c - `kvctl cert rotate`: its steps, their files, and
  * what the nodes must have before each. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include "rpc/reply.h"
 
@@ -15,7 +16,7 @@ static void cluster_make(struct box *box)
     run_ok(box, textf("cert create prod %s", fake_server_endpoint(box->server)));
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
         (void)slurp(textf("prod/node1/%s", files[i]), text);
-        file_write(textf("door/%s", files[i]), text);
+        file_create(textf("door/%s", files[i]), text);
     }
     (void)snprintf(auth_dir, sizeof auth_dir, "%s/door", box->directory);
     fake_server_lock(box->server, (struct fake_lock){.dir = auth_dir});
@@ -26,7 +27,7 @@ static void auth_trusts_all(void)
     static char text[OUT_MAX];
 
     (void)slurp("prod/ca.crt", text);
-    file_write("door/ca.crt", text);
+    file_create("door/ca.crt", text);
 }
 
 /* A node tells of the first `count` authorities of prod/ca.crt, of which one signs it,
@@ -64,7 +65,7 @@ static void three_steps_bring_a_new_authority(void **state)
     struct box *box = *state;
 
     cluster_make(box);
-    desk_now_ms += 9000;
+    fake_clock.elapsed_ms += 9000;
     says(box, "cert rotate prod",
          "| step 1 of 3: prod/ca.crt has the old authority and a new one\n"
          "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
@@ -358,7 +359,7 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
         "context.\n"
         "| One whose URL has ?ca=HASH needs ?ca=FILE from now on.\n"
         "| Root comes in again once the nodes have it. Then: kvctl cert rotate prod\n");
-    file_write("prod/url", "kvds://localhost:1\n");
+    file_create("prod/url", "kvds://localhost:1\n");
     says(box, "cert root prod",
          "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
          "cert root prod\n"
@@ -386,7 +387,7 @@ static void the_next_key_is_enough_to_go_on(void **state)
          "| Give each user who has a certificate his new folder.\n"
          "| Then: kvctl cert rotate prod\n");
     assert_int_equal(access("prod/ca.key", F_OK), 0);
-    file_write("prod/ca.key", "no key");
+    file_create("prod/ca.key", "no key");
     says(box, "cert rotate prod",
          "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
          "= 7\n");
@@ -435,7 +436,7 @@ static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
          "+ prod/root/tls.key 600 key 5\n"
          "- prod/ca-next.key\n");
     tree_remove("prod/old");
-    file_write("prod/old", "");
+    file_create("prod/old", "");
     says(box, "cert rotate prod --now",
          "! kvctl: cannot make the folder prod/old/ca.1: Not a directory\n"
          "+ prod/ca-next.key 600 key 8\n"

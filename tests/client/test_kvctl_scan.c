@@ -2,7 +2,7 @@
  *
  * The keys are as long as they may be, and a page ends behind each of them: what it
  * goes on from has one byte more. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/core/scan.h"
 

@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_service.c - `kvctl service`: what join asks and when, and
  * what list and follow say. */
-#include "tests/client/kvctl_stage.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include "rpc/reply.h"
 
@@ -35,7 +36,7 @@ static void key_answer(struct buf *b, const struct rpc_request *q)
     letter =
         join_script.answers[KV_MIN((size_t)heard_count, strlen(join_script.answers))];
     rev = 11 + heard_count++;
-    text_add(&heard, "> %llu: %s %.*s", (unsigned long long)stage_ms,
+    text_add(&heard, "> %llu: %s %.*s", (unsigned long long)fake_clock.elapsed_ms,
              rpc_method_name(q->method), (int)KV_MIN(q->key.len, 20u),
              (const char *)q->key.data);
     if (q->method == RPC_KV_PUT) {
@@ -51,7 +52,7 @@ static void key_answer(struct buf *b, const struct rpc_request *q)
     (void)pthread_mutex_unlock(&heard_lock);
     at.has_swapped = has_if_rev && q->method != RPC_KV_TOUCH;
     at.swapped = letter != 'n';
-    stage_pass(letter == 'u' ? 1000 : 0); /* Else libkv would ask again. */
+    fake_clock.elapsed_ms += letter == 'u' ? 1000 : 0; /* Else libkv would ask again. */
     if (letter != '\0' && strchr("dbfu", letter) != NULL) {
         rpc_error_set(&error,
                       letter == 'd'   ? KV_EDENIED
@@ -78,14 +79,14 @@ static bool join_wait(uint64_t ms)
     if (join_script.signal == 0) {
         return true;
     }
-    if (stage_ms + ms < join_script.signal_ms) {
-        stage_pass(ms);
+    if (fake_clock.elapsed_ms + ms < join_script.signal_ms) {
+        fake_clock.elapsed_ms += ms;
         return false;
     }
     while (join_script.awaits != NULL && access(join_script.awaits, F_OK) != 0) {
         (void)usleep(500);
     }
-    stage_pass(join_script.signal_ms - stage_ms);
+    fake_clock.elapsed_ms += join_script.signal_ms - fake_clock.elapsed_ms;
     signal_self(join_script.signal);
     join_script.signal = 0;
     return false;
@@ -109,8 +110,7 @@ static const char *joined(struct box *box, struct join_script with, const char *
                                                            .says = key_answer,
                                                            .times = FAKE_FOREVER});
     }
-    stage_ms = 0;
-    desk_now_ms = TRANSCRIPT_DATE_MS;
+    fake_clock.elapsed_ms = 0;
     loop_hooks.on_wait = join_wait;
     all = transcript(box,
                      textf("--endpoints %s service join %s",
@@ -291,7 +291,7 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
     struct box *box = *state;
 
     /* The check succeeds in these of its runs, and what it writes is not shown. */
-    file_write(
+    file_create(
         "check",
         "echo >> runs; echo noise; ! read line && case $(wc -l < runs) in 5|8|13) ;; "
         "*) false ;; esac");
@@ -314,7 +314,7 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
         "! kvctl: {svc/web}/a leaves: its check has failed three times\n"
         "! kvctl: {svc/web}/a joins: its check succeeds\n"
         "= signal 2\n");
-    file_write("check", "echo >> runs2; [ $(wc -l < runs2) = 1 ]");
+    file_create("check", "echo >> runs2; [ $(wc -l < runs2) = 1 ]");
     assert_string_equal(
         joined(box, JOIN_SCRIPT("", 6500, SIGINT, true, NULL),
                "web a --ttl 3s --check '. ./check'"),
@@ -511,8 +511,9 @@ static bool follow_wait(uint64_t ms)
         const char *event = *follow_script.events++;
 
         follow_script.lists = lists;
-        follow_script.listed_ms = stage_ms;
-        text_add(&follow_script.times, " %llu", (unsigned long long)stage_ms);
+        follow_script.listed_ms = fake_clock.elapsed_ms;
+        text_add(&follow_script.times, " %llu",
+                 (unsigned long long)fake_clock.elapsed_ms);
         if (event[0] == '!') {
             signal_self(SIGTERM);
         } else if (event[0] == '?') {
@@ -526,10 +527,10 @@ static bool follow_wait(uint64_t ms)
         }
     }
     if (follow_script.listed_ms == UINT64_MAX ||
-        stage_ms >= follow_script.listed_ms + 200) {
+        fake_clock.elapsed_ms >= follow_script.listed_ms + 200) {
         return true;
     }
-    stage_pass(50);
+    fake_clock.elapsed_ms += 50;
     (void)usleep(1000);
     return false;
 }
@@ -544,7 +545,7 @@ static const char *followed(struct box *box, const char *const *events,
     follow_script.lists = fake_server_requests(box->server, RPC_KV_RANGE);
     follow_script.listed_ms = UINT64_MAX;
     text_clear(&follow_script.times);
-    stage_ms = 0;
+    fake_clock.elapsed_ms = 0;
     loop_hooks.on_wait = follow_wait;
     all = transcript(box,
                      textf("--endpoints %s service follow web %s",

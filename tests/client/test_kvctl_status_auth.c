@@ -1,6 +1,7 @@
 /* tests/client/test_kvctl_status_auth.c - what `status` says of contexts, doors and
  * certificates. */
-#include "tests/client/kvctl_desk.h"
+#include "tests/lib/kvctl_fixture.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include "client/kvctl/cluster/status_auth.h"
 #include "client/kvctl/core/call.h"
@@ -160,7 +161,7 @@ static void the_head_names_the_context_and_the_user(void **state)
     struct box *box = *state;
     const char *node = fake_server_endpoint(box->server);
 
-    file_write("config/kvctl/plain/url", node);
+    file_create("config/kvctl/plain/url", node);
     part_says(box, head, textf("status --endpoints %s", node), "| {}\n");
     part_says(box, head, "status --context plain",
               "| context plain\n"

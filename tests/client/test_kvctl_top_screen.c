@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_top_screen.c - `kvctl top` on a terminal of its own. */
-#include "tests/client/kvctl_box.h"
+#include "tests/lib/kvctl_fixture.h"
 
 #include <sys/ioctl.h>
 

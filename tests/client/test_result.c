@@ -1,6 +1,6 @@
 /* tests/client/test_result.c - results: what each request fills in, and copies. */
 #include "common/base/arena.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 /* A blocking client of a fake server. */
 struct pair {

@@ -1,6 +1,6 @@
 /* tests/client/test_result_copy.c - what operators are told, and that a copy shares
  * nothing with its result, however memory fails. */
-#include "tests/client/stage.h"
+#include "tests/lib/client_fixture.h"
 
 static const struct kv_result *kept;
 

@@ -3,8 +3,8 @@
  *
  * The server says more at once than any store would, so no field is 0 by chance. */
 #include "common/base/arena.h"
-#include "tests/client/probe.h"
-#include "tests/client/result_text.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_text.h"
 
 #define BYTES(text) kv_bytes(text, sizeof(text) - 1)
 

@@ -1,5 +1,5 @@
 /* tests/client/test_retry.c - pauses before retries, as the client logs them. */
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 #include <stdlib.h>
 

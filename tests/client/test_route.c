@@ -1,6 +1,7 @@
 /* tests/client/test_route.c - routing: the map by epoch, leaders, hints, fallbacks. */
 #include "client/client.h"
-#include "tests/client/route_cluster.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_cluster.h"
 #include "tests/client/twice.h"
 
 #include <netinet/in.h>

@@ -1,5 +1,6 @@
 /* tests/client/test_route_choice.c - which node is asked, of several that could be. */
-#include "tests/client/route_cluster.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_cluster.h"
 
 /* Group 1 is led by this node, as all others are. */
 static void all_led_by(struct cluster *c, uint32_t leader)

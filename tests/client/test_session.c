@@ -2,7 +2,7 @@
  * tokens of sessions say. */
 #include "common/base/arena.h"
 #include "rpc/token.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 #include "tests/client/twice.h"
 
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, setup, rig_teardown)

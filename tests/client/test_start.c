@@ -1,6 +1,6 @@
 /* tests/client/test_start.c - what kv_start() and kv_wait() refuse, and waiting. */
 #include "rpc/limits.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 static char big[1024 * 1024 + 1];
 

@@ -1,6 +1,6 @@
 /* tests/client/test_start_steps.c - what a client is made from, what it refuses, sends
  * and says of failures, word for word. */
-#include "tests/client/stage.h"
+#include "tests/lib/client_fixture.h"
 
 #include "rpc/waits.h"
 

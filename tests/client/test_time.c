@@ -2,7 +2,7 @@
  *
  * The Makefile puts the functions below between the client, with the fake servers, and
  * libuv. Only least times are checked: a busy machine adds to each. */
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 enum {
     SPEED = 20,

@@ -3,7 +3,7 @@
 #include "common/base/arena.h"
 #include "rpc/limits.h"
 #include "rpc/token.h"
-#include "tests/client/probe.h"
+#include "tests/lib/fake_server_fixture.h"
 
 static char big[1024 * 1024 + 1];
 

@@ -2,8 +2,8 @@
 #include "common/base/arena.h"
 #include "rpc/event.h"
 #include "rpc/token.h"
-#include "tests/client/probe.h"
-#include "tests/client/result_text.h"
+#include "tests/lib/fake_server_fixture.h"
+#include "tests/lib/fake_server_fixture_text.h"
 #include "tests/client/twice.h"
 
 enum {

@@ -1,6 +1,6 @@
 /* tests/client/test_watch_steps.c - watches, request by request and to the ms. */
 #include "client/watch_parts.h"
-#include "tests/client/stage_map.h"
+#include "tests/lib/client_fixture.h"
 
 #define ALL    NODE1 "," NODE2 "," NODE3
 #define CLOSED "CLOSED \"CLOSED: the client was closed\""

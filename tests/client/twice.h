@@ -1,13 +1,10 @@
-/* tests/client/twice.h - everything that can go wrong goes wrong twice.
+/* tests/client/twice.h - enumerates all ordered pairs of failures.
  *
- * What a failure leaves behind must not change how the next one ends. So they happen to
- * one object in an order in which each follows each other one, and itself:
+ * State left by one failure must not affect the next. This sequence applies failures to
+ * one object so that each follows every other one, and itself:
  *
  *   for (uint32_t i = 0; i < twice_steps(count); i++) {
- *       failures[twice_step(count, i)].happen(object);
- *
- * Threads:  any.
- */
+ *       failures[twice_step(count, i)].happen(object); */
 #ifndef KV_TESTS_CLIENT_TWICE_H
 #define KV_TESTS_CLIENT_TWICE_H
 
@@ -15,13 +12,13 @@
 
 #include "common/base/check.h"
 
-/* How long the order is: a step for each pair, and the first one's beginning. */
+/* Returns the length of the sequence. */
 static inline uint32_t twice_steps(uint32_t count)
 {
     return count * count + 1;
 }
 
-/* The i-th step, a number below `count`: 0, 0 1, 0 2, ... 1, 1 2, 1 3, ... 0. */
+/* Returns element i of the sequence 0, 0 1, 0 2, ... 1, 1 2, 1 3, ... 0. */
 static inline uint32_t twice_step(uint32_t count, uint32_t i)
 {
     KV_ASSERT(i < twice_steps(count));

@@ -1,38 +1,10 @@
-/* tests/client/locked.h - three fake nodes with certificates and one user.
- *
- * Threads:  the test's.
- */
-#ifndef KV_TESTS_CLIENT_LOCKED_H
-#define KV_TESTS_CLIENT_LOCKED_H
+/* tests/lib/fake_server_fixture_tls.c - a client of three servers with TLS. */
+#include "tests/lib/fake_server_fixture_tls.h"
 
 #include <ftw.h>
-#include <stdlib.h>
 #include <time.h>
 
-#include "common/base/arena.h"
-#include "tests/client/probe.h"
-#include "common/tls/make.h"
-
-#define LOCKED_SECRET "kvd_hush"
-
-enum {
-    LOCKED_NODES = 3,
-    LOCKED_PATH_BYTES = 256,
-};
-
-/* Below `dir` are two clusters with authorities of their own: prod/ and other/. */
-struct locked {
-    struct rig rig;
-    struct fake_server *servers[LOCKED_NODES];
-    char dir[64];
-    char paths[32][LOCKED_PATH_BYTES];
-    uint32_t paths_count;
-    char url[1024];
-    char log[16 * 1024];
-};
-
-/* The name of a file below the folder; it lives as long as the test. */
-static inline const char *locked_path(struct locked *l, const char *name)
+const char *locked_path(struct locked *l, const char *name)
 {
     char path[LOCKED_PATH_BYTES];
 
@@ -41,9 +13,7 @@ static inline const char *locked_path(struct locked *l, const char *name)
     return memcpy(l->paths[l->paths_count++], path, sizeof path);
 }
 
-/* Node i + 1 shows its certificate of that cluster, and knows shop by this secret. */
-static inline void locked_lock(struct locked *l, uint32_t i, const char *cluster,
-                               const char *secret)
+void locked_lock(struct locked *l, uint32_t i, const char *cluster, const char *secret)
 {
     char name[32];
 
@@ -52,7 +22,7 @@ static inline void locked_lock(struct locked *l, uint32_t i, const char *cluster
                      (struct fake_lock){locked_path(l, name), "shop", secret});
 }
 
-static inline void locked_on_log(void *ctx, enum kv_log_level level, const char *line)
+static void locked_on_log(void *ctx, enum kv_log_level level, const char *line)
 {
     struct locked *l = ctx;
     size_t used = strlen(l->log);
@@ -62,9 +32,8 @@ static inline void locked_on_log(void *ctx, enum kv_log_level level, const char 
     (void)snprintf(l->log + used, sizeof l->log - used, "%s\n", line);
 }
 
-/* For the first `count` nodes. login: "shop:secret@" or "". ca: NULL is prod's file. */
-static inline struct kv_options locked_options(struct locked *l, const char *login,
-                                               uint32_t count, const char *ca)
+struct kv_options locked_options(struct locked *l, const char *login, uint32_t count,
+                                 const char *ca)
 {
     struct kv_options options = rig_options(&l->rig);
     int used = snprintf(l->url, sizeof l->url, "kvds://%s", login);
@@ -76,21 +45,21 @@ static inline struct kv_options locked_options(struct locked *l, const char *log
     (void)snprintf(l->url + used, sizeof l->url - (size_t)used, "/?ca=%s%s",
                    ca != NULL ? ca : l->dir, ca != NULL ? "" : "/prod/ca.crt");
     options.endpoints = l->url;
-    options.deadline_ms = PROBE_WAIT_MS * 2; /* What waits for it fails the test. */
+    options.deadline_ms = PROBE_WAIT_MS * 2; /* Waiting this long fails the test. */
     options.connect_ms = PROBE_WAIT_MS;
     options.log = locked_on_log;
     options.log_ctx = l;
     return options;
 }
 
-static inline void locked_client(struct locked *l, const char *login, uint32_t count)
+void locked_client(struct locked *l, const char *login, uint32_t count)
 {
     struct kv_options options = locked_options(l, login, count, NULL);
 
     rig_client(&l->rig, &options);
 }
 
-static inline int locked_setup(void **state)
+int locked_setup(void **state)
 {
     static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     static const char *const clusters[] = {"prod", "other"};
@@ -119,8 +88,8 @@ static inline int locked_setup(void **state)
     return 0;
 }
 
-static inline int locked_remove(const char *path, const struct stat *st, int flag,
-                                struct FTW *at)
+static int locked_remove(const char *path, const struct stat *st, int flag,
+                         struct FTW *at)
 {
     (void)st;
     (void)flag;
@@ -128,7 +97,7 @@ static inline int locked_remove(const char *path, const struct stat *st, int fla
     return remove(path);
 }
 
-static inline int locked_teardown(void **state)
+int locked_teardown(void **state)
 {
     struct locked *l = *state;
 
@@ -141,8 +110,7 @@ static inline int locked_teardown(void **state)
     return nftw(l->dir, locked_remove, 8, FTW_DEPTH | FTW_PHYS);
 }
 
-/* A put ends with this error, unsent, and its text has these words. */
-static inline void locked_assert_fails(struct locked *l, int error, const char *words)
+void locked_assert_fails(struct locked *l, int error, const char *words)
 {
     struct probe p = rig_call(&l->rig, put_request());
 
@@ -153,8 +121,3 @@ static inline void locked_assert_fails(struct locked *l, int error, const char *
     assert_int_equal(p.sendings, 0);
     assert_null(strstr(p.text, "hush"));
 }
-
-#define LOCKED(test) \
-    cmocka_unit_test_setup_teardown(test, locked_setup, locked_teardown)
-
-#endif

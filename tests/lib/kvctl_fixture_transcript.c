@@ -1,33 +1,11 @@
-/* tests/client/kvctl_desk.h - all that comes of a run of kvctl, as one text.
- *
- *   | hello             a line of stdout
- *   ! kvctl: ...        a line of stderr
- *   + prod/url 644 ...  a file that is new or has changed: its mode, and what it holds
- *   - prod/url          one that has gone
- *   = 2                 the status, unless it is 0; "= signal 2": it ends by that one
- *
- * Keys, certificates and authorities are numbered as they are first seen. The box's
- * folder reads BOX, the port of its server PORT1. A program that includes this has a
- * calendar that stands still, and its raise() only takes a note.
- *
- * Threads:  the test's.
- */
-#ifndef KV_TESTS_CLIENT_KVCTL_DESK_H
-#define KV_TESTS_CLIENT_KVCTL_DESK_H
-
-#include "tests/client/kvctl_box.h"
+/* tests/lib/kvctl_fixture_transcript.c - records the effects of a kvctl run. */
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include <dirent.h>
 #include <ftw.h>
-#include <stdatomic.h>
 #include <stdio_ext.h>
-#include <sys/syscall.h>
 
-#include "client/kvctl/core/context.h"
-#include "client/kvctl/core/loop.h"
-#include "common/tls/make.h"
-
-#define TRANSCRIPT_DATE_MS UINT64_C(1900000000000) /* 2030-03-17 17:46:40 */
+bool transcript_has_files;
 
 enum {
     FILES_MAX = 512,
@@ -35,17 +13,12 @@ enum {
     PEM_BYTES = 4096,
 };
 
-struct text {
-    char bytes[OUT_MAX];
-    size_t len;
-};
-
 struct file_list {
     char lines[FILES_MAX][LINE_BYTES];
     size_t count;
 };
 
-/* What was seen of PEM files, and of authorities. */
+/* The PEM files and CAs seen so far. */
 struct pem_table {
     char pem[FILES_MAX][PEM_BYTES];
     char label[FILES_MAX][LINE_BYTES / 2];
@@ -54,46 +27,10 @@ struct pem_table {
 };
 
 static struct pem_table pems;
-static _Atomic uint64_t desk_now_ms = TRANSCRIPT_DATE_MS;
-static int desk_raised;
-static bool transcript_has_files;
-
-/* ---- in front of the system ---- */
-
-int desk_clock_gettime(clockid_t clock, struct timespec *out) __asm__("clock_gettime");
-int desk_clock_gettime(clockid_t clock, struct timespec *out)
-{
-    uint64_t ms = desk_now_ms;
-
-    if (clock != CLOCK_REALTIME) {
-        return (int)syscall(SYS_clock_gettime, clock, out);
-    }
-    *out = (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
-    return 0;
-}
-
-time_t desk_time(time_t *out) __asm__("time");
-time_t desk_time(time_t *out)
-{
-    time_t now = (time_t)(desk_now_ms / 1000);
-
-    if (out != NULL) {
-        *out = now;
-    }
-    return now;
-}
-
-int desk_raise(int number) __asm__("raise");
-int desk_raise(int number)
-{
-    desk_raised = number;
-    return 0;
-}
 
 /* ---- texts ---- */
 
-static inline void text_add(struct text *t, const char *format, ...) KV_PRINTF(2, 3);
-static inline void text_add(struct text *t, const char *format, ...)
+void text_add(struct text *t, const char *format, ...)
 {
     va_list args;
 
@@ -103,15 +40,13 @@ static inline void text_add(struct text *t, const char *format, ...)
     KV_ASSERT(t->len < OUT_MAX);
 }
 
-static inline void text_clear(struct text *t)
+void text_clear(struct text *t)
 {
     t->len = 0;
     t->bytes[0] = '\0';
 }
 
-/* printf into one of a few buffers that are used in turn. */
-static inline char *textf(const char *format, ...) KV_PRINTF(1, 2);
-static inline char *textf(const char *format, ...)
+char *textf(const char *format, ...)
 {
     static char texts[16][OWN_MAX];
     static size_t next;
@@ -124,12 +59,12 @@ static inline char *textf(const char *format, ...)
     return out;
 }
 
-static inline const char *repeated(char c, size_t count)
+const char *repeated(char c, size_t count)
 {
     return memset(textf("%*s", (int)count, ""), c, count);
 }
 
-static inline void text_replace(struct text *t, const char *from, const char *to)
+void text_replace(struct text *t, const char *from, const char *to)
 {
     for (char *at = t->bytes; (at = strstr(at, from)) != NULL; at += strlen(to)) {
         t->len = t->len - strlen(from) + strlen(to);
@@ -139,8 +74,8 @@ static inline void text_replace(struct text *t, const char *from, const char *to
     }
 }
 
-/* Each line behind a mark; a \ stands where the last newline is missing. */
-static inline void text_lines(struct text *t, char mark, const char *lines)
+/* Prefixes each line with `mark`. A backslash marks a missing final newline. */
+static void text_lines(struct text *t, char mark, const char *lines)
 {
     while (*lines != '\0') {
         int len = (int)strcspn(lines, "\n");
@@ -153,8 +88,7 @@ static inline void text_lines(struct text *t, char mark, const char *lines)
 
 /* ---- files ---- */
 
-/* Makes the folders above it, too. */
-static inline void file_write(const char *path, const char *text)
+void file_create(const char *path, const char *text)
 {
     FILE *file;
 
@@ -167,19 +101,19 @@ static inline void file_write(const char *path, const char *text)
     assert_int_equal(fclose(file), 0);
 }
 
-static inline int entry_remove(const char *path, const struct stat *st, int kind,
-                               struct FTW *at)
+static int entry_remove(const char *path, const struct stat *st, int kind,
+                        struct FTW *at)
 {
     (void)st, (void)kind, (void)at;
     return strcmp(path, ".") == 0 ? 0 : remove(path);
 }
 
-static inline void tree_remove(const char *path)
+void tree_remove(const char *path)
 {
     assert_int_equal(nftw(path, entry_remove, 8, FTW_DEPTH | FTW_PHYS), 0);
 }
 
-static inline uint32_t ca_number(const uint8_t *hash)
+static uint32_t ca_number(const uint8_t *hash)
 {
     struct pem_table *s = &pems;
     uint32_t i = 0;
@@ -192,7 +126,7 @@ static inline uint32_t ca_number(const uint8_t *hash)
     return i + 1;
 }
 
-static inline const char *pem_describe(const char *dir, const char *name)
+static const char *pem_describe(const char *dir, const char *name)
 {
     char why[TLS_WHY_BYTES], uri[TLS_URI_BYTES];
     const char *label = "authority";
@@ -217,8 +151,8 @@ static inline const char *pem_describe(const char *dir, const char *name)
     return label;
 }
 
-/* What a file holds, in a line. */
-static inline const char *file_describe(const char *dir, const char *name)
+/* Summarizes a file in one line. */
+static const char *file_describe(const char *dir, const char *name)
 {
     static struct text t;
     struct pem_table *s = &pems;
@@ -243,7 +177,7 @@ static inline const char *file_describe(const char *dir, const char *name)
     return s->label[s->count++];
 }
 
-static inline void file_list_read(const char *dir, struct file_list *out)
+static void file_list_read(const char *dir, struct file_list *out)
 {
     struct dirent **names;
     int count = scandir(dir, &names, NULL, alphasort);
@@ -271,9 +205,9 @@ static inline void file_list_read(const char *dir, struct file_list *out)
     }
 }
 
-/* Adds the lines of `a` that `b` has not; with '-' only paths count. */
-static inline void file_list_diff(const struct file_list *a, const struct file_list *b,
-                                  char mark, struct text *out)
+/* Appends the lines of `a` that are not in `b`. For '-', compares only paths. */
+static void file_list_diff(const struct file_list *a, const struct file_list *b,
+                           char mark, struct text *out)
 {
     for (size_t i = 0; i < a->count; i++) {
         size_t len = strcspn(a->lines[i], mark == '-' ? " " : "");
@@ -290,10 +224,7 @@ static inline void file_list_diff(const struct file_list *a, const struct file_l
 
 /* ---- runs ---- */
 
-/* Instead of the command that the words name. */
-typedef int part_fn(struct ctl *ctl);
-
-static inline int run_part(struct box *box, const char *words, part_fn *part)
+int run_part(struct box *box, const char *words, part_fn *part)
 {
     char *argv[64] = {(char *)"kvctl"}, *rest = textf("%s", words), line[OWN_MAX];
     struct ctl ctl = {0};
@@ -303,37 +234,22 @@ static inline int run_part(struct box *box, const char *words, part_fn *part)
     while ((argv[argc] = word_next(&rest)) != NULL) {
         argc++;
     }
-    file_write("in", textf("%.*s", (int)box->in_len, box->in));
-    (void)fflush(NULL);
-    for (int i = 0; i < 3; i++) {
-        int file = open(i == 0   ? "in"
-                        : i == 1 ? "out"
-                                 : "err",
-                        i == 0 ? O_RDONLY : O_WRONLY | O_CREAT | O_TRUNC, 0600);
-
-        before[i] = fcntl(i, F_DUPFD_CLOEXEC, 3);
-        (void)dup2(file, i);
-        (void)close(file);
-    }
+    file_create("in", textf("%.*s", (int)box->in_len, box->in));
+    streams_redirect("in", before);
     arena_init(&ctl.arena, 16 * 1024, 0);
     status = ctl_args_parse(&ctl, argc, argv);
     status = status != CTL_OK ? status : part(&ctl);
     kv_free(ctl.client);
     ctl_loop_close(&ctl);
     arena_close(&ctl.arena);
-    desk_raised = ctl.ended_by != 0 ? ctl.ended_by : desk_raised;
-    (void)fflush(NULL);
-    for (int i = 0; i < 3; i++) {
-        (void)dup2(before[i], i);
-        (void)close(before[i]);
-    }
+    fake_os.raised = ctl.ended_by != 0 ? ctl.ended_by : fake_os.raised;
+    streams_restore(before);
     box->out_len = slurp("out", box->out);
     (void)slurp("err", box->err);
     return status;
 }
 
-/* Runs a part of kvctl with these words; NULL: all of it. */
-static inline struct text *transcript(struct box *box, const char *words, part_fn *part)
+struct text *transcript(struct box *box, const char *words, part_fn *part)
 {
     static struct file_list before, after;
     static struct text t;
@@ -342,7 +258,7 @@ static inline struct text *transcript(struct box *box, const char *words, part_f
 
     (void)snprintf(line, sizeof line, "%s", words);
     before.count = after.count = 0;
-    desk_raised = 0;
+    fake_os.raised = 0;
     if (transcript_has_files) {
         file_list_read(".", &before);
     }
@@ -358,8 +274,8 @@ static inline struct text *transcript(struct box *box, const char *words, part_f
     text_lines(&t, '!', box->err);
     file_list_diff(&after, &before, '+', &t);
     file_list_diff(&before, &after, '-', &t);
-    if (desk_raised != 0) {
-        text_add(&t, "= signal %d\n", desk_raised);
+    if (fake_os.raised != 0) {
+        text_add(&t, "= signal %d\n", fake_os.raised);
     } else if (status != 0) {
         text_add(&t, "= %d\n", status);
     }
@@ -368,57 +284,89 @@ static inline struct text *transcript(struct box *box, const char *words, part_f
     return &t;
 }
 
-#define says(box, words, all) \
-    assert_string_equal(transcript(box, words, NULL)->bytes, all)
-#define part_says(box, part, words, all) \
-    assert_string_equal(transcript(box, words, part)->bytes, all)
-
-/* For what a test needs before it begins. */
-static inline void run_ok(struct box *box, const char *words)
+void run_ok(struct box *box, const char *words)
 {
     assert_int_equal(run(box, words), 0);
 }
 
-/* The stdin of the next run. */
-static inline void stdin_set(struct box *box, const char *text)
+void stdin_set(struct box *box, const char *text)
 {
     box->in_len = (size_t)snprintf(box->in, sizeof box->in, "%s", text);
 }
 
-/* NULL: it is removed. */
-static inline void variable_set(const char *name, const char *value)
+void variable_set(const char *name, const char *value)
 {
     assert_int_equal(value == NULL ? unsetenv(name) : setenv(name, value, 1), 0);
 }
 
-static inline int transcript_setup(void **state)
+int transcript_setup(void **state)
 {
     struct box *box;
 
     (void)box_setup(state);
     box = *state;
-    assert_non_null(getcwd(box->directory, sizeof box->directory)); /* Without links. */
+    /* Resolves symlinks. */
+    assert_non_null(getcwd(box->directory, sizeof box->directory));
     box->without_endpoints = true;
     box->runs_here = true;
     pems.count = pems.keys = 0;
     pems.certificates = pems.authorities = 0;
-    desk_now_ms = TRANSCRIPT_DATE_MS;
+    fake_clock.date_ms = TRANSCRIPT_DATE_MS;
+    fake_clock.elapsed_ms = 0;
+    fake_os.traps_raise = true;
     transcript_has_files = true;
     (void)umask(022);
     variable_set("XDG_CONFIG_HOME", textf("%s/config", box->directory));
     variable_set("HOME", textf("%s/home", box->directory));
-    variable_set("KVD_CONF", NULL);
-    variable_set("KVCTL_FENCE", NULL);
+    variable_set("KV_TEST_DATE_MS",
+                 textf("%llu", (unsigned long long)TRANSCRIPT_DATE_MS));
     return 0;
 }
 
-static inline int transcript_teardown(void **state)
+int transcript_teardown(void **state)
 {
     tree_remove(".");
     return box_teardown(state);
 }
 
-#define WITH_TRANSCRIPT(test) \
-    cmocka_unit_test_setup_teardown(test, transcript_setup, transcript_teardown)
+void signal_self(int number)
+{
+    assert_int_equal(pthread_kill(pthread_self(), number), 0);
+}
 
-#endif
+bool child_await(void)
+{
+    siginfo_t info;
+    int rc;
+
+    do {
+        rc = waitid(P_ALL, 0, &info, WEXITED | WNOWAIT);
+    } while (rc != 0 && errno == EINTR);
+    return rc == 0;
+}
+
+int run_hooked(struct ctl *ctl)
+{
+    int status;
+
+    loop_hooks.ctl = ctl;
+    status = ctl->command->run(ctl);
+    loop_hooks.ctl = NULL;
+    return status;
+}
+
+int frozen_setup(void **state)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(signals); i++) {
+        signal_set(signals[i], SIG_DFL);
+    }
+    signal_set(SIGPIPE, SIG_IGN); /* As kvctl does. */
+    (void)alarm(RUN_SECONDS_MAX); /* Nothing else times out on a frozen clock. */
+    loop_hooks = (struct loop_hooks){0};
+    fake_clock.is_frozen = true;
+    (void)transcript_setup(state);
+    transcript_has_files = false;
+    return 0;
+}

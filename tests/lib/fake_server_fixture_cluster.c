@@ -1,30 +1,7 @@
-/* tests/client/route_cluster.h - three nodes that know each other, and a client that
- * routes.
- *
- * Threads:  the test's.
- */
-#ifndef KV_TESTS_CLIENT_ROUTE_CLUSTER_H
-#define KV_TESTS_CLIENT_ROUTE_CLUSTER_H
+/* tests/lib/fake_server_fixture_cluster.c - a routing client of three servers. */
+#include "tests/lib/fake_server_fixture_cluster.h"
 
-#include "common/base/arena.h"
-#include "tests/client/probe.h"
-
-enum {
-    NODES = 3,
-    GROUPS = 4,
-};
-
-/* Three nodes that know each other, and a client that routes. */
-struct cluster {
-    struct rig rig;
-    struct fake_server *servers[NODES];
-    struct map *map;
-    uint32_t leaders[GROUPS];
-    char endpoints[128];
-};
-
-/* Tells all nodes who leads which group: node i % NODES + 1 leads groups[i]. */
-static inline void cluster_tell(struct cluster *c, uint64_t epoch, uint32_t shift)
+void cluster_tell(struct cluster *c, uint64_t epoch, uint32_t shift)
 {
     kv_mem_free(c->map);
     c->map = fake_server_map(c->servers, NODES, GROUPS, epoch);
@@ -38,7 +15,7 @@ static inline void cluster_tell(struct cluster *c, uint64_t epoch, uint32_t shif
     }
 }
 
-static inline struct kv_options cluster_options(struct cluster *c)
+struct kv_options cluster_options(struct cluster *c)
 {
     struct kv_options options = rig_options(&c->rig);
 
@@ -47,7 +24,7 @@ static inline struct kv_options cluster_options(struct cluster *c)
     return options;
 }
 
-static inline int cluster_setup(void **state)
+int cluster_setup(void **state)
 {
     static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     static struct cluster clusters[1];
@@ -71,7 +48,7 @@ static inline int cluster_setup(void **state)
     return 0;
 }
 
-static inline int cluster_teardown(void **state)
+int cluster_teardown(void **state)
 {
     struct cluster *c = *state;
 
@@ -84,11 +61,7 @@ static inline int cluster_teardown(void **state)
     return 0;
 }
 
-#define WITH_CLUSTER(test) \
-    cmocka_unit_test_setup_teardown(test, cluster_setup, cluster_teardown)
-
-/* Runs the loop until the client has a map of that epoch. */
-static inline void wait_for_map(struct cluster *c, uint64_t epoch)
+void wait_for_map(struct cluster *c, uint64_t epoch)
 {
     for (int i = 0; i < 5000 && kv_map_epoch(c->rig.client) < epoch; i++) {
         (void)uv_run(&c->rig.loop, UV_RUN_NOWAIT);
@@ -97,18 +70,17 @@ static inline void wait_for_map(struct cluster *c, uint64_t epoch)
     assert_int_equal(kv_map_epoch(c->rig.client), epoch);
 }
 
-/* The node that ought to get requests for a key. */
-static inline uint32_t leader_of(const struct cluster *c, const char *key)
+uint32_t leader_of(const struct cluster *c, const char *key)
 {
     return c->leaders[map_group_for_key(c->map, kv_bytes_str(key)) - 1];
 }
 
-static const char *endpoint_of(const struct cluster *c, uint32_t node)
+const char *endpoint_of(const struct cluster *c, uint32_t node)
 {
     return fake_server_endpoint(c->servers[node - 1]);
 }
 
-static inline uint32_t maps_asked(struct cluster *c)
+uint32_t maps_asked(struct cluster *c)
 {
     uint32_t count = 0;
 
@@ -120,8 +92,7 @@ static inline uint32_t maps_asked(struct cluster *c)
     return count;
 }
 
-/* Runs until the leader of each group is connected: no call waits for that. */
-static inline void wait_for_leaders(struct cluster *c)
+void wait_for_leaders(struct cluster *c)
 {
     char key[16];
 
@@ -137,5 +108,3 @@ static inline void wait_for_leaders(struct cluster *c)
                  tries++ < 1000);
     }
 }
-
-#endif

@@ -1,65 +1,9 @@
-/* tests/client/kvctl_box.h - kvctl run as its users do, against a fake server.
- *
- * The program runs itself as kvctl (argv[1] "kvctl"), so that nothing else has to be
- * built, and talks to fake servers in this process.
- *
- * Threads:  the test's.
- */
-#ifndef KV_TESTS_CLIENT_KVCTL_BOX_H
-#define KV_TESTS_CLIENT_KVCTL_BOX_H
+/* tests/lib/kvctl_fixture.c - runs kvctl and captures its output. */
+#include "tests/lib/kvctl_fixture.h"
 
-#include <fcntl.h>
-#include <spawn.h>
-#include <stdlib.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
-#include <sys/wait.h>
-#include <termios.h>
-#include <unistd.h>
 
-#include <jansson.h>
-
-#include "client/kvctl/core/out.h"
-#include "client/kvctl/kvctl.h"
-#include "common/base/arena.h"
-#include "tests/client/probe.h"
-
-extern char **environ;
-
-enum {
-    ARGS_MAX = 1100,
-    OUT_MAX = 64 * 1024,
-    OWN_MAX = 4096,
-    RUN_SECONDS_MAX = 120, /* A run of kvctl that takes longer hangs. */
-};
-
-/* A server, a folder of its own, and what the last run said. */
-struct box {
-    struct fake_server *server;
-    char directory[256];
-    char config[300]; /* Below it, instead of ~/.config. */
-    char in[OUT_MAX];
-    size_t in_len;
-    char out[OUT_MAX]; /* stdout, with a NUL behind. */
-    size_t out_len;
-    char err[OUT_MAX];
-    bool without_endpoints;
-    /* How it is run: */
-    bool runs_here;          /* In this process: nothing of what stands below is set. */
-    const char *program;     /* A copy of it; NULL: this one. */
-    const char *stdout_path; /* NULL: into `out`. */
-    size_t file_bytes_max;   /* Its files have no more room; 0: they do. */
-    int closed;              /* A stream's number and one; 0: none is closed. */
-    bool on_terminal;        /* stdout and stderr, which both go to `out`. */
-    bool on_broken_pipe;     /* Nobody reads stdout. */
-    const char *stdin_path;  /* NULL: `in`. */
-    int signal;              /* That it gets; 0: none. */
-    bool signals_again;      /* Until it ends. */
-    enum rpc_method signal_at;
-    uint32_t signal_after; /* So many of these requests. */
-};
-
-static inline size_t slurp(const char *path, char *out)
+size_t slurp(const char *path, char *out)
 {
     FILE *file = fopen(path, "re");
     size_t len;
@@ -71,9 +15,7 @@ static inline size_t slurp(const char *path, char *out)
     return len;
 }
 
-/* Cuts the next word off, which spaces end; between '' it may have some, or be empty.
- * NULL: there is none. */
-static inline char *word_next(char **rest)
+char *word_next(char **rest)
 {
     char *word = *rest + strspn(*rest, " ");
     char *to = word;
@@ -95,8 +37,7 @@ static inline char *word_next(char **rest)
     return word;
 }
 
-/* Both standard streams of a run on one terminal. */
-static inline int terminal_open(char *out_name, size_t room)
+int terminal_open(char *out_name, size_t room)
 {
     int master = posix_openpt(O_RDWR | O_NOCTTY | O_CLOEXEC);
     struct termios how;
@@ -104,14 +45,14 @@ static inline int terminal_open(char *out_name, size_t room)
     assert_true(master >= 0 && grantpt(master) == 0 && unlockpt(master) == 0);
     assert_int_equal(ptsname_r(master, out_name, room), 0);
     assert_int_equal(tcgetattr(master, &how), 0);
-    how.c_oflag &= ~(tcflag_t)OPOST; /* Line ends as they are written. */
+    how.c_oflag &= ~(tcflag_t)OPOST; /* Do not translate newlines. */
     assert_int_equal(tcsetattr(master, TCSANOW, &how), 0);
     return master;
 }
 
-/* Where the three streams of a run lead. */
-static inline void streams_set(const struct box *box, const char *terminal,
-                               posix_spawn_file_actions_t *actions)
+/* Sets up the child's standard streams. */
+static void streams_set(const struct box *box, const char *terminal,
+                        posix_spawn_file_actions_t *actions)
 {
     const char *out = terminal[0] != '\0'        ? terminal
                       : box->stdout_path != NULL ? box->stdout_path
@@ -129,10 +70,9 @@ static inline void streams_set(const struct box *box, const char *terminal,
     }
 }
 
-/* Waits for its end; sends the box's signal once the server has got the requests that
- * it comes behind, and `before` earlier ones. Returns its status, -N if signal N ended
- * it. */
-static inline int run_wait(const struct box *box, pid_t pid, uint32_t before)
+/* Waits for the child and returns its status as run() does. Sends box->signal once the
+ * server has received `before` + signal_after requests. */
+static int run_wait(const struct box *box, pid_t pid, uint32_t before)
 {
     int status = -1;
     bool is_sent = box->signal == 0;
@@ -148,16 +88,14 @@ static inline int run_wait(const struct box *box, pid_t pid, uint32_t before)
     return WIFSIGNALED(status) ? -WTERMSIG(status) : WEXITSTATUS(status);
 }
 
-/* SIG_IGN or SIG_DFL here, and in the programs that are started. */
-static inline void signal_set(int number, void (*handler)(int))
+void signal_set(int number, void (*handler)(int))
 {
     const struct sigaction action = {.sa_handler = handler};
 
     assert_int_equal(sigaction(number, &action, NULL), 0);
 }
 
-/* Files that kvctl writes end there, as on a full disk. */
-static inline void files_limit(size_t bytes)
+void files_limit(size_t bytes)
 {
     struct rlimit limit;
 
@@ -167,37 +105,43 @@ static inline void files_limit(size_t bytes)
     assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
 }
 
-/* Runs kvctl in this process, which is much quicker. */
-static inline int run_here(const struct box *box, int argc, char **argv)
+void streams_redirect(const char *stdin_path, int out_saved[3])
 {
-    const char *const paths[] = {box->stdin_path != NULL ? box->stdin_path : "in",
-                                 "out", "err"};
-    int before[3];
-    int status;
+    const char *const paths[] = {stdin_path, "out", "err"};
 
     (void)fflush(NULL);
     for (int i = 0; i < 3; i++) {
         int file =
             open(paths[i], i == 0 ? O_RDONLY : O_WRONLY | O_CREAT | O_TRUNC, 0600);
 
-        before[i] = fcntl(i, F_DUPFD_CLOEXEC, 3);
-        assert_true(file >= 0 && before[i] >= 0);
+        out_saved[i] = fcntl(i, F_DUPFD_CLOEXEC, 3);
+        assert_true(file >= 0 && out_saved[i] >= 0);
         (void)dup2(file, i);
         (void)close(file);
     }
-    status = ctl_run(argc, argv);
-    (void)fflush(stdout);
+}
+
+void streams_restore(const int saved[3])
+{
+    (void)fflush(NULL);
     clearerr(stdout);
     for (int i = 0; i < 3; i++) {
-        (void)dup2(before[i], i);
-        (void)close(before[i]);
+        (void)dup2(saved[i], i);
+        (void)close(saved[i]);
     }
+}
+
+static int run_here(const struct box *box, int argc, char **argv)
+{
+    int saved[3], status;
+
+    streams_redirect(box->stdin_path != NULL ? box->stdin_path : "in", saved);
+    status = ctl_run(argc, argv);
+    streams_restore(saved);
     return status;
 }
 
-/* Runs kvctl with the words, separated by spaces; returns its exit status, -N if signal
- * N ended it. */
-static inline int run(struct box *box, const char *words)
+int run(struct box *box, const char *words)
 {
     char own[OWN_MAX] = "";
     char line[OWN_MAX];
@@ -262,7 +206,7 @@ static inline int run(struct box *box, const char *words)
     if (master >= 0) {
         ssize_t len = 1;
 
-        (void)close(slave); /* So that the end is one. */
+        (void)close(slave); /* Otherwise read() would block. */
         while (len > 0) {
             len = read(master, box->out + box->out_len, OUT_MAX - 1 - box->out_len);
             box->out_len += len > 0 ? (size_t)len : 0;
@@ -278,8 +222,7 @@ static inline int run(struct box *box, const char *words)
     return status;
 }
 
-/* The message is one line that begins with "kvctl: " and has `part` in it. */
-static inline void assert_message(const struct box *box, const char *part)
+void assert_message(const struct box *box, const char *part)
 {
     size_t len = strlen(box->err);
 
@@ -290,7 +233,7 @@ static inline void assert_message(const struct box *box, const char *part)
     }
 }
 
-static inline json_t *parse(const struct box *box)
+json_t *parse(const struct box *box)
 {
     json_t *out = json_loadb(box->out, box->out_len, 0, NULL);
 
@@ -298,7 +241,7 @@ static inline json_t *parse(const struct box *box)
     return out;
 }
 
-static inline int box_setup(void **state)
+int box_setup(void **state)
 {
     static struct box boxes[1];
     struct box *box = &boxes[0];
@@ -325,7 +268,7 @@ static inline int box_setup(void **state)
     return 0;
 }
 
-static inline int box_teardown(void **state)
+int box_teardown(void **state)
 {
     struct box *box = *state;
 
@@ -340,30 +283,16 @@ static inline int box_teardown(void **state)
     return 0;
 }
 
-static inline int kvctl_main(int argc, char **argv)
+int kvctl_main(int argc, char **argv)
 {
+    const char *date = getenv("KV_TEST_DATE_MS");
     int status;
 
+    fake_clock.date_ms = date != NULL ? strtoull(date, NULL, 10) : 0;
     (void)alarm(RUN_SECONDS_MAX);
-    json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free); /* What is kept ends it with 1. */
+    /* Makes JSON leaks fail the run. */
+    json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free);
     status = ctl_run(argc, argv);
-    files_limit(0); /* What measures this program writes at its end. */
+    files_limit(0); /* Coverage data is written at exit. */
     return status;
 }
-
-#define WITH_BOX(test) cmocka_unit_test_setup_teardown(test, box_setup, box_teardown)
-
-/* main() of such a test. */
-#define BOX_MAIN(name, tests)                                        \
-    int main(int argc, char **argv)                                  \
-    {                                                                \
-        if (argc > 1 && strcmp(argv[1], "kvctl") == 0) {             \
-            return kvctl_main(argc - 1, argv + 1);                   \
-        }                                                            \
-        if (argc > 1) {                                              \
-            cmocka_set_test_filter(argv[1]);                         \
-        }                                                            \
-        return cmocka_run_group_tests_name(name, tests, NULL, NULL); \
-    }
-
-#endif

@@ -1,27 +1,11 @@
-/* tests/client/result_text.h - a whole result as text: each field that is not 0.
- *
- * Threads:  any.
- */
-#ifndef KV_TESTS_CLIENT_RESULT_TEXT_H
-#define KV_TESTS_CLIENT_RESULT_TEXT_H
+/* tests/lib/fake_server_fixture_text.c - prints results as text. */
+#include "tests/lib/fake_server_fixture_text.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
-#include "client/kv.h"
-#include "common/base/check.h"
-
-enum {
-    RESULT_TEXT_MAX = 4096,
-};
-
-struct result_text {
-    size_t len;
-    char text[RESULT_TEXT_MAX];
-};
-
-KV_PRINTF(2, 3)
-static inline void text_add(struct result_text *t, const char *format, ...)
+void text_add(struct result_text *t, const char *format, ...)
 {
     va_list args;
 
@@ -32,23 +16,21 @@ static inline void text_add(struct result_text *t, const char *format, ...)
     KV_ASSERT(t->len < sizeof t->text);
 }
 
-static inline void text_number(struct result_text *t, const char *name, int64_t number)
+static void text_number(struct result_text *t, const char *name, int64_t number)
 {
     if (number != 0) {
         text_add(t, " %s=%lld", name, (long long)number);
     }
 }
 
-/* Nil says nothing. */
-static inline void text_view(struct result_text *t, const char *name, struct kv_view v)
+void text_view(struct result_text *t, const char *name, struct kv_view v)
 {
     if (v.data != NULL) {
         text_add(t, " %s=\"%.*s\"", name, (int)v.len, (const char *)v.data);
     }
 }
 
-static inline void text_items(struct result_text *t, const struct kv_item *items,
-                              size_t count)
+static void text_items(struct result_text *t, const struct kv_item *items, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         text_add(t, " {");
@@ -60,14 +42,14 @@ static inline void text_items(struct result_text *t, const struct kv_item *items
     }
 }
 
-static inline void text_at(struct result_text *t, const struct kv_at *at)
+static void text_at(struct result_text *t, const struct kv_at *at)
 {
     text_add(t, " at=%u/%llu/%llu/%u/%d/%llu", at->group, (unsigned long long)at->rev,
              (unsigned long long)at->term, at->node, (int)at->level,
              (unsigned long long)at->age_ms);
 }
 
-static inline void text_txn(struct result_text *t, const struct kv_txn_result *r)
+static void text_txn(struct result_text *t, const struct kv_txn_result *r)
 {
     text_add(t, " [");
     text_number(t, "found", r->found);
@@ -81,7 +63,7 @@ static inline void text_txn(struct result_text *t, const struct kv_txn_result *r
     text_add(t, " ]");
 }
 
-static inline void text_cluster(struct result_text *t, const struct kv_cluster *c)
+static void text_cluster(struct result_text *t, const struct kv_cluster *c)
 {
     text_add(t, " cluster=%llx epoch=%llu node=%u", (unsigned long long)c->id,
              (unsigned long long)c->epoch, c->node);
@@ -109,8 +91,7 @@ static inline void text_cluster(struct result_text *t, const struct kv_cluster *
     }
 }
 
-/* Everything but the endpoint. */
-static inline void result_print(const struct kv_result *r, struct result_text *t)
+void result_print(const struct kv_result *r, struct result_text *t)
 {
     t->len = 0;
     text_add(t, "op=%d", (int)r->op);
@@ -156,5 +137,3 @@ static inline void result_print(const struct kv_result *r, struct result_text *t
     text_number(t, "repeated", r->repeated);
     text_number(t, "sendings", r->sendings);
 }
-
-#endif

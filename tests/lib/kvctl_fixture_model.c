@@ -1,35 +1,16 @@
-/* tests/client/kvctl_model.h - a naive cluster for backups, restores, users and audits.
- *
- * It stands behind a fake server, keeps keys, filters, users and seals, and writes down
- * each request. Lines of text change it, at once or when a request comes:
- * tests/scenarios/kvctl_care/README.md has them.
- *
- * Threads:  the servers' and the test's, under model_lock.
- */
-#ifndef KV_TESTS_CLIENT_KVCTL_MODEL_H
-#define KV_TESTS_CLIENT_KVCTL_MODEL_H
-
-#include <inttypes.h>
-#include <pthread.h>
+/* tests/lib/kvctl_fixture_model.c - a stateful cluster model. */
+#include "tests/lib/kvctl_fixture_model.h"
 
 #include "client/kvctl/auth/permissions.h"
-#include "rpc/admin/audit.h"
 #include "rpc/event.h"
-#include "rpc/feature_level.h"
 #include "rpc/token.h"
-#include "tests/client/kvctl_still.h"
 
 #define BLOOM_MAGIC           \
     "\xff\xfekvd\x00\x01\xfd" \
     "b"
 
 enum {
-    MODEL_ITEMS = 1200,
-    MODEL_USERS = 64,
-    MODEL_HOOKS = 16,
     MODEL_GROUPS = 2,
-    MODEL_BYTES = 16 * 1024 * 1024,
-    MODEL_LINE_BYTES = 4096,
     BLOOM_ID_AT = sizeof BLOOM_MAGIC - 1,
     BLOOM_ID_END = BLOOM_ID_AT + 10,
     BLOOM_ITEMS_AT = BLOOM_ID_END + 20,
@@ -37,68 +18,12 @@ enum {
     BLOOM_PART_BYTES = 4096,
 };
 
-struct model_hook {
-    enum rpc_method method;
-    unsigned long first, last; /* Of its requests, from 1. */
-    const char *line;
-};
-
-/* What `set` changes. */
-#define MODEL_NUMBERS(X) \
-    X(level)             \
-    X(cluster)           \
-    X(epoch)             \
-    X(behind)            \
-    X(closed)            \
-    X(page)              \
-    X(bits)              \
-    X(w)                 \
-    X(leaderless)        \
-    X(muted)             \
-    X(moving)            \
-    X(foreign)           \
-    X(grown)             \
-    X(lag)               \
-    X(rev1)              \
-    X(rev2)              \
-    X(hurry)
-
-static struct model {
-#define MODEL_FIELD(name) uint64_t name;
-    MODEL_NUMBERS(MODEL_FIELD)
-    struct ctl ctl; /* Its arena has all bytes. */
-    struct map *map;
-    struct rpc_item items[MODEL_ITEMS];
-    uint32_t items_count;
-    struct user_item users[MODEL_USERS];
-    uint32_t users_count;
-    uint64_t users_rev;
-    uint64_t watch;                /* 0: there is none. */
-    struct buf events, seals, log; /* Events: also answers that are held back. */
-    struct model_hook hooks[MODEL_HOOKS];
-    uint32_t hooks_count;
-    uint32_t requests[RPC_METHODS_COUNT];
-} model;
-static pthread_mutex_t model_lock = PTHREAD_MUTEX_INITIALIZER;
+struct model model;
+pthread_mutex_t model_lock = PTHREAD_MUTEX_INITIALIZER;
 
 /* ---- text ---- */
 
-static inline void emit(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
-static inline void emit(struct buf *out, const char *format, ...)
-{
-    char text[MODEL_LINE_BYTES];
-    va_list args;
-
-    va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    buf_append(out, text, strlen(text));
-}
-
-#define EMIT_IF(is_wanted, ...) ((is_wanted) ? emit(__VA_ARGS__) : (void)0)
-
-/* Of more than `most` bytes: both ends, and how many lie between. */
-static inline void emit_bytes(struct buf *out, struct kv_bytes bytes, size_t most)
+void emit_bytes(struct buf *out, struct kv_bytes bytes, size_t most)
 {
     for (size_t i = 0; i < bytes.len; i++) {
         uint8_t c = bytes.data[i];
@@ -114,17 +39,17 @@ static inline void emit_bytes(struct buf *out, struct kv_bytes bytes, size_t mos
     }
 }
 
-static inline bool is_word(const char *word, const char *wanted)
+bool is_word(const char *word, const char *wanted)
 {
     return word != NULL && strcmp(word, wanted) == 0;
 }
 
-static inline uint64_t number_of(const char *word)
+uint64_t number_of(const char *word)
 {
     return word == NULL ? 0 : (uint64_t)strtoll(word, NULL, 0);
 }
 
-static inline void *model_alloc(size_t len)
+void *model_alloc(size_t len)
 {
     void *room = arena_zalloc(&model.ctl.arena, len + 1);
 
@@ -132,7 +57,7 @@ static inline void *model_alloc(size_t len)
     return room;
 }
 
-static inline struct kv_bytes model_copy(struct kv_bytes bytes)
+static struct kv_bytes model_copy(struct kv_bytes bytes)
 {
     void *room = model_alloc(bytes.len);
 
@@ -140,13 +65,12 @@ static inline struct kv_bytes model_copy(struct kv_bytes bytes)
                     bytes.len);
 }
 
-static inline char *model_text(const char *text)
+char *model_text(const char *text)
 {
     return memcpy(model_alloc(strlen(text)), text, strlen(text));
 }
 
-/* With \n, \xNN and <N*c>; BLOOMn is the head of a filter that has n items. */
-static inline struct kv_bytes bytes_of(const char *text)
+struct kv_bytes bytes_of(const char *text)
 {
     struct kv_bytes out;
     struct buf b;
@@ -181,13 +105,13 @@ static inline struct kv_bytes bytes_of(const char *text)
     return out;
 }
 
-static inline bool is_bloom(struct kv_bytes value)
+static bool is_bloom(struct kv_bytes value)
 {
     return value.len == BLOOM_HEAD_BYTES &&
            memcmp(value.data, BLOOM_MAGIC, BLOOM_ID_AT) == 0;
 }
 
-static inline void emit_value(struct buf *out, struct kv_bytes value)
+static void emit_value(struct buf *out, struct kv_bytes value)
 {
     if (is_bloom(value)) {
         emit(out, " BLOOM%" PRIu64, kv_get_u64le(value.data + BLOOM_ITEMS_AT));
@@ -198,13 +122,13 @@ static inline void emit_value(struct buf *out, struct kv_bytes value)
     emit(out, "'");
 }
 
-static inline bool has_hash(const struct user_secret *s)
+static bool has_hash(const struct user_secret *s)
 {
     return memcmp(s->hash, (uint8_t[USER_HASH_BYTES]){0}, USER_HASH_BYTES) != 0;
 }
 
-/* Times count from the beginning of the command. */
-static inline void emit_row(struct buf *out, struct kv_bytes row)
+/* Times are relative to the start of the command. */
+static void emit_row(struct buf *out, struct kv_bytes row)
 {
     struct user u;
 
@@ -230,7 +154,7 @@ static inline void emit_row(struct buf *out, struct kv_bytes row)
 
 /* ---- keys ---- */
 
-static inline struct kv_bytes model_token(uint64_t cluster, bool has_grown)
+static struct kv_bytes model_token(uint64_t cluster, bool has_grown)
 {
     const struct token_at ats[] = {{1, model.rev1}, {2, model.rev2}, {3, 7}};
     uint32_t count = MODEL_GROUPS + has_grown;
@@ -239,7 +163,7 @@ static inline struct kv_bytes model_token(uint64_t cluster, bool has_grown)
     return model_copy(kv_bytes(bytes, token_build(cluster, ats, count, bytes)));
 }
 
-static inline void model_notify(const struct rpc_event *event)
+static void model_notify(const struct rpc_event *event)
 {
     struct rpc_event_writer w;
 
@@ -250,7 +174,7 @@ static inline void model_notify(const struct rpc_event *event)
     }
 }
 
-static inline uint32_t item_place(struct kv_bytes key)
+static uint32_t item_place(struct kv_bytes key)
 {
     uint32_t i = 0;
 
@@ -260,7 +184,7 @@ static inline uint32_t item_place(struct kv_bytes key)
     return i;
 }
 
-static inline struct rpc_item *item_find(struct kv_bytes key)
+static struct rpc_item *item_find(struct kv_bytes key)
 {
     struct rpc_item *item = &model.items[item_place(key)];
 
@@ -269,9 +193,9 @@ static inline struct rpc_item *item_find(struct kv_bytes key)
                : NULL;
 }
 
-/* value NULL: it is deleted. Returns the revision. */
-static inline uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
-                                uint64_t ttl_ms)
+/* Writes a key, or deletes it if `value` is NULL. Returns the revision. */
+static uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
+                         uint64_t ttl_ms)
 {
     uint64_t rev = map_group_for_key(model.map, key) == 1 ? ++model.rev1 : ++model.rev2;
     uint32_t at = item_place(key), had = item_find(key) != NULL, has = value != NULL;
@@ -293,7 +217,7 @@ static inline uint64_t item_set(struct kv_bytes key, const struct kv_bytes *valu
     return rev;
 }
 
-static inline void answer_range(struct buf *b, const struct rpc_request *q)
+static void answer_range(struct buf *b, const struct rpc_request *q)
 {
     const struct rpc_at ats[] = {{.group = 1, .node = 1, .rev = model.rev1, .term = 3},
                                  {.group = 2, .node = 1, .rev = model.rev2, .term = 3}};
@@ -310,9 +234,9 @@ static inline void answer_range(struct buf *b, const struct rpc_request *q)
     rpc_reply_range(b, q->msgid, &r);
 }
 
-/* A filter has `bits` parts, with the numbers 0, 3, 6 ...; an answer has two. */
-static inline void answer_dump(struct buf *b, const struct rpc_request *q,
-                               const struct rpc_at *at)
+/* A filter has model.bits parts, numbered 0, 3, 6, ... Each reply carries two. */
+static void answer_dump(struct buf *b, const struct rpc_request *q,
+                        const struct rpc_at *at)
 {
     const struct rpc_item *item = item_find(q->key);
     struct rpc_item parts = {.value = {model_alloc(2 * (4 + BLOOM_PART_BYTES)), 0}};
@@ -333,7 +257,7 @@ static inline void answer_dump(struct buf *b, const struct rpc_request *q,
 
 /* ---- users ---- */
 
-static inline struct user_item *model_user_find(struct kv_bytes name)
+struct user_item *model_user_find(struct kv_bytes name)
 {
     for (uint32_t i = 0; i < model.users_count; i++) {
         if (kv_bytes_equal(model.users[i].name, name)) {
@@ -343,8 +267,8 @@ static inline struct user_item *model_user_find(struct kv_bytes name)
     return NULL;
 }
 
-/* An empty row deletes him. */
-static inline void user_store(struct kv_bytes name, struct kv_bytes row)
+/* An empty row deletes the user. */
+static void user_store(struct kv_bytes name, struct kv_bytes row)
 {
     uint32_t at = 0, had = model_user_find(name) != NULL, has = row.len > 0;
 
@@ -362,7 +286,7 @@ static inline void user_store(struct kv_bytes name, struct kv_bytes row)
     }
 }
 
-static inline struct kv_bytes row_of(const struct user *u)
+static struct kv_bytes row_of(const struct user *u)
 {
     struct kv_bytes row;
     struct buf b;
@@ -374,8 +298,7 @@ static inline struct kv_bytes row_of(const struct user *u)
     return row;
 }
 
-/* Words as emit_row() writes them, and rights as kvctl takes them. */
-static inline struct kv_bytes row_parse(char *rest)
+struct kv_bytes row_parse(char *rest)
 {
     struct user u = {.certificates_from_ms = MODEL_DATE_MS - 1000 * 1000 * 1000};
 
@@ -412,8 +335,8 @@ static inline struct kv_bytes row_parse(char *rest)
     return row_of(&u);
 }
 
-static inline void answer_users(struct buf *b, const struct rpc_request *q,
-                                const struct rpc_at *at)
+static void answer_users(struct buf *b, const struct rpc_request *q,
+                         const struct rpc_at *at)
 {
     struct buf table;
 
@@ -439,8 +362,8 @@ static inline void answer_users(struct buf *b, const struct rpc_request *q,
     buf_close(&table);
 }
 
-static inline void answer_user_set(struct buf *b, const struct rpc_request *q,
-                                   const struct rpc_at *at)
+static void answer_user_set(struct buf *b, const struct rpc_request *q,
+                            const struct rpc_at *at)
 {
     const struct user_item *had = model_user_find(q->key);
     struct rpc_cas_result r = {.rev = had == NULL ? 0 : had->rev};
@@ -455,9 +378,9 @@ static inline void answer_user_set(struct buf *b, const struct rpc_request *q,
 
 /* ---- the cluster ---- */
 
-/* Three voters, but one more in the second group, and in meta as many as can be. */
-static inline void answer_status(struct buf *b, const struct rpc_request *q,
-                                 const struct rpc_at *at)
+/* The meta group has seven voters, group 1 three and group 2 four. */
+static void answer_status(struct buf *b, const struct rpc_request *q,
+                          const struct rpc_at *at)
 {
     struct rpc_group_status groups[] = {
         {.id = 0, .voters_count = 7, .voters = {1, 2, 3, 4, 5, 6, 7}},
@@ -476,8 +399,8 @@ static inline void answer_status(struct buf *b, const struct rpc_request *q,
     model.map->cluster = cluster;
 }
 
-static inline void answer_auth(struct buf *b, const struct rpc_request *q,
-                               const struct rpc_at *at, uint64_t users_rev)
+static void answer_auth(struct buf *b, const struct rpc_request *q,
+                        const struct rpc_at *at, uint64_t users_rev)
 {
     struct rpc_auth auth = {.users_rev = users_rev, .authorities_count = 3};
 
@@ -488,8 +411,7 @@ static inline void answer_auth(struct buf *b, const struct rpc_request *q,
     rpc_reply_auth(b, q->msgid, at, &auth);
 }
 
-static inline void answer_error(struct buf *b, const struct rpc_request *q,
-                                const char *text)
+static void answer_error(struct buf *b, const struct rpc_request *q, const char *text)
 {
     struct rpc_error error = {0};
     struct kv_bytes rest;
@@ -499,8 +421,8 @@ static inline void answer_error(struct buf *b, const struct rpc_request *q,
     rpc_reply_error(b, q->msgid, &error);
 }
 
-static inline void answer_closed(struct buf *b, const struct rpc_request *q,
-                                 const struct rpc_at *at)
+static void answer_closed(struct buf *b, const struct rpc_request *q,
+                          const struct rpc_at *at)
 {
     uint64_t closed = q->method == RPC_CLUSTER_CLOSE ? q->token : 0;
     const char *told = closed == model.closed ? "it is so already" : "done";
@@ -519,8 +441,7 @@ static inline void answer_closed(struct buf *b, const struct rpc_request *q,
                      &(struct rpc_change){model.epoch, .told = kv_bytes_str(told)});
 }
 
-static inline void answer_keys(struct buf *b, const struct rpc_request *q,
-                               struct rpc_at *at)
+static void answer_keys(struct buf *b, const struct rpc_request *q, struct rpc_at *at)
 {
     struct rpc_item *item = item_find(q->key);
 
@@ -549,7 +470,7 @@ static inline void answer_keys(struct buf *b, const struct rpc_request *q,
     }
 }
 
-static inline void model_answer(struct buf *b, const struct rpc_request *q)
+static void model_answer(struct buf *b, const struct rpc_request *q)
 {
     struct rpc_at at = {.group = 2, .node = 1, .rev = model.rev2, .term = 3};
     struct rpc_item found = {0};
@@ -602,9 +523,9 @@ static inline void model_answer(struct buf *b, const struct rpc_request *q)
     }
 }
 
-/* ---- lines ---- */
+/* ---- directives ---- */
 
-static inline void model_set(const char *name, uint64_t number)
+static void model_set(const char *name, uint64_t number)
 {
 #define MODEL_SET(field)         \
     if (is_word(name, #field)) { \
@@ -615,8 +536,7 @@ static inline void model_set(const char *name, uint64_t number)
     KV_UNREACHABLE();
 }
 
-/* False: it is no line for the model. */
-static inline bool model_change(const char *line)
+bool model_change(const char *line)
 {
     char *rest = model_text(line);
     const char *verb = word_next(&rest);
@@ -633,7 +553,7 @@ static inline bool model_change(const char *line)
     } else if (is_word(verb, "set")) {
         model_set(first, number_of(word_next(&rest)));
     } else if (is_word(verb, "pass")) {
-        still_pass(number_of(first));
+        fake_clock.elapsed_ms += number_of(first);
     } else if (is_word(verb, "wipe")) {
         model.items_count = model.users_count = 0;
         model.closed = model.users_rev = 0;
@@ -644,7 +564,7 @@ static inline bool model_change(const char *line)
     return true;
 }
 
-static inline void emit_parts(struct buf *out, struct kv_bytes parts)
+static void emit_parts(struct buf *out, struct kv_bytes parts)
 {
     for (size_t at = 0; at < parts.len; at += 4 + BLOOM_PART_BYTES) {
         KV_ASSERT(at + 4 + BLOOM_PART_BYTES <= parts.len);
@@ -652,7 +572,7 @@ static inline void emit_parts(struct buf *out, struct kv_bytes parts)
     }
 }
 
-static inline void emit_options(struct buf *out, const struct rpc_options *o)
+static void emit_options(struct buf *out, const struct rpc_options *o)
 {
     if (o->level != RPC_LINEARIZABLE) {
         emit(out, " level=%s", rpc_level_name(o->level));
@@ -674,7 +594,7 @@ static inline void emit_options(struct buf *out, const struct rpc_options *o)
     emit(out, " in %u", o->deadline_ms);
 }
 
-static inline void emit_request(struct buf *out, const struct rpc_request *q)
+static void emit_request(struct buf *out, const struct rpc_request *q)
 {
     struct stat st;
 
@@ -706,9 +626,9 @@ static inline void emit_request(struct buf *out, const struct rpc_request *q)
     emit(out, stat("out", &st) == 0 && st.st_size > 0 ? ", behind output\n" : "\n");
 }
 
-/* Does what was ordered for this request. Returns what is to come of it: "" is the
- * usual. */
-static inline const char *hooks_run(const struct rpc_request *q)
+/* Runs the `on` directives that match this request. Returns the action to take, or ""
+ * for a normal reply. */
+static const char *hooks_run(const struct rpc_request *q)
 {
     uint32_t number = ++model.requests[q->method];
     const char *action = "";
@@ -724,8 +644,7 @@ static inline const char *hooks_run(const struct rpc_request *q)
     return action;
 }
 
-/* For FAKE_SAYS of node 1. */
-static inline void model_says(struct buf *b, const struct rpc_request *q)
+void model_says(struct buf *b, const struct rpc_request *q)
 {
     const char *action;
     size_t mark;
@@ -736,8 +655,8 @@ static inline void model_says(struct buf *b, const struct rpc_request *q)
     }
     action = hooks_run(q);
     if (q->method == RPC_CLUSTER_MAP || q->method == RPC_KV_RANGE) {
-        /* Between them a backup waits for its watch. */
-        still_pace =
+        /* Between these two requests a backup waits for its watch to start. */
+        fake_clock.timers =
             q->method == RPC_KV_RANGE || model.hurry != 0 ? TIMERS_SKIP : TIMERS_HOLD;
     }
     if (model.muted == 0 && model.events.len > 0 && !is_word(action, "hold")) {
@@ -759,13 +678,13 @@ static inline void model_says(struct buf *b, const struct rpc_request *q)
         answer_error(b, q, "UNKNOWN the answer is lost");
     }
     if (b->len == 0) {
-        buf_append(b, "\x93\x02\xa3nop\x90", 7); /* A notification of no meaning. */
+        /* A notification that clients ignore. */
+        buf_append(b, "\x93\x02\xa3nop\x90", 7);
     }
     (void)pthread_mutex_unlock(&model_lock);
 }
 
-/* Node 2 only says how it is: `lag` times without the last change of a user. */
-static inline void model_second_says(struct buf *b, const struct rpc_request *q)
+void model_second_says(struct buf *b, const struct rpc_request *q)
 {
     const struct rpc_at at = {.node = 2, .term = 3};
 
@@ -779,9 +698,9 @@ static inline void model_second_says(struct buf *b, const struct rpc_request *q)
     (void)pthread_mutex_unlock(&model_lock);
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
-static inline void model_open(struct fake_server *server)
+void model_start(struct fake_server *server)
 {
     static const uint32_t leaders[MODEL_GROUPS] = {1, 1};
 
@@ -804,7 +723,7 @@ static inline void model_open(struct fake_server *server)
                                                   .times = FAKE_FOREVER});
 }
 
-static inline void model_close(void)
+void model_stop(void)
 {
     buf_close(&model.events);
     buf_close(&model.seals);
@@ -812,5 +731,3 @@ static inline void model_close(void)
     arena_close(&model.ctl.arena);
     kv_mem_free(model.map);
 }
-
-#endif

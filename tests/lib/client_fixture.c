@@ -1,28 +1,14 @@
-/* tests/client/stage.h - a client whose nodes and clock are played by the test.
- *
- *   kv_start(stage.client, ...);
- *   EXPECT("1< kv.get k\n");             all that has happened since the last time
- *   fx_reply_error(1, KV_EBUSY, "later");     node 1 answers its oldest request
- *   AFTER(20, "1< kv.get k\n");          nothing for 19 ms, and then that
- *
- * Definitions, not declarations: include it in one file of a program, and use no
- * fake_server.h beside it.
- *
- * Threads:  the test's; there is no other one.
- */
-#ifndef KV_TESTS_CLIENT_STAGE_H
-#define KV_TESTS_CLIENT_STAGE_H
+/* tests/lib/client_fixture.c - the fake nodes and the trace. */
+#include "tests/lib/client_fixture.h"
 
-#include "rpc/event.h"
-#include "tests/client/stage_uv.h"
+enum {
+    FX_BEGIN_MS = 500000,
+    FX_CONNECT_MS = 700,
+    FX_BYTES_MAX = 128 * 1024 * 1024,
+    FX_SHOWN_MAX = 24, /* Longer values are traced by their length. */
+};
 
-#if defined(__SANITIZE_THREAD__)
-#define FX_HAS_FAULTS 0 /* ThreadSanitizer takes memory before it can watch. */
-#elif defined(__has_feature)
-#define FX_HAS_FAULTS !__has_feature(thread_sanitizer)
-#else
-#define FX_HAS_FAULTS 1
-#endif
+struct client_fixture fx;
 
 #if FX_HAS_FAULTS
 #include "tests/lib/fault_malloc.h"
@@ -33,21 +19,21 @@ static bool malloc_fails(void)
 }
 #endif
 
-#define NODE1 "127.0.0.1:7001"
-#define NODE2 "127.0.0.1:7002"
-#define NODE3 "127.0.0.1:7003"
+void trace_printf(const char *format, ...)
+{
+    va_list args;
 
-enum {
-    FX_CLUSTER = 0xc1,
-    FX_DEADLINE_MS = 8000,
-    FX_CONNECT_MS = 700,
-    FX_BYTES_MAX = 128 * 1024 * 1024,
-    FX_SHOWN_MAX = 24, /* Of more bytes only their number is shown. */
-};
+    va_start(args, format);
+    fx.trace.len +=
+        (size_t)vsnprintf(fx.trace.text + fx.trace.len,
+                          sizeof fx.trace.text - fx.trace.len, format, args);
+    va_end(args);
+    KV_ASSERT(fx.trace.len < sizeof fx.trace.text);
+}
 
-/* ---- what is shown ---- */
+/* ---- tracing ---- */
 
-static inline void trace_bytes(const char *name, struct kv_bytes bytes)
+void trace_bytes(const char *name, struct kv_bytes bytes)
 {
     if (bytes.len > FX_SHOWN_MAX) {
         TRACE(" %s(%zu bytes)", name, bytes.len);
@@ -56,15 +42,14 @@ static inline void trace_bytes(const char *name, struct kv_bytes bytes)
     }
 }
 
-static inline void trace_number(const char *name, uint64_t number)
+void trace_number(const char *name, uint64_t number)
 {
     if (number != 0) {
         TRACE(" %s=%llu", name, (unsigned long long)number);
     }
 }
 
-/* " @1:5,2:7" */
-static inline void trace_pos(struct kv_bytes pos)
+void trace_pos(struct kv_bytes pos)
 {
     const char *before = " @";
 
@@ -81,7 +66,7 @@ static inline void trace_pos(struct kv_bytes pos)
     }
 }
 
-static inline void trace_txn(const struct rpc_request *q)
+static void trace_txn(const struct rpc_request *q)
 {
     for (uint32_t i = 0; i < q->txn[0].count; i++) {
         struct rpc_txn_compare c;
@@ -102,7 +87,7 @@ static inline void trace_txn(const struct rpc_request *q)
     }
 }
 
-static inline void trace_request(uint32_t node, const struct rpc_request *q)
+static void trace_request(uint32_t node, const struct rpc_request *q)
 {
     const struct rpc_options *o = &q->options;
 
@@ -136,7 +121,7 @@ static inline void trace_request(uint32_t node, const struct rpc_request *q)
     TRACE("\n");
 }
 
-static inline void trace_result(const char *name, const struct kv_result *r)
+void trace_result(const char *name, const struct kv_result *r)
 {
     TRACE("%s: %s%s", name, kv_errname(r->error),
           r->outcome == KV_UNKNOWN ? " unknown" : "");
@@ -157,14 +142,13 @@ static inline void trace_result(const char *name, const struct kv_result *r)
     TRACE("\n");
 }
 
-/* ctx: the name of the call. */
-static inline void fx_on_done(struct kv_client *c, const struct kv_result *r, void *ctx)
+void fx_on_done(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c;
     trace_result(ctx, r);
 }
 
-static inline void fx_on_log(void *ctx, enum kv_log_level level, const char *line)
+void fx_on_log(void *ctx, enum kv_log_level level, const char *line)
 {
     (void)ctx;
     if (level != KV_LOG_DEBUG) {
@@ -172,10 +156,9 @@ static inline void fx_on_log(void *ctx, enum kv_log_level level, const char *lin
     }
 }
 
-/* ---- what nodes say ---- */
+/* ---- the nodes ---- */
 
-/* The client reads these bytes, or an error of libuv if there are none. */
-static inline void fx_deliver(uint32_t node, struct kv_bytes bytes, int error)
+void fx_deliver(uint32_t node, struct kv_bytes bytes, int error)
 {
     struct fx_node *n = &fx.nodes[node];
 
@@ -192,8 +175,7 @@ static inline void fx_deliver(uint32_t node, struct kv_bytes bytes, int error)
     } while (bytes.len > 0 && n->reader != NULL);
 }
 
-/* Sends what stands in stage.b. */
-static inline void fx_send(uint32_t node)
+void fx_send(uint32_t node)
 {
     struct tls *tls = fx.nodes[node].auth.tls;
     struct buf sealed;
@@ -211,28 +193,26 @@ static inline void fx_send(uint32_t node)
     buf_close(&sealed);
 }
 
-/* The msgid of its oldest request, which it is about to answer. */
-static inline uint32_t fx_pop_request(uint32_t node)
+uint32_t fx_pop_request(uint32_t node)
 {
     struct fx_node *n = &fx.nodes[node];
     uint32_t msgid;
 
     (void)fx_run();
     if (n->pending_count == 0) {
-        fail_msg("node %u was not asked; since the last look:\n%s", node,
-                 fx.trace.text);
+        fail_msg("node %u was not asked; trace so far:\n%s", node, fx.trace.text);
     }
     msgid = n->pending[0];
     memmove(n->pending, n->pending + 1, --n->pending_count * sizeof n->pending[0]);
     return msgid;
 }
 
-static inline struct rpc_at fx_at(uint32_t node)
+struct rpc_at fx_at(uint32_t node)
 {
     return (struct rpc_at){.group = 1, .node = node, .rev = 9, .term = 3};
 }
 
-static inline struct rpc_hello fx_hello(uint32_t node)
+struct rpc_hello fx_hello(uint32_t node)
 {
     return (struct rpc_hello){.server = kv_bytes_str("kvd"),
                               .version = kv_bytes_str("0.1.0"),
@@ -242,7 +222,7 @@ static inline struct rpc_hello fx_hello(uint32_t node)
                               .time_ms = 1};
 }
 
-static inline void fx_reply_hello(uint32_t node)
+void fx_reply_hello(uint32_t node)
 {
     const struct rpc_hello hello = fx_hello(node);
     const struct rpc_at at = fx_at(node);
@@ -251,7 +231,7 @@ static inline void fx_reply_hello(uint32_t node)
     fx_send(node);
 }
 
-static inline void fx_reply_error(uint32_t node, int code, const char *text)
+void fx_reply_error(uint32_t node, int code, const char *text)
 {
     struct rpc_error error;
 
@@ -260,8 +240,7 @@ static inline void fx_reply_error(uint32_t node, int code, const char *text)
     fx_send(node);
 }
 
-/* value NULL: there is none. Its revision is 4. */
-static inline void fx_reply_get(uint32_t node, const char *value, uint64_t fill)
+void fx_reply_get(uint32_t node, const char *value, uint64_t fill)
 {
     const struct rpc_item item = {.value = kv_bytes_str(value != NULL ? value : ""),
                                   .rev = 4};
@@ -272,8 +251,7 @@ static inline void fx_reply_get(uint32_t node, const char *value, uint64_t fill)
     fx_send(node);
 }
 
-/* Its revision is 6. */
-static inline void fx_reply_put(uint32_t node)
+void fx_reply_put(uint32_t node)
 {
     const struct rpc_at at = fx_at(node);
 
@@ -281,14 +259,13 @@ static inline void fx_reply_put(uint32_t node)
     fx_send(node);
 }
 
-static inline void fx_disconnect(uint32_t node)
+void fx_disconnect(uint32_t node)
 {
     (void)fx_run();
     fx_deliver(node, kv_bytes(NULL, 0), UV_EOF);
 }
 
-/* The rest of a write has gone out, or has not. */
-static inline void fx_complete_write(uint32_t node, int status)
+void fx_complete_write(uint32_t node, int status)
 {
     struct fx_node *n = &fx.nodes[node];
     struct stream *write = n->write;
@@ -299,8 +276,8 @@ static inline void fx_complete_write(uint32_t node, int status)
     write->ops->on_written(write, status);
 }
 
-/* Opens what has come sealed. True: TLS had something to answer. */
-static inline bool node_decrypt(uint32_t node)
+/* Decrypts received bytes. Returns true if TLS sent something back. */
+static bool node_decrypt(uint32_t node)
 {
     struct fx_node *n = &fx.nodes[node];
     bool stays_open, has_answer;
@@ -322,7 +299,7 @@ static inline bool node_decrypt(uint32_t node)
     return has_answer;
 }
 
-static bool fx_node_read(uint32_t node)
+bool fx_node_read(uint32_t node)
 {
     struct fx_node *n = &fx.nodes[node];
     const struct rpc_hello hello = fx_hello(node);
@@ -356,6 +333,7 @@ static bool fx_node_read(uint32_t node)
     } else {
         KV_ASSERT(n->pending_count < FX_PENDING_MAX);
         n->pending[n->pending_count++] = q.msgid;
+        n->last_seq = q.options.seq;
     }
     memmove(n->in.data, n->in.data + used, n->in.len - used);
     n->in.len -= used;
@@ -366,9 +344,9 @@ static bool fx_node_read(uint32_t node)
     return true;
 }
 
-/* ---- time, and what has happened ---- */
+/* ---- time and expectations ---- */
 
-static inline void fx_advance(uint64_t ms)
+void fx_advance(uint64_t ms)
 {
     uint64_t until = fx.now + ms;
 
@@ -381,27 +359,21 @@ static inline void fx_advance(uint64_t ms)
     }
 }
 
-/* Lets all happen that is due, and passes over it. */
-static inline void fx_clear_trace(void)
+void fx_clear_trace(void)
 {
     (void)fx_run();
     fx.trace.len = 0;
     fx.trace.text[0] = '\0';
 }
 
-static inline void fx_expect(const char *lines, const char *file, int line)
+void fx_expect(const char *lines, const char *file, int line)
 {
     (void)fx_run();
     _assert_string_equal(fx.trace.text, lines, file, line);
     fx_clear_trace();
 }
 
-#define EXPECT(lines) fx_expect(lines, __FILE__, __LINE__)
-#define AFTER(ms, lines) \
-    (fx_advance((uint64_t)(ms)-1), EXPECT(""), fx_advance(1), EXPECT(lines))
-
-/* The pause that the client draws next, if it draws from 1 to `top`. */
-static inline uint64_t fx_next_backoff(uint64_t top)
+uint64_t fx_next_backoff(uint64_t top)
 {
     struct prng prng = fx.client->prng;
 
@@ -410,7 +382,7 @@ static inline uint64_t fx_next_backoff(uint64_t top)
 
 /* ---- the client ---- */
 
-static inline struct kv_options fx_options(const char *endpoints)
+struct kv_options fx_options(const char *endpoints)
 {
     struct kv_options options;
 
@@ -426,7 +398,7 @@ static inline struct kv_options fx_options(const char *endpoints)
     return options;
 }
 
-static inline void fx_free_client(void)
+void fx_free_client(void)
 {
     struct kv_client *c = fx.client;
 
@@ -434,8 +406,7 @@ static inline void fx_free_client(void)
     kv_free(c);
 }
 
-/* Replaces the client. */
-static inline void fx_new_client(const struct kv_options *options)
+void fx_new_client(const struct kv_options *options)
 {
     fx_free_client();
     fx_clear_trace();
@@ -443,12 +414,12 @@ static inline void fx_new_client(const struct kv_options *options)
     assert_int_equal(kv_new(options, &fx.client), 0);
 }
 
-static inline void fx_start(const char *name, struct kv_request request)
+void fx_start(const char *name, struct kv_request request)
 {
     assert_int_equal(kv_start(fx.client, request, fx_on_done, (void *)name), 0);
 }
 
-static inline int fx_setup(void **state)
+int fx_setup(void **state)
 {
     const struct kv_options options = fx_options(NODE1);
 
@@ -465,7 +436,7 @@ static inline int fx_setup(void **state)
     return 0;
 }
 
-static inline int fx_teardown(void **state)
+int fx_teardown(void **state)
 {
     (void)state;
     fx.fail_alloc_in = 0;
@@ -479,6 +450,50 @@ static inline int fx_teardown(void **state)
     return 0;
 }
 
-#define WITH_FAKE_UV(test) cmocka_unit_test_setup_teardown(test, fx_setup, fx_teardown)
+void fx_reply_map(uint32_t node, uint32_t nodes_count, const char *groups)
+{
+    const struct rpc_at at = fx_at(node);
+    const uint32_t msgid = fx_pop_request(node);
+    uint32_t leaders[KV_GROUPS_MAX] = {1};
+    struct map *map;
 
-#endif
+    fx.depth++;
+    map = kv_mem_zalloc(sizeof *map);
+    assert_non_null(map);
+    map_init(map, FX_CLUSTER);
+    map->epoch = 5;
+    map->vnodes = KV_VNODES_DEFAULT;
+    map->nodes_count = nodes_count;
+    for (uint32_t i = 0; i < nodes_count; i++) {
+        map->nodes[i] = (struct map_node){.id = i + 1,
+                                          .client_port = (uint16_t)(FX_PORT + i + 1),
+                                          .peer_port = 1,
+                                          .host = "127.0.0.1"};
+    }
+    map->groups[0] = (struct map_group){.replicas_count = 1, .replicas = {{1, 1}}};
+    map->groups_count = 2;
+    for (; *groups != '\0'; groups++) {
+        struct map_group *g = &map->groups[map->groups_count - 1];
+
+        if (*groups == ' ') {
+            map->groups_count++;
+            continue;
+        }
+        g->id = (uint16_t)(map->groups_count - 1);
+        g->replicas[g->replicas_count] =
+            (struct map_replica){g->replicas_count + 1u, (uint32_t)(*groups - '0')};
+        g->replicas_count++;
+        leaders[g->id] = g->replicas[0].node;
+    }
+    {
+        struct arena scratch;
+
+        arena_init(&scratch, 256 * 1024, 0);
+        assert_int_equal(map_derive_slots(map, &scratch), 0);
+        arena_close(&scratch);
+    }
+    rpc_reply_map(&fx.out, msgid, &at, map, leaders);
+    kv_mem_free(map);
+    fx.depth--;
+    fx_send(node);
+}

@@ -1,37 +1,7 @@
-/* tests/client/kvctl_nodes.h - stand-ins for the nodes that kvctl starts.
- *
- * kvd is a script that writes its words and sleeps. The ports that kvctl chooses are
- * never touched: it binds free ones in their place, a node's page is answered here, and
- * each other connection goes to the box's server.
- *
- * Threads:  the test's.
- */
-#ifndef KV_TESTS_CLIENT_KVCTL_NODES_H
-#define KV_TESTS_CLIENT_KVCTL_NODES_H
+/* tests/lib/kvctl_fixture_nodes.c - stand-ins for local nodes. */
+#include "tests/lib/kvctl_fixture_nodes.h"
 
-#include "tests/client/kvctl_stage.h"
-
-#include <netinet/in.h>
-
-#include "client/kvctl/core/local.h"
-
-#define KVD_SLEEPS \
-    "echo \"$* [$NOTIFY_SOCKET$JOURNAL_STREAM$KVD_FAILPOINTS]\"; exec sleep 300"
-
-struct ports {
-    uint16_t server;
-    struct text bound; /* " 1:15010": the host's last byte, the port. */
-    uint16_t from, to; /* Binding these fails, */
-    int error;         /* so; */
-    uint32_t after;    /* but only behind so many that have worked. */
-    uint32_t bound_count;
-    struct text asked; /* The ports of pages. */
-    uint32_t unready;  /* So many of the next pages say no. */
-    int connect_error; /* Of pages. */
-    int page;          /* Our end of the last one; -1: none. */
-};
-
-static struct ports ports;
+struct ports ports;
 
 int nodes_bind(int fd, const struct sockaddr *to, socklen_t len) __asm__("bind");
 int nodes_bind(int fd, const struct sockaddr *to, socklen_t len)
@@ -41,7 +11,7 @@ int nodes_bind(int fd, const struct sockaddr *to, socklen_t len)
     uint16_t port;
 
     next_symbol("bind", &real);
-    if (to->sa_family != AF_INET) {
+    if (ports.server == 0 || to->sa_family != AF_INET) {
         return real(fd, to, len);
     }
     memcpy(&a, to, sizeof a);
@@ -60,7 +30,7 @@ int nodes_bind(int fd, const struct sockaddr *to, socklen_t len)
     return real(fd, (const struct sockaddr *)&a, sizeof a);
 }
 
-static inline void page_close(void)
+static void page_close(void)
 {
     if (ports.page >= 0) {
         (void)close(ports.page);
@@ -68,7 +38,7 @@ static inline void page_close(void)
     ports.page = -1;
 }
 
-static inline int page_connect(int fd, uint16_t port)
+static int page_connect(int fd, uint16_t port)
 {
     const char *answer = ports.unready > 0 ? "HTTP/1.1 503 No" : "HTTP/1.1 200 OK";
     int ends[2];
@@ -94,7 +64,7 @@ int nodes_connect(int fd, const struct sockaddr *to, socklen_t len)
     struct sockaddr_in a;
 
     next_symbol("connect", &real);
-    if (to->sa_family != AF_INET) {
+    if (ports.server == 0 || to->sa_family != AF_INET) {
         return real(fd, to, len);
     }
     memcpy(&a, to, sizeof a);
@@ -106,14 +76,13 @@ int nodes_connect(int fd, const struct sockaddr *to, socklen_t len)
     return real(fd, (const struct sockaddr *)&a, sizeof a);
 }
 
-static inline void kvd_write(const char *path, const char *script)
+void kvd_write(const char *path, const char *script)
 {
-    file_write(path, textf("#!/bin/sh\nPATH=/usr/bin:/bin\n%s\n", script));
+    file_create(path, textf("#!/bin/sh\nPATH=/usr/bin:/bin\n%s\n", script));
     assert_int_equal(chmod(path, 0700), 0);
 }
 
-/* A file, once it has so many lines. */
-static inline const char *lines_await(const char *path, uint32_t count)
+const char *lines_await(const char *path, uint32_t count)
 {
     static char text[OUT_MAX];
 
@@ -126,15 +95,14 @@ static inline const char *lines_await(const char *path, uint32_t count)
     return text;
 }
 
-/* Waits until a child stands still. */
-static inline void assert_paused(pid_t pid)
+void assert_paused(pid_t pid)
 {
     siginfo_t info;
 
     assert_int_equal(waitid(P_PID, (id_t)pid, &info, WSTOPPED | WNOWAIT), 0);
 }
 
-static inline void assert_not_paused(pid_t pid)
+void assert_not_paused(pid_t pid)
 {
     siginfo_t info = {0};
 
@@ -142,7 +110,7 @@ static inline void assert_not_paused(pid_t pid)
     assert_int_equal(info.si_pid, 0);
 }
 
-static inline int nodes_setup(void **state)
+int nodes_setup(void **state)
 {
     struct box *box;
 
@@ -156,15 +124,9 @@ static inline int nodes_setup(void **state)
     return 0;
 }
 
-/* No node is left, nor one that nobody has waited for. */
-static inline int nodes_teardown(void **state)
+int nodes_teardown(void **state)
 {
     page_close();
     assert_int_equal(waitpid(-1, NULL, WNOHANG), -1);
     return transcript_teardown(state);
 }
-
-#define WITH_NODES(test) \
-    cmocka_unit_test_setup_teardown(test, nodes_setup, nodes_teardown)
-
-#endif

@@ -1,95 +1,10 @@
-/* tests/client/stage_uv.h - libuv and common/io/stream.h for libkv, without a system.
- *
- * Definitions, which win over those of the shared library: for stage.h. Time passes
- * when the test says so, and no socket is opened: what is dialled at port 7001 is
- * stage.nodes[1], and so on. All that happens is a line in stage.log.
- *
- * Threads:  the test's; there is no other one.
- */
-#ifndef KV_TESTS_CLIENT_STAGE_UV_H
-#define KV_TESTS_CLIENT_STAGE_UV_H
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
-#include "client/client.h"
-#include "tests/client/result_text.h"
-#include "tests/lib/fake_server_auth.h"
+/* tests/lib/client_fixture_uv.c - single-threaded replacements for libuv and
+ * common/io/stream.h. They take precedence over the real symbols at link time. */
+#include "tests/lib/client_fixture.h"
 
 enum {
-    FX_NODES = 6,
-    FX_PORT = 7000,
-    FX_HANDLES = 64,
-    FX_PENDING_MAX = 64,
-    FX_CALLBACKS_MAX = 2000, /* At one moment; more is a loop without an end. */
-    FX_HANGS = 1,            /* For `dialled`: it is never answered. */
-    FX_BEGIN_MS = 500000,    /* The clock, ms. */
+    FX_CALLBACKS_MAX = 2000, /* More without time passing indicate an endless loop. */
 };
-
-struct fx_node {
-    /* How it behaves. */
-    int connect_result;     /* What comes of it: 0, an error of libuv, FX_HANGS. */
-    bool has_manual_hello;  /* The test answers the first hello. */
-    bool is_stalled;        /* It does not even read. */
-    size_t write_bytes_max; /* Bytes of a write that go at once; 0: all. */
-    int write_error;        /* Of stream_try_write(); 0. */
-    struct fake_lock lock;  /* Of connections from now on. */
-    /* Its one connection. */
-    uv_tcp_t *tcp;
-    uv_connect_t *connect;
-    uv_connect_cb on_connect;
-    struct stream *reader; /* Its stream while that is being read. */
-    struct stream *write;  /* Its stream while a write is in flight. */
-    struct kv_bytes unwritten;
-    struct buf in;
-    size_t in_plain; /* Bytes of it that are not sealed. */
-    struct fake_auth auth;
-    uint32_t pending[FX_PENDING_MAX]; /* What it has not answered, the oldest first. */
-    uint32_t pending_count;
-};
-
-struct fx_timer {
-    uv_timer_t *timer; /* NULL: free. */
-    uv_timer_cb callback;
-    uint64_t at, repeat, order;
-};
-
-static struct {
-    uint64_t now;
-    struct result_text trace;
-    bool traces_sockets, traces_deadlines, traces_nothing;
-    struct fx_node nodes[FX_NODES + 1];
-    struct fx_timer timers[FX_HANDLES];
-    uint64_t timers_order;
-    uv_prepare_t *prepare;
-    uv_prepare_cb on_prepare;
-    uv_idle_t *idle;
-    uv_idle_cb on_idle;
-    uv_handle_t *closing[FX_HANDLES];
-    uv_close_cb on_closed[FX_HANDLES];
-    uint32_t closing_count, handles;
-    uv_getaddrinfo_t *lookup; /* The test ends it. */
-    uv_getaddrinfo_cb on_lookup;
-    uint32_t lookups; /* Whose lists were not given back. */
-    /* The next call of this name fails, once. */
-    int init_error, connect_error, read_error, write_error, lookup_error;
-    void (*on_block)(void); /* For node 1, while the client blocks. */
-    uint32_t fail_alloc_in; /* Takings of memory; 0: none fails. */
-    uint32_t depth;         /* The stage's own memory does not fail. */
-    uv_loop_t loop;
-    struct kv_client *client;
-    struct rpc_decoder decoder;
-    struct buf out; /* What a node is about to say. */
-} fx;
-
-#define TRACE(...) (fx.traces_nothing ? (void)0 : text_add(&fx.trace, __VA_ARGS__))
-
-/* False: it has nothing to read. */
-static bool fx_node_read(uint32_t node);
 
 static int take_error(int *error)
 {
@@ -156,7 +71,7 @@ int uv_timer_start(uv_timer_t *timer, uv_timer_cb callback, uint64_t ms,
     uint32_t i = 0;
 
     if (timer->type != UV_TIMER) {
-        return UV_EINVAL; /* It is closing. */
+        return UV_EINVAL; /* The timer is closing. */
     }
     (void)uv_timer_stop(timer);
     while (fx.timers[i].timer != NULL) {
@@ -168,8 +83,7 @@ int uv_timer_start(uv_timer_t *timer, uv_timer_cb callback, uint64_t ms,
     return 0;
 }
 
-/* The one that fires first; NULL. */
-static struct fx_timer *fx_timer_next(void)
+struct fx_timer *fx_timer_next(void)
 {
     struct fx_timer *first = NULL;
 
@@ -201,7 +115,7 @@ void stream_set_close(struct stream_set *set)
     (void)set;
 }
 
-/* fx_deliver() reads. */
+/* Data arrives through fx_deliver() instead. */
 void stream_set_read(struct stream_set *set)
 {
     (void)set;
@@ -289,7 +203,7 @@ ssize_t stream_try_write(struct stream *s, struct kv_bytes bytes)
     return (ssize_t)len;
 }
 
-/* It is under way until fx_complete_write(). */
+/* The write stays in flight until fx_complete_write(). */
 int stream_write(struct stream *s, struct kv_bytes bytes)
 {
     struct fx_node *n = &fx.nodes[node_of(&s->tcp)];
@@ -402,7 +316,7 @@ int uv_idle_stop(uv_idle_t *idle)
     return 0;
 }
 
-/* All is written before the loop polls. */
+/* Check handles never fire: the client has written everything before the loop polls. */
 int uv_check_init(uv_loop_t *loop, uv_check_t *check)
 {
     (void)loop;
@@ -468,7 +382,7 @@ static void close_one(void)
     callback(handle);
 }
 
-/* One callback; false: there is none at this moment. */
+/* Runs one callback. Returns false if none is due. */
 static bool fx_run_one(void)
 {
     struct fx_timer *next = fx_timer_next();
@@ -509,8 +423,7 @@ static bool fx_run_one(void)
     return false;
 }
 
-/* All that happens at this moment; false: nothing. */
-static bool fx_run(void)
+bool fx_run(void)
 {
     uint32_t turns = 0;
 
@@ -520,7 +433,7 @@ static bool fx_run(void)
     return turns > 0;
 }
 
-/* Of a client that blocks. */
+/* Called only by blocking clients. */
 int uv_run(uv_loop_t *loop, uv_run_mode mode)
 {
     (void)loop;
@@ -537,5 +450,3 @@ int uv_run(uv_loop_t *loop, uv_run_mode mode)
     }
     return 0;
 }
-
-#endif
