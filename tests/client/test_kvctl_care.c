@@ -14,11 +14,11 @@
 #include "common/base/step_size.h"
 #include "common/tls/make.h"
 #include "common/tls/secret.h"
+#include "tests/lib/golden.h"
 
 #define ANNS_SECRET "kvd_hush"
 
 enum {
-    FILES_MAX = 64,
     AUDIT_LINES_MAX = 256,
     AUDIT_NODE = 3,
     AUDIT_OF = 0xf01d,
@@ -538,9 +538,9 @@ static void run_line(struct runner *s, const char *words)
 }
 
 /* Does what the text says; what comes of it goes to s->got with all other lines. */
-static void run_text(struct runner *s, char *text)
+static void run_text(struct runner *s, struct golden *file)
 {
-    for (char *line; (line = strsep(&text, "\n")) != NULL && text != NULL;) {
+    for (char *line; (line = golden_next_line(file)) != NULL;) {
         char *rest = model_text(line);
         const char *verb = word_next(&rest);
         char *first;
@@ -567,26 +567,6 @@ static void run_text(struct runner *s, char *text)
 
 /* ---- the files ---- */
 
-/* Says the first line that is another one. */
-static bool is_same(const char *path, const char *wanted, const char *got)
-{
-    size_t at = 0, begin = 0;
-    unsigned line = 1;
-
-    while (wanted[at] != '\0' && wanted[at] == got[at]) {
-        if (wanted[at++] == '\n') {
-            begin = at;
-            line++;
-        }
-    }
-    if (wanted[at] != got[at]) {
-        print_message("%s:%u\nwanted: %.*s\ngot:    %.*s\n", path, line,
-                      (int)strcspn(wanted + begin, "\n"), wanted + begin,
-                      (int)strcspn(got + begin, "\n"), got + begin);
-    }
-    return wanted[at] == got[at];
-}
-
 static int entry_remove(const char *path, const struct stat *st, int kind,
                         struct FTW *at)
 {
@@ -598,7 +578,7 @@ static int entry_remove(const char *path, const struct stat *st, int kind,
 static void run_file(void **state)
 {
     static struct runner s;
-    const char *path = *state, *wanted;
+    struct golden file;
     char own[PATH_MAX] = "";
     void *box = NULL;
     bool matches;
@@ -617,14 +597,10 @@ static void run_file(void **state)
     model_start(s.box->server);
 
     (void)pthread_mutex_lock(&model_lock);
-    wanted = (const char *)file_get(path).data;
-    run_text(&s, model_text(wanted));
-    if (is_word(getenv("KV_REWRITE"), "1")) {
-        file_set(path, "we", buf_bytes(&s.got));
-        wanted = (const char *)file_get(path).data;
-    }
-    buf_append(&s.got, "", 1);
-    matches = is_same(path, wanted, (const char *)s.got.data);
+    golden_open(&file, *state);
+    run_text(&s, &file);
+    matches = golden_check(&file, buf_bytes(&s.got));
+    golden_close(&file);
     (void)pthread_mutex_unlock(&model_lock);
 
     if (s.second != NULL) {
@@ -691,10 +667,7 @@ static int kvd_main(char **argv)
 
 int main(int argc, char **argv)
 {
-    static struct CMUnitTest tests[FILES_MAX];
-    static char paths[FILES_MAX][PATH_MAX];
-    glob_t found = {0};
-    size_t count;
+    static struct golden_files files;
 
     fake_os = usual_os;
     fake_clock.date_ms = MODEL_DATE_MS;
@@ -706,10 +679,6 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    if (glob("tests/scenarios/kvctl_care/*.txt", 0, NULL, &found) != 0) {
-        (void)fprintf(stderr, "run it from the repository's root\n");
-        return 1;
-    }
     if (getenv("TMPDIR") != NULL) {
         (void)snprintf(temporary, sizeof temporary, "%s", getenv("TMPDIR"));
     }
@@ -719,15 +688,6 @@ int main(int argc, char **argv)
     (void)umask(0);
     (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Also where this runs at a terminal. */
     json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free); /* So that none is kept. */
-    count = KV_MIN(found.gl_pathc, (size_t)FILES_MAX);
-    for (size_t i = 0; i < count; i++) {
-        if (realpath(found.gl_pathv[i], paths[i]) == NULL) {
-            return 1;
-        }
-        tests[i] = (struct CMUnitTest){.name = strrchr(paths[i], '/') + 1,
-                                       .test_func = run_file,
-                                       .initial_state = paths[i]};
-    }
-    globfree(&found);
-    return _cmocka_run_group_tests("client/kvctl_care", tests, count, NULL, NULL);
+    return golden_run("client/kvctl_care", "tests/scenarios/kvctl_care/*.txt", run_file,
+                      &files);
 }

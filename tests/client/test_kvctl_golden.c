@@ -15,10 +15,10 @@
 #include "common/base/arena.h"
 #include "rpc/pack.h"
 #include "common/util/parse.h"
+#include "tests/lib/golden.h"
 #include "tests/lib/kvctl_fixture_golden.h"
 
 enum {
-    FILES_MAX = 128,
     NODES_MAX = 3,
     TAILS_MAX = 256,
     DEADLINE_MS = 5000, /* Without --timeout. */
@@ -28,8 +28,7 @@ enum {
 
 struct runner {
     struct box *box;
-    const char *path;
-    unsigned line_number;
+    struct golden file;
     struct fake_server *servers[NODES_MAX]; /* The first one is the box's. */
     uint16_t ports[NODES_MAX];              /* Theirs, also when they are stopped. */
     struct buf seen;                        /* Requests, as they came. */
@@ -376,8 +375,8 @@ static struct kv_bytes tail_make(struct runner *runner, const char *text)
             json_loads(text, JSON_DISABLE_EOF_CHECK | JSON_ALLOW_NUL, &error);
 
         if (json == NULL) {
-            fail_msg("%s:%u: %s in %s", runner->path, runner->line_number, error.text,
-                     text);
+            fail_msg("%s:%u: %s in %s", runner->file.path, runner->file.line_number,
+                     error.text, text);
         }
         if (json_is_object(json) && json_object_get(json, "at") == NULL) {
             (void)json_object_set_new(
@@ -665,7 +664,8 @@ static void prepare(struct runner *runner, char *line)
     } else if (prepare_run(runner->box, line, rest)) {
         runner->is_special = runner->is_special || strcmp(line, "stdin") != 0;
     } else if (!prepare_more(runner, line, rest)) {
-        fail_msg("%s:%u: what is \"%s\"?", runner->path, runner->line_number, line);
+        fail_msg("%s:%u: what is \"%s\"?", runner->file.path, runner->file.line_number,
+                 line);
     }
 }
 
@@ -776,29 +776,14 @@ static void run_line(struct runner *runner, const char *words)
     runner->on = box->server;
 }
 
-static bool is_outcome(const char *line)
+/* Runs the file's directives and rebuilds the file in runner->got. */
+static void run_text(struct runner *runner)
 {
-    return line[0] != '\0' && strchr(">|!=", line[0]) != NULL;
-}
-
-/* Does what the text says; what comes of it goes to book->got with all other lines. */
-static void run_text(struct runner *runner, char *text)
-{
-    char *save = NULL;
-
-    for (char *next = text; next != NULL && *next != '\0'; next = save) {
-        char line[LINE_BYTES];
-
-        save = strchr(next, '\n');
-        if (save != NULL) {
-            *save++ = '\0';
+    for (char *line; (line = golden_next_line(&runner->file)) != NULL;) {
+        if (line[0] != '\0' && strchr(">|!=", line[0]) != NULL) {
+            continue; /* Expected output. */
         }
-        runner->line_number++;
-        if (is_outcome(next)) {
-            continue; /* As it was. */
-        }
-        emit(&runner->got, "%s\n", next);
-        (void)snprintf(line, sizeof line, "%s", next);
+        emit(&runner->got, "%s\n", line);
         if (strncmp(line, "kvctl", 5) == 0) {
             run_line(runner, line + 5);
         } else if (line[0] != '#' && line[0] != '\0') {
@@ -807,49 +792,14 @@ static void run_text(struct runner *runner, char *text)
     }
 }
 
-/* Shows the first line that is another one. */
-static void compare(const struct runner *runner, const char *wanted)
-{
-    const char *got = (const char *)runner->got.data;
-    size_t at = 0;
-    size_t begin = 0;
-    unsigned line = 1;
-
-    while (wanted[at] != '\0' && wanted[at] == got[at]) {
-        if (wanted[at++] == '\n') {
-            begin = at;
-            line++;
-        }
-    }
-    if (wanted[at] != got[at]) {
-        fail_msg("%s:%u\nwanted: %.*s\ngot:    %.*s\n(make rewrite)", runner->path,
-                 line, (int)strcspn(wanted + begin, "\n"), wanted + begin,
-                 (int)strcspn(got + begin, "\n"), got + begin);
-    }
-}
-
-static char *file_read(const char *path)
-{
-    char *text = kv_mem_zalloc(TEXT_BYTES);
-    FILE *file = fopen(path, "re");
-
-    assert_non_null(file);
-    assert_non_null(text);
-    assert_in_range(fread(text, 1, TEXT_BYTES - 1, file), 1, TEXT_BYTES - 2);
-    (void)fclose(file);
-    return text;
-}
-
 static void run_file(void **state)
 {
-    const char *rewrite = getenv("KV_REWRITE");
     struct runner *runner = kv_mem_zalloc(sizeof *runner);
-    char *text = file_read(*state);
-    char *wanted = file_read(*state);
     void *box = NULL;
+    bool matches;
 
     assert_non_null(runner);
-    runner->path = *state;
+    golden_open(&runner->file, *state);
     assert_int_equal(box_setup(&box), 0);
     runner->box = box;
     runner->servers[0] = runner->box->server;
@@ -858,17 +808,8 @@ static void run_file(void **state)
     buf_init(&runner->seen, TEXT_BYTES);
     buf_init(&runner->got, TEXT_BYTES);
     fake_server_record(runner->box->server, &runner->seen);
-    run_text(runner, text);
-    buf_append(&runner->got, "", 1);
-    if (rewrite == NULL || rewrite[0] != '1') {
-        compare(runner, wanted);
-    } else {
-        FILE *out = fopen(runner->path, "we");
-
-        assert_non_null(out);
-        (void)fputs((const char *)runner->got.data, out);
-        assert_int_equal(fclose(out), 0);
-    }
+    run_text(runner);
+    matches = golden_check(&runner->file, buf_bytes(&runner->got));
     for (int i = 1; i < NODES_MAX; i++) {
         fake_server_stop(runner->servers[i]);
     }
@@ -879,28 +820,27 @@ static void run_file(void **state)
     }
     buf_close(&runner->seen);
     buf_close(&runner->got);
-    kv_mem_free(text);
-    kv_mem_free(wanted);
+    golden_close(&runner->file);
     kv_mem_free(runner);
+    assert_true(matches);
 }
 
 /* ---- all files ---- */
 
 /* Most of them wait for most of their time: each has a process of its own. */
 struct worker {
-    char path[PATH_MAX]; /* Whole: each box has its own folder. */
-    pid_t pid;           /* 0: it has not begun. */
+    pid_t pid; /* 0: it has not begun. */
     FILE *log;
 };
 
-static struct worker files[FILES_MAX];
-static size_t files_count;
+static struct golden_files files;
+static struct worker workers[GOLDEN_FILES_MAX];
 static size_t files_at_once = 4;
 
-static void worker_start(struct worker *a)
+static void worker_start(struct worker *a, char *path)
 {
     char own[PATH_MAX] = "";
-    char *argv[] = {own, (char *)"book", a->path, NULL};
+    char *argv[] = {own, (char *)"--file", path, NULL};
     posix_spawn_file_actions_t actions;
 
     a->log = tmpfile();
@@ -916,13 +856,14 @@ static void worker_start(struct worker *a)
 /* Waits for a file, and has the next ones begin. */
 static void run_in_worker(void **state)
 {
-    struct worker *a = *state;
+    size_t index = (size_t)((char(*)[PATH_MAX]) * state - files.paths);
+    struct worker *a = &workers[index];
     char line[LINE_BYTES];
     int status = -1;
 
-    for (size_t i = 0; i < files_at_once && a + i < files + files_count; i++) {
+    for (size_t i = 0; i < files_at_once && index + i < files.count; i++) {
         if (a[i].pid == 0) {
-            worker_start(&a[i]);
+            worker_start(&a[i], files.paths[index + i]);
         }
     }
     assert_int_equal(waitpid(a->pid, &status, 0), a->pid);
@@ -936,35 +877,20 @@ static void run_in_worker(void **state)
 
 int main(int argc, char **argv)
 {
-    static struct CMUnitTest tests[FILES_MAX];
-    glob_t found = {0};
-
     if (argc > 1 && strcmp(argv[1], "kvctl") == 0) {
         return kvctl_main(argc - 1, argv + 1);
     }
-    if (argc > 2 && strcmp(argv[1], "book") == 0) {
-        tests[0] = (struct CMUnitTest){
-            .name = "file", .test_func = run_file, .initial_state = argv[2]};
-        return _cmocka_run_group_tests("file", tests, 1, NULL, NULL);
+    if (argc > 2 && strcmp(argv[1], "--file") == 0) {
+        const struct CMUnitTest tests[] = {
+            cmocka_unit_test_prestate(run_file, argv[2])};
+
+        return cmocka_run_group_tests_name("file", tests, NULL, NULL);
     }
     (void)unsetenv("KV_PORTION"); /* The files have requests for pages of usual size. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
         files_at_once = 1;
     }
-    if (glob("tests/scenarios/kvctl/*.txt", 0, NULL, &found) != 0) {
-        (void)fprintf(stderr, "run it from the repository's root\n");
-        return 1;
-    }
-    files_count = KV_MIN(found.gl_pathc, (size_t)FILES_MAX);
-    for (size_t i = 0; i < files_count; i++) {
-        if (realpath(found.gl_pathv[i], files[i].path) == NULL) {
-            return 1;
-        }
-        tests[i] = (struct CMUnitTest){.name = strrchr(files[i].path, '/') + 1,
-                                       .test_func = run_in_worker,
-                                       .initial_state = &files[i]};
-    }
-    globfree(&found);
-    return _cmocka_run_group_tests("client/kvctl_book", tests, files_count, NULL, NULL);
+    return golden_run("client/kvctl_golden", "tests/scenarios/kvctl/*.txt",
+                      run_in_worker, &files);
 }

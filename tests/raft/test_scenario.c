@@ -1,9 +1,7 @@
-/* tests/raft/test_scenario.c - runs the files of tests/scenarios/raft.
+/* tests/raft/test_scenario.c - runs the golden files in tests/scenarios/raft.
  *
- * A file is a series of blocks: commands, a line "----", the expected output, an
- * empty line. KV_REWRITE=1 (make rewrite) writes what happened into the files
- * instead of comparing; commit a rewritten file only when you can explain each
- * changed line.
+ * Each block of a file has commands, a line "----", the expected output and an empty
+ * line.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,138 +9,70 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
-#include <glob.h>
 
-#include "common/base/arena.h"
+#include "tests/lib/golden.h"
 #include "tests/lib/raft_script.h"
 
-#define SCENARIO_DIR "tests/scenarios/raft"
+static char actual[512 * 1024];
+static size_t actual_len;
 
-enum {
-    FILES_MAX = 256,
-    TEXT_MAX = 512 * 1024
-};
-
-struct scenario {
-    FILE *in;
-    const char *path;
-    unsigned line_number;
-    struct raft_script *script;
-    size_t expected_len;
-    size_t rewritten_len;
-    char expected[TEXT_MAX];
-    char rewritten[TEXT_MAX];
-};
-
-static bool rewriting(void)
+static void append(const char *text)
 {
-    const char *text = getenv("KV_REWRITE");
+    size_t len = strlen(text);
 
-    return text != NULL && text[0] == '1';
+    assert_true(actual_len + len < sizeof actual);
+    memcpy(actual + actual_len, text, len + 1);
+    actual_len += len;
 }
 
-static void append(char *text, size_t *len, const char *more)
+static void finish_block(struct golden *g, struct raft_script *script)
 {
-    size_t more_len = strlen(more);
+    const char *line;
 
-    assert_true(*len + more_len < TEXT_MAX);
-    memcpy(text + *len, more, more_len + 1);
-    *len += more_len;
-}
-
-static bool next_line(struct scenario *s, char *line, size_t cap)
-{
-    if (fgets(line, (int)cap, s->in) == NULL) {
-        return false;
-    }
-    s->line_number++;
-    return true;
-}
-
-/* Everything up to an empty line or the end. */
-static void read_expected(struct scenario *s)
-{
-    char line[1024];
-
-    s->expected_len = 0;
-    s->expected[0] = '\0';
-    while (next_line(s, line, sizeof line) && line[0] != '\n') {
-        append(s->expected, &s->expected_len, line);
-    }
-}
-
-static void finish_block(struct scenario *s)
-{
-    unsigned at = s->line_number;
-    const char *got = raft_script_take(s->script);
-
-    read_expected(s);
-    append(s->rewritten, &s->rewritten_len, got);
-    append(s->rewritten, &s->rewritten_len, "\n");
-    if (!rewriting() && strcmp(got, s->expected) != 0) {
-        fail_msg("%s:%u\nexpected:\n%sgot:\n%s", s->path, at, s->expected, got);
-    }
+    append(raft_script_take(script));
+    /* Stop at the first difference: later commands may depend on this state. */
+    assert_true(golden_check_prefix(g, kv_bytes(actual, actual_len)));
+    append("\n");
+    do {
+        line = golden_next_line(g);
+    } while (line != NULL && line[0] != '\0');
 }
 
 static void run_file(void **state)
 {
-    struct scenario *s = kv_mem_zalloc(sizeof *s);
-    char line[1024];
+    struct raft_script *script = raft_script_new();
     unsigned blocks = 0;
+    struct golden g;
 
-    assert_non_null(s);
-    s->path = *state;
-    s->in = fopen(s->path, "r");
-    assert_non_null(s->in);
-    s->script = raft_script_new();
-    while (next_line(s, line, sizeof line)) {
-        append(s->rewritten, &s->rewritten_len, line);
-        if (strcmp(line, "----\n") == 0) {
-            finish_block(s);
+    golden_open(&g, *state);
+    actual_len = 0;
+    for (const char *line; (line = golden_next_line(&g)) != NULL;) {
+        const char *command = actual + actual_len;
+
+        append(line);
+        append("\n");
+        if (strcmp(line, "----") == 0) {
+            finish_block(&g, script);
             blocks++;
-        } else if (line[0] != '#' && line[0] != '\n') {
-            raft_script_run(s->script, line);
+        } else if (line[0] != '#' && line[0] != '\0') {
+            raft_script_run(script, command);
         }
     }
-    fclose(s->in);
-    raft_script_free(s->script);
+    raft_script_free(script);
     assert_true(blocks > 0);
-    if (rewriting()) {
-        FILE *out = fopen(s->path, "w");
-
-        assert_non_null(out);
-        while (s->rewritten_len > 1 && s->rewritten[s->rewritten_len - 2] == '\n') {
-            s->rewritten[--s->rewritten_len] = '\0'; /* One newline at the end. */
-        }
-        fputs(s->rewritten, out);
-        fclose(out);
+    while (actual[actual_len - 2] == '\n') {
+        actual_len--; /* A file ends with a single newline. */
     }
-    kv_mem_free(s);
+    assert_true(golden_check(&g, kv_bytes(actual, actual_len)));
+    golden_close(&g);
 }
 
 int main(int argc, char **argv)
 {
-    static struct CMUnitTest tests[FILES_MAX];
-    glob_t found = {0};
-    size_t count;
-    int failed;
+    static struct golden_files files;
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    if (glob(SCENARIO_DIR "/*.txt", 0, NULL, &found) != 0 || found.gl_pathc == 0) {
-        fprintf(stderr,
-                "no scenarios in " SCENARIO_DIR ": run from the repository root\n");
-        return 1;
-    }
-    count = found.gl_pathc < FILES_MAX ? found.gl_pathc : FILES_MAX;
-    for (size_t i = 0; i < count; i++) {
-        const char *name = strrchr(found.gl_pathv[i], '/') + 1;
-
-        tests[i] = (struct CMUnitTest){
-            .name = name, .test_func = run_file, .initial_state = found.gl_pathv[i]};
-    }
-    failed = _cmocka_run_group_tests("raft/scenario", tests, count, NULL, NULL);
-    globfree(&found);
-    return failed;
+    return golden_run("raft/scenario", "tests/scenarios/raft/*.txt", run_file, &files);
 }
