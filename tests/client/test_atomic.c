@@ -1,81 +1,348 @@
-/* tests/client/test_atomic.c - kv_atomic(): what it commits, and when it runs again.
- *
- * Gets go to an honest store; what comes of each commit is scripted. */
-#include "tests/lib/fake_server_fixture.h"
+/* tests/client/test_atomic.c - kv_atomic(), request by request and to the ms. */
+#include "tests/lib/client_fixture.h"
 
-#include "common/util/buf.h"
+#define REFUSED(word, why) \
+    "all: " word " \"kv_atomic: " word ": " why "; nothing was written\""
+#define COLLIDED       \
+    REFUSED("TIMEOUT", \
+            "others changed what the body had read, in each run until the deadline")
+#define READS  "1< kv.get ann\n1< kv.get bob\n"
+#define CHECK  "1< kv.txn if ann rev = 4; if bob rev = 0;"
+#define COMMIT CHECK " put bob 100; del ann;\n"
 
 enum {
-    GIVES_UP = 7,
+    MIB = 1024 * 1024,
 };
 
-static char big[1024 * 1024 + 1];
-static struct fake_server *server;
-static struct kv_client *client;
-static const struct kv_result *result;
+static char big[MIB + 1];
+static const char *script;   /* A letter for each answer. */
+static uint32_t answer_ms;   /* Each takes so long. */
+static uint64_t dropped_seq; /* Of the last request that got no answer. */
 
-static void client_make(uint32_t deadline_ms, enum kv_sessions sessions)
+static void send_txn(bool succeeded)
 {
-    struct kv_options options;
+    const struct rpc_txn_result put = {.verb = RPC_TXN_PUT, .rev = 8};
+    const struct rpc_at at = fx_at(1);
 
-    kv_options_init(&options);
-    options.endpoints = fake_server_endpoint(server);
-    options.routing = KV_ROUTE_ENDPOINTS;
+    rpc_reply_txn(&fx.out, fx_pop_request(1), &at, succeeded, 8, &put, 1);
+    fx_send(1);
+}
+
+static void answer(void)
+{
+    fx.now += answer_ms;
+    switch (*script++) {
+    case 'v':
+        fx_reply_get(1, "100", 0);
+        break;
+    case 'w':
+        rpc_reply_get(&fx.out, fx_pop_request(1), &(struct rpc_at){.group = 1},
+                      &(struct rpc_item){.value = kv_bytes_str("70"), .rev = 5});
+        fx_send(1);
+        break;
+    case '-':
+        fx_reply_get(1, NULL, 0);
+        break;
+    case 'y':
+    case 'n':
+        send_txn(script[-1] == 'y');
+        break;
+    case 'e':
+        fx_reply_error(1, KV_EDENIED, "no right");
+        break;
+    case 'd':
+        dropped_seq = fx.nodes[1].last_seq;
+        fx_disconnect(1);
+        break;
+    default:
+        fail_msg("one request too many: %s", fx.trace.text);
+    }
+}
+
+static void client_make(uint32_t deadline_ms)
+{
+    struct kv_options options = fx_options(NODE1);
+
+    options.loop = NULL;
     options.deadline_ms = deadline_ms;
-    options.sessions = sessions;
     options.level = KV_LEVEL_STALE; /* Not for kv_atomic(). */
-    kv_free(client);
-    assert_int_equal(kv_new(&options, &client), 0);
+    fx_new_client(&options);
+    fx.on_block = answer;
+    answer_ms = 0;
 }
 
-static int setup(void **state)
+/* Returns the scalar fields of the result. */
+static struct kv_result run(const char *answers, kv_atomic_body body, void *ctx)
+{
+    const struct kv_result *r;
+    struct kv_result copy;
+
+    script = answers;
+    r = kv_atomic(fx.client, body, ctx);
+    assert_int_equal(r->op, KV_OP_TXN);
+    if (r->error != 0) {
+        assert_string_equal(kv_last_error(fx.client), r->text);
+    }
+    trace_result("all", r);
+    copy = *r;
+    kv_result_free(r);
+    assert_string_equal(script, "");
+    return copy;
+}
+
+/* Moves ann to bob, whatever fails; ctx: its verdict. */
+static int body_moves(struct kv_draft *d, void *ctx)
+{
+    struct kv_view ann, bob;
+
+    (void)kv_atomic_get(d, kv_str("ann"), &ann);
+    (void)kv_atomic_get(d, kv_str("bob"), &bob);
+    (void)kv_atomic_put(d, kv_str("bob"), ann);
+    (void)kv_atomic_del(d, kv_str("ann"));
+    return ctx != NULL ? *(int *)ctx : 0;
+}
+
+static void each_story_has_its_requests_and_its_result(void **state)
+{
+    static const struct {
+        const char *script;
+        int body_result;
+        const char *lines;
+    } rows[] = {
+        {"v-y", 0, READS COMMIT "all: OK rev=8 succeeded=1 runs=1\n"},
+        {"v-y", 7, READS CHECK "\nall: OK rev=8 number=7 runs=1\n"},
+        {"v-nv-nv-y", 0,
+         READS COMMIT "sleep 2\n" READS COMMIT "sleep 5\n" READS COMMIT
+                      "all: OK rev=8 succeeded=1 runs=3\n"},
+        {"e", 7,
+         "1< kv.get ann\n"
+         "all: DENIED \"kv.get \"ann\": DENIED: no right (" NODE1 ")\" runs=1\n"},
+        {"ve", 0,
+         READS "all: DENIED \"kv.get \"bob\": DENIED: no right (" NODE1 ")\" runs=1\n"},
+        {"v-e", 7,
+         READS CHECK "\nall: DENIED \"kv.txn \"ann\": DENIED: no right (" NODE1
+                     ")\" runs=1\n"},
+        /* What it has read may be why it put a nil. */
+        {"--n--e", 0,
+         READS "1< kv.txn if ann rev = 0; if bob rev = 0;\nsleep 2\n" READS
+               "1< kv.txn if ann rev = 0; if bob rev = 0;\n" REFUSED(
+                   "INVALID", "a value is nil") " runs=2\n"},
+        {"v-d", 0,
+         READS COMMIT "all: CLOSED unknown \"kv.txn \"ann\": CLOSED: the server closed "
+                      "the connection (" NODE1 "); it may or may not have been "
+                      "applied: read before you write again\" runs=1\n"},
+    };
+
+    (void)state;
+    client_make(FX_DEADLINE_MS);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        int body_result = rows[i].body_result;
+
+        run(rows[i].script, body_moves, &body_result);
+        EXPECT(rows[i].lines);
+    }
+    run("", NULL, NULL);
+    EXPECT(
+        REFUSED("INVALID", "it needs a body, and a client with a private loop") "\n");
+}
+
+/* ---- time ---- */
+
+static void each_call_has_what_is_left_of_the_deadline(void **state)
 {
     (void)state;
-    server = fake_server_start(1, 0);
-    fake_server_put(server, "ann", "100");
-    client_make(PROBE_WAIT_MS, KV_SESSIONS_ON);
+    client_make(5000);
+    fx.traces_deadlines = true;
+    answer_ms = 30;
+    run("v-y", body_moves, NULL);
+    EXPECT(
+        "1< kv.get ann deadline_ms=4900\n1< kv.get bob deadline_ms=4870\n" CHECK
+        " put bob 100; del ann; deadline_ms=4840\nall: OK rev=8 succeeded=1 runs=1\n");
+}
+
+/* ctx: how long it takes. */
+static int body_slow(struct kv_draft *d, void *ctx)
+{
+    fx.now += *(uint32_t *)ctx;
+    return kv_atomic_del(d, kv_str("ann"));
+}
+
+#define DEL "1< kv.txn del ann;\n"
+
+/* Another run begins if there is time for the pause, and for a run like the last one or
+ * a tenth of the deadline. */
+static void no_run_begins_that_cannot_end_in_time(void **state)
+{
+    static const struct {
+        uint32_t deadline_ms, body_ms;
+        const char *script, *lines;
+    } rows[] = {
+        {1000, 999, "y", DEL "all: OK rev=8 succeeded=1 runs=1\n"},
+        {1000, 1000, "",
+         REFUSED("TIMEOUT", "the deadline passed while the body ran") " runs=1\n"},
+        {1002, 500, "n", DEL COLLIDED " runs=1\n"},
+        {1003, 500, "nn", DEL "sleep 2\n" DEL COLLIDED " runs=2\n"},
+        {18, 0, "nnn", DEL "sleep 2\n" DEL "sleep 5\n" DEL COLLIDED " runs=3\n"},
+        {19, 0, "nnnn",
+         DEL "sleep 2\n" DEL "sleep 5\n" DEL "sleep 10\n" DEL COLLIDED " runs=4\n"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t ms = rows[i].body_ms;
+
+        client_make(rows[i].deadline_ms);
+        run(rows[i].script, body_slow, &ms);
+        EXPECT(rows[i].lines);
+    }
+}
+
+/* ---- limits ---- */
+
+/* One call of the draft, and what it returns. */
+struct draft_call {
+    char what; /* get, put, del */
+    size_t key, value;
+    int error;
+    const char *script, *lines;
+};
+
+static int body_does(struct kv_draft *d, void *ctx)
+{
+    const struct draft_call *draft_call = ctx;
+    struct kv_view key = kv_mem(big, draft_call->key), got = kv_str("before");
+    int rc = draft_call->what == 'g' ? kv_atomic_get(d, key, &got)
+             : draft_call->what == 'p'
+                 ? kv_atomic_put(d, key, kv_mem(big, draft_call->value))
+                 : kv_atomic_del(d, key);
+
+    assert_int_equal(rc, draft_call->error);
+    if (rc != 0) { /* It stays so. */
+        assert_true(draft_call->what != 'g' || got.data == NULL);
+        assert_int_equal(kv_atomic_get(d, kv_str("ann"), &got), rc);
+        assert_null(got.data);
+        assert_int_equal(kv_atomic_put(d, kv_str("ann"), kv_nil()), rc);
+        assert_int_equal(kv_atomic_del(d, kv_str("ann")), rc);
+    }
     return 0;
 }
 
-static int teardown(void **state)
+static void keys_and_values_have_their_sizes(void **state)
 {
+    static const char empty[] = REFUSED("INVALID", "a key is empty") " runs=1\n",
+                      key[] = REFUSED("TOO_LARGE",
+                                      "a key is longer than 480 bytes") " runs=1\n";
+    struct draft_call rows[] = {
+        {'g', 0, 0, KV_ERR_INVALID, "", empty},
+        {'p', 0, 0, KV_ERR_INVALID, "", empty},
+        {'d', 0, 0, KV_ERR_INVALID, "", empty},
+        {'g', 481, 0, KV_ERR_TOO_LARGE, "", key},
+        {'p', 481, 0, KV_ERR_TOO_LARGE, "", key},
+        {'d', 481, 0, KV_ERR_TOO_LARGE, "", key},
+        {'g', 1, 0, 0, "v", "1< kv.get x\nall: OK succeeded=1 runs=1\n"},
+        {'g', 480, 0, 0, "-", "1< kv.get (480 bytes)\nall: OK succeeded=1 runs=1\n"},
+        {'d', 480, 0, 0, "y",
+         "1< kv.txn del (480 bytes);\nall: OK rev=8 succeeded=1 runs=1\n"},
+        {'p', 1, MIB, 0, "y",
+         "1< kv.txn put x (1048576 bytes);\nall: OK rev=8 succeeded=1 runs=1\n"},
+        {'p', 1, MIB + 1, KV_ERR_TOO_LARGE, "",
+         REFUSED("TOO_LARGE", "a value is longer than 1 MiB") " runs=1\n"},
+    };
+
     (void)state;
-    kv_result_free(result);
-    result = NULL;
-    kv_free(client);
-    client = NULL;
-    fake_server_stop(server);
+    memset(big, 'x', sizeof big);
+    client_make(FX_DEADLINE_MS);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        run(rows[i].script, body_does, &rows[i]);
+        EXPECT(rows[i].lines);
+    }
+}
+
+/* Keys and values of 64 MiB and so many bytes, each with its NUL; then it deletes. */
+static int body_fills(struct kv_draft *d, void *ctx)
+{
+    for (int i = 0; i < 63; i++) {
+        assert_int_equal(kv_atomic_put(d, kv_str("k"), kv_mem(big, MIB - 1)), 0);
+    }
+    (void)kv_atomic_put(d, kv_str("k"), kv_mem(big, MIB - 3 + *(size_t *)ctx));
+    return kv_atomic_del(d, kv_str("k"));
+}
+
+static void each_run_has_64_mib(void **state)
+{
+    size_t more = 0;
+
+    (void)state;
+    client_make(FX_DEADLINE_MS);
+    run("ny", body_fills, &more);
+    EXPECT("1< kv.txn del k;\nsleep 2\n1< kv.txn del k;\n"
+           "all: OK rev=8 succeeded=1 runs=2\n");
+    more = 1;
+    run("", body_fills, &more);
+    EXPECT(REFUSED("TOO_LARGE", "the body gets and puts more than 64 MiB") " runs=1\n");
+}
+
+/* ctx: "reads" or "writes". */
+static int body_counts(struct kv_draft *d, void *ctx)
+{
+    struct kv_view value;
+
+    fx.traces_nothing = true;
+    for (int i = 0; i <= 128; i++) {
+        struct kv_view key = kv_mem(&i, sizeof i);
+
+        assert_int_equal(*(const char *)ctx == 'r' ? kv_atomic_get(d, key, &value)
+                                                   : kv_atomic_del(d, key),
+                         i < 128 ? 0 : KV_ERR_TOO_LARGE);
+    }
     return 0;
 }
 
-static void say_true(struct buf *b, const struct rpc_request *q)
+static void a_run_has_128_keys_of_each_kind(void **state)
 {
-    rpc_reply_txn(b, q->msgid, &(struct rpc_at){.group = 1}, true, 9, NULL, 0);
+    char answers[130] = "";
+
+    (void)state;
+    client_make(FX_DEADLINE_MS);
+    memset(answers, '-', 128);
+    answers[128] = 'y';
+    run(answers, body_counts, "reads");
+    assert_string_equal(kv_last_error(fx.client),
+                        "kv_atomic: TOO_LARGE: the body reads more than 128 keys; "
+                        "nothing was written");
+    run("", body_counts, "writes");
+    assert_string_equal(kv_last_error(fx.client),
+                        "kv_atomic: TOO_LARGE: the body writes more than 128 keys; "
+                        "nothing was written");
 }
 
-static void say_false(struct buf *b, const struct rpc_request *q)
+static int body_lacks_memory(struct kv_draft *d, void *ctx)
 {
-    rpc_reply_txn(b, q->msgid, &(struct rpc_at){.group = 1}, false, 9, NULL, 0);
+    (void)ctx;
+    fx.fail_alloc_in = 1;
+    assert_int_equal(kv_atomic_put(d, kv_str("k"), kv_str("v")), KV_ERR_NO_MEMORY);
+    return 0;
 }
 
-static void commits(void (*says)(struct buf *b, const struct rpc_request *q),
-                    uint32_t times)
+static void a_lack_of_memory_is_named(void **state)
 {
-    fake_server_script(server, (struct fake_step){.method = RPC_KV_TXN,
-                                                  .action = FAKE_SAYS,
-                                                  .says = says,
-                                                  .times = times});
+    const struct kv_result *r;
+
+    (void)state;
+    if (!FX_HAS_FAULTS) {
+        return;
+    }
+    client_make(FX_DEADLINE_MS);
+    run("", body_lacks_memory, NULL);
+    EXPECT(REFUSED("NO_MEMORY", "out of memory") " runs=1\n");
+    fx.fail_alloc_in = 1;
+    r = kv_atomic(fx.client, body_moves, NULL);
+    trace_result("all", r);
+    kv_result_free(r);
+    EXPECT(REFUSED("NO_MEMORY", "out of memory") "\n");
 }
 
-static void expect(kv_atomic_body body, void *ctx, int error, uint32_t runs)
-{
-    kv_result_free(result);
-    result = kv_atomic(client, body, ctx);
-    assert_int_equal(result->error, error);
-    assert_int_equal(result->runs, runs);
-    assert_int_equal(result->outcome == KV_DONE, error == 0);
-    assert_int_equal(result->op, KV_OP_TXN);
-}
+/* ---- reads, writes and conflicts ---- */
 
 static void expect_get(struct kv_draft *d, const char *key, const char *want)
 {
@@ -88,37 +355,6 @@ static void expect_get(struct kv_draft *d, const char *key, const char *want)
         assert_string_equal(value.data, want);
         assert_int_equal(value.len, strlen(want));
     }
-}
-
-/* The last transaction: ann has `rev`, bob is missing, and then these. */
-static void expect_txn(uint64_t rev, const struct rpc_txn_op *then, uint32_t count)
-{
-    const struct rpc_txn_compare compares[] = {
-        {.what = RPC_TXN_REV, .key = kv_bytes_str("ann"), .rev = rev},
-        {.what = RPC_TXN_REV, .key = kv_bytes_str("bob")}};
-    struct buf heard, want;
-    bool is_there = false;
-
-    buf_init(&heard, KV_REQUEST_BYTES_MAX);
-    buf_init(&want, KV_REQUEST_BYTES_MAX);
-    fake_server_heard(server, RPC_KV_TXN, &heard);
-    rpc_txn_encode(&want, &(struct rpc_txn){compares, {then, NULL}, 2, {count, 0}});
-    for (size_t i = 0; i + want.len <= heard.len; i++) {
-        is_there = is_there || memcmp(heard.data + i, want.data, want.len) == 0;
-    }
-    buf_close(&heard);
-    buf_close(&want);
-    assert_true(is_there);
-}
-
-static uint64_t rev_of_ann(void)
-{
-    const struct kv_result *r = kv_wait(client, kv_get(kv_str("ann")));
-    uint64_t rev = r->rev;
-
-    kv_result_free(r);
-    assert_true(rev > 0);
-    return rev;
 }
 
 static int body_writes(struct kv_draft *d, void *ctx)
@@ -141,14 +377,22 @@ static int body_writes(struct kv_draft *d, void *ctx)
     return 0;
 }
 
-/* Copies ann to bob. The first run finds her written behind its back. */
+static void body_reads_its_own_writes_and_commits_the_last(void **state)
+{
+    (void)state;
+    client_make(FX_DEADLINE_MS);
+    assert_int_equal(run("v-y", body_writes, NULL).ats_count, 1);
+    EXPECT(READS CHECK
+           " put bob 1; del ann; put b;\nall: OK rev=8 succeeded=1 runs=1\n");
+}
+
+/* Copies ann to bob, with an extra write if ann is 100. ctx: the value to return. */
 static int body_copies(struct kv_draft *d, void *ctx)
 {
     struct kv_view ann, bob;
 
     if (kv_atomic_get(d, kv_str("ann"), &ann) == 0 && strcmp(ann.data, "100") == 0) {
-        fake_server_put(server, "ann", "70");
-        (void)kv_atomic_put(d, kv_str("only in the first run"), ann);
+        (void)kv_atomic_put(d, kv_str("extra"), ann);
     }
     (void)kv_atomic_get(d, kv_str("bob"), &bob);
     assert_null(bob.data);
@@ -156,51 +400,42 @@ static int body_copies(struct kv_draft *d, void *ctx)
     return ctx != NULL ? *(int *)ctx : 0;
 }
 
-static void a_body_sees_its_writes_and_the_last_ones_are_committed(void **state)
-{
-    const struct rpc_txn_op then[] = {
-        {.verb = RPC_TXN_PUT, .key = kv_bytes_str("bob"), .value = kv_bytes_str("1")},
-        {.verb = RPC_TXN_DEL, .key = kv_bytes_str("ann")},
-        {.verb = RPC_TXN_PUT, .key = kv_bytes_str("b"), .value = kv_bytes_str("")}};
-    struct rpc_options seen;
+#define REREAD "sleep 2\n" READS "1< kv.txn if ann rev = 5; if bob rev = 0;"
 
+static void conflict_discards_the_reads_and_writes_of_the_run(void **state)
+{
     (void)state;
-    commits(say_true, 1);
-    expect(body_writes, NULL, 0, 1);
-    assert_true(result->succeeded && result->rev == 9 && result->ats_count == 1);
-    assert_int_equal(fake_server_requests(server, RPC_KV_GET), 2);
-    assert_true(fake_server_options(server, RPC_KV_GET, &seen));
-    assert_int_equal(seen.level, RPC_LINEARIZABLE);
-    expect_txn(rev_of_ann(), then, 3);
+    client_make(FX_DEADLINE_MS);
+    run("v-nw-y", body_copies, NULL);
+    EXPECT(READS CHECK " put extra 100; put bob 100;\n" REREAD
+                       " put bob 70;\nall: OK rev=8 succeeded=1 runs=2\n");
 }
 
-static void it_runs_anew_when_what_it_read_has_changed(void **state)
+static void abort_counts_only_if_the_reads_are_still_valid(void **state)
 {
-    const struct rpc_txn_op then = {
-        .verb = RPC_TXN_PUT, .key = kv_bytes_str("bob"), .value = kv_bytes_str("70")};
+    int body_result = 7;
 
     (void)state;
-    commits(say_false, 2);
-    commits(say_true, 1);
-    expect(body_copies, NULL, 0, 3);
-    assert_true(result->succeeded);
-    expect_txn(rev_of_ann(), &then, 1);
+    client_make(FX_DEADLINE_MS);
+    run("v-nw-y", body_copies, &body_result);
+    EXPECT(READS CHECK "\n" REREAD "\nall: OK rev=8 number=7 runs=2\n");
 }
 
-static void giving_up_counts_only_if_what_it_read_holds(void **state)
+static void lost_commit_is_retried_with_its_sequence_number(void **state)
 {
-    int verdict = GIVES_UP;
+    struct kv_options options = fx_options(NODE1);
+    struct kv_result r;
 
     (void)state;
-    commits(say_false, 1);
-    commits(say_true, 1);
-    expect(body_copies, &verdict, 0, 2);
-    assert_false(result->succeeded);
-    assert_int_equal(result->number, GIVES_UP);
-    expect_txn(rev_of_ann(), NULL, 0);
+    client_make(FX_DEADLINE_MS);
+    options.loop = NULL;
+    options.sessions = KV_SESSIONS_ON;
+    fx_new_client(&options);
+    r = run("v-dy", body_moves, NULL);
+    assert_true(r.error == 0 && r.runs == 1);
+    assert_true(dropped_seq != 0 && dropped_seq == fx.nodes[1].last_seq);
 }
 
-/* So many keys, read or written. */
 struct many {
     int reads, writes;
     size_t value_bytes;
@@ -220,147 +455,90 @@ static int body_many(struct kv_draft *d, void *ctx)
     return 0;
 }
 
-static void one_read_needs_no_check_and_two_do(void **state)
+static void expect_many(const char *answers, struct many m, int error, uint32_t runs)
+{
+    struct kv_result r;
+
+    fx.traces_nothing = true;
+    r = run(answers, body_many, &m);
+    assert_int_equal(r.error, error);
+    assert_int_equal(r.runs, runs);
+    assert_int_equal(r.succeeded, error == 0);
+    assert_int_equal(r.outcome, error == 0 ? KV_DONE : KV_NOT_DONE);
+}
+
+static void reads_are_validated_only_if_there_are_several(void **state)
 {
     (void)state;
-    commits(say_true, FAKE_FOREVER);
-    for (int reads = 0; reads <= 2; reads++) {
-        expect(body_many, &(struct many){reads, 0, 0}, 0, 1);
-        assert_true(result->succeeded);
-        assert_int_equal(fake_server_requests(server, RPC_KV_TXN), reads == 2);
-    }
+    client_make(FX_DEADLINE_MS);
+    expect_many("", (struct many){0, 0, 0}, 0, 1);
+    expect_many("-", (struct many){1, 0, 0}, 0, 1);
+    expect_many("--y", (struct many){2, 0, 0}, 0, 1);
+    client_make(18);
+    expect_many("--n--n--n", (struct many){2, 0, 0}, KV_ERR_TIMEOUT, 3);
 }
 
-static void a_lost_commit_is_sent_again_under_its_number(void **state)
+static void limits_apply_to_the_whole_run(void **state)
 {
-    struct rpc_options first, second;
+    char once[130] = "", twice[260];
 
     (void)state;
-    fake_server_script(server,
-                       (struct fake_step){.method = RPC_KV_TXN, .action = FAKE_DROP});
-    commits(say_true, 1);
-    expect(body_copies, NULL, 0, 1);
-    assert_true(fake_server_options_at(server, RPC_KV_TXN, 0, &first));
-    assert_true(fake_server_options_at(server, RPC_KV_TXN, 1, &second));
-    assert_true(first.seq != 0 && first.seq == second.seq);
+    memset(once, '-', 128);
+    once[128] = 'y';
+    (void)snprintf(twice, sizeof twice, "%.128sn%s", once, once);
+    client_make(FX_DEADLINE_MS);
+    expect_many("", (struct many){0, 129, 0}, KV_ERR_TOO_LARGE, 1);
+    expect_many("", (struct many){0, 2, MIB}, KV_ERR_TOO_LARGE, 1);
+    /* Inconsistent reads may have caused the excess, so a conflict reruns the body. */
+    expect_many(twice, (struct many){129, 0, 0}, KV_ERR_TOO_LARGE, 2);
+    expect_many(once, (struct many){128, 128, 1}, 0, 1);
 }
 
-static void after_an_unknown_commit_it_does_not_run_again(void **state)
-{
-    (void)state;
-    client_make(PROBE_WAIT_MS, KV_SESSIONS_OFF);
-    fake_server_script(server,
-                       (struct fake_step){.method = RPC_KV_TXN, .action = FAKE_DROP});
-    result = kv_atomic(client, body_copies, NULL);
-    assert_true(result->outcome == KV_UNKNOWN && result->runs == 1);
-    assert_false(result->succeeded);
-    assert_int_equal(fake_server_requests(server, RPC_KV_TXN), 1);
-}
-
-static int body_sleeps(struct kv_draft *d, void *ctx)
-{
-    (void)ctx;
-    uv_sleep(30);
-    return kv_atomic_del(d, kv_str("ann"));
-}
-
-/* On a slow machine any of its calls may meet the deadline. It only reads, so that none
- * is unknown. */
-static void the_deadline_is_for_all_runs(void **state)
-{
-    (void)state;
-    client_make(20, KV_SESSIONS_ON);
-    expect(body_sleeps, NULL, KV_ERR_TIMEOUT, 1);
-    assert_int_equal(fake_server_requests(server, RPC_KV_TXN), 0);
-    client_make(300, KV_SESSIONS_ON);
-    commits(say_false, FAKE_FOREVER);
-    kv_result_free(result);
-    result = kv_atomic(client, body_many, &(struct many){2, 0, 0});
-    assert_true(result->error == KV_ERR_TIMEOUT && result->outcome == KV_NOT_DONE);
-    assert_in_range(result->runs, 1, 60); /* It pauses. */
-}
-
-static void an_error_that_the_body_ignores_commits_nothing(void **state)
-{
-    (void)state;
-    fake_server_script(server, (struct fake_step){.method = RPC_KV_GET,
-                                                  .action = FAKE_ERROR,
-                                                  .code = KV_EDENIED,
-                                                  .text = "no right"});
-    expect(body_many, &(struct many){3, 1, 0}, KV_ERR_DENIED, 1);
-    assert_non_null(strstr(result->text, "no right"));
-    assert_int_equal(fake_server_requests(server, RPC_KV_GET), 1);
-    assert_int_equal(fake_server_requests(server, RPC_KV_TXN), 0);
-}
-
+/* ctx: the key and the value. */
 static int body_puts(struct kv_draft *d, void *ctx)
 {
     const struct kv_view *pair = ctx;
 
-    for (int i = 0; i < 64; i++) {
-        (void)kv_atomic_put(d, pair[0], pair[1]);
-    }
+    (void)kv_atomic_put(d, pair[0], pair[1]);
     return 0;
 }
 
-static void a_run_has_limits(void **state)
+static void rejects_nil_keys_and_values(void **state)
 {
-    const struct kv_view k = kv_str("k"), most = kv_mem(big, sizeof big - 1);
-    struct {
-        struct kv_view pair[2];
-        int error;
-        const char *why;
-    } rows[] = {
-        {{kv_nil(), k}, KV_ERR_INVALID, "a key is empty"},
-        {{kv_str(""), k}, KV_ERR_INVALID, "a key is empty"},
-        {{k, kv_nil()}, KV_ERR_INVALID, "a value is nil"},
-        {{kv_mem(big, 481), k}, KV_ERR_TOO_LARGE, "480 bytes"},
-        {{k, kv_mem(big, sizeof big)}, KV_ERR_TOO_LARGE, "than 1 MiB"},
-        {{k, most}, KV_ERR_TOO_LARGE, "64 MiB; nothing was written"},
-    };
+    (void)state;
+    client_make(FX_DEADLINE_MS);
+    run("", body_puts, (struct kv_view[]){kv_nil(), kv_str("k")});
+    EXPECT(REFUSED("INVALID", "a key is empty") " runs=1\n");
+    run("", body_puts, (struct kv_view[]){kv_str("k"), kv_nil()});
+    EXPECT(REFUSED("INVALID", "a value is nil") " runs=1\n");
+}
+
+static void rejects_a_client_with_an_external_loop(void **state)
+{
+    struct kv_result r = run("", body_moves, NULL);
 
     (void)state;
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        expect(body_puts, rows[i].pair, rows[i].error, 1);
-        assert_non_null(strstr(result->text, rows[i].why));
-        assert_string_equal(kv_last_error(client), result->text);
-    }
-    expect(NULL, NULL, KV_ERR_INVALID, 0);
-    expect(body_many, &(struct many){0, 129, 0}, KV_ERR_TOO_LARGE, 1);
-    expect(body_many, &(struct many){0, 2, most.len}, KV_ERR_TOO_LARGE, 1);
-    assert_int_equal(fake_server_requests(server, RPC_KV_TXN), 0);
-    /* Keys that do not fit together may have led it there. */
-    commits(say_false, 1);
-    commits(say_true, 2);
-    expect(body_many, &(struct many){129, 0, 0}, KV_ERR_TOO_LARGE, 2);
-    expect(body_many, &(struct many){128, 128, 1}, 0, 1);
+    assert_true(r.error == KV_ERR_INVALID && r.runs == 0);
 }
-
-static void a_client_on_a_loop_is_refused(void **state)
-{
-    struct rig *rig = *state;
-    const struct kv_result *r = kv_atomic(rig->client, body_copies, NULL);
-
-    assert_true(r->error == KV_ERR_INVALID && r->runs == 0);
-    kv_result_free(r);
-}
-
-#define TEST(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_body_sees_its_writes_and_the_last_ones_are_committed),
-        TEST(it_runs_anew_when_what_it_read_has_changed),
-        TEST(giving_up_counts_only_if_what_it_read_holds),
-        TEST(one_read_needs_no_check_and_two_do),
-        TEST(a_lost_commit_is_sent_again_under_its_number),
-        TEST(after_an_unknown_commit_it_does_not_run_again),
-        TEST(the_deadline_is_for_all_runs),
-        TEST(an_error_that_the_body_ignores_commits_nothing),
-        TEST(a_run_has_limits),
-        cmocka_unit_test_setup_teardown(a_client_on_a_loop_is_refused, rig_setup,
-                                        rig_teardown),
+        WITH_FAKE_UV(each_story_has_its_requests_and_its_result),
+        WITH_FAKE_UV(each_call_has_what_is_left_of_the_deadline),
+        WITH_FAKE_UV(no_run_begins_that_cannot_end_in_time),
+        WITH_FAKE_UV(keys_and_values_have_their_sizes),
+        WITH_FAKE_UV(each_run_has_64_mib),
+        WITH_FAKE_UV(a_run_has_128_keys_of_each_kind),
+        WITH_FAKE_UV(a_lack_of_memory_is_named),
+        WITH_FAKE_UV(body_reads_its_own_writes_and_commits_the_last),
+        WITH_FAKE_UV(conflict_discards_the_reads_and_writes_of_the_run),
+        WITH_FAKE_UV(abort_counts_only_if_the_reads_are_still_valid),
+        WITH_FAKE_UV(lost_commit_is_retried_with_its_sequence_number),
+        WITH_FAKE_UV(reads_are_validated_only_if_there_are_several),
+        WITH_FAKE_UV(limits_apply_to_the_whole_run),
+        WITH_FAKE_UV(rejects_nil_keys_and_values),
+        WITH_FAKE_UV(rejects_a_client_with_an_external_loop),
     };
 
     if (argc > 1) {

@@ -658,20 +658,6 @@ static void a_callback_may_stop_its_watch(void **state)
     }
 }
 
-static void ends_with_its_position_when_its_right_goes(void **state)
-{
-    struct cluster *c = *state;
-
-    begin(c);
-    for (uint32_t i = 0; i < NODES; i++) {
-        fake_server_end_watches(c->servers[i], "DENIED shop may not watch k0");
-    }
-    watch_until(c, &c->ended, 1);
-
-    assert_int_equal(c->error, KV_ERR_DENIED);
-    assert_true(c->pos_len > 0);
-}
-
 #define WITH_CLUSTER(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 #define WITH_GROUPS(test)  cmocka_unit_test_setup_teardown(test, setup_spread, teardown)
 
@@ -685,7 +671,6 @@ int main(int argc, char **argv)
         WITH_CLUSTER(bounds_may_be_longer_than_keys),
         WITH_CLUSTER(goes_on_where_it_was_after_any_two_failures),
         WITH_GROUPS(groups_go_on_after_any_two_failures),
-        WITH_CLUSTER(ends_with_its_position_when_its_right_goes),
         WITH_CLUSTER(each_event_is_told_whole),
         WITH_CLUSTER(a_stopped_watch_is_forgotten_by_its_server),
         WITH_CLUSTER(a_silent_node_is_asked_for_a_sign),

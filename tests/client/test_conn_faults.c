@@ -1,4 +1,4 @@
-/* tests/client/test_conn_steps.c - a connection, call by call and to the ms. */
+/* tests/client/test_conn_faults.c - a connection, call by call and to the ms. */
 #include "client/auth.h"
 #include "common/base/step_size.h"
 #include "tests/lib/client_fixture.h"
@@ -534,5 +534,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/conn_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/conn_faults", tests, NULL, NULL);
 }

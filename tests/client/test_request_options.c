@@ -1,4 +1,4 @@
-/* tests/client/test_start_steps.c - what a client is made from, what it refuses, sends
+/* tests/client/test_request_options.c - what a client is made from, what it refuses, sends
  * and says of failures, word for word. */
 #include "tests/lib/client_fixture.h"
 
@@ -165,7 +165,7 @@ static void a_user_has_a_name_and_a_row_of_limited_length(void **state)
                    "TOO_LARGE: a user's row has more than 16 KiB");
     expect_refused(kv_user_set(kv_str(""), kv_nil()), KV_EINVAL, no_name);
     expect_refused(kv_user_list(kv_str(name)), KV_EINVAL, no_name);
-    got = sent_request(kv_user_set(kv_str("u"), kv_mem(big, sizeof big - 1)));
+    got = sent_request(kv_user_set(kv_str(name + 1), kv_mem(big, sizeof big - 1)));
     assert_true(got.has_replacement && got.replacement.len == sizeof big - 1);
     assert_false(sent_request(kv_user_set(kv_str("u"), kv_nil())).has_replacement);
     assert_int_equal(sent_request(list).options.has, 0);
@@ -173,6 +173,7 @@ static void a_user_has_a_name_and_a_row_of_limited_length(void **state)
     got = sent_request(list);
     assert_true(got.options.has == HAS(hashes) && got.options.hashes);
     assert_text(got.key, name + 1);
+    fx_start("empty row", kv_user_set(kv_str("u"), kv_mem(big, 0)));
 }
 
 static void a_lock_names_up_to_16_that_stay_held(void **state)
@@ -610,5 +611,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/start_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/request_options", tests, NULL, NULL);
 }

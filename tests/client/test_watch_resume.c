@@ -1,4 +1,4 @@
-/* tests/client/test_watch_steps.c - watches, request by request and to the ms. */
+/* tests/client/test_watch_resume.c - watches, request by request and to the ms. */
 #include "client/watch_parts.h"
 #include "tests/lib/client_fixture.h"
 
@@ -794,5 +794,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/watch_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/watch_resume", tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* tests/client/test_call_steps.c - where a call goes and when, to the ms. */
+/* tests/client/test_call_failover.c - where a call goes and when, to the ms. */
 #include "tests/lib/client_fixture.h"
 
 #define TWO NODE1 "," NODE2
@@ -503,37 +503,6 @@ static void a_node_that_fails_is_avoided_until_a_probe_succeeds(void **state)
     reads(1, 0);
 }
 
-/* ---- what is refused before it is sent ---- */
-
-static void users_have_their_sizes(void **state)
-{
-    static const char bytes[USER_ROW_BYTES_MAX + 1];
-    static const char name[] = "INVALID: a user's name has 1 to 64 bytes";
-    static const struct {
-        size_t name, row;
-        int error;
-        const char *text;
-    } rows[] = {
-        {1, 0, 0, ""},
-        {64, USER_ROW_BYTES_MAX, 0, ""},
-        {0, 0, KV_ERR_INVALID, name},
-        {1, USER_ROW_BYTES_MAX + 1, KV_ERR_TOO_LARGE,
-         "TOO_LARGE: a user's row has more than 16 KiB"},
-        {65, 0, KV_ERR_INVALID, name},
-    };
-
-    (void)state;
-    fx.nodes[1].connect_result = FX_HANGS;
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct kv_request request =
-            kv_user_set(kv_mem(bytes, rows[i].name), kv_mem(bytes, rows[i].row));
-
-        assert_int_equal(kv_start(fx.client, request, fx_on_done, "set"),
-                         rows[i].error);
-        assert_string_equal(kv_last_error(fx.client), rows[i].text);
-    }
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -553,11 +522,10 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_node_that_is_named_is_asked_next),
         WITH_FAKE_UV(twenty_reads_earn_a_hedge_and_the_first_answer_counts),
         WITH_FAKE_UV(a_node_that_fails_is_avoided_until_a_probe_succeeds),
-        WITH_FAKE_UV(users_have_their_sizes),
     };
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/call_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/call_failover", tests, NULL, NULL);
 }

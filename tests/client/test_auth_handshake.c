@@ -1,4 +1,4 @@
-/* tests/client/test_auth_steps.c - TLS and logins: whole texts, and times to the ms. */
+/* tests/client/test_auth_handshake.c - TLS and logins: whole texts, and times to the ms. */
 #include <ftw.h>
 #include <stdlib.h>
 #include <time.h>
@@ -526,6 +526,6 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/door_steps", tests, certificates_make,
-                                       certificates_remove);
+    return cmocka_run_group_tests_name("client/auth_handshake", tests,
+                                       certificates_make, certificates_remove);
 }
