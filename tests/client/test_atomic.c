@@ -102,7 +102,7 @@ static int body_moves(struct kv_draft *d, void *ctx)
     return ctx != NULL ? *(int *)ctx : 0;
 }
 
-static void each_story_has_its_requests_and_its_result(void **state)
+static void sends_the_expected_requests_for_each_outcome(void **state)
 {
     static const struct {
         const char *script;
@@ -171,7 +171,7 @@ static int body_slow(struct kv_draft *d, void *ctx)
 
 /* Another run begins if there is time for the pause, and for a run like the last one or
  * a tenth of the deadline. */
-static void no_run_begins_that_cannot_end_in_time(void **state)
+static void does_not_rerun_without_enough_time(void **state)
 {
     static const struct {
         uint32_t deadline_ms, body_ms;
@@ -227,7 +227,7 @@ static int body_does(struct kv_draft *d, void *ctx)
     return 0;
 }
 
-static void keys_and_values_have_their_sizes(void **state)
+static void enforces_key_and_value_sizes(void **state)
 {
     static const char empty[] = REFUSED("INVALID", "a key is empty") " runs=1\n",
                       key[] = REFUSED("TOO_LARGE",
@@ -268,7 +268,7 @@ static int body_fills(struct kv_draft *d, void *ctx)
     return kv_atomic_del(d, kv_str("k"));
 }
 
-static void each_run_has_64_mib(void **state)
+static void limits_a_run_to_64_mib(void **state)
 {
     size_t more = 0;
 
@@ -298,7 +298,7 @@ static int body_counts(struct kv_draft *d, void *ctx)
     return 0;
 }
 
-static void a_run_has_128_keys_of_each_kind(void **state)
+static void limits_a_run_to_128_reads_and_128_writes(void **state)
 {
     char answers[130] = "";
 
@@ -324,7 +324,7 @@ static int body_lacks_memory(struct kv_draft *d, void *ctx)
     return 0;
 }
 
-static void a_lack_of_memory_is_named(void **state)
+static void reports_allocation_failures(void **state)
 {
     const struct kv_result *r;
 
@@ -524,13 +524,13 @@ static void rejects_a_client_with_an_external_loop(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WITH_FAKE_UV(each_story_has_its_requests_and_its_result),
+        WITH_FAKE_UV(sends_the_expected_requests_for_each_outcome),
         WITH_FAKE_UV(each_call_has_what_is_left_of_the_deadline),
-        WITH_FAKE_UV(no_run_begins_that_cannot_end_in_time),
-        WITH_FAKE_UV(keys_and_values_have_their_sizes),
-        WITH_FAKE_UV(each_run_has_64_mib),
-        WITH_FAKE_UV(a_run_has_128_keys_of_each_kind),
-        WITH_FAKE_UV(a_lack_of_memory_is_named),
+        WITH_FAKE_UV(does_not_rerun_without_enough_time),
+        WITH_FAKE_UV(enforces_key_and_value_sizes),
+        WITH_FAKE_UV(limits_a_run_to_64_mib),
+        WITH_FAKE_UV(limits_a_run_to_128_reads_and_128_writes),
+        WITH_FAKE_UV(reports_allocation_failures),
         WITH_FAKE_UV(body_reads_its_own_writes_and_commits_the_last),
         WITH_FAKE_UV(conflict_discards_the_reads_and_writes_of_the_run),
         WITH_FAKE_UV(abort_counts_only_if_the_reads_are_still_valid),

@@ -28,7 +28,7 @@ static void the_url_logs_in(void **state)
     assert_int_equal(hellos(l, 0), 1);
 }
 
-static void options_go_before_the_url_and_are_copied(void **state)
+static void options_override_the_url_and_are_copied(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, "ann:other@", 1, NULL);
@@ -55,7 +55,7 @@ static void a_dir_logs_in_and_needs_no_scheme(void **state)
     assert_string_equal(kv_user(l->rig.client), "root");
 }
 
-static void wrong_options_are_named_without_the_secret(void **state)
+static void option_errors_do_not_leak_the_secret(void **state)
 {
     static const struct {
         const char *url, *user, *secret, *dir, *why;
@@ -98,7 +98,7 @@ static void the_only_node_is_asked_once_for_many_calls(void **state)
     assert_in_range(hellos(l, 0), 1, 1 + (uv_hrtime() - begin) / 1000000000);
 }
 
-static void a_login_is_refused_when_a_second_node_says_so(void **state)
+static void login_fails_after_two_nodes_deny_it(void **state)
 {
     struct locked *l = *state;
 
@@ -119,7 +119,7 @@ static void one_node_that_refuses_ends_no_call(void **state)
     assert_int_equal(hellos(l, 0), 1);
 }
 
-static void a_refusal_is_told_when_no_other_node_is_reached(void **state)
+static void reports_a_denial_if_no_other_node_is_reachable(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, "shop:kvd_hush2@", 2, NULL);
@@ -149,7 +149,7 @@ static void a_node_that_is_busy_or_behind_is_asked_again(void **state)
     assert_int_equal(fake_server_requests(l->servers[0], RPC_KV_PUT), 1);
 }
 
-static void who_is_nobody_is_told_how_to_log_in(void **state)
+static void unauthenticated_client_gets_a_login_hint(void **state)
 {
     struct locked *l = *state;
     struct kv_options options;
@@ -163,7 +163,7 @@ static void who_is_nobody_is_told_how_to_log_in(void **state)
     locked_assert_fails(l, KV_ERR_DENIED, "kvd://prod/node/2 logs nobody in");
 }
 
-static void a_plain_client_hears_that_the_node_wants_tls(void **state)
+static void plaintext_client_learns_that_tls_is_required(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = rig_options(&l->rig);
@@ -204,7 +204,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     p->items_count = batch->pos.len;
 }
 
-static void a_watch_ends_when_its_login_counts_no_more(void **state)
+static void watch_fails_when_its_login_is_revoked(void **state)
 {
     struct locked *l = *state;
     struct kv_watch_options options;
@@ -231,7 +231,7 @@ static void a_watch_ends_when_its_login_counts_no_more(void **state)
 
 /* ---- whom it believes ---- */
 
-static void a_node_of_another_authority_gets_no_secret(void **state)
+static void node_of_another_ca_gets_no_secret(void **state)
 {
     struct locked *l = *state;
 
@@ -255,7 +255,7 @@ static void a_node_without_tls_gets_no_secret(void **state)
     assert_int_equal(hellos(l, 0), 0);
 }
 
-static void hosts_of_the_map_are_held_to_the_same_authority(void **state)
+static void nodes_from_the_map_need_the_same_ca(void **state)
 {
     static const uint32_t leaders[] = {2};
     struct locked *l = *state;
@@ -289,7 +289,7 @@ static void hash_of(struct locked *l, const char *cluster, char *out)
     }
 }
 
-static void a_hash_names_the_authority_and_brings_its_certificate(void **state)
+static void pinned_hash_selects_the_ca_certificate(void **state)
 {
     struct locked *l = *state;
     FILE *file = fopen(locked_path(l, "prod/ca.crt"), "r");
@@ -331,7 +331,7 @@ static void changed_certificates_count_from_the_next_connection_on(void **state)
     assert_int_equal(hellos(l, 0), 2);
 }
 
-static void a_client_beside_another_one_keeps_its_own_authority(void **state)
+static void neighbouring_clients_keep_separate_cas(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, SHOP, 1, NULL);
@@ -410,24 +410,24 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         LOCKED(the_url_logs_in),
-        LOCKED(options_go_before_the_url_and_are_copied),
+        LOCKED(options_override_the_url_and_are_copied),
         LOCKED(a_dir_logs_in_and_needs_no_scheme),
-        LOCKED(wrong_options_are_named_without_the_secret),
+        LOCKED(option_errors_do_not_leak_the_secret),
         LOCKED(the_only_node_is_asked_once_for_many_calls),
-        LOCKED(a_login_is_refused_when_a_second_node_says_so),
+        LOCKED(login_fails_after_two_nodes_deny_it),
         LOCKED(one_node_that_refuses_ends_no_call),
-        LOCKED(a_refusal_is_told_when_no_other_node_is_reached),
+        LOCKED(reports_a_denial_if_no_other_node_is_reachable),
         LOCKED(a_node_that_is_busy_or_behind_is_asked_again),
-        LOCKED(who_is_nobody_is_told_how_to_log_in),
-        LOCKED(a_plain_client_hears_that_the_node_wants_tls),
+        LOCKED(unauthenticated_client_gets_a_login_hint),
+        LOCKED(plaintext_client_learns_that_tls_is_required),
         LOCKED(a_denied_call_ends_at_once),
-        LOCKED(a_watch_ends_when_its_login_counts_no_more),
-        LOCKED(a_node_of_another_authority_gets_no_secret),
+        LOCKED(watch_fails_when_its_login_is_revoked),
+        LOCKED(node_of_another_ca_gets_no_secret),
         LOCKED(a_node_without_tls_gets_no_secret),
-        LOCKED(hosts_of_the_map_are_held_to_the_same_authority),
-        LOCKED(a_hash_names_the_authority_and_brings_its_certificate),
+        LOCKED(nodes_from_the_map_need_the_same_ca),
+        LOCKED(pinned_hash_selects_the_ca_certificate),
         LOCKED(changed_certificates_count_from_the_next_connection_on),
-        LOCKED(a_client_beside_another_one_keeps_its_own_authority),
+        LOCKED(neighbouring_clients_keep_separate_cas),
         LOCKED(the_auth_of_a_node_outlives_the_client),
         LOCKED(a_row_is_sent_once_with_its_revision),
     };
@@ -435,5 +435,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/door", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/auth", tests, NULL, NULL);
 }

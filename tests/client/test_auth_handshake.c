@@ -17,7 +17,7 @@ enum {
 };
 
 static struct fx_node *const node = &fx.nodes[1];
-static char dir[] = "/tmp/kv-door-XXXXXX";
+static char dir[] = "/tmp/kv-auth-XXXXXX";
 static char node_dirs[3][PATH_BYTES];
 
 /* Valid until the next one. */
@@ -106,7 +106,7 @@ static void expect_works(void)
     "kvds://HOST:PORT\n"
 #define NO_NAME "warn: the user's name is not 1 to 64 of a-z0-9._@-\n"
 
-static void each_wrong_login_is_named(void **state)
+static void reports_each_invalid_login_option(void **state)
 {
     static char xs[4097];
     const char *const end = xs + sizeof xs - 1;
@@ -175,7 +175,7 @@ static void hello_has_the_login_if_there_is_a_secret(void **state)
 
 /* ---- time ---- */
 
-static void the_handshake_and_the_login_have_a_time_each(void **state)
+static void handshake_and_login_have_separate_timeouts(void **state)
 {
     static const struct {
         const char *login;
@@ -216,7 +216,7 @@ static void the_handshake_and_the_login_have_a_time_each(void **state)
 
 /* ---- answers to hello ---- */
 
-static void with_tls_no_error_is_a_greeting(void **state)
+static void with_tls_any_hello_error_fails_the_connection(void **state)
 {
     static const struct {
         int error;
@@ -251,7 +251,7 @@ static void send_hello_user(uint32_t id, const char *user)
     fx_send(1);
 }
 
-static void nobody_is_told_what_to_do(void **state)
+static void explains_why_the_client_is_unauthenticated(void **state)
 {
     static const struct {
         const char *login, *directory, *lines;
@@ -283,7 +283,7 @@ static void nobody_is_told_what_to_do(void **state)
     }
 }
 
-static void the_user_is_who_the_last_hello_has_said(void **state)
+static void user_name_comes_from_the_last_hello(void **state)
 {
     static const struct {
         uint32_t node;
@@ -319,7 +319,7 @@ static void expect_auth(const char *refuser, bool is_denied)
     assert_int_equal(kv_auth_is_denied(fx.client), is_denied);
 }
 
-static void refusals_count_for_ten_seconds_while_nothing_is_open(void **state)
+static void denials_last_ten_seconds_while_disconnected(void **state)
 {
     struct kv_conn *third;
 
@@ -374,7 +374,7 @@ static void file_change(const char *name)
     assert_int_equal(fclose(file), 0);
 }
 
-static void each_file_is_read_anew_once_when_it_has_changed(void **state)
+static void reloads_a_changed_certificate_file_once(void **state)
 {
     static const struct {
         const char *directory, *file, *lines;
@@ -425,7 +425,7 @@ static void neighbours_with_the_same_files_read_them_once(void **state)
 }
 
 /* It is kept when the connection has gone, if only its hash was known. */
-static void the_authority_is_that_of_an_open_connection(void **state)
+static void ca_certificate_comes_from_an_open_connection(void **state)
 {
     struct tls_signers signers;
     struct kv_options options = options_of(SHOP, NODE1, NULL);
@@ -455,7 +455,7 @@ static void the_authority_is_that_of_an_open_connection(void **state)
 
 /* ---- sealed bytes ---- */
 
-static void sealed_bytes_may_go_out_and_come_in_pieces(void **state)
+static void tls_records_may_be_fragmented(void **state)
 {
     const struct rpc_at at = fx_at(1);
     struct buf sealed;
@@ -481,7 +481,7 @@ static void sealed_bytes_may_go_out_and_come_in_pieces(void **state)
 }
 
 /* That is no refusal: the next call connects at once. */
-static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
+static void accepts_a_reply_before_a_corrupt_record(void **state)
 {
     const struct rpc_at at = fx_at(1);
     struct buf sealed;
@@ -509,18 +509,18 @@ static void an_answer_counts_that_came_before_a_spoilt_record(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WITH_FAKE_UV(each_wrong_login_is_named),
+        WITH_FAKE_UV(reports_each_invalid_login_option),
         WITH_FAKE_UV(hello_has_the_login_if_there_is_a_secret),
-        WITH_FAKE_UV(the_handshake_and_the_login_have_a_time_each),
-        WITH_FAKE_UV(with_tls_no_error_is_a_greeting),
-        WITH_FAKE_UV(nobody_is_told_what_to_do),
-        WITH_FAKE_UV(the_user_is_who_the_last_hello_has_said),
-        WITH_FAKE_UV(refusals_count_for_ten_seconds_while_nothing_is_open),
-        WITH_FAKE_UV(each_file_is_read_anew_once_when_it_has_changed),
+        WITH_FAKE_UV(handshake_and_login_have_separate_timeouts),
+        WITH_FAKE_UV(with_tls_any_hello_error_fails_the_connection),
+        WITH_FAKE_UV(explains_why_the_client_is_unauthenticated),
+        WITH_FAKE_UV(user_name_comes_from_the_last_hello),
+        WITH_FAKE_UV(denials_last_ten_seconds_while_disconnected),
+        WITH_FAKE_UV(reloads_a_changed_certificate_file_once),
         WITH_FAKE_UV(neighbours_with_the_same_files_read_them_once),
-        WITH_FAKE_UV(the_authority_is_that_of_an_open_connection),
-        WITH_FAKE_UV(sealed_bytes_may_go_out_and_come_in_pieces),
-        WITH_FAKE_UV(an_answer_counts_that_came_before_a_spoilt_record),
+        WITH_FAKE_UV(ca_certificate_comes_from_an_open_connection),
+        WITH_FAKE_UV(tls_records_may_be_fragmented),
+        WITH_FAKE_UV(accepts_a_reply_before_a_corrupt_record),
     };
 
     if (argc > 1) {

@@ -100,7 +100,7 @@ static void a_client_has_at_most_8192_calls(void **state)
 /* ---- what the server says ---- */
 
 /* No server waits longer than a minute. Where the call may, it is asked again. */
-static void a_timeout_of_the_server_ends_what_is_no_longer_than_its(void **state)
+static void server_timeout_fails_only_calls_within_its_limit(void **state)
 {
     static const struct {
         uint32_t deadline_ms;
@@ -133,7 +133,7 @@ static void expect_text(struct rig *rig, struct kv_request request, const char *
     assert_string_equal(kv_last_error(rig->client), want);
 }
 
-static void a_text_says_what_where_why_and_what_next(void **state)
+static void error_text_has_request_node_cause_and_remedy(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
@@ -202,7 +202,7 @@ static void a_text_says_what_where_why_and_what_next(void **state)
 }
 
 /* What a node said of the outcome is worth more than the silence behind it. */
-static void the_last_word_on_an_outcome_stays(void **state)
+static void keeps_the_last_reported_outcome(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
@@ -227,9 +227,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_RIG(calls_end_in_the_order_of_their_deadlines),
         WITH_RIG(a_client_has_at_most_8192_calls),
-        WITH_RIG(a_timeout_of_the_server_ends_what_is_no_longer_than_its),
-        WITH_RIG(a_text_says_what_where_why_and_what_next),
-        WITH_RIG(the_last_word_on_an_outcome_stays),
+        WITH_RIG(server_timeout_fails_only_calls_within_its_limit),
+        WITH_RIG(error_text_has_request_node_cause_and_remedy),
+        WITH_RIG(keeps_the_last_reported_outcome),
     };
 
     if (argc > 1) {

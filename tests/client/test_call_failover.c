@@ -45,7 +45,7 @@ static void all_open(void)
 
 /* ---- deadlines ---- */
 
-static void the_server_gets_a_twentieth_less_and_100_ms_at_most(void **state)
+static void server_deadline_is_5_percent_or_100_ms_earlier(void **state)
 {
     static const uint32_t rows[][2] = {{1, 1},       {19, 19},     {20, 19},
                                        {1999, 1900}, {2000, 1900}, {2020, 1920}};
@@ -126,7 +126,7 @@ static void many_calls_keep_their_own_deadlines(void **state)
 
 /* ---- leaving a node ---- */
 
-static void a_read_leaves_a_silent_node_once_after_a_third(void **state)
+static void read_fails_over_once_after_a_third_of_its_deadline(void **state)
 {
     static const struct {
         uint32_t deadline_ms, after_ms;
@@ -148,7 +148,7 @@ static void a_read_leaves_a_silent_node_once_after_a_third(void **state)
     }
 }
 
-static void a_node_that_talks_keeps_reads_but_not_writes(void **state)
+static void live_node_keeps_reads_but_not_writes(void **state)
 {
     (void)state;
     client_make(TWO, 9002);
@@ -171,7 +171,7 @@ static void a_node_that_talks_keeps_reads_but_not_writes(void **state)
              "read before you write again\"\n");
 }
 
-static void the_only_node_is_dialled_anew_if_it_was_idle_for_a_second(void **state)
+static void reconnects_to_the_only_node_after_an_idle_second(void **state)
 {
     (void)state;
     client_make(NODE1, 900);
@@ -196,7 +196,7 @@ static void the_only_node_is_dialled_anew_if_it_was_idle_for_a_second(void **sta
     EXPECT("");
 }
 
-static void what_was_not_written_yet_leaves_a_silent_node_too(void **state)
+static void unsent_requests_fail_over_too(void **state)
 {
     (void)state;
     client_make(TWO, 900);
@@ -214,7 +214,7 @@ static void what_was_not_written_yet_leaves_a_silent_node_too(void **state)
 
 /* ---- pauses ---- */
 
-static void each_error_has_its_pauses(void **state)
+static void each_error_has_its_backoff(void **state)
 {
     static const struct {
         int error;
@@ -243,7 +243,7 @@ static void each_error_has_its_pauses(void **state)
     }
 }
 
-static void no_pause_reaches_the_deadline(void **state)
+static void backoff_stays_within_the_deadline(void **state)
 {
     (void)state;
     client_make(NODE1, 20);
@@ -283,7 +283,7 @@ static void router_make(const char *endpoints)
     EXPECT(GET(1) "1< cluster.map\nget: OK\n");
 }
 
-static void a_map_that_does_not_come_is_asked_for_less_and_less(void **state)
+static void map_requests_back_off(void **state)
 {
     static const uint64_t tops[] = {200, 400, 800, 1600, 3200, 5000, 5000, 100, 200};
 
@@ -400,7 +400,7 @@ static void a_node_is_asked_at_the_endpoint_that_leads_to_it(void **state)
     EXPECT(PUT(5));
 }
 
-static void a_node_that_is_named_is_asked_next(void **state)
+static void follows_leader_hints(void **state)
 {
     (void)state;
     client_make(ALL, 9000);
@@ -506,20 +506,20 @@ static void a_node_that_fails_is_avoided_until_a_probe_succeeds(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WITH_FAKE_UV(the_server_gets_a_twentieth_less_and_100_ms_at_most),
+        WITH_FAKE_UV(server_deadline_is_5_percent_or_100_ms_earlier),
         WITH_FAKE_UV(only_silence_until_the_deadline_closes_a_connection),
         WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
-        WITH_FAKE_UV(a_read_leaves_a_silent_node_once_after_a_third),
-        WITH_FAKE_UV(a_node_that_talks_keeps_reads_but_not_writes),
-        WITH_FAKE_UV(the_only_node_is_dialled_anew_if_it_was_idle_for_a_second),
-        WITH_FAKE_UV(what_was_not_written_yet_leaves_a_silent_node_too),
-        WITH_FAKE_UV(each_error_has_its_pauses),
-        WITH_FAKE_UV(no_pause_reaches_the_deadline),
-        WITH_FAKE_UV(a_map_that_does_not_come_is_asked_for_less_and_less),
+        WITH_FAKE_UV(read_fails_over_once_after_a_third_of_its_deadline),
+        WITH_FAKE_UV(live_node_keeps_reads_but_not_writes),
+        WITH_FAKE_UV(reconnects_to_the_only_node_after_an_idle_second),
+        WITH_FAKE_UV(unsent_requests_fail_over_too),
+        WITH_FAKE_UV(each_error_has_its_backoff),
+        WITH_FAKE_UV(backoff_stays_within_the_deadline),
+        WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
         WITH_FAKE_UV(an_address_of_the_map_must_lead_to_its_node),
         WITH_FAKE_UV(a_node_is_asked_at_the_endpoint_that_leads_to_it),
-        WITH_FAKE_UV(a_node_that_is_named_is_asked_next),
+        WITH_FAKE_UV(follows_leader_hints),
         WITH_FAKE_UV(twenty_reads_earn_a_hedge_and_the_first_answer_counts),
         WITH_FAKE_UV(a_node_that_fails_is_avoided_until_a_probe_succeeds),
     };

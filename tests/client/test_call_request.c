@@ -230,7 +230,7 @@ static void each_option_is_sent_where_it_is_set(void **state)
     expect_all(*state, rows, KV_ARRAY_COUNT(rows));
 }
 
-static void a_put_may_end_and_a_range_may_be_short(void **state)
+static void sends_put_ttl_and_range_limits(void **state)
 {
     const struct kv_view k = kv_str("key");
     struct row rows[] = {
@@ -419,7 +419,7 @@ int main(int argc, char **argv)
         WITH_RIG(each_request_has_its_method_and_parameters),
         WITH_RIG(a_transaction_has_its_lists),
         WITH_RIG(each_option_is_sent_where_it_is_set),
-        WITH_RIG(a_put_may_end_and_a_range_may_be_short),
+        WITH_RIG(sends_put_ttl_and_range_limits),
         WITH_RIG(a_lock_has_an_owner_and_a_lease),
         WITH_RIG(a_watch_has_its_keys_and_options),
         WITH_RIG(a_trace_is_asked_for_with_the_clients_traceparent),

@@ -88,7 +88,7 @@ static void each_step_of_connecting_may_fail_again_and_again(void **state)
     }
 }
 
-static void connecting_and_hello_have_one_time_together(void **state)
+static void connect_and_hello_share_one_timeout(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
@@ -110,7 +110,7 @@ static void connecting_and_hello_have_one_time_together(void **state)
     EXPECT("");
 }
 
-static void pauses_double_up_to_a_second_and_begin_anew(void **state)
+static void backoff_doubles_up_to_a_second_and_resets(void **state)
 {
     static const uint64_t tops[] = {20, 40, 80, 160, 320, 640, 1000, 1000, 1000};
 
@@ -135,7 +135,7 @@ static void pauses_double_up_to_a_second_and_begin_anew(void **state)
     }
 }
 
-static void a_node_that_refuses_the_client_is_left_alone_for_a_second(void **state)
+static void waits_a_second_after_a_denial(void **state)
 {
     (void)state;
     client_make(NODE1, KV_RETRIES_UNLIMITED);
@@ -251,7 +251,7 @@ static void a_lookup_may_fail_in_each_way(void **state)
     EXPECT(LOOKUP AT(11) NAME_WORKS);
 }
 
-static void a_slow_lookup_serves_the_next_try_or_nobody(void **state)
+static void slow_lookup_is_reused_or_discarded(void **state)
 {
     (void)state;
     client_make(NAME, 0);
@@ -280,7 +280,7 @@ static void a_slow_lookup_serves_the_next_try_or_nobody(void **state)
 
 /* ---- writing ---- */
 
-static void what_the_socket_does_not_take_goes_out_before_the_next(void **state)
+static void partial_writes_keep_their_order(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
@@ -314,7 +314,7 @@ static void hello_may_go_out_in_two_parts_too(void **state)
 
 #define BROKE(why) "1 closed\nwarn: " NODE1 ": " why "\n"
 
-static void only_what_was_handed_to_the_system_is_unknown(void **state)
+static void only_written_requests_have_an_unknown_outcome(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
@@ -403,7 +403,7 @@ static void answers_may_be_cut_anywhere(void **state)
 #define MALFORMED(why) BROKE(why) UNKNOWN("PROTOCOL", why)
 
 /* Half a message stands behind each, which the next connection must not have. */
-static void what_is_no_answer_is_named(void **state)
+static void reports_each_malformed_reply(void **state)
 {
     static const struct {
         const char *bytes;
@@ -456,7 +456,7 @@ static void what_is_no_answer_is_named(void **state)
     EXPECT(MALFORMED("the server's response is malformed"));
 }
 
-static void the_room_of_a_large_answer_is_given_back(void **state)
+static void frees_the_buffer_of_a_large_reply(void **state)
 {
     const struct rpc_item item = {.value = kv_bytes(big, sizeof big), .rev = 4};
     const struct rpc_at at = fx_at(1);
@@ -487,7 +487,7 @@ static void the_room_of_a_large_answer_is_given_back(void **state)
 
 /* ---- a connection that is given to another host ---- */
 
-static void a_new_name_has_no_past(void **state)
+static void reassigned_connection_resets_its_state(void **state)
 {
     struct kv_endpoint endpoint;
 
@@ -514,21 +514,21 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_step_of_connecting_may_fail_again_and_again),
-        WITH_FAKE_UV(connecting_and_hello_have_one_time_together),
-        WITH_FAKE_UV(pauses_double_up_to_a_second_and_begin_anew),
-        WITH_FAKE_UV(a_node_that_refuses_the_client_is_left_alone_for_a_second),
+        WITH_FAKE_UV(connect_and_hello_share_one_timeout),
+        WITH_FAKE_UV(backoff_doubles_up_to_a_second_and_resets),
+        WITH_FAKE_UV(waits_a_second_after_a_denial),
         WITH_FAKE_UV(a_client_that_routes_asks_who_leads),
         WITH_FAKE_UV(four_addresses_of_a_name_are_tried_in_their_order),
         WITH_FAKE_UV(a_lookup_may_fail_in_each_way),
-        WITH_FAKE_UV(a_slow_lookup_serves_the_next_try_or_nobody),
-        WITH_FAKE_UV(what_the_socket_does_not_take_goes_out_before_the_next),
+        WITH_FAKE_UV(slow_lookup_is_reused_or_discarded),
+        WITH_FAKE_UV(partial_writes_keep_their_order),
         WITH_FAKE_UV(hello_may_go_out_in_two_parts_too),
-        WITH_FAKE_UV(only_what_was_handed_to_the_system_is_unknown),
+        WITH_FAKE_UV(only_written_requests_have_an_unknown_outcome),
         WITH_FAKE_UV(a_request_without_memory_is_not_sent),
         WITH_FAKE_UV(answers_may_be_cut_anywhere),
-        WITH_FAKE_UV(what_is_no_answer_is_named),
-        WITH_FAKE_UV(the_room_of_a_large_answer_is_given_back),
-        WITH_FAKE_UV(a_new_name_has_no_past),
+        WITH_FAKE_UV(reports_each_malformed_reply),
+        WITH_FAKE_UV(frees_the_buffer_of_a_large_reply),
+        WITH_FAKE_UV(reassigned_connection_resets_its_state),
     };
 
     if (argc > 1) {

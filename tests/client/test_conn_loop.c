@@ -45,7 +45,7 @@ static void writes_more_than_the_socket_takes(void **state)
 }
 
 /* Some were handed to the system, the others certainly not. */
-static void a_drop_in_the_midst_of_a_write_leaves_nothing_behind(void **state)
+static void disconnect_during_a_write_leaks_nothing(void **state)
 {
     struct rig *rig = *state;
     struct probe probes[LARGE];
@@ -270,7 +270,7 @@ static void on_done_in_a_crowd(struct kv_client *c, const struct kv_result *r,
     probe_on_done(c, r, ctx);
 }
 
-static void a_crowd_is_read_in_batches_and_once_per_round(void **state)
+static void many_clients_are_read_in_batches_once_per_iteration(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
@@ -305,13 +305,13 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_RIG(writes_more_than_the_socket_takes),
-        ALONE(a_drop_in_the_midst_of_a_write_leaves_nothing_behind),
+        ALONE(disconnect_during_a_write_leaks_nothing),
         ALONE(a_connection_carries_64_mib),
         ALONE(a_program_that_was_busy_loses_no_time),
         WITH_RIG(the_loop_runs_for_calls_and_connections_only),
         ALONE(a_client_that_waits_to_write_may_go),
         WITH_RIG(a_lookup_that_has_not_begun_is_given_up),
-        ALONE(a_crowd_is_read_in_batches_and_once_per_round),
+        ALONE(many_clients_are_read_in_batches_once_per_iteration),
     };
 
     if (argc > 1) {

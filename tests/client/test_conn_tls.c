@@ -46,7 +46,7 @@ static void large_values_go_both_ways_at_once(void **state)
     assert_int_equal(fake_server_connections(l->servers[0]), 1);
 }
 
-static void the_same_beside_another_client(void **state)
+static void large_values_with_a_neighbouring_client(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = rig_options(&l->rig);
@@ -67,7 +67,7 @@ static void an_answer_may_come_in_records_of_one_byte(void **state)
     assert_string_equal(rig_call(&l->rig, get_request()).value, "whole");
 }
 
-static void a_broken_connection_is_made_anew_with_its_login(void **state)
+static void logs_in_again_after_reconnecting(void **state)
 {
     struct locked *l = *state;
 
@@ -146,9 +146,9 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         LOCKED(large_values_go_both_ways_at_once),
-        LOCKED(the_same_beside_another_client),
+        LOCKED(large_values_with_a_neighbouring_client),
         LOCKED(an_answer_may_come_in_records_of_one_byte),
-        LOCKED(a_broken_connection_is_made_anew_with_its_login),
+        LOCKED(logs_in_again_after_reconnecting),
         LOCKED(a_client_may_be_freed_at_each_step),
         LOCKED(many_clients_connect_in_order_and_may_end_while_they_wait),
     };

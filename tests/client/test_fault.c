@@ -141,7 +141,7 @@ static void say_info(struct buf *b, const struct rpc_request *q)
 }
 
 /* One client carries out everything; what it lacks once it has the next time. */
-static void each_call_ends_as_it_says(void **state)
+static void each_call_reports_its_true_outcome(void **state)
 {
     const struct kv_view k = kv_str("k");
     const struct kv_txn_op op = {.op = KV_OP_RANGE, .key = k, .value = kv_str("l")};
@@ -305,7 +305,7 @@ static void change(struct rig *rig, uint32_t *written)
 }
 
 /* It misses nothing, or says that it ends. */
-static void a_watch_goes_on_or_says_that_it_ends(void **state)
+static void watch_continues_or_reports_its_failure(void **state)
 {
     struct rig *rig = *state;
     struct kv_watch_options options;
@@ -359,8 +359,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_RIG(a_client_begins_whatever_fails_once),
-        WITH_RIG(each_call_ends_as_it_says),
-        WITH_RIG(a_watch_goes_on_or_says_that_it_ends),
+        WITH_RIG(each_call_reports_its_true_outcome),
+        WITH_RIG(watch_continues_or_reports_its_failure),
         cmocka_unit_test_setup_teardown(kv_wait_always_has_a_result, rig_setup,
                                         rig_teardown),
         cmocka_unit_test_setup_teardown(kv_atomic_commits_no_run_that_lacked_memory,

@@ -164,7 +164,7 @@ static void each_option_has_its_bounds(void **state)
     }
 }
 
-static void what_is_missing_is_named(void **state)
+static void reports_missing_options(void **state)
 {
     static const char init[] =
         "INVALID: a fill needs kv_fill_options_init(), and compute";
@@ -208,7 +208,7 @@ static void a_client_has_8192_fills_in_flight(void **state)
 
 /* ---- who is told what ---- */
 
-static void the_token_is_renewed_while_it_is_computed_with(void **state)
+static void renews_the_token_during_the_computation(void **state)
 {
     (void)state;
     for (int round = 0; round < 2; round++) {
@@ -229,7 +229,7 @@ static void the_token_is_renewed_while_it_is_computed_with(void **state)
 }
 
 /* Each of them may have deleted the key just before. */
-static void nobody_is_told_what_was_asked_for_before_he_came(void **state)
+static void caller_never_gets_a_result_requested_before_its_call(void **state)
 {
     (void)state;
     fill("ann");
@@ -254,7 +254,7 @@ static void nobody_is_told_what_was_asked_for_before_he_came(void **state)
     EXPECT("fay computes k\n" GIVE_UP "fay: OK\n");
 }
 
-static void a_value_that_was_not_stored_is_for_those_who_asked(void **state)
+static void unstored_value_goes_only_to_the_original_callers(void **state)
 {
     struct kv_options options = fx_options(NODE1);
 
@@ -283,7 +283,7 @@ static void a_value_that_was_not_stored_is_for_those_who_asked(void **state)
     EXPECT("cy computes k\n" GIVE_UP "cy: OK\ndee: OK\n" GET);
 }
 
-static void an_error_is_for_all(void **state)
+static void error_reaches_all_callers(void **state)
 {
     (void)state;
     fill("ann");
@@ -292,7 +292,7 @@ static void an_error_is_for_all(void **state)
     EXPECT(GET "ann" DENIED "bob" DENIED);
 }
 
-static void values_of_any_size_are_told_and_1_mib_is_stored(void **state)
+static void returns_any_size_and_stores_up_to_1_mib(void **state)
 {
     (void)state;
     ann_computes();
@@ -311,7 +311,7 @@ static void values_of_any_size_are_told_and_1_mib_is_stored(void **state)
     EXPECT(GIVE_UP "ann: OK found=1 value=(1048577 bytes)\n");
 }
 
-static void the_oldest_caller_has_the_say_and_keys_are_copied(void **state)
+static void uses_the_oldest_callers_options_and_copies_keys(void **state)
 {
     struct kv_fill_options o = options_of("bob");
     char first[] = "k", second[] = "k";
@@ -382,7 +382,7 @@ static void each_caller_waits_to_the_millisecond(void **state)
     EXPECT("ann" THERE);
 }
 
-static void nobody_joins_a_refresh(void **state)
+static void callers_do_not_wait_for_a_refresh(void **state)
 {
     (void)state;
     fill("ann");
@@ -414,7 +414,7 @@ static void expect_early(struct kv_fill_options o, uint32_t compute_ms)
     EXPECT(line);
 }
 
-static void the_last_computation_says_how_early_the_next_begins(void **state)
+static void last_computation_time_sets_the_early_refresh(void **state)
 {
     struct kv_fill_options o = options_of("ann");
 
@@ -494,7 +494,7 @@ static void a_closing_client_asks_no_more(void **state)
                "bob: CLOSED \"the connection broke or the client was closed\"\n");
 }
 
-static void a_value_that_cannot_be_put_any_more_is_told(void **state)
+static void returns_a_value_computed_while_closing(void **state)
 {
     (void)state;
     ann_computes();
@@ -525,7 +525,7 @@ static void a_refresh_may_free_the_client(void **state)
 
 /* ---- without memory ---- */
 
-static void a_call_without_memory_leaves_nothing_behind(void **state)
+static void failed_allocation_in_a_call_leaks_nothing(void **state)
 {
     const struct kv_fill_options o = options_of("ann");
     const struct kv_options options = fx_options(NODE1);
@@ -718,24 +718,24 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(the_defaults_are_those_of_the_header),
         WITH_FAKE_UV(each_option_has_its_bounds),
-        WITH_FAKE_UV(what_is_missing_is_named),
+        WITH_FAKE_UV(reports_missing_options),
         WITH_FAKE_UV(a_client_has_8192_fills_in_flight),
-        WITH_FAKE_UV(the_token_is_renewed_while_it_is_computed_with),
-        WITH_FAKE_UV(nobody_is_told_what_was_asked_for_before_he_came),
-        WITH_FAKE_UV(a_value_that_was_not_stored_is_for_those_who_asked),
-        WITH_FAKE_UV(an_error_is_for_all),
-        WITH_FAKE_UV(values_of_any_size_are_told_and_1_mib_is_stored),
-        WITH_FAKE_UV(the_oldest_caller_has_the_say_and_keys_are_copied),
+        WITH_FAKE_UV(renews_the_token_during_the_computation),
+        WITH_FAKE_UV(caller_never_gets_a_result_requested_before_its_call),
+        WITH_FAKE_UV(unstored_value_goes_only_to_the_original_callers),
+        WITH_FAKE_UV(error_reaches_all_callers),
+        WITH_FAKE_UV(returns_any_size_and_stores_up_to_1_mib),
+        WITH_FAKE_UV(uses_the_oldest_callers_options_and_copies_keys),
         WITH_FAKE_UV(calls_for_other_keys_do_not_join),
         WITH_FAKE_UV(each_caller_waits_to_the_millisecond),
-        WITH_FAKE_UV(nobody_joins_a_refresh),
-        WITH_FAKE_UV(the_last_computation_says_how_early_the_next_begins),
+        WITH_FAKE_UV(callers_do_not_wait_for_a_refresh),
+        WITH_FAKE_UV(last_computation_time_sets_the_early_refresh),
         WITH_FAKE_UV(early_is_exact_to_one_in_50000),
         WITH_FAKE_UV(closing_ends_those_who_wait_for_a_computation),
         WITH_FAKE_UV(a_closing_client_asks_no_more),
-        WITH_FAKE_UV(a_value_that_cannot_be_put_any_more_is_told),
+        WITH_FAKE_UV(returns_a_value_computed_while_closing),
         WITH_FAKE_UV(a_refresh_may_free_the_client),
-        WITH_FAKE_UV(a_call_without_memory_leaves_nothing_behind),
+        WITH_FAKE_UV(failed_allocation_in_a_call_leaks_nothing),
         WITH_FAKE_UV(a_value_without_memory_gives_the_token_back),
         WITH_FAKE_UV(a_blocking_call_takes_the_same_steps),
         WITH_FAKE_UV(early_is_the_formula_of_xfetch),

@@ -126,7 +126,7 @@ static void busy_is_no_failure_of_the_node(void **state)
     assert_int_equal(node_of(c, 1).failures, 0);
 }
 
-static void stale_reads_do_not_speak_for_a_node_that_is_cut_off(void **state)
+static void stale_reads_do_not_close_the_breaker(void **state)
 {
     struct cluster *c = *state;
     struct kv_options options = rig_options(&c->rig);
@@ -159,7 +159,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(a_write_probes_a_leader),
         WITH_CLUSTER(when_all_are_avoided_calls_go_on),
         WITH_CLUSTER(busy_is_no_failure_of_the_node),
-        WITH_CLUSTER(stale_reads_do_not_speak_for_a_node_that_is_cut_off),
+        WITH_CLUSTER(stale_reads_do_not_close_the_breaker),
     };
 
     if (argc > 1) {

@@ -57,7 +57,7 @@ static void the_first_answer_counts(void **state)
     assert_int_equal(rig_call(&c->rig, range).items_count, 1);
 }
 
-static void a_hedge_that_fails_or_loses_harms_nobody(void **state)
+static void failed_or_late_hedge_is_harmless(void **state)
 {
     struct cluster *c = *state;
 
@@ -97,7 +97,7 @@ static void the_client_may_be_freed_by_a_hedges_answer(void **state)
     assert_int_equal(p.error, 0);
 }
 
-static void auto_learns_the_time(void **state)
+static void auto_learns_the_hedge_delay(void **state)
 {
     struct cluster *c = *state;
     struct probe p = {0};
@@ -115,10 +115,10 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(the_first_answer_counts),
-        WITH_CLUSTER(a_hedge_that_fails_or_loses_harms_nobody),
+        WITH_CLUSTER(failed_or_late_hedge_is_harmless),
         WITH_CLUSTER(writes_are_never_hedged),
         WITH_CLUSTER(the_client_may_be_freed_by_a_hedges_answer),
-        WITH_CLUSTER(auto_learns_the_time),
+        WITH_CLUSTER(auto_learns_the_hedge_delay),
     };
 
     if (argc > 1) {

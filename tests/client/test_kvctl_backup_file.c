@@ -144,7 +144,7 @@ static void the_longest_lines_are_read(void **state)
     assert_true(is_whole(text.data, text.len, big));
 }
 
-static void cut_at_any_byte_it_is_not_whole(void **state)
+static void detects_truncation_at_any_byte(void **state)
 {
     (void)state;
     for (size_t len = 0; len < text.len - 1; len++) {
@@ -203,7 +203,7 @@ static void an_editor_does_no_harm(void **state)
     buf_close(&other);
 }
 
-static void other_files_are_called_by_name(void **state)
+static void identifies_other_file_formats(void **state)
 {
     struct backup_head newer = head;
 
@@ -234,11 +234,11 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(all_is_read_as_it_was_written),
         TEST(the_longest_lines_are_read),
-        TEST(cut_at_any_byte_it_is_not_whole),
+        TEST(detects_truncation_at_any_byte),
         TEST(any_other_bit_is_noticed),
         TEST(a_line_that_is_lost_or_doubled_is_noticed),
         TEST(an_editor_does_no_harm),
-        TEST(other_files_are_called_by_name),
+        TEST(identifies_other_file_formats),
         TEST(a_line_without_end_is_not_kept),
     };
 

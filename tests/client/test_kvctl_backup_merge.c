@@ -99,7 +99,7 @@ static void changes_during_a_page_wait_for_its_end(void **state)
     assert_string_equal(kept, "a=1 a- ");
 }
 
-static void it_ends_with_the_moment_in_each_group(void **state)
+static void completes_at_the_barrier_of_each_group(void **state)
 {
     const struct token_at moment[] = {{1, 11}, {2, 22}};
 
@@ -120,7 +120,7 @@ static void it_ends_with_the_moment_in_each_group(void **state)
     assert_string_equal(kept, "z=1 y=3 x=4 ");
 }
 
-static void a_group_that_is_not_watched_spoils_it(void **state)
+static void fails_if_a_group_is_not_watched(void **state)
 {
     const struct token_at moment[] = {{1, 10}, {2, 20}, {3, 1}};
 
@@ -130,7 +130,7 @@ static void a_group_that_is_not_watched_spoils_it(void **state)
     assert_false(backup_merge_moment(&m, moment, 3));
 }
 
-static void without_room_for_a_change_it_is_never_done(void **state)
+static void never_completes_after_dropping_a_change(void **state)
 {
     const struct token_at moment[] = {{1, 10}, {2, 20}};
 
@@ -153,9 +153,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(what_is_ahead_is_left_to_its_page),
         TEST(changes_during_a_page_wait_for_its_end),
-        TEST(it_ends_with_the_moment_in_each_group),
-        TEST(a_group_that_is_not_watched_spoils_it),
-        TEST(without_room_for_a_change_it_is_never_done),
+        TEST(completes_at_the_barrier_of_each_group),
+        TEST(fails_if_a_group_is_not_watched),
+        TEST(never_completes_after_dropping_a_change),
     };
 
     if (argc > 1) {

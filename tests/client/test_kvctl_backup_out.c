@@ -43,7 +43,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void what_it_does_not_take_waits_in_order(void **state)
+static void buffers_unwritten_data_in_order(void **state)
 {
     struct fixture *s = *state;
 
@@ -64,7 +64,7 @@ static void what_it_does_not_take_waits_in_order(void **state)
     assert_int_equal(s->out.text.len, 0);
 }
 
-static void too_much_that_waits_ends_the_backup(void **state)
+static void buffer_overflow_fails_the_backup(void **state)
 {
     struct fixture *s = *state;
 
@@ -78,8 +78,8 @@ static void too_much_that_waits_ends_the_backup(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        TEST(what_it_does_not_take_waits_in_order),
-        TEST(too_much_that_waits_ends_the_backup),
+        TEST(buffers_unwritten_data_in_order),
+        TEST(buffer_overflow_fails_the_backup),
     };
 
     if (argc > 1) {

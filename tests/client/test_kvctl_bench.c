@@ -91,7 +91,7 @@ static void the_report_has_all_options_and_counts(void **state)
     json_decref(json);
 }
 
-static void outcomes_are_told_apart(void **state)
+static void counts_each_outcome_separately(void **state)
 {
     struct box *box = *state;
     json_t *json;
@@ -149,7 +149,7 @@ static void a_run_that_ends_in_its_warm_up_has_rates_of_0(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_BOX(the_report_has_all_options_and_counts),
-    WITH_BOX(outcomes_are_told_apart),
+    WITH_BOX(counts_each_outcome_separately),
     WITH_BOX(a_run_that_ends_in_its_warm_up_has_rates_of_0),
 };
 

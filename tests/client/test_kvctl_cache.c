@@ -129,7 +129,7 @@ static void the_token_is_renewed_each_second(void **state)
     assert_int_equal(value_bytes(box), 300002);
 }
 
-static void a_token_that_has_ended_stores_nothing(void **state)
+static void expired_token_stores_nothing(void **state)
 {
     struct box *box = *state;
 
@@ -141,7 +141,7 @@ static void a_token_that_has_ended_stores_nothing(void **state)
     assert_int_equal(fake_server_requests(box->server, RPC_KV_PUT), 0);
 }
 
-static void one_that_could_not_be_renewed_may_still_stand(void **state)
+static void token_may_survive_a_failed_renewal(void **state)
 {
     struct box *box = *state;
 
@@ -187,8 +187,8 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(one_mib_is_kept),
     WITH_BOX(more_is_passed_on_and_the_token_goes_back),
     WITH_BOX(the_token_is_renewed_each_second),
-    WITH_BOX(a_token_that_has_ended_stores_nothing),
-    WITH_BOX(one_that_could_not_be_renewed_may_still_stand),
+    WITH_BOX(expired_token_stores_nothing),
+    WITH_BOX(token_may_survive_a_failed_renewal),
     WITH_BOX(a_stale_value_is_refreshed_by_a_process_of_its_own),
 };
 

@@ -3,7 +3,7 @@
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 
-static void create_writes_an_authority_its_dirs_and_a_context(void **state)
+static void create_writes_a_ca_its_dirs_and_a_context(void **state)
 {
     struct box *box = *state;
 
@@ -158,7 +158,7 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
          "--initial-cluster '1=a:5:9,2=[::1]:7410:7411'\"]}\n");
 }
 
-static void what_is_no_host_is_refused(void **state)
+static void rejects_invalid_hosts(void **state)
 {
     struct box *box = *state;
     static const char *const hosts[] = {
@@ -400,7 +400,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
          "prod/user-ann status\n");
 }
 
-static void names_and_times_that_cannot_be_are_refused(void **state)
+static void rejects_invalid_names_and_durations(void **state)
 {
     struct box *box = *state;
 
@@ -465,7 +465,7 @@ static void names_and_times_that_cannot_be_are_refused(void **state)
          "= 7\n");
 }
 
-static void the_authority_names_the_cluster_and_not_its_dir(void **state)
+static void cluster_name_comes_from_the_ca(void **state)
 {
     struct box *box = *state;
 
@@ -484,7 +484,7 @@ static void the_authority_names_the_cluster_and_not_its_dir(void **state)
          "|   scp -p 'My Copy'/node1/* 10.0.0.1:/etc/kvd/tls/\n");
 }
 
-static void renew_keeps_the_span_of_people_and_not_that_of_nodes(void **state)
+static void renew_keeps_the_lifetime_of_users_but_not_of_nodes(void **state)
 {
     struct box *box = *state;
 
@@ -557,7 +557,7 @@ static void context_copy(const char *from, const char *name, const char *files)
     }
 }
 
-static void only_contexts_of_that_authority_get_new_certificates(void **state)
+static void only_contexts_of_that_ca_get_new_certificates(void **state)
 {
     struct box *box = *state;
 
@@ -584,17 +584,17 @@ static void only_contexts_of_that_authority_get_new_certificates(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_TRANSCRIPT(create_writes_an_authority_its_dirs_and_a_context),
+    WITH_TRANSCRIPT(create_writes_a_ca_its_dirs_and_a_context),
     WITH_TRANSCRIPT(hosts_get_the_ports_that_are_named_or_the_next_free_ones),
-    WITH_TRANSCRIPT(what_is_no_host_is_refused),
+    WITH_TRANSCRIPT(rejects_invalid_hosts),
     WITH_TRANSCRIPT(a_cluster_has_64_nodes_and_its_url_names_32),
     WITH_TRANSCRIPT(create_wants_a_dir_that_is_new_or_empty),
     WITH_TRANSCRIPT(a_node_gets_a_dir_or_other_names),
     WITH_TRANSCRIPT(users_and_root_get_dirs_with_the_url),
-    WITH_TRANSCRIPT(names_and_times_that_cannot_be_are_refused),
-    WITH_TRANSCRIPT(the_authority_names_the_cluster_and_not_its_dir),
-    WITH_TRANSCRIPT(renew_keeps_the_span_of_people_and_not_that_of_nodes),
-    WITH_TRANSCRIPT(only_contexts_of_that_authority_get_new_certificates),
+    WITH_TRANSCRIPT(rejects_invalid_names_and_durations),
+    WITH_TRANSCRIPT(cluster_name_comes_from_the_ca),
+    WITH_TRANSCRIPT(renew_keeps_the_lifetime_of_users_but_not_of_nodes),
+    WITH_TRANSCRIPT(only_contexts_of_that_ca_get_new_certificates),
 };
 
 BOX_MAIN("client/kvctl_cert", tests)

@@ -104,7 +104,7 @@ static void renew_keeps_names_and_the_old_keys(void **state)
     assert_int_equal(run(box, "cert root prod --ttl 32d"), CTL_USAGE);
 }
 
-static void a_certificate_that_has_ended_is_named(void **state)
+static void reports_an_expired_certificate(void **state)
 {
     const struct tls_order o = {.name = {.kind = TLS_ROOT, .from_ms = 1000}};
     struct box *box = *state;
@@ -200,7 +200,7 @@ static void a_typed_secret_is_not_shown(void **state)
 static const struct CMUnitTest tests[] = {
     CASE(create_takes_no_other_clusters_context),
     CASE(renew_keeps_names_and_the_old_keys),
-    CASE(a_certificate_that_has_ended_is_named),
+    CASE(reports_an_expired_certificate),
     CASE(the_first_that_is_named_counts),
     CASE(a_deleted_context_is_gone),
     CASE(a_typed_secret_is_not_shown),

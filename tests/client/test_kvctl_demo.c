@@ -162,7 +162,7 @@ static void words_show(void)
     (void)lines_await("kept/n3/log", 1);
 }
 
-static void a_script_is_told_key_by_key(void **state)
+static void reports_each_step_of_a_script(void **state)
 {
     struct box *box = *state;
     static char flags[OUT_MAX];
@@ -256,7 +256,7 @@ static void writes_end(void)
         .turns = 1, .ms = 83, .action = writes_end \
     }
 
-static void a_lost_write_is_named(void **state)
+static void reports_a_lost_write(void **state)
 {
     struct box *box = *state;
 
@@ -414,7 +414,7 @@ static void what_cannot_be_started_ends_it(void **state)
         "= 7\n");
 }
 
-static void options_that_cannot_be_are_refused(void **state)
+static void rejects_invalid_options(void **state)
 {
     struct box *box = *state;
 
@@ -526,14 +526,14 @@ static void it_ends_when_its_terminal_is_gone(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_NODES(a_script_is_told_key_by_key),
+    WITH_NODES(reports_each_step_of_a_script),
     WITH_NODES(five_nodes_are_usual_and_their_dir_is_deleted),
-    WITH_NODES(a_lost_write_is_named),
+    WITH_NODES(reports_a_lost_write),
     WITH_NODES(reading_back_is_given_up_after_90_seconds),
     WITH_NODES(a_signal_is_a_q_or_ends_it_at_once),
     WITH_NODES(ctrl_z_suspends_it_each_time),
     WITH_NODES(what_cannot_be_started_ends_it),
-    WITH_NODES(options_that_cannot_be_are_refused),
+    WITH_NODES(rejects_invalid_options),
     WITH_NODES(keys_choose_nodes_and_break_them),
     WITH_NODES(it_ends_when_its_terminal_is_gone),
 };

@@ -87,7 +87,7 @@ static void it_fits_every_screen(void **state)
     }
 }
 
-static void it_says_when_the_majority_is_gone(void **state)
+static void reports_quorum_loss(void **state)
 {
     struct demo_view v = sample;
 
@@ -103,7 +103,7 @@ static void it_says_when_the_majority_is_gone(void **state)
     assert_null(strstr(usual(&v), "node 4"));
 }
 
-static void names_do_not_steer_the_terminal(void **state)
+static void escapes_control_characters(void **state)
 {
     struct demo_view v = sample;
 
@@ -316,8 +316,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_frame_is_this_text),
         cmocka_unit_test(it_fits_every_screen),
-        cmocka_unit_test(it_says_when_the_majority_is_gone),
-        cmocka_unit_test(names_do_not_steer_the_terminal),
+        cmocka_unit_test(reports_quorum_loss),
+        cmocka_unit_test(escapes_control_characters),
         cmocka_unit_test(a_loss_is_red),
         cmocka_unit_test(each_state_has_its_words_and_its_colour),
         cmocka_unit_test(a_narrow_screen_has_the_numbers_below_the_nodes),

@@ -32,7 +32,7 @@ static void words_are_steps(void **state)
     assert_null(demo_script_check("", 5, &word));
 }
 
-static void a_wrong_word_is_named(void **state)
+static void reports_an_invalid_step(void **state)
 {
     static const char *const rows[][3] = {
         {"k1 k4", "k4", "no node"},
@@ -87,7 +87,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(words_are_steps),
-        cmocka_unit_test(a_wrong_word_is_named),
+        cmocka_unit_test(reports_an_invalid_step),
         cmocka_unit_test(sequences_press_no_keys),
     };
 

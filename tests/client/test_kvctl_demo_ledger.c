@@ -139,7 +139,7 @@ static void a_key_is_taken_by_one_at_a_time(void **state)
     assert_int_equal(sent("write 2", 102), 2);
 }
 
-static void the_end_reads_each_promise_once(void **state)
+static void final_check_reads_each_acknowledged_write_once(void **state)
 {
     uint32_t key = 0;
 
@@ -168,7 +168,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(an_older_value_is_a_loss, fresh),
         cmocka_unit_test_setup(a_write_without_an_answer_may_be_done_or_not, fresh),
         cmocka_unit_test_setup(a_key_is_taken_by_one_at_a_time, fresh),
-        cmocka_unit_test_setup(the_end_reads_each_promise_once, fresh),
+        cmocka_unit_test_setup(final_check_reads_each_acknowledged_write_once, fresh),
     };
 
     if (argc > 1) {

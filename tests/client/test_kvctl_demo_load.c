@@ -179,7 +179,7 @@ static void an_error_is_shown_once_a_write_has_waited_5_seconds(void **state)
     }
 }
 
-static void a_write_that_failed_is_sent_again_at_the_next_turn(void **state)
+static void failed_write_is_retried_at_the_next_tick(void **state)
 {
     (void)state;
     puts_get = DENIED;
@@ -228,7 +228,7 @@ static void at_the_end_all_read_each_key_once(void **state)
     assert_non_null(strstr(load.trouble, "DENIED: no"));
 }
 
-static void calls_that_end_with_their_client_are_no_trouble(void **state)
+static void ignores_calls_cancelled_by_closing(void **state)
 {
     (void)state;
     fake_clock.elapsed_ms += 1;
@@ -244,10 +244,10 @@ static const struct CMUnitTest tests[] = {
     CASE(at_most_32_write_and_8_read_at_a_time),
     CASE(a_bar_counts_the_writes_of_half_a_second),
     CASE(an_error_is_shown_once_a_write_has_waited_5_seconds),
-    CASE(a_write_that_failed_is_sent_again_at_the_next_turn),
+    CASE(failed_write_is_retried_at_the_next_tick),
     CASE(a_key_that_has_changed_is_read_and_its_writer_waits_on),
     CASE(at_the_end_all_read_each_key_once),
-    CASE(calls_that_end_with_their_client_are_no_trouble),
+    CASE(ignores_calls_cancelled_by_closing),
 };
 
 BOX_MAIN("client/kvctl_demo_load", tests)

@@ -190,7 +190,7 @@ static void it_is_taken_for_a_frame_and_left_as_it_was(void **state)
     }
 }
 
-static void size_and_variables_say_how_it_is_drawn(void **state)
+static void size_and_environment_control_rendering(void **state)
 {
     static const struct {
         const char *all, *ctype, *lang, *no_color;
@@ -280,7 +280,7 @@ static void in_the_background_it_is_not_touched(void **state)
 static const struct CMUnitTest tests[] = {
     CASE(both_streams_are_a_terminal_that_is_not_dumb),
     CASE(it_is_taken_for_a_frame_and_left_as_it_was),
-    CASE(size_and_variables_say_how_it_is_drawn),
+    CASE(size_and_environment_control_rendering),
     CASE(a_slow_terminal_misses_frames_but_gets_none_in_part),
     CASE(keys_are_read_while_it_is_taken_and_do_not_go_to_the_shell),
     CASE(in_the_background_it_is_not_touched),

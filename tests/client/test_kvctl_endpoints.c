@@ -40,7 +40,7 @@ static void quotes_and_line_ends_around_variables_mean_nothing(void **state)
     assert_int_equal(unsetenv("KVCTL_FENCE"), 0);
 }
 
-static void a_mistyped_variable_is_not_passed_over(void **state)
+static void reports_a_mistyped_variable(void **state)
 {
     struct box *box = *state;
 
@@ -78,7 +78,7 @@ static void make_up_is_advised_beside_its_makefile_only(void **state)
     (void)rmdir("scripts");
 }
 
-static void finds_the_endpoints_below_the_current_folder(void **state)
+static void finds_the_endpoints_below_the_current_directory(void **state)
 {
     struct box *box = *state;
     FILE *file;
@@ -176,9 +176,9 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(endpoints_that_cannot_be_read_are_named),
     WITH_BOX(nobody_to_connect_to_exits_3),
     WITH_BOX(quotes_and_line_ends_around_variables_mean_nothing),
-    WITH_BOX(a_mistyped_variable_is_not_passed_over),
+    WITH_BOX(reports_a_mistyped_variable),
     WITH_BOX(make_up_is_advised_beside_its_makefile_only),
-    WITH_BOX(finds_the_endpoints_below_the_current_folder),
+    WITH_BOX(finds_the_endpoints_below_the_current_directory),
 };
 
-BOX_MAIN("client/kvctl_ends", tests)
+BOX_MAIN("client/kvctl_endpoints", tests)

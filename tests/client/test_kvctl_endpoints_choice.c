@@ -56,7 +56,7 @@ static void contexts_make(void)
     file_create("config/kvctl/plain/url", "p:3\n");
 }
 
-static void each_source_goes_before_those_that_follow(void **state)
+static void sources_apply_in_order_of_precedence(void **state)
 {
     struct box *box = *state;
 
@@ -224,7 +224,7 @@ static void a_secret_comes_from_the_option_the_url_or_the_context(void **state)
               "= 2\n");
 }
 
-static void the_node_of_this_machine_is_reached_as_its_settings_say(void **state)
+static void reaches_the_local_node_through_its_settings(void **state)
 {
     struct box *box = *state;
 
@@ -306,7 +306,7 @@ static void only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake(void *
     variable_set("KVCTL_ENDPOIN", NULL);
 }
 
-static void a_certificate_counts_until_its_last_moment(void **state)
+static void certificate_is_valid_until_it_expires(void **state)
 {
     struct box *box = *state;
 
@@ -339,7 +339,7 @@ static void a_certificate_counts_until_its_last_moment(void **state)
               "= 6\n");
 }
 
-static void it_says_what_is_wrong_with_endpoints(void **state)
+static void reports_invalid_endpoints(void **state)
 {
     struct box *box = *state;
 
@@ -375,13 +375,13 @@ static void it_says_what_is_wrong_with_endpoints(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_TRANSCRIPT(each_source_goes_before_those_that_follow),
+    WITH_TRANSCRIPT(sources_apply_in_order_of_precedence),
     WITH_TRANSCRIPT(a_context_gives_its_login_to_its_own_nodes_only),
     WITH_TRANSCRIPT(a_secret_comes_from_the_option_the_url_or_the_context),
-    WITH_TRANSCRIPT(the_node_of_this_machine_is_reached_as_its_settings_say),
+    WITH_TRANSCRIPT(reaches_the_local_node_through_its_settings),
     WITH_TRANSCRIPT(only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake),
-    WITH_TRANSCRIPT(a_certificate_counts_until_its_last_moment),
-    WITH_TRANSCRIPT(it_says_what_is_wrong_with_endpoints),
+    WITH_TRANSCRIPT(certificate_is_valid_until_it_expires),
+    WITH_TRANSCRIPT(reports_invalid_endpoints),
 };
 
-BOX_MAIN("client/kvctl_ends_choice", tests)
+BOX_MAIN("client/kvctl_endpoints_choice", tests)

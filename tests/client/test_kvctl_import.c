@@ -166,7 +166,7 @@ static void utf_16_is_decoded(void **state)
                         "compressed by gzip; try: zcat FILE | kvctl import -");
 }
 
-static void what_is_wrong_is_named_with_its_line(void **state)
+static void errors_include_the_line_number(void **state)
 {
     (void)state;
     assert_reads(A "\n{\"key\":\"b\",\"value\":\"2\",\"ttl\":\"2s\"}\n",
@@ -340,7 +340,7 @@ static const char *read_long(const char *name, size_t bytes, bool is_coded)
     return why;
 }
 
-static void keys_and_values_have_their_most_bytes(void **state)
+static void limits_key_and_value_sizes(void **state)
 {
     static const struct {
         const char *name;
@@ -370,7 +370,7 @@ static void keys_and_values_have_their_most_bytes(void **state)
 }
 
 /* What a dump has that is lost here is counted, unless it says nothing. */
-static void losses_are_those_that_say_something(void **state)
+static void counts_only_meaningful_dropped_fields(void **state)
 {
     static const struct {
         const char *fields;
@@ -422,7 +422,7 @@ static void long_lines_are_cut(void **state)
                         "1: it is longer than 8 MiB; a value has at most 1 MiB");
 }
 
-static void other_files_are_told_by_their_first_bytes(void **state)
+static void identifies_other_formats_by_their_first_bytes(void **state)
 {
     static const struct {
         const char *bytes;
@@ -465,7 +465,7 @@ static void assert_hint(const char *text, const char *hint)
     }
 }
 
-static void other_shapes_are_told_how_to_become_lines(void **state)
+static void suggests_how_to_convert_other_shapes(void **state)
 {
     (void)state;
     assert_hint("{\"user/1\":\"ann\"}", "jq -c 'to_entries[] | .value |= tostring'");
@@ -479,7 +479,7 @@ static void other_shapes_are_told_how_to_become_lines(void **state)
     assert_hint("{\"key\":\"a\",\"value\":\"\",\"until\":1}", "a field of backups");
 }
 
-static void a_dump_goes_on_behind_what_is_too_long(void **state)
+static void dump_continues_after_an_oversized_record(void **state)
 {
     char text[ROOM];
 
@@ -498,15 +498,15 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ttls_are_whole_ms_of_any_length),
         cmocka_unit_test(base64_is_read_strictly),
-        cmocka_unit_test(keys_and_values_have_their_most_bytes),
-        cmocka_unit_test(losses_are_those_that_say_something),
+        cmocka_unit_test(limits_key_and_value_sizes),
+        cmocka_unit_test(counts_only_meaningful_dropped_fields),
         cmocka_unit_test(long_lines_are_cut),
-        cmocka_unit_test(other_shapes_are_told_how_to_become_lines),
-        cmocka_unit_test(a_dump_goes_on_behind_what_is_too_long),
-        cmocka_unit_test(other_files_are_told_by_their_first_bytes),
+        cmocka_unit_test(suggests_how_to_convert_other_shapes),
+        cmocka_unit_test(dump_continues_after_an_oversized_record),
+        cmocka_unit_test(identifies_other_formats_by_their_first_bytes),
         cmocka_unit_test(a_layout_does_not_matter),
         cmocka_unit_test(utf_16_is_decoded),
-        cmocka_unit_test(what_is_wrong_is_named_with_its_line),
+        cmocka_unit_test(errors_include_the_line_number),
         cmocka_unit_test(dumps_of_consul_and_etcd_are_decoded),
         cmocka_unit_test(a_list_can_be_read_from_its_middle),
     };

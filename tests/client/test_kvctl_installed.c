@@ -91,7 +91,7 @@ static void no_node_is_guessed(void **state)
     }
 }
 
-static void what_kvd_would_not_take_is_read_by_its_looks(void **state)
+static void reads_an_invalid_file_leniently(void **state)
 {
     static const char *const rows[][2] = {
         {"id = 5814", NULL}, /* Its port would be beyond 65535. */
@@ -127,7 +127,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(both_find_the_same_node),
         cmocka_unit_test(any_address_is_reached_by_loopback),
         cmocka_unit_test(no_node_is_guessed),
-        cmocka_unit_test(what_kvd_would_not_take_is_read_by_its_looks),
+        cmocka_unit_test(reads_an_invalid_file_leniently),
     };
 
     if (argc > 1) {

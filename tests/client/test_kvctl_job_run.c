@@ -144,7 +144,7 @@ static bool keep_at(uint64_t at_ms, uint64_t ms)
     return asked() > before;
 }
 
-static void a_lease_is_renewed_behind_each_third(void **state)
+static void renews_a_lease_after_each_third(void **state)
 {
     struct rpc_options o;
 
@@ -160,7 +160,7 @@ static void a_lease_is_renewed_behind_each_third(void **state)
     assert_in_range(o.deadline_ms, THIRD_MS - 500, THIRD_MS);
 }
 
-static void one_that_is_not_confirmed_is_asked_for_until_its_end(void **state)
+static void retries_a_renewal_until_the_lease_expires(void **state)
 {
     (void)state;
     assert_true(take("yeee"));
@@ -173,7 +173,7 @@ static void one_that_is_not_confirmed_is_asked_for_until_its_end(void **state)
     assert_true(j->lease.is_lost);
 }
 
-static void a_refusal_loses_it_at_once(void **state)
+static void rejected_renewal_loses_the_lease_at_once(void **state)
 {
     (void)state;
     assert_true(take("yn"));
@@ -184,7 +184,7 @@ static void a_refusal_loses_it_at_once(void **state)
     assert_false(keep_at(THIRD_MS + 1, THIRD_MS));
 }
 
-static void its_time_counts_from_the_question(void **state)
+static void lease_time_counts_from_the_request(void **state)
 {
     (void)state;
     answer_ms = 700;
@@ -223,7 +223,7 @@ static void a_slow_grant_is_confirmed(void **state)
     assert_int_equal(asked(), 6);
 }
 
-static void who_is_not_woken_looks_at_all_jobs_again(void **state)
+static void idle_worker_rescans_all_jobs(void **state)
 {
     (void)state;
     fake_server_script(box->server, (struct fake_step){.method = RPC_KV_WATCH,
@@ -257,13 +257,13 @@ static void a_pause_lasts_until_its_end_or_a_signal(void **state)
 #define WITH_JOBS(test) cmocka_unit_test_setup_teardown(test, begin, end)
 
 static const struct CMUnitTest tests[] = {
-    WITH_JOBS(a_lease_is_renewed_behind_each_third),
-    WITH_JOBS(one_that_is_not_confirmed_is_asked_for_until_its_end),
-    WITH_JOBS(a_refusal_loses_it_at_once),
-    WITH_JOBS(its_time_counts_from_the_question),
+    WITH_JOBS(renews_a_lease_after_each_third),
+    WITH_JOBS(retries_a_renewal_until_the_lease_expires),
+    WITH_JOBS(rejected_renewal_loses_the_lease_at_once),
+    WITH_JOBS(lease_time_counts_from_the_request),
     WITH_JOBS(one_renewal_is_in_flight_and_ends_before_the_next_take),
     WITH_JOBS(a_slow_grant_is_confirmed),
-    WITH_JOBS(who_is_not_woken_looks_at_all_jobs_again),
+    WITH_JOBS(idle_worker_rescans_all_jobs),
     WITH_JOBS(a_pause_lasts_until_its_end_or_a_signal),
 };
 

@@ -38,7 +38,7 @@ static void stdin_gives_one_mib_at_most(void **state)
     assert_int_equal(unlink("value"), 0);
 }
 
-static void a_range_goes_on_behind_the_longest_key(void **state)
+static void range_continues_after_the_longest_key(void **state)
 {
     struct box *box = *state;
 
@@ -84,7 +84,7 @@ static void a_line_has_1024_words_at_most(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_BOX(stdin_gives_one_mib_at_most),
-    WITH_BOX(a_range_goes_on_behind_the_longest_key),
+    WITH_BOX(range_continues_after_the_longest_key),
     WITH_BOX(a_prefix_is_as_long_as_a_key_at_most),
     WITH_BOX(a_line_has_1024_words_at_most),
 };

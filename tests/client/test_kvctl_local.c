@@ -138,7 +138,7 @@ static void ports_are_taken_all_or_none_and_else_100_further(void **state)
     assert_int_equal(access("kept", F_OK), -1);
 }
 
-static void each_node_gets_its_words_and_is_asked_until_it_serves(void **state)
+static void each_node_gets_its_arguments_and_is_polled_until_ready(void **state)
 {
     struct box *box = *state;
     static const char *const flags[] = {"--one", "two", NULL};
@@ -193,7 +193,7 @@ static void kvd_ends(const char *script)
     loop_hooks.on_wait = end_await;
 }
 
-static void a_node_that_ends_is_told_with_its_last_words(void **state)
+static void reports_an_exited_node_with_its_last_output(void **state)
 {
     struct box *box = *state;
 
@@ -428,8 +428,8 @@ static void a_dir_that_is_not_kept_is_in_tmpdir_and_goes(void **state)
 static const struct CMUnitTest tests[] = {
     WITH_NODES(kvd_is_the_first_program_of_that_name_in_path),
     WITH_NODES(ports_are_taken_all_or_none_and_else_100_further),
-    WITH_NODES(each_node_gets_its_words_and_is_asked_until_it_serves),
-    WITH_NODES(a_node_that_ends_is_told_with_its_last_words),
+    WITH_NODES(each_node_gets_its_arguments_and_is_polled_until_ready),
+    WITH_NODES(reports_an_exited_node_with_its_last_output),
     WITH_NODES(waiting_ends_after_two_minutes_or_at_a_signal),
     WITH_NODES(a_node_without_a_dir_is_not_started),
     WITH_NODES(a_node_is_paused_killed_and_started_again),

@@ -135,5 +135,6 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/kvctl_local_folder", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/kvctl_local_directory", tests, NULL,
+                                       NULL);
 }

@@ -73,7 +73,7 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
          "- config/kvctl/two/url\n");
 }
 
-static void an_authority_that_is_named_by_its_hash_is_kept_whole(void **state)
+static void stores_the_certificate_of_a_pinned_ca(void **state)
 {
     struct box *box = *state;
     char why[TLS_WHY_BYTES], hex[2 * TLS_HASH_BYTES + 1];
@@ -215,7 +215,7 @@ static int word_judge(struct ctl *ctl)
     return ctl_secret_refuse(ctl->words[0]);
 }
 
-static void a_url_with_a_secret_is_known_by_its_looks(void **state)
+static void recognizes_a_url_with_a_secret(void **state)
 {
     struct box *box = *state;
     static const struct {
@@ -500,11 +500,11 @@ static void a_file_has_less_than_64_kib(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_TRANSCRIPT(a_login_that_works_is_kept_as_a_context),
-    WITH_TRANSCRIPT(an_authority_that_is_named_by_its_hash_is_kept_whole),
+    WITH_TRANSCRIPT(stores_the_certificate_of_a_pinned_ca),
     WITH_TRANSCRIPT(no_secret_stays_beside_a_url_that_could_not_be_written),
     WITH_TRANSCRIPT(the_other_nodes_are_kept_if_the_one_that_was_named_is_in_the_map),
     WITH_TRANSCRIPT(a_secret_is_one_line_of_1_to_256_bytes),
-    WITH_TRANSCRIPT(a_url_with_a_secret_is_known_by_its_looks),
+    WITH_TRANSCRIPT(recognizes_a_url_with_a_secret),
     WITH_TRANSCRIPT(a_secret_is_asked_for_at_a_terminal_only),
     WITH_TRANSCRIPT(contexts_are_listed_chosen_and_deleted),
     WITH_TRANSCRIPT(a_dir_that_is_the_only_context_is_listed),

@@ -40,7 +40,7 @@ static int end(void **state)
     return box_teardown(state);
 }
 
-static void a_turn_of_no_time_ends_though_more_is_awaited(void **state)
+static void zero_timeout_returns_despite_pending_work(void **state)
 {
     (void)state;
     assert_int_equal(ctl_loop_open(&ctl), CTL_OK);
@@ -64,7 +64,7 @@ static void only_who_holds_the_loop_keeps_it_running(void **state)
     assert_false(uv_loop_alive(ctl_loop_uv(&ctl)));
 }
 
-static void a_signal_ends_each_turn_until_it_is_taken(void **state)
+static void pending_signal_interrupts_each_wait(void **state)
 {
     (void)state;
     assert_int_equal(ctl_loop_open(&ctl), CTL_OK);
@@ -77,7 +77,7 @@ static void a_signal_ends_each_turn_until_it_is_taken(void **state)
     }
 }
 
-static void what_was_ignored_stays_so_but_for_the_end_of_a_child(void **state)
+static void ignored_signals_stay_ignored_except_sigchld(void **state)
 {
     (void)state;
     signal_set(SIGHUP, SIG_IGN);
@@ -118,10 +118,10 @@ static void a_call_that_was_ended_does_not_answer_the_next(void **state)
 #define WITH_CTL(test) cmocka_unit_test_setup_teardown(test, begin, end)
 
 static const struct CMUnitTest tests[] = {
-    WITH_CTL(a_turn_of_no_time_ends_though_more_is_awaited),
+    WITH_CTL(zero_timeout_returns_despite_pending_work),
     WITH_CTL(only_who_holds_the_loop_keeps_it_running),
-    WITH_CTL(a_signal_ends_each_turn_until_it_is_taken),
-    WITH_CTL(what_was_ignored_stays_so_but_for_the_end_of_a_child),
+    WITH_CTL(pending_signal_interrupts_each_wait),
+    WITH_CTL(ignored_signals_stay_ignored_except_sigchld),
     WITH_CTL(a_call_that_was_ended_does_not_answer_the_next),
 };
 

@@ -37,7 +37,7 @@ static int run_refused(struct box *box, int error, const char *words)
 }
 
 /* Whatever the word before it: what a server says is the whole message. */
-static void a_refusal_is_what_the_server_said(void **state)
+static void rejection_shows_the_servers_message(void **state)
 {
     static const int errors[] = {
 #define ERROR(name, number, word, outcome, text) name,
@@ -91,9 +91,9 @@ static void without_a_server_nothing_is_refused(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_BOX(a_refusal_is_what_the_server_said),
+    WITH_BOX(rejection_shows_the_servers_message),
     WITH_BOX(only_these_commands_are_refused_so),
     WITH_BOX(without_a_server_nothing_is_refused),
 };
 
-BOX_MAIN("client/kvctl_change", tests)
+BOX_MAIN("client/kvctl_membership", tests)

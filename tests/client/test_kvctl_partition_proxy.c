@@ -299,7 +299,7 @@ static void a_cut_link_lasts_until_both_ends_are_gone(void **state)
     links_wait(0);
 }
 
-static void one_that_says_nothing_makes_room_first(void **state)
+static void evicts_a_silent_connection_first(void **state)
 {
     int good = call(3), of_good = answer(3), callers[CUT_LINKS_MAX];
     uint8_t byte;
@@ -357,7 +357,7 @@ int main(int argc, char **argv)
         CASE(the_end_of_a_caller_reaches_the_node),
         CASE(nothing_passes_before_the_caller_is_known),
         CASE(a_cut_link_lasts_until_both_ends_are_gone),
-        CASE(one_that_says_nothing_makes_room_first),
+        CASE(evicts_a_silent_connection_first),
         CASE(a_port_that_is_taken_is_refused),
         CASE(closing_ends_all_calls),
     };
@@ -365,5 +365,6 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("client/kvctl_cut", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("client/kvctl_partition_proxy", tests, NULL,
+                                       NULL);
 }

@@ -90,7 +90,7 @@ static void words_are_quoted_as_a_shell_reads_them(void **state)
     assert_string_equal(permissions_text(&ctl, &user), "read 'o'\\''clock/'");
 }
 
-static void wrong_words_give_nothing(void **state)
+static void invalid_words_grant_nothing(void **state)
 {
     const char *const wrong[] = {"",       "read",    "all",     ":a",    "read,:a",
                                  "raed:a", "admin:a", "read:a*", "like:", "like:root"};
@@ -121,8 +121,8 @@ static const struct CMUnitTest tests[] = {
     CASE(a_prefix_stands_once_and_goes_with_its_last_action),
     CASE(a_prefix_may_have_any_bytes),
     CASE(words_are_quoted_as_a_shell_reads_them),
-    CASE(wrong_words_give_nothing),
+    CASE(invalid_words_grant_nothing),
     CASE(a_row_has_bounds),
 };
 
-BOX_MAIN("client/kvctl_rights", tests)
+BOX_MAIN("client/kvctl_permissions", tests)

@@ -40,7 +40,7 @@ static void an_age_has_two_units_at_most(void **state)
     }
 }
 
-static void programs_get_it_in_ms(void **state)
+static void json_has_the_age_in_ms(void **state)
 {
     json_t *out;
 
@@ -53,7 +53,7 @@ static void programs_get_it_in_ms(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_BOX(an_age_has_two_units_at_most),
-    WITH_BOX(programs_get_it_in_ms),
+    WITH_BOX(json_has_the_age_in_ms),
 };
 
 BOX_MAIN("client/kvctl_queue", tests)

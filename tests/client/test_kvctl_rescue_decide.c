@@ -114,7 +114,7 @@ static void assert_voters(const struct rescue_group *g, const char *want)
 
 /* ---- groups ---- */
 
-static void the_furthest_log_goes_on(void **state)
+static void most_up_to_date_log_is_chosen(void **state)
 {
     struct world *w = world(5, 5);
 
@@ -265,7 +265,7 @@ static void a_learner_votes_if_it_has_most(void **state)
 }
 
 /* A shorter one would contradict what the other node knows to be committed. */
-static void a_group_begins_behind_the_furthest_log_given_away(void **state)
+static void group_starts_after_the_longest_removed_log(void **state)
 {
     struct world *w = world(3, 3);
 
@@ -277,7 +277,7 @@ static void a_group_begins_behind_the_furthest_log_given_away(void **state)
     assert_int_equal(row(w)->node, 2);
 }
 
-static void a_group_without_a_log_begins_anew(void **state)
+static void group_without_a_log_starts_empty(void **state)
 {
     struct world *w = world(5, 3);
 
@@ -351,7 +351,7 @@ static void reports_must_fit_together(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_furthest_log_goes_on),
+        cmocka_unit_test(most_up_to_date_log_is_chosen),
         cmocka_unit_test(a_majority_is_left_alone),
         cmocka_unit_test(both_halves_of_a_change_need_a_majority),
         cmocka_unit_test(a_change_that_was_begun_may_hide_writes),
@@ -360,8 +360,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(only_replicas_of_the_newest_map_count),
         cmocka_unit_test(a_log_counts_where_no_replica_shall_be),
         cmocka_unit_test(a_learner_votes_if_it_has_most),
-        cmocka_unit_test(a_group_begins_behind_the_furthest_log_given_away),
-        cmocka_unit_test(a_group_without_a_log_begins_anew),
+        cmocka_unit_test(group_starts_after_the_longest_removed_log),
+        cmocka_unit_test(group_without_a_log_starts_empty),
         cmocka_unit_test(a_damaged_log_only_follows),
         cmocka_unit_test(reports_must_fit_together),
     };

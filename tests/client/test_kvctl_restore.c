@@ -190,7 +190,7 @@ static void an_import_gives_keys_the_time_that_they_had_left(void **state)
     assert_message(box, "0 keys imported: none in the backup begins with \"dd\"");
 }
 
-static void going_on_puts_only_what_is_missing(void **state)
+static void resuming_puts_only_missing_keys(void **state)
 {
     const struct backup_line lines[] = {KEY("a", "1"), KEY("b", "1"), KEY("c", "1"),
                                         KEY("d", "1"), KEY("e", "1"), KEY("f", "1")};
@@ -274,7 +274,7 @@ static void the_ttl_that_is_read_back_is_compared(void **state)
     }
 }
 
-static void a_key_that_ends_is_read_back(void **state)
+static void expiring_key_is_read_back(void **state)
 {
     const struct backup_line lines[] = {ENDS("a", (uint64_t)2 * MOMENT_MS)};
     struct fake_step liar = {
@@ -314,9 +314,9 @@ static const struct CMUnitTest tests[] = {
     WITH_FILE(the_last_line_of_a_key_counts),
     WITH_FILE(nothing_is_put_of_a_file_that_is_cut),
     WITH_FILE(an_import_gives_keys_the_time_that_they_had_left),
-    WITH_FILE(going_on_puts_only_what_is_missing),
+    WITH_FILE(resuming_puts_only_missing_keys),
     WITH_FILE(a_cluster_that_holds_something_else_is_noticed),
-    WITH_FILE(a_key_that_ends_is_read_back),
+    WITH_FILE(expiring_key_is_read_back),
     WITH_FILE(the_ttl_that_is_read_back_is_compared),
 };
 

@@ -60,7 +60,7 @@ static void node_tells(struct fake_server *node, uint32_t count, uint32_t signer
     buf_close(&b);
 }
 
-static void three_steps_bring_a_new_authority(void **state)
+static void three_steps_install_a_new_ca(void **state)
 {
     struct box *box = *state;
 
@@ -449,7 +449,7 @@ static void now_replaces_all_at_once_also_amid_a_rotation(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_TRANSCRIPT(three_steps_bring_a_new_authority),
+    WITH_TRANSCRIPT(three_steps_install_a_new_ca),
     WITH_TRANSCRIPT(a_second_step_that_broke_off_is_run_again),
     WITH_TRANSCRIPT(the_node_that_lacks_files_is_named_first),
     WITH_TRANSCRIPT(the_nodes_are_asked_as_root_unless_a_context_is_named),

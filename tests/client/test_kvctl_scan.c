@@ -63,7 +63,7 @@ static int run_on(struct box *box, const char *words, enum rpc_method method)
     return printed + lines(box);
 }
 
-static void ranges_go_on_behind_the_longest_keys(void **state)
+static void ranges_continue_after_the_longest_keys(void **state)
 {
     struct box *box = *state;
 
@@ -99,7 +99,7 @@ static void deletions_go_on_where_they_ended(void **state)
 
 /* ---- bytes ---- */
 
-static void a_prefix_ends_behind_its_last_key(void **state)
+static void prefix_ends_after_its_last_key(void **state)
 {
     static const char *const rows[][2] = {{"", ""},
                                           {"a", "b"},
@@ -161,10 +161,10 @@ static void escapes_are_read_as_they_are_written(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(a_prefix_ends_behind_its_last_key),
+    cmocka_unit_test(prefix_ends_after_its_last_key),
     cmocka_unit_test(hex_is_read_in_pairs),
     cmocka_unit_test(escapes_are_read_as_they_are_written),
-    WITH_BOX(ranges_go_on_behind_the_longest_keys),
+    WITH_BOX(ranges_continue_after_the_longest_keys),
     WITH_BOX(exports_go_on_where_they_ended),
     WITH_BOX(deletions_go_on_where_they_ended),
 };

@@ -125,8 +125,7 @@ static const char *joined(struct box *box, struct join_script with, const char *
 
 #define JOIN_SCRIPT(...) ((struct join_script){__VA_ARGS__})
 
-static void a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end(
-    void **state)
+static void key_is_touched_three_times_per_ttl_and_deleted_on_exit(void **state)
 {
     struct box *box = *state;
 
@@ -181,7 +180,7 @@ static void a_key_that_has_gone_is_put_again_unless_another_has_it(void **state)
         "= signal 2\n");
 }
 
-static void failures_are_told_once_and_tried_again_soon(void **state)
+static void failures_are_reported_once_and_retried_soon(void **state)
 {
     struct box *box = *state;
 
@@ -343,7 +342,7 @@ static void a_check_that_takes_too_long_has_failed_and_is_ended(void **state)
     assert_false(child_await());
 }
 
-static void words_that_cannot_be_are_refused(void **state)
+static void rejects_invalid_arguments(void **state)
 {
     struct box *box = *state;
 
@@ -557,7 +556,7 @@ static const char *followed(struct box *box, const char *const *events,
 
 #define EVENTS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
-static void follow_tells_each_list_that_is_another_one(void **state)
+static void follow_prints_each_changed_list(void **state)
 {
     struct box *box = *state;
 
@@ -628,17 +627,17 @@ static void a_command_gets_each_list_until_it_fails(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_FROZEN_CLOCK(a_key_is_touched_three_times_in_its_time_and_deleted_at_the_end),
+    WITH_FROZEN_CLOCK(key_is_touched_three_times_per_ttl_and_deleted_on_exit),
     WITH_FROZEN_CLOCK(a_key_that_has_gone_is_put_again_unless_another_has_it),
-    WITH_FROZEN_CLOCK(failures_are_told_once_and_tried_again_soon),
+    WITH_FROZEN_CLOCK(failures_are_reported_once_and_retried_soon),
     WITH_FROZEN_CLOCK(a_refusal_ends_it_and_its_command),
     WITH_FROZEN_CLOCK(it_ends_as_its_command_does),
     WITH_FROZEN_CLOCK(a_signal_between_fork_and_exec_ends_the_command),
     WITH_FROZEN_CLOCK(it_is_listed_until_three_checks_in_a_row_have_failed),
     WITH_FROZEN_CLOCK(a_check_that_takes_too_long_has_failed_and_is_ended),
-    WITH_FROZEN_CLOCK(words_that_cannot_be_are_refused),
+    WITH_FROZEN_CLOCK(rejects_invalid_arguments),
     WITH_FROZEN_CLOCK(a_list_has_the_addresses_and_since_when),
-    WITH_FROZEN_CLOCK(follow_tells_each_list_that_is_another_one),
+    WITH_FROZEN_CLOCK(follow_prints_each_changed_list),
     WITH_FROZEN_CLOCK(the_last_list_stands_while_none_can_be_read),
     WITH_FROZEN_CLOCK(a_watch_that_is_refused_ends_follow),
     WITH_FROZEN_CLOCK(a_command_gets_each_list_until_it_fails),

@@ -46,7 +46,7 @@ static int objects(struct ctl *ctl)
     return CTL_OK;
 }
 
-static void open_auth_sim_are_told_if_any_node_has_tls(void **state)
+static void shows_disabled_authentication_if_any_node_has_tls(void **state)
 {
     struct box *box = *state;
     static const struct kv_authority two[] = {{{0xab, [31] = 1}, 700, 12, false},
@@ -82,7 +82,7 @@ static void open_auth_sim_are_told_if_any_node_has_tls(void **state)
         "| {\"door\":\"open\"}\n");
 }
 
-static void ends_are_told_from_60_days_before(void **state)
+static void warns_of_expiry_60_days_ahead(void **state)
 {
     struct box *box = *state;
     static const struct kv_authority first[] = {{{1}, DAYS(4), 0, false},
@@ -123,7 +123,7 @@ static void ends_are_told_from_60_days_before(void **state)
         "put its renewal into tls.crt\n");
 }
 
-static void a_node_that_half_of_all_do_not_hear_is_named(void **state)
+static void reports_a_node_unreachable_from_half_of_the_nodes(void **state)
 {
     struct box *box = *state;
     static const uint32_t both[] = {5, 8}, one[] = {8};
@@ -285,11 +285,11 @@ static void without_memory_a_list_of_nodes_is_whole_or_empty(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_TRANSCRIPT(open_auth_sim_are_told_if_any_node_has_tls),
-    WITH_TRANSCRIPT(ends_are_told_from_60_days_before),
-    WITH_TRANSCRIPT(a_node_that_half_of_all_do_not_hear_is_named),
+    WITH_TRANSCRIPT(shows_disabled_authentication_if_any_node_has_tls),
+    WITH_TRANSCRIPT(warns_of_expiry_60_days_ahead),
+    WITH_TRANSCRIPT(reports_a_node_unreachable_from_half_of_the_nodes),
     WITH_TRANSCRIPT(the_head_names_the_context_and_the_user),
     WITH_TRANSCRIPT(without_memory_a_list_of_nodes_is_whole_or_empty),
 };
 
-BOX_MAIN("client/kvctl_door", tests)
+BOX_MAIN("client/kvctl_status_auth", tests)

@@ -68,7 +68,7 @@ static void a_fresh_replica_is_not_behind(void **state)
     assert_int_equal(row_now().behind, 40);
 }
 
-static void free_is_what_ends_first(void **state)
+static void free_space_is_the_tightest_limit(void **state)
 {
     (void)state;
     world_diag(2)->state_bytes = 30 * WORLD_GB;
@@ -102,7 +102,7 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test_setup(counts_from_zero_after_a_restart, set_up),
     cmocka_unit_test_setup(has_no_rates_without_a_report_before, set_up),
     cmocka_unit_test_setup(a_fresh_replica_is_not_behind, set_up),
-    cmocka_unit_test_setup(free_is_what_ends_first, set_up),
+    cmocka_unit_test_setup(free_space_is_the_tightest_limit, set_up),
     cmocka_unit_test_setup(only_a_size_of_0_is_no_limit, set_up),
 };
 

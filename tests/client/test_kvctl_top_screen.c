@@ -108,7 +108,7 @@ static int screen_end(const struct screen *s, const char *keys)
     return status;
 }
 
-static void it_shows_as_many_nodes_as_there_is_room_for(void **state)
+static void shows_as_many_nodes_as_fit(void **state)
 {
     static const struct {
         unsigned short rows;
@@ -160,7 +160,7 @@ static void it_names_the_worst_and_goes_on_while_nobody_answers(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_BOX(it_shows_as_many_nodes_as_there_is_room_for),
+    WITH_BOX(shows_as_many_nodes_as_fit),
     WITH_BOX(it_names_the_worst_and_goes_on_while_nobody_answers),
 };
 

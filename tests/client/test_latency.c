@@ -8,7 +8,7 @@
 
 #include "client/latency.h"
 
-static void a_value_is_told_at_most_a_quarter_too_high(void **state)
+static void overestimates_by_at_most_a_quarter(void **state)
 {
     struct kv_latency l = {0};
 
@@ -42,7 +42,7 @@ static void old_values_fade(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_value_is_told_at_most_a_quarter_too_high),
+        cmocka_unit_test(overestimates_by_at_most_a_quarter),
         cmocka_unit_test(old_values_fade),
     };
 

@@ -119,7 +119,7 @@ static void each_operation_has_its_method_and_needs(void **state)
                    "INVALID: not a request that this library knows");
 }
 
-static void a_change_of_the_cluster_says_all_that_was_asked(void **state)
+static void cluster_changes_send_all_their_options(void **state)
 {
     struct kv_request q = kv_node_add(5, 77, kv_str("h:1"));
     struct rpc_request got = sent_request(q);
@@ -237,7 +237,7 @@ static void waiting_and_filling_have_their_options(void **state)
     EXPECT("1< kv.txn add k v;\n");
 }
 
-static void a_read_takes_from_the_client_what_it_does_not_say(void **state)
+static void read_inherits_the_clients_defaults(void **state)
 {
     struct kv_options options = fx_options(NODE1);
     const struct kv_view k = kv_str("k");
@@ -311,7 +311,7 @@ static uint64_t restore_after(enum kv_op op, bool is_dry)
     return o.restore;
 }
 
-static void who_closed_the_cluster_says_its_id_until_it_opens(void **state)
+static void sends_the_restore_id_while_the_cluster_is_closed(void **state)
 {
     (void)state;
     assert_int_equal(restore_after(KV_OP_CLOSE, true), 0);
@@ -322,7 +322,7 @@ static void who_closed_the_cluster_says_its_id_until_it_opens(void **state)
 
 /* ---- texts ---- */
 
-static void a_failure_says_what_to_do_next(void **state)
+static void error_text_includes_the_remedy(void **state)
 {
 #define AGAIN   "; it was not applied: try again"
 #define READ    "; it may or may not have been applied: read before you write again"
@@ -372,7 +372,7 @@ static void a_failure_says_what_to_do_next(void **state)
 
 /* ---- the client ---- */
 
-static void the_log_is_told_what_is_wrong_with_endpoints_but_no_secret(void **state)
+static void logs_invalid_endpoints_without_secrets(void **state)
 {
     static const char *const rows[][2] = {
         {"u@" NODE1, "warn: the URL has a user but no TLS, and a secret goes out over "
@@ -424,7 +424,7 @@ static void on_closed(void *ctx)
     TRACE("%s\n", (const char *)ctx);
 }
 
-static void closing_waits_for_calls_and_is_said_once(void **state)
+static void close_waits_for_calls_and_calls_back_once(void **state)
 {
     struct kv_client *c = fx.client;
 
@@ -443,7 +443,7 @@ static void closing_waits_for_calls_and_is_said_once(void **state)
 
 /* ---- the time in a refusal ---- */
 
-static void a_stamp_follows_the_time_that_a_refusal_begins_with(void **state)
+static void session_expired_resynchronizes_the_stamp(void **state)
 {
     static const struct {
         const char *text;
@@ -565,7 +565,7 @@ static void a_token_only_grows_and_is_of_one_cluster(void **state)
 
 /* ---- connections ---- */
 
-static void a_full_table_of_connections_gives_away_only_an_unused_one(void **state)
+static void full_connection_table_reuses_only_idle_entries(void **state)
 {
     struct kv_client *c = fx.client;
     struct kv_conn *first = c->conns[0], *last = NULL;
@@ -591,21 +591,21 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_operation_has_its_method_and_needs),
-        WITH_FAKE_UV(a_change_of_the_cluster_says_all_that_was_asked),
+        WITH_FAKE_UV(cluster_changes_send_all_their_options),
         WITH_FAKE_UV(a_user_has_a_name_and_a_row_of_limited_length),
         WITH_FAKE_UV(a_lock_names_up_to_16_that_stay_held),
         WITH_FAKE_UV(waiting_and_filling_have_their_options),
-        WITH_FAKE_UV(a_read_takes_from_the_client_what_it_does_not_say),
+        WITH_FAKE_UV(read_inherits_the_clients_defaults),
         WITH_FAKE_UV(a_traceparent_holds_until_it_is_taken_back_or_wrong),
-        WITH_FAKE_UV(who_closed_the_cluster_says_its_id_until_it_opens),
-        WITH_FAKE_UV(a_failure_says_what_to_do_next),
-        WITH_FAKE_UV(the_log_is_told_what_is_wrong_with_endpoints_but_no_secret),
+        WITH_FAKE_UV(sends_the_restore_id_while_the_cluster_is_closed),
+        WITH_FAKE_UV(error_text_includes_the_remedy),
+        WITH_FAKE_UV(logs_invalid_endpoints_without_secrets),
         WITH_FAKE_UV(options_have_the_defaults_that_the_header_names),
-        WITH_FAKE_UV(closing_waits_for_calls_and_is_said_once),
-        WITH_FAKE_UV(a_stamp_follows_the_time_that_a_refusal_begins_with),
+        WITH_FAKE_UV(close_waits_for_calls_and_calls_back_once),
+        WITH_FAKE_UV(session_expired_resynchronizes_the_stamp),
         WITH_FAKE_UV(range_deletes_and_each_slot_have_an_ack_of_their_own),
         WITH_FAKE_UV(a_token_only_grows_and_is_of_one_cluster),
-        WITH_FAKE_UV(a_full_table_of_connections_gives_away_only_an_unused_one),
+        WITH_FAKE_UV(full_connection_table_reuses_only_idle_entries),
     };
 
     if (argc > 1) {

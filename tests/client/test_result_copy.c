@@ -287,7 +287,7 @@ static void whole_check(const struct kv_result *r, const struct whole *w)
     SAME(r->trace, trace);
 }
 
-static void a_copy_has_all_of_its_own_or_says_that_memory_lacks(void **state)
+static void copy_is_deep_or_reports_no_memory(void **state)
 {
     static struct whole from, want;
     bool has_failed = true;
@@ -316,7 +316,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_answer_outlives_its_client_whole),
-        WITH_FAKE_UV(a_copy_has_all_of_its_own_or_says_that_memory_lacks),
+        WITH_FAKE_UV(copy_is_deep_or_reports_no_memory),
     };
 
     if (argc > 1) {

@@ -356,7 +356,7 @@ static void each_reply_becomes_a_whole_result(void **state)
 
 /* What the client holds after a call does not depend on how many there were. The
  * server's thread may still hold its last answer: that goes back by itself. */
-static void results_leave_no_memory_behind(void **state)
+static void results_leak_no_memory(void **state)
 {
     enum {
         SLACK = 512 /* Requests that the server keeps differ by some bytes. */
@@ -388,7 +388,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_RIG(each_reply_becomes_a_whole_result),
-        WITH_RIG(results_leave_no_memory_behind),
+        WITH_RIG(results_leak_no_memory),
     };
 
     if (argc > 1) {

@@ -63,7 +63,7 @@ static void each_kind_of_jitter_is_used(void **state)
     assert_int_equal(last[KV_JITTER_NONE], 80);
 }
 
-static void the_server_says_how_long(void **state)
+static void honors_the_servers_retry_delay(void **state)
 {
     struct rig *rig = *state;
     struct pauses *p = listen_to(rig, KV_JITTER_FULL);
@@ -127,7 +127,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_RIG(each_kind_of_jitter_is_used),
-        WITH_RIG(the_server_says_how_long),
+        WITH_RIG(honors_the_servers_retry_delay),
         WITH_RIG(a_low_budget_slows_retries_after_busy_only),
         WITH_RIG(a_leader_that_dies_costs_no_tokens),
     };

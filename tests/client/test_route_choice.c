@@ -39,7 +39,7 @@ static void the_first_node_is_the_first_endpoint_or_any(void **state)
     assert_true(begun[1][0] > 0 && begun[1][1] > 0); /* Clients spread. */
 }
 
-static void news_of_leaders_are_for_clients_that_route(void **state)
+static void only_routing_clients_get_leader_updates(void **state)
 {
     struct cluster *c = *state;
     struct kv_options options = cluster_options(c);
@@ -174,7 +174,7 @@ static void a_node_without_a_leader_is_asked_last(void **state)
 /* ---- news of a leader ---- */
 
 /* Only what waits for the former leader of that group leaves it. */
-static void news_move_the_calls_of_their_group_only(void **state)
+static void leader_update_moves_only_calls_of_its_group(void **state)
 {
     struct cluster *c = *state;
     struct kv_options options = cluster_options(c);
@@ -252,12 +252,12 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(the_first_node_is_the_first_endpoint_or_any),
-        WITH_CLUSTER(news_of_leaders_are_for_clients_that_route),
+        WITH_CLUSTER(only_routing_clients_get_leader_updates),
         WITH_CLUSTER(what_has_a_key_goes_to_its_leader),
         WITH_CLUSTER(a_second_connection_is_kept),
         WITH_CLUSTER(a_hint_is_followed_once),
         WITH_CLUSTER(a_node_without_a_leader_is_asked_last),
-        WITH_CLUSTER(news_move_the_calls_of_their_group_only),
+        WITH_CLUSTER(leader_update_moves_only_calls_of_its_group),
         WITH_CLUSTER(any_number_of_nodes_may_follow_each_other),
     };
 

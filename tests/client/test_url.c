@@ -86,7 +86,7 @@ static void the_whole_url_has_the_secret_encoded(void **state)
     assert_printed(&url, true, "kvds://u:a%40b%2f%c3%a4%20c@a:1");
 }
 
-static void what_is_wrong_is_named_and_nothing_is_kept(void **state)
+static void reports_errors_and_wipes_the_result(void **state)
 {
     static const struct {
         const char *text, *why;
@@ -235,7 +235,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_form_is_read_and_printed_without_its_secret),
         cmocka_unit_test(a_hash_is_read_as_bytes),
         cmocka_unit_test(the_whole_url_has_the_secret_encoded),
-        cmocka_unit_test(what_is_wrong_is_named_and_nothing_is_kept),
+        cmocka_unit_test(reports_errors_and_wipes_the_result),
         cmocka_unit_test(each_part_may_be_as_long_as_its_limit),
         cmocka_unit_test(each_byte_of_a_secret_or_file_comes_back),
         cmocka_unit_test(odd_forms_are_printed_so_that_they_read_the_same),

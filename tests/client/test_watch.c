@@ -217,7 +217,7 @@ static void ends_when_each_node_has_dropped_its_position(void **state)
 }
 
 /* And says so once, each time. */
-static void waits_for_a_node_that_has_not_said_so(void **state)
+static void waits_for_a_node_that_may_have_the_position(void **state)
 {
     struct cluster *c = *state;
 
@@ -255,7 +255,7 @@ static void looks_for_the_other_nodes_before_it_gives_up(void **state)
 }
 
 /* Once, each time. */
-static void says_why_it_does_not_go_on(void **state)
+static void reports_why_it_is_stalled(void **state)
 {
     struct cluster *c = *state;
 
@@ -429,7 +429,7 @@ static void any_two(struct cluster *c, void (*const *failures)(struct cluster *c
     kv_watch_stop(c->watch);
 }
 
-static void goes_on_where_it_was_after_any_two_failures(void **state)
+static void resumes_after_any_two_failures(void **state)
 {
     static void (*const failures[])(struct cluster * c) = {
         drop,           refused,        half_answered,  sent_elsewhere, cut_off,
@@ -446,7 +446,7 @@ static void dropped_by_2(struct cluster *c)
     drop(c);
 }
 
-static void groups_go_on_after_any_two_failures(void **state)
+static void groups_resume_after_any_two_failures(void **state)
 {
     static void (*const failures[])(struct cluster * c) = {
         drop,
@@ -498,8 +498,8 @@ struct told {
     int batches;
 };
 
-static void on_told(struct kv_client *client, struct kv_watch *watch,
-                    const struct kv_watch_batch *batch, void *ctx)
+static void on_batch_print(struct kv_client *client, struct kv_watch *watch,
+                           const struct kv_watch_batch *batch, void *ctx)
 {
     static const char *const types[] = {"put", "del", "expire", "delrange"};
     const struct kv_bytes pos = kv_bytes(batch->pos.data, batch->pos.len);
@@ -522,7 +522,7 @@ static void on_told(struct kv_client *client, struct kv_watch *watch,
     told->batches++;
 }
 
-static void each_event_is_told_whole(void **state)
+static void delivers_every_field_of_each_event(void **state)
 {
     struct cluster *c = *state;
     struct told told = {0};
@@ -531,7 +531,7 @@ static void each_event_is_told_whole(void **state)
     fake_server_script(c->servers[0], (struct fake_step){.method = RPC_KV_WATCH,
                                                          .action = FAKE_SAYS,
                                                          .says = say_events});
-    c->options.callback = on_told;
+    c->options.callback = on_batch_print;
     c->options.ctx = &told;
     assert_int_equal(kv_watch_start(c->rig.client, &c->options, &c->watch), 0);
     while (told.batches < 3) {
@@ -586,7 +586,7 @@ static void pass_over(struct kv_client *client, struct kv_watch *watch,
 }
 
 /* Whatever becomes of the watches that were started after it. */
-static void a_silent_node_is_asked_for_a_sign(void **state)
+static void pings_a_silent_node(void **state)
 {
     struct cluster *c = *state;
     struct kv_options options = rig_options(&c->rig);
@@ -665,15 +665,15 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(ends_when_each_node_has_dropped_its_position),
-        WITH_CLUSTER(waits_for_a_node_that_has_not_said_so),
-        WITH_CLUSTER(says_why_it_does_not_go_on),
+        WITH_CLUSTER(waits_for_a_node_that_may_have_the_position),
+        WITH_CLUSTER(reports_why_it_is_stalled),
         WITH_CLUSTER(looks_for_the_other_nodes_before_it_gives_up),
         WITH_CLUSTER(bounds_may_be_longer_than_keys),
-        WITH_CLUSTER(goes_on_where_it_was_after_any_two_failures),
-        WITH_GROUPS(groups_go_on_after_any_two_failures),
-        WITH_CLUSTER(each_event_is_told_whole),
+        WITH_CLUSTER(resumes_after_any_two_failures),
+        WITH_GROUPS(groups_resume_after_any_two_failures),
+        WITH_CLUSTER(delivers_every_field_of_each_event),
         WITH_CLUSTER(a_stopped_watch_is_forgotten_by_its_server),
-        WITH_CLUSTER(a_silent_node_is_asked_for_a_sign),
+        WITH_CLUSTER(pings_a_silent_node),
         WITH_CLUSTER(a_watch_begins_where_another_one_ended),
         WITH_GROUPS(a_watch_begins_where_another_one_ended),
         WITH_CLUSTER(a_callback_may_stop_its_watch),

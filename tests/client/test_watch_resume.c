@@ -171,7 +171,7 @@ static void expect_refused(const struct kv_watch_options *o, int error,
     assert_null(none);
 }
 
-static void each_refusal_says_why(void **state)
+static void reports_each_invalid_option(void **state)
 {
     static const char init[] = "INVALID: options without kv_watch_options_init(), or "
                                "without a callback";
@@ -208,7 +208,7 @@ static void each_refusal_says_why(void **state)
         "INVALID: a watch needs a client on your own loop that is not closed");
 }
 
-static void some_errors_end_it(void **state)
+static void permanent_errors_fail_the_watch(void **state)
 {
     static const struct {
         int error;
@@ -241,7 +241,7 @@ static void some_errors_end_it(void **state)
 /* ---- going on ---- */
 
 /* The user hears of the second failure in a row, and of no other one. */
-static void pauses_double_up_to_a_second(void **state)
+static void backoff_doubles_up_to_a_second(void **state)
 {
     static const uint64_t tops[] = {40, 80, 160, 320, 640, 1000, 1000, 1000};
 
@@ -263,7 +263,7 @@ static void pauses_double_up_to_a_second(void **state)
     }
 }
 
-static void it_asks_the_node_that_was_named_or_else_the_next(void **state)
+static void tries_the_hinted_node_or_else_the_next(void **state)
 {
     static const struct {
         uint32_t node;
@@ -295,7 +295,7 @@ static void it_asks_the_node_that_was_named_or_else_the_next(void **state)
 }
 
 /* Nothing is held against a node once the watch has begun again. */
-static void it_leaves_a_node_that_ends_it(void **state)
+static void fails_over_when_a_node_cancels_the_watch(void **state)
 {
     uint64_t ms;
 
@@ -318,7 +318,7 @@ static void it_leaves_a_node_that_ends_it(void **state)
     AFTER(ms, "2< kv.watch k @1:6\n");
 }
 
-static void a_lost_right_is_told_with_the_last_position(void **state)
+static void revoked_permission_is_reported_with_the_last_position(void **state)
 {
     (void)state;
     client_make(NODE1);
@@ -367,7 +367,7 @@ static void events_go_to_their_own_watch(void **state)
 
 /* ---- silence ---- */
 
-static void a_node_is_asked_for_a_sign_after_two_silent_seconds(void **state)
+static void pings_a_node_after_two_silent_seconds(void **state)
 {
     (void)state;
     client_make(NODE1);
@@ -387,7 +387,7 @@ static void a_node_is_asked_for_a_sign_after_two_silent_seconds(void **state)
     AFTER(2000, "1< hello deadline_ms=2900\n");
 }
 
-static void a_node_without_a_sign_is_left_and_told_so_when_it_is_back(void **state)
+static void leaves_a_silent_node_and_unwatches_when_it_returns(void **state)
 {
     (void)state;
     client_make(ALL);
@@ -409,7 +409,7 @@ static void a_node_without_a_sign_is_left_and_told_so_when_it_is_back(void **sta
 
 /* ---- who keeps its position ---- */
 
-static void it_ends_when_the_last_node_has_said_no(void **state)
+static void fails_when_the_last_candidate_rejects_it(void **state)
 {
     static const struct {
         int error;
@@ -455,7 +455,7 @@ static void expect_candidates(uint32_t count, const char *names, const char *nex
 
 #define N(n) "node " #n " (127.0.0.1:700" #n ")"
 
-static void the_map_says_which_nodes_may_keep_it(void **state)
+static void candidate_nodes_come_from_the_map(void **state)
 {
     struct kv_options options = fx_options(NODE1);
 
@@ -490,7 +490,7 @@ static void the_map_says_which_nodes_may_keep_it(void **state)
 
 /* ---- the end ---- */
 
-static void a_watch_that_is_stopped_while_it_asks_is_taken_back(void **state)
+static void watch_stopped_while_opening_is_cancelled(void **state)
 {
     (void)state;
     client_make(NODE1);
@@ -510,7 +510,7 @@ static void a_watch_that_is_stopped_while_it_asks_is_taken_back(void **state)
     EXPECT("");
 }
 
-static void the_end_of_the_client_is_told_in_each_state(void **state)
+static void reports_client_shutdown_in_each_state(void **state)
 {
     (void)state;
     client_make(NODE1);
@@ -587,7 +587,7 @@ static void no_part_begins_before_all_have_a_position(void **state)
         "w: OK @1:5,2:7\n1< kv.unwatch watch=10\n" PART(2) " @2:7\n" PART(1) " @1:5\n");
 }
 
-static void parts_tell_with_the_position_of_all(void **state)
+static void parts_report_the_combined_position(void **state)
 {
     (void)state;
     joint_open();
@@ -600,7 +600,7 @@ static void parts_tell_with_the_position_of_all(void **state)
         "w: OK k rev=8 @1:8,2:300\n1< kv.unwatch watch=11\n1< kv.unwatch watch=22\n");
 }
 
-static void one_part_says_why_they_do_not_go_on(void **state)
+static void only_one_part_reports_a_stall(void **state)
 {
     (void)state;
     joint_open();
@@ -619,7 +619,7 @@ static void one_part_says_why_they_do_not_go_on(void **state)
     }
 }
 
-static void all_parts_end_with_one(void **state)
+static void failure_of_one_part_stops_all(void **state)
 {
     (void)state;
     for (int i = 0; i < 2; i++) {
@@ -671,7 +671,7 @@ static bool has_happened(const char *words)
     return strstr(fx.trace.text, words) != NULL;
 }
 
-static void a_start_without_memory_leaves_nothing_behind(void **state)
+static void failed_allocation_at_start_leaks_nothing(void **state)
 {
     struct kv_watch_options o = options_of("w", KV_WATCH_KEY);
 
@@ -685,7 +685,7 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
     }
 }
 
-static void a_joint_watch_without_memory_goes_on_or_says_that_it_ends(void **state)
+static void joint_watch_without_memory_continues_or_reports_failure(void **state)
 {
     uint32_t ends = 0;
 
@@ -767,26 +767,26 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(all_options_reach_the_node_and_are_copied),
-        WITH_FAKE_UV(each_refusal_says_why),
-        WITH_FAKE_UV(some_errors_end_it),
-        WITH_FAKE_UV(pauses_double_up_to_a_second),
-        WITH_FAKE_UV(it_asks_the_node_that_was_named_or_else_the_next),
-        WITH_FAKE_UV(it_leaves_a_node_that_ends_it),
-        WITH_FAKE_UV(a_lost_right_is_told_with_the_last_position),
+        WITH_FAKE_UV(reports_each_invalid_option),
+        WITH_FAKE_UV(permanent_errors_fail_the_watch),
+        WITH_FAKE_UV(backoff_doubles_up_to_a_second),
+        WITH_FAKE_UV(tries_the_hinted_node_or_else_the_next),
+        WITH_FAKE_UV(fails_over_when_a_node_cancels_the_watch),
+        WITH_FAKE_UV(revoked_permission_is_reported_with_the_last_position),
         WITH_FAKE_UV(events_go_to_their_own_watch),
-        WITH_FAKE_UV(a_node_is_asked_for_a_sign_after_two_silent_seconds),
-        WITH_FAKE_UV(a_node_without_a_sign_is_left_and_told_so_when_it_is_back),
-        WITH_FAKE_UV(it_ends_when_the_last_node_has_said_no),
-        WITH_FAKE_UV(the_map_says_which_nodes_may_keep_it),
-        WITH_FAKE_UV(a_watch_that_is_stopped_while_it_asks_is_taken_back),
-        WITH_FAKE_UV(the_end_of_the_client_is_told_in_each_state),
+        WITH_FAKE_UV(pings_a_node_after_two_silent_seconds),
+        WITH_FAKE_UV(leaves_a_silent_node_and_unwatches_when_it_returns),
+        WITH_FAKE_UV(fails_when_the_last_candidate_rejects_it),
+        WITH_FAKE_UV(candidate_nodes_come_from_the_map),
+        WITH_FAKE_UV(watch_stopped_while_opening_is_cancelled),
+        WITH_FAKE_UV(reports_client_shutdown_in_each_state),
         WITH_FAKE_UV(no_part_begins_before_all_have_a_position),
-        WITH_FAKE_UV(parts_tell_with_the_position_of_all),
-        WITH_FAKE_UV(one_part_says_why_they_do_not_go_on),
-        WITH_FAKE_UV(all_parts_end_with_one),
+        WITH_FAKE_UV(parts_report_the_combined_position),
+        WITH_FAKE_UV(only_one_part_reports_a_stall),
+        WITH_FAKE_UV(failure_of_one_part_stops_all),
         WITH_FAKE_UV(without_a_map_it_asks_as_a_whole_again),
-        WITH_FAKE_UV(a_start_without_memory_leaves_nothing_behind),
-        WITH_FAKE_UV(a_joint_watch_without_memory_goes_on_or_says_that_it_ends),
+        WITH_FAKE_UV(failed_allocation_at_start_leaks_nothing),
+        WITH_FAKE_UV(joint_watch_without_memory_continues_or_reports_failure),
         WITH_FAKE_UV(a_joint_position_without_memory_ends_all_parts),
         WITH_FAKE_UV(a_lack_of_memory_leaves_no_gap),
     };
