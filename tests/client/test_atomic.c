@@ -1,4 +1,4 @@
-/* tests/client/test_atomic.c - kv_atomic(), request by request and to the ms. */
+/* tests/client/test_atomic.c - kv_atomic(): requests, reruns, deadlines and limits. */
 #include "tests/lib/client_fixture.h"
 
 #define REFUSED(word, why) \
@@ -15,8 +15,8 @@ enum {
 };
 
 static char big[MIB + 1];
-static const char *script;   /* A letter for each answer. */
-static uint32_t answer_ms;   /* Each takes so long. */
+static const char *script;   /* One letter per reply; see answer(). */
+static uint32_t answer_ms;   /* The delay of each reply. */
 static uint64_t dropped_seq; /* Of the last request that got no answer. */
 
 static void send_txn(bool succeeded)
@@ -65,7 +65,7 @@ static void client_make(uint32_t deadline_ms)
 
     options.loop = NULL;
     options.deadline_ms = deadline_ms;
-    options.level = KV_LEVEL_STALE; /* Not for kv_atomic(). */
+    options.level = KV_LEVEL_STALE; /* kv_atomic() must ignore this. */
     fx_new_client(&options);
     fx.on_block = answer;
     answer_ms = 0;
@@ -90,7 +90,7 @@ static struct kv_result run(const char *answers, kv_atomic_body body, void *ctx)
     return copy;
 }
 
-/* Moves ann to bob, whatever fails; ctx: its verdict. */
+/* Moves ann to bob, ignoring errors. ctx: the value to return. */
 static int body_moves(struct kv_draft *d, void *ctx)
 {
     struct kv_view ann, bob;
@@ -122,7 +122,7 @@ static void sends_the_expected_requests_for_each_outcome(void **state)
         {"v-e", 7,
          READS CHECK "\nall: DENIED \"kv.txn \"ann\": DENIED: no right (" NODE1
                      ")\" runs=1\n"},
-        /* What it has read may be why it put a nil. */
+        /* Inconsistent reads may have caused the nil put. */
         {"--n--e", 0,
          READS "1< kv.txn if ann rev = 0; if bob rev = 0;\nsleep 2\n" READS
                "1< kv.txn if ann rev = 0; if bob rev = 0;\n" REFUSED(
@@ -160,7 +160,7 @@ static void each_call_has_what_is_left_of_the_deadline(void **state)
         " put bob 100; del ann; deadline_ms=4840\nall: OK rev=8 succeeded=1 runs=1\n");
 }
 
-/* ctx: how long it takes. */
+/* ctx: its duration in ms. */
 static int body_slow(struct kv_draft *d, void *ctx)
 {
     fx.now += *(uint32_t *)ctx;
@@ -169,8 +169,8 @@ static int body_slow(struct kv_draft *d, void *ctx)
 
 #define DEL "1< kv.txn del ann;\n"
 
-/* Another run begins if there is time for the pause, and for a run like the last one or
- * a tenth of the deadline. */
+/* A rerun needs time for the backoff, and for a run as long as the last one or a tenth
+ * of the deadline. */
 static void does_not_rerun_without_enough_time(void **state)
 {
     static const struct {
@@ -199,7 +199,7 @@ static void does_not_rerun_without_enough_time(void **state)
 
 /* ---- limits ---- */
 
-/* One call of the draft, and what it returns. */
+/* One call on the draft and its expected result. */
 struct draft_call {
     char what; /* get, put, del */
     size_t key, value;
@@ -217,7 +217,7 @@ static int body_does(struct kv_draft *d, void *ctx)
                  : kv_atomic_del(d, key);
 
     assert_int_equal(rc, draft_call->error);
-    if (rc != 0) { /* It stays so. */
+    if (rc != 0) { /* The error is sticky. */
         assert_true(draft_call->what != 'g' || got.data == NULL);
         assert_int_equal(kv_atomic_get(d, kv_str("ann"), &got), rc);
         assert_null(got.data);
@@ -258,7 +258,8 @@ static void enforces_key_and_value_sizes(void **state)
     }
 }
 
-/* Keys and values of 64 MiB and so many bytes, each with its NUL; then it deletes. */
+/* Writes 64 MiB plus *ctx bytes of keys and values, counting a NUL after each, then
+ * deletes the key. */
 static int body_fills(struct kv_draft *d, void *ctx)
 {
     for (int i = 0; i < 63; i++) {

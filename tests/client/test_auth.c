@@ -1,4 +1,4 @@
-/* tests/client/test_auth.c - logins, whom a client believes, and when it gives up. */
+/* tests/client/test_auth.c - logins, certificate checks and denials over sockets. */
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/lib/fake_server_fixture_tls.h"
 
@@ -194,7 +194,7 @@ static void a_denied_call_ends_at_once(void **state)
 static void on_batch(struct kv_client *client, struct kv_watch *watch,
                      const struct kv_watch_batch *batch, void *ctx)
 {
-    struct probe *p = ctx; /* Its beginning, and its end. */
+    struct probe *p = ctx; /* One probe for the start and one for the failure. */
 
     (void)client;
     (void)watch;
@@ -229,7 +229,7 @@ static void watch_fails_when_its_login_is_revoked(void **state)
     assert_true(probes[1].items_count > 0);
 }
 
-/* ---- whom it believes ---- */
+/* ---- certificate checks ---- */
 
 static void node_of_another_ca_gets_no_secret(void **state)
 {
@@ -322,7 +322,7 @@ static void changed_certificates_count_from_the_next_connection_on(void **state)
     assert_int_equal(tls_make_file(locked_path(l, "prod"), "ca.crt",
                                    kv_bytes_str("half"), false, why),
                      0);
-    assert_put_works(l); /* By what it has read before. */
+    assert_put_works(l); /* Uses the certificate loaded earlier. */
 
     assert_int_equal(rename(locked_path(l, "other/ca.crt"), ca), 0);
     locked_lock(l, 0, "other", LOCKED_SECRET);
@@ -347,7 +347,7 @@ static void neighbouring_clients_keep_separate_cas(void **state)
     assert_put_works(l);
 }
 
-/* ---- users and the door ---- */
+/* ---- users and authentication state ---- */
 
 static void says_auth(struct buf *b, const struct rpc_request *q)
 {

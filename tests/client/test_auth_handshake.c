@@ -1,4 +1,5 @@
-/* tests/client/test_auth_handshake.c - TLS and logins: whole texts, and times to the ms. */
+/* tests/client/test_auth_handshake.c - TLS handshake, login and certificate reloading,
+ * with exact messages and timeouts. */
 #include <ftw.h>
 #include <stdlib.h>
 #include <time.h>
@@ -20,7 +21,7 @@ static struct fx_node *const node = &fx.nodes[1];
 static char dir[] = "/tmp/kv-auth-XXXXXX";
 static char node_dirs[3][PATH_BYTES];
 
-/* Valid until the next one. */
+/* The result is valid until the next call. */
 static const char *path_of(const char *name)
 {
     static char path[PATH_BYTES];
@@ -63,7 +64,7 @@ static int certificates_remove(void **state)
     return nftw(dir, file_remove, 8, FTW_DEPTH | FTW_PHYS);
 }
 
-/* Each call has one try. folder: below `dir`, or NULL. */
+/* Options without retries. `directory` is relative to `dir`, or NULL. */
 static struct kv_options options_of(const char *login, const char *hosts,
                                     const char *directory)
 {
@@ -364,7 +365,7 @@ static size_t file_read(const char *name, char *out, size_t room)
     return len;
 }
 
-/* The same bytes and one empty line more. */
+/* Appends an empty line. */
 static void file_change(const char *name)
 {
     FILE *file = fopen(path_of(name), "a");
@@ -424,7 +425,7 @@ static void neighbours_with_the_same_files_read_them_once(void **state)
     kv_free(plain);
 }
 
-/* It is kept when the connection has gone, if only its hash was known. */
+/* A CA that was pinned by hash stays available after the connection closes. */
 static void ca_certificate_comes_from_an_open_connection(void **state)
 {
     struct tls_signers signers;
@@ -453,7 +454,7 @@ static void ca_certificate_comes_from_an_open_connection(void **state)
     assert_string_equal(kv_authority_pem(fx.client), pem);
 }
 
-/* ---- sealed bytes ---- */
+/* ---- TLS records ---- */
 
 static void tls_records_may_be_fragmented(void **state)
 {
@@ -480,7 +481,7 @@ static void tls_records_may_be_fragmented(void **state)
     buf_close(&sealed);
 }
 
-/* That is no refusal: the next call connects at once. */
+/* Corruption is not a denial, so the next call reconnects at once. */
 static void accepts_a_reply_before_a_corrupt_record(void **state)
 {
     const struct rpc_at at = fx_at(1);

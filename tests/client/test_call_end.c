@@ -1,4 +1,5 @@
-/* tests/client/test_call_end.c - when calls end, in which order, with which text. */
+/* tests/client/test_call_end.c - the order in which calls complete, and their error
+ * texts. */
 #include "common/base/prng.h"
 #include "tests/lib/fake_server_fixture.h"
 
@@ -38,7 +39,7 @@ static void on_timed(struct kv_client *client, const struct kv_result *r, void *
     /* On a busy machine a deadline may pass before the call was sent. */
     assert_int_equal(r->error, r->sendings > 0 ? KV_ERR_UNKNOWN : KV_ERR_TIMEOUT);
     assert_true(uv_hrtime() / 1000000 >= t->earliest);
-    /* None ends behind one whose deadline is certainly later. */
+    /* No call completes after one whose deadline is certainly later. */
     assert_true(t->latest >= t->order->latest_earliest);
     if (t->earliest > t->order->latest_earliest) {
         t->order->latest_earliest = t->earliest;
@@ -201,7 +202,7 @@ static void error_text_has_request_node_cause_and_remedy(void **state)
                 "cluster up, are the endpoints right?");
 }
 
-/* What a node said of the outcome is worth more than the silence behind it. */
+/* An outcome reported by a node takes precedence over a later timeout. */
 static void keeps_the_last_reported_outcome(void **state)
 {
     struct rig *rig = *state;

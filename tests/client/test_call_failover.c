@@ -1,4 +1,5 @@
-/* tests/client/test_call_failover.c - where a call goes and when, to the ms. */
+/* tests/client/test_call_failover.c - deadlines, failover, backoff, routing and hedging
+ * of calls, on a fake clock. */
 #include "tests/lib/client_fixture.h"
 
 #define TWO NODE1 "," NODE2
@@ -28,7 +29,7 @@ static void put(void)
     fx_start("put", kv_put(kv_str("k"), kv_str("v")));
 }
 
-/* A sign of life that answers nothing. */
+/* Sends a notification that answers no request. */
 static void send_heartbeat(uint32_t node)
 {
     buf_append(&fx.out, "\x93\x02\xa1x\x90", 5);
@@ -93,7 +94,7 @@ static void only_silence_until_the_deadline_closes_a_connection(void **state)
           "of 300 ms (" NODE1 ")\"\n");
 }
 
-/* Those in the middle are answered; the others end, each at its own time. */
+/* Some calls are answered; each of the others expires at its own deadline. */
 static void many_calls_keep_their_own_deadlines(void **state)
 {
     enum {
@@ -212,7 +213,7 @@ static void unsent_requests_fail_over_too(void **state)
     assert_null(fx.nodes[1].tcp);
 }
 
-/* ---- pauses ---- */
+/* ---- backoff ---- */
 
 static void each_error_has_its_backoff(void **state)
 {
@@ -260,7 +261,7 @@ static void backoff_stays_within_the_deadline(void **state)
     fx_reply_error(1, KV_EBUSY, "300 ms: too much");
     EXPECT(GET(1));
     AFTER(150, GET(1));
-    client_make(NODE1, 30); /* Who does not know what he did asks while he can. */
+    client_make(NODE1, 30); /* An unknown outcome is retried until the deadline. */
     put();
     fx_reply_error(1, KV_EUNKNOWN, "perhaps");
     fx_reply_error(1, KV_EBUSY, "later");
@@ -329,7 +330,7 @@ static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
     put();
     EXPECT("1< kv.get s stale\n" PUT(1));
     send_leader(2, 1, 4);
-    send_leader(2, 3, 4); /* No news. */
+    send_leader(2, 3, 4); /* Not a newer term. */
     send_leader(2, 0, 9);
     fx_advance(20);
     send_leader(2, 3, 5);
@@ -338,7 +339,7 @@ static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
     AFTER(5, PUT(3));
     send_leader(1, 2, 7);
     AFTER(10, PUT(2));
-    send_leader(1, 1, 8); /* It has moved often enough. */
+    send_leader(1, 1, 8); /* The call has reached its limit of moves. */
     fx_advance(50);
     fx_reply_put(2);
     EXPECT("put: OK rev=6\n");
@@ -497,7 +498,7 @@ static void a_node_that_fails_is_avoided_until_a_probe_succeeds(void **state)
     (void)kv_endpoints(fx.client, &e, 1);
     assert_int_equal(e.state, KV_ENDPOINT_PROBED);
     assert_true(e.calls == 5 && e.failures == 5 && e.since_ms == 500);
-    fx_advance(2009); /* Its answer may lie unread at its deadline. */
+    fx_advance(2009); /* The reply may be unread at the probe's deadline. */
     fx_reply_get(1, NULL, 0);
     EXPECT("info: " NODE1 " serves again\n");
     reads(1, 0);

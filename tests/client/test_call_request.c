@@ -1,6 +1,5 @@
-/* tests/client/test_call_request.c - what each request says, byte by byte.
- *
- * A row has a request as users make it, and the same as the protocol has it. */
+/* tests/client/test_call_request.c - the wire encoding of each request. A row pairs an
+ * API request with the expected protocol request. */
 #include "tests/lib/fake_server_fixture.h"
 
 #include "common/util/buf.h"
@@ -11,7 +10,7 @@ struct row {
     struct rpc_request to;
 };
 
-/* What the server has heard last of the row's method must be what the row says. */
+/* Compares the server's newest request of the row's method with the row. */
 static void expect_heard(struct rig *rig, size_t i, struct rpc_request want)
 {
     struct rpc_options seen;
@@ -186,8 +185,8 @@ static void a_transaction_has_its_lists(void **state)
         }                                                                        \
     }
 
-/* One of them is set at a time, so that none depends on another one, to the least that
- * is something. */
+/* Sets one option at a time, to its smallest nonzero value, to show that the options
+ * are independent. */
 static void each_option_is_sent_where_it_is_set(void **state)
 {
     const struct kv_request get = kv_get(kv_str("key")), del = kv_del(kv_str("key"));

@@ -1,4 +1,5 @@
-/* tests/client/test_conn_faults.c - a connection, call by call and to the ms. */
+/* tests/client/test_conn_faults.c - connection setup, DNS lookups, partial I/O and
+ * their failures, on a fake libuv. */
 #include "client/auth.h"
 #include "common/base/step_size.h"
 #include "tests/lib/client_fixture.h"
@@ -34,7 +35,8 @@ static void client_make(const char *endpoints, int32_t retries)
 static void get(void)
 {
     fx_start("get", kv_get(kv_str("k")));
-    assert_null(strstr(fx.trace.text, "get:")); /* Not before it has returned. */
+    /* No callback before kv_start() returns. */
+    assert_null(strstr(fx.trace.text, "get:"));
 }
 
 static void put(const char *name, const char *value)
@@ -42,7 +44,7 @@ static void put(const char *name, const char *value)
     fx_start(name, kv_put(kv_str("k"), kv_str(value)));
 }
 
-/* From no connection to an open one. */
+/* Checks that a disconnected client connects and completes a read. */
 static void expect_works(void)
 {
     fx_advance(1000);
@@ -158,7 +160,7 @@ static void waits_a_second_after_a_denial(void **state)
     fx_clear_trace();
     get();
     fx.traces_nothing = true;
-    fx_advance(60000); /* The refusal is not told any more. */
+    fx_advance(60000); /* The denial is forgotten. */
     assert_non_null(strstr(kv_last_error(fx.client), "CONNECT: connection refused"));
 }
 
@@ -177,7 +179,7 @@ static void a_client_that_routes_asks_who_leads(void **state)
 
 /* ---- names ---- */
 
-/* The lookup ends with 127.0.0.11, 127.0.0.12 ... */
+/* Completes the lookup with 127.0.0.11, 127.0.0.12, ... */
 static void resolve(int status, uint32_t count)
 {
     uv_getaddrinfo_t *request = fx.lookup;
@@ -273,7 +275,7 @@ static void slow_lookup_is_reused_or_discarded(void **state)
     fx_clear_trace();
     get();
     fx_free_client();
-    resolve(0, 1); /* It was too late for that. */
+    resolve(0, 1); /* Too late to cancel. */
     EXPECT(LOOKUP "get: CLOSED \"kv.get \"k\": CLOSED: the client was freed while the "
                   "call was under way (" NAME ")\"\nlookup cancelled\n");
 }
@@ -364,9 +366,10 @@ static void a_request_without_memory_is_not_sent(void **state)
     EXPECT(BROKE("write buffer: not enough memory")
                UNSENT("write buffer: not enough memory"));
     expect_works();
-    put("first", "1"); /* It goes out, and then there is memory again. */
+    put("first", "1"); /* Sent first; the next allocation succeeds. */
     fx_start("second", kv_put(kv_str("k"), kv_mem(big, 200000)));
-    fx.fail_alloc_in = step_size(100000) == 100000; /* Else each is a write. */
+    /* Small steps write each separately. */
+    fx.fail_alloc_in = step_size(100000) == 100000;
     EXPECT("1< kv.put k 1\n1< kv.put k (200000 bytes)\n");
 }
 
@@ -391,7 +394,7 @@ static void answers_may_be_cut_anywhere(void **state)
         for (size_t from = 0; from < fx.out.len; from += cut) {
             fx_deliver(1, kv_bytes(fx.out.data + from, KV_MIN(cut, fx.out.len - from)),
                        0);
-            fx_deliver(1, kv_bytes(NULL, 0), 0); /* There was nothing after all. */
+            fx_deliver(1, kv_bytes(NULL, 0), 0); /* An empty read. */
         }
         has_more = cut < fx.out.len;
         buf_reset(&fx.out);
@@ -402,7 +405,7 @@ static void answers_may_be_cut_anywhere(void **state)
 #define BYTES(text)    text, sizeof(text) - 1
 #define MALFORMED(why) BROKE(why) UNKNOWN("PROTOCOL", why)
 
-/* Half a message stands behind each, which the next connection must not have. */
+/* Each is followed by half a message, which must not leak into the next connection. */
 static void reports_each_malformed_reply(void **state)
 {
     static const struct {
@@ -466,7 +469,7 @@ static void frees_the_buffer_of_a_large_reply(void **state)
     client_make(NODE1, 0);
     in = &fx.client->conns[0]->in;
     expect_works();
-    assert_int_equal(in->cap, 0); /* Whole messages need none. */
+    assert_int_equal(in->cap, 0); /* Complete messages are not buffered. */
     get();
     rpc_reply_get(&fx.out, fx_pop_request(1), &at, &item);
     fx_send(1);
@@ -478,14 +481,14 @@ static void frees_the_buffer_of_a_large_reply(void **state)
     get();
     EXPECT("1< kv.get k\n");
     rpc_reply_get(&fx.out, fx_pop_request(1), &at, &item);
-    fx.out.len = 100; /* Only a part of a message needs room. */
+    fx.out.len = 100; /* Only a partial message is buffered. */
     fx.fail_alloc_in = 1;
     fx_send(1);
     EXPECT("1 closed\n" FAILED(NODE1, "CLOSED", "no buffer space available"));
     expect_works();
 }
 
-/* ---- a connection that is given to another host ---- */
+/* ---- reusing a connection for another host ---- */
 
 static void reassigned_connection_resets_its_state(void **state)
 {

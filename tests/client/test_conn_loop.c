@@ -1,5 +1,5 @@
-/* tests/client/test_conn_loop.c - connections and the loop that they run on: large
- * writes, lookups, and when the loop has nothing left. */
+/* tests/client/test_conn_loop.c - connections on a real event loop: large writes, DNS
+ * lookups and loop liveness. */
 #include "client/client.h"
 #include "common/base/step_size.h"
 #include "tests/lib/fake_server_fixture.h"
@@ -44,7 +44,7 @@ static void writes_more_than_the_socket_takes(void **state)
     }
 }
 
-/* Some were handed to the system, the others certainly not. */
+/* Some requests reached the kernel; the others were certainly not sent. */
 static void disconnect_during_a_write_leaks_nothing(void **state)
 {
     struct rig *rig = *state;
@@ -78,7 +78,7 @@ static void disconnect_during_a_write_leaks_nothing(void **state)
     }
 }
 
-/* Keys and values under way on one connection. */
+/* Limits the bytes of keys and values in flight on one connection. */
 static void a_connection_carries_64_mib(void **state)
 {
     static struct probe ended; /* With the client. */
@@ -120,8 +120,8 @@ static void a_program_that_was_busy_loses_no_time(void **state)
     assert_int_equal(rig_call(rig, request).error, 0);
 }
 
-/* It runs as long as a call is under way, also if that only waits, and ends when there
- * is neither a call nor a connection: no timer may hold it for a week. */
+/* The loop runs while a call is in flight, even a waiting one. It exits when no call or
+ * connection is left: no timer may keep it alive. */
 static void the_loop_runs_for_calls_and_connections_only(void **state)
 {
     struct rig *rig = *state;
@@ -141,7 +141,7 @@ static void the_loop_runs_for_calls_and_connections_only(void **state)
     fake_server_script(rig->server, (struct fake_step){.method = RPC_KV_PUT,
                                                        .action = FAKE_DROP,
                                                        .times = FAKE_FOREVER});
-    for (int i = 0; i < 2; i++) { /* After a failure while connecting, and behind it. */
+    for (int i = 0; i < 2; i++) { /* After a failure during and after connecting. */
         memset(&p, 0, sizeof p);
         assert_int_equal(kv_start(rig->client, put_request(), probe_on_done, &p), 0);
         (void)uv_run(&rig->loop, UV_RUN_DEFAULT);
@@ -159,7 +159,7 @@ static void the_loop_runs_for_calls_and_connections_only(void **state)
     assert_int_equal(p.error, KV_ERR_TIMEOUT);
 }
 
-/* Several have something to write in this turn, and one of them is freed. */
+/* Several clients have output in this loop iteration, and one of them is freed. */
 static void a_client_that_waits_to_write_may_go(void **state)
 {
     enum {

@@ -1,4 +1,5 @@
-/* tests/client/test_conn_tls.c - sealed bytes: large, small, many, and broken off. */
+/* tests/client/test_conn_tls.c - TLS connections: large values, fragmentation, many
+ * clients and disconnects. */
 #include "client/client.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/lib/fake_server_fixture_tls.h"

@@ -1,8 +1,8 @@
-/* tests/client/test_fault.c - each taking of memory and each call of libuv fails once.
+/* tests/client/test_fault.c - fails each allocation and each libuv call once.
  *
- * The Makefile puts the functions below between the client and those that they are
- * named after. The N-th of their calls fails, N = 1, 2, 3 ... until there are fewer.
- * Each call of the user ends once, as it says, and the client goes on. */
+ * The Makefile links the wrappers below between the client and the real functions.
+ * Their Nth call fails, for N = 1, 2, 3, ... until there are fewer calls. Every libkv
+ * call must complete once with its true outcome, and the client must keep working. */
 #include "common/io/stream.h"
 #include "common/base/arena.h"
 #include "tests/lib/fake_server_fixture.h"
@@ -55,9 +55,9 @@ WRAP(int, stream_read_start, (struct stream * s), (s), UV_EIO)
 WRAP(ssize_t, stream_try_write, (struct stream * s, struct kv_bytes bytes), (s, bytes),
      UV_EPIPE)
 
-/* ---- stories ---- */
+/* ---- scenarios ---- */
 
-/* Begins a call and waits for its end. False: it was refused, for want of memory. */
+/* Runs a call to completion. Returns false if it was rejected for lack of memory. */
 static bool call(struct rig *rig, struct kv_request request, struct probe *out)
 {
     int rc;
@@ -304,7 +304,7 @@ static void change(struct rig *rig, uint32_t *written)
     fails_in = rest;
 }
 
-/* It misses nothing, or says that it ends. */
+/* The watch misses no event, or reports its failure. */
 static void watch_continues_or_reports_its_failure(void **state)
 {
     struct rig *rig = *state;
@@ -328,7 +328,7 @@ static void watch_continues_or_reports_its_failure(void **state)
                 w.watch = NULL;
                 continue;
             }
-            while (!w.has_begun) { /* What comes before that it is not told. */
+            while (!w.has_begun) { /* Earlier changes are not reported. */
                 (void)uv_run(&rig->loop, UV_RUN_ONCE);
             }
         }

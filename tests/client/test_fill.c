@@ -1,4 +1,5 @@
-/* tests/client/test_fill.c - kv_fill(), request by request and to the ms. */
+/* tests/client/test_fill.c - kv_fill(): shared computations, fill tokens and early
+ * refresh. */
 #include <math.h>
 
 #include "client/fill.h"
@@ -23,7 +24,7 @@ enum {
 };
 
 static char big[KV_VALUE_BYTES_MAX + 1];
-static struct kv_filling *filling; /* The last one that began to compute. */
+static struct kv_filling *filling; /* The newest computation. */
 
 static void compute(struct kv_client *c, struct kv_filling *f, struct kv_view key,
                     void *ctx)
@@ -127,7 +128,7 @@ static void each_option_has_its_bounds(void **state)
         size_t key;
         uint32_t ttl_ms, stale_ms, fill_ms;
         double beta;
-        const char *text; /* NULL: it is taken. */
+        const char *text; /* NULL: accepted. */
     } rows[] = {
         {1, 0, 0, 100, 0, NULL},
         {0, 0, 0, 100, 0, key},
@@ -190,7 +191,7 @@ static void reports_missing_options(void **state)
     expect_refused(&o[4], KV_ERR_CLOSED, "CLOSED: the client was closed");
 }
 
-/* Those that were told make room. */
+/* Completed fills free their slots. */
 static void a_client_has_8192_fills_in_flight(void **state)
 {
     const struct kv_fill_options o = options_of("ann");
@@ -206,7 +207,7 @@ static void a_client_has_8192_fills_in_flight(void **state)
     }
 }
 
-/* ---- who is told what ---- */
+/* ---- delivering results ---- */
 
 static void renews_the_token_during_the_computation(void **state)
 {
@@ -228,7 +229,7 @@ static void renews_the_token_during_the_computation(void **state)
     }
 }
 
-/* Each of them may have deleted the key just before. */
+/* Each caller may have deleted the key just before its call. */
 static void caller_never_gets_a_result_requested_before_its_call(void **state)
 {
     (void)state;
@@ -335,7 +336,7 @@ static void uses_the_oldest_callers_options_and_copies_keys(void **state)
     EXPECT("cy computes k\n1< kv.put k new fill=77 ttl_ms=730\n");
 }
 
-/* So many that some are looked for in one place. */
+/* Enough keys to cause hash collisions. */
 static void calls_for_other_keys_do_not_join(void **state)
 {
     enum {
@@ -369,7 +370,7 @@ static void each_caller_waits_to_the_millisecond(void **state)
     EXPECT(GET);
     fx_advance(2000);
     fx_reply_get(1, NULL, 0);
-    EXPECT("1< kv.get k fill_ms=900 early_ms=5000\n"); /* cy was not asked for yet. */
+    EXPECT("1< kv.get k fill_ms=900 early_ms=5000\n"); /* No request covers cy yet. */
     fx_reply_get(1, NULL, 0);
     EXPECT("cy" TOO_LATE "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=100\n");
     fx_advance(99);
@@ -399,7 +400,7 @@ static void callers_do_not_wait_for_a_refresh(void **state)
     EXPECT(PUT);
 }
 
-/* The get is as early as a computation of so many ms asks for. */
+/* Checks that early_ms matches a computation time of `compute_ms`. */
 static void expect_early(struct kv_fill_options o, uint32_t compute_ms)
 {
     struct prng prng = fx.client->prng;
@@ -430,7 +431,7 @@ static void last_computation_time_sets_the_early_refresh(void **state)
     expect_early(o, 121); /* Rounded up. */
     fx_reply_get(1, NULL, TOKEN);
     fx_advance(7);
-    kv_fill_done(filling, kv_nil()); /* A failure says nothing. */
+    kv_fill_done(filling, kv_nil()); /* Failures are not measured. */
     fx_reply_get(1, NULL, 0);
     expect_early(o, 121);
 }
@@ -572,7 +573,7 @@ static void a_value_without_memory_gives_the_token_back(void **state)
 
 /* ---- blocking ---- */
 
-static const char *script; /* A letter for each answer. */
+static const char *script; /* One letter per reply; see answer(). */
 
 static void answer(void)
 {

@@ -1,4 +1,5 @@
-/* tests/client/test_health.c - breakers steer calls, and refuse none. */
+/* tests/client/test_health.c - circuit breakers redirect calls but never reject
+ * them. */
 #include "client/breaker.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/lib/fake_server_fixture_cluster.h"

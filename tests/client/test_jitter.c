@@ -1,4 +1,4 @@
-/* tests/client/test_jitter.c - pauses between tries. */
+/* tests/client/test_jitter.c - randomized retry delays. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

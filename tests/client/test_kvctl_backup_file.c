@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_backup_file.c - a backup's lines: read back, cut, changed. */
+/* tests/client/test_kvctl_backup_file.c - the backup file format: round trips,
+ * truncation and corruption. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -33,7 +34,7 @@ static const struct backup_line lines[] = {
 static struct buf text;
 static struct backup_reader r;
 
-/* With a check behind every few lines. */
+/* Writes a checksum after every few lines. */
 static void text_make(const struct backup_head *h, const struct backup_line *all,
                       size_t count)
 {

@@ -1,4 +1,4 @@
-/* tests/client/test_kvctl_backup_out.c - a pipe that stands still. */
+/* tests/client/test_kvctl_backup_out.c - backup output to a blocked pipe. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

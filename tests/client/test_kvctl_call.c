@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_call.c - kvctl's status and last words on each error; as much
- * as there may be. */
+/* tests/client/test_kvctl_call.c - kvctl's exit status and message for each error, and
+ * its size limits. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include <sys/mman.h>
@@ -10,14 +10,14 @@
 
 #define EVERY_OP (-1)
 
-/* What ctl_result_fail() says of a call on the key "k" whose text is "why". */
+/* The expected message of ctl_result_fail() for key "k" and the error text "why". */
 struct failure {
     int op; /* enum kv_op, or EVERY_OP that has no row before this one. */
     int error;
     enum kv_result_outcome outcome;
     uint32_t sendings;
     int status;
-    const char *next; /* Behind the text. */
+    const char *next; /* Follows the error text. */
 };
 
 static const struct failure failures[] = {
@@ -209,7 +209,7 @@ static void a_transaction_has_up_to_128_of_each(void **state)
     assert_message(box, "too many arguments; see: kvctl help txn");
 }
 
-/* A watch of "k" at the fake server hears of two values, which have so many bytes. */
+/* Sends two values of the given sizes to a watch of "k". */
 static void script_values(struct box *box, struct buf *tail, size_t bytes)
 {
     const struct rpc_at at = {.group = 1, .node = 1, .level = RPC_STALE};

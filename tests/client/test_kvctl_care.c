@@ -1,8 +1,7 @@
-/* tests/client/test_kvctl_care.c - runs the files of tests/scenarios/kvctl_care.
+/* tests/client/test_kvctl_care.c - runs the golden files in tests/scenarios/kvctl_care.
  *
- * As test_kvctl_golden.c, for the commands that need a cluster which remembers, files
- * and a clock: backup, restore, user, audit. README.md there says how they are written.
- * KV_REWRITE=1 writes what happened into the files instead of comparing. */
+ * They cover the commands that need a stateful cluster, files and a clock: backup,
+ * restore, drill, user and audit. The README there describes the directives. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_model.h"
 
@@ -33,13 +32,13 @@ struct runner {
     char stdin_path[64];
     size_t room;
     bool counts_only;
-    char secret[SECRET_TEXT_BYTES]; /* The last one that was shown. */
+    char secret[SECRET_TEXT_BYTES]; /* The secret printed last. */
     struct audit_head heads[AUDIT_CHAINS][AUDIT_LINES_MAX];
     struct buf got;
 };
 
 static const struct fake_os usual_os = {.traps_raise = true, .is_enabled = true};
-static char temporary[PATH_MAX] = "/tmp"; /* TMPDIR, as it was in the beginning. */
+static char temporary[PATH_MAX] = "/tmp"; /* The original TMPDIR. */
 
 /* ---- files ---- */
 
@@ -70,7 +69,7 @@ static struct kv_view view_of(struct kv_bytes bytes)
     return kv_mem(bytes.data, bytes.len);
 }
 
-/* One word of a line `backup`. */
+/* Handles one argument of the `backup` directive. */
 static void backup_add(struct backup_writer *w, char *word)
 {
     char *second = word + strcspn(word, "=");
@@ -184,7 +183,7 @@ static void lines_make(const char *path, uint64_t count)
     buf_close(&b);
 }
 
-/* The first place where a text stands gets another one. */
+/* Replaces the first occurrence of a text. */
 static void file_edit(const char *path, char *rest)
 {
     struct kv_bytes all = file_get(path), old = bytes_of(word_next(&rest));
@@ -226,9 +225,9 @@ static bool files_change(struct runner *s, const char *verb, const char *path,
     return true;
 }
 
-/* ---- what came of it ---- */
+/* ---- output ---- */
 
-/* What differs from run to run gets a name. */
+/* Replaces values that differ between runs with placeholders. */
 static void emit_line(struct runner *s, char mark, struct kv_bytes line)
 {
     const char *const names[][2] = {
@@ -294,7 +293,7 @@ static void emit_dir(struct runner *s, const char *pattern)
     globfree(&found);
 }
 
-/* Is this his newest secret? */
+/* Prints whether `typed` matches the user's newest secret. */
 static void emit_login(struct runner *s, const char *name, const char *typed)
 {
     const struct user_item *item = model_user_find(kv_bytes_str(name));
@@ -330,7 +329,7 @@ static bool files_inspect(struct runner *s, const char *verb, const char *first,
     return true;
 }
 
-/* ---- how it is run ---- */
+/* ---- running kvctl ---- */
 
 static void hook_add(char *which, const char *line)
 {
@@ -375,7 +374,7 @@ static void nodes_add(struct runner *s)
     model.map->nodes_count = 3;
 }
 
-/* From now on kvctl comes over TLS: as root, or as ann. */
+/* Makes later commands connect over TLS, as root or as ann. */
 static void login_set(struct runner *s, const char *who)
 {
     const char *node = fake_server_endpoint(s->box->server);
@@ -403,7 +402,7 @@ static void login_set(struct runner *s, const char *who)
     }
 }
 
-/* Stdin is a pipe, or a terminal, in which these bytes wait. */
+/* Makes stdin a pipe or terminal that holds these bytes. */
 static void input_set(struct runner *s, bool is_typed, struct kv_bytes bytes)
 {
     int ends[2];
@@ -471,7 +470,7 @@ static void emit_requests(struct runner *s)
     }
 }
 
-/* How long a drill waits for its node is up to the machine. */
+/* Masks the duration of a drill, which depends on the machine. */
 static void seconds_blur(struct box *box, const char *before)
 {
     char *at = strstr(box->out, before);
@@ -485,7 +484,7 @@ static void seconds_blur(struct box *box, const char *before)
     }
 }
 
-/* The model is locked, but for the run itself. */
+/* Releases model_lock while kvctl runs. */
 static void run_line(struct runner *s, const char *words)
 {
     struct box *box = s->box;
@@ -501,7 +500,7 @@ static void run_line(struct runner *s, const char *words)
     status = run(box, words);
     files_limit(0);
     while (fake_server_open(box->server) > 0) {
-        (void)usleep(100); /* It has not read all yet. */
+        (void)usleep(100); /* The server is still reading. */
     }
     (void)pthread_mutex_lock(&model_lock);
     secret = strstr(box->out, SECRET_PREFIX);
@@ -537,7 +536,7 @@ static void run_line(struct runner *s, const char *words)
     buf_reset(&model.events);
 }
 
-/* Does what the text says; what comes of it goes to s->got with all other lines. */
+/* Runs the file's directives and rebuilds the file in s->got. */
 static void run_text(struct runner *s, struct golden *file)
 {
     for (char *line; (line = golden_next_line(file)) != NULL;) {
@@ -546,7 +545,7 @@ static void run_text(struct runner *s, struct golden *file)
         char *first;
 
         if (line[0] != '\0' && strchr(">|!=~", line[0]) != NULL) {
-            continue; /* As it was. */
+            continue; /* Expected output. */
         }
         emit(&s->got, "%s\n", line);
         if (verb == NULL || verb[0] == '#' || model_change(line)) {
@@ -622,9 +621,9 @@ static void kvd_says(struct buf *b, const struct rpc_request *q)
     }
 }
 
-/* The node of a drill: kvd --id 1 --data-dir DIR --initial-cluster 1=HOST:PORT:PEER ...
- * It does what $DRILL says, writes its requests to the file "drilled", and is ready
- * until it is killed. */
+/* Stands in for a drill's node: kvd --id 1 --data-dir DIR --initial-cluster
+ * 1=HOST:PORT:PEER. Applies the directive in $DRILL, logs its requests to the file
+ * "drilled" and reports ready until it is killed. */
 static int kvd_main(char **argv)
 {
     static const char ready[] = "HTTP/1.1 200 OK\r\n\r\n";
@@ -682,12 +681,12 @@ int main(int argc, char **argv)
     if (getenv("TMPDIR") != NULL) {
         (void)snprintf(temporary, sizeof temporary, "%s", getenv("TMPDIR"));
     }
-    step_size_set(UINT32_MAX); /* The files have pages of usual size. */
+    step_size_set(UINT32_MAX); /* The files expect the default page size. */
     signal_set(SIGINT, SIG_DFL);
-    signal_set(SIGHUP, SIG_IGN); /* A terminal of `type` may become this program's. */
+    signal_set(SIGHUP, SIG_IGN); /* A `type` terminal may become the controlling one. */
     (void)umask(0);
-    (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Also where this runs at a terminal. */
-    json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free); /* So that none is kept. */
+    (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Even if stdout is a terminal. */
+    json_set_alloc_funcs(kv_mem_zalloc, kv_mem_free); /* Detects JSON leaks. */
     return golden_run("client/kvctl_care", "tests/scenarios/kvctl_care/*.txt", run_file,
                       &files);
 }

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_cert.c - `kvctl cert` but for rotations: all that it says,
- * and each file that it writes. No host that is named here is ever asked. */
+/* tests/client/test_kvctl_cert.c - output and files of `kvctl cert`, except rotation.
+ * No host named here is contacted. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 

@@ -51,12 +51,12 @@ static void key_answer(struct buf *b, const struct rpc_request *q)
 
 /* ---- what happens meanwhile ---- */
 
-/* A scene begins once all that it waits for is so; a row of zeroes is the last. */
+/* A step runs once all its conditions hold. A zeroed step ends the list. */
 struct step {
-    uint32_t puts, gets; /* It waits for so many requests, */
-    const char *shown;   /* for this on the screen, */
-    uint32_t turns;      /* and for so many turns. */
-    uint64_t ms;         /* Then time passes, */
+    uint32_t puts, gets; /* Conditions: request counts, */
+    const char *shown;   /* text on the screen, */
+    uint32_t turns;      /* and timer ticks. */
+    uint64_t ms;         /* Actions: advance the clock, */
     int signal;
     const char *keys;
     void (*action)(void);
@@ -89,7 +89,7 @@ static void step_play(void)
         return;
     }
     if (step->shown != NULL && strstr(screen.bytes, step->shown) == NULL) {
-        assert_int_equal(write(master, "x", 1), 1); /* Any key has it drawn anew. */
+        assert_int_equal(write(master, "x", 1), 1); /* Any key triggers a redraw. */
         return;
     }
     if (fake_server_requests(server, RPC_KV_PUT) < puts_before + step->puts ||
@@ -122,7 +122,7 @@ static const char *played(struct box *box, const struct step *steps, part_fn *pa
 
     server = box->server;
     while (fake_server_open(server) > 0) {
-        (void)usleep(200); /* It has not read all of the last run yet. */
+        (void)usleep(200); /* The server is still reading the last run. */
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
         fake_server_script(server, (struct fake_step){.method = methods[i],

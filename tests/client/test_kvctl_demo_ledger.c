@@ -147,7 +147,7 @@ static void final_check_reads_each_acknowledged_write_once(void **state)
     acknowledge(sent("write 1", 0), 1);
     (void)sent("write 1", 0);
     acknowledge(sent("write 1", 0), 2);
-    assert_true(ledger_take_read(&l, &key)); /* Under way. */
+    assert_true(ledger_take_read(&l, &key)); /* In flight. */
     ledger_close_begin(&l);
     assert_int_equal(l.unread, 2);
     assert_false(ledger_take_write(&l, &key));

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_demo_load.c - how many writes and reads the demo begins, and
- * what it makes of their answers. */
+/* tests/client/test_kvctl_demo_load.c - the demo's request rate and its handling of
+ * replies. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_demo_term.c - what the demo does to its terminal, and that it
- * leaves it as it was. */
+/* tests/client/test_kvctl_demo_term.c - the demo's terminal setup, drawing and
+ * restoration. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 
@@ -12,7 +12,7 @@
 #define ENTER "\033[?1049h\033[?25l\033[?7l"
 #define LEAVE "\033[m\033[?7h\033[?25h\033[?1049l"
 
-/* Its folder fills a line, however wide. */
+/* The directory fills a line of any width. */
 static struct demo_view view = {.directory = "f", .nodes_count = 3, .chosen = 1};
 static char directory[200];
 static struct term term;

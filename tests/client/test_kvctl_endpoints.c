@@ -1,5 +1,4 @@
-/* tests/client/test_kvctl_endpoints.c - how kvctl finds the nodes; what it says of
- * them. */
+/* tests/client/test_kvctl_endpoints.c - endpoint discovery and its error messages. */
 #include "tests/lib/kvctl_fixture.h"
 
 static void nobody_to_connect_to_exits_3(void **state)
@@ -95,7 +94,7 @@ static void finds_the_endpoints_below_the_current_directory(void **state)
     assert_message(box, "127.0.0.1:2");
 }
 
-/* Writes a file of endpoints in an existing folder. */
+/* Writes an endpoints file in an existing directory. */
 static void endpoints_write(const char *path, const char *text)
 {
     FILE *file = fopen(path, "we");

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_endpoints_choice.c - which nodes kvctl would ask, as whom,
- * and what it hands on to commands. Nothing is asked. */
+/* tests/client/test_kvctl_endpoints_choice.c - the endpoints and credentials that kvctl
+ * selects and passes to child commands. No node is contacted. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 

@@ -1,11 +1,7 @@
-/* tests/client/test_kvctl_golden.c - runs the files of tests/scenarios/kvctl.
+/* tests/client/test_kvctl_golden.c - runs the golden files in tests/scenarios/kvctl.
  *
- * A file is a series of blocks: what a fake server is to do, a command line of kvctl,
- * and all that came of it: the requests that arrived, what kvctl wrote, its status.
- * README.md there says how they are written. KV_REWRITE=1 (make rewrite) writes what
- * happened into the files instead of comparing; commit a rewritten file only when you
- * can explain each changed line.
- */
+ * Each block has directives for the fake server, a kvctl command line, and the expected
+ * requests, output and exit status. The README there describes the syntax. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include <ctype.h>
@@ -30,25 +26,24 @@ struct runner {
     struct box *box;
     struct golden file;
     struct fake_server *servers[NODES_MAX]; /* The first one is the box's. */
-    uint16_t ports[NODES_MAX];              /* Theirs, also when they are stopped. */
-    struct buf seen;                        /* Requests, as they came. */
-    struct buf tails[TAILS_MAX];            /* Answers; the servers read them. */
+    uint16_t ports[NODES_MAX];              /* Kept after a server stops. */
+    struct buf seen;                        /* Raw requests, in order. */
+    struct buf tails[TAILS_MAX];            /* Scripted replies. */
     size_t tails_count;
-    struct buf got;         /* The file as it is now. */
-    struct fake_server *on; /* Whose requests the next steps are for. */
+    struct buf got;         /* The file with the actual output. */
+    struct fake_server *on; /* The target of the next directives. */
     bool is_special;        /* The next command needs a process of its own. */
-    bool is_blurred;        /* Numbers of the next output do not matter, nor how often
-                             * it asks the same. */
-    bool is_repeated;       /* Nor what it asks. */
-    size_t time_places;     /* Of numbers of the next output that are times; 0: none. */
-    bool has_secret;        /* The next command draws one for a newcomer. */
-    bool has_jobs;          /* Watches get no answer, and proofs have names. */
-    bool shows_watches;     /* Those of the next command, behind all else. */
+    bool is_blurred;  /* Mask numbers in the next output and drop repeated requests. */
+    bool is_repeated; /* Omit the next command's requests. */
+    size_t time_places; /* Decimals of the durations to mask; 0: none. */
+    bool has_secret;    /* The next command generates a join secret. */
+    bool has_jobs;      /* Leave watches unanswered and mask nonces. */
+    bool shows_watches; /* List the next command's watches last. */
 };
 
 /* ---- bytes ---- */
 
-/* Printable characters as they are, others as C writes them. */
+/* Appends bytes with C escapes for unprintable characters. */
 static void emit_escaped(struct buf *out, const void *bytes, size_t len)
 {
     const uint8_t *p = bytes;
@@ -56,7 +51,7 @@ static void emit_escaped(struct buf *out, const void *bytes, size_t len)
 
     for (size_t i = 0; i < len; i += used) {
         used = parse_char_len(p + i, len - i);
-        used = used == 2 && p[i] == 0xc2 ? 0 : used; /* Some cannot be seen. */
+        used = used == 2 && p[i] == 0xc2 ? 0 : used; /* Some are invisible. */
         if (p[i] == '\t') {
             emit(out, "\\t");
         } else if (p[i] == '\\') {
@@ -70,7 +65,7 @@ static void emit_escaped(struct buf *out, const void *bytes, size_t len)
     }
 }
 
-/* The other way round, in place; also \n and \r. Returns the length. */
+/* Expands C escapes in place and returns the length. */
 static size_t unescape(char *text)
 {
     size_t len = 0;
@@ -142,7 +137,7 @@ static void emit_object(struct buf *out, const msgpack_object *o)
     }
 }
 
-/* Deadlines go down while the program runs: the next of 1, 2, 5, 10, 20 ... s. */
+/* Rounds up to 2, 5, 10, 20, ..., because deadlines shrink while kvctl runs. */
 static uint64_t round_up(uint64_t ms)
 {
     static const uint64_t steps[] = {2, 5, 10};
@@ -162,7 +157,7 @@ static uint64_t round_up(uint64_t ms)
     return ms;
 }
 
-/* "HOST:PID", which a lock shows of its holder. */
+/* Matches "HOST:PID", a lock holder's default name. */
 static bool is_own_name(const msgpack_object *o)
 {
     char host[66] = "";
@@ -175,8 +170,8 @@ static bool is_own_name(const msgpack_object *o)
            memcmp(o->via.bin.ptr, host, len) == 0;
 }
 
-/* Options as NAME=VALUE. What is drawn by chance is not shown, nor what is usual: the
- * deadline, and the session of a write. */
+/* Appends options as NAME=VALUE, omitting random values, the default deadline and the
+ * session of a write. */
 static void emit_options(struct buf *out, const msgpack_object *map, bool is_write)
 {
     static const char *const left_out[] = {"session", "seq", "ack", "stamp", "leaders"};
@@ -242,8 +237,8 @@ static void emit_request(struct buf *out, const msgpack_object *message)
     emit(out, "\n");
 }
 
-/* Of those from `begin` on: when watches begin is a matter of chance, as are proofs,
- * the end of a back-off, and whether `cache` has to renew its token. */
+/* Normalizes the requests from `begin` on. The order of watches, nonces, backoff times
+ * and token renewals by `cache` differ between runs. */
 static void job_requests_tidy(struct runner *runner, size_t begin, bool has_pid)
 {
     struct nonces nonces = {0};
@@ -291,7 +286,7 @@ static void emit_requests(struct runner *runner)
     size_t last_len = 0;
 
     while (fake_server_open(runner->box->server) > 0) {
-        (void)usleep(200); /* It has not read all yet. */
+        (void)usleep(200); /* The server is still reading. */
     }
     if (runner->is_repeated) {
         buf_reset(&runner->seen);
@@ -361,7 +356,7 @@ static void pack_json(struct buf *b, json_t *json)
     }
 }
 
-/* A result, with an `at` if it has none, and messages behind it. */
+/* Encodes a JSON result, with a default `at`, and any messages after it. */
 static struct kv_bytes tail_make(struct runner *runner, const char *text)
 {
     struct buf *b = &runner->tails[runner->tails_count++];
@@ -390,9 +385,9 @@ static struct kv_bytes tail_make(struct runner *runner, const char *text)
     return buf_bytes(b);
 }
 
-/* ---- what stands in a file ---- */
+/* ---- directives ---- */
 
-/* Cuts the first word off; returns what is behind it. */
+/* Terminates the first word and returns the rest. */
 static char *cut(char *text)
 {
     char *end = text + strcspn(text, " ");
@@ -403,7 +398,7 @@ static char *cut(char *text)
     return end;
 }
 
-/* The groups have these leaders; there are as many nodes as the greatest one. */
+/* Handles `cluster NODES LEADER...`. */
 static void cluster_make(struct runner *runner, char *text)
 {
     uint32_t leaders[16] = {0};
@@ -425,7 +420,7 @@ static void cluster_make(struct runner *runner, char *text)
     kv_mem_free(map);
 }
 
-/* Those that a file of commands wrote into the box's folder. */
+/* Deletes the files that commands wrote into the box's directory. */
 static void files_remove(void)
 {
     glob_t found = {0};
@@ -465,7 +460,8 @@ static int signal_of(const char *name)
     return 0;
 }
 
-/* How the next command is run. False: the line is none of these. */
+/* Handles the directives that control how kvctl is started. Returns false for
+ * others. */
 static bool prepare_run(struct box *box, const char *line, char *rest)
 {
     if (strcmp(line, "stdin") == 0) {
@@ -496,7 +492,7 @@ static bool prepare_run(struct box *box, const char *line, char *rest)
     return true;
 }
 
-/* The next one is run as usual. */
+/* Undoes prepare_run(). */
 static void unprepare(struct box *box)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
@@ -540,7 +536,7 @@ static void bytes_answer(struct runner *runner, enum rpc_method method,
                                                       .tail = buf_bytes(b)});
 }
 
-/* Jobs, reports and waits. False: the line is none of these. */
+/* Handles the directives for jobs, reports and waits. Returns false for others. */
 static bool prepare_more(struct runner *runner, const char *line, char *rest)
 {
     char text[LINE_BYTES] = "";
@@ -592,7 +588,7 @@ static bool prepare_more(struct runner *runner, const char *line, char *rest)
     return is_known;
 }
 
-/* Carries out what stands before a command line. */
+/* Applies one directive. */
 static void prepare(struct runner *runner, char *line)
 {
     struct fake_server *server = runner->on;
@@ -669,9 +665,10 @@ static void prepare(struct runner *runner, char *line)
     }
 }
 
-/* ---- what came of it ---- */
+/* ---- output ---- */
 
-/* Each number as N, so many blanks or dashes as one. Returns the new length. */
+/* Replaces numbers with N and collapses runs of spaces or dashes. Returns the new
+ * length. */
 static size_t blur(char *text, size_t len)
 {
     size_t to = 0;
@@ -688,7 +685,7 @@ static size_t blur(char *text, size_t len)
     return to;
 }
 
-/* Each line with a mark before it. Ports are shown as those of their nodes. */
+/* Prefixes each line with `mark`, and replaces the port of node N with PORTN. */
 static void emit_output(struct runner *runner, char mark, char *text, size_t len)
 {
     char port[8];
@@ -827,9 +824,9 @@ static void run_file(void **state)
 
 /* ---- all files ---- */
 
-/* Most of them wait for most of their time: each has a process of its own. */
+/* Each file runs in its own process, so that their waits overlap. */
 struct worker {
-    pid_t pid; /* 0: it has not begun. */
+    pid_t pid; /* 0: not started. */
     FILE *log;
 };
 
@@ -853,7 +850,7 @@ static void worker_start(struct worker *a, char *path)
     (void)posix_spawn_file_actions_destroy(&actions);
 }
 
-/* Waits for a file, and has the next ones begin. */
+/* Starts the next few files and waits for this one. */
 static void run_in_worker(void **state)
 {
     size_t index = (size_t)((char(*)[PATH_MAX]) * state - files.paths);
@@ -886,7 +883,7 @@ int main(int argc, char **argv)
 
         return cmocka_run_group_tests_name("file", tests, NULL, NULL);
     }
-    (void)unsetenv("KV_PORTION"); /* The files have requests for pages of usual size. */
+    (void)unsetenv("KV_PORTION"); /* The files expect the default page size. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
         files_at_once = 1;

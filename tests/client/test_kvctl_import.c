@@ -1,6 +1,5 @@
-/* tests/client/test_kvctl_import.c - files as people and programs write them, and what
- * `import` reads in them: client/kvctl/backup/import_encoding.c, import_json.c,
- * record.c. */
+/* tests/client/test_kvctl_import.c - parsing of import files:
+ * client/kvctl/backup/import_{encoding,json,record}.c. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,7 +37,7 @@ static void see(struct seen *s, const char *format, ...)
     assert_true(s->len < sizeof s->text);
 }
 
-/* False: nothing is read behind this. */
+/* Returns false if reading stops here. */
 static bool see_object(struct seen *s, struct ctl *ctl, const struct objects *o,
                        enum objects_found found, struct record *r)
 {
@@ -64,7 +63,7 @@ static bool see_object(struct seen *s, struct ctl *ctl, const struct objects *o,
     return why == NULL;
 }
 
-/* Reads a file in pieces of `step` bytes, behind `skip` lines. */
+/* Reads a file in pieces of `step` bytes, after skipping `skip` lines. */
 static struct seen read_file(const char *bytes, size_t len, size_t step, uint64_t skip)
 {
     static char room[ROOM];
@@ -226,7 +225,7 @@ static void dumps_of_consul_and_etcd_are_decoded(void **state)
     assert_int_equal(s.lost, RECORD_LOSS(LEASE) | RECORD_LOSS(VALUE));
 }
 
-/* Reading goes on behind the lines of which nothing is needed. */
+/* Reading resumes after the lines that are no longer needed. */
 static void a_list_can_be_read_from_its_middle(void **state)
 {
     static const char pretty[] =
@@ -369,7 +368,7 @@ static void limits_key_and_value_sizes(void **state)
     (void)read_long("key", 1, false); /* Gives the text's memory back. */
 }
 
-/* What a dump has that is lost here is counted, unless it says nothing. */
+/* Dropped fields of a dump are counted unless they are empty. */
 static void counts_only_meaningful_dropped_fields(void **state)
 {
     static const struct {
@@ -405,7 +404,7 @@ static void counts_only_meaningful_dropped_fields(void **state)
                  "1: it must have one of \"key\" and \"key_b64\"...");
 }
 
-/* Of a line that is no object its beginning is shown; an object has its room. */
+/* Errors show the start of a line that is not an object; objects have a size limit. */
 static void long_lines_are_cut(void **state)
 {
     static char text[2 * ROOM];

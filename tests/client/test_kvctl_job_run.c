@@ -1,7 +1,5 @@
-/* tests/client/test_kvctl_job_run.c - a job's lease, by a clock that stands still.
- *
- * Whole runs are in tests/scenarios/kvctl/405_work.txt and the files around it.
- */
+/* tests/client/test_kvctl_job_run.c - job leases, on a frozen clock. Complete runs are
+ * in tests/scenarios/kvctl/405_work.txt and its neighbors. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/coord/job.h"

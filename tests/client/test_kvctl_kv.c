@@ -1,4 +1,4 @@
-/* tests/client/test_kvctl_kv.c - values, keys and lines too long for the book. */
+/* tests/client/test_kvctl_kv.c - values, keys and lines too long for golden files. */
 #include "tests/lib/kvctl_fixture.h"
 
 enum {

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_local.c - nodes on this machine: their program, ports, words
- * and ends. */
+/* tests/client/test_kvctl_local.c - local nodes: finding kvd, ports, arguments and
+ * exits. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_nodes.h"
 
@@ -309,7 +309,7 @@ static int lives(struct ctl *ctl)
     assert_false(local_runs(&local, 2));
     assert_true(local_runs(&local, 1));
     assert_int_equal(local_start(&local, 2), 0);
-    (void)lines_await("kept/n2/log", 2); /* Behind what it has written before. */
+    (void)lines_await("kept/n2/log", 2); /* Appended to its earlier output. */
     assert_int_equal(stat("kept/n2/log", &st), 0);
     assert_int_equal(st.st_mode & 0777, 0600);
     local_log_trim(&local, 2, (uint64_t)st.st_size);
@@ -375,7 +375,7 @@ static void pointing_at_the_nodes_forgets_all_else(void **state)
               "| 127.0.0.1:15010,127.0.0.1:15020 from kept\n");
 }
 
-/* Says the folder's name without what is drawn by chance. */
+/* Prints the directory's name without the random part. */
 static int temporary(struct ctl *ctl)
 {
     int status = local_open(&local, ctl, &options);

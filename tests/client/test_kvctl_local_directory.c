@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_local_directory.c - which folders are swept, and which
- * never. */
+/* tests/client/test_kvctl_local_directory.c - cleanup of abandoned temporary
+ * directories. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -48,7 +48,8 @@ static bool exists(const char *path)
     return lstat(path, &st) == 0;
 }
 
-/* Takes a folder, which sweeps; keeps it locked if there is `out_lock`. */
+/* Creates a directory, which triggers a cleanup. Keeps it locked if `out_lock` is
+ * set. */
 static const char *take(const char *keep, int *out_lock)
 {
     struct local l = {.ctl = &ctl,

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_login.c - `kvctl login` and `kvctl context`: what they say
- * and keep; secrets from files; where contexts are. */
+/* tests/client/test_kvctl_login.c - `kvctl login` and `kvctl context`: output, stored
+ * files, secret files and context locations. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_loop.c - turns, signals, and calls that a signal ends. */
+/* tests/client/test_kvctl_loop.c - kvctl's event loop, signals and interrupted
+ * calls. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/core/call.h"

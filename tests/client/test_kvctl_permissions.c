@@ -1,4 +1,4 @@
-/* tests/client/test_kvctl_permissions.c - words become rights, and rights a text. */
+/* tests/client/test_kvctl_permissions.c - parsing and printing of permissions. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include <ctype.h>

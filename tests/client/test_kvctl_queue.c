@@ -1,7 +1,5 @@
-/* tests/client/test_kvctl_queue.c - how `queue list` says the age of the oldest job.
- *
- * The rest of `kvctl queue` is in tests/scenarios/kvctl/400_queue.txt.
- */
+/* tests/client/test_kvctl_queue.c - the age of the oldest job in `queue list`. The rest
+ * of `kvctl queue` is in tests/scenarios/kvctl/400_queue.txt. */
 #include "tests/lib/kvctl_fixture.h"
 
 /* Lists until that has taken less than a second. */

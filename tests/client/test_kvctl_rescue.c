@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_rescue.c - most disks are lost for good, and the cluster goes
- * on: reports, kvctl's plan, the folders that are left, whole nodes over them. */
+/* tests/client/test_kvctl_rescue.c - recovery from permanent quorum loss: reports,
+ * kvctl's plan, and complete nodes on the surviving data directories. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include <stdio.h>
@@ -206,7 +206,7 @@ static bool is_led(struct net *net, void *ctx)
     return true;
 }
 
-/* ---- stories ---- */
+/* ---- scenarios ---- */
 
 static void one_node_of_three_is_enough(void **state)
 {
@@ -344,7 +344,7 @@ static void a_rescue_can_be_done_again(void **state)
     }
 }
 
-/* The nodes have run since the report: nothing of the folder is touched. */
+/* The nodes have run since the report, so the data directory must stay untouched. */
 static void a_plan_fits_what_was_reported_only(void **state)
 {
     struct net *net = net_ready(3, GROUPS);

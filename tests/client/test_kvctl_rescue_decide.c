@@ -79,7 +79,7 @@ static bool decide(struct world *w, uint32_t left)
     return rescue_decide(w->reports, left, lost, w->count - left, &w->plan, w->why);
 }
 
-/* The rows of the group, one behind the other; returns how many. */
+/* Collects the group's rows and returns their number. */
 static uint32_t rows(const struct world *w, const struct rescue_group **out)
 {
     uint32_t count = 0;
@@ -298,7 +298,7 @@ static void group_without_a_log_starts_empty(void **state)
     assert_non_null(strstr(w->why, "whole copy of group 0"));
 }
 
-/* The longer one has a hole that only others can mend. */
+/* The longer log has a gap that only other nodes can repair. */
 static void a_damaged_log_only_follows(void **state)
 {
     struct world *w = world(5, 5);
@@ -312,7 +312,7 @@ static void a_damaged_log_only_follows(void **state)
     w->logs[1][GROUP].is_damaged = true;
     assert_false(decide(w, 2));
     assert_non_null(strstr(w->why, "whole copy of group 1"));
-    w->logs[2][GROUP].is_damaged = true; /* A majority may mend each other. */
+    w->logs[2][GROUP].is_damaged = true; /* A majority can repair each other's logs. */
     assert_false(decide(w, 3));
     assert_non_null(strstr(w->why, "each group can write"));
 }

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_restore.c - what a backup's lines come to, and that a cluster
- * which holds something else is noticed: client/kvctl/restore_*.c, import_backup.c. */
+/* tests/client/test_kvctl_restore.c - applying a backup, and detecting a cluster with
+ * other contents: client/kvctl/backup/{restore_*,import_backup}.c. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/backup/restore.h"

@@ -30,8 +30,8 @@ static void auth_trusts_all(void)
     file_create("door/ca.crt", text);
 }
 
-/* A node tells of the first `count` authorities of prod/ca.crt, of which one signs it,
- * and of so many connections by the old one. */
+/* Makes a node report the first `count` CAs of prod/ca.crt, one of which signs it, and
+ * the given number of connections that use the old CA. */
 static void node_tells(struct fake_server *node, uint32_t count, uint32_t signer,
                        uint32_t by_old)
 {

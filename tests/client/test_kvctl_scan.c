@@ -1,7 +1,6 @@
-/* tests/client/test_kvctl_scan.c - commands over many keys, page by page.
- *
- * The keys are as long as they may be, and a page ends behind each of them: what it
- * goes on from has one byte more. */
+/* tests/client/test_kvctl_scan.c - commands that page through many keys. The keys have
+ * the maximum length and each ends a page, so the continuation key is one byte
+ * longer. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/core/scan.h"

@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_service.c - `kvctl service`: what join asks and when, and
- * what list and follow say. */
+/* tests/client/test_kvctl_service.c - `kvctl service`: the requests of join and their
+ * timing, and the output of list and follow. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 
@@ -7,11 +7,10 @@
 
 /* ---- join ---- */
 
-/* What happens around a run of join. */
+/* Scripts one run of join. */
 struct join_script {
-    /* A letter for each request: n, the condition is false; d, denied; b, a bad
-     * request; f, it has failed; u, its outcome is unknown. Others, and those behind
-     * the last, succeed. */
+    /* One letter per request: n, condition false; d, denied; b, bad request; f, failed;
+     * u, unknown outcome. Other letters and further requests succeed. */
     const char *answers;
     uint64_t signal_ms; /* When `signal` comes. */
     int signal;
@@ -488,8 +487,8 @@ static void a_list_has_the_addresses_and_since_when(void **state)
          "= 6\n");
 }
 
-/* What happens behind each list that was asked for: "a" is put, "!" is a signal, "?"
- * the end of the watch, "-a" is put and two lists fail, "" nothing. */
+/* The event after each list request: "a" puts a key, "!" sends a signal, "?" cancels
+ * the watch, "-a" puts a key and fails two lists, "" does nothing. */
 static struct {
     struct fake_server *server;
     const char *const *events;

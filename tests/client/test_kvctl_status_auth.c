@@ -1,5 +1,5 @@
-/* tests/client/test_kvctl_status_auth.c - what `status` says of contexts, doors and
- * certificates. */
+/* tests/client/test_kvctl_status_auth.c - contexts, authentication state and
+ * certificates in `kvctl status`. */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 

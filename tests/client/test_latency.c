@@ -1,4 +1,4 @@
-/* tests/client/test_latency.c - a histogram that forgets. */
+/* tests/client/test_latency.c - the decaying latency histogram. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* tests/client/test_request_options.c - what a client is made from, what it refuses, sends
- * and says of failures, word for word. */
+/* tests/client/test_request_options.c - request validation and encoding, client
+ * options, session numbers and error texts. */
 #include "tests/lib/client_fixture.h"
 
 #include "rpc/waits.h"
@@ -22,7 +22,7 @@ static void expect_refused(struct kv_request q, int error, const char *text)
     assert_string_equal(kv_last_error(fx.client), text);
 }
 
-/* Starts a call, and gives its request as node 1 reads it. */
+/* Starts a call and returns its request as node 1 decodes it. */
 static struct rpc_request sent_request(struct kv_request request)
 {
     static uint8_t bytes[2 * sizeof big];
@@ -292,7 +292,7 @@ static void a_traceparent_holds_until_it_is_taken_back_or_wrong(void **state)
                         "INVALID: a traceparent is 00-(32 hex digits)-(16)-(2)");
 }
 
-/* Makes the change, and gives the id that a get carries afterwards. */
+/* Runs the operation and returns the restore id that a later get carries. */
 static uint64_t restore_after(enum kv_op op, bool is_dry)
 {
     struct kv_request q = request_of(op, NULL, NULL);
@@ -441,13 +441,13 @@ static void close_waits_for_calls_and_calls_back_once(void **state)
     EXPECT("call: OK\nclosed\n");
 }
 
-/* ---- the time in a refusal ---- */
+/* ---- SESSION_EXPIRED ---- */
 
 static void session_expired_resynchronizes_the_stamp(void **state)
 {
     static const struct {
         const char *text;
-        uint64_t stamp; /* 0: the call ends. */
+        uint64_t stamp; /* 0: the call fails. */
     } rows[] = {
         {"1 is the group's time", 1},
         {"909 is the group's time, and more", 909},

@@ -1,5 +1,5 @@
-/* tests/client/test_result_copy.c - what operators are told, and that a copy shares
- * nothing with its result, however memory fails. */
+/* tests/client/test_result_copy.c - administrative results, and deep copies under
+ * allocation failures. */
 #include "tests/lib/client_fixture.h"
 
 static const struct kv_result *kept;
@@ -14,7 +14,7 @@ static void on_kept(struct kv_client *c, const struct kv_result *r, void *ctx)
 static void assert_view(struct kv_view got, const char *want)
 {
     assert_int_equal(got.len, strlen(want));
-    assert_string_equal(got.data, want); /* A copy has a NUL behind. */
+    assert_string_equal(got.data, want); /* A copy is NUL-terminated. */
 }
 
 /* ---- answers ---- */
@@ -159,7 +159,7 @@ static void each_answer_outlives_its_client_whole(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         bool has_failed = true;
 
-        /* The nth taking of memory fails, until there are fewer. */
+        /* Fails the nth allocation, until there are fewer. */
         for (uint32_t n = 1; has_failed; n++) {
             fx_new_client(&options);
             assert_int_equal(kv_start(fx.client, rows[i].request, on_kept, NULL), 0);

@@ -1,7 +1,6 @@
-/* tests/client/test_result_reply.c - what each reply becomes: the whole result, and the
- * same in a copy of it.
- *
- * The server says more at once than any store would, so no field is 0 by chance. */
+/* tests/client/test_result_reply.c - conversion of each reply to a result and to its
+ * copy. The replies set more fields than a real server would, so that none is zero by
+ * accident. */
 #include "common/base/arena.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/lib/fake_server_fixture_text.h"
@@ -285,7 +284,7 @@ static void each_reply_becomes_a_whole_result(void **state)
     const struct {
         struct kv_request request;
         void (*says)(struct buf *b, const struct rpc_request *q);
-        const char *text; /* Behind the op. */
+        const char *text; /* The text after the op. */
     } rows[] = {
         {kv_get(k), say_get, " found=1 value=\"x\" rev=11 ttl_ms=77" AT},
         {kv_get(k), say_nothing_found, AT},

@@ -1,4 +1,4 @@
-/* tests/client/test_retry.c - pauses before retries, as the client logs them. */
+/* tests/client/test_retry.c - retry delays, as logged by the client. */
 #include "tests/lib/fake_server_fixture.h"
 
 #include <stdlib.h>

@@ -171,7 +171,7 @@ static void a_node_without_a_leader_is_asked_last(void **state)
     }
 }
 
-/* ---- news of a leader ---- */
+/* ---- leader updates ---- */
 
 /* Only what waits for the former leader of that group leaves it. */
 static void leader_update_moves_only_calls_of_its_group(void **state)

@@ -1,4 +1,5 @@
-/* tests/client/test_watch.c - where a watch goes on, and when it gives up. */
+/* tests/client/test_watch.c - watches against fake servers: resuming, compaction and
+ * event delivery. */
 #include "common/base/arena.h"
 #include "rpc/event.h"
 #include "rpc/token.h"
@@ -27,7 +28,7 @@ struct cluster {
     int error;
     char text[1024];
     uint32_t written;    /* Changes of each key; their values are 1, 2, ... */
-    uint32_t seen[KEYS]; /* The last ones that the watch has told. */
+    uint32_t seen[KEYS]; /* The last values that the watch delivered. */
     uint8_t pos[POS_MAX];
     size_t pos_len;
 };
@@ -176,7 +177,7 @@ static void begin(struct cluster *c)
     watch_until(c, &c->begun, 1);
 }
 
-/* It has to begin again, and only nodes from this one on keep its position. */
+/* Forces a reopen. Only `node` and higher nodes still have the position. */
 static void compact_below(struct cluster *c, uint32_t node)
 {
     for (uint32_t i = 0; i < NODES; i++) {
@@ -216,7 +217,7 @@ static void ends_when_each_node_has_dropped_its_position(void **state)
     assert_true(asked_all_of_a_group(c));
 }
 
-/* And says so once, each time. */
+/* The wait is reported once per outage. */
 static void waits_for_a_node_that_may_have_the_position(void **state)
 {
     struct cluster *c = *state;
@@ -254,7 +255,7 @@ static void looks_for_the_other_nodes_before_it_gives_up(void **state)
     watch_until(c, &c->begun, 1);
 }
 
-/* Once, each time. */
+/* Reported once per outage. */
 static void reports_why_it_is_stalled(void **state)
 {
     struct cluster *c = *state;
@@ -279,7 +280,8 @@ static void reports_why_it_is_stalled(void **state)
     }
 }
 
-/* A range goes on behind the longest key: its bounds have one byte more. */
+/* A range must be able to continue after the longest key, so its bounds may be one byte
+ * longer. */
 static void bounds_may_be_longer_than_keys(void **state)
 {
     static const struct {
@@ -401,7 +403,7 @@ static void change(struct cluster *c)
     }
 }
 
-/* Runs until the watch has told all that was written. */
+/* Runs until the watch has delivered every write. */
 static void watch_all(struct cluster *c)
 {
     uint32_t keys = c->options.what == KV_WATCH_KEY ? 1 : KEYS;
@@ -458,7 +460,7 @@ static void groups_resume_after_any_two_failures(void **state)
     any_two(*state, failures, KV_ARRAY_COUNT(failures));
 }
 
-/* ---- what is told ---- */
+/* ---- event delivery ---- */
 
 /* Every kind of event at once, then one that only moves the position. */
 static void say_events(struct buf *b, const struct rpc_request *q)
@@ -468,7 +470,7 @@ static void say_events(struct buf *b, const struct rpc_request *q)
     const struct rpc_event events[] = {
         {RPC_EVENT_PUT, key, true, value, 5, true, kv_bytes_str("before"), 0},
         {RPC_EVENT_PUT, key, true, kv_bytes_str(""), 6, false, value, 0},
-        {.type = RPC_EVENT_PROGRESS}, /* It hides nothing behind it. */
+        {.type = RPC_EVENT_PROGRESS}, /* Must not hide later events. */
         {RPC_EVENT_DEL, key, false, value, 7, true, kv_bytes_str(""), 0},
         {RPC_EVENT_EXPIRE, key, false, value, 8, true, value, 0},
         {RPC_EVENT_DELRANGE, key, false, value, 9, false, value, 0},
@@ -545,14 +547,14 @@ static void delivers_every_field_of_each_event(void **state)
         " delrange 9 key=\"k0\""
         " pos=9 )"
         "( pos=12 )");
-    /* The client has seen the events, though not what lies behind them. */
+    /* The client's token covers the events but not the later progress. */
     token = kv_token(c->rig.client);
     assert_int_equal(token_rev(kv_bytes(token.data, token.len), 1), 9);
     kv_watch_stop(c->watch);
 }
 
-/* The server is told once. Where the connection has ended, nobody has to be told: the
- * watch's number would be another one's elsewhere. */
+/* The server gets one kv.unwatch. After a disconnect none is sent, because the id could
+ * name another watch. */
 static void a_stopped_watch_is_forgotten_by_its_server(void **state)
 {
     struct cluster *c = *state;

@@ -1,4 +1,5 @@
-/* tests/client/test_watch_resume.c - watches, request by request and to the ms. */
+/* tests/client/test_watch_resume.c - opening, resuming and failing watches, including
+ * joint watches over several groups, on a fake clock. */
 #include "client/watch_parts.h"
 #include "tests/lib/client_fixture.h"
 
@@ -21,7 +22,7 @@ static void on_batch(struct kv_client *c, struct kv_watch *w,
 {
     (void)c;
     if (stops) {
-        kv_watch_stop(w); /* The batch stays. */
+        kv_watch_stop(w); /* The batch stays valid. */
     }
     TRACE("%s: %s", (const char *)ctx, kv_errname(batch->error));
     if (batch->text[0] != '\0') {
@@ -38,7 +39,7 @@ static void on_batch(struct kv_client *c, struct kv_watch *w,
     TRACE("\n");
 }
 
-/* With one try for each request: the next one is the watch's own. */
+/* Disables call retries, so that every retry comes from the watch. */
 static void client_make(const char *endpoints)
 {
     struct kv_options options = fx_options(endpoints);
@@ -71,7 +72,7 @@ static void start(const char *name)
     start_with(options_of(name, KV_WATCH_KEY));
 }
 
-/* Of groups 1 and 2; valid until the next one. */
+/* A position in groups 1 and 2, valid until the next call. */
 static struct kv_bytes pos_of(uint64_t first, uint64_t second)
 {
     static uint8_t token[KV_TOKEN_BYTES_MAX];
@@ -226,7 +227,7 @@ static void permanent_errors_fail_the_watch(void **state)
         open_one();
         fx_disconnect(1);
         EXPECT("1< kv.watch k @1:5\n");
-        stops = i % 2 == 1; /* It does no harm. */
+        stops = i % 2 == 1; /* Stopping a failed watch is harmless. */
         fx_reply_error(1, rows[i / 2].error, "never");
         EXPECT(rows[i / 2].lines);
         stops = false;
@@ -238,9 +239,9 @@ static void permanent_errors_fail_the_watch(void **state)
     EXPECT("w: PROTOCOL \"PROTOCOL: the server sent what is not a response\"\n");
 }
 
-/* ---- going on ---- */
+/* ---- resuming ---- */
 
-/* The user hears of the second failure in a row, and of no other one. */
+/* Only the second consecutive failure is reported. */
 static void backoff_doubles_up_to_a_second(void **state)
 {
     static const uint64_t tops[] = {40, 80, 160, 320, 640, 1000, 1000, 1000};
@@ -294,7 +295,7 @@ static void tries_the_hinted_node_or_else_the_next(void **state)
     EXPECT("w: OK @1:5\n2< kv.get k\n");
 }
 
-/* Nothing is held against a node once the watch has begun again. */
+/* Reopening a watch forgets which nodes failed it. */
 static void fails_over_when_a_node_cancels_the_watch(void **state)
 {
     uint64_t ms;
@@ -307,7 +308,7 @@ static void fails_over_when_a_node_cancels_the_watch(void **state)
     AFTER(ms, "2< kv.watch k @1:6\n");
     send_watch(2, 7, pos_of(6, 0));
     EXPECT("w: OK @1:6\n");
-    send_event(1, 7, put_at(8, 0), pos_of(8, 0)); /* Another one's number. */
+    send_event(1, 7, put_at(8, 0), pos_of(8, 0)); /* An id from the old node. */
     EXPECT("");
     fx_disconnect(2);
     EXPECT("1< kv.watch k @1:6\n");
@@ -403,11 +404,12 @@ static void leaves_a_silent_node_and_unwatches_when_it_returns(void **state)
     fx_disconnect(2);
     send_watch(1, 9, pos_of(5, 0));
     fx_clear_trace();
-    send_event(1, 7, put_at(6, 0), pos_of(6, 0)); /* A new connection was not left. */
+    /* Ids do not carry over to a new connection. */
+    send_event(1, 7, put_at(6, 0), pos_of(6, 0));
     EXPECT("");
 }
 
-/* ---- who keeps its position ---- */
+/* ---- finding a node with the position ---- */
 
 static void fails_when_the_last_candidate_rejects_it(void **state)
 {
@@ -530,17 +532,17 @@ static void reports_client_shutdown_in_each_state(void **state)
     fx.client = NULL;
     send_watch(1, 8, pos_of(5, 0));
     EXPECT("asking: " CLOSED "\n");
-    fx_advance(2500); /* No sign is asked for. */
+    fx_advance(2500); /* No ping is sent. */
     fx_reply_get(1, NULL, 0);
     EXPECT("get: OK\nw: " CLOSED " @1:5\n");
 }
 
-/* ---- over groups of which no node has all ---- */
+/* ---- joint watches: no node has all groups ---- */
 
 #define WHOLE   "1< kv.watch k prefix=1"
 #define PART(g) WHOLE " group=" #g
 
-/* Until it waits for the map. */
+/* Starts a prefix watch and runs until it waits for the map. */
 static void joint_ask(struct kv_bytes pos)
 {
     struct kv_watch_options o = options_of("w", KV_WATCH_PREFIX);
@@ -729,7 +731,8 @@ static void a_joint_position_without_memory_ends_all_parts(void **state)
     assert_int_equal(ends, FX_HAS_FAULTS);
 }
 
-/* A longer position needs more memory; without it the one before must stay. */
+/* A longer position needs more memory. Without it, the previous position must
+ * remain. */
 static void a_lack_of_memory_leaves_no_gap(void **state)
 {
     static uint64_t revs[KV_GROUPS_MAX];
