@@ -1,4 +1,5 @@
-/* server/audit/audit.c - lines are counted, queued, handed to the disk, and sealed. */
+/* server/audit/audit.c - aggregates and queues audit lines, and schedules writes and
+ * seals. */
 #include "server/audit/audit_internal.h"
 
 #include "common/base/hash.h"
@@ -6,16 +7,17 @@
 #include "server/request/subrequest.h"
 
 enum {
-    AUDIT_WRITE_MS = 100, /* Between two syncs: they share the disk with the log's. */
-    AUDIT_QUEUE_BYTES_ENOUGH = AUDIT_QUEUE_BYTES_MAX / 8, /* To write at once. */
-    AUDIT_AGAIN_MS = 5000,                                /* After a failure. */
-    AUDIT_STOP_MS = 500,      /* A node that stops waits so long for its seal. */
-    AUDIT_STOP_SEALS = 3,     /* Clients who go on asking */
-    AUDIT_STOP_MS_MAX = 2000, /* do not keep it from stopping. */
-    AUDIT_FRAME_BYTES = 256,  /* What the writer adds to the fields of a line. */
+    AUDIT_WRITE_MS = 100, /* Between fsyncs, which compete with the Raft log's. */
+    AUDIT_QUEUE_BYTES_ENOUGH = AUDIT_QUEUE_BYTES_MAX / 8, /* Triggers a write. */
+    AUDIT_AGAIN_MS = 5000,                                /* Retry delay. */
+    AUDIT_STOP_MS = 500,      /* Timeout of a seal while the node stops. */
+    /* This limit and the next keep busy clients from delaying a stop. */
+    AUDIT_STOP_SEALS = 3,
+    AUDIT_STOP_MS_MAX = 2000,
+    AUDIT_FRAME_BYTES = 256,  /* Reserved for the fields that the writer adds. */
 };
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 int audit_new(struct node *n, struct audit **out)
 {
@@ -64,7 +66,7 @@ void audit_free(struct audit *a)
     kv_mem_free(a);
 }
 
-/* ---- the line at hand ---- */
+/* ---- building a line ---- */
 
 struct audit_who audit_who_of(const struct principal *g)
 {
@@ -124,7 +126,7 @@ void audit_queue(struct audit *a, enum audit_chain chain, struct audit_record re
     }
 }
 
-/* ---- lines that come again ---- */
+/* ---- aggregation of repeated lines ---- */
 
 void audit_count(struct audit *a, enum audit_tally_kind kind)
 {
@@ -162,7 +164,8 @@ static void times_tell(struct audit *a, uint64_t times)
     audit_queue(a, AUDIT_USE, (struct audit_record){0});
 }
 
-/* Those that came again get a line, and keep their place for the next minute. */
+/* Ends a minute. Lines that were repeated are logged with their count and stay in the
+ * table; the others are removed. */
 static void tally_turn(struct audit *a, enum audit_tally_kind kind)
 {
     struct audit_tally *t = &a->tallies[kind];
@@ -201,7 +204,7 @@ static uint64_t tally_due_ms(const struct audit *a, const struct audit_tally *t)
     return t->count + t->others == 0 ? UINT64_MAX : is_stopping(a) ? 0 : t->end_ms;
 }
 
-/* ---- the disk ---- */
+/* ---- writing ---- */
 
 static uint64_t write_due_ms(const struct audit *a)
 {
@@ -248,7 +251,8 @@ void audit_on_job(struct node *n)
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
         const struct audit_end *end = &w->pens[chain].end;
 
-        /* Else a flood could take lines away before any of them is sealed. */
+        /* Seal after each rotation, or a flood could rotate lines out before any is
+         * sealed. */
         if (a->files[chain] != 0 && end->file > a->files[chain]) {
             a->seal_ms = n->now_ms;
         }
@@ -268,7 +272,7 @@ void audit_on_job(struct node *n)
     a->error = w->error;
 }
 
-/* ---- seals: only of what is durable ---- */
+/* ---- sealing durable lines ---- */
 
 static uint64_t seal_due_ms(const struct audit *a)
 {
@@ -314,7 +318,7 @@ static void seal_begin(struct audit *a)
                      seal_done, a);
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
 void audit_tick(struct audit *a)
 {
@@ -353,7 +357,7 @@ bool audit_is_through(const struct node *n)
            (!a->is_writing && !a->is_sealing && audit_deadline_ms(a) == UINT64_MAX);
 }
 
-/* ---- guests ---- */
+/* ---- logins ---- */
 
 void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                  const char *how, int code)

@@ -1,14 +1,13 @@
-/* server/audit/audit.h - what is noted in the audit log of a node that has a door.
+/* server/audit/audit.h - the tamper-evident audit log of a node with TLS.
  *
- *   audit_*() ──► queue of a chain ──DISK_AUDIT──► numbered, hashed, written, synced
- *                                                      └──► audit.seal at meta
+ *   audit_*() ──► queue per chain ──DISK_AUDIT──► numbered, hashed, written, fsynced
+ *                                                      └──► audit.seal in meta
  *
- * Nothing waits for a line, and none can fail a request: what finds no room in memory
- * or on disk is counted. Values and secrets are never noted, nor a name that no user
- * has. rpc/admin/audit.h has the format.
+ * No request waits for its audit line or fails because of it. Lines that do not fit in
+ * memory or on disk are dropped and counted. The log never contains values, secrets, or
+ * login names that match no user. rpc/admin/audit.h defines the format.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_AUDIT_AUDIT_H
 #define KV_SERVER_AUDIT_AUDIT_H
 
@@ -20,7 +19,7 @@ struct audit;
 struct principal;
 struct eval_command;
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 /* 0 or KV_ENOMEM. */
 KV_MUST_CHECK int audit_new(struct node *n, struct audit **out);
@@ -28,37 +27,43 @@ void audit_free(struct audit *a);
 void audit_tick(struct audit *a);
 uint64_t audit_deadline_ms(const struct audit *a);
 void audit_on_job(struct node *n);
-/* At a clean stop: all is written, and sealed if meta could be asked. Also without a
- * door. */
+/* Returns true once a stopping node may exit: all lines are written and, if meta was
+ * reachable, sealed, or the time limit has passed. Always true without
+ * authentication. */
 bool audit_is_through(const struct node *n);
 
-/* ---- what happens ---- */
+/* ---- events ---- */
 
-/* `user` is what was said, and may be anything; `how`: "secret", "certificate". */
+/* Logs a login attempt. `user` is untrusted input; `how` is "secret", "certificate" or
+ * "http". */
 void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                  const char *how, int code);
-/* What he came with counts no more. */
+/* Logs a disconnection because the credential has expired or was revoked. */
 void audit_thrown_out(const struct principal *g);
 
-/* permissions_check() has come to `code`. Sets req->note if its end is of interest. */
+/* Reports the result of permissions_check(). Sets req->note if the request's outcome
+ * must be logged. */
 void audit_request(struct request *req, int code);
-/* The end of a request with a note; or the same as the tail of a response. */
+/* Logs the outcome of a request that has req->note, given as a decoded reply or as the
+ * tail of an encoded response. */
 void audit_answered(const struct request *req, const struct rpc_reply *reply);
 void audit_answered_tail(const struct request *req, struct kv_bytes tail);
 
-/* A Redis command that no group sees was judged: it needs `action` on `name`. These two
- * take the NULL of an open door; `command` is NULL for one that is not known. */
+/* Reports the permission check of a Redis command that is served without a group and
+ * requires `action` on `name`. `g` is NULL on a node without authentication, and
+ * `command` is NULL for an unknown command. */
 void audit_command(const struct principal *g, const struct eval_command *command,
                    uint32_t action, struct kv_bytes name, int code);
 /* Logs the audited keys of the Redis command `a`, which was refused with `code` before
  * it was sent to a group. `g` is NULL on a node without authentication. */
 void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
                            int code);
-/* A Redis command begins. Noted if it walks over keys that it does not name. */
+/* Logs the start of a Redis command if it iterates over keys that it does not name. */
 void audit_walk(const struct principal *g, const struct eval_command *command,
                 uint8_t db);
 
-/* The entry at `index` of meta has changed a user. Also without a door. */
+/* Logs that the entry at `index` of meta changed a user. Does nothing without
+ * authentication. */
 void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r);
 
 #endif

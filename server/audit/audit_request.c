@@ -1,9 +1,10 @@
-/* server/audit/audit_request.c - requests: refused, of administrators, on audited keys.
+/* server/audit/audit_request.c - logs denied requests, admin requests and access to
+ * audited keys.
  *
- * When a request ends its guest may be gone, and so are the lists of a txn: what its
- * lines will say is copied into a note while it is let in. The keys and outcomes of
- * Redis commands come from the report of their evaluation
- * (server/redis/eval/eval_audit.c). */
+ * By the time a request completes, its principal and the lists of a transaction may
+ * have been freed. The fields of its lines are therefore copied to a struct audit_note
+ * when the request is authorized. The keys and outcomes of Redis commands come from the
+ * report of their evaluation (server/redis/eval/eval_audit.c). */
 #include "server/audit/audit_internal.h"
 
 #include <stdio.h>
@@ -13,16 +14,16 @@
 #include "server/request/request.h"
 
 enum {
-    REFUSED_KEY_BYTES = 128, /* So much of a key is kept with a refusal. */
+    REFUSED_KEY_BYTES = 128, /* A denied key is truncated to this length. */
     WHAT_BYTES = 128,
 };
 
-/* One line to be. */
+/* A line that will be logged when the request completes. */
 struct audit_item {
     struct audit_item *next;
     const char *did;
     const char *what;       /* Or NULL. */
-    enum rpc_txn_list list; /* It counts only in this branch; COMPARES: in any case. */
+    enum rpc_txn_list list; /* Logged only if this branch runs; COMPARES: always. */
     bool has_key, has_end;
     struct kv_bytes key, end;
 };
@@ -49,7 +50,7 @@ static bool is_audited(struct kv_bytes permissions, struct kv_bytes key)
     return (user_actions_on(permissions, key) & USER_AUDIT) != 0;
 }
 
-/* Is any key audited that begins so? */
+/* Returns true if any audited key can begin with `prefix`. */
 static bool has_audited(struct kv_bytes permissions, struct kv_bytes prefix)
 {
     struct user_right right;
@@ -65,7 +66,7 @@ static bool has_audited(struct kv_bytes permissions, struct kv_bytes prefix)
     return false;
 }
 
-/* What a stranger names is not kept: he can make up any number of keys. */
+/* Omits the keys of unauthenticated clients, which could invent any number of them. */
 static void refusal_count(struct audit *a, const struct audit_who *who, const char *did,
                           struct kv_bytes key, int code)
 {
@@ -79,7 +80,7 @@ static void refusal_count(struct audit *a, const struct audit_who *who, const ch
     audit_count(a, TALLY_REFUSALS);
 }
 
-/* ---- a request is let in ---- */
+/* ---- when a request is authorized ---- */
 
 static bool note_make(struct noting *x)
 {
@@ -105,7 +106,7 @@ static bool note_make(struct noting *x)
     return true;
 }
 
-/* Its bytes lie in the request's arena. */
+/* The bytes that `item` points to must live as long as the request's arena. */
 static void item_add(struct noting *x, struct audit_item item)
 {
     struct audit_item *kept =
@@ -183,7 +184,7 @@ static void keys_consider(struct noting *x)
     }
 }
 
-/* Its parameters, but no row of a user and no secret of a node. */
+/* Describes the parameters, except for user rows and join secrets. */
 static void admin_describe(const struct request *req, char out[WHAT_BYTES])
 {
     const struct rpc_request *q = &req->rpc;
@@ -225,7 +226,8 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
     }
 }
 
-/* At a door that is moving anybody may ask this, and could flood the files. */
+/* With --insecure, anonymous clients can send admin requests; they must not be able to
+ * flood the admin chain. */
 static enum audit_chain admin_chain(const struct principal *g)
 {
     return principal_name(g).len > 0 ? AUDIT_ADMIN : AUDIT_USE;
@@ -254,7 +256,7 @@ void audit_request(struct request *req, int code)
         }
         item_add(&x, (struct audit_item){.did = did, .what = what});
     } else if (req->origin == REQ_FROM_REDIS) {
-        if (q->options.by.len > 0) { /* It has rights, and may be refused by them. */
+        if (q->options.by.len > 0) { /* Evaluation checks its permissions later. */
             (void)note_make(&x);
         }
     } else if (principal_permissions(req->principal, &x.permissions) &&
@@ -269,9 +271,9 @@ void audit_request(struct request *req, int code)
     }
 }
 
-/* ---- runs ---- */
+/* ---- Redis command batches ---- */
 
-/* One unit of a run that has ended. */
+/* A completed unit of a batch: one command, or one MULTI block. */
 struct unit {
     struct audit *audit;
     const struct audit_who *who;
@@ -303,7 +305,7 @@ static void walk_note(const struct unit *u, const char *command)
     }
 }
 
-/* The key as kvd has it, as far as one can be long. */
+/* Returns the stored form of a Redis key, truncated to the maximum key length. */
 static struct kv_bytes key_of(const struct unit *u, struct kv_bytes name,
                               char room[KV_KEY_BYTES_MAX])
 {
@@ -407,7 +409,7 @@ static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
                                                   : KV_EBADREQUEST;
 }
 
-/* Logs a run that has no audit report, because the request failed, was answered from
+/* Logs a batch that has no audit report, because the request failed, was answered from
  * its receipt after a failover, or was evaluated by an older kvd. */
 static void commands_note(struct unit *u, struct kv_bytes commands,
                           const struct rpc_reply *reply)
@@ -420,7 +422,7 @@ static void commands_note(struct unit *u, struct kv_bytes commands,
 
     arena_init(&scratch, 4096, 0);
     while (commands.len > 0 && (rc = resp_split(&commands, &scratch, &a)) == 0) {
-        if (!in_multi) { /* All that follows it has its one answer. */
+        if (!in_multi) { /* The commands after kvd.exec share its reply. */
             in_multi = a.count > 0 && resp_is(a.v[0], "kvd.exec");
             u->code =
                 reply->error != 0 ? reply->error : answer_code(&answers, a, in_multi);
@@ -508,7 +510,7 @@ void audit_command(const struct principal *g, const struct eval_command *command
     }
 }
 
-/* ---- a request ends ---- */
+/* ---- when a request completes ---- */
 
 static bool has_condition(const struct rpc_request *q)
 {

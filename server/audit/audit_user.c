@@ -1,7 +1,7 @@
-/* server/audit/audit_user.c - what has changed of a user, in the words of kvctl user.
+/* server/audit/audit_user.c - describes a change to a user in the syntax of `kvctl
+ * user`.
  *
- *   shop add all:shop/ like:web; secret          shop allow read:pay/; revoke admin
- */
+ *   shop add all:shop/ like:web; secret          shop allow read:pay/; revoke admin */
 #include "server/audit/audit_internal.h"
 
 #include <stdio.h>
@@ -10,7 +10,7 @@
 
 struct telling {
     struct buf *b;
-    const char *verb; /* To be said before the next word; NULL: it has been. */
+    const char *verb; /* Printed before the next word, unless NULL. */
     bool has_said;
 };
 
@@ -35,9 +35,9 @@ static void word_begin(struct telling *t)
     say(t, " ");
 }
 
-/* ---- rights ---- */
+/* ---- permissions ---- */
 
-/* A blank in a prefix must not read as its end. */
+/* Escapes spaces, which would otherwise end the prefix. */
 static void prefix_say(struct telling *t, struct kv_bytes prefix)
 {
     for (size_t i = 0; i < prefix.len; i++) {
@@ -90,7 +90,7 @@ static bool is_like(const struct user *u, struct kv_bytes name)
     return false;
 }
 
-/* Says what `one` has and `other` has not. */
+/* Prints the permissions and roles that `one` has and `other` lacks. */
 static void surplus_say(struct telling *t, const struct user *one,
                         const struct user *other)
 {
@@ -114,7 +114,7 @@ static void surplus_say(struct telling *t, const struct user *one,
     }
 }
 
-/* ---- ways in, and limits ---- */
+/* ---- credentials and limits ---- */
 
 static const struct user_secret *secret_find(const struct user *u,
                                              const struct user_secret *s)

@@ -1,21 +1,21 @@
-/* server/audit/audit_write.c - the job DISK_AUDIT. */
+/* server/audit/audit_write.c - the DISK_AUDIT job. */
 #include "server/audit/audit_write.h"
 
 #include "common/base/err.h"
 #include "common/tls/secret.h"
 
 enum {
-    TAIL_BYTES = 2 * AUDIT_LINE_BYTES_MAX, /* A torn line, and a whole one before. */
-    PIECE_BYTES = 1024 * 1024,             /* Of one write, about. */
+    TAIL_BYTES = 2 * AUDIT_LINE_BYTES_MAX, /* A torn line and the line before it. */
+    PIECE_BYTES = 1024 * 1024,             /* Approximate size of one write. */
 };
 
-/* One chain during one job. */
+/* The state of one chain during a job. */
 struct writing {
     struct audit_writer *w;
     struct store *s;
     enum audit_chain chain;
     struct audit_pen *pen;
-    struct audit_end end; /* Behind `piece`. */
+    struct audit_end end; /* The chain's end after `piece`. */
     struct buf piece;
 };
 
@@ -26,7 +26,7 @@ static int file_cut(const struct writing *x, uint64_t number, uint64_t bytes)
     return x->s->ops->audit_cut(x->s, audit_file_name(x->chain, number, name), bytes);
 }
 
-/* Only when the newest is there: a check wants all that are kept. */
+/* Call only once the newest file exists: verification expects all retained files. */
 static void oldest_remove(const struct writing *x)
 {
     if (x->end.file > audit_files_max(x->chain)) {
@@ -34,7 +34,7 @@ static void oldest_remove(const struct writing *x)
     }
 }
 
-/* ---- where the last process has ended ---- */
+/* ---- recovery after a restart ---- */
 
 static void file_found(void *ctx, const char *name)
 {
@@ -43,8 +43,8 @@ static void file_found(void *ctx, const char *name)
     x->end.file = KV_MAX(x->end.file, audit_file_number(x->chain, name));
 }
 
-/* Goes on behind the last line that is one. Whatever else is there stays, for the check
- * to find. */
+/* Continues the chain from the last valid line. Invalid lines stay in the file, so that
+ * verification reports them. */
 static void head_find(struct audit_end *end, const uint8_t *data, size_t len)
 {
     while (len > 0) {
@@ -62,7 +62,8 @@ static void head_find(struct audit_end *end, const uint8_t *data, size_t len)
     }
 }
 
-/* Cuts a torn line off the newest file. KV_EAGAIN: that was all of it. */
+/* Truncates a torn last line of the newest file. Returns KV_EAGAIN if the tail had no
+ * complete line, so that the caller searches again. */
 static int tail_take(struct writing *x, struct store_tail tail)
 {
     char name[AUDIT_NAME_BYTES];
@@ -149,8 +150,8 @@ static bool is_noted(const struct audit_record *r, const struct audit_end *end)
     return r->is_replayed && r->users_rev <= end->users_rev;
 }
 
-/* Takes records off *io, at least one, while the file has room. Returns how many lines
- * they make. */
+/* Moves records from *io to x->piece until the piece or the file is full, but at least
+ * one. Returns the number of lines made from them. */
 static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
 {
     struct audit_record r;
@@ -184,7 +185,7 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
     return count;
 }
 
-/* Writes what one file takes of *io, into a new one if `is_full`. */
+/* Writes the next piece of *io. `is_full` forces a new file. */
 static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
 {
     struct audit_pen *pen = x->pen;
@@ -229,7 +230,8 @@ static void chain_write(struct writing *x)
 
     while (rc == 0 && rest.len + pen->untold + pen->torn_bytes > 0) {
         rc = piece_write(x, &rest, false);
-        /* Somebody else has been at the file: it stays as he has left it. */
+        /* Another process changed the file. Preserve it as evidence and start a new
+         * one. */
         rc = rc == KV_ELOST ? piece_write(x, &rest, true) : rc;
     }
     while (record_next(&rest, &r, &fields)) {
@@ -244,7 +246,7 @@ void audit_write(struct audit_writer *w, struct store *s)
 {
     w->written = w->lost = 0;
     w->error = 0;
-    for (int chain = AUDIT_CHAINS - 1; chain >= 0; chain--) { /* Admin's first. */
+    for (int chain = AUDIT_CHAINS - 1; chain >= 0; chain--) { /* Admin chain first. */
         struct writing x = {
             .w = w, .s = s, .chain = (enum audit_chain)chain, .pen = &w->pens[chain]};
 

@@ -1,48 +1,48 @@
-/* server/audit/audit_write.h - lines get their numbers and hashes, and go into files.
+/* server/audit/audit_write.h - numbers and hashes audit lines, and appends them to
+ * files.
  *
- * Both are given where a line is written, so one that is lost leaves no gap in the
- * chain; the next that can be written says how many were.
+ * A line gets its number and hash only when it is written, so a lost line leaves no gap
+ * in the chain. The next successful write records how many lines were lost.
  *
- * Threads:  the door's lane, while the job runs; else the loop.
- */
+ * Threads:  the disk thread during a DISK_AUDIT job, otherwise the loop thread. */
 #ifndef KV_SERVER_AUDIT_AUDIT_WRITE_H
 #define KV_SERVER_AUDIT_AUDIT_WRITE_H
 
 #include "rpc/admin/audit.h"
 #include "storage/store.h"
 
-/* In a batch, before the fields of each line. */
+/* Precedes the fields of each line in a batch. */
 struct audit_record {
     uint64_t wall_ms;
-    uint64_t users_rev; /* Of the change of a user that it tells; else 0. */
+    uint64_t users_rev; /* Revision of the user change that it records, or 0. */
     uint32_t bytes;
-    bool is_replayed; /* That entry may have been applied before the start. */
+    bool is_replayed; /* The change may have been applied before the last restart. */
 };
 
-/* Where a chain stands on disk. */
+/* The durable end of a chain. */
 struct audit_end {
     struct audit_head head;
-    uint64_t file;      /* The newest; 0: none. */
-    uint64_t bytes;     /* Of it. */
-    uint64_t users_rev; /* AUDIT_ADMIN: each line says the last change that is noted. */
+    uint64_t file;      /* Number of the newest file, or 0. */
+    uint64_t bytes;     /* Size of that file. */
+    uint64_t users_rev; /* AUDIT_ADMIN: the last logged user change; in every line. */
 };
 
 struct audit_pen {
-    struct buf batch; /* In; emptied. */
+    struct buf batch; /* Input; emptied by the job. */
     bool is_found;    /* `end` was read from the disk. */
     struct audit_end end;
-    uint64_t untold;     /* Lost lines, */
-    uint64_t torn_bytes; /* and what was cut off: no line has said so yet. */
+    uint64_t untold;     /* Lost lines not yet recorded in the log. */
+    uint64_t torn_bytes; /* Truncated bytes not yet recorded in the log. */
 };
 
 struct audit_writer {
     uint32_t node;
     uint64_t directory;
-    uint64_t file_bytes; /* A file that has so many gets no more. */
+    uint64_t file_bytes; /* Size at which a new file is started. */
     uint64_t wall_ms;
     struct audit_pen pens[AUDIT_CHAINS];
-    uint64_t written, lost; /* Out: lines of this job, */
-    int error;              /* and why. */
+    uint64_t written, lost; /* Output: line counts of this job. */
+    int error;              /* Output: why lines were lost, or 0. */
 };
 
 void audit_write(struct audit_writer *w, struct store *s);

@@ -1,9 +1,9 @@
-/* server/auth/acl.c - may this guest have this request?
+/* server/auth/acl.c - checks a request against its principal's permissions.
  *
- * A method's row says what it needs (rpc/msg.h); options and the items of a transaction
- * may need more. A run names its keys only while it is evaluated: so it takes its
- * guest's rights along, as option `by`, and server/redis/eval/ asks them of each key.
- */
+ * The method table (rpc/msg.h) gives the required actions; options and the items of a
+ * transaction may require more. The keys of a Redis command batch are known only during
+ * evaluation, so the batch carries its principal's permissions in option `by`, and
+ * server/redis/eval/ checks each key. */
 #include "server/auth/auth_internal.h"
 
 #include <stdio.h>
@@ -14,8 +14,8 @@
 #include "server/request/reply.h"
 
 enum {
-    PERMISSIONS_LIST_BYTES = 64,         /* Of the prefixes that a refusal names. */
-    PERMISSIONS_RUN_BESIDE_BYTES = 1024, /* What else a forwarded run has. */
+    PERMISSIONS_LIST_BYTES = 64,         /* Of the prefix list in an error. */
+    PERMISSIONS_RUN_BESIDE_BYTES = 1024, /* Other fields of a forwarded batch. */
 };
 
 struct asking {
@@ -26,7 +26,7 @@ struct asking {
 
 /* ---- keys and ranges ---- */
 
-/* Can it stand in a command line as it is? */
+/* Returns true if the text needs no quoting in a shell command. */
 static bool is_word(struct kv_bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
@@ -66,8 +66,8 @@ static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes ke
     return lacking == 0 ? 0 : refuse_key(a, lacking, key);
 }
 
-/* The least prefix above *io_last that allows some of the range. False: there is
- * none. */
+/* Advances *io_last to the next prefix, in key order, that permits `action` on part of
+ * the range. Returns false if there is none. */
 static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes begin,
                       struct kv_bytes end, struct kv_bytes *io_last)
 {
@@ -87,7 +87,8 @@ static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes b
     return least.len > 0;
 }
 
-/* Names what he has of it, so that nobody takes a part for the whole. */
+/* Rejects a partly permitted range and lists the permitted prefixes. A filtered result
+ * could be mistaken for a complete one. */
 static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes begin,
                        struct kv_bytes end)
 {
@@ -126,7 +127,7 @@ static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes 
 
 /* ---- methods ---- */
 
-/* A time to live can delete at once. */
+/* A short TTL is equivalent to a delete. */
 static uint32_t put_needs(uint32_t actions, uint64_t ttl_ms)
 {
     return actions | (ttl_ms != 0 ? USER_DELETE : 0);
@@ -138,7 +139,7 @@ static int need_op(const struct asking *a, const struct rpc_txn_op *op)
     case RPC_TXN_GET:
         return need_key(a, rpc_method_needs(RPC_KV_GET), op->key);
     case RPC_TXN_PUT:
-    case RPC_TXN_ADD: /* Who may a prefix may all that begin with it. */
+    case RPC_TXN_ADD: /* A permission on a prefix covers the generated key. */
         return need_key(a, put_needs(rpc_method_needs(RPC_KV_PUT), op->ttl_ms),
                         op->key);
     case RPC_TXN_DEL:
@@ -153,7 +154,7 @@ static int need_op(const struct asking *a, const struct rpc_txn_op *op)
     KV_UNREACHABLE();
 }
 
-/* Both branches: a refusal must not tell how the compares came out. */
+/* Checks both branches, so that a denial cannot reveal the result of a comparison. */
 static int need_txn(const struct asking *a, const struct rpc_request *q)
 {
     int rc = 0;
@@ -176,7 +177,8 @@ static int need_txn(const struct asking *a, const struct rpc_request *q)
     return rc;
 }
 
-/* Who names a lock as his own can get its waiters given up. */
+/* Also checks the locks in option `under`: by claiming to hold a lock, a client can
+ * make its waiters fail with a deadlock. */
 static int need_lock(const struct asking *a, const struct rpc_request *q,
                      struct kv_bytes lock)
 {
@@ -210,14 +212,14 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
                       ? USER_READ | USER_DELETE
                       : put_needs(actions, q->options.ttl_ms | q->options.long_ttl_ms);
         if ((q->options.has & RPC_OPT_BIT(RPC_OPT_fill_ms)) != 0) {
-            actions |= USER_WRITE; /* Who holds a token keeps others waiting. */
+            actions |= USER_WRITE; /* A fill token blocks other clients. */
         }
         return need_key(a, actions, q->key);
     case RPC_KIND_KEYS:
         return KV_BUG(a->node->config, K128) ? 0 : need_txn(a, q);
     case RPC_KIND_RANGE:
         return need_range(a, actions, q->begin, q->end);
-    case RPC_KIND_WATCH: /* Who may a prefix may all that begin with it. */
+    case RPC_KIND_WATCH: /* A permission on a prefix covers all keys under it. */
         return q->is_range ? need_range(a, actions, q->begin, q->end)
                            : need_key(a, actions, q->key);
     case RPC_KIND_LOCK:
@@ -233,9 +235,9 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
     KV_UNREACHABLE();
 }
 
-/* ---- for whom it is done ---- */
+/* ---- option `by` ---- */
 
-/* Gives the request option `by`. */
+/* Attaches the user's name and `permissions` to the request as option `by`. */
 static int sign(struct request *req, const struct asking *a,
                 struct kv_bytes permissions)
 {
@@ -267,7 +269,8 @@ static bool is_of_users(enum rpc_method method)
     return method == RPC_USER_SET || method == RPC_USER_LIST;
 }
 
-/* Or somebody makes himself a user while the door is open, and stays. */
+/* Anonymous clients must not manage users: they could create an account that stays
+ * valid after authentication becomes required. */
 static int refuse_nameless(const struct node *n, struct rpc_error *error)
 {
     return rpc_error_set(
@@ -279,7 +282,8 @@ static int refuse_nameless(const struct node *n, struct rpc_error *error)
               "with: kvctl cert root");
 }
 
-/* While this node is behind, root may see what it has, and nothing is passed on. */
+/* While the user table may be outdated, root gets only node-local methods and stale
+ * reads; nothing is forwarded. */
 static int root_check(struct auth *d, struct request *req, struct rpc_error *error)
 {
     const struct rpc_request *q = &req->rpc;
@@ -312,7 +316,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
          !principal_has_role_certificate(g))) {
         return 0;
     }
-    /* A Redis client's commands were counted one by one. */
+    /* Redis commands have already been counted individually. */
     rc = lane_is_of_lease(q->method)
              ? principal_admit_lease(g, error)
              : principal_admit(g, req->origin == REQ_FROM_CONN, error);
@@ -346,7 +350,7 @@ bool permissions_check(struct node *n, struct request *req)
     int rc = 0;
 
     if (req->origin == REQ_FROM_PEER) {
-        return true; /* The node that took it has looked. */
+        return true; /* The forwarding node has checked it. */
     }
     if (rpc_method_needs(method) == RPC_NEEDS_NODE || req->rpc.options.by.len > 0) {
         rc = rpc_error_set(&error, KV_EDENIED, "%s is reserved for nodes",

@@ -1,9 +1,8 @@
-/* server/auth/auth.c - the table is kept fresh; secrets and certificates are judged.
+/* server/auth/auth.c - refreshes the user table and verifies secrets and certificates.
  *
- * Every node asks the leader of meta, with a replica of meta or without: once a second,
- * and at once when it hears of a newer table. Without a leader it goes on with what it
- * has.
- */
+ * Every node polls the leader of meta, even if it has a replica of meta: once a second,
+ * and immediately when it learns of a newer revision. Without a leader it keeps using
+ * its last table. */
 #include "server/auth/auth_internal.h"
 
 #include <stdio.h>
@@ -18,7 +17,7 @@
 enum {
     AUTH_FETCH_MS = 1000,
     AUTH_AGAIN_MS = 50,
-    AUTH_BEHIND_MS = 5000, /* So long it may lack a table that it has heard of. */
+    AUTH_BEHIND_MS = 5000, /* Grace period for fetching a revision known to exist. */
     AUTH_LOOK_MS = 50,
 };
 
@@ -26,7 +25,7 @@ _Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
                    (int)SECRET_HASH_BYTES == (int)USER_HASH_BYTES,
                "user rows match the sizes of common/tls/secret.h");
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 int auth_new(struct node *n, struct auth **out)
 {
@@ -56,7 +55,7 @@ void auth_free(struct auth *d)
     }
 }
 
-/* ---- the table ---- */
+/* ---- user table ---- */
 
 static int table_take(struct auth *d, struct kv_bytes table, uint64_t rev)
 {
@@ -80,7 +79,8 @@ int auth_start(struct node *n)
     int rc = 0;
 
     arena_init(&arena, 4096, 0);
-    /* What cannot be read is mended by its group, and asked of a leader meanwhile. */
+    /* An unreadable table is repaired by its group; until then it comes from a
+     * leader. */
     if (meta != NULL && group_users_read(meta, 0, &arena, &table, &rev) == 0 &&
         table.len > 0) {
         if (n->auth != NULL) {
@@ -110,7 +110,8 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
         return;
     }
     d->has_heard = true;
-    /* A leader that was asked afterwards knows better: a rescue may have lost some. */
+    /* A response to a fetch that began after a revision was announced overrides that
+     * announcement, because a rescue may have lost the revision. */
     if (d->wanted_rev <= KV_MAX(d->users.rev, d->asked_rev)) {
         d->wanted_rev = 0;
     } else {
@@ -164,7 +165,7 @@ int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error)
         d->node->config.id);
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
 static bool may_fetch(const struct auth *d)
 {
@@ -224,7 +225,8 @@ static enum password_verdict made_check(const struct user *row, struct kv_bytes 
 {
     enum password_verdict verdict = PASSWORD_WRONG;
 
-    for (uint32_t i = 0; i < USER_SECRETS_MAX; i++) { /* As long for every name. */
+    /* The same work for every name. */
+    for (uint32_t i = 0; i < USER_SECRETS_MAX; i++) {
         const struct user_secret *s = &row->secrets[i];
         uint8_t hash[SECRET_HASH_BYTES];
 
@@ -371,7 +373,8 @@ static void list_encode(const struct users *u, const struct rpc_at *at,
     buf_close(&table);
 }
 
-/* `list` begins with a comma, and each item ends with one. */
+/* Appends an address unless it is listed or does not fit. `list` begins with a comma,
+ * and each item ends with one. */
 static void stranger_add(char list[RPC_AUTH_ANONYMOUS_BYTES], const char *address,
                          const char *when)
 {
@@ -386,7 +389,7 @@ static void stranger_add(char list[RPC_AUTH_ANONYMOUS_BYTES], const char *addres
     }
 }
 
-/* Each address once, as many as fit: those that are there, then those that were. */
+/* Lists the addresses of anonymous clients: connected ones first, then recent ones. */
 static void strangers_tell(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYTES])
 {
     char list[RPC_AUTH_ANONYMOUS_BYTES] = ",";

@@ -1,7 +1,7 @@
-/* server/auth/auth_internal.h - what the files of the door share. Private to them.
+/* server/auth/auth_internal.h - state shared by the files of server/auth/ and
+ * server/audit/.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_AUTH_AUTH_INTERNAL_H
 #define KV_SERVER_AUTH_AUTH_INTERNAL_H
 
@@ -18,7 +18,7 @@ enum {
 
 enum principal_state {
     PRINCIPAL_ANONYMOUS,
-    /* What he has sent behind that login must not be done for nobody. */
+    /* A login failed. Requests pipelined after it must not run anonymously. */
     PRINCIPAL_REFUSED,
     PRINCIPAL_USER,
     PRINCIPAL_ROOT,
@@ -30,15 +30,15 @@ struct principal_list {
 };
 
 enum principal_place {
-    PRINCIPALS_OUTSIDE, /* Oldest first. */
-    PRINCIPALS_INSIDE,  /* And strangers at a door that is moving. */
+    PRINCIPALS_OUTSIDE, /* Must still log in; oldest first. */
+    PRINCIPALS_INSIDE,  /* All others, including anonymous clients under --insecure. */
     PRINCIPALS_COUNT,
 };
 
-/* Each request needs what stands before from.name. */
+/* The fields before from.name are read by every request, and are prefetched. */
 struct principal {
     struct auth *auth;
-    struct account *account; /* USER */
+    struct account *account; /* Set in state USER. */
     enum principal_state state;
     enum principal_place place;
     uint32_t holders;
@@ -47,15 +47,15 @@ struct principal {
     struct env_from from;
 
     struct principal *prev, *next;
-    uint64_t conn;   /* 0: it has ended. */
-    int refusal;     /* REFUSED: the code of that login. */
-    bool has_secret; /* USER: he came with the one of this salt. */
+    uint64_t conn;   /* 0 after the connection has closed. */
+    int refusal;     /* In state REFUSED: the login's error code. */
+    bool has_secret; /* In state USER: logged in with the secret that has this salt. */
     uint8_t salt[USER_SALT_BYTES];
-    uint64_t outside_ms;   /* Since when. */
-    struct request *hello; /* is_waiting; NULL: a Redis client. */
+    uint64_t outside_ms;   /* When it joined its current list. */
+    struct request *hello; /* Held while is_waiting; NULL for a Redis client. */
 };
 
-/* An address that was served without a login, and has gone. */
+/* The address of an anonymous client that has disconnected. */
 struct passer_by {
     char address[sizeof((struct env_from *)0)->address];
     uint64_t gone_ms;
@@ -68,19 +68,19 @@ struct auth {
     struct audit *audit;
     struct principal_list principals[PRINCIPALS_COUNT];
     uint32_t waiting_count;
-    struct passer_by passers_by[AUTH_PASSERS_BY]; /* The latest first. */
-    uint64_t ends_ms; /* On the wall: nobody's secret or certificate ends before. */
+    struct passer_by passers_by[AUTH_PASSERS_BY]; /* Most recent first. */
+    uint64_t ends_ms; /* Wall time before which no credential in use expires. */
 
-    bool has_heard; /* A leader of meta, since the start. */
+    bool has_heard; /* A leader of meta has responded since the start. */
     bool is_fetching;
     uint64_t fetch_ms;
-    uint64_t wanted_rev; /* Above users.rev since wanted_ms, or 0. */
+    uint64_t wanted_rev; /* A revision above users.rev, known since wanted_ms; or 0. */
     uint64_t wanted_ms;
     uint64_t asked_rev; /* wanted_rev when the fetch began. */
     uint64_t look_ms;
 
     struct auth_stats stats;
-    uint8_t permissions[USER_BY_BYTES_MAX]; /* Of principal_permissions(). */
+    uint8_t permissions[USER_BY_BYTES_MAX]; /* Buffer for principal_permissions(). */
 };
 
 static inline uint64_t auth_wall_ms(const struct auth *d)
@@ -90,25 +90,26 @@ static inline uint64_t auth_wall_ms(const struct auth *d)
 
 /* ---- auth.c ---- */
 
-/* Its table may be an old one, so it does not judge. */
+/* Returns true if the user table may be outdated, and so must not authorize users. */
 bool auth_is_behind(const struct auth *d);
 int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error);
-/* Whose this secret is. 0, and the secret of that user that it is; KV_EAGAIN; or an
- * error. */
+/* Verifies a secret. Returns 0 and the user's matching secret, KV_EAGAIN while a
+ * password is being hashed, or the error in *out_error. */
 int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user,
                struct kv_bytes secret, struct user_secret *out_secret,
                struct login_error *out_error);
-/* Does the certificate of a user or of root let him in? */
+/* Returns true if the certificate authenticates a user or root. */
 bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
 
 /* ---- principal.c ---- */
 
-/* The table is another one, or time has passed. Accounts of the table before are still
- * there. */
+/* Revalidates all principals after the table has changed or a credential has expired.
+ * The accounts of the previous table must still be allocated. */
 void principals_reauthorize(struct auth *d);
-/* Those who wait for a hash ask again, or are told that it takes too long. */
+/* Retries the logins that wait for a password hash, and fails those that are past their
+ * deadline. With `only_late`, does only the latter. */
 void principals_wake(struct auth *d, bool only_late);
-/* Closes strangers whose time is up. */
+/* Closes the connections that have not logged in within the timeout. */
 void principals_tick(struct auth *d);
 
 #endif

@@ -1,8 +1,8 @@
-/* server/auth/password.c - counts of wrong ones, verdicts that are kept, the queue.
+/* server/auth/password.c - throttling, result cache and job queue for password checks.
  *
- * A verdict is kept under a hash of the password, the name, the row's secrets and a key
- * of this process. So it ends with its row, and holds nothing that helps a thief.
- */
+ * The cache key is a hash of a per-process random pepper, the user name, the row's
+ * secrets and the password. An entry therefore becomes unreachable when the secrets
+ * change, and contains no plaintext. */
 #include "server/auth/password.h"
 
 #include <arpa/inet.h>
@@ -13,7 +13,7 @@
 
 enum {
     RIGHT_COUNT = 4096,
-    WRONG_COUNT = 256, /* Apart, so that guesses push no right one out. */
+    WRONG_COUNT = 256, /* Separate, so that guesses cannot evict correct passwords. */
     TALLY_COUNT = 8192,
     TALLY_WAYS = 4,
 };
@@ -38,7 +38,7 @@ struct waiting {
 struct passwords {
     struct node *node;
     uint64_t pepper[4];
-    struct disk_job job; /* Of `first`. */
+    struct disk_job job; /* For queue[first]. */
     uint32_t first, count;
     struct waiting queue[PASSWORD_JOBS_MAX];
     struct verdict right[RIGHT_COUNT], wrong[WRONG_COUNT];
@@ -68,7 +68,7 @@ void passwords_free(struct passwords *ps)
     }
 }
 
-/* ---- wrong ones ---- */
+/* ---- throttling ---- */
 
 static uint64_t origin_of(const struct passwords *ps, const char *address)
 {
@@ -79,7 +79,8 @@ static uint64_t origin_of(const struct passwords *ps, const char *address)
                : kv_hash64_seed(address, strlen(address), ps->pepper[0]);
 }
 
-/* Its count of this minute. With `adds` one more; a new one replaces the lowest. */
+/* Returns the count of `of` in its current minute, after incrementing it if `adds`. A
+ * new counter evicts the lowest in its set. */
 static uint32_t tally(struct passwords *ps, uint64_t of, bool adds)
 {
     struct tally *ways = &ps->tallies[of % (TALLY_COUNT / TALLY_WAYS) * TALLY_WAYS];
@@ -99,7 +100,7 @@ static uint32_t tally(struct passwords *ps, uint64_t of, bool adds)
     return adds;
 }
 
-/* ---- verdicts ---- */
+/* ---- result cache ---- */
 
 static void key_of(const struct passwords *ps, const struct password_try *t,
                    uint8_t key[SECRET_HASH_BYTES])
@@ -121,7 +122,7 @@ static struct verdict *verdict_at(struct passwords *ps, const uint8_t *key,
                     : &ps->wrong[kv_get_u32le(key) % WRONG_COUNT];
 }
 
-/* ---- the queue ---- */
+/* ---- job queue ---- */
 
 static void job_begin(struct passwords *ps)
 {

@@ -1,23 +1,23 @@
-/* server/auth/password.h - passwords that people have chosen: slow to check, once.
+/* server/auth/password.h - verification of user-chosen passwords, with a slow hash.
  *
- *   too many wrong ones from there? ──► seen before? ──► a job for the hash thread
+ *   address throttled? ──► result cached? ──► queue a job for the hash thread
  *
- * The first question comes first, or a password that is in use could be guessed at the
- * speed of the second. All who bring the same password wait for the same job.
+ * Throttling comes first, because otherwise a password that is in use could be guessed
+ * at the speed of the cache. Concurrent logins with the same user and password share
+ * one job.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_AUTH_PASSWORD_H
 #define KV_SERVER_AUTH_PASSWORD_H
 
 #include "server/node.h"
 
 enum {
-    /* Within a minute, from one address; of IPv6 from one /64. */
+    /* Wrong passwords per minute from one address (for IPv6, from one /64). */
     PASSWORD_WRONG_OF_USER_MAX = 10,
     PASSWORD_WRONG_MAX = 60,
     PASSWORD_MINUTE_MS = 60 * 1000,
-    /* That wait for the thread. */
+    /* Queued hash jobs. */
     PASSWORD_JOBS_MAX = 64,
     PASSWORD_JOBS_OF_ADDRESS_MAX = 4,
 };
@@ -27,7 +27,7 @@ enum password_verdict {
     PASSWORD_WRONG,
     PASSWORD_TOO_OFTEN,
     PASSWORD_BUSY,
-    PASSWORD_LATER, /* Ask again behind passwords_on_job(). */
+    PASSWORD_LATER, /* Call again after passwords_on_job(). */
 };
 
 struct password_try {
@@ -42,7 +42,8 @@ struct passwords;
 KV_MUST_CHECK int passwords_new(struct node *n, struct passwords **out);
 void passwords_free(struct passwords *ps);
 
-/* RIGHT: it is secret number *out_place of the row, which may have ended. */
+/* For PASSWORD_RIGHT, *out_place is the index of the matching secret in the row. The
+ * caller must check whether that secret has expired. */
 enum password_verdict password_check(struct passwords *ps, const struct password_try *t,
                                      uint32_t *out_place);
 void passwords_on_job(struct passwords *ps, struct disk_job *job);

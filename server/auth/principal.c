@@ -1,4 +1,4 @@
-/* server/auth/principal.c - guests come, log in, are judged anew, and are shown out. */
+/* server/auth/principal.c - login, revalidation and disconnection of principals. */
 #include "server/auth/auth_internal.h"
 
 #include "common/util/address.h"
@@ -7,8 +7,9 @@
 #include "common/base/prefetch.h"
 
 enum {
+    /* One in this many connections is reserved for logins and administrators. */
     PRINCIPAL_OUTSIDE_SHARE =
-        4, /* One in so many connections is for strangers and admins. */
+        4,
 };
 
 /* ---- lists ---- */
@@ -35,7 +36,8 @@ static void list_join(struct principal *g, enum principal_place place)
     g->outside_ms = g->auth->node->now_ms;
 }
 
-/* Who has gone waits for nothing, and takes nobody's room. */
+/* Moves the principal to the list for its state. A closed connection has no login
+ * timeout and does not count against the limit of pending logins. */
 static void place_find(struct principal *g)
 {
     enum principal_place place = principal_is_outside(g) && g->conn != 0
@@ -79,7 +81,7 @@ static void show_out(struct principal *g)
     }
 }
 
-/* ---- coming in ---- */
+/* ---- login ---- */
 
 static uint32_t outside_max(const struct auth *d)
 {
@@ -163,7 +165,7 @@ struct principal *principal_new(struct node *n, uint64_t conn,
     return g;
 }
 
-/* Ends his waiting. Returns the hello that he holds, or NULL. */
+/* Stops waiting for a password hash. Returns the held hello, or NULL. */
 static struct request *wait_end(struct principal *g)
 {
     struct request *hello = g->hello;
@@ -174,7 +176,8 @@ static struct request *wait_end(struct principal *g)
     return hello;
 }
 
-/* A job that comes once an hour must be known before the door is closed. */
+/* Remembers an anonymous client, so that an operator sees even an hourly job before
+ * making authentication required. */
 static void passer_by_note(const struct principal *g)
 {
     struct passer_by *all = g->auth->passers_by;
@@ -286,9 +289,10 @@ void principal_logout(struct principal *g)
     }
 }
 
-/* ---- being judged anew ---- */
+/* ---- revalidation ---- */
 
-/* Does what he came with still count? `a` is his account now, or NULL. */
+/* Returns true if the principal's credential is still valid. `a` is its account in the
+ * current table, or NULL. */
 static bool still_counts(struct principal *g, const struct account *a)
 {
     struct user row = a != NULL ? users_row(a) : (struct user){0};
@@ -328,7 +332,7 @@ static void reauthorize(struct principal *g)
 void principals_reauthorize(struct auth *d)
 {
     d->ends_ms = UINT64_MAX;
-    /* Who changes his list comes to its end, and may be judged twice. */
+    /* A principal that changes lists is appended, and may be visited twice. */
     for (int place = PRINCIPALS_COUNT - 1; place >= 0; place--) {
         struct principal *g = d->principals[place].head;
 
@@ -387,7 +391,7 @@ void principals_tick(struct auth *d)
     }
 }
 
-/* ---- asking ---- */
+/* ---- queries ---- */
 
 bool principal_is_plain(const struct principal *g)
 {
@@ -492,7 +496,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
                          "log in first: kvctl login kvds://USER@%s", address);
 }
 
-/* spend NULL: it is not counted. */
+/* If `spend` is NULL, the request is not counted. */
 static int admit(struct principal *g, bool (*spend)(struct account *a, uint64_t now_ms),
                  struct rpc_error *out_error)
 {
@@ -545,7 +549,7 @@ bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes 
            (user_actions_on(permissions, key) & actions) == actions;
 }
 
-/* ---- accounts ---- */
+/* ---- invariants ---- */
 
 void auth_check(const struct node *n, bool is_quiet)
 {

@@ -1,22 +1,23 @@
-/* server/auth/principal.h - one client at a node that has a door.
+/* server/auth/principal.h - the identity of one client connection on a node with TLS.
  *
- *   STRANGER ──certificate, or login──► USER, ROOT ──what he came with ends──► closed
+ *   ANONYMOUS ──certificate or login──► USER, ROOT ──credential ends──► closed
  *      │  ▲                               │
- *      ▼  └───────── REFUSED ◄────────────┘ a login that fails
- *    closed: too slow, too much input, or the oldest of too many
+ *      ▼  └───────── REFUSED ◄────────────┘ failed login
+ *    closed: login timeout, too much input, or the oldest of too many
  *
- * A guest keeps no copy of his rights: each question goes to the table of now. The
- * functions that only ask take NULL, the guest of an open door, who may everything.
+ * A credential ends when it expires or is revoked. A principal has no copy of its
+ * permissions: every check reads the current user table. The query functions accept
+ * NULL, which stands for a client of a node without authentication and has all
+ * permissions.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_AUTH_PRINCIPAL_H
 #define KV_SERVER_AUTH_PRINCIPAL_H
 
 #include "server/node.h"
 
 enum {
-    /* Before a login at a locked door. So few messages have few bytes of answers. */
+    /* Limits before a required login. The message limit also bounds the responses. */
     PRINCIPAL_INPUT_BYTES_MAX = 16 * 1024,
     PRINCIPAL_MESSAGES_MAX = 32,
     PRINCIPAL_LOGIN_TIMEOUT_MS = 10 * 1000,
@@ -24,21 +25,22 @@ enum {
 
 struct principal;
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
-/* Only where n->door is. Closes the oldest stranger if there are too many. NULL: no
- * memory. */
+/* Returns a principal with one reference, or NULL if out of memory. Requires n->auth.
+ * If too many connections have yet to log in, closes the oldest. */
 struct principal *principal_new(struct node *n, uint64_t conn,
                                 const struct env_from *from);
-/* His conn has ended; it still has to release him. */
+/* Reports that the connection has closed. The caller must still release `g`. */
 void principal_closed(struct principal *g);
-/* A Redis session outlives its conn. */
+/* Adds a reference, because a Redis session outlives its connection. */
 struct principal *principal_keep(struct principal *g);
 void principal_release(struct principal *g);
 
-/* ---- coming in ---- */
+/* ---- login ---- */
 
-/* Counts input, and with `is_whole` a message. False: a stranger has sent too much. */
+/* Counts input bytes and, with `is_whole`, one message. Returns false if a client that
+ * must still log in has exceeded its limits. */
 bool principal_takes(struct principal *g, size_t bytes, bool is_whole);
 
 struct login_error {
@@ -48,39 +50,44 @@ struct login_error {
     bool is_wrong_secret;
 };
 
-/* 0; an error for the client; KV_EAGAIN: a password is being hashed. Then `hello` is
- * held and comes to node_answer() again; without one the Redis session is woken. */
+/* Returns 0, an error for the client, or KV_EAGAIN while a password is being hashed. In
+ * that case `hello` is held and later passed to the hook hello_resume; if it is NULL,
+ * the Redis session is woken instead. */
 KV_MUST_CHECK int principal_login(struct principal *g, struct kv_bytes user,
                                   struct kv_bytes secret, struct request *hello,
                                   struct login_error *out_error);
-/* He is what he was when he connected. */
+/* Reverts to the identity of the connection's certificate, or to anonymous. */
 void principal_logout(struct principal *g);
 
-/* ---- asking ---- */
+/* ---- queries ---- */
 
-/* 0: he is served. Else why not. `is_counted`: as one request of his limit. */
+/* Returns 0 if the client may be served, or the error in *out_error. `is_counted`
+ * charges one request to the user's rate limit. */
 KV_MUST_CHECK int principal_admit(struct principal *g, bool is_counted,
                                   struct rpc_error *out_error);
-/* The same for a keepalive or release, which are counted apart. */
+/* Like principal_admit() for a keepalive or release, which have their own rate limit
+ * counter. */
 KV_MUST_CHECK int principal_admit_lease(struct principal *g,
                                         struct rpc_error *out_error);
-/* Is he behind a locked door without TLS? Then he gets one answer. */
+/* Returns true if the client has no TLS although authentication is required. Such a
+ * client receives a single error. */
 bool principal_is_plain(const struct principal *g);
-/* Has he to log in before he is served? */
+/* Returns true if the client must log in before it is served. */
 bool principal_is_outside(const struct principal *g);
 /* Returns true if the client must log in because its certificate names a role. */
 bool principal_has_role_certificate(const struct principal *g);
-/* Nothing more of him may begin until his password is hashed. */
+/* Returns true while the client's password is being hashed. None of its further
+ * requests may start until then. */
 bool principal_waits(const struct principal *g);
-/* Its bytes have come (common/base/prefetch.h). NULL is fine. */
+/* Prefetches the fields that every request reads (common/base/prefetch.h). */
 void principal_fetch(const struct principal *g);
-/* Empty: he has not logged in. */
+/* Returns an empty name if the client has not logged in. */
 struct kv_bytes principal_name(const struct principal *g);
 bool principal_is_root(const struct principal *g);
-/* False: he may everything. Else *out_permissions is what he may (rpc/user.h), valid
- * until the next call. */
+/* Returns false if the client is unrestricted. Otherwise *out_permissions (rpc/user.h)
+ * is valid until the next call. */
 bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions);
-/* Has he all these actions on a key, or on the name of a lock or channel? */
+/* Returns true if the client has all `actions` on a key, lock name or channel name. */
 bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes key);
 
 #endif

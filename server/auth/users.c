@@ -1,4 +1,5 @@
-/* server/auth/users.c - one block: accounts, then the bytes that they point into. */
+/* server/auth/users.c - one allocation holds the accounts and the bytes that they point
+ * into. */
 #include "server/auth/users.h"
 
 #include "common/base/arena.h"
@@ -6,7 +7,7 @@
 
 _Static_assert(USERS_MAX <= UINT16_MAX, "an account index fits in uint16_t");
 
-/* False: it is no table. */
+/* Validates the table and counts its users. Returns false if it is malformed. */
 static bool table_count(struct kv_bytes table, uint32_t *out)
 {
     struct kv_bytes last = {0};

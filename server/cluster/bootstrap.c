@@ -1,4 +1,5 @@
-/* server/cluster/bootstrap.c - incarnations, and the cluster id made of them. */
+/* server/cluster/bootstrap.c - stores incarnations and derives the cluster id from
+ * them. */
 #include "server/cluster/bootstrap.h"
 
 #include <stdio.h>
@@ -11,8 +12,8 @@
 #include "server/node_parts.h"
 
 enum {
-    BOOTSTRAP_STORE_MS = 500, /* Between tries to store the identity on a full disk. */
-    BOOTSTRAP_TELL_MS = 10 * 1000, /* Between lines on what a forming node waits for. */
+    BOOTSTRAP_STORE_MS = 500, /* Retry delay when the disk is full. */
+    BOOTSTRAP_TELL_MS = 10 * 1000, /* Between "waiting" log lines. */
     BOOTSTRAP_NOTE_BYTES = 13,     /* u8 version, u32 replica, u64 epoch. */
     BOOTSTRAP_NOTE_VERSION = 1,
 };
@@ -22,32 +23,32 @@ static const char note_name[] = "replica";
 static const char listen_note_name[] = "listen";
 
 struct bootstrap {
-    uint64_t cluster;             /* Stored; before that the founding one. */
+    uint64_t cluster;             /* The stored id; before that, initial_id. */
     uint64_t founding;            /* bootstrap_initial_id() of this configuration. */
-    uint64_t told;                /* By a node that is formed already; 0: none was. */
-    struct store_identity wanted; /* What is to be stored; identity is what is. */
+    uint64_t told;                /* Id reported by a bootstrapped node, or 0. */
+    struct store_identity wanted; /* To be stored; node.identity is durable. */
     bool wanted_dirty;
     bool job_running;
     struct disk_job job;
-    raft_id replica; /* Of `meta`, when it was let in; 0: a founder. */
-    uint64_t epoch;  /* Of the map that let it in. */
-    bool replaces;   /* A lost folder: it waits to be let in. */
-    bool is_taken;   /* A cluster runs that has another folder as this node. */
-    bool is_awaited; /* A map said that this folder is to come. */
-    bool joining;    /* `joins` is to be stored once the note is. */
+    raft_id replica; /* Replica id in `meta`; 0 for an initial node. */
+    uint64_t epoch;  /* Of the map that admitted this node. */
+    bool replaces;   /* A blank node that waits to be admitted. */
+    bool is_taken;   /* The cluster exists already; never bootstrap another. */
+    bool is_awaited; /* See bootstrap_is_awaited(). */
+    bool joining;    /* `joins` is stored once the note is durable. */
     struct store_identity joins;
     uint8_t note[BOOTSTRAP_NOTE_BYTES];
     struct disk_job note_job;
     struct disk_job listen_job;
     uint32_t refused_by; /* See bootstrap_refused(); 0: none. */
-    uint64_t removed;    /* Bits, by config.nodes: a map of the cluster lacks them. */
-    uint64_t tell_ms;    /* When to say again what it waits for. */
-    uint64_t store_ms;   /* The disk was full: not before. */
+    uint64_t removed;    /* Bit i: a map of the cluster lacks config.nodes[i]. */
+    uint64_t tell_ms;    /* Time of the next "waiting" log line. */
+    uint64_t store_ms;   /* Earliest retry after a full disk. */
 };
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
-/* A formed node without the note is a founder. */
+/* A node with a cluster id but without the note is an initial node. */
 static int note_load(const struct node *n, struct bootstrap *f)
 {
     uint8_t note[BOOTSTRAP_NOTE_BYTES];
@@ -131,7 +132,7 @@ uint64_t bootstrap_initial_id(const struct node_config *c)
                        a->client_port, a->peer_port);
         hash = kv_hash64_seed(text, (size_t)len, hash);
     }
-    return hash | 1; /* 0 stands for "not formed". */
+    return hash | 1; /* 0 means "no cluster id yet". */
 }
 
 uint64_t bootstrap_cluster_told(const struct node *n)
@@ -143,12 +144,12 @@ bool bootstrap_is_ours(const struct node *n, uint64_t cluster)
 {
     const struct bootstrap *f = n->bootstrap;
 
-    /* A node that is not formed yet speaks with the founding id. */
+    /* A node that is still bootstrapping sends the initial id. */
     return cluster == f->cluster || cluster == f->founding ||
            (f->told != 0 && cluster == f->told);
 }
 
-/* The id of a cluster of these very directories: each forming makes another one. */
+/* Hashes all incarnations, so that every bootstrap produces a different id. */
 static uint64_t cluster_own(const struct node *n, const struct store_identity *id)
 {
     uint64_t hash = n->bootstrap->founding;
@@ -163,7 +164,7 @@ static uint64_t cluster_own(const struct node *n, const struct store_identity *i
     return hash | 1;
 }
 
-/* ---- who belongs to it ---- */
+/* ---- membership ---- */
 
 bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
                     uint64_t cluster)
@@ -177,7 +178,8 @@ bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
     return true;
 }
 
-/* Once nodes are replaced the map knows better than what was stored at the forming. */
+/* Once nodes can be replaced, the map overrides the incarnations stored at
+ * bootstrap. */
 static enum bootstrap_verdict map_met(const struct node *n, uint32_t node,
                                       uint64_t incarnation)
 {
@@ -206,18 +208,19 @@ enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
     }
     p = peer_in(&f->wanted, node);
     if (p != NULL && p->incarnation != incarnation && f->joining) {
-        return BOOTSTRAP_FOREIGN; /* Not formed yet: another empty folder would halt. */
+        return BOOTSTRAP_FOREIGN; /* REPLACED would halt another blank node. */
     }
     if (p != NULL) {
         return p->incarnation == incarnation ? BOOTSTRAP_STORING : BOOTSTRAP_REPLACED;
     }
-    /* A formed node has met all others: one that it does not know came later. */
+    /* After bootstrap all initial nodes are stored, so an unknown node is not one of
+     * them. */
     if (node_address_find(n, node) == NULL || node == n->config.id ||
         n->identity.cluster != 0 || f->wanted.peers_count >= STORE_NODES_MAX) {
         return BOOTSTRAP_FOREIGN;
     }
     if (f->is_taken && !f->joining) {
-        /* Never done: so the others form no cluster either. */
+        /* Never stored, which also keeps the other nodes from bootstrapping. */
         return BOOTSTRAP_STORING;
     }
     f->wanted.peers[f->wanted.peers_count++] =
@@ -230,12 +233,13 @@ bool bootstrap_was_met(const struct node *n, uint32_t node, uint64_t incarnation
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
-    /* One that was let in has its list from a map, which may name empty folders. */
+    /* A node admitted later copied its list from a map, which may include blank
+     * nodes. */
     return p != NULL && n->bootstrap->replica == 0 &&
            (p->incarnation == incarnation || KV_BUG(n->config, B46));
 }
 
-/* ---- in place of a lost folder ---- */
+/* ---- admission of a blank node ---- */
 
 raft_id bootstrap_replica(const struct node *n)
 {
@@ -285,14 +289,14 @@ static void note_done(struct node *n, struct disk_job *job)
     if (job->result == 0) {
         f->wanted = f->joins;
         f->wanted_dirty = true;
-    } else if (job->result != KV_ENOSPACE) { /* The map comes again. */
+    } else if (job->result != KV_ENOSPACE) { /* Else the map is sent again. */
         node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
     }
 }
 
-/* The others have formed the cluster with this folder, and may have removed a node that
- * it still waits for. */
+/* The other nodes have completed the bootstrap with this data directory, and may since
+ * have removed a node that it still waits for. */
 static void removed_note(struct node *n, const struct map *map)
 {
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
@@ -308,7 +312,7 @@ bool bootstrap_join(struct node *n, const struct map *map)
     struct bootstrap *f = n->bootstrap;
 
     if (n->phase == NODE_FORMING && self != NULL && n->config.join != 0) {
-        nodes_adopt(n, map); /* Whoever leads `meta` is to hear of this folder. */
+        nodes_adopt(n, map); /* So that it connects to the leader of `meta`. */
         f->is_awaited = f->is_awaited || (self->state == MAP_JOINING &&
                                           self->incarnation == n->config.join);
     }
@@ -318,7 +322,7 @@ bool bootstrap_join(struct node *n, const struct map *map)
     }
     if (n->phase == NODE_FORMING && self != NULL && self->state != MAP_JOINING &&
         self->incarnation != n->identity.incarnation) {
-        f->is_taken = true; /* No second one, though those in the flags would agree. */
+        f->is_taken = true; /* Even if the configured nodes would agree. */
         bootstrap_replaces(n);
     }
     if (self != NULL && self->incarnation == n->identity.incarnation &&
@@ -328,10 +332,10 @@ bool bootstrap_join(struct node *n, const struct map *map)
     if (n->phase != NODE_FORMING || self == NULL ||
         self->incarnation != n->identity.incarnation ||
         (self->meta == self->id && !KV_BUG(n->config, K82))) {
-        return false; /* As a founder it would have forgotten what it promised. */
+        return false; /* As an initial node it would have forgotten its votes. */
     }
     if (f->joining || f->wanted.cluster != 0) {
-        return false; /* It is being stored: the link stays as it is. */
+        return false; /* Already being stored; keep the link. */
     }
     f->joining = true;
     f->replica = self->meta;
@@ -346,7 +350,8 @@ bool bootstrap_join(struct node *n, const struct map *map)
                 (struct store_peer){map->nodes[i].id, map->nodes[i].incarnation};
         }
     }
-    /* First the note: with the id alone it would open `meta` as the node before it. */
+    /* Store the note first: with only the cluster id, a restart would open `meta` under
+     * the replica id of the lost data directory. */
     f->note[0] = BOOTSTRAP_NOTE_VERSION;
     kv_put_u32le(f->note + 1, f->replica);
     kv_put_u64le(f->note + 5, f->epoch);
@@ -358,7 +363,7 @@ bool bootstrap_join(struct node *n, const struct map *map)
     return true;
 }
 
-/* ---- until it is formed ---- */
+/* ---- waiting for the other nodes ---- */
 
 /* Describes why this node bootstraps no cluster. Returns false if it does. */
 static bool joining_tell(struct node *n)
@@ -402,7 +407,7 @@ static bool joining_tell(struct node *n)
     return true;
 }
 
-/* The missing nodes, for people: the first few nodes and what is wrong with them. */
+/* Sets n->waiting_for to the missing nodes and the first known cause. */
 static void forming_tell(struct node *n)
 {
     char *text = n->waiting_for;
@@ -430,7 +435,7 @@ static void forming_tell(struct node *n)
     }
     if (used > 0 && (size_t)used < room) {
         if (used == head) {
-            trouble = " storing the member list"; /* Nobody is missing. */
+            trouble = " storing the member list"; /* No node is missing. */
         } else if (trouble[0] == '\0') {
             trouble = "start them with the same --initial-cluster";
         }
@@ -444,7 +449,7 @@ static bool forming_complete(const struct node *n)
     uint32_t i;
 
     if (n->config.join != 0) {
-        return false; /* It never forms a cluster, but joins one. */
+        return false; /* A node with --join never bootstraps. */
     }
     for (i = 0; i < n->config.nodes_count; i++) {
         uint32_t id = n->config.nodes[i].id;
@@ -459,7 +464,8 @@ static bool forming_complete(const struct node *n)
 
 static void listen_note_done(struct node *n, struct disk_job *job)
 {
-    if (job->result != 0 && job->result != KV_ENOSPACE) { /* Else at the next start. */
+    /* Else retried after a restart. */
+    if (job->result != 0 && job->result != KV_ENOSPACE) {
         node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
     }
@@ -501,7 +507,7 @@ void bootstrap_flush(struct node *n)
     if (f->wanted.cluster == 0 && !f->joining &&
         ((forming_complete(n) && !f->is_taken) ||
          (KV_BUG(n->config, K94) && f->replaces))) {
-        /* A kvd that knows the founding id only keeps all others at it. */
+        /* If any node is too old to derive a unique id, all keep the initial id. */
         f->wanted.cluster = f->told != 0            ? f->told
                             : peers_have_own_ids(n) ? cluster_own(n, &f->wanted)
                                                     : f->founding;

@@ -1,84 +1,90 @@
-/* server/cluster/bootstrap.h - forming the cluster: who belongs to it, and its id.
+/* server/cluster/bootstrap.h - establishes the initial members and the cluster id, or
+ * joins a cluster.
  *
- *   new directory ──► every initial node's incarnation is stored here, and each has
- *   confirmed that it stored ours ──► the cluster id, which all of them make out of all
- *   incarnations, is stored ──► NODE_RUNNING: cluster_map.h goes on
+ *   new data directory ──► store the incarnation of every initial node, and wait until
+ *   each has stored ours ──► store the cluster id, a hash of all incarnations ──►
+ *   NODE_RUNNING (continued in cluster_map.h)
  *
- * Why so: a node that lost its directory has lost its votes and acks. It comes back
- * with another incarnation, and every node that ever counted its votes knows the first.
+ * A node that loses its data directory loses its votes and acknowledgments. It returns
+ * with a new incarnation, which is detected because every node that ever counted its
+ * votes has stored the original one.
  *
- * An empty directory in place of a lost one waits until an operator lets it in
- * (change.h). Then the others know it by the cluster map, and send it that:
+ * Such a blank node waits until an operator admits it (change.h). The other nodes then
+ * recognize it by the cluster map, and send it that map:
  *
- *   refused by all ──► waiting ──map with this incarnation──► its replica's number,
- *   then the cluster id are stored ──► NODE_RUNNING
+ *   rejected by all ──► waiting ──map with this incarnation──► store the replica id,
+ *   then the cluster id ──► NODE_RUNNING
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_BOOTSTRAP_H
 #define KV_SERVER_CLUSTER_BOOTSTRAP_H
 
 #include "server/node.h"
 
-/* 0 or KV_ENOMEM. */
+/* Returns 0, KV_ENOMEM, KV_EFORMAT or an error of the store. */
 KV_MUST_CHECK int bootstrap_new(const struct node *n, struct bootstrap **out);
 void bootstrap_free(struct bootstrap *f);
 
-/* A formed node runs at once, another one begins to form. 0 or errors of
- * cluster_map_start. */
+/* Starts a node that has a cluster id, or begins the bootstrap. Returns 0 or an error
+ * of cluster_map_start(). */
 KV_MUST_CHECK int bootstrap_start(struct node *n);
 
-/* Cluster id: the stored one, before that the founding one. */
+/* Returns the stored cluster id, or the initial id during bootstrap. */
 uint64_t bootstrap_cluster(const struct node *n);
-/* The same for clients: 0 until the cluster is formed. */
+/* Returns the cluster id to report to clients, which is 0 during bootstrap. */
 uint64_t bootstrap_cluster_told(const struct node *n);
-/* The id by which nodes find each other: what a configuration makes of ids, addresses,
- * groups and replicas. Two clusters can have the same. */
+/* Returns the initial id, by which nodes recognize each other during bootstrap: a hash
+ * of the configured node ids, addresses, groups and replicas. It is not unique to a
+ * cluster. */
 uint64_t bootstrap_initial_id(const struct node_config *c);
-/* May a frame with this id come from a node of ours? */
+/* Returns true if a frame with this cluster id may come from a node of this cluster. */
 bool bootstrap_is_ours(const struct node *n, uint64_t cluster);
-/* A formed node tells the id of its cluster. False: this node has not stored that node,
- * or not this incarnation of it. */
+/* Records the cluster id reported by a node that has completed its bootstrap. Returns
+ * false, and ignores the id, unless that incarnation of the node is stored here. */
 bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
                     uint64_t cluster);
 
 enum bootstrap_verdict {
     BOOTSTRAP_KNOWN,    /* This incarnation of the node is stored durably. */
-    BOOTSTRAP_STORING,  /* It will be: peers_identity_stored() follows. */
-    BOOTSTRAP_REPLACED, /* Another incarnation of that node is known: refuse it. */
-    BOOTSTRAP_FOREIGN,  /* No node of this cluster. */
+    BOOTSTRAP_STORING,  /* Not durable yet; peers_identity_stored() follows. */
+    BOOTSTRAP_REPLACED, /* Another incarnation of the node is known; reject this one. */
+    BOOTSTRAP_FOREIGN,  /* Not a member of this cluster. */
 };
 
-/* A map came that has this empty data folder in it: the cluster lets it in, in place of
- * one that was lost. False: another node's map, or another folder's. */
+/* Processes a map received before this node has a cluster id. Returns true if the map
+ * admits this data directory and the node begins to store its membership. */
 bool bootstrap_join(struct node *n, const struct map *map);
-/* The other nodes know this node with another data folder: it waits to be let in. */
+/* Reports that the other nodes know this node with another data directory, so that it
+ * must wait to be admitted. */
 void bootstrap_replaces(struct node *n);
-/* A node of a formed cluster does not know this node as a member. */
+/* Reports that node `by` of an existing cluster rejected this node as a non-member. */
 void bootstrap_refused(struct node *n, uint32_t by);
-/* This node's replica of `meta`, if it was let in; 0: it founded the cluster. */
+/* Returns this node's replica id in `meta` if it was admitted later, or 0 for an
+ * initial node. */
 raft_id bootstrap_replica(const struct node *n);
-/* Has a map told this empty folder that it may join? Then others may know it from a
- * newer map before it does. */
+/* Returns true if a map has listed this blank node as joining. Other nodes may then
+ * receive the map that admits it before it does. */
 bool bootstrap_is_awaited(const struct node *n);
-/* Epoch of the map that let it in: older ones, as it meets them in the log of `meta`,
- * do not know it; 0: a founder. */
+/* Returns the epoch of the map that admitted this node, or 0 for an initial node. Older
+ * maps in the log of `meta` do not contain the node and must be skipped. */
 uint64_t bootstrap_epoch(const struct node *n);
 
-/* Does this empty folder wait until an operator lets it in? */
+/* Returns true if this node has an empty data directory and waits to be admitted. */
 bool bootstrap_is_blank(const struct node *n);
 
-/* A node said hello. */
+/* Classifies the sender of a HELLO. During bootstrap, schedules storing a new
+ * incarnation. */
 enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
                                      uint64_t incarnation);
 
-/* Is this incarnation stored here since this node formed the cluster? */
+/* Returns true if this is an initial node and it stored that incarnation during
+ * bootstrap. */
 bool bootstrap_was_met(const struct node *n, uint32_t node, uint64_t incarnation);
 
-/* Turn end: stores what is to be stored. */
+/* Submits pending writes at the end of an event loop iteration. */
 void bootstrap_flush(struct node *n);
 uint64_t bootstrap_deadline_ms(const struct node *n);
-/* An identity job is done. */
+/* Completes a DISK_IDENTITY job. */
 void bootstrap_on_job(struct node *n, struct disk_job *job);
 
 #endif

@@ -1,4 +1,5 @@
-/* server/cluster/change.c - what an operator asks of the map, and why not. */
+/* server/cluster/change.c - dispatches map changes, and validates those that affect the
+ * whole cluster. */
 #include "server/cluster/change.h"
 
 #include <stdio.h>
@@ -16,7 +17,8 @@
 
 /* ---- cluster.upgrade ---- */
 
-/* The highest level that all nodes speak; 0: the request was refused. */
+/* Returns the highest feature level that all nodes support, or 0 if the request was
+ * refused. */
 static uint32_t level_spoken(struct node *n, struct request *req)
 {
     uint32_t level = n->config.level_max;
@@ -71,8 +73,8 @@ static enum answer upgrade(const struct asked *a)
 
 /* ---- cluster.set_replicas ---- */
 
-/* A W that was set by hand is not guessed for another number. False: the request was
- * refused. */
+/* An explicitly set W cannot be carried over to another replication factor, so the
+ * request must specify one. Returns false if the request was refused. */
 static bool w_is_said(const struct asked *a, uint32_t copies, uint32_t w)
 {
     char groups[CHANGE_NAMES_BYTES], choices[CHANGE_LIST_BYTES] = "majority";
@@ -124,7 +126,8 @@ static enum answer set_replicas(const struct asked *a)
     if (!w_is_said(a, q->count, q->w)) {
         return REFUSED;
     }
-    for (uint32_t i = 0; i < a->m->groups_count; i++) { /* A move may be called off. */
+    /* A move may have been canceled. */
+    for (uint32_t i = 0; i < a->m->groups_count; i++) {
         is_so = is_so && a->m->groups[i].replicas_count == q->count;
     }
     a->m->copies_min = 0;
@@ -233,7 +236,7 @@ static enum answer cancel(const struct asked *a)
                        rest);
 }
 
-/* ---- the request ---- */
+/* ---- dispatch ---- */
 
 static enum answer change_by_method(const struct asked *a)
 {
@@ -266,7 +269,7 @@ bool change_is_hopeless(struct node *n, struct request *req)
     return !change_has_majorities(&(struct asked){.n = n, .req = req}, 0);
 }
 
-/* The map goes into the log as the request's own memory. */
+/* Encodes the map into the request's arena. Returns false if out of memory. */
 static bool change_encode(struct request *req, const struct map *m, struct change *out)
 {
     struct kv_bytes copy;
@@ -283,7 +286,7 @@ static bool change_encode(struct request *req, const struct map *m, struct chang
     return ok;
 }
 
-/* What there is to do. False: the request was refused. */
+/* Computes the next map in *m. Returns false if the request was refused. */
 static bool change_make(struct node *n, struct request *req, struct map *m,
                         struct change *out)
 {

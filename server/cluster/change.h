@@ -1,68 +1,69 @@
-/* server/cluster/change.h - the next cluster map, as an operator wants it.
+/* server/cluster/change.h - turns an operator's request into the next cluster map.
  *
  *   cluster.replace ──► leader of `meta` ──change_request()──► MAP_SET in its log ──►
- *   applied: answered; each node adopts the map, and reconcile.h does the work
+ *   applied and answered; each node adopts the map, and reconcile.h moves the replicas
  *
- * Where nothing is to be done the answer comes at once: a request can be repeated.
+ * Requests are idempotent: one that changes nothing is answered immediately.
  *
- * Threads:  loop thread; the next map any.
- */
+ * Threads:  loop thread; any thread for the functions of change_map.c. */
 #ifndef KV_SERVER_CLUSTER_CHANGE_H
 #define KV_SERVER_CLUSTER_CHANGE_H
 
 #include "server/node.h"
 
-/* What a request makes of the map. */
+/* The effect of a request on the map. */
 struct change {
     uint64_t epoch_replaced;
-    struct rpc_change told;           /* What the asker hears when it is done. */
+    struct rpc_change told;           /* The response, once the change is applied. */
     struct kv_bytes map;              /* Encoded. */
-    char text[KV_ERROR_TEXT_MAX + 1]; /* Of told.told. */
-    char note[KV_ERROR_TEXT_MAX + 1]; /* Of told.note. */
+    char text[KV_ERROR_TEXT_MAX + 1]; /* Buffer of told.told. */
+    char note[KV_ERROR_TEXT_MAX + 1]; /* Buffer of told.note. */
 };
 
-/* Works out what a request of this kind changes. True: req->change is filled, and goes
- * into the log. False: the request was answered, or refused. */
+/* Validates a request that changes the map. Returns true if req->change is set and must
+ * be proposed, or false if the request has been completed, with or without an error. */
 KV_MUST_CHECK bool change_request(struct node *n, struct request *req);
 
-/* At any node, when no leader was found in time: true if `meta` has no majority as far
- * as it sees, and the request was answered so. */
+/* For any node that found no leader in time. If `meta` appears to have lost its quorum,
+ * completes the request with that error and returns true. */
 KV_MUST_CHECK bool change_is_hopeless(struct node *n, struct request *req);
 
-/* This node's map is that of the group `meta`, and not a newer one that it was told of.
- * Only then may its leader make the next one. */
+/* Returns true if this node's map is the one applied by its replica of `meta`, and not
+ * a newer one received from a peer. Only then may the leader derive the next map. */
 bool change_is_possible(const struct node *n);
 
-/* ---- the next map: pure (change_map.c) ----
- * Each changes *m as one word of kvctl wants it; change_finish() ends it. Those with a
- * number return how many replicas are made anew somewhere. */
+/* ---- pure edits of a map (change_map.c) ----
+ *
+ * Call change_finish() after the last edit. Functions that return a count return the
+ * number of replicas to be created. */
 
-/* The map at another level; `id` knows the incarnations of all nodes. */
+/* Sets the feature level. `id` supplies the incarnations of all nodes. */
 void change_level(struct map *m, uint32_t level, const struct store_identity *id);
-/* Node `node` is another disk from now on: its replicas get a new number; that of
- * `meta` is counted. */
+/* Gives `node` a new data directory, and its replicas a new replica id. The count
+ * includes the replica of `meta`. */
 uint32_t change_replace(struct map *m, uint32_t node, uint64_t incarnation);
-/* The id of `node` goes to another machine, at its address: as change_replace(), but
- * the disk is still to come, and its incarnation is the secret that it will say. */
+/* Like change_replace(), for a machine at a new address that has yet to join.
+ * node->incarnation holds the join secret. */
 uint32_t change_move(struct map *m, const struct map_node *node);
-/* Another node is to come: its incarnation is the secret that it will say. */
+/* Adds a node that has yet to join. node->incarnation holds the join secret. */
 void change_add(struct map *m, const struct map_node *node);
-/* It came, with this data folder: it gets its share. */
+/* Admits a joining node with this data directory and assigns replicas to it. */
 uint32_t change_admit(struct map *m, uint32_t node, uint64_t incarnation);
-/* The node is away, or here again; replicas are placed accordingly. */
+/* Marks the node as away or back, and places the replicas accordingly. */
 uint32_t change_state(struct map *m, uint32_t node, enum map_state state);
-/* These nodes give their replicas to others; once they have them they are forgotten.
- * down: see placement_change(). */
+/* Marks the nodes as leaving and reassigns their replicas; change_forget() deletes a
+ * node once they have moved. For `down`, see placement_change(). */
 uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
                        uint64_t down);
 void change_forget(struct map *m, uint32_t node);
-/* So many replicas of each group, with this W; down: placement_change(). An automatic
- * replication factor stays automatic. */
+/* Sets the replication factor and W. An automatic replication factor stays automatic.
+ * For `down`, see placement_change(). */
 uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down);
-/* The group keeps these voters, all of which are nodes'; those stay in the cluster. */
+/* Cancels a move: the group keeps `voters`, which must all belong to nodes of the map,
+ * and those nodes stay in the cluster. */
 void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count);
 
-/* The next epoch; what is wanted of a group since then is marked. */
+/* Increments the epoch and records it in each group whose desired replicas changed. */
 void change_finish(struct map *m, const struct map *before);
 
 #endif

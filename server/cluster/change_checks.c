@@ -1,5 +1,5 @@
-/* server/cluster/change_checks.c - what an operator is told, from the news of all
- * groups. */
+/* server/cluster/change_checks.c - quorum checks, cost estimates and messages for map
+ * changes, based on the status broadcasts. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -95,7 +95,8 @@ static bool bit_get(const uint64_t *bits, group_id id)
     return (bits[id / 64] >> (id % 64) & 1) != 0;
 }
 
-/* "meta and groups 1 to 8", "group 3", "groups 1 2 5". Returns how many they are. */
+/* Formats a set as "meta and groups 1 to 8", "group 3" or "groups 1 2 5". Returns its
+ * size. */
 static uint32_t groups_name(const uint64_t *groups, char *out)
 {
     char list[CHANGE_LIST_BYTES] = "";
@@ -124,8 +125,8 @@ static uint32_t groups_name(const uint64_t *groups, char *out)
     return count + has_meta;
 }
 
-/* The i-th group, `meta` first. Where no leader has told anything, the map has to
- * do. */
+/* Gets the status of the i-th group, `meta` first. If its voters are unknown, assumes
+ * those of the map. */
 static void group_at(const struct node *n, uint32_t i, struct peer_status_group *out)
 {
     const struct map_group *g = i == 0 ? NULL : &n->map.groups[i - 1];
@@ -145,10 +146,10 @@ static bool votes(const struct node *n, const struct peer_status_group *g,
                             node_replica_on(n, NODE_META_GROUP, node));
 }
 
-/* ---- majorities ---- */
+/* ---- quorums ---- */
 
-/* without 0: a node counts until it has been silent for a while, as links come and
- * go. */
+/* If `without` is 0, a node counts as available until it has been silent for a while,
+ * so that a brief loss of its link is ignored. */
 static bool is_there(const struct node *n, uint32_t node, uint32_t without)
 {
     return node != 0 && node != without &&
@@ -167,15 +168,16 @@ static uint32_t voters_there(const struct node *n, const struct peer_status_grou
     return there;
 }
 
-/* Says who is missing in the first of these groups. */
+/* Rejects the request, naming the unavailable voters of `g`, the first of `groups`. */
 static void refuse_short(const struct asked *a, const uint64_t *groups,
                          const struct peer_status_group *g, uint32_t without)
 {
     const struct node *n = a->n;
     char names[CHANGE_NAMES_BYTES], down[CHANGE_LIST_BYTES] = "", late[32] = "";
     uint32_t count = groups_name(groups, names), down_count = 0;
+    /* KV_ENOLEADER makes the client try another node, which may reach more voters. */
     int code =
-        without == 0 ? KV_ENOLEADER : KV_EBADREQUEST; /* Another node may see more. */
+        without == 0 ? KV_ENOLEADER : KV_EBADREQUEST;
     struct desired_config wish;
 
     (void)desired_config_of(&n->map, g->group, g->voters, g->voters_count, &wish);

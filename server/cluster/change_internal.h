@@ -1,46 +1,41 @@
-/* server/cluster/change_internal.h - what the files of change.h share. Private to them.
+/* server/cluster/change_internal.h - declarations shared by the implementation of
+ * change.h.
  *
- *   change.c        the request; what holds for the whole cluster
- *   change_node.c   nodes are replaced, added, removed
- *   change_note.c   notes of backups; the cluster is closed for a restore
- *   change_checks.c  which groups something is true of; what a change takes
- *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_CHANGE_INTERNAL_H
 #define KV_SERVER_CLUSTER_CHANGE_INTERNAL_H
 
 #include "server/cluster/change.h"
 
 enum answer {
-    REFUSED, /* The request was answered. */
-    NOTHING, /* It is so already. */
+    REFUSED, /* The request was completed with an error. */
+    NOTHING, /* The map is already as requested. */
     CHANGED,
 };
 
 enum {
     CHANGE_LIST_BYTES = 64,
-    CHANGE_NAMES_BYTES = CHANGE_LIST_BYTES + 16, /* Of groups. */
-    /* What a guess of the time goes by: an idle copy in tests/bench/README.md. */
+    CHANGE_NAMES_BYTES = CHANGE_LIST_BYTES + 16, /* For a list of groups. */
+    /* Copy rate for time estimates, as measured on an idle cluster. */
     CHANGE_BYTES_PER_MS = 35 * 1000,
 };
 
-/* A request while it is worked out. */
+/* A request that is being validated. */
 struct asked {
     struct node *n;
     struct request *req;
-    struct map *m; /* The next map; at first the node's. */
+    struct map *m; /* The next map; initially a copy of the node's. */
     struct change *out;
 };
 
-/* What going from the node's map to the next one takes. */
+/* The work needed to get from the node's map to the next one. */
 struct cost {
-    uint32_t replicas; /* That are made anew, */
-    uint32_t total;    /* of so many. */
+    uint32_t replicas; /* To be created. */
+    uint32_t total;    /* Replicas in the current map. */
     uint64_t bytes;
-    uint32_t leaders; /* That have to hand over. */
+    uint32_t leaders; /* Leadership transfers. */
     uint32_t nodes_count;
-    char nodes[CHANGE_LIST_BYTES]; /* That get replicas. */
+    char nodes[CHANGE_LIST_BYTES]; /* Nodes that receive replicas. */
 };
 
 /* ---- change_node.c ---- */
@@ -56,33 +51,36 @@ enum answer change_ask_closed(const struct asked *a);
 
 /* ---- change_checks.c ---- */
 
-/* Refuses the request; says what was done. */
+/* change_refuse() completes the request with KV_EBADREQUEST and returns REFUSED.
+ * change_describe() sets the message for the operator and returns `answer`. */
 enum answer change_refuse(const struct asked *a, const char *format, ...)
     KV_PRINTF(2, 3);
 enum answer change_tell(const struct asked *a, enum answer answer, const char *format,
                         ...) KV_PRINTF(3, 4);
 
-/* Appends to a text of CHANGE_LIST_BYTES; one that is full ends with "...". */
+/* Appends to a list of CHANGE_LIST_BYTES bytes. A full list ends with "...". */
 void change_list_add(char *list, const char *between, uint32_t number);
 
-/* False: the cluster's level is too low, and the request was refused. */
+/* Refuses the request and returns false if the cluster's feature level is below
+ * `level`. */
 bool change_has_level(const struct asked *a, uint32_t level, const char *what);
-/* Nodes that may hold voters. */
+/* Counts the nodes that may hold voters. */
 uint32_t change_holders(const struct map *m);
 bool change_is_here(const struct node *n, uint32_t node);
 /* The nodes of the next map that are down, as the bit set of placement_change(). */
 uint64_t change_down(const struct asked *a);
 
-/* False: without this node's disk, or with 0 as things are, a group has no majority;
- * the request was refused. */
+/* Refuses the request and returns false if a group that has node `without` as a voter
+ * would lack a majority without it. If `without` is 0, does so only if `meta` lacks one
+ * now. */
 bool change_has_majorities(const struct asked *a, uint32_t without);
-/* Names the groups with a W set by hand: "groups 1 to 8". node, if not 0: only those
- * whose writes need this one. Returns W of the first and its voters; 0: there is
- * none. */
+/* Finds the groups whose W exceeds the majority; if `node` is not 0, only those whose
+ * writes need that node. Names them in `out_names`, as in "groups 1 to 8". Returns the
+ * first group's W and number of voters, or 0 if there is no such group. */
 uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_voters,
                           char *out_names);
 
-/* Also notes the bytes in the answer. */
+/* Also stores the replica count and the bytes in the response. */
 struct cost change_cost(const struct asked *a);
 
 #endif

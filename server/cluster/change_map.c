@@ -1,4 +1,4 @@
-/* server/cluster/change_map.c - the next cluster map: pure. */
+/* server/cluster/change_map.c - pure edits of a cluster map. */
 #include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/cluster/placement.h"
@@ -10,10 +10,10 @@ static uint64_t incarnation_of(const struct store_identity *id, uint32_t node)
             return id->peers[i].incarnation;
         }
     }
-    return id->incarnation; /* It names all others. */
+    return id->incarnation; /* The peers include every node but this one. */
 }
 
-/* Until now a replica had the number of its node. */
+/* Below LEVEL_MEMBERS, the id of a replica is the id of its node. */
 static void number_replicas(struct map *m, const struct store_identity *id)
 {
     for (uint32_t i = 0; i < m->nodes_count; i++) {
@@ -56,8 +56,8 @@ static struct map_node *node_in(struct map *m, uint32_t node)
     return &m->nodes[i];
 }
 
-/* A number that no replica had. That of the node's id is a founder's
- * (bootstrap_join()). */
+/* Returns an unused replica id. Skips the node's own id, which marks an initial node
+ * (see bootstrap_join()). */
 static raft_id number_next(struct map *m, uint32_t node)
 {
     m->next += m->next == node;
@@ -129,7 +129,7 @@ uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
         /* A node's entry in the set of lost replicas stays until all groups follow. */
         if (node_in(m, nodes[i])->state == MAP_JOINING &&
             node_in(m, nodes[i])->gone == 0 && !map_node_has_replicas(m, nodes[i])) {
-            /* The nodes after it move up by one place, and so must their bits. */
+            /* The nodes after it shift down by one index, and so must their bits. */
             uint64_t before = ((uint64_t)1 << (node_in(m, nodes[i]) - m->nodes)) - 1;
 
             down = (down & before) | (down >> 1 & ~before);
@@ -163,7 +163,7 @@ void change_forget(struct map *m, uint32_t node)
     struct map_node *mn = node_in(m, node);
     size_t behind;
 
-    if (map_node_has_replicas(m, node)) { /* It was to move, and never came. */
+    if (map_node_has_replicas(m, node)) { /* Its replacement never joined. */
         (void)placement_change(m, 0);
     }
     behind = (size_t)(&m->nodes[--m->nodes_count] - mn);

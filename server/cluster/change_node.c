@@ -1,4 +1,5 @@
-/* server/cluster/change_node.c - nodes are replaced, added and removed, or why not. */
+/* server/cluster/change_node.c - validates requests to replace, add and remove
+ * nodes. */
 #include <stdio.h>
 
 #include "common/util/address.h"
@@ -18,7 +19,8 @@ static enum answer refuse_stranger(const struct asked *a, uint32_t node)
     return change_refuse(a, "node %u does not exist; see: kvctl status", node);
 }
 
-/* May the node's disk be done without? False: the request was refused. */
+/* Checks that all groups can commit without the node's disk. Returns false if the
+ * request was refused. */
 static bool can_go_on(const struct asked *a, uint32_t node)
 {
     char groups[CHANGE_NAMES_BYTES];
@@ -89,7 +91,7 @@ static bool lost_replica_add(const struct asked *a, const struct map_node *old)
     return true;
 }
 
-/* Where a node that is to come will be, and its secret. False: the request was
+/* Parses the address and join secret of a new node. Returns false if the request was
  * refused. */
 static bool newcomer_take(const struct asked *a, struct map_node *out)
 {
@@ -126,7 +128,7 @@ static bool has_port(const struct map_node *m, uint16_t port)
     return port == m->client_port || port == m->peer_port || port == m->http_port;
 }
 
-/* The node of the map that has a port which this one needs; NULL: none. */
+/* Returns the node of the map that already uses one of `node`'s ports, or NULL. */
 static const struct map_node *node_there(const struct map *map,
                                          const struct map_node *node)
 {
@@ -140,8 +142,8 @@ static const struct map_node *node_there(const struct map *map,
     return NULL;
 }
 
-/* Was this asked for before: is the node at that very address expected, or has it
- * come? */
+/* Returns true if the request is a repetition: the node at this address is expected to
+ * join, or has joined and is up. */
 static bool is_there(const struct asked *a, const struct map_node *there,
                      const struct map_node *node)
 {
@@ -151,7 +153,8 @@ static bool is_there(const struct asked *a, const struct map_node *there,
             (there->state == MAP_HERE && change_is_here(a->n, there->id)));
 }
 
-/* What --join begins with; of a node that has come its number alone. */
+/* Responds with NODE.SECRET, the start of --join, or with only NODE if it has
+ * joined. */
 static enum answer tell_secret(const struct asked *a, enum answer answer,
                                const struct map_node *node)
 {
@@ -191,13 +194,12 @@ static bool old_disk_give_up(const struct asked *a, const struct map_node *old)
            (!a->req->rpc.options.disk_is_gone || lost_replica_add(a, old));
 }
 
-/* A node has another number in the next map. Returns the bytes that are copied to
- * it. */
+/* Computes the cost of a replacement. Returns the bytes to be copied. */
 static uint64_t replaced(const struct asked *a)
 {
     uint64_t bytes = change_cost(a).bytes;
 
-    a->out->told.replicas++; /* That of `meta`. */
+    a->out->told.replicas++; /* The replica of `meta`. */
     return bytes;
 }
 
@@ -385,7 +387,8 @@ enum answer change_ask_add(const struct asked *a)
 
 /* ---- cluster.remove ---- */
 
-/* The node and option `others`, each once, ascending. 0: the request was refused. */
+/* Collects the node and those in option `others`, sorted and without duplicates.
+ * Returns their count, or 0 if the request was refused. */
 static uint32_t leavers_take(const struct asked *a, uint32_t *out)
 {
     struct kv_bytes rest = a->req->rpc.options.others;
@@ -493,7 +496,7 @@ enum answer change_ask_remove(const struct asked *a)
 
         change_list_add(list, " ", nodes[i]);
         if (node == NULL) {
-            continue; /* It was removed. */
+            continue; /* Already removed. */
         }
         nodes[left++] = nodes[i];
         /* The disk of a leaving node can be lost before its replicas have moved. */
@@ -503,7 +506,7 @@ enum answer change_ask_remove(const struct asked *a)
         here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
     }
     (void)snprintf(who, sizeof who, "node%s %s", count == 1 ? "" : "s", list);
-    if (staying == 0) { /* Again: it goes on. */
+    if (staying == 0) { /* A repeated request. */
         return count == 0
                    ? REFUSED
                    : change_tell(a, NOTHING, "%s: %s", who,
@@ -532,8 +535,9 @@ enum answer change_ask_remove(const struct asked *a)
         if (!lost_replica_add(a, map_node_find(&a->n->map, nodes[i]))) {
             return REFUSED;
         }
+        /* Reject the old disk if it ever returns. */
         (void)change_replace(a->m, nodes[i],
-                             RESCUE_NO_DIR); /* It must not come back. */
+                             RESCUE_NO_DIR);
     }
     /* Where groups shrink, they drop the replicas of nodes that are down first. */
     (void)change_remove(a->m, nodes, left,

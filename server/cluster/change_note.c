@@ -1,8 +1,8 @@
-/* server/cluster/change_note.c - when the last backup was, and that a restore runs.
+/* server/cluster/change_note.c - records the times of backups, and closes the cluster
+ * for a restore.
  *
- * Both stand in the map, which each node has and keeps: so any node tells the age of a
- * backup, and refuses requests while the cluster is closed, without asking anybody.
- */
+ * Both are stored in the map, so every node can report the age of the last backup, and
+ * reject requests during a restore, without contacting another node. */
 #include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/cluster/change_internal.h"
@@ -10,8 +10,9 @@
 #include "server/request/request.h"
 
 enum {
+    /* A time in the future would hide that backups have stopped. */
     NOTE_AHEAD_MS_MAX =
-        3600 * 1000, /* A note from the future would hide old backups. */
+        3600 * 1000,
 };
 
 enum answer change_ask_note(const struct asked *a)

@@ -1,4 +1,5 @@
-/* server/cluster/cluster_map.c - the first map, and maps that follow. */
+/* server/cluster/cluster_map.c - creates the first cluster map, and adopts and stores
+ * later ones. */
 #include "server/cluster/cluster_map.h"
 
 #include <stdio.h>
@@ -21,23 +22,23 @@
 
 enum {
     CLUSTER_MAP_PROPOSE_MS = 500,     /* Between proposals of the first map. */
-    CLUSTER_MAP_ZONES_MS = 15 * 1000, /* The leader waits so long for all zones. */
-    CLUSTER_MAP_NOTE_MS = 2000,       /* Between tries to note a map on a full disk. */
+    CLUSTER_MAP_ZONES_MS = 15 * 1000, /* Longest wait for the zones of all nodes. */
+    CLUSTER_MAP_NOTE_MS = 2000,       /* Retry delay when the disk is full. */
 };
 
 struct cluster_map {
-    struct buf applied; /* Encoded maps not yet adopted: of this node's groups, */
-    struct buf told;    /* and of another node. Empty: none. */
+    struct buf applied; /* Pending map from a local group, or empty. */
+    struct buf told;    /* Pending map from another node, or empty. */
     uint64_t applied_epoch;
-    uint64_t propose_ms; /* Not before. */
+    uint64_t propose_ms; /* Earliest time of the next proposal. */
     uint64_t begin_ms;   /* When this node opened the meta group. */
     bool is_note_due;
-    uint64_t note_ms; /* Not before. */
-    struct buf note;  /* On its way to the disk; empty: none is. */
+    uint64_t note_ms; /* Earliest time of the next write. */
+    struct buf note;  /* Being written, unless empty. */
     struct disk_job job;
 };
 
-/* ---- the map before there is one ---- */
+/* ---- the provisional map ---- */
 
 static void map_of_config(const struct node *n, uint64_t cluster, struct map *out)
 {
@@ -47,7 +48,7 @@ static void map_of_config(const struct node *n, uint64_t cluster, struct map *ou
     out->vnodes = n->config.vnodes;
     out->nodes_count = n->config.nodes_count;
     for (i = 0; i < n->config.nodes_count; i++) {
-        const struct node_address *a = &n->nodes[i]; /* The same nodes, so far. */
+        const struct node_address *a = &n->nodes[i]; /* Still in the same order. */
         const struct peer_hello *hello = peers_hello_get(n, a->id);
         struct map_node *node = &out->nodes[i];
 
@@ -73,7 +74,7 @@ _Static_assert(sizeof(((struct map_node *)0)->zone) ==
                    sizeof(((struct node_config *)0)->zone),
                "zone buffers have the same size");
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 int cluster_map_new(struct node *n, uint64_t cluster, struct cluster_map **out)
 {
@@ -100,7 +101,7 @@ void cluster_map_free(struct cluster_map *m)
     }
 }
 
-/* ---- the note of a node without a place in `meta`, or of a closed cluster ---- */
+/* ---- the note, stored outside `meta` and during a restore ---- */
 
 static void note_failed(struct node *n)
 {
@@ -143,9 +144,9 @@ static void note_write(struct node *n)
     disk_submit(n->disk, &m->job);
 }
 
-/* ---- maps that were applied ---- */
+/* ---- adopting a map ---- */
 
-/* Only the node itself knows it: until it said HELLO, what the map says. */
+/* A node reports its HTTP port in HELLO; until then the map's value is used. */
 static uint16_t http_port_of(const struct node *n, const struct node_address *a,
                              const struct map_node *m)
 {
@@ -157,7 +158,7 @@ static uint16_t http_port_of(const struct node *n, const struct node_address *a,
                                  : m->http_port;
 }
 
-/* A node may have moved since the map was made: clients are told where we reach it. */
+/* A node may have moved since the map was made, so clients get its current address. */
 static void address_renew(const struct node *n, struct map_node *m)
 {
     const struct node_address *a = node_address_find(n, m->id);
@@ -170,7 +171,7 @@ static void address_renew(const struct node *n, struct map_node *m)
     }
 }
 
-/* Makes the map from its encoding the current one; an older epoch is passed over. */
+/* Decodes a map and makes it the current one, unless its epoch is not newer. */
 static int map_adopt(struct node *n, struct kv_bytes encoded)
 {
     struct map *fresh = kv_mem_zalloc(sizeof(*fresh));
@@ -186,14 +187,14 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
     arena_close(&scratch);
     if (rc == 0 && (fresh->epoch >= bootstrap_epoch(n) || KV_BUG(n->config, K96)) &&
         (!n->map_known || fresh->epoch > n->map.epoch)) {
-        /* What a group has to do may wait for a level. */
+        /* A group may have work that waits for a feature level. */
         for (group_id id = 0; fresh->level != n->map.level && id < n->groups_end;
              id++) {
             if (n->groups[id] != NULL) {
                 node_group_touch(n, id);
             }
         }
-        /* A node that starts during a restore knows of it before `meta` has a
+        /* A node that restarts during a restore must know of it before `meta` has a
          * leader. */
         is_noted = fresh->closed != 0 || n->map.closed != 0;
         n->map = *fresh;
@@ -217,7 +218,7 @@ void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch
     struct buf *b = &m->applied;
 
     if (epoch <= m->applied_epoch) {
-        return; /* A group that lags, or goes through its log again. */
+        return; /* The group lags, or is replaying its log. */
     }
     m->applied_epoch = epoch;
     buf_reset(b);
@@ -234,7 +235,7 @@ void cluster_map_told(struct node *n, struct kv_bytes encoded)
     buf_reset(b);
     buf_append_bytes(b, encoded);
     if (b->error != 0) {
-        buf_close(b); /* It comes again. */
+        buf_close(b); /* The peer will send it again. */
     }
 }
 
@@ -254,7 +255,8 @@ uint64_t cluster_map_epoch(const struct node *n)
                : 0;
 }
 
-/* Was this node removed, or its data folder replaced while it was away? */
+/* Halts the node and returns true if it was removed or its data directory was
+ * replaced. */
 static bool is_replaced(struct node *n)
 {
     const struct map_node *self = map_node_find(&n->map, n->config.id);
@@ -313,7 +315,7 @@ bool cluster_map_flush(struct node *n)
     return true;
 }
 
-/* The map in meta's checkpointed state, if any. */
+/* Adopts the map in the checkpointed state of `meta`, if any. */
 static int map_load(struct node *n)
 {
     struct arena arena;
@@ -329,7 +331,7 @@ static int map_load(struct node *n)
     } else if (rc == KV_EDAMAGED) {
         struct store_damage damage = {.group = NODE_META_GROUP, .in_state = true};
 
-        /* The snapshot that takes its place brings a map (group/group_snapshot.c). */
+        /* The snapshot that repairs the state also delivers a map. */
         group_on_damage(n->groups[NODE_META_GROUP], &damage);
         rc = 0;
     } else if (rc == KV_ENOTFOUND) {
@@ -339,7 +341,7 @@ static int map_load(struct node *n)
     return rc;
 }
 
-/* The map in the note, if any: it may be newer than that of `meta`. */
+/* Adopts the map in the note, if any. It may be newer than that of `meta`. */
 static int note_load(struct node *n)
 {
     struct kv_bytes noted;
@@ -398,7 +400,8 @@ uint32_t cluster_map_level_max(const struct node *n)
     return level;
 }
 
-/* Zones count for the placement: every node has said its own, or patience ended. */
+/* Placement depends on zones, so wait a limited time for every node to report its
+ * own. */
 static bool zones_known(const struct node *n)
 {
     uint32_t i;
@@ -416,10 +419,10 @@ static bool zones_known(const struct node *n)
     return true;
 }
 
-/* Without --replicas the founding id does not depend on the default replication factor,
+/* Without --replicas the initial id does not depend on the default replication factor,
  * so nodes of all releases recognize each other. The factor is chosen here instead, and
- * the log of `meta` accepts only one first map. If any founder is an older release or
- * has --replicas, the factor is the one that is hashed into the founding id. */
+ * the log of `meta` accepts only one first map. If any initial node is an older release
+ * or has --replicas, the factor is the one that is hashed into the initial id. */
 static bool is_factor_automatic(const struct node *n)
 {
     return n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
@@ -435,7 +438,8 @@ static uint32_t first_copies(const struct node *n)
 static int map_first(const struct node *n, struct buf *b)
 {
     struct map *m = kv_mem_zalloc(sizeof(*m));
-    /* So many nodes are no cluster of a lower level, whoever is down right now. */
+    /* This many nodes require LEVEL_NODES, even if some are down and their level is
+     * unknown. */
     uint32_t least =
         n->config.nodes_count > RAFT_REPLICAS_MAX ? LEVEL_NODES : LEVEL_FIRST;
     const char *why = "";

@@ -1,45 +1,48 @@
-/* server/cluster/cluster_map.h - this node's cluster map, kept in the group `meta`.
+/* server/cluster/cluster_map.h - this node's copy of the cluster map, which the group
+ * `meta` replicates.
  *
- *   the meta group is opened ──► its leader proposes the first map ──► applied ──►
- *   adopted at the turn's end ──► each node opens the groups that the map puts on it
+ *   `meta` opens ──► its leader proposes the first map ──► applied ──► adopted at the
+ *   end of the event loop iteration ──► each node opens the groups assigned to it
  *
- * Only 15 nodes have a place in `meta`. The others are sent each map (peers_hello.c),
- * and keep it as a note for their next start.
+ * At most 15 nodes have a replica of `meta`. The others receive each map from a peer
+ * (server/peer/peers_hello.c) and store it as a note for their next start.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_CLUSTER_MAP_H
 #define KV_SERVER_CLUSTER_CLUSTER_MAP_H
 
 #include "server/node.h"
 
-/* The note that holds a map; a rescue writes it, too. */
+/* Name of the note that holds a map. A rescue also writes it. */
 #define CLUSTER_MAP_NOTE "map"
 
-/* Also makes node.map, without groups, from the configuration. 0 or KV_ENOMEM. */
+/* Also initializes node.map, without groups, from the configuration. Returns 0 or
+ * KV_ENOMEM. */
 KV_MUST_CHECK int cluster_map_new(struct node *n, uint64_t cluster,
                                   struct cluster_map **out);
 void cluster_map_free(struct cluster_map *m);
 
-/* The cluster is formed: opens this node's replica of `meta` and, if a map is stored,
- * all its groups. 0 or errors of group_open, map_decode. */
+/* Opens this node's replica of `meta` and, if a map is stored, all its groups. Requires
+ * a cluster id. Returns 0 or an error of group_open() or map_decode(). */
 KV_MUST_CHECK int cluster_map_start(struct node *n);
 
-/* A group applied a map, or has one in its state: kept if it is newer, and adopted by
- * cluster_map_flush(). */
+/* Reports a map that a group has applied or found in its state. If it is newer, it is
+ * copied for cluster_map_flush(). */
 void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch);
-/* Another node has a newer map, encoded: the same. Only for a formed node. */
+/* Copies a newer map from another node for cluster_map_flush(). Requires a cluster
+ * id. */
 void cluster_map_told(struct node *n, struct kv_bytes encoded);
-/* Epoch of the map that other nodes need to know of; 0: level 1. */
+/* Returns the epoch to announce to peers: 0 without a map or at feature level 1. */
 uint64_t cluster_map_epoch(const struct node *n);
-/* The highest feature level that all nodes speak; 0: one is down. */
+/* Returns the highest feature level that all nodes support, or 0 if one is down. */
 uint32_t cluster_map_level_max(const struct node *n);
-/* A node said where it is now: clients are told so. */
+/* Updates the address that clients are given for `node` after its HELLO. */
 void cluster_map_met(struct node *n, uint32_t node);
-/* Turn end: adopts a map. True when there was one. */
+/* Adopts a pending map at the end of an event loop iteration. Returns true if there was
+ * one. */
 bool cluster_map_flush(struct node *n);
-/* The leader of the meta group proposes the first map; a node without a place there
- * notes the newest. */
+/* Proposes the first map if this node leads `meta`, and stores the note when it is
+ * due. */
 void cluster_map_tick(struct node *n);
 uint64_t cluster_map_deadline_ms(const struct node *n);
 

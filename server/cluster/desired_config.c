@@ -1,4 +1,4 @@
-/* server/cluster/desired_config.c - the map, read for one group. */
+/* server/cluster/desired_config.c - the desired Raft configuration of one group. */
 #include "server/cluster/desired_config.h"
 
 #include "server/cluster/rescue.h"
@@ -25,7 +25,7 @@ void members_list_add(raft_id *ids, uint32_t *count, raft_id id)
     ++*count;
 }
 
-/* Of a node whose folder was lost in a rescue nobody waits for a replica. */
+/* A node whose data directory is recorded as lost gets no replicas. */
 static bool has_dir(const struct map_node *node)
 {
     return node == NULL || node->incarnation != RESCUE_NO_DIR;
@@ -36,8 +36,9 @@ static bool is_in(const struct desired_config *wish, const struct map_node *node
     return members_list_has(wish->voters, wish->voters_count, node->meta);
 }
 
-/* The first five nodes vote in the group `meta`, others learn. One that is away keeps
- * its vote unless another takes it: no quorum shrinks by itself. */
+/* The first five nodes vote in `meta`, and further nodes are learners. A node that is
+ * away keeps its vote unless another node takes it, so that the voters never shrink
+ * automatically. */
 static void wish_of_meta(const struct map *map, const raft_id *voters,
                          uint32_t voters_count, struct desired_config *out)
 {

@@ -1,4 +1,5 @@
-/* server/cluster/hash_check.c - hashes of states, compared at equal indexes. */
+/* server/cluster/hash_check.c - exchanges state hashes and compares them at equal log
+ * indexes. */
 #include "server/cluster/hash_check.h"
 
 #include "common/base/step_size.h"
@@ -8,10 +9,10 @@
 #include "server/node_parts.h"
 
 enum {
-    AGREE_TELL_MS = 10 * 1000, /* A note is told for so long. */
+    AGREE_TELL_MS = 10 * 1000, /* How long a sample keeps being sent. */
 };
 
-/* ---- the decision ---- */
+/* ---- decision ---- */
 
 static uint32_t votes_for(const uint64_t *hashes, uint32_t count, uint64_t hash)
 {
@@ -40,7 +41,7 @@ enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count)
     return verdict;
 }
 
-/* ---- the node's part ---- */
+/* ---- node integration ---- */
 
 struct agree_note {
     raft_index index; /* 0: none. */
@@ -48,14 +49,15 @@ struct agree_note {
 };
 
 struct agree_group {
+    /* By node position, newest first. */
     struct agree_note notes[KV_NODES_MAX]
-                           [HASH_CHECK_KEPT]; /* By position, newest first. */
-    uint64_t noted_ms;                        /* Our newest one. */
+                           [HASH_CHECK_KEPT];
+    uint64_t noted_ms;                        /* Time of our newest sample. */
     bool is_disputed;
 };
 
 struct hash_check {
-    struct agree_group *groups[KV_GROUPS_MAX]; /* NULL: nothing was noted yet. */
+    struct agree_group *groups[KV_GROUPS_MAX]; /* NULL until the first sample. */
 };
 
 int hash_check_new(struct hash_check **out)
@@ -113,7 +115,7 @@ static uint64_t hash_at(const struct agree_group *a, uint32_t position,
     return 0;
 }
 
-/* Compares what is known at an index. */
+/* Compares the samples at `index` and acts on the result. */
 static void look(struct node *n, struct group *g, raft_index index)
 {
     group_id id = group_id_get(g);
@@ -149,7 +151,7 @@ static void look(struct node *n, struct group *g, raft_index index)
     a->is_disputed = verdict == HASH_CHECK_DIFFER;
 }
 
-/* False: no memory; the next note may have it. */
+/* Stores a sample. Returns false if it is a duplicate or memory is exhausted. */
 static bool note(struct node *n, uint32_t position, group_id group,
                  struct agree_note fresh)
 {
@@ -162,7 +164,7 @@ static bool note(struct node *n, uint32_t position, group_id group,
     }
     notes = (*a)->notes[position];
     if (notes[0].index == fresh.index && notes[0].hash == fresh.hash) {
-        return false; /* Told again. */
+        return false;
     }
     memmove(&notes[1], &notes[0], (HASH_CHECK_KEPT - 1) * sizeof notes[0]);
     notes[0] = fresh;

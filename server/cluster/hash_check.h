@@ -1,54 +1,53 @@
-/* server/cluster/hash_check.h - do the replicas of a group hold the same?
+/* server/cluster/hash_check.h - detects replicas whose states have diverged.
  *
- * They do if each applies the same entries with the same outcome. A bug, or memory that
- * flips a bit, can break that without a word. So each replica notes the hash over all
- * changes of its state behind every 4,096th entry, and tells the others:
+ * A bug or a flipped bit in memory can silently make a replica apply an entry
+ * differently. After every 4,096th entry, each replica therefore samples the running
+ * hash of its state changes and sends it to the other nodes:
  *
- *   one differs from two that agree ──► it takes a snapshot, as after a damaged row
- *   two differ, and nobody else knows ──► an error in the log, and a gauge, until they
- *   agree again
+ *   differs from a larger set that agrees ──► repair with a snapshot, as after damage
+ *   differs, and no set is larger ──► log an error and raise a gauge until they agree
  *
- * Threads:  loop thread; hash_check_judge() any.
- */
+ * Threads:  loop thread; any thread for hash_check_judge(). */
 #ifndef KV_SERVER_CLUSTER_HASH_CHECK_H
 #define KV_SERVER_CLUSTER_HASH_CHECK_H
 
 #include "server/node.h"
 
 enum {
-    HASH_CHECK_EVERY = 4096, /* Entries between two notes; the same on all nodes. */
-    HASH_CHECK_KEPT = 8,     /* Notes of each replica: a slow one is that far behind. */
+    HASH_CHECK_EVERY = 4096, /* Entries between samples; equal on all nodes. */
+    HASH_CHECK_KEPT = 8,     /* Samples kept per replica, to allow for lag. */
 };
 
-/* ---- the decision ---- */
+/* ---- decision ---- */
 
 enum hash_check_verdict {
-    HASH_CHECK_SAME,    /* As far as is known. */
-    HASH_CHECK_DIFFER,  /* Some do, and it is not clear who is right. */
-    HASH_CHECK_MISTAKE, /* Ours differs from what more of the others hold. */
+    HASH_CHECK_SAME,    /* No known hash differs from ours. */
+    HASH_CHECK_DIFFER,  /* Some differ, but ours is not outvoted. */
+    HASH_CHECK_MISTAKE, /* More replicas agree on another hash than on ours. */
 };
 
-/* What the replicas hold behind one index; hashes[0] is ours, 0: not known. */
+/* Compares the replicas' hashes at one index. hashes[0] is ours; 0 means unknown. */
 enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count);
 
-/* ---- the node's part ---- */
+/* ---- node integration ---- */
 
 KV_MUST_CHECK int hash_check_new(struct hash_check **out);
 void hash_check_free(struct hash_check *a);
 
-/* A replica of this node has applied the entry at `index`. */
+/* Reports that a local replica has applied the entry at `index`. */
 void hash_check_applied(struct node *n, struct group *g, raft_index index);
-/* Its state was replaced: what was noted of the old one is void. */
+/* Discards the local replica's samples after its state was replaced. */
 void hash_check_forget(struct node *n, group_id group);
-/* Another node has this place from now on (nodes.h). */
+/* Discards the samples of a position (nodes.h) that is assigned to a new node. */
 void hash_check_node_new(struct node *n, uint32_t position);
-/* What other nodes noted: a frame HASHES. 0; KV_EPROTO and others: close the link. */
+/* Processes a HASHES frame. Returns 0, or an error after which the link must be
+ * closed. */
 struct peer;
 KV_MUST_CHECK int hash_check_take(struct node *n, struct peer *p, struct kv_bytes body);
-/* Appends what this node noted lately to p->out. */
+/* Appends this node's recent samples to p->out. */
 void hash_check_frame(struct node *n, struct peer *p);
 
-/* Groups whose replicas differ, without a majority that says which one is right. */
+/* Counts the groups whose last comparison resulted in HASH_CHECK_DIFFER. */
 uint32_t hash_check_disputed(const struct node *n);
 
 #endif

@@ -1,4 +1,4 @@
-/* server/cluster/heal.c - who is missed, and by enough others. */
+/* server/cluster/heal.c - the conditions for healing. */
 #include "server/cluster/heal.h"
 
 #include "server/cluster/status_broadcast.h"
@@ -22,7 +22,7 @@ bool heal_is_possible(const struct map *map, uint32_t node)
             has_neighbour = has_neighbour || strcmp(m->zone, self->zone) == 0;
         }
     }
-    /* Of fewer than three replicas each is needed for a majority. */
+    /* With fewer than three replicas, a majority needs all of them. */
     return map->copies >= 3 && others >= map->copies &&
            (has_neighbour || self->zone[0] == '\0');
 }
@@ -47,7 +47,7 @@ uint32_t heal_missed(const struct node *n)
     return missed;
 }
 
-/* Would a group's writes, and so the change itself, wait for the node? */
+/* Returns true if a group may need the node to commit, and so to change its voters. */
 static bool is_needed(const struct node *n, uint32_t node)
 {
     bool needed = false;

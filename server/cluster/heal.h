@@ -1,32 +1,33 @@
-/* server/cluster/heal.h - a node that stays silent has its replicas made elsewhere.
+/* server/cluster/heal.h - decides when to rebuild the replicas of an unreachable node
+ * elsewhere.
  *
- *   here ──most voters of `meta` have missed it for map.heal_ms──► away ──heard──► here
+ *   here ──unreachable for map.heal_ms from a majority of `meta`──► away ──back──► here
  *
- * Time only decides when to ask: the answer is a map like any other, and reconcile.h
- * takes no majority away for it. A node is never just dropped, so no quorum shrinks by
- * itself. Where two nodes are silent, or all of a zone, it is probably the network, and
- * copying would only add to the trouble.
+ * The timeout only triggers an ordinary map change, which reconcile.h applies without
+ * losing a majority. Replicas are replaced, never just dropped, so no quorum shrinks
+ * automatically. If two nodes or a whole zone are unreachable, the network is the
+ * likely cause and copying would add load, so nothing is done.
  *
- * Threads:  loop thread; heal_is_possible() any.
- */
+ * Threads:  loop thread; any thread for heal_is_possible(). */
 #ifndef KV_SERVER_CLUSTER_HEAL_H
 #define KV_SERVER_CLUSTER_HEAL_H
 
 #include "server/node.h"
 
 enum {
-    HEAL_BACK_MS = 2000, /* A node that is linked for so long is back. */
+    HEAL_BACK_MS = 2000, /* A node is back after being connected this long. */
 };
 
-/* Can others take all that the node holds, as safely as it did? Pure. */
+/* Returns true if other nodes can take over the node's replicas with the same fault
+ * tolerance. Pure. */
 bool heal_is_possible(const struct map *map, uint32_t node);
 
-/* The node that this one has not heard for the map's time, while it hears all others;
- * 0: none. */
+/* Returns the node that has been silent for map.heal_ms, provided that this node
+ * reaches all others; otherwise 0. */
 uint32_t heal_missed(const struct node *n);
 
-/* For the leader of `meta`: the node that is to be away from now on, 0: none; and
- * whether one that is away is back. */
+/* For the leader of `meta`. heal_next() returns the node to mark as away, or 0;
+ * heal_is_back() returns true if a node that is away has recovered. */
 uint32_t heal_next(const struct node *n);
 bool heal_is_back(const struct node *n, uint32_t node);
 

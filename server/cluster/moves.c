@@ -1,4 +1,5 @@
-/* server/cluster/moves.c - how far copies are, as leaders see it and as others hear. */
+/* server/cluster/moves.c - measures replica moves at the leader, and reports them at
+ * any node. */
 #include "server/cluster/moves.h"
 
 #include <stdio.h>
@@ -11,12 +12,12 @@
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 
-/* Of a group that is led here. */
+/* The move of a group that this node leads. */
 struct progress {
-    raft_term term;    /* In which all this was seen. */
-    uint64_t began_ms; /* 0: it does not move. */
+    raft_term term;    /* The other fields are valid in this term. */
+    uint64_t began_ms; /* 0 if there is no move. */
     uint64_t moved_ms;
-    uint64_t mark; /* Changes whenever it gets on. */
+    uint64_t mark; /* Changes whenever the move progresses. */
     uint64_t copied;
     uint32_t flags; /* PEER_STATUS_COPYING, PEER_STATUS_WAITING */
 };
@@ -37,9 +38,10 @@ void moves_free(struct moves *m)
     kv_mem_free(m);
 }
 
-/* ---- what moves ---- */
+/* ---- source and destination ---- */
 
-/* The nodes of those replicas that `others` lacks; lost disks are no node's. */
+/* Lists the nodes of the replicas in `ids` that are not in `others`, and returns their
+ * count. Skips replicas on lost disks. */
 static uint32_t nodes_without(const struct map *map, const raft_id *ids, uint32_t count,
                               const raft_id *others, uint32_t others_count,
                               uint32_t *out)
@@ -56,7 +58,7 @@ static uint32_t nodes_without(const struct map *map, const raft_id *ids, uint32_
     return found;
 }
 
-/* From where to where. False: the group does not move, as far as these news tell. */
+/* Derives a move from a group's status. Returns false if the status shows none. */
 static bool way_of(const struct map *map, const struct peer_status_group *g,
                    struct desired_config *wish, struct rpc_move *out)
 {
@@ -77,16 +79,16 @@ static bool way_of(const struct map *map, const struct peer_status_group *g,
            (g->flags & PEER_STATUS_JOINT) != 0;
 }
 
-/* ---- turns ---- */
+/* ---- scheduling ---- */
 
 static bool is_large(const struct peer_status_group *g)
 {
     return g->group != NODE_META_GROUP && g->bytes > step_size(MOVES_SMALL_BYTES);
 }
 
-/* Groups that are copied to the node or come before this one. Leaders agree on that
- * without asking each other; where their news differ, one more is copied for a
- * while. */
+/* Counts the large groups that are being copied to the node or are queued before
+ * `group`. Leaders compute this independently; if their statuses differ, one extra copy
+ * runs for a while. */
 static uint32_t ahead_of(const struct node *n, group_id group, uint32_t node)
 {
     uint32_t count = 0;
@@ -118,7 +120,8 @@ static bool must_wait(const struct node *n, const struct peer_status_group *g,
 
 /* ---- at the leader ---- */
 
-/* How much of `bytes` a learner has: by its snapshot, else by its part of the log. */
+/* Estimates how much of `bytes` a learner has, from its snapshot or its log
+ * position. */
 static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_status *p,
                           uint64_t bytes)
 {
@@ -130,7 +133,8 @@ static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_st
                            : (uint64_t)((double)bytes * ((double)part / (double)whole));
 }
 
-/* Returns the mark; fills in what is copied, and whether anything is. */
+/* Updates out->flags and out->copied from the learners. Returns the new progress
+ * mark. */
 static uint64_t learners_look(const struct node *n, const struct peer_status_group *g,
                               const struct desired_config *wish,
                               const struct raft_status *s, struct progress *out)
@@ -149,7 +153,7 @@ static uint64_t learners_look(const struct node *n, const struct peer_status_gro
 
             out->flags = PEER_STATUS_COPYING;
             copied = KV_MIN(copied, has);
-            /* One that merely keeps up does not get on. */
+            /* A learner that merely keeps up with new writes is not making progress. */
             mark += out->copied > 0 && has >= g->bytes - g->bytes / 100
                         ? 0
                         : p->match + p->snapshot_stored;
@@ -215,7 +219,7 @@ uint64_t moves_bytes_copied(const struct node *n)
 
 /* ---- at any node ---- */
 
-/* What is known to be wrong with a node that is to vote; NULL: nothing. */
+/* Describes a known problem of a desired voter's node, or returns NULL. */
 static const char *trouble_of(const struct node *n, uint32_t node)
 {
     const struct map_node *m = map_node_find(&n->map, node);
@@ -228,12 +232,12 @@ static const char *trouble_of(const struct node *n, uint32_t node)
                                                : NULL;
 }
 
-/* False: none is known. */
+/* Sets out->why and returns true if the cause of a stuck move is known. */
 static bool cause_of(const struct node *n, const struct desired_config *wish,
                      struct move *out)
 {
     uint32_t nodes[2 * KV_REPLICAS_MAX];
-    uint32_t count = out->told.to_count; /* Those first, then who stays. */
+    uint32_t count = out->told.to_count; /* Destinations first. */
 
     memcpy(nodes, out->told.to, count * sizeof *nodes);
     count += nodes_without(&n->map, wish->voters, wish->voters_count, NULL, 0,
@@ -285,7 +289,7 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
         struct desired_config wish;
         bool is_led = status_broadcast_of_group(n, (*io_group)++, &g);
 
-        /* The replica here may be further than the news. */
+        /* The local replica may be more recent than the broadcast. */
         if (way_of(map, &g, &wish, &out->told) &&
             (node_group(n, g.group) == NULL || !reconcile_follow(n, g.group))) {
             out->why[0] = '\0';

@@ -1,11 +1,11 @@
-/* server/cluster/moves.h - replicas on their way: whose turn it is, how far each is,
- * and why one is stuck.
+/* server/cluster/moves.h - schedules replica moves, tracks their progress and diagnoses
+ * stuck ones.
  *
- *   waiting ──its turn──► copying ──has caught up──► voting ──► no move any more
+ *   waiting ──scheduled──► copying ──caught up──► voting ──► complete
  *
- * A move is a group whose voters are not those that the map wants; nothing else is kept
- * of it. Its leader measures it, status_broadcast.h brings that to all, and any node
- * can tell.
+ * A move has no stored record: it is any group whose voters differ from the map. The
+ * group's leader measures the progress and broadcasts it (status_broadcast.h), so that
+ * any node can report it.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_MOVES_H
@@ -17,10 +17,10 @@
 #include "server/node.h"
 
 enum {
-    MOVES_AT_A_TIME = 2,                 /* Copies to one node; */
-    MOVES_SMALL_BYTES = 8 * 1024 * 1024, /* smaller groups do not count. */
-    MOVES_STUCK_MS = 10 * 1000,          /* Without getting on, for a known cause; */
-    MOVES_SLOW_MS = 60 * 1000,           /* for none. A snapshot takes time to make. */
+    MOVES_AT_A_TIME = 2,                 /* Concurrent copies to one node. */
+    MOVES_SMALL_BYTES = 8 * 1024 * 1024, /* Smaller groups are not limited. */
+    MOVES_STUCK_MS = 10 * 1000,          /* Without progress, if a cause is known. */
+    MOVES_SLOW_MS = 60 * 1000, /* Otherwise; creating a snapshot takes time. */
     MOVES_WHY_BYTES = 128,
 };
 
@@ -51,20 +51,22 @@ void moves_free(struct moves *m);
 
 /* ---- at a group's leader ---- */
 
-/* Notes how far the group is. False: it is to wait until others are copied. */
+/* Updates the progress of the group's move. Returns false if the move must wait for
+ * other copies. */
 KV_MUST_CHECK bool moves_look(struct node *n, group_id group,
                               const struct desired_config *wish);
-/* Adds that to its news. */
+/* Adds the progress to the group's status. */
 void moves_tell(const struct node *n, group_id group, struct peer_status_group *out);
-/* Of keys and values, by the groups that were led here. */
+/* Returns the bytes of keys and values copied by groups while this node led them. */
 uint64_t moves_bytes_copied(const struct node *n);
 
 /* ---- at any node ---- */
 
-/* The move of the first group from *io_group on that has one. False: none has. */
+/* Finds the next move from group *io_group on, and advances *io_group. Returns false if
+ * there is none. */
 bool moves_next(const struct node *n, group_id *io_group, struct move *out);
-/* Of the replicas that groups with keys shall have, those that do not vote where they
- * shall. */
+/* Counts the desired replicas of data groups that are not yet voters on their assigned
+ * nodes. */
 uint32_t moves_replicas_missing(const struct node *n);
 const char *moves_state_word(enum move_state state);
 

@@ -1,4 +1,5 @@
-/* server/cluster/node_lifecycle.c - the next map, when a node has come or may go. */
+/* server/cluster/node_lifecycle.c - proposes the next map when a node joins, leaves or
+ * moves. */
 #include "server/cluster/node_lifecycle.h"
 
 #include "common/base/err.h"
@@ -13,12 +14,13 @@
 
 enum {
     NODE_LIFECYCLE_LOOK_MS = 200,
+    /* After this time a proposed map is presumed lost. */
     NODE_LIFECYCLE_AGAIN_MS =
-        2000, /* Until a map that was proposed is taken for lost. */
+        2000,
 };
 
 struct node_lifecycle {
-    uint64_t look_ms; /* Not before. */
+    uint64_t look_ms; /* Time of the next poll. */
 };
 
 int node_lifecycle_new(struct node_lifecycle **out)
@@ -44,8 +46,8 @@ static bool has_address_change(const struct node *n)
     return false;
 }
 
-/* Is there a node that may come or go, an address to store or a replication factor to
- * raise, and this one to see to it? */
+/* Returns true if this node leads `meta` and may have to change a node's state, store
+ * an address or raise the replication factor. */
 static bool is_waiting(const struct node *n)
 {
     bool waiting = n->map_known && n->map.heal_ms != 0;
@@ -59,7 +61,7 @@ static bool is_waiting(const struct node *n)
     return node_leads(n, NODE_META_GROUP) && (waiting || has_address_change(n));
 }
 
-/* Do all groups do without the nodes that are to leave? */
+/* Returns true if all groups match the map, and so do not need the leaving nodes. */
 static bool all_have_followed(const struct node *n)
 {
     bool all = reconcile_have_followed(n, NODE_META_GROUP);
@@ -72,8 +74,8 @@ static bool all_have_followed(const struct node *n)
 
 /* Raises an automatic replication factor in *m to what its nodes allow. It waits while
  * a node is down, whose new replicas could not be created, and while a group has a W
- * above the majority, which a new factor would reset. `admitted` is a node that *m lets
- * in, or 0. Returns true if *m was changed. */
+ * above the majority, which a new factor would reset. `admitted` is a node that *m
+ * admits, or 0. Returns true if *m was changed. */
 static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
 {
     uint32_t holders = 0;
@@ -101,7 +103,7 @@ static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
     return true;
 }
 
-/* Changes *m for the first node that has come or may go. False: there is none. */
+/* Applies the first pending change to *m. Returns false if there is none. */
 static bool next_make(const struct node *n, struct map *m)
 {
     bool is_healing = false;
@@ -135,7 +137,7 @@ static bool next_make(const struct node *n, struct map *m)
         }
         is_healing = is_healing || (node->state == MAP_AWAY && !all_have_followed(n));
     }
-    missed = is_healing ? 0 : heal_next(n); /* One at a time. */
+    missed = is_healing ? 0 : heal_next(n); /* One node at a time. */
     if (missed != 0) {
         (void)change_state(m, missed, MAP_AWAY);
     }

@@ -1,10 +1,10 @@
-/* server/cluster/node_lifecycle.h - who comes and who goes: what the leader of `meta`
- * does without being asked again.
+/* server/cluster/node_lifecycle.h - map changes that the leader of `meta` makes on its
+ * own.
  *
- *   node add     ──► the map names it ──► it says HELLO with its secret ──► let in
- *   node remove  ──► the map wants nothing there ──► all groups follow ──► forgotten
+ *   node add    ──► listed in the map ──► HELLO with the join secret ──► admitted
+ *   node remove ──► no replicas desired ──► all groups have moved ──► deleted
  *   a node advertises a new address ──► the map stores it (nodes.h)
- *   silent for too long ──► away, until it is heard again (heal.h)
+ *   unreachable for too long ──► away, until it is back (heal.h)
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_NODE_LIFECYCLE_H

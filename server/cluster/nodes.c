@@ -1,4 +1,5 @@
-/* server/cluster/nodes.c - places for nodes, as flags and map name them. */
+/* server/cluster/nodes.c - maintains the node table from flags, maps and HELLO
+ * frames. */
 #include "server/cluster/nodes.h"
 
 #include <stdio.h>
@@ -109,7 +110,7 @@ static void node_add(struct node *n, const struct map_node *m)
         at++;
     }
     if (at == KV_NODES_MAX) {
-        return; /* change.c lets no more in. */
+        return; /* change_ask_add() enforces this limit. */
     }
     n->nodes_end = KV_MAX(n->nodes_end, at + 1);
     n->nodes[at] = address_of(m);
@@ -182,7 +183,7 @@ void nodes_met(struct node *n, uint32_t node, uint64_t incarnation,
     uint32_t at = node_position(n, node);
     struct node_address *a = &n->nodes[at];
 
-    if (!address_is_wildcard(hello->host)) { /* Older versions send one. */
+    if (!address_is_wildcard(hello->host)) { /* Older releases send wildcards. */
         host_set(a, hello->host);
     }
     a->client_port = hello->client_port;

@@ -1,22 +1,20 @@
-/* server/cluster/nodes.h - who is there: the one answer that all other files ask for.
+/* server/cluster/nodes.h - the table of the cluster's nodes and their addresses.
  *
- *   --initial-cluster, or --join ──► until the cluster map says more
- *   map of level 3 or above      ──► exactly its nodes
+ * The table holds the nodes of --initial-cluster or --join until there is a map of
+ * feature level 3 or above, and from then on exactly the nodes of the map. A node keeps
+ * its position in the table while it is a member, so other modules can index arrays by
+ * position.
  *
- * Addresses. Each node advertises its address in HELLO. Once that HELLO is accepted,
- * the receiver reports the address to clients, and the leader of `meta` writes it to
- * the cluster map (node_lifecycle.h). Until then --initial-cluster counts for an
- * initial node with its first data directory, and the map for all others. Addresses
- * only decide where to dial: whether a process is accepted as a node depends on its
- * HELLO alone.
+ * Each node advertises its address in HELLO. Once that HELLO is accepted, the receiver
+ * reports the address to clients, and the leader of `meta` writes it to the cluster map
+ * (node_lifecycle.h). Until then --initial-cluster applies to an initial node with its
+ * first data directory, and the map to all others. Addresses only decide where to dial:
+ * whether a process is accepted as a node depends on its HELLO alone.
  *
- * A node advertises --advertise, else its own entry of the configuration. There are two
- * exceptions, in which it keeps the host that the map has: the entry is a wildcard
- * address, or the node was added under another host than it listens on, as behind NAT
+ * A node advertises --advertise, or else its own entry of the configuration. It keeps
+ * the host that the map has in two cases: the entry is a wildcard address, or the node
+ * was added under another host than it listens on, as behind NAT
  * (node.advertises_listen is false). A wildcard without such a host becomes loopback.
- *
- * A node keeps its place in the table as long as it is there, so that others may keep
- * something for each place.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_NODES_H
@@ -25,10 +23,10 @@
 #include "rpc/peer/peer.h"
 #include "server/node.h"
 
-/* From the configuration. */
+/* Fills the table from the configuration. */
 void nodes_init(struct node *n);
-/* The cluster has this map. Whoever is new gets a place and a peer; whoever is gone
- * loses both, once this node belongs to the cluster. */
+/* Gives each new node of the map a position and a peer. Removed nodes lose both, unless
+ * this node is still bootstrapping. */
 void nodes_adopt(struct node *n, const struct map *map);
 
 /* A node's HELLO was accepted. `dialed` is the address at which this node reached it,
@@ -46,12 +44,14 @@ bool nodes_has_moved(const struct node *n, uint32_t node);
  * node may then be unable to dial this one, whatever the order of their ids. */
 bool nodes_must_dial(const struct node *n, uint32_t node);
 
-/* Where to dial after this many failures: all known addresses take turns. */
+/* Returns the address to dial after `failures` failed attempts. All known addresses are
+ * tried in rotation. */
 const struct node_address *node_address_dial(const struct node *n, uint32_t node,
                                              uint32_t failures);
-/* Where the node is reached; NULL for strangers. */
+/* Returns the node's address, or NULL for an unknown node. */
 const struct node_address *node_address_find(const struct node *n, uint32_t node);
-/* Its place, below n->nodes_end; UINT32_MAX for strangers. */
+/* Returns the node's position, below n->nodes_end, or UINT32_MAX for an unknown
+ * node. */
 uint32_t node_position(const struct node *n, uint32_t node);
 
 #endif

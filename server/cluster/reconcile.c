@@ -1,4 +1,5 @@
-/* server/cluster/reconcile.c - one step from what is to what the map wants. */
+/* server/cluster/reconcile.c - computes and proposes the next Raft configuration
+ * change. */
 #include "server/cluster/reconcile.h"
 
 #include "raft/raft.h"
@@ -9,9 +10,9 @@
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 
-/* ---- the decision ---- */
+/* ---- decision ---- */
 
-/* Takes an id out, if it is there. */
+/* Removes `id` from the list if it is present. */
 static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
 {
     uint32_t at = 0;
@@ -26,8 +27,8 @@ static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
     }
 }
 
-/* W stays what an operator made it, as far as these voters can have it; for another
- * number of replicas the map says it. */
+/* Keeps an explicitly set W as far as the new voters allow. When the replication factor
+ * changes, W comes from the map. */
 static void w_next(const struct raft_config *now, const struct desired_config *wish,
                    struct raft_config *c)
 {
@@ -40,8 +41,8 @@ static void w_next(const struct raft_config *now, const struct desired_config *w
     c->w = KV_MIN(c->w, c->voters_count);
 }
 
-/* Learners: those of now that the map wants or that are to vote, then what is missing,
- * first of all future voters, as far as there is room. */
+/* Chooses the learners: future voters first, then permanent learners, while there is
+ * space. */
 static void learners_next(const struct raft_config *now,
                           const struct desired_config *wish, struct raft_config *out)
 {
@@ -63,7 +64,7 @@ static void learners_next(const struct raft_config *now,
     }
 }
 
-/* Voters: each replica that has caught up takes the place of one that is to leave. */
+/* Chooses the voters: each learner that has caught up replaces a departing voter. */
 static void voters_next(const struct raft_config *now,
                         const struct desired_config *wish, struct raft_config *out)
 {
@@ -86,8 +87,8 @@ static void voters_next(const struct raft_config *now,
     }
 }
 
-/* May the group go on with these voters? They must be able to commit something right
- * now, and not need more votes than before without surviving more. */
+/* Returns true if the new voters can commit immediately. An intermediate configuration
+ * must also not need a larger majority unless it tolerates more failures. */
 static bool is_safe(const struct raft_config *now, const struct raft_config *next,
                     const struct desired_config *wish)
 {
@@ -135,19 +136,19 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
     return RECONCILE_CHANGE;
 }
 
-/* ---- the node's part ---- */
+/* ---- node integration ---- */
 
 struct reconcile {
     uint64_t look[NODE_GROUP_WORDS]; /* Groups that may differ from the map. */
-    uint64_t look_ms;                /* Not before. */
-    /* What a group had committed at the last look, in the same term: who holds it has
-     * caught up. 0: its leader did not know yet what is committed. */
+    uint64_t look_ms;                /* Time of the next poll. */
+    /* The commit index at the last poll in `term`; a replica that has reached it has
+     * caught up. 0 if the leader did not know its commit index yet. */
     raft_index commit[KV_GROUPS_MAX];
     raft_term term[KV_GROUPS_MAX];
-    /* What was proposed in that term: the epoch, and the one that it replaces. */
+    /* The map proposed in that term: its epoch, and the epoch that it replaces. */
     uint64_t named[KV_GROUPS_MAX];
     uint64_t named_from[KV_GROUPS_MAX];
-    uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch by which the group was done. */
+    uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch that the group has matched. */
 };
 
 int reconcile_new(struct reconcile **out)
@@ -180,8 +181,8 @@ static bool wish_here(const struct node *n, group_id group, struct desired_confi
     return desired_config_of(&n->map, group, c->voters, c->voters_count, out);
 }
 
-/* Who holds what was committed at the last look, in the same term, can vote at once.
- * False: this leader does not know yet what is committed. */
+/* Fills desired->fit with the live replicas that have reached the commit index of the
+ * last poll in this term. Returns false if the leader does not know that index yet. */
 static bool look_at_peers(struct node *n, group_id group, struct desired_config *wish)
 {
     struct reconcile *m = n->members;
@@ -213,8 +214,8 @@ static bool look_at_peers(struct node *n, group_id group, struct desired_config 
     return knows;
 }
 
-/* The group's log has to name a map that is as new as the wish, before anything is done
- * by it. False: not yet. */
+/* Returns true if the group has applied a map at least as new as its desired
+ * configuration. Otherwise proposes the current map to the group. */
 static bool map_is_named(struct node *n, group_id group)
 {
     struct reconcile *m = n->members;
@@ -231,7 +232,7 @@ static bool map_is_named(struct node *n, group_id group)
         return true;
     }
     if (m->named[group] == n->map.epoch && m->named_from[group] == epoch) {
-        return false; /* It is on its way. */
+        return false; /* Already proposed. */
     }
     buf_init(&map, COMMAND_MAP_BYTES_MAX);
     map_encode(&map, &n->map);
@@ -289,7 +290,8 @@ static void propose(struct node *n, group_id group, const struct raft_config *ne
     }
 }
 
-/* Writes that need all voters wait for no disk that is gone. */
+/* Reports lost disks to the group, so that writes that need all voters do not wait for
+ * them. */
 static void gone_tell(struct node *n, group_id group)
 {
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
@@ -299,7 +301,7 @@ static void gone_tell(struct node *n, group_id group)
     }
 }
 
-/* True when nothing is left to do. */
+/* Takes the next step for a group. Returns true if nothing is left to do. */
 static bool group_look(struct node *n, group_id group)
 {
     struct raft_config next;

@@ -1,21 +1,23 @@
-/* server/cluster/reconcile.h - who votes: each group's members follow the cluster map.
+/* server/cluster/reconcile.h - drives each group's Raft configuration toward the
+ * cluster map.
  *
- * The map is the wish, a group's own log says what is. Whoever leads a group compares
- * the two and takes one step at a time, so the work goes on whoever leads next:
+ * The map holds the desired configuration, and the group's log the actual one. The
+ * leader compares them and takes one step at a time, so any later leader can continue:
  *
- *   {1 2 3} ──the map has 4 for 3──► the map is in the log ──► {1 2 3} and learner 4
+ *   {1 2 3} ──the map replaces 3 with 4──► map in the log ──► {1 2 3} and learner 4
  *   ──4 has caught up──► joint {1 2 3} {1 2 4} ──committed in both──► {1 2 4}
  *
- * One for another, never out and then in: no step needs more votes than the one before.
+ * Joint consensus (§6) swaps the voters in one change, so a replacement never needs
+ * more votes than before.
  *
- * A group's log names the map that it goes by, whole. So a leader that slept cannot
- * take a change back: it knows that map, or a newer one, before it does anything.
+ * The whole map is committed to the group's log before the group acts on it. A leader
+ * that was paused therefore cannot undo a change: it has applied that map, or a newer
+ * one, before it proposes anything.
  *
- * All nodes hear which groups are as the map wants them: then replicas and nodes may go
- * (replica_gc.h, node_lifecycle.h).
+ * Leaders broadcast which groups match the map. Only then are replicas deleted and
+ * nodes removed (replica_gc.h, node_lifecycle.h).
  *
- * Threads:  loop thread; reconcile_next() any.
- */
+ * Threads:  loop thread; any thread for reconcile_next(). */
 #ifndef KV_SERVER_CLUSTER_RECONCILE_H
 #define KV_SERVER_CLUSTER_RECONCILE_H
 
@@ -23,15 +25,15 @@
 #include "server/node.h"
 
 enum {
-    RECONCILE_LOOK_MS = 200,  /* Between looks at groups that differ from the map. */
-    RECONCILE_LIVE_MS = 1000, /* A peer that answered since then is there. */
+    RECONCILE_LOOK_MS = 200,  /* Poll interval for groups that differ from the map. */
+    RECONCILE_LIVE_MS = 1000, /* A peer is live if it responded within this time. */
 };
 
-/* ---- the decision ---- */
+/* ---- decision ---- */
 
 enum reconcile_step {
-    RECONCILE_DONE,   /* The group is as the map wants it. */
-    RECONCILE_WAIT,   /* For a change under way, or a replica to catch up. */
+    RECONCILE_DONE,   /* The group matches the map. */
+    RECONCILE_WAIT,   /* A change is in progress, or a replica must catch up. */
     RECONCILE_CHANGE, /* Propose *out. */
 };
 
@@ -39,24 +41,26 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
                                    const struct desired_config *wish,
                                    struct raft_config *out);
 
-/* ---- the node's part ---- */
+/* ---- node integration ---- */
 
 KV_MUST_CHECK int reconcile_new(struct reconcile **out);
 void reconcile_free(struct reconcile *m);
 
-/* Has this group, as the node's replica knows it, the members that the map wants? */
+/* Returns true if the local replica's configuration matches the map. */
 bool reconcile_follow(const struct node *n, group_id group);
-/* Is there something to do for it? */
+/* Returns true if the map is known and the local replica's configuration differs from
+ * it. */
 bool reconcile_are_changing(const struct node *n, group_id group);
-/* Groups of this node that do not. */
+/* Counts the local replicas whose configuration differs from the map. */
 uint32_t reconcile_moving(const struct node *n);
-/* The map is another one, or this node began to lead the group: to be looked at. */
+/* Schedule a check: of all groups after a new map, or of a group that this node has
+ * begun to lead. */
 void reconcile_map_changed(struct node *n);
 void reconcile_leading(struct node *n, group_id group);
 void reconcile_tick(struct node *n);
-/* Is the group as the newest map that this node knows wants it? */
+/* Returns true if the group's leader has confirmed that it matches this node's map. */
 bool reconcile_have_followed(const struct node *n, group_id group);
-/* Its leader says that it is as the map of this epoch wants it. */
+/* Records a leader's report that the group matches the map of `epoch`. */
 void reconcile_heard(struct node *n, group_id group, uint64_t epoch);
 uint64_t reconcile_deadline_ms(const struct node *n);
 

@@ -1,4 +1,4 @@
-/* server/cluster/replica_gc.c - closes replicas, and gives their space back. */
+/* server/cluster/replica_gc.c - closes unwanted replicas and frees their disk space. */
 #include "server/cluster/replica_gc.h"
 
 #include "common/base/err.h"
@@ -12,11 +12,12 @@ enum {
 };
 
 struct replica_gc {
-    bool any; /* There may be one that is open. */
+    bool any; /* An unwanted replica may still be open. */
     uint64_t look_ms;
+    /* Groups that were asked to compact their log. */
     uint64_t
-        pressed[NODE_GROUP_WORDS];    /* Were asked to keep no more log than needed. */
-    uint64_t going[NODE_GROUP_WORDS]; /* Closed; their rows are to go. */
+        pressed[NODE_GROUP_WORDS];
+    uint64_t going[NODE_GROUP_WORDS]; /* Closed; rows not yet deleted. */
     bool is_dropping;
     struct disk_job job;
 };
@@ -55,7 +56,7 @@ bool replica_gc_is_going(const struct node *n, group_id group)
     return bit_get(n->unwanted->going, group);
 }
 
-/* First its log becomes short, then it is closed. */
+/* The first call compacts the replica's log; later calls try to close it. */
 static void let_go(struct node *n, group_id id)
 {
     struct replica_gc *u = n->unwanted;
@@ -129,10 +130,10 @@ void replica_gc_on_job(struct node *n, struct disk_job *job)
     u->is_dropping = false;
     u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
     if (job->result == KV_ENOSPACE) {
-        return; /* Again then. */
+        return; /* Retried at the next poll. */
     }
     bit_set(u->going, job->group, false);
-    rc = node_groups_open(n, false); /* The map may want it again. */
+    rc = node_groups_open(n, false); /* The map may have assigned it again. */
     if (rc != 0) {
         node_halt(n, rc, "cannot open a group of the cluster map: %s", kv_err_text(rc));
     }

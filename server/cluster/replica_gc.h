@@ -1,13 +1,13 @@
-/* server/cluster/replica_gc.h - replicas that the map does not want here any more.
+/* server/cluster/replica_gc.h - deletes the local replicas that the map has moved
+ * elsewhere.
  *
- *   open ──its group follows the map──► closed ──► its rows are dropped
+ *   open ──the group matches the map──► closed ──► rows deleted
  *
- * Until then it votes, and serves what it is asked. What it promised stays on the disk:
- * term, vote, and how far its log went. So it can come back under its number, and gets
- * its rows by a snapshot. A replica of `meta` keeps its one row: an old map.
+ * A replica votes and serves requests until it is closed. Its term, vote and last log
+ * position stay on disk, so it can later return under the same replica id and receive a
+ * snapshot. A replica of `meta` is closed but keeps its rows.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_REPLICA_GC_H
 #define KV_SERVER_CLUSTER_REPLICA_GC_H
 
@@ -23,7 +23,7 @@ void replica_gc_tick(struct node *n);
 uint64_t replica_gc_deadline_ms(const struct node *n);
 void replica_gc_on_job(struct node *n, struct disk_job *job);
 
-/* Its rows are to go first: it must not be opened now. */
+/* Returns true while the group's rows are being deleted; it must not be opened then. */
 bool replica_gc_is_going(const struct node *n, group_id group);
 
 #endif

@@ -1,4 +1,4 @@
-/* server/cluster/rescue.c - a rescue's plan, read and carried out; its map. */
+/* server/cluster/rescue.c - parses and applies a rescue plan, and proposes its map. */
 #include "server/cluster/rescue.h"
 
 #include <inttypes.h>
@@ -22,14 +22,14 @@
 #include "server/node_parts.h"
 
 enum {
-    PROPOSE_MS = 100, /* Between tries to propose the map. */
-    ENTRIES = 2,      /* Configuration, REFOUND. */
+    PROPOSE_MS = 100, /* Between attempts to propose the map. */
+    ENTRIES = 2,      /* The configuration and COMMAND_RESCUE. */
     RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + RAFT_CONFIG_BYTES_MAX,
 };
 
 static const char plan_head[] = "kvd-rescue 1\n";
 
-/* ---- reading a plan ---- */
+/* ---- parsing ---- */
 
 static struct kv_bytes word_take(struct kv_bytes *io_line)
 {
@@ -42,7 +42,7 @@ static struct kv_bytes word_take(struct kv_bytes *io_line)
     return word;
 }
 
-/* The next word as a number, in tens. */
+/* Parses the next word as a decimal number of at most `most`. */
 static uint64_t number_take(struct kv_bytes *io_line, uint64_t most, bool *io_bad)
 {
     struct kv_bytes word = word_take(io_line);
@@ -222,8 +222,8 @@ static bool is_lost(const struct rescue_order *plan, uint32_t node)
     return lost;
 }
 
-/* The node has a replica from now on, in place of a lost one if there is one. It may
- * have been about to leave. */
+/* Assigns a replica of the group to the node, in place of a lost one if possible.
+ * Cancels a removal of the node. */
 static void replica_place(const struct rescue_order *plan, struct map_node *node,
                           struct map_group *g)
 {
@@ -243,8 +243,8 @@ static void replica_place(const struct rescue_order *plan, struct map_node *node
     node->state = MAP_HERE;
 }
 
-/* This node's log of the group goes on. A new group is one of which nobody has anything
- * any more: the node founds it again, alone, and the others learn from it. */
+/* Updates the map for a log that is continued. If no log of the group survives, the
+ * node bootstraps it alone, and the other replicas join as learners. */
 static int group_place(const struct rescue_order *plan,
                        const struct rescue_order_group *r, struct map *m)
 {
@@ -260,7 +260,7 @@ static int group_place(const struct rescue_order *plan,
     if (node == NULL || (g == NULL && (r->id != NODE_META_GROUP || r->is_new))) {
         return KV_EINVAL;
     }
-    node->is_reader = false; /* It votes from now on. */
+    node->is_reader = false; /* It becomes a voter. */
     if (g != NULL) {
         replica_place(plan, node, g);
     }
@@ -279,12 +279,12 @@ int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
     int rc = 0;
 
     *out = plan->map;
-    /* Only this kvd runs on the nodes that are left, as they carry out its plan. */
+    /* All surviving nodes run this kvd, since it applies the plan on each of them. */
     change_level(out, KV_MAX(out->level, (uint32_t)LEVEL_INITIAL_REV), id);
     out->epoch += RESCUE_STEP;
     out->next += RESCUE_STEP;
     for (uint32_t i = out->nodes_count; i-- > 0;) {
-        if (out->nodes[i].state == MAP_JOINING) { /* It never came, and has nothing. */
+        if (out->nodes[i].state == MAP_JOINING) { /* It never joined and has no data. */
             change_forget(out, out->nodes[i].id);
         }
     }
@@ -328,14 +328,15 @@ static int note_write(struct store *s, const struct map *m)
     return rc;
 }
 
-/* ---- the logs that go on ---- */
+/* ---- continuing logs ---- */
 
-/* What a log gets behind its end, and the write that does it. */
+/* The entries to append to one log. */
 struct rescue_write {
     struct log_write write;
     struct kv_bytes records[ENTRIES];
     uint8_t bytes[ENTRIES][RECORD_BYTES];
-    /* Of a group that begins anew where a replica was given away: its empty state. */
+    /* A group that restarts on a node whose replica was deleted needs an empty
+     * state. */
     bool is_emptied;
     struct state_meta empty;
 };
@@ -356,8 +357,9 @@ static void entry_add(struct rescue_write *w, struct raft_base *io_end, raft_ter
     *io_end = (struct raft_base){e.pos, e.hash, e.time_ms};
 }
 
-/* As if this replica had led in that term, and won those that are left. A group that
- * begins anew does so by this clock: its numbers follow from its time. */
+/* Builds the entries as if this replica had been elected in the new term by the
+ * surviving voters. A group that restarts empty takes its time from `wall_ms`, because
+ * its revisions derive from that time. */
 static void log_continue(const struct rescue_order_group *g,
                          const struct rescue_report_log *log, raft_id self,
                          uint64_t wall_ms, struct rescue_write *out)
@@ -373,7 +375,7 @@ static void log_continue(const struct rescue_order_group *g,
     memcpy(config.voters, g->voters, sizeof config.voters);
     if (g->is_new) {
         config.voters[config.voters_count++] = self;
-        end.time_ms = KV_MAX(end.time_ms, wall_ms); /* A log's time never goes back. */
+        end.time_ms = KV_MAX(end.time_ms, wall_ms); /* Group time never decreases. */
     }
     KV_ASSERT(raft_config_valid(&config));
     empty.config = config;
@@ -388,7 +390,7 @@ static void log_continue(const struct rescue_order_group *g,
                                     .urgent = true};
     entry_add(out, &end, term, RAFT_ENTRY_CONFIG,
               kv_bytes(payload, raft_config_encode(&config, payload)));
-    if (g->id != NODE_META_GROUP && !g->is_new) { /* Those gave no revisions. */
+    if (g->id != NODE_META_GROUP && !g->is_new) { /* Those issued no revisions. */
         KV_ASSERT(command_bytes(&rescue) <= sizeof payload);
         command_encode(&rescue, payload);
         entry_add(out, &end, term, RAFT_ENTRY_COMMAND,
@@ -407,8 +409,8 @@ static int refuse(char *text, const char *format, ...)
     return KV_EINVAL;
 }
 
-/* Was the log continued by this plan? KV_EAGAIN: not yet, and it is as it was reported.
- * KV_EINVAL: neither. */
+/* Returns 0 if this plan has already continued the log, KV_EAGAIN if the log is still
+ * as reported, KV_EINVAL if it is neither, or an error of the store. */
 static int log_look(struct store *s, const struct rescue_order_group *g,
                     struct rescue_report_log *out)
 {
@@ -429,14 +431,14 @@ static int log_look(struct store *s, const struct rescue_order_group *g,
     return rc == KV_ECOMPACTED ? 0 : rc;
 }
 
-/* What this node's logs get, in one commit. */
+/* The writes to all of this node's logs, which are committed together. */
 struct rescue_job {
     uint32_t count;
     struct log_write *writes;
     struct rescue_write *parts;
 };
 
-/* Looks at all logs of this node that go on; nothing is written yet. */
+/* Validates the logs that this node must continue and prepares the writes. */
 static int job_make(struct store *s, const struct rescue_order *plan,
                     const struct map *next, uint32_t node, uint64_t wall_ms,
                     struct rescue_job *out, char *text)
@@ -475,9 +477,9 @@ static int job_make(struct store *s, const struct rescue_order *plan,
     return rc;
 }
 
-/* ---- carrying it out ---- */
+/* ---- applying a plan ---- */
 
-/* Is the plan for this folder, as it is now? */
+/* Checks that the plan was made for this data directory in its current state. */
 static int dir_look(struct store *s, const struct rescue_order *plan,
                     const struct store_identity *id, char *text)
 {
@@ -489,7 +491,7 @@ static int dir_look(struct store *s, const struct rescue_order *plan,
         is_left = is_left || (plan->left[i].node == id->node &&
                               plan->left[i].incarnation == id->incarnation);
     }
-    rc = rc == KV_ENOTFOUND ? 0 : rc; /* It has no place in `meta`. */
+    rc = rc == KV_ENOTFOUND ? 0 : rc; /* The node has no replica of `meta`. */
     if (rc == 0 && (plan->cluster != id->cluster || !is_left)) {
         rc = refuse(
             text,
@@ -522,7 +524,8 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t 
         rc = refuse(text, "the plan is inconsistent; create a new plan");
     }
     rc = rc != 0 ? rc : job_make(s, plan, next, id.node, wall_ms, &job, text);
-    /* The map first: a node that starts between the two refuses the lost disks. */
+    /* Store the map first, so that a node started after a crash here rejects the lost
+     * disks. */
     rc = rc != 0 ? rc : note_write(s, next);
     rc = rc != 0 || job.count == 0 ? rc : s->ops->log_write(s, job.writes, job.count);
     for (uint32_t i = 0; rc == 0 && i < job.count; i++) {
@@ -537,7 +540,7 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t 
             "node %u is ready; %u of its logs were continued. Start it%s once the plan "
             "is applied on all surviving nodes",
             id.node, job.count,
-            rollback_detect_would_suspect(s) /* It would wait for the lost ones. */
+            rollback_detect_would_suspect(s) /* It would wait for the lost nodes. */
                 ? " with --trust-data, because this data directory is a copy,"
                 : "");
     }
@@ -547,7 +550,7 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t 
     return rc;
 }
 
-/* ---- the node's part ---- */
+/* ---- while the node runs ---- */
 
 static bool map_is_ahead(const struct node *n)
 {
@@ -568,7 +571,7 @@ void rescue_tick(struct node *n)
     n->rescue_ms = n->now_ms + PROPOSE_MS;
     group_raft_status(n->groups[NODE_META_GROUP], &status);
     if (!status.can_read || status.applied < status.commit) {
-        return; /* It may be in the log. */
+        return; /* The map may already be in the log. */
     }
     c.epoch_replaced = group_map_epoch(n->groups[NODE_META_GROUP]);
     buf_init(&map, COMMAND_MAP_BYTES_MAX);

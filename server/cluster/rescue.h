@@ -1,28 +1,27 @@
-/* server/cluster/rescue.h - groups go on though most of their disks are lost for good.
+/* server/cluster/rescue.h - offline recovery from permanent quorum loss.
  *
- *   kvd --report, on each node that is left ──► kvctl rescue plan ──► kvd --rescue, on
- *   each of them ──► they start; the leader of `meta` proposes the plan's map
+ *   kvd --report on each surviving node ──► kvctl rescue plan ──► kvd --rescue on each
+ *   surviving node ──► the nodes start; the leader of `meta` proposes the plan's map
  *
- * While the nodes are stopped the next map is stored as a note on each of them. In it
- * the lost nodes have a folder that nobody has: their old disks are refused, and empty
- * ones are let in by `kvctl node replace`. Of a group without a majority one log goes
- * on: it gets the voters that are left as its configuration, and REFOUND. Nothing is
- * deleted: the other replicas follow their leader, as ever.
+ * Each stopped node stores the next map as a note. That map gives the lost nodes an
+ * impossible incarnation, so their old disks are rejected, and `kvctl node replace` can
+ * admit empty ones. For each group without a majority, one log is continued: a
+ * configuration of the surviving voters and a COMMAND_RESCUE entry are appended to it.
+ * Nothing is deleted; the other replicas follow the new leader as usual.
  *
- * The plan is text, a line for each fact; ids, hashes and bytes as hex:
+ * The plan is text with one item per line. Ids, hashes and bytes are in hex:
  *
  *   kvd-rescue 1
  *   cluster ID
- *   map BYTES                                          the newest of all reports
- *   lost NODE                                          each of them
- *   left NODE INCARNATION                              each that has a report
- *   log GROUP NODE INDEX TERM HASH NEWTERM VOTER...    that node's log goes on;
- *                                    several do where others could elect without it
- *   new GROUP NODE                                     no log is left: it begins anew
- *   check HASH                                         of all bytes before this line
+ *   map BYTES                                        the newest map of all reports
+ *   lost NODE                                        one line per lost node
+ *   left NODE INCARNATION                            one line per report
+ *   log GROUP NODE INDEX TERM HASH NEWTERM VOTER...  continue this node's log; repeated
+ *                                                    if others could elect without it
+ *   new GROUP NODE                                   no log survives; start empty
+ *   check HASH                                       of all bytes before this line
  *
- * Threads:  loop thread for the node's part; else any.
- */
+ * Threads:  loop thread for rescue_tick() and rescue_deadline_ms(); otherwise any. */
 #ifndef KV_SERVER_CLUSTER_RESCUE_H
 #define KV_SERVER_CLUSTER_RESCUE_H
 
@@ -31,27 +30,28 @@
 #include "storage/store.h"
 
 enum {
-    RESCUE_STEP = 1 << 20, /* Epochs and numbers of replicas that the lost may have
-                             * used without a word to the others. */
+    /* Epochs and replica ids to skip, because the lost nodes may have used some that no
+     * survivor has seen. */
+    RESCUE_STEP = 1 << 20,
     RESCUE_TEXT_BYTES = 256,
-    RESCUE_GROUPS_MAX = KV_GROUPS_MAX * KV_REPLICAS_MAX, /* Lines for groups. */
+    RESCUE_GROUPS_MAX = KV_GROUPS_MAX * KV_REPLICAS_MAX, /* "log" and "new" lines. */
 };
 
-/* No folder has this incarnation: the node's is lost. */
+/* The incarnation of a lost data directory; no real directory has it. */
 #define RESCUE_NO_DIR UINT64_MAX
 
 struct rescue_order_group {
     group_id id;
-    uint32_t node; /* It has the log that goes on, or begins a new one. */
+    uint32_t node; /* Continues its log, or starts a new one. */
     bool is_new;
-    struct raft_pos end; /* Of the log, when it was reported. */
+    struct raft_pos end; /* The log's last entry in the report. */
     uint64_t hash;
-    raft_term term; /* Above all that were reported. */
+    raft_term term; /* Higher than all reported terms. */
     uint32_t voters_count;
     raft_id voters[RAFT_REPLICAS_MAX]; /* Ascending. */
 };
 
-/* About 1 MiB: kv_mem_zalloc(). */
+/* A parsed plan. It takes about 1 MiB, so allocate it on the heap. */
 struct rescue_order {
     uint64_t cluster;
     struct map map;
@@ -65,34 +65,34 @@ struct rescue_order {
 
 /* ---- while the node is stopped ---- */
 
-/* Reads a plan. 0; KV_EPROTO: it is none, or not whole; KV_ENOMEM; KV_EFORMAT: its map
- * is of a newer kvd. */
+/* Parses a plan. Returns 0, KV_EPROTO if it is malformed or incomplete, KV_ENOMEM, or
+ * KV_EFORMAT if its map is from a newer kvd. */
 KV_MUST_CHECK int rescue_order_read(struct kv_bytes text, struct rescue_order *out);
 
-/* The map that the plan leads to; `id` knows all incarnations of a cluster at level 1.
- * 0 or KV_EINVAL: the plan contradicts its own map. */
+/* Computes the map that results from the plan. At feature level 1, `id` supplies the
+ * incarnations. Returns 0, or KV_EINVAL if the plan contradicts its own map. */
 KV_MUST_CHECK int rescue_map(const struct rescue_order *plan,
                              const struct store_identity *id, struct map *out);
 
-/* Carries out this folder's part of the plan, at this wall clock. May be repeated after
- * a crash at any point.
- * text  at least RESCUE_TEXT_BYTES: what was done, or why not.
- * 0; KV_EINVAL: refused, nothing was changed; errors of the store. */
+/* Applies this data directory's part of the plan. It can be repeated after a crash at
+ * any point. `text`, of at least RESCUE_TEXT_BYTES, receives the result or the reason
+ * for a refusal. Returns 0, KV_EINVAL if the plan was refused and nothing changed, or
+ * an error of the store. */
 KV_MUST_CHECK int rescue_carry_out(struct store *s, const struct rescue_order *plan,
                                    uint64_t wall_ms, char *text);
 
-/* The noted map, in `arena`. 0, KV_ENOTFOUND, others. */
+/* Reads the map note into `arena`. Returns 0, KV_ENOTFOUND or another error. */
 KV_MUST_CHECK int rescue_note_read(struct store *s, struct arena *arena,
                                    struct kv_bytes *out);
 
-/* The node's incarnation, as the map or, at level 1, a member's identity has it. */
+/* Returns the node's incarnation from the map or, at feature level 1, from `id`. */
 uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id,
                             uint32_t node);
 
-/* ---- the node's part ---- */
+/* ---- while the node runs ---- */
 
-/* The leader of `meta` proposes the map that it knows if its log has an older one: only
- * a rescue leads to that. */
+/* On the leader of `meta`, proposes the node's map if the log has an older one, which
+ * happens only after a rescue. */
 void rescue_tick(struct node *n);
 uint64_t rescue_deadline_ms(const struct node *n);
 

@@ -1,4 +1,5 @@
-/* server/cluster/rescue_report.c - a stopped node's logs and map, read and printed. */
+/* server/cluster/rescue_report.c - reads a stopped node's logs and map, and prints them
+ * as JSON. */
 #include "server/cluster/rescue_report.h"
 
 #include "common/base/err.h"
@@ -12,7 +13,7 @@
 
 /* ---- reading ---- */
 
-/* Reads an entry; what it has lies in `arena`. */
+/* Resets `arena` and reads an entry into it. */
 static int entry_read(struct store *s, group_id group, raft_index index,
                       struct arena *arena, struct raft_entry *out)
 {
@@ -70,7 +71,7 @@ int rescue_report_log_read(struct store *s, group_id group,
     return rc == KV_EDAMAGED ? 0 : rc;
 }
 
-/* Takes a map over if it is newer. */
+/* Replaces *io with the encoded map if that is newer. */
 static int map_take(struct kv_bytes encoded, struct arena *scratch, struct map *io)
 {
     struct map *found = kv_mem_zalloc(sizeof *found);
@@ -83,7 +84,7 @@ static int map_take(struct kv_bytes encoded, struct arena *scratch, struct map *
     return rc;
 }
 
-/* The maps that the log has behind the state. */
+/* Applies the maps in the log entries after the checkpointed state. */
 static int maps_follow(struct store *s, struct arena *arena, struct map *io)
 {
     struct state_meta state;

@@ -1,19 +1,18 @@
-/* server/cluster/rescue_report.h - what the data folder of a stopped node holds.
+/* server/cluster/rescue_report.h - describes the data directory of a stopped node.
  *
- * `kvd --data-dir D --report` prints it as one line of JSON, for `kvctl rescue plan`:
+ * `kvd --data-dir D --report` prints one line of JSON for `kvctl rescue plan`:
  *
  *   {"kvd":"report", "v":1, "cluster", "node", "incarnation",
- *    "epoch", "map":   of the newest map here, and that map as hex (rpc/map.h)
- *    "nodes":          of it: [[id, incarnation]...]
- *    "groups":         of it, 0 is meta: [{"id", "replicas":[[replica, node]...]}...]
- *    "logs":           that have entries: [{"group", "term", "end":[index, term, hash],
+ *    "epoch", "map":   the newest local map's epoch, and the map in hex (rpc/map.h)
+ *    "nodes":          from that map: [[id, incarnation]...]
+ *    "groups":         from that map, 0 is meta: [{"id", "replicas":[[replica, node]]}]
+ *    "logs":           non-empty logs: [{"group", "term", "end":[index, term, hash],
  *                      "time_ms", "w", "w_old", "voters", "voters_old", "damaged",
  *                      "dropped"}...]}
  *
- * Ids of clusters and folders, and hashes, are 16 hex digits.
+ * Cluster ids, incarnations and hashes have 16 hex digits.
  *
- * Threads:  the one that opened the store, while nothing else uses it.
- */
+ * Threads:  the thread that opened the store, while nothing else uses it. */
 #ifndef KV_SERVER_CLUSTER_RESCUE_REPORT_H
 #define KV_SERVER_CLUSTER_RESCUE_REPORT_H
 
@@ -24,27 +23,27 @@ enum {
     REPORT_BYTES_MAX = 4 * 1024 * 1024,
 };
 
-/* A group's log, as far as it can be read. */
+/* The readable part of a group's log. */
 struct rescue_report_log {
-    raft_term term;            /* The newest that this replica has heard of. */
-    struct raft_base end;      /* The last entry; index 0: there is none. */
+    raft_term term;            /* The replica's current term. */
+    struct raft_base end;      /* The last entry; index 0 if there is none. */
     bool is_damaged;           /* Committed data cannot be read. */
-    bool is_dropped;           /* The replica was given away: nothing of it is left. */
-    struct raft_config config; /* In force there. */
+    bool is_dropped;           /* The replica was moved away and deleted. */
+    struct raft_config config; /* In effect at `end`. */
 };
 
-/* Reads it. 0, or an error of the store's verbs. */
+/* Returns 0 or an error of the store. */
 KV_MUST_CHECK int rescue_report_log_read(struct store *s, group_id group,
                                          struct rescue_report_log *out);
 
-/* The newest map that the log of `meta` leads to; with_note: or that waits to be
- * proposed there (server/cluster/rescue.h). 0, KV_ENOTFOUND, errors of the store and
- * of map_decode(). */
+/* Reads the newest map in the state and log of `meta` or, if `with_note`, in the map
+ * note (rescue.h). Returns 0, KV_ENOTFOUND, or an error of the store or of
+ * map_decode(). */
 KV_MUST_CHECK int rescue_report_map_read(struct store *s, bool with_note,
                                          struct map *out);
 
-/* Appends the report. 0; KV_ENOTFOUND: no map, so this folder was never part of a
- * cluster; others. */
+/* Appends the report to `out`. Returns 0, KV_ENOTFOUND if the data directory has no map
+ * and so never belonged to a cluster, or another error. */
 KV_MUST_CHECK int rescue_report_print(struct store *s, struct buf *out);
 
 #endif

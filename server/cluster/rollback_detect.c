@@ -1,5 +1,5 @@
-/* server/cluster/rollback_detect.c - notes where the data folder lies, and ends the
- * doubt about it. */
+/* server/cluster/rollback_detect.c - stores the data directory's location and the
+ * peers' start numbers. */
 #include "server/cluster/rollback_detect.h"
 
 #include <stdio.h>
@@ -11,27 +11,27 @@
 #include "server/peer/peers.h"
 
 enum {
-    DIR_LOOK_MS = 100,       /* Between looks at replicas in doubt. */
-    DIR_TELL_MS = 10 * 1000, /* Between log lines on what they wait for. */
+    DIR_LOOK_MS = 100,       /* Poll interval during a suspected rollback. */
+    DIR_TELL_MS = 10 * 1000, /* Between log lines about the wait. */
     NOTE_VERSION = 1,
-    NOTE_HEAD_BYTES = 12,  /* u8 version, u8 doubtful, u64 place, u16 starts: */
-    NOTE_START_BYTES = 12, /* u32 replica of `meta`, u64 nonce of its newest start. */
+    NOTE_HEAD_BYTES = 12,  /* u8 version, u8 suspected, u64 place, u16 count. */
+    NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
     NOTE_BYTES_MAX = NOTE_HEAD_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
-    START_SHIFT = 40, /* A nonce: 24 bits of the start's number, 40 of chance. */
+    START_SHIFT = 40, /* A nonce has a 24-bit start number and 40 random bits. */
 };
 
 static const char note_name[] = "folder";
 
 struct rollback_detect {
     bool doubtful;
-    bool dirty;           /* The note has to be written. */
-    bool saving;          /* It is on its way to the disk. */
-    uint64_t save_ms;     /* The disk was full: not before. */
-    uint64_t tell_ms;     /* When to say again what it waits for. */
-    bool rollback_stored; /* The note on the disk says doubtful. */
+    bool dirty;           /* The note must be written. */
+    bool saving;          /* The note is being written. */
+    uint64_t save_ms;     /* Earliest retry after a full disk. */
+    uint64_t tell_ms;     /* Time of the next log line about the wait. */
+    bool rollback_stored; /* The durable note records the suspicion. */
     uint32_t starts_count;
     struct dir_start {
-        raft_id replica; /* Of `meta`: a new folder of the node has another one. */
+        raft_id replica; /* In `meta`; changes when the node's disk is replaced. */
         uint64_t nonce;
     } starts[STORE_NODES_MAX];
     uint8_t note[NOTE_BYTES_MAX];
@@ -82,8 +82,8 @@ static void note_write(struct node *n)
     disk_submit(n->disk, &f->job);
 }
 
-/* Reads what the note says of this place. A folder without a note is trusted: it is
- * new, or a kvd wrote it that made no notes. */
+/* Loads the note and compares the location. A data directory without a note is trusted:
+ * it is new, or was written by an older kvd. */
 static void note_read(struct store *s, struct rollback_detect *f)
 {
     const struct store_ops *ops = s->ops;
@@ -145,7 +145,7 @@ void rollback_detect_free(struct rollback_detect *f)
     kv_mem_free(f);
 }
 
-/* ---- starts ---- */
+/* ---- start numbers ---- */
 
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t chance)
 {
@@ -165,7 +165,7 @@ static struct dir_start *start_of(struct node *n, uint32_t node)
     for (uint32_t i = 0; i < f->starts_count && f->starts_count == STORE_NODES_MAX;
          i++) {
         if (node_of_replica(n, NODE_META_GROUP, f->starts[i].replica) == 0) {
-            f->starts[i] = f->starts[--f->starts_count]; /* It was replaced. */
+            f->starts[i] = f->starts[--f->starts_count]; /* A replaced disk. */
         }
     }
     KV_ASSERT(f->starts_count < STORE_NODES_MAX);
@@ -178,7 +178,7 @@ bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce)
     struct dir_start *s;
 
     if ((n->config.join != 0 && !n->map_known) || bootstrap_is_blank(n)) {
-        return true; /* Only the map says which disk that node is. */
+        return true; /* Only the map identifies that node's data directory. */
     }
     s = start_of(n, node);
     if (nonce == s->nonce) {
@@ -209,7 +209,7 @@ void rollback_detect_is_older(struct node *n)
         return;
     }
     if (f->doubtful) {
-        return; /* The note is on its way. */
+        return; /* The note is being written. */
     }
     f->doubtful = true;
     f->dirty = true;
@@ -232,7 +232,7 @@ bool rollback_detect_is_stored(const struct node *n)
     return n->directory->rollback_stored || n->config.trust_data;
 }
 
-/* ---- the end of the doubt ---- */
+/* ---- ending the suspicion ---- */
 
 static uint32_t groups_in_doubt(const struct node *n)
 {
@@ -249,7 +249,7 @@ static uint32_t groups_in_doubt(const struct node *n)
     return count;
 }
 
-/* Logs what the doubt waits for: nodes that are down, or groups. */
+/* Logs what the node is waiting for: nodes that are down, or groups. */
 static void waiting_tell(struct node *n, uint32_t groups)
 {
     char down[160] = "";

@@ -1,5 +1,5 @@
-/* server/cluster/status_broadcast.c - the frame NEWS, and the last one of each group
- * and node. */
+/* server/cluster/status_broadcast.c - the STATUS frame, and the latest status of each
+ * group and node. */
 #include "server/cluster/status_broadcast.h"
 
 #include "rpc/feature_level.h"
@@ -20,7 +20,7 @@ struct news_node {
 struct status_broadcast {
     struct peer_status_group groups[KV_GROUPS_MAX];
     uint64_t heard_ms[KV_GROUPS_MAX];     /* 0: never. */
-    struct news_node nodes[KV_NODES_MAX]; /* By place (nodes.h). */
+    struct news_node nodes[KV_NODES_MAX]; /* By position (nodes.h). */
 };
 
 int status_broadcast_new(struct status_broadcast **out)

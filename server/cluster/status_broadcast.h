@@ -1,14 +1,15 @@
-/* server/cluster/status_broadcast.h - what each node knows of groups that others lead.
+/* server/cluster/status_broadcast.h - shares the status of groups and nodes with all
+ * nodes.
  *
- * Once a second, and when something has happened, each node tells all others how the
- * groups are that it leads, whether its disk is full, and whom it misses. So any node
- * can say what moves (moves.h), and the leader of `meta` what a change would take.
+ * Once a second, and after a change, each node sends all others the status of the
+ * groups that it leads, whether its disk is full, and which node it cannot reach. Any
+ * node can thus report moves (moves.h), and the leader of `meta` can estimate the cost
+ * of a change.
  *
- * News may be late or missing. They pace work and word answers; no safety rests on
- * them.
+ * A status may be late or missing. It is used for scheduling and for messages; safety
+ * never depends on it.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_STATUS_BROADCAST_H
 #define KV_SERVER_CLUSTER_STATUS_BROADCAST_H
 
@@ -16,7 +17,7 @@
 #include "server/node.h"
 
 enum {
-    STATUS_BROADCAST_FRESH_MS = 3000, /* What is older counts as not said. */
+    STATUS_BROADCAST_FRESH_MS = 3000, /* An older status is ignored. */
 };
 
 struct status_broadcast; /* One per node. */
@@ -24,20 +25,22 @@ struct status_broadcast; /* One per node. */
 KV_MUST_CHECK int status_broadcast_new(struct status_broadcast **out);
 void status_broadcast_free(struct status_broadcast *s);
 
-/* Appends this node's news for a peer; takes those of one. */
+/* Append this node's STATUS frame to p->out, and process a peer's. */
 struct peer;
 void status_broadcast_frame(struct node *n, struct peer *p);
 KV_MUST_CHECK int status_broadcast_take(struct node *n, uint32_t from,
                                         struct kv_bytes body);
 
-/* How a group is. True: its leader says so. False: as the replica here knows it, else
- * as it was told last; without voters if it never was. */
+/* Gets a group's status. Returns true if it is a fresh report of the leader. Otherwise
+ * it comes from the local replica or the last report, and has no voters if neither
+ * exists. */
 bool status_broadcast_of_group(const struct node *n, group_id group,
                                struct peer_status_group *out);
-/* For how long no leader of the group has been heard. */
+/* Returns the time since a leader of the group last reported. */
 uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
 
-/* What a node, this one too, has said lately. */
+/* Return the fresh status of any node, including this one: whether its disk is full,
+ * and its heal_missed(). Both are 0 if the status is too old. */
 bool status_broadcast_is_full(const struct node *n, uint32_t node);
 uint32_t status_broadcast_missed(const struct node *n, uint32_t node);
 

@@ -146,7 +146,7 @@ uint64_t peers_blank(const struct node *n, uint32_t node);
 /* What that folder said of itself, if it knows the secret; else NULL. */
 const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
                                        uint64_t secret);
-/* How its door stood when it spoke last; this node's own, too. False: it has not spoken
+/* Its last reported authentication mode, or this node's own. False: it has not spoken
  * since our start. */
 bool peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out);
 /* Why it refuses us or we refuse it, "" when nothing is wrong. Static text. */

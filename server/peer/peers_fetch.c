@@ -1,4 +1,5 @@
-/* server/peer/peers_fetch.c - damaged entries, asked for at other nodes. */
+/* server/peer/peers_fetch.c - fetches intact copies of damaged log entries from other
+ * nodes. */
 #include "raft/record.h"
 #include "server/group/group.h"
 #include "server/peer/peers_parts.h"
@@ -26,7 +27,7 @@ void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64
     }
 }
 
-/* The entry that is asked for, when this node has exactly that one. */
+/* Returns true and the record if this node has exactly the requested entry. */
 static bool fetch_find(struct node *n, const struct peer_fetch *fetch,
                        struct kv_bytes *out)
 {
@@ -58,7 +59,7 @@ int fetch_take(struct node *n, struct peer *p, struct kv_bytes body)
         return 0;
     }
     if (node_group(n, fetch.group) != NULL) {
-        node_group_touch(n, fetch.group); /* Gives back what it reads. */
+        node_group_touch(n, fetch.group); /* Its flush releases the records read. */
     }
     fetch.found = fetch_find(n, &fetch, &fetch.record);
     mark = peer_frame_begin(&p->out, &head);

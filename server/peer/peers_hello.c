@@ -357,7 +357,7 @@ static void hello_refuse(struct node *n, struct link *l, uint32_t from,
 bool hello_prove(struct node *n, struct link *l, const struct env_from *from)
 {
     if (from == NULL || !from->is_tls) {
-        /* The edge lets plain links through only while the door is open. */
+        /* server/uv/ accepts plain links only while TLS is not required. */
         return true;
     }
     KV_ASSERT(from->name.kind == TLS_NODE);

@@ -1,4 +1,5 @@
-/* server/peer/peers_state.c - who leads what, told to each other. */
+/* server/peer/peers_state.c - the STATE frame: group leaders, authentication mode and
+ * user table revision. */
 #include "common/base/err.h"
 #include "server/cluster/balance.h"
 #include "server/group/group.h"
