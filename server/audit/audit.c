@@ -9,12 +9,12 @@
 enum {
     AUDIT_WRITE_MS = 100, /* Between fsyncs, which compete with the Raft log's. */
     AUDIT_QUEUE_BYTES_ENOUGH = AUDIT_QUEUE_BYTES_MAX / 8, /* Triggers a write. */
-    AUDIT_AGAIN_MS = 5000,                                /* Retry delay. */
-    AUDIT_STOP_MS = 500,      /* Timeout of a seal while the node stops. */
+    AUDIT_RETRY_MS = 5000,                                /* Retry delay. */
+    AUDIT_STOP_MS = 500, /* Timeout of a seal while the node stops. */
     /* This limit and the next keep busy clients from delaying a stop. */
     AUDIT_STOP_SEALS = 3,
     AUDIT_STOP_MS_MAX = 2000,
-    AUDIT_FRAME_BYTES = 256,  /* Reserved for the fields that the writer adds. */
+    AUDIT_FRAME_BYTES = 256, /* Reserved for the fields that the writer adds. */
 };
 
 /* ---- lifecycle ---- */
@@ -158,7 +158,7 @@ void audit_count(struct audit *a, enum audit_tally_kind kind)
     audit_queue(a, AUDIT_USE, (struct audit_record){0});
 }
 
-static void times_tell(struct audit *a, uint64_t times)
+static void times_log(struct audit *a, uint64_t times)
 {
     audit_put_number(&a->line, "times", times);
     audit_queue(a, AUDIT_USE, (struct audit_record){0});
@@ -166,7 +166,7 @@ static void times_tell(struct audit *a, uint64_t times)
 
 /* Ends a minute. Lines that were repeated are logged with their count and stay in the
  * table; the others are removed. */
-static void tally_turn(struct audit *a, enum audit_tally_kind kind)
+static void tally_flush(struct audit *a, enum audit_tally_kind kind)
 {
     struct audit_tally *t = &a->tallies[kind];
     uint32_t kept = 0;
@@ -180,14 +180,14 @@ static void tally_turn(struct audit *a, enum audit_tally_kind kind)
         }
         buf_reset(&a->line);
         buf_append_bytes(&a->line, same.fields);
-        times_tell(a, same.times);
+        times_log(a, same.times);
         same.times = 0;
         t->same[kept++] = same;
     }
     if (t->others > 0) {
         (void)audit_begin(a, &(struct audit_who){0},
                           kind == TALLY_LOGINS ? "audit.logins" : "audit.refusals");
-        times_tell(a, t->others);
+        times_log(a, t->others);
     }
     t->count = kept;
     t->others = 0;
@@ -219,18 +219,18 @@ static uint64_t write_due_ms(const struct audit *a)
     if (bytes + a->dropped[AUDIT_USE] + a->dropped[AUDIT_ADMIN] > 0) {
         return is_stopping(a) ? 0 : a->write_ms;
     }
-    return a->error != 0 && !is_stopping(a) ? a->write_ms + AUDIT_AGAIN_MS : UINT64_MAX;
+    return a->error != 0 && !is_stopping(a) ? a->write_ms + AUDIT_RETRY_MS : UINT64_MAX;
 }
 
 static void write_begin(struct audit *a)
 {
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
-        struct audit_pen *pen = &a->writer.pens[chain];
-        struct buf empty = pen->batch;
+        struct audit_chain_state *state = &a->writer.pens[chain];
+        struct buf empty = state->batch;
 
-        pen->batch = a->queues[chain];
+        state->batch = a->queues[chain];
         a->queues[chain] = empty;
-        pen->untold += a->dropped[chain];
+        state->untold += a->dropped[chain];
         a->dropped[chain] = 0;
     }
     a->writer.wall_ms = auth_wall_ms(a->node->auth);
@@ -296,7 +296,7 @@ static void seal_done(struct node *n, void *owner, const struct rpc_reply *reply
         a->sealed = a->asked;
     } else {
         a->stop_seals = is_stopping(a) ? AUDIT_STOP_SEALS : 0;
-        a->seal_ms = KV_MIN(a->seal_ms, n->now_ms + AUDIT_AGAIN_MS);
+        a->seal_ms = KV_MIN(a->seal_ms, n->now_ms + AUDIT_RETRY_MS);
     }
 }
 
@@ -327,7 +327,7 @@ void audit_tick(struct audit *a)
     a->stop_ms = a->stop_ms == 0 && is_stopping(a) ? now_ms : a->stop_ms;
     for (int kind = 0; kind < TALLY_KINDS; kind++) {
         if (now_ms >= tally_due_ms(a, &a->tallies[kind])) {
-            tally_turn(a, (enum audit_tally_kind)kind);
+            tally_flush(a, (enum audit_tally_kind)kind);
         }
     }
     if (now_ms >= write_due_ms(a)) {

@@ -34,7 +34,7 @@ struct audit_note {
     struct audit_item *items, **items_end;
 };
 
-struct noting {
+struct note_builder {
     struct request *req;
     struct kv_bytes permissions;
     bool is_lost;
@@ -53,13 +53,13 @@ static bool is_audited(struct kv_bytes permissions, struct kv_bytes key)
 /* Returns true if any audited key can begin with `prefix`. */
 static bool has_audited(struct kv_bytes permissions, struct kv_bytes prefix)
 {
-    struct user_right right;
+    struct user_right permission;
 
-    while (user_right_next(&permissions, &right)) {
-        size_t len = KV_MIN(prefix.len, right.prefix.len);
+    while (user_right_next(&permissions, &permission)) {
+        size_t len = KV_MIN(prefix.len, permission.prefix.len);
 
-        if ((right.actions & USER_AUDIT) != 0 &&
-            (len == 0 || memcmp(prefix.data, right.prefix.data, len) == 0)) {
+        if ((permission.actions & USER_AUDIT) != 0 &&
+            (len == 0 || memcmp(prefix.data, permission.prefix.data, len) == 0)) {
             return true;
         }
     }
@@ -82,7 +82,7 @@ static void refusal_count(struct audit *a, const struct audit_who *who, const ch
 
 /* ---- when a request is authorized ---- */
 
-static bool note_make(struct noting *x)
+static bool note_make(struct note_builder *x)
 {
     struct request *req = x->req;
     struct audit_note *note;
@@ -107,7 +107,7 @@ static bool note_make(struct noting *x)
 }
 
 /* The bytes that `item` points to must live as long as the request's arena. */
-static void item_add(struct noting *x, struct audit_item item)
+static void item_add(struct note_builder *x, struct audit_item item)
 {
     struct audit_item *kept =
         note_make(x) ? arena_alloc(&x->req->arena, sizeof *kept) : NULL;
@@ -120,7 +120,7 @@ static void item_add(struct noting *x, struct audit_item item)
     }
 }
 
-static void item_consider(struct noting *x, struct audit_item item)
+static void item_consider(struct note_builder *x, struct audit_item item)
 {
     item.has_key = true;
     if (item.has_end ? (user_actions_within(x->permissions, item.key, item.end) &
@@ -130,7 +130,7 @@ static void item_consider(struct noting *x, struct audit_item item)
     }
 }
 
-static void txn_consider(struct noting *x, const char *did)
+static void txn_consider(struct note_builder *x, const char *did)
 {
     static const char *const verbs[RPC_TXN_VERBS_COUNT] = {
         [RPC_TXN_GET] = "get",   [RPC_TXN_PUT] = "put",     [RPC_TXN_DEL] = "del",
@@ -160,7 +160,7 @@ static void txn_consider(struct noting *x, const char *did)
     }
 }
 
-static void keys_consider(struct noting *x)
+static void keys_consider(struct note_builder *x)
 {
     const struct rpc_request *q = &x->req->rpc;
     enum rpc_kind kind = rpc_method_kind(q->method);
@@ -238,7 +238,7 @@ void audit_request(struct request *req, int code)
     const struct rpc_request *q = &req->rpc;
     const char *did = rpc_method_name(q->method);
     enum audit_chain chain = AUDIT_USE;
-    struct noting x = {.req = req};
+    struct note_builder x = {.req = req};
 
     if (code != 0) {
         struct audit_who who = audit_who_of(req->principal);
@@ -292,12 +292,12 @@ static void unit_end(const struct unit *u, struct buf *b)
     audit_queue(u->audit, AUDIT_USE, (struct audit_record){0});
 }
 
-static void walk_note(const struct unit *u, const char *command)
+static void walk_log(const struct unit *u, const char *command)
 {
-    char room[EVAL_PREFIX_BYTES];
+    char scratch[EVAL_PREFIX_BYTES];
     bool is_of_all = strcmp(command, "flushall") == 0;
 
-    if (has_audited(u->permissions, eval_prefix(is_of_all ? 0 : u->db, room))) {
+    if (has_audited(u->permissions, eval_prefix(is_of_all ? 0 : u->db, scratch))) {
         struct buf *b = audit_begin(u->audit, u->who, command);
 
         audit_put_number(b, "db", u->db);
@@ -307,18 +307,18 @@ static void walk_note(const struct unit *u, const char *command)
 
 /* Returns the stored form of a Redis key, truncated to the maximum key length. */
 static struct kv_bytes key_of(const struct unit *u, struct kv_bytes name,
-                              char room[KV_KEY_BYTES_MAX])
+                              char scratch[KV_KEY_BYTES_MAX])
 {
-    size_t prefix = eval_prefix(u->db, room).len;
+    size_t prefix = eval_prefix(u->db, scratch).len;
     size_t len = KV_MIN(name.len, KV_KEY_BYTES_MAX - prefix);
 
     if (len > 0) {
-        memcpy(room + prefix, name.data, len);
+        memcpy(scratch + prefix, name.data, len);
     }
-    return kv_bytes(room, prefix + len);
+    return kv_bytes(scratch, prefix + len);
 }
 
-static void key_note(const struct unit *u, const char *command, struct kv_bytes key)
+static void key_log(const struct unit *u, const char *command, struct kv_bytes key)
 {
     struct buf *b = audit_begin(u->audit, u->who, command);
 
@@ -327,7 +327,7 @@ static void key_note(const struct unit *u, const char *command, struct kv_bytes 
 }
 
 /* Logs the records of an evaluation's audit report. */
-static void report_note(struct unit *u, struct kv_bytes report)
+static void report_log(struct unit *u, struct kv_bytes report)
 {
     uint32_t lost = eval_audit_read_header(&report);
     struct eval_audit_record record;
@@ -343,19 +343,19 @@ static void report_note(struct unit *u, struct kv_bytes report)
         if (record.outcome == EVAL_AUDIT_DENIED_KEY) {
             refusal_count(u->audit, u->who, command, record.key, u->code);
         } else if (record.is_walk) {
-            walk_note(u, command);
+            walk_log(u, command);
         } else {
-            key_note(u, command, record.key);
+            key_log(u, command, record.key);
         }
     }
     audit_lose_lines(u->audit, AUDIT_USE, (uint64_t)lost + (report.len > 0 ? 1 : 0));
 }
 
 /* Logs the keys that a command names. */
-static void command_note(const struct unit *u, struct resp_args a)
+static void command_log(const struct unit *u, struct resp_args a)
 {
     const struct eval_command *c = eval_command_unwrap(&a);
-    char room[KV_KEY_BYTES_MAX];
+    char scratch[KV_KEY_BYTES_MAX];
     struct eval_keys keys;
 
     if (c == NULL || (c->flags & CMD_OURS) != 0) {
@@ -364,19 +364,19 @@ static void command_note(const struct unit *u, struct resp_args a)
     keys = eval_command_keys(c, a);
     if (u->code == KV_EDENIED) {
         refusal_count(u->audit, u->who, c->name,
-                      keys.first < keys.end ? key_of(u, a.v[keys.first], room)
+                      keys.first < keys.end ? key_of(u, a.v[keys.first], scratch)
                                             : kv_bytes(NULL, 0),
                       u->code);
         return;
     }
     if (eval_command_walks(c)) {
-        walk_note(u, c->name);
+        walk_log(u, c->name);
     }
     for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
-        struct kv_bytes key = key_of(u, a.v[i], room);
+        struct kv_bytes key = key_of(u, a.v[i], scratch);
 
         if (is_audited(u->permissions, key)) {
-            key_note(u, c->name, key);
+            key_log(u, c->name, key);
         }
     }
 }
@@ -411,8 +411,8 @@ static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
 
 /* Logs a batch that has no audit report, because the request failed, was answered from
  * its receipt after a failover, or was evaluated by an older kvd. */
-static void commands_note(struct unit *u, struct kv_bytes commands,
-                          const struct rpc_reply *reply)
+static void commands_log(struct unit *u, struct kv_bytes commands,
+                         const struct rpc_reply *reply)
 {
     struct kv_bytes answers = reply->value;
     bool in_multi = false;
@@ -428,7 +428,7 @@ static void commands_note(struct unit *u, struct kv_bytes commands,
                 reply->error != 0 ? reply->error : answer_code(&answers, a, in_multi);
         }
         if (u->code != KV_EAGAIN) {
-            command_note(u, a);
+            command_log(u, a);
         }
         arena_reset(&scratch);
     }
@@ -451,11 +451,11 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
     u.db = head.db;
     u.rev = reply->error == 0 ? reply->at.rev : 0;
     if (reply->error == 0 && reply->at.audit.len > 0) {
-        report_note(&u, reply->at.audit);
+        report_log(&u, reply->at.audit);
     } else {
-        commands_note(&u,
-                      kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES),
-                      reply);
+        commands_log(&u,
+                     kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES),
+                     reply);
     }
 }
 
@@ -469,7 +469,7 @@ void audit_walk(const struct principal *g, const struct eval_command *command,
         principal_permissions(g, &u.permissions)) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
-        walk_note(&u, command->name);
+        walk_log(&u, command->name);
     }
 }
 
@@ -482,7 +482,7 @@ void audit_command_refused(const struct principal *g, struct resp_args a, uint8_
     if (g != NULL && principal_permissions(g, &u.permissions)) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
-        command_note(&u, a);
+        command_log(&u, a);
     }
 }
 
@@ -518,8 +518,8 @@ static bool has_condition(const struct rpc_request *q)
            (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
 }
 
-static void item_tell(const struct request *req, const struct audit_item *item,
-                      const struct rpc_reply *reply)
+static void item_log(const struct request *req, const struct audit_item *item,
+                     const struct rpc_reply *reply)
 {
     struct buf *b = audit_begin(audit_of(req), &req->note->who, item->did);
     uint64_t rev = reply->rev != 0 ? reply->rev : reply->at.rev;
@@ -558,7 +558,7 @@ void audit_answered(const struct request *req, const struct rpc_reply *reply)
     }
     for (const struct audit_item *i = req->note->items; i != NULL; i = i->next) {
         if (reply->error != 0 || i->list != passed) {
-            item_tell(req, i, reply);
+            item_log(req, i, reply);
         }
     }
 }

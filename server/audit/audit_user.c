@@ -8,37 +8,37 @@
 
 #include "server/apply/apply.h"
 
-struct telling {
+struct printer {
     struct buf *b;
     const char *verb; /* Printed before the next word, unless NULL. */
-    bool has_said;
+    bool has_output;
 };
 
-static void say(struct telling *t, const char *text)
+static void put(struct printer *t, const char *text)
 {
     audit_put_text(t->b, kv_bytes_str(text));
 }
 
-static void verb_say(struct telling *t, const char *verb)
+static void verb_put(struct printer *t, const char *verb)
 {
-    say(t, t->has_said ? "; " : " ");
-    say(t, verb);
-    t->has_said = true;
+    put(t, t->has_output ? "; " : " ");
+    put(t, verb);
+    t->has_output = true;
     t->verb = NULL;
 }
 
-static void word_begin(struct telling *t)
+static void word_begin(struct printer *t)
 {
     if (t->verb != NULL) {
-        verb_say(t, t->verb);
+        verb_put(t, t->verb);
     }
-    say(t, " ");
+    put(t, " ");
 }
 
 /* ---- permissions ---- */
 
 /* Escapes spaces, which would otherwise end the prefix. */
-static void prefix_say(struct telling *t, struct kv_bytes prefix)
+static void prefix_put(struct printer *t, struct kv_bytes prefix)
 {
     for (size_t i = 0; i < prefix.len; i++) {
         if (prefix.data[i] == ' ') {
@@ -49,38 +49,38 @@ static void prefix_say(struct telling *t, struct kv_bytes prefix)
     }
 }
 
-static void right_say(struct telling *t, uint32_t actions, struct kv_bytes prefix)
+static void permission_put(struct printer *t, uint32_t actions, struct kv_bytes prefix)
 {
     const char *between = "";
     uint32_t left = actions;
 
     word_begin(t);
     if ((actions & USER_ALL) == USER_ALL) {
-        say(t, "all");
+        put(t, "all");
         left &= ~(uint32_t)USER_ALL;
         between = ",";
     }
     for (; left != 0; left &= left - 1) {
-        say(t, between);
-        say(t, user_action_word(left));
+        put(t, between);
+        put(t, user_action_word(left));
         between = ",";
     }
-    say(t, actions == USER_ADMIN ? "" : ":");
-    prefix_say(t, prefix);
+    put(t, actions == USER_ADMIN ? "" : ":");
+    prefix_put(t, prefix);
 }
 
 static uint32_t actions_at(struct kv_bytes permissions, struct kv_bytes prefix)
 {
-    struct user_right right;
+    struct user_right permission;
     uint32_t actions = 0;
 
-    while (user_right_next(&permissions, &right)) {
-        actions |= kv_bytes_equal(right.prefix, prefix) ? right.actions : 0;
+    while (user_right_next(&permissions, &permission)) {
+        actions |= kv_bytes_equal(permission.prefix, prefix) ? permission.actions : 0;
     }
     return actions;
 }
 
-static bool is_like(const struct user *u, struct kv_bytes name)
+static bool has_role(const struct user *u, struct kv_bytes name)
 {
     for (uint32_t i = 0; i < u->likes_count; i++) {
         if (kv_bytes_equal(u->likes[i], name)) {
@@ -91,24 +91,24 @@ static bool is_like(const struct user *u, struct kv_bytes name)
 }
 
 /* Prints the permissions and roles that `one` has and `other` lacks. */
-static void surplus_say(struct telling *t, const struct user *one,
-                        const struct user *other)
+static void difference_put(struct printer *t, const struct user *one,
+                           const struct user *other)
 {
     struct kv_bytes rest = one->permissions;
-    struct user_right right;
+    struct user_right permission;
 
-    while (user_right_next(&rest, &right)) {
+    while (user_right_next(&rest, &permission)) {
         uint32_t actions =
-            right.actions & ~actions_at(other->permissions, right.prefix);
+            permission.actions & ~actions_at(other->permissions, permission.prefix);
 
         if (actions != 0) {
-            right_say(t, actions, right.prefix);
+            permission_put(t, actions, permission.prefix);
         }
     }
     for (uint32_t i = 0; i < one->likes_count; i++) {
-        if (!is_like(other, one->likes[i])) {
+        if (!has_role(other, one->likes[i])) {
             word_begin(t);
-            say(t, "like:");
+            put(t, "like:");
             audit_put_text(t->b, one->likes[i]);
         }
     }
@@ -128,16 +128,16 @@ static const struct user_secret *secret_find(const struct user *u,
     return NULL;
 }
 
-static void secrets_say(struct telling *t, const struct user *old,
+static void secrets_put(struct printer *t, const struct user *old,
                         const struct user *now)
 {
     for (uint32_t i = 0; i < now->secrets_count; i++) {
         const struct user_secret *s = &now->secrets[i], *was = secret_find(old, s);
 
         if (was == NULL) {
-            verb_say(t, s->kind == USER_SECRET_MADE ? "secret" : "secret --password");
+            verb_put(t, s->kind == USER_SECRET_MADE ? "secret" : "secret --password");
         } else if (was->until_ms != s->until_ms) {
-            verb_say(t, s->until_ms != 0 &&
+            verb_put(t, s->until_ms != 0 &&
                                 (was->until_ms == 0 || s->until_ms < was->until_ms)
                             ? "an old secret ends sooner"
                             : "an old secret ends later");
@@ -145,29 +145,29 @@ static void secrets_say(struct telling *t, const struct user *old,
     }
     for (uint32_t i = 0; i < old->secrets_count; i++) {
         if (secret_find(now, &old->secrets[i]) == NULL) {
-            verb_say(t, "an old secret is gone");
+            verb_put(t, "an old secret is gone");
         }
     }
 }
 
-static void limit_say(struct telling *t, const char *option, uint32_t old, uint32_t now,
+static void limit_put(struct printer *t, const char *option, uint32_t old, uint32_t now,
                       const char *unit)
 {
     char text[48];
 
     if (old != now) {
         (void)snprintf(text, sizeof text, "%s %u%s", option, now, unit);
-        verb_say(t, text);
+        verb_put(t, text);
     }
 }
 
-static void change_say(struct telling *t, const struct apply_user *u)
+static void change_put(struct printer *t, const struct apply_user *u)
 {
     bool is_added = u->before.len == 0 && !user_name_is_reserved(u->name);
     struct user old = {0}, now;
 
     if (!user_decode(u->after, &now)) {
-        verb_say(t, "del");
+        verb_put(t, "del");
         return;
     }
     if (!user_decode(u->before, &old)) {
@@ -175,38 +175,38 @@ static void change_say(struct telling *t, const struct apply_user *u)
     }
     t->verb = "allow";
     if (is_added) {
-        verb_say(t, "add");
+        verb_put(t, "add");
     }
-    surplus_say(t, &now, &old);
+    difference_put(t, &now, &old);
     t->verb = "revoke";
-    surplus_say(t, &old, &now);
+    difference_put(t, &old, &now);
     if (!is_added && now.certificates_from_ms != old.certificates_from_ms) {
-        verb_say(t, now.certificates_from_ms == USER_NEVER ? "no certificate counts"
+        verb_put(t, now.certificates_from_ms == USER_NEVER ? "no certificate counts"
                     : now.certificates_from_ms > old.certificates_from_ms
                         ? "cut"
                         : "more certificates count");
     }
-    secrets_say(t, &old, &now);
-    limit_say(t, "--connections", old.connections_max, now.connections_max, "");
-    limit_say(t, "--limit", old.per_s_max, now.per_s_max, "/s");
-    if (!t->has_said) {
-        verb_say(t, "is as before");
+    secrets_put(t, &old, &now);
+    limit_put(t, "--connections", old.connections_max, now.connections_max, "");
+    limit_put(t, "--limit", old.per_s_max, now.per_s_max, "/s");
+    if (!t->has_output) {
+        verb_put(t, "is as before");
     }
 }
 
 void audit_user_changed(struct node *n, raft_index index, const struct apply_result *r)
 {
     struct audit *a = n->auth != NULL ? n->auth->audit : NULL;
-    struct telling t;
+    struct printer t;
 
     if (a == NULL) {
         return;
     }
-    t = (struct telling){
+    t = (struct printer){
         .b = audit_begin(a, &(struct audit_who){.name = r->user.by}, "user.set")};
     buf_append_bytes(t.b, kv_bytes_str(",\"what\":\""));
     audit_put_text(t.b, r->user.name);
-    change_say(&t, &r->user);
+    change_put(&t, &r->user);
     buf_append_bytes(t.b, kv_bytes_str("\""));
     audit_put_outcome(t.b, 0);
     audit_put_number(t.b, "rev", r->rev);

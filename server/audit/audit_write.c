@@ -14,7 +14,7 @@ struct writing {
     struct audit_writer *w;
     struct store *s;
     enum audit_chain chain;
-    struct audit_pen *pen;
+    struct audit_chain_state *state;
     struct audit_end end; /* The chain's end after `piece`. */
     struct buf piece;
 };
@@ -78,7 +78,7 @@ static int tail_take(struct writing *x, struct store_tail tail)
     x->end.bytes = tail.file_bytes - (tail.len - whole);
     if (whole < tail.len || whole == 0) {
         rc = file_cut(x, x->end.file, x->end.bytes);
-        x->pen->torn_bytes += rc == 0 ? tail.len - whole : 0;
+        x->state->torn_bytes += rc == 0 ? tail.len - whole : 0;
     }
     head_find(&x->end, tail.data, whole);
     return rc == 0 && whole == 0 ? KV_EAGAIN : rc;
@@ -97,8 +97,8 @@ static int end_find(struct writing *x)
     kv_mem_free(tail.data);
     if (rc == 0) {
         oldest_remove(x);
-        x->pen->end = x->end;
-        x->pen->is_found = true;
+        x->state->end = x->end;
+        x->state->is_found = true;
     }
     return rc;
 }
@@ -121,8 +121,8 @@ static void line_end(struct writing *x, size_t mark)
     audit_line_end(&x->piece, mark, secret_hash, &x->end.head);
 }
 
-static void count_tell(struct writing *x, const char *did, const char *unit,
-                       uint64_t count)
+static void count_put(struct writing *x, const char *did, const char *unit,
+                      uint64_t count)
 {
     if (count > 0) {
         size_t mark = line_begin(x, x->w->wall_ms);
@@ -145,7 +145,7 @@ static bool record_next(struct kv_bytes *io, struct audit_record *out,
     return true;
 }
 
-static bool is_noted(const struct audit_record *r, const struct audit_end *end)
+static bool is_logged(const struct audit_record *r, const struct audit_end *end)
 {
     return r->is_replayed && r->users_rev <= end->users_rev;
 }
@@ -166,14 +166,14 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
                                          x->w->node, x->w->directory, x->end.head});
         line_end(x, mark);
     }
-    count_tell(x, "audit.torn", "bytes", x->pen->torn_bytes);
-    count_tell(x, "audit.lost", "lines", x->pen->untold);
+    count_put(x, "audit.torn", "bytes", x->state->torn_bytes);
+    count_put(x, "audit.lost", "lines", x->state->untold);
     while ((count == 0 || (x->piece.len < PIECE_BYTES &&
                            x->end.bytes + x->piece.len < x->w->file_bytes)) &&
            record_next(io, &r, &fields)) {
         size_t mark;
 
-        if (is_noted(&r, &x->end)) {
+        if (is_logged(&r, &x->end)) {
             continue;
         }
         x->end.users_rev = r.users_rev != 0 ? r.users_rev : x->end.users_rev;
@@ -188,19 +188,19 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
 /* Writes the next piece of *io. `is_full` forces a new file. */
 static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
 {
-    struct audit_pen *pen = x->pen;
+    struct audit_chain_state *state = x->state;
     struct kv_bytes rest = *io;
     char name[AUDIT_NAME_BYTES];
     uint64_t count;
     int rc = 0;
 
-    x->end = pen->end;
+    x->end = state->end;
     if (is_full || x->end.file == 0 || x->end.bytes >= x->w->file_bytes) {
         x->end.file++;
         x->end.bytes = 0;
     }
     count = piece_make(x, &rest);
-    if (count + pen->untold + pen->torn_bytes > 0) {
+    if (count + state->untold + state->torn_bytes > 0) {
         rc = x->piece.error != 0
                  ? x->piece.error
                  : x->s->ops->audit_append(x->s,
@@ -213,8 +213,8 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
             oldest_remove(x);
         }
         x->end.bytes += x->piece.len;
-        pen->end = x->end;
-        pen->untold = pen->torn_bytes = 0;
+        state->end = x->end;
+        state->untold = state->torn_bytes = 0;
         x->w->written += count;
     }
     *io = rest;
@@ -223,23 +223,23 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
 
 static void chain_write(struct writing *x)
 {
-    struct audit_pen *pen = x->pen;
-    struct kv_bytes rest = buf_bytes(&pen->batch), fields;
+    struct audit_chain_state *state = x->state;
+    struct kv_bytes rest = buf_bytes(&state->batch), fields;
     struct audit_record r;
-    int rc = pen->is_found ? 0 : end_find(x);
+    int rc = state->is_found ? 0 : end_find(x);
 
-    while (rc == 0 && rest.len + pen->untold + pen->torn_bytes > 0) {
+    while (rc == 0 && rest.len + state->untold + state->torn_bytes > 0) {
         rc = piece_write(x, &rest, false);
         /* Another process changed the file. Preserve it as evidence and start a new
          * one. */
         rc = rc == KV_ELOST ? piece_write(x, &rest, true) : rc;
     }
     while (record_next(&rest, &r, &fields)) {
-        pen->untold += !is_noted(&r, &pen->end);
-        x->w->lost += !is_noted(&r, &pen->end);
+        state->untold += !is_logged(&r, &state->end);
+        x->w->lost += !is_logged(&r, &state->end);
     }
     x->w->error = rc != 0 ? rc : x->w->error;
-    buf_close(&pen->batch);
+    buf_close(&state->batch);
 }
 
 void audit_write(struct audit_writer *w, struct store *s)
@@ -248,7 +248,7 @@ void audit_write(struct audit_writer *w, struct store *s)
     w->error = 0;
     for (int chain = AUDIT_CHAINS - 1; chain >= 0; chain--) { /* Admin chain first. */
         struct writing x = {
-            .w = w, .s = s, .chain = (enum audit_chain)chain, .pen = &w->pens[chain]};
+            .w = w, .s = s, .chain = (enum audit_chain)chain, .state = &w->pens[chain]};
 
         buf_init(&x.piece, PIECE_BYTES + 2 * AUDIT_LINE_BYTES_MAX);
         chain_write(&x);

@@ -27,7 +27,7 @@ struct audit_end {
     uint64_t users_rev; /* AUDIT_ADMIN: the last logged user change; in every line. */
 };
 
-struct audit_pen {
+struct audit_chain_state {
     struct buf batch; /* Input; emptied by the job. */
     bool is_found;    /* `end` was read from the disk. */
     struct audit_end end;
@@ -40,7 +40,7 @@ struct audit_writer {
     uint64_t directory;
     uint64_t file_bytes; /* Size at which a new file is started. */
     uint64_t wall_ms;
-    struct audit_pen pens[AUDIT_CHAINS];
+    struct audit_chain_state pens[AUDIT_CHAINS];
     uint64_t written, lost; /* Output: line counts of this job. */
     int error;              /* Output: why lines were lost, or 0. */
 };

@@ -14,11 +14,11 @@
 #include "server/request/reply.h"
 
 enum {
-    PERMISSIONS_LIST_BYTES = 64,         /* Of the prefix list in an error. */
-    PERMISSIONS_RUN_BESIDE_BYTES = 1024, /* Other fields of a forwarded batch. */
+    PERMISSIONS_LIST_BYTES = 64,       /* Of the prefix list in an error. */
+    PERMISSIONS_OVERHEAD_BYTES = 1024, /* Other fields of a forwarded batch. */
 };
 
-struct asking {
+struct acl_check {
     struct kv_bytes name, permissions;
     struct rpc_error *error;
     const struct node *node;
@@ -38,7 +38,7 @@ static bool is_word(struct kv_bytes text)
     return text.len <= USER_NAME_BYTES_MAX;
 }
 
-static int refuse_key(const struct asking *a, uint32_t lacking, struct kv_bytes key)
+static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_bytes key)
 {
     const char *action = user_action_word(lacking);
     const uint8_t *slash = key.len == 0 ? NULL : memrchr(key.data, '/', key.len);
@@ -59,7 +59,7 @@ static int refuse_key(const struct asking *a, uint32_t lacking, struct kv_bytes 
         (int)advised.len, advised.len > 0 ? (const char *)advised.data : "");
 }
 
-static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes key)
+static int need_key(const struct acl_check *a, uint32_t actions, struct kv_bytes key)
 {
     uint32_t lacking = actions & ~user_actions_on(a->permissions, key);
 
@@ -68,19 +68,19 @@ static int need_key(const struct asking *a, uint32_t actions, struct kv_bytes ke
 
 /* Advances *io_last to the next prefix, in key order, that permits `action` on part of
  * the range. Returns false if there is none. */
-static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes begin,
+static bool part_next(const struct acl_check *a, uint32_t action, struct kv_bytes begin,
                       struct kv_bytes end, struct kv_bytes *io_last)
 {
     struct kv_bytes rest = a->permissions, least = {0};
-    struct user_right right;
+    struct user_right permission;
 
-    for (struct kv_bytes one = rest; user_right_next(&rest, &right); one = rest) {
+    for (struct kv_bytes one = rest; user_right_next(&rest, &permission); one = rest) {
         one.len -= rest.len;
-        if (kv_bytes_compare(right.prefix, *io_last) > 0 &&
-            (least.len == 0 || kv_bytes_compare(right.prefix, least) < 0) &&
+        if (kv_bytes_compare(permission.prefix, *io_last) > 0 &&
+            (least.len == 0 || kv_bytes_compare(permission.prefix, least) < 0) &&
             (user_actions_within(one, begin, end) & action) != 0 &&
-            is_word(right.prefix)) {
-            least = right.prefix;
+            is_word(permission.prefix)) {
+            least = permission.prefix;
         }
     }
     *io_last = least.len > 0 ? least : *io_last;
@@ -89,8 +89,8 @@ static bool part_next(const struct asking *a, uint32_t action, struct kv_bytes b
 
 /* Rejects a partly permitted range and lists the permitted prefixes. A filtered result
  * could be mistaken for a complete one. */
-static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes begin,
-                       struct kv_bytes end)
+static int refuse_part(const struct acl_check *a, uint32_t action,
+                       struct kv_bytes begin, struct kv_bytes end)
 {
     const char *command = action == USER_READ     ? "range"
                           : action == USER_DELETE ? "del"
@@ -111,8 +111,8 @@ static int refuse_part(const struct asking *a, uint32_t action, struct kv_bytes 
         len > 0 ? ":" : "", list, command, (int)last.len, (const char *)last.data);
 }
 
-static int need_range(const struct asking *a, uint32_t actions, struct kv_bytes begin,
-                      struct kv_bytes end)
+static int need_range(const struct acl_check *a, uint32_t actions,
+                      struct kv_bytes begin, struct kv_bytes end)
 {
     uint32_t lacking = actions & ~user_actions_over(a->permissions, begin, end);
     uint32_t action = lacking & -lacking;
@@ -133,7 +133,7 @@ static uint32_t put_needs(uint32_t actions, uint64_t ttl_ms)
     return actions | (ttl_ms != 0 ? USER_DELETE : 0);
 }
 
-static int need_op(const struct asking *a, const struct rpc_txn_op *op)
+static int need_op(const struct acl_check *a, const struct rpc_txn_op *op)
 {
     switch (op->verb) {
     case RPC_TXN_GET:
@@ -155,7 +155,7 @@ static int need_op(const struct asking *a, const struct rpc_txn_op *op)
 }
 
 /* Checks both branches, so that a denial cannot reveal the result of a comparison. */
-static int need_txn(const struct asking *a, const struct rpc_request *q)
+static int need_txn(const struct acl_check *a, const struct rpc_request *q)
 {
     int rc = 0;
 
@@ -179,7 +179,7 @@ static int need_txn(const struct asking *a, const struct rpc_request *q)
 
 /* Also checks the locks in option `under`: by claiming to hold a lock, a client can
  * make its waiters fail with a deadlock. */
-static int need_lock(const struct asking *a, const struct rpc_request *q,
+static int need_lock(const struct acl_check *a, const struct rpc_request *q,
                      struct kv_bytes lock)
 {
     struct kv_bytes rest = q->options.under;
@@ -192,7 +192,7 @@ static int need_lock(const struct asking *a, const struct rpc_request *q,
     return rc;
 }
 
-static int need_method(const struct asking *a, const struct rpc_request *q)
+static int need_method(const struct acl_check *a, const struct rpc_request *q)
 {
     uint32_t actions = rpc_method_needs(q->method);
 
@@ -238,18 +238,18 @@ static int need_method(const struct asking *a, const struct rpc_request *q)
 /* ---- option `by` ---- */
 
 /* Attaches the user's name and `permissions` to the request as option `by`. */
-static int sign(struct request *req, const struct asking *a,
-                struct kv_bytes permissions)
+static int by_attach(struct request *req, const struct acl_check *a,
+                     struct kv_bytes permissions)
 {
     size_t len = 1 + a->name.len + permissions.len;
     uint8_t *by = arena_alloc(&req->arena, len);
 
-    if (req->message.len + len + PERMISSIONS_RUN_BESIDE_BYTES > KV_REQUEST_BYTES_MAX) {
+    if (req->message.len + len + PERMISSIONS_OVERHEAD_BYTES > KV_REQUEST_BYTES_MAX) {
         return rpc_error_set(
             a->error, KV_ETOOLARGE,
             "the request and the %zu bytes of your permissions exceed %d bytes; send "
             "less at a time",
-            permissions.len, KV_REQUEST_BYTES_MAX - PERMISSIONS_RUN_BESIDE_BYTES);
+            permissions.len, KV_REQUEST_BYTES_MAX - PERMISSIONS_OVERHEAD_BYTES);
     }
     if (by == NULL) {
         return rpc_error_set(a->error, KV_EBUSY,
@@ -271,7 +271,7 @@ static bool is_of_users(enum rpc_method method)
 
 /* Anonymous clients must not manage users: they could create an account that stays
  * valid after authentication becomes required. */
-static int refuse_nameless(const struct node *n, struct rpc_error *error)
+static int refuse_anonymous(const struct node *n, struct rpc_error *error)
 {
     return rpc_error_set(
         error, KV_EDENIED, "%s",
@@ -303,7 +303,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
 {
     const struct rpc_request *q = &req->rpc;
     struct principal *g = req->principal;
-    struct asking a = {.name = principal_name(g), .error = error, .node = n};
+    struct acl_check a = {.name = principal_name(g), .error = error, .node = n};
     int rc;
 
     if (g == NULL) {
@@ -323,7 +323,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     rc = rc == 0 && principal_is_root(g) ? root_check(n->auth, req, error) : rc;
     if (rc != 0 || !principal_permissions(g, &a.permissions)) {
         return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0
-                   ? sign(req, &a, kv_bytes(NULL, 0))
+                   ? by_attach(req, &a, kv_bytes(NULL, 0))
                    : rc;
     }
     rc = KV_BUG(n->config, K132) && q->key.len > 0 && n->map_known &&
@@ -334,11 +334,12 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
         rc = need_lock(&a, q, q->options.fence_lock);
     }
     if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
-        rc = sign(req, &a, a.permissions);
+        rc = by_attach(req, &a, a.permissions);
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||
                     (req->origin == REQ_FROM_REDIS && !req->run.is_own))) {
-        rc = sign(req, &a, request_is_run(req) ? a.permissions : kv_bytes(NULL, 0));
+        rc =
+            by_attach(req, &a, request_is_run(req) ? a.permissions : kv_bytes(NULL, 0));
     }
     return rc;
 }
@@ -362,7 +363,7 @@ bool permissions_check(struct node *n, struct request *req)
     }
     if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0 &&
         !KV_BUG(n->config, K136)) {
-        rc = refuse_nameless(n, &error);
+        rc = refuse_anonymous(n, &error);
     }
     if (req->principal != NULL) {
         audit_request(req, rc);

@@ -16,9 +16,9 @@
 
 enum {
     AUTH_FETCH_MS = 1000,
-    AUTH_AGAIN_MS = 50,
-    AUTH_BEHIND_MS = 5000, /* Grace period for fetching a revision known to exist. */
-    AUTH_LOOK_MS = 50,
+    AUTH_RETRY_MS = 50,
+    AUTH_STALE_MS = 5000, /* Grace period for fetching a revision known to exist. */
+    AUTH_POLL_MS = 50,
 };
 
 _Static_assert((int)SECRET_SALT_BYTES == (int)USER_SALT_BYTES &&
@@ -101,7 +101,7 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
     uint64_t rev = d->users.rev;
 
     d->is_fetching = false;
-    d->fetch_ms = n->now_ms + AUTH_AGAIN_MS;
+    d->fetch_ms = n->now_ms + AUTH_RETRY_MS;
     if (n->phase == NODE_HALTED || (reply->error != 0 && !has_none)) {
         return;
     }
@@ -153,10 +153,10 @@ void auth_heard(struct node *n, uint64_t users_rev)
 bool auth_is_behind(const struct auth *d)
 {
     return (!d->has_heard && !KV_BUG(d->node->config, K133)) ||
-           (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + AUTH_BEHIND_MS);
+           (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + AUTH_STALE_MS);
 }
 
-int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error)
+int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error)
 {
     return rpc_error_set(
         out_error, KV_ENOLEADER,
@@ -188,7 +188,7 @@ void auth_tick(struct node *n)
         if (auth_wall_ms(d) >= d->ends_ms) {
             principals_reauthorize(d);
         }
-        d->look_ms = n->now_ms + AUTH_LOOK_MS;
+        d->look_ms = n->now_ms + AUTH_POLL_MS;
     }
     audit_tick(d->audit);
 }
@@ -220,8 +220,9 @@ void auth_on_job(struct node *n, struct disk_job *job)
 
 /* ---- secrets and certificates ---- */
 
-static enum password_verdict made_check(const struct user *row, struct kv_bytes secret,
-                                        uint32_t *out_place)
+static enum password_verdict generated_check(const struct user *row,
+                                             struct kv_bytes secret,
+                                             uint32_t *out_place)
 {
     enum password_verdict verdict = PASSWORD_WRONG;
 
@@ -251,11 +252,11 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     uint32_t place = 0;
 
     if (auth_is_behind(d)) {
-        return auth_refuse_behind(d, &out_error->rpc);
+        return auth_refuse_stale(d, &out_error->rpc);
     }
     if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
         verdict = secret_is_made(secret)
-                      ? made_check(&row, secret, &place)
+                      ? generated_check(&row, secret, &place)
                       : password_check(d->passwords, &attempt, &place);
     }
     *out_secret = row.secrets[place];
@@ -279,7 +280,7 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
             : "wrong user or secret");
 }
 
-bool auth_is_cut(const struct node *n, const struct tls_name *name)
+bool auth_is_revoked(const struct node *n, const struct tls_name *name)
 {
     char row[TLS_WORD_BYTES_MAX + 1];
     const struct account *a;
@@ -304,7 +305,7 @@ bool auth_takes_certificate(const struct auth *d, const struct tls_name *name)
     return (name->kind == TLS_ROOT ||
             (name->kind == TLS_USER && user_name_is_valid(user) &&
              users_find(&d->users, user) != NULL)) &&
-           name->until_ms > auth_wall_ms(d) && !auth_is_cut(d->node, name);
+           name->until_ms > auth_wall_ms(d) && !auth_is_revoked(d->node, name);
 }
 
 int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
@@ -375,8 +376,8 @@ static void list_encode(const struct users *u, const struct rpc_at *at,
 
 /* Appends an address unless it is listed or does not fit. `list` begins with a comma,
  * and each item ends with one. */
-static void stranger_add(char list[RPC_AUTH_ANONYMOUS_BYTES], const char *address,
-                         const char *when)
+static void anonymous_add(char list[RPC_AUTH_ANONYMOUS_BYTES], const char *address,
+                          const char *when)
 {
     char item[RPC_AUTH_ANONYMOUS_BYTES];
     size_t len = strlen(list);
@@ -390,23 +391,23 @@ static void stranger_add(char list[RPC_AUTH_ANONYMOUS_BYTES], const char *addres
 }
 
 /* Lists the addresses of anonymous clients: connected ones first, then recent ones. */
-static void strangers_tell(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYTES])
+static void anonymous_list(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYTES])
 {
     char list[RPC_AUTH_ANONYMOUS_BYTES] = ",";
 
     for (const struct principal *g = d->principals[PRINCIPALS_INSIDE].head; g != NULL;
          g = g->next) {
         if (g->state == PRINCIPAL_ANONYMOUS && g->messages > 0 && g->conn != 0) {
-            stranger_add(list, g->from.address, "");
+            anonymous_add(list, g->from.address, "");
         }
     }
-    for (const struct passer_by *p = d->passers_by;
-         p < d->passers_by + AUTH_PASSERS_BY && p->address[0] != '\0'; p++) {
+    for (const struct recent_client *p = d->recent_clients;
+         p < d->recent_clients + AUTH_RECENT_CLIENTS && p->address[0] != '\0'; p++) {
         char when[32];
 
         (void)snprintf(when, sizeof when, " %llu s ago",
                        (unsigned long long)(d->node->now_ms - p->gone_ms) / 1000);
-        stranger_add(list, p->address, when);
+        anonymous_add(list, p->address, when);
     }
     list[strlen(list) - 1] = '\0';
     (void)snprintf(out, RPC_AUTH_ANONYMOUS_BYTES, "%s", list + (list[0] != '\0'));
@@ -427,7 +428,7 @@ void auth_answer(struct node *n, struct request *req)
         }
         if (n->auth != NULL) {
             auth.users_rev = n->auth->users.rev;
-            strangers_tell(n->auth, auth.strangers);
+            anonymous_list(n->auth, auth.strangers);
         }
         auth.state = n->config.auth;
         rpc_reply_auth(&b, 0, &at, &auth);

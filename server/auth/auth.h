@@ -50,7 +50,7 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret);
 
 /* Returns true if the certificate was revoked with `kvctl user cut`. */
-bool auth_is_cut(const struct node *n, const struct tls_name *name);
+bool auth_is_revoked(const struct node *n, const struct tls_name *name);
 
 /* ---- inspection ---- */
 

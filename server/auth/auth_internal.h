@@ -13,7 +13,7 @@
 #include "server/auth/users.h"
 
 enum {
-    AUTH_PASSERS_BY = 8,
+    AUTH_RECENT_CLIENTS = 8,
 };
 
 enum principal_state {
@@ -56,7 +56,7 @@ struct principal {
 };
 
 /* The address of an anonymous client that has disconnected. */
-struct passer_by {
+struct recent_client {
     char address[sizeof((struct env_from *)0)->address];
     uint64_t gone_ms;
 };
@@ -68,7 +68,7 @@ struct auth {
     struct audit *audit;
     struct principal_list principals[PRINCIPALS_COUNT];
     uint32_t waiting_count;
-    struct passer_by passers_by[AUTH_PASSERS_BY]; /* Most recent first. */
+    struct recent_client recent_clients[AUTH_RECENT_CLIENTS]; /* Most recent first. */
     uint64_t ends_ms; /* Wall time before which no credential in use expires. */
 
     bool has_heard; /* A leader of meta has responded since the start. */
@@ -92,7 +92,7 @@ static inline uint64_t auth_wall_ms(const struct auth *d)
 
 /* Returns true if the user table may be outdated, and so must not authorize users. */
 bool auth_is_behind(const struct auth *d);
-int auth_refuse_behind(const struct auth *d, struct rpc_error *out_error);
+int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error);
 /* Verifies a secret. Returns 0 and the user's matching secret, KV_EAGAIN while a
  * password is being hashed, or the error in *out_error. */
 int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user,

@@ -8,8 +8,7 @@
 
 enum {
     /* One in this many connections is reserved for logins and administrators. */
-    PRINCIPAL_OUTSIDE_SHARE =
-        4,
+    PRINCIPAL_OUTSIDE_SHARE = 4,
 };
 
 /* ---- lists ---- */
@@ -38,7 +37,7 @@ static void list_join(struct principal *g, enum principal_place place)
 
 /* Moves the principal to the list for its state. A closed connection has no login
  * timeout and does not count against the limit of pending logins. */
-static void place_find(struct principal *g)
+static void list_update(struct principal *g)
 {
     enum principal_place place = principal_is_outside(g) && g->conn != 0
                                      ? PRINCIPALS_OUTSIDE
@@ -60,7 +59,7 @@ static void become(struct principal *g, enum principal_state state, struct accou
     }
     g->state = state;
     g->account = a;
-    place_find(g);
+    list_update(g);
 }
 
 static void refuse(struct principal *g, int code)
@@ -69,7 +68,7 @@ static void refuse(struct principal *g, int code)
     become(g, PRINCIPAL_REFUSED, NULL);
 }
 
-static void show_out(struct principal *g)
+static void disconnect(struct principal *g)
 {
     struct node *n = g->auth->node;
     uint64_t conn = g->conn;
@@ -88,8 +87,8 @@ static uint32_t outside_max(const struct auth *d)
     return KV_MAX(d->node->config.max_connections / PRINCIPAL_OUTSIDE_SHARE, 1u);
 }
 
-static int room_check(const struct principal *g, const struct account *a,
-                      struct rpc_error *out_error)
+static int capacity_check(const struct principal *g, const struct account *a,
+                          struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
     uint32_t others =
@@ -115,7 +114,7 @@ static int room_check(const struct principal *g, const struct account *a,
     return 0;
 }
 
-static void ends_note(struct auth *d, uint64_t until_ms)
+static void expiry_track(struct auth *d, uint64_t until_ms)
 {
     d->ends_ms = until_ms != 0 ? KV_MIN(d->ends_ms, until_ms) : d->ends_ms;
 }
@@ -131,10 +130,10 @@ static void certificate_try(struct principal *g)
         return;
     }
     g->has_secret = false;
-    ends_note(d, name->until_ms);
+    expiry_track(d, name->until_ms);
     if (name->kind == TLS_ROOT) {
         become(g, PRINCIPAL_ROOT, NULL);
-    } else if (room_check(g, a, &error) != 0) {
+    } else if (capacity_check(g, a, &error) != 0) {
         refuse(g, KV_EBUSY);
     } else {
         become(g, PRINCIPAL_USER, a);
@@ -157,10 +156,10 @@ struct principal *principal_new(struct node *n, uint64_t conn,
     *g = (struct principal){
         .auth = n->auth, .holders = 1, .conn = conn, .from = from ? *from : plain};
     list_join(g, PRINCIPALS_INSIDE);
-    place_find(g);
+    list_update(g);
     certificate_try(g);
     if (outside->count > outside_max(n->auth)) {
-        show_out(outside->head);
+        disconnect(outside->head);
     }
     return g;
 }
@@ -178,12 +177,13 @@ static struct request *wait_end(struct principal *g)
 
 /* Remembers an anonymous client, so that an operator sees even an hourly job before
  * making authentication required. */
-static void passer_by_note(const struct principal *g)
+static void recent_client_add(const struct principal *g)
 {
-    struct passer_by *all = g->auth->passers_by;
+    struct recent_client *all = g->auth->recent_clients;
     size_t at = 0;
 
-    while (at < AUTH_PASSERS_BY - 1 && strcmp(all[at].address, g->from.address) != 0) {
+    while (at < AUTH_RECENT_CLIENTS - 1 &&
+           strcmp(all[at].address, g->from.address) != 0) {
         at++;
     }
     memmove(all + 1, all, at * sizeof *all);
@@ -201,13 +201,13 @@ void principal_closed(struct principal *g)
     hello = g->hello != NULL ? wait_end(g) : NULL;
     if (g->state == PRINCIPAL_ANONYMOUS && !principal_is_outside(g) &&
         g->messages > 0) {
-        passer_by_note(g);
+        recent_client_add(g);
     }
     if (g->account != NULL) {
         g->account->connections -= g->conn != 0;
     }
     g->conn = 0;
-    place_find(g);
+    list_update(g);
     if (hello != NULL && g->auth->node->phase != NODE_HALTED) {
         reply_error(hello, KV_EBUSY, "the login timed out; try again");
     }
@@ -266,7 +266,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
         d->waiting_count++;
         return rc;
     }
-    rc = rc != 0 ? rc : room_check(g, a, &out_error->rpc);
+    rc = rc != 0 ? rc : capacity_check(g, a, &out_error->rpc);
     audit_login(d, &g->from, user, "secret", rc);
     if (rc != 0) {
         refuse(g, rc);
@@ -274,7 +274,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
         become(g, PRINCIPAL_USER, a);
         g->has_secret = true;
         memcpy(g->salt, which.salt, sizeof g->salt);
-        ends_note(d, which.until_ms);
+        expiry_track(d, which.until_ms);
         d->stats.logins++;
     }
     conn_reauthorize(d->node, g->conn);
@@ -293,19 +293,19 @@ void principal_logout(struct principal *g)
 
 /* Returns true if the principal's credential is still valid. `a` is its account in the
  * current table, or NULL. */
-static bool still_counts(struct principal *g, const struct account *a)
+static bool credential_is_valid(struct principal *g, const struct account *a)
 {
     struct user row = a != NULL ? users_row(a) : (struct user){0};
 
     if (!g->has_secret) {
-        ends_note(g->auth, g->from.name.until_ms);
+        expiry_track(g->auth, g->from.name.until_ms);
         return auth_takes_certificate(g->auth, &g->from.name);
     }
     for (uint32_t i = 0; i < row.secrets_count; i++) {
         const struct user_secret *s = &row.secrets[i];
 
         if (memcmp(s->salt, g->salt, sizeof g->salt) == 0) {
-            ends_note(g->auth, s->until_ms);
+            expiry_track(g->auth, s->until_ms);
             return s->until_ms == 0 || s->until_ms > auth_wall_ms(g->auth);
         }
     }
@@ -319,12 +319,12 @@ static void reauthorize(struct principal *g)
 
     if (g->state == PRINCIPAL_ANONYMOUS) {
         certificate_try(g);
-    } else if (g->state != PRINCIPAL_REFUSED && still_counts(g, a)) {
+    } else if (g->state != PRINCIPAL_REFUSED && credential_is_valid(g, a)) {
         become(g, g->state, a);
     } else if (g->state != PRINCIPAL_REFUSED) {
         g->auth->stats.thrown_out++;
         audit_thrown_out(g);
-        show_out(g);
+        disconnect(g);
     }
     conn_reauthorize(g->auth->node, g->conn);
 }
@@ -387,7 +387,7 @@ void principals_tick(struct auth *d)
 
     while ((g = d->principals[PRINCIPALS_OUTSIDE].head) != NULL &&
            d->node->now_ms >= g->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS) {
-        show_out(g);
+        disconnect(g);
     }
 }
 
@@ -469,7 +469,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER &&
         auth_is_behind(g->auth)) {
-        return auth_refuse_behind(g->auth, out_error);
+        return auth_refuse_stale(g->auth, out_error);
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_ROOT) {
         return rpc_error_set(
@@ -507,7 +507,7 @@ static int admit(struct principal *g, bool (*spend)(struct account *a, uint64_t 
         return 0;
     }
     if (auth_is_behind(g->auth)) {
-        return auth_refuse_behind(g->auth, out_error);
+        return auth_refuse_stale(g->auth, out_error);
     }
     if (spend != NULL && !spend(g->account, g->auth->node->now_ms)) {
         g->auth->stats.limited++;

@@ -105,21 +105,21 @@ struct user users_row(const struct account *a)
 }
 
 struct kv_bytes users_permissions(const struct users *u, const struct account *a,
-                                  uint8_t room[USER_BY_BYTES_MAX])
+                                  uint8_t scratch[USER_BY_BYTES_MAX])
 {
     size_t len = a->permissions.len;
 
     if (a->likes_count == 0) {
         return a->permissions;
     }
-    memcpy(room, a->permissions.data, len);
+    memcpy(scratch, a->permissions.data, len);
     for (uint32_t i = 0; i < a->likes_count; i++) {
         struct kv_bytes more = u->accounts[a->likes[i]].permissions;
 
-        memcpy(room + len, more.data, more.len);
+        memcpy(scratch + len, more.data, more.len);
         len += more.len;
     }
-    return kv_bytes(room, len);
+    return kv_bytes(scratch, len);
 }
 
 static bool spend(struct account *a, uint32_t *spent, uint64_t now_ms)

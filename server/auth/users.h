@@ -38,7 +38,7 @@ struct user users_row(const struct account *a);
 /* Returns the permissions of the user and its roles. If the user has roles, the result
  * points into `scratch`. */
 struct kv_bytes users_permissions(const struct users *u, const struct account *a,
-                                  uint8_t room[USER_BY_BYTES_MAX]);
+                                  uint8_t scratch[USER_BY_BYTES_MAX]);
 /* Counts a request. Returns false if the user has reached its limit for this second. */
 bool users_spend(struct account *a, uint64_t now_ms);
 /* Counts a keepalive or release separately, so that other requests cannot starve it. */

@@ -12,9 +12,9 @@
 #include "server/node_parts.h"
 
 enum {
-    BOOTSTRAP_STORE_MS = 500, /* Retry delay when the disk is full. */
-    BOOTSTRAP_TELL_MS = 10 * 1000, /* Between "waiting" log lines. */
-    BOOTSTRAP_NOTE_BYTES = 13,     /* u8 version, u32 replica, u64 epoch. */
+    BOOTSTRAP_STORE_MS = 500,     /* Retry delay when the disk is full. */
+    BOOTSTRAP_LOG_MS = 10 * 1000, /* Between "waiting" log lines. */
+    BOOTSTRAP_NOTE_BYTES = 13,    /* u8 version, u32 replica, u64 epoch. */
     BOOTSTRAP_NOTE_VERSION = 1,
 };
 
@@ -24,8 +24,8 @@ static const char listen_note_name[] = "listen";
 
 struct bootstrap {
     uint64_t cluster;             /* The stored id; before that, initial_id. */
-    uint64_t founding;            /* bootstrap_initial_id() of this configuration. */
-    uint64_t told;                /* Id reported by a bootstrapped node, or 0. */
+    uint64_t initial_id;          /* bootstrap_initial_id() of this configuration. */
+    uint64_t reported_id;         /* Id reported by a bootstrapped node, or 0. */
     struct store_identity wanted; /* To be stored; node.identity is durable. */
     bool wanted_dirty;
     bool job_running;
@@ -42,7 +42,7 @@ struct bootstrap {
     struct disk_job listen_job;
     uint32_t refused_by; /* See bootstrap_refused(); 0: none. */
     uint64_t removed;    /* Bit i: a map of the cluster lacks config.nodes[i]. */
-    uint64_t tell_ms;    /* Time of the next "waiting" log line. */
+    uint64_t log_ms;     /* Time of the next "waiting" log line. */
     uint64_t store_ms;   /* Earliest retry after a full disk. */
 };
 
@@ -87,8 +87,8 @@ int bootstrap_new(const struct node *n, struct bootstrap **out)
     /* A bootstrap that has begun, and that the others may have finished, continues. */
     f->is_taken = n->config.never_bootstraps && n->config.join == 0 &&
                   n->identity.cluster == 0 && n->identity.peers_count == 0;
-    f->founding = bootstrap_initial_id(&n->config);
-    f->cluster = n->identity.cluster != 0 ? n->identity.cluster : f->founding;
+    f->initial_id = bootstrap_initial_id(&n->config);
+    f->cluster = n->identity.cluster != 0 ? n->identity.cluster : f->initial_id;
     *out = f;
     return 0;
 }
@@ -145,21 +145,21 @@ bool bootstrap_is_ours(const struct node *n, uint64_t cluster)
     const struct bootstrap *f = n->bootstrap;
 
     /* A node that is still bootstrapping sends the initial id. */
-    return cluster == f->cluster || cluster == f->founding ||
-           (f->told != 0 && cluster == f->told);
+    return cluster == f->cluster || cluster == f->initial_id ||
+           (f->reported_id != 0 && cluster == f->reported_id);
 }
 
 /* Hashes all incarnations, so that every bootstrap produces a different id. */
-static uint64_t cluster_own(const struct node *n, const struct store_identity *id)
+static uint64_t cluster_id_derive(const struct node *n, const struct store_identity *id)
 {
-    uint64_t hash = n->bootstrap->founding;
+    uint64_t hash = n->bootstrap->initial_id;
 
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         uint32_t node = n->config.nodes[i].id;
         const struct store_peer *p = peer_in(id, node);
-        uint64_t diag[2] = {node, p != NULL ? p->incarnation : id->incarnation};
+        uint64_t pair[2] = {node, p != NULL ? p->incarnation : id->incarnation};
 
-        hash = kv_hash64_seed(diag, sizeof diag, hash);
+        hash = kv_hash64_seed(pair, sizeof pair, hash);
     }
     return hash | 1;
 }
@@ -174,7 +174,7 @@ bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
     if ((p == NULL || p->incarnation != incarnation) && !KV_BUG(n->config, B46)) {
         return false;
     }
-    n->bootstrap->told = cluster;
+    n->bootstrap->reported_id = cluster;
     return true;
 }
 
@@ -267,7 +267,7 @@ void bootstrap_replaces(struct node *n)
 
     if (!f->replaces) {
         f->replaces = true;
-        f->tell_ms = n->now_ms;
+        f->log_ms = n->now_ms;
     }
 }
 
@@ -277,7 +277,7 @@ void bootstrap_refused(struct node *n, uint32_t by)
 
     if (f->refused_by == 0) {
         f->refused_by = by;
-        f->tell_ms = n->now_ms;
+        f->log_ms = n->now_ms;
     }
 }
 
@@ -297,7 +297,7 @@ static void note_done(struct node *n, struct disk_job *job)
 
 /* The other nodes have completed the bootstrap with this data directory, and may since
  * have removed a node that it still waits for. */
-static void removed_note(struct node *n, const struct map *map)
+static void removed_record(struct node *n, const struct map *map)
 {
     for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         if (map_node_find(map, n->config.nodes[i].id) == NULL) {
@@ -326,8 +326,8 @@ bool bootstrap_join(struct node *n, const struct map *map)
         bootstrap_replaces(n);
     }
     if (self != NULL && self->incarnation == n->identity.incarnation &&
-        map->cluster == f->told) {
-        removed_note(n, map);
+        map->cluster == f->reported_id) {
+        removed_record(n, map);
     }
     if (n->phase != NODE_FORMING || self == NULL ||
         self->incarnation != n->identity.incarnation ||
@@ -366,39 +366,39 @@ bool bootstrap_join(struct node *n, const struct map *map)
 /* ---- waiting for the other nodes ---- */
 
 /* Describes why this node bootstraps no cluster. Returns false if it does. */
-static bool joining_tell(struct node *n)
+static bool joining_describe(struct node *n)
 {
     const struct bootstrap *f = n->bootstrap;
     char *text = n->waiting_for;
-    size_t room = sizeof(n->waiting_for);
+    size_t size = sizeof(n->waiting_for);
 
     if (f->replaces && (n->config.join == 0 || f->is_taken)) {
         snprintf(
-            text, room,
+            text, size,
             "this data directory is empty, but the cluster knows node %u with a "
             "different one; mount its disk or, if it is lost, run: kvctl node replace "
             "%u",
             n->config.id, n->config.id);
     } else if (f->replaces) {
         snprintf(
-            text, room,
+            text, size,
             "the cluster has not admitted node %u yet; if this persists, --join names "
             "a node that was removed or has already joined; run: kvctl node add",
             n->config.id);
     } else if (n->config.join != 0) {
         snprintf(
-            text, room,
+            text, size,
             "to join the cluster: no node in --join has responded; check that they are "
             "running and that --join lists their peer ports");
     } else if (f->refused_by != 0) {
         snprintf(
-            text, room,
+            text, size,
             "node %u belongs to a cluster without this node; check --initial-cluster, "
             "--groups and --replicas, or join that cluster with: kvctl node add",
             f->refused_by);
     } else if (f->is_taken) {
         snprintf(
-            text, room,
+            text, size,
             "this data directory is empty, but --initial-cluster-state is existing; "
             "mount the disk or start the other nodes; to bootstrap, set it to new");
     } else {
@@ -408,16 +408,16 @@ static bool joining_tell(struct node *n)
 }
 
 /* Sets n->waiting_for to the missing nodes and the first known cause. */
-static void forming_tell(struct node *n)
+static void waiting_describe(struct node *n)
 {
     char *text = n->waiting_for;
-    size_t room = sizeof(n->waiting_for);
+    size_t size = sizeof(n->waiting_for);
     const char *trouble = "";
-    int used = snprintf(text, room, "to bootstrap the cluster:");
+    int used = snprintf(text, size, "to bootstrap the cluster:");
     const int head = used;
     uint32_t i;
 
-    if (joining_tell(n)) {
+    if (joining_describe(n)) {
         return;
     }
     for (i = 0; i < n->config.nodes_count; i++) {
@@ -428,23 +428,23 @@ static void forming_tell(struct node *n)
             continue;
         }
         trouble = trouble[0] != '\0' ? trouble : peers_trouble(n, a->id);
-        if (used > 0 && (size_t)used < room) {
-            used += snprintf(text + used, room - (size_t)used, " node %u (%s:%u)",
+        if (used > 0 && (size_t)used < size) {
+            used += snprintf(text + used, size - (size_t)used, " node %u (%s:%u)",
                              a->id, a->host, a->peer_port);
         }
     }
-    if (used > 0 && (size_t)used < room) {
+    if (used > 0 && (size_t)used < size) {
         if (used == head) {
             trouble = " storing the member list"; /* No node is missing. */
         } else if (trouble[0] == '\0') {
             trouble = "start them with the same --initial-cluster";
         }
-        snprintf(text + used, room - (size_t)used, "%s%s", used == head ? "" : "; ",
+        snprintf(text + used, size - (size_t)used, "%s%s", used == head ? "" : "; ",
                  trouble);
     }
 }
 
-static bool forming_complete(const struct node *n)
+static bool all_nodes_confirmed(const struct node *n)
 {
     uint32_t i;
 
@@ -505,12 +505,12 @@ void bootstrap_flush(struct node *n)
         f->wanted_dirty = true;
     }
     if (f->wanted.cluster == 0 && !f->joining &&
-        ((forming_complete(n) && !f->is_taken) ||
+        ((all_nodes_confirmed(n) && !f->is_taken) ||
          (KV_BUG(n->config, K94) && f->replaces))) {
         /* If any node is too old to derive a unique id, all keep the initial id. */
-        f->wanted.cluster = f->told != 0            ? f->told
-                            : peers_have_own_ids(n) ? cluster_own(n, &f->wanted)
-                                                    : f->founding;
+        f->wanted.cluster = f->reported_id != 0     ? f->reported_id
+                            : peers_have_own_ids(n) ? cluster_id_derive(n, &f->wanted)
+                                                    : f->initial_id;
         f->wanted_dirty = true;
     }
     if (f->wanted_dirty && !f->job_running && n->now_ms >= f->store_ms) {
@@ -520,12 +520,12 @@ void bootstrap_flush(struct node *n)
         f->job.u.identity = f->wanted;
         disk_submit(n->disk, &f->job);
     }
-    if (n->now_ms >= f->tell_ms) {
-        bool first = f->tell_ms == 0;
+    if (n->now_ms >= f->log_ms) {
+        bool first = f->log_ms == 0;
 
-        f->tell_ms = n->now_ms + BOOTSTRAP_TELL_MS;
-        forming_tell(n);
-        if (f->replaces || f->is_taken || (!first && !forming_complete(n))) {
+        f->log_ms = n->now_ms + BOOTSTRAP_LOG_MS;
+        waiting_describe(n);
+        if (f->replaces || f->is_taken || (!first && !all_nodes_confirmed(n))) {
             node_log(n, LOG_INFO, "node=%u waiting=\"%s\"", n->config.id,
                      n->waiting_for);
         }
@@ -539,7 +539,7 @@ uint64_t bootstrap_deadline_ms(const struct node *n)
     if (n->phase != NODE_FORMING) {
         return UINT64_MAX;
     }
-    return f->wanted_dirty && !f->job_running ? f->store_ms : f->tell_ms;
+    return f->wanted_dirty && !f->job_running ? f->store_ms : f->log_ms;
 }
 
 static void run(struct node *n)
@@ -580,7 +580,7 @@ void bootstrap_on_job(struct node *n, struct disk_job *job)
     }
     peers_identity_stored(n);
     if (n->phase == NODE_FORMING) {
-        forming_tell(n);
+        waiting_describe(n);
     }
 }
 
@@ -590,7 +590,7 @@ int bootstrap_start(struct node *n)
     size_t bytes;
 
     if (n->identity.cluster == 0) {
-        forming_tell(n);
+        waiting_describe(n);
         return 0;
     }
     n->advertises_listen = n->config.join != 0 &&

@@ -19,19 +19,19 @@
 
 /* Returns the highest feature level that all nodes support, or 0 if the request was
  * refused. */
-static uint32_t level_spoken(struct node *n, struct request *req)
+static uint32_t level_supported(struct node *n, struct request *req)
 {
     uint32_t level = n->config.level_max;
 
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
-        uint32_t speaks =
+        uint32_t supported =
             id == n->config.id || KV_BUG(n->config, K95) ? level : peers_level(n, id);
 
         if (id == req->rpc.node) {
             continue;
         }
-        if (speaks == 0) {
+        if (supported == 0) {
             reply_error(
                 req, KV_EBADREQUEST,
                 "node %u is down, so its feature level is unknown; start it with this "
@@ -40,26 +40,26 @@ static uint32_t level_spoken(struct node *n, struct request *req)
                 id, id);
             return 0;
         }
-        if (speaks <= n->map.level && speaks < level) {
+        if (supported <= n->map.level && supported < level) {
             reply_error(
                 req, KV_EBADREQUEST,
                 "node %u runs %s (feature level %u); restart it with the new kvd and "
                 "try again, or if it is permanently down, add --without %u",
                 id,
-                speaks == LEVEL_FIRST   ? "0.1.0"
-                : speaks == LEVEL_CROSS ? "0.2.0"
-                                        : "an older kvd",
-                speaks, id);
+                supported == LEVEL_FIRST   ? "0.1.0"
+                : supported == LEVEL_CROSS ? "0.2.0"
+                                           : "an older kvd",
+                supported, id);
             return 0;
         }
-        level = KV_MIN(level, speaks);
+        level = KV_MIN(level, supported);
     }
     return level;
 }
 
 static enum answer upgrade(const struct asked *a)
 {
-    uint32_t level = level_spoken(a->n, a->req);
+    uint32_t level = level_supported(a->n, a->req);
     enum answer answer = level > a->m->level ? CHANGED : NOTHING;
 
     if (level == 0) {
@@ -75,11 +75,11 @@ static enum answer upgrade(const struct asked *a)
 
 /* An explicitly set W cannot be carried over to another replication factor, so the
  * request must specify one. Returns false if the request was refused. */
-static bool w_is_said(const struct asked *a, uint32_t copies, uint32_t w)
+static bool w_check(const struct asked *a, uint32_t copies, uint32_t w)
 {
     char groups[CHANGE_NAMES_BYTES], choices[CHANGE_LIST_BYTES] = "majority";
     uint32_t voters = 0;
-    uint32_t by_hand = change_w_by_hand(a->n, 0, &voters, groups);
+    uint32_t explicit_w = change_w_by_hand(a->n, 0, &voters, groups);
 
     for (uint32_t i = copies / 2 + 1; i <= copies; i++) {
         change_list_add(choices, " | ", i);
@@ -89,12 +89,12 @@ static bool w_is_said(const struct asked *a, uint32_t copies, uint32_t w)
                             choices);
         return false;
     }
-    if (w == 0 && by_hand != 0 && copies != a->m->copies) {
+    if (w == 0 && explicit_w != 0 && copies != a->m->copies) {
         (void)change_refuse(
             a,
             "W is explicitly set to %u of %u in %s; choose W for %u replicas with --w "
             "%s",
-            by_hand, voters, groups, copies, choices);
+            explicit_w, voters, groups, copies, choices);
         return false;
     }
     return true;
@@ -105,7 +105,7 @@ static enum answer set_replicas(const struct asked *a)
     const struct rpc_request *q = &a->req->rpc;
     uint32_t here = change_holders(a->m);
     char size[TEXT_AMOUNT_BYTES];
-    bool is_so = q->count == a->m->copies;
+    bool is_unchanged = q->count == a->m->copies;
     bool was_automatic = a->m->copies_min != 0;
     struct cost cost;
 
@@ -123,15 +123,15 @@ static enum answer set_replicas(const struct asked *a)
             "kvctl node add",
             q->count, q->count, here);
     }
-    if (!w_is_said(a, q->count, q->w)) {
+    if (!w_check(a, q->count, q->w)) {
         return REFUSED;
     }
     /* A move may have been canceled. */
     for (uint32_t i = 0; i < a->m->groups_count; i++) {
-        is_so = is_so && a->m->groups[i].replicas_count == q->count;
+        is_unchanged = is_unchanged && a->m->groups[i].replicas_count == q->count;
     }
     a->m->copies_min = 0;
-    if (is_so) {
+    if (is_unchanged) {
         return change_tell(a, was_automatic ? CHANGED : NOTHING,
                            "the replication factor is already %u%s%s", q->count,
                            !was_automatic ? ""
@@ -222,7 +222,7 @@ static enum answer cancel(const struct asked *a)
         change_list_add(nodes, " ", map_node_of_meta(a->m, g.voters[i]));
     }
     if (!is_same) {
-        change_back(a->m, (uint16_t)id, g.voters, g.voters_count);
+        change_cancel_move(a->m, (uint16_t)id, g.voters, g.voters_count);
     }
     if (g.voters_count != a->m->copies) {
         (void)snprintf(rest, sizeof rest,
@@ -315,7 +315,7 @@ bool change_request(struct node *n, struct request *req)
 {
     struct change *c = arena_alloc(&req->arena, sizeof *c);
     struct map *m = kv_mem_zalloc(sizeof *m);
-    bool goes_on = false;
+    bool must_propose = false;
 
     if (c == NULL || m == NULL || !change_is_possible(n)) {
         reply_error(req, KV_EBUSY, "the leader of meta is not ready yet; try again");
@@ -334,9 +334,9 @@ bool change_request(struct node *n, struct request *req)
             reply_error(req, KV_EBUSY,
                         "out of memory for the new cluster map; try again");
         } else {
-            goes_on = true;
+            must_propose = true;
         }
     }
     kv_mem_free(m);
-    return goes_on;
+    return must_propose;
 }

@@ -61,7 +61,8 @@ void change_forget(struct map *m, uint32_t node);
 uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down);
 /* Cancels a move: the group keeps `voters`, which must all belong to nodes of the map,
  * and those nodes stay in the cluster. */
-void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count);
+void change_cancel_move(struct map *m, uint16_t group, const raft_id *voters,
+                        uint32_t count);
 
 /* Increments the epoch and records it in each group whose desired replicas changed. */
 void change_finish(struct map *m, const struct map *before);

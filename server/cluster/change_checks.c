@@ -78,14 +78,14 @@ uint64_t change_down(const struct asked *a)
 void change_list_add(char *list, const char *between, uint32_t number)
 {
     size_t used = strlen(list);
-    size_t room = CHANGE_LIST_BYTES - used;
+    size_t space = CHANGE_LIST_BYTES - used;
 
     if (used > 0 && list[used - 1] == '.') {
         return;
     }
-    if ((size_t)snprintf(list + used, room, "%s%u", used > 0 ? between : "", number) +
+    if ((size_t)snprintf(list + used, space, "%s%u", used > 0 ? between : "", number) +
             4 >=
-        room) {
+        space) {
         memcpy(list + used, " ...", 5);
     }
 }
@@ -150,45 +150,44 @@ static bool votes(const struct node *n, const struct peer_status_group *g,
 
 /* If `without` is 0, a node counts as available until it has been silent for a while,
  * so that a brief loss of its link is ignored. */
-static bool is_there(const struct node *n, uint32_t node, uint32_t without)
+static bool is_available(const struct node *n, uint32_t node, uint32_t without)
 {
     return node != 0 && node != without &&
            (without != 0 ? change_is_here(n, node)
                          : peers_silent_ms(n, node) < STATUS_BROADCAST_FRESH_MS);
 }
 
-static uint32_t voters_there(const struct node *n, const struct peer_status_group *g,
-                             uint32_t without)
+static uint32_t voters_available(const struct node *n,
+                                 const struct peer_status_group *g, uint32_t without)
 {
     uint32_t there = 0;
 
     for (uint32_t i = 0; i < g->voters_count; i++) {
-        there += is_there(n, node_of_replica(n, g->group, g->voters[i]), without);
+        there += is_available(n, node_of_replica(n, g->group, g->voters[i]), without);
     }
     return there;
 }
 
 /* Rejects the request, naming the unavailable voters of `g`, the first of `groups`. */
-static void refuse_short(const struct asked *a, const uint64_t *groups,
-                         const struct peer_status_group *g, uint32_t without)
+static void refuse_no_quorum(const struct asked *a, const uint64_t *groups,
+                             const struct peer_status_group *g, uint32_t without)
 {
     const struct node *n = a->n;
     char names[CHANGE_NAMES_BYTES], down[CHANGE_LIST_BYTES] = "", late[32] = "";
     uint32_t count = groups_name(groups, names), down_count = 0;
     /* KV_ENOLEADER makes the client try another node, which may reach more voters. */
-    int code =
-        without == 0 ? KV_ENOLEADER : KV_EBADREQUEST;
-    struct desired_config wish;
+    int code = without == 0 ? KV_ENOLEADER : KV_EBADREQUEST;
+    struct desired_config desired;
 
-    (void)desired_config_of(&n->map, g->group, g->voters, g->voters_count, &wish);
+    (void)desired_config_of(&n->map, g->group, g->voters, g->voters_count, &desired);
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *m = &n->map.nodes[i];
 
-        if (votes(n, g, m->id) && !is_there(n, m->id, without)) {
+        if (votes(n, g, m->id) && !is_available(n, m->id, without)) {
             change_list_add(down, " or ", m->id);
             down_count++;
         } else if (!votes(n, g, m->id) &&
-                   members_list_has(wish.voters, wish.voters_count, m->meta)) {
+                   members_list_has(desired.voters, desired.voters_count, m->meta)) {
             (void)snprintf(late, sizeof late, " (node %u is catching up)", m->id);
         }
     }
@@ -197,7 +196,7 @@ static void refuse_short(const struct asked *a, const uint64_t *groups,
             a->req, code,
             "%s %s only %u of %u voters, and the disks of the others were replaced; "
             "see: kvctl help rescue",
-            names, count == 1 ? "has" : "have", voters_there(n, g, without),
+            names, count == 1 ? "has" : "have", voters_available(n, g, without),
             g->voters_count);
         return;
     }
@@ -205,7 +204,7 @@ static void refuse_short(const struct asked *a, const uint64_t *groups,
         a->req, code,
         "%s %s only %u of %u voters%s; start node %s with its old disk or, if %s lost, "
         "see: kvctl help rescue",
-        names, count == 1 ? "has" : "have", voters_there(n, g, without),
+        names, count == 1 ? "has" : "have", voters_available(n, g, without),
         g->voters_count, late, down,
         down_count == 1   ? "it is"
         : down_count == 2 ? "both are"
@@ -220,7 +219,7 @@ bool change_has_majorities(const struct asked *a, uint32_t without)
     for (uint32_t i = 0; i <= a->n->map.groups_count; i++) {
         group_at(a->n, i, &g);
         if (g.voters_count > 0 && (without == 0 || votes(a->n, &g, without)) &&
-            voters_there(a->n, &g, without) <= g.voters_count / 2) {
+            voters_available(a->n, &g, without) <= g.voters_count / 2) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
             first = first.voters_count == 0 ? g : first;
         }
@@ -228,7 +227,7 @@ bool change_has_majorities(const struct asked *a, uint32_t without)
     if (first.voters_count == 0 || (without == 0 && first.group != NODE_META_GROUP)) {
         return true;
     }
-    refuse_short(a, groups, &first, without);
+    refuse_no_quorum(a, groups, &first, without);
     return false;
 }
 
@@ -244,7 +243,7 @@ uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_vot
         /* In a joint configuration the node may be one of the former voters. */
         if (g.w > g.voters_count / 2 + 1 &&
             (node == 0 || (g.flags & PEER_STATUS_JOINT) != 0 ||
-             (votes(n, &g, node) && voters_there(n, &g, node) < g.w))) {
+             (votes(n, &g, node) && voters_available(n, &g, node) < g.w))) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
             *out_voters = w == 0 ? g.voters_count : *out_voters;
             w = w == 0 ? g.w : w;

@@ -52,7 +52,7 @@ enum answer change_ask_closed(const struct asked *a);
 /* ---- change_checks.c ---- */
 
 /* change_refuse() completes the request with KV_EBADREQUEST and returns REFUSED.
- * change_describe() sets the message for the operator and returns `answer`. */
+ * change_tell() sets the message for the operator and returns `answer`. */
 enum answer change_refuse(const struct asked *a, const char *format, ...)
     KV_PRINTF(2, 3);
 enum answer change_tell(const struct asked *a, enum answer answer, const char *format,

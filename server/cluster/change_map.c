@@ -141,7 +141,8 @@ uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
     return placement_change(m, down);
 }
 
-void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t count)
+void change_cancel_move(struct map *m, uint16_t group, const raft_id *voters,
+                        uint32_t count)
 {
     struct map_group *g = &m->groups[map_group_find(m, group) - m->groups];
     uint32_t leader = placement_preferred(g);
@@ -161,13 +162,13 @@ void change_back(struct map *m, uint16_t group, const raft_id *voters, uint32_t 
 void change_forget(struct map *m, uint32_t node)
 {
     struct map_node *mn = node_in(m, node);
-    size_t behind;
+    size_t following;
 
     if (map_node_has_replicas(m, node)) { /* Its replacement never joined. */
         (void)placement_change(m, 0);
     }
-    behind = (size_t)(&m->nodes[--m->nodes_count] - mn);
-    memmove(mn, mn + 1, behind * sizeof *mn);
+    following = (size_t)(&m->nodes[--m->nodes_count] - mn);
+    memmove(mn, mn + 1, following * sizeof *mn);
     m->nodes[m->nodes_count] = (struct map_node){0};
 }
 
@@ -178,7 +179,7 @@ uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down
     return placement_change(m, down);
 }
 
-static bool is_same_wish(const struct map_group *a, const struct map_group *b)
+static bool has_same_replicas(const struct map_group *a, const struct map_group *b)
 {
     bool same = a->replicas_count == b->replicas_count;
 
@@ -198,7 +199,7 @@ void change_finish(struct map *m, const struct map *before)
     for (uint32_t i = 0; m->level >= LEVEL_NODES && i < m->groups_count; i++) {
         const struct map_group *old = map_group_find(before, m->groups[i].id);
 
-        if (old == NULL || !is_same_wish(&m->groups[i], old)) {
+        if (old == NULL || !has_same_replicas(&m->groups[i], old)) {
             m->groups[i].since = m->epoch;
         }
     }

@@ -14,14 +14,14 @@
 #include "server/node_parts.h"
 #include "server/request/request.h"
 
-static enum answer refuse_stranger(const struct asked *a, uint32_t node)
+static enum answer refuse_unknown_node(const struct asked *a, uint32_t node)
 {
     return change_refuse(a, "node %u does not exist; see: kvctl status", node);
 }
 
 /* Checks that all groups can commit without the node's disk. Returns false if the
  * request was refused. */
-static bool can_go_on(const struct asked *a, uint32_t node)
+static bool quorum_check(const struct asked *a, uint32_t node)
 {
     char groups[CHANGE_NAMES_BYTES];
     uint32_t voters = 0;
@@ -93,7 +93,7 @@ static bool lost_replica_add(const struct asked *a, const struct map_node *old)
 
 /* Parses the address and join secret of a new node. Returns false if the request was
  * refused. */
-static bool newcomer_take(const struct asked *a, struct map_node *out)
+static bool new_node_parse(const struct asked *a, struct map_node *out)
 {
     const struct rpc_request *q = &a->req->rpc;
     char host[ADDRESS_HOST_BYTES];
@@ -129,8 +129,8 @@ static bool has_port(const struct map_node *m, uint16_t port)
 }
 
 /* Returns the node of the map that already uses one of `node`'s ports, or NULL. */
-static const struct map_node *node_there(const struct map *map,
-                                         const struct map_node *node)
+static const struct map_node *port_owner_find(const struct map *map,
+                                              const struct map_node *node)
 {
     for (const struct map_node *m = map->nodes; m < map->nodes + map->nodes_count;
          m++) {
@@ -144,8 +144,8 @@ static const struct map_node *node_there(const struct map *map,
 
 /* Returns true if the request is a repetition: the node at this address is expected to
  * join, or has joined and is up. */
-static bool is_there(const struct asked *a, const struct map_node *there,
-                     const struct map_node *node)
+static bool is_repeated(const struct asked *a, const struct map_node *there,
+                        const struct map_node *node)
 {
     return there->client_port == node->client_port &&
            (node->id == 0 || node->id == there->id) &&
@@ -155,8 +155,8 @@ static bool is_there(const struct asked *a, const struct map_node *there,
 
 /* Responds with NODE.SECRET, the start of --join, or with only NODE if it has
  * joined. */
-static enum answer tell_secret(const struct asked *a, enum answer answer,
-                               const struct map_node *node)
+static enum answer secret_describe(const struct asked *a, enum answer answer,
+                                   const struct map_node *node)
 {
     return answer == NOTHING && node->state != MAP_JOINING
                ? change_tell(a, answer, "%u", node->id)
@@ -175,7 +175,7 @@ static enum answer refuse_address(const struct asked *a, const struct map_node *
 
 /* ---- cluster.replace, .replace_with ---- */
 
-static enum answer refuse_whole(const struct asked *a, uint32_t node)
+static enum answer refuse_healthy(const struct asked *a, uint32_t node)
 {
     char span[TEXT_AMOUNT_BYTES];
 
@@ -190,7 +190,7 @@ static enum answer refuse_whole(const struct asked *a, uint32_t node)
  * lost if the request says so. Returns false if the request was refused. */
 static bool old_disk_give_up(const struct asked *a, const struct map_node *old)
 {
-    return (old->incarnation == RESCUE_NO_DIR || can_go_on(a, old->id)) &&
+    return (old->incarnation == RESCUE_NO_DIR || quorum_check(a, old->id)) &&
            (!a->req->rpc.options.disk_is_gone || lost_replica_add(a, old));
 }
 
@@ -208,18 +208,18 @@ static enum answer replace_machine(const struct asked *a, const struct map_node 
     const struct map_node *there;
     struct map_node node;
 
-    if (!newcomer_take(a, &node)) {
+    if (!new_node_parse(a, &node)) {
         return REFUSED;
     }
-    there = node_there(a->m, &node);
+    there = port_owner_find(a->m, &node);
     if (there != NULL && there->id != now->id) {
         return refuse_address(a, there);
     }
-    if (there != NULL && is_there(a, there, &node)) {
-        return tell_secret(a, NOTHING, there);
+    if (there != NULL && is_repeated(a, there, &node)) {
+        return secret_describe(a, NOTHING, there);
     }
     if (change_is_here(a->n, now->id)) {
-        return refuse_whole(a, now->id);
+        return refuse_healthy(a, now->id);
     }
     if (now->state == MAP_LEAVING) {
         return change_refuse(
@@ -231,7 +231,7 @@ static enum answer replace_machine(const struct asked *a, const struct map_node 
     }
     (void)change_move(a->m, &node);
     (void)replaced(a);
-    return tell_secret(a, CHANGED, &node);
+    return secret_describe(a, CHANGED, &node);
 }
 
 static enum answer replace_disk(const struct asked *a, const struct map_node *now)
@@ -256,7 +256,7 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
             node);
     }
     if (blank == 0 && change_is_here(a->n, node)) {
-        return refuse_whole(a, node);
+        return refuse_healthy(a, node);
     }
     if (blank == 0) {
         return change_refuse(
@@ -285,7 +285,7 @@ enum answer change_ask_replace(const struct asked *a)
     const struct map_node *now = map_node_find(&a->n->map, q->node);
 
     if (now == NULL) {
-        return refuse_stranger(a, q->node);
+        return refuse_unknown_node(a, q->node);
     }
     if (!change_has_level(a,
                           q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone
@@ -342,13 +342,13 @@ enum answer change_ask_add(const struct asked *a)
     if (!change_has_level(a, LEVEL_NODES, "adding or removing a node")) {
         return REFUSED;
     }
-    if (!newcomer_take(a, &node)) {
+    if (!new_node_parse(a, &node)) {
         return REFUSED;
     }
-    there = node_there(a->m, &node);
-    if (there != NULL && is_there(a, there, &node)) {
+    there = port_owner_find(a->m, &node);
+    if (there != NULL && is_repeated(a, there, &node)) {
         note_factor(a);
-        return tell_secret(a, NOTHING, there);
+        return secret_describe(a, NOTHING, there);
     }
     if (node.id == 0) {
         node.id = KV_MAX(a->m->last_node, a->m->nodes[a->m->nodes_count - 1].id) + 1;
@@ -382,14 +382,14 @@ enum answer change_ask_add(const struct asked *a)
     }
     change_add(a->m, &node);
     note_factor(a);
-    return tell_secret(a, CHANGED, &node);
+    return secret_describe(a, CHANGED, &node);
 }
 
 /* ---- cluster.remove ---- */
 
 /* Collects the node and those in option `others`, sorted and without duplicates.
  * Returns their count, or 0 if the request was refused. */
-static uint32_t leavers_take(const struct asked *a, uint32_t *out)
+static uint32_t leaving_nodes_parse(const struct asked *a, uint32_t *out)
 {
     struct kv_bytes rest = a->req->rpc.options.others;
     uint32_t node = a->req->rpc.node;
@@ -401,7 +401,7 @@ static uint32_t leavers_take(const struct asked *a, uint32_t *out)
 
         if (map_node_find(a->m, node) == NULL &&
             (node == 0 || node > a->m->last_node)) {
-            (void)refuse_stranger(a, node);
+            (void)refuse_unknown_node(a, node);
             return 0;
         }
         if (!members_list_has(out, count, node) && count == RAFT_REPLICAS_MAX) {
@@ -489,7 +489,7 @@ enum answer change_ask_remove(const struct asked *a)
     char who[CHANGE_NAMES_BYTES], list[CHANGE_LIST_BYTES] = "";
 
     count = change_has_level(a, LEVEL_NODES, "adding or removing a node")
-                ? leavers_take(a, nodes)
+                ? leaving_nodes_parse(a, nodes)
                 : 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct map_node *node = map_node_find(a->m, nodes[i]);
@@ -524,20 +524,19 @@ enum answer change_ask_remove(const struct asked *a)
         return REFUSED;
     }
     for (uint32_t i = 0; i < left; i++) {
-        if (!change_is_here(a->n, nodes[i]) && !can_go_on(a, nodes[i])) {
+        if (!change_is_here(a->n, nodes[i]) && !quorum_check(a, nodes[i])) {
             return REFUSED;
         }
     }
     for (uint32_t i = 0; a->req->rpc.options.disk_is_gone && i < left; i++) {
         if (change_is_here(a->n, nodes[i])) {
-            return refuse_whole(a, nodes[i]);
+            return refuse_healthy(a, nodes[i]);
         }
         if (!lost_replica_add(a, map_node_find(&a->n->map, nodes[i]))) {
             return REFUSED;
         }
         /* Reject the old disk if it ever returns. */
-        (void)change_replace(a->m, nodes[i],
-                             RESCUE_NO_DIR);
+        (void)change_replace(a->m, nodes[i], RESCUE_NO_DIR);
     }
     /* Where groups shrink, they drop the replicas of nodes that are down first. */
     (void)change_remove(a->m, nodes, left,

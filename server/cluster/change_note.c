@@ -11,8 +11,7 @@
 
 enum {
     /* A time in the future would hide that backups have stopped. */
-    NOTE_AHEAD_MS_MAX =
-        3600 * 1000,
+    NOTE_AHEAD_MS_MAX = 3600 * 1000,
 };
 
 enum answer change_ask_note(const struct asked *a)

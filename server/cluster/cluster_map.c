@@ -27,8 +27,8 @@ enum {
 };
 
 struct cluster_map {
-    struct buf applied; /* Pending map from a local group, or empty. */
-    struct buf told;    /* Pending map from another node, or empty. */
+    struct buf applied;  /* Pending map from a local group, or empty. */
+    struct buf received; /* Pending map from another node, or empty. */
     uint64_t applied_epoch;
     uint64_t propose_ms; /* Earliest time of the next proposal. */
     uint64_t begin_ms;   /* When this node opened the meta group. */
@@ -84,7 +84,7 @@ int cluster_map_new(struct node *n, uint64_t cluster, struct cluster_map **out)
         return KV_ENOMEM;
     }
     buf_init(&m->applied, COMMAND_MAP_BYTES_MAX);
-    buf_init(&m->told, COMMAND_MAP_BYTES_MAX);
+    buf_init(&m->received, COMMAND_MAP_BYTES_MAX);
     buf_init(&m->note, STORE_NOTE_BYTES_MAX);
     map_of_config(n, cluster, &n->map);
     *out = m;
@@ -95,7 +95,7 @@ void cluster_map_free(struct cluster_map *m)
 {
     if (m != NULL) {
         buf_close(&m->applied);
-        buf_close(&m->told);
+        buf_close(&m->received);
         buf_close(&m->note);
         kv_mem_free(m);
     }
@@ -228,9 +228,9 @@ void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch
     }
 }
 
-void cluster_map_told(struct node *n, struct kv_bytes encoded)
+void cluster_map_received(struct node *n, struct kv_bytes encoded)
 {
-    struct buf *b = &n->cluster_map->told;
+    struct buf *b = &n->cluster_map->received;
 
     buf_reset(b);
     buf_append_bytes(b, encoded);
@@ -286,13 +286,13 @@ bool cluster_map_flush(struct node *n)
     uint64_t epoch = n->map_known ? n->map.epoch : 0;
     int rc;
 
-    if (m->applied.len == 0 && m->told.len == 0) {
+    if (m->applied.len == 0 && m->received.len == 0) {
         return false;
     }
     rc = m->applied.len == 0 ? 0 : map_adopt(n, buf_bytes(&m->applied));
-    rc = rc != 0 || m->told.len == 0 ? rc : map_adopt(n, buf_bytes(&m->told));
+    rc = rc != 0 || m->received.len == 0 ? rc : map_adopt(n, buf_bytes(&m->received));
     buf_close(&m->applied);
-    buf_close(&m->told);
+    buf_close(&m->received);
     if (rc != 0) {
         node_halt(n, rc, "cannot read the cluster map: %s", kv_err_text(rc));
         return true;

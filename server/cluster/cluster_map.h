@@ -31,7 +31,7 @@ KV_MUST_CHECK int cluster_map_start(struct node *n);
 void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch);
 /* Copies a newer map from another node for cluster_map_flush(). Requires a cluster
  * id. */
-void cluster_map_told(struct node *n, struct kv_bytes encoded);
+void cluster_map_received(struct node *n, struct kv_bytes encoded);
 /* Returns the epoch to announce to peers: 0 without a map or at feature level 1. */
 uint64_t cluster_map_epoch(const struct node *n);
 /* Returns the highest feature level that all nodes support, or 0 if one is down. */

@@ -31,16 +31,16 @@ static bool has_dir(const struct map_node *node)
     return node == NULL || node->incarnation != RESCUE_NO_DIR;
 }
 
-static bool is_in(const struct desired_config *wish, const struct map_node *node)
+static bool is_in(const struct desired_config *desired, const struct map_node *node)
 {
-    return members_list_has(wish->voters, wish->voters_count, node->meta);
+    return members_list_has(desired->voters, desired->voters_count, node->meta);
 }
 
 /* The first five nodes vote in `meta`, and further nodes are learners. A node that is
  * away keeps its vote unless another node takes it, so that the voters never shrink
  * automatically. */
-static void wish_of_meta(const struct map *map, const raft_id *voters,
-                         uint32_t voters_count, struct desired_config *out)
+static void desired_of_meta(const struct map *map, const raft_id *voters,
+                            uint32_t voters_count, struct desired_config *out)
 {
     const struct map_node *end = map->nodes + map->nodes_count;
 
@@ -72,7 +72,7 @@ bool desired_config_of(const struct map *map, uint32_t group, const raft_id *vot
 
     *out = (struct desired_config){0};
     if (group == MAP_GROUP_META) {
-        wish_of_meta(map, voters, voters_count, out);
+        desired_of_meta(map, voters, voters_count, out);
         return true;
     }
     for (uint32_t i = 0; g != NULL && i < g->replicas_count; i++) {

@@ -19,8 +19,7 @@ struct desired_config {
     raft_id voters[RAFT_REPLICAS_MAX];   /* Ascending. */
     raft_id learners[RAFT_REPLICAS_MAX]; /* Ascending; disjoint from voters. */
     /* Applies when the number of voters changes to voters_count; 0 means a majority. */
-    uint32_t
-        w;
+    uint32_t w;
     uint32_t fit_count;
     raft_id fit[RAFT_REPLICAS_MAX]; /* Replicas that have caught up with the leader. */
 };

@@ -9,7 +9,7 @@
 #include "server/node_parts.h"
 
 enum {
-    AGREE_TELL_MS = 10 * 1000, /* How long a sample keeps being sent. */
+    SAMPLE_SEND_MS = 10 * 1000, /* How long a sample keeps being sent. */
 };
 
 /* ---- decision ---- */
@@ -43,21 +43,20 @@ enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count)
 
 /* ---- node integration ---- */
 
-struct agree_note {
+struct hash_sample {
     raft_index index; /* 0: none. */
     uint64_t hash;
 };
 
-struct agree_group {
+struct hash_group {
     /* By node position, newest first. */
-    struct agree_note notes[KV_NODES_MAX]
-                           [HASH_CHECK_KEPT];
-    uint64_t noted_ms;                        /* Time of our newest sample. */
+    struct hash_sample samples[KV_NODES_MAX][HASH_CHECK_KEPT];
+    uint64_t sampled_ms; /* Time of our newest sample. */
     bool is_disputed;
 };
 
 struct hash_check {
-    struct agree_group *groups[KV_GROUPS_MAX]; /* NULL until the first sample. */
+    struct hash_group *groups[KV_GROUPS_MAX]; /* NULL until the first sample. */
 };
 
 int hash_check_new(struct hash_check **out)
@@ -86,40 +85,39 @@ uint32_t hash_check_disputed(const struct node *n)
 
 void hash_check_forget(struct node *n, group_id group)
 {
-    struct agree_group *a = n->agree->groups[group];
+    struct hash_group *a = n->agree->groups[group];
 
     if (a != NULL) {
-        memset(a->notes[node_position(n, n->config.id)], 0, sizeof a->notes[0]);
+        memset(a->samples[node_position(n, n->config.id)], 0, sizeof a->samples[0]);
     }
 }
 
 void hash_check_node_new(struct node *n, uint32_t position)
 {
     for (group_id id = 0; id < n->groups_end; id++) {
-        struct agree_group *a = n->agree->groups[id];
+        struct hash_group *a = n->agree->groups[id];
 
         if (a != NULL) {
-            memset(a->notes[position], 0, sizeof a->notes[position]);
+            memset(a->samples[position], 0, sizeof a->samples[position]);
         }
     }
 }
 
-static uint64_t hash_at(const struct agree_group *a, uint32_t position,
-                        raft_index index)
+static uint64_t hash_at(const struct hash_group *a, uint32_t position, raft_index index)
 {
     for (uint32_t i = 0; i < HASH_CHECK_KEPT; i++) {
-        if (a->notes[position][i].index == index) {
-            return a->notes[position][i].hash;
+        if (a->samples[position][i].index == index) {
+            return a->samples[position][i].hash;
         }
     }
     return 0;
 }
 
 /* Compares the samples at `index` and acts on the result. */
-static void look(struct node *n, struct group *g, raft_index index)
+static void samples_compare(struct node *n, struct group *g, raft_index index)
 {
     group_id id = group_id_get(g);
-    struct agree_group *a = n->agree->groups[id];
+    struct hash_group *a = n->agree->groups[id];
     uint32_t own = node_position(n, n->config.id);
     uint64_t hashes[KV_NODES_MAX] = {0};
     uint32_t count = n->nodes_end;
@@ -152,35 +150,35 @@ static void look(struct node *n, struct group *g, raft_index index)
 }
 
 /* Stores a sample. Returns false if it is a duplicate or memory is exhausted. */
-static bool note(struct node *n, uint32_t position, group_id group,
-                 struct agree_note fresh)
+static bool sample_add(struct node *n, uint32_t position, group_id group,
+                       struct hash_sample fresh)
 {
-    struct agree_group **a = &n->agree->groups[group];
-    struct agree_note *notes;
+    struct hash_group **a = &n->agree->groups[group];
+    struct hash_sample *samples;
 
     *a = *a != NULL ? *a : kv_mem_zalloc(sizeof **a);
     if (*a == NULL) {
         return false;
     }
-    notes = (*a)->notes[position];
-    if (notes[0].index == fresh.index && notes[0].hash == fresh.hash) {
+    samples = (*a)->samples[position];
+    if (samples[0].index == fresh.index && samples[0].hash == fresh.hash) {
         return false;
     }
-    memmove(&notes[1], &notes[0], (HASH_CHECK_KEPT - 1) * sizeof notes[0]);
-    notes[0] = fresh;
+    memmove(&samples[1], &samples[0], (HASH_CHECK_KEPT - 1) * sizeof samples[0]);
+    samples[0] = fresh;
     return true;
 }
 
 void hash_check_applied(struct node *n, struct group *g, raft_index index)
 {
-    struct agree_note fresh = {index, group_state_meta(g)->changes_hash | 1};
+    struct hash_sample fresh = {index, group_state_meta(g)->changes_hash | 1};
 
     if (index % step_size(HASH_CHECK_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
-        !note(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
+        !sample_add(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }
-    n->agree->groups[group_id_get(g)]->noted_ms = n->now_ms;
-    look(n, g, index);
+    n->agree->groups[group_id_get(g)]->sampled_ms = n->now_ms;
+    samples_compare(n, g, index);
 }
 
 /* ---- frames ---- */
@@ -194,10 +192,11 @@ int hash_check_take(struct node *n, struct peer *p, struct kv_bytes body)
 
     for (uint32_t i = 0; rc == 0 && i < count && n->phase != NODE_HALTED; i++) {
         struct group *g = node_group(n, hashes[i].group);
-        struct agree_note fresh = {hashes[i].index, hashes[i].hash};
+        struct hash_sample fresh = {hashes[i].index, hashes[i].hash};
 
-        if (g != NULL && note(n, node_position(n, p->node), hashes[i].group, fresh)) {
-            look(n, g, fresh.index);
+        if (g != NULL &&
+            sample_add(n, node_position(n, p->node), hashes[i].group, fresh)) {
+            samples_compare(n, g, fresh.index);
         }
     }
     return rc;
@@ -216,12 +215,12 @@ void hash_check_frame(struct node *n, struct peer *p)
             ? NULL
             : arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
     for (group_id id = 0; hashes != NULL && id < n->groups_end; id++) {
-        const struct agree_group *a = n->agree->groups[id];
+        const struct hash_group *a = n->agree->groups[id];
 
-        if (a != NULL && a->notes[own][0].index != 0 &&
-            n->now_ms < a->noted_ms + AGREE_TELL_MS) {
-            hashes[count++] =
-                (struct peer_hash){id, a->notes[own][0].index, a->notes[own][0].hash};
+        if (a != NULL && a->samples[own][0].index != 0 &&
+            n->now_ms < a->sampled_ms + SAMPLE_SEND_MS) {
+            hashes[count++] = (struct peer_hash){id, a->samples[own][0].index,
+                                                 a->samples[own][0].hash};
         }
     }
     if (count > 0) {

@@ -10,7 +10,7 @@ bool heal_is_possible(const struct map *map, uint32_t node)
 {
     const struct map_node *self = map_node_find(map, node);
     uint32_t others = 0;
-    bool has_neighbour = false;
+    bool has_zone_peer = false;
 
     if (self == NULL || !map_node_holds(self)) {
         return false;
@@ -19,12 +19,12 @@ bool heal_is_possible(const struct map *map, uint32_t node)
          m++) {
         if (m != self && map_node_holds(m)) {
             others++;
-            has_neighbour = has_neighbour || strcmp(m->zone, self->zone) == 0;
+            has_zone_peer = has_zone_peer || strcmp(m->zone, self->zone) == 0;
         }
     }
     /* With fewer than three replicas, a majority needs all of them. */
     return map->copies >= 3 && others >= map->copies &&
-           (has_neighbour || self->zone[0] == '\0');
+           (has_zone_peer || self->zone[0] == '\0');
 }
 
 uint32_t heal_missed(const struct node *n)
@@ -66,13 +66,13 @@ uint32_t heal_next(const struct node *n)
 {
     const struct raft_config *c = group_config(n->groups[NODE_META_GROUP]);
     uint32_t node = heal_missed(n);
-    uint32_t agree = 0;
+    uint32_t votes = 0;
 
     for (uint32_t i = 0; node != 0 && i < c->voters_count; i++) {
-        agree +=
+        votes +=
             status_broadcast_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
     }
-    return agree > c->voters_count / 2 && heal_is_possible(&n->map, node) &&
+    return votes > c->voters_count / 2 && heal_is_possible(&n->map, node) &&
                    !is_needed(n, node)
                ? node
                : 0;

@@ -59,11 +59,11 @@ static uint32_t nodes_without(const struct map *map, const raft_id *ids, uint32_
 }
 
 /* Derives a move from a group's status. Returns false if the status shows none. */
-static bool way_of(const struct map *map, const struct peer_status_group *g,
-                   struct desired_config *wish, struct rpc_move *out)
+static bool move_of(const struct map *map, const struct peer_status_group *g,
+                    struct desired_config *desired, struct rpc_move *out)
 {
     if (g->voters_count == 0 ||
-        !desired_config_of(map, g->group, g->voters, g->voters_count, wish)) {
+        !desired_config_of(map, g->group, g->voters, g->voters_count, desired)) {
         return false;
     }
     *out = (struct rpc_move){.group = g->group,
@@ -71,11 +71,11 @@ static bool way_of(const struct map *map, const struct peer_status_group *g,
                              .still_ms = g->still_ms,
                              .bytes = g->bytes,
                              .copied = g->copied};
-    out->from_count = nodes_without(map, g->voters, g->voters_count, wish->voters,
-                                    wish->voters_count, out->from);
-    out->to_count = nodes_without(map, wish->voters, wish->voters_count, g->voters,
-                                  g->voters_count, out->to);
-    return out->to_count > 0 || g->voters_count != wish->voters_count ||
+    out->from_count = nodes_without(map, g->voters, g->voters_count, desired->voters,
+                                    desired->voters_count, out->from);
+    out->to_count = nodes_without(map, desired->voters, desired->voters_count,
+                                  g->voters, g->voters_count, out->to);
+    return out->to_count > 0 || g->voters_count != desired->voters_count ||
            (g->flags & PEER_STATUS_JOINT) != 0;
 }
 
@@ -108,12 +108,12 @@ static uint32_t ahead_of(const struct node *n, group_id group, uint32_t node)
 }
 
 static bool must_wait(const struct node *n, const struct peer_status_group *g,
-                      const struct rpc_move *way)
+                      const struct rpc_move *move)
 {
     bool waits = false;
 
-    for (uint32_t i = 0; is_large(g) && i < way->to_count; i++) {
-        waits = waits || ahead_of(n, g->group, way->to[i]) >= MOVES_AT_A_TIME;
+    for (uint32_t i = 0; is_large(g) && i < move->to_count; i++) {
+        waits = waits || ahead_of(n, g->group, move->to[i]) >= MOVES_AT_A_TIME;
     }
     return waits;
 }
@@ -135,9 +135,10 @@ static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_st
 
 /* Updates out->flags and out->copied from the learners. Returns the new progress
  * mark. */
-static uint64_t learners_look(const struct node *n, const struct peer_status_group *g,
-                              const struct desired_config *wish,
-                              const struct raft_status *s, struct progress *out)
+static uint64_t learners_measure(const struct node *n,
+                                 const struct peer_status_group *g,
+                                 const struct desired_config *desired,
+                                 const struct raft_status *s, struct progress *out)
 {
     uint64_t copied = g->bytes;
     raft_index mark;
@@ -147,7 +148,7 @@ static uint64_t learners_look(const struct node *n, const struct peer_status_gro
     for (uint32_t i = 0; i < s->peers_count; i++) {
         const struct raft_peer_status *p = &s->peers[i];
 
-        if (members_list_has(wish->voters, wish->voters_count, p->id) &&
+        if (members_list_has(desired->voters, desired->voters_count, p->id) &&
             !members_list_has(g->voters, g->voters_count, p->id)) {
             uint64_t has = copied_to(s, p, g->bytes);
 
@@ -166,27 +167,27 @@ static uint64_t learners_look(const struct node *n, const struct peer_status_gro
     return mark;
 }
 
-bool moves_look(struct node *n, group_id group, const struct desired_config *wish)
+bool moves_look(struct node *n, group_id group, const struct desired_config *desired)
 {
     struct progress *p = &n->moves->groups[group];
     uint32_t flags = p->flags;
     struct peer_status_group g;
     struct desired_config same;
     struct raft_status status;
-    struct rpc_move way;
+    struct rpc_move move;
     uint64_t mark;
 
     (void)status_broadcast_of_group(n, group, &g);
     group_raft_status(n->groups[group], &status);
-    if (!way_of(&n->map, &g, &same, &way)) {
+    if (!move_of(&n->map, &g, &same, &move)) {
         *p = (struct progress){0};
         return true;
     }
     if (p->began_ms == 0 || p->term != status.term) {
         *p = (struct progress){.term = status.term, .began_ms = n->now_ms};
     }
-    mark = learners_look(n, &g, wish, &status, p);
-    if (p->flags == 0 && must_wait(n, &g, &way)) {
+    mark = learners_measure(n, &g, desired, &status, p);
+    if (p->flags == 0 && must_wait(n, &g, &move)) {
         p->flags = PEER_STATUS_WAITING;
         p->began_ms = n->now_ms;
     }
@@ -200,7 +201,8 @@ bool moves_look(struct node *n, group_id group, const struct desired_config *wis
     return p->flags != PEER_STATUS_WAITING;
 }
 
-void moves_tell(const struct node *n, group_id group, struct peer_status_group *out)
+void moves_status_fill(const struct node *n, group_id group,
+                       struct peer_status_group *out)
 {
     const struct progress *p = &n->moves->groups[group];
 
@@ -233,14 +235,14 @@ static const char *trouble_of(const struct node *n, uint32_t node)
 }
 
 /* Sets out->why and returns true if the cause of a stuck move is known. */
-static bool cause_of(const struct node *n, const struct desired_config *wish,
+static bool cause_of(const struct node *n, const struct desired_config *desired,
                      struct move *out)
 {
     uint32_t nodes[2 * KV_REPLICAS_MAX];
     uint32_t count = out->told.to_count; /* Destinations first. */
 
     memcpy(nodes, out->told.to, count * sizeof *nodes);
-    count += nodes_without(&n->map, wish->voters, wish->voters_count, NULL, 0,
+    count += nodes_without(&n->map, desired->voters, desired->voters_count, NULL, 0,
                            &nodes[count]);
     for (uint32_t i = 0; i < count; i++) {
         const char *trouble = trouble_of(n, nodes[i]);
@@ -254,7 +256,7 @@ static bool cause_of(const struct node *n, const struct desired_config *wish,
 }
 
 static enum move_state state_of(const struct node *n, const struct peer_status_group *g,
-                                bool is_led, const struct desired_config *wish,
+                                bool is_led, const struct desired_config *desired,
                                 struct move *out)
 {
     if (!is_led) {
@@ -266,7 +268,7 @@ static enum move_state state_of(const struct node *n, const struct peer_status_g
                        "the group has no leader; start the nodes that are down");
         return MOVE_STUCK;
     }
-    if (out->told.still_ms >= MOVES_STUCK_MS && cause_of(n, wish, out)) {
+    if (out->told.still_ms >= MOVES_STUCK_MS && cause_of(n, desired, out)) {
         return MOVE_STUCK;
     }
     if (out->told.still_ms >= MOVES_SLOW_MS) {
@@ -286,15 +288,15 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
     while (n->map_known && map->level >= LEVEL_MEMBERS && map->groups_count > 0 &&
            *io_group <= map->groups[map->groups_count - 1].id) {
         struct peer_status_group g;
-        struct desired_config wish;
+        struct desired_config desired;
         bool is_led = status_broadcast_of_group(n, (*io_group)++, &g);
 
         /* The local replica may be more recent than the broadcast. */
-        if (way_of(map, &g, &wish, &out->told) &&
+        if (move_of(map, &g, &desired, &out->told) &&
             (node_group(n, g.group) == NULL || !reconcile_follow(n, g.group))) {
             out->why[0] = '\0';
             out->state =
-                state_of(n, &g, is_led || map->level < LEVEL_NODES, &wish, out);
+                state_of(n, &g, is_led || map->level < LEVEL_NODES, &desired, out);
             out->told.state = kv_bytes_str(moves_state_word(out->state));
             out->told.why = kv_bytes_str(out->why);
             return true;

@@ -54,9 +54,10 @@ void moves_free(struct moves *m);
 /* Updates the progress of the group's move. Returns false if the move must wait for
  * other copies. */
 KV_MUST_CHECK bool moves_look(struct node *n, group_id group,
-                              const struct desired_config *wish);
+                              const struct desired_config *desired);
 /* Adds the progress to the group's status. */
-void moves_tell(const struct node *n, group_id group, struct peer_status_group *out);
+void moves_status_fill(const struct node *n, group_id group,
+                       struct peer_status_group *out);
 /* Returns the bytes of keys and values copied by groups while this node led them. */
 uint64_t moves_bytes_copied(const struct node *n);
 

@@ -13,14 +13,13 @@
 #include "server/node_parts.h"
 
 enum {
-    NODE_LIFECYCLE_LOOK_MS = 200,
+    NODE_LIFECYCLE_POLL_MS = 200,
     /* After this time a proposed map is presumed lost. */
-    NODE_LIFECYCLE_AGAIN_MS =
-        2000,
+    NODE_LIFECYCLE_RETRY_MS = 2000,
 };
 
 struct node_lifecycle {
-    uint64_t look_ms; /* Time of the next poll. */
+    uint64_t poll_ms; /* Time of the next poll. */
 };
 
 int node_lifecycle_new(struct node_lifecycle **out)
@@ -170,10 +169,10 @@ void node_lifecycle_tick(struct node *n)
     struct node_lifecycle *r = n->node_lifecycle;
     struct map *m;
 
-    if (n->phase != NODE_RUNNING || n->now_ms < r->look_ms || !is_waiting(n)) {
+    if (n->phase != NODE_RUNNING || n->now_ms < r->poll_ms || !is_waiting(n)) {
         return;
     }
-    r->look_ms = n->now_ms + NODE_LIFECYCLE_LOOK_MS;
+    r->poll_ms = n->now_ms + NODE_LIFECYCLE_POLL_MS;
     m = change_is_possible(n) ? kv_mem_zalloc(sizeof *m) : NULL;
     if (m == NULL) {
         return;
@@ -182,13 +181,13 @@ void node_lifecycle_tick(struct node *n)
     if (next_make(n, m) || has_address_change(n)) {
         change_finish(m, &n->map);
         next_propose(n, m);
-        r->look_ms = n->now_ms + NODE_LIFECYCLE_AGAIN_MS;
+        r->poll_ms = n->now_ms + NODE_LIFECYCLE_RETRY_MS;
     }
     kv_mem_free(m);
 }
 
 uint64_t node_lifecycle_deadline_ms(const struct node *n)
 {
-    return n->phase == NODE_RUNNING && is_waiting(n) ? n->node_lifecycle->look_ms
+    return n->phase == NODE_RUNNING && is_waiting(n) ? n->node_lifecycle->poll_ms
                                                      : UINT64_MAX;
 }

@@ -29,11 +29,12 @@ static void list_drop(raft_id *ids, uint32_t *count, raft_id id)
 
 /* Keeps an explicitly set W as far as the new voters allow. When the replication factor
  * changes, W comes from the map. */
-static void w_next(const struct raft_config *now, const struct desired_config *wish,
+static void w_next(const struct raft_config *now, const struct desired_config *desired,
                    struct raft_config *c)
 {
-    if (c->voters_count != now->voters_count && c->voters_count == wish->voters_count) {
-        c->w = wish->w;
+    if (c->voters_count != now->voters_count &&
+        c->voters_count == desired->voters_count) {
+        c->w = desired->w;
     }
     if (c->w != 0 && c->w < c->voters_count / 2 + 1) {
         c->w = 0;
@@ -44,44 +45,46 @@ static void w_next(const struct raft_config *now, const struct desired_config *w
 /* Chooses the learners: future voters first, then permanent learners, while there is
  * space. */
 static void learners_next(const struct raft_config *now,
-                          const struct desired_config *wish, struct raft_config *out)
+                          const struct desired_config *desired, struct raft_config *out)
 {
-    uint32_t room = RAFT_REPLICAS_MAX - now->voters_count;
+    uint32_t space = RAFT_REPLICAS_MAX - now->voters_count;
 
     out->learners_count = 0;
     memset(out->learners, 0, sizeof out->learners);
-    for (uint32_t i = 0; i < wish->voters_count; i++) {
-        if (out->learners_count < room &&
-            !members_list_has(now->voters, now->voters_count, wish->voters[i])) {
-            members_list_add(out->learners, &out->learners_count, wish->voters[i]);
+    for (uint32_t i = 0; i < desired->voters_count; i++) {
+        if (out->learners_count < space &&
+            !members_list_has(now->voters, now->voters_count, desired->voters[i])) {
+            members_list_add(out->learners, &out->learners_count, desired->voters[i]);
         }
     }
-    for (uint32_t i = 0; i < wish->learners_count; i++) {
-        if (out->learners_count < room &&
-            !members_list_has(now->voters, now->voters_count, wish->learners[i])) {
-            members_list_add(out->learners, &out->learners_count, wish->learners[i]);
+    for (uint32_t i = 0; i < desired->learners_count; i++) {
+        if (out->learners_count < space &&
+            !members_list_has(now->voters, now->voters_count, desired->learners[i])) {
+            members_list_add(out->learners, &out->learners_count, desired->learners[i]);
         }
     }
 }
 
 /* Chooses the voters: each learner that has caught up replaces a departing voter. */
 static void voters_next(const struct raft_config *now,
-                        const struct desired_config *wish, struct raft_config *out)
+                        const struct desired_config *desired, struct raft_config *out)
 {
     out->voters_count = 0;
     memset(out->voters, 0, sizeof out->voters);
-    for (uint32_t i = 0; i < wish->voters_count; i++) {
-        bool votes = members_list_has(now->voters, now->voters_count, wish->voters[i]);
+    for (uint32_t i = 0; i < desired->voters_count; i++) {
+        bool votes =
+            members_list_has(now->voters, now->voters_count, desired->voters[i]);
 
         if (votes ||
-            (members_list_has(wish->fit, wish->fit_count, wish->voters[i]) &&
-             members_list_has(now->learners, now->learners_count, wish->voters[i]))) {
-            members_list_add(out->voters, &out->voters_count, wish->voters[i]);
+            (members_list_has(desired->fit, desired->fit_count, desired->voters[i]) &&
+             members_list_has(now->learners, now->learners_count,
+                              desired->voters[i]))) {
+            members_list_add(out->voters, &out->voters_count, desired->voters[i]);
         }
     }
     for (uint32_t i = 0;
-         i < now->voters_count && out->voters_count < wish->voters_count; i++) {
-        if (!members_list_has(wish->voters, wish->voters_count, now->voters[i])) {
+         i < now->voters_count && out->voters_count < desired->voters_count; i++) {
+        if (!members_list_has(desired->voters, desired->voters_count, now->voters[i])) {
             members_list_add(out->voters, &out->voters_count, now->voters[i]);
         }
     }
@@ -90,15 +93,15 @@ static void voters_next(const struct raft_config *now,
 /* Returns true if the new voters can commit immediately. An intermediate configuration
  * must also not need a larger majority unless it tolerates more failures. */
 static bool is_safe(const struct raft_config *now, const struct raft_config *next,
-                    const struct desired_config *wish)
+                    const struct desired_config *desired)
 {
     uint32_t fit = 0;
 
     for (uint32_t i = 0; i < next->voters_count; i++) {
-        fit += members_list_has(wish->fit, wish->fit_count, next->voters[i]);
+        fit += members_list_has(desired->fit, desired->fit_count, next->voters[i]);
     }
     return fit >= KV_MAX(next->w, next->voters_count / 2 + 1) &&
-           (next->voters_count == wish->voters_count ||
+           (next->voters_count == desired->voters_count ||
             next->voters_count / 2 <= now->voters_count / 2 ||
             (next->voters_count - 1) / 2 > (now->voters_count - 1) / 2);
 }
@@ -109,25 +112,26 @@ static bool same(const raft_id *a, uint32_t a_count, const raft_id *b, uint32_t 
 }
 
 enum reconcile_step reconcile_next(const struct raft_config *now,
-                                   const struct desired_config *wish,
+                                   const struct desired_config *desired,
                                    struct raft_config *out)
 {
     if (now->voters_old_count > 0) {
         return RECONCILE_WAIT;
     }
     *out = *now;
-    learners_next(now, wish, out);
+    learners_next(now, desired, out);
     if (!same(out->learners, out->learners_count, now->learners, now->learners_count)) {
         return RECONCILE_CHANGE;
     }
-    voters_next(now, wish, out);
+    voters_next(now, desired, out);
     if (same(out->voters, out->voters_count, now->voters, now->voters_count)) {
-        return same(now->voters, now->voters_count, wish->voters, wish->voters_count)
+        return same(now->voters, now->voters_count, desired->voters,
+                    desired->voters_count)
                    ? RECONCILE_DONE
                    : RECONCILE_WAIT;
     }
-    w_next(now, wish, out);
-    if (!is_safe(now, out, wish)) {
+    w_next(now, desired, out);
+    if (!is_safe(now, out, desired)) {
         return RECONCILE_WAIT;
     }
     for (uint32_t i = 0; i < out->voters_count; i++) {
@@ -139,15 +143,15 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
 /* ---- node integration ---- */
 
 struct reconcile {
-    uint64_t look[NODE_GROUP_WORDS]; /* Groups that may differ from the map. */
-    uint64_t look_ms;                /* Time of the next poll. */
+    uint64_t pending[NODE_GROUP_WORDS]; /* Groups that may differ from the map. */
+    uint64_t poll_ms;                   /* Time of the next poll. */
     /* The commit index at the last poll in `term`; a replica that has reached it has
      * caught up. 0 if the leader did not know its commit index yet. */
     raft_index commit[KV_GROUPS_MAX];
     raft_term term[KV_GROUPS_MAX];
     /* The map proposed in that term: its epoch, and the epoch that it replaces. */
-    uint64_t named[KV_GROUPS_MAX];
-    uint64_t named_from[KV_GROUPS_MAX];
+    uint64_t proposed[KV_GROUPS_MAX];
+    uint64_t proposed_from[KV_GROUPS_MAX];
     uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch that the group has matched. */
 };
 
@@ -166,15 +170,16 @@ void reconcile_free(struct reconcile *m)
 
 void reconcile_map_changed(struct node *n)
 {
-    memset(n->members->look, 0xff, sizeof n->members->look);
+    memset(n->members->pending, 0xff, sizeof n->members->pending);
 }
 
 void reconcile_leading(struct node *n, group_id group)
 {
-    n->members->look[group / 64] |= (uint64_t)1 << (group % 64);
+    n->members->pending[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
-static bool wish_here(const struct node *n, group_id group, struct desired_config *out)
+static bool desired_here(const struct node *n, group_id group,
+                         struct desired_config *out)
 {
     const struct raft_config *c = group_config(n->groups[group]);
 
@@ -183,7 +188,7 @@ static bool wish_here(const struct node *n, group_id group, struct desired_confi
 
 /* Fills desired->fit with the live replicas that have reached the commit index of the
  * last poll in this term. Returns false if the leader does not know that index yet. */
-static bool look_at_peers(struct node *n, group_id group, struct desired_config *wish)
+static bool fit_collect(struct node *n, group_id group, struct desired_config *desired)
 {
     struct reconcile *m = n->members;
     struct raft_status status;
@@ -194,7 +199,7 @@ static bool look_at_peers(struct node *n, group_id group, struct desired_config 
     commit = m->term[group] == status.term ? m->commit[group] : 0;
     knows = commit > 0 && status.applied >= commit;
     if (knows) {
-        members_list_add(wish->fit, &wish->fit_count, status.id);
+        members_list_add(desired->fit, &desired->fit_count, status.id);
     }
     for (uint32_t p = 0; knows && p < status.peers_count; p++) {
         const struct raft_peer_status *peer = &status.peers[p];
@@ -203,11 +208,11 @@ static bool look_at_peers(struct node *n, group_id group, struct desired_config 
             (peer->has_state && !peer->in_snapshot && !peer->amnesiac &&
              peer->match >= commit && peer->active_ms != 0 &&
              n->now_ms - peer->active_ms < RECONCILE_LIVE_MS)) {
-            members_list_add(wish->fit, &wish->fit_count, peer->id);
+            members_list_add(desired->fit, &desired->fit_count, peer->id);
         }
     }
     if (m->term[group] != status.term) {
-        m->named[group] = 0;
+        m->proposed[group] = 0;
     }
     m->term[group] = status.term;
     m->commit[group] = status.can_read ? status.commit : 0;
@@ -216,7 +221,7 @@ static bool look_at_peers(struct node *n, group_id group, struct desired_config 
 
 /* Returns true if the group has applied a map at least as new as its desired
  * configuration. Otherwise proposes the current map to the group. */
-static bool map_is_named(struct node *n, group_id group)
+static bool map_log_ensure(struct node *n, group_id group)
 {
     struct reconcile *m = n->members;
     const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
@@ -231,15 +236,15 @@ static bool map_is_named(struct node *n, group_id group)
     if (epoch >= g->since || KV_BUG(n->config, K84)) {
         return true;
     }
-    if (m->named[group] == n->map.epoch && m->named_from[group] == epoch) {
+    if (m->proposed[group] == n->map.epoch && m->proposed_from[group] == epoch) {
         return false; /* Already proposed. */
     }
     buf_init(&map, COMMAND_MAP_BYTES_MAX);
     map_encode(&map, &n->map);
     c.map = buf_bytes(&map);
     if (map.error == 0 && group_propose(n->groups[group], &c) == 0) {
-        m->named[group] = n->map.epoch;
-        m->named_from[group] = epoch;
+        m->proposed[group] = n->map.epoch;
+        m->proposed_from[group] = epoch;
     }
     buf_close(&map);
     return false;
@@ -248,10 +253,10 @@ static bool map_is_named(struct node *n, group_id group)
 bool reconcile_follow(const struct node *n, group_id group)
 {
     struct raft_config next;
-    struct desired_config wish;
+    struct desired_config desired;
 
-    return n->map.level < LEVEL_MEMBERS || !wish_here(n, group, &wish) ||
-           reconcile_next(group_config(n->groups[group]), &wish, &next) ==
+    return n->map.level < LEVEL_MEMBERS || !desired_here(n, group, &desired) ||
+           reconcile_next(group_config(n->groups[group]), &desired, &next) ==
                RECONCILE_DONE;
 }
 
@@ -281,18 +286,18 @@ static bool config_is_committed(const struct group *g)
 }
 
 static void propose(struct node *n, group_id group, const struct raft_config *next,
-                    const struct desired_config *wish)
+                    const struct desired_config *desired)
 {
     if (group_propose_config(n->groups[group], next) == 0) {
         node_log(n, LOG_INFO, "group=%u node=%u voters=%u learners=%u members=%s",
                  group, n->config.id, next->voters_count, next->learners_count,
-                 next->voters_count == wish->voters_count ? "follow_map" : "change");
+                 next->voters_count == desired->voters_count ? "follow_map" : "change");
     }
 }
 
 /* Reports lost disks to the group, so that writes that need all voters do not wait for
  * them. */
-static void gone_tell(struct node *n, group_id group)
+static void lost_disks_report(struct node *n, group_id group)
 {
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         if (n->map.nodes[i].gone != 0) {
@@ -302,28 +307,28 @@ static void gone_tell(struct node *n, group_id group)
 }
 
 /* Takes the next step for a group. Returns true if nothing is left to do. */
-static bool group_look(struct node *n, group_id group)
+static bool group_reconcile(struct node *n, group_id group)
 {
     struct raft_config next;
-    struct desired_config wish;
+    struct desired_config desired;
     enum reconcile_step step;
-    bool is_turn;
+    bool is_scheduled;
 
-    if (!node_leads(n, group) || !wish_here(n, group, &wish)) {
+    if (!node_leads(n, group) || !desired_here(n, group, &desired)) {
         return true;
     }
     node_group_touch(n, group);
-    gone_tell(n, group);
-    is_turn = moves_look(n, group, &wish);
-    if (!look_at_peers(n, group, &wish) || !is_turn) {
+    lost_disks_report(n, group);
+    is_scheduled = moves_look(n, group, &desired);
+    if (!fit_collect(n, group, &desired) || !is_scheduled) {
         return false;
     }
-    step = reconcile_next(group_config(n->groups[group]), &wish, &next);
-    if (step == RECONCILE_WAIT || !map_is_named(n, group)) {
+    step = reconcile_next(group_config(n->groups[group]), &desired, &next);
+    if (step == RECONCILE_WAIT || !map_log_ensure(n, group)) {
         return false;
     }
     if (step == RECONCILE_CHANGE) {
-        propose(n, group, &next, &wish);
+        propose(n, group, &next, &desired);
     } else if (config_is_committed(n->groups[group])) {
         n->members->followed[group] = n->map.epoch;
         peers_tell_state(n);
@@ -349,13 +354,13 @@ void reconcile_tick(struct node *n)
     group_id group;
 
     if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_MEMBERS ||
-        n->now_ms < m->look_ms) {
+        n->now_ms < m->poll_ms) {
         return;
     }
-    m->look_ms = n->now_ms + RECONCILE_LOOK_MS;
-    while (node_bits_next(m->look, &cursor, &group)) {
-        if (group_look(n, group)) {
-            m->look[group / 64] &= ~((uint64_t)1 << (group % 64));
+    m->poll_ms = n->now_ms + RECONCILE_LOOK_MS;
+    while (node_bits_next(m->pending, &cursor, &group)) {
+        if (group_reconcile(n, group)) {
+            m->pending[group / 64] &= ~((uint64_t)1 << (group % 64));
         }
     }
 }
@@ -367,7 +372,7 @@ uint64_t reconcile_deadline_ms(const struct node *n)
     group_id group;
 
     return n->phase == NODE_RUNNING && n->map_known && n->map.level >= LEVEL_MEMBERS &&
-                   node_bits_next(m->look, &cursor, &group)
-               ? m->look_ms
+                   node_bits_next(m->pending, &cursor, &group)
+               ? m->poll_ms
                : UINT64_MAX;
 }

@@ -38,7 +38,7 @@ enum reconcile_step {
 };
 
 enum reconcile_step reconcile_next(const struct raft_config *now,
-                                   const struct desired_config *wish,
+                                   const struct desired_config *desired,
                                    struct raft_config *out);
 
 /* ---- node integration ---- */

@@ -8,16 +8,15 @@
 #include "server/node_parts.h"
 
 enum {
-    UNWANTED_LOOK_MS = 200,
+    REPLICA_GC_POLL_MS = 200,
 };
 
 struct replica_gc {
     bool any; /* An unwanted replica may still be open. */
-    uint64_t look_ms;
+    uint64_t poll_ms;
     /* Groups that were asked to compact their log. */
-    uint64_t
-        pressed[NODE_GROUP_WORDS];
-    uint64_t going[NODE_GROUP_WORDS]; /* Closed; rows not yet deleted. */
+    uint64_t compacted[NODE_GROUP_WORDS];
+    uint64_t deleting[NODE_GROUP_WORDS]; /* Closed; rows not yet deleted. */
     bool is_dropping;
     struct disk_job job;
 };
@@ -36,7 +35,7 @@ void replica_gc_free(struct replica_gc *u)
 void replica_gc_map_changed(struct node *n)
 {
     n->unwanted->any = true;
-    n->unwanted->look_ms = n->now_ms;
+    n->unwanted->poll_ms = n->now_ms;
 }
 
 static bool bit_get(const uint64_t *bits, group_id id)
@@ -53,23 +52,23 @@ static void bit_set(uint64_t *bits, group_id id, bool on)
 
 bool replica_gc_is_going(const struct node *n, group_id group)
 {
-    return bit_get(n->unwanted->going, group);
+    return bit_get(n->unwanted->deleting, group);
 }
 
 /* The first call compacts the replica's log; later calls try to close it. */
-static void let_go(struct node *n, group_id id)
+static void replica_close(struct node *n, group_id id)
 {
     struct replica_gc *u = n->unwanted;
 
-    if (!bit_get(u->pressed, id)) {
-        bit_set(u->pressed, id, true);
+    if (!bit_get(u->compacted, id)) {
+        bit_set(u->compacted, id, true);
         node_group_touch(n, id);
         group_on_no_space(n->groups[id]);
         return;
     }
     if (node_group_leave(n, id)) {
-        bit_set(u->pressed, id, false);
-        bit_set(u->going, id, id != NODE_META_GROUP);
+        bit_set(u->compacted, id, false);
+        bit_set(u->deleting, id, id != NODE_META_GROUP);
         node_log(n, LOG_INFO, "group=%u node=%u replica=closed", id, n->config.id);
     }
 }
@@ -80,7 +79,7 @@ static void drop_next(struct node *n)
     uint32_t cursor = 0;
     group_id id;
 
-    if (!u->is_dropping && node_bits_next(u->going, &cursor, &id)) {
+    if (!u->is_dropping && node_bits_next(u->deleting, &cursor, &id)) {
         u->is_dropping = true;
         u->job = (struct disk_job){.kind = DISK_DROP, .group = id};
         disk_submit(n->disk, &u->job);
@@ -92,14 +91,14 @@ void replica_gc_tick(struct node *n)
     struct replica_gc *u = n->unwanted;
 
     if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES ||
-        n->now_ms < u->look_ms) {
+        n->now_ms < u->poll_ms) {
         return;
     }
-    u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
+    u->poll_ms = n->now_ms + REPLICA_GC_POLL_MS;
     for (group_id id = 0; u->any && id < n->groups_end; id++) {
         if (node_group_is_unwanted(n, id) &&
             (reconcile_have_followed(n, id) || KV_BUG(n->config, K92))) {
-            let_go(n, id);
+            replica_close(n, id);
         }
     }
     u->any = false;
@@ -117,8 +116,8 @@ uint64_t replica_gc_deadline_ms(const struct node *n)
 
     return n->phase == NODE_RUNNING && n->map_known && n->map.level >= LEVEL_NODES &&
                    (u->any ||
-                    (!u->is_dropping && node_bits_next(u->going, &cursor, &id)))
-               ? u->look_ms
+                    (!u->is_dropping && node_bits_next(u->deleting, &cursor, &id)))
+               ? u->poll_ms
                : UINT64_MAX;
 }
 
@@ -128,11 +127,11 @@ void replica_gc_on_job(struct node *n, struct disk_job *job)
     int rc;
 
     u->is_dropping = false;
-    u->look_ms = n->now_ms + UNWANTED_LOOK_MS;
+    u->poll_ms = n->now_ms + REPLICA_GC_POLL_MS;
     if (job->result == KV_ENOSPACE) {
         return; /* Retried at the next poll. */
     }
-    bit_set(u->going, job->group, false);
+    bit_set(u->deleting, job->group, false);
     rc = node_groups_open(n, false); /* The map may have assigned it again. */
     if (rc != 0) {
         node_halt(n, rc, "cannot open a group of the cluster map: %s", kv_err_text(rc));

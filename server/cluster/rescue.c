@@ -33,9 +33,9 @@ static const char plan_head[] = "kvd-rescue 1\n";
 
 static struct kv_bytes word_take(struct kv_bytes *io_line)
 {
-    const uint8_t *blank = memchr(io_line->data, ' ', io_line->len);
+    const uint8_t *space = memchr(io_line->data, ' ', io_line->len);
     struct kv_bytes word = kv_bytes(
-        io_line->data, blank != NULL ? (size_t)(blank - io_line->data) : io_line->len);
+        io_line->data, space != NULL ? (size_t)(space - io_line->data) : io_line->len);
     size_t gone = KV_MIN(word.len + 1, io_line->len);
 
     *io_line = kv_bytes(io_line->data + gone, io_line->len - gone);
@@ -411,8 +411,8 @@ static int refuse(char *text, const char *format, ...)
 
 /* Returns 0 if this plan has already continued the log, KV_EAGAIN if the log is still
  * as reported, KV_EINVAL if it is neither, or an error of the store. */
-static int log_look(struct store *s, const struct rescue_order_group *g,
-                    struct rescue_report_log *out)
+static int log_check(struct store *s, const struct rescue_order_group *g,
+                     struct rescue_report_log *out)
 {
     struct raft_meta next;
     int rc = rescue_report_log_read(s, g->id, out);
@@ -457,7 +457,7 @@ static int job_make(struct store *s, const struct rescue_order *plan,
         if (g->node != node) {
             continue;
         }
-        rc = log_look(s, g, &log);
+        rc = log_check(s, g, &log);
         if (rc == KV_EINVAL) {
             rc = refuse(
                 text,
@@ -480,8 +480,8 @@ static int job_make(struct store *s, const struct rescue_order *plan,
 /* ---- applying a plan ---- */
 
 /* Checks that the plan was made for this data directory in its current state. */
-static int dir_look(struct store *s, const struct rescue_order *plan,
-                    const struct store_identity *id, char *text)
+static int dir_check(struct store *s, const struct rescue_order *plan,
+                     const struct store_identity *id, char *text)
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
     bool is_left = false;
@@ -519,7 +519,7 @@ int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t 
     int rc = next == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
 
     text[0] = '\0';
-    rc = rc != 0 ? rc : dir_look(s, plan, &id, text);
+    rc = rc != 0 ? rc : dir_check(s, plan, &id, text);
     if (rc == 0 && rescue_map(plan, &id, next) != 0) {
         rc = refuse(text, "the plan is inconsistent; create a new plan");
     }

@@ -11,8 +11,8 @@
 #include "server/peer/peers.h"
 
 enum {
-    DIR_LOOK_MS = 100,       /* Poll interval during a suspected rollback. */
-    DIR_TELL_MS = 10 * 1000, /* Between log lines about the wait. */
+    ROLLBACK_POLL_MS = 100,      /* Poll interval during a suspected rollback. */
+    ROLLBACK_LOG_MS = 10 * 1000, /* Between log lines about the wait. */
     NOTE_VERSION = 1,
     NOTE_HEAD_BYTES = 12,  /* u8 version, u8 suspected, u64 place, u16 count. */
     NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
@@ -23,11 +23,11 @@ enum {
 static const char note_name[] = "folder";
 
 struct rollback_detect {
-    bool doubtful;
+    bool is_suspected;
     bool dirty;           /* The note must be written. */
     bool saving;          /* The note is being written. */
     uint64_t save_ms;     /* Earliest retry after a full disk. */
-    uint64_t tell_ms;     /* Time of the next log line about the wait. */
+    uint64_t log_ms;      /* Time of the next log line about the wait. */
     bool rollback_stored; /* The durable note records the suspicion. */
     uint32_t starts_count;
     struct dir_start {
@@ -51,7 +51,7 @@ static void note_done(struct node *n, struct disk_job *job)
     }
     if (job->result == KV_ENOSPACE) {
         f->dirty = true;
-        f->save_ms = n->now_ms + DIR_TELL_MS;
+        f->save_ms = n->now_ms + ROLLBACK_LOG_MS;
     } else if (job->result != 0) {
         node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
@@ -65,7 +65,7 @@ static void note_write(struct node *n)
     f->dirty = false;
     f->saving = true;
     f->note[0] = NOTE_VERSION;
-    f->note[1] = f->doubtful;
+    f->note[1] = f->is_suspected;
     kv_put_u64le(f->note + 2, n->store->ops->place(n->store));
     kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
     for (uint32_t i = 0; i < f->starts_count; i++) {
@@ -91,20 +91,20 @@ static void note_read(struct store *s, struct rollback_detect *f)
     int rc = ops->note_load(s, note_name, f->note, NOTE_BYTES_MAX, &bytes);
     uint32_t starts =
         rc == 0 && bytes >= NOTE_HEAD_BYTES ? kv_get_u16le(f->note + 10) : 0;
-    bool is_whole = rc == 0 && f->note[0] == NOTE_VERSION &&
+    bool is_valid = rc == 0 && f->note[0] == NOTE_VERSION &&
                     bytes == NOTE_HEAD_BYTES + starts * NOTE_START_BYTES;
-    bool is_same = is_whole && kv_get_u64le(f->note + 2) == ops->place(s);
+    bool is_same = is_valid && kv_get_u64le(f->note + 2) == ops->place(s);
 
-    for (; is_whole && f->starts_count < starts; f->starts_count++) {
+    for (; is_valid && f->starts_count < starts; f->starts_count++) {
         const uint8_t *at =
             f->note + NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES;
 
         f->starts[f->starts_count] =
             (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
     }
-    f->doubtful = rc != KV_ENOTFOUND && (!is_same || f->note[1] != 0);
+    f->is_suspected = rc != KV_ENOTFOUND && (!is_same || f->note[1] != 0);
     f->dirty = !is_same;
-    f->rollback_stored = f->doubtful && is_same;
+    f->rollback_stored = f->is_suspected && is_same;
 }
 
 int rollback_detect_new(struct node *n, struct rollback_detect **out)
@@ -115,12 +115,12 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
         return KV_ENOMEM;
     }
     note_read(n->store, f);
-    if (f->doubtful && n->config.trust_data) {
-        f->doubtful = false;
+    if (f->is_suspected && n->config.trust_data) {
+        f->is_suspected = false;
         f->dirty = true;
         node_log(n, LOG_WARN, "node=%u data=trusted why=\"--trust-data\"",
                  n->config.id);
-    } else if (f->doubtful) {
+    } else if (f->is_suspected) {
         node_log(
             n, LOG_WARN,
             "node=%u data=copied text=\"suspected rollback: the data directory was "
@@ -137,7 +137,7 @@ bool rollback_detect_would_suspect(struct store *s)
     struct rollback_detect f = {0};
 
     note_read(s, &f);
-    return f.doubtful;
+    return f.is_suspected;
 }
 
 void rollback_detect_free(struct rollback_detect *f)
@@ -147,9 +147,9 @@ void rollback_detect_free(struct rollback_detect *f)
 
 /* ---- start numbers ---- */
 
-uint64_t rollback_detect_nonce(const struct node *n, uint64_t chance)
+uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits)
 {
-    return n->identity.boots << START_SHIFT | (chance >> (64 - START_SHIFT)) | 1;
+    return n->identity.boots << START_SHIFT | (random_bits >> (64 - START_SHIFT)) | 1;
 }
 
 static struct dir_start *start_of(struct node *n, uint32_t node)
@@ -208,10 +208,10 @@ void rollback_detect_is_older(struct node *n)
         peers_rollback_stored(n);
         return;
     }
-    if (f->doubtful) {
+    if (f->is_suspected) {
         return; /* The note is being written. */
     }
-    f->doubtful = true;
+    f->is_suspected = true;
     f->dirty = true;
     node_log(
         n, LOG_WARN,
@@ -234,7 +234,7 @@ bool rollback_detect_is_stored(const struct node *n)
 
 /* ---- ending the suspicion ---- */
 
-static uint32_t groups_in_doubt(const struct node *n)
+static uint32_t groups_suspected(const struct node *n)
 {
     uint32_t count = 0;
 
@@ -250,7 +250,7 @@ static uint32_t groups_in_doubt(const struct node *n)
 }
 
 /* Logs what the node is waiting for: nodes that are down, or groups. */
-static void waiting_tell(struct node *n, uint32_t groups)
+static void waiting_log(struct node *n, uint32_t groups)
 {
     char down[160] = "";
     int used = 0;
@@ -277,21 +277,21 @@ void rollback_detect_tick(struct node *n)
     struct rollback_detect *f = n->directory;
     uint32_t groups;
 
-    if (f->doubtful && n->map_known) {
-        groups = groups_in_doubt(n);
+    if (f->is_suspected && n->map_known) {
+        groups = groups_suspected(n);
         if (groups == 0) {
-            f->doubtful = false;
+            f->is_suspected = false;
             f->dirty = true;
             node_log(
                 n, LOG_INFO,
                 "node=%u data=whole text=\"this node has caught up with the others and "
                 "can vote again\"",
                 n->config.id);
-        } else if (n->now_ms >= f->tell_ms) {
-            if (f->tell_ms != 0) {
-                waiting_tell(n, groups);
+        } else if (n->now_ms >= f->log_ms) {
+            if (f->log_ms != 0) {
+                waiting_log(n, groups);
             }
-            f->tell_ms = n->now_ms + DIR_TELL_MS;
+            f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
         }
     }
     if (f->dirty && !f->saving && n->now_ms >= f->save_ms) {
@@ -301,15 +301,15 @@ void rollback_detect_tick(struct node *n)
 
 bool rollback_detect_is_suspected(const struct node *n)
 {
-    return n->directory->doubtful;
+    return n->directory->is_suspected;
 }
 
 uint64_t rollback_detect_deadline_ms(const struct node *n)
 {
     const struct rollback_detect *f = n->directory;
 
-    if (f->doubtful) {
-        return n->now_ms + DIR_LOOK_MS;
+    if (f->is_suspected) {
+        return n->now_ms + ROLLBACK_POLL_MS;
     }
     return f->dirty && !f->saving ? KV_MAX(f->save_ms, n->now_ms) : UINT64_MAX;
 }

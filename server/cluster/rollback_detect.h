@@ -30,7 +30,7 @@ void rollback_detect_free(struct rollback_detect *f);
 bool rollback_detect_would_suspect(struct store *s);
 
 /* Returns a nonce for this process: its start number followed by random bits. */
-uint64_t rollback_detect_nonce(const struct node *n, uint64_t chance);
+uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits);
 /* Records the nonce of a peer's process. Returns false if its start number has been
  * seen before, which means that its data directory was rolled back. */
 bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce);

@@ -10,7 +10,7 @@
 #include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
 
-struct news_node {
+struct status_node {
     uint32_t id;
     uint32_t missed;
     bool is_full;
@@ -19,8 +19,8 @@ struct news_node {
 
 struct status_broadcast {
     struct peer_status_group groups[KV_GROUPS_MAX];
-    uint64_t heard_ms[KV_GROUPS_MAX];     /* 0: never. */
-    struct news_node nodes[KV_NODES_MAX]; /* By position (nodes.h). */
+    uint64_t heard_ms[KV_GROUPS_MAX];       /* 0: never. */
+    struct status_node nodes[KV_NODES_MAX]; /* By position (nodes.h). */
 };
 
 int status_broadcast_new(struct status_broadcast **out)
@@ -67,7 +67,7 @@ bool status_broadcast_of_group(const struct node *n, group_id group,
     if (node_leads(n, group)) {
         of_replica(n, group, out);
         out->flags |= reconcile_have_followed(n, group) ? PEER_STATUS_FOLLOWS : 0;
-        moves_tell(n, group, out);
+        moves_status_fill(n, group, out);
         return true;
     }
     if (!is_fresh && here != NULL && group_config(here)->voters_count > 0) {
@@ -81,7 +81,7 @@ bool status_broadcast_of_group(const struct node *n, group_id group,
 
 /* ---- nodes ---- */
 
-static struct news_node of_node(const struct node *n, uint32_t node)
+static struct status_node of_node(const struct node *n, uint32_t node)
 {
     uint32_t at = node_position(n, node);
 
@@ -89,7 +89,7 @@ static struct news_node of_node(const struct node *n, uint32_t node)
         n->now_ms < n->news->nodes[at].heard_ms + STATUS_BROADCAST_FRESH_MS) {
         return n->news->nodes[at];
     }
-    return (struct news_node){0};
+    return (struct status_node){0};
 }
 
 bool status_broadcast_is_full(const struct node *n, uint32_t node)
@@ -107,46 +107,47 @@ uint32_t status_broadcast_missed(const struct node *n, uint32_t node)
 void status_broadcast_frame(struct node *n, struct peer *p)
 {
     struct peer_head head = peers_head(n, p->node, PEER_STATUS);
-    struct peer_status news = {.epoch = n->map.epoch,
-                               .is_full = disk_no_space(n->disk)};
+    struct peer_status status = {.epoch = n->map.epoch,
+                                 .is_full = disk_no_space(n->disk)};
     size_t mark;
 
     if (n->map.level < LEVEL_NODES) {
         return;
     }
-    news.missed = heal_missed(n);
-    news.groups =
-        arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *news.groups);
-    for (group_id id = 0; news.groups != NULL && id < n->groups_end; id++) {
+    status.missed = heal_missed(n);
+    status.groups =
+        arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *status.groups);
+    for (group_id id = 0; status.groups != NULL && id < n->groups_end; id++) {
         if (node_leads(n, id)) {
-            (void)status_broadcast_of_group(n, id, &news.groups[news.groups_count++]);
-            n->news->groups[id] = news.groups[news.groups_count - 1];
+            (void)status_broadcast_of_group(n, id,
+                                            &status.groups[status.groups_count++]);
+            n->news->groups[id] = status.groups[status.groups_count - 1];
             n->news->heard_ms[id] = n->now_ms;
         }
     }
     mark = peer_frame_begin(&p->out, &head);
-    peer_status_encode(&p->out, &news);
+    peer_status_encode(&p->out, &status);
     n->peers->stats.frames_out += peer_frame_end(&p->out, mark) == 0;
     arena_reset(&n->peers->arena_out);
 }
 
 int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
 {
-    struct peer_status news;
-    int rc = peer_status_decode(&n->peers->decoder, body, &n->peers->arena, &news);
+    struct peer_status status;
+    int rc = peer_status_decode(&n->peers->decoder, body, &n->peers->arena, &status);
 
     if (rc != 0) {
         return rc;
     }
     n->news->nodes[node_position(n, from)] =
-        (struct news_node){from, news.missed, news.is_full, n->now_ms};
-    for (uint32_t i = 0; i < news.groups_count; i++) {
-        const struct peer_status_group *g = &news.groups[i];
+        (struct status_node){from, status.missed, status.is_full, n->now_ms};
+    for (uint32_t i = 0; i < status.groups_count; i++) {
+        const struct peer_status_group *g = &status.groups[i];
 
         n->news->groups[g->group] = *g;
         n->news->heard_ms[g->group] = n->now_ms;
         if ((g->flags & PEER_STATUS_FOLLOWS) != 0) {
-            reconcile_heard(n, g->group, news.epoch);
+            reconcile_heard(n, g->group, status.epoch);
         }
     }
     return 0;

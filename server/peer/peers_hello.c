@@ -257,7 +257,7 @@ static bool map_look(struct node *n, struct kv_bytes encoded, const struct map *
     if (map->cluster != n->identity.cluster || map->epoch <= cluster_map_epoch(n)) {
         return false;
     }
-    cluster_map_told(n, encoded);
+    cluster_map_received(n, encoded);
     return true;
 }
 
@@ -357,14 +357,14 @@ static void hello_refuse(struct node *n, struct link *l, uint32_t from,
 bool hello_prove(struct node *n, struct link *l, const struct env_from *from)
 {
     if (from == NULL || !from->is_tls) {
-        /* server/uv/ accepts plain links only while TLS is not required. */
+        /* server/uv/ accepts plain links only while authentication is off. */
         return true;
     }
     KV_ASSERT(from->name.kind == TLS_NODE);
     l->proven = from->name;
     if (l->peer != NULL && l->peer->node != l->proven.node) {
         hello_refuse(n, l, l->proven.node, REFUSAL_WRONG_NODE);
-    } else if (auth_is_cut(n, &l->proven) && !KV_BUG(n->config, K137)) {
+    } else if (auth_is_revoked(n, &l->proven) && !KV_BUG(n->config, K137)) {
         hello_refuse(n, l, l->proven.node, REFUSAL_CUT);
     }
     return l->state != LINK_REFUSED;

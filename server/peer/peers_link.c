@@ -176,7 +176,7 @@ void peers_reauthorize(struct node *n)
 
     while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
         if (l->proven.kind == TLS_NODE && l->state != LINK_REFUSED &&
-            auth_is_cut(n, &l->proven)) {
+            auth_is_revoked(n, &l->proven)) {
             l->is_cut = true;
             ps->look_ms = n->now_ms;
         }
