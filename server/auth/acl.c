@@ -309,11 +309,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     if (g == NULL) {
         return rpc_error_set(error, KV_EDENIED, "the request has no principal");
     }
-    /* libkv stops after a hello that authenticates nobody, and cannot determine that
-     * its certificate names a role. So that hello fails, unless it has a login. */
-    if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !principal_is_plain(g) &&
-        (q->options.user.len + q->options.secret.len > 0 ||
-         !principal_has_role_certificate(g))) {
+    if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !principal_is_plain(g)) {
         return 0;
     }
     /* Redis commands have already been counted individually. */

@@ -429,20 +429,6 @@ bool principal_is_root(const struct principal *g)
     return g != NULL && g->state == PRINCIPAL_ROOT;
 }
 
-bool principal_has_role_certificate(const struct principal *g)
-{
-    const struct account *a;
-    struct user row;
-
-    if (!principal_is_outside(g) || g->state != PRINCIPAL_ANONYMOUS ||
-        g->from.name.kind != TLS_USER || auth_is_behind(g->auth)) {
-        return false;
-    }
-    a = users_find(&g->auth->users, kv_bytes_str(g->from.name.user));
-    row = a != NULL ? users_row(a) : (struct user){0};
-    return row.certificates_from_ms == USER_NEVER && row.secrets_count == 0;
-}
-
 static int refuse_outside(const struct principal *g, struct rpc_error *out_error)
 {
     const struct node *n = g->auth->node;
@@ -477,13 +463,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
             "the certificate of root was revoked; create a new one with: kvctl cert "
             "root");
     }
-    if (principal_has_role_certificate(g)) {
-        return rpc_error_set(out_error, KV_EDENIED,
-                             "the certificate of %s names a role, which cannot log in; "
-                             "create a user with: kvctl user add USER like:%s",
-                             name->user, name->user);
-    }
-    /* One text for the other causes: a revoked certificate must not reveal whether its
+    /* One text for all causes: a revoked certificate must not reveal whether its
      * user exists. */
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER) {
         return rpc_error_set(

@@ -74,8 +74,6 @@ KV_MUST_CHECK int principal_admit_lease(struct principal *g,
 bool principal_is_plain(const struct principal *g);
 /* Returns true if the client must log in before it is served. */
 bool principal_is_outside(const struct principal *g);
-/* Returns true if the client must log in because its certificate names a role. */
-bool principal_has_role_certificate(const struct principal *g);
 /* Returns true while the client's password is being hashed. None of its further
  * requests may start until then. */
 bool principal_waits(const struct principal *g);
