@@ -40,7 +40,7 @@ struct apply {
     uint64_t rev_offset;  /* From it; 0 without. */
     uint64_t founded;     /* The group's revisions are above it; 0: they always were. */
     uint64_t created_ms;  /* When the group began; 0: before there were such numbers, or
-                           * it was refounded. */
+                           * it was rescued. */
     uint32_t marks_count; /* Rows of fences in the state, */
     uint32_t marks_max;   /* at most so many; the same on all replicas. */
     uint64_t map_epoch;   /* Of the map in the state; 0: none. */

@@ -1,15 +1,16 @@
-/* server/apply/apply_cross.c - the entries of a transaction over groups.
+/* server/apply/apply_cross.c - applies the entries of a cross-group transaction
+ * (two-phase commit).
  *
- *   other groups   PREPARE: locks, votes ──────────────────► END: writes, or drops
- *   first group                        DECIDE: its own part ─────────► FORGET
+ *   other groups   PREPARE: lock and vote ─────────────► END: write or abort
+ *   first group                  DECIDE: write its own part ─────────► FORGET
  *
- * Rows of ROW_TXN; their values are parts (txn_message.h):
+ * The values of ROW_TXN rows are encoded parts (txn_message.h). Their keys are:
  *
- *   'p', id, u8 piece   a prepared part, in one piece or two; a->locks is made of these
- *   'd', id             a decision of which some part may not have heard
+ *   'p', id, u8 piece   a prepared part in one or two rows; a->locks caches these
+ *   'd', id             a decision that some participant may not have applied yet
  *
- * A vote is not stored: the keys are locked, so END finds what PREPARE found.
- */
+ * Votes are not stored. A prepared part's keys stay locked, so evaluating the part
+ * again at END gives the result that PREPARE reported. */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/txn_eval.h"
@@ -68,7 +69,8 @@ static int pieces_del(struct apply *a, const struct part *p)
                : state_del(a->st, ROW_TXN, piece_key(&p->id, 1, room), &existed);
 }
 
-/* Of `count` rows, the part that the first ones hold. *out_used: how many they are. */
+/* Adds the part that begins at rows[0] to a->locks. *out_used is the number of rows
+ * that the part occupies. */
 static int pieces_load(struct apply *a, const struct row *rows, uint32_t count,
                        uint32_t *out_used)
 {
@@ -143,7 +145,7 @@ int apply_decision_names(struct apply *a, const struct part *ask, struct arena *
     return 0;
 }
 
-/* ---- who meets a lock ---- */
+/* ---- lock conflicts ---- */
 
 int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
                       struct apply_result *out)
@@ -163,7 +165,8 @@ int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
     }
     if (out->vote.word == VOTE_DONE &&
         txn_locks_holder(&a->locks, &claims, c->part.len > 0 ? &p.id : NULL) != NULL) {
-        out->code = KV_ENOTFOUND; /* Its leader lets it wait. */
+        /* The leader retries the request, which then waits. */
+        out->code = KV_ENOTFOUND;
     }
     return rc;
 }
@@ -187,7 +190,7 @@ int apply_vote(struct apply *a, const struct part *p, struct apply_result *out)
     return rc;
 }
 
-/* K105: what is only read is not locked. */
+/* Planted bug K105: releases the read locks. */
 static void reads_unlock(struct txn_locks *l, struct claims *c)
 {
     uint32_t count = 0;
@@ -224,7 +227,7 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
     return held == NULL ? KV_ENOMEM : pieces_put(a, &p.id, c->part);
 }
 
-/* Notes the decision, unless no other group has anything to do. */
+/* Stores the decision, unless no other group has operations in the chosen list. */
 static int decision_put(struct apply *a, const struct part *p, enum rpc_txn_list list)
 {
     struct part decision = {.id = p->id, .list = list, .members = p->members};
@@ -287,7 +290,7 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     }
     if (p.list != RPC_TXN_COMPARES) {
         txn_eval_init(&e, a, held->part.txn, keep);
-        e.number = held->part.rev; /* As its vote had it. */
+        e.number = held->part.rev; /* Sequential keys must match the vote. */
         rc = apply_txn_list(&e, c, p.list, out);
     }
     rc = rc != 0 ? rc : pieces_del(a, &held->part);

@@ -1,5 +1,8 @@
-/* server/apply/apply_redis.c - the effects of a run: written as they are, without a
- * condition. The leader has evaluated later runs on top of them already. */
+/* server/apply/apply_redis.c - applies the effects of a Redis command batch.
+ *
+ * Effects are written unconditionally. The leader has already evaluated later batches
+ * on top of them (server/group/group_eval.c), so skipping one would invalidate
+ * those. */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"

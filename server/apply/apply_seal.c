@@ -1,8 +1,8 @@
-/* server/apply/apply_seal.c - seals of audit logs, as rows of the group meta.
+/* server/apply/apply_seal.c - stores the seals of audit logs in the meta group.
  *
- *   u32be node                u64 how many it has had
- *   u32be node, u64be serial  a seal; the last AUDIT_SEALS_MAX are kept
- */
+ *   key                       value
+ *   u32be node                u64 number of seals that the node has ever stored
+ *   u32be node, u64be serial  a seal; the last AUDIT_SEALS_MAX are kept */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 
@@ -25,7 +25,8 @@ static int row_put(struct apply *a, struct kv_bytes key, struct kv_bytes value,
         a->st, &(struct row){.kind = ROW_SEAL, .rev = rev, .key = key, .value = value});
 }
 
-/* How many seals the node has had, and whether this is its last one. */
+/* Reads the node's seal count, and whether `seal` equals its latest seal. Leaves the
+ * outputs unchanged if the node has no seals. */
 static int last_find(struct apply *a, uint32_t node, struct kv_bytes seal,
                      uint64_t *out_count, bool *out_is_last)
 {
@@ -52,7 +53,7 @@ int apply_seal(struct apply *a, const struct command *c, struct apply_result *ou
 
     audit_seal_encode(&c->seal, seal);
     rc = last_find(a, node, kv_bytes(seal, sizeof seal), &count, &is_last);
-    if (rc != 0 || is_last) { /* Restarts and retries push no older one out. */
+    if (rc != 0 || is_last) { /* A duplicate must not evict an older seal. */
         return rc;
     }
     kv_put_u64le(number, ++count);

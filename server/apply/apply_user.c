@@ -1,8 +1,7 @@
-/* server/apply/apply_user.c - users, as rows of the group meta.
+/* server/apply/apply_user.c - stores users in the meta group, one row each.
  *
- * One more row counts them: u32 users, u32 bytes of their table (rpc/user.h). Its
- * revision is that of the table.
- */
+ * A summary row holds the u32 number of users and the u32 size of the encoded user
+ * table (rpc/user.h). Its revision is the revision of the table. */
 #include "common/base/err.h"
 #include "rpc/user.h"
 #include "server/apply/apply_parts.h"
@@ -14,7 +13,7 @@ enum {
 
 static const char sum_key[] = "users";
 
-/* A row that is not there is zeroed. */
+/* Zeroes *out if the row does not exist. */
 static int row_get(struct apply *a, uint8_t kind, struct kv_bytes key,
                    struct arena *arena, struct row *out)
 {
@@ -66,7 +65,7 @@ int apply_user_set(struct apply *a, const struct command *c, struct apply_result
     kv_put_u32le(value + 4, bytes);
     out->swapped = out->is_users = true;
     out->user = (struct apply_user){.by = c->owner, .name = c->key, .after = c->value};
-    /* Before the write: the row may be a view into what it changes. */
+    /* Copy first: old.value may point into memory that the write changes. */
     if (arena_copy(&a->scratch, old.value, &out->user.before) != 0) {
         return KV_ENOMEM;
     }

@@ -44,13 +44,13 @@
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
  *              is any one of the group's: there its result is kept
- *   RUN, EVAL_FREES  the body of server/apply/effect.h
+ *   RUN, RUN_FREES  the body of server/apply/effect.h
  *   EXPIRE     u16 keys at most
  *   RECEIPT_SWEEP u16 rows to look at, at most; u16 key bytes, key of the first
  *   MAP_SET    u64 epoch that it replaces, u64 its own epoch, u32 map bytes, map
  *   OWN_SLOTS  u64 revision offset, bitmap of KV_SLOTS bits (slot s: bit s % 8 of byte
  *              s / 8)
- *   REFOUND    u64 least revision that it may have itself
+ *   RESCUE     u64 least revision that it may have itself
  *   USER_SET   u64 revision of the row that it replaces (0: none), u8 author bytes, u8
  *              name bytes, u32 row bytes (0: it is deleted), author, name, row
  *   AUDIT_SEAL a seal of rpc/admin/audit.h
@@ -227,7 +227,7 @@ struct command {
     uint64_t epoch;              /* MAP_SET; > epoch_replaced. */
     struct kv_bytes map;         /* MAP_SET: map_encode() of rpc/map.h. */
     uint64_t rev_offset;         /* OWN_SLOTS. */
-    uint64_t rev_least;          /* REFOUND. */
+    uint64_t rev_least;          /* RESCUE. */
     uint64_t rev_replaced;       /* USER_SET, with `owner`, `key` and `value`. */
     struct audit_seal seal;      /* AUDIT_SEAL. */
     struct kv_bytes slots;       /* OWN_SLOTS: COMMAND_SLOTS_BYTES bytes. */

@@ -1,4 +1,4 @@
-/* server/apply/effect.c - effects to bytes and back; patches made and laid on. */
+/* server/apply/effect.c - encodes and decodes effects; computes and applies patches. */
 #include "server/apply/effect.h"
 
 #include "common/base/err.h"
@@ -7,12 +7,12 @@
 #include "storage/store.h"
 
 enum {
-    PATCH_VALUE_BYTES_MIN = 256, /* Smaller ones are written whole. */
-    PATCH_GAP_BYTES = 16,        /* Equal bytes that end a piece. */
-    PATCH_STRIDE = 64,           /* Compared at once. */
+    PATCH_VALUE_BYTES_MIN = 256, /* Smaller values are logged whole. */
+    PATCH_GAP_BYTES = 16,        /* This many unchanged bytes end a piece. */
+    PATCH_STRIDE = 64,           /* Bytes per memcmp(). */
 };
 
-/* ---- writing ---- */
+/* ---- encoding ---- */
 
 static void append_u32(struct buf *b, size_t value)
 {
@@ -100,9 +100,9 @@ void effect_encode(struct buf *b, const struct effect *e, const struct kv_bytes 
     buf_append_bytes(b, e->value);
 }
 
-/* ---- reading ---- */
+/* ---- decoding ---- */
 
-/* Goes through a patch's pieces, and writes them to `value` if there is one. */
+/* Validates a patch's pieces, and copies them into `value` unless it is NULL. */
 static bool pieces_walk(struct fields *f, size_t size, uint8_t *value)
 {
     while (f->left > 0 && !f->bad) {

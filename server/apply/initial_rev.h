@@ -1,13 +1,15 @@
-/* server/apply/initial_rev.h - numbers that never come twice.
+/* server/apply/initial_rev.h - the first revision of a new group.
  *
- * A cluster that was wiped and filled again counts on from higher up than the one
- * before: the revisions of a group begin at the seconds since 2026, times 2^20. Only a
- * group that took a million entries a second all its life could come that far. So old
- * lock tokens lose against new ones everywhere, and what a client brings from before is
- * told from what it got here. Below 2^53, which JSON keeps exactly, until 2298.
+ * A cluster that is wiped and bootstrapped again must not reuse revisions. A group's
+ * revisions therefore start at the number of seconds since 2026, times 2^20. The
+ * previous cluster can have reached that number only by committing more than a million
+ * entries per second and group for its whole life. As a result, old fencing tokens are
+ * lower than all new ones, and a revision that a client kept from the previous cluster
+ * is recognized as such.
  *
- * Threads:  any; pure.
- */
+ * Revisions stay below 2^53, which JSON represents exactly, until the year 2298.
+ *
+ * Threads: any; pure functions. */
 #ifndef KV_SERVER_APPLY_INITIAL_REV_H
 #define KV_SERVER_APPLY_INITIAL_REV_H
 
@@ -18,14 +20,15 @@
 enum {
     INITIAL_REV_SHIFT = 20,
     INITIAL_REV_DAY_S =
-        354 * 24 * 3600, /* 2026-12-21: no kvd with this rule is older. */
+        354 * 24 * 3600, /* 2026-12-21: the earliest plausible bootstrap. */
     INITIAL_REV_YEARS_S = 20 * 365 * 24 * 3600,
 };
 
 static const uint64_t founding_begin_ms = 1767225600000; /* 2026-01-01, UTC */
 
-/* The number that a group founded at this time begins with. A clock before that day, or
- * 20 years past it, is wrong, and counts as that day. */
+/* Returns the initial revision of a group created at Unix time `time_ms`. A time before
+ * INITIAL_REV_DAY_S, or 20 years or more after it, comes from a wrong clock and is
+ * replaced by that day. */
 static inline uint64_t initial_rev_at(uint64_t time_ms)
 {
     uint64_t s = (KV_MAX(time_ms, founding_begin_ms) - founding_begin_ms) / 1000;
@@ -36,7 +39,7 @@ static inline uint64_t initial_rev_at(uint64_t time_ms)
            << INITIAL_REV_SHIFT;
 }
 
-/* When that was, to the second. */
+/* The inverse of initial_rev_at(), to the second. */
 static inline uint64_t initial_rev_ms(uint64_t rev)
 {
     return founding_begin_ms + (rev >> INITIAL_REV_SHIFT) * 1000;

@@ -1,5 +1,5 @@
-/* server/apply/txn_eval.c - compares and operations, over the state and their own
- * writes. */
+/* server/apply/txn_eval.c - evaluates compares and operations on the state, overlaid
+ * with the transaction's own writes. */
 #include "server/apply/txn_eval.h"
 
 #include "common/base/err.h"
@@ -45,7 +45,7 @@ static int row_find(struct txn_eval *e, struct kv_bytes key, struct arena *arena
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
 
-/* The last write of the lowest key from `begin` on that lies before `end`, or NULL. */
+/* Returns the latest write to the lowest written key in [begin, end), or NULL. */
 static const struct txn_write *write_next(const struct txn_eval *e,
                                           struct kv_bytes begin, struct kv_bytes end)
 {
@@ -107,7 +107,7 @@ static bool test_holds(enum rpc_txn_test test, int order)
     KV_UNREACHABLE();
 }
 
-/* Is the lock held, or is it not, with this token? */
+/* Tests whether the lock is held with the token in c->rev. */
 static int lock_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
                       struct arena *looks, bool *out)
 {
@@ -120,7 +120,7 @@ static int lock_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
     return rc;
 }
 
-/* What is left of a key's time to live, in ms: at least 1; 0: it does not end. */
+/* Compares the key's remaining TTL in ms, which is at least 1, or 0 without a TTL. */
 static int lease_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
                        struct arena *looks, bool *out)
 {
@@ -146,7 +146,7 @@ static bool number_holds(const struct rpc_txn_compare *c, const struct row *row)
            test_holds(c->test, (number > operand) - (number < operand));
 }
 
-/* A key that does not exist has rev 0, and a value that differs from every other. */
+/* A missing key has revision 0, and its value is unequal to every value. */
 static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
                          struct arena *looks, bool *out)
 {
@@ -192,7 +192,7 @@ int txn_eval_compares(struct txn_eval *e, bool *out_hold)
 {
     struct rpc_txn_compare compare;
     struct txn_reader r;
-    struct arena looks; /* 128 of them may read 1 MiB each. */
+    struct arena looks; /* Reset per compare: each of 128 may read 1 MiB. */
     int rc = 0;
 
     arena_init(&looks, TXN_LOOK_BLOCK_BYTES, 0);
@@ -210,14 +210,14 @@ int txn_eval_compares(struct txn_eval *e, bool *out_hold)
 
 /* ---- operations on one key ---- */
 
-/* Counts what is read. False: it is too much. */
+/* Adds to the totals read. Returns false if a limit is exceeded. */
 static bool read_fits(struct txn_eval *e, size_t bytes, uint32_t items)
 {
     txn_sum_add(&e->sum, &(struct txn_sum){.bytes = (uint32_t)bytes, .items = items});
     return e->sum.code == 0;
 }
 
-/* Copies bytes of a result for the answer. */
+/* Copies bytes into e->keep for the reply, if results are wanted. */
 static struct kv_bytes keep_bytes(struct txn_eval *e, struct kv_bytes bytes)
 {
     struct kv_bytes out = {0};
@@ -280,13 +280,13 @@ static int do_add(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
     return row_set(e, key, op->value, op->ttl_ms);
 }
 
-/* ---- ranges: stretches of the state, and the writes between them ---- */
+/* ---- ranges: rows of the state merged with the overlay ---- */
 
 struct walk {
     uint32_t limit, count, room;
     size_t bytes;
     bool more;
-    struct rpc_item *items; /* In `keep`. */
+    struct rpc_item *items; /* Allocated in e->keep. */
     struct arena stretch;
 };
 
@@ -351,7 +351,7 @@ static int walk_state(struct txn_eval *e, struct walk *w, struct kv_bytes begin,
     return rc;
 }
 
-/* The lowest bound above a key. */
+/* Returns the smallest bound that sorts after `key`. */
 static struct kv_bytes key_behind(struct kv_bytes key, uint8_t room[KV_BOUND_BYTES_MAX])
 {
     *fields_put_bytes(room, key) = 0;
@@ -390,7 +390,7 @@ static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
     return rc;
 }
 
-/* ---- a list ---- */
+/* ---- operation lists ---- */
 
 static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t place,
                   struct rpc_txn_result *out)
@@ -433,7 +433,7 @@ int txn_eval_list(struct txn_eval *e, enum rpc_txn_list list)
         txn_next_op(&r, &op);
         rc = op_run(e, &op, i, e->results == NULL ? &dropped : &e->results[i]);
     }
-    KV_ASSERT(!r.fields.bad); /* It was checked when it was decoded. */
+    KV_ASSERT(!r.fields.bad); /* The body was validated when it was decoded. */
     e->results_count = e->results == NULL ? 0 : count;
     return rc;
 }

@@ -1,53 +1,56 @@
-/* server/apply/txn_eval.h - what a transaction would do.
+/* server/apply/txn_eval.h - evaluates a transaction without changing the state.
  *
- *   body + the state ──evaluate──► results + writes
+ *   body + state ──evaluate──► results + writes
  *
- * Nothing is changed: an operation sees the writes before it, which lie over the state.
- * So one evaluator serves an entry, a vote and a read.
+ * Writes are collected in an overlay, so each operation sees the earlier ones. Applying
+ * an entry, voting on a PREPARE and serving a read-only transaction all use this
+ * evaluator.
  *
- * Threads:  loop thread.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_APPLY_TXN_EVAL_H
 #define KV_SERVER_APPLY_TXN_EVAL_H
 
 #include "server/apply/apply.h"
 
 struct txn_write {
-    struct kv_bytes key, value; /* Views into the body, or into `scratch`. */
+    struct kv_bytes key, value; /* Point into the body or into `scratch`. */
     uint32_t ttl_ms;
     bool deletes;
 };
 
 struct txn_eval {
     struct apply *a;
-    struct kv_bytes body;  /* Valid (txn.h). */
-    uint64_t time_ms;      /* For compares of leases. */
-    uint64_t rev;          /* That its writes will have. */
-    uint64_t number;       /* Of the keys that it adds. */
-    struct arena *scratch; /* What is read and computed. */
-    struct arena *keep;    /* The results; NULL: nobody waits for them. */
+    struct kv_bytes body;  /* A valid body (txn.h). */
+    uint64_t time_ms;      /* Group time, for TTL compares. */
+    uint64_t rev;          /* The revision that the writes will have. */
+    uint64_t number;       /* The number in the sequential keys of `add`. */
+    struct arena *scratch; /* For rows read and values computed. */
+    struct arena *keep;    /* For the results; NULL if they are not wanted. */
 
-    /* Counted whether results are kept or not: all replicas must come to the same end.
-     * It may begin with what other groups have read. */
+    /* Counted even if results are not wanted, because all replicas must agree on
+     * whether a limit is exceeded. The caller may preset it to the totals of other
+     * groups. */
     struct txn_sum sum;
     size_t replaced_bytes;
-    struct rpc_txn_result *results; /* NULL: they are not kept. */
+    struct rpc_txn_result *results; /* NULL if results are not kept. */
     uint32_t results_count;
-    bool is_lost; /* `keep` had no room for one. */
+    bool is_lost; /* `keep` ran out of memory, so results are incomplete. */
     uint32_t writes_count;
-    struct txn_write writes[KV_TXN_OPS_MAX]; /* In their order; a key may come twice. */
+    struct txn_write writes[KV_TXN_OPS_MAX]; /* In order; a key may repeat. */
 };
 
-/* Of the entry that is being applied, or of a read of the state as it is. */
+/* Takes the time and the revision from the entry that `a` is applying. A caller that
+ * evaluates a read overrides `time_ms` and `scratch`. */
 void txn_eval_init(struct txn_eval *e, struct apply *a, struct kv_bytes body,
                    struct arena *keep);
 
-/* All return 0, or why the state could not be read: KV_EDAMAGED, KV_ENOMEM, KV_EIO,
- * KV_EFORMAT. */
+/* Both functions return 0, or an error from reading the state: KV_EDAMAGED, KV_ENOMEM,
+ * KV_EIO or KV_EFORMAT. */
 
-/* Are all compares true? */
+/* Sets *out_hold to whether all compares are true. */
 KV_MUST_CHECK int txn_eval_compares(struct txn_eval *e, bool *out_hold);
-/* Goes through `then` or `else`, until e->sum.code says why it fails. Once. */
+/* Evaluates the `then` or `else` list, at most once per txn_eval_init(). Stops at the
+ * first operation that fails, with the reason in e->sum.code. */
 KV_MUST_CHECK int txn_eval_list(struct txn_eval *e, enum rpc_txn_list list);
 
 #endif

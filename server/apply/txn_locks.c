@@ -1,4 +1,4 @@
-/* server/apply/txn_locks.c - a list of parts, each with its claims. */
+/* server/apply/txn_locks.c - claims, and the list of prepared parts that hold them. */
 #include "server/apply/txn_locks.h"
 
 #include "common/base/err.h"
@@ -49,7 +49,7 @@ static struct claims txn_claims(struct kv_bytes body, struct claim *room)
     txn_reader_init(&r, body);
     for (uint32_t i = 0; i < r.counts[RPC_TXN_COMPARES]; i++) {
         txn_next_compare(&r, &compare);
-        if (compare.what != RPC_TXN_LOCK) { /* That one names no key. */
+        if (compare.what != RPC_TXN_LOCK) { /* A lock's name is not a key. */
             claims_add(
                 &c, (struct claim){.begin = compare.key, .slot = slot_of(compare.key)});
         }
@@ -101,7 +101,7 @@ int claims_of_command(const struct command *c, struct arena *arena, struct claim
     return 0;
 }
 
-/* Does the claim reach as far as this key? */
+/* True unless `key` sorts after all keys of the claim. */
 static bool reaches(const struct claim *c, struct kv_bytes key)
 {
     if (c->span == CLAIM_RANGE) {

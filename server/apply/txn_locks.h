@@ -1,15 +1,17 @@
-/* server/apply/txn_locks.h - which keys the prepared parts of a group hold.
+/* server/apply/txn_locks.h - the key locks held by a group's prepared transactions.
  *
- *   a claim that    is made by                   and keeps out
- *   reads           compare, get, range          claims that write
- *   writes          put, del, incr, add          all claims
+ * A claim is a shared or exclusive lock on a key, a prefix or a range:
  *
- * A range claims all keys between its bounds, those that do not exist yet included; an
- * add all keys behind its prefix, so that its number has the order of the transactions.
- * Claims of one try do not keep each other out.
+ *   claim   taken by               conflicts with
+ *   read    compare, get, range    write claims
+ *   write   put, del, incr, add    all claims
  *
- * Threads:  one owner at a time.
- */
+ * A range claims every key between its bounds, including keys that do not exist, which
+ * prevents phantoms. An add claims every key with its prefix, so that sequential keys
+ * are numbered in the order of their transactions. Claims of the same attempt never
+ * conflict. Claims are unrelated to the clients' named locks (lock.h).
+ *
+ * Threads: one owner at a time. */
 #ifndef KV_SERVER_APPLY_TXN_LOCKS_H
 #define KV_SERVER_APPLY_TXN_LOCKS_H
 
@@ -17,7 +19,7 @@
 #include "server/apply/txn_message.h"
 
 enum {
-    /* Of one group; the same on all replicas. */
+    /* Per group. Apply enforces these limits, so all replicas must agree on them. */
     TXN_LOCKS_PARTS_MAX = 1024,
     TXN_LOCKS_CLAIMS_MAX = 8192,
     TXN_LOCKS_BYTES_MAX = 16 * 1024 * 1024,
@@ -30,31 +32,31 @@ enum claim_span {
 };
 
 struct claim {
-    struct kv_bytes begin; /* The key, the prefix, or where the range begins. */
-    struct kv_bytes end;   /* Of a range, excluded; empty: none. */
+    struct kv_bytes begin; /* The key, the prefix, or the start of the range. */
+    struct kv_bytes end;   /* The exclusive end of a range; empty: unbounded. */
     enum claim_span span;
-    uint16_t slot; /* KV_SLOTS: any. */
+    uint16_t slot; /* KV_SLOTS: any slot. */
     bool writes;
 };
 
 struct claims {
     struct claim *items;
     uint32_t count;
-    uint64_t slots; /* Bit slot % 64 of each: most of them differ in it already. */
+    uint64_t slots; /* Bit (slot % 64) of each claim, to rule out conflicts quickly. */
 };
 
-/* A part that holds its claims; one block of memory. */
+/* A prepared part with its claims, in a single allocation. */
 struct prepared {
     struct prepared *next;
-    struct part part; /* `rev` is that of its PREPARE. */
+    struct part part; /* part.rev is the revision of its PREPARE entry. */
     struct claims claims;
-    /* For the group that asks what has become of it; never replicated. */
+    /* The leader's state for querying the outcome (group_txn.c); not replicated. */
     uint64_t since_ms, ask_ms;
     bool is_asking, is_void;
-    bool is_unheard; /* The last question found no leader. */
+    bool is_unheard; /* The last query failed. */
 };
 
-/* Zeroed, it is empty. */
+/* A zeroed table is empty. */
 struct txn_locks {
     struct prepared *first;
     uint32_t count, claims_count;
@@ -63,35 +65,37 @@ struct txn_locks {
 
 /* ---- claims ---- */
 
-/* One claim in `room`; none for a range without keys. */
+/* Return a set of one claim, stored in *room. An empty range gives an empty set. */
 struct claims claims_of_key(struct kv_bytes key, uint16_t slot, bool writes,
                             struct claim *room);
 struct claims claims_of_range(struct kv_bytes begin, struct kv_bytes end, bool writes,
                               struct claim *room);
-/* Views into the body or command, in `arena`; a run and an END have none. 0 or
- * KV_ENOMEM. */
+/* Allocate the claims in `arena`; their keys point into the body or command. A command
+ * batch and an END have no claims. Return 0 or KV_ENOMEM. */
 KV_MUST_CHECK int claims_of_txn(struct kv_bytes body, struct arena *arena,
                                 struct claims *out);
 KV_MUST_CHECK int claims_of_command(const struct command *c, struct arena *arena,
                                     struct claims *out);
 
-/* The first of `a` that one of `b` keeps out, or NULL. */
+/* Returns the first claim of `a` that conflicts with a claim of `b`, or NULL. */
 const struct claim *claims_meet(const struct claims *a, const struct claims *b);
 
 /* ---- the table ---- */
 
 bool txn_locks_have_room(const struct txn_locks *l, const struct part *p);
-/* Copies the part, whatever it meets. NULL: no memory. */
+/* Adds a copy of the part without checking for conflicts. Returns NULL if out of
+ * memory. */
 struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p);
 void txn_locks_remove(struct txn_locks *l, struct prepared *p);
 void txn_locks_clear(struct txn_locks *l);
 
 struct prepared *txn_locks_find(const struct txn_locks *l, const struct try_id *id);
-/* The oldest part that keeps one of the claims out, or NULL. own: may be NULL. */
+/* Returns the oldest part that conflicts with `claims`, or NULL. Ignores the part of
+ * attempt `own`, which may be NULL. */
 const struct prepared *txn_locks_holder(const struct txn_locks *l,
                                         const struct claims *claims,
                                         const struct try_id *own);
-/* Asserts that the sums are right. */
+/* Asserts that the table's totals match its parts. */
 void txn_locks_check(const struct txn_locks *l);
 
 #endif

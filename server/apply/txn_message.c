@@ -1,4 +1,4 @@
-/* server/apply/txn_message.c - parts and votes, to bytes and back. */
+/* server/apply/txn_message.c - encodes and decodes parts and votes. */
 #include "server/apply/txn_message.h"
 
 #include "common/base/err.h"
@@ -12,7 +12,7 @@ _Static_assert(PART_HEAD_BYTES + PART_MEMBERS_MAX * PART_MEMBER_BYTES +
                    KV_RUN_BYTES_MAX,
                "the largest DECIDE must fit in one parameter");
 
-/* Their places are written in logs. */
+/* Indexes into this array are stored in Raft logs; do not reorder it. */
 static const int sum_codes[] = {0, KV_EBADREQUEST, KV_EOVERFLOW, KV_ETOOLARGE};
 
 /* ---- sums ---- */

@@ -1,26 +1,29 @@
-/* server/apply/txn_message.h - what the groups of one transaction tell each other.
+/* server/apply/txn_message.h - the messages of cross-group transactions.
  *
- * The first group owns the transaction's first key, and decides. A part is all that the
- * transaction names in one group; a try is one attempt at it. One format serves the
- * entries TXN_PREPARE, TXN_DECIDE and TXN_END, the methods txn.* and the rows ROW_TXN;
- * what one of them does not use is zero. Little-endian:
+ * The first group owns the transaction's first key and coordinates the two-phase
+ * commit. A part consists of the compares and operations that fall into one group. A
+ * transaction may need several attempts, each with its own struct try_id.
  *
+ * The entries TXN_PREPARE, TXN_DECIDE and TXN_END, the methods txn.* and the ROW_TXN
+ * rows share one little-endian format. Unused fields are zero.
+ *
+ *   field    encoding                                          used by
  *   id       u16 first group, u64 its term, u64 number         all but txn.read
- *   hash     u64 of the whole transaction                      DECIDE
- *   age      u64; the lower one is older                       PREPARE, DECIDE
+ *   hash     u64 hash of the whole transaction                 DECIDE
+ *   age      u64; lower is older                               PREPARE, DECIDE
  *   rev      u64                                               END, read
  *   flags    u8                                                PREPARE, DECIDE
- *   list     u8 1: then, 2: else, 0: none                      END, read, a decision
+ *   list     u8 1: then, 2: else, 0: none                      END, read, decision row
  *   sums     twice u8 code, u32 bytes, u32 items               DECIDE
- *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, a decision
- *   txn      the rest: a body of txn.h                         PREPARE, DECIDE, read
+ *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, decision row
+ *   txn      the remaining bytes: a body of txn.h              PREPARE, DECIDE, read
  *
- * A prepared part is known by the revision of its PREPARE, which no other entry has:
- * messages come late and twice, and a PREPARE behind its own END must not be carried
- * out by a copy of that END.
+ * A prepared part is identified by the revision of its PREPARE entry as well as by its
+ * id. Messages can be delayed and duplicated: a duplicate PREPARE that arrives after
+ * the END prepares the part again, and a duplicate END would then apply the writes
+ * twice. The second PREPARE has another revision, so that END does not match it.
  *
- * Threads:  any.
- */
+ * Threads: any. */
 #ifndef KV_SERVER_APPLY_TXN_MESSAGE_H
 #define KV_SERVER_APPLY_TXN_MESSAGE_H
 
@@ -33,54 +36,56 @@ enum {
     PART_MEMBER_BYTES = 2 + 8 + 1,
     PART_VOTE_BYTES = 1 + 2 * PART_SUM_BYTES,
     PART_MEMBERS_MAX = 3 * KV_TXN_OPS_MAX,
-    /* Of a transaction over groups: the rest of a request is for what goes with it. */
+    /* The largest cross-group body. The rest of a request is reserved for the header,
+     * the members and the options. */
     PART_TXN_BYTES_MAX = KV_REQUEST_BYTES_MAX - 8192,
-    PART_FORGET_MAX = 256, /* Ids in one TXN_FORGET. */
+    PART_FORGET_MAX = 256, /* Ids per TXN_FORGET entry. */
 };
 
-/* Flags. */
+/* Values of part.flags. */
 enum {
-    PART_ALONE = 1,  /* PREPARE: its try holds no lock, so it may wait for anybody. */
-    PART_FAILS = 2,  /* DECIDE: a compare of another group is false. */
-    PART_FENCED = 4, /* DECIDE: another group has seen a newer token. */
+    PART_ALONE = 1,  /* PREPARE: the attempt holds no locks, so it may always wait. */
+    PART_FAILS = 2,  /* DECIDE: a compare in another group is false. */
+    PART_FENCED = 4, /* DECIDE: another group has seen a newer fencing token. */
 };
 
-/* A term has one leader, so an id is never used twice. */
+/* Identifies an attempt. A term has at most one leader, so ids are never reused. */
 struct try_id {
     uint16_t group;
     uint64_t term, number;
 };
 
-/* What a list reads, and why it fails; the limits are those of one kv.txn. */
+/* How much an operation list reads, and why it fails. The limits of a single kv.txn
+ * apply to the total over all groups. */
 struct txn_sum {
-    int code; /* 0, KV_EBADREQUEST (no number), KV_EOVERFLOW, KV_ETOOLARGE */
+    int code; /* 0, KV_EBADREQUEST (not a number), KV_EOVERFLOW or KV_ETOOLARGE */
     uint32_t bytes, items;
 };
 
 struct part_member {
     uint16_t group;
-    uint64_t rev;  /* Of its PREPARE. */
-    uint8_t lists; /* 1 << list for each list that has operations there. */
+    uint64_t rev;  /* The revision of the group's PREPARE entry. */
+    uint8_t lists; /* Bit (1 << list) for each list with operations in the group. */
 };
 
 struct part {
     struct try_id id;
     uint64_t hash, age, rev;
     uint8_t flags;
-    enum rpc_txn_list list; /* RPC_TXN_COMPARES: none; the part is dropped. */
-    struct txn_sum sums[2]; /* then, else; of all other groups. */
+    enum rpc_txn_list list; /* RPC_TXN_COMPARES: no list; END aborts the part. */
+    struct txn_sum sums[2]; /* For `then` and `else`, over all other groups. */
     struct kv_bytes members;
     struct kv_bytes txn;
 };
 
-/* What a group answers to a method txn.*, beside what kv.txn answers. */
+/* The status in the reply to a txn.* method, next to the results of kv.txn. */
 enum vote_word {
     VOTE_DONE,
-    VOTE_LOCKED,  /* PREPARE, DECIDE: its try has to step back. */
-    VOTE_FENCED,  /* PREPARE: nothing is locked. */
-    VOTE_VOID,    /* PREPARE, DECIDE, ask: the try will never be carried out. */
-    VOTE_GONE,    /* END: it had ended before. */
-    VOTE_CHANGED, /* read: since `rev`. */
+    VOTE_LOCKED,  /* PREPARE, DECIDE: lock conflict; abort the attempt and retry. */
+    VOTE_FENCED,  /* PREPARE: the fencing token is stale; nothing was locked. */
+    VOTE_VOID,    /* PREPARE, DECIDE, ask: the attempt will never commit. */
+    VOTE_GONE,    /* END: no such part is prepared. */
+    VOTE_CHANGED, /* read: a key may have changed since `rev`. */
     VOTE_WORDS_COUNT,
 };
 
@@ -97,23 +102,23 @@ static inline bool try_id_equal(const struct try_id *a, const struct try_id *b)
 uint8_t *try_id_put(uint8_t *p, const struct try_id *id);
 
 size_t part_bytes(const struct part *p);
-/* Writes part_bytes(p) bytes. */
+/* Writes part_bytes(p) bytes to `out` and returns them. */
 struct kv_bytes part_encode(const struct part *p, uint8_t *out);
-/* Views into `bytes`. False: no encoder writes them. */
+/* *out points into `bytes`. Returns false if they are malformed. */
 KV_MUST_CHECK bool part_decode(struct kv_bytes bytes, struct part *out);
-/* Of bytes that are known to be a part; the txn is not looked into. */
+/* Decodes bytes that are known to be valid, without validating the txn body again. */
 struct part part_of(struct kv_bytes bytes);
-/* The bytes of its `hash`. */
+/* Returns the encoded `hash` field of an encoded part. */
 struct kv_bytes part_hash_bytes(struct kv_bytes bytes);
 
 uint8_t *part_member_put(uint8_t *p, const struct part_member *m);
-/* Takes one off the front of *io. False: there is none. */
+/* Removes the first member from *io. Returns false if there is none. */
 bool part_member_next(struct kv_bytes *io, struct part_member *out);
 
 struct kv_bytes vote_encode(const struct vote *v, uint8_t out[PART_VOTE_BYTES]);
 KV_MUST_CHECK bool vote_decode(struct kv_bytes bytes, struct vote *out);
 
-/* Adds what another group's share of a list does. */
+/* Adds `more` to *io. Keeps the first error; sets KV_ETOOLARGE above a limit. */
 void txn_sum_add(struct txn_sum *io, const struct txn_sum *more);
 
 #endif

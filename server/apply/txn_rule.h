@@ -1,51 +1,66 @@
-/* server/apply/txn_rule.h - the decisions that carry a transaction over groups.
+/* server/apply/txn_rule.h - the safety and liveness rules of cross-group transactions.
  *
- * tests/server/test_coordinator_model.c goes through every state with them, and shows
- * for each what breaks without it.
+ * The rules are pure functions so that tests/server/test_coordinator_model.c can check
+ * them in every reachable state, and show what fails without each of them.
  *
- * Threads:  any. */
+ * Threads: any. */
 #ifndef KV_SERVER_APPLY_TXN_RULE_H
 #define KV_SERVER_APPLY_TXN_RULE_H
 
 #include "server/apply/txn_message.h"
 
-/* A PREPARE or DECIDE meets a lock: may it wait? Who holds locks waits only for younger
- * ones, so there is no circle, and the oldest gets through. */
+/* Wait-die: may a PREPARE or DECIDE wait for a conflicting lock? An attempt that holds
+ * locks never waits for an older transaction, so waits form no cycle and the oldest
+ * transaction makes progress. An attempt without locks blocks nobody and may always
+ * wait. */
 static inline bool txn_rule_waits(const struct part *waiter, uint64_t holder_age)
 {
     return (waiter->flags & PART_ALONE) != 0 || waiter->age <= holder_age;
 }
 
-/* A DECIDE counts only in the term of its try: later leaders call that try void. */
+/* A DECIDE takes effect only if it is appended in the term in which its attempt began.
+ * A later leader may already have reported the attempt as void, and participants may
+ * have aborted their parts. */
 static inline bool txn_rule_decides(const struct part *decide, uint64_t entry_term)
 {
     return decide->id.term == entry_term;
 }
 
-/* Is an END meant for the part that was prepared at this revision? Only one that drops
- * it may leave the revision open. */
+/* True if an END applies to the part prepared at `prepared_rev`. An END that commits
+ * must name that revision (see txn_message.h). An END that aborts may leave it 0,
+ * because the coordinator may not have received the vote. */
 static inline bool txn_rule_ends(const struct part *end, uint64_t prepared_rev)
 {
     return end->rev == prepared_rev || (end->rev == 0 && end->list == RPC_TXN_COMPARES);
 }
 
-/* Has this member of a decision operations to carry out? */
+/* True if the member has operations in the list that the decision chose. */
 static inline bool txn_rule_has_work(const struct part_member *m,
                                      enum rpc_txn_list list)
 {
     return list != RPC_TXN_COMPARES && (m->lists >> list & 1) != 0;
 }
 
-/* What the first group's leader knows when it is asked for a prepared part. */
+/* What the first group's leader knows when it serves txn.ask for a prepared part. */
 struct txn_asked {
     bool
-        is_confirmed; /* It has led since the question came: no newer term has tries. */
-    bool is_settled;  /* Each DECIDE in its log is applied, or its try is open. */
-    bool is_open;     /* The try is of this term, and may yet be decided. */
-    bool is_named;    /* A decision names the part by its revision, and work for it. */
+        is_confirmed; /* Leadership was confirmed after the query arrived. */
+    bool is_settled;  /* Each DECIDE in the log is applied, or its attempt is open. */
+    bool is_open;     /* The attempt is of this term and may still be decided. */
+    bool is_named;    /* A decision names the part's revision and has work for it. */
 };
 
-/* Will the part never be carried out? Else it waits for its END. */
+/* True if the part will never commit, so that its group may abort it. Otherwise the
+ * group must keep the locks and wait for an END. Each condition excludes one way in
+ * which the part could commit:
+ *
+ *   is_confirmed   the attempt belongs to a newer leader than this one
+ *   is_settled     a DECIDE is in the log, and the state does not show it yet
+ *   !is_open       this leader is yet to propose the DECIDE
+ *   !is_named      the DECIDE is applied, and the END is in flight
+ *
+ * Later leaders cannot decide the attempt (txn_rule_decides()), and a decision is
+ * deleted only after all its ENDs are applied. */
 static inline bool txn_rule_is_void(const struct txn_asked *a)
 {
     return a->is_confirmed && a->is_settled && !a->is_open && !a->is_named;

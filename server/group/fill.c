@@ -1,4 +1,4 @@
-/* server/group/fill.c - the leader's table of fill tokens, and who waits for them. */
+/* server/group/fill.c - the leader's table of fill tokens and waiting reads. */
 #include "server/group/fill.h"
 
 #include "common/base/step_size.h"
@@ -7,21 +7,21 @@
 #include "server/group/group_internal.h"
 
 enum {
-    FILL_LOOK_MS = 20, /* The table is walked no more often than that. */
+    FILL_LOOK_MS = 20, /* Minimum interval between scans of the table. */
 };
 
-/* Tokens are below it: clients whose numbers are doubles keep them exactly. */
+/* Tokens stay below 2^53, so clients that store numbers as doubles keep them exact. */
 #define FILL_TOKEN_MAX ((uint64_t)1 << 53)
 
-/* A key that is being filled, or waited for. Without a token it is among `changed`, or
- * being looked at. */
+/* A key that is being filled or waited for. An entry without a token is on the
+ * `changed` list, except while fill_flush() processes it. */
 struct fill {
     struct named named;
     struct fill *next_changed;
     bool is_changed;
-    uint64_t token;     /* 0: none stands. */
-    uint64_t until_ms;  /* Of the token. */
-    raft_index written; /* The last entry that may write the key. */
+    uint64_t token;     /* 0: no valid token. */
+    uint64_t until_ms;  /* When the token expires. */
+    raft_index written; /* The last log entry that may write the key. */
     struct request_list waiting;
     uint8_t key[];
 };
@@ -44,7 +44,7 @@ static bool is_outdated(const struct group *g)
            !KV_BUG(g->node->config, K115);
 }
 
-/* The key's entry, if this token stands. */
+/* Returns the key's entry if the request's token is valid, and NULL otherwise. */
 static struct fill *find_standing(const struct group *g, const struct request *req)
 {
     struct fill *f = is_outdated(g) ? NULL : find(g, req->rpc.key);
@@ -67,7 +67,7 @@ static void changed(struct group *g, struct fill *f)
     }
 }
 
-/* `index`: by this entry; 0: by none. */
+/* Invalidates the token. `index` is the entry that may write the key, or 0. */
 static void token_end(struct group *g, struct fill *f, raft_index index)
 {
     f->token = 0;
@@ -76,14 +76,15 @@ static void token_end(struct group *g, struct fill *f, raft_index index)
     group_wake(g);
 }
 
-/* A write that was encoded may not have been appended. */
+/* True if all entries that may write the key are applied. f->written can exceed the end
+ * of the log if a write was encoded but not appended. */
 static bool is_settled(const struct group *g, const struct fill *f)
 {
     return group_applied(g) >= KV_MIN(f->written, g->last.index) ||
            KV_BUG(g->node->config, K154);
 }
 
-/* NULL: there are too many, or no memory. */
+/* Returns NULL if the table is full or memory is exhausted. */
 static struct fill *add(struct group *g, struct kv_bytes key)
 {
     struct fills *all = &g->fills;
@@ -125,7 +126,7 @@ void fill_stop(struct group *g)
     g->fills = (struct fills){0};
 }
 
-/* ---- a request comes ---- */
+/* ---- validation ---- */
 
 static const char *why_wrong(const struct request *req)
 {
@@ -168,7 +169,7 @@ bool fill_refuses(struct node *n, struct request *req)
 
 /* ---- gets ---- */
 
-/* What this replica has is not enough: the leader looks, behind a read index. */
+/* Resubmits the get as a linearizable read, because only the leader issues tokens. */
 static void ask_leader(struct group *g, struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
@@ -187,8 +188,8 @@ static void token_hold(struct group *g, struct fill *f, const struct request *re
     io->at.fill = f->token;
 }
 
-/* The filler needs more time, or gives up. No new token: it would not cover the writes
- * since the computation began. */
+/* Extends the token, or releases it if fill_ms is 0. Never issues a new token, which
+ * would not cover the writes since the client began to compute the value. */
 static void renew(struct group *g, const struct request *req, struct reply_result *io)
 {
     struct fill *f = find_standing(g, req);
@@ -200,14 +201,15 @@ static void renew(struct group *g, const struct request *req, struct reply_resul
     }
 }
 
-/* Until when it waits: for a filler as long as it has asked to, for apply to its
- * end. */
+/* Returns when the get stops waiting. It waits up to wait_ms for a token's holder, and
+ * until its deadline for in-flight writes. */
 static uint64_t due_ms(const struct fill *f, const struct request *req)
 {
     return f->token != 0 ? KV_MIN(req->look_ms, req->deadline_ms) : req->deadline_ms;
 }
 
-/* A key that has its old value is answered with that. */
+/* Rejects the get with BUSY, unless the key has a value that can be returned instead.
+ * The result is that of fill_get(). */
 static bool refuse_busy(struct group *g, struct request *req, bool found)
 {
     if (!found) {
@@ -255,7 +257,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     if (g->fills.waiting_count >= step_size(FILL_WAITERS_MAX)) {
         return refuse_busy(g, req, io->found);
     }
-    /* Where it has missed the key: its answer, should it wait in vain. */
+    /* The revision of the miss, which is the reply if the wait times out. */
     req->wanted_rev = io->found ? 0 : io->at.rev;
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
@@ -270,7 +272,9 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
 void fill_put(struct group *g, const struct request *req, struct command *io)
 {
     if (find_standing(g, req) == NULL) {
-        /* No key has this revision, and a receipt takes it for the plain put. */
+        /* No key has this revision, so the put changes nothing. A receipt's hash adds 1
+         * + if_rev, which wraps to 0, so the hash equals that of the plain put, and the
+         * retry of a stored put still gets its original result. */
         io->has_if_rev = true;
         io->if_rev = UINT64_MAX;
     }
@@ -306,7 +310,8 @@ void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
     }
 }
 
-/* Of both lists: which one it will be is decided when it is applied. */
+/* Invalidates the keys of both lists, because the compares are evaluated only when the
+ * entry is applied. */
 static void end_txn(struct group *g, struct kv_bytes body, uint64_t number,
                     raft_index index)
 {
@@ -339,7 +344,8 @@ static void end_part(struct group *g, const struct command *c, raft_index index)
 
     if (end.list != RPC_TXN_COMPARES && p != NULL && p->part.rev == end.rev) {
         end_txn(g, p->part.txn, p->part.rev, index);
-    } else if (end.list != RPC_TXN_COMPARES) { /* Its PREPARE may not be applied yet. */
+    /* The PREPARE may not be applied yet, so the keys are unknown. */
+    } else if (end.list != RPC_TXN_COMPARES) {
         fill_end_range(g, kv_bytes(NULL, 0), kv_bytes(NULL, 0), index);
     }
 }
@@ -380,9 +386,10 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
     }
 }
 
-/* ---- the group's turn ---- */
+/* ---- flush and timeouts ---- */
 
-/* Those who wait read anew, oldest first. False: the turn had no room for all. */
+/* Repeats the waiting reads, oldest first. Returns false if the read budget of this
+ * event loop iteration ran out. */
 static bool serve_waiting(struct group *g, struct fill *f)
 {
     for (uint32_t left = f->waiting.count; left > 0; left--) {
@@ -422,7 +429,8 @@ void fill_flush(struct group *g)
     }
 }
 
-/* Returns when the first of those that stay is due. */
+/* Completes or reroutes the reads whose wait has timed out. Returns the earliest
+ * timeout of the remaining reads. */
 static uint64_t expire_waiting(struct group *g, struct fill *f)
 {
     uint64_t first_ms = UINT64_MAX;
@@ -437,7 +445,7 @@ static uint64_t expire_waiting(struct group *g, struct fill *f)
         request_list_remove(&f->waiting, req);
         g->fills.waiting_count--;
         if (req->wanted_rev == 0 && req->deadline_ms > g->now_ms) {
-            group_reroute(g, req, false); /* For its old value. */
+            group_reroute(g, req, false); /* To read the old value. */
         } else if (f->token == 0 || req->wanted_rev == 0) {
             g->stats.not_done++;
             reply_error(

@@ -1,11 +1,11 @@
-/* server/group/group_barrier.c - a leader keeps its keys still for a backup.
+/* server/group/group_barrier.c - a leader's side of the backup barrier, which pauses
+ * writes.
  *
- *   free ──HOLD──► draining ──applied, no decision──► still
- *     ▲               └───────END, deadline, not leader──┴──► resting ──┐
- *     └──────────────────────────────as long as it has held─────────────┘
+ *   idle ──HOLD──► draining ──log applied, no decisions left──► paused
+ *     ▲               └───────END, deadline, leadership lost──────┴──► cooldown ──┐
+ *     └─────────────────────────after as long as the hold lasted──────────────────┘
  *
- * server/request/backup_barrier.h says why that is enough.
- */
+ * server/request/backup_barrier.h has the protocol and its safety argument. */
 #include "server/group/group_internal.h"
 #include "server/request/admission.h"
 #include "server/request/backup_barrier.h"
@@ -111,7 +111,7 @@ bool group_moment_takes(struct group *g, struct request *req)
     return true;
 }
 
-/* ---- the group's turn ---- */
+/* ---- flush and timeouts ---- */
 
 void group_moment_flush(struct group *g)
 {
@@ -124,7 +124,7 @@ void group_moment_flush(struct group *g)
     if (m->asker.head == NULL) {
         return;
     }
-    g->cross.forget_ms = g->now_ms; /* Decisions that all have heard go at once. */
+    g->cross.forget_ms = g->now_ms; /* Delete completed decisions without delay. */
     if ((group_applied(g) >= m->upto || KV_BUG(g->node->config, K174)) &&
         (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K170))) {
         say(g, request_list_pop(&m->asker), true, m->ticket);
@@ -142,5 +142,5 @@ void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
     }
     *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);
     late = request_list_expire(&m->writes, now_ms, io_next_ms);
-    request_list_join(&late, &g->queued); /* They are answered there. */
+    request_list_join(&late, &g->queued); /* group_write_expire() completes them. */
 }

@@ -1,10 +1,11 @@
-/* server/group/group_bloom.c - the leader deletes the rows of filters whose key is
- * gone.
+/* server/group/group_bloom.c - garbage collection of Bloom filters whose key was
+ * deleted.
  *
- * It walks over the filters, a stretch at a time, and only while something changes. For
- * one that seems to have lost its key it asks for a run, which looks again and deletes
- * (server/redis/eval/eval_bloom.c). A group without filters is looked at once per term.
- */
+ * The leader scans the filters in small batches, and starts a new scan only if the
+ * state has changed. For a filter that appears orphaned it submits the command
+ * kvd.sweep, which checks again at its own position in the log before it deletes the
+ * rows (server/redis/eval/eval_bloom.c). A group without filters is checked once per
+ * term. */
 #include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
@@ -12,8 +13,8 @@
 
 enum {
     BLOOM_LOOK_FILTERS = 16,
-    BLOOM_LOOK_MS = 10,    /* Between two stretches, */
-    BLOOM_ROUND_MS = 1000, /* and between two rounds. */
+    BLOOM_LOOK_MS = 10,    /* Pause between batches. */
+    BLOOM_ROUND_MS = 1000, /* Pause between scans. */
 };
 
 uint64_t group_bloom_deadline_ms(const struct group *g)
@@ -54,7 +55,7 @@ static void sweep_ask(struct group *g, struct kv_bytes owner_key)
     q.value = buf_bytes(&body);
     if (body.error == 0) {
         g->blooms.is_asking = true;
-        /* Its number: the group may go before the answer. */
+        /* Pass the id, because the group may be closed before the reply arrives. */
         subrequest_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
                          (void *)(uintptr_t)g->id);
     }

@@ -1,8 +1,8 @@
-/* server/group/group_check.c - a group's accounts: what is kept by adding and
- * subtracting is counted anew. */
+/* server/group/group_check.c - consistency checks for tests: recomputes a group's
+ * counters and asserts its invariants. */
 #include "server/group/group_internal.h"
 
-/* group_expire() comes in time for it. */
+/* Asserts that group_expire() will run in time for the request's deadline. */
 static void deadline_check(const struct group *g, const struct request *req)
 {
     KV_ASSERT(g->expire_ms <= req->deadline_ms + GROUP_EXPIRE_MS);
@@ -16,7 +16,7 @@ static void list_check(const struct group *g, const struct request_list *l)
     }
 }
 
-/* Writes in the ring; each chain has one index. */
+/* Counts the proposed writes, and asserts that each is chained at its own index. */
 static uint32_t proposed_in(const struct group *g)
 {
     uint32_t count = 0;
@@ -55,7 +55,7 @@ static size_t held_in(const struct group *g)
     return bytes;
 }
 
-/* What the group goes by is what the core says. */
+/* Asserts that the group's cached Raft state matches the core's. */
 static void core_check(const struct group *g)
 {
     const struct state_meta *meta = state_meta_get(g->st);
@@ -84,7 +84,7 @@ void group_check(const struct group *g, bool is_quiet)
         list_check(g, lists[i]);
         KV_ASSERT_IMPLIES(is_quiet, lists[i]->count == 0);
     }
-    request_list_check(&g->rerouted); /* The router minds their deadlines. */
+    request_list_check(&g->rerouted); /* The router tracks their deadlines. */
     KV_ASSERT_IMPLIES(is_quiet, g->rerouted.count == 0);
     if (g->halted == 0 && g->install_phase == GROUP_INSTALL_NONE) {
         core_check(g);
@@ -95,7 +95,8 @@ void group_check(const struct group *g, bool is_quiet)
     KV_ASSERT_IMPLIES(is_quiet, g->proposed_count + g->reads_waiting == 0);
     KV_ASSERT(g->dirty || g->records_arena.used_bytes == 0);
     log_tail_check(&g->tail);
-    /* What was read ahead lies before it: the log may say something else there. */
+    /* Records read ahead from disk must precede the tail, because the tail may hold
+     * newer entries than the disk for the same indexes. */
     KV_ASSERT(g->ahead_count == 0 || g->ahead_begin + g->ahead_count <= g->tail.begin);
     leases_check(&g->locks.leases);
     group_park_check(g);

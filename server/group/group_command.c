@@ -1,8 +1,8 @@
-/* server/group/group_command.c - the command that a request becomes. */
+/* server/group/group_command.c - translates a request into a log command. */
 #include "server/cluster/change.h"
 #include "server/group/group_internal.h"
 
-/* The prefixes of a request's command; node_request() has seen that they fit. */
+/* Sets the session or idempotency prefix. node_request() has validated the options. */
 static void prefixes_of(const struct rpc_options *o, struct command *c)
 {
     if (o->session != 0) {

@@ -1,25 +1,31 @@
-/* server/group/group_eval.c - runs: Redis commands, evaluated here and logged as
- * effects.
+/* server/group/group_eval.c - evaluates Redis command batches and logs their effects.
  *
- *   a run that reads    like a get: behind a read index, on the state, at any replica
- *   a run that writes   queued ──evaluated──► proposed ──applied──► answered
- *                          ▲ └──needs what is not applied: all wait for that
+ *   read-only batch   served like a get: after a ReadIndex, at any replica
+ *   writing batch     queued ──evaluate──► proposed ──apply──► reply
+ *                        ▲ └──depends on unapplied entries: the queue waits
  *
- * A write is evaluated in the turn in which its entry is appended, on the state as it
- * will be at that place of the log. If the entry is ever applied, all before it are
- * those that this leader had: nothing came between, so there is no compare and no
- * second try. That state is known by five rules, which tests/server/test_eval_model.c
- * shows to be enough and each to be needed:
+ * The leader evaluates a writing batch in the event loop iteration that appends its
+ * entry, on the state as it will be at that position of the log. If the entry is ever
+ * applied, the preceding entries are the ones that this leader had (Log Matching,
+ * §5.3). The effects therefore need no validation at apply time and no retry.
  *
- *   1. Effects of this term's runs are looked up first (write_overlay.h).
- *   2. A run waits for other entries that may change a key that it reads.
- *   3. A new leader first applies what it has inherited.
- *   4. When the core refuses a proposal, `ahead` is forgotten, and runs wait for apply.
- *   5. What has ended by the entry's time counts as gone, deleted yet or not.
+ * Five rules give the evaluation that future state. tests/server/test_eval_model.c
+ * shows that they are sufficient and that each is necessary:
  *
- * A run that meets the lock of a transaction, or a PREPARE that is still in the log, is
- * given up and waits (group_txn_wait.c): apply writes its effects whatever is locked.
- */
+ *   1. Reads first consult the unapplied effects of this term's batches
+ *      (write_overlay.h).
+ *   2. A batch waits until all other entries that may change a key it reads are
+ *      applied, because their outcome is unknown until then.
+ *   3. A new leader first applies the entries that it inherited, because their
+ *      effects are not in its overlay.
+ *   4. If the Raft core rejects a proposal, the overlay has effects that are not in
+ *      the log. It is discarded, and batches wait until the log is applied.
+ *   5. A key that has expired by the entry's time counts as missing, whether or not
+ *      it has been deleted yet.
+ *
+ * Apply writes effects without checking transaction locks, so the leader must check
+ * them. A batch that conflicts with a prepared part, or with a PREPARE that is not
+ * applied yet, is discarded and evaluated again later (group_txn_wait.c). */
 #include "server/group/group_internal.h"
 
 #include "common/base/hash.h"
@@ -28,18 +34,18 @@
 #include "server/warm.h"
 
 enum {
-    GROUP_AHEAD_BYTES_MAX = 4 * 1024 * 1024, /* Above it, runs wait for apply. */
+    GROUP_AHEAD_BYTES_MAX = 4 * 1024 * 1024, /* Above it, batches wait for apply. */
 };
 
-/* What one evaluation looks at. */
+/* The context of the callbacks in struct eval_world. */
 struct sight {
     struct group *g;
     struct request *req;
     bool writes;
-    raft_index before; /* writes: the entry before its own. */
+    raft_index before; /* If `writes`: the index that precedes the batch's entry. */
 };
 
-/* ---- the world of a run ---- */
+/* ---- the evaluator's view of the state ---- */
 
 static int key_meets(const struct sight *s, uint8_t kind, struct kv_bytes key,
                      bool writes)
@@ -68,7 +74,8 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
         return rc;
     }
     if (s->writes && kind == ROW_KV && g->fills.keys.count > 0) {
-        fill_end_key(g, key, s->before + 1); /* DEL of a missing key has no effect. */
+        /* Invalidate on read, because a DEL of a missing key produces no effect. */
+        fill_end_key(g, key, s->before + 1);
     }
     if (s->writes && kind == ROW_KV && !KV_BUG(g->node->config, K120) &&
         pending_has_other(&g->pending, key, group_applied(g), g->last.index)) {
@@ -155,8 +162,8 @@ static struct eval_world world_of(struct sight *s)
         .ctx = s,
         .may_write = s->writes,
         .disable_scripts = n->config.disable_scripts,
-        /* No clock decides: the entry of a write has its time, a read takes the
-         * last. */
+        /* Only times in the log decide expiry: a write uses the time of its own entry,
+         * and a read that of the last applied entry. */
         .gone_ms = s->writes ? now_ms : log_ms,
         .now_ms = now_ms,
         .rev = apply_rev(&g->apply, s->before + 1),
@@ -169,7 +176,8 @@ static struct eval_world world_of(struct sight *s)
     };
 }
 
-/* Evaluates, and keeps the answers in the request. The caller ends with eval_rest(). */
+/* Evaluates the batch. The replies in req->run are valid until the caller calls
+ * eval_rest(). */
 static int evaluate(struct group *g, struct request *req, struct eval_world *w,
                     struct eval_result *out)
 {
@@ -222,7 +230,7 @@ static void refuse(struct group *g, struct request *req, int rc)
     }
 }
 
-/* ---- rows that are on disk ---- */
+/* ---- prefetching rows from disk ---- */
 
 struct wanting {
     struct group *g;
@@ -234,7 +242,7 @@ static void key_want(void *ctx, struct kv_bytes key)
     struct wanting *w = ctx;
     uint64_t number;
 
-    /* Where too much waits, the run reads the disk itself. */
+    /* If the prefetch queue is full, the evaluation reads the disk itself. */
     if (!warm_is_busy(w->g->node) && group_key_want(w->g, key, &number) == 0) {
         w->number = KV_MAX(w->number, number);
     }
@@ -302,7 +310,8 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
            !warm_is_done(g->node, req->warm) || group_share_is_used(g);
 }
 
-/* With all before it applied, a token's verdict is the one that its entry will meet. */
+/* Checks the batch's fencing token. must_wait() has ensured that all preceding entries
+ * are applied, so apply will reach the same verdict. */
 static int fence_look(struct group *g, const struct request *req, struct command *c,
                       struct eval_world *w)
 {
@@ -318,7 +327,8 @@ static int fence_look(struct group *g, const struct request *req, struct command
     return rc;
 }
 
-/* What has to outlive the evaluation. */
+/* Copies the replies and effects out of the evaluator, and adds the changed rows to the
+ * overlay. */
 static int keep(struct group *g, struct request *req, const struct eval_result *result,
                 raft_index index, struct command *c)
 {
@@ -345,7 +355,7 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
     struct eval_result result;
     int rc;
 
-    if (n->map.level < LEVEL_REDIS) { /* It came when this node had no map. */
+    if (n->map.level < LEVEL_REDIS) { /* It arrived before this node had a map. */
         request_list_remove(&g->queued, req);
         eval_request_refuse_level(n, req);
         return KV_EBADREQUEST;
@@ -355,7 +365,8 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
     }
     *out = (struct command){.kind = req->run.frees ? COMMAND_RUN_FREES : COMMAND_RUN,
                             .slot = req->is_part ? group_any_slot(g) : req->slot};
-    /* What has never left this node cannot come twice. */
+    /* A request that never left this node cannot be a duplicate, and needs no
+     * receipt. */
     if (req->origin == REQ_FROM_PEER || req->may_be_held) {
         w.lane = o->session;
         w.seq = o->seq;

@@ -1,4 +1,5 @@
-/* server/group/group_fence_outer.c - keeps a write's option `under` in its request. */
+/* server/group/group_fence_outer.c - converts a write's option `under` to outer
+ * fences. */
 #include "server/group/group_fence_outer.h"
 
 #include "common/base/err.h"
@@ -27,8 +28,8 @@ struct kv_bytes group_fence_unverified_lock(const struct request *req)
                                                      : req->rpc.options.fence_lock;
 }
 
-/* Older nodes refuse the option, and scripts that nest locks must keep working during
- * an upgrade. Returns false if it has answered the request. */
+/* Removes option `under`, which older nodes reject, so that scripts with nested locks
+ * keep working during an upgrade. Returns false if it has completed the request. */
 static bool under_drop(struct request *req)
 {
     struct buf b;
@@ -37,7 +38,7 @@ static bool under_drop(struct request *req)
     req->rpc.options.under = kv_bytes(NULL, 0);
     req->rpc.options.has &= ~RPC_OPT_BIT(RPC_OPT_under);
     if (req->origin == REQ_FROM_REDIS) {
-        return true; /* It is encoded only when it is forwarded. */
+        return true; /* It has no encoded message until it is forwarded. */
     }
     buf_init(&b, req->message.len);
     rpc_option_strip(&b, req->message, "under");

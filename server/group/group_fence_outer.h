@@ -1,7 +1,7 @@
-/* server/group/group_fence_outer.h - the further fences of a write below nested locks.
+/* server/group/group_fence_outer.h - outer fences: the fencing tokens of the enclosing
+ * locks of a write that is made under nested locks.
  *
- * Threads:  the loop's thread only.
- */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_GROUP_GROUP_FENCE_OUTER_H
 #define KV_SERVER_GROUP_GROUP_FENCE_OUTER_H
 
@@ -11,7 +11,7 @@
 /* Finds the first outer fence that is not validated yet. Returns false if all are. */
 bool group_fence_outer_unverified(const struct request *req, struct command_fence *out);
 
-/* The lock of the first fence of a request whose token is not validated yet. */
+/* Returns the lock whose token is to be validated next. */
 struct kv_bytes group_fence_unverified_lock(const struct request *req);
 /* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
  * false after it has completed the request with an error. */

@@ -1,33 +1,33 @@
 /* server/group/group_internal.h - the whole of a group, and the calls between its
  * files.
  *
- *   group.c           life, events, questions
- *   group_feed.c      the one call of raft_step(), and the duties of its update
- *   group_write.c     writes in, proposals out
- *   group_command.c   the command that a request becomes
- *   group_eval.c       Redis commands, evaluated here
- *   group_bloom.c     the leader sweeps the rows of filters that are gone
- *   group_apply.c     committed entries into the state, results to their requests
- *   group_config.c    the configuration, and changes of W
- *   group_replica_wait.c      writes that want more replicas than W
- *   group_time.c      the group's time
- *   group_receipt.c   the leader forgets receipts whose time has passed
- *   group_ttl.c       and ends keys whose time to live has
- *   group_read.c      ReadIndex batches, gets and ranges
- *   group_local.c     reads of what this replica has (levels session, stale)
- *   group_quorum.c    what this replica says to a quorum read
- *   group_cold.c      reads that wait until their rows are in memory
- *   group_lock.c      leases of locks, and requests that wait for one
- *   group_lock_list.c the names of held locks
- *   group_waits.c     who waits for them; victims of deadlocks
- *   group_fence.c     reads that carry a lock's token
- *   group_txn_wait.c      requests that wait for the keys of a transaction
- *   group_txn.c     its share in transactions over groups
- *   group_barrier.c    the leader keeps its keys still for a backup
- *   group_store.c     checkpoints, compaction, the tail's front, reading the log
- *   group_snapshot.c  snapshots out and in
- *   group_repair.c    damaged entries and rows
- *   group_check.c     its accounts, counted anew
+ *   group.c              life, events, questions
+ *   group_feed.c         the one call of raft_step(), and the duties of its update
+ *   group_write.c        writes in, proposals out
+ *   group_command.c      the command that a request becomes
+ *   group_eval.c         Redis commands, evaluated here
+ *   group_bloom.c        the leader sweeps the rows of filters that are gone
+ *   group_apply.c        committed entries into the state, results to requests
+ *   group_config.c       the configuration, and changes of W
+ *   group_replica_wait.c writes that want more replicas than W
+ *   group_time.c         the group's time
+ *   group_receipt.c      the leader forgets receipts whose time has passed
+ *   group_ttl.c          and ends keys whose time to live has
+ *   group_read.c         ReadIndex batches, gets and ranges
+ *   group_local.c        reads of what this replica has (levels session, stale)
+ *   group_quorum.c       what this replica says to a quorum read
+ *   group_cold.c         reads that wait until their rows are in memory
+ *   group_lock.c         leases of locks, and requests that wait for one
+ *   group_lock_list.c    the names of held locks
+ *   group_waits.c        who waits for them; victims of deadlocks
+ *   group_fence.c        reads that carry a lock's token
+ *   group_txn_wait.c     requests that wait for the keys of a transaction
+ *   group_txn.c          its share in transactions over groups
+ *   group_barrier.c      the leader pauses writes for a backup
+ *   group_store.c        checkpoints, compaction, the tail's front, log reads
+ *   group_snapshot.c     snapshots out and in
+ *   group_repair.c       damaged entries and rows
+ *   group_check.c        its accounts, counted anew
  *
  * Everything that happens later comes as an event of group.h; what has to be done but
  * must not be done on the stack of raft_step() is noted here and done in group_flush().
@@ -147,11 +147,11 @@ struct group_ttl {
     raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
 };
 
-/* Runs that write, while this replica leads; see group_eval.c. */
+/* The leader's state for Redis command batches that write; see group_eval.c. */
 struct group_runs {
     raft_term term;      /* Of `ahead`. */
     raft_index wait_for; /* None is evaluated before this is applied. */
-    uint64_t count;      /* Evaluated: each has another chance. */
+    uint64_t count;      /* Batches evaluated; varies the random seed. */
     struct write_overlay ahead;
 };
 
@@ -171,21 +171,22 @@ struct group_cross {
     struct request_list parked;
     bool may_go_on;           /* They are to be looked at. */
     raft_term term;           /* Of the rest. */
-    raft_index rollback_upto; /* Up to here may lie a DECIDE that nobody waits for. */
+    /* A DECIDE with an unknown outcome may be at or before this index. */
+    raft_index rollback_upto;
     uint64_t scan_ms;         /* When decisions are looked for; UINT64_MAX: never. */
     uint64_t forget_ms;
     uint32_t forget_count;
     uint8_t *forget; /* Ids of decisions that all have heard. */
 };
 
-/* A hold for the moment of a backup; see group_barrier.c. */
+/* A hold of the backup barrier; see group_barrier.c. */
 struct group_moment {
     uint64_t ticket; /* 0: none. */
     raft_term term;
     raft_index upto; /* The end of the log when it began. */
     uint64_t since_ms, until_ms;
-    uint64_t rest_ms;           /* The next one does not begin before. */
-    struct request_list asker;  /* Its HOLD, until the keys are still. */
+    uint64_t rest_ms;           /* No new hold begins before this time. */
+    struct request_list asker;  /* The HOLD request, until writes have drained. */
     struct request_list writes; /* In the order in which they came. */
 };
 
@@ -453,16 +454,17 @@ bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
 
 /* ---- group_eval.c ---- */
 
-/* Has the rows of its keys fetched; req->warm says until when. */
+/* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
 void group_run_want(struct group *g, struct request *req);
-/* Answers a run that reads, from the state as it is. */
+/* Serves a read-only batch from the current state. */
 void group_run_serve(struct group *g, struct request *req, struct reply_result *reply);
-/* Evaluates a queued run as the entry behind `before`; all behind g->last are runs,
- * too. 0: *out must be proposed now, or group_run_forget() called. KV_EAGAIN: not yet.
- * Else the request has left the queue. */
+/* Evaluates a queued batch as the entry after `before`. All entries between g->last and
+ * `before` must be batches too. Returns 0: propose *out now, or call
+ * group_run_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has left
+ * the queue. */
 KV_MUST_CHECK int group_run_command(struct group *g, struct request *req,
                                     raft_index before, struct command *out);
-/* What was evaluated and is not in the log never will be. */
+/* Discards the overlay, because evaluated batches were not appended. */
 void group_run_forget(struct group *g);
 void group_run_flush(struct group *g);
 
@@ -480,8 +482,8 @@ bool group_park_write(struct group *g, struct request *req, const struct command
 void group_park_proposed(struct group *g);
 /* A read could be answered. True: it was taken. */
 bool group_park_read(struct group *g, struct request *req);
-/* A run wants one claim. 0; KV_ENOMEM; KV_EBUSY: it is to end, and then to be given to
- * group_park_run(). */
+/* Checks one claim of a command batch. Returns 0, KV_ENOMEM, or KV_EBUSY on a conflict:
+ * abandon the evaluation, then call group_park_run(). */
 KV_MUST_CHECK int group_park_meets(struct group *g, struct request *req,
                                    const struct claims *one);
 void group_park_run(struct group *g, struct request *req);
@@ -513,7 +515,8 @@ static inline bool group_is_held(const struct group *g)
 }
 /* moment.hold */
 void group_moment_serve(struct group *g, struct request *req);
-/* A queued write would be proposed while it is held. True: it has left the queue. */
+/* Call for each queued write during a hold. Returns true if the write was deferred or
+ * rejected, and has left the queue. */
 bool group_moment_takes(struct group *g, struct request *req);
 /* Ends the hold, if there is one: its writes are queued again. */
 void group_moment_stop(struct group *g);

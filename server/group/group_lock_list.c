@@ -8,14 +8,14 @@
 
 /* A page under construction. */
 struct lock_page {
-    struct row *rows; /* Room for `limit` rows. */
+    struct row *rows; /* Capacity: `limit` rows. */
     uint32_t count;
     uint32_t limit;
     size_t bytes; /* Read so far. */
     bool more;
 };
 
-/* Appends the locks in [begin, end). The page must have room for one more. */
+/* Appends the locks in [begin, end). The page must not be full. */
 static int page_append(struct group *g, struct request *req, struct kv_bytes begin,
                        struct kv_bytes end, struct lock_page *page)
 {
@@ -33,12 +33,13 @@ static int page_append(struct group *g, struct request *req, struct kv_bytes beg
     return rc;
 }
 
-/* Appends the locks in [begin, end) that `rights` permit, until the page is full. */
+/* Appends the locks in [begin, end) that `permissions` allow, until the page is
+ * full. */
 static int page_append_permitted(struct group *g, struct request *req,
                                  struct kv_bytes permissions, struct kv_bytes begin,
                                  struct kv_bytes end, struct lock_page *page)
 {
-    uint8_t rooms[2][KV_KEY_BYTES_MAX]; /* `begin` may point into the previous one. */
+    uint8_t rooms[2][KV_KEY_BYTES_MAX]; /* Alternated: `begin` points into the other. */
     bool is_last = false;
     int rc = 0;
 

@@ -1,14 +1,14 @@
-/* server/group/group_replica_wait.c - writes that want more replicas than W.
+/* server/group/group_replica_wait.c - delays the reply to a write with option w until w
+ * voters have stored its entry.
  *
- *   write with w    applied ──w voters hold its entry──► done
- *                      └──another leads, deadline, too many results wait──► done as
- *                         well, with the number of replicas that are known to hold it:
- *                         fewer than w
- */
+ * The write is already committed and applied, so it succeeds in any case. If leadership
+ * changes, the deadline passes or too many replies are waiting, the reply is sent
+ * early. It then reports how many replicas are known to have the entry, which may be
+ * fewer than w. */
 #include "server/group/group_internal.h"
 #include "server/request/quorum_rule.h"
 
-/* Voters that hold the entry on their disks, as far as this leader knows. */
+/* Counts the voters that this leader knows to have the entry on disk. */
 static uint32_t holders_of(const struct group *g, const struct raft_status *s,
                            raft_index index)
 {
@@ -31,7 +31,8 @@ static uint32_t holders_of(const struct group *g, const struct raft_status *s,
 bool group_held_refuses(const struct group *g, const struct request *req)
 {
     return req->rpc.options.w > group_config(g)->voters_count &&
-           req->rpc.method != RPC_TXN_END; /* It is too late to refuse that. */
+           /* A decided transaction cannot be rejected. */
+           req->rpc.method != RPC_TXN_END;
 }
 
 static void held_push(struct group *g, struct request *req)
@@ -41,7 +42,7 @@ static void held_push(struct group *g, struct request *req)
     g->held_bytes += req->arena.used_bytes;
 }
 
-/* It is in no list any more. */
+/* Sends the reply. The request must not be in a list. */
 static void held_end(struct group *g, struct request *req)
 {
     g->held_bytes -= req->arena.used_bytes;
@@ -58,8 +59,9 @@ void group_held_reply(struct group *g, struct request *req,
         reply_result(req, r);
         return;
     }
-    /* It is committed, so at least W replicas hold it. While W changes, that is the
-     * smaller one: it may have been committed before the change was proposed. */
+    /* The entry is committed, so at least W replicas have it. During a change of W only
+     * the smaller value is certain, because the entry may have been committed before
+     * the change was proposed. */
     least.at.replicas = quorum_w_of(c->voters_count, c->w);
     if (c->voters_old_count > 0) {
         least.at.replicas =

@@ -15,13 +15,13 @@
 
 enum {
     SPLIT_PART_BYTES = 1024 * 1024, /* A part ends when its delta has this size. */
-    SPLIT_TURN_ENTRIES = 256,       /* Applied in one turn of the loop. */
+    SPLIT_TURN_ENTRIES = 256,       /* Applied per event loop iteration. */
 };
 
 struct group_split {
-    raft_index end;        /* The last entry of the frozen delta, */
-    uint64_t changes_hash; /* and the hash that the last part must arrive at. */
-    uint64_t entries_max;  /* Of one part. */
+    raft_index end;        /* The last entry of the frozen delta. */
+    uint64_t changes_hash; /* The hash that the last part must reach. */
+    uint64_t entries_max;  /* Per part. */
     bool is_prepared;      /* The group's checkpoint_job is the next part. */
     struct state *st;      /* NULL until a part begins. */
     struct apply apply;
@@ -64,7 +64,7 @@ static int entry_apply(struct group *g, struct group_split *s, raft_index index)
     rc = rc != 0 ? rc : raft_record_decode(record, &entry);
     if (rc == KV_EDAMAGED) {
         group_entry_damaged(g, index);
-        return KV_ENOTFOUND; /* The state is not what is damaged. */
+        return KV_ENOTFOUND; /* The log is damaged, not the state. */
     }
     return rc != 0 ? rc : apply_entry(&s->apply, &entry, NULL, &result);
 }

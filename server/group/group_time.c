@@ -1,8 +1,10 @@
-/* server/group/group_time.c - the group's time: what its next entry would carry.
+/* server/group/group_time.c - group time, the timestamp that the next entry would
+ * carry.
  *
- * server/clock.h says how replicas go on with it, server/times.h how processes do. An
- * empty log begins with the latest time of this node's groups, and the first group of a
- * cluster with the wall clock: so a client's stamp serves for each group. */
+ * server/clock.h describes how it continues across leader changes, and server/times.h
+ * across restarts. An empty log starts at the latest time of this node's groups, and a
+ * cluster's first group at the wall clock, so that a client's stamp is valid in every
+ * group. */
 #include "server/group/group_internal.h"
 #include "server/times.h"
 
@@ -37,8 +39,9 @@ void group_time_learn(struct group *g)
 {
     struct raft_base last = raft_last(g->raft);
 
-    /* The entry's time counts even if this clock was ahead of it: keys were put by the
-     * time of the replica that led meanwhile. */
+    /* Adopt the entry's time even if the local clock is ahead of it. The leader that
+     * wrote the entry computed expiry times from its own clock, and a clock that is
+     * ahead would expire those keys early. */
     if (last.pos.index != g->heard.index || last.pos.term != g->heard.term) {
         g->heard = last.pos;
         g->clock = (struct clock){last.time_ms, g->now_ms};
@@ -50,14 +53,15 @@ bool group_time_keeps_idem(const struct group *g)
     return g->apply.idem_until_ms != 0 && g->apply.idem_until_ms >= group_time_ms(g);
 }
 
-/* An idle group in which no key waits for its end writes nothing. After a restart its
- * leader may have its time from an entry of last month. It then takes over the latest
- * time of the other groups: no key can end too early by that.
+/* An idle group without TTLs writes no entries, so after a restart its time may come
+ * from an entry that is weeks old. Once per term, its leader therefore advances to the
+ * latest time of the node's other groups. The group has no TTLs, so no key can expire
+ * early.
  *
- * The step waits for the expiry of idempotency keys, which may have been stored while
- * this group lagged: a new run of a program would repeat its write after losing one.
- * Sessions need no such care, because their retries carry the first stamp and are
- * refused once the receipt may be gone. */
+ * The jump waits until all idempotency keys have expired. They may have been stored
+ * while this group's time lagged, and if the jump expired one early, a restarted
+ * program would apply its write again. Sessions are not affected: their retries carry
+ * the original stamp, and are rejected once the receipt may have been deleted. */
 void group_time_flush(struct group *g)
 {
     uint64_t latest_ms;

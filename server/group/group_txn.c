@@ -1,13 +1,13 @@
-/* server/group/group_txn.c - a group's share in transactions over groups: it answers
- * the methods txn.*, and its leader sees to it that nothing stays.
+/* server/group/group_txn.c - a group's role in cross-group transactions: it serves the
+ * txn.* methods, and its leader recovers what a failed coordinator left unfinished.
  *
- *   a part that is prepared for long   its first group is asked; void: it is dropped
- *   a decision that nobody tells       it is told (server/request/coordinator.h)
- *   a decision that all have heard     it is forgotten, many in one entry
+ *   a part that stays prepared       txn.ask to its first group; aborted if void
+ *   a decision without coordinator   its ENDs are sent (server/request/coordinator.h)
+ *   a decision applied everywhere    deleted, many per TXN_FORGET entry
  *
- * txn.ask is a linearizable read, so a deposed leader never answers it: its successor
- * may be about to decide.
- */
+ * txn.ask is a linearizable read, so a deposed leader never answers it. Such a leader
+ * could report an attempt as void that its successor is about to commit. The full rule
+ * is txn_rule_is_void(). */
 #include "common/base/step_size.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
@@ -22,7 +22,7 @@ enum {
     CROSS_SCRATCH_BYTES = 1024,
 };
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 void group_cross_reply(struct group *g, struct request *req, enum vote_word word)
 {
@@ -46,8 +46,9 @@ static void unreadable(struct group *g, struct request *req, int rc)
 
 /* ---- txn.ask ---- */
 
-/* What older terms have left in the log is applied, and so is each DECIDE that nobody
- * waits for any more. */
+/* True if the state reflects every DECIDE in the log whose attempt is not open: the
+ * entries of earlier terms are applied, and so are those that a coordinator of this
+ * term abandoned with an unknown outcome. */
 static bool is_settled(const struct group *g)
 {
     return state_meta_get(g->st)->applied.pos.term == g->term &&
@@ -76,9 +77,10 @@ static void serve_ask(struct group *g, struct request *req)
     }
 }
 
-/* ---- txn.read, and a kv.txn that only reads ---- */
+/* ---- txn.read and read-only kv.txn ---- */
 
-/* A kv.txn is whole; else p->list is read, or without one the compares. */
+/* Evaluates a whole kv.txn. For txn.read, evaluates only p->list, which may be the
+ * compares. */
 static int read_evaluate(struct group *g, struct request *req, const struct part *p,
                          struct reply_result *reply)
 {
@@ -148,7 +150,7 @@ void group_cross_serve(struct group *g, struct request *req, struct reply_result
     }
 }
 
-/* ---- requests in, results out ---- */
+/* ---- validation and results ---- */
 
 static bool part_fits(const struct request *req, const struct part *p)
 {
@@ -167,7 +169,7 @@ static bool part_fits(const struct request *req, const struct part *p)
            (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK);
 }
 
-/* K101: the vote leaves with the proposal. */
+/* Planted bug K101: votes before the PREPARE is committed. */
 static void vote_early(struct group *g, struct request *req, struct part *p)
 {
     struct command c = group_command_of(g, req);
@@ -234,14 +236,16 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
             "changed, try again",
             g->id);
         return true;
-    } else if (held != NULL) { /* One that has waited long may have outlived its try. */
+    /* Time spent waiting for locks counts, since the attempt may have been aborted
+     * meanwhile. */
+    } else if (held != NULL) {
         held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_PATIENCE_MS;
         (void)KV_FAILPOINT(txn_voted);
     }
     return false;
 }
 
-/* ---- parts that stay ---- */
+/* ---- recovery of prepared parts ---- */
 
 struct question {
     group_id group;
@@ -271,7 +275,7 @@ static void question_done(struct node *n, void *owner, const struct rpc_reply *r
     kv_mem_free(q);
 }
 
-/* K161: a replica of the first group that has led before answers from what it has. */
+/* Planted bug K161: a deposed leader of the first group answers from its own state. */
 static bool ask_deposed(struct group *g, struct prepared *p, const struct part *ask)
 {
     struct group *first = node_group(g->node, ask->id.group);
@@ -322,7 +326,7 @@ static void parts_look(struct group *g)
             continue;
         }
         p->ask_ms = g->now_ms + COORDINATOR_PATIENCE_MS;
-        if (p->is_void) { /* If it is refused, or lost, it is proposed again. */
+        if (p->is_void) { /* The abort is proposed again if it is rejected or lost. */
             (void)(group_propose(
                        g, &(struct command){.kind = COMMAND_TXN_END,
                                             .part = part_encode(&end, bytes)}) == 0);
@@ -354,7 +358,7 @@ void group_cross_in_doubt(struct group *g)
     group_wake(g);
 }
 
-/* Has all decisions told that nobody tells. */
+/* Resumes every stored decision that has no running coordinator. */
 static int decisions_scan(struct group *g)
 {
     static const uint8_t bounds[] = {APPLY_DECISION, APPLY_DECISION + 1};
@@ -391,7 +395,7 @@ static void forget_propose(struct group *g)
         .kind = COMMAND_TXN_FORGET,
         .value = kv_bytes(c->forget, (size_t)c->forget_count * PART_ID_BYTES)};
 
-    if (group_propose(g, &forget) != 0) { /* They are found and told once more. */
+    if (group_propose(g, &forget) != 0) { /* The next scan finds them again. */
         c->scan_ms = KV_MIN(c->scan_ms, g->now_ms + CROSS_FORGET_MS);
     }
     c->forget_count = 0;
@@ -402,7 +406,7 @@ void group_cross_told(struct group *g, const struct try_id *id)
     struct group_cross *c = &g->cross;
 
     if (!group_leads(g)) {
-        return; /* The next leader finds it. */
+        return; /* The next leader's scan finds the decision. */
     }
     term_begin(g);
     group_wake(g);
@@ -422,7 +426,7 @@ void group_cross_told(struct group *g, const struct try_id *id)
     }
 }
 
-/* ---- the group's turn ---- */
+/* ---- flush and timeouts ---- */
 
 static bool has_chores(const struct group *g)
 {
@@ -439,7 +443,7 @@ void group_cross_flush(struct group *g)
         if (group_leads(g) && is_settled(g) && group_can_show(g) &&
             g->apply.decisions_count == 0) {
             term_begin(g);
-            c->scan_ms = UINT64_MAX; /* It has inherited none. */
+            c->scan_ms = UINT64_MAX; /* No decisions were inherited. */
         }
         return;
     }

@@ -1,17 +1,19 @@
-/* server/group/group_txn_wait.c - requests that meet the lock of a transaction wait
- * here.
+/* server/group/group_txn_wait.c - the wait queue for keys that are locked by
+ * cross-group transactions.
  *
- *   a write, before the log ──┐              ┌──its keys are free──► on its way again
- *   a linearizable read ──────┴──► parked ───┼──deadline──► TIMEOUT
- *                                            └──it holds locks: not for long──► back
+ *   write, before it is proposed ─┐            ┌──keys unlocked──► resumed
+ *   linearizable read ────────────┴─► parked ──┼──deadline──► TIMEOUT
+ *                                              └──holds locks, waits long──► LOCKED
  *
- * They go on in the order in which they came, PREPAREs last and by their age. Who has
- * waited for a moment bars its keys: no PREPARE from behind passes it, so nobody
- * starves. A lock that is overdue waits for a group in trouble; bars would not help
- * against it, and only stop others.
+ * DECIDEs resume first, then ordinary requests in order of arrival, then PREPAREs by
+ * age. To prevent starvation, a request that has waited for PARK_RESERVE_MS reserves
+ * its keys: no PREPARE later in this order may lock them. The reservation lapses if the
+ * lock that the request waits for is overdue. Such a lock depends on an unavailable
+ * group, so the reservation would not help and would only block others.
  *
- * Apply looks at the locks again: safety does not rest on what a leader holds back, but
- * for runs and reads. */
+ * Apply checks the locks again, so the safety of ordinary writes does not depend on
+ * this file. The safety of reads and of Redis command batches does, because apply does
+ * not check them. */
 #include "common/util/text.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group_internal.h"
@@ -20,19 +22,20 @@
 
 enum {
     PARK_BAR_MS = 5,
-    PARK_LOOK_MS = 25,     /* Bars end with time, too. */
-    PARK_FOLLOWER_MS = 50, /* Then a read goes to the leader, where it can bar. */
+    PARK_LOOK_MS = 25,     /* Polling interval, since reservations lapse with time. */
+    PARK_FOLLOWER_MS = 50, /* Then a read moves to the leader, to reserve its keys. */
     PARK_OVERDUE_MS = 2 * COORDINATOR_PATIENCE_MS,
 };
 
-/* What a request waits for; in its arena. */
+/* The wait state of a request, allocated in its arena. */
 struct parked {
     struct claims claims;
-    struct part part; /* PREPARE, DECIDE; else zero. */
-    uint64_t turn;    /* Its place in the order; 0: it has not waited yet. */
+    struct part part; /* For PREPARE and DECIDE; otherwise zero. */
+    uint64_t turn;    /* Sort key in the queue; 0: it has not waited yet. */
     uint64_t since_ms;
     struct claim room;
-    uint8_t bounds[2][KV_BOUND_BYTES_MAX]; /* Only of a run: those of `room`. */
+    /* Command batches only: the bounds of `room`. */
+    uint8_t bounds[2][KV_BOUND_BYTES_MAX];
 };
 
 static bool is_prepare(const struct request *req)
@@ -45,7 +48,8 @@ static bool is_of_try(const struct request *req)
     return is_prepare(req) || req->rpc.method == RPC_TXN_DECIDE;
 }
 
-/* Others wait for its try while it waits. */
+/* True if the request's attempt holds locks in other groups, so that its wait blocks
+ * others. */
 static bool holds_locks(const struct request *req)
 {
     return is_of_try(req) && (req->parked->part.flags & PART_ALONE) == 0;
@@ -61,7 +65,7 @@ static struct parked *parked_of(struct request *req)
     return req->parked;
 }
 
-/* ---- who keeps it out ---- */
+/* ---- conflicts ---- */
 
 static const struct prepared *holder_find(const struct group *g,
                                           const struct claims *claims,
@@ -88,8 +92,9 @@ static uint64_t held_ms(const struct group *g, const struct prepared *p)
     return p->since_ms == 0 ? 0 : g->now_ms - KV_MIN(g->now_ms, p->since_ms);
 }
 
-/* The same in all groups: else a try that has waited for its turn in one would be sent
- * back in the next, again and again, and even the oldest. */
+/* PREPAREs are ordered by age, which is the same in all groups. With any other order,
+ * an attempt that had waited in one group could be aborted in the next, indefinitely,
+ * even if it were the oldest. */
 static uint64_t turn_of_prepare(const struct parked *p)
 {
     return p->part.age | UINT64_C(1) << 63;
@@ -116,12 +121,12 @@ static bool is_barred(const struct group *g, const struct parked *p)
 static bool must_step_back(const struct group *g, const struct request *req,
                            const struct prepared *holder)
 {
-    (void)g; /* Only a planted bug looks at it. */
+    (void)g; /* Used only by a planted bug. */
     return is_of_try(req) && !txn_rule_waits(&req->parked->part, holder->part.age) &&
            !KV_BUG(g->node->config, K112);
 }
 
-/* ---- parking; the request is in no list ---- */
+/* ---- parking a request, which must not be in a list ---- */
 
 static void step_back(struct group *g, struct request *req)
 {
@@ -149,7 +154,8 @@ static void park(struct group *g, struct request *req)
             g->id);
         return;
     }
-    if (p->turn == 0) { /* A DECIDE goes first: behind it, locks are given back. */
+    /* A DECIDE goes first, because it leads to the release of locks. */
+    if (p->turn == 0) {
         p->turn = is_prepare(req)  ? turn_of_prepare(p)
                   : is_of_try(req) ? 1
                                    : 2 + g->stats.txn_waits;
@@ -168,7 +174,7 @@ static void park(struct group *g, struct request *req)
 
 /* ---- writes ---- */
 
-/* Notes a PREPARE that will be the entry at `index`. */
+/* Records the claims of the PREPARE that will be appended at `index`. */
 static bool proposed_add(struct group *g, const struct parked *p, raft_index index)
 {
     struct part part = p->part;
@@ -185,7 +191,8 @@ bool group_park_write(struct group *g, struct request *req, const struct command
     struct parked *p;
 
     if (!req->is_write) {
-        return false; /* A read's mark wants no key; the read looks for itself. */
+        /* A FENCE_MARK touches no key; its read checks the locks itself. */
+        return false;
     }
     p = parked_of(req);
     if (p == NULL || (is_new && claims_of_command(c, &req->arena, &p->claims) != 0)) {
@@ -240,11 +247,11 @@ uint64_t group_parked_since_ms(const struct group *g, const struct request *req)
                                                          : g->now_ms;
 }
 
-/* ---- reads and runs ---- */
+/* ---- reads and command batches ---- */
 
 static bool looks_at_locks(const struct group *g, const struct request *req)
 {
-    (void)g; /* Only a planted bug looks at it. */
+    (void)g; /* Used only by a planted bug. */
     return req->is_write || (req->rpc.options.level == RPC_LINEARIZABLE &&
                              !KV_BUG(g->node->config, K102));
 }
@@ -316,7 +323,7 @@ void group_park_run(struct group *g, struct request *req)
     park(g, req);
 }
 
-/* ---- going on ---- */
+/* ---- resuming ---- */
 
 static void read_again(struct group *g, struct request *req)
 {
@@ -327,7 +334,9 @@ static void read_again(struct group *g, struct request *req)
     }
 }
 
-/* Takes those that nothing keeps out. Behind a PREPARE, who wants its keys stays. */
+/* Moves the requests without conflicts to `writes` and `reads`, and rejects those that
+ * must not wait. A write stays parked if it conflicts with the PREPARE that was resumed
+ * last. */
 static void parked_sort_out(struct group *g, struct request_list *writes,
                             struct request_list *reads)
 {
@@ -377,7 +386,7 @@ void group_park_flush(struct group *g)
     }
 }
 
-/* ---- deadlines and the end ---- */
+/* ---- timeouts and checks ---- */
 
 static void answer_late(struct group *g, struct request *req)
 {

@@ -1,9 +1,10 @@
-/* server/group/group_user.c - the leader of meta hands out the users, and sees that a
- * change of one makes sense before it is proposed.
+/* server/group/group_user.c - the meta leader serves users and audit seals, and
+ * validates changes before it proposes them.
  *
- * Only the revision and the size of the table are decided at apply. Two changes that
- * cross may leave a like that names nobody, or a role with likes: both give nothing.
- */
+ * Apply checks only the user's revision and the size of the table. Concurrent changes
+ * can therefore leave a reference to a missing role, or a role that has roles itself.
+ * Both are safe: a missing role grants nothing, and roles are not inherited
+ * transitively. */
 #include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
@@ -13,7 +14,7 @@
 
 enum {
     USER_PAGE_ROWS = 1000,
-    USER_AHEAD_MS_MAX = 5000, /* Of a cut. */
+    USER_AHEAD_MS_MAX = 5000, /* Clock skew allowed in a revocation time. */
 };
 
 /* ---- the table ---- */
@@ -128,14 +129,14 @@ void group_seals_serve(struct group *g, struct request *req, struct reply_result
 
 /* ---- user.set ---- */
 
-/* One request while it is looked at. */
+/* The state of validating one user.set request. */
 struct setting {
     struct group *g;
     struct request *req;
     char name[USER_NAME_BYTES_MAX + 1];
-    struct user row, old; /* Zeroed where there is none. */
+    struct user row, old; /* The new and the stored user; zero if absent. */
     uint64_t old_rev;
-    struct rpc_error error; /* Without a text: a row could not be read. */
+    struct rpc_error error; /* Has no text if reading a row failed. */
 };
 
 static int user_get(struct setting *s, struct kv_bytes name, struct user *out,
@@ -197,7 +198,7 @@ static int request_check(struct setting *s)
     return 0;
 }
 
-/* A cut that lies ahead would shut out certificates that are yet to be made. */
+/* A revocation time in the future would reject certificates that are not issued yet. */
 static int moment_check(struct setting *s)
 {
     uint64_t from_ms = s->row.certificates_from_ms;
@@ -236,7 +237,7 @@ static int likes_check(struct setting *s)
     return 0;
 }
 
-/* Whom others are like stays, and stays without likes. */
+/* A user that serves as a role cannot be deleted or be given roles. */
 static int role_check(struct setting *s)
 {
     const struct rpc_request *q = &s->req->rpc;
@@ -266,7 +267,7 @@ static int role_check(struct setting *s)
     return rc;
 }
 
-/* A hash of zeroes stands for the one that is stored. */
+/* Replaces an all-zero hash with the stored hash that has the same salt. */
 static int secret_keep(struct setting *s, struct user_secret *secret)
 {
     static const uint8_t none[USER_HASH_BYTES];

@@ -1,5 +1,5 @@
-/* server/group/group_waits.c - a group's leader says who waits for its locks, and gives
- * up the victims of deadlocks (server/deadlock.h). */
+/* server/group/group_waits.c - a leader's side of deadlock detection
+ * (server/deadlock.h): reports the waiters of its locks and cancels victims. */
 #include "server/group/group_internal.h"
 
 #include <stdlib.h>
@@ -9,19 +9,20 @@
 #include "server/deadlock.h"
 
 enum {
-    WAITS_LIST_BYTES_MAX = 512 * 1024,      /* What follows is cut. */
-    WAITS_ROWS_BYTES_MAX = 8 * 1024 * 1024, /* Read for one list. */
-    WAITS_LOOK_MS = 250,                    /* Between two walks over all leases. */
+    WAITS_LIST_BYTES_MAX = 512 * 1024,      /* A longer list is truncated. */
+    WAITS_ROWS_BYTES_MAX = 8 * 1024 * 1024, /* Lock rows read per list. */
+    WAITS_LOOK_MS = 250,                    /* Minimum interval between scans. */
 };
 
-/* One whose end is on its way is as good as gone. */
+/* True for a waiter that is not being cancelled. Unless `is_all`, the waiter must also
+ * hold other locks (option `under`). */
 static bool is_listed(const struct lease *l, bool is_all)
 {
     return l != NULL && !l->is_holder && l->id != LEASE_FOLLOWER && !l->deciding &&
            l->deadlock.len == 0 && (is_all || l->under.len > 0);
 }
 
-/* ---- telling ---- */
+/* ---- notifying meta ---- */
 
 void group_waits_flush(struct group *g)
 {
@@ -57,7 +58,7 @@ static struct kv_bytes who_of(const struct lock_claim *c)
     return kv_bytes(who.data, KV_MIN(who.len, (size_t)RPC_WAIT_WHO_BYTES_MAX));
 }
 
-/* False: not all its waiters had room. */
+/* Appends one lock with its holders and waiters. Returns false if the list is full. */
 static bool lock_list(struct group *g, struct kv_bytes name, const struct lock *lock,
                       bool is_all, struct buf *b)
 {
@@ -135,10 +136,11 @@ static int waits_list(struct group *g, bool is_all, struct buf *b)
     return rc == 0 && b->error != 0 ? KV_ENOMEM : rc;
 }
 
-/* ---- ending ---- */
+/* ---- cancelling victims ---- */
 
-/* Its wait is over: group_lock_flush() proposes that. One that has ended, or has no
- * request at this moment, is passed over; the next round knows better. */
+/* Marks a waiter as a deadlock victim; group_lock_flush() proposes the cancellation.
+ * Skips a waiter that is gone or has no pending request. If the deadlock persists, the
+ * next detection round finds it again. */
 static void victim_end(struct group *g, struct fields *f)
 {
     uint64_t id = fields_u64(f);

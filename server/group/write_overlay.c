@@ -1,4 +1,4 @@
-/* server/group/write_overlay.c - a table by key, and a list by index. */
+/* server/group/write_overlay.c - a hash table of rows, also linked in log order. */
 #include "server/group/write_overlay.h"
 
 #include "common/base/err.h"
@@ -18,7 +18,7 @@ static void forget(struct write_overlay *a, struct write_overlay_row *r)
     kv_mem_free(r);
 }
 
-/* A row of its own, in no list yet; NULL: no memory. */
+/* Returns an unlinked copy of the row, or NULL if out of memory. */
 static struct write_overlay_row *copy_of(const struct eval_key *k, raft_index index)
 {
     struct kv_bytes key = k->named.name;
@@ -61,8 +61,8 @@ int write_overlay_put(struct write_overlay *a, const struct eval_key *changed,
     struct write_overlay_row *copies = NULL;
     int rc = 0;
 
-    /* All are copied before one is replaced: the value that EXPIRE or RENAME writes
-     * still lies in the row that it was read from. */
+    /* Copy all rows before replacing any: a value written by EXPIRE or RENAME may still
+     * point into the overlay row from which it was read. */
     for (const struct eval_key *k = changed; k != NULL && rc == 0;
          k = k->next_changed) {
         struct write_overlay_row *r = copy_of(k, index);

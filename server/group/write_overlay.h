@@ -1,10 +1,10 @@
-/* server/group/write_overlay.h - rows that this leader's runs have written, until they
- * are applied.
+/* server/group/write_overlay.h - rows written by this leader's Redis command batches
+ * whose entries are not applied yet.
  *
- * The next run is evaluated on top of them, so runs of one key need not wait for each
- * other. Each row is kept once, as its newest entry has it.
+ * The next batch is evaluated on top of these rows, so batches that write the same key
+ * are pipelined. Only the newest version of each row is kept.
  *
- * Threads:  loop thread. */
+ * Threads: loop thread. */
 #ifndef KV_SERVER_GROUP_WRITE_OVERLAY_H
 #define KV_SERVER_GROUP_WRITE_OVERLAY_H
 
@@ -14,25 +14,26 @@
 struct write_overlay_row {
     struct named named;
     struct write_overlay_row *older, *newer;
-    raft_index index; /* Of its entry. */
+    raft_index index; /* The entry that writes the row. */
     bool exists;
     struct eval_row row;
 };
 
-/* Zeroed, it is empty. Indexes ascend from `oldest` on. */
+/* A zeroed overlay is empty. Indexes ascend from `oldest` to `newest`. */
 struct write_overlay {
     struct name_table rows;
     struct write_overlay_row *oldest, *newest;
     size_t bytes;
 };
 
-/* Copies the rows that a run has changed; their values may lie in `a`, and are not
- * valid afterwards. 0, or KV_ENOMEM: only some of them. */
+/* Copies the rows that the batch at `index` changed. Their values may point into `a`,
+ * and are invalid after the call. Returns 0, or KV_ENOMEM after copying only some
+ * rows. */
 KV_MUST_CHECK int write_overlay_put(struct write_overlay *a,
                                     const struct eval_key *changed, raft_index index);
-/* Forgets the rows of entries up to `index`. */
+/* Removes the rows of entries up to and including `index`. */
 void write_overlay_drop(struct write_overlay *a, raft_index index);
-/* Forgets all, and holds no memory. */
+/* Removes all rows and frees all memory. The overlay remains usable. */
 void write_overlay_close(struct write_overlay *a);
 
 #endif
