@@ -6,7 +6,7 @@
 #include "server/apply/number.h"
 
 enum {
-    TXN_LOOK_BLOCK_BYTES = 4096,
+    TXN_READ_BLOCK_BYTES = 4096,
 };
 
 void txn_eval_init(struct txn_eval *e, struct apply *a, struct kv_bytes body,
@@ -109,10 +109,10 @@ static bool test_holds(enum rpc_txn_test test, int order)
 
 /* Tests whether the lock is held with the token in c->rev. */
 static int lock_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
-                      struct arena *looks, bool *out)
+                      struct arena *reads, bool *out)
 {
     struct lock lock;
-    int rc = apply_lock_read(e->a->st, c->key, looks, &lock);
+    int rc = apply_lock_read(e->a->st, c->key, reads, &lock);
 
     if (rc == 0) {
         *out = test_holds(c->test, lock_holder(&lock, c->rev) == NULL);
@@ -122,11 +122,11 @@ static int lock_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
 
 /* Compares the key's remaining TTL in ms, which is at least 1, or 0 without a TTL. */
 static int lease_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
-                       struct arena *looks, bool *out)
+                       struct arena *reads, bool *out)
 {
     struct ttl ttl;
     uint64_t left = 0;
-    int rc = apply_ttl_find(e->a, c->key, looks, &ttl);
+    int rc = apply_ttl_find(e->a, c->key, reads, &ttl);
 
     if (rc == 0 && ttl.until_ms != 0) {
         left = ttl.until_ms > e->time_ms ? ttl.until_ms - e->time_ms : 1;
@@ -148,7 +148,7 @@ static bool number_holds(const struct rpc_txn_compare *c, const struct row *row)
 
 /* A missing key has revision 0, and its value is unequal to every value. */
 static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
-                         struct arena *looks, bool *out)
+                         struct arena *reads, bool *out)
 {
     struct row row;
     uint64_t rev;
@@ -156,12 +156,12 @@ static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
     int rc;
 
     if (c->what == RPC_TXN_LOCK) {
-        return lock_holds(e, c, looks, out);
+        return lock_holds(e, c, reads, out);
     }
     if (c->what == RPC_TXN_LEASE) {
-        return lease_holds(e, c, looks, out);
+        return lease_holds(e, c, reads, out);
     }
-    rc = row_find(e, c->key, looks, &row, &found);
+    rc = row_find(e, c->key, reads, &row, &found);
     if (rc != 0) {
         return rc;
     }
@@ -192,19 +192,19 @@ int txn_eval_compares(struct txn_eval *e, bool *out_hold)
 {
     struct rpc_txn_compare compare;
     struct txn_reader r;
-    struct arena looks; /* Reset per compare: each of 128 may read 1 MiB. */
+    struct arena reads; /* Reset per compare: each of 128 may read 1 MiB. */
     int rc = 0;
 
-    arena_init(&looks, TXN_LOOK_BLOCK_BYTES, 0);
+    arena_init(&reads, TXN_READ_BLOCK_BYTES, 0);
     txn_reader_init(&r, e->body);
     *out_hold = true;
     for (uint32_t i = 0; i < r.counts[RPC_TXN_COMPARES] && rc == 0 && *out_hold; i++) {
         txn_next_compare(&r, &compare);
-        rc = compare_holds(e, &compare, &looks, out_hold);
-        e->a->looked_bytes += looks.used_bytes;
-        arena_reset(&looks);
+        rc = compare_holds(e, &compare, &reads, out_hold);
+        e->a->looked_bytes += reads.used_bytes;
+        arena_reset(&reads);
     }
-    arena_close(&looks);
+    arena_close(&reads);
     return rc;
 }
 
@@ -352,7 +352,7 @@ static int walk_state(struct txn_eval *e, struct walk *w, struct kv_bytes begin,
 }
 
 /* Returns the smallest bound that sorts after `key`. */
-static struct kv_bytes key_behind(struct kv_bytes key, uint8_t room[KV_BOUND_BYTES_MAX])
+static struct kv_bytes key_after(struct kv_bytes key, uint8_t room[KV_BOUND_BYTES_MAX])
 {
     *fields_put_bytes(room, key) = 0;
     return kv_bytes(room, key.len + 1);
@@ -367,7 +367,7 @@ static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
     const struct txn_write *write;
     int rc;
 
-    arena_init(&w.stretch, TXN_LOOK_BLOCK_BYTES, 0);
+    arena_init(&w.stretch, TXN_READ_BLOCK_BYTES, 0);
     do {
         write = write_next(e, begin, op->value);
         rc = walk_state(e, &w, begin, write == NULL ? op->value : write->key);
@@ -376,7 +376,7 @@ static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
 
             walk_take(e, &w, &row);
         }
-        begin = write == NULL ? begin : key_behind(write->key, room);
+        begin = write == NULL ? begin : key_after(write->key, room);
     } while (rc == 0 && write != NULL && !w.more);
     arena_close(&w.stretch);
     if (rc == 0 && read_fits(e, w.bytes, w.count) && w.items != NULL && !e->is_lost) {
@@ -384,7 +384,7 @@ static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
         out->items_count = w.count;
         out->more = w.more;
         if (w.more) {
-            out->next = keep_bytes(e, key_behind(w.items[w.count - 1].key, room));
+            out->next = keep_bytes(e, key_after(w.items[w.count - 1].key, room));
         }
     }
     return rc;

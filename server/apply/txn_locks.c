@@ -113,7 +113,7 @@ static bool reaches(const struct claim *c, struct kv_bytes key)
     return kv_bytes_compare(key, c->begin) <= 0;
 }
 
-static bool claim_meets(const struct claim *a, const struct claim *b)
+static bool claim_conflicts(const struct claim *a, const struct claim *b)
 {
     return (a->slot == b->slot || a->slot == KV_SLOTS || b->slot == KV_SLOTS) &&
            (a->writes || b->writes) && reaches(a, b->begin) && reaches(b, a->begin);
@@ -123,7 +123,7 @@ const struct claim *claims_meet(const struct claims *a, const struct claims *b)
 {
     for (uint32_t i = 0; (a->slots & b->slots) != 0 && i < a->count; i++) {
         for (uint32_t k = 0; k < b->count; k++) {
-            if (claim_meets(&a->items[i], &b->items[k])) {
+            if (claim_conflicts(&a->items[i], &b->items[k])) {
                 return &a->items[i];
             }
         }

@@ -43,11 +43,10 @@ static inline bool txn_rule_has_work(const struct part_member *m,
 
 /* What the first group's leader knows when it serves txn.ask for a prepared part. */
 struct txn_asked {
-    bool
-        is_confirmed; /* Leadership was confirmed after the query arrived. */
-    bool is_settled;  /* Each DECIDE in the log is applied, or its attempt is open. */
-    bool is_open;     /* The attempt is of this term and may still be decided. */
-    bool is_named;    /* A decision names the part's revision and has work for it. */
+    bool is_confirmed; /* Leadership was confirmed after the query arrived. */
+    bool is_settled;   /* Each DECIDE in the log is applied, or its attempt is open. */
+    bool is_open;      /* The attempt is of this term and may still be decided. */
+    bool is_named;     /* A decision names the part's revision and has work for it. */
 };
 
 /* True if the part will never commit, so that its group may abort it. Otherwise the

@@ -7,7 +7,7 @@
 #include "server/group/group_internal.h"
 
 enum {
-    FILL_LOOK_MS = 20, /* Minimum interval between scans of the table. */
+    FILL_SCAN_MS = 20, /* Minimum interval between scans of the table. */
 };
 
 /* Tokens stay below 2^53, so clients that store numbers as doubles keep them exact. */
@@ -45,14 +45,14 @@ static bool is_outdated(const struct group *g)
 }
 
 /* Returns the key's entry if the request's token is valid, and NULL otherwise. */
-static struct fill *find_standing(const struct group *g, const struct request *req)
+static struct fill *find_valid(const struct group *g, const struct request *req)
 {
     struct fill *f = is_outdated(g) ? NULL : find(g, req->rpc.key);
 
     return f != NULL && f->token != 0 && f->token == req->rpc.options.fill ? f : NULL;
 }
 
-static void look_at(struct group *g, uint64_t ms)
+static void scan_schedule(struct group *g, uint64_t ms)
 {
     g->fills.look_ms = KV_MIN(g->fills.look_ms, ms);
     g->expire_ms = KV_MIN(g->expire_ms, ms);
@@ -68,7 +68,7 @@ static void changed(struct group *g, struct fill *f)
 }
 
 /* Invalidates the token. `index` is the entry that may write the key, or 0. */
-static void token_end(struct group *g, struct fill *f, raft_index index)
+static void token_invalidate(struct group *g, struct fill *f, raft_index index)
 {
     f->token = 0;
     f->written = KV_MAX(f->written, index);
@@ -102,7 +102,8 @@ static struct fill *add(struct group *g, struct kv_bytes key)
     memcpy(f->key, key.data, key.len);
     f->named.name = kv_bytes(f->key, key.len);
     name_table_add(&all->keys, &f->named);
-    token_end(g, f, pending_find(&g->pending, key, group_applied(g), g->last.index));
+    token_invalidate(g, f,
+                     pending_find(&g->pending, key, group_applied(g), g->last.index));
     return f;
 }
 
@@ -128,7 +129,7 @@ void fill_stop(struct group *g)
 
 /* ---- validation ---- */
 
-static const char *why_wrong(const struct request *req)
+static const char *options_error(const struct request *req)
 {
     if (req->is_write) {
         return has_option(req, RPC_OPT_if_rev)
@@ -148,7 +149,7 @@ static const char *why_wrong(const struct request *req)
 
 bool fill_refuses(struct node *n, struct request *req)
 {
-    const char *why = why_wrong(req);
+    const char *why = options_error(req);
 
     if (why != NULL) {
         reply_error(req, KV_EBADREQUEST, "%s: %s", rpc_method_name(req->rpc.method),
@@ -180,11 +181,11 @@ static void ask_leader(struct group *g, struct request *req)
     group_reroute(g, req, false);
 }
 
-static void token_hold(struct group *g, struct fill *f, const struct request *req,
-                       struct reply_result *io)
+static void token_extend(struct group *g, struct fill *f, const struct request *req,
+                         struct reply_result *io)
 {
     f->until_ms = g->now_ms + req->rpc.options.fill_ms;
-    look_at(g, f->until_ms);
+    scan_schedule(g, f->until_ms);
     io->at.fill = f->token;
 }
 
@@ -192,12 +193,12 @@ static void token_hold(struct group *g, struct fill *f, const struct request *re
  * would not cover the writes since the client began to compute the value. */
 static void renew(struct group *g, const struct request *req, struct reply_result *io)
 {
-    struct fill *f = find_standing(g, req);
+    struct fill *f = find_valid(g, req);
 
     if (f != NULL && req->rpc.options.fill_ms == 0) {
-        token_end(g, f, 0);
+        token_invalidate(g, f, 0);
     } else if (f != NULL) {
-        token_hold(g, f, req, io);
+        token_extend(g, f, req, io);
     }
 }
 
@@ -247,7 +248,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     }
     if (f->token == 0 && is_settled(g, f)) {
         f->token = 1 + env->ops->random(env) % (FILL_TOKEN_MAX - 1);
-        token_hold(g, f, req, io);
+        token_extend(g, f, req, io);
         return true;
     }
     req->look_ms = req->look_ms != 0 ? req->look_ms : g->now_ms + o->wait_ms;
@@ -263,7 +264,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     request_list_push(&f->waiting, req);
     g->fills.waiting_count++;
-    look_at(g, due_ms(f, req));
+    scan_schedule(g, due_ms(f, req));
     return false;
 }
 
@@ -271,7 +272,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
 
 void fill_put(struct group *g, const struct request *req, struct command *io)
 {
-    if (find_standing(g, req) == NULL) {
+    if (find_valid(g, req) == NULL) {
         /* No key has this revision, so the put changes nothing. A receipt's hash adds 1
          * + if_rev, which wraps to 0, so the hash equals that of the plain put, and the
          * retry of a stored put still gets its original result. */
@@ -282,10 +283,10 @@ void fill_put(struct group *g, const struct request *req, struct command *io)
 
 void fill_put_appended(struct group *g, const struct request *req)
 {
-    struct fill *f = find_standing(g, req);
+    struct fill *f = find_valid(g, req);
 
     if (f != NULL) {
-        token_end(g, f, req->pos.index);
+        token_invalidate(g, f, req->pos.index);
     }
 }
 
@@ -294,7 +295,7 @@ void fill_end_key(struct group *g, struct kv_bytes key, raft_index index)
     struct fill *f = find(g, key);
 
     if (f != NULL) {
-        token_end(g, f, index);
+        token_invalidate(g, f, index);
     }
 }
 
@@ -305,7 +306,7 @@ void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
          f = name_table_next(&g->fills.keys, &f->named)) {
         if (kv_bytes_compare(f->named.name, begin) >= 0 &&
             (end.len == 0 || kv_bytes_compare(f->named.name, end) < 0)) {
-            token_end(g, f, index);
+            token_invalidate(g, f, index);
         }
     }
 }
@@ -344,7 +345,7 @@ static void end_part(struct group *g, const struct command *c, raft_index index)
 
     if (end.list != RPC_TXN_COMPARES && p != NULL && p->part.rev == end.rev) {
         end_txn(g, p->part.txn, p->part.rev, index);
-    /* The PREPARE may not be applied yet, so the keys are unknown. */
+        /* The PREPARE may not be applied yet, so the keys are unknown. */
     } else if (end.list != RPC_TXN_COMPARES) {
         fill_end_range(g, kv_bytes(NULL, 0), kv_bytes(NULL, 0), index);
     }
@@ -475,12 +476,12 @@ void fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
             uint64_t waiting_ms = expire_waiting(g, f);
 
             if (f->token != 0 && f->until_ms <= now_ms) {
-                token_end(g, f, 0);
+                token_invalidate(g, f, 0);
             }
             first_ms = KV_MIN(first_ms, waiting_ms);
             first_ms = f->token != 0 ? KV_MIN(first_ms, f->until_ms) : first_ms;
         }
-        all->look_ms = KV_MAX(first_ms, now_ms + FILL_LOOK_MS);
+        all->look_ms = KV_MAX(first_ms, now_ms + FILL_SCAN_MS);
     }
     *io_next_ms = KV_MIN(*io_next_ms, all->look_ms);
 }

@@ -268,7 +268,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
 /* Ends or reroutes every request; the group takes none any more. */
 static void drop_requests(struct group *g, const char *why)
 {
-    group_moment_stop(g);
+    group_barrier_stop(g);
     group_lock_stop(g);
     fill_stop(g);
     group_config_end_all(g, why);
@@ -416,7 +416,7 @@ void group_expire(struct group *g, uint64_t now_ms)
         return;
     }
     g->now_ms = KV_MAX(g->now_ms, now_ms);
-    group_moment_expire(g, now_ms, &next_ms);
+    group_barrier_expire(g, now_ms, &next_ms);
     group_write_expire(g, now_ms, &next_ms);
     group_read_expire(g, now_ms, &next_ms);
     group_local_expire(g, now_ms, &next_ms);
@@ -463,14 +463,14 @@ void group_flush(struct group *g)
         group_read_flush(g);
         group_apply_flush(g);
         group_park_flush(g);
-        group_moment_flush(g);
+        group_barrier_flush(g);
         group_cross_flush(g);
         group_config_flush(g);
         group_held_flush(g);
         group_receipt_flush(g);
         group_time_flush(g);
         group_ttl_flush(g);
-        group_run_flush(g);
+        group_eval_flush(g);
         fill_flush(g);
         group_bloom_flush(g);
         g->local_first = !g->local_first; /* Neither may use up every turn's share. */
@@ -601,8 +601,8 @@ uint32_t group_requests_count(const struct group *g)
     return g->queued.count + g->proposed_count + g->reads_queued.count +
            g->reads_waiting + g->reads_local.count + g->reads_cold.count +
            g->locks.held.count + g->set_w.count + g->held.count +
-           g->fills.waiting_count + g->cross.parked.count + g->moment.asker.count +
-           g->moment.writes.count;
+           g->fills.waiting_count + g->cross.parked.count + g->barrier.asker.count +
+           g->barrier.writes.count;
 }
 
 int group_halted(const struct group *g)

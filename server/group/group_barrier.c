@@ -10,21 +10,21 @@
 #include "server/request/admission.h"
 #include "server/request/backup_barrier.h"
 
-static void say(struct group *g, struct request *req, bool yes, uint64_t ticket)
+static void reply_round(struct group *g, struct request *req, bool yes, uint64_t ticket)
 {
     reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
                                              .found = yes,
                                              .rev = ticket});
 }
 
-static bool stands(const struct group *g)
+static bool hold_is_valid(const struct group *g)
 {
-    return g->moment.ticket != 0 && g->moment.term == g->term && group_is_leader(g);
+    return g->barrier.ticket != 0 && g->barrier.term == g->term && group_is_leader(g);
 }
 
-void group_moment_stop(struct group *g)
+void group_barrier_stop(struct group *g)
 {
-    struct group_moment *m = &g->moment;
+    struct group_barrier *m = &g->barrier;
     struct request *asker = request_list_pop(&m->asker);
 
     if (m->ticket == 0) {
@@ -35,7 +35,7 @@ void group_moment_stop(struct group *g)
     request_list_join(&m->writes, &g->queued);
     group_wake(g);
     if (asker != NULL) {
-        say(g, asker, false, 0);
+        reply_round(g, asker, false, 0);
     }
 }
 
@@ -43,12 +43,12 @@ void group_moment_stop(struct group *g)
 
 static void hold_begin(struct group *g, struct request *req)
 {
-    struct group_moment *m = &g->moment;
+    struct group_barrier *m = &g->barrier;
     struct env *env = g->node->env;
 
     if (m->ticket != 0 || g->now_ms < m->rest_ms || g->now_ms >= req->deadline_ms ||
         !group_is_leader(g)) {
-        say(g, req, false, 0);
+        reply_round(g, req, false, 0);
         return;
     }
     m->ticket = env->ops->random(env) >> 1 | 1;
@@ -63,15 +63,15 @@ static void hold_begin(struct group *g, struct request *req)
 
 static void hold_end(struct group *g, struct request *req, uint64_t ticket)
 {
-    bool has_stood = stands(g) && g->moment.ticket == ticket;
+    bool was_valid = hold_is_valid(g) && g->barrier.ticket == ticket;
 
-    if (has_stood) {
-        group_moment_stop(g);
+    if (was_valid) {
+        group_barrier_stop(g);
     }
-    say(g, req, has_stood || KV_BUG(g->node->config, K172), 0);
+    reply_round(g, req, was_valid || KV_BUG(g->node->config, K172), 0);
 }
 
-void group_moment_serve(struct group *g, struct request *req)
+void group_barrier_serve(struct group *g, struct request *req)
 {
     struct kv_bytes body = req->rpc.value;
 
@@ -83,15 +83,15 @@ void group_moment_serve(struct group *g, struct request *req)
     } else if (body.data[0] == MOMENT_END) {
         hold_end(g, req, kv_get_u64le(body.data + 1));
     } else {
-        say(g, req, true, 0);
+        reply_round(g, req, true, 0);
     }
 }
 
 /* ---- writes ---- */
 
-bool group_moment_takes(struct group *g, struct request *req)
+bool group_barrier_defer(struct group *g, struct request *req)
 {
-    struct request_list *writes = &g->moment.writes;
+    struct request_list *writes = &g->barrier.writes;
     enum rpc_method method = req->rpc.method;
 
     if (!req->is_write || method == RPC_TXN_END ||
@@ -113,12 +113,12 @@ bool group_moment_takes(struct group *g, struct request *req)
 
 /* ---- flush and timeouts ---- */
 
-void group_moment_flush(struct group *g)
+void group_barrier_flush(struct group *g)
 {
-    struct group_moment *m = &g->moment;
+    struct group_barrier *m = &g->barrier;
 
-    if (!stands(g)) {
-        group_moment_stop(g);
+    if (!hold_is_valid(g)) {
+        group_barrier_stop(g);
         return;
     }
     if (m->asker.head == NULL) {
@@ -127,17 +127,17 @@ void group_moment_flush(struct group *g)
     g->cross.forget_ms = g->now_ms; /* Delete completed decisions without delay. */
     if ((group_applied(g) >= m->upto || KV_BUG(g->node->config, K174)) &&
         (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K170))) {
-        say(g, request_list_pop(&m->asker), true, m->ticket);
+        reply_round(g, request_list_pop(&m->asker), true, m->ticket);
     }
 }
 
-void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct group_moment *m = &g->moment;
+    struct group_barrier *m = &g->barrier;
     struct request_list late;
 
     if (m->ticket == 0 || now_ms >= m->until_ms) {
-        group_moment_stop(g);
+        group_barrier_stop(g);
         return;
     }
     *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);

@@ -12,8 +12,8 @@
 #include "server/request/subrequest.h"
 
 enum {
-    BLOOM_LOOK_FILTERS = 16,
-    BLOOM_LOOK_MS = 10,    /* Pause between batches. */
+    BLOOM_BATCH_FILTERS = 16,
+    BLOOM_BATCH_MS = 10,   /* Pause between batches. */
     BLOOM_ROUND_MS = 1000, /* Pause between scans. */
 };
 
@@ -29,7 +29,7 @@ uint64_t group_bloom_deadline_ms(const struct group *g)
     return b->look_ms;
 }
 
-static void swept(struct node *n, void *owner, const struct rpc_reply *reply)
+static void sweep_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct group *g =
         n->phase == NODE_HALTED ? NULL : node_group(n, (group_id)(uintptr_t)owner);
@@ -37,12 +37,12 @@ static void swept(struct node *n, void *owner, const struct rpc_reply *reply)
     if (g != NULL) {
         g->blooms.is_asking = false;
         g->blooms.look_ms =
-            n->now_ms + (reply->error == 0 ? BLOOM_LOOK_MS : BLOOM_ROUND_MS);
+            n->now_ms + (reply->error == 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
         node_group_touch(n, g->id);
     }
 }
 
-static void sweep_ask(struct group *g, struct kv_bytes owner_key)
+static void sweep_submit(struct group *g, struct kv_bytes owner_key)
 {
     struct kv_bytes words[] = {kv_bytes_str("kvd.sweep"), owner_key};
     struct rpc_request q;
@@ -56,7 +56,7 @@ static void sweep_ask(struct group *g, struct kv_bytes owner_key)
     if (body.error == 0) {
         g->blooms.is_asking = true;
         /* Pass the id, because the group may be closed before the reply arrives. */
-        subrequest_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, swept,
+        subrequest_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, sweep_done,
                          (void *)(uintptr_t)g->id);
     }
     buf_close(&body);
@@ -74,7 +74,7 @@ static int is_orphan(struct group *g, const struct row *owner, bool *out)
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
 
-static int look(struct group *g)
+static int scan_batch(struct group *g)
 {
     static const uint8_t end[] = {EVAL_BLOOM_OWNER[0] + 1};
     struct group_blooms *b = &g->blooms;
@@ -82,7 +82,7 @@ static int look(struct group *g)
     struct row *rows;
     uint32_t count = 0;
     int rc = state_range(g->st, ROW_BLOOM, kv_bytes(b->cursor, b->cursor_len),
-                         kv_bytes(end, sizeof end), step_size(BLOOM_LOOK_FILTERS),
+                         kv_bytes(end, sizeof end), step_size(BLOOM_BATCH_FILTERS),
                          KV_RANGE_BYTES_MAX, &g->records_arena, &rows, &count, &more);
 
     if (rc == 0 && begins) {
@@ -97,7 +97,7 @@ static int look(struct group *g)
         b->cursor[len] = 0;
         b->cursor_len = len + !is_lost;
         if (is_lost) {
-            sweep_ask(g, rows[i].key);
+            sweep_submit(g, rows[i].key);
         }
     }
     if (rc == 0 && !more && !is_lost) {
@@ -113,11 +113,11 @@ void group_bloom_flush(struct group *g)
     if (group_bloom_deadline_ms(g) > g->now_ms) {
         return;
     }
-    rc = look(g);
+    rc = scan_batch(g);
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     }
     g->blooms.look_ms =
         g->now_ms +
-        (rc == 0 && g->blooms.cursor_len > 0 ? BLOOM_LOOK_MS : BLOOM_ROUND_MS);
+        (rc == 0 && g->blooms.cursor_len > 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
 }

@@ -75,9 +75,9 @@ static void core_check(const struct group *g)
 void group_check(const struct group *g, bool is_quiet)
 {
     const struct request_list *lists[] = {
-        &g->queued,       &g->set_w,         &g->held,       &g->reads_queued,
-        &g->reads_cold,   &g->reads_local,   &g->locks.held, &g->cross.parked,
-        &g->moment.asker, &g->moment.writes,
+        &g->queued,        &g->set_w,          &g->held,       &g->reads_queued,
+        &g->reads_cold,    &g->reads_local,    &g->locks.held, &g->cross.parked,
+        &g->barrier.asker, &g->barrier.writes,
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {

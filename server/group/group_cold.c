@@ -159,7 +159,7 @@ bool group_cold_take(struct group *g, struct request *req)
     } else if (req->warm == 0 && kind == RPC_KIND_RANGE) {
         rc = range_want(g, req, &req->warm);
     } else if (req->warm == 0 && kind == RPC_KIND_RUN) {
-        group_run_want(g, req);
+        group_eval_prefetch(g, req);
     } else if (req->warm == 0 && req->txn.len > 0 && warm_is_needed(g->node)) {
         req->warm = txn_fetch(g, req->txn);
     }

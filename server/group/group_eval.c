@@ -34,11 +34,11 @@
 #include "server/warm.h"
 
 enum {
-    GROUP_AHEAD_BYTES_MAX = 4 * 1024 * 1024, /* Above it, batches wait for apply. */
+    GROUP_OVERLAY_BYTES_MAX = 4 * 1024 * 1024, /* Above it, batches wait for apply. */
 };
 
 /* The context of the callbacks in struct eval_world. */
-struct sight {
+struct view {
     struct group *g;
     struct request *req;
     bool writes;
@@ -47,8 +47,8 @@ struct sight {
 
 /* ---- the evaluator's view of the state ---- */
 
-static int key_meets(const struct sight *s, uint8_t kind, struct kv_bytes key,
-                     bool writes)
+static int key_check_locks(const struct view *s, uint8_t kind, struct kv_bytes key,
+                           bool writes)
 {
     struct claims one;
     struct claim room;
@@ -57,18 +57,18 @@ static int key_meets(const struct sight *s, uint8_t kind, struct kv_bytes key,
         return 0;
     }
     one = claims_of_key(key, slot_of(key), writes, &room);
-    return group_park_meets(s->g, s->req, &one);
+    return group_park_check_claim(s->g, s->req, &one);
 }
 
-static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
-                     struct eval_row *out)
+static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
+                    struct eval_row *out)
 {
-    const struct sight *s = ctx;
+    const struct view *s = ctx;
     struct group *g = s->g;
     const struct write_overlay_row *ahead = NULL;
     struct ttl ttl = {0};
     struct row row;
-    int rc = key_meets(s, kind, key, false);
+    int rc = key_check_locks(s, kind, key, false);
 
     if (rc != 0) {
         return rc;
@@ -98,13 +98,13 @@ static int sight_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena 
     return rc;
 }
 
-static int sight_range(void *ctx, struct eval_range *io, struct arena *arena)
+static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
-    const struct sight *s = ctx;
+    const struct view *s = ctx;
     struct range_bounds bounds;
     struct claim room;
     struct claims one = claims_of_range(io->begin, io->end, false, &room);
-    int rc = io->kind == ROW_KV ? group_park_meets(s->g, s->req, &one) : 0;
+    int rc = io->kind == ROW_KV ? group_park_check_claim(s->g, s->req, &one) : 0;
 
     io->count = 0;
     io->more = false;
@@ -124,28 +124,28 @@ static int sight_range(void *ctx, struct eval_range *io, struct arena *arena)
                        KV_RANGE_BYTES_MAX, arena, &io->rows, &io->count, &io->more);
 }
 
-static uint32_t sight_listeners(void *ctx, struct kv_bytes channel, uint64_t *io_work)
+static uint32_t view_listeners(void *ctx, struct kv_bytes channel, uint64_t *io_work)
 {
-    struct node *n = ((const struct sight *)ctx)->g->node;
+    struct node *n = ((const struct view *)ctx)->g->node;
 
     return n->hooks->subscribers_count(n, channel, io_work);
 }
 
-static uint64_t sight_wall_ms(void *ctx)
+static uint64_t view_wall_ms(void *ctx)
 {
-    struct env *env = ((const struct sight *)ctx)->g->node->env;
+    struct env *env = ((const struct view *)ctx)->g->node->env;
 
     return env->ops->wall_ms(env);
 }
 
-static uint64_t sight_cpu_us(void *ctx)
+static uint64_t view_cpu_us(void *ctx)
 {
-    struct env *env = ((const struct sight *)ctx)->g->node->env;
+    struct env *env = ((const struct view *)ctx)->g->node->env;
 
     return env->ops->cpu_us(env);
 }
 
-static struct eval_world world_of(struct sight *s)
+static struct eval_world world_of(struct view *s)
 {
     struct group *g = s->g;
     struct node *n = g->node;
@@ -154,11 +154,11 @@ static struct eval_world world_of(struct sight *s)
     uint64_t now_ms = KV_MAX(group_time_ms(g), log_ms);
 
     return (struct eval_world){
-        .get = sight_get,
-        .range = sight_range,
-        .listeners = sight_listeners,
-        .wall_ms = sight_wall_ms,
-        .cpu_us = n->env->ops->cpu_us != NULL ? sight_cpu_us : NULL,
+        .get = view_get,
+        .range = view_range,
+        .listeners = view_listeners,
+        .wall_ms = view_wall_ms,
+        .cpu_us = n->env->ops->cpu_us != NULL ? view_cpu_us : NULL,
         .ctx = s,
         .may_write = s->writes,
         .disable_scripts = n->config.disable_scripts,
@@ -192,7 +192,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
     rc = eval_evaluate(n->run, w, req->run.body, out);
     for (const struct eval_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
          k = k->next_changed) {
-        rc = key_meets(w->ctx, k->named.kind, k->named.name, true);
+        rc = key_check_locks(w->ctx, k->named.kind, k->named.name, true);
     }
     g->runs.count++;
     n->served_bytes += out->work;
@@ -206,7 +206,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
 static void refuse(struct group *g, struct request *req, int rc)
 {
     if (rc == KV_EBUSY) {
-        group_park_run(g, req);
+        group_park_eval(g, req);
         return;
     }
     g->stats.not_done++;
@@ -232,14 +232,14 @@ static void refuse(struct group *g, struct request *req, int rc)
 
 /* ---- prefetching rows from disk ---- */
 
-struct wanting {
+struct prefetch {
     struct group *g;
     uint64_t number;
 };
 
-static void key_want(void *ctx, struct kv_bytes key)
+static void key_prefetch(void *ctx, struct kv_bytes key)
 {
-    struct wanting *w = ctx;
+    struct prefetch *w = ctx;
     uint64_t number;
 
     /* If the prefetch queue is full, the evaluation reads the disk itself. */
@@ -248,22 +248,22 @@ static void key_want(void *ctx, struct kv_bytes key)
     }
 }
 
-void group_run_want(struct group *g, struct request *req)
+void group_eval_prefetch(struct group *g, struct request *req)
 {
-    struct wanting w = {.g = g};
+    struct prefetch w = {.g = g};
 
     if (warm_is_needed(g->node)) {
-        eval_keys_each(req->run.body, &req->arena, key_want, &w);
+        eval_keys_each(req->run.body, &req->arena, key_prefetch, &w);
     }
     req->warm = w.number;
 }
 
 /* ---- reads ---- */
 
-void group_run_serve(struct group *g, struct request *req, struct reply_result *reply)
+void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct node *n = g->node;
-    struct sight s = {.g = g, .req = req};
+    struct view s = {.g = g, .req = req};
     struct eval_world w = world_of(&s);
     struct eval_result result;
     int rc = n->run == NULL ? eval_new(&n->run) : 0;
@@ -286,7 +286,7 @@ void group_run_serve(struct group *g, struct request *req, struct reply_result *
 
 /* ---- writes ---- */
 
-void group_run_forget(struct group *g)
+void group_eval_forget(struct group *g)
 {
     write_overlay_close(&g->runs.ahead);
     g->runs.ahead.rows.seed = g->node->boot_nonce;
@@ -299,12 +299,12 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
     struct group_runs *runs = &g->runs;
 
     if (runs->term != g->term) {
-        group_run_forget(g);
+        group_eval_forget(g);
         runs->wait_for = KV_BUG(g->node->config, K123) ? 0 : runs->wait_for;
     }
     write_overlay_drop(&runs->ahead, group_applied(g));
     return group_applied(g) < runs->wait_for ||
-           runs->ahead.bytes > GROUP_AHEAD_BYTES_MAX || g->lost.is_lost ||
+           runs->ahead.bytes > GROUP_OVERLAY_BYTES_MAX || g->lost.is_lost ||
            g->install_phase != GROUP_INSTALL_NONE ||
            (req->rpc.options.fence_lock.len > 0 && group_applied(g) < before) ||
            !warm_is_done(g->node, req->warm) || group_share_is_used(g);
@@ -312,8 +312,8 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
 
 /* Checks the batch's fencing token. must_wait() has ensured that all preceding entries
  * are applied, so apply will reach the same verdict. */
-static int fence_look(struct group *g, const struct request *req, struct command *c,
-                      struct eval_world *w)
+static int fence_check(struct group *g, const struct request *req, struct command *c,
+                       struct eval_world *w)
 {
     enum fence_verdict verdict = FENCE_PASSES;
     int rc;
@@ -338,19 +338,19 @@ static int keep(struct group *g, struct request *req, const struct eval_result *
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);
     rc = rc != 0 ? rc : arena_copy(&g->batch, result->effects, &c->effects);
     if (rc == 0 && write_overlay_put(&g->runs.ahead, result->changed, index) != 0) {
-        group_run_forget(g);
+        group_eval_forget(g);
         g->runs.wait_for = index - 1;
         rc = KV_ENOMEM;
     }
     return rc;
 }
 
-int group_run_command(struct group *g, struct request *req, raft_index before,
-                      struct command *out)
+int group_eval_command(struct group *g, struct request *req, raft_index before,
+                       struct command *out)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct node *n = g->node;
-    struct sight s = {.g = g, .req = req, .writes = true, .before = before};
+    struct view s = {.g = g, .req = req, .writes = true, .before = before};
     struct eval_world w = world_of(&s);
     struct eval_result result;
     int rc;
@@ -372,7 +372,7 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
         w.seq = o->seq;
         w.stamp_ms = o->stamp;
     }
-    rc = apply_owns(&g->apply, out->slot) ? fence_look(g, req, out, &w) : KV_ENOTFOUND;
+    rc = apply_owns(&g->apply, out->slot) ? fence_check(g, req, out, &w) : KV_ENOTFOUND;
     rc = rc != 0 || n->run != NULL ? rc : eval_new(&n->run);
     if (rc == 0) {
         rc = evaluate(g, req, &w, &result);
@@ -392,10 +392,10 @@ int group_run_command(struct group *g, struct request *req, raft_index before,
     return rc;
 }
 
-void group_run_flush(struct group *g)
+void group_eval_flush(struct group *g)
 {
     if (g->runs.ahead.oldest != NULL && !group_leads(g)) {
-        group_run_forget(g);
+        group_eval_forget(g);
     }
     write_overlay_drop(&g->runs.ahead, group_applied(g));
 }

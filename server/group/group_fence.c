@@ -174,9 +174,9 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view)
 {
-    struct command_fence doubted = fence_unverified(req);
-    uint64_t token = doubted.token;
-    group_id home = home_of(n, doubted.lock);
+    struct command_fence unverified = fence_unverified(req);
+    uint64_t token = unverified.token;
+    group_id home = home_of(n, unverified.lock);
     struct group *g = node_group(n, req->group);
 
     if (view != NULL && token > view->newest) {

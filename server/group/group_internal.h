@@ -169,18 +169,18 @@ struct group_cross {
     struct txn_locks proposed; /* PREPAREs of this leader that are not applied; each
                                 * has its index as `rev`. */
     struct request_list parked;
-    bool may_go_on;           /* They are to be looked at. */
-    raft_term term;           /* Of the rest. */
+    bool may_go_on; /* They are to be looked at. */
+    raft_term term; /* Of the rest. */
     /* A DECIDE with an unknown outcome may be at or before this index. */
-    raft_index rollback_upto;
-    uint64_t scan_ms;         /* When decisions are looked for; UINT64_MAX: never. */
+    raft_index in_doubt_upto;
+    uint64_t scan_ms; /* When decisions are looked for; UINT64_MAX: never. */
     uint64_t forget_ms;
     uint32_t forget_count;
     uint8_t *forget; /* Ids of decisions that all have heard. */
 };
 
 /* A hold of the backup barrier; see group_barrier.c. */
-struct group_moment {
+struct group_barrier {
     uint64_t ticket; /* 0: none. */
     raft_term term;
     raft_index upto; /* The end of the log when it began. */
@@ -323,7 +323,7 @@ struct group {
     struct group_receipts receipts;
     struct group_runs runs;
     struct group_cross cross;
-    struct group_moment moment;
+    struct group_barrier barrier;
     struct fills fills;
     struct group_blooms blooms;
     struct apply apply;
@@ -455,18 +455,18 @@ bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
 /* ---- group_eval.c ---- */
 
 /* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
-void group_run_want(struct group *g, struct request *req);
+void group_eval_prefetch(struct group *g, struct request *req);
 /* Serves a read-only batch from the current state. */
-void group_run_serve(struct group *g, struct request *req, struct reply_result *reply);
+void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply);
 /* Evaluates a queued batch as the entry after `before`. All entries between g->last and
  * `before` must be batches too. Returns 0: propose *out now, or call
- * group_run_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has left
- * the queue. */
-KV_MUST_CHECK int group_run_command(struct group *g, struct request *req,
-                                    raft_index before, struct command *out);
+ * group_eval_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has
+ * left the queue. */
+KV_MUST_CHECK int group_eval_command(struct group *g, struct request *req,
+                                     raft_index before, struct command *out);
 /* Discards the overlay, because evaluated batches were not appended. */
-void group_run_forget(struct group *g);
-void group_run_flush(struct group *g);
+void group_eval_forget(struct group *g);
+void group_eval_flush(struct group *g);
 
 /* ---- group_txn_wait.c ---- */
 
@@ -483,10 +483,10 @@ void group_park_proposed(struct group *g);
 /* A read could be answered. True: it was taken. */
 bool group_park_read(struct group *g, struct request *req);
 /* Checks one claim of a command batch. Returns 0, KV_ENOMEM, or KV_EBUSY on a conflict:
- * abandon the evaluation, then call group_park_run(). */
-KV_MUST_CHECK int group_park_meets(struct group *g, struct request *req,
-                                   const struct claims *one);
-void group_park_run(struct group *g, struct request *req);
+ * abandon the evaluation, then call group_park_eval(). */
+KV_MUST_CHECK int group_park_check_claim(struct group *g, struct request *req,
+                                         const struct claims *one);
+void group_park_eval(struct group *g, struct request *req);
 /* When it began to wait; now, if it never did. */
 uint64_t group_parked_since_ms(const struct group *g, const struct request *req);
 void group_park_flush(struct group *g);
@@ -511,19 +511,19 @@ uint64_t group_cross_deadline_ms(const struct group *g);
 
 static inline bool group_is_held(const struct group *g)
 {
-    return g->moment.ticket != 0;
+    return g->barrier.ticket != 0;
 }
 /* moment.hold */
-void group_moment_serve(struct group *g, struct request *req);
+void group_barrier_serve(struct group *g, struct request *req);
 /* Call for each queued write during a hold. Returns true if the write was deferred or
  * rejected, and has left the queue. */
-bool group_moment_takes(struct group *g, struct request *req);
+bool group_barrier_defer(struct group *g, struct request *req);
 /* Ends the hold, if there is one: its writes are queued again. */
-void group_moment_stop(struct group *g);
+void group_barrier_stop(struct group *g);
 /* Before group_cross_flush(). */
-void group_moment_flush(struct group *g);
+void group_barrier_flush(struct group *g);
 /* Before group_write_expire(). */
-void group_moment_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* ---- group_bloom.c ---- */
 

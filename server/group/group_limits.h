@@ -7,10 +7,10 @@
 /* Limits at which work waits, is rejected or is split. The simulator sets them far
  * below the defaults, so that it often takes the code paths that handle them. */
 struct group_limits {
-    uint32_t queued_max;    /* Writes not yet proposed; more get BUSY. */
-    uint32_t batch_max;     /* Writes per PROPOSE event. */
-    size_t batch_bytes_max; /* Bytes per PROPOSE event; one write always fits. */
-    uint32_t ring_max;      /* Unapplied indexes with requests; at most 4096. */
+    uint32_t queued_max;        /* Writes not yet proposed; more get BUSY. */
+    uint32_t batch_max;         /* Writes per PROPOSE event. */
+    size_t batch_bytes_max;     /* Bytes per PROPOSE event; one write always fits. */
+    uint32_t ring_max;          /* Unapplied indexes with requests; at most 4096. */
     size_t undurable_bytes_max; /* Log bytes awaiting fsync; then writes get BUSY. */
     uint32_t read_batches_max;  /* ReadIndex rounds not yet served; at most 128. */
     uint32_t read_count_max;    /* Requests per ReadIndex round. */

@@ -350,13 +350,13 @@ void group_read_answer(struct group *g, struct request *req)
     } else if (req->rpc.method == RPC_LOCK_WAITS) {
         group_waits_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->rpc.method == RPC_MOMENT_HOLD) {
-        group_moment_serve(g, req);
+        group_barrier_serve(g, req);
     } else if (req->rpc.method == RPC_AUDIT_SEALS) {
         group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->txn.len > 0 || req->rpc.method == RPC_TXN_ASK) {
         group_cross_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (request_is_run(req)) {
-        group_run_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
+        group_eval_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else {
         KV_ASSERT(rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK);
         group_lock_serve(g, req);

@@ -52,7 +52,7 @@ static void unreadable(struct group *g, struct request *req, int rc)
 static bool is_settled(const struct group *g)
 {
     return state_meta_get(g->st)->applied.pos.term == g->term &&
-           (g->cross.term != g->term || group_applied(g) >= g->cross.rollback_upto);
+           (g->cross.term != g->term || group_applied(g) >= g->cross.in_doubt_upto);
 }
 
 static void serve_ask(struct group *g, struct request *req)
@@ -236,7 +236,7 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
             "changed, try again",
             g->id);
         return true;
-    /* Time spent waiting for locks counts, since the attempt may have been aborted
+        /* Time spent waiting for locks counts, since the attempt may have been aborted
      * meanwhile. */
     } else if (held != NULL) {
         held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_PATIENCE_MS;
@@ -247,27 +247,27 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
 
 /* ---- recovery of prepared parts ---- */
 
-struct question {
+struct query {
     group_id group;
     struct try_id id;
     uint64_t rev;
 };
 
-static void question_done(struct node *n, void *owner, const struct rpc_reply *reply)
+static void query_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    struct question *q = owner;
+    struct query *q = owner;
     struct group *g = n->phase == NODE_HALTED ? NULL : node_group(n, q->group);
     struct prepared *p = g == NULL ? NULL : txn_locks_find(&g->apply.locks, &q->id);
     struct vote vote = {0};
-    bool is_heard = reply->error == 0 && vote_decode(reply->value, &vote);
+    bool has_reply = reply->error == 0 && vote_decode(reply->value, &vote);
 
-    if (is_heard) {
+    if (has_reply) {
         coordinator_term_heard(n, q->id.group, reply->at.term);
     }
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
-        p->is_unheard = !is_heard;
-        p->is_void = is_heard ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
+        p->is_unheard = !has_reply;
+        p->is_void = has_reply ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
         p->ask_ms = n->now_ms + (p->is_void ? 0 : COORDINATOR_PATIENCE_MS);
         node_group_touch(n, q->group);
         group_wake(g);
@@ -294,17 +294,17 @@ static void part_ask(struct group *g, struct prepared *p)
 {
     uint8_t member[PART_MEMBER_BYTES], bytes[PART_HEAD_BYTES + PART_MEMBER_BYTES];
     struct part ask = {.id = p->part.id, .members = kv_bytes(member, sizeof member)};
-    struct question *question = kv_mem_zalloc(sizeof *question);
+    struct query *query = kv_mem_zalloc(sizeof *query);
     struct rpc_request q;
 
-    if (question == NULL) {
+    if (query == NULL) {
         return;
     }
-    *question = (struct question){g->id, p->part.id, p->part.rev};
+    *query = (struct query){g->id, p->part.id, p->part.rev};
     (void)part_member_put(member,
                           &(struct part_member){(uint16_t)g->id, p->part.rev, 0});
     if (KV_BUG(g->node->config, K161) && ask_deposed(g, p, &ask)) {
-        kv_mem_free(question);
+        kv_mem_free(query);
         return;
     }
     rpc_request_init(&q, RPC_TXN_ASK, 0);
@@ -312,10 +312,10 @@ static void part_ask(struct group *g, struct prepared *p)
     p->is_asking = true;
     g->stats.txn_asked++;
     subrequest_group(g->node, p->part.id.group, &q, g->now_ms + CROSS_ASK_DEADLINE_MS,
-                     question_done, question);
+                     query_done, query);
 }
 
-static void parts_look(struct group *g)
+static void parts_recover(struct group *g)
 {
     for (struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
         struct part end = {.id = p->part.id, .rev = p->part.rev};
@@ -344,7 +344,7 @@ static void term_begin(struct group *g)
 
     if (c->term != g->term) {
         c->term = g->term;
-        c->rollback_upto = 0;
+        c->in_doubt_upto = 0;
         c->forget_count = 0;
         c->scan_ms = 0;
     }
@@ -353,7 +353,7 @@ static void term_begin(struct group *g)
 void group_cross_in_doubt(struct group *g)
 {
     term_begin(g);
-    g->cross.rollback_upto = g->last.index;
+    g->cross.in_doubt_upto = g->last.index;
     g->cross.scan_ms = 0;
     group_wake(g);
 }
@@ -428,7 +428,7 @@ void group_cross_told(struct group *g, const struct try_id *id)
 
 /* ---- flush and timeouts ---- */
 
-static bool has_chores(const struct group *g)
+static bool has_recovery_work(const struct group *g)
 {
     return (g->apply.locks.count > 0 || g->apply.decisions_count > 0) &&
            group_leads(g) && group_can_show(g) && g->node->map.level >= LEVEL_CROSS;
@@ -439,7 +439,7 @@ void group_cross_flush(struct group *g)
     struct group_cross *c = &g->cross;
     int rc;
 
-    if (!has_chores(g)) {
+    if (!has_recovery_work(g)) {
         if (group_leads(g) && is_settled(g) && group_can_show(g) &&
             g->apply.decisions_count == 0) {
             term_begin(g);
@@ -448,7 +448,7 @@ void group_cross_flush(struct group *g)
         return;
     }
     term_begin(g);
-    parts_look(g);
+    parts_recover(g);
     if (c->forget_count > 0 && c->forget_ms <= g->now_ms) {
         forget_propose(g);
     }
@@ -466,7 +466,7 @@ uint64_t group_cross_deadline_ms(const struct group *g)
     const struct group_cross *c = &g->cross;
     uint64_t at = UINT64_MAX;
 
-    if (!has_chores(g)) {
+    if (!has_recovery_work(g)) {
         return at;
     }
     if (c->term != g->term) {

@@ -21,8 +21,8 @@
 #include "server/cluster/leader_cache.h"
 
 enum {
-    PARK_BAR_MS = 5,
-    PARK_LOOK_MS = 25,     /* Polling interval, since reservations lapse with time. */
+    PARK_RESERVE_MS = 5,
+    PARK_POLL_MS = 25,     /* Polling interval, since reservations lapse with time. */
     PARK_FOLLOWER_MS = 50, /* Then a read moves to the leader, to reserve its keys. */
     PARK_OVERDUE_MS = 2 * COORDINATOR_PATIENCE_MS,
 };
@@ -31,7 +31,7 @@ enum {
 struct parked {
     struct claims claims;
     struct part part; /* For PREPARE and DECIDE; otherwise zero. */
-    uint64_t turn;    /* Sort key in the queue; 0: it has not waited yet. */
+    uint64_t order;   /* Sort key in the queue; 0: it has not waited yet. */
     uint64_t since_ms;
     struct claim room;
     /* Command batches only: the bounds of `room`. */
@@ -43,7 +43,7 @@ static bool is_prepare(const struct request *req)
     return req->rpc.method == RPC_TXN_PREPARE;
 }
 
-static bool is_of_try(const struct request *req)
+static bool is_of_attempt(const struct request *req)
 {
     return is_prepare(req) || req->rpc.method == RPC_TXN_DECIDE;
 }
@@ -52,7 +52,7 @@ static bool is_of_try(const struct request *req)
  * others. */
 static bool holds_locks(const struct request *req)
 {
-    return is_of_try(req) && (req->parked->part.flags & PART_ALONE) == 0;
+    return is_of_attempt(req) && (req->parked->part.flags & PART_ALONE) == 0;
 }
 
 static struct parked *parked_of(struct request *req)
@@ -84,7 +84,8 @@ static const struct prepared *holder_of(const struct group *g,
                                         const struct request *req)
 {
     return holder_find(g, &req->parked->claims,
-                       is_of_try(req) ? &req->parked->part.id : NULL, req->is_write);
+                       is_of_attempt(req) ? &req->parked->part.id : NULL,
+                       req->is_write);
 }
 
 static uint64_t held_ms(const struct group *g, const struct prepared *p)
@@ -95,18 +96,18 @@ static uint64_t held_ms(const struct group *g, const struct prepared *p)
 /* PREPAREs are ordered by age, which is the same in all groups. With any other order,
  * an attempt that had waited in one group could be aborted in the next, indefinitely,
  * even if it were the oldest. */
-static uint64_t turn_of_prepare(const struct parked *p)
+static uint64_t order_of_prepare(const struct parked *p)
 {
     return p->part.age | UINT64_C(1) << 63;
 }
 
-static bool is_barred(const struct group *g, const struct parked *p)
+static bool is_reserved(const struct group *g, const struct parked *p)
 {
     for (const struct request *w = g->cross.parked.head; w != NULL; w = w->next) {
-        if (w->parked->turn >= turn_of_prepare(p)) {
+        if (w->parked->order >= order_of_prepare(p)) {
             break;
         }
-        if (w->parked->since_ms + PARK_BAR_MS <= g->now_ms &&
+        if (w->parked->since_ms + PARK_RESERVE_MS <= g->now_ms &&
             claims_meet(&w->parked->claims, &p->claims) != NULL) {
             const struct prepared *holder = holder_of(g, w);
 
@@ -118,17 +119,18 @@ static bool is_barred(const struct group *g, const struct parked *p)
     return false;
 }
 
-static bool must_step_back(const struct group *g, const struct request *req,
-                           const struct prepared *holder)
+static bool must_abort(const struct group *g, const struct request *req,
+                       const struct prepared *holder)
 {
     (void)g; /* Used only by a planted bug. */
-    return is_of_try(req) && !txn_rule_waits(&req->parked->part, holder->part.age) &&
+    return is_of_attempt(req) &&
+           !txn_rule_waits(&req->parked->part, holder->part.age) &&
            !KV_BUG(g->node->config, K112);
 }
 
 /* ---- parking a request, which must not be in a list ---- */
 
-static void step_back(struct group *g, struct request *req)
+static void reply_locked(struct group *g, struct request *req)
 {
     g->stats.txn_steps_back++;
     group_cross_reply(g, req, VOTE_LOCKED);
@@ -145,7 +147,7 @@ static void park(struct group *g, struct request *req)
     struct request *before = g->cross.parked.tail;
     struct parked *p = req->parked;
 
-    if (p->turn == 0 && g->cross.parked.count >= g->options.limits.queued_max) {
+    if (p->order == 0 && g->cross.parked.count >= g->options.limits.queued_max) {
         g->stats.busy++;
         admission_reply(
             req, g->cross.parked.count,
@@ -155,21 +157,21 @@ static void park(struct group *g, struct request *req)
         return;
     }
     /* A DECIDE goes first, because it leads to the release of locks. */
-    if (p->turn == 0) {
-        p->turn = is_prepare(req)  ? turn_of_prepare(p)
-                  : is_of_try(req) ? 1
-                                   : 2 + g->stats.txn_waits;
+    if (p->order == 0) {
+        p->order = is_prepare(req)      ? order_of_prepare(p)
+                   : is_of_attempt(req) ? 1
+                                        : 2 + g->stats.txn_waits;
         p->since_ms = g->now_ms;
         g->stats.txn_waits++;
     }
-    while (before != NULL && before->parked->turn > p->turn) {
+    while (before != NULL && before->parked->order > p->order) {
         before = before->prev;
     }
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     request_list_insert(&g->cross.parked, before, req);
     group_note_deadline(g, req);
-    g->expire_ms = KV_MIN(g->expire_ms, g->now_ms + PARK_LOOK_MS);
+    g->expire_ms = KV_MIN(g->expire_ms, g->now_ms + PARK_POLL_MS);
 }
 
 /* ---- writes ---- */
@@ -200,7 +202,7 @@ bool group_park_write(struct group *g, struct request *req, const struct command
         no_memory(req);
         return true;
     }
-    if (is_new && is_of_try(req)) {
+    if (is_new && is_of_attempt(req)) {
         p->part = part_of(c->part);
     }
     holder = holder_of(g, req);
@@ -212,12 +214,12 @@ bool group_park_write(struct group *g, struct request *req, const struct command
         return true;
     }
     if (holder == NULL &&
-        (!is_prepare(req) || (!is_barred(g, p) && proposed_add(g, p, index)))) {
+        (!is_prepare(req) || (!is_reserved(g, p) && proposed_add(g, p, index)))) {
         return false;
     }
     request_list_remove(&g->queued, req);
-    if (holder != NULL ? must_step_back(g, req, holder) : holds_locks(req)) {
-        step_back(g, req);
+    if (holder != NULL ? must_abort(g, req, holder) : holds_locks(req)) {
+        reply_locked(g, req);
     } else {
         park(g, req);
     }
@@ -243,13 +245,13 @@ void group_park_proposed(struct group *g)
 
 uint64_t group_parked_since_ms(const struct group *g, const struct request *req)
 {
-    return req->parked != NULL && req->parked->turn != 0 ? req->parked->since_ms
-                                                         : g->now_ms;
+    return req->parked != NULL && req->parked->order != 0 ? req->parked->since_ms
+                                                          : g->now_ms;
 }
 
 /* ---- reads and command batches ---- */
 
-static bool looks_at_locks(const struct group *g, const struct request *req)
+static bool respects_locks(const struct group *g, const struct request *req)
 {
     (void)g; /* Used only by a planted bug. */
     return req->is_write || (req->rpc.options.level == RPC_LINEARIZABLE &&
@@ -275,7 +277,7 @@ bool group_park_read(struct group *g, struct request *req)
     bool is_new = req->parked == NULL;
     struct parked *p;
 
-    if (!looks_at_locks(g, req) || request_is_run(req)) {
+    if (!respects_locks(g, req) || request_is_run(req)) {
         return false;
     }
     p = parked_of(req);
@@ -297,11 +299,12 @@ static struct kv_bytes bound_keep(struct kv_bytes bound, uint8_t *room)
     return kv_bytes(room, bound.len);
 }
 
-int group_park_meets(struct group *g, struct request *req, const struct claims *one)
+int group_park_check_claim(struct group *g, struct request *req,
+                           const struct claims *one)
 {
     struct parked *p;
 
-    if (!looks_at_locks(g, req) || KV_BUG(g->node->config, K164) ||
+    if (!respects_locks(g, req) || KV_BUG(g->node->config, K164) ||
         holder_find(g, one, NULL, req->is_write) == NULL) {
         return 0;
     }
@@ -316,7 +319,7 @@ int group_park_meets(struct group *g, struct request *req, const struct claims *
     return KV_EBUSY;
 }
 
-void group_park_run(struct group *g, struct request *req)
+void group_park_eval(struct group *g, struct request *req)
 {
     req->run.count = 0;
     req->run.answers = kv_bytes(NULL, 0);
@@ -337,8 +340,8 @@ static void read_again(struct group *g, struct request *req)
 /* Moves the requests without conflicts to `writes` and `reads`, and rejects those that
  * must not wait. A write stays parked if it conflicts with the PREPARE that was resumed
  * last. */
-static void parked_sort_out(struct group *g, struct request_list *writes,
-                            struct request_list *reads)
+static void parked_take_ready(struct group *g, struct request_list *writes,
+                              struct request_list *reads)
 {
     const struct claims *taken = &(struct claims){0};
     struct request *next;
@@ -347,9 +350,9 @@ static void parked_sort_out(struct group *g, struct request_list *writes,
         const struct prepared *holder = holder_of(g, req);
 
         next = req->next;
-        if (holder != NULL && must_step_back(g, req, holder)) {
+        if (holder != NULL && must_abort(g, req, holder)) {
             request_list_remove(&g->cross.parked, req);
-            step_back(g, req);
+            reply_locked(g, req);
         } else if (holder == NULL &&
                    (!req->is_write ||
                     claims_meet(&req->parked->claims, taken) == NULL)) {
@@ -371,7 +374,7 @@ void group_park_flush(struct group *g)
         return;
     }
     g->cross.may_go_on = false;
-    parked_sort_out(g, &writes, &reads);
+    parked_take_ready(g, &writes, &reads);
     if (writes.head != NULL) {
         request_list_join(&writes, &g->queued);
         group_wake(g);
@@ -388,7 +391,7 @@ void group_park_flush(struct group *g)
 
 /* ---- timeouts and checks ---- */
 
-static void answer_late(struct group *g, struct request *req)
+static void reply_timeout(struct group *g, struct request *req)
 {
     const struct prepared *holder = holder_of(g, req);
     char quoted[TEXT_QUOTE_BYTES];
@@ -428,17 +431,17 @@ void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         group_wake(g);
         if (req->deadline_ms <= now_ms) {
             request_list_remove(&g->cross.parked, req);
-            answer_late(g, req);
+            reply_timeout(g, req);
         } else if (holds_locks(req) && waited_ms >= COORDINATOR_PATIENCE_MS) {
             request_list_remove(&g->cross.parked, req);
-            step_back(g, req);
+            reply_locked(g, req);
         } else if (!group_is_leader(g) &&
                    (!req->is_local || waited_ms >= PARK_FOLLOWER_MS)) {
             request_list_remove(&g->cross.parked, req);
             group_reroute(g, req, false);
         } else {
             *io_next_ms =
-                KV_MIN(*io_next_ms, KV_MIN(req->deadline_ms, now_ms + PARK_LOOK_MS));
+                KV_MIN(*io_next_ms, KV_MIN(req->deadline_ms, now_ms + PARK_POLL_MS));
         }
     }
 }
@@ -447,7 +450,7 @@ void group_park_check(const struct group *g)
 {
     for (const struct request *req = g->cross.parked.head; req != NULL;
          req = req->next) {
-        KV_ASSERT(req->next == NULL || req->parked->turn <= req->next->parked->turn);
+        KV_ASSERT(req->next == NULL || req->parked->order <= req->next->parked->order);
     }
     txn_locks_check(&g->apply.locks);
     txn_locks_check(&g->cross.proposed);

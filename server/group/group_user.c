@@ -21,7 +21,7 @@ enum {
 
 static int table_append(struct group *g, struct buf *table)
 {
-    uint8_t behind[USER_NAME_BYTES_MAX + 1];
+    uint8_t after[USER_NAME_BYTES_MAX + 1];
     struct kv_bytes begin = {0};
     struct arena page;
     bool more = true;
@@ -39,8 +39,8 @@ static int table_append(struct group *g, struct buf *table)
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             user_item_append(
                 table, &(struct user_item){rows[i].key, rows[i].value, rows[i].rev});
-            *fields_put_bytes(behind, rows[i].key) = 0;
-            begin = kv_bytes(behind, rows[i].key.len + 1);
+            *fields_put_bytes(after, rows[i].key) = 0;
+            begin = kv_bytes(after, rows[i].key.len + 1);
         }
     }
     arena_close(&page);
@@ -64,7 +64,7 @@ int group_users_read(struct group *g, uint64_t known_rev, struct arena *arena,
     return rc;
 }
 
-static void refuse_unread(struct group *g, struct request *req, int rc)
+static void reply_unreadable(struct group *g, struct request *req, int rc)
 {
     const char *what = req->rpc.method == RPC_AUDIT_SEALS ? "seals" : "users";
 
@@ -85,7 +85,7 @@ void group_users_serve(struct group *g, struct request *req, struct reply_result
     int rc = group_users_read(g, known_rev, &req->arena, &reply->value, &reply->rev);
 
     if (rc != 0) {
-        refuse_unread(g, req, rc);
+        reply_unreadable(g, req, rc);
         return;
     }
     g->node->served_bytes += reply->value.len;
@@ -118,7 +118,7 @@ void group_seals_serve(struct group *g, struct request *req, struct reply_result
     int rc = apply_seals_read(&g->apply, req->rpc.node, &req->arena, &reply->value);
 
     if (rc != 0) {
-        refuse_unread(g, req, rc);
+        reply_unreadable(g, req, rc);
         return;
     }
     g->node->served_bytes += reply->value.len;
@@ -130,7 +130,7 @@ void group_seals_serve(struct group *g, struct request *req, struct reply_result
 /* ---- user.set ---- */
 
 /* The state of validating one user.set request. */
-struct setting {
+struct user_change {
     struct group *g;
     struct request *req;
     char name[USER_NAME_BYTES_MAX + 1];
@@ -139,7 +139,7 @@ struct setting {
     struct rpc_error error; /* Has no text if reading a row failed. */
 };
 
-static int user_get(struct setting *s, struct kv_bytes name, struct user *out,
+static int user_get(struct user_change *s, struct kv_bytes name, struct user *out,
                     uint64_t *out_rev)
 {
     struct row row;
@@ -152,7 +152,7 @@ static int user_get(struct setting *s, struct kv_bytes name, struct user *out,
                                                      : rc;
 }
 
-static int request_check(struct setting *s)
+static int request_check(struct user_change *s)
 {
     const struct rpc_request *q = &s->req->rpc;
     struct kv_bytes by = user_by_name(q->options.by, NULL);
@@ -199,7 +199,7 @@ static int request_check(struct setting *s)
 }
 
 /* A revocation time in the future would reject certificates that are not issued yet. */
-static int moment_check(struct setting *s)
+static int revocation_time_check(struct user_change *s)
 {
     uint64_t from_ms = s->row.certificates_from_ms;
     uint64_t wall_ms = s->g->node->env->ops->wall_ms(s->g->node->env);
@@ -215,7 +215,7 @@ static int moment_check(struct setting *s)
         s->name, (unsigned long long)(from_ms - wall_ms) / 1000, s->g->node->config.id);
 }
 
-static int likes_check(struct setting *s)
+static int roles_check(struct user_change *s)
 {
     for (uint32_t i = 0; i < s->row.likes_count; i++) {
         struct kv_bytes name = s->row.likes[i];
@@ -238,7 +238,7 @@ static int likes_check(struct setting *s)
 }
 
 /* A user that serves as a role cannot be deleted or be given roles. */
-static int role_check(struct setting *s)
+static int role_in_use_check(struct user_change *s)
 {
     const struct rpc_request *q = &s->req->rpc;
     struct kv_bytes table;
@@ -268,7 +268,7 @@ static int role_check(struct setting *s)
 }
 
 /* Replaces an all-zero hash with the stored hash that has the same salt. */
-static int secret_keep(struct setting *s, struct user_secret *secret)
+static int secret_keep(struct user_change *s, struct user_secret *secret)
 {
     static const uint8_t none[USER_HASH_BYTES];
 
@@ -287,7 +287,7 @@ static int secret_keep(struct setting *s, struct user_secret *secret)
                          s->name);
 }
 
-static int row_complete(struct setting *s)
+static int row_complete(struct user_change *s)
 {
     struct rpc_request *q = &s->req->rpc;
     struct buf b;
@@ -309,7 +309,7 @@ static int row_complete(struct setting *s)
 bool group_user_request(struct group *g, struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
-    struct setting s = {.g = g, .req = req};
+    struct user_change s = {.g = g, .req = req};
     int rc = request_check(&s);
 
     rc = rc != 0 ? rc : user_get(&s, req->rpc.key, &s.old, &s.old_rev);
@@ -320,14 +320,14 @@ bool group_user_request(struct group *g, struct request *req)
         return false;
     }
     o->if_rev = s.old_rev;
-    rc = rc != 0 ? rc : moment_check(&s);
-    rc = rc != 0 ? rc : likes_check(&s);
-    rc = rc != 0 ? rc : role_check(&s);
+    rc = rc != 0 ? rc : revocation_time_check(&s);
+    rc = rc != 0 ? rc : roles_check(&s);
+    rc = rc != 0 ? rc : role_in_use_check(&s);
     rc = rc != 0 ? rc : row_complete(&s);
     if (s.error.len > 0) {
         reply_error(req, rc, "%s", s.error.text);
     } else if (rc != 0) {
-        refuse_unread(g, req, rc);
+        reply_unreadable(g, req, rc);
     }
     return rc == 0;
 }

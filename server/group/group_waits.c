@@ -11,7 +11,7 @@
 enum {
     WAITS_LIST_BYTES_MAX = 512 * 1024,      /* A longer list is truncated. */
     WAITS_ROWS_BYTES_MAX = 8 * 1024 * 1024, /* Lock rows read per list. */
-    WAITS_LOOK_MS = 250,                    /* Minimum interval between scans. */
+    WAITS_SCAN_MS = 250,                    /* Minimum interval between scans. */
 };
 
 /* True for a waiter that is not being cancelled. Unless `is_all`, the waiter must also
@@ -40,7 +40,7 @@ void group_waits_flush(struct group *g)
     if (since_ms == UINT64_MAX) {
         t->tell_ms = 0;
     } else if (since_ms + DEADLOCK_OLD_MS > g->now_ms) {
-        t->tell_ms = KV_MAX(since_ms + DEADLOCK_OLD_MS, g->now_ms + WAITS_LOOK_MS);
+        t->tell_ms = KV_MAX(since_ms + DEADLOCK_OLD_MS, g->now_ms + WAITS_SCAN_MS);
     } else {
         t->tell_ms = g->now_ms + DEADLOCK_OLD_MS;
         if (!KV_BUG(g->node->config, K158) || g->id % 2 == 0) {
@@ -141,7 +141,7 @@ static int waits_list(struct group *g, bool is_all, struct buf *b)
 /* Marks a waiter as a deadlock victim; group_lock_flush() proposes the cancellation.
  * Skips a waiter that is gone or has no pending request. If the deadlock persists, the
  * next detection round finds it again. */
-static void victim_end(struct group *g, struct fields *f)
+static void victim_cancel(struct group *g, struct fields *f)
 {
     uint64_t id = fields_u64(f);
     struct kv_bytes name = fields_bytes(f, fields_u16(f), 1, KV_LOCK_NAME_BYTES_MAX);
@@ -166,7 +166,7 @@ void group_waits_serve(struct group *g, struct request *req, struct reply_result
     if (verb == DEADLOCK_TELL && g->id == NODE_META_GROUP) {
         deadlock_told(g->node, fields_u16(&f));
     } else if (verb == DEADLOCK_END) {
-        victim_end(g, &f);
+        victim_cancel(g, &f);
     } else if (verb == DEADLOCK_LIST || verb == DEADLOCK_ALL) {
         rc = waits_list(g, verb == DEADLOCK_ALL, &list);
     }

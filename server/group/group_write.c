@@ -205,7 +205,7 @@ void group_submit(struct group *g, struct request *req)
             return;
         }
         if (request_is_run(req)) {
-            group_run_want(g, req);
+            group_eval_prefetch(g, req);
         }
         request_list_push_write(&g->queued, req);
     }
@@ -428,7 +428,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         int rc = 0;
 
         next = req->next;
-        if (group_is_held(g) && group_moment_takes(g, req)) {
+        if (group_is_held(g) && group_barrier_defer(g, req)) {
             continue;
         }
         if (is_run &&
@@ -436,7 +436,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
             return;
         }
         if (is_run) {
-            rc = group_run_command(g, req, g->last.index + b->count, &c);
+            rc = group_eval_command(g, req, g->last.index + b->count, &c);
         } else {
             c = group_command_of(g, req);
         }
@@ -488,7 +488,7 @@ static int propose_some(struct group *g, uint32_t max)
     rc = count == 0 ? KV_EBUSY : group_feed(g, &ev); /* Else no memory for one. */
     group_park_proposed(g);
     if (g->last.index < pos.index + b.runs) {
-        group_run_forget(g);
+        group_eval_forget(g);
     }
     if (count == 0) {
         return rc;
