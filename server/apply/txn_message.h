@@ -13,9 +13,9 @@
  *   age      u64; lower is older                               PREPARE, DECIDE
  *   rev      u64                                               END, read
  *   flags    u8                                                PREPARE, DECIDE
- *   list     u8 1: then, 2: else, 0: none                      END, read, decision row
+ *   list     u8 1: then, 2: else, 0: none                      END, read, decision
  *   sums     twice u8 code, u32 bytes, u32 items               DECIDE
- *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, decision row
+ *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, decision
  *   txn      the remaining bytes: a body of txn.h              PREPARE, DECIDE, read
  *
  * A prepared part is identified by the revision of its PREPARE entry as well as by its
