@@ -1,24 +1,22 @@
-/* server/clock.h - a time that goes on from what was heard last.
+/* server/clock.h - extrapolates a group's time from its last log entry.
  *
- * A group's entries carry its time. The leader counts on from the log's last entry,
- * by a steady clock and from the moment when it got that entry: so the time never runs
- * ahead of the world's, whichever replica leads. It lags behind by the time that an
- * entry was on its way.
+ * Log entries carry the group's time. The leader continues from the last entry's time,
+ * adding the monotonic time since it received that entry. Group time therefore never
+ * advances faster than real time, whichever replica leads. It lags by the time that the
+ * entry spent in transit.
  *
- * Threads:  any; pure.
- */
+ * Threads:  any; pure. */
 #ifndef KV_SERVER_CLOCK_H
 #define KV_SERVER_CLOCK_H
 
 #include <stdint.h>
 
-/* time_ms 0: nothing was heard. */
 struct clock {
-    uint64_t time_ms;   /* It was this late */
-    uint64_t steady_ms; /* when the steady clock showed this. */
+    uint64_t time_ms;   /* The group's time; 0 if it is unknown. */
+    uint64_t steady_ms; /* The monotonic clock's reading at `time_ms`. */
 };
 
-/* The time now; 0: nothing is known. */
+/* Returns the group's time at the monotonic time `steady_ms`, or 0 if it is unknown. */
 static inline uint64_t clock_at(const struct clock *c, uint64_t steady_ms)
 {
     uint64_t passed_ms = steady_ms > c->steady_ms ? steady_ms - c->steady_ms : 0;

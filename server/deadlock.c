@@ -1,4 +1,4 @@
-/* server/deadlock.c - rounds of questions, and the ends of victims. */
+/* server/deadlock.c - polls groups for lock waits and cancels deadlock victims. */
 #include "server/deadlock.h"
 
 #include "rpc/feature_level.h"
@@ -9,18 +9,18 @@
 #include "server/wait_graph.h"
 
 enum {
-    DEADLOCK_PAUSE_MS = 300, /* Between two rounds. */
-    DEADLOCK_ASK_MS = 1000,  /* A group that is silent for so long is left out. */
+    DEADLOCK_PAUSE_MS = 300, /* Pause between two rounds. */
+    DEADLOCK_ASK_MS = 1000,  /* A slower group is left out of the round. */
     DEADLOCK_ROUND_BYTES_MAX = 4 * 1024 * 1024,
 };
 
-/* There from the first TELL until no group has such waits any more. */
+/* Exists from the first notification until no group has waits with `under`. */
 struct deadlock {
-    uint64_t groups[NODE_GROUP_WORDS]; /* To be asked in the next round. */
-    struct buf before, now;            /* Their answers. */
-    uint32_t asked;                    /* Questions and ends under way. */
-    bool is_round;                     /* `now` is still to be judged. */
-    uint64_t next_ms;                  /* Of the next round. */
+    uint64_t groups[NODE_GROUP_WORDS]; /* The groups to poll in the next round. */
+    struct buf before, now;            /* The replies of the last two rounds. */
+    uint32_t asked;                    /* Polls and cancellations in flight. */
+    bool is_round;                     /* `now` has not been analyzed yet. */
+    uint64_t next_ms;                  /* When the next round is due. */
 };
 
 /* Sends `lock.waits` to a group, as subrequest_group() does. */
@@ -34,11 +34,11 @@ static void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
     subrequest_group(n, group, &q, deadline_ms, done, owner);
 }
 
-/* ---- telling ---- */
+/* ---- notifications ---- */
 
 static void tell_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    (void)n; /* It is told again. */
+    (void)n; /* A lost notification is repeated. */
     (void)owner;
     (void)reply;
 }
@@ -76,7 +76,8 @@ void deadlock_told(struct node *n, group_id group)
 
 /* ---- rounds ---- */
 
-/* Of a question or an end. A group that lists nothing is not asked until it tells. */
+/* Completes a poll or a cancellation. A group that lists no waits is not polled again
+ * until it sends another notification. */
 static void on_answer(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct deadlock *d = owner;
@@ -129,7 +130,8 @@ static void victim_end(struct node *n, struct deadlock *d,
 
 static void round_judge(struct node *n, struct deadlock *d)
 {
-    /* Behind a door, names of locks are for those who have a right to them. */
+    /* With authentication, do not reveal lock names that the victim may lack permission
+     * to read. */
     struct wait_graph_rounds rounds = {.before = buf_bytes(&d->before),
                                        .now = buf_bytes(&d->now),
                                        .names_all = n->auth == NULL};

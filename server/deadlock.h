@@ -1,40 +1,44 @@
-/* server/deadlock.h - the leader of meta looks for deadlocks of locks.
+/* server/deadlock.h - detects deadlocks between locks, at the leader of meta.
  *
- *   a group's leader ──TELL, once a second, while a wait with `under` is old──► meta
- *   meta ──LIST──► the groups that have told; two rounds go to server/wait_graph.h
- *   meta ──END──► the group of each victim, whose leader proposes LOCK_CANCEL
+ *   1. While a wait with `under` is older than DEADLOCK_OLD_MS, its group's leader
+ *      sends DEADLOCK_TELL to meta once a second.
+ *   2. Meta polls those groups with DEADLOCK_LIST, and passes the results of two
+ *      rounds to server/wait_graph.h.
+ *   3. Meta sends DEADLOCK_END to each victim's group, whose leader proposes to
+ *      cancel the wait.
  *
- * All three are `lock.waits`, a linearizable read. Nothing of it is replicated: `under`
- * comes to a new leader with the request, and a new leader of meta is told within a
- * second. Where nobody waits with `under`, nothing is sent and no timer runs.
+ * All three messages use `lock.waits`, a linearizable read. The detector's state is not
+ * replicated: `under` reaches a new group leader with the retried request, and a new
+ * leader of meta is notified within a second. If no client waits with `under`, nothing
+ * is sent and no timer runs.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_DEADLOCK_H
 #define KV_SERVER_DEADLOCK_H
 
 #include "server/request/request.h"
 
 enum {
-    DEADLOCK_OLD_MS = 1000, /* A wait is told of from this age on, and so often. */
+    /* Age of a wait before meta is notified, and the repeat interval. */
+    DEADLOCK_OLD_MS = 1000,
 };
 
-/* The first byte of the parameter of `lock.waits`; behind it, little-endian: */
+/* The first byte of the parameter of `lock.waits`. Arguments follow, little-endian. */
 enum deadlock_verb {
     DEADLOCK_TELL = 't', /* u16 group */
-    DEADLOCK_LIST = 'l', /* -> the waits with `under` (rpc/waits.h) */
-    DEADLOCK_ALL = 'a',  /* -> all waits */
-    DEADLOCK_END = 'e',  /* u64 claim, u16 bytes of the name, name, why */
+    DEADLOCK_LIST = 'l', /* Returns the waits with `under` (rpc/waits.h). */
+    DEADLOCK_ALL = 'a',  /* Returns all waits. */
+    DEADLOCK_END = 'e',  /* u64 claim id, u16 name length, name, reason */
 };
 
-/* This node leads `group`, and has an old wait with `under` there. */
+/* Notifies meta that `group`, which this node leads, has an old wait with `under`. */
 void deadlock_tell(struct node *n, group_id group);
-/* This node leads meta, and has heard that. */
+/* Handles such a notification at the leader of meta. */
 void deadlock_told(struct node *n, group_id group);
 
 void deadlock_tick(struct node *n);
 uint64_t deadlock_deadline_ms(const struct node *n);
-/* Behind the router, which has its questions. */
+/* Call after router_free(), which completes the detector's requests in flight. */
 void deadlock_free(struct node *n);
 
 #endif

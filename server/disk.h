@@ -6,7 +6,7 @@
  * one: that is the group commit. The state lane carries checkpoints, snapshots,
  * sweeping and scrubbing, one job at a time; a snapshot is made or installed in steps,
  * so that a large group does not hold up the checkpoints of others. The read lane
- * brings into memory what reads are going to look at (server/warm.h). The door's lane
+ * brings into memory what reads are going to look at (server/warm.h). The auth lane
  * hashes passwords and writes the audit log, when nothing else wants the processor.
  *
  * Threads:  disk_job_run: the job's lane; everything else: loop thread.

@@ -1,4 +1,4 @@
-/* server/disk_job.c - what a job does, on the thread of its lane. */
+/* server/disk_job.c - executes disk jobs, on the thread of their lane. */
 #include <errno.h>
 
 #include "common/base/bug.h"
@@ -28,7 +28,8 @@ const char *disk_kind_text(enum disk_kind kind)
     return disk_kinds[kind].text;
 }
 
-/* A user without a password takes as long as one who has one. */
+/* Always computes a hash, so that timing does not reveal whether the user has a
+ * password. */
 static void hash_run(struct disk_hash *h)
 {
     struct kv_bytes password = kv_bytes(h->password, h->len);
@@ -111,13 +112,13 @@ static int job_run(struct disk_job *job)
             ops->span_warm(s, &d->span);
         }
         job->u.warm.all = job->u.warm.look && ops->all_is_warm(s);
-        return 0; /* What cannot be read is met again by the read itself. */
+        return 0; /* The read itself reports any error. */
     case DISK_HASH:
         hash_run(job->u.hash);
         return 0;
     case DISK_AUDIT:
         audit_write(job->u.audit, s);
-        return 0; /* Lost lines stop nothing. */
+        return 0; /* Lost audit records are not fatal. */
     case DISK_KINDS_COUNT:
         break;
     }

@@ -1,6 +1,6 @@
 /* server/env.h - the seam: everything that a node wants from the outside world.
  *
- * A node decides; the environment does. kvd implements this table with libuv, three
+ * A node decides; the environment does. kvd implements this table with libuv, a few
  * threads and LMDB (server/uv/), the simulator with a heap of events
  * (tests/sim/). A node never blocks, never asks the clock behind this table's back,
  * and never gets a callback while it is still on the stack: what happens later comes

@@ -3,7 +3,7 @@
  * A node is a value without globals: kvd makes one, the simulator seven. It is told
  * what happened through the events below and acts through struct env. This
  * header is for server/ itself, server/uv/ and tests; struct node is opened here
- * because its parts (router, peers, forming, balance) are files of their own.
+ * because its parts (router, peers, bootstrap, balance) are files of their own.
  *
  * Threads:  loop thread.
  */
@@ -54,7 +54,7 @@ struct node_config {
     bool groups_given;                     /* --groups */
     uint32_t groups; /* Data groups to form the cluster with; default 8. */
     /* --replicas. Without it 3, or nodes_count if that is smaller: the value is hashed
-     * into the founding id, so it must be the same in every release. */
+     * into the initial id, so it must be the same in every release. */
     uint32_t replicas;
     bool auto_replicas;       /* No --replicas: see map_first() in cluster_map.c. */
     uint32_t vnodes;          /* Points of a group on the ring of keys; default 512. */
@@ -223,24 +223,22 @@ struct node {
     uint32_t groups_cap;
     uint32_t groups_end; /* Groups that were ever opened have ids below it. */
 
-    struct disk *disk;     /* server/disk.c */
-    struct warm *warm;     /* server/warm.c */
-    struct peers *peers;   /* cluster/peers.c: links, hello, coalescing, forwards */
-    struct router *router; /* request/router.c: waiting and forwarded requests */
-    struct conns *conns;   /* server/request/conn.c */
-    struct bootstrap *bootstrap;     /* cluster/forming.c: who belongs to the cluster */
+    struct disk *disk;           /* server/disk.c */
+    struct warm *warm;           /* server/warm.c */
+    struct peers *peers;         /* peer/peers.c: links, hello, coalescing, forwards */
+    struct router *router;       /* request/router.c: waiting and forwarded requests */
+    struct conns *conns;         /* server/request/conn.c */
+    struct bootstrap *bootstrap; /* cluster/bootstrap.c */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
-    struct rollback_detect
-        *directory;          /* server/cluster/rollback_detect.c: is the data a copy? */
-    struct balance *balance; /* server/cluster/balance.c */
-    struct hash_check *agree;      /* cluster/agree.c: do replicas hold the same? */
-    struct reconcile *members;     /* server/cluster/reconcile.c: who votes */
-    struct moves *moves;           /* cluster/moves.c: replicas on their way */
-    struct status_broadcast *news; /* cluster/news.c: groups that others lead */
-    struct node_lifecycle
-        *node_lifecycle;          /* cluster/roster.c: who comes and who goes */
-    struct replica_gc *unwanted;  /* cluster/unwanted.c: replicas that go */
-    struct diag_collect *gather;  /* admin/gather.c: NULL until somebody looks */
+    struct rollback_detect *directory;     /* cluster/rollback_detect.c */
+    struct balance *balance;               /* server/cluster/balance.c */
+    struct hash_check *agree;              /* cluster/hash_check.c */
+    struct reconcile *members;             /* server/cluster/reconcile.c: who votes */
+    struct moves *moves;                   /* cluster/moves.c: replicas on their way */
+    struct status_broadcast *news;         /* cluster/status_broadcast.c */
+    struct node_lifecycle *node_lifecycle; /* cluster/node_lifecycle.c */
+    struct replica_gc *unwanted;           /* cluster/replica_gc.c */
+    struct diag_collect *gather;  /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */
     struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */
@@ -249,7 +247,7 @@ struct node {
     uint32_t delete_rows_max;     /* As in struct store_stats. */
     struct ranges *ranges;        /* server/request/range.c */
     struct quorums *quorums;      /* server/request/quorum_read.c: quorum reads */
-    struct crosses *crosses;      /* request/cross.c: NULL until there is one */
+    struct crosses *crosses;      /* request/coordinator.c; may be NULL */
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/request/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */
@@ -258,7 +256,7 @@ struct node {
     struct times *times;             /* server/times.c: what time it is in them */
     struct auth *auth;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
-    struct eval *run;    /* server/redis/eval/: NULL until a run is evaluated here */
+    struct eval *run;    /* server/redis/eval/: NULL until a batch is evaluated */
     struct request_pool *requests;
     struct request_stats *request_stats;
     struct rpc_decoder decoder; /* For the message at hand. */
@@ -269,8 +267,8 @@ struct node {
     uint64_t expire_next_ms;            /* When their deadlines are looked at. */
     uint64_t start_ms;                  /* Of this process, for its age. */
     uint64_t stop_next_ms;              /* STOPPING: when to hand over again. */
-    uint64_t rescue_ms;  /* When to propose a rescue's map again (cluster/refound.c). */
-    size_t served_bytes; /* Values given to readers in this turn. */
+    uint64_t rescue_ms;   /* When to propose a rescue's map again (cluster/rescue.c). */
+    size_t served_bytes;  /* Values given to readers in this turn. */
     group_id served_last; /* By this group the last of them. */
     group_id unserved;    /* The first group whose readers got nothing; 0: none. */
     group_id flush_first; /* The group that this turn begins with. */

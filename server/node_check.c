@@ -1,4 +1,4 @@
-/* server/node_check.c - the accounts of a node, owner by owner. */
+/* server/node_check.c - checks the accounting of each module, for tests. */
 #include "server/cluster/balance.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
@@ -14,7 +14,7 @@
 #include "server/warm.h"
 #include "server/watch/watch.h"
 
-/* The node comes by when the group wants it to. */
+/* Checks that the group's timer fires no later than the group's deadline. */
 static void group_timer_check(const struct node *n, const struct group *g, group_id id)
 {
     uint64_t bit = (uint64_t)1 << (id % 64);
@@ -27,13 +27,13 @@ static void group_timer_check(const struct node *n, const struct group *g, group
 
 void node_check(const struct node *n, bool is_quiet)
 {
-    /* After a pause a node may hear something before it looks at its timers. */
+    /* After a pause, the node may receive an event before its overdue timers run. */
     uint64_t now_ms = KV_MIN(n->now_ms, node_deadline_ms(n));
     uint32_t leading = 0, handing_over = 0;
 
     KV_ASSERT(n->magic == NODE_MAGIC && !n->in_turn_end);
     if (n->phase == NODE_HALTED) {
-        return; /* It stopped in the middle of something. */
+        return; /* A halt can leave operations half done. */
     }
     request_pool_check(n->requests, now_ms, is_quiet);
     conns_check(n, now_ms, is_quiet);

@@ -1,6 +1,6 @@
 /* server/node_parts.h - what the node's own files share: life, groups, requests.
  *
- * node.c: life, events, the turn. node_group.c: groups. request/methods.c: what a node
+ * node.c: life, events, the turn. node_group.c: groups. node_methods.c: what a node
  * answers by itself. node_log.c: lines and halting. node_stop.c: the clean end.
  *
  * Threads:  loop thread.

@@ -1,4 +1,4 @@
-/* server/stages.c - ended requests into histograms, the slowest, the log. */
+/* server/stages.c - records request latency in histograms, a slow list and the log. */
 #include "server/stages.h"
 
 #include <stdio.h>
@@ -10,23 +10,24 @@ const uint64_t stages_bucket_us[STAGES_BUCKETS] = {
     10000, 25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
 };
 
-/* Commits to the log. Each STAGES_SYNCS_MS `all` becomes `newer`, and that `older`. */
+/* Durations of log commits. Every STAGES_SYNCS_MS, `newer` is copied to `older` and
+ * `all` to `newer`, so `all` minus `older` covers the recent commits. */
 struct syncs {
     struct diag_times all, newer, older;
     uint64_t newer_ms;
-    uint64_t slow_ms; /* Since when they have been slow; 0: they are not. */
+    uint64_t slow_ms; /* When the p99 became slow; 0 if it is not slow. */
 };
 
 struct stages {
     struct stages_histogram histograms[STAGES_KINDS][TRACE_STAGES];
-    uint64_t asked[STAGES_KINDS];                /* By this node's own clients, */
-    struct diag_times asked_times[STAGES_KINDS]; /* and without ranges their times. */
+    uint64_t asked[STAGES_KINDS]; /* Requests from this node's own clients. */
+    struct diag_times asked_times[STAGES_KINDS]; /* Their latency, excluding ranges. */
     struct syncs syncs;
-    struct stages_slow slowest[STAGES_SLOWEST]; /* In no order; total_us 0: free. */
-    uint64_t least_us;                          /* The quickest of them, */
-    uint64_t least_until_ms;                    /* until the first one is too old. */
-    uint64_t log_ms;                            /* No line before. */
-    uint64_t unlogged;                          /* Slow ones since the last line. */
+    struct stages_slow slowest[STAGES_SLOWEST]; /* Unordered; total_us 0: unused. */
+    uint64_t least_us;       /* The shortest total_us in `slowest`. */
+    uint64_t least_until_ms; /* When the first entry of `slowest` expires. */
+    uint64_t log_ms;         /* Earliest time of the next log line. */
+    uint64_t unlogged;       /* Slow requests since the last line. */
 };
 
 int stages_new(struct stages **out)
@@ -50,7 +51,7 @@ static void times_add(struct diag_times *times, uint64_t us, uint32_t count)
     times->buckets[i] += count;
 }
 
-/* ---- syncs ---- */
+/* ---- fsync latency ---- */
 
 static uint64_t syncs_p99_us(const struct syncs *s)
 {
@@ -78,9 +79,9 @@ void stages_synced(struct node *n, uint64_t us)
     times_add(&n->stages->syncs.all, us, 1);
 }
 
-/* ---- the slowest ---- */
+/* ---- the slowest requests ---- */
 
-/* Its time; 0 if the place is free, or it is too old. */
+/* Returns the entry's duration, or 0 if the entry is unused or has expired. */
 static uint64_t kept_us(const struct stages_slow *slow, uint64_t now_ms)
 {
     return now_ms < slow->end_ms + STAGES_SLOWEST_MS ? slow->total_us : 0;
@@ -98,7 +99,7 @@ static struct stages_slow *quickest(struct stages *s, uint64_t now_ms)
     return found;
 }
 
-/* Takes the place of the quickest. */
+/* Replaces the fastest entry. */
 static void slowest_add(struct stages *s, const struct stages_slow *slow)
 {
     *quickest(s, slow->end_ms) = *slow;
@@ -162,7 +163,7 @@ static void slow_note(const struct request *req, int code, uint64_t total_us)
                                .passed_to = req->stages.passed_to};
 
     memcpy(slow.us, req->stages.us, sizeof slow.us);
-    if (parent.len == TRACE_PARENT_BYTES) { /* The decoder has checked it. */
+    if (parent.len == TRACE_PARENT_BYTES) { /* The decoder has validated the format. */
         memcpy(slow.trace_id, parent.data + TRACE_ID_AT, TRACE_ID_BYTES);
     }
     if (total_us > s->least_us || n->now_ms >= s->least_until_ms) {
@@ -177,7 +178,7 @@ static void slow_note(const struct request *req, int code, uint64_t total_us)
     }
 }
 
-/* ---- the end of a request ---- */
+/* ---- completed requests ---- */
 
 static void histogram_add(struct stages_histogram *h, uint32_t us)
 {
@@ -195,7 +196,8 @@ void stages_end(struct request *req, int code)
     struct node *n = req->node;
     uint64_t total_us = 0;
 
-    if (!req->stages.counts || code == KV_ENOTLEADER) { /* That one goes elsewhere. */
+    /* The client retries NOT_LEADER elsewhere. */
+    if (!req->stages.counts || code == KV_ENOTLEADER) {
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(n));
@@ -232,7 +234,7 @@ void stages_trace(struct request *req, struct rpc_trace *out)
     memcpy(out->us, req->stages.us, sizeof out->us);
 }
 
-/* ---- looking in ---- */
+/* ---- queries ---- */
 
 const char *stages_kind_word(enum stages_kind kind)
 {

@@ -1,8 +1,7 @@
-/* server/times.c - the note: the steady clock's name, then each group's clock.
+/* server/times.c - saves the groups' clocks in the store's note "group-times".
  *
- *   u8 version, u64 name of the steady clock
- *   per group: u16 id, u64 term, u64 time, u64 steady
- */
+ *   u8 version, u64 id of the monotonic clock
+ *   per group: u16 id, u64 term, u64 group time in ms, u64 monotonic time in ms */
 #include "server/times.h"
 
 #include "common/base/err.h"
@@ -22,21 +21,21 @@ _Static_assert((int)TIMES_BYTES_MAX <= (int)STORE_NOTE_BYTES_MAX,
 static const char times_name[] = "group-times";
 
 struct noted {
-    raft_term term; /* Of the entry that told the time. */
+    raft_term term; /* Term of the entry that the time came from. */
     struct clock clock;
 };
 
 struct times {
     struct disk_job job;
     bool is_writing;
-    bool is_due;      /* A group's clock differs from its note. */
-    bool no_space;    /* The last try met a full disk. */
-    uint64_t next_ms; /* Not written before. */
+    bool is_due;      /* A group's clock differs from the saved one. */
+    bool no_space;    /* The last write failed on a full disk. */
+    uint64_t next_ms; /* Earliest time of the next write. */
     struct noted noted[KV_GROUPS_MAX];
-    uint8_t bytes[TIMES_BYTES_MAX]; /* is_writing: the job's. */
+    uint8_t bytes[TIMES_BYTES_MAX]; /* Owned by the job while is_writing. */
 };
 
-/* ---- the note ---- */
+/* ---- encoding ---- */
 
 static void note_read(struct node *n, struct times *t)
 {
@@ -99,7 +98,7 @@ static void note_done(struct node *n, struct disk_job *job)
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int times_new(struct node *n, struct times **out)
 {
@@ -118,7 +117,7 @@ void times_free(struct times *t)
     kv_mem_free(t);
 }
 
-/* ---- questions ---- */
+/* ---- queries and updates ---- */
 
 uint64_t times_latest_ms(const struct node *n)
 {

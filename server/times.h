@@ -1,13 +1,12 @@
-/* server/times.h - the times of this node's groups: the latest, and over restarts.
+/* server/times.h - preserves the groups' clocks across restarts.
  *
- * What a group's clock (server/clock.h) has learned is noted on disk, with a name for
- * the steady clock that it was learned by. A process that starts while that clock still
- * goes on knows the time as if it had never ended. After a reboot of the machine nobody
- * can say how much time has passed: groups go on from their last entries then, so keys
- * stay longer by as long as all replicas were away, and none ends too early.
+ * Each group's clock (server/clock.h) is saved on disk with an id of the monotonic
+ * clock that it refers to. If that monotonic clock is still running when the process
+ * restarts, the group's time continues without a gap. After a reboot the elapsed time
+ * is unknown, so groups continue from their last log entry. Keys then expire late, by
+ * the time for which all replicas were down, but never early.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_TIMES_H
 #define KV_SERVER_TIMES_H
 
@@ -15,30 +14,33 @@
 #include "server/node.h"
 
 enum {
-    TIMES_WRONG_MS_MAX = 500,  /* A note that is further behind is written anew, */
-    TIMES_PAUSE_MS = 1000,     /* so long after the last one, */
-    TIMES_FULL_MS = 30 * 1000, /* or after a try that met a full disk. */
+    TIMES_WRONG_MS_MAX = 500,  /* A saved clock that is further off is rewritten. */
+    TIMES_PAUSE_MS = 1000,     /* Minimum interval between writes. */
+    TIMES_FULL_MS = 30 * 1000, /* Retry interval on a full disk. */
 };
 
-/* Reads the note. 0 or KV_ENOMEM; one that is damaged counts as none. */
+/* Loads the saved clocks, and ignores them if they are damaged. Returns 0 or
+ * KV_ENOMEM. */
 KV_MUST_CHECK int times_new(struct node *n, struct times **out);
 void times_free(struct times *t); /* No job may be running. */
 
-/* The latest time that a group of this node has, as far as it knows; the wall clock if
- * there is none. */
+/* Returns the latest time of any group on this node, or the wall clock if no group has
+ * a time. */
 uint64_t times_latest_ms(const struct node *n);
 
-/* What was noted of a group whose last entry is of `term`; time_ms 0: nothing. With
- * another term others have led since, whose time may be behind. */
+/* Returns the saved clock of a group whose last entry has `term`; time_ms is 0 if there
+ * is none. A clock from another term is ignored, because a later leader's time may be
+ * behind it. */
 struct clock times_noted(const struct node *n, group_id group, raft_term term);
-/* Keys of the group wait for their end by this clock: is it noted well enough? */
+/* Schedules a write if the saved clock differs too much from `clock`. Called for groups
+ * that have keys with a TTL. */
 void times_look(struct node *n, group_id group, raft_term term,
                 const struct clock *clock);
 
-/* Writes the note when that is due: at the end of a turn. */
+/* Starts a write if one is due. Called at the end of an event loop iteration. */
 void times_flush(struct node *n);
 uint64_t times_deadline_ms(const struct node *n);
-/* Nothing is left to be noted, or the disk is full. */
+/* Returns true if no write is pending, or if the disk is full. */
 bool times_are_noted(const struct node *n);
 
 #endif

@@ -1,4 +1,4 @@
-/* server/wait_graph.c - the graph of locks, its reduction, its knots. */
+/* server/wait_graph.c - builds and reduces the wait-for graph, and finds its knots. */
 #include "server/wait_graph.h"
 
 #include <stdio.h>
@@ -8,8 +8,8 @@
 #include "common/base/err.h"
 
 enum {
-    PASSES_MAX = 8,   /* Victims that one knot can have in a round. */
-    SHOWN_BYTES = 84, /* Of a name in a text, with quotes, dots and NUL. */
+    PASSES_MAX = 8,   /* Most victims per knot in one round. */
+    SHOWN_BYTES = 84, /* A printed name with quotes, ellipsis and NUL. */
 };
 
 /* A holder or a waiter. */
@@ -17,34 +17,34 @@ struct claim {
     struct kv_bytes name;
     struct rpc_wait says;
     struct vertex *lock;
-    struct edge *edges; /* A waiter's: the tokens that it keeps. */
-    uint32_t kept;      /* A holder's: by so many waits that have not ended. */
-    bool has_ended;     /* A waiter's: it will, by now. */
-    struct claim *next; /* Of its lock's waiters. */
+    struct edge *edges; /* Waiter: the holders that it blocks. */
+    uint32_t kept;      /* Holder: the number of unresolved waits that block it. */
+    bool has_ended;     /* Waiter: the reduction has resolved this wait. */
+    struct claim *next; /* The lock's next waiter. */
 };
 
-/* `holder` does not come back before `waiter` has its lock. */
+/* `holder` is not released until `waiter` has acquired its lock. */
 struct edge {
     struct claim *holder, *waiter;
     struct edge *of_waiter,
-        *of_lock; /* The next of the waiter; of the holder's lock. */
+        *of_lock; /* Next edge of the waiter; of the holder's lock. */
 };
 
 struct vertex {
     uint32_t permits;
-    uint32_t kept; /* Holders that are. */
+    uint32_t kept; /* Number of blocked holders. */
     struct claim *waiters;
-    struct edge *edges; /* Of its holders. */
+    struct edge *edges; /* The edges of the lock's holders. */
     bool moves;
     struct vertex
-        *root;        /* Of this pass: the first one that it was found to wait for. */
-    struct edge *way; /* The first step towards it. */
-    uint32_t seen;    /* By which search. */
-    struct vertex *next; /* In a queue. */
+        *root;        /* In this pass, the first lock that it was found to wait for. */
+    struct edge *way; /* The first edge of the shortest path to the search's start. */
+    uint32_t seen;    /* The last search that visited it. */
+    struct vertex *next; /* Link in a work queue. */
 };
 
 struct round {
-    struct claim *claims; /* By name and id. */
+    struct claim *claims; /* Sorted by id, then name. */
     uint32_t claims_count;
     struct vertex *locks;
     uint32_t locks_count;
@@ -104,7 +104,7 @@ static int round_read(struct kv_bytes list, struct arena *arena, struct round *o
     return 0;
 }
 
-/* Do both rounds have it, and as the same? */
+/* Returns true if both rounds have the claim, with this kind and the same `under`. */
 static bool stands(const struct judge *j, const struct claim *c,
                    enum rpc_wait_kind kind)
 {
@@ -127,7 +127,7 @@ static int waiter_link(struct judge *j, struct claim *waiter, struct arena *aren
         struct edge *e;
 
         if (holder == NULL || !stands(j, holder, RPC_WAIT_HOLDER)) {
-            continue; /* Nobody waits for it, or it has ended. */
+            continue; /* That lock has no waiters, or the token was released. */
         }
         e = arena_alloc(arena, sizeof *e);
         if (e == NULL) {
@@ -142,7 +142,7 @@ static int waiter_link(struct judge *j, struct claim *waiter, struct arena *aren
 
 /* ---- reduction ---- */
 
-/* The queue of this lock moves. It joins *io_todo, unless that was known. */
+/* Marks the lock as able to make progress, and adds it to *io_todo the first time. */
 static void lock_move(struct vertex *v, struct vertex **io_todo)
 {
     if (!v->moves) {
@@ -177,8 +177,9 @@ static void reduce(struct vertex *todo)
 
 /* ---- knots ---- */
 
-/* Marks the locks that wait for `root`, over others or not, each with its shortest way.
- * is_known: those that were marked with it; else all that are not marked yet. */
+/* Searches backward, breadth first, for the locks that wait directly or indirectly for
+ * `from`. Marks each with `root` and its shortest path. Visits only locks that already
+ * have this root if `is_known`, and otherwise only unmarked locks. */
 static void mark_back(struct judge *j, struct vertex *from, struct vertex *root,
                       bool is_known)
 {
@@ -212,8 +213,9 @@ static bool is_younger(const struct edge *e, const struct edge *than)
            (than == NULL || e->waiter->says.age_ms < than->waiter->says.age_ms);
 }
 
-/* If all that `root` waits for wait for it, they are a knot: its youngest wait. Else,
- * or if none can be told, NULL. */
+/* If every lock that `root` waits for also waits for `root`, they form a knot. Returns
+ * its newest wait that has a request to reply to, or NULL if there is no knot or no
+ * such wait. */
 static struct edge *knot_youngest(struct judge *j, struct vertex *root)
 {
     struct vertex *last = root;
@@ -242,9 +244,9 @@ static struct edge *knot_youngest(struct judge *j, struct vertex *root)
     return youngest;
 }
 
-/* ---- words ---- */
+/* ---- the victim's message ---- */
 
-/* Others' bytes: what is not printable ASCII is '?'. */
+/* Formats an untrusted name. Bytes other than printable ASCII become '?'. */
 static const char *shown(struct kv_bytes text, bool is_quoted, char out[SHOWN_BYTES])
 {
     size_t len = KV_MIN(text.len, (size_t)SHOWN_BYTES - 6);
@@ -262,7 +264,8 @@ static const char *shown(struct kv_bytes text, bool is_quoted, char out[SHOWN_BY
     return out;
 }
 
-/* The ring of a victim; the ways lead to the lock of its token. */
+/* Describes the victim's cycle. The `way` edges must lead to the lock that the victim
+ * holds. */
 static void ring_tell(const struct judge *j, const struct edge *victim, char *out)
 {
     const size_t end_bytes = SHOWN_BYTES + 64;
@@ -299,7 +302,7 @@ static void ring_tell(const struct judge *j, const struct edge *victim, char *ou
                    shown(victim->holder->name, false, name));
 }
 
-/* ---- the whole ---- */
+/* ---- victim selection ---- */
 
 static void victim_add(struct judge *j, struct edge *e)
 {
@@ -318,8 +321,8 @@ static void victim_add(struct judge *j, struct edge *e)
     reduce(todo);
 }
 
-/* One victim of each knot. Only a lock of its own can mark a knot: so each has a root.
- * False: there was none. */
+/* Selects one victim in each knot, and returns false if there was none. A knot can be
+ * marked only from one of its own locks, so every knot contains a root. */
 static bool pass(struct judge *j)
 {
     struct vertex *locks = j->now.locks;
@@ -374,7 +377,7 @@ int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena
     }
     reduce(todo);
     for (uint32_t i = 0; i < PASSES_MAX && pass(&j); i++) {
-        /* A knot may have held more than one ring. */
+        /* A knot may contain more than one cycle. */
     }
     *out = j.victims;
     *out_count = j.victims_count;

@@ -1,17 +1,19 @@
-/* server/wait_graph.h - which waits for locks can never end, and which of them to give
- * up.
+/* server/wait_graph.h - finds deadlocks in the wait-for graph of locks, and selects the
+ * waits to cancel.
  *
- * Pure. A token comes back when all waits that have it in `under` have ended. A lock's
- * queue moves when one of its tokens comes back: each who is served gives his permit to
- * the next. What is left when nothing more moves stands still. Among that, a knot is a
- * set of locks that all wait for each other and for no other that stands still. Its
- * youngest wait is the victim; who only queues behind a knot stays.
+ * The algorithm is graph reduction. A token can be released once all waits that name it
+ * in `under` are resolved. When one of a lock's tokens can be released, all its waiters
+ * are resolved, because each passes the permit to the next. Locks that remain after the
+ * reduction are blocked. A knot is a set of blocked locks that all wait for each other
+ * and for no other blocked lock. Its newest wait is the victim; a wait that only queues
+ * behind a knot is not canceled.
  *
- * Groups answer at different moments, so one round can show a ring that never was. A
- * holder or a wait counts only if two rounds have it, the second asked after the first
- * was answered. Their numbers are never used twice: all stood between the two rounds.
+ * Groups reply at different times, so a single round can show a cycle that never
+ * existed. A holder or a wait therefore counts only if it appears in two rounds, the
+ * second started after the first completed. Ids are never reused, so all such claims
+ * existed simultaneously between the two rounds.
  *
- * Threads:  any. */
+ * Threads:  any; pure. */
 #ifndef KV_SERVER_WAIT_GRAPH_H
 #define KV_SERVER_WAIT_GRAPH_H
 
@@ -19,27 +21,30 @@
 #include "rpc/waits.h"
 
 enum {
-    WAITS_VICTIMS_MAX = 256, /* Of one round. */
+    WAITS_VICTIMS_MAX = 256, /* Per round. */
     WAITS_TEXT_BYTES = KV_LOCK_VALUE_BYTES_MAX,
 };
 
 struct wait_graph_rounds {
-    struct kv_bytes before, now; /* Lists (rpc/waits.h) of all groups that answered. */
-    bool names_all; /* A victim may hear of locks that it neither holds nor wants. */
+    /* The lists (rpc/waits.h) of the groups that replied. */
+    struct kv_bytes before, now;
+    /* The reason may name locks that the victim neither holds nor awaits. */
+    bool names_all;
 #ifdef KV_MUTANTS
     uint32_t bug;
 #endif
 };
 
 struct wait_graph_victim {
-    struct kv_bytes lock; /* A view into `now`. */
+    struct kv_bytes lock; /* Points into `now`. */
     uint64_t id;
     /* One line of ASCII: b is held by "x", who waits for a, which you hold */
     char why[WAITS_TEXT_BYTES];
 };
 
-/* Finds the victims, in `arena`. Only a wait with a request becomes one: others could
- * not be told. 0 or KV_ENOMEM. Cost: n log n of the lists. */
+/* Finds the victims and allocates them in `arena`. Only a wait with a pending request
+ * can be a victim, because its client must be notified. Takes O(n log n) time in the
+ * size of the lists. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int wait_graph_find_victims(const struct wait_graph_rounds *rounds,
                                           struct arena *arena,
                                           struct wait_graph_victim **out,

@@ -121,8 +121,8 @@ static bool expiry_get(const struct node *n, struct expiry *out)
     return true;
 }
 
-/* Nodes believe each other, so one open door is everybody's. Where no node has --tls,
- * that is no news. */
+/* Nodes trust each other, so one node that accepts unauthenticated clients exposes the
+ * whole cluster. Prints nothing if no node has --tls. */
 static void auth_sim_tell(const struct node *n, struct buf *out)
 {
     enum rpc_auth_state auth;

@@ -6,8 +6,8 @@
  *   /readyz?brief       the same without those lines: what strangers get
  *   /health             as /readyz
  *   /metrics            Prometheus text 0.0.4
- *   /v1/status          JSON: the facts of cluster.status and what the node waits for
- *   /v1/cluster         JSON: facts and findings of all nodes (overview.h)
+ *   /v1/status          JSON: the fields of cluster.status and what the node waits for
+ *   /v1/cluster         JSON: diagnostics and findings of all nodes (overview.h)
  *   /v1/slot?n=12182    JSON: its group, and that one's leader and voters
  *   /index.html         the page (page.h); uv_http.c takes a browser's / for it
  *

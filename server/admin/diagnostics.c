@@ -1,4 +1,4 @@
-/* server/admin/diagnostics.c - each part of the node is asked for its facts. */
+/* server/admin/diagnostics.c - collects diagnostics from each module of this node. */
 #include "server/admin/diagnostics.h"
 
 #include "common/base/err.h"
@@ -16,16 +16,17 @@
 #include "server/upkeep.h"
 
 _Static_assert((int)DIAG_STAGES == (int)TRACE_STAGES, "stages are copied in order");
-_Static_assert((int)DIAG_SLOW_MAX >= (int)STAGES_SLOWEST, "all of them fit");
+_Static_assert((int)DIAG_SLOW_MAX >= (int)STAGES_SLOWEST, "all slow requests fit");
 
-/* A report on its way. After memory was missing once, nothing of it is used. */
+/* A report under construction. After an allocation fails, the whole report is
+ * discarded. */
 struct making {
     struct node *node;
     struct arena *arena;
     bool has_failed;
 };
 
-/* Zeroed; NULL: no memory. */
+/* Returns zeroed memory, or NULL after recording the failure. */
 static void *take(struct making *m, size_t count, size_t size)
 {
     void *items = arena_zalloc(m->arena, (count + 1) * size);
@@ -130,7 +131,7 @@ static void replicas_fill(struct making *m, struct diag *f)
     f->replicas = replicas;
 }
 
-/* ---- the rest of a node ---- */
+/* ---- the node's other modules ---- */
 
 static void peers_fill(struct making *m, struct diag *f)
 {
@@ -259,9 +260,10 @@ static void own_fill(struct making *m, struct diag *f)
     replicas_fill(m, f);
 }
 
-/* ---- the map ---- */
+/* ---- the cluster map ---- */
 
-/* This node is among them also before it has a map, and after it has left that. */
+/* Lists the first `count` nodes of the map, ordered by id. This node is always
+ * included, even if it has no map yet or was removed from it. */
 static void nodes_fill(struct making *m, uint32_t count, struct diag_report *r)
 {
     const struct node *n = m->node;
@@ -352,7 +354,7 @@ static void moves_fill(struct making *m, struct diag_report *r)
     r->moves = moves;
 }
 
-/* When the first of the groups here began; 0: none says it. */
+/* Returns the earliest creation time of the local groups, or 0 if it is unknown. */
 static uint64_t created_at_ms(const struct node *n)
 {
     uint64_t first_ms = UINT64_MAX;

@@ -1,5 +1,4 @@
-/* server/admin/diagnostics_collect.c - rounds of cluster.facts, and the newest
- * report. */
+/* server/admin/diagnostics_collect.c - polls all nodes and caches the report. */
 #include "server/admin/diagnostics_collect.h"
 
 #include "common/base/err.h"
@@ -23,26 +22,26 @@ static const struct {
 #undef LOOKER_ROW
 };
 
-/* Another node in a round. */
+/* The query to one other node in the current round. */
 struct gather_ask {
     uint32_t node;
-    uint64_t id; /* Of the question; 0: no answer is awaited. */
+    uint64_t id; /* Request id; 0 if no reply is awaited. */
     enum diag_answer answer;
     int64_t clock_ms;
     uint64_t trip_ms;
-    const struct diag *diag; /* DIAG_GIVEN */
+    const struct diag *diag; /* Set if `answer` is DIAG_GIVEN. */
 };
 
-/* Requests wait only while is_asking. */
+/* Requests wait only while a round is in progress. */
 struct diag_collect {
     bool is_asking;
-    uint64_t begin_ms; /* Of the last round, */
+    uint64_t begin_ms; /* Start of the latest round. */
     uint64_t begin_us;
-    uint64_t wake_ms; /* is_asking: it ends, or a request cannot wait any longer. */
+    uint64_t wake_ms; /* The end of the round, or the earliest request deadline. */
     struct gather_ask asks[KV_NODES_MAX];
     uint32_t asks_count;
     uint32_t awaited;
-    struct arena heard; /* Their facts. */
+    struct arena heard; /* Holds the decoded replies. */
     struct request_list waiting;
 
     uint64_t looks_until_ms[DIAG_COLLECT_LOOKERS];
@@ -52,9 +51,9 @@ struct diag_collect {
     struct arena newest_arena;
 };
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
-/* NULL: no memory. */
+/* Creates the collector on first use. Returns NULL if out of memory. */
 static struct diag_collect *gather_get(struct node *n)
 {
     if (n->gather == NULL) {
@@ -84,7 +83,8 @@ void diag_collect_free(struct node *n)
     n->gather = NULL;
 }
 
-/* When the next round begins for those who look; UINT64_MAX: nobody does. */
+/* Returns when the next periodic round is due, or UINT64_MAX if no consumer is
+ * active. */
 static uint64_t renew_ms(const struct diag_collect *g, uint64_t now_ms)
 {
     uint64_t first = UINT64_MAX;
@@ -100,7 +100,8 @@ static uint64_t renew_ms(const struct diag_collect *g, uint64_t now_ms)
 
 /* ---- reports ---- */
 
-/* What this node knows and what `g` (may be NULL) has heard, in a new buffer. */
+/* Initializes `out` and encodes into it this node's diagnostics and the replies that
+ * `g` has received. `g` may be NULL. */
 static void report_make(struct node *n, const struct diag_collect *g, bool is_whole,
                         struct buf *out)
 {
@@ -114,7 +115,7 @@ static void report_make(struct node *n, const struct diag_collect *g, bool is_wh
         const struct gather_ask *ask = &g->asks[i];
         struct diag_node *node = diag_node_find(&report, ask->node);
 
-        if (node != NULL) { /* Else it has left meanwhile. */
+        if (node != NULL) { /* NULL if the node has left the map meanwhile. */
             node->answer = ask->answer;
             node->clock_ms = ask->clock_ms;
             node->trip_ms = ask->trip_ms;
@@ -150,9 +151,9 @@ static void report_send_all(struct request_list *l, const struct buf *report)
     }
 }
 
-/* ---- a round ---- */
+/* ---- rounds ---- */
 
-/* `n->gather` may be gone afterwards. */
+/* May free n->gather. */
 static void round_end(struct node *n)
 {
     struct diag_collect *g = n->gather;
@@ -197,7 +198,7 @@ static void round_begin(struct node *n)
         if (peers_level(n, ask.node) >= LEVEL_USERS) {
             ask.id = router_ask(n, ask.node, buf_bytes(&b), DIAG_COLLECT_ROUND_MS);
         } else if (peers_is_responsive(n, ask.node)) {
-            ask.answer = DIAG_NO_MORE; /* It would only refuse the question. */
+            ask.answer = DIAG_NO_MORE; /* Its version would reject the request. */
         }
         g->awaited += ask.id != 0;
         g->asks[g->asks_count++] = ask;
@@ -249,7 +250,7 @@ bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id,
     return false;
 }
 
-/* ---- who looks ---- */
+/* ---- consumers ---- */
 
 void diag_collect_request(struct node *n, struct request *req)
 {
@@ -271,7 +272,8 @@ void diag_collect_request(struct node *n, struct request *req)
     if (!g->is_asking) {
         round_begin(n);
     }
-    /* With less time than a round it gets what is there, while its client listens. */
+    /* If the deadline is shorter than a round, send a partial report early enough for
+     * the client to receive it. */
     req->deadline_ms -= (req->deadline_ms - n->now_ms) / 4;
     g->wake_ms = KV_MIN(g->wake_ms, req->deadline_ms);
     request_move(req, REQ_WAITING);
@@ -300,9 +302,9 @@ const struct diag_report *diag_collect_newest(struct node *n,
     return &g->newest;
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
-/* Answers those whose deadline comes before the round's end. */
+/* Sends a partial report to the requests whose deadline has been reached. */
 static void waiting_expire(struct node *n)
 {
     struct diag_collect *g = n->gather;

@@ -1,11 +1,12 @@
-/* server/admin/expiry.c - days left, and what to do. */
+/* server/admin/expiry.c - formats certificate expiry warnings. */
 #include "server/admin/expiry.h"
 
 #include <stdio.h>
 
 static const uint64_t DAY_MS = 24ull * 3600 * 1000;
 
-/* True: it has ended. */
+/* Appends a warning if the certificate expires within `warn_ms`. Returns true if it has
+ * expired. */
 static bool say(struct expiry *out, const char *which, uint64_t until_ms,
                 uint64_t warn_ms, uint64_t wall_ms, const char *help,
                 const char *cluster)

@@ -1,15 +1,14 @@
-/* server/admin/expiry.h - what is said of certificates that end soon.
+/* server/admin/expiry.h - certificate expiry warnings for /readyz and the log.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_ADMIN_EXPIRY_H
 #define KV_SERVER_ADMIN_EXPIRY_H
 
 #include "server/env.h"
 
 struct expiry {
-    bool has_ended;   /* One of them. */
-    bool bars_client; /* The node's or its authority's: no client believes the node. */
+    bool has_ended;   /* At least one certificate has expired. */
+    bool bars_client; /* Clients reject the node: its certificate or CA expired. */
     char words[400];  /* The warnings with their remedies; "" if there are none. */
 };
 

@@ -9,7 +9,7 @@
 #include "server/group/group.h"
 #include "server/node_parts.h"
 
-/* Each of these returns true, and fills in the texts, if its setting is ignored. */
+/* Returns true, and fills in the texts, if the check's setting is ignored. */
 typedef bool check_fn(const struct node *n, struct ignored_setting *out);
 
 #define SET(text, ...) (void)snprintf(text, sizeof(text), __VA_ARGS__)
@@ -144,7 +144,7 @@ uint32_t ignored_find(const struct node *n,
     };
     uint32_t count = 0;
 
-    _Static_assert(KV_ARRAY_COUNT(settings) <= DIAG_IGNORED_MAX, "all of them fit");
+    _Static_assert(KV_ARRAY_COUNT(settings) <= DIAG_IGNORED_MAX, "all settings fit");
     if (!n->map_known || map_node_find(&n->map, n->config.id) == NULL) {
         return 0;
     }

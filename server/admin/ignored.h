@@ -1,11 +1,10 @@
-/* server/admin/ignored.h - settings that have no effect, because the cluster has stored
- * another value.
+/* server/admin/ignored.h - detects settings that have no effect, because the cluster
+ * has stored another value.
  *
- * A setting that was true when the cluster was bootstrapped is not reported after a
- * change through kvctl: such flags are meant to stay as they are.
+ * A setting that matched the cluster at bootstrap is not reported after a change
+ * through kvctl, because bootstrap flags are meant to stay unchanged.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_IGNORED_H
 #define KV_SERVER_ADMIN_IGNORED_H
 
@@ -22,7 +21,7 @@ struct ignored_setting {
 uint32_t ignored_find(const struct node *n,
                       struct ignored_setting out[DIAG_IGNORED_MAX]);
 
-/* Logs a warning for each of them. */
+/* Logs a warning for each ignored setting. */
 void ignored_log(struct node *n);
 
 #endif

@@ -1,4 +1,4 @@
-/* server/admin/overview.c - facts and findings as JSON. */
+/* server/admin/overview.c - encodes diagnostics and health findings as JSON. */
 #include "server/admin/overview.h"
 
 #include "rpc/map.h"
@@ -145,7 +145,7 @@ static json_t *move_json(const struct diag_move *m)
     return o;
 }
 
-/* ---- the whole ---- */
+/* ---- the document ---- */
 
 static json_t *spare_json(const struct health *a)
 {

@@ -1,16 +1,15 @@
-/* server/admin/overview.h - a report of the cluster and the advice on it, as the JSON
- * of /v1/cluster (docs/page.md).
+/* server/admin/overview.h - the JSON document of /v1/cluster: the cluster report and
+ * its health findings (docs/monitoring.md).
  *
- * Counters are given as they are; who wants rates asks twice.
+ * Counters are cumulative. A client computes rates from two reports.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_ADMIN_OVERVIEW_H
 #define KV_SERVER_ADMIN_OVERVIEW_H
 
 #include "rpc/admin/health.h"
 
-/* Appends one line; the buffer's error tells whether it fitted. */
+/* Appends the document as one line. On failure b->error is set. */
 void overview_write(const struct diag_report *r, const struct health *advice,
                     struct buf *b);
 

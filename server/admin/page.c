@@ -1,4 +1,4 @@
-/* server/admin/page.c - page.html inside the program, and the hash of its script. */
+/* server/admin/page.c - embeds page.html and hashes its script. */
 #include "server/admin/page.h"
 
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "common/tls/base64.h"
 #include "common/tls/secret.h"
 
-/* The path is from the repository's root, where the compiler runs. */
+/* The path is relative to the repository's root, where the compiler runs. */
 __asm__(".pushsection .rodata\n"
         ".globl page_text\n"
         ".hidden page_text\n"

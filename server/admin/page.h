@@ -1,9 +1,7 @@
-/* server/admin/page.h - the page for browsers: page.html, and its security policy.
+/* server/admin/page.h - the status page and its Content-Security-Policy.
  *
- * Used by:  admin.c, server/uv/uv_http.c.
  * Threads:  any.
- * Source:   W3C, Content Security Policy Level 3.
- */
+ * Source:   W3C, Content Security Policy Level 3. */
 #ifndef KV_SERVER_ADMIN_PAGE_H
 #define KV_SERVER_ADMIN_PAGE_H
 
@@ -16,11 +14,12 @@ enum {
     PAGE_POLICY_BYTES = 320,
 };
 
-/* Static. */
+/* Returns the page, which is in static memory. */
 struct kv_bytes page_html(void);
 
-/* The value of Content-Security-Policy: only the page's own script runs, it cannot make
- * markup of text, and it talks to nobody but the node. */
+/* Writes the value of the Content-Security-Policy header. Only the page's own script
+ * may run. The script cannot turn text into markup, and can connect only to the
+ * node. */
 void page_policy(char out[PAGE_POLICY_BYTES]);
 
 #endif

@@ -1,4 +1,4 @@
-/* server/admin/preflight.c - trying the data directory, and the lines of --check. */
+/* server/admin/preflight.c - probes the data directory and prints the result. */
 #include "server/admin/preflight.h"
 
 #include <errno.h>
@@ -21,7 +21,7 @@ enum {
     PATH_BYTES = CONFIG_PATH_BYTES + 32,
 };
 
-/* ---- looking ---- */
+/* ---- probes ---- */
 
 static uint64_t now_us(void)
 {
@@ -31,7 +31,7 @@ static uint64_t now_us(void)
     return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
 }
 
-/* Asks for the lock of storage/datadir.c without taking it. */
+/* Tests the lock of storage/datadir.c without acquiring it. */
 static bool is_locked(const char *dir)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
@@ -48,7 +48,7 @@ static bool is_locked(const char *dir)
     return is;
 }
 
-/* A file without a name; -1 and errno. */
+/* Opens an unnamed temporary file in `dir`. Returns -1 and sets errno on failure. */
 static int scratch_open(const char *dir)
 {
     char path[PATH_BYTES];
@@ -64,18 +64,18 @@ static int scratch_open(const char *dir)
     return fd;
 }
 
-/* 0 or errno. */
+/* Raises *out_us to the duration of the slowest fsync. Returns 0 or an errno. */
 static int syncs_time(const char *dir, uint32_t *out_us)
 {
     static const uint8_t block[4096];
     int fd = scratch_open(dir);
     int error = fd < 0 ? errno : 0;
 
-    /* The first one makes the block. */
+    /* The first write allocates the block, so it is not timed. */
     for (int i = 0; error == 0 && i <= SYNCS; i++) {
         uint64_t begin = now_us();
 
-        errno = ENOSPC; /* Of a short write. */
+        errno = ENOSPC; /* A short write does not set errno. */
         if (pwrite(fd, block, sizeof block, 0) != (ssize_t)sizeof block ||
             fdatasync(fd) != 0) {
             error = errno;
@@ -115,7 +115,7 @@ void preflight_look(const struct config *c, struct preflight *out)
     }
 }
 
-/* ---- saying ---- */
+/* ---- output ---- */
 
 KV_PRINTF(3, 4)
 static void say(FILE *to, const char *mark, const char *format, ...)
@@ -150,7 +150,7 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
 {
     const char *fs = p->machine.fs != NULL ? p->machine.fs : "other";
     bool is_remote = suggest_one_of(fs, " nfs cifs ceph ");
-    /* A node that has data starts on its reserve. */
+    /* An existing node can start on a full disk by using its reserved space. */
     bool is_full = !p->is_new && (p->error == ENOSPC || p->error == EDQUOT);
 
     if (p->error != 0 && !is_full) {

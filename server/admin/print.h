@@ -1,14 +1,13 @@
-/* server/admin/print.h - formatted text into the answers of the HTTP port.
+/* server/admin/print.h - appends formatted text to an HTTP response body.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_ADMIN_PRINT_H
 #define KV_SERVER_ADMIN_PRINT_H
 
 #include "common/util/buf.h"
 
 enum {
-    PRINT_BYTES = 512, /* What one print_text() gives beyond this is cut off. */
+    PRINT_BYTES = 512, /* Longer output of one call is truncated. */
 };
 
 void print_text(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);

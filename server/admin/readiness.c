@@ -1,4 +1,4 @@
-/* server/admin/readiness.c - see readiness.h. */
+/* server/admin/readiness.c - counts the replicas that have not caught up. */
 #include "server/admin/readiness.h"
 
 #include "server/group/group.h"

@@ -1,13 +1,12 @@
-/* server/admin/readiness.h - has this node caught up since its start?
+/* server/admin/readiness.h - tracks whether this node has caught up since it started.
  *
  * A replica has caught up once it has applied a commit index that its leader reported
- * after the replica was opened (raft/fresh.h). This needs a leader that can commit, and
- * never the readiness of another node, so a whole cluster can start at once. After all
- * replicas have caught up together, the node stays caught up: later lag, or a replica
- * that moves here, does not take it out of service.
+ * after the replica was opened (raft/fresh.h). This needs a leader that can commit, but
+ * never the readiness of another node, so a whole cluster can start at once. Once all
+ * replicas are caught up at the same time, the node stays caught up: later lag, or a
+ * replica that moves here, does not take it out of service.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_READINESS_H
 #define KV_SERVER_ADMIN_READINESS_H
 

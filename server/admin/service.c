@@ -1,4 +1,4 @@
-/* server/admin/service.c - datagrams to systemd. */
+/* server/admin/service.c - sends notification datagrams to systemd. */
 #include "server/admin/service.h"
 
 #include <errno.h>
@@ -48,7 +48,8 @@ void service_ready(struct service *s, const char *status)
     char line[SERVICE_STATUS_BYTES] = "";
     char text[SERVICE_STATUS_BYTES + 32];
 
-    /* A status may quote a peer, and a second line would be an order. */
+    /* The status may quote a peer. systemd would read text after a newline as a
+     * command. */
     for (size_t i = 0; status[i] != '\0' && i < sizeof line - 1; i++) {
         line[i] = status[i] >= ' ' && status[i] <= '~' ? status[i] : '?';
     }

@@ -1,9 +1,8 @@
-/* server/admin/service.h - what systemd hears of kvd: sd_notify(3), without a library.
+/* server/admin/service.h - the sd_notify(3) protocol, without libsystemd.
  *
- * Nothing here waits. What could not be sent is sent with the next status.
+ * No function blocks. A status that could not be sent is retried by the next call.
  *
- * Threads:  loop thread.
- */
+ * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_SERVICE_H
 #define KV_SERVER_ADMIN_SERVICE_H
 
@@ -17,26 +16,27 @@ enum {
     SERVICE_STATUS_BYTES = 512,
 };
 
-/* All zero: nobody listens, and the functions do nothing. */
+/* With a zeroed struct, the functions do nothing. */
 struct service {
     bool is_open;
     int fd;
     struct sockaddr_un address;
     socklen_t address_len;
-    char told[SERVICE_STATUS_BYTES]; /* The status that was sent last. */
+    char told[SERVICE_STATUS_BYTES]; /* The last status that was sent. */
 };
 
-/* name  NOTIFY_SOCKET: a path, or an abstract name behind an @; NULL or "":
- *       nobody listens. False: errno says why. */
+/* `name` is the value of NOTIFY_SOCKET: a path, or @ followed by an abstract socket
+ * name. NULL or "" disables notifications. Returns false and sets errno on failure. */
 KV_MUST_CHECK bool service_open(struct service *s, const char *name);
 void service_close(struct service *s);
 
-/* The node runs, and this is how it stands; sent if it is news. */
+/* Sends `status` if it has changed. The first notification includes READY=1. */
 void service_ready(struct service *s, const char *status);
 void service_stopping(struct service *s);
 
-/* Is `fd` the stream that JOURNAL_STREAM names, "device:inode"? Programs inherit the
- * variable also where their output goes elsewhere. `stream` may be NULL. */
+/* Returns true if `fd` is the stream that `stream`, the value of JOURNAL_STREAM, names
+ * as "device:inode". A process inherits that variable even if its output is redirected.
+ * `stream` may be NULL. */
 bool service_is_journal(const char *stream, int fd);
 
 #endif

@@ -1,5 +1,4 @@
-/* server/config/config_help.c - --help, kvd(8) and kvd.conf(5), from the same
- * tables. */
+/* server/config/config_help.c - generates --help, kvd(8) and kvd.conf(5). */
 #include <string.h>
 
 #include "common/util/roff.h"
@@ -8,7 +7,7 @@
 #define UNITS "Sizes may be written as 64M or 1GiB, and times as 500ms or 10m."
 
 enum {
-    HELP_COLUMNS = 72, /* Of a description, without its indentation. */
+    HELP_COLUMNS = 72, /* Width of a description, without its indentation. */
 };
 
 static const char examples[] =
@@ -24,7 +23,7 @@ static const char examples[] =
     "  Check whether a node is ready:\n"
     "    curl 'http://127.0.0.1:7412/readyz?verbose'\n";
 
-/* Each heading precedes the setting that it names. */
+/* The first setting of each topic, and the topic's heading. */
 static const struct roff_row topics[] = {
     {"id", "Node and cluster"},
     {"listen", "Network"},

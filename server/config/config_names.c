@@ -1,14 +1,13 @@
-/* server/config/config_names.c - settings by name, and what other names may have
- * meant. */
+/* server/config/config_names.c - finds settings by name and suggests corrections. */
 #include <string.h>
 
 #include "common/base/check.h"
 #include "common/util/suggest.h"
 #include "server/config/config_keys.h"
 
-/* What other stores call our settings. */
+/* Names that other systems use for kvd's settings. */
 static const struct {
-    const char *names; /* With a blank around each. */
+    const char *names; /* Each with a space before and after it. */
     const char *ours;
 } others[] = {
     {" name node node-id node-name server-id myid ", "id"},
@@ -34,7 +33,7 @@ static const struct {
     {" conf config-file settings ", "config"},
 };
 
-/* Writes a name as ours are: small letters, hyphens between words, none in front. */
+/* Normalizes a name: lowercase, hyphens between words, no leading hyphens. */
 static void name_tidy(const char *name, char out[CONFIG_NAME_BYTES])
 {
     size_t len = 0;
@@ -61,7 +60,7 @@ const struct config_key *config_key_find(const char *name)
     return NULL;
 }
 
-/* The setting that somebody who typed `name` may have meant; NULL if none is near. */
+/* Returns the setting that `name` probably refers to, or NULL if none is close. */
 static const char *key_nearest(const char *name)
 {
     const char *best = NULL;

@@ -1,5 +1,4 @@
-/* server/uv/uv_handshake.c - first bytes, handshakes by turns, and records that come
- * in. */
+/* server/uv/uv_handshake.c - detects TLS, schedules handshakes, decrypts records. */
 #include "server/uv/uv_handshake.h"
 
 #include <netinet/in.h>
@@ -25,7 +24,7 @@ static void log_refusal(const struct uv_sock *s, const char *why)
                    s->stream.fd, why);
 }
 
-/* ---- places ---- */
+/* ---- handshake slots ---- */
 
 static struct uv_handshake *places_of(const struct uv_handshakes *all, uint32_t kind)
 {
@@ -44,7 +43,7 @@ static void place_take(struct uv_handshakes *all, struct uv_sock *s)
     buf_init(&place->in, UV_ENV_READ_BYTES);
     if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
         all->patient_ms =
-            place->silent_ms + UV_HANDSHAKE_PATIENT_MS; /* A crowd begins so. */
+            place->silent_ms + UV_HANDSHAKE_PATIENT_MS; /* A burst may be starting. */
     }
     s->handshake = place;
 }
@@ -60,7 +59,7 @@ void uv_handshake_leave(struct uv_sock *s)
     }
 }
 
-/* It is known who is there: the node hears of it. */
+/* Ends the handshake phase and reports the connection to the node. */
 static void admit(struct uv_sock *s)
 {
     uv_handshake_leave(s);
@@ -77,7 +76,7 @@ static void give_up(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
 
-    /* Plain clients may be silent for long, as those in a pool are. */
+    /* A plaintext client may stay idle for a long time, as in a connection pool. */
     if (s->phase == UV_SOCK_LISTENING && s->kind == UV_SOCK_CLIENT &&
         e->tls.auth == RPC_AUTH_OPTIONAL && e->node != NULL && !e->halted) {
         admit(s);
@@ -98,7 +97,8 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
         uv_env_now_ms(net->e) < net->e->handshakes.patient_ms) {
         return UV_HANDSHAKE_PATIENT_MS;
     }
-    /* Of a listener these two say how many wait to be accepted, and how many may. */
+    /* For a listening socket, tcpi_unacked is the length of the accept backlog and
+     * tcpi_sacked is its limit. */
     return kind == UV_SOCK_CLIENT &&
                    uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
                    getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
@@ -148,7 +148,7 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
     struct uv_sock *oldest = NULL;
     uint64_t most_ms;
 
-    /* Where all sockets belong to those who are in, the newcomer is turned away. */
+    /* If established connections use all sockets, the caller rejects the new one. */
     if (all->counts[kind] == 0 || (has_socket && all->counts[kind] < places_count)) {
         return true;
     }
@@ -167,7 +167,7 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
     if (oldest != NULL && has_socket) {
         return true;
     }
-    /* A socket that was closed is free only when libuv has said so. */
+    /* The closed socket is free only after libuv's close callback. */
     (void)uv_timer_start(&all->retry, on_retry,
                          oldest != NULL ? 1 : UV_HANDSHAKE_RETRY_MS, 0);
     return false;
@@ -186,7 +186,7 @@ static void sealed_take(struct uv_sock *s, struct kv_bytes in)
 
         rc = tls_open(s->tls, &in, t->plain, UV_TLS_PLAIN_BYTES, &len, &s->out);
         if (s->out.len > mark) {
-            /* Who asks for alerts and does not read them gets no more. */
+            /* Disconnect a peer that provokes TLS messages without reading them. */
             rc = rc == 0 && s->writing ? KV_ECLOSED : rc;
             uv_sock_wrote(s, mark);
         }
@@ -202,7 +202,7 @@ static void sealed_take(struct uv_sock *s, struct kv_bytes in)
     }
 }
 
-/* ---- steps ---- */
+/* ---- handshake steps ---- */
 
 static void step_failed(struct uv_sock *s, size_t mark)
 {
@@ -217,14 +217,15 @@ static void step_failed(struct uv_sock *s, size_t mark)
         uv_sock_close(s);
         return;
     }
-    /* Closed at once, bytes that it has sent meanwhile would destroy the alert. */
+    /* Closing now, with unread input, would reset the connection and discard the alert.
+     * Flush first, but make the slot eligible for eviction. */
     s->handshake->steps = UV_HANDSHAKE_DAWDLE_STEPS;
     uv_sock_move(s, UV_SOCK_FLUSHING);
     uv_sock_wrote(s, mark);
 }
 
-/* Many who come at once are slow, and get through. To throw them out for newcomers who
- * are as slow would let nobody in. */
+/* Extends the grace period after a completed handshake. In a legitimate burst every
+ * client is slow, so evicting them for equally slow new ones would let none finish. */
 static void progress_note(struct uv_handshakes *all)
 {
     uint64_t now_ms = uv_env_now_ms(all->e);
@@ -246,7 +247,7 @@ static void step_finish(struct uv_step *step)
     s->handshake->silent_ms = uv_env_now_ms(e);
     buf_append_bytes(&s->out, buf_bytes(&step->out));
     if (s->out.error != 0 || e->node == NULL || e->halted) {
-        buf_rewind(&s->out, mark); /* They were never counted as queued. */
+        buf_rewind(&s->out, mark); /* These bytes were never counted as queued. */
         uv_sock_close(s);
     } else if (rc != 0 && rc != KV_EAGAIN) {
         step_failed(s, mark);
@@ -258,7 +259,8 @@ static void step_finish(struct uv_step *step)
     } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&e->tls, s->tls)) {
         progress_note(&e->handshakes);
         admit(s);
-        sealed_take(s, step->rest); /* A request may have come with the last message. */
+        /* A request may follow the last handshake message. */
+        sealed_take(s, step->rest);
     } else if (s->phase == UV_SOCK_SHAKING) {
         uv_sock_close(s);
     }
@@ -356,7 +358,7 @@ static void first_bytes(struct uv_sock *s, struct kv_bytes bytes)
     if (bytes.data[0] == TLS_FIRST_BYTE) {
         handshake_begin(s, bytes);
     } else if (s->kind == UV_SOCK_CLIENT || s->net->e->tls.auth == RPC_AUTH_OPTIONAL) {
-        admit(s); /* What a plain client may do, the node says. */
+        admit(s); /* The node decides what a plaintext client may do. */
         uv_sock_deliver(s, bytes);
     } else {
         log_refusal(
@@ -367,7 +369,7 @@ static void first_bytes(struct uv_sock *s, struct kv_bytes bytes)
     }
 }
 
-/* Without --tls the node has heard of the socket before its first byte. */
+/* Handles the first bytes without --tls. The node already knows the socket. */
 static void first_bytes_plain(struct uv_sock *s, struct kv_bytes bytes)
 {
     size_t mark = s->out.len;
@@ -395,7 +397,7 @@ void uv_handshake_received(struct uv_sock *s, struct kv_bytes bytes)
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int uv_handshakes_start(struct uv_handshakes *all, struct uv_env *e)
 {

@@ -1,10 +1,10 @@
-/* server/uv/uv_handshake_worker.c - two batches, which the loop and the thread swap. */
+/* server/uv/uv_handshake_worker.c - swaps two batches with the worker thread. */
 #include "server/uv/uv_handshake_worker.h"
 
 #include "common/base/err.h"
 
 enum {
-    OUT_BYTES_MAX = 2 * 1024 * 1024, /* More than a file of certificates may have. */
+    OUT_BYTES_MAX = 2 * 1024 * 1024, /* Exceeds the largest certificate file. */
 };
 
 static void thread_main(void *arg)
@@ -37,7 +37,7 @@ static void batch_give(struct uv_handshake_worker *s,
     }
 }
 
-/* Finishing one may end the owner of a later one. */
+/* Finishing a step may close the owner of a later step, so check each owner late. */
 static void batch_finish(struct uv_handshake_worker_batch *b, bool is_wanted)
 {
     for (uint32_t i = 0; i < b->count; i++) {
@@ -85,7 +85,7 @@ void uv_handshake_worker_forget(struct uv_handshake_worker *s, const void *owner
     }
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
                               bool (*choose)(void *ctx, struct uv_step *out), void *ctx)
@@ -97,7 +97,7 @@ int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
         uv_sem_destroy(&s->done);
         return KV_ENOMEM;
     }
-    /* The loop has made what it needs for that with its own handle of this kind. */
+    /* Cannot fail: the loop's internal async handle has already created the eventfd. */
     KV_ASSERT(uv_async_init(loop, &s->async, on_async) == 0);
     s->async.data = s;
     s->is_open = true;

@@ -1,17 +1,17 @@
-/* server/uv/uv_handshake_worker.h - the thread that does the arithmetic of handshakes.
+/* server/uv/uv_handshake_worker.h - the thread that runs the cryptography of TLS
+ * handshakes.
  *
  *   loop     fill A ─ fill B, finish A ─ fill A, finish B ─ ...
  *   thread          A ───────────────── B ─────────────────
  *
- * A step of a handshake takes as long as a hundred requests. So the loop only chooses
- * who is next, a batch at a time, and later sends what has come of it. One thread: a
- * flood of handshakes takes one processor, and not the loop's.
+ * A handshake step costs as much CPU time as about a hundred requests, so the event
+ * loop only selects a batch of steps and later sends their output. There is one thread,
+ * so a flood of handshakes uses at most one core, and not the event loop's.
  *
- * A step takes the channel away from its owner, and `finish` gives it back: nobody can
- * touch it meanwhile.
+ * A step takes the TLS channel from its owner and `finish` returns it. The two threads
+ * therefore never share a channel.
  *
- * Threads:  loop thread.
- */
+ * Threads:  call all functions on the loop thread. */
 #ifndef KV_SERVER_UV_UV_HANDSHAKE_WORKER_H
 #define KV_SERVER_UV_UV_HANDSHAKE_WORKER_H
 
@@ -21,19 +21,19 @@
 
 enum {
     UV_HANDSHAKE_WORKER_BATCH =
-        16, /* Some 5 ms of the thread; finishing them is one turn. */
+        16, /* About 5 ms of work; finished in one loop iteration. */
 };
 
 struct uv_step {
-    /* `choose` fills these. */
-    void *owner; /* NULL: it has gone, and the channel is freed. */
+    /* Set by `choose`: */
+    void *owner; /* NULL if the owner has closed; the channel is then freed. */
     void (*finish)(struct uv_step *step);
     struct tls *tls;
-    struct buf came; /* Closed behind `finish`. */
+    struct buf came; /* The input; closed after `finish`. */
 
-    /* For `finish`: what tls_handshake() has made. */
+    /* The results of tls_handshake(), for `finish`: */
     int rc;
-    struct kv_bytes rest; /* Of `came`. */
+    struct kv_bytes rest; /* The unconsumed input. */
     struct buf out;
 };
 
@@ -43,28 +43,29 @@ struct uv_handshake_worker_batch {
 };
 
 struct uv_handshake_worker {
-    bool (*choose)(void *ctx, struct uv_step *out); /* False: nobody waits. */
+    /* Returns false if none is pending. */
+    bool (*choose)(void *ctx, struct uv_step *out);
     void *ctx;
     struct uv_handshake_worker_batch batches[2];
     struct uv_handshake_worker_batch
-        *given; /* The thread's until `done`; NULL: it rests. */
+        *given; /* Owned by the thread until `done`; NULL if it is idle. */
     uv_thread_t thread;
     uv_sem_t go, done;
     uv_async_t async;
     bool is_open;
 };
 
-/* 0, or KV_ENOMEM: no thread is to be had. */
+/* Returns 0, or KV_ENOMEM if the thread cannot be created. */
 KV_MUST_CHECK int uv_handshake_worker_start(
     struct uv_handshake_worker *s, uv_loop_t *loop,
     bool (*choose)(void *ctx, struct uv_step *out), void *ctx);
-/* Waits for the thread; nothing is finished any more. A zeroed one is fine. The loop
- * must run once more before `s` may go. */
+/* Joins the thread and discards unfinished steps. Accepts a zeroed worker. The loop
+ * must run once more before `s` is freed. */
 void uv_handshake_worker_stop(struct uv_handshake_worker *s);
 
-/* Somebody waits: `choose` is asked soon, never inside this call. */
+/* Signals that a step is pending. `choose` is called soon, but never from this call. */
 void uv_handshake_worker_wake(struct uv_handshake_worker *s);
-/* The owner goes; he may have a step under way. */
+/* Detaches a closing owner from its step in progress, if it has one. */
 void uv_handshake_worker_forget(struct uv_handshake_worker *s, const void *owner);
 
 #endif

@@ -59,7 +59,7 @@ enum uv_http_phase {
     UV_HTTP_STEP_DUE, /* `held` waits for a step of the handshake (uv_handshake.h). */
     UV_HTTP_STEPPING, /* That is under way, and has `tls`. */
     UV_HTTP_SERVING,
-    UV_HTTP_ASKING, /* For the door or an answer; `held` came behind it. */
+    UV_HTTP_ASKING, /* Awaits authentication or a report; `held` came later. */
 };
 
 enum uv_http_header {
@@ -94,7 +94,7 @@ struct uv_http_conn {
     bool is_head;    /* The response must have no content. */
     bool is_proxied; /* The request has a header that proxies add. */
     bool keep_alive;
-    bool is_admitted;    /* The door has let this request in. */
+    bool is_admitted;    /* This request has passed authentication. */
     uint32_t html_bytes; /* So much of "text/html" came in Accept. */
     char name[16];       /* Of the header at hand, as far as it fits. */
     uint32_t name_len;

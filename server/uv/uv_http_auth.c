@@ -1,7 +1,6 @@
-/* server/uv/uv_http_auth.c - TLS at the HTTP port, and who may see which page.
+/* server/uv/uv_http_auth.c - TLS and authentication on the HTTP port.
  *
- * Source: RFC 7617.
- */
+ * Source: RFC 7617. */
 #include <stdio.h>
 #include <strings.h>
 
@@ -55,7 +54,7 @@ static void step_finish(struct uv_step *step)
 
     c->tls = step->tls;
     c->phase = UV_HTTP_SHAKING;
-    (void)uv_http_conn_resume(c); /* The step has what was held. */
+    (void)uv_http_conn_resume(c); /* The step has consumed the held input. */
     buf_append_bytes(&c->out, buf_bytes(&step->out));
     if (c->out.error != 0 || e->node == NULL || e->halted) {
         uv_http_conn_close(c);
@@ -128,9 +127,10 @@ void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
     }
 }
 
-/* ---- logins ---- */
+/* ---- Basic authentication ---- */
 
-/* "Basic dXNlcjpzZWNyZXQ=" to "user:secret". Returns its bytes; 0: it is none. */
+/* Decodes "Basic dXNlcjpzZWNyZXQ=" to "user:secret". Returns the length, or 0 if the
+ * header is malformed. */
 static size_t basic_decode(const struct uv_http_conn *c,
                            uint8_t out[UV_HTTP_LOGIN_BYTES])
 {
@@ -178,7 +178,7 @@ static int auth_ask(struct uv_http_conn *c, const struct env_from *from)
     return rc;
 }
 
-/* ---- requests that need no login ---- */
+/* ---- requests that need no authentication ---- */
 
 /* Returns true for names and addresses that always lead to the local machine. */
 static bool host_is_loopback(const char *host)
@@ -190,8 +190,9 @@ static bool host_is_loopback(const char *host)
            (dot != NULL && strcasecmp(dot, ".localhost") == 0); /* RFC 6761 */
 }
 
-/* A loopback name counts with any port, so that SSH tunnels work. The machine's other
- * names count only with this listener's port: on another port a proxy is listening. */
+/* A loopback name is accepted with any port, so that SSH tunnels work. The machine's
+ * other names are accepted only with this listener's port, because another port means a
+ * proxy. */
 static bool host_is_local(const struct uv_http_conn *c)
 {
     const struct uv_http *h = c->http;
@@ -199,7 +200,7 @@ static bool host_is_local(const struct uv_http_conn *c)
     uint16_t port;
 
     if (c->host_bytes == 0) {
-        return true; /* Browsers always name a host. */
+        return true; /* Browsers always send a Host header. */
     }
     (void)snprintf(text, sizeof text, "%.*s:80", (int)c->host_bytes, c->host);
     if (c->host_bytes == sizeof c->host ||

@@ -36,8 +36,7 @@ void uv_log_start(struct uv_log *l, struct log_sink *sink);
 /* Waits until the queue is empty, for at most `timeout_ms`. */
 void uv_log_drain(struct uv_log *l, uint32_t timeout_ms);
 
-/* Writes the queue and ends the thread; blocks until then. The sink writes directly
- * afterwards. */
+/* Writes the queued lines and joins the thread. The sink writes directly afterwards. */
 void uv_log_stop(struct uv_log *l);
 
 #endif

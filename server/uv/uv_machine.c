@@ -1,4 +1,4 @@
-/* server/uv/uv_machine.c - /proc, statfs and adjtimex. */
+/* server/uv/uv_machine.c - reads /proc, statfs(2) and adjtimex(2). */
 #include "server/uv/uv_machine.h"
 
 #include <dirent.h>
@@ -17,7 +17,8 @@
 
 /* ---- the process ---- */
 
-/* The beginning of a file, with a NUL behind it. Returns its length; 0: none. */
+/* Reads the start of a file as a NUL-terminated string. Returns its length, or 0 on
+ * failure. */
 static size_t text_read(const char *path, char *text, size_t bytes)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -31,7 +32,7 @@ static size_t text_read(const char *path, char *text, size_t bytes)
     return len;
 }
 
-/* Of a line "VmRSS:   1234 kB". */
+/* Parses a line such as "VmRSS:   1234 kB" into bytes. */
 static uint64_t status_bytes(const char *status, const char *name)
 {
     const char *line = strstr(status, name);
@@ -46,7 +47,7 @@ static uint64_t files_open(uint64_t files_max)
     DIR *dir;
 
     if (stat("/proc/self/fd", &st) == 0 && st.st_size > 0) {
-        return (uint64_t)st.st_size; /* Linux counts them from 6.2 on. */
+        return (uint64_t)st.st_size; /* Linux 6.2 and later report the count here. */
     }
     dir = opendir("/proc/self/fd");
     if (dir == NULL) {
@@ -142,7 +143,7 @@ void uv_machine_disk_diag(const char *data_dir, struct diag *out)
 
 void uv_machine_diag(const char *data_dir, struct diag *out)
 {
-    struct timex clock = {0}; /* No modes: it only reads. */
+    struct timex clock = {0}; /* With no modes set, adjtimex() only reads. */
 
     uv_machine_disk_diag(data_dir, out);
     out->is_clock_unsynced = adjtimex(&clock) == TIME_ERROR;

@@ -1,15 +1,15 @@
-/* server/uv/uv_machine.h - what Linux says of this process, its clock and its disk.
+/* server/uv/uv_machine.h - diagnostics from Linux on the process, the clock and the
+ * disk.
  *
- * Threads:  any.
- */
+ * Threads:  any. */
 #ifndef KV_SERVER_UV_UV_MACHINE_H
 #define KV_SERVER_UV_UV_MACHINE_H
 
 #include "rpc/admin/diagnostics.h"
 
-/* Fills in the clock's state, `machine`, the files, the memory and, unless `data_dir`
- * [borrowed while *out is used] is NULL, its file system. What the system does not tell
- * stays as it is. */
+/* Fills in the clock state, the machine id, open files and memory. Unless `data_dir` is
+ * NULL, also fills in its file system; *out then borrows `data_dir`. Fields that the
+ * kernel does not report are left unchanged or set to 0. */
 void uv_machine_diag(const char *data_dir, struct diag *out);
 
 /* Fills in only the file system of `data_dir`. Can block on the disk. */

@@ -18,9 +18,9 @@ struct uv_monitor {
     uv_thread_t thread;
     uv_async_t async; /* Sent when `result` changes. */
     uv_mutex_t mutex; /* Guards the rest. Never held during a check. */
-    uv_cond_t cond;   /* Signalled when `stop` is set. */
+    uv_cond_t cond;   /* Signaled when `stop` is set. */
     bool stop;
-    int result;            /* Of store_check_files(). KV_ELOST is final. */
+    int result;            /* From store_check_files(). KV_ELOST is final. */
     char text[TEXT_BYTES]; /* Constant once `result` is KV_ELOST. */
     struct diag disk;
 };

@@ -1,11 +1,10 @@
 /* server/uv/uv_monitor.h - a thread that checks the data directory periodically.
  *
  * The node halts if its data files were removed or replaced (store_check_files()). The
- * thread also reads the file system's figures for the event loop. It is not one of the
+ * thread also reads file system statistics for the event loop. It is not one of the
  * disk threads, so a long job does not delay a check.
  *
- * Threads:  call all functions on the loop thread.
- */
+ * Threads:  call all functions on the loop thread. */
 #ifndef KV_SERVER_UV_UV_MONITOR_H
 #define KV_SERVER_UV_UV_MONITOR_H
 
@@ -20,11 +19,11 @@ struct uv_monitor;
  * e->monitor. Returns 0, or KV_ENOMEM. */
 KV_MUST_CHECK int uv_monitor_start(struct uv_env *e, struct store *store);
 
-/* Runs a last check, which may halt `e`, and ends the thread. Blocks until then. The
- * loop must run once more to free the monitor. */
+/* Runs a last check, which may halt `e`, and joins the thread. The loop must run once
+ * more to free the monitor. */
 void uv_monitor_stop(struct uv_env *e);
 
-/* Copies the figures of the data's file system, as of the last check, into `out`. */
+/* Copies the file system statistics of the last check into `out`. */
 void uv_monitor_disk_diag(struct uv_monitor *m, struct diag *out);
 
 #endif

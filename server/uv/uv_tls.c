@@ -1,4 +1,4 @@
-/* server/uv/uv_tls.c - the folder of --tls over time. */
+/* server/uv/uv_tls.c - loads and reloads the --tls directory. */
 #include "server/uv/uv_tls.h"
 
 #include <limits.h>
@@ -18,7 +18,7 @@ enum {
 _Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_AUTH_AUTHORITIES_MAX,
                "every CA is reported");
 
-/* ---- who is there ---- */
+/* ---- peers and their CAs ---- */
 
 void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
 {
@@ -32,7 +32,7 @@ void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
         out->name = *tls_peer(channel);
     }
     if (getpeername(fd, (struct sockaddr *)&at, &len) != 0) {
-        return; /* It is gone already. */
+        return; /* The connection has already closed. */
     }
     if (at.ss_family == AF_INET6 && !IN6_IS_ADDR_V4MAPPED(v6)) {
         out->is_loopback = IN6_IS_ADDR_LOOPBACK(v6);
@@ -45,7 +45,7 @@ void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
     (void)uv_inet_ntop(AF_INET, v4, out->address, sizeof out->address);
 }
 
-/* Its place among the authorities; TLS_AUTHORITIES_MAX: it has none there. */
+/* Returns the index of a trusted CA, or TLS_AUTHORITIES_MAX if it is not trusted. */
 static uint32_t authority_find(const struct uv_tls *t, const uint8_t *hash)
 {
     const struct tls_info *diag = tls_context_info(t->context);
@@ -91,8 +91,8 @@ void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
 
     t->refusals++;
     uv_tls_from(fd, NULL, &from);
-    /* The log's budget goes by a line's letters: those of IPv6 would give each address
-     * one of its own. */
+    /* The log's rate limit treats lines as equal only if they differ in digits. IPv6
+     * addresses contain letters, so these lines need their own limit. */
     if (t->said_count++ < UV_TLS_LINES_MAX) {
         uv_env_log(t->e, LOG_WARN, "tls=refused port=%s other=%s why=\"%s\"", port,
                    from.address, why);
@@ -151,10 +151,11 @@ bool uv_tls_state(const struct uv_tls *t, struct env_tls *out)
     return true;
 }
 
-/* ---- reading ---- */
+/* ---- loading ---- */
 
-/* Another when a file was written, replaced, made or removed; links are followed, as
- * Kubernetes turns one to change them all. */
+/* Returns a hash that changes when a certificate file is written, replaced, created or
+ * removed. It follows symbolic links, because Kubernetes updates all files by switching
+ * one link. */
 static uint64_t stamp_take(const char *dir)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key", "public.crt",
@@ -181,7 +182,7 @@ static int context_read(struct uv_tls *t, struct tls_context **out,
 {
     int rc;
 
-    t->stamp = stamp_take(t->source.dir); /* First: what changes later is seen. */
+    t->stamp = stamp_take(t->source.dir); /* Before reading, so no change is missed. */
     t->changed_ms = 0;
     rc = tls_context_new(&t->source, out, why);
     if (rc == 0 && tls_context_info(*out)->is_key_readable) {
@@ -194,7 +195,8 @@ static int context_read(struct uv_tls *t, struct tls_context **out,
     return rc;
 }
 
-/* Returns how many were ended. */
+/* Closes the connections whose CA is not trusted and, if `with_links`, all TLS peer
+ * links. Returns their number. */
 static uint32_t connections_judge(struct uv_tls *t, bool with_links)
 {
     const struct uv_net *net = &t->e->net;
@@ -293,7 +295,7 @@ void uv_tls_sweep(struct uv_tls *t, uint64_t now_ms)
     expiry_warn(t, now_ms);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
                  enum rpc_auth_state auth, char why[TLS_WHY_BYTES])
