@@ -9,8 +9,8 @@
 #include "server/wait_graph.h"
 
 enum {
-    DEADLOCK_PAUSE_MS = 300, /* Pause between two rounds. */
-    DEADLOCK_ASK_MS = 1000,  /* A slower group is left out of the round. */
+    DEADLOCK_PAUSE_MS = 300,    /* Pause between two rounds. */
+    DEADLOCK_TIMEOUT_MS = 1000, /* A slower group is left out of the round. */
     DEADLOCK_ROUND_BYTES_MAX = 4 * 1024 * 1024,
 };
 
@@ -18,14 +18,14 @@ enum {
 struct deadlock {
     uint64_t groups[NODE_GROUP_WORDS]; /* The groups to poll in the next round. */
     struct buf before, now;            /* The replies of the last two rounds. */
-    uint32_t asked;                    /* Polls and cancellations in flight. */
+    uint32_t in_flight;                /* Polls and cancellations in flight. */
     bool is_round;                     /* `now` has not been analyzed yet. */
     uint64_t next_ms;                  /* When the next round is due. */
 };
 
 /* Sends `lock.waits` to a group, as subrequest_group() does. */
-static void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
-                         uint64_t deadline_ms, request_done *done, void *owner)
+static void deadlock_send(struct node *n, group_id group, struct kv_bytes body,
+                          uint64_t deadline_ms, request_done *done, void *owner)
 {
     struct rpc_request q;
 
@@ -36,7 +36,7 @@ static void deadlock_ask(struct node *n, group_id group, struct kv_bytes body,
 
 /* ---- notifications ---- */
 
-static void tell_done(struct node *n, void *owner, const struct rpc_reply *reply)
+static void notify_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     (void)n; /* A lost notification is repeated. */
     (void)owner;
@@ -49,8 +49,8 @@ void deadlock_tell(struct node *n, group_id group)
 
     if (n->map.level >= LEVEL_PATTERNS) {
         (void)fields_put_u16(body + 1, group);
-        deadlock_ask(n, NODE_META_GROUP, kv_bytes(body, sizeof body),
-                     n->now_ms + DEADLOCK_ASK_MS, tell_done, NULL);
+        deadlock_send(n, NODE_META_GROUP, kv_bytes(body, sizeof body),
+                      n->now_ms + DEADLOCK_TIMEOUT_MS, notify_done, NULL);
     }
 }
 
@@ -78,13 +78,13 @@ void deadlock_told(struct node *n, group_id group)
 
 /* Completes a poll or a cancellation. A group that lists no waits is not polled again
  * until it sends another notification. */
-static void on_answer(struct node *n, void *owner, const struct rpc_reply *reply)
+static void on_reply(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct deadlock *d = owner;
     size_t mark = buf_mark(&d->now);
 
-    KV_ASSERT(d->asked > 0);
-    d->asked--;
+    KV_ASSERT(d->in_flight > 0);
+    d->in_flight--;
     if (reply->error == 0 && reply->value.len > 0) {
         deadlock_told(n, reply->at.group);
         buf_append_bytes(&d->now, reply->value);
@@ -109,26 +109,26 @@ static void round_begin(struct node *n, struct deadlock *d)
     memset(d->groups, 0, sizeof groups);
     while (node_bits_next(groups, &cursor, &group)) {
         d->is_round = true;
-        d->asked++;
-        deadlock_ask(n, group, kv_bytes(body, sizeof body), n->now_ms + DEADLOCK_ASK_MS,
-                     on_answer, d);
+        d->in_flight++;
+        deadlock_send(n, group, kv_bytes(body, sizeof body),
+                      n->now_ms + DEADLOCK_TIMEOUT_MS, on_reply, d);
     }
 }
 
-static void victim_end(struct node *n, struct deadlock *d,
-                       const struct wait_graph_victim *v)
+static void victim_cancel(struct node *n, struct deadlock *d,
+                          const struct wait_graph_victim *v)
 {
     uint8_t body[11 + KV_LOCK_NAME_BYTES_MAX + WAITS_TEXT_BYTES] = {DEADLOCK_END};
     uint8_t *p = fields_put_u16(fields_put_u64(body + 1, v->id), v->lock.len);
 
     p = fields_put_bytes(fields_put_bytes(p, v->lock), kv_bytes_str(v->why));
-    d->asked++;
-    deadlock_ask(n, map_group_for_key(&n->map, v->lock),
-                 kv_bytes(body, (size_t)(p - body)), n->now_ms + DEADLOCK_ASK_MS,
-                 on_answer, d);
+    d->in_flight++;
+    deadlock_send(n, map_group_for_key(&n->map, v->lock),
+                  kv_bytes(body, (size_t)(p - body)), n->now_ms + DEADLOCK_TIMEOUT_MS,
+                  on_reply, d);
 }
 
-static void round_judge(struct node *n, struct deadlock *d)
+static void round_analyze(struct node *n, struct deadlock *d)
 {
     /* With authentication, do not reveal lock names that the victim may lack permission
      * to read. */
@@ -149,7 +149,7 @@ static void round_judge(struct node *n, struct deadlock *d)
         node_log(n, LOG_INFO, "deadlocks=%u: canceling the newest wait in each cycle",
                  count);
         for (uint32_t i = 0; i < count; i++) {
-            victim_end(n, d, &victims[i]);
+            victim_cancel(n, d, &victims[i]);
         }
     }
     arena_close(&arena);
@@ -166,7 +166,7 @@ void deadlock_tick(struct node *n)
     if (meta == NULL || !group_is_leader(meta)) {
         deadlock_free(n);
     } else if (d->is_round) {
-        round_judge(n, d);
+        round_analyze(n, d);
     } else {
         round_begin(n, d);
         if (!d->is_round) {
@@ -179,9 +179,9 @@ uint64_t deadlock_deadline_ms(const struct node *n)
 {
     const struct deadlock *d = n->deadlock;
 
-    return d == NULL || d->asked > 0 ? UINT64_MAX
-           : d->is_round             ? n->now_ms
-                                     : d->next_ms;
+    return d == NULL || d->in_flight > 0 ? UINT64_MAX
+           : d->is_round                 ? n->now_ms
+                                         : d->next_ms;
 }
 
 void deadlock_free(struct node *n)

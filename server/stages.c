@@ -20,8 +20,8 @@ struct syncs {
 
 struct stages {
     struct stages_histogram histograms[STAGES_KINDS][TRACE_STAGES];
-    uint64_t asked[STAGES_KINDS]; /* Requests from this node's own clients. */
-    struct diag_times asked_times[STAGES_KINDS]; /* Their latency, excluding ranges. */
+    uint64_t requests[STAGES_KINDS]; /* Requests from this node's own clients. */
+    struct diag_times latency[STAGES_KINDS]; /* Their latency, excluding ranges. */
     struct syncs syncs;
     struct stages_slow slowest[STAGES_SLOWEST]; /* Unordered; total_us 0: unused. */
     uint64_t least_us;       /* The shortest total_us in `slowest`. */
@@ -87,7 +87,7 @@ static uint64_t kept_us(const struct stages_slow *slow, uint64_t now_ms)
     return now_ms < slow->end_ms + STAGES_SLOWEST_MS ? slow->total_us : 0;
 }
 
-static struct stages_slow *quickest(struct stages *s, uint64_t now_ms)
+static struct stages_slow *fastest(struct stages *s, uint64_t now_ms)
 {
     struct stages_slow *found = &s->slowest[0];
 
@@ -102,8 +102,8 @@ static struct stages_slow *quickest(struct stages *s, uint64_t now_ms)
 /* Replaces the fastest entry. */
 static void slowest_add(struct stages *s, const struct stages_slow *slow)
 {
-    *quickest(s, slow->end_ms) = *slow;
-    s->least_us = kept_us(quickest(s, slow->end_ms), slow->end_ms);
+    *fastest(s, slow->end_ms) = *slow;
+    s->least_us = kept_us(fastest(s, slow->end_ms), slow->end_ms);
     s->least_until_ms = UINT64_MAX;
     for (uint32_t i = 0; i < STAGES_SLOWEST; i++) {
         s->least_until_ms =
@@ -150,7 +150,7 @@ static void slow_log(struct node *n, const struct stages_slow *slow)
              slow->trace_id[0] != '\0' ? " trace=" : "", slow->trace_id);
 }
 
-static void slow_note(const struct request *req, int code, uint64_t total_us)
+static void slow_record(const struct request *req, int code, uint64_t total_us)
 {
     struct node *n = req->node;
     struct stages *s = n->stages;
@@ -208,20 +208,20 @@ void stages_end(struct request *req, int code)
         }
     }
     if (req->origin == REQ_FROM_CONN) {
-        n->stages->asked[req->is_write]++;
+        n->stages->requests[req->is_write]++;
         if (rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
-            times_add(&n->stages->asked_times[req->is_write], total_us, 1);
+            times_add(&n->stages->latency[req->is_write], total_us, 1);
         }
     }
-    if (total_us >= STAGES_NOTED_US) {
-        slow_note(req, code, total_us);
+    if (total_us >= STAGES_KEPT_US) {
+        slow_record(req, code, total_us);
     }
 }
 
 void stages_commands(struct node *n, bool is_write, uint32_t count, uint64_t us)
 {
-    n->stages->asked[is_write] += count;
-    times_add(&n->stages->asked_times[is_write], us, count);
+    n->stages->requests[is_write] += count;
+    times_add(&n->stages->latency[is_write], us, count);
 }
 
 void stages_trace(struct request *req, struct rpc_trace *out)
@@ -266,10 +266,10 @@ void stages_diag(struct node *n, struct diag *out)
 {
     struct stages *s = n->stages;
 
-    out->reads = s->asked[STAGES_READ];
-    out->writes = s->asked[STAGES_WRITE];
-    out->gets = s->asked_times[STAGES_READ];
-    out->puts = s->asked_times[STAGES_WRITE];
+    out->reads = s->requests[STAGES_READ];
+    out->writes = s->requests[STAGES_WRITE];
+    out->gets = s->latency[STAGES_READ];
+    out->puts = s->latency[STAGES_WRITE];
     out->read_stages = sums_of(s->histograms[STAGES_READ]);
     out->write_stages = sums_of(s->histograms[STAGES_WRITE]);
     syncs_age(&s->syncs, n->now_ms);

@@ -22,7 +22,7 @@ enum {
     STAGES_BUCKETS = 17,
     STAGES_SLOWEST = 32,
     STAGES_SLOWEST_MS = 10 * 60 * 1000, /* How long a slow request is kept. */
-    STAGES_NOTED_US = 10 * 1000,        /* Faster requests are not kept. */
+    STAGES_KEPT_US = 10 * 1000,         /* Faster requests are not kept. */
     STAGES_SLOW_US = 500 * 1000,        /* Slower requests are logged. */
     STAGES_LOG_MS = 10 * 1000,          /* Minimum interval between log lines. */
     STAGES_SYNCS_MS = 30 * 1000, /* The fsync p99 covers one to two such intervals. */

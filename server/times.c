@@ -20,7 +20,7 @@ _Static_assert((int)TIMES_BYTES_MAX <= (int)STORE_NOTE_BYTES_MAX,
 
 static const char times_name[] = "group-times";
 
-struct noted {
+struct saved {
     raft_term term; /* Term of the entry that the time came from. */
     struct clock clock;
 };
@@ -31,13 +31,13 @@ struct times {
     bool is_due;      /* A group's clock differs from the saved one. */
     bool no_space;    /* The last write failed on a full disk. */
     uint64_t next_ms; /* Earliest time of the next write. */
-    struct noted noted[KV_GROUPS_MAX];
+    struct saved saved[KV_GROUPS_MAX];
     uint8_t bytes[TIMES_BYTES_MAX]; /* Owned by the job while is_writing. */
 };
 
 /* ---- encoding ---- */
 
-static void note_read(struct node *n, struct times *t)
+static void clocks_load(struct node *n, struct times *t)
 {
     uint64_t steady = n->env->ops->steady_name(n->env);
     struct fields f;
@@ -53,17 +53,17 @@ static void note_read(struct node *n, struct times *t)
     }
     while (f.left >= TIMES_GROUP_BYTES) {
         group_id group = fields_u16(&f);
-        struct noted at = {.term = fields_u64(&f)};
+        struct saved at = {.term = fields_u64(&f)};
 
         at.clock.time_ms = fields_u64(&f);
         at.clock.steady_ms = fields_u64(&f);
         if (group < KV_GROUPS_MAX && at.clock.steady_ms <= n->now_ms) {
-            t->noted[group] = at;
+            t->saved[group] = at;
         }
     }
 }
 
-static struct kv_bytes note_write(const struct node *n, struct times *t)
+static struct kv_bytes clocks_encode(const struct node *n, struct times *t)
 {
     uint8_t *p = fields_put_u8(t->bytes, TIMES_VERSION);
 
@@ -72,7 +72,7 @@ static struct kv_bytes note_write(const struct node *n, struct times *t)
         const struct group *g = node_group(n, id);
 
         if (g != NULL) {
-            struct noted *at = &t->noted[id];
+            struct saved *at = &t->saved[id];
 
             at->clock = *group_clock(g, &at->term);
             p = fields_put_u16(p, id);
@@ -84,7 +84,7 @@ static struct kv_bytes note_write(const struct node *n, struct times *t)
     return kv_bytes(t->bytes, (size_t)(p - t->bytes));
 }
 
-static void note_done(struct node *n, struct disk_job *job)
+static void on_saved(struct node *n, struct disk_job *job)
 {
     struct times *t = n->times;
 
@@ -107,7 +107,7 @@ int times_new(struct node *n, struct times **out)
     if (t == NULL) {
         return KV_ENOMEM;
     }
-    note_read(n, t);
+    clocks_load(n, t);
     *out = t;
     return 0;
 }
@@ -136,7 +136,7 @@ uint64_t times_latest_ms(const struct node *n)
 
 struct clock times_noted(const struct node *n, group_id group, raft_term term)
 {
-    const struct noted *at = &n->times->noted[group];
+    const struct saved *at = &n->times->saved[group];
 
     return at->term == term ? at->clock : (struct clock){0};
 }
@@ -145,13 +145,13 @@ void times_look(struct node *n, group_id group, raft_term term,
                 const struct clock *clock)
 {
     struct times *t = n->times;
-    const struct noted *at = &t->noted[group];
+    const struct saved *at = &t->saved[group];
     uint64_t time_ms = clock_at(clock, n->now_ms);
-    uint64_t noted_ms = clock_at(&at->clock, n->now_ms);
+    uint64_t saved_ms = clock_at(&at->clock, n->now_ms);
 
     t->is_due = t->is_due || at->term != term ||
-                time_ms > noted_ms + TIMES_WRONG_MS_MAX ||
-                noted_ms > time_ms + TIMES_WRONG_MS_MAX;
+                time_ms > saved_ms + TIMES_DRIFT_MS_MAX ||
+                saved_ms > time_ms + TIMES_DRIFT_MS_MAX;
 }
 
 void times_flush(struct node *n)
@@ -166,8 +166,8 @@ void times_flush(struct node *n)
     t->is_due = false;
     t->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
     t->job.u.note.name = times_name;
-    t->job.u.note.value = note_write(n, t);
-    t->job.u.note.done = note_done;
+    t->job.u.note.value = clocks_encode(n, t);
+    t->job.u.note.done = on_saved;
     disk_submit(n->disk, &t->job);
 }
 

@@ -14,7 +14,7 @@
 #include "server/node.h"
 
 enum {
-    TIMES_WRONG_MS_MAX = 500,  /* A saved clock that is further off is rewritten. */
+    TIMES_DRIFT_MS_MAX = 500,  /* A saved clock that is further off is rewritten. */
     TIMES_PAUSE_MS = 1000,     /* Minimum interval between writes. */
     TIMES_FULL_MS = 30 * 1000, /* Retry interval on a full disk. */
 };

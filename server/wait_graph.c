@@ -8,18 +8,18 @@
 #include "common/base/err.h"
 
 enum {
-    PASSES_MAX = 8,   /* Most victims per knot in one round. */
-    SHOWN_BYTES = 84, /* A printed name with quotes, ellipsis and NUL. */
+    PASSES_MAX = 8,       /* Most victims per knot in one round. */
+    NAME_TEXT_BYTES = 84, /* A printed name with quotes, ellipsis and NUL. */
 };
 
 /* A holder or a waiter. */
 struct claim {
     struct kv_bytes name;
-    struct rpc_wait says;
+    struct rpc_wait wait;
     struct vertex *lock;
     struct edge *edges; /* Waiter: the holders that it blocks. */
-    uint32_t kept;      /* Holder: the number of unresolved waits that block it. */
-    bool has_ended;     /* Waiter: the reduction has resolved this wait. */
+    uint32_t blocked;   /* Holder: the number of unresolved waits that block it. */
+    bool is_resolved;   /* Waiter: the reduction has resolved this wait. */
     struct claim *next; /* The lock's next waiter. */
 };
 
@@ -32,14 +32,14 @@ struct edge {
 
 struct vertex {
     uint32_t permits;
-    uint32_t kept; /* Number of blocked holders. */
+    uint32_t blocked; /* Number of blocked holders. */
     struct claim *waiters;
     struct edge *edges; /* The edges of the lock's holders. */
-    bool moves;
+    bool can_progress;
     struct vertex
-        *root;        /* In this pass, the first lock that it was found to wait for. */
-    struct edge *way; /* The first edge of the shortest path to the search's start. */
-    uint32_t seen;    /* The last search that visited it. */
+        *root;         /* In this pass, the first lock that it was found to wait for. */
+    struct edge *path; /* The first edge of the shortest path to the search's start. */
+    uint32_t seen;     /* The last search that visited it. */
     struct vertex *next; /* Link in a work queue. */
 };
 
@@ -50,7 +50,7 @@ struct round {
     uint32_t locks_count;
 };
 
-struct judge {
+struct analysis {
     const struct wait_graph_rounds *rounds;
     struct round before, now;
     uint32_t searches;
@@ -64,14 +64,14 @@ static int claim_compare(const void *left, const void *right)
 {
     const struct claim *a = left, *b = right;
 
-    return a->says.id != b->says.id ? (a->says.id < b->says.id ? -1 : 1)
+    return a->wait.id != b->wait.id ? (a->wait.id < b->wait.id ? -1 : 1)
                                     : kv_bytes_compare(a->name, b->name);
 }
 
 static struct claim *claim_find(const struct round *r, struct kv_bytes name,
                                 uint64_t id)
 {
-    const struct claim key = {.name = name, .says.id = id};
+    const struct claim key = {.name = name, .wait.id = id};
 
     return bsearch(&key, r->claims, r->claims_count, sizeof key, claim_compare);
 }
@@ -97,7 +97,7 @@ static int round_read(struct kv_bytes list, struct arena *arena, struct round *o
         } else if (name.len > 0 &&
                    (w.kind == RPC_WAIT_HOLDER || w.kind == RPC_WAIT_WAITER)) {
             out->claims[out->claims_count++] = (struct claim){
-                .name = name, .says = w, .lock = &out->locks[out->locks_count - 1]};
+                .name = name, .wait = w, .lock = &out->locks[out->locks_count - 1]};
         }
     }
     qsort(out->claims, out->claims_count, sizeof *out->claims, claim_compare);
@@ -105,19 +105,19 @@ static int round_read(struct kv_bytes list, struct arena *arena, struct round *o
 }
 
 /* Returns true if both rounds have the claim, with this kind and the same `under`. */
-static bool stands(const struct judge *j, const struct claim *c,
-                   enum rpc_wait_kind kind)
+static bool is_in_both_rounds(const struct analysis *j, const struct claim *c,
+                              enum rpc_wait_kind kind)
 {
     const struct claim *old =
-        KV_BUG(*j->rounds, K113) ? c : claim_find(&j->before, c->name, c->says.id);
+        KV_BUG(*j->rounds, K113) ? c : claim_find(&j->before, c->name, c->wait.id);
 
-    return old != NULL && c->says.kind == kind && old->says.kind == kind &&
-           kv_bytes_equal(old->says.under, c->says.under);
+    return old != NULL && c->wait.kind == kind && old->wait.kind == kind &&
+           kv_bytes_equal(old->wait.under, c->wait.under);
 }
 
-static int waiter_link(struct judge *j, struct claim *waiter, struct arena *arena)
+static int waiter_link(struct analysis *j, struct claim *waiter, struct arena *arena)
 {
-    struct kv_bytes rest = waiter->says.under;
+    struct kv_bytes rest = waiter->wait.under;
     struct rpc_under one;
 
     waiter->next = waiter->lock->waiters;
@@ -126,7 +126,7 @@ static int waiter_link(struct judge *j, struct claim *waiter, struct arena *aren
         struct claim *holder = claim_find(&j->now, one.lock, one.token);
         struct edge *e;
 
-        if (holder == NULL || !stands(j, holder, RPC_WAIT_HOLDER)) {
+        if (holder == NULL || !is_in_both_rounds(j, holder, RPC_WAIT_HOLDER)) {
             continue; /* That lock has no waiters, or the token was released. */
         }
         e = arena_alloc(arena, sizeof *e);
@@ -135,7 +135,7 @@ static int waiter_link(struct judge *j, struct claim *waiter, struct arena *aren
         }
         *e = (struct edge){holder, waiter, waiter->edges, holder->lock->edges};
         waiter->edges = holder->lock->edges = e;
-        holder->lock->kept += holder->kept++ == 0;
+        holder->lock->blocked += holder->blocked++ == 0;
     }
     return 0;
 }
@@ -143,24 +143,24 @@ static int waiter_link(struct judge *j, struct claim *waiter, struct arena *aren
 /* ---- reduction ---- */
 
 /* Marks the lock as able to make progress, and adds it to *io_todo the first time. */
-static void lock_move(struct vertex *v, struct vertex **io_todo)
+static void lock_unblock(struct vertex *v, struct vertex **io_todo)
 {
-    if (!v->moves) {
-        v->moves = true;
+    if (!v->can_progress) {
+        v->can_progress = true;
         v->next = *io_todo;
         *io_todo = v;
     }
 }
 
-static void waiter_end(struct claim *waiter, struct vertex **io_todo)
+static void waiter_resolve(struct claim *waiter, struct vertex **io_todo)
 {
-    for (struct edge *e = waiter->edges; e != NULL && !waiter->has_ended;
+    for (struct edge *e = waiter->edges; e != NULL && !waiter->is_resolved;
          e = e->of_waiter) {
-        if (--e->holder->kept == 0) {
-            lock_move(e->holder->lock, io_todo);
+        if (--e->holder->blocked == 0) {
+            lock_unblock(e->holder->lock, io_todo);
         }
     }
-    waiter->has_ended = true;
+    waiter->is_resolved = true;
 }
 
 static void reduce(struct vertex *todo)
@@ -170,7 +170,7 @@ static void reduce(struct vertex *todo)
 
         todo = v->next;
         for (struct claim *c = v->waiters; c != NULL; c = c->next) {
-            waiter_end(c, &todo);
+            waiter_resolve(c, &todo);
         }
     }
 }
@@ -180,7 +180,7 @@ static void reduce(struct vertex *todo)
 /* Searches backward, breadth first, for the locks that wait directly or indirectly for
  * `from`. Marks each with `root` and its shortest path. Visits only locks that already
  * have this root if `is_known`, and otherwise only unmarked locks. */
-static void mark_back(struct judge *j, struct vertex *from, struct vertex *root,
+static void mark_back(struct analysis *j, struct vertex *from, struct vertex *root,
                       bool is_known)
 {
     struct vertex *last = from;
@@ -190,14 +190,14 @@ static void mark_back(struct judge *j, struct vertex *from, struct vertex *root,
     from->next = NULL;
     for (struct vertex *v = from; v != NULL; v = v->next) {
         for (struct claim *c = v->waiters; c != NULL; c = c->next) {
-            for (struct edge *e = c->edges; e != NULL && !c->has_ended;
+            for (struct edge *e = c->edges; e != NULL && !c->is_resolved;
                  e = e->of_waiter) {
                 struct vertex *to = e->holder->lock;
 
-                if (!to->moves && to->seen != j->searches &&
+                if (!to->can_progress && to->seen != j->searches &&
                     to->root == (is_known ? root : NULL)) {
                     to->root = root;
-                    to->way = e;
+                    to->path = e;
                     to->seen = j->searches;
                     to->next = NULL;
                     last = last->next = to;
@@ -207,19 +207,19 @@ static void mark_back(struct judge *j, struct vertex *from, struct vertex *root,
     }
 }
 
-static bool is_younger(const struct edge *e, const struct edge *than)
+static bool is_newer(const struct edge *e, const struct edge *than)
 {
-    return e->waiter->says.is_asked &&
-           (than == NULL || e->waiter->says.age_ms < than->waiter->says.age_ms);
+    return e->waiter->wait.is_asked &&
+           (than == NULL || e->waiter->wait.age_ms < than->waiter->wait.age_ms);
 }
 
 /* If every lock that `root` waits for also waits for `root`, they form a knot. Returns
  * its newest wait that has a request to reply to, or NULL if there is no knot or no
  * such wait. */
-static struct edge *knot_youngest(struct judge *j, struct vertex *root)
+static struct edge *knot_newest(struct analysis *j, struct vertex *root)
 {
     struct vertex *last = root;
-    struct edge *youngest = NULL;
+    struct edge *newest = NULL;
 
     root->seen = ++j->searches;
     root->next = NULL;
@@ -227,13 +227,13 @@ static struct edge *knot_youngest(struct judge *j, struct vertex *root)
         for (struct edge *e = v->edges; e != NULL; e = e->of_lock) {
             struct vertex *to = e->waiter->lock;
 
-            if (e->waiter->has_ended) {
+            if (e->waiter->is_resolved) {
                 continue;
             }
             if (to->root != root) {
                 return NULL;
             }
-            youngest = is_younger(e, youngest) ? e : youngest;
+            newest = is_newer(e, newest) ? e : newest;
             if (to->seen != j->searches) {
                 to->seen = j->searches;
                 to->next = NULL;
@@ -241,16 +241,17 @@ static struct edge *knot_youngest(struct judge *j, struct vertex *root)
             }
         }
     }
-    return youngest;
+    return newest;
 }
 
 /* ---- the victim's message ---- */
 
 /* Formats an untrusted name. Bytes other than printable ASCII become '?'. */
-static const char *shown(struct kv_bytes text, bool is_quoted, char out[SHOWN_BYTES])
+static const char *name_format(struct kv_bytes text, bool is_quoted,
+                               char out[NAME_TEXT_BYTES])
 {
-    size_t len = KV_MIN(text.len, (size_t)SHOWN_BYTES - 6);
-    char plain[SHOWN_BYTES - 5];
+    size_t len = KV_MIN(text.len, (size_t)NAME_TEXT_BYTES - 6);
+    char plain[NAME_TEXT_BYTES - 5];
 
     for (size_t i = 0; i < len; i++) {
         uint8_t c = text.data[i];
@@ -259,34 +260,35 @@ static const char *shown(struct kv_bytes text, bool is_quoted, char out[SHOWN_BY
         is_quoted = is_quoted || c == ' ';
     }
     plain[len] = '\0';
-    (void)snprintf(out, SHOWN_BYTES, is_quoted ? "\"%s%s\"" : "%s%s", plain,
+    (void)snprintf(out, NAME_TEXT_BYTES, is_quoted ? "\"%s%s\"" : "%s%s", plain,
                    len < text.len ? "..." : "");
     return out;
 }
 
-/* Describes the victim's cycle. The `way` edges must lead to the lock that the victim
+/* Describes the victim's cycle. The `path` edges must lead to the lock that the victim
  * holds. */
-static void ring_tell(const struct judge *j, const struct edge *victim, char *out)
+static void cycle_describe(const struct analysis *j, const struct edge *victim,
+                           char *out)
 {
-    const size_t end_bytes = SHOWN_BYTES + 64;
+    const size_t end_bytes = NAME_TEXT_BYTES + 64;
     const struct vertex *own = victim->holder->lock, *v = victim->waiter->lock;
-    char name[SHOWN_BYTES], who[SHOWN_BYTES], over[48] = "";
+    char name[NAME_TEXT_BYTES], who[NAME_TEXT_BYTES], over[48] = "";
     uint32_t hidden = 0;
     size_t len = (size_t)snprintf(out, WAITS_TEXT_BYTES, "%s is held by ",
-                                  shown(victim->waiter->name, false, name));
+                                  name_format(victim->waiter->name, false, name));
 
     if (v == own) {
         (void)snprintf(out + len, WAITS_TEXT_BYTES - len, "you");
         return;
     }
     len += (size_t)snprintf(out + len, WAITS_TEXT_BYTES - len, "%s, who waits",
-                            shown(v->way->holder->says.text, true, who));
-    for (v = v->way->waiter->lock; v != own; v = v->way->waiter->lock) {
-        char step[2 * SHOWN_BYTES + 48];
+                            name_format(v->path->holder->wait.text, true, who));
+    for (v = v->path->waiter->lock; v != own; v = v->path->waiter->lock) {
+        char step[2 * NAME_TEXT_BYTES + 48];
         size_t step_len =
             (size_t)snprintf(step, sizeof step, " for %s, held by %s, who waits",
-                             shown(v->way->holder->name, false, name),
-                             shown(v->way->holder->says.text, true, who));
+                             name_format(v->path->holder->name, false, name),
+                             name_format(v->path->holder->wait.text, true, who));
 
         if (j->rounds->names_all && hidden == 0 &&
             len + step_len + end_bytes < WAITS_TEXT_BYTES) {
@@ -299,31 +301,31 @@ static void ring_tell(const struct judge *j, const struct edge *victim, char *ou
         }
     }
     (void)snprintf(out + len, WAITS_TEXT_BYTES - len, "%s for %s, which you hold", over,
-                   shown(victim->holder->name, false, name));
+                   name_format(victim->holder->name, false, name));
 }
 
 /* ---- victim selection ---- */
 
-static void victim_add(struct judge *j, struct edge *e)
+static void victim_add(struct analysis *j, struct edge *e)
 {
     struct wait_graph_victim *victim = &j->victims[j->victims_count++];
     struct vertex *root = e->holder->lock->root, *todo = NULL;
     const struct claim *c = e->waiter;
 
     mark_back(j, e->holder->lock, root, true);
-    ring_tell(j, e, victim->why);
+    cycle_describe(j, e, victim->why);
     if (KV_BUG(*j->rounds, K157)) {
         c = c->lock->waiters;
     }
     victim->lock = c->name;
-    victim->id = c->says.id;
-    waiter_end(e->waiter, &todo);
+    victim->id = c->wait.id;
+    waiter_resolve(e->waiter, &todo);
     reduce(todo);
 }
 
 /* Selects one victim in each knot, and returns false if there was none. A knot can be
  * marked only from one of its own locks, so every knot contains a root. */
-static bool pass(struct judge *j)
+static bool pass(struct analysis *j)
 {
     struct vertex *locks = j->now.locks;
     uint32_t count = j->victims_count;
@@ -332,14 +334,14 @@ static bool pass(struct judge *j)
         locks[i].root = NULL;
     }
     for (uint32_t i = 0; i < j->now.locks_count; i++) {
-        if (!locks[i].moves && locks[i].root == NULL) {
+        if (!locks[i].can_progress && locks[i].root == NULL) {
             mark_back(j, &locks[i], &locks[i], false);
         }
     }
     for (uint32_t i = 0; i < j->now.locks_count && j->victims_count < WAITS_VICTIMS_MAX;
          i++) {
-        struct edge *e = locks[i].root == &locks[i] && !locks[i].moves
-                             ? knot_youngest(j, &locks[i])
+        struct edge *e = locks[i].root == &locks[i] && !locks[i].can_progress
+                             ? knot_newest(j, &locks[i])
                              : NULL;
 
         if (e != NULL) {
@@ -352,13 +354,13 @@ static bool pass(struct judge *j)
 int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena *arena,
                             struct wait_graph_victim **out, uint32_t *out_count)
 {
-    struct judge j = {.rounds = rounds};
+    struct analysis j = {.rounds = rounds};
     struct vertex *todo = NULL;
     int rc = round_read(rounds->before, arena, &j.before);
 
     rc = rc != 0 ? rc : round_read(rounds->now, arena, &j.now);
     for (uint32_t i = 0; rc == 0 && i < j.now.claims_count; i++) {
-        if (stands(&j, &j.now.claims[i], RPC_WAIT_WAITER)) {
+        if (is_in_both_rounds(&j, &j.now.claims[i], RPC_WAIT_WAITER)) {
             rc = waiter_link(&j, &j.now.claims[i], arena);
         }
     }
@@ -371,8 +373,8 @@ int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena
     for (uint32_t i = 0; i < j.now.locks_count; i++) {
         struct vertex *v = &j.now.locks[i];
 
-        if (v->kept == 0 || (v->kept < v->permits && !KV_BUG(*rounds, K156))) {
-            lock_move(v, &todo);
+        if (v->blocked == 0 || (v->blocked < v->permits && !KV_BUG(*rounds, K156))) {
+            lock_unblock(v, &todo);
         }
     }
     reduce(todo);

@@ -123,7 +123,7 @@ static bool expiry_get(const struct node *n, struct expiry *out)
 
 /* Nodes trust each other, so one node that accepts unauthenticated clients exposes the
  * whole cluster. Prints nothing if no node has --tls. */
-static void auth_sim_tell(const struct node *n, struct buf *out)
+static void auth_warnings_print(const struct node *n, struct buf *out)
 {
     enum rpc_auth_state auth;
     bool has_tls = false;
@@ -171,7 +171,7 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     }
     /* They are the cluster's trouble, and no reason to send clients elsewhere. */
     if (verbose) {
-        auth_sim_tell(n, out);
+        auth_warnings_print(n, out);
     }
     while (verbose && moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {

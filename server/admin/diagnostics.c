@@ -20,14 +20,14 @@ _Static_assert((int)DIAG_SLOW_MAX >= (int)STAGES_SLOWEST, "all slow requests fit
 
 /* A report under construction. After an allocation fails, the whole report is
  * discarded. */
-struct making {
+struct builder {
     struct node *node;
     struct arena *arena;
     bool has_failed;
 };
 
 /* Returns zeroed memory, or NULL after recording the failure. */
-static void *take(struct making *m, size_t count, size_t size)
+static void *builder_alloc(struct builder *m, size_t count, size_t size)
 {
     void *items = arena_zalloc(m->arena, (count + 1) * size);
 
@@ -35,9 +35,9 @@ static void *take(struct making *m, size_t count, size_t size)
     return items;
 }
 
-static const char *text_of(struct making *m, struct kv_bytes bytes)
+static const char *text_of(struct builder *m, struct kv_bytes bytes)
 {
-    char *text = take(m, bytes.len, 1);
+    char *text = builder_alloc(m, bytes.len, 1);
 
     if (text != NULL && bytes.len > 0) {
         memcpy(text, bytes.data, bytes.len);
@@ -45,9 +45,9 @@ static const char *text_of(struct making *m, struct kv_bytes bytes)
     return text;
 }
 
-static struct diag_ids ids_of(struct making *m, const uint32_t *from, uint32_t count)
+static struct diag_ids ids_of(struct builder *m, const uint32_t *from, uint32_t count)
 {
-    uint32_t *ids = count == 0 ? NULL : take(m, count, sizeof *ids);
+    uint32_t *ids = count == 0 ? NULL : builder_alloc(m, count, sizeof *ids);
 
     if (ids == NULL) {
         return (struct diag_ids){0};
@@ -58,7 +58,7 @@ static struct diag_ids ids_of(struct making *m, const uint32_t *from, uint32_t c
 
 /* ---- replicas ---- */
 
-static struct diag_ids nodes_of(struct making *m, group_id group,
+static struct diag_ids nodes_of(struct builder *m, group_id group,
                                 const raft_id *replicas, uint32_t count)
 {
     uint32_t nodes[RAFT_REPLICAS_MAX];
@@ -69,7 +69,7 @@ static struct diag_ids nodes_of(struct making *m, group_id group,
     return ids_of(m, nodes, count);
 }
 
-static struct diag_ids uncounted_of(struct making *m, group_id group,
+static struct diag_ids uncounted_of(struct builder *m, group_id group,
                                     const struct raft_status *status)
 {
     raft_id replicas[RAFT_REPLICAS_MAX];
@@ -85,7 +85,7 @@ static struct diag_ids uncounted_of(struct making *m, group_id group,
     return nodes_of(m, group, replicas, count);
 }
 
-static void replica_fill(struct making *m, const struct group *g,
+static void replica_fill(struct builder *m, const struct group *g,
                          struct diag_replica *out)
 {
     const struct node *n = m->node;
@@ -118,10 +118,10 @@ static void replica_fill(struct making *m, const struct group *g,
     };
 }
 
-static void replicas_fill(struct making *m, struct diag *f)
+static void replicas_fill(struct builder *m, struct diag *f)
 {
     const struct node *n = m->node;
-    struct diag_replica *replicas = take(m, n->groups_end, sizeof *replicas);
+    struct diag_replica *replicas = builder_alloc(m, n->groups_end, sizeof *replicas);
 
     for (group_id id = 0; replicas != NULL && id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
@@ -133,10 +133,10 @@ static void replicas_fill(struct making *m, struct diag *f)
 
 /* ---- the node's other modules ---- */
 
-static void peers_fill(struct making *m, struct diag *f)
+static void peers_fill(struct builder *m, struct diag *f)
 {
     const struct node *n = m->node;
-    struct diag_peer *peers = take(m, n->map.nodes_count, sizeof *peers);
+    struct diag_peer *peers = builder_alloc(m, n->map.nodes_count, sizeof *peers);
 
     for (uint32_t i = 0; peers != NULL && i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
@@ -152,13 +152,13 @@ static void peers_fill(struct making *m, struct diag *f)
     f->peers = peers;
 }
 
-static void membership_fill(struct making *m, struct diag *f)
+static void membership_fill(struct builder *m, struct diag *f)
 {
     const struct node *n = m->node;
     struct ignored_setting settings[DIAG_IGNORED_MAX];
     uint32_t foreign[PEERS_FOREIGN_MAX];
     uint32_t count = ignored_find(n, settings);
-    struct diag_ignored *ignored = take(m, count, sizeof *ignored);
+    struct diag_ignored *ignored = builder_alloc(m, count, sizeof *ignored);
 
     for (uint32_t i = 0; ignored != NULL && i < count; i++) {
         ignored[i] = (struct diag_ignored){
@@ -193,7 +193,7 @@ static void disk_fill(struct node *n, struct diag *f)
     f->differing = hash_check_disputed(n);
 }
 
-static void auth_fill(struct making *m, struct diag *f)
+static void auth_fill(struct builder *m, struct diag *f)
 {
     struct env *env = m->node->env;
     struct env_tls tls;
@@ -211,11 +211,11 @@ static void auth_fill(struct making *m, struct diag *f)
     }
 }
 
-static void slow_fill(struct making *m, struct diag *f)
+static void slow_fill(struct builder *m, struct diag *f)
 {
     struct stages_slow slowest[STAGES_SLOWEST];
     uint32_t count = stages_slowest(m->node, slowest);
-    struct diag_slow *slow = take(m, count, sizeof *slow);
+    struct diag_slow *slow = builder_alloc(m, count, sizeof *slow);
 
     for (uint32_t i = 0; slow != NULL && i < count; i++) {
         slow[i] =
@@ -231,7 +231,7 @@ static void slow_fill(struct making *m, struct diag *f)
     f->slow_count = count;
 }
 
-static void own_fill(struct making *m, struct diag *f)
+static void own_fill(struct builder *m, struct diag *f)
 {
     struct node *n = m->node;
     struct conns_stats conns;
@@ -264,13 +264,13 @@ static void own_fill(struct making *m, struct diag *f)
 
 /* Lists the first `count` nodes of the map, ordered by id. This node is always
  * included, even if it has no map yet or was removed from it. */
-static void nodes_fill(struct making *m, uint32_t count, struct diag_report *r)
+static void nodes_fill(struct builder *m, uint32_t count, struct diag_report *r)
 {
     const struct node *n = m->node;
     const struct node_address *own = node_address_find(n, n->config.id);
     uint32_t at;
 
-    r->nodes = take(m, count + 1, sizeof *r->nodes);
+    r->nodes = builder_alloc(m, count + 1, sizeof *r->nodes);
     if (r->nodes == NULL) {
         return;
     }
@@ -299,10 +299,10 @@ static void nodes_fill(struct making *m, uint32_t count, struct diag_report *r)
     }
 }
 
-static void groups_fill(struct making *m, struct diag_report *r)
+static void groups_fill(struct builder *m, struct diag_report *r)
 {
     const struct map *map = &m->node->map;
-    struct diag_group *groups = take(m, map->groups_count + 1, sizeof *groups);
+    struct diag_group *groups = builder_alloc(m, map->groups_count + 1, sizeof *groups);
     uint16_t slots[KV_GROUPS_MAX] = {0};
 
     if (groups == NULL) {
@@ -331,10 +331,10 @@ static void groups_fill(struct making *m, struct diag_report *r)
     }
 }
 
-static void moves_fill(struct making *m, struct diag_report *r)
+static void moves_fill(struct builder *m, struct diag_report *r)
 {
     const struct node *n = m->node;
-    struct diag_move *moves = take(m, n->map.groups_count + 1, sizeof *moves);
+    struct diag_move *moves = builder_alloc(m, n->map.groups_count + 1, sizeof *moves);
     group_id group = 0;
     struct move move;
 
@@ -370,7 +370,7 @@ static uint64_t created_at_ms(const struct node *n)
     return first_ms == UINT64_MAX ? 0 : first_ms;
 }
 
-static void notes_fill(struct making *m, struct diag_report *out)
+static void notes_fill(struct builder *m, struct diag_report *out)
 {
     const struct map *map = &m->node->map;
     struct diag_note *notes = arena_alloc(m->arena, MAP_NOTES_COUNT * sizeof *notes);
@@ -387,27 +387,27 @@ static void notes_fill(struct making *m, struct diag_report *out)
     }
 }
 
-int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
+int diag_own_report(struct node *n, bool with_map, struct arena *arena,
                     struct diag_report *out)
 {
-    struct making m = {.node = n, .arena = arena};
+    struct builder m = {.node = n, .arena = arena};
     struct diag_node *own;
 
-    is_whole = is_whole && n->map_known;
+    with_map = with_map && n->map_known;
     *out = (struct diag_report){.cluster = bootstrap_cluster_told(n),
                                 .epoch = n->map.epoch,
                                 .level = n->map.level,
                                 .asked = n->config.id,
                                 .wall_at_ms = n->env->ops->wall_ms(n->env),
                                 .created_at_ms = created_at_ms(n)};
-    nodes_fill(&m, is_whole ? n->map.nodes_count : 0, out);
+    nodes_fill(&m, with_map ? n->map.nodes_count : 0, out);
     if (m.has_failed) {
         return KV_ENOMEM;
     }
     own = diag_node_find(out, n->config.id);
     own->answer = DIAG_GIVEN;
     own_fill(&m, &own->diag);
-    if (is_whole) {
+    if (with_map) {
         groups_fill(&m, out);
         moves_fill(&m, out);
         notes_fill(&m, out);

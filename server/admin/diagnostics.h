@@ -9,10 +9,10 @@
 #include "server/node.h"
 
 /* Builds a report with the diagnostics of this node only; the other nodes are
- * DIAG_NONE. If `is_whole` is false, the report omits the cluster map, as in a reply to
+ * DIAG_NONE. If `with_map` is false, the report omits the cluster map, as in a reply to
  * a peer. *out points into `arena` and into the node, so encode it before the next
  * event. Returns 0 or KV_ENOMEM. */
-KV_MUST_CHECK int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
+KV_MUST_CHECK int diag_own_report(struct node *n, bool with_map, struct arena *arena,
                                   struct diag_report *out);
 
 #endif

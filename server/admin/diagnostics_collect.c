@@ -10,20 +10,20 @@
 #include "server/request/admission.h"
 
 enum {
-    GATHER_BLOCK_BYTES = 16 * 1024,
-    GATHER_REPORT_BYTES_MAX = KV_RESPONSE_BYTES_MAX - 1024,
+    COLLECT_BLOCK_BYTES = 16 * 1024,
+    COLLECT_REPORT_BYTES_MAX = KV_RESPONSE_BYTES_MAX - 1024,
 };
 
 static const struct {
     uint32_t every_ms, for_ms;
-} lookers[DIAG_COLLECT_LOOKERS] = {
-#define LOOKER_ROW(name, every_ms, for_ms) [name] = {(every_ms), (for_ms)},
-    DIAG_COLLECT_LOOKER_MAP(LOOKER_ROW)
-#undef LOOKER_ROW
+} consumers[DIAG_COLLECT_LOOKERS] = {
+#define CONSUMER_ROW(name, every_ms, for_ms) [name] = {(every_ms), (for_ms)},
+    DIAG_COLLECT_CONSUMER_MAP(CONSUMER_ROW)
+#undef CONSUMER_ROW
 };
 
 /* The query to one other node in the current round. */
-struct gather_ask {
+struct query {
     uint32_t node;
     uint64_t id; /* Request id; 0 if no reply is awaited. */
     enum diag_answer answer;
@@ -34,17 +34,17 @@ struct gather_ask {
 
 /* Requests wait only while a round is in progress. */
 struct diag_collect {
-    bool is_asking;
+    bool in_round;
     uint64_t begin_ms; /* Start of the latest round. */
     uint64_t begin_us;
     uint64_t wake_ms; /* The end of the round, or the earliest request deadline. */
-    struct gather_ask asks[KV_NODES_MAX];
-    uint32_t asks_count;
+    struct query queries[KV_NODES_MAX];
+    uint32_t queries_count;
     uint32_t awaited;
-    struct arena heard; /* Holds the decoded replies. */
+    struct arena replies; /* Holds the decoded replies. */
     struct request_list waiting;
 
-    uint64_t looks_until_ms[DIAG_COLLECT_LOOKERS];
+    uint64_t active_until_ms[DIAG_COLLECT_LOOKERS];
     bool has_newest;
     uint64_t newest_ms;
     struct diag_report newest;
@@ -54,13 +54,13 @@ struct diag_collect {
 /* ---- life cycle ---- */
 
 /* Creates the collector on first use. Returns NULL if out of memory. */
-static struct diag_collect *gather_get(struct node *n)
+static struct diag_collect *collector_get(struct node *n)
 {
     if (n->gather == NULL) {
         n->gather = kv_mem_zalloc(sizeof *n->gather);
         if (n->gather != NULL) {
-            arena_init(&n->gather->heard, GATHER_BLOCK_BYTES, DIAG_ARENA_BYTES);
-            arena_init(&n->gather->newest_arena, GATHER_BLOCK_BYTES, DIAG_ARENA_BYTES);
+            arena_init(&n->gather->replies, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
+            arena_init(&n->gather->newest_arena, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
         }
     }
     return n->gather;
@@ -77,7 +77,7 @@ void diag_collect_free(struct node *n)
         reply_error(request_list_pop(&g->waiting), KV_ENOLEADER,
                     "the node has stopped");
     }
-    arena_close(&g->heard);
+    arena_close(&g->replies);
     arena_close(&g->newest_arena);
     kv_mem_free(g);
     n->gather = NULL;
@@ -85,14 +85,14 @@ void diag_collect_free(struct node *n)
 
 /* Returns when the next periodic round is due, or UINT64_MAX if no consumer is
  * active. */
-static uint64_t renew_ms(const struct diag_collect *g, uint64_t now_ms)
+static uint64_t next_round_ms(const struct diag_collect *g, uint64_t now_ms)
 {
     uint64_t first = UINT64_MAX;
 
     for (uint32_t i = 0; i < DIAG_COLLECT_LOOKERS; i++) {
-        if (now_ms < g->looks_until_ms[i]) {
-            first =
-                KV_MIN(first, g->begin_ms == 0 ? 0 : g->begin_ms + lookers[i].every_ms);
+        if (now_ms < g->active_until_ms[i]) {
+            first = KV_MIN(first,
+                           g->begin_ms == 0 ? 0 : g->begin_ms + consumers[i].every_ms);
         }
     }
     return first;
@@ -102,24 +102,24 @@ static uint64_t renew_ms(const struct diag_collect *g, uint64_t now_ms)
 
 /* Initializes `out` and encodes into it this node's diagnostics and the replies that
  * `g` has received. `g` may be NULL. */
-static void report_make(struct node *n, const struct diag_collect *g, bool is_whole,
+static void report_make(struct node *n, const struct diag_collect *g, bool with_map,
                         struct buf *out)
 {
     struct diag_report report;
     struct arena arena;
 
-    buf_init(out, GATHER_REPORT_BYTES_MAX);
-    arena_init(&arena, GATHER_BLOCK_BYTES, DIAG_ARENA_BYTES);
-    out->error = diag_own_report(n, is_whole, &arena, &report);
-    for (uint32_t i = 0; out->error == 0 && g != NULL && i < g->asks_count; i++) {
-        const struct gather_ask *ask = &g->asks[i];
-        struct diag_node *node = diag_node_find(&report, ask->node);
+    buf_init(out, COLLECT_REPORT_BYTES_MAX);
+    arena_init(&arena, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
+    out->error = diag_own_report(n, with_map, &arena, &report);
+    for (uint32_t i = 0; out->error == 0 && g != NULL && i < g->queries_count; i++) {
+        const struct query *query = &g->queries[i];
+        struct diag_node *node = diag_node_find(&report, query->node);
 
         if (node != NULL) { /* NULL if the node has left the map meanwhile. */
-            node->answer = ask->answer;
-            node->clock_ms = ask->clock_ms;
-            node->trip_ms = ask->trip_ms;
-            node->diag = ask->diag != NULL ? *ask->diag : (struct diag){0};
+            node->answer = query->answer;
+            node->clock_ms = query->clock_ms;
+            node->trip_ms = query->trip_ms;
+            node->diag = query->diag != NULL ? *query->diag : (struct diag){0};
         }
     }
     if (out->error == 0) {
@@ -160,11 +160,11 @@ static void round_end(struct node *n)
     struct buf report;
 
     report_make(n, g, true, &report);
-    g->is_asking = false;
-    g->asks_count = 0;
-    arena_close(&g->heard);
+    g->in_round = false;
+    g->queries_count = 0;
+    arena_close(&g->replies);
     report_send_all(&g->waiting, &report);
-    if (renew_ms(g, n->now_ms) == UINT64_MAX) {
+    if (next_round_ms(g, n->now_ms) == UINT64_MAX) {
         diag_collect_free(n);
     } else if (report.error == 0) {
         arena_reset(&g->newest_arena);
@@ -184,29 +184,29 @@ static void round_begin(struct node *n)
     rpc_request_init(&q, RPC_CLUSTER_FACTS, 0);
     buf_init(&b, 256);
     rpc_request_encode(&b, &q);
-    g->is_asking = true;
+    g->in_round = true;
     g->begin_ms = n->now_ms;
     g->begin_us = node_clock_us(n);
     g->wake_ms = n->now_ms + DIAG_COLLECT_ROUND_MS;
     g->awaited = 0;
     for (uint32_t i = 0; b.error == 0 && i < n->map.nodes_count; i++) {
-        struct gather_ask ask = {.node = n->map.nodes[i].id};
+        struct query query = {.node = n->map.nodes[i].id};
 
-        if (ask.node == n->config.id || !peers_is_up(n, ask.node)) {
+        if (query.node == n->config.id || !peers_is_up(n, query.node)) {
             continue;
         }
-        if (peers_level(n, ask.node) >= LEVEL_USERS) {
-            ask.id = router_ask(n, ask.node, buf_bytes(&b), DIAG_COLLECT_ROUND_MS);
-        } else if (peers_is_responsive(n, ask.node)) {
-            ask.answer = DIAG_NO_MORE; /* Its version would reject the request. */
+        if (peers_level(n, query.node) >= LEVEL_USERS) {
+            query.id = router_ask(n, query.node, buf_bytes(&b), DIAG_COLLECT_ROUND_MS);
+        } else if (peers_is_responsive(n, query.node)) {
+            query.answer = DIAG_NO_MORE; /* Its version would reject the request. */
         }
-        g->awaited += ask.id != 0;
-        g->asks[g->asks_count++] = ask;
+        g->awaited += query.id != 0;
+        g->queries[g->queries_count++] = query;
     }
     buf_close(&b);
 }
 
-static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail)
+static void query_complete(struct node *n, struct query *query, struct kv_bytes tail)
 {
     struct diag_collect *g = n->gather;
     uint64_t wall_ms = n->env->ops->wall_ms(n->env);
@@ -218,17 +218,18 @@ static void ask_end(struct node *n, struct gather_ask *ask, struct kv_bytes tail
         return;
     }
     if (reply.error == KV_EBADREQUEST) {
-        ask->answer = DIAG_NO_MORE;
+        query->answer = DIAG_NO_MORE;
     }
-    if (reply.error != 0 || diag_decode(reply.value, &g->heard, &report) != 0) {
+    if (reply.error != 0 || diag_decode(reply.value, &g->replies, &report) != 0) {
         return;
     }
-    node = diag_node_find(&report, ask->node);
+    node = diag_node_find(&report, query->node);
     if (node != NULL && node->answer == DIAG_GIVEN) {
-        ask->answer = DIAG_GIVEN;
-        ask->diag = &node->diag;
-        ask->trip_ms = (node_clock_us(n) - g->begin_us + 999) / 1000;
-        ask->clock_ms = (int64_t)(node->diag.wall_at_ms - wall_ms + ask->trip_ms / 2);
+        query->answer = DIAG_GIVEN;
+        query->diag = &node->diag;
+        query->trip_ms = (node_clock_us(n) - g->begin_us + 999) / 1000;
+        query->clock_ms =
+            (int64_t)(node->diag.wall_at_ms - wall_ms + query->trip_ms / 2);
     }
 }
 
@@ -237,10 +238,10 @@ bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id,
 {
     struct diag_collect *g = n->gather;
 
-    for (uint32_t i = 0; g != NULL && id != 0 && i < g->asks_count; i++) {
-        if (g->asks[i].node == node && g->asks[i].id == id) {
-            g->asks[i].id = 0;
-            ask_end(n, &g->asks[i], tail);
+    for (uint32_t i = 0; g != NULL && id != 0 && i < g->queries_count; i++) {
+        if (g->queries[i].node == node && g->queries[i].id == id) {
+            g->queries[i].id = 0;
+            query_complete(n, &g->queries[i], tail);
             if (--g->awaited == 0) {
                 round_end(n);
             }
@@ -263,13 +264,13 @@ void diag_collect_request(struct node *n, struct request *req)
         buf_close(&report);
         return;
     }
-    g = gather_get(n);
+    g = collector_get(n);
     if (g == NULL || g->waiting.count >= DIAG_COLLECT_WAITING_MAX) {
         admission_reply(req, DIAG_COLLECT_WAITING_MAX,
                         "too many requests are waiting for diagnostics; try again");
         return;
     }
-    if (!g->is_asking) {
+    if (!g->in_round) {
         round_begin(n);
     }
     /* If the deadline is shorter than a round, send a partial report early enough for
@@ -288,13 +289,13 @@ const struct diag_report *diag_collect_newest(struct node *n,
                                               uint64_t *out_age_ms)
 {
     uint64_t now_ms = KV_MAX(n->now_ms, n->env->ops->now_ms(n->env));
-    struct diag_collect *g = gather_get(n);
+    struct diag_collect *g = collector_get(n);
 
     *out_age_ms = 0;
     if (g == NULL) {
         return NULL;
     }
-    g->looks_until_ms[who] = now_ms + lookers[who].for_ms;
+    g->active_until_ms[who] = now_ms + consumers[who].for_ms;
     if (!g->has_newest) {
         return NULL;
     }
@@ -325,11 +326,11 @@ void diag_collect_tick(struct node *n)
     if (g == NULL || n->now_ms < diag_collect_deadline_ms(n)) {
         return;
     }
-    if (!g->is_asking && renew_ms(g, n->now_ms) == UINT64_MAX) {
+    if (!g->in_round && next_round_ms(g, n->now_ms) == UINT64_MAX) {
         diag_collect_free(n);
         return;
     }
-    if (!g->is_asking) {
+    if (!g->in_round) {
         round_begin(n);
     }
     if (g->awaited == 0 || n->now_ms >= g->begin_ms + DIAG_COLLECT_ROUND_MS) {
@@ -344,9 +345,9 @@ uint64_t diag_collect_deadline_ms(const struct node *n)
     const struct diag_collect *g = n->gather;
     uint64_t due_ms;
 
-    if (g == NULL || g->is_asking) {
+    if (g == NULL || g->in_round) {
         return g == NULL ? UINT64_MAX : g->wake_ms;
     }
-    due_ms = renew_ms(g, n->now_ms);
+    due_ms = next_round_ms(g, n->now_ms);
     return due_ms == UINT64_MAX ? n->now_ms : KV_MAX(due_ms, n->now_ms);
 }

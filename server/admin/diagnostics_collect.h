@@ -19,14 +19,14 @@ enum {
 };
 
 /* X(name, interval between rounds in ms, duration of polling after the last use) */
-#define DIAG_COLLECT_LOOKER_MAP(X)       \
+#define DIAG_COLLECT_CONSUMER_MAP(X)     \
     X(DIAG_COLLECT_PAGE, 1000, 5 * 1000) \
     X(DIAG_COLLECT_METRICS, 15 * 1000, 5 * 60 * 1000)
 
 enum diag_collect_looker {
-#define DIAG_COLLECT_LOOKER_ENUM(name, every_ms, for_ms) name,
-    DIAG_COLLECT_LOOKER_MAP(DIAG_COLLECT_LOOKER_ENUM)
-#undef DIAG_COLLECT_LOOKER_ENUM
+#define DIAG_COLLECT_CONSUMER_ENUM(name, every_ms, for_ms) name,
+    DIAG_COLLECT_CONSUMER_MAP(DIAG_COLLECT_CONSUMER_ENUM)
+#undef DIAG_COLLECT_CONSUMER_ENUM
     DIAG_COLLECT_LOOKERS,
 };
 

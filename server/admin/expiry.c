@@ -7,9 +7,9 @@ static const uint64_t DAY_MS = 24ull * 3600 * 1000;
 
 /* Appends a warning if the certificate expires within `warn_ms`. Returns true if it has
  * expired. */
-static bool say(struct expiry *out, const char *which, uint64_t until_ms,
-                uint64_t warn_ms, uint64_t wall_ms, const char *help,
-                const char *cluster)
+static bool warning_add(struct expiry *out, const char *which, uint64_t until_ms,
+                        uint64_t warn_ms, uint64_t wall_ms, const char *help,
+                        const char *cluster)
 {
     size_t len = strlen(out->words);
     bool has_ended = until_ms <= wall_ms;
@@ -37,14 +37,15 @@ void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *ou
     *out = (struct expiry){0};
     out->bars_client |=
         warn->is_intermediate_first
-            ? say(out, "intermediate CA", tls->own.until_ms, warn->own_ms, wall_ms,
-                  "put the renewed certificate into tls.crt", "")
-            : say(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
-                  "kvctl cert renew ", tls->own.cluster);
-    out->bars_client |= say(out, "CA", tls->authority_until_ms, warn->authority_ms,
-                            wall_ms, "kvctl cert rotate ", tls->own.cluster);
+            ? warning_add(out, "intermediate CA", tls->own.until_ms, warn->own_ms,
+                          wall_ms, "put the renewed certificate into tls.crt", "")
+            : warning_add(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
+                          "kvctl cert renew ", tls->own.cluster);
+    out->bars_client |=
+        warning_add(out, "CA", tls->authority_until_ms, warn->authority_ms, wall_ms,
+                    "kvctl cert rotate ", tls->own.cluster);
     if (tls->public_until_ms != 0) {
-        (void)say(out, "public", tls->public_until_ms, warn->public_ms, wall_ms,
-                  "replace public.crt and public.key", "");
+        (void)warning_add(out, "public", tls->public_until_ms, warn->public_ms, wall_ms,
+                          "replace public.crt and public.key", "");
     }
 }

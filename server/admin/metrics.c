@@ -200,7 +200,7 @@ static void write_latency(const struct request_stats *m, struct buf *b)
     X("txn_asked_total", "counter",                                                    \
       "Queries for the outcome of a prepared transaction.", gs.txn_asked)
 
-struct group_facts {
+struct group_sample {
     const struct group *g;
     struct raft_status st;
     struct group_stats gs;
@@ -210,16 +210,16 @@ struct group_facts {
 
 static void write_groups(struct node *n, struct buf *b)
 {
-    struct group_facts *diag = kv_mem_zalloc(n->groups_cap * sizeof(*diag));
+    struct group_sample *samples = kv_mem_zalloc(n->groups_cap * sizeof(*samples));
     uint32_t count = 0, i;
 
-    if (diag == NULL) {
+    if (samples == NULL) {
         b->error = KV_ENOMEM;
         return;
     }
     for (i = 0; i < n->groups_cap; i++) {
         if (n->groups[i] != NULL) {
-            struct group_facts *f = &diag[count++];
+            struct group_sample *f = &samples[count++];
 
             f->g = n->groups[i];
             f->id = i;
@@ -228,20 +228,21 @@ static void write_groups(struct node *n, struct buf *b)
             f->meta = group_state_meta(f->g);
         }
     }
-#define METRICS_GROUP_FAMILY(name, type, help, value)                                  \
-    family(b, name, type, help);                                                       \
-    for (i = 0; i < count; i++) {                                                      \
-        const struct group *g = diag[i].g;                                             \
-        const struct raft_status st = diag[i].st;                                      \
-        const struct group_stats gs = diag[i].gs;                                      \
-        const struct state_meta *meta = diag[i].meta;                                  \
-                                                                                       \
-        (void)g, (void)st, (void)gs, (void)meta;                                       \
-        line(b, "kvd_%s{group=\"%u\"} %" PRIu64, name, diag[i].id, (uint64_t)(value)); \
+#define METRICS_GROUP_FAMILY(name, type, help, value)                 \
+    family(b, name, type, help);                                      \
+    for (i = 0; i < count; i++) {                                     \
+        const struct group *g = samples[i].g;                         \
+        const struct raft_status st = samples[i].st;                  \
+        const struct group_stats gs = samples[i].gs;                  \
+        const struct state_meta *meta = samples[i].meta;              \
+                                                                      \
+        (void)g, (void)st, (void)gs, (void)meta;                      \
+        line(b, "kvd_%s{group=\"%u\"} %" PRIu64, name, samples[i].id, \
+             (uint64_t)(value));                                      \
     }
     METRICS_GROUP_MAP(METRICS_GROUP_FAMILY)
 #undef METRICS_GROUP_FAMILY
-    kv_mem_free(diag);
+    kv_mem_free(samples);
 }
 
 static void write_cluster(struct node *n, struct buf *b)

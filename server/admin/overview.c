@@ -147,7 +147,7 @@ static json_t *move_json(const struct diag_move *m)
 
 /* ---- the document ---- */
 
-static json_t *spare_json(const struct health *a)
+static json_t *fault_tolerance_json(const struct health *a)
 {
     json_t *o;
 
@@ -176,14 +176,14 @@ static json_t *finding_json(const struct health_finding *f)
     return o;
 }
 
-void overview_write(const struct diag_report *r, const struct health *advice,
+void overview_write(const struct diag_report *r, const struct health *health,
                     struct buf *b)
 {
     json_t *o = json_object(), *findings = json_array(), *nodes = json_array();
     json_t *groups = json_array(), *moves = json_array(), *notes = json_array();
 
-    for (uint32_t i = 0; i < advice->count; i++) {
-        tojson_append(&findings, finding_json(&advice->findings[i]));
+    for (uint32_t i = 0; i < health->count; i++) {
+        tojson_append(&findings, finding_json(&health->findings[i]));
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         tojson_append(&nodes, node_json(r, &r->nodes[i]));
@@ -205,11 +205,11 @@ void overview_write(const struct diag_report *r, const struct health *advice,
     tojson_set(&o, "epoch", tojson_uint(r->epoch));
     tojson_set(&o, "level", tojson_uint(r->level));
     tojson_set(&o, "restoring", json_boolean(r->is_restoring));
-    tojson_set(&o, "worst", tojson_text(health_severity_word(advice->worst)));
-    tojson_set(&o, "verdict", tojson_text(advice->verdict));
-    tojson_set(&o, "down", tojson_uint(advice->down));
-    tojson_set(&o, "leaderless", tojson_uint(advice->leaderless));
-    tojson_set(&o, "spare", spare_json(advice));
+    tojson_set(&o, "worst", tojson_text(health_severity_word(health->worst)));
+    tojson_set(&o, "verdict", tojson_text(health->verdict));
+    tojson_set(&o, "down", tojson_uint(health->down));
+    tojson_set(&o, "leaderless", tojson_uint(health->leaderless));
+    tojson_set(&o, "spare", fault_tolerance_json(health));
     tojson_set(&o, "findings", findings);
     tojson_set(&o, "buckets_us", tojson_uint64s(diag_bucket_us, DIAG_BUCKETS - 1));
     tojson_set(&o, "nodes", nodes);

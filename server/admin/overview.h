@@ -10,7 +10,7 @@
 #include "rpc/admin/health.h"
 
 /* Appends the document as one line. On failure b->error is set. */
-void overview_write(const struct diag_report *r, const struct health *advice,
+void overview_write(const struct diag_report *r, const struct health *health,
                     struct buf *b);
 
 #endif

@@ -118,7 +118,7 @@ void preflight_look(const struct config *c, struct preflight *out)
 /* ---- output ---- */
 
 KV_PRINTF(3, 4)
-static void say(FILE *to, const char *mark, const char *format, ...)
+static void line_print(FILE *to, const char *mark, const char *format, ...)
 {
     char text[2 * CONFIG_ERROR_BYTES], shown[sizeof text];
     va_list args;
@@ -136,11 +136,12 @@ static void disk_print(const struct preflight *p, FILE *to)
     bool is_full = m->disk_free_bytes < m->disk_bytes / 100 * (100 - DISK_FULL_PERCENT);
     bool is_slow = p->sync_us > SYNC_SLOW_US;
 
-    say(to, is_full ? "!" : "ok", "disk: %.1f of %.1f GB free%s",
-        (double)m->disk_free_bytes / 1e9, (double)m->disk_bytes / 1e9,
-        is_full ? "; writes are rejected when the disk is full" : "");
+    line_print(to, is_full ? "!" : "ok", "disk: %.1f of %.1f GB free%s",
+               (double)m->disk_free_bytes / 1e9, (double)m->disk_bytes / 1e9,
+               is_full ? "; writes are rejected when the disk is full" : "");
     if (p->error == 0) {
-        say(to, is_slow ? "!" : "ok", "disk: the slowest of %d fsyncs took %.1f ms%s",
+        line_print(
+            to, is_slow ? "!" : "ok", "disk: the slowest of %d fsyncs took %.1f ms%s",
             SYNCS, p->sync_us / 1e3,
             is_slow ? "; every write waits for an fsync, so use a faster disk" : "");
     }
@@ -154,26 +155,29 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
     bool is_full = !p->is_new && (p->error == ENOSPC || p->error == EDQUOT);
 
     if (p->error != 0 && !is_full) {
-        say(to, "NO",
+        line_print(
+            to, "NO",
             "data: user %lu cannot %s %s: %s; choose a --data-dir that this user can "
             "write to, or can create in an existing directory",
             (unsigned long)geteuid(), p->failed, c->data_dir, strerror(p->error));
         return false;
     }
     if (is_remote && p->is_new && !c->network_disk) {
-        say(to, "NO",
+        line_print(
+            to, "NO",
             "data: %s is on %s; use a directory on a local disk, or add --network-disk",
             c->data_dir, fs);
         return false;
     }
     if (is_remote || suggest_one_of(fs, " tmpfs ramfs overlay fuse 9p ")) {
-        say(to, "!",
+        line_print(
+            to, "!",
             "data: %s is on %s, which may lose acknowledged writes; use a local disk "
             "or a volume",
             c->data_dir, fs);
     } else {
-        say(to, "ok", "data: %s, %s", c->data_dir,
-            p->is_new ? "new" : "contains a node's data");
+        line_print(to, "ok", "data: %s, %s", c->data_dir,
+                   p->is_new ? "new" : "contains a node's data");
     }
     disk_print(p, to);
     return true;
@@ -182,33 +186,36 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
 bool preflight_print(const struct config *c, const struct preflight *p, FILE *to)
 {
     char listen[ADDRESS_TEXT_BYTES], peer[ADDRESS_TEXT_BYTES], http[ADDRESS_TEXT_BYTES];
-    bool is_fit;
+    bool is_usable;
 
-    say(to, c->insecure ? "!" : "ok", "settings: node %u, %s", c->node.id,
-        c->insecure ? "insecure: anyone who can connect may read and write all data"
-        : c->tls_dir[0] != '\0' ? "certificates loaded"
-                                : "listening on loopback only");
-    is_fit = dir_print(c, p, to);
-    say(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
-        address_print(c->listen.host, c->listen.port, listen),
-        address_print(c->peer.host, c->peer.port, peer),
-        address_print(c->http.host, c->http.port, http),
-        p->is_in_use ? ", not checked while a node is running" : "");
-    say(to, p->files_short != 0 ? "!" : "ok", "open files: enough for %u clients%s",
-        c->node.max_connections,
-        p->files_short != 0 ? " only; raise the limit with ulimit -n or LimitNOFILE"
-                            : "");
-    say(to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
+    line_print(to, c->insecure ? "!" : "ok", "settings: node %u, %s", c->node.id,
+               c->insecure
+                   ? "insecure: anyone who can connect may read and write all data"
+               : c->tls_dir[0] != '\0' ? "certificates loaded"
+                                       : "listening on loopback only");
+    is_usable = dir_print(c, p, to);
+    line_print(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
+               address_print(c->listen.host, c->listen.port, listen),
+               address_print(c->peer.host, c->peer.port, peer),
+               address_print(c->http.host, c->http.port, http),
+               p->is_in_use ? ", not checked while a node is running" : "");
+    line_print(to, p->files_short != 0 ? "!" : "ok",
+               "open files: enough for %u clients%s", c->node.max_connections,
+               p->files_short != 0
+                   ? " only; raise the limit with ulimit -n or LimitNOFILE"
+                   : "");
+    line_print(
+        to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
         p->machine.is_clock_unsynced
             ? "not synchronized; certificates and backups depend on it, so run chrony "
               "or systemd-timesyncd"
             : "synchronized");
     fputs(
-        !is_fit || p->is_deaf ? "This node cannot start.\n"
+        !is_usable || p->is_deaf ? "This node cannot start.\n"
         : p->is_in_use
             ? "A node is running on this data directory; this node can start after it "
               "stops.\n"
             : "This node can start.\n",
         to);
-    return is_fit;
+    return is_usable;
 }

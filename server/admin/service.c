@@ -36,7 +36,7 @@ void service_close(struct service *s)
     s->is_open = false;
 }
 
-static bool tell(const struct service *s, const char *text)
+static bool notify(const struct service *s, const char *text)
 {
     return s->is_open &&
            sendto(s->fd, text, strlen(text), MSG_NOSIGNAL,
@@ -55,14 +55,14 @@ void service_ready(struct service *s, const char *status)
     }
     snprintf(text, sizeof text, "%sSTATUS=%s\n", s->told[0] == '\0' ? "READY=1\n" : "",
              line);
-    if (strcmp(line, s->told) != 0 && tell(s, text)) {
+    if (strcmp(line, s->told) != 0 && notify(s, text)) {
         memcpy(s->told, line, sizeof line);
     }
 }
 
 void service_stopping(struct service *s)
 {
-    (void)tell(s, "STOPPING=1\nSTATUS=stopping\n");
+    (void)notify(s, "STOPPING=1\nSTATUS=stopping\n");
 }
 
 bool service_is_journal(const char *stream, int fd)

@@ -34,7 +34,7 @@ static const struct {
 };
 
 /* Normalizes a name: lowercase, hyphens between words, no leading hyphens. */
-static void name_tidy(const char *name, char out[CONFIG_NAME_BYTES])
+static void name_normalize(const char *name, char out[CONFIG_NAME_BYTES])
 {
     size_t len = 0;
 
@@ -49,11 +49,11 @@ static void name_tidy(const char *name, char out[CONFIG_NAME_BYTES])
 
 const struct config_key *config_key_find(const char *name)
 {
-    char tidy[CONFIG_NAME_BYTES];
+    char normalized[CONFIG_NAME_BYTES];
 
-    name_tidy(name, tidy);
+    name_normalize(name, normalized);
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
-        if (strcmp(tidy, config_keys[i].name) == 0) {
+        if (strcmp(normalized, config_keys[i].name) == 0) {
             return &config_keys[i];
         }
     }
@@ -85,11 +85,11 @@ static const char *key_nearest(const char *name)
 int config_key_unknown(const char *what, const char *name, char *error,
                        size_t error_bytes)
 {
-    char tidy[CONFIG_NAME_BYTES];
+    char normalized[CONFIG_NAME_BYTES];
     const char *near;
 
-    name_tidy(name, tidy);
-    near = key_nearest(tidy);
+    name_normalize(name, normalized);
+    near = key_nearest(normalized);
     if (near != NULL) {
         return config_fail(error, error_bytes,
                            "%s%.60s: no such setting; did you mean %s%s?", what, name,

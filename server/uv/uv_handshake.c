@@ -26,26 +26,26 @@ static void log_refusal(const struct uv_sock *s, const char *why)
 
 /* ---- handshake slots ---- */
 
-static struct uv_handshake *places_of(const struct uv_handshakes *all, uint32_t kind)
+static struct uv_handshake *slots_of(const struct uv_handshakes *all, uint32_t kind)
 {
     return &all->places[(size_t)kind * UV_HANDSHAKE_PLACES];
 }
 
-static void place_take(struct uv_handshakes *all, struct uv_sock *s)
+static void slot_acquire(struct uv_handshakes *all, struct uv_sock *s)
 {
-    struct uv_handshake *place = places_of(all, s->kind);
+    struct uv_handshake *slot = slots_of(all, s->kind);
 
     KV_ASSERT(all->counts[s->kind] < UV_HANDSHAKE_PLACES);
-    while (place->sock != NULL) {
-        place++;
+    while (slot->sock != NULL) {
+        slot++;
     }
-    *place = (struct uv_handshake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
-    buf_init(&place->in, UV_ENV_READ_BYTES);
+    *slot = (struct uv_handshake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
+    buf_init(&slot->in, UV_ENV_READ_BYTES);
     if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
         all->patient_ms =
-            place->silent_ms + UV_HANDSHAKE_PATIENT_MS; /* A burst may be starting. */
+            slot->silent_ms + UV_HANDSHAKE_PATIENT_MS; /* A burst may be starting. */
     }
-    s->handshake = place;
+    s->handshake = slot;
 }
 
 void uv_handshake_leave(struct uv_sock *s)
@@ -72,7 +72,7 @@ static void admit(struct uv_sock *s)
     uv_sock_open(s);
 }
 
-static void give_up(struct uv_sock *s)
+static void evict(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
 
@@ -87,7 +87,7 @@ static void give_up(struct uv_sock *s)
     uv_sock_close(s);
 }
 
-static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
+static uint64_t stall_limit_ms(const struct uv_net *net, enum uv_sock_kind kind)
 {
     struct tcp_info info;
     socklen_t len = sizeof info;
@@ -107,27 +107,28 @@ static uint64_t patience_ms(const struct uv_net *net, enum uv_sock_kind kind)
                : UV_HANDSHAKE_DAWDLE_MS;
 }
 
-static uint64_t waited_ms(const struct uv_handshake *place, uint64_t now_ms)
+static uint64_t waited_ms(const struct uv_handshake *slot, uint64_t now_ms)
 {
     bool is_silent =
-        place->ticket == 0 && !place->is_stepping && now_ms > place->silent_ms;
+        slot->ticket == 0 && !slot->is_stepping && now_ms > slot->silent_ms;
 
-    return place->waited_ms + (is_silent ? now_ms - place->silent_ms : 0);
+    return slot->waited_ms + (is_silent ? now_ms - slot->silent_ms : 0);
 }
 
-static bool dawdles(const struct uv_handshake *place, uint64_t now_ms, uint64_t most_ms)
+static bool is_stalled(const struct uv_handshake *slot, uint64_t now_ms,
+                       uint64_t most_ms)
 {
-    return waited_ms(place, now_ms) >= most_ms ||
-           place->steps >= UV_HANDSHAKE_DAWDLE_STEPS;
+    return waited_ms(slot, now_ms) >= most_ms ||
+           slot->steps >= UV_HANDSHAKE_STALL_STEPS;
 }
 
 void uv_handshake_overdue(struct uv_sock *s, uint64_t now_ms)
 {
     if (s->phase == UV_SOCK_SHAKING &&
-        !dawdles(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
+        !is_stalled(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
         uv_sock_deadline(s, now_ms + UV_HANDSHAKE_MS - waited_ms(s->handshake, now_ms));
     } else {
-        give_up(s);
+        evict(s);
     }
 }
 
@@ -141,7 +142,7 @@ static void on_retry(uv_timer_t *timer)
 bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
                              uint32_t max)
 {
-    uint32_t places_count =
+    uint32_t slots_count =
         kind == UV_SOCK_CLIENT ? UV_HANDSHAKE_PLACES : UV_HANDSHAKE_PEER_PLACES;
     bool has_socket = all->e->net.counts[kind] < max;
     uint64_t now_ms = uv_env_now_ms(all->e);
@@ -149,20 +150,20 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
     uint64_t most_ms;
 
     /* If established connections use all sockets, the caller rejects the new one. */
-    if (all->counts[kind] == 0 || (has_socket && all->counts[kind] < places_count)) {
+    if (all->counts[kind] == 0 || (has_socket && all->counts[kind] < slots_count)) {
         return true;
     }
-    most_ms = patience_ms(&all->e->net, kind);
+    most_ms = stall_limit_ms(&all->e->net, kind);
     for (uint32_t i = 0; i < UV_HANDSHAKE_PLACES; i++) {
-        const struct uv_handshake *place = &places_of(all, kind)[i];
+        const struct uv_handshake *slot = &slots_of(all, kind)[i];
 
-        if (place->sock != NULL && dawdles(place, now_ms, most_ms) &&
-            (oldest == NULL || place->sock->id < oldest->id)) {
-            oldest = place->sock;
+        if (slot->sock != NULL && is_stalled(slot, now_ms, most_ms) &&
+            (oldest == NULL || slot->sock->id < oldest->id)) {
+            oldest = slot->sock;
         }
     }
     if (oldest != NULL) {
-        give_up(oldest);
+        evict(oldest);
     }
     if (oldest != NULL && has_socket) {
         return true;
@@ -175,7 +176,7 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
 
 /* ---- records ---- */
 
-static void sealed_take(struct uv_sock *s, struct kv_bytes in)
+static void records_decrypt(struct uv_sock *s, struct kv_bytes in)
 {
     struct uv_tls *t = &s->net->e->tls;
     size_t len = 1;
@@ -219,14 +220,14 @@ static void step_failed(struct uv_sock *s, size_t mark)
     }
     /* Closing now, with unread input, would reset the connection and discard the alert.
      * Flush first, but make the slot eligible for eviction. */
-    s->handshake->steps = UV_HANDSHAKE_DAWDLE_STEPS;
+    s->handshake->steps = UV_HANDSHAKE_STALL_STEPS;
     uv_sock_move(s, UV_SOCK_FLUSHING);
     uv_sock_wrote(s, mark);
 }
 
 /* Extends the grace period after a completed handshake. In a legitimate burst every
  * client is slow, so evicting them for equally slow new ones would let none finish. */
-static void progress_note(struct uv_handshakes *all)
+static void grace_extend(struct uv_handshakes *all)
 {
     uint64_t now_ms = uv_env_now_ms(all->e);
 
@@ -257,10 +258,10 @@ static void step_finish(struct uv_step *step)
     if (s->phase == UV_SOCK_SHAKING && rc == KV_EAGAIN) {
         uv_sock_read_begin(s);
     } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&e->tls, s->tls)) {
-        progress_note(&e->handshakes);
+        grace_extend(&e->handshakes);
         admit(s);
         /* A request may follow the last handshake message. */
-        sealed_take(s, step->rest);
+        records_decrypt(s, step->rest);
     } else if (s->phase == UV_SOCK_SHAKING) {
         uv_sock_close(s);
     }
@@ -269,7 +270,7 @@ static void step_finish(struct uv_step *step)
 
 static bool step_newest(struct uv_handshakes *all, uint32_t kind, struct uv_step *out)
 {
-    struct uv_handshake *places = places_of(all, kind), *newest = places;
+    struct uv_handshake *places = slots_of(all, kind), *newest = places;
 
     for (uint32_t i = 1; i < UV_HANDSHAKE_PLACES && all->counts[kind] > 0; i++) {
         newest = places[i].ticket > newest->ticket ? &places[i] : newest;
@@ -306,17 +307,17 @@ static bool step_choose(void *ctx, struct uv_step *out)
 static void step_later(struct uv_sock *s, struct kv_bytes bytes)
 {
     struct uv_handshakes *all = &s->net->e->handshakes;
-    struct uv_handshake *place = s->handshake;
+    struct uv_handshake *slot = s->handshake;
     uint64_t now_ms = uv_env_now_ms(all->e);
 
-    buf_append_bytes(&place->in, bytes);
-    if (place->in.error != 0) {
+    buf_append_bytes(&slot->in, bytes);
+    if (slot->in.error != 0) {
         uv_sock_close(s);
         return;
     }
     uv_sock_read_end(s);
-    place->waited_ms += now_ms - KV_MIN(now_ms, place->silent_ms);
-    place->ticket = ++all->tickets;
+    slot->waited_ms += now_ms - KV_MIN(now_ms, slot->silent_ms);
+    slot->ticket = ++all->tickets;
     uv_handshake_worker_wake(&all->steps);
 }
 
@@ -342,7 +343,7 @@ void uv_handshake_begin(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
 
-    place_take(&e->handshakes, s);
+    slot_acquire(&e->handshakes, s);
     s->is_wary = true;
     uv_sock_deadline(s, uv_env_now_ms(e) + UV_HANDSHAKE_MS);
     if (s->kind == UV_SOCK_LINK_OUT) {
@@ -387,7 +388,7 @@ static void first_bytes_plain(struct uv_sock *s, struct kv_bytes bytes)
 void uv_handshake_received(struct uv_sock *s, struct kv_bytes bytes)
 {
     if (s->phase == UV_SOCK_OPEN && s->tls != NULL) {
-        sealed_take(s, bytes);
+        records_decrypt(s, bytes);
     } else if (s->phase == UV_SOCK_OPEN) {
         first_bytes_plain(s, bytes);
     } else if (s->phase == UV_SOCK_LISTENING) {

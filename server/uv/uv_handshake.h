@@ -24,13 +24,13 @@ enum {
     UV_HANDSHAKE_PEER_PLACES = 128, /* Established links need the other sockets. */
     UV_HANDSHAKE_MS = 5000,         /* Limit on the total wait for the other side. */
     /* A handshake is stalled after waiting this long in total for the other side, or
-     * after UV_HANDSHAKE_DAWDLE_STEPS steps. */
+     * after UV_HANDSHAKE_STALL_STEPS steps. */
     UV_HANDSHAKE_DAWDLE_MS = 100,
     /* The longer limit for clients while the backlog is not nearly full, or other
      * handshakes are completing. A program that opens a thousand connections at once is
      * slow on each. */
     UV_HANDSHAKE_PATIENT_MS = 2000,
-    UV_HANDSHAKE_DAWDLE_STEPS = 8,
+    UV_HANDSHAKE_STALL_STEPS = 8,
     /* Delay before a listener retries after finding no slot. */
     UV_HANDSHAKE_RETRY_MS = 20,
 };

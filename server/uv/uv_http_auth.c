@@ -29,7 +29,7 @@ void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes)
     }
 }
 
-static void records_open(struct uv_http_conn *c, struct kv_bytes in)
+static void records_decrypt(struct uv_http_conn *c, struct kv_bytes in)
 {
     uint8_t *plain = c->http->e->tls.plain;
     size_t len = 1;
@@ -61,7 +61,7 @@ static void step_finish(struct uv_step *step)
     } else if (step->rc == 0 && uv_tls_admit(&e->tls, c->tls)) {
         c->phase = UV_HTTP_SERVING;
         c->deadline_ms = uv_env_now_ms(e) + UV_HTTP_HEAD_MS;
-        records_open(c, step->rest);
+        records_decrypt(c, step->rest);
     } else if (step->rc != KV_EAGAIN) {
         if (step->rc == KV_EDENIED) {
             uv_tls_refused(&e->tls, "http", conn_fd(c), tls_why(c->tls));
@@ -121,7 +121,7 @@ void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
         uv_http_conn_hold(c, UV_HTTP_STEP_DUE, bytes);
         uv_handshake_worker_wake(&c->http->e->handshakes.steps);
     } else if (c->phase == UV_HTTP_SERVING && c->tls != NULL) {
-        records_open(c, bytes);
+        records_decrypt(c, bytes);
     } else if (c->phase == UV_HTTP_SERVING) {
         uv_http_conn_data(c, bytes);
     }
@@ -158,7 +158,7 @@ static size_t basic_decode(const struct uv_http_conn *c,
     return len;
 }
 
-static int auth_ask(struct uv_http_conn *c, const struct env_from *from)
+static int credentials_check(struct uv_http_conn *c, const struct env_from *from)
 {
     uint8_t text[UV_HTTP_LOGIN_BYTES];
     size_t len = basic_decode(c, text);
@@ -244,5 +244,5 @@ int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_quer
     if (c->tls == NULL) {
         return from.is_loopback ? KV_EINVAL : KV_EPROTO;
     }
-    return auth_ask(c, &from);
+    return credentials_check(c, &from);
 }

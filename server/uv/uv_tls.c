@@ -48,10 +48,10 @@ void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
 /* Returns the index of a trusted CA, or TLS_AUTHORITIES_MAX if it is not trusted. */
 static uint32_t authority_find(const struct uv_tls *t, const uint8_t *hash)
 {
-    const struct tls_info *diag = tls_context_info(t->context);
+    const struct tls_info *info = tls_context_info(t->context);
 
-    for (uint32_t i = 0; hash != NULL && i < diag->authorities_count; i++) {
-        if (memcmp(diag->authorities[i].hash, hash, TLS_HASH_BYTES) == 0) {
+    for (uint32_t i = 0; hash != NULL && i < info->authorities_count; i++) {
+        if (memcmp(info->authorities[i].hash, hash, TLS_HASH_BYTES) == 0) {
             return i;
         }
     }
@@ -68,7 +68,7 @@ static const struct tls_authority *authority_own(const struct tls_context *c)
     return one;
 }
 
-static bool is_orphan(const struct uv_tls *t, const struct tls *channel)
+static bool has_untrusted_ca(const struct uv_tls *t, const struct tls *channel)
 {
     const uint8_t *hash = channel != NULL ? tls_peer_authority(channel) : NULL;
 
@@ -77,7 +77,7 @@ static bool is_orphan(const struct uv_tls *t, const struct tls *channel)
 
 bool uv_tls_admit(struct uv_tls *t, const struct tls *channel)
 {
-    if (is_orphan(t, channel)) {
+    if (has_untrusted_ca(t, channel)) {
         t->refusals++;
         return false;
     }
@@ -93,7 +93,7 @@ void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
     uv_tls_from(fd, NULL, &from);
     /* The log's rate limit treats lines as equal only if they differ in digits. IPv6
      * addresses contain letters, so these lines need their own limit. */
-    if (t->said_count++ < UV_TLS_LINES_MAX) {
+    if (t->recent_refusals++ < UV_TLS_LINES_MAX) {
         uv_env_log(t->e, LOG_WARN, "tls=refused port=%s other=%s why=\"%s\"", port,
                    from.address, why);
     }
@@ -101,24 +101,24 @@ void uv_tls_refused(struct uv_tls *t, const char *port, int fd, const char *why)
 
 void uv_tls_auth(const struct uv_tls *t, struct rpc_auth *out)
 {
-    const struct tls_info *diag;
+    const struct tls_info *info;
     const struct uv_net *net;
 
     if (t->context == NULL) {
         return;
     }
-    diag = tls_context_info(t->context);
+    info = tls_context_info(t->context);
     net = &t->e->net;
-    out->until_ms = diag->own.until_ms;
-    out->warn_ms = diag->warnings.own_ms;
-    out->authority_warn_ms = diag->warnings.authority_ms;
-    out->is_intermediate_first = diag->warnings.is_intermediate_first;
-    out->authorities_count = diag->authorities_count;
-    for (uint32_t i = 0; i < diag->authorities_count; i++) {
+    out->until_ms = info->own.until_ms;
+    out->warn_ms = info->warnings.own_ms;
+    out->authority_warn_ms = info->warnings.authority_ms;
+    out->is_intermediate_first = info->warnings.is_intermediate_first;
+    out->authorities_count = info->authorities_count;
+    for (uint32_t i = 0; i < info->authorities_count; i++) {
         out->authorities[i] =
-            (struct rpc_authority){.until_ms = diag->authorities[i].until_ms,
-                                   .signs_node = diag->authorities[i].signs_own};
-        memcpy(out->authorities[i].hash, diag->authorities[i].hash, TLS_HASH_BYTES);
+            (struct rpc_authority){.until_ms = info->authorities[i].until_ms,
+                                   .signs_node = info->authorities[i].signs_own};
+        memcpy(out->authorities[i].hash, info->authorities[i].hash, TLS_HASH_BYTES);
     }
     for (uint32_t i = 0; i < net->slots_cap; i++) {
         const struct uv_sock *s = net->slots[i];
@@ -160,7 +160,7 @@ static uint64_t stamp_take(const char *dir)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key", "public.crt",
                                         "public.key"};
-    uint64_t diag[KV_ARRAY_COUNT(names)][4] = {{0}};
+    uint64_t stats[KV_ARRAY_COUNT(names)][4] = {{0}};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         char path[PATH_MAX];
@@ -168,13 +168,13 @@ static uint64_t stamp_take(const char *dir)
 
         (void)snprintf(path, sizeof path, "%s/%s", dir, names[i]);
         if (stat(path, &st) == 0) {
-            diag[i][0] = st.st_ino;
-            diag[i][1] = (uint64_t)st.st_size;
-            diag[i][2] = (uint64_t)st.st_ctim.tv_sec;
-            diag[i][3] = (uint64_t)st.st_ctim.tv_nsec;
+            stats[i][0] = st.st_ino;
+            stats[i][1] = (uint64_t)st.st_size;
+            stats[i][2] = (uint64_t)st.st_ctim.tv_sec;
+            stats[i][3] = (uint64_t)st.st_ctim.tv_nsec;
         }
     }
-    return kv_hash64(diag, sizeof diag);
+    return kv_hash64(stats, sizeof stats);
 }
 
 static int context_read(struct uv_tls *t, struct tls_context **out,
@@ -197,7 +197,7 @@ static int context_read(struct uv_tls *t, struct tls_context **out,
 
 /* Closes the connections whose CA is not trusted and, if `with_links`, all TLS peer
  * links. Returns their number. */
-static uint32_t connections_judge(struct uv_tls *t, bool with_links)
+static uint32_t connections_close_untrusted(struct uv_tls *t, bool with_links)
 {
     const struct uv_net *net = &t->e->net;
     uint32_t count = 0;
@@ -207,7 +207,8 @@ static uint32_t connections_judge(struct uv_tls *t, bool with_links)
 
         if (s != NULL && s->phase != UV_SOCK_CLOSING &&
             (s->tls != NULL || s->phase == UV_SOCK_SHAKING) &&
-            (is_orphan(t, s->tls) || (with_links && s->kind != UV_SOCK_CLIENT))) {
+            (has_untrusted_ca(t, s->tls) ||
+             (with_links && s->kind != UV_SOCK_CLIENT))) {
             uv_sock_close(s);
             count++;
         }
@@ -215,7 +216,7 @@ static uint32_t connections_judge(struct uv_tls *t, bool with_links)
     for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
         struct uv_http_conn *c = &t->e->http.conns[i];
 
-        if (c->used && !c->closing && is_orphan(t, c->tls)) {
+        if (c->used && !c->closing && has_untrusted_ca(t, c->tls)) {
             uv_http_conn_close(c);
             count++;
         }
@@ -228,7 +229,7 @@ void uv_tls_reload(struct uv_tls *t)
     const char *cluster = tls_context_info(t->context)->own.cluster;
     struct tls_context *next = NULL;
     char why[TLS_WHY_BYTES];
-    bool has_moved;
+    bool has_new_ca;
     int rc = context_read(t, &next, why);
 
     if (rc == 0 && strcmp(tls_context_info(next)->own.cluster, cluster) != 0) {
@@ -247,15 +248,15 @@ void uv_tls_reload(struct uv_tls *t)
                    t->source.dir, why);
         return;
     }
-    has_moved = memcmp(authority_own(next)->hash, authority_own(t->context)->hash,
-                       TLS_HASH_BYTES) != 0;
+    has_new_ca = memcmp(authority_own(next)->hash, authority_own(t->context)->hash,
+                        TLS_HASH_BYTES) != 0;
     tls_context_free(t->context);
     t->context = next;
     t->reloads++;
     t->warn_ms = 0;
     uv_env_log(t->e, LOG_INFO, "tls=reloaded authorities=%u connections_ended=%u",
                tls_context_info(next)->authorities_count,
-               connections_judge(t, has_moved));
+               connections_close_untrusted(t, has_new_ca));
 }
 
 static void expiry_warn(struct uv_tls *t, uint64_t now_ms)
@@ -284,7 +285,7 @@ void uv_tls_sweep(struct uv_tls *t, uint64_t now_ms)
         return;
     }
     t->look_ms = now_ms + UV_TLS_LOOK_MS;
-    t->said_count = 0;
+    t->recent_refusals = 0;
     stamp = stamp_take(t->source.dir);
     if (stamp != t->stamp) {
         t->stamp = stamp;

@@ -38,8 +38,8 @@ struct uv_tls {
     uint64_t changed_ms; /* When `stamp` changed; 0 if the files were loaded since. */
     uint32_t rest_ms;
     uint64_t look_ms;
-    uint64_t said_count; /* Rejections since the last poll. */
-    uint64_t warn_ms;    /* Earliest time of the next expiry warning. */
+    uint64_t recent_refusals; /* Rejections since the last poll. */
+    uint64_t warn_ms;         /* Earliest time of the next expiry warning. */
     uint64_t handshakes, refusals, reloads, reloads_failed; /* Since startup. */
     bool is_stale; /* The last reload failed. */
 };
