@@ -13,10 +13,7 @@
 #include <unistd.h>
 
 #include "common/base/check.h"
-
-#define assert_int_equal(a, b) KV_ASSERT((a) == (b))
-#define assert_true(a)         KV_ASSERT(a)
-#include "tests/server/uv_stub_node.h"
+#include "tests/lib/uv_fixture_node.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -1,7 +1,7 @@
 /* tests/server/test_change_checks.c - each answer to an operator, word for word, and
  * the map that follows from it. */
 #include "server/cluster/change_internal.h"
-#include "tests/server/scene.h"
+#include "tests/lib/membership_fixture.h"
 
 /* What a request names. */
 struct words {
@@ -41,14 +41,14 @@ static void ask_with(enum rpc_method method, struct words w)
         const struct rpc_change *t = &req.change->told;
 
         assert_int_equal(req.change->epoch_replaced, EPOCH);
-        say("epoch %llu level %u", LLU(t->epoch), t->level);
-        say_if_other("replicas", 0, t->replicas);
-        say_if_other("bytes", 0, t->bytes);
-        say(": %.*s\n", TEXT(t->told));
+        trace_add("epoch %llu level %u", LLU(t->epoch), t->level);
+        trace_if_changed("replicas", 0, t->replicas);
+        trace_if_changed("bytes", 0, t->bytes);
+        trace_add(": %.*s\n", TEXT(t->told));
     }
     if (goes_on) {
         assert_non_null(req.change);
-        say_map(req.change->map);
+        trace_map(req.change->map);
     }
     arena_close(&req.arena);
 }
@@ -57,8 +57,8 @@ static void ask_with(enum rpc_method method, struct words w)
 
 static void group_is(group_id id, const char *voters, uint32_t w)
 {
-    hears_of(voters,
-             (struct peer_status_group){.group = id, .w = w, .bytes = 7000000ULL * id});
+    receive_group_status(voters, (struct peer_status_group){
+                                     .group = id, .w = w, .bytes = 7000000ULL * id});
 }
 
 /* Four groups, each without one of the four nodes. */
@@ -73,9 +73,9 @@ static void four_groups(void)
     group_is(2, "234", 0);
     group_is(3, "134", 0);
     group_is(FAR, "124", 0);
-    scene.leaders[1] = 1;
-    scene.leaders[3] = 3;
-    scene.leaders[FAR] = 4;
+    fixture.leaders[1] = 1;
+    fixture.leaders[3] = 3;
+    fixture.leaders[FAR] = 4;
 }
 
 static void nothing_changes_by_a_map_that_meta_lacks(void **state)
@@ -84,7 +84,7 @@ static void nothing_changes_by_a_map_that_meta_lacks(void **state)
     four_groups();
     self->groups[NODE_META_GROUP]->map_epoch--;
     ask(SET_HEAL, .count = 5000);
-    said("KV_EBUSY the leader of meta has just begun; try again\n");
+    expect("KV_EBUSY the leader of meta has just begun; try again\n");
     self->groups[NODE_META_GROUP]->map_epoch++;
     self->map_known = false;
     assert_false(change_is_possible(self));
@@ -107,26 +107,26 @@ static void each_change_names_the_level_that_it_needs(void **state)
     self->map.level = LEVEL_NOTES - 1;
     ask(NOTE, .value = "drill");
     ask(CLOSE, .token = 5);
-    said("KV_EBADREQUEST the cluster is at level 1, and nodes are replaced from 2 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and the number of replicas "
-         "changes from 3 on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and it heals from 3 on. First: "
-         "kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 2, and moves are called off from 3 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 6, and backups are noted from 7 "
-         "on. First: kvctl cluster upgrade\n"
-         "KV_EBADREQUEST the cluster is at level 6, and a backup is restored from 7 "
-         "on. First: kvctl cluster upgrade\n");
+    expect("KV_EBADREQUEST the cluster is at level 1, and nodes are replaced from 2 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and the number of replicas "
+           "changes from 3 on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and it heals from 3 on. First: "
+           "kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 2, and moves are called off from 3 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 6, and backups are noted from 7 "
+           "on. First: kvctl cluster upgrade\n"
+           "KV_EBADREQUEST the cluster is at level 6, and a backup is restored from 7 "
+           "on. First: kvctl cluster upgrade\n");
 }
 
 static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
@@ -136,27 +136,27 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
     self->config.level_max = 8;
     self->map.level = 8;
     ask(UPGRADE, .node = 0);
-    said("at once, epoch 20 level 8: the cluster is at level 8\n");
+    expect("at once, epoch 20 level 8: the cluster is at level 8\n");
     self->map.level = 4;
-    scene.peers[1].hello.level_max = 6;
+    fixture.peers[1].hello.level_max = 6;
     ask(UPGRADE, .dry_run = true);
-    said("at once, epoch 21 level 6: the cluster would be at level 6\n");
-    scene.peers[4].hello.level_max = 5;
+    expect("at once, epoch 21 level 6: the cluster would be at level 6\n");
+    fixture.peers[4].hello.level_max = 5;
     ask(UPGRADE, .node = 0);
-    said("epoch 21 level 5: the cluster is at level 5\n"
-         "map 21 level=5\n");
-    scene.peers[3].hello.level_max = 4;
+    expect("epoch 21 level 5: the cluster is at level 5\n"
+           "map 21 level=5\n");
+    fixture.peers[3].hello.level_max = 4;
     ask(UPGRADE, .node = 0);
-    said("KV_EBADREQUEST node 3 runs an older kvd (level 4). Restart it with the "
-         "new kvd, then again; if it is dead: --without 3\n");
+    expect("KV_EBADREQUEST node 3 runs an older kvd (level 4). Restart it with the "
+           "new kvd, then again; if it is dead: --without 3\n");
     is_down(3, 0);
     ask(UPGRADE, .node = 0);
-    said("KV_EBADREQUEST node 3 is down, so nobody knows what it can read. Start it "
-         "with this kvd; if its disk is lost, with an empty one; or: kvctl cluster "
-         "upgrade --without 3\n");
+    expect("KV_EBADREQUEST node 3 is down, so nobody knows what it can read. Start it "
+           "with this kvd; if its disk is lost, with an empty one; or: kvctl cluster "
+           "upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
-    said("epoch 21 level 5: the cluster is at level 5\n"
-         "map 21 level=5\n");
+    expect("epoch 21 level 5: the cluster is at level 5\n"
+           "map 21 level=5\n");
 }
 
 static void the_number_of_replicas_is_set_with_its_w(void **state)
@@ -170,42 +170,43 @@ static void the_number_of_replicas_is_set_with_its_w(void **state)
     ask(SET_REPLICAS, .count = 4, .w = 2);
     ask(SET_REPLICAS, .count = 3, .w = 4);
     ask(SET_REPLICAS, .count = 3, .w = 1);
-    said("KV_EBADREQUEST a group can have 1 to 7 replicas, not 0\n"
-         "KV_EBADREQUEST a group can have 1 to 7 replicas, not 8\n"
-         "KV_EBADREQUEST 7 replicas need 7 nodes, and there are 4. First: kvctl "
-         "node add\n"
-         "KV_EBADREQUEST 5 replicas need 5 nodes, and there are 4. First: kvctl "
-         "node add\n"
-         "KV_EBADREQUEST W cannot be 2 of 4. Say: --w majority | 3 | 4\n"
-         "KV_EBADREQUEST W cannot be 4 of 3. Say: --w majority | 2 | 3\n"
-         "KV_EBADREQUEST W cannot be 1 of 3. Say: --w majority | 2 | 3\n");
+    expect("KV_EBADREQUEST a group can have 1 to 7 replicas, not 0\n"
+           "KV_EBADREQUEST a group can have 1 to 7 replicas, not 8\n"
+           "KV_EBADREQUEST 7 replicas need 7 nodes, and there are 4. First: kvctl "
+           "node add\n"
+           "KV_EBADREQUEST 5 replicas need 5 nodes, and there are 4. First: kvctl "
+           "node add\n"
+           "KV_EBADREQUEST W cannot be 2 of 4. Say: --w majority | 3 | 4\n"
+           "KV_EBADREQUEST W cannot be 4 of 3. Say: --w majority | 2 | 3\n"
+           "KV_EBADREQUEST W cannot be 1 of 3. Say: --w majority | 2 | 3\n");
     ask(SET_REPLICAS, .count = 3);
     ask(SET_REPLICAS, .count = 3, .w = 2);
-    said("at once, epoch 20 level 11: each group has 3 replicas already, or gets them\n"
-         "at once, epoch 20 level 11: each group has 3 replicas already, or gets "
-         "them. To change W: kvctl cluster set-w\n");
+    expect(
+        "at once, epoch 20 level 11: each group has 3 replicas already, or gets them\n"
+        "at once, epoch 20 level 11: each group has 3 replicas already, or gets "
+        "them. To change W: kvctl cluster set-w\n");
     ask(SET_REPLICAS, .count = 4, .w = 4);
-    said("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
-         "4 (532 MB) are made anew. Look: kvctl moves\n"
-         "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
+    expect("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
+           "4 (532 MB) are made anew. Look: kvctl moves\n"
+           "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .w = 3);
-    said("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
-         "4 (532 MB) are made anew. Look: kvctl moves\n"
-         "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
+    expect("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
+           "4 (532 MB) are made anew. Look: kvctl moves\n"
+           "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .dry_run = true);
-    said("at once, epoch 21 level 11 replicas=4 bytes=532000000: each group would "
-         "get 4 replicas; 4 (532 MB) would be made anew. Look: kvctl moves\n");
+    expect("at once, epoch 21 level 11 replicas=4 bytes=532000000: each group would "
+           "get 4 replicas; 4 (532 MB) would be made anew. Look: kvctl moves\n");
     is_down(3, 0); /* Its replicas go first. */
     ask(SET_REPLICAS, .count = 2);
-    said("epoch 21 level 11: each group gets 2 replicas; 0 (0 B) are made anew. "
-         "Look: kvctl moves\n"
-         "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
+    expect("epoch 21 level 11: each group gets 2 replicas; 0 (0 B) are made anew. "
+           "Look: kvctl moves\n"
+           "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
     is_up(3);
     wants(FAR, "41"); /* A move was called off. */
     ask(SET_REPLICAS, .count = 3);
-    said("epoch 21 level 11 replicas=1 bytes=490000000: each group gets 3 replicas; "
-         "1 (490 MB) are made anew. Look: kvctl moves\n"
-         "map 21 r70=412\n");
+    expect("epoch 21 level 11 replicas=1 bytes=490000000: each group gets 3 replicas; "
+           "1 (490 MB) are made anew. Look: kvctl moves\n"
+           "map 21 r70=412\n");
 }
 
 static void groups_with_a_w_by_hand_are_named(void **state)
@@ -223,25 +224,25 @@ static void groups_with_a_w_by_hand_are_named(void **state)
             group_is(id, "123", strchr(sets[i], (int)('0' + id)) != NULL ? 3 : 2);
         }
         assert_int_equal(change_w_by_hand(self, 0, &voters, names), 3);
-        say("%s\n", names);
+        trace_add("%s\n", names);
     }
-    said("group 2\n"
-         "groups 1 2\n"
-         "groups 1 to 3\n"
-         "groups 1 3\n"
-         "groups 1 2 4 5\n"
-         "groups 2 to 4 6\n");
+    expect("group 2\n"
+           "groups 1 2\n"
+           "groups 1 to 3\n"
+           "groups 1 3\n"
+           "groups 1 2 4 5\n"
+           "groups 2 to 4 6\n");
     wants(FAR, "1234");
     group_is(FAR, "1234", 4);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(SET_REPLICAS, .count = 4);
-    said("KV_EBADREQUEST W is 3 of 3 in groups 2 to 4 6 70, set by hand. Say what "
-         "it shall be of 4: --w majority | 3 | 4\n");
+    expect("KV_EBADREQUEST W is 3 of 3 in groups 2 to 4 6 70, set by hand. Say what "
+           "it shall be of 4: --w majority | 3 | 4\n");
     group_is(2, "1234", 3);
     group_is(3, "12345", 4);
     ask(SET_REPLICAS, .count = 1);
-    said("KV_EBADREQUEST W is 4 of 5 in groups 3 4 6 70, set by hand. Say what it "
-         "shall be of 1: --w majority | 1\n");
+    expect("KV_EBADREQUEST W is 4 of 5 in groups 3 4 6 70, set by hand. Say what it "
+           "shall be of 1: --w majority | 1\n");
 }
 
 static void a_list_that_is_full_ends_with_dots(void **state)
@@ -254,12 +255,12 @@ static void a_list_that_is_full_ends_with_dots(void **state)
         for (uint32_t i = 10; i < 40; i++) {
             change_list_add(list, ", ", i);
         }
-        say("%s\n", list);
+        trace_add("%s\n", list);
     }
-    said("1, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
-         "10, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
-         "100, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
-         "1000, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22 ...\n");
+    expect("1, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
+           "10, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
+           "100, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
+           "1000, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22 ...\n");
 }
 
 static void healing_says_what_it_waits_for(void **state)
@@ -269,25 +270,25 @@ static void healing_says_what_it_waits_for(void **state)
     ask(SET_HEAL, .count = 999);
     ask(SET_HEAL, .count = 0);
     ask(SET_HEAL, .count = 1000);
-    said("KV_EBADREQUEST 999 ms are too short: say 1s or more, usually 30m; or: off\n"
-         "at once, epoch 20 level 11: the replicas of a silent node are left where "
-         "they are\n"
-         "epoch 21 level 11: the replicas of a node that is silent for 1 s are made "
-         "elsewhere\n"
-         "map 21 heal_ms=1000\n");
+    expect("KV_EBADREQUEST 999 ms are too short: say 1s or more, usually 30m; or: off\n"
+           "at once, epoch 20 level 11: the replicas of a silent node are left where "
+           "they are\n"
+           "epoch 21 level 11: the replicas of a node that is silent for 1 s are made "
+           "elsewhere\n"
+           "map 21 heal_ms=1000\n");
     self->map.heal_ms = 120000;
     ask(SET_HEAL, .count = 0, .dry_run = true);
     mapped(4)->state = MAP_AWAY;
     ask(SET_HEAL, .count = 120000);
     self->map.copies = 2;
     ask(SET_HEAL, .count = 120000, .dry_run = true);
-    said("at once, epoch 21 level 11: the replicas of a silent node would be left "
-         "where they are\n"
-         "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
-         "min are made elsewhere, once there is a node to spare: kvctl node add\n"
-         "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
-         "min would be made elsewhere, once groups have 3 replicas: kvctl cluster "
-         "set-replicas 3\n");
+    expect("at once, epoch 21 level 11: the replicas of a silent node would be left "
+           "where they are\n"
+           "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
+           "min are made elsewhere, once there is a node to spare: kvctl node add\n"
+           "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
+           "min would be made elsewhere, once groups have 3 replicas: kvctl cluster "
+           "set-replicas 3\n");
 }
 
 static void a_move_is_called_off_where_it_stands(void **state)
@@ -297,32 +298,32 @@ static void a_move_is_called_off_where_it_stands(void **state)
     ask(CANCEL, .node = 0);
     ask(CANCEL, .node = 9);
     ask(CANCEL, .node = 3);
-    said("KV_EBADREQUEST r0 follows the nodes that there are; see: kvctl help node\n"
-         "KV_EBADREQUEST there is no group 9; see: kvctl moves\n"
-         "at once, epoch 20 level 11: nothing moves: group 3 stays on nodes 1 3 4\n");
+    expect("KV_EBADREQUEST r0 follows the nodes that there are; see: kvctl help node\n"
+           "KV_EBADREQUEST there is no group 9; see: kvctl moves\n"
+           "at once, epoch 20 level 11: nothing moves: group 3 stays on nodes 1 3 4\n");
     group_is(3, "234", 0);
     ask(CANCEL, .node = 3, .dry_run = true);
-    said("at once, epoch 21 level 11: group 3 would stay on nodes 2 3 4\n");
+    expect("at once, epoch 21 level 11: group 3 would stay on nodes 2 3 4\n");
     group_is(FAR, "134", 0); /* Node 4 is still to lead; node 3 stays after all. */
     mapped(3)->state = MAP_AWAY;
     ask(CANCEL, .node = FAR);
-    said("epoch 21 level 11: group 70 stays on nodes 1 3 4\n"
-         "map 21 r70=431\n"
-         "  node 3 here h:300,301,305 zone= disk=d3 replica=13 gone=0\n");
+    expect("epoch 21 level 11: group 70 stays on nodes 1 3 4\n"
+           "map 21 r70=431\n"
+           "  node 3 here h:300,301,305 zone= disk=d3 replica=13 gone=0\n");
     mapped(3)->state = MAP_HERE;
     group_is(2, "34", 0);
     ask(CANCEL, .node = 2);
-    said("epoch 21 level 11: group 2 stays on nodes 3 4. Others have 3 replicas; to "
-         "go on: kvctl cluster set-replicas 3\n"
-         "map 21 r2=34\n");
+    expect("epoch 21 level 11: group 2 stays on nodes 3 4. Others have 3 replicas; to "
+           "go on: kvctl cluster set-replicas 3\n"
+           "map 21 r2=34\n");
     group_is(2, "349", 0);
     ask(CANCEL, .node = 2);
     self->now_ms += STATUS_BROADCAST_FRESH_MS;
     ask(CANCEL, .node = 3);
-    said("KV_EBADREQUEST r2 replaces a disk that is refused for good. To copy it to "
-         "another node: kvctl node remove NODE\n"
-         "KV_EBADREQUEST group 3 has no leader to say who votes. Start the nodes "
-         "that are down, then again\n");
+    expect("KV_EBADREQUEST r2 replaces a disk that is refused for good. To copy it to "
+           "another node: kvctl node remove NODE\n"
+           "KV_EBADREQUEST group 3 has no leader to say who votes. Start the nodes "
+           "that are down, then again\n");
 }
 
 static void notes_only_go_forward(void **state)
@@ -335,14 +336,15 @@ static void notes_only_go_forward(void **state)
     ask(NOTE, .value = "drill", .token = 5001);
     ask(NOTE, .value = "backup", .token = 9000000 + 3600000);
     ask(NOTE, .value = "restore", .token = 9000000 + 3600001);
-    said("KV_EBADREQUEST there is no note \"nap\"; there are: backup, drill, restore\n"
-         "at once, epoch 20 level 11: this drill or a later one is noted\n"
-         "epoch 21 level 11: the drill is noted\n"
-         "map 21 drill=5001\n"
-         "epoch 21 level 11: the backup is noted\n"
-         "map 21 backup=12600000\n"
-         "KV_EBADREQUEST this restore lies 3600 s ahead of the clock of node 2; set "
-         "the clock that is wrong\n");
+    expect(
+        "KV_EBADREQUEST there is no note \"nap\"; there are: backup, drill, restore\n"
+        "at once, epoch 20 level 11: this drill or a later one is noted\n"
+        "epoch 21 level 11: the drill is noted\n"
+        "map 21 drill=5001\n"
+        "epoch 21 level 11: the backup is noted\n"
+        "map 21 backup=12600000\n"
+        "KV_EBADREQUEST this restore lies 3600 s ahead of the clock of node 2; set "
+        "the clock that is wrong\n");
     ask(CLOSE, .token = 0);
     ask(OPEN, .token = 1);
     ask(CLOSE, .token = 1);
@@ -350,15 +352,15 @@ static void notes_only_go_forward(void **state)
     ask(CLOSE, .token = 0xabc);
     ask(OPEN, .token = 0xabd);
     ask(OPEN, .token = 0xabc);
-    said("KV_EBADREQUEST a restore needs a number above 0\n"
-         "at once, epoch 20 level 11: it is open already\n"
-         "epoch 21 level 11: closed\n"
-         "map 21 closed=1\n"
-         "at once, epoch 20 level 11: it is closed already\n"
-         "KV_EBADREQUEST the restore of another backup has begun (id "
-         "0000000000000abc). Run that one again, or see: kvctl restore --abandon\n"
-         "epoch 21 level 11: open\n"
-         "map 21 closed=0\n");
+    expect("KV_EBADREQUEST a restore needs a number above 0\n"
+           "at once, epoch 20 level 11: it is open already\n"
+           "epoch 21 level 11: closed\n"
+           "map 21 closed=1\n"
+           "at once, epoch 20 level 11: it is closed already\n"
+           "KV_EBADREQUEST the restore of another backup has begun (id "
+           "0000000000000abc). Run that one again, or see: kvctl restore --abandon\n"
+           "epoch 21 level 11: open\n"
+           "map 21 closed=0\n");
 }
 
 static void a_new_node_needs_an_address_of_its_own(void **state)
@@ -372,45 +374,45 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
     ask(ADD, .value = "h:65535", .token = 1);
     ask(ADD, .value = "h:900", .token = 0);
     ask(ADD, .value = "h:900", .token = PEERS_SECRET_MAX + 1ULL);
-    said("KV_EBADREQUEST the node's address: nobody can connect to this host; write "
-         "HOST:PORT, where clients reach it\n"
-         "KV_EBADREQUEST the node's address: nobody can connect to this host; write "
-         "HOST:PORT, where clients reach it\n"
-         "KV_EBADREQUEST the node's address: its port leaves none for peers; write "
-         "HOST:PORT, where clients reach it\n"
-         "KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
-         "KV_EBADREQUEST the secret must be from 1 to 4294967295\n");
+    expect("KV_EBADREQUEST the node's address: nobody can connect to this host; write "
+           "HOST:PORT, where clients reach it\n"
+           "KV_EBADREQUEST the node's address: nobody can connect to this host; write "
+           "HOST:PORT, where clients reach it\n"
+           "KV_EBADREQUEST the node's address: its port leaves none for peers; write "
+           "HOST:PORT, where clients reach it\n"
+           "KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
+           "KV_EBADREQUEST the secret must be from 1 to 4294967295\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(taken); i++) {
         ask(ADD, .value = taken[i], .token = 1);
     }
-    said("KV_EBADREQUEST node 1 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n"
-         "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n"
-         "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n"
-         "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n");
+    expect("KV_EBADREQUEST node 1 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n"
+           "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n"
+           "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n"
+           "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n");
     ask(ADD, .value = "other:100", .token = 1);
-    said("epoch 21 level 11: 5.00000001\n"
-         "map 21 next=25 last_node=5 nodes=5\n"
-         "  node 5 joining other:100,101,0 zone= disk=1 replica=24 gone=0\n");
+    expect("epoch 21 level 11: 5.00000001\n"
+           "map 21 next=25 last_node=5 nodes=5\n"
+           "  node 5 joining other:100,101,0 zone= disk=1 replica=24 gone=0\n");
     self->map.last_node = 8;
     ask(ADD, .value = "h:65534", .token = PEERS_SECRET_MAX, .reader = true);
-    said("epoch 21 level 11: 9.ffffffff\n"
-         "map 21 next=25 last_node=9 nodes=5\n"
-         "  node 9 joining reader h:65534,65535,0 zone= disk=ffffffff replica=24 "
-         "gone=0\n");
+    expect("epoch 21 level 11: 9.ffffffff\n"
+           "map 21 next=25 last_node=9 nodes=5\n"
+           "  node 9 joining reader h:65534,65535,0 zone= disk=ffffffff replica=24 "
+           "gone=0\n");
     ask(ADD, .node = 24, .value = "h:900", .token = 0xbeef); /* Not its own number. */
-    said("epoch 21 level 11: 24.0000beef\n"
-         "map 21 next=26 last_node=24 nodes=5\n"
-         "  node 24 joining h:900,901,0 zone= disk=beef replica=25 gone=0\n");
+    expect("epoch 21 level 11: 24.0000beef\n"
+           "map 21 next=26 last_node=24 nodes=5\n"
+           "  node 24 joining h:900,901,0 zone= disk=beef replica=25 gone=0\n");
     ask(ADD, .node = 3, .value = "h:900", .token = 1);
     self->map.last_node = UINT32_MAX;
     ask(ADD, .value = "h:900", .token = 1);
-    said("KV_EBADREQUEST there is a node 3; see: kvctl status. To give it another "
-         "disk: kvctl node replace 3\n"
-         "KV_EBADREQUEST there is no number above that of the last node; name one\n");
+    expect("KV_EBADREQUEST there is a node 3; see: kvctl status. To give it another "
+           "disk: kvctl node replace 3\n"
+           "KV_EBADREQUEST there is no number above that of the last node; name one\n");
 }
 
 static void adding_a_node_again_tells_its_secret_again(void **state)
@@ -420,17 +422,17 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .value = "h:300", .token = 1);
     ask(ADD, .node = 3, .value = "h:300", .token = 1);
     ask(ADD, .node = 5, .value = "h:300", .token = 1);
-    said("at once, epoch 20 level 11: 3\n"
-         "at once, epoch 20 level 11: 3\n"
-         "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n");
+    expect("at once, epoch 20 level 11: 3\n"
+           "at once, epoch 20 level 11: 3\n"
+           "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n");
     is_down(3, 0);
     ask(ADD, .value = "h:300", .token = 1);
     mapped(3)->state = MAP_JOINING;
     ask(ADD, .value = "h:300", .token = 1);
-    said("KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n"
-         "at once, epoch 20 level 11: 3.000000d3\n");
+    expect("KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n"
+           "at once, epoch 20 level 11: 3.000000d3\n");
 }
 
 static void nodes_and_readers_are_bounded(void **state)
@@ -439,8 +441,8 @@ static void nodes_and_readers_are_bounded(void **state)
     four_groups();
     nodes_are(KV_NODES_MAX);
     ask(ADD, .value = "new:900", .token = 1);
-    said("KV_EBADREQUEST a cluster has 64 nodes at most. First: kvctl node remove "
-         "NODE\n");
+    expect("KV_EBADREQUEST a cluster has 64 nodes at most. First: kvctl node remove "
+           "NODE\n");
     nodes_are(KV_NODES_MAX - 1);
     mapped(5)->is_reader = mapped(6)->is_reader = mapped(KV_NODES_MAX - 1)->is_reader =
         true;
@@ -448,10 +450,10 @@ static void nodes_and_readers_are_bounded(void **state)
     mapped(1)->is_reader = true;
     ask(ADD, .value = "new:900", .token = 1, .reader = true);
     ask(ADD, .value = "new:900", .token = 1, .dry_run = true);
-    said("at once, epoch 21 level 11: 64.00000001\n"
-         "KV_EBADREQUEST a cluster has 4 readers at most. First: kvctl node remove "
-         "NODE\n"
-         "at once, epoch 21 level 11: 64.00000001\n");
+    expect("at once, epoch 21 level 11: 64.00000001\n"
+           "KV_EBADREQUEST a cluster has 4 readers at most. First: kvctl node remove "
+           "NODE\n"
+           "at once, epoch 21 level 11: 64.00000001\n");
 }
 
 static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
@@ -461,54 +463,54 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     ask(REPLACE, .node = 9);
     ask(REPLACE, .node = 4);
     mapped(4)->meta = 4; /* A founder's. */
-    scene.peers[4].silent_ms = 200;
+    fixture.peers[4].silent_ms = 200;
     ask(REPLACE, .node = 4);
     mapped(4)->meta = 14;
     is_down(4, 5000);
     ask(REPLACE, .node = 4);
-    scene.peers[4].blank = mapped(4)->incarnation;
+    fixture.peers[4].blank = mapped(4)->incarnation;
     ask(REPLACE, .node = 4);
-    said("KV_EBADREQUEST there is no node 9; see: kvctl status\n"
-         "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
-         "Look: kvctl moves\n"
-         "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.2 s ago). To "
-         "empty it first: kvctl node remove 4\n"
-         "KV_EBADREQUEST node 4 is down, and no empty disk waits in its place. "
-         "Start it there with its old flags and an empty --data-dir, then again\n"
-         "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
-         "Look: kvctl moves\n");
-    scene.peers[4].blank = 0xe4;
+    expect("KV_EBADREQUEST there is no node 9; see: kvctl status\n"
+           "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
+           "Look: kvctl moves\n"
+           "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.2 s ago). To "
+           "empty it first: kvctl node remove 4\n"
+           "KV_EBADREQUEST node 4 is down, and no empty disk waits in its place. "
+           "Start it there with its old flags and an empty --data-dir, then again\n"
+           "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
+           "Look: kvctl moves\n");
+    fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4, .dry_run = true);
-    said("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
-         "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
-         "at a time, about 16 s. Look: kvctl moves\n");
+    expect("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
+           "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
+           "at a time, about 16 s. Look: kvctl moves\n");
     ask(REPLACE, .node = 4);
-    said("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
-         "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
-         "moves\n"
-         "map 21 next=25 r2=234 r3=341 r70=412\n"
-         "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=0\n");
+    expect("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+           "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
+           "moves\n"
+           "map 21 next=25 r2=234 r3=341 r70=412\n"
+           "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=0\n");
     group_is(2, "234", 3);
     group_is(1, "123", 3); /* It does not need this node. */
     ask(REPLACE, .node = 4);
-    said("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
-         "node 4: bring it back. If nothing will run on it again: kvctl node "
-         "replace 4 --disk-is-gone\n");
+    expect("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
+           "node 4: bring it back. If nothing will run on it again: kvctl node "
+           "replace 4 --disk-is-gone\n");
     ask(REPLACE, .node = 4, .disk_is_gone = true);
-    said("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
-         "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
-         "moves\n"
-         "map 21 next=25 r2=234 r3=341 r70=412\n"
-         "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=14\n");
+    expect("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+           "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
+           "moves\n"
+           "map 21 next=25 r2=234 r3=341 r70=412\n"
+           "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=14\n");
     mapped(4)->incarnation = RESCUE_NO_DIR; /* A rescue has given it up. */
     ask(REPLACE, .node = 4, .dry_run = true);
     mapped(4)->state = MAP_JOINING;
     ask(REPLACE, .node = 4);
-    said("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
-         "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
-         "at a time, about 16 s. Look: kvctl moves\n"
-         "KV_EBADREQUEST node 4 has not come yet. Start it with the line that this "
-         "prints again: kvctl node replace 4 --with h:400\n");
+    expect("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
+           "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
+           "at a time, about 16 s. Look: kvctl moves\n"
+           "KV_EBADREQUEST node 4 has not come yet. Start it with the line that this "
+           "prints again: kvctl node replace 4 --with h:400\n");
 }
 
 static void an_id_goes_to_another_machine(void **state)
@@ -519,33 +521,33 @@ static void an_id_goes_to_another_machine(void **state)
     ask(REPLACE_WITH, .node = 4, .value = "h:300", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
-    said("KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
-         "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-         "Take another; see: kvctl status\n"
-         "at once, epoch 20 level 11: 4\n"
-         "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
-         "empty it first: kvctl node remove 4\n");
+    expect("KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
+           "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
+           "Take another; see: kvctl status\n"
+           "at once, epoch 20 level 11: 4\n"
+           "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
+           "empty it first: kvctl node remove 4\n");
     is_down(4, 5000);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
-    said("epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
-         "map 21 next=25 r2=234 r3=341 r70=412\n"
-         "  node 4 joining new:900,901,0 zone= disk=beef replica=24 gone=0\n");
+    expect("epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
+           "map 21 next=25 r2=234 r3=341 r70=412\n"
+           "  node 4 joining new:900,901,0 zone= disk=beef replica=24 gone=0\n");
     group_is(2, "234", 3);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef,
         .disk_is_gone = true);
-    said("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
-         "node 4: bring it back. If nothing will run on it again: kvctl node "
-         "replace 4 --disk-is-gone\n"
-         "epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
-         "map 21 next=25 r2=234 r3=341 r70=412\n"
-         "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
+    expect("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
+           "node 4: bring it back. If nothing will run on it again: kvctl node "
+           "replace 4 --disk-is-gone\n"
+           "epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
+           "map 21 next=25 r2=234 r3=341 r70=412\n"
+           "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
     mapped(4)->incarnation = RESCUE_NO_DIR;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
-    said("at once, epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
-         "KV_EBADREQUEST node 4 is leaving. For another machine: kvctl node add\n");
+    expect("at once, epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
+           "KV_EBADREQUEST node 4 is leaving. For another machine: kvctl node add\n");
 }
 
 static void groups_without_a_majority_say_who_is_missed(void **state)
@@ -555,23 +557,23 @@ static void groups_without_a_majority_say_who_is_missed(void **state)
     (void)leads(NODE_META_GROUP, "123", "");
     is_down(4, 0);
     is_down(1, 0);
-    scene.peers[4].blank = 0xe4;
+    fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4);
-    said("KV_EBADREQUEST groups 3 70 have 1 of 3 voters. Start 1 or 4 with its old "
-         "disk; if both are lost: kvctl rescue\n");
+    expect("KV_EBADREQUEST groups 3 70 have 1 of 3 voters. Start 1 or 4 with its old "
+           "disk; if both are lost: kvctl rescue\n");
     group_is(3, "234", 0);
     ask(REPLACE, .node = 4);
-    said("KV_EBADREQUEST group 70 has 1 of 3 voters. Start 1 or 4 with its old "
-         "disk; if both are lost: kvctl rescue\n");
+    expect("KV_EBADREQUEST group 70 has 1 of 3 voters. Start 1 or 4 with its old "
+           "disk; if both are lost: kvctl rescue\n");
     wants(FAR, "423"); /* Node 3 was to take over. */
     ask(REPLACE, .node = 4);
-    said("KV_EBADREQUEST group 70 has 1 of 3 voters: 3 is not copied yet. Start 1 "
-         "or 4 with its old disk; if both are lost: kvctl rescue\n");
+    expect("KV_EBADREQUEST group 70 has 1 of 3 voters: 3 is not copied yet. Start 1 "
+           "or 4 with its old disk; if both are lost: kvctl rescue\n");
     is_down(3, 0);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(REPLACE, .node = 4);
-    said("KV_EBADREQUEST meta and groups 2 3 70 have 1 of 4 voters. Start 1 or 3 or "
-         "4 with its old disk; if all are lost: kvctl rescue\n");
+    expect("KV_EBADREQUEST meta and groups 2 3 70 have 1 of 4 voters. Start 1 or 3 or "
+           "4 with its old disk; if all are lost: kvctl rescue\n");
 }
 
 static void is_hopeless(bool wanted)
@@ -592,18 +594,18 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     is_hopeless(false);
     is_down(1, STATUS_BROADCAST_FRESH_MS);
     is_hopeless(true);
-    said("KV_ENOLEADER meta and group 1 have 1 of 3 voters: 4 is not copied yet. "
-         "Start 1 or 3 with its old disk; if both are lost: kvctl rescue\n");
+    expect("KV_ENOLEADER meta and group 1 have 1 of 3 voters: 4 is not copied yet. "
+           "Start 1 or 3 with its old disk; if both are lost: kvctl rescue\n");
     is_up(3);
     is_up(4);
     (void)holds(NODE_META_GROUP, "129");
     is_hopeless(true);
-    said("KV_ENOLEADER meta has 1 of 3 voters: 4 is not copied yet. Start 1 with "
-         "its old disk; if it is lost: kvctl rescue\n");
+    expect("KV_ENOLEADER meta has 1 of 3 voters: 4 is not copied yet. Start 1 with "
+           "its old disk; if it is lost: kvctl rescue\n");
     (void)holds(NODE_META_GROUP, "289");
     is_hopeless(true);
-    said("KV_ENOLEADER meta has 1 of 3 voters, and the disks of the others were "
-         "replaced: kvctl rescue\n");
+    expect("KV_ENOLEADER meta has 1 of 3 voters, and the disks of the others were "
+           "replaced: kvctl rescue\n");
 }
 
 static void those_that_are_removed_are_read_strictly(void **state)
@@ -616,12 +618,12 @@ static void those_that_are_removed_are_read_strictly(void **state)
     ask(REMOVE, .node = 0);
     ask(REMOVE, .node = 5);
     ask(REMOVE, .node = 1, .others = "3,109");
-    said("KV_EBADREQUEST there is no node 0; see: kvctl status\n"
-         "KV_EBADREQUEST there is no node 5; see: kvctl status\n"
-         "KV_EBADREQUEST there is no node 109; see: kvctl status\n");
+    expect("KV_EBADREQUEST there is no node 0; see: kvctl status\n"
+           "KV_EBADREQUEST there is no node 5; see: kvctl status\n"
+           "KV_EBADREQUEST there is no node 109; see: kvctl status\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
         ask(REMOVE, .node = 1, .others = lists[i]);
-        said("KV_EBADREQUEST option others must be numbers of nodes, like 3,4\n");
+        expect("KV_EBADREQUEST option others must be numbers of nodes, like 3,4\n");
     }
     self->map.last_node = 40;
     ask(REMOVE, .node = 40);
@@ -629,11 +631,12 @@ static void those_that_are_removed_are_read_strictly(void **state)
     ask(REMOVE, .node = 20, .others = "9,21,10,11,12,13,14,15,16,17,18,19,5,6,7,8");
     mapped(4)->state = MAP_LEAVING;
     ask(REMOVE, .node = 4, .others = "9");
-    said("at once, epoch 20 level 11: node 40: not in the cluster any more\n"
-         "at once, epoch 20 level 11: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
-         "20: not in the cluster any more\n"
-         "KV_EBADREQUEST 16 nodes at most are removed at a time\n"
-         "at once, epoch 20 level 11: nodes 4 9: leaving already. Look: kvctl moves\n");
+    expect(
+        "at once, epoch 20 level 11: node 40: not in the cluster any more\n"
+        "at once, epoch 20 level 11: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
+        "20: not in the cluster any more\n"
+        "KV_EBADREQUEST 16 nodes at most are removed at a time\n"
+        "at once, epoch 20 level 11: nodes 4 9: leaving already. Look: kvctl moves\n");
 }
 
 static void nodes_are_removed_if_others_can_take_all(void **state)
@@ -646,60 +649,61 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4);
     self->map.copies = 3;
     ask(REMOVE, .node = 4, .disk_is_gone = true);
-    said("KV_EBADREQUEST without nodes 1 2 3 4 nobody is left; to end the cluster, "
-         "stop it\n"
-         "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 3 "
-         "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n"
-         "KV_EBADREQUEST 4 nodes for 4 replicas: nobody can take those of node 4. "
-         "Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 3\n"
-         "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
-         "empty it first: kvctl node remove 4\n");
+    expect("KV_EBADREQUEST without nodes 1 2 3 4 nobody is left; to end the cluster, "
+           "stop it\n"
+           "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 3 "
+           "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n"
+           "KV_EBADREQUEST 4 nodes for 4 replicas: nobody can take those of node 4. "
+           "Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 3\n"
+           "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
+           "empty it first: kvctl node remove 4\n");
     ask(REMOVE, .node = 4);
-    said("epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 "
-         "%, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be "
-         "stopped\n"
-         "map 21 r2=231 r3=312 r70=123\n"
-         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
+    expect("epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 "
+           "%, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be "
+           "stopped\n"
+           "map 21 r2=231 r3=312 r70=123\n"
+           "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     is_down(1, 0);
     group_is(1, "123", 3);
     ask(REMOVE, .node = 1);
     ask(REMOVE, .node = 1, .disk_is_gone = true);
-    said("KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
-         "node 1: bring it back. If nothing will run on it again: kvctl node remove "
-         "1 --disk-is-gone\n"
-         "epoch 21 level 11 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 "
-         "%, 518 MB) to nodes 2 3 4, hands 1 leader over; then node 1 may be "
-         "stopped\n"
-         "map 21 next=25 r1=234 r3=342 r70=423\n"
-         "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 "
-         "gone=11\n");
+    expect("KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
+           "node 1: bring it back. If nothing will run on it again: kvctl node remove "
+           "1 --disk-is-gone\n"
+           "epoch 21 level 11 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 "
+           "%, 518 MB) to nodes 2 3 4, hands 1 leader over; then node 1 may be "
+           "stopped\n"
+           "map 21 next=25 r1=234 r3=342 r70=423\n"
+           "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 "
+           "gone=11\n");
     is_up(1);
     nodes_are(5);
     ask(REMOVE, .node = 4, .others = "3");
-    said("epoch 21 level 11 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 "
-         "%, 567 MB) to nodes 1 2 5, hands 2 leaders over; then nodes 3 4 may be "
-         "stopped\n"
-         "map 21 r1=521 r2=251 r3=152 r70=125\n"
-         "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
-         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
+    expect("epoch 21 level 11 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 "
+           "%, 567 MB) to nodes 1 2 5, hands 2 leaders over; then nodes 3 4 may be "
+           "stopped\n"
+           "map 21 r1=521 r2=251 r3=152 r70=125\n"
+           "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
+           "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     mapped(5)->state = MAP_JOINING;
     ask(REMOVE, .node = 5);
-    said("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
-         "map 21 nodes=4\n");
+    expect("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
+           "map 21 nodes=4\n");
     mapped(5)->state = MAP_HERE;
     mapped(5)->is_reader = true;
     ask(REMOVE, .node = 5);
-    said("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
-         "map 21\n"
-         "  node 5 leaving reader h:500,501,505 zone= disk=d5 replica=15 gone=0\n");
+    expect("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
+           "map 21\n"
+           "  node 5 leaving reader h:500,501,505 zone= disk=d5 replica=15 gone=0\n");
     mapped(4)->state = MAP_JOINING; /* Its id was to move, with its replicas. */
     ask(REMOVE, .node = 4, .dry_run = true);
     ask(REMOVE, .node = 4, .others = "1");
-    said("at once, epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 "
-         "replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 "
-         "may be stopped\n"
-         "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 1 "
-         "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n");
+    expect(
+        "at once, epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 "
+        "replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 "
+        "may be stopped\n"
+        "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 1 "
+        "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n");
 }
 
 static void one_replica_goes_to_one_node(void **state)
@@ -708,32 +712,32 @@ static void one_replica_goes_to_one_node(void **state)
     (void)leads(NODE_META_GROUP, "1234", "");
     wants(1, "123");
     ask(REMOVE, .node = 1, .dry_run = true);
-    said("at once, epoch 21 level 11 replicas=1: moves 1 of 3 replicas (33 %, 0 B) "
-         "to node 4, hands 0 leaders over; then node 1 may be stopped\n");
+    expect("at once, epoch 21 level 11 replicas=1: moves 1 of 3 replicas (33 %, 0 B) "
+           "to node 4, hands 0 leaders over; then node 1 may be stopped\n");
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(nothing_changes_by_a_map_that_meta_lacks),
-        STORY(each_change_names_the_level_that_it_needs),
-        STORY(an_upgrade_goes_as_far_as_all_nodes_can),
-        STORY(the_number_of_replicas_is_set_with_its_w),
-        STORY(groups_with_a_w_by_hand_are_named),
-        STORY(a_list_that_is_full_ends_with_dots),
-        STORY(healing_says_what_it_waits_for),
-        STORY(a_move_is_called_off_where_it_stands),
-        STORY(notes_only_go_forward),
-        STORY(a_new_node_needs_an_address_of_its_own),
-        STORY(adding_a_node_again_tells_its_secret_again),
-        STORY(nodes_and_readers_are_bounded),
-        STORY(a_disk_is_replaced_once_an_empty_one_waits),
-        STORY(an_id_goes_to_another_machine),
-        STORY(groups_without_a_majority_say_who_is_missed),
-        STORY(a_change_is_hopeless_when_meta_has_no_majority),
-        STORY(those_that_are_removed_are_read_strictly),
-        STORY(nodes_are_removed_if_others_can_take_all),
-        STORY(one_replica_goes_to_one_node),
+        MEMBERSHIP_TEST(nothing_changes_by_a_map_that_meta_lacks),
+        MEMBERSHIP_TEST(each_change_names_the_level_that_it_needs),
+        MEMBERSHIP_TEST(an_upgrade_goes_as_far_as_all_nodes_can),
+        MEMBERSHIP_TEST(the_number_of_replicas_is_set_with_its_w),
+        MEMBERSHIP_TEST(groups_with_a_w_by_hand_are_named),
+        MEMBERSHIP_TEST(a_list_that_is_full_ends_with_dots),
+        MEMBERSHIP_TEST(healing_says_what_it_waits_for),
+        MEMBERSHIP_TEST(a_move_is_called_off_where_it_stands),
+        MEMBERSHIP_TEST(notes_only_go_forward),
+        MEMBERSHIP_TEST(a_new_node_needs_an_address_of_its_own),
+        MEMBERSHIP_TEST(adding_a_node_again_tells_its_secret_again),
+        MEMBERSHIP_TEST(nodes_and_readers_are_bounded),
+        MEMBERSHIP_TEST(a_disk_is_replaced_once_an_empty_one_waits),
+        MEMBERSHIP_TEST(an_id_goes_to_another_machine),
+        MEMBERSHIP_TEST(groups_without_a_majority_say_who_is_missed),
+        MEMBERSHIP_TEST(a_change_is_hopeless_when_meta_has_no_majority),
+        MEMBERSHIP_TEST(those_that_are_removed_are_read_strictly),
+        MEMBERSHIP_TEST(nodes_are_removed_if_others_can_take_all),
+        MEMBERSHIP_TEST(one_replica_goes_to_one_node),
     };
 
     if (argc > 1) {

@@ -1,5 +1,5 @@
 /* tests/server/test_group.c - one group alone: durability, reads, results, limits. */
-#include "tests/server/fake_env.h"
+#include "tests/lib/group_fixture.h"
 
 static int setup(void **state)
 {

@@ -1,21 +1,22 @@
 /* tests/server/test_group_barrier_story.c - a hold for a backup at one leader: what it
  * answers, whom it keeps waiting, and when it ends. */
 #include "server/request/backup_barrier.h"
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 static struct request *round_of(uint8_t round, uint64_t ticket)
 {
     struct request *req = request_of(RPC_MOMENT_HOLD, "", NULL);
-    uint8_t *room = room_in(req, MOMENT_ASK_BYTES + 1);
+    uint8_t *space = alloc_in(req, MOMENT_ASK_BYTES + 1);
 
-    (void)fields_put_u64(fields_put_u8(room, round), ticket);
-    req->rpc.value = kv_bytes(room, MOMENT_ASK_BYTES);
+    (void)fields_put_u64(fields_put_u8(space, round), ticket);
+    req->rpc.value = kv_bytes(space, MOMENT_ASK_BYTES);
     return req;
 }
 
 static uint64_t hold(uint64_t ms)
 {
-    ask(within(ms, round_of(MOMENT_HOLD, 0)));
+    submit(within(ms, round_of(MOMENT_HOLD, 0)));
     return last_reply.rev;
 }
 
@@ -26,10 +27,10 @@ static void each_round_has_its_answer(void **state)
 
     (void)state;
     req->rpc.value.len++;
-    ask(req);
-    ask(round_of(MOMENT_END + 1, 0));
-    ask(round_of(MOMENT_LOOK, 0));
-    ask(round_of(MOMENT_END, 0));
+    submit(req);
+    submit(round_of(MOMENT_END + 1, 0));
+    submit(round_of(MOMENT_LOOK, 0));
+    submit(round_of(MOMENT_END, 0));
     expect("#1 BAD_REQUEST moment.hold: this is no round of a moment\n"
            "#2 BAD_REQUEST moment.hold: this is no round of a moment\n"
            "#3 at 1003 found\n"
@@ -37,17 +38,17 @@ static void each_round_has_its_answer(void **state)
            "= reads+4");
     ticket = hold(500);
     (void)hold(500);
-    ask(put("a", "1"));
-    ask(put("a", "2"));
-    ask(round_of(MOMENT_READ, 0));
-    ask(round_of(MOMENT_END, ticket + 1));
+    submit(put("a", "1"));
+    submit(put("a", "2"));
+    submit(round_of(MOMENT_READ, 0));
+    submit(round_of(MOMENT_END, ticket + 1));
     expect("#5 at 1003 found ticket\n"
            "#6 at 1003\n"
            "#9 at 1003 found\n"
            "#10 at 1003\n"
            "= reads+4 waiting:2");
-    ask(round_of(MOMENT_END, ticket));
-    ask(round_of(MOMENT_END, ticket));
+    submit(round_of(MOMENT_END, ticket));
+    submit(round_of(MOMENT_END, ticket));
     expect("#11 at 1003 found\n"
            "1004 KV_PUT a\n"
            "1005 KV_PUT a\n"
@@ -63,28 +64,28 @@ static void a_hold_ends_in_time_and_the_next_waits_as_long(void **state)
 
     (void)state;
     (void)hold(130);
-    ask(put("a", "1"));
-    pass(259);
+    submit(put("a", "1"));
+    advance(259);
     (void)hold(5000);
-    pass(1);
+    advance(1);
     expect("#1 at 1003 found ticket\n"
            "+130 1004 KV_PUT a\n"
            "+130 #2 at 1004\n"
            "+259 #3 at 1004\n"
            "= proposals+1 reads+2");
     (void)hold(5000);
-    ask(put("a", "2"));
-    pass(4000);
+    submit(put("a", "2"));
+    advance(4000);
     expect("#4 at 1004 found ticket\n"
            "+2000 1005 KV_PUT a\n"
            "+2000 #5 at 1005\n"
            "= proposals+1 reads+1");
     ticket = hold(5000);
-    pass(70);
-    ask(round_of(MOMENT_END, ticket));
-    pass(69);
+    advance(70);
+    submit(round_of(MOMENT_END, ticket));
+    advance(69);
     (void)hold(5000);
-    pass(1);
+    advance(1);
     (void)hold(5000);
     expect("#6 at 1005 found ticket\n"
            "+70 #7 at 1005 found\n"
@@ -98,11 +99,11 @@ static void writes_wait_in_bounds(void **state)
     (void)state;
     (void)hold(130);
     me->group->options.limits.queued_max = 2;
-    ask(within(40, put("a", "1")));
-    ask(put("b", "2"));
-    ask(put("c", "3"));
-    ask(end(4, 0));
-    ask(fenced(FOREIGN, 50, get("a")));
+    submit(within(40, put("a", "1")));
+    submit(put("b", "2"));
+    submit(put("c", "3"));
+    submit(end_part(4, 0));
+    submit(fenced(FOREIGN, 50, get("a")));
     expect("#1 at 1003 found ticket\n"
            "#4 BUSY 10 ms: group 1: too many writes wait for the moment of a backup; "
            "try again\n"
@@ -111,7 +112,7 @@ static void writes_wait_in_bounds(void **state)
            "1005 FENCE_MARK foreign 50\n"
            "#6 at 1005\n"
            "= proposals+2 reads+2 busy+1 waiting:2");
-    pass(200);
+    advance(200);
     expect("+40 #2 TIMEOUT group 1: the deadline passed before the write could be "
            "appended; try again, or with a longer deadline\n"
            "+130 1006 KV_PUT b\n"
@@ -124,14 +125,14 @@ static void a_hold_is_answered_when_no_decision_is_left(void **state)
     struct try_id id = own_try(1);
 
     (void)state;
-    ask(decide(1, "pa1"));
-    forget();
+    submit(decide(1, "pa1"));
+    trace_clear();
     (void)hold(130);
-    pass(300);
+    advance(300);
     expect("+130 #2 at 1004\n"
            "= reads+1 txn_decisions:1");
     (void)hold(130);
-    pass(20);
+    advance(20);
     group_cross_told(me->group, &id);
     settle();
     expect("+20 1005 TXN_FORGET\n"
@@ -142,18 +143,18 @@ static void a_hold_is_answered_when_no_decision_is_left(void **state)
 static void a_hold_ends_with_the_lead(void **state)
 {
     (void)state;
-    ask(decide(1, "pa1"));
-    forget();
+    submit(decide(1, "pa1"));
+    trace_clear();
     (void)hold(500);
-    ask(put("a", "1"));
+    submit(put("a", "1"));
     hand_over(2);
     expect("#2 at 1004\n"
            "#3 back in 10\n"
            "= reads+1 txn_decisions:1");
 }
 
-STORIES_MAIN("server/group_moment_story", STORY(each_round_has_its_answer),
-             STORY(a_hold_ends_in_time_and_the_next_waits_as_long),
-             STORY(writes_wait_in_bounds),
-             STORY(a_hold_is_answered_when_no_decision_is_left),
-             STORY(a_hold_ends_with_the_lead))
+GROUP_TESTS_MAIN("server/group_moment_story", TRACE_TEST(each_round_has_its_answer),
+                 TRACE_TEST(a_hold_ends_in_time_and_the_next_waits_as_long),
+                 TRACE_TEST(writes_wait_in_bounds),
+                 TRACE_TEST(a_hold_is_answered_when_no_decision_is_left),
+                 TRACE_TEST(a_hold_ends_with_the_lead))

@@ -1,8 +1,9 @@
 /* tests/server/test_group_bloom_story.c - when a leader looks for filters whose key is
  * gone, and what it does about them. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
-#define ASKS "asks group 1 redis.write within 1000"
+#define ASKS "sends group 1 redis.write within 1000"
 
 enum {
     NEVER = -1,
@@ -19,13 +20,13 @@ static const char *key_of(int number)
 static void filter_make(const char *key)
 {
     struct request *req = request_of(RPC_REDIS_WRITE, key, NULL);
-    uint8_t *room = room_in(req, EVAL_HEAD_BYTES + 64);
-    int len = snprintf((char *)room + EVAL_HEAD_BYTES, 64,
+    uint8_t *space = alloc_in(req, EVAL_HEAD_BYTES + 64);
+    int len = snprintf((char *)space + EVAL_HEAD_BYTES, 64,
                        "*3\r\n$6\r\nbf.add\r\n$3\r\n%s\r\n$1\r\nx\r\n", key);
 
-    (void)fields_put_u16(room + 2, req->slot);
-    req->run.body = kv_bytes(room, EVAL_HEAD_BYTES + (size_t)len);
-    ask(req);
+    (void)fields_put_u16(space + 2, req->slot);
+    req->run.body = kv_bytes(space, EVAL_HEAD_BYTES + (size_t)len);
+    submit(req);
 }
 
 static void looks_in(int ms)
@@ -37,26 +38,26 @@ static void looks_in(int ms)
 /* The first one is looked at as soon as it is there: a round has just ended. */
 static void filters_make(int count)
 {
-    usual_steps();
-    pass(2000);
+    use_full_steps();
+    advance(2000);
     looks_in(NEVER);
     for (int i = 0; i < count; i++) {
         filter_make(key_of(i));
     }
-    forget();
+    trace_clear();
 }
 
 static void key_goes(int number)
 {
-    ask(request_of(RPC_KV_DEL, key_of(number), NULL));
-    forget();
+    submit(request_of(RPC_KV_DEL, key_of(number), NULL));
+    trace_clear();
 }
 
 /* What the leader has asked for reaches its group. */
 static void sweep(void)
 {
-    assert_non_null(questions.head);
-    ask(request_list_pop(&questions));
+    assert_non_null(subrequests.head);
+    submit(request_list_pop(&subrequests));
     me->node->served_bytes = 0;
 }
 
@@ -80,12 +81,12 @@ static void a_filter_goes_behind_its_key_however_often_a_sweep_fails(void **stat
     filters_make(1);
     looks_in(NEVER); /* Nothing has changed since. */
     key_goes(0);
-    pass(5000);
+    advance(5000);
     expect("+1000 " ASKS);
     for (int i = 0; i < 2; i++) {
         looks_in(NEVER);
-        answer_none();
-        pass(1500);
+        reply_no_leader();
+        advance(1500);
         expect("+1000 " ASKS);
     }
     assert_int_equal(rows_count(), 2);
@@ -94,12 +95,12 @@ static void a_filter_goes_behind_its_key_however_often_a_sweep_fails(void **stat
            "= proposals+1");
     assert_int_equal(rows_count(), 0);
     looks_in(10);
-    pass(10);
+    advance(10);
     looks_in(1000);
-    pass(1000);
+    advance(1000);
     write_some(1); /* There are none: writes are no reason to look any more. */
     looks_in(NEVER);
-    assert_null(questions.head);
+    assert_null(subrequests.head);
 }
 
 static void filters_are_looked_at_sixteen_at_a_time(void **state)
@@ -109,20 +110,20 @@ static void filters_are_looked_at_sixteen_at_a_time(void **state)
     key_goes(15);
     key_goes(32);
     key_goes(49);
-    pass(1000);
+    advance(1000);
     expect("+1000 " ASKS);
     for (int i = 0; i < 2; i++) { /* Sixteen that have their keys, then the next. */
         sweep();
-        forget();
-        pass(100);
+        trace_clear();
+        advance(100);
         expect("+20 " ASKS);
     }
     sweep();
-    forget();
+    trace_clear();
     assert_int_equal(rows_count(), 2 * 47);
-    pass(10 + 1000 + 19); /* The sweeps were changes: one more round. */
+    advance(10 + 1000 + 19); /* The sweeps were changes: one more round. */
     looks_in(1);
-    pass(1);
+    advance(1);
     looks_in(NEVER);
     expect("");
 }
@@ -131,19 +132,19 @@ static void a_key_that_is_something_else_now_keeps_no_filter(void **state)
 {
     (void)state;
     filters_make(3);
-    ask(put(key_of(0), "plain"));
+    submit(put(key_of(0), "plain"));
     key_goes(1);
     filter_make(key_of(1));
-    forget();
-    pass(1000);
+    trace_clear();
+    advance(1000);
     expect("+1000 " ASKS);
     sweep();
-    forget();
-    pass(10);
+    trace_clear();
+    advance(10);
     expect("+10 " ASKS);
     sweep();
-    forget();
-    pass(5000);
+    trace_clear();
+    advance(5000);
     expect("");
     assert_int_equal(rows_count(), 2 * 2);
 }
@@ -160,36 +161,37 @@ static void only_a_leader_looks_and_only_where_there_may_be_runs(void **state)
     looks_in(1000);
     hand_over(2);
     looks_in(NEVER);
-    assert_non_null(questions.head); /* The next leader has asked at once. */
+    assert_non_null(subrequests.head); /* The next leader has asked at once. */
 }
 
 static void filters_that_cannot_be_read_are_looked_at_in_the_next_round(void **state)
 {
     (void)state;
     filters_make(20);
-    pass(1000);
-    around.rows_code = KV_ENOMEM;
-    pass(10);
+    advance(1000);
+    stubs.rows_code = KV_ENOMEM;
+    advance(10);
     looks_in(1000);
-    around.rows_code = 0;
-    pass(1000);
+    stubs.rows_code = 0;
+    advance(1000);
     looks_in(NEVER);
     key_goes(0);
-    around.rows_code = KV_ENOMEM;
-    pass(2000);
+    stubs.rows_code = KV_ENOMEM;
+    advance(2000);
     looks_in(1000);
     expect("");
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
-    pass(1000);
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    advance(1000);
     expect("+1000 error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
            "= state_lost");
 }
 
-STORIES_MAIN("server/group_bloom_story",
-             STORY(a_filter_goes_behind_its_key_however_often_a_sweep_fails),
-             STORY(filters_are_looked_at_sixteen_at_a_time),
-             STORY(a_key_that_is_something_else_now_keeps_no_filter),
-             STORY(only_a_leader_looks_and_only_where_there_may_be_runs),
-             STORY(filters_that_cannot_be_read_are_looked_at_in_the_next_round))
+GROUP_TESTS_MAIN(
+    "server/group_bloom_story",
+    TRACE_TEST(a_filter_goes_behind_its_key_however_often_a_sweep_fails),
+    TRACE_TEST(filters_are_looked_at_sixteen_at_a_time),
+    TRACE_TEST(a_key_that_is_something_else_now_keeps_no_filter),
+    TRACE_TEST(only_a_leader_looks_and_only_where_there_may_be_runs),
+    TRACE_TEST(filters_that_cannot_be_read_are_looked_at_in_the_next_round))

@@ -1,47 +1,9 @@
 /* tests/server/test_group_chores_story.c - what a leader does by itself, and when: keys
  * and receipts end; fill tokens; runs that cannot be carried out; the group's time. */
-#define times_latest_ms plain_times_latest_ms
-#define times_look      plain_times_look
-#define times_noted     plain_times_noted
-#include "tests/server/group_story.h"
-#undef times_latest_ms
-#undef times_look
-#undef times_noted
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 /* ---- the group's time ---- */
-
-/* What the nodes know of the time beside this group's log. */
-static struct {
-    uint64_t latest_ms; /* 0: the wall clock. */
-    struct clock noted; /* In term 2. */
-    raft_term seen_term;
-    struct clock seen; /* What `me` has shown to be noted. */
-} known;
-
-uint64_t times_latest_ms(const struct node *n);
-struct clock times_noted(const struct node *n, group_id group, raft_term term);
-void times_look(struct node *n, group_id group, raft_term term,
-                const struct clock *clock);
-
-uint64_t times_latest_ms(const struct node *n)
-{
-    return known.latest_ms != 0 ? known.latest_ms : plain_times_latest_ms(n);
-}
-
-struct clock times_noted(const struct node *n, group_id group, raft_term term)
-{
-    return group == FAKE_GROUP && term == 2 ? known.noted
-                                            : plain_times_noted(n, group, term);
-}
-
-void times_look(struct node *n, group_id group, raft_term term,
-                const struct clock *clock)
-{
-    if (me != NULL && n == me->node && group == FAKE_GROUP) {
-        known.seen_term = term;
-        known.seen = *clock;
-    }
-}
 
 static uint64_t time_of(uint32_t id)
 {
@@ -54,21 +16,21 @@ static void a_new_leader_takes_a_later_time_unless_keys_would_end_by_it(void **s
     uint64_t begin_ms = time_of(3);
 
     (void)state;
-    known.latest_ms = begin_ms + 5000;
+    stubs.latest_ms = begin_ms + 5000;
     write_some(1);
     assert_int_equal(time_of(3), begin_ms); /* Only once in a term. */
     hand_over(2);
-    pass(30);
+    advance(30);
     assert_int_equal(time_of(2), begin_ms + 5030);
     assert_int_equal(time_of(3), begin_ms + 30);
     write_some(1);
     assert_int_equal(time_of(3), begin_ms + 5030);
     hand_over(3); /* The node's time is behind by now. */
     assert_int_equal(time_of(3), begin_ms + 5030);
-    ask(lasting(4000, put("a", "1")));
-    known.latest_ms += 9000;
+    submit(with_ttl(4000, put("a", "1")));
+    stubs.latest_ms += 9000;
     hand_over(2);
-    known.latest_ms = 0;
+    stubs.latest_ms = 0;
     assert_int_equal(time_of(2), begin_ms + 5030);
 }
 
@@ -78,23 +40,23 @@ static void the_time_is_noted_while_keys_end_and_serves_after_a_restart(void **s
     raft_term term;
 
     (void)state;
-    known.seen_term = 0;
+    stubs.seen_term = 0;
     write_some(1);
-    assert_int_equal(known.seen_term, 0);
-    ask(lasting(4000, put("a", "1")));
-    pass(300);
-    assert_int_equal(known.seen_term, 2);
-    assert_int_equal(clock_at(&known.seen, world->now_ms), begin_ms + 300);
-    known.noted = (struct clock){begin_ms - 1, world->now_ms};
+    assert_int_equal(stubs.seen_term, 0);
+    submit(with_ttl(4000, put("a", "1")));
+    advance(300);
+    assert_int_equal(stubs.seen_term, 2);
+    assert_int_equal(clock_at(&stubs.seen, world->now_ms), begin_ms + 300);
+    stubs.noted = (struct clock){begin_ms - 1, world->now_ms};
     fake_crash(&world->nodes[1]);
     restart(1); /* Its last entry knows better. */
     assert_int_equal(time_of(1), begin_ms);
-    known.noted = known.seen;
+    stubs.noted = stubs.seen;
     fake_crash(&world->nodes[1]);
     restart(1);
-    known.noted = (struct clock){0};
-    pass(BEAT_MS); /* A heartbeat brings no entry, so no time. */
-    assert_int_equal(time_of(1), begin_ms + 300 + BEAT_MS);
+    stubs.noted = (struct clock){0};
+    advance(HEARTBEAT_MS); /* A heartbeat brings no entry, so no time. */
+    assert_int_equal(time_of(1), begin_ms + 300 + HEARTBEAT_MS);
     assert_int_equal(clock_at(group_clock(world->nodes[1].group, &term), world->now_ms),
                      time_of(1));
     assert_int_equal(term, 2);
@@ -105,14 +67,14 @@ static void the_time_is_noted_while_keys_end_and_serves_after_a_restart(void **s
 static void keys_end_on_time_and_not_more_often_than_a_step(void **state)
 {
     (void)state;
-    usual_steps();
-    ask(lasting(700, put("a", "1")));
-    ask(lasting(130, put("b", "1")));
-    ask(lasting(133, put("c", "1")));
-    ask(lasting(400, put("d", "1")));
-    ask(put("d", "2"));
-    forget();
-    pass(90000);
+    use_full_steps();
+    submit(with_ttl(700, put("a", "1")));
+    submit(with_ttl(130, put("b", "1")));
+    submit(with_ttl(133, put("c", "1")));
+    submit(with_ttl(400, put("d", "1")));
+    submit(put("d", "2"));
+    trace_clear();
+    advance(90000);
     expect("+130 1009 EXPIRE\n"
            "+140 1010 EXPIRE\n"
            "+700 1011 EXPIRE");
@@ -121,9 +83,9 @@ static void keys_end_on_time_and_not_more_often_than_a_step(void **state)
 static void a_silent_group_says_the_time_once_a_minute(void **state)
 {
     (void)state;
-    ask(lasting(150000, put("a", "1")));
-    forget();
-    pass(160000);
+    submit(with_ttl(150000, put("a", "1")));
+    trace_clear();
+    advance(160000);
     expect("+60000 1005 EXPIRE\n"
            "+120000 1006 EXPIRE\n"
            "+150000 1007 EXPIRE");
@@ -132,18 +94,18 @@ static void a_silent_group_says_the_time_once_a_minute(void **state)
 static void keys_that_cannot_end_are_looked_at_again(void **state)
 {
     (void)state;
-    ask(lasting(130, put("a", "1")));
-    forget();
-    around.rows_code = KV_ENOMEM;
-    pass(200);
-    around.rows_code = 0;
-    pass(500);
+    submit(with_ttl(130, put("a", "1")));
+    trace_clear();
+    stubs.rows_code = KV_ENOMEM;
+    advance(200);
+    stubs.rows_code = 0;
+    advance(500);
     expect("+330 1005 EXPIRE");
-    ask(lasting(130, put("b", "1")));
-    ask(prepare(4, 0, "gb."));
-    forget();
-    pass(600);
-    expect("+100 asks group 7 txn.ask within 1000: try 4, part 1/1007\n"
+    submit(with_ttl(130, put("b", "1")));
+    submit(prepare(4, 0, "gb."));
+    trace_clear();
+    advance(600);
+    expect("+100 sends group 7 txn.ask within 1000: try 4, part 1/1007\n"
            "+130 1008 EXPIRE\n"
            "+330 1009 EXPIRE\n"
            "+530 1010 EXPIRE\n"
@@ -159,20 +121,20 @@ static void put_once(const char *idem, uint32_t keep_ms)
     OPTION(req, idem, kv_bytes_str(idem));
     OPTION(req, idem_ttl_ms, keep_ms);
     OPTION(req, stamp, group_time_ms(me->group));
-    ask(req);
+    submit(req);
 }
 
 static void receipts_go_when_their_time_has_passed(void **state)
 {
     (void)state;
-    usual_steps();
+    use_full_steps();
     put_once("x", 3000);
     put_once("y", 1000);
     put_once("z", 1050);
     hand_over(2);
     hand_over(3);
-    forget();
-    pass(3 * KV_RETENTION_MS);
+    trace_clear();
+    advance(3 * KV_RETENTION_MS);
     expect("+1200 1009 RECEIPT_SWEEP\n"
            "+3200 1010 RECEIPT_SWEEP\n"
            "+103201 job checkpoint\n"
@@ -185,17 +147,17 @@ static void receipts_are_looked_at_stretch_by_stretch(void **state)
     (void)state;
     step_size_set(2);
     hand_over(2);
-    look_at(2);
+    observe(2);
     put_once("v", KV_IDEM_TTL_MS_MAX);
     put_once("w", KV_IDEM_TTL_MS_MAX);
     put_once("x", KV_IDEM_TTL_MS_MAX);
     put_once("y", KV_IDEM_TTL_MS_MAX);
     put_once("z", KV_IDEM_TTL_MS_MAX);
     hand_over(3);
-    look_at(3);
+    observe(3);
     for (int i = 0; i < 2; i++) {
         assert_int_equal(group_receipt_deadline_ms(me->group), world->now_ms + 10);
-        pass(10);
+        advance(10);
     }
     assert_int_equal(group_receipt_deadline_ms(me->group),
                      world->now_ms + KV_RETENTION_MS);
@@ -206,15 +168,15 @@ static void receipts_that_cannot_be_read_are_read_again(void **state)
     (void)state;
     put_once("x", 1000);
     hand_over(2);
-    around.rows_code = KV_ENOMEM;
+    stubs.rows_code = KV_ENOMEM;
     hand_over(3);
     assert_int_equal(group_receipt_deadline_ms(me->group), world->now_ms + 200);
-    around.rows_code = 0;
-    pass(100);
-    forget();
-    around.rows_code = KV_EDAMAGED;
+    stubs.rows_code = 0;
+    advance(100);
+    trace_clear();
+    stubs.rows_code = KV_EDAMAGED;
     group_lock_stop(me->group); /* Locks would meet it first. */
-    pass(200);
+    advance(200);
     expect("+100 error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
            "= state_lost");
@@ -240,18 +202,18 @@ static struct request *early(struct request *req)
 static void who_waits_for_a_filler_hears_in_time(void **state)
 {
     (void)state;
-    usual_steps();
-    ask(get_or_fill("a", 500, 0));
-    ask(get_or_fill("a", 500, 0));
-    ask(get_or_fill("a", 500, 130));
-    ask(get_or_fill("a", 500, 135));
-    ask(within(300, get_or_fill("a", 500, 900)));
-    ask(get_or_fill("a", 200, 900));
-    ask(get_or_fill("a", 500, 900));
+    use_full_steps();
+    submit(get_or_fill("a", 500, 0));
+    submit(get_or_fill("a", 500, 0));
+    submit(get_or_fill("a", 500, 130));
+    submit(get_or_fill("a", 500, 135));
+    submit(within(300, get_or_fill("a", 500, 900)));
+    submit(get_or_fill("a", 200, 900));
+    submit(get_or_fill("a", 500, 900));
     expect("#1 at 1003 fill\n"
            "#2 at 1003\n"
            "= reads+7 waiting:5");
-    pass(1000);
+    advance(1000);
     expect("+130 #3 at 1003\n"
            "+150 #4 at 1003\n"
            "+300 #5 at 1003\n"
@@ -263,20 +225,20 @@ static void who_waits_for_a_filler_hears_in_time(void **state)
 static void who_waits_for_a_write_of_the_key_has_its_deadline(void **state)
 {
     (void)state;
-    usual_steps();
-    ask(lasting(9000, put("b", "old")));
-    forget();
-    around.net_waits = true;
-    ask(within(40, get_or_fill("a", 500, 10)));
-    ask(within(70, early(get_or_fill("b", 500, 10))));
-    ask(early(get_or_fill("b", 500, 10)));
-    ask(put("a", "1"));
-    ask(put("b", "2"));
-    around.log_waits = true;
+    use_full_steps();
+    submit(with_ttl(9000, put("b", "old")));
+    trace_clear();
+    stubs.net_paused = true;
+    submit(within(40, get_or_fill("a", 500, 10)));
+    submit(within(70, early(get_or_fill("b", 500, 10))));
+    submit(early(get_or_fill("b", 500, 10)));
+    submit(put("a", "1"));
+    submit(put("b", "2"));
+    stubs.log_paused = true;
     mem_store_full_to_the_brim(world->nodes[1].mem);
     mem_store_full_to_the_brim(world->nodes[2].mem);
-    net_goes_on();
-    pass(100);
+    resume_network();
+    advance(100);
     expect("+40 #2 TIMEOUT group 1: the deadline passed before a write of the key "
            "was decided; try again\n"
            "+70 #3 TIMEOUT group 1: the deadline passed before a write of the key "
@@ -290,21 +252,21 @@ static void an_end_of_a_part_ends_the_tokens_of_its_keys(void **state)
     uint64_t a, b;
 
     (void)state;
-    usual_steps();
-    around.hides_entries = true;
-    ask(get_or_fill("a", 5000, 0));
+    use_full_steps();
+    stubs.hides_entries = true;
+    submit(get_or_fill("a", 5000, 0));
     a = last_reply.fill;
-    ask(get_or_fill("b", 5000, 0));
+    submit(get_or_fill("b", 5000, 0));
     b = last_reply.fill;
-    ask(txn("?a1 ?b1 ga. els pb1"));
+    submit(txn("?a1 ?b1 ga. els pb1"));
     for (int i = 0; i < 4; i++) {
         req = get_or_fill(i == 1 ? "b" : "a", 5000, 0);
         OPTION(req, fill, i == 1 ? b : a);
-        ask(req);
+        submit(req);
         if (i == 1) {
-            ask(end(4, 0));
+            submit(end_part(4, 0));
         } else if (i == 2) {
-            ask(end(4, 77)); /* Which keys it has is not known here. */
+            submit(end_part(4, 77)); /* Which keys it has is not known here. */
         }
     }
     expect("#1 at 1003 fill\n"
@@ -325,10 +287,10 @@ static struct request *run(bool writes, const char *key, const char *resp)
 {
     struct request *req =
         request_of(writes ? RPC_REDIS_WRITE : RPC_REDIS_READ, key, NULL);
-    uint8_t *room = room_in(req, EVAL_HEAD_BYTES + strlen(resp));
+    uint8_t *space = alloc_in(req, EVAL_HEAD_BYTES + strlen(resp));
 
-    (void)fields_put_bytes(fields_put_u16(room + 2, req->slot), kv_bytes_str(resp));
-    req->run.body = kv_bytes(room, EVAL_HEAD_BYTES + strlen(resp));
+    (void)fields_put_bytes(fields_put_u16(space + 2, req->slot), kv_bytes_str(resp));
+    req->run.body = kv_bytes(space, EVAL_HEAD_BYTES + strlen(resp));
     return req;
 }
 
@@ -338,15 +300,15 @@ static struct request *run(bool writes, const char *key, const char *resp)
 static void a_run_that_cannot_be_carried_out_says_why(void **state)
 {
     (void)state;
-    ask(run(true, "a", "*x"));
-    ask(run(false, FOREIGN, GET_A));
-    ask(run(true, FOREIGN, INCR_A));
-    ask(starved(run(true, "a", INCR_A)));
-    around.rows_code = KV_ENOMEM;
-    ask(run(false, "a", GET_A));
-    around.rows_code = 0;
+    submit(run(true, "a", "*x"));
+    submit(run(false, FOREIGN, GET_A));
+    submit(run(true, FOREIGN, INCR_A));
+    submit(starved(run(true, "a", INCR_A)));
+    stubs.rows_code = KV_ENOMEM;
+    submit(run(false, "a", GET_A));
+    stubs.rows_code = 0;
     me->node->map.level = LEVEL_REDIS - 1;
-    ask(run(true, "a", INCR_A));
+    submit(run(true, "a", INCR_A));
     me->node->map.level = LEVEL_REDIS;
     me->node->served_bytes = 0;
     expect("#1 BAD_REQUEST these are no commands\n"
@@ -357,9 +319,9 @@ static void a_run_that_cannot_be_carried_out_says_why(void **state)
            "#6 BAD_REQUEST Redis commands and filters need feature level 5, the "
            "cluster has 4; run: kvctl cluster upgrade\n"
            "= reads+2 not_done+3");
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
-    ask(run(true, "a", INCR_A));
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    submit(run(true, "a", INCR_A));
     me->node->served_bytes = 0;
     expect("#7 DAMAGED group 1: node 3 cannot read its copy of a key; another "
            "replica will take over, try again\n"
@@ -371,13 +333,13 @@ static void a_run_that_cannot_be_carried_out_says_why(void **state)
 static void a_run_waits_for_the_key_that_it_has_met(void **state)
 {
     (void)state;
-    around.hides_entries = true;
-    ask(prepare(4, 0, "pa1"));
-    forget();
-    ask(starved(run(false, "a", GET_A)));
-    ask(within(30, run(false, "a", GET_A)));
-    ask(within(40, run(true, "a", INCR_A)));
-    pass(50);
+    stubs.hides_entries = true;
+    submit(prepare(4, 0, "pa1"));
+    trace_clear();
+    submit(starved(run(false, "a", GET_A)));
+    submit(within(30, run(false, "a", GET_A)));
+    submit(within(40, run(true, "a", INCR_A)));
+    advance(50);
     me->node->served_bytes = 0;
     expect("#2 BUSY no memory for the command; try again\n"
            "+30 #3 TIMEOUT group 1: \"a\" is locked by a transaction for 30 ms; group "
@@ -387,17 +349,18 @@ static void a_run_waits_for_the_key_that_it_has_met(void **state)
            "= reads+2 not_done+3 txn_waits+2 txn_open:1");
 }
 
-STORIES_MAIN("server/group_chores_story",
-             STORY(a_new_leader_takes_a_later_time_unless_keys_would_end_by_it),
-             STORY(the_time_is_noted_while_keys_end_and_serves_after_a_restart),
-             STORY(keys_end_on_time_and_not_more_often_than_a_step),
-             STORY(a_silent_group_says_the_time_once_a_minute),
-             STORY(keys_that_cannot_end_are_looked_at_again),
-             STORY(receipts_go_when_their_time_has_passed),
-             STORY(receipts_are_looked_at_stretch_by_stretch),
-             STORY(receipts_that_cannot_be_read_are_read_again),
-             STORY(who_waits_for_a_filler_hears_in_time),
-             STORY(who_waits_for_a_write_of_the_key_has_its_deadline),
-             STORY(an_end_of_a_part_ends_the_tokens_of_its_keys),
-             STORY(a_run_that_cannot_be_carried_out_says_why),
-             STORY(a_run_waits_for_the_key_that_it_has_met))
+GROUP_TESTS_MAIN(
+    "server/group_chores_story",
+    TRACE_TEST(a_new_leader_takes_a_later_time_unless_keys_would_end_by_it),
+    TRACE_TEST(the_time_is_noted_while_keys_end_and_serves_after_a_restart),
+    TRACE_TEST(keys_end_on_time_and_not_more_often_than_a_step),
+    TRACE_TEST(a_silent_group_says_the_time_once_a_minute),
+    TRACE_TEST(keys_that_cannot_end_are_looked_at_again),
+    TRACE_TEST(receipts_go_when_their_time_has_passed),
+    TRACE_TEST(receipts_are_looked_at_stretch_by_stretch),
+    TRACE_TEST(receipts_that_cannot_be_read_are_read_again),
+    TRACE_TEST(who_waits_for_a_filler_hears_in_time),
+    TRACE_TEST(who_waits_for_a_write_of_the_key_has_its_deadline),
+    TRACE_TEST(an_end_of_a_part_ends_the_tokens_of_its_keys),
+    TRACE_TEST(a_run_that_cannot_be_carried_out_says_why),
+    TRACE_TEST(a_run_waits_for_the_key_that_it_has_met))

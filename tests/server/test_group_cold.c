@@ -1,5 +1,5 @@
 /* tests/server/test_group_cold.c - reads whose rows are not in memory. */
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 #include "common/base/step_size.h"
 #include "server/group/group_internal.h"
@@ -392,20 +392,19 @@ static void a_fenced_read_outlives_its_mark(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_fenced_read_outlives_its_mark),
-        CASE(the_loop_looks_only_behind_the_job),
-        CASE(reads_of_a_turn_share_a_job_and_later_ones_the_next),
-        CASE(a_range_waits_as_well),
-        CASE(all_that_a_range_covers_is_fetched_first),
-        CASE(a_cold_read_sees_what_was_written_meanwhile),
-        CASE(a_late_job_finds_its_read_gone),
-        CASE(a_damaged_row_is_told_as_ever),
-        CASE(losing_the_lead_does_not_lose_the_read),
-        CASE(closing_the_group_ends_the_read_before_its_job),
-        CASE(entries_have_their_rows_fetched_and_wait_for_nobody),
-        CASE(too_many_cold_reads_are_refused),
+        GROUP_TEST(a_fenced_read_outlives_its_mark),
+        GROUP_TEST(the_loop_looks_only_behind_the_job),
+        GROUP_TEST(reads_of_a_turn_share_a_job_and_later_ones_the_next),
+        GROUP_TEST(a_range_waits_as_well),
+        GROUP_TEST(all_that_a_range_covers_is_fetched_first),
+        GROUP_TEST(a_cold_read_sees_what_was_written_meanwhile),
+        GROUP_TEST(a_late_job_finds_its_read_gone),
+        GROUP_TEST(a_damaged_row_is_told_as_ever),
+        GROUP_TEST(losing_the_lead_does_not_lose_the_read),
+        GROUP_TEST(closing_the_group_ends_the_read_before_its_job),
+        GROUP_TEST(entries_have_their_rows_fetched_and_wait_for_nobody),
+        GROUP_TEST(too_many_cold_reads_are_refused),
         cmocka_unit_test(a_snapshot_may_be_installed_meanwhile),
     };
 

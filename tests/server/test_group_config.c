@@ -1,6 +1,6 @@
 /* tests/server/test_group_config.c - W changes, replicas learn and vote again. */
 #include "server/group/group_internal.h"
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 static void propose(struct fake_world *w, struct fake_node *f,
                     const struct raft_config *c, int want)
@@ -39,7 +39,7 @@ static void a_replica_may_learn_and_vote_again(void **state)
     struct fake_node *f = fake_leader(w);
     struct raft_config before = *group_config(f->group), c;
     struct fake_node *other = follower_of(w, f);
-    raft_id gone = 10 + id_of(other); /* fake_env.h numbers them so. */
+    raft_id gone = 10 + id_of(other); /* The fixture numbers them so. */
 
     memset(&c, 0, sizeof c);
     for (uint32_t i = 0; i < before.voters_count; i++) {
@@ -304,23 +304,21 @@ static void more_replicas_than_there_are_is_refused_before_anything(void **state
     fake_get_is(f, "k", NULL);
 }
 
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CASE(w_may_be_raised_to_all_replicas),
-        CASE(a_replica_may_learn_and_vote_again),
-        CASE(only_the_leader_takes_what_can_be),
-        CASE(an_operator_raises_and_lowers_w),
-        CASE(w_below_the_majority_or_above_all_is_refused),
-        CASE(w_is_not_lowered_without_both_quorums),
-        CASE(another_leader_makes_a_change_of_w_unknown),
-        CASE(a_write_may_ask_for_more_replicas_than_w),
-        CASE(a_change_of_w_says_nothing_of_what_was_committed_before),
-        CASE(large_results_do_not_wait_for_ever),
-        CASE(a_deposed_leader_says_how_many_hold_what_it_applied),
-        CASE(more_replicas_than_there_are_is_refused_before_anything),
+        GROUP_TEST(w_may_be_raised_to_all_replicas),
+        GROUP_TEST(a_replica_may_learn_and_vote_again),
+        GROUP_TEST(only_the_leader_takes_what_can_be),
+        GROUP_TEST(an_operator_raises_and_lowers_w),
+        GROUP_TEST(w_below_the_majority_or_above_all_is_refused),
+        GROUP_TEST(w_is_not_lowered_without_both_quorums),
+        GROUP_TEST(another_leader_makes_a_change_of_w_unknown),
+        GROUP_TEST(a_write_may_ask_for_more_replicas_than_w),
+        GROUP_TEST(a_change_of_w_says_nothing_of_what_was_committed_before),
+        GROUP_TEST(large_results_do_not_wait_for_ever),
+        GROUP_TEST(a_deposed_leader_says_how_many_hold_what_it_applied),
+        GROUP_TEST(more_replicas_than_there_are_is_refused_before_anything),
     };
 
     if (argc > 1) {

@@ -1,7 +1,7 @@
 /* tests/server/test_group_deadline.c - wherever a request waits, it ends in time; and
  * what becomes of a group that cannot apply an entry. */
 #include "server/group/group_internal.h"
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 /* What waits in a leader that nobody hears. It has one write in the log and one round
  * of reads at a time, so that the second of each waits in a queue. */

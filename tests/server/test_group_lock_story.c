@@ -1,12 +1,13 @@
 /* tests/server/test_group_lock_story.c - leases and waits of locks to the millisecond,
  * with each answer; who waits for whom; reads with a token. */
 #include "server/request/lock_view.h"
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 static struct request *acquire(const char *name, const char *owner, uint32_t ttl_ms,
                                uint32_t wait_ms)
 {
-    struct request *req = lasting(ttl_ms, request_of(RPC_LOCK_ACQUIRE, name, "v"));
+    struct request *req = with_ttl(ttl_ms, request_of(RPC_LOCK_ACQUIRE, name, "v"));
 
     req->rpc.permits = 1;
     OPTION(req, owner, kv_bytes_str(owner));
@@ -59,8 +60,8 @@ static struct request *info(uint64_t after, uint32_t wait_ms)
 /* Ann holds L with token 1004. */
 static void hold(uint32_t ttl_ms)
 {
-    ask(acquire("L", "ann", ttl_ms, 0));
-    forget();
+    submit(acquire("L", "ann", ttl_ms, 0));
+    trace_clear();
 }
 
 /* ---- leases ---- */
@@ -68,14 +69,14 @@ static void hold(uint32_t ttl_ms)
 static void a_lease_ends_to_the_millisecond(void **state)
 {
     (void)state;
-    pass(5000);
-    forget();
-    ask(acquire("L", "ann", 730, 0));
-    ask(acquire("M", "bob", 0, 0));
-    pass(210);
-    ask(info(0, 0));
-    pass(11000);
-    ask(info(0, 0));
+    advance(5000);
+    trace_clear();
+    submit(acquire("L", "ann", 730, 0));
+    submit(acquire("M", "bob", 0, 0));
+    advance(210);
+    submit(info(0, 0));
+    advance(11000);
+    submit(info(0, 0));
     expect("1004 LOCK_ACQUIRE L ann\n"
            "#1 at 1004 acquired token=1004 ttl=730\n"
            "1005 LOCK_ACQUIRE M bob\n"
@@ -91,13 +92,13 @@ static void each_sign_of_life_gives_the_full_time(void **state)
 {
     (void)state;
     hold(730);
-    pass(210);
-    ask(keepalive(1004));
-    pass(700);
-    ask(acquire("L", "ann", 730, 0));
-    ask(keepalive(1003));
-    pass(1000);
-    ask(keepalive(1004));
+    advance(210);
+    submit(keepalive(1004));
+    advance(700);
+    submit(acquire("L", "ann", 730, 0));
+    submit(keepalive(1003));
+    advance(1000);
+    submit(keepalive(1004));
     expect("+210 #2 at 1004 ttl=730\n"
            "+910 1005 LOCK_ACQUIRE L ann\n"
            "+910 #3 at 1005 acquired token=1004 ttl=730\n"
@@ -111,13 +112,13 @@ static void a_keepalive_counts_when_it_comes_and_when_it_is_answered(void **stat
 {
     (void)state;
     hold(730);
-    pass(700);
-    forget();
-    around.net_waits = true;
-    ask(keepalive(1004));
-    pass(110);
-    net_goes_on();
-    pass(1000);
+    advance(700);
+    trace_clear();
+    stubs.net_paused = true;
+    submit(keepalive(1004));
+    advance(110);
+    resume_network();
+    advance(1000);
     expect("+110 #2 at 1004 ttl=730\n"
            "+840 1005 LOCK_EXPIRE L 1004\n"
            "= reads+1");
@@ -127,17 +128,17 @@ static void no_keepalive_is_answered_while_the_end_is_undecided(void **state)
 {
     (void)state;
     hold(730);
-    pass(729);
-    forget();
-    around.net_waits = true;
-    ask(info(0, 0));
-    ask(keepalive(1004));
+    advance(729);
+    trace_clear();
+    stubs.net_paused = true;
+    submit(info(0, 0));
+    submit(keepalive(1004));
     expect("= waiting:2");
     /* A lease of a waiter is not kept alive by its number. */
-    net_goes_on();
-    ask(acquire("L", "bob", 300, 5000));
-    ask(keepalive(1005));
-    pass(800);
+    resume_network();
+    submit(acquire("L", "bob", 300, 5000));
+    submit(keepalive(1005));
+    advance(800);
     expect("#2 at 1004 permits=1 last=1004 [ann v 1004 left=730]\n"
            "#3 at 1004 ttl=730\n"
            "1005 LOCK_ACQUIRE L bob\n"
@@ -161,24 +162,24 @@ static void a_keepalive_that_is_held_back_has_its_deadline(void **state)
 {
     (void)state;
     hold(130);
-    around.net_waits = true;
-    pass(130);
+    stubs.net_paused = true;
+    advance(130);
     lose_entries();
-    around.log_waits = true;
+    stubs.log_paused = true;
     mem_store_full_to_the_brim(world->nodes[1].mem);
     mem_store_full_to_the_brim(world->nodes[2].mem);
-    forget();
-    ask(within(40, keepalive(1004)));
-    ask(keepalive(1004));
-    ask(info(0, 0));
-    net_goes_on();
-    pass(60);
+    trace_clear();
+    submit(within(40, keepalive(1004)));
+    submit(keepalive(1004));
+    submit(info(0, 0));
+    resume_network();
+    advance(60);
     expect("#4 at 1004 permits=1 last=1004 [ann v 1004 left=0]\n"
            "+40 #2 TIMEOUT group 1: the lease has run out, and that is not decided "
            "yet\n"
            "= reads+3 waiting:1");
     fake_crash(me);
-    assert_string_equal(story.text, "#3 NO_LEADER group 1: the node is stopping; try "
+    assert_string_equal(trace.text, "#3 NO_LEADER group 1: the node is stopping; try "
                                     "another node");
 }
 
@@ -197,11 +198,11 @@ static void a_late_loop_ends_no_lease_for_a_second(void **state)
     hold(150);
     sleep_ms(200);
     expect("+200 1005 LOCK_EXPIRE L 1004");
-    ask(acquire("L", "bob", 150, 0));
-    ask(acquire("L", "cy", 5000, 300));
-    forget();
+    submit(acquire("L", "bob", 150, 0));
+    submit(acquire("L", "cy", 5000, 300));
+    trace_clear();
     sleep_ms(201);
-    pass(2000);
+    advance(2000);
     expect("+300 1008 LOCK_CANCEL L cy\n"
            "+300 #3 at 1008 ttl=5000\n"
            "+1201 1009 LOCK_EXPIRE L 1006");
@@ -210,19 +211,19 @@ static void a_late_loop_ends_no_lease_for_a_second(void **state)
 static void a_new_leader_gives_all_claims_their_full_time(void **state)
 {
     (void)state;
-    ask(of_two(acquire("L", "ann", 700, 0)));
-    ask(of_two(acquire("L", "bob", 900, 0)));
-    ask(of_two(acquire("L", "cy", 300, 5000)));
-    ask(of_two(acquire("L", "di", 1100, 5000)));
-    ask(info(1005, 3000));
-    pass(250);
-    forget();
+    submit(of_two(acquire("L", "ann", 700, 0)));
+    submit(of_two(acquire("L", "bob", 900, 0)));
+    submit(of_two(acquire("L", "cy", 300, 5000)));
+    submit(of_two(acquire("L", "di", 1100, 5000)));
+    submit(info(1005, 3000));
+    advance(250);
+    trace_clear();
     hand_over(2);
     expect("#3 back may_be_held\n"
            "#4 back may_be_held\n"
            "#5 back");
-    look_at(2);
-    pass(2500);
+    observe(2);
+    advance(2500);
     expect("+300 1009 LOCK_CANCEL L cy\n"
            "+700 1010 LOCK_EXPIRE L 1004\n"
            "+900 1011 LOCK_EXPIRE L 1005\n"
@@ -232,19 +233,19 @@ static void a_new_leader_gives_all_claims_their_full_time(void **state)
 static void locks_that_cannot_be_read_are_read_again(void **state)
 {
     (void)state;
-    usual_steps();
+    use_full_steps();
     hold(700);
     hand_over(2);
-    around.rows_code = KV_ENOMEM;
+    stubs.rows_code = KV_ENOMEM;
     hand_over(3);
-    pass(20);
-    around.rows_code = 0;
-    pass(1000);
+    advance(20);
+    stubs.rows_code = 0;
+    advance(1000);
     expect("+721 1007 LOCK_EXPIRE L 1004\n"
            "= elections_won+1 elections_asked+1");
     hand_over(2);
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
     assert_int_equal(group_transfer(world->nodes[2].group, 3), 0);
     settle();
     expect("error group=1 is=state_lost why=\"a row of the state failed its "
@@ -255,11 +256,11 @@ static void locks_that_cannot_be_read_are_read_again(void **state)
 static void a_leader_that_hands_over_tries_the_end_again(void **state)
 {
     (void)state;
-    ask(acquire("L", "ann", 29990, 0));
-    forget();
+    submit(acquire("L", "ann", 29990, 0));
+    trace_clear();
     world->dropped_from = 2;
     assert_int_equal(group_transfer(me->group, 2), 0);
-    pass(30100);
+    advance(30100);
     expect("+30010 1005 LOCK_EXPIRE L 1004");
 }
 
@@ -269,19 +270,19 @@ static void a_wait_ends_in_time_or_keeps_its_place(void **state)
 {
     (void)state;
     hold(9000);
-    ask(acquire("L", "bob", 400, 0));
-    ask(acquire("L", "cy", 400, 130));
-    pass(200);
+    submit(acquire("L", "bob", 400, 0));
+    submit(acquire("L", "cy", 400, 130));
+    advance(200);
     expect("1005 LOCK_ACQUIRE L bob\n"
            "#2 at 1005 ttl=400\n"
            "1006 LOCK_ACQUIRE L cy\n"
            "+130 1007 LOCK_CANCEL L cy\n"
            "+130 #3 at 1007 ttl=400\n"
            "= proposals+2");
-    ask(within(1000, acquire("L", "di", 400, 5000)));
-    ask(within(120, acquire("L", "ed", 300, 5000)));
-    ask(within(1000, acquire("L", "flo", 600, 949)));
-    pass(1500);
+    submit(within(1000, acquire("L", "di", 400, 5000)));
+    submit(within(120, acquire("L", "ed", 300, 5000)));
+    submit(within(1000, acquire("L", "flo", 600, 949)));
+    advance(1500);
     expect("1008 LOCK_ACQUIRE L di\n"
            "1009 LOCK_ACQUIRE L ed\n"
            "1010 LOCK_ACQUIRE L flo\n"
@@ -298,14 +299,14 @@ static void who_asks_again_takes_the_place_of_its_request(void **state)
 {
     (void)state;
     hold(9000);
-    ask(acquire("L", "bob", 400, 3000));
-    ask(acquire("L", "cy", 500, 3000));
-    ask(acquire("L", "cy", 500, 3000));
-    ask(give_back("bob"));
-    ask(give_back("bob"));
-    ask(release(1003));
-    ask(release(1004));
-    pass(600);
+    submit(acquire("L", "bob", 400, 3000));
+    submit(acquire("L", "cy", 500, 3000));
+    submit(acquire("L", "cy", 500, 3000));
+    submit(give_back("bob"));
+    submit(give_back("bob"));
+    submit(release(1003));
+    submit(release(1004));
+    advance(600);
     expect("1005 LOCK_ACQUIRE L bob\n"
            "1006 LOCK_ACQUIRE L cy\n"
            "1007 LOCK_ACQUIRE L cy\n"
@@ -328,11 +329,11 @@ static void a_wait_whose_end_is_undecided_is_unknown(void **state)
 {
     (void)state;
     hold(9000);
-    ask(within(300, acquire("L", "bob", 400, 100)));
-    forget();
-    around.net_waits = true;
-    pass(400);
-    net_goes_on();
+    submit(within(300, acquire("L", "bob", 400, 100)));
+    trace_clear();
+    stubs.net_paused = true;
+    advance(400);
+    resume_network();
     expect("+300 #2 UNKNOWN group 1: the deadline passed before it was decided; ask "
            "again as the same owner\n"
            "+400 1006 LOCK_CANCEL L bob");
@@ -342,24 +343,24 @@ static void who_asks_before_the_end_of_its_claim_asks_again_behind_it(void **sta
 {
     (void)state;
     hold(130);
-    pass(129);
-    forget();
-    around.net_waits = true;
-    ask(acquire("L", "ann", 130, 0));
-    pass(1);
-    net_goes_on();
+    advance(129);
+    trace_clear();
+    stubs.net_paused = true;
+    submit(acquire("L", "ann", 130, 0));
+    advance(1);
+    resume_network();
     expect("+1 1005 LOCK_ACQUIRE L ann\n"
            "+1 1006 LOCK_EXPIRE L 1004\n"
            "+1 #2 back\n"
            "= proposals+1");
     hold(9000);
-    ask(within(100, acquire("L", "bob", 200, 5000)));
-    pass(274);
-    forget();
-    around.net_waits = true;
-    ask(acquire("L", "bob", 200, 5000));
-    pass(1);
-    net_goes_on();
+    submit(within(100, acquire("L", "bob", 200, 5000)));
+    advance(274);
+    trace_clear();
+    stubs.net_paused = true;
+    submit(acquire("L", "bob", 200, 5000));
+    advance(1);
+    resume_network();
     expect("+1 1009 LOCK_ACQUIRE L bob\n"
            "+1 1010 LOCK_CANCEL L bob\n"
            "+1 #5 back\n"
@@ -369,15 +370,15 @@ static void who_asks_before_the_end_of_its_claim_asks_again_behind_it(void **sta
 static void what_a_deposed_leader_applies_is_asked_again(void **state)
 {
     (void)state;
-    usual_steps();
+    use_full_steps();
     hold(9000);
-    around.net_waits = true;
+    stubs.net_paused = true;
     queue(acquire("L", "ann", 9000, 0));
     queue(acquire("L", "bob", 9000, 3000));
     queue(acquire("L", "cy", 9000, 0));
-    ask(acquire("M", "di", 9000, 0));
+    submit(acquire("M", "di", 9000, 0));
     depose(false);
-    pass(1000);
+    advance(1000);
     expect("1005 LOCK_ACQUIRE L ann\n"
            "1006 LOCK_ACQUIRE L bob\n"
            "1007 LOCK_ACQUIRE L cy\n"
@@ -392,13 +393,13 @@ static void what_a_deposed_leader_applies_is_asked_again(void **state)
 static void a_semaphore_tells_its_oldest_token_and_keeps_its_permits(void **state)
 {
     (void)state;
-    ask(of_two(acquire("L", "ann", 700, 0)));
-    pass(30);
-    ask(of_two(acquire("L", "bob", 900, 0)));
-    ask(of_two(acquire("L", "cy", 500, 3000)));
-    ask(acquire("L", "di", 500, 0));
-    ask(info(0, 0));
-    ask(release(1004));
+    submit(of_two(acquire("L", "ann", 700, 0)));
+    advance(30);
+    submit(of_two(acquire("L", "bob", 900, 0)));
+    submit(of_two(acquire("L", "cy", 500, 3000)));
+    submit(acquire("L", "di", 500, 0));
+    submit(info(0, 0));
+    submit(release(1004));
     expect("1004 LOCK_ACQUIRE L ann\n"
            "#1 at 1004 acquired token=1004 ttl=700\n"
            "+30 1005 LOCK_ACQUIRE L bob\n"
@@ -418,29 +419,29 @@ static void a_semaphore_tells_its_oldest_token_and_keeps_its_permits(void **stat
 static void info_waits_for_another_holder(void **state)
 {
     (void)state;
-    pass(5000);
-    forget();
-    ask(info(0, 130));
-    ask(within(400, info(0, 3000)));
-    ask(within(2000, info(0, 3000)));
-    pass(2100);
+    advance(5000);
+    trace_clear();
+    submit(info(0, 130));
+    submit(within(400, info(0, 3000)));
+    submit(within(2000, info(0, 3000)));
+    advance(2100);
     expect("+130 #1 at 1003\n"
            "+300 #2 at 1003\n"
            "+1750 #3 at 1003\n"
            "= reads+6");
-    ask(info(0, 3000));
-    ask(info(0, 3000));
-    ask(acquire("L", "ann", 700, 0));
+    submit(info(0, 3000));
+    submit(info(0, 3000));
+    submit(acquire("L", "ann", 700, 0));
     expect("1004 LOCK_ACQUIRE L ann\n"
            "#6 at 1004 acquired token=1004 ttl=700\n"
            "#5 at 1004 permits=1 last=1004 [ann v 1004 left=700]\n"
            "#4 at 1004 permits=1 last=1004 [ann v 1004 left=700]\n"
            "= proposals+1 reads+4");
-    ask(info(1003, 3000));
-    ask(info(1004, 3000));
-    ask(acquire("L", "bob", 700, 50));
-    pass(100);
-    ask(release(1004));
+    submit(info(1003, 3000));
+    submit(info(1004, 3000));
+    submit(acquire("L", "bob", 700, 50));
+    advance(100);
+    submit(release(1004));
     expect("#7 at 1004 permits=1 last=1004 [ann v 1004 left=700]\n"
            "1005 LOCK_ACQUIRE L bob\n"
            "+50 1006 LOCK_CANCEL L bob\n"
@@ -456,21 +457,21 @@ static void a_lock_that_cannot_be_read_is_told(void **state)
     struct request *req;
 
     (void)state;
-    ask(request_of(RPC_LOCK_INFO, FOREIGN, NULL));
-    around.rows_code = KV_ENOMEM;
-    ask(info(0, 0));
-    ask(fenced("L", 1004, get("a")));
-    around.rows_code = 0;
+    submit(request_of(RPC_LOCK_INFO, FOREIGN, NULL));
+    stubs.rows_code = KV_ENOMEM;
+    submit(info(0, 0));
+    submit(fenced("L", 1004, get("a")));
+    stubs.rows_code = 0;
     req = starved(info(0, 0));
-    ask(req);
+    submit(req);
     expect("#1 back in 10\n"
            "#2 BUSY no memory for the lock; try again\n"
            "#3 BUSY no memory for the lock; try again\n"
            "#4 BUSY no memory for the lock; try again\n"
            "= reads+3");
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
-    ask(keepalive(1004));
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    submit(keepalive(1004));
     expect("#5 DAMAGED group 1: node 3 cannot read its copy of the lock; another "
            "replica will take over, try again\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
@@ -482,10 +483,10 @@ static void a_lock_that_cannot_be_read_is_told(void **state)
 
 static struct request *under(struct request *req)
 {
-    uint8_t *room = room_in(req, RPC_UNDER_HEAD_BYTES + 1);
+    uint8_t *space = alloc_in(req, RPC_UNDER_HEAD_BYTES + 1);
 
-    (void)rpc_under_put(room, &(struct rpc_under){kv_bytes_str("U"), 77});
-    OPTION(req, under, kv_bytes(room, RPC_UNDER_HEAD_BYTES + 1));
+    (void)rpc_under_put(space, &(struct rpc_under){kv_bytes_str("U"), 77});
+    OPTION(req, under, kv_bytes(space, RPC_UNDER_HEAD_BYTES + 1));
     req->rpc.value.len = 0;
     return within(20000, req);
 }
@@ -498,35 +499,35 @@ static struct request *waits(const char *verb)
 static struct request *victim(uint64_t id, const char *why)
 {
     struct request *req = waits("");
-    uint8_t *room = room_in(req, 64);
-    uint8_t *at = fields_put_u64(fields_put_u8(room, DEADLOCK_END), id);
+    uint8_t *space = alloc_in(req, 64);
+    uint8_t *at = fields_put_u64(fields_put_u8(space, DEADLOCK_END), id);
 
     at = fields_put_bytes(fields_put_u16(at, 1), kv_bytes_str("L"));
     at = fields_put_bytes(at, kv_bytes_str(why));
-    req->rpc.value = kv_bytes(room, (size_t)(at - room));
+    req->rpc.value = kv_bytes(space, (size_t)(at - space));
     return req;
 }
 
 static void waits_are_listed_by_lock(void **state)
 {
     (void)state;
-    ask(waits("a"));
+    submit(waits("a"));
     expect("#1 at 1003\n"
            "= reads+1");
     hold(9000);
-    ask(acquire("K", "kim", 9000, 0));
-    ask(acquire("N", "ned", 9000, 0));
-    ask(under(acquire("L", "bob", 900, 9000)));
-    pass(20);
-    ask(acquire("K", "cy", 900, 9000));
-    ask(within(100, under(acquire("L", "di", 900, 9000))));
-    ask(acquire("L", "ed", 900, 9000));
-    ask(info(1004, 3000));
-    pass(90);
-    forget();
-    ask(waits("l"));
-    ask(waits("a"));
-    ask(waits("t"));
+    submit(acquire("K", "kim", 9000, 0));
+    submit(acquire("N", "ned", 9000, 0));
+    submit(under(acquire("L", "bob", 900, 9000)));
+    advance(20);
+    submit(acquire("K", "cy", 900, 9000));
+    submit(within(100, under(acquire("L", "di", 900, 9000))));
+    submit(acquire("L", "ed", 900, 9000));
+    submit(info(1004, 3000));
+    advance(90);
+    trace_clear();
+    submit(waits("l"));
+    submit(waits("a"));
+    submit(waits("t"));
     expect("#10 at 1010 [lock L n=1] [holder v 1004] [waiter bob 1007 n=1 age=110 "
            "under=11 asked] [waiter di 1009 n=2 age=90 under=11] found\n"
            "#11 at 1010 [lock K n=1] [holder v 1005] [waiter v 1008 n=1 age=90 "
@@ -535,8 +536,8 @@ static void waits_are_listed_by_lock(void **state)
            "age=90 asked] found\n"
            "#12 at 1010\n"
            "= reads+3 served+226");
-    around.rows_code = KV_ENOMEM;
-    ask(waits("x"));
+    stubs.rows_code = KV_ENOMEM;
+    submit(waits("x"));
     expect("#13 at 1010\n"
            "= reads+1");
 }
@@ -545,32 +546,32 @@ static void meta_is_told_of_old_waits_once_a_second(void **state)
 {
     (void)state;
     hold(20000);
-    ask(acquire("L", "cy", 900, 4900));
-    ask(under(acquire("L", "bob", 900, 2500)));
-    forget();
-    pass(2400);
-    ask(under(acquire("L", "di", 900, 1900)));
-    pass(2400);
-    expect("+1000 tells meta of group 1\n"
-           "+2000 tells meta of group 1\n"
+    submit(acquire("L", "cy", 900, 4900));
+    submit(under(acquire("L", "bob", 900, 2500)));
+    trace_clear();
+    advance(2400);
+    submit(under(acquire("L", "di", 900, 1900)));
+    advance(2400);
+    expect("+1000 reports waits of group 1\n"
+           "+2000 reports waits of group 1\n"
            "+2400 1007 LOCK_ACQUIRE L di\n"
            "+2500 1008 LOCK_CANCEL L bob\n"
            "+2500 #3 at 1008 ttl=900\n"
-           "+3400 tells meta of group 1\n"
+           "+3400 reports waits of group 1\n"
            "+4300 1009 LOCK_CANCEL L di\n"
            "+4300 #4 at 1009 ttl=900\n"
            "= proposals+1");
-    ask(under(acquire("L", "ed", 900, 50)));
-    pass(100);
-    ask(under(acquire("L", "flo", 900, 1500)));
-    pass(3000);
+    submit(under(acquire("L", "ed", 900, 50)));
+    advance(100);
+    submit(under(acquire("L", "flo", 900, 1500)));
+    advance(3000);
     expect("1010 LOCK_ACQUIRE L ed\n"
            "+50 1011 LOCK_CANCEL L ed\n"
            "+50 #5 at 1011 ttl=900\n"
            "+100 1012 LOCK_CANCEL L cy\n"
            "+100 #2 at 1012 ttl=900\n"
            "+100 1013 LOCK_ACQUIRE L flo\n"
-           "+1300 tells meta of group 1\n"
+           "+1300 reports waits of group 1\n"
            "+1600 1014 LOCK_CANCEL L flo\n"
            "+1600 #6 at 1014 ttl=900\n"
            "= proposals+2");
@@ -580,21 +581,21 @@ static void a_victim_hears_why(void **state)
 {
     (void)state;
     hold(20000);
-    ask(under(acquire("L", "bob", 900, 9000)));
-    ask(acquire("L", "cy", 900, 9000));
-    ask(within(100, under(acquire("L", "di", 900, 9000))));
-    pass(90);
-    forget();
-    ask(victim(1004, "holds"));
-    ask(victim(1006, "is under nothing"));
-    ask(victim(1007, "has no request"));
-    ask(victim(1005, ""));
+    submit(under(acquire("L", "bob", 900, 9000)));
+    submit(acquire("L", "cy", 900, 9000));
+    submit(within(100, under(acquire("L", "di", 900, 9000))));
+    advance(90);
+    trace_clear();
+    submit(victim(1004, "holds"));
+    submit(victim(1006, "is under nothing"));
+    submit(victim(1007, "has no request"));
+    submit(victim(1005, ""));
     expect("#5 at 1007\n"
            "#6 at 1007\n"
            "#7 at 1007\n"
            "#8 at 1007\n"
            "= reads+4");
-    ask(victim(1005, "?"));
+    submit(victim(1005, "?"));
     expect("#9 at 1007\n"
            "1008 LOCK_CANCEL L bob\n"
            "#2 at 1008 ttl=900 why=?\n"
@@ -606,10 +607,10 @@ static void a_victim_hears_why(void **state)
 static void a_newer_token_of_a_read_is_noted_first(void **state)
 {
     (void)state;
-    ask(fenced(FOREIGN, 50, get("a")));
-    ask(fenced(FOREIGN, 50, get("a")));
-    ask(fenced(FOREIGN, 49, get("a")));
-    ask(fenced(FOREIGN, 49, put("a", "1")));
+    submit(fenced(FOREIGN, 50, get("a")));
+    submit(fenced(FOREIGN, 50, get("a")));
+    submit(fenced(FOREIGN, 49, get("a")));
+    submit(fenced(FOREIGN, 49, put("a", "1")));
     expect("1004 FENCE_MARK foreign 50\n"
            "#1 at 1004\n"
            "#2 at 1004\n"
@@ -619,11 +620,11 @@ static void a_newer_token_of_a_read_is_noted_first(void **state)
            "#4 FENCED group 1: token 49 of the lock is not the newest that was seen "
            "or is not held any more; take the lock again\n"
            "= proposals+2 reads+2");
-    usual_steps();
+    use_full_steps();
     queue(fenced(FOREIGN, 50, get("a")));
     queue(fenced(FOREIGN, 51, get("a")));
     queue(fenced(FOREIGN, 53, put("a", "2")));
-    ask(fenced(FOREIGN, 52, get("a")));
+    submit(fenced(FOREIGN, 52, get("a")));
     expect("#5 at 1005\n"
            "1006 FENCE_MARK foreign 51\n"
            "1007 KV_PUT a\n"
@@ -634,9 +635,9 @@ static void a_newer_token_of_a_read_is_noted_first(void **state)
            "#8 FENCED group 1: token 52 of the lock is not the newest that was seen "
            "or is not held any more; take the lock again\n"
            "= proposals+3 reads+1");
-    around.net_waits = true;
-    ask(within(30, fenced(FOREIGN, 60, get("a"))));
-    pass(40);
+    stubs.net_paused = true;
+    submit(within(30, fenced(FOREIGN, 60, get("a"))));
+    advance(40);
     expect("+30 #9 TIMEOUT group 1: the read's token was not noted in time: the "
            "deadline passed before enough replicas had the write\n"
            "= proposals+1 not_done+1");
@@ -686,15 +687,15 @@ static void a_long_list_of_waits_is_cut(void **state)
     hold(20000);
     for (int i = 0; i < 130; i++) {
         struct request *req = acquire("L", "", 900, 4000);
-        uint8_t *owner = room_in(req, 1);
+        uint8_t *owner = alloc_in(req, 1);
 
         *owner = (uint8_t)(i + 1);
         req->rpc.options.owner = kv_bytes(owner, 1);
         OPTION(req, under, kv_bytes(much, sizeof much));
-        ask(req);
-        forget();
+        submit(req);
+        trace_clear();
     }
-    ask(waits("l"));
+    submit(waits("l"));
     rest = last_reply.value;
     while (rpc_wait_next(&rest, &w) && w.kind != RPC_WAIT_CUT) {
         before_last = bytes;
@@ -705,24 +706,26 @@ static void a_long_list_of_waits_is_cut(void **state)
     assert_true(before_last < 512 * 1024 && bytes >= 512 * 1024);
 }
 
-STORIES_MAIN("server/group_lock_story", STORY(a_lease_ends_to_the_millisecond),
-             STORY(each_sign_of_life_gives_the_full_time),
-             STORY(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
-             STORY(no_keepalive_is_answered_while_the_end_is_undecided),
-             STORY(a_keepalive_that_is_held_back_has_its_deadline),
-             STORY(a_late_loop_ends_no_lease_for_a_second),
-             STORY(a_new_leader_gives_all_claims_their_full_time),
-             STORY(locks_that_cannot_be_read_are_read_again),
-             STORY(a_leader_that_hands_over_tries_the_end_again),
-             STORY(a_wait_ends_in_time_or_keeps_its_place),
-             STORY(who_asks_again_takes_the_place_of_its_request),
-             STORY(a_wait_whose_end_is_undecided_is_unknown),
-             STORY(who_asks_before_the_end_of_its_claim_asks_again_behind_it),
-             STORY(what_a_deposed_leader_applies_is_asked_again),
-             STORY(a_semaphore_tells_its_oldest_token_and_keeps_its_permits),
-             STORY(info_waits_for_another_holder),
-             STORY(a_lock_that_cannot_be_read_is_told), STORY(waits_are_listed_by_lock),
-             STORY(meta_is_told_of_old_waits_once_a_second), STORY(a_victim_hears_why),
-             STORY(a_newer_token_of_a_read_is_noted_first),
-             STORY(a_token_goes_by_what_its_group_has_said),
-             STORY(a_long_list_of_waits_is_cut))
+GROUP_TESTS_MAIN("server/group_lock_story", TRACE_TEST(a_lease_ends_to_the_millisecond),
+                 TRACE_TEST(each_sign_of_life_gives_the_full_time),
+                 TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
+                 TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
+                 TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
+                 TRACE_TEST(a_late_loop_ends_no_lease_for_a_second),
+                 TRACE_TEST(a_new_leader_gives_all_claims_their_full_time),
+                 TRACE_TEST(locks_that_cannot_be_read_are_read_again),
+                 TRACE_TEST(a_leader_that_hands_over_tries_the_end_again),
+                 TRACE_TEST(a_wait_ends_in_time_or_keeps_its_place),
+                 TRACE_TEST(who_asks_again_takes_the_place_of_its_request),
+                 TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),
+                 TRACE_TEST(who_asks_before_the_end_of_its_claim_asks_again_behind_it),
+                 TRACE_TEST(what_a_deposed_leader_applies_is_asked_again),
+                 TRACE_TEST(a_semaphore_tells_its_oldest_token_and_keeps_its_permits),
+                 TRACE_TEST(info_waits_for_another_holder),
+                 TRACE_TEST(a_lock_that_cannot_be_read_is_told),
+                 TRACE_TEST(waits_are_listed_by_lock),
+                 TRACE_TEST(meta_is_told_of_old_waits_once_a_second),
+                 TRACE_TEST(a_victim_hears_why),
+                 TRACE_TEST(a_newer_token_of_a_read_is_noted_first),
+                 TRACE_TEST(a_token_goes_by_what_its_group_has_said),
+                 TRACE_TEST(a_long_list_of_waits_is_cut))

@@ -1,5 +1,5 @@
 /* tests/server/test_group_read.c - reads that may not be answered, or not yet. */
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 static void a_cut_off_leader_answers_no_reads(void **state)
 {
@@ -106,11 +106,10 @@ static void a_read_waits_for_its_index(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_cut_off_leader_answers_no_reads),
-        CASE(more_rounds_than_there_may_be_wait_for_their_turn),
-        CASE(a_leader_that_slept_gives_reads_back),
+        GROUP_TEST(a_cut_off_leader_answers_no_reads),
+        GROUP_TEST(more_rounds_than_there_may_be_wait_for_their_turn),
+        GROUP_TEST(a_leader_that_slept_gives_reads_back),
         cmocka_unit_test(a_read_waits_for_its_index),
     };
 

@@ -2,15 +2,17 @@
  * they count as, and each way in which they fail. */
 #include "rpc/peer/peer.h"
 #include "rpc/token.h"
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
+#include "tests/server/txn_test.h"
 
 static void fill(void)
 {
-    pass(5000); /* All know how old they are. */
-    ask(put("a", "1"));
-    ask(lasting(900, put("bb", "222")));
-    ask(put("c", "33"));
-    forget();
+    advance(5000); /* All know how old they are. */
+    submit(put("a", "1"));
+    submit(with_ttl(900, put("bb", "222")));
+    submit(put("c", "33"));
+    trace_clear();
 }
 
 static struct request *limited(uint32_t limit, struct request *req)
@@ -54,28 +56,28 @@ static void a_read_says_all_and_counts_what_it_has_copied(void **state)
 {
     (void)state;
     fill();
-    pass(30);
-    forget();
-    ask(get("bb"));
-    ask(get("x"));
-    ask(get(FOREIGN));
+    advance(30);
+    trace_clear();
+    submit(get("bb"));
+    submit(get("x"));
+    submit(get(FOREIGN));
     expect("#4 at 1006 222 found rev=1005 ttl=870\n"
            "#5 at 1006\n"
            "#6 back in 10\n"
            "= reads+3 served+3");
-    ask(range(RPC_KV_RANGE, "", ""));
-    ask(limited(2, range(RPC_KV_RANGE, "a", "z")));
-    ask(range(RPC_KV_RANGE, "c", "c"));
-    ask(range(RPC_KV_RANGE, "c", "a"));
+    submit(range(RPC_KV_RANGE, "", ""));
+    submit(limited(2, range(RPC_KV_RANGE, "a", "z")));
+    submit(range(RPC_KV_RANGE, "c", "c"));
+    submit(range(RPC_KV_RANGE, "c", "a"));
     expect("#7 at 1006 [a 1] [bb 222] [c 33]\n"
            "#8 at 1006 more next=bb [a 1] [bb 222 ttl=870]\n"
            "#9 at 1006\n"
            "#10 at 1006\n"
            "= reads+4 served+17");
     me->group->options.limits.count_max = 2;
-    ask(range(RPC_KV_COUNT, "", ""));
-    ask(range(RPC_KV_COUNT, "b", "c"));
-    ask(range(RPC_KV_COUNT, "c", "a"));
+    submit(range(RPC_KV_COUNT, "", ""));
+    submit(range(RPC_KV_COUNT, "b", "c"));
+    submit(range(RPC_KV_COUNT, "c", "a"));
     expect("#11 at 1006 more count=2 next=c\n"
            "#12 at 1006 count=1\n"
            "#13 at 1006\n"
@@ -125,12 +127,12 @@ static void a_bound_that_is_longer_than_a_key_becomes_the_next_key(void **state)
 static void without_memory_or_room_a_read_is_busy(void **state)
 {
     (void)state;
-    around.rows_code = KV_ENOMEM;
-    ask(get("a"));
-    ask(range(RPC_KV_RANGE, "", ""));
-    around.rows_code = 0;
-    around.has_no_room = true;
-    ask(get("a"));
+    stubs.rows_code = KV_ENOMEM;
+    submit(get("a"));
+    submit(range(RPC_KV_RANGE, "", ""));
+    stubs.rows_code = 0;
+    stubs.replies_full = true;
+    submit(get("a"));
     expect("#1 BUSY no memory for the value; try again\n"
            "#2 BUSY no memory for the range; try again with a lower limit\n"
            "#3 BUSY 10 ms: too many answers were not read yet; read them and try "
@@ -141,8 +143,8 @@ static void without_memory_or_room_a_read_is_busy(void **state)
 static void a_damaged_key_is_told(void **state)
 {
     (void)state;
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
     queue(get("a"));
     settle();
     ask_here(0, stale(get("a")));
@@ -159,10 +161,10 @@ static void a_damaged_key_is_told(void **state)
 static void a_damaged_range_is_told_and_who_waits_goes_elsewhere(void **state)
 {
     (void)state;
-    around.state_waits = true;
+    stubs.state_paused = true;
     ask_here(0, behind(1009, get("a")));
-    around.rows_code = KV_EDAMAGED;
-    ask(range(RPC_KV_RANGE, "", ""));
+    stubs.rows_code = KV_EDAMAGED;
+    submit(range(RPC_KV_RANGE, "", ""));
     expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another "
            "replica will take over, try again\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
@@ -176,17 +178,17 @@ static void rounds_are_bounded_and_reads_have_deadlines(void **state)
     (void)state;
     me->group->options.limits.read_batches_max = 2;
     me->group->options.limits.read_count_max = 2;
-    around.net_waits = true;
+    stubs.net_paused = true;
     queue(within(20, get("a")));
     queue(get("a"));
-    ask(get("a"));
+    submit(get("a"));
     assert_int_equal(me->group->reads_waiting, 2);
-    ask(get("a"));
-    ask(within(31, get("a")));
-    ask(within(33, get("a")));
-    ask(get("a"));
+    submit(get("a"));
+    submit(within(31, get("a")));
+    submit(within(33, get("a")));
+    submit(get("a"));
     assert_int_equal(me->group->reads_waiting, 4);
-    pass(50);
+    advance(50);
     expect("+20 #1 TIMEOUT group 1: the deadline passed before a majority confirmed "
            "that the leader still leads; try again\n"
            "+31 #5 TIMEOUT group 1: the deadline passed before a majority confirmed "
@@ -194,7 +196,7 @@ static void rounds_are_bounded_and_reads_have_deadlines(void **state)
            "+36 #6 TIMEOUT group 1: the deadline passed before a majority confirmed "
            "that the leader still leads; try again\n"
            "= not_done+3 waiting:4");
-    net_goes_on();
+    resume_network();
     expect("#2 at 1003\n"
            "#3 at 1003\n"
            "#4 at 1003\n"
@@ -205,18 +207,18 @@ static void rounds_are_bounded_and_reads_have_deadlines(void **state)
 static void reads_leave_with_the_lead(void **state)
 {
     (void)state;
-    around.net_waits = true;
-    ask(get("a"));
+    stubs.net_paused = true;
+    submit(get("a"));
     depose(true);
-    ask(get("a"));
+    submit(get("a"));
     expect("#1 back\n"
            "#2 back untried");
     hand_over(3);
-    around.net_waits = true;
+    stubs.net_paused = true;
     queue(get("a"));
     queue(put("a", "1"));
     assert_int_equal(group_transfer(me->group, 2), 0);
-    ask(get("a"));
+    submit(get("a"));
     expect("#5 back untried\n"
            "#4 back in 10\n"
            "#3 back in 10\n"
@@ -250,11 +252,11 @@ static void a_turn_serves_its_share_and_urgent_reads(void **state)
     settle();
     expect("#6 at 1006 stale age=15 33 found\n"
            "= reads+1 served+2");
-    around.net_waits = true;
+    stubs.net_paused = true;
     urgent = get("c");
     urgent->lane = LANE_URGENT;
     queue(get("c"));
-    ask(urgent);
+    submit(urgent);
     while (world->head->msg.to != me->group->self) {
         (void)fake_deliver(world);
     }
@@ -263,7 +265,7 @@ static void a_turn_serves_its_share_and_urgent_reads(void **state)
     group_flush(me->group);
     expect("#7 at 1006 33 found\n"
            "= reads+1 served+5 waiting:1");
-    net_goes_on();
+    resume_network();
     expect("#8 at 1006 33 found\n"
            "= reads+1 served+2");
 }
@@ -273,17 +275,17 @@ static void a_turn_serves_its_share_and_urgent_reads(void **state)
 static void follow(void)
 {
     fill();
-    ask(get("a"));
-    pass(1);
-    look_at(2);
+    submit(get("a"));
+    advance(1);
+    observe(2);
 }
 
 static void a_follower_says_level_and_age(void **state)
 {
     (void)state;
-    ask(put("a", "1"));
-    pass(5100);
-    look_at(2);
+    submit(put("a", "1"));
+    advance(5100);
+    observe(2);
     ask_here(0, stale(get("a")));
     ask_here(0, behind(1004, range(RPC_KV_RANGE, "", "")));
     ask_here(1004, younger(1, get("a")));
@@ -303,7 +305,7 @@ static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
     follow();
     ask_here(1007, get("a"));
     ask_here(0, within(120, behind(1007, get("a"))));
-    pass(200);
+    advance(200);
     expect("+50 #5 back\n"
            "+120 #6 TIMEOUT group 1: node 2 has applied revision 1006, the token "
            "names 1007; ask another node, or wait longer\n"
@@ -311,14 +313,14 @@ static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
     ask_here(0, behind(1007, get("a")));
     ask_here(0,
              younger((uint32_t)group_age_ms(me->group) + 10, behind(1009, get("a"))));
-    pass(20);
+    advance(20);
     group_wake(me->group);
     settle();
     expect("+20 #8 back\n"
            "= waiting:1");
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     (void)fake_put(fake_leader(world), "a", "2");
-    pass(1100);
+    advance(1100);
     expect("#7 at 1007 session age=1233 2 found\n"
            "= reads+1 served+1");
 }
@@ -326,10 +328,10 @@ static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
 static void a_token_of_what_never_was_is_refused_after_a_second(void **state)
 {
     (void)state;
-    pass(5000);
-    forget();
+    advance(5000);
+    trace_clear();
     ask_here(0, behind(1004, get("a")));
-    pass(4000);
+    advance(4000);
     expect("+2000 #1 BAD_REQUEST group 1: the token names revision 1004, which there "
            "is not: were the cluster's data deleted since? begin a new token\n"
            "= not_done+1");
@@ -344,8 +346,8 @@ static void a_read_that_waits_here_ends_at_its_very_deadline(void **state)
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(deadlines_ms); i++) {
         uint32_t ms = deadlines_ms[i / 2];
 
-        pass(60);
-        forget();
+        advance(60);
+        trace_clear();
         me->node->served_bytes = me->group->options.limits.serve_bytes_max;
         assert_true(
             group_submit_local(me->group, within(ms, behind(1003 + i % 2, get("a")))));
@@ -383,8 +385,8 @@ static void a_read_may_time_out_while_others_are_served(void **state)
 static void cool(void)
 {
     fill();
-    ask(lasting(KV_TTL_MS_MAX, put("t", "4")));
-    pass(2 * QUIET_MS);
+    submit(with_ttl(KV_TTL_MS_MAX, put("t", "4")));
+    advance(2 * QUIET_MS);
     me->group->options.log_window = 2; /* A checkpoint is due. */
     group_wake(me->group);
     settle();
@@ -392,24 +394,24 @@ static void cool(void)
     assert_int_equal(state_delta_bytes(group_state(me->group)), 0);
     me->group->options.limits.count_max = 100;
     mem_store_cool(me->mem, 1);
-    ask(get("a")); /* Has the whole state looked at. */
+    submit(get("a")); /* Has the whole state looked at. */
     world->reads_held = true;
-    forget();
+    trace_clear();
 }
 
 static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
 {
     (void)state;
     cool();
-    ask(within(30, get("a")));
-    ask(get("t"));
-    ask(limited(5, range(RPC_KV_RANGE, "t", "")));
-    ask(range(RPC_KV_COUNT, "", ""));
-    ask(txn("?a1"));
-    ask(txn("els gc."));
+    submit(within(30, get("a")));
+    submit(get("t"));
+    submit(limited(5, range(RPC_KV_RANGE, "t", "")));
+    submit(range(RPC_KV_COUNT, "", ""));
+    submit(txn("?a1"));
+    submit(txn("els gc."));
     ask_here(0, stale(get("c")));
-    ask(range(RPC_KV_RANGE, "c", "c"));
-    pass(40);
+    submit(range(RPC_KV_RANGE, "c", "c"));
+    advance(40);
     expect("#13 at 1011\n"
            "+30 #6 TIMEOUT group 1: the deadline passed before node 3 had read the "
            "rows from its disk; try again\n"
@@ -444,8 +446,8 @@ static void a_replica_tells_a_quorum_read_what_it_has(void **state)
 
     (void)state;
     fill();
-    around.net_waits = true;
-    ask(put("c", "4"));
+    stubs.net_paused = true;
+    submit(put("c", "4"));
     a = says("c");
     assert_true(a.ok && a.found && a.is_committed);
     expect_bytes(a.value, "33");
@@ -458,10 +460,10 @@ static void a_replica_tells_a_quorum_read_what_it_has(void **state)
     a = says("x");
     assert_true(a.ok && !a.found && a.pending == 0);
     assert_false(says(FOREIGN).ok);
-    around.rows_code = KV_ENOMEM;
+    stubs.rows_code = KV_ENOMEM;
     assert_false(says("x").ok);
     expect("= proposals+1 reads+2 waiting:1");
-    around.rows_code = KV_EDAMAGED;
+    stubs.rows_code = KV_EDAMAGED;
     assert_false(says("x").ok);
     assert_int_equal(me->node->touched[0], 1u << FAKE_GROUP);
     assert_false(says("c").ok);
@@ -473,7 +475,7 @@ static void a_replica_tells_a_quorum_read_what_it_has(void **state)
 static void an_older_copy_says_nothing_to_a_quorum_read(void **state)
 {
     (void)state;
-    around.net_waits = true;
+    stubs.net_paused = true;
     group_rollback(me->group);
     assert_false(says("a").ok);
 }
@@ -484,14 +486,14 @@ static void a_read_wants_all_that_it_will_look_at(void **state)
 {
     (void)state;
     cool();
-    around.tells_spans = true;
-    ask(get("a"));
-    ask(range(RPC_KV_RANGE, "a", "b"));
-    ask(limited(5, range(RPC_KV_RANGE, "b", "")));
-    ask(limited(KV_RANGE_ITEMS_MAX + 1, range(RPC_KV_RANGE, "c", "d")));
-    ask(range(RPC_KV_COUNT, "d", "e"));
-    ask(range(RPC_KV_COUNT, "e", "e"));
-    ask(txn("?f1 ?g1 gh. els gj."));
+    stubs.shows_spans = true;
+    submit(get("a"));
+    submit(range(RPC_KV_RANGE, "a", "b"));
+    submit(limited(5, range(RPC_KV_RANGE, "b", "")));
+    submit(limited(KV_RANGE_ITEMS_MAX + 1, range(RPC_KV_RANGE, "c", "d")));
+    submit(range(RPC_KV_COUNT, "d", "e"));
+    submit(range(RPC_KV_COUNT, "e", "e"));
+    submit(txn("?f1 ?g1 gh. els gj."));
     expect("wants key a\n"
            "wants ttl a\n"
            "wants key a to b rows=1264 bytes=2097152\n"
@@ -517,23 +519,23 @@ static void an_entry_wants_the_rows_that_decide_what_it_does(void **state)
     struct request *req;
 
     (void)state;
-    pass(2 * QUIET_MS);
+    advance(2 * QUIET_MS);
     mem_store_cool(me->mem, 1);
-    ask(get("a"));
-    forget();
-    around.tells_spans = true;
+    submit(get("a"));
+    trace_clear();
+    stubs.shows_spans = true;
     history_keep_prev(group_history(me->group), true, 0);
-    ask(put("w", "1")); /* A watch wants the value before. */
+    submit(put("w", "1")); /* A watch wants the value before. */
     history_keep_prev(group_history(me->group), false, 0);
-    ask(put("b", "1"));
-    ask(request_of(RPC_KV_DEL, "b", NULL));
-    ask(request_of(RPC_KV_DEL, "c", NULL));
+    submit(put("b", "1"));
+    submit(request_of(RPC_KV_DEL, "b", NULL));
+    submit(request_of(RPC_KV_DEL, "c", NULL));
     req = put("d", "1");
     OPTION(req, if_rev, 0);
-    ask(req);
-    ask(txn("?e1 pf1"));
-    ask(lasting(900, put("g", "1")));
-    ask(put("h", "1"));
+    submit(req);
+    submit(txn("?e1 pf1"));
+    submit(with_ttl(900, put("g", "1")));
+    submit(put("h", "1"));
     expect("wants key w\n"
            "1004 KV_PUT w\n"
            "#2 at 1004\n"
@@ -564,22 +566,22 @@ static void a_read_says_where_its_time_went(void **state)
 {
     (void)state;
     cool();
-    around.tells_stages = true;
-    around.net_waits = true;
+    stubs.shows_stages = true;
+    stubs.net_paused = true;
     me->group->options.limits.read_batches_max = 1;
-    ask(get("a"));
-    ask(get("c"));
-    pass(7);
-    net_goes_on();
-    pass(20);
+    submit(get("a"));
+    submit(get("c"));
+    advance(7);
+    resume_network();
+    advance(20);
     world->reads_held = false;
     settle();
     expect("+27 #6 at 1011 1 found rev=1004 disk:20 peers:7\n"
            "+27 #7 at 1011 33 found rev=1006 queue:7 disk:20\n"
            "= reads+2 reads_cold+2 served+3");
     ask_here(1012, get("x"));
-    pass(30);
-    ask(put("x", "1"));
+    advance(30);
+    submit(put("x", "1"));
     expect("+30 1012 KV_PUT x\n"
            "+30 #9 at 1012\n"
            "+30 #8 at 1012 1 found apply:30\n"
@@ -591,25 +593,25 @@ static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
     struct request *req;
 
     (void)state;
-    usual_steps();
+    use_full_steps();
     cool();
     world->reads_held = false;
-    ask(prepare(4, 0, "pa1"));
-    ask(get("a"));
-    ask(put("a", "2"));
+    submit(prepare(4, 0, "pa1"));
+    submit(get("a"));
+    submit(put("a", "2"));
     for (int i = 0; i < 2; i++) {
         req = get("x");
         OPTION(req, fill_ms, 500);
         OPTION(req, wait_ms, 500);
-        ask(req);
+        submit(req);
     }
     ask_here(0, behind(2000, get("b")));
     world->reads_held = true;
-    ask(get("c"));
-    around.net_waits = true;
-    ask(get("d"));
+    submit(get("c"));
+    stubs.net_paused = true;
+    submit(get("d"));
     queue(get("e"));
-    forget();
+    trace_clear();
     assert_int_equal(group_requests_count(me->group), 7);
     group_halt(me->group, KV_ECORRUPT, "why");
     settle();
@@ -628,31 +630,32 @@ static void a_short_deadline_of_a_read_that_waits_here_is_kept(void **state)
 {
     (void)state;
     ask_here(0, within(20, behind(2000, get("a"))));
-    pass(60);
+    advance(60);
     expect("+20 #1 TIMEOUT group 1: node 3 has applied revision 1003, the token "
            "names 2000; ask another node, or wait longer\n"
            "= not_done+1");
 }
 
-STORIES_MAIN("server/group_read_story",
-             STORY(a_read_says_all_and_counts_what_it_has_copied),
-             STORY(what_is_left_of_a_key_is_at_least_a_millisecond),
-             STORY(a_bound_that_is_longer_than_a_key_becomes_the_next_key),
-             STORY(without_memory_or_room_a_read_is_busy), STORY(a_damaged_key_is_told),
-             STORY(a_damaged_range_is_told_and_who_waits_goes_elsewhere),
-             STORY(rounds_are_bounded_and_reads_have_deadlines),
-             STORY(reads_leave_with_the_lead),
-             STORY(a_turn_serves_its_share_and_urgent_reads),
-             STORY(a_follower_says_level_and_age),
-             STORY(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
-             STORY(a_token_of_what_never_was_is_refused_after_a_second),
-             STORY(a_read_that_waits_here_ends_at_its_very_deadline),
-             STORY(a_read_may_time_out_while_others_are_served),
-             STORY(cold_reads_wait_for_the_disk_until_their_deadlines),
-             STORY(a_replica_tells_a_quorum_read_what_it_has),
-             STORY(an_older_copy_says_nothing_to_a_quorum_read),
-             STORY(a_read_wants_all_that_it_will_look_at),
-             STORY(an_entry_wants_the_rows_that_decide_what_it_does),
-             STORY(a_read_says_where_its_time_went),
-             STORY(all_reads_that_wait_leave_a_replica_that_halts),
-             STORY(a_short_deadline_of_a_read_that_waits_here_is_kept))
+GROUP_TESTS_MAIN("server/group_read_story",
+                 TRACE_TEST(a_read_says_all_and_counts_what_it_has_copied),
+                 TRACE_TEST(what_is_left_of_a_key_is_at_least_a_millisecond),
+                 TRACE_TEST(a_bound_that_is_longer_than_a_key_becomes_the_next_key),
+                 TRACE_TEST(without_memory_or_room_a_read_is_busy),
+                 TRACE_TEST(a_damaged_key_is_told),
+                 TRACE_TEST(a_damaged_range_is_told_and_who_waits_goes_elsewhere),
+                 TRACE_TEST(rounds_are_bounded_and_reads_have_deadlines),
+                 TRACE_TEST(reads_leave_with_the_lead),
+                 TRACE_TEST(a_turn_serves_its_share_and_urgent_reads),
+                 TRACE_TEST(a_follower_says_level_and_age),
+                 TRACE_TEST(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
+                 TRACE_TEST(a_token_of_what_never_was_is_refused_after_a_second),
+                 TRACE_TEST(a_read_that_waits_here_ends_at_its_very_deadline),
+                 TRACE_TEST(a_read_may_time_out_while_others_are_served),
+                 TRACE_TEST(cold_reads_wait_for_the_disk_until_their_deadlines),
+                 TRACE_TEST(a_replica_tells_a_quorum_read_what_it_has),
+                 TRACE_TEST(an_older_copy_says_nothing_to_a_quorum_read),
+                 TRACE_TEST(a_read_wants_all_that_it_will_look_at),
+                 TRACE_TEST(an_entry_wants_the_rows_that_decide_what_it_does),
+                 TRACE_TEST(a_read_says_where_its_time_went),
+                 TRACE_TEST(all_reads_that_wait_leave_a_replica_that_halts),
+                 TRACE_TEST(a_short_deadline_of_a_read_that_waits_here_is_kept))

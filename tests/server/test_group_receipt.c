@@ -1,6 +1,6 @@
 /* tests/server/test_group_receipt.c - sessions over leaders, restarts and time. */
 #include "server/group/group_internal.h"
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 enum {
     RETENTION_MS = 2000,
@@ -269,7 +269,8 @@ static void nothing_is_due_while_apply_lags_behind(void **state)
     g->commit--;
 }
 
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup_small, teardown)
+#define CASE(name) \
+    cmocka_unit_test_setup_teardown(name, setup_small, fake_cluster_teardown)
 
 int main(int argc, char **argv)
 {

@@ -1,5 +1,5 @@
 /* tests/server/test_group_repair.c - damaged entries and rows. */
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 static void a_damaged_entry_is_fetched_from_a_peer(void **state)
 {
@@ -523,21 +523,20 @@ static void each_entry_can_be_repaired(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_damaged_entry_is_fetched_from_a_peer),
-        CASE(each_entry_can_be_repaired),
-        CASE(neighbours_that_are_damaged_together_are_repaired),
-        CASE(a_damaged_entry_that_is_overwritten_is_forgotten),
+        GROUP_TEST(a_damaged_entry_is_fetched_from_a_peer),
+        GROUP_TEST(each_entry_can_be_repaired),
+        GROUP_TEST(neighbours_that_are_damaged_together_are_repaired),
+        GROUP_TEST(a_damaged_entry_that_is_overwritten_is_forgotten),
         cmocka_unit_test(a_damaged_entry_is_found_when_it_is_sent),
-        CASE(damage_behind_the_checkpoint_is_compacted_away),
-        CASE(a_start_survives_damage_behind_the_checkpoint),
-        CASE(a_leader_with_a_damaged_row_steps_down_and_takes_a_snapshot),
-        CASE(a_follower_with_a_damaged_row_takes_a_snapshot),
+        GROUP_TEST(damage_behind_the_checkpoint_is_compacted_away),
+        GROUP_TEST(a_start_survives_damage_behind_the_checkpoint),
+        GROUP_TEST(a_leader_with_a_damaged_row_steps_down_and_takes_a_snapshot),
+        GROUP_TEST(a_follower_with_a_damaged_row_takes_a_snapshot),
         cmocka_unit_test(an_entry_that_nobody_has_any_more_is_replaced_by_a_snapshot),
         cmocka_unit_test(an_acked_entry_that_nobody_has_any_more_is_replaced_too),
-        CASE(a_damaged_snapshot_file_is_made_again),
-        CASE(a_start_survives_a_damaged_row),
+        GROUP_TEST(a_damaged_snapshot_file_is_made_again),
+        GROUP_TEST(a_start_survives_a_damaged_row),
         cmocka_unit_test(a_damaged_row_halts_the_only_voter),
         cmocka_unit_test(a_damaged_entry_halts_the_only_voter),
     };

@@ -1,15 +1,16 @@
 /* tests/server/test_group_repair_story.c - a replica that meets damage: what it says,
  * whom it asks and when, what it believes, and when it gives up. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 /* Node 2 has applied ten entries, and has them on its disk alone. */
 static void follow(void)
 {
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     world->nodes[2].group->options.tail_bytes_max = 1;
     write_some(7);
-    pass(BEAT_MS);
-    look_at(2);
+    advance(HEARTBEAT_MS);
+    observe(2);
 }
 
 static void flip(raft_index index)
@@ -33,7 +34,7 @@ static void forged(raft_index index)
 {
     struct raft_entry before = {0}, entry;
     struct kv_bytes record;
-    uint8_t room[256];
+    uint8_t space[256];
 
     if (index > 1) {
         assert_int_equal(group_records(world->nodes[3].group, index - 2, 1, &record),
@@ -44,8 +45,8 @@ static void forged(raft_index index)
     assert_int_equal(raft_record_decode(record, &entry), 0);
     entry.time_ms++;
     entry.hash = raft_entry_hash(before.hash, &entry);
-    raft_record_encode(&entry, room);
-    group_on_fetched(me->group, index, kv_bytes(room, record.len));
+    raft_record_encode(&entry, space);
+    group_on_fetched(me->group, index, kv_bytes(space, record.len));
     settle();
 }
 
@@ -55,8 +56,8 @@ static void only_the_entry_that_was_there_is_believed(void **state)
     follow();
     fetched(6, 6); /* Nobody has asked. */
     flip(6);
-    damage_found(me, 6);
-    tell_log();
+    report_damage(me, 6);
+    trace_log_range();
     expect("error group=1 damaged=entry index=6\n"
            "error group=1 damaged_entry=6 is=impaired\n"
            "fetches 6 by hash\n"
@@ -68,15 +69,15 @@ static void only_the_entry_that_was_there_is_believed(void **state)
     expect("warn group=1 damaged_entry=6 fetched=other\n"
            "warn group=1 damaged_entry=6 fetched=other\n"
            "warn group=1 damaged_entry=6 fetched=other");
-    around.log_waits = true;
+    stubs.log_paused = true;
     fetched(6, 6);
     fetched(6, 6);
-    pass(1200);
-    tell_log();
-    around.log_waits = false;
+    advance(1200);
+    trace_log_range();
+    stubs.log_paused = false;
     settle();
-    tell_log();
-    pass(3000);
+    trace_log_range();
+    advance(3000);
     expect("job repair 6\n"
            "+1200 log (0, 10], applied 10 impaired busy\n"
            "+1200 info group=1 damaged_entry=6 is=repaired\n"
@@ -89,11 +90,11 @@ static void the_first_and_the_last_entry_are_known_too(void **state)
     follow();
     for (raft_index index = 1; index <= 10; index += 9) {
         flip(index);
-        damage_found(me, index);
+        report_damage(me, index);
         forged(index);
         fetched(index, index);
     }
-    tell_log();
+    trace_log_range();
     expect("error group=1 damaged=entry index=1\n"
            "error group=1 damaged_entry=1 is=impaired\n"
            "fetches 1 by hash\n"
@@ -113,10 +114,10 @@ static void what_is_in_memory_is_not_fetched(void **state)
 {
     (void)state;
     write_some(3);
-    look_at(2);
+    observe(2);
     flip(5);
-    damage_found(me, 5);
-    tell_log();
+    report_damage(me, 5);
+    trace_log_range();
     expect("error group=1 damaged=entry index=5\n"
            "error group=1 damaged_entry=5 is=impaired\n"
            "job repair 5\n"
@@ -130,11 +131,11 @@ static void a_repair_that_fails_is_made_again(void **state)
     (void)state;
     follow();
     flip(6);
-    damage_found(me, 6);
-    forget();
-    around.job_code[DISK_REPAIR] = KV_ENOSPACE;
+    report_damage(me, 6);
+    trace_clear();
+    stubs.job_code[DISK_REPAIR] = KV_ENOSPACE;
     fetched(6, 6);
-    pass(500);
+    advance(500);
     fetched(6, 6);
     expect("job repair 6\n"
            "warn group=1 damaged_entry=6 repair=failed error=\"the disk or the quota "
@@ -154,15 +155,15 @@ static void neighbours_are_repaired_from_the_last_one_down(void **state)
     flip(8);
     restart(2);
     settle();
-    damage_found(me, 8);
+    report_damage(me, 8);
     fetched(6, 6);
     fetched(5, 5);
-    tell_log();
+    trace_log_range();
     fetched(8, 8);
-    pass(BEAT_MS);
-    tell_log();
+    advance(HEARTBEAT_MS);
+    trace_log_range();
     expect("fetches 6\n"
-           "watches begin anew at 1002\n"
+           "history reset at 1002\n"
            "error group=1 damaged=entry index=8\n"
            "job repair 6\n"
            "fetches 5\n"
@@ -179,12 +180,12 @@ static void an_earlier_entry_comes_first(void **state)
     (void)state;
     follow();
     flip(8);
-    damage_found(me, 8);
-    pass(100);
-    damage_found(me, 8);
-    pass(100);
+    report_damage(me, 8);
+    advance(100);
+    report_damage(me, 8);
+    advance(100);
     flip(5);
-    damage_found(me, 5);
+    report_damage(me, 5);
     expect("error group=1 damaged=entry index=8\n"
            "error group=1 damaged_entry=8 is=impaired\n"
            "fetches 8 by hash\n"
@@ -198,9 +199,9 @@ static void after_four_tries_it_takes_a_snapshot(void **state)
     (void)state;
     follow();
     flip(6);
-    damage_found(me, 6);
-    pass(5000);
-    tell_log();
+    report_damage(me, 6);
+    advance(5000);
+    trace_log_range();
     expect("error group=1 damaged=entry index=6\n"
            "error group=1 damaged_entry=6 is=impaired\n"
            "fetches 6 by hash\n"
@@ -212,8 +213,8 @@ static void after_four_tries_it_takes_a_snapshot(void **state)
            "+2500 fetches 6 by hash\n"
            "+2991 job chunk_store\n"
            "+2991 job install\n"
-           "+2991 forgets hashes of group 1\n"
-           "+2991 watches begin anew at 1010\n"
+           "+2991 drops hashes of group 1\n"
+           "+2991 history reset at 1010\n"
            "+2991 job mark_clear\n"
            "+2991 info group=1 snapshot=installed index=10 term=2\n"
            "+2991 warn group=1 damaged_entry=6 is=compacted\n"
@@ -230,9 +231,9 @@ static void tries_without_a_leader_do_not_count(void **state)
     flip(6);
     world->dropped_from = 2;
     restart(2);
-    pass(3000);
+    advance(3000);
     expect("fetches 6\n"
-           "watches begin anew at 1002\n"
+           "history reset at 1002\n"
            "+500 fetches 6\n"
            "+1000 fetches 6\n"
            "+1500 fetches 6\n"
@@ -245,12 +246,12 @@ static void what_a_checkpoint_covers_is_cut_off(void **state)
 {
     (void)state;
     follow();
-    pass(QUIET_MS);
+    advance(QUIET_MS);
     write_some(2);
-    forget();
+    trace_clear();
     flip(10);
-    damage_found(me, 10);
-    tell_log();
+    report_damage(me, 10);
+    trace_log_range();
     expect("error group=1 damaged=entry index=10\n"
            "warn group=1 damaged_entry=10 is=compacted\n"
            "info group=1 damaged_entry=10 is=repaired\n"
@@ -264,11 +265,11 @@ static void a_damaged_row_is_said_once_and_replaced_each_time(void **state)
     (void)state;
     follow();
     for (int i = 0; i < 2; i++) {
-        damage_found(me, 0);
+        report_damage(me, 0);
         group_state_damaged(me->group);
-        tell_log();
-        pass(2 * BEAT_MS);
-        tell_log();
+        trace_log_range();
+        advance(2 * HEARTBEAT_MS);
+        trace_log_range();
     }
     expect("error group=1 damaged=row index=0\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
@@ -276,8 +277,8 @@ static void a_damaged_row_is_said_once_and_replaced_each_time(void **state)
            "log (0, 10], applied 10 impaired\n"
            "+997 job chunk_store\n"
            "+997 job install\n"
-           "+997 forgets hashes of group 1\n"
-           "+997 watches begin anew at 1010\n"
+           "+997 drops hashes of group 1\n"
+           "+997 history reset at 1010\n"
            "+997 job mark_clear\n"
            "+997 info group=1 snapshot=installed index=10 term=2\n"
            "+1994 log (10, 10], applied 10\n"
@@ -287,8 +288,8 @@ static void a_damaged_row_is_said_once_and_replaced_each_time(void **state)
            "+1994 log (10, 10], applied 10 impaired\n"
            "+2991 job chunk_store\n"
            "+2991 job install\n"
-           "+2991 forgets hashes of group 1\n"
-           "+2991 watches begin anew at 1010\n"
+           "+2991 drops hashes of group 1\n"
+           "+2991 history reset at 1010\n"
            "+2991 job mark_clear\n"
            "+2991 info group=1 snapshot=installed index=10 term=2\n"
            "+3988 log (10, 10], applied 10\n"
@@ -301,8 +302,8 @@ static void apply_meets(int code)
     follow();
     fake_crash(me);
     restart(2);
-    around.entries_code = code;
-    pass(BEAT_MS);
+    stubs.entries_code = code;
+    advance(HEARTBEAT_MS);
 }
 
 static void an_entry_that_apply_cannot_read_for_memory_halts_the_node(void **state)
@@ -344,11 +345,11 @@ static void an_entry_that_apply_finds_damaged_is_fetched(void **state)
     me->group->options.limits.read_ahead_count = 1;
     flip(5);
     settle();
-    tell_log();
+    trace_log_range();
     fetched(5, 5);
-    pass(BEAT_MS);
-    tell_log();
-    expect("watches begin anew at 1002\n"
+    advance(HEARTBEAT_MS);
+    trace_log_range();
+    expect("history reset at 1002\n"
            "error group=1 damaged_entry=5 is=impaired\n"
            "fetches 5 by hash\n"
            "log (0, 10], applied 4 impaired\n"
@@ -360,9 +361,9 @@ static void an_entry_that_apply_finds_damaged_is_fetched(void **state)
 static void a_write_whose_rows_are_damaged_is_unknown(void **state)
 {
     (void)state;
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
-    ask(request_of(RPC_KV_DEL, "a", NULL));
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    submit(request_of(RPC_KV_DEL, "a", NULL));
     expect("#1 UNKNOWN group 1: the leader stopped while applying the write; read "
            "the key to see whether it was applied\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
@@ -370,20 +371,20 @@ static void a_write_whose_rows_are_damaged_is_unknown(void **state)
            "= proposals+1 unknown+1 state_lost");
 }
 
-STORIES_MAIN("server/group_repair_story",
-             STORY(only_the_entry_that_was_there_is_believed),
-             STORY(the_first_and_the_last_entry_are_known_too),
-             STORY(what_is_in_memory_is_not_fetched),
-             STORY(a_repair_that_fails_is_made_again),
-             STORY(neighbours_are_repaired_from_the_last_one_down),
-             STORY(an_earlier_entry_comes_first),
-             STORY(after_four_tries_it_takes_a_snapshot),
-             STORY(tries_without_a_leader_do_not_count),
-             STORY(what_a_checkpoint_covers_is_cut_off),
-             STORY(a_damaged_row_is_said_once_and_replaced_each_time),
-             STORY(an_entry_that_apply_cannot_read_for_memory_halts_the_node),
-             STORY(an_entry_that_the_disk_does_not_give_halts_the_node),
-             STORY(an_entry_of_a_newer_format_halts_the_replica),
-             STORY(an_entry_that_is_missing_halts_the_replica),
-             STORY(an_entry_that_apply_finds_damaged_is_fetched),
-             STORY(a_write_whose_rows_are_damaged_is_unknown))
+GROUP_TESTS_MAIN("server/group_repair_story",
+                 TRACE_TEST(only_the_entry_that_was_there_is_believed),
+                 TRACE_TEST(the_first_and_the_last_entry_are_known_too),
+                 TRACE_TEST(what_is_in_memory_is_not_fetched),
+                 TRACE_TEST(a_repair_that_fails_is_made_again),
+                 TRACE_TEST(neighbours_are_repaired_from_the_last_one_down),
+                 TRACE_TEST(an_earlier_entry_comes_first),
+                 TRACE_TEST(after_four_tries_it_takes_a_snapshot),
+                 TRACE_TEST(tries_without_a_leader_do_not_count),
+                 TRACE_TEST(what_a_checkpoint_covers_is_cut_off),
+                 TRACE_TEST(a_damaged_row_is_said_once_and_replaced_each_time),
+                 TRACE_TEST(an_entry_that_apply_cannot_read_for_memory_halts_the_node),
+                 TRACE_TEST(an_entry_that_the_disk_does_not_give_halts_the_node),
+                 TRACE_TEST(an_entry_of_a_newer_format_halts_the_replica),
+                 TRACE_TEST(an_entry_that_is_missing_halts_the_replica),
+                 TRACE_TEST(an_entry_that_apply_finds_damaged_is_fetched),
+                 TRACE_TEST(a_write_whose_rows_are_damaged_is_unknown))

@@ -1,5 +1,5 @@
 /* tests/server/test_group_snapshot.c - snapshots between groups. */
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 /* Three nodes, of which *out_id has died: the log does not keep all that it missed. */
 static struct fake_world *world_without(uint32_t checkpoint_ms_max, uint32_t *out_id)
@@ -432,7 +432,6 @@ static void compaction_waits_for_who_catches_up(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_node_that_was_away_too_long_catches_up_by_snapshot),
         cmocka_unit_test(a_full_disk_delays_a_snapshot_only),
@@ -441,8 +440,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_installed_state_that_is_damaged_is_replaced),
         cmocka_unit_test(a_full_disk_while_installing_is_waited_for),
         cmocka_unit_test(a_write_below_a_snapshot_is_unknown),
-        CASE(a_snapshot_keeps_the_entries_behind_it),
-        CASE(a_checkpoint_that_waits_for_an_install_keeps_nobody_awake),
+        GROUP_TEST(a_snapshot_keeps_the_entries_behind_it),
+        GROUP_TEST(a_checkpoint_that_waits_for_an_install_keeps_nobody_awake),
         cmocka_unit_test(compaction_waits_for_a_snapshot_on_its_way),
         cmocka_unit_test(compaction_waits_for_who_catches_up),
     };

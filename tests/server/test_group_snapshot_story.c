@@ -1,22 +1,21 @@
 /* tests/server/test_group_snapshot_story.c - each step of a snapshot at its sender and
  * its receiver, and what follows when one fails. */
-#include "tests/server/group_story.h"
-
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 /* Node 2 has missed entries that the leader has no more. */
 static void leave_behind(uint32_t looked_at)
 {
     struct group *leader = world->nodes[3].group;
 
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     world->dropped_from = 2;
-    pass(2 * BEAT_MS);
+    advance(2 * HEARTBEAT_MS);
     leader->options.log_window = 4;
     write_some(9);
     leader->options.log_window = 8192;
     world->dropped_from = 0;
-    look_at(looked_at);
+    observe(looked_at);
 }
 
 /* Until the heartbeat at which the leader finds that out. */
@@ -24,17 +23,17 @@ static void found_out(void)
 {
     struct group_stats stats = {0};
 
-    for (int i = 0; story.len == 0 && stats.snapshots_made == 0; i++) {
+    for (int i = 0; trace.len == 0 && stats.snapshots_made == 0; i++) {
         assert_true(i < 10);
-        forget();
-        pass(BEAT_MS);
+        trace_clear();
+        advance(HEARTBEAT_MS);
         group_stats_get(world->nodes[3].group, &stats);
     }
 }
 
 static void all_are_equal(void)
 {
-    pass(5 * BEAT_MS);
+    advance(5 * HEARTBEAT_MS);
     for (uint32_t id = 1; id <= 2; id++) {
         assert_int_equal(group_rev(world->nodes[id].group),
                          group_rev(world->nodes[3].group));
@@ -53,15 +52,15 @@ static void a_file_serves_as_long_as_it_is_new_enough(void **state)
            "+997 job snapshot_make\n"
            "+997 info group=1 snapshot=made index=12\n"
            "= checkpoints+1 snapshots_made+1");
-    damage_found(&world->nodes[1], 0);
-    pass(2000);
+    report_damage(&world->nodes[1], 0);
+    advance(2000);
     expect("");
     world->nodes[1].group->options.log_window = 2;
     write_some(3);
-    pass(1000);
-    forget();
-    damage_found(&world->nodes[1], 0); /* Its checkpoint is behind the file's end. */
-    pass(2000);
+    advance(1000);
+    trace_clear();
+    report_damage(&world->nodes[1], 0); /* Its checkpoint is behind the file's end. */
+    advance(2000);
     expect("+988 job checkpoint\n"
            "+988 job snapshot_make\n"
            "+988 info group=1 snapshot=made index=15\n"
@@ -72,14 +71,14 @@ static void a_file_serves_as_long_as_it_is_new_enough(void **state)
 static void a_leader_without_a_checkpoint_makes_one_first(void **state)
 {
     (void)state;
-    around.state_waits = true;
-    damage_found(&world->nodes[1], 0);
-    pass(1000);
-    tell_log();
+    stubs.state_paused = true;
+    report_damage(&world->nodes[1], 0);
+    advance(1000);
+    trace_log_range();
     assert_true(run_job(me, DISK_LANE_STATE));
-    tell_log();
+    trace_log_range();
     assert_true(run_job(me, DISK_LANE_STATE));
-    tell_log();
+    trace_log_range();
     expect("+997 job checkpoint\n"
            "+1000 log (0, 3], applied 3 busy\n"
            "+1000 job snapshot_make\n"
@@ -93,10 +92,10 @@ static void a_file_that_cannot_be_made_or_read_is_made_again(void **state)
 {
     (void)state;
     leave_behind(3);
-    around.job_code[DISK_SNAPSHOT_MAKE] = KV_ENOSPACE;
-    around.chunk_code = KV_EIO;
+    stubs.job_code[DISK_SNAPSHOT_MAKE] = KV_ENOSPACE;
+    stubs.chunk_code = KV_EIO;
     found_out();
-    pass(70000);
+    advance(70000);
     expect("+997 job checkpoint\n"
            "+997 job snapshot_make\n"
            "+997 warn group=1 snapshot=failed error=\"the disk or the quota is "
@@ -113,7 +112,7 @@ static void a_damaged_row_in_a_file_ends_the_lead(void **state)
 {
     (void)state;
     leave_behind(3);
-    around.job_code[DISK_SNAPSHOT_MAKE] = KV_EDAMAGED;
+    stubs.job_code[DISK_SNAPSHOT_MAKE] = KV_EDAMAGED;
     found_out();
     expect("+997 job checkpoint\n"
            "+997 job snapshot_make\n"
@@ -131,7 +130,7 @@ static void a_file_that_a_peer_refuses_is_made_again(void **state)
     leave_behind(3);
     mem_store_fail(world->nodes[2].mem, 2, KV_EDAMAGED, false);
     found_out();
-    pass(5000);
+    advance(5000);
     expect("+997 job checkpoint\n"
            "+997 job snapshot_make\n"
            "+997 info group=1 snapshot=made index=12\n"
@@ -147,7 +146,7 @@ static void a_file_that_a_peer_refuses_is_made_again(void **state)
 static void step(enum disk_lane lane)
 {
     assert_true(run_job(me, lane));
-    tell_log();
+    trace_log_range();
 }
 
 static void a_snapshot_is_installed_step_by_step(void **state)
@@ -156,9 +155,9 @@ static void a_snapshot_is_installed_step_by_step(void **state)
 
     (void)state;
     leave_behind(2);
-    around.state_waits = around.log_waits = true;
+    stubs.state_paused = stubs.log_paused = true;
     found_out();
-    tell_log();
+    trace_log_range();
     expect("+997 job chunk_store\n"
            "+997 log (0, 3], applied 3 busy");
     read = get("k");
@@ -170,8 +169,8 @@ static void a_snapshot_is_installed_step_by_step(void **state)
     step(DISK_LANE_LOG);
     expect("job install\n"
            "log (0, 3], applied 3 busy\n"
-           "forgets hashes of group 1\n"
-           "watches begin anew at 1012\n"
+           "drops hashes of group 1\n"
+           "history reset at 1012\n"
            "log (0, 3], applied 3 busy\n"
            "job mark_clear\n"
            "log (0, 3], applied 3 busy\n"
@@ -181,10 +180,10 @@ static void a_snapshot_is_installed_step_by_step(void **state)
            "#10 at 1012 v found\n"
            "log (12, 12], applied 12\n"
            "= reads+1 reads_following+1 snapshots_installed+1 served+1");
-    around.state_waits = around.log_waits = false;
+    stubs.state_paused = stubs.log_paused = false;
     all_are_equal();
-    forget();
-    pass(2 * QUIET_MS); /* The disk has what it has installed. */
+    trace_clear();
+    advance(2 * QUIET_MS); /* The disk has what it has installed. */
     expect("");
 }
 
@@ -192,11 +191,11 @@ static void each_step_that_fails_is_made_again(void **state)
 {
     (void)state;
     leave_behind(2);
-    around.job_code[DISK_CHUNK_STORE] = KV_ENOSPACE;
-    around.job_code[DISK_INSTALL] = KV_ENOSPACE;
-    around.job_code[DISK_MARK_CLEAR] = KV_ENOSPACE;
+    stubs.job_code[DISK_CHUNK_STORE] = KV_ENOSPACE;
+    stubs.job_code[DISK_INSTALL] = KV_ENOSPACE;
+    stubs.job_code[DISK_MARK_CLEAR] = KV_ENOSPACE;
     found_out();
-    pass(8000);
+    advance(8000);
     expect("+997 job chunk_store\n"
            "+997 warn group=1 snapshot_chunk=failed error=\"the disk or the quota is "
            "full\"\n"
@@ -206,8 +205,8 @@ static void each_step_that_fails_is_made_again(void **state)
            "is full\"\n"
            "+1994 job chunk_store\n"
            "+1994 job install\n"
-           "+1994 forgets hashes of group 1\n"
-           "+1994 watches begin anew at 1012\n"
+           "+1994 drops hashes of group 1\n"
+           "+1994 history reset at 1012\n"
            "+1994 job mark_clear\n"
            "+1994 warn group=1 mark_clear=no_space retry_ms=1000\n"
            "+2994 job mark_clear\n"
@@ -237,8 +236,8 @@ static void a_chunk_too_many_is_refused_at_once(void **state)
     settle();
     expect("job chunk_store\n"
            "job install\n"
-           "forgets hashes of group 1\n"
-           "watches begin anew at 1011\n"
+           "drops hashes of group 1\n"
+           "history reset at 1011\n"
            "job mark_clear\n"
            "info group=1 snapshot=installed index=11 term=2\n"
            "= snapshots_installed+1");
@@ -248,12 +247,12 @@ static void a_mark_that_cannot_be_cleared_halts_the_node(void **state)
 {
     (void)state;
     leave_behind(2);
-    around.job_code[DISK_MARK_CLEAR] = KV_EINVAL;
+    stubs.job_code[DISK_MARK_CLEAR] = KV_EINVAL;
     found_out();
     expect("+997 job chunk_store\n"
            "+997 job install\n"
-           "+997 forgets hashes of group 1\n"
-           "+997 watches begin anew at 1012\n"
+           "+997 drops hashes of group 1\n"
+           "+997 history reset at 1012\n"
            "+997 job mark_clear\n"
            "+997 node halts: KV_EIO group=1 cannot clear the mark: invalid argument "
            "or configuration");
@@ -263,11 +262,11 @@ static void a_state_that_cannot_be_read_halts_the_node(void **state)
 {
     (void)state;
     leave_behind(2);
-    around.rows_code = KV_ENOMEM;
+    stubs.rows_code = KV_ENOMEM;
     found_out();
     expect("+997 job chunk_store\n"
            "+997 job install\n"
-           "+997 forgets hashes of group 1\n"
+           "+997 drops hashes of group 1\n"
            "+997 node halts: KV_ENOMEM group=1 cannot read the installed state: out "
            "of memory, or an arena's cap is reached");
 }
@@ -275,12 +274,12 @@ static void a_state_that_cannot_be_read_halts_the_node(void **state)
 static void a_map_that_cannot_be_read_is_not_announced(void **state)
 {
     (void)state;
-    around.state_waits = true;
+    stubs.state_paused = true;
     group_announce_map(me->group);
     expect("");
-    around.rows_code = KV_EDAMAGED;
+    stubs.rows_code = KV_EDAMAGED;
     group_announce_map(me->group);
-    around.rows_code = KV_EIO;
+    stubs.rows_code = KV_EIO;
     group_announce_map(me->group);
     expect("error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
@@ -294,7 +293,7 @@ static void an_install_waits_for_a_checkpoint(void **state)
 {
     (void)state;
     leave_behind(2);
-    around.state_waits = true;
+    stubs.state_paused = true;
     found_out();
     me->group->options.log_window = 2;
     group_wake(me->group);
@@ -316,18 +315,18 @@ static void a_snapshot_that_comes_late_is_not_installed(void **state)
     raft_index last;
 
     (void)state;
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     world->dropped_from = 2;
     leader->group->options.log_window = 8;
     write_some(1);
     leader->group->options.log_window = 8192;
-    look_at(2);
+    observe(2);
     send_snapshot(leader, me, &last);
     assert_int_equal(last, 4);
     send_entries(leader, me, 3, 1, 4);
-    tell_log();
+    trace_log_range();
     settle();
-    tell_log();
+    trace_log_range();
     expect("job chunk_store\n"
            "log (0, 4], applied 4 busy\n"
            "log (0, 4], applied 4");
@@ -340,12 +339,12 @@ static void no_entry_overtakes_a_snapshot_that_waits_for_its_install(void **stat
     raft_index last;
 
     (void)state;
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     world->dropped_from = 2;
     leader->group->options.log_window = 8;
     write_some(1);
     leader->group->options.log_window = 8192;
-    look_at(2);
+    observe(2);
     send_snapshot(leader, me, &last);
     me->group->options.log_window = 2;
     group_wake(me->group);
@@ -353,16 +352,16 @@ static void no_entry_overtakes_a_snapshot_that_waits_for_its_install(void **stat
     me->group->options.log_window = 8192;
     step(DISK_LANE_STATE);
     send_entries(leader, me, 3, 1, 4);
-    tell_log();
+    trace_log_range();
     settle();
-    tell_log();
+    trace_log_range();
     expect("job chunk_store\n"
            "job checkpoint\n"
            "log (0, 3], applied 3 busy\n"
            "log (0, 3], applied 3 busy\n"
            "job install\n"
-           "forgets hashes of group 1\n"
-           "watches begin anew at 1004\n"
+           "drops hashes of group 1\n"
+           "history reset at 1004\n"
            "job mark_clear\n"
            "info group=1 snapshot=installed index=4 term=2\n"
            "log (4, 4], applied 4\n"
@@ -376,14 +375,14 @@ static void other_end_halts(raft_term less_term, uint64_t other_hash)
     struct raft_msg msg = {.type = RAFT_MSG_SNAPSHOT, .from = 13, .to = 12, .term = 2};
     static uint8_t data[8192];
 
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     me->group->options.log_window = 8;
     write_some(1);
     me->group->options.log_window = 8192;
-    pass(1000);
+    advance(1000);
     world->dropped_from = 2;
-    damage_found(&world->nodes[2], 0);
-    look_at(2);
+    report_damage(&world->nodes[2], 0);
+    observe(2);
     assert_int_equal(s->ops->snapshot_make(s, FAKE_GROUP, &msg.snapshot), 0);
     assert_true(msg.snapshot.bytes <= sizeof data);
     msg.chunk = (struct raft_chunk){.snapshot_id = msg.snapshot.id,
@@ -420,23 +419,23 @@ static void damage_in_what_was_installed_asks_for_another_snapshot(void **state)
 {
     (void)state;
     leave_behind(2);
-    around.state_waits = true;
+    stubs.state_paused = true;
     found_out();
     step(DISK_LANE_STATE);
-    around.rows_code = KV_EDAMAGED;
+    stubs.rows_code = KV_EDAMAGED;
     assert_true(run_job(me, DISK_LANE_STATE));
-    around.rows_code = 0;
-    around.state_waits = false;
-    forget();
+    stubs.rows_code = 0;
+    stubs.state_paused = false;
+    trace_clear();
     settle();
     expect("job mark_clear\n"
            "info group=1 snapshot=installed index=12 term=2\n"
            "= snapshots_installed+1 state_lost");
-    pass(3000);
+    advance(3000);
     expect("+997 job chunk_store\n"
            "+997 job install\n"
-           "+997 forgets hashes of group 1\n"
-           "+997 watches begin anew at 1012\n"
+           "+997 drops hashes of group 1\n"
+           "+997 history reset at 1012\n"
            "+997 job mark_clear\n"
            "+997 info group=1 snapshot=installed index=12 term=2\n"
            "= snapshots_installed+1");
@@ -450,14 +449,14 @@ static void entries_behind_a_snapshot_stay_if_its_last_one_is_damaged(void **sta
     raft_index last;
 
     (void)state;
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     world->dropped_from = 2;
     write_some(2);
     leader->group->options.log_window = 12;
     write_some(1);
     leader->group->options.log_window = 8192;
     write_some(3);
-    look_at(2);
+    observe(2);
     send_entries(leader, me, 3, 6, 3);
     settle();
     assert_true(mem_store_flip_entry(me->mem, FAKE_GROUP, 6, 99));
@@ -465,12 +464,12 @@ static void entries_behind_a_snapshot_stay_if_its_last_one_is_damaged(void **sta
     restart(2);
     send_snapshot(leader, me, &last);
     assert_int_equal(last, 6);
-    forget();
+    trace_clear();
     settle();
-    tell_log();
+    trace_log_range();
     expect("job install\n"
-           "forgets hashes of group 1\n"
-           "watches begin anew at 1006\n"
+           "drops hashes of group 1\n"
+           "history reset at 1006\n"
            "job mark_clear\n"
            "info group=1 snapshot=installed index=6 term=2\n"
            "warn group=1 damaged_entry=6 is=compacted\n"
@@ -486,26 +485,26 @@ static void entries_behind_a_snapshot_stay_if_its_last_one_is_damaged(void **sta
 static void a_snapshot_replaces_a_checkpoint_that_met_damage(void **state)
 {
     (void)state;
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     write_some(2);
-    pass(1000);
-    look_at(2);
-    around.job_code[DISK_CHECKPOINT] = KV_EDAMAGED;
+    advance(1000);
+    observe(2);
+    stubs.job_code[DISK_CHECKPOINT] = KV_EDAMAGED;
     me->group->options.log_window = 2;
     group_wake(me->group);
-    pass(3000);
+    advance(3000);
     expect("job checkpoint\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
            "+994 job chunk_store\n"
            "+994 job install\n"
-           "+994 forgets hashes of group 1\n"
-           "+994 watches begin anew at 1005\n"
+           "+994 drops hashes of group 1\n"
+           "+994 history reset at 1005\n"
            "+994 job mark_clear\n"
            "+994 info group=1 snapshot=installed index=5 term=2\n"
            "= snapshots_installed+1");
     write_some(1);
-    pass(1000);
+    advance(1000);
     expect("job checkpoint\n"
            "= checkpoints+1");
     all_are_equal();
@@ -516,26 +515,26 @@ static void a_write_that_a_snapshot_covers_is_unknown(void **state)
     struct group *next = world->nodes[2].group;
 
     (void)state;
-    around.hides_entries = true;
-    around.net_waits = true;
-    ask(within(20000, put("a", "1")));
-    ask(within(20000, put("a", "2")));
+    stubs.hides_entries = true;
+    stubs.net_paused = true;
+    submit(within(20000, put("a", "1")));
+    submit(within(20000, put("a", "2")));
     world->dropped_from = 3;
-    net_goes_on();
+    resume_network();
     group_on_message(
         next, &(struct raft_msg){
                   .type = RAFT_MSG_TIMEOUT_NOW, .from = 13, .to = 12, .term = 2});
-    pass(2000);
+    advance(2000);
     next->options.log_window = 4;
     write_some(9);
-    forget();
+    trace_clear();
     world->dropped_from = 0;
-    pass(2000);
-    tell_log();
+    advance(2000);
+    trace_log_range();
     expect("+991 job chunk_store\n"
            "+991 job install\n"
-           "+991 forgets hashes of group 1\n"
-           "+991 watches begin anew at 1013\n"
+           "+991 drops hashes of group 1\n"
+           "+991 history reset at 1013\n"
            "+991 #1 UNKNOWN group 1: this node fell behind and took a snapshot that "
            "covers the write; read the key to see whether it was applied\n"
            "+991 #2 UNKNOWN group 1: this node fell behind and took a snapshot that "
@@ -546,24 +545,24 @@ static void a_write_that_a_snapshot_covers_is_unknown(void **state)
            "= unknown+2 snapshots_installed+1");
 }
 
-STORIES_MAIN("server/group_snapshot_story",
-             STORY(a_file_serves_as_long_as_it_is_new_enough),
-             STORY(a_leader_without_a_checkpoint_makes_one_first),
-             STORY(a_file_that_cannot_be_made_or_read_is_made_again),
-             STORY(a_damaged_row_in_a_file_ends_the_lead),
-             STORY(a_file_that_a_peer_refuses_is_made_again),
-             STORY(a_snapshot_is_installed_step_by_step),
-             STORY(each_step_that_fails_is_made_again),
-             STORY(a_chunk_too_many_is_refused_at_once),
-             STORY(a_mark_that_cannot_be_cleared_halts_the_node),
-             STORY(a_state_that_cannot_be_read_halts_the_node),
-             STORY(a_map_that_cannot_be_read_is_not_announced),
-             STORY(an_install_waits_for_a_checkpoint),
-             STORY(a_snapshot_that_comes_late_is_not_installed),
-             STORY(no_entry_overtakes_a_snapshot_that_waits_for_its_install),
-             STORY(a_snapshot_with_another_hash_than_the_log_halts_the_group),
-             STORY(a_snapshot_with_another_term_than_the_log_halts_the_group),
-             STORY(damage_in_what_was_installed_asks_for_another_snapshot),
-             STORY(entries_behind_a_snapshot_stay_if_its_last_one_is_damaged),
-             STORY(a_snapshot_replaces_a_checkpoint_that_met_damage),
-             STORY(a_write_that_a_snapshot_covers_is_unknown))
+GROUP_TESTS_MAIN("server/group_snapshot_story",
+                 TRACE_TEST(a_file_serves_as_long_as_it_is_new_enough),
+                 TRACE_TEST(a_leader_without_a_checkpoint_makes_one_first),
+                 TRACE_TEST(a_file_that_cannot_be_made_or_read_is_made_again),
+                 TRACE_TEST(a_damaged_row_in_a_file_ends_the_lead),
+                 TRACE_TEST(a_file_that_a_peer_refuses_is_made_again),
+                 TRACE_TEST(a_snapshot_is_installed_step_by_step),
+                 TRACE_TEST(each_step_that_fails_is_made_again),
+                 TRACE_TEST(a_chunk_too_many_is_refused_at_once),
+                 TRACE_TEST(a_mark_that_cannot_be_cleared_halts_the_node),
+                 TRACE_TEST(a_state_that_cannot_be_read_halts_the_node),
+                 TRACE_TEST(a_map_that_cannot_be_read_is_not_announced),
+                 TRACE_TEST(an_install_waits_for_a_checkpoint),
+                 TRACE_TEST(a_snapshot_that_comes_late_is_not_installed),
+                 TRACE_TEST(no_entry_overtakes_a_snapshot_that_waits_for_its_install),
+                 TRACE_TEST(a_snapshot_with_another_hash_than_the_log_halts_the_group),
+                 TRACE_TEST(a_snapshot_with_another_term_than_the_log_halts_the_group),
+                 TRACE_TEST(damage_in_what_was_installed_asks_for_another_snapshot),
+                 TRACE_TEST(entries_behind_a_snapshot_stay_if_its_last_one_is_damaged),
+                 TRACE_TEST(a_snapshot_replaces_a_checkpoint_that_met_damage),
+                 TRACE_TEST(a_write_that_a_snapshot_covers_is_unknown))

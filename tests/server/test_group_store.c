@@ -1,7 +1,7 @@
 /* tests/server/test_group_store.c - checkpoints, restarts, catching up. */
 #include <stdlib.h>
 
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 static void all_crash_and_nothing_acknowledged_is_lost(void **state)
 {
@@ -367,15 +367,14 @@ static void a_leader_proposes_no_more_puts_than_its_disk_can_store(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(all_crash_and_nothing_acknowledged_is_lost),
+        GROUP_TEST(all_crash_and_nothing_acknowledged_is_lost),
         cmocka_unit_test(a_node_that_was_away_catches_up_from_the_log),
-        CASE(a_slow_disk_holds_its_checkpoint_back),
-        CASE(a_node_that_has_halted_stores_no_state),
+        GROUP_TEST(a_slow_disk_holds_its_checkpoint_back),
+        GROUP_TEST(a_node_that_has_halted_stores_no_state),
         cmocka_unit_test(a_busy_group_is_checkpointed_later_than_a_quiet_one),
         cmocka_unit_test(a_checkpoint_that_does_not_fit_is_written_in_parts),
-        CASE(a_leader_proposes_no_more_puts_than_its_disk_can_store),
+        GROUP_TEST(a_leader_proposes_no_more_puts_than_its_disk_can_store),
         cmocka_unit_test(survives_a_storm),
     };
 

@@ -1,6 +1,7 @@
 /* tests/server/test_group_store_story.c - when a checkpoint is due, and how much of the
  * log stays behind it. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 static void put_bytes(size_t bytes)
 {
@@ -8,7 +9,7 @@ static void put_bytes(size_t bytes)
     struct request *req = put("k", NULL);
 
     req->rpc.value = kv_bytes(zeros, bytes);
-    ask(req);
+    submit(req);
 }
 
 /* One more entry, whose record has so many bytes. */
@@ -43,7 +44,7 @@ static void checkpoint_begins(void)
     me->group->now_ms = world->now_ms;
     group_store_touched(me->group);
     me->group->options.checkpoint_ms_max = ms;
-    pass(1);
+    advance(1);
 }
 
 static void checkpoint(void)
@@ -59,38 +60,38 @@ static void checkpoint(void)
 static void a_checkpoint_comes_when_it_is_quiet_or_has_waited_long(void **state)
 {
     (void)state;
-    pass(2 * QUIET_MS);
+    advance(2 * QUIET_MS);
     expect("+100001 job checkpoint\n"
            "= checkpoints+1");
     me->group->options.checkpoint_ms_max = 3000;
     write_some(1);
-    pass(500);
+    advance(500);
     expect("1004 KV_PUT k\n"
            "#1 at 1004\n"
            "+101 job checkpoint\n"
            "= proposals+1 checkpoints+1");
     for (int i = 0; i < 30; i++) {
         write_some(1);
-        forget();
-        pass(i < 29 ? 100 : 90);
+        trace_clear();
+        advance(i < 29 ? 100 : 90);
     }
     expect("+63 job checkpoint\n"
            "= checkpoints+1");
-    pass(5000);
+    advance(5000);
     expect("");
 }
 
 static void what_is_written_during_a_checkpoint_gets_the_next(void **state)
 {
     (void)state;
-    around.state_waits = true;
+    stubs.state_paused = true;
     checkpoint_begins();
     me->group->options.checkpoint_ms_max = 3000;
     write_some(1);
-    pass(500);
-    forget();
-    around.state_waits = false;
-    pass(500);
+    advance(500);
+    trace_clear();
+    stubs.state_paused = false;
+    advance(500);
     expect("job checkpoint\n"
            "= checkpoints+2");
 }
@@ -116,13 +117,13 @@ static void what_the_store_would_copy_is_checkpointed_if_it_is_much(void **state
 {
     (void)state;
     checkpoint();
-    around.old_upto = 4;
+    stubs.old_upto = 4;
     append(GROUP_COPY_BYTES - 1);
     assert_int_equal(checkpoints(), 1);
     checkpoint();
     append(GROUP_COPY_BYTES); /* Entry 5 is not old. */
     assert_int_equal(checkpoints(), 2);
-    around.old_upto = 5;
+    stubs.old_upto = 5;
     group_wake(me->group);
     settle();
     assert_int_equal(checkpoints(), 3);
@@ -133,13 +134,13 @@ static void a_checkpoint_without_space_is_tried_each_second(void **state)
     (void)state;
     checkpoint();
     write_some(1); /* A single entry cannot be split. */
-    forget();
-    around.job_code[DISK_CHECKPOINT] = KV_ENOSPACE;
+    trace_clear();
+    stubs.job_code[DISK_CHECKPOINT] = KV_ENOSPACE;
     checkpoint_begins();
-    around.job_code[DISK_CHECKPOINT] = KV_ENOSPACE;
-    pass(400);
+    stubs.job_code[DISK_CHECKPOINT] = KV_ENOSPACE;
+    advance(400);
     write_some(1);
-    pass(3000);
+    advance(3000);
     expect("+1 job checkpoint\n"
            "+1 warn group=1 checkpoint=no_space retry_ms=1000\n"
            "+401 1005 KV_PUT k\n"
@@ -148,7 +149,7 @@ static void a_checkpoint_without_space_is_tried_each_second(void **state)
            "+1001 warn group=1 checkpoint=no_space retry_ms=1000\n"
            "+2001 job checkpoint\n"
            "= proposals+1 checkpoints+1");
-    pass(QUIET_MS);
+    advance(QUIET_MS);
     expect("+98601 job checkpoint\n"
            "= checkpoints+1");
 }
@@ -156,7 +157,7 @@ static void a_checkpoint_without_space_is_tried_each_second(void **state)
 static void a_checkpoint_that_fails_otherwise_halts_the_node(void **state)
 {
     (void)state;
-    around.job_code[DISK_CHECKPOINT] = KV_EINVAL;
+    stubs.job_code[DISK_CHECKPOINT] = KV_EINVAL;
     checkpoint_begins();
     expect("+1 job checkpoint\n"
            "+1 node halts: KV_EIO group=1 checkpoint failed: invalid argument or "
@@ -173,9 +174,9 @@ static void the_log_keeps_between_half_a_window_and_a_whole_one(void **state)
     checkpoint();
     assert_int_equal(base(), 0);
     write_some(1);
-    forget();
+    trace_clear();
     checkpoint();
-    tell_log();
+    trace_log_range();
     expect("+1 job checkpoint\n"
            "+1 log (6, 11], applied 11\n"
            "= checkpoints+1 compactions+1");
@@ -201,11 +202,11 @@ static void a_peer_that_was_silent_for_a_second_keeps_nothing(void **state)
 {
     (void)state;
     world->dropped_from = 2;
-    pass(GROUP_LIVE_MS - 1);
+    advance(GROUP_LIVE_MS - 1);
     me->group->options.log_window = 2;
     write_some(6);
     assert_int_equal(base(), 3);
-    pass(1);
+    advance(1);
     write_some(1);
     assert_int_equal(base(), 9);
 }
@@ -250,7 +251,7 @@ static void many_checkpoints_do_not_blur_the_bound_in_bytes(void **state)
     for (raft_index last = 4; last < 300; last++) {
         append(200);
         checkpoint();
-        forget();
+        trace_clear();
         assert_true(last - base() <= 112);
         assert_true(base() == 0 || last - base() >= 50);
     }
@@ -262,21 +263,21 @@ static void what_the_store_would_copy_goes_unless_a_peer_may_return(void **state
     write_some(3);
     world->dropped_from = 2; /* It has entry 6. */
     write_some(9);
-    pass(2000);
+    advance(2000);
     for (raft_index old = 1; old <= 8; old++) {
-        around.old_upto = old;
+        stubs.old_upto = old;
         write_some(1);
         checkpoint();
         assert_int_equal(base(), KV_MIN(old, (raft_index)6));
     }
-    pass(BEGIN_MS + GROUP_GONE_MS - 2 - world->now_ms);
+    advance(BEGIN_MS + GROUP_GONE_MS - 2 - world->now_ms);
     write_some(1);
     checkpoint();
     assert_int_equal(base(), 6);
     write_some(1);
     checkpoint();
     assert_int_equal(base(), 8);
-    around.old_upto = 1000;
+    stubs.old_upto = 1000;
     write_some(1);
     checkpoint();
     assert_int_equal(base(), status_of(me).last.index);
@@ -290,12 +291,12 @@ static void without_space_only_what_a_live_peer_lacks_stays(void **state)
     write_some(4);
     checkpoint();
     write_some(1);
-    pass(GROUP_LIVE_MS - 2);
+    advance(GROUP_LIVE_MS - 2);
     assert_int_equal(base(), 0);
     group_on_no_space(me->group);
     settle();
     assert_int_equal(base(), 5);
-    pass(1);
+    advance(1);
     write_some(1);
     assert_int_equal(base(), 5); /* There is space again. */
     group_on_no_space(me->group);
@@ -333,16 +334,16 @@ static void records_come_from_the_disk_and_the_tail_without_a_gap(void **state)
             assert_int_equal(records_behind(begin, count), KV_MIN(count, 10 - begin));
         }
     }
-    around.entries_code = KV_ENOMEM;
+    stubs.entries_code = KV_ENOMEM;
     assert_int_equal(records_behind(6, 3), 0);
     assert_int_equal(records_behind(7, 3), 3);
-    around.entries_code = 0;
+    stubs.entries_code = 0;
     assert_true(mem_store_flip_entry(me->mem, FAKE_GROUP, 6, 99));
     for (raft_index begin = 2; begin <= 5; begin++) {
         assert_int_equal(records_behind(begin, 6), 5 - begin);
     }
     assert_int_equal(records_behind(4, 2), 1);
-    forget();
+    trace_clear();
     settle();
     expect("error group=1 damaged_entry=6 is=impaired\n"
            "fetches 6 by hash");
@@ -355,7 +356,7 @@ static void the_tail_keeps_what_the_disk_lacks(void **state)
 
     (void)state;
     me->group->options.tail_bytes_max = 1;
-    around.log_waits = true;
+    stubs.log_paused = true;
     write_some(2);
     assert_int_equal(me->group->tail.begin, 4);
     arena_init(&arena, 4096, 0);
@@ -368,25 +369,25 @@ static void the_tail_keeps_what_the_disk_lacks(void **state)
     }
     assert_int_equal(group_record(me->group, 6, &arena, &record), KV_ENOTFOUND);
     arena_close(&arena);
-    around.log_waits = false;
+    stubs.log_paused = false;
     settle();
     assert_int_equal(me->group->tail.bytes, 0);
 }
 
-STORIES_MAIN("server/group_store_story",
-             STORY(a_checkpoint_comes_when_it_is_quiet_or_has_waited_long),
-             STORY(what_is_written_during_a_checkpoint_gets_the_next),
-             STORY(half_a_window_of_entries_or_bytes_is_checkpointed),
-             STORY(what_the_store_would_copy_is_checkpointed_if_it_is_much),
-             STORY(a_checkpoint_without_space_is_tried_each_second),
-             STORY(a_checkpoint_that_fails_otherwise_halts_the_node),
-             STORY(the_log_keeps_between_half_a_window_and_a_whole_one),
-             STORY(a_peer_that_is_up_keeps_up_to_eight_windows),
-             STORY(a_peer_that_was_silent_for_a_second_keeps_nothing),
-             STORY(the_log_keeps_between_half_of_its_bytes_and_all),
-             STORY(a_peer_that_is_up_keeps_up_to_eight_times_the_bytes),
-             STORY(many_checkpoints_do_not_blur_the_bound_in_bytes),
-             STORY(what_the_store_would_copy_goes_unless_a_peer_may_return),
-             STORY(without_space_only_what_a_live_peer_lacks_stays),
-             STORY(records_come_from_the_disk_and_the_tail_without_a_gap),
-             STORY(the_tail_keeps_what_the_disk_lacks))
+GROUP_TESTS_MAIN("server/group_store_story",
+                 TRACE_TEST(a_checkpoint_comes_when_it_is_quiet_or_has_waited_long),
+                 TRACE_TEST(what_is_written_during_a_checkpoint_gets_the_next),
+                 TRACE_TEST(half_a_window_of_entries_or_bytes_is_checkpointed),
+                 TRACE_TEST(what_the_store_would_copy_is_checkpointed_if_it_is_much),
+                 TRACE_TEST(a_checkpoint_without_space_is_tried_each_second),
+                 TRACE_TEST(a_checkpoint_that_fails_otherwise_halts_the_node),
+                 TRACE_TEST(the_log_keeps_between_half_a_window_and_a_whole_one),
+                 TRACE_TEST(a_peer_that_is_up_keeps_up_to_eight_windows),
+                 TRACE_TEST(a_peer_that_was_silent_for_a_second_keeps_nothing),
+                 TRACE_TEST(the_log_keeps_between_half_of_its_bytes_and_all),
+                 TRACE_TEST(a_peer_that_is_up_keeps_up_to_eight_times_the_bytes),
+                 TRACE_TEST(many_checkpoints_do_not_blur_the_bound_in_bytes),
+                 TRACE_TEST(what_the_store_would_copy_goes_unless_a_peer_may_return),
+                 TRACE_TEST(without_space_only_what_a_live_peer_lacks_stays),
+                 TRACE_TEST(records_come_from_the_disk_and_the_tail_without_a_gap),
+                 TRACE_TEST(the_tail_keeps_what_the_disk_lacks))

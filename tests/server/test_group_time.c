@@ -1,6 +1,6 @@
 /* tests/server/test_group_time.c - keys end in their time, whatever wall clocks say. */
 #include "server/group/group_internal.h"
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 enum {
     MINUTE_MS = 60 * 1000,
@@ -121,7 +121,7 @@ static void a_group_without_such_keys_takes_over_the_nodes_time(void **state)
     for (uint32_t id = 1; id <= w->nodes_count; id++) {
         fake_crash(&w->nodes[id]);
     }
-    clocks_are_off(w, DAY_MS); /* fake_env.h: the node's time is its wall clock. */
+    clocks_are_off(w, DAY_MS); /* The fixture's node time is the wall clock. */
     for (uint32_t id = 1; id <= w->nodes_count; id++) {
         fake_restart(w, id);
     }
@@ -177,13 +177,12 @@ static void catching_up_waits_until_idempotency_keys_have_expired(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_clock_that_jumps_moves_no_key),
-        CASE(the_next_leader_goes_on_whatever_its_clock_says),
-        CASE(an_idle_group_with_such_keys_says_what_time_it_is),
-        CASE(a_group_without_such_keys_takes_over_the_nodes_time),
-        CASE(catching_up_waits_until_idempotency_keys_have_expired),
+        GROUP_TEST(a_clock_that_jumps_moves_no_key),
+        GROUP_TEST(the_next_leader_goes_on_whatever_its_clock_says),
+        GROUP_TEST(an_idle_group_with_such_keys_says_what_time_it_is),
+        GROUP_TEST(a_group_without_such_keys_takes_over_the_nodes_time),
+        GROUP_TEST(catching_up_waits_until_idempotency_keys_have_expired),
     };
 
     if (argc > 1) {

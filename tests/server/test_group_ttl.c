@@ -1,7 +1,7 @@
 /* tests/server/test_group_ttl.c - keys end over leaders, restarts and full disks. */
 #include "server/group/group_internal.h"
 #include "common/base/step_size.h"
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 static uint64_t put(struct fake_node *f, const char *key, uint32_t ttl_ms)
 {
@@ -149,15 +149,14 @@ static void a_damaged_plan_ends_with_the_leader(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_key_ends_in_its_time),
-        CASE(a_shorter_time_wakes_the_leader),
-        CASE(the_next_leader_goes_on_with_the_same_times),
-        CASE(all_restart_and_what_was_due_ends),
-        CASE(many_that_end_together_end_in_steps),
-        CASE(who_asks_hears_what_is_left),
-        CASE(a_damaged_plan_ends_with_the_leader),
+        GROUP_TEST(a_key_ends_in_its_time),
+        GROUP_TEST(a_shorter_time_wakes_the_leader),
+        GROUP_TEST(the_next_leader_goes_on_with_the_same_times),
+        GROUP_TEST(all_restart_and_what_was_due_ends),
+        GROUP_TEST(many_that_end_together_end_in_steps),
+        GROUP_TEST(who_asks_hears_what_is_left),
+        GROUP_TEST(a_damaged_plan_ends_with_the_leader),
     };
 
     if (argc > 1) {

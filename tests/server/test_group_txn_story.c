@@ -1,6 +1,7 @@
 /* tests/server/test_group_txn_story.c - one group's share in transactions over
  * groups: each answer, and when its leader asks, tells and forgets. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 static struct request *question(struct try_id id)
 {
@@ -31,15 +32,15 @@ static void rollback(void)
 static void what_is_no_part_is_refused(void **state)
 {
     (void)state;
-    ask(request_of(RPC_TXN_PREPARE, "", "nonsense"));
-    ask(part(RPC_TXN_PREPARE, (struct part){.members = members()}, "pa1"));
-    ask(prepare(1, 0, NULL));
-    ask(decide(1, NULL));
-    ask(part(RPC_TXN_END, (struct part){0}, "pa1"));
-    ask(part(RPC_TXN_ASK, (struct part){0}, "ga."));
-    ask(look(RPC_TXN_THEN, 1003, NULL));
-    ask(look(RPC_TXN_THEN, 1003, "pa1 gb."));
-    ask(look(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
+    submit(request_of(RPC_TXN_PREPARE, "", "nonsense"));
+    submit(part(RPC_TXN_PREPARE, (struct part){.members = members()}, "pa1"));
+    submit(prepare(1, 0, NULL));
+    submit(decide(1, NULL));
+    submit(part(RPC_TXN_END, (struct part){0}, "pa1"));
+    submit(part(RPC_TXN_ASK, (struct part){0}, "ga."));
+    submit(look(RPC_TXN_THEN, 1003, NULL));
+    submit(look(RPC_TXN_THEN, 1003, "pa1 gb."));
+    submit(look(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
     expect("#1 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
            "#2 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
            "#3 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
@@ -50,36 +51,36 @@ static void what_is_no_part_is_refused(void **state)
            "#8 BAD_REQUEST txn.read: this is no part of a transaction\n"
            "#9 BAD_REQUEST txn.read: this is no part of a transaction");
     me->node->map.level = LEVEL_CROSS - 1;
-    ask(prepare(1, 0, "pa1"));
+    submit(prepare(1, 0, "pa1"));
     expect("#10 NO_LEADER this node has not heard of the cluster's feature level yet");
 }
 
 static void a_part_is_read_in_two_rounds(void **state)
 {
     (void)state;
-    ask(put("a", "1"));
-    ask(put("b", "22"));
-    forget();
-    ask(look(RPC_TXN_COMPARES, 0, "?a1 pb3"));
-    ask(look(RPC_TXN_COMPARES, 0, "?a2 gb."));
-    ask(look(RPC_TXN_THEN, 1005, "?a2 gb. els pa3"));
-    ask(look(RPC_TXN_ELSE, 1005, "?a1 pb3 els ga. gc."));
+    submit(put("a", "1"));
+    submit(put("b", "22"));
+    trace_clear();
+    submit(look(RPC_TXN_COMPARES, 0, "?a1 pb3"));
+    submit(look(RPC_TXN_COMPARES, 0, "?a2 gb."));
+    submit(look(RPC_TXN_THEN, 1005, "?a2 gb. els pa3"));
+    submit(look(RPC_TXN_ELSE, 1005, "?a1 pb3 els ga. gc."));
     expect("#3 at 1005 done succeeded\n"
            "#4 at 1005 done\n"
            "#5 at 1005 done then_bytes=2 [1005 22]\n"
            "#6 at 1005 done then_bytes=1 [1004 1] [0]\n"
            "= reads+4 served+3");
-    ask(look(RPC_TXN_THEN, 1004, "gb."));
-    ask(look(RPC_TXN_THEN, 1004, "ga."));
-    ask(look(RPC_TXN_THEN, 1005, "ga. gF."));
-    ask(look(RPC_TXN_THEN, 1005, "gF. ga."));
+    submit(look(RPC_TXN_THEN, 1004, "gb."));
+    submit(look(RPC_TXN_THEN, 1004, "ga."));
+    submit(look(RPC_TXN_THEN, 1005, "ga. gF."));
+    submit(look(RPC_TXN_THEN, 1005, "gF. ga."));
     expect("#7 at 1005 changed\n"
            "#8 at 1005 done then_bytes=1 [1004 1]\n"
            "#9 back in 10\n"
            "#10 back in 10\n"
            "= reads+4 served+1");
-    ask(txn("?a1 gb. els ga."));
-    ask(txn("?a2 gb. els ga."));
+    submit(txn("?a1 gb. els ga."));
+    submit(txn("?a2 gb. els ga."));
     expect("#11 at 1005 succeeded [1005 22]\n"
            "#12 at 1005 [1004 1]\n"
            "= reads+2 served+3");
@@ -88,19 +89,19 @@ static void a_part_is_read_in_two_rounds(void **state)
 static void what_cannot_be_read_is_told(void **state)
 {
     (void)state;
-    ask(starved(txn("ga.")));
-    around.rows_code = KV_ENOMEM;
-    ask(txn("?a1 gb."));
-    ask(txn("gb."));
-    ask(question(own_try(1)));
+    submit(starved(txn("ga.")));
+    stubs.rows_code = KV_ENOMEM;
+    submit(txn("?a1 gb."));
+    submit(txn("gb."));
+    submit(question(own_try(1)));
     expect("#1 BUSY no memory for what the transaction reads; try again\n"
            "#2 BUSY no memory for what the transaction reads; try again\n"
            "#3 BUSY no memory for what the transaction reads; try again\n"
            "#4 BUSY no memory for what the transaction reads; try again\n"
            "= reads+4");
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
-    ask(txn("gb."));
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    submit(txn("gb."));
     expect("#5 DAMAGED group 1: node 3 cannot read its copy of a key; another "
            "replica will take over, try again\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
@@ -116,10 +117,10 @@ static void a_read_of_too_much_is_refused(void **state)
     (void)state;
     me->group->options.limits.serve_bytes_max = SIZE_MAX;
     req->rpc.value = kv_bytes(large, sizeof large);
-    ask(req);
-    forget();
-    ask(txn("ga. ga. ga. ga."));
-    ask(look(RPC_TXN_THEN, 1004, "ga. ga. ga. ga."));
+    submit(req);
+    trace_clear();
+    submit(txn("ga. ga. ga. ga."));
+    submit(look(RPC_TXN_THEN, 1004, "ga. ga. ga. ga."));
     me->node->served_bytes = 0;
     expect("#2 TOO_LARGE the transaction is too large\n"
            "#3 at 1004 done then_bytes=2097152 KV_ETOOLARGE\n"
@@ -129,17 +130,17 @@ static void a_read_of_too_much_is_refused(void **state)
 static void a_try_is_void_unless_it_is_open_or_decided(void **state)
 {
     (void)state;
-    ask(decide(1, "pa1"));
-    ask(question(own_try(1)));
-    ask(question(own_try(2)));
+    submit(decide(1, "pa1"));
+    submit(question(own_try(1)));
+    submit(question(own_try(2)));
     expect("1004 TXN_DECIDE\n"
            "#1 at 1004 done succeeded [1004]\n"
            "#2 at 1004 done\n"
            "#3 at 1004 void\n"
            "= proposals+1 reads+2 txn_decisions:1");
-    around.is_open = true;
-    ask(question(own_try(2)));
-    ask(question((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
+    stubs.is_open = true;
+    submit(question(own_try(2)));
+    submit(question((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
     expect("#4 at 1004 done\n"
            "#5 at 1004 void\n"
            "= reads+2 txn_decisions:1");
@@ -148,17 +149,17 @@ static void a_try_is_void_unless_it_is_open_or_decided(void **state)
 static void no_try_is_void_while_a_decision_is_in_rollback(void **state)
 {
     (void)state;
-    around.net_waits = true;
-    ask(question(own_try(2)));
-    ask(decide(1, "pa1"));
+    stubs.net_paused = true;
+    submit(question(own_try(2)));
+    submit(decide(1, "pa1"));
     rollback();
     expect("= proposals+1 waiting:2");
-    net_goes_on();
-    ask(question(own_try(2)));
+    resume_network();
+    submit(question(own_try(2)));
     expect("#1 at 1003 done\n"
            "1004 TXN_DECIDE\n"
            "#2 at 1004 done succeeded [1004]\n"
-           "tells decision 1\n"
+           "resumes decision 1\n"
            "#3 at 1004 void\n"
            "= reads+2 txn_decisions:1");
 }
@@ -166,22 +167,22 @@ static void no_try_is_void_while_a_decision_is_in_rollback(void **state)
 static void a_part_that_stays_asks_until_it_is_void(void **state)
 {
     (void)state;
-    ask(prepare(4, 0, "?a1 pb2 els ga."));
-    pass(500);
+    submit(prepare(4, 0, "?a1 pb2 els ga."));
+    advance(500);
     expect("1004 TXN_PREPARE\n"
            "#1 at 1004 done\n"
-           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+100 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
            "= proposals+1 txn_asked+1 txn_open:1");
-    answer(VOTE_DONE);
-    pass(100);
-    answer_none();
-    pass(100);
+    reply_vote(VOTE_DONE);
+    advance(100);
+    reply_no_leader();
+    advance(100);
     expect("group 7 is in term 6\n"
-           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
-           "+200 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+100 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+200 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
            "= txn_asked+2 txn_open:1");
-    answer(VOTE_VOID);
-    pass(2000);
+    reply_vote(VOTE_VOID);
+    advance(2000);
     expect("group 7 is in term 6\n"
            "1005 TXN_END");
 }
@@ -189,24 +190,24 @@ static void a_part_that_stays_asks_until_it_is_void(void **state)
 static void each_part_asks_in_its_own_time(void **state)
 {
     (void)state;
-    ask(prepare(4, 0, "pa1"));
-    pass(30);
-    ask(prepare(5, 0, "pb1"));
-    pass(200);
+    submit(prepare(4, 0, "pa1"));
+    advance(30);
+    submit(prepare(5, 0, "pb1"));
+    advance(200);
     expect("1004 TXN_PREPARE\n"
            "#1 at 1004 done succeeded\n"
            "+30 1005 TXN_PREPARE\n"
            "+30 #2 at 1005 done succeeded\n"
-           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
-           "+130 asks group 7 txn.ask within 1000: try 5, part 1/1005\n"
+           "+100 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+130 sends group 7 txn.ask within 1000: try 5, part 1/1005\n"
            "= proposals+2 txn_asked+2 txn_open:2");
     /* The answer is about a part that has gone, though its try has another one. */
-    ask(end(4, 0));
-    ask(prepare(4, 0, "pa1"));
-    answer(VOTE_VOID);
-    ask(end(5, 1005));
-    answer(VOTE_VOID);
-    pass(100);
+    submit(end_part(4, 0));
+    submit(prepare(4, 0, "pa1"));
+    reply_vote(VOTE_VOID);
+    submit(end_part(5, 1005));
+    reply_vote(VOTE_VOID);
+    advance(100);
     expect("1006 TXN_END\n"
            "#3 at 1006 done\n"
            "1007 TXN_PREPARE\n"
@@ -215,20 +216,20 @@ static void each_part_asks_in_its_own_time(void **state)
            "1008 TXN_END\n"
            "#5 at 1008 done [1008]\n"
            "group 7 is in term 6\n"
-           "+100 asks group 7 txn.ask within 1000: try 4, part 1/1007\n"
+           "+100 sends group 7 txn.ask within 1000: try 4, part 1/1007\n"
            "= proposals+3 txn_asked+1 txn_open:1");
 }
 
 static void an_end_that_is_not_heard_is_proposed_again(void **state)
 {
     (void)state;
-    ask(prepare(4, 0, "pa1"));
-    pass(100);
-    forget();
-    around.net_waits = true;
-    answer(VOTE_VOID);
-    pass(199);
-    net_goes_on();
+    submit(prepare(4, 0, "pa1"));
+    advance(100);
+    trace_clear();
+    stubs.net_paused = true;
+    reply_vote(VOTE_VOID);
+    advance(199);
+    resume_network();
     expect("group 7 is in term 6\n"
            "+199 1005 TXN_END\n"
            "+199 1006 TXN_END");
@@ -237,31 +238,31 @@ static void an_end_that_is_not_heard_is_proposed_again(void **state)
 static void a_part_that_has_waited_asks_sooner(void **state)
 {
     (void)state;
-    ask(prepare(4, 0, "pa1"));
-    ask(prepare(5, PART_ALONE, "pa2"));
-    pass(60);
-    forget();
-    ask(end(4, 0));
-    pass(50);
+    submit(prepare(4, 0, "pa1"));
+    submit(prepare(5, PART_ALONE, "pa2"));
+    advance(60);
+    trace_clear();
+    submit(end_part(4, 0));
+    advance(50);
     expect("1005 TXN_END\n"
            "#3 at 1005 done\n"
            "1006 TXN_PREPARE\n"
            "#2 at 1006 done succeeded\n"
-           "+40 asks group 7 txn.ask within 1000: try 5, part 1/1006\n"
+           "+40 sends group 7 txn.ask within 1000: try 5, part 1/1006\n"
            "= proposals+2 txn_asked+1 txn_open:1");
 }
 
 static void only_a_leader_asks_and_a_new_one_at_once(void **state)
 {
     (void)state;
-    ask(prepare(4, 0, "pa1"));
-    ask(decide(9, "pb1"));
-    look_at(2);
-    pass(1000);
+    submit(prepare(4, 0, "pa1"));
+    submit(decide(9, "pb1"));
+    observe(2);
+    advance(1000);
     expect("= txn_open:1 txn_decisions:1");
     hand_over(2);
-    expect("asks group 7 txn.ask within 1000: try 4, part 1/1004\n"
-           "tells decision 9\n"
+    expect("sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "resumes decision 9\n"
            "= elections_won+1 elections_asked+1 txn_asked+1 txn_open:1 "
            "txn_decisions:1");
 }
@@ -269,11 +270,11 @@ static void only_a_leader_asks_and_a_new_one_at_once(void **state)
 static void a_stale_token_gets_no_vote(void **state)
 {
     (void)state;
-    ask(fenced(FOREIGN, 50, put("a", "1")));
-    forget();
-    ask(fenced(FOREIGN, 49, prepare(4, 0, "pa2")));
-    ask(fenced(FOREIGN, 49, decide(5, "pa2")));
-    ask(end(4, 0));
+    submit(fenced(FOREIGN, 50, put("a", "1")));
+    trace_clear();
+    submit(fenced(FOREIGN, 49, prepare(4, 0, "pa2")));
+    submit(fenced(FOREIGN, 49, decide(5, "pa2")));
+    submit(end_part(4, 0));
     expect("1005 TXN_PREPARE\n"
            "#2 at 1005 fenced\n"
            "1006 TXN_DECIDE\n"
@@ -287,13 +288,13 @@ static void a_stale_token_gets_no_vote(void **state)
 static void a_group_prepares_only_so_many_parts(void **state)
 {
     (void)state;
-    usual_steps();
+    use_full_steps();
     for (uint64_t i = 1; i <= TXN_LOCKS_PARTS_MAX; i++) {
         queue(prepare(i, 0, "ga."));
     }
     settle();
-    forget();
-    ask(prepare(5000, 0, "ga."));
+    trace_clear();
+    submit(prepare(5000, 0, "ga."));
     expect("2028 TXN_PREPARE\n"
            "#1025 BUSY group 1: too many transactions over groups are under way; "
            "nothing was changed, try again\n"
@@ -303,31 +304,31 @@ static void a_group_prepares_only_so_many_parts(void **state)
 static void decisions_are_told_when_in_rollback_and_until_that_works(void **state)
 {
     (void)state;
-    ask(decide(1, "pa1"));
-    ask(decide(2, "pb1"));
-    ask(decide(3, "pc1"));
-    forget();
-    pass(3000);
+    submit(decide(1, "pa1"));
+    submit(decide(2, "pb1"));
+    submit(decide(3, "pc1"));
+    trace_clear();
+    advance(3000);
     expect("= txn_decisions:3");
     rollback();
-    pass(3000);
-    expect("tells decision 1\n"
-           "tells decision 2\n"
-           "tells decision 3\n"
+    advance(3000);
+    expect("resumes decision 1\n"
+           "resumes decision 2\n"
+           "resumes decision 3\n"
            "= txn_decisions:3");
-    around.resume_code = KV_ENOMEM;
+    stubs.resume_code = KV_ENOMEM;
     rollback();
-    pass(1500);
-    around.resume_code = 0;
-    pass(3000);
-    expect("tells decision 1\n"
-           "+1000 tells decision 1\n"
-           "+2000 tells decision 1\n"
-           "+2000 tells decision 2\n"
-           "+2000 tells decision 3\n"
+    advance(1500);
+    stubs.resume_code = 0;
+    advance(3000);
+    expect("resumes decision 1\n"
+           "+1000 resumes decision 1\n"
+           "+2000 resumes decision 1\n"
+           "+2000 resumes decision 2\n"
+           "+2000 resumes decision 3\n"
            "= txn_decisions:3");
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
     rollback();
     expect("error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
@@ -337,19 +338,19 @@ static void decisions_are_told_when_in_rollback_and_until_that_works(void **stat
 static void decisions_are_forgotten_a_second_after_the_first_was_heard(void **state)
 {
     (void)state;
-    usual_steps();
+    use_full_steps();
     for (uint64_t i = 1; i <= 4; i++) {
-        ask(decide(i, "pa1"));
+        submit(decide(i, "pa1"));
     }
-    forget();
+    trace_clear();
     told(1);
-    pass(400);
+    advance(400);
     told(2);
-    pass(1000);
+    advance(1000);
     expect("+1000 1008 TXN_FORGET\n"
            "= txn_decisions:2");
     told(3);
-    pass(3000);
+    advance(3000);
     expect("+600 1009 TXN_FORGET\n"
            "= txn_decisions:1");
     /* What it has heard in an older term counts no more. */
@@ -357,8 +358,8 @@ static void decisions_are_forgotten_a_second_after_the_first_was_heard(void **st
     hand_over(2);
     told(4);
     hand_over(3);
-    pass(3000);
-    expect("tells decision 4\n"
+    advance(3000);
+    expect("resumes decision 4\n"
            "= elections_won+1 elections_asked+1 txn_decisions:1");
 }
 
@@ -382,30 +383,31 @@ static void a_full_list_of_decisions_is_forgotten_at_once(void **state)
 static void what_could_not_be_forgotten_is_told_again(void **state)
 {
     (void)state;
-    usual_steps();
-    ask(decide(1, "pa1"));
+    use_full_steps();
+    submit(decide(1, "pa1"));
     told(1);
-    forget();
-    around.net_waits = true;
+    trace_clear();
+    stubs.net_paused = true;
     assert_int_equal(group_transfer(me->group, 2), 0);
-    pass(3000);
-    expect("+2000 tells decision 1\n"
+    advance(3000);
+    expect("+2000 resumes decision 1\n"
            "= txn_decisions:1");
 }
 
-STORIES_MAIN("server/group_cross_story", STORY(what_is_no_part_is_refused),
-             STORY(a_part_is_read_in_two_rounds), STORY(what_cannot_be_read_is_told),
-             STORY(a_read_of_too_much_is_refused),
-             STORY(a_try_is_void_unless_it_is_open_or_decided),
-             STORY(no_try_is_void_while_a_decision_is_in_rollback),
-             STORY(a_part_that_stays_asks_until_it_is_void),
-             STORY(each_part_asks_in_its_own_time),
-             STORY(an_end_that_is_not_heard_is_proposed_again),
-             STORY(a_part_that_has_waited_asks_sooner),
-             STORY(only_a_leader_asks_and_a_new_one_at_once),
-             STORY(a_stale_token_gets_no_vote),
-             STORY(a_group_prepares_only_so_many_parts),
-             STORY(decisions_are_told_when_in_rollback_and_until_that_works),
-             STORY(decisions_are_forgotten_a_second_after_the_first_was_heard),
-             STORY(a_full_list_of_decisions_is_forgotten_at_once),
-             STORY(what_could_not_be_forgotten_is_told_again))
+GROUP_TESTS_MAIN("server/group_cross_story", TRACE_TEST(what_is_no_part_is_refused),
+                 TRACE_TEST(a_part_is_read_in_two_rounds),
+                 TRACE_TEST(what_cannot_be_read_is_told),
+                 TRACE_TEST(a_read_of_too_much_is_refused),
+                 TRACE_TEST(a_try_is_void_unless_it_is_open_or_decided),
+                 TRACE_TEST(no_try_is_void_while_a_decision_is_in_rollback),
+                 TRACE_TEST(a_part_that_stays_asks_until_it_is_void),
+                 TRACE_TEST(each_part_asks_in_its_own_time),
+                 TRACE_TEST(an_end_that_is_not_heard_is_proposed_again),
+                 TRACE_TEST(a_part_that_has_waited_asks_sooner),
+                 TRACE_TEST(only_a_leader_asks_and_a_new_one_at_once),
+                 TRACE_TEST(a_stale_token_gets_no_vote),
+                 TRACE_TEST(a_group_prepares_only_so_many_parts),
+                 TRACE_TEST(decisions_are_told_when_in_rollback_and_until_that_works),
+                 TRACE_TEST(decisions_are_forgotten_a_second_after_the_first_was_heard),
+                 TRACE_TEST(a_full_list_of_decisions_is_forgotten_at_once),
+                 TRACE_TEST(what_could_not_be_forgotten_is_told_again))

@@ -1,37 +1,38 @@
 /* tests/server/test_group_txn_wait_story.c - who waits for the keys of a transaction,
  * in which order, for how long, and what it is told. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 /* Try 50 holds a and b for writing, c for reading, since revision 1004. */
 static void hold(void)
 {
-    ask(prepare(50, 0, "pa1 pb1 gc."));
-    forget();
+    submit(prepare(50, 0, "pa1 pb1 gc."));
+    trace_clear();
 }
 
 static void all_that_meets_a_lock_goes_on_in_its_order(void **state)
 {
     (void)state;
-    usual_steps();
+    use_full_steps();
     hold();
-    ask(prepare(70, PART_ALONE, "pa7"));
-    ask(prepare(60, PART_ALONE, "pa6"));
-    ask(put("a", "2"));
-    ask(get("b"));
-    ask(range(RPC_KV_RANGE, "b", "c"));
-    ask(txn("gd. gb."));
-    ask(put("c", "3"));
-    ask(decide(40, "pa4"));
+    submit(prepare(70, PART_ALONE, "pa7"));
+    submit(prepare(60, PART_ALONE, "pa6"));
+    submit(put("a", "2"));
+    submit(get("b"));
+    submit(range(RPC_KV_RANGE, "b", "c"));
+    submit(txn("gd. gb."));
+    submit(put("c", "3"));
+    submit(decide(40, "pa4"));
     expect("= txn_waits+8 txn_open:1 waiting:8");
-    ask(get("c"));
-    ask(range(RPC_KV_COUNT, "c", ""));
-    ask(put("d", "4"));
+    submit(get("c"));
+    submit(range(RPC_KV_COUNT, "c", ""));
+    submit(put("d", "4"));
     expect("#10 at 1004\n"
            "#11 at 1004\n"
            "1005 KV_PUT d\n"
            "#12 at 1005\n"
            "= proposals+1 reads+2 txn_open:1 waiting:8");
-    ask(end(50, 1004));
+    submit(end_part(50, 1004));
     expect("1006 TXN_END\n"
            "#13 at 1006 done [1006] [1006] [0]\n"
            "#5 at 1006 1 found\n"
@@ -46,7 +47,7 @@ static void all_that_meets_a_lock_goes_on_in_its_order(void **state)
            "#8 at 1009\n"
            "#3 at 1010 done succeeded\n"
            "= proposals+5 reads+3 served+5 txn_open:1 txn_decisions:1 waiting:1");
-    ask(end(60, 0));
+    submit(end_part(60, 0));
     expect("1011 TXN_END\n"
            "#14 at 1011 done\n"
            "1012 TXN_PREPARE\n"
@@ -58,18 +59,18 @@ static void who_holds_locks_waits_only_for_younger_ones_and_not_long(void **stat
 {
     (void)state;
     hold();
-    ask(prepare(51, 0, "pa2"));
-    ask(decide(52, "pa2"));
+    submit(prepare(51, 0, "pa2"));
+    submit(decide(52, "pa2"));
     expect("#2 at 1004 locked\n"
            "#3 at 1004 locked\n"
            "= txn_steps_back+2 txn_open:1");
-    ask(prepare(49, 0, "pa2"));
-    pass(10);
-    ask(decide(48, "pb2"));
-    ask(prepare(53, PART_ALONE, "pb2"));
-    pass(300);
+    submit(prepare(49, 0, "pa2"));
+    advance(10);
+    submit(decide(48, "pb2"));
+    submit(prepare(53, PART_ALONE, "pb2"));
+    advance(300);
     expect("+100 #4 at 1004 locked\n"
-           "+100 asks group 7 txn.ask within 1000: try 50, part 1/1004\n"
+           "+100 sends group 7 txn.ask within 1000: try 50, part 1/1004\n"
            "+125 #5 at 1004 locked\n"
            "= txn_waits+3 txn_steps_back+2 txn_asked+1 txn_open:1 waiting:1");
 }
@@ -78,9 +79,9 @@ static void a_waiter_steps_back_when_an_older_one_takes_the_lock(void **state)
 {
     (void)state;
     hold();
-    ask(prepare(30, 0, "pa3"));
-    ask(prepare(20, 0, "pa2"));
-    ask(end(50, 0));
+    submit(prepare(30, 0, "pa3"));
+    submit(prepare(20, 0, "pa2"));
+    submit(end_part(50, 0));
     expect("1005 TXN_END\n"
            "#4 at 1005 done\n"
            "1006 TXN_PREPARE\n"
@@ -92,16 +93,16 @@ static void a_waiter_steps_back_when_an_older_one_takes_the_lock(void **state)
 static void a_part_that_is_only_proposed_keeps_out_writes_alone(void **state)
 {
     (void)state;
-    ask(prepare(90, 0, "gz."));
-    forget();
-    around.net_waits = true;
-    ask(get("a"));
+    submit(prepare(90, 0, "gz."));
+    trace_clear();
+    stubs.net_paused = true;
+    submit(get("a"));
     queue(prepare(50, 0, "pa1"));
     queue(prepare(51, 0, "pa1"));
-    ask(put("a", "2"));
+    submit(put("a", "2"));
     expect("#4 at 1004 locked\n"
            "= proposals+1 txn_waits+1 txn_steps_back+1 txn_open:1 waiting:3");
-    net_goes_on();
+    resume_network();
     expect("#2 at 1004\n"
            "1005 TXN_PREPARE\n"
            "#3 at 1005 done succeeded\n"
@@ -112,13 +113,13 @@ static void the_older_of_two_holders_decides(void **state)
 {
     (void)state;
     hold();
-    around.net_waits = true;
-    ask(prepare(30, 0, "pd1"));
-    ask(prepare(70, 0, "pe1"));
-    forget();
-    ask(prepare(40, 0, "pa2 pd2"));
-    ask(prepare(60, 0, "pa2 pe2"));
-    ask(prepare(45, 0, "pa2 pe2"));
+    stubs.net_paused = true;
+    submit(prepare(30, 0, "pd1"));
+    submit(prepare(70, 0, "pe1"));
+    trace_clear();
+    submit(prepare(40, 0, "pa2 pd2"));
+    submit(prepare(60, 0, "pa2 pe2"));
+    submit(prepare(45, 0, "pa2 pe2"));
     expect("#4 at 1004 locked\n"
            "#5 at 1004 locked\n"
            "= txn_waits+1 txn_steps_back+2 txn_open:1 waiting:3");
@@ -128,17 +129,17 @@ static void who_has_waited_for_a_moment_bars_its_keys(void **state)
 {
     (void)state;
     hold();
-    ask(txn("pa2 pd2 pe2 pf2"));
-    pass(4);
-    ask(prepare(60, 0, "pd3"));
+    submit(txn("pa2 pd2 pe2 pf2"));
+    advance(4);
+    submit(prepare(60, 0, "pd3"));
     expect("+4 1005 TXN_PREPARE\n"
            "+4 #3 at 1005 done succeeded\n"
            "= proposals+1 txn_waits+1 txn_open:2 waiting:1");
-    pass(1);
-    ask(prepare(61, 0, "pe3"));
-    ask(prepare(62, 0, "pg3"));
-    ask(prepare(63, PART_ALONE, "pf3"));
-    ask(put("e", "4"));
+    advance(1);
+    submit(prepare(61, 0, "pe3"));
+    submit(prepare(62, 0, "pg3"));
+    submit(prepare(63, PART_ALONE, "pf3"));
+    submit(put("e", "4"));
     expect("+1 #4 at 1005 locked\n"
            "+1 1006 TXN_PREPARE\n"
            "+1 #5 at 1006 done succeeded\n"
@@ -151,12 +152,12 @@ static void a_bar_ends_when_the_lock_is_overdue(void **state)
 {
     (void)state;
     hold();
-    ask(txn("pa2 pd2 pe2"));
-    pass(199);
-    forget();
-    ask(prepare(60, 0, "pd3"));
-    pass(1);
-    ask(prepare(61, 0, "pe3"));
+    submit(txn("pa2 pd2 pe2"));
+    advance(199);
+    trace_clear();
+    submit(prepare(60, 0, "pd3"));
+    advance(1);
+    submit(prepare(61, 0, "pe3"));
     expect("#3 at 1004 locked\n"
            "+1 1005 TXN_PREPARE\n"
            "+1 #4 at 1005 done succeeded\n"
@@ -167,11 +168,11 @@ static void an_older_part_passes_the_bar_of_a_younger_one(void **state)
 {
     (void)state;
     hold();
-    ask(prepare(60, PART_ALONE, "pa2 pd2 pe2"));
-    pass(10);
-    forget();
-    ask(prepare(59, 0, "pd3"));
-    ask(prepare(61, 0, "pe3"));
+    submit(prepare(60, PART_ALONE, "pa2 pd2 pe2"));
+    advance(10);
+    trace_clear();
+    submit(prepare(59, 0, "pd3"));
+    submit(prepare(61, 0, "pe3"));
     expect("1005 TXN_PREPARE\n"
            "#3 at 1005 done succeeded\n"
            "#4 at 1005 locked\n"
@@ -182,25 +183,25 @@ static void a_timeout_says_who_is_in_the_way(void **state)
 {
     (void)state;
     hold();
-    pass(7);
-    ask(within(13, get("b")));
-    pass(20);
+    advance(7);
+    submit(within(13, get("b")));
+    advance(20);
     expect("+20 #2 TIMEOUT group 1: \"b\" is locked by a transaction for 20 ms; "
            "group 7, which decides it, has no leader; see kvctl status\n"
            "= not_done+1 txn_waits+1 txn_open:1");
-    around.leader = 2;
-    ask(within(31, range(RPC_KV_RANGE, "0", "z")));
-    pass(80);
+    stubs.leader = 2;
+    submit(within(31, range(RPC_KV_RANGE, "0", "z")));
+    advance(80);
     expect("+31 #3 TIMEOUT group 1: a key from \"0\" is locked by a transaction for "
            "58 ms; group 7, which decides it, has not ended it yet; try again\n"
-           "+73 asks group 7 txn.ask within 1000: try 50, part 1/1004\n"
+           "+73 sends group 7 txn.ask within 1000: try 50, part 1/1004\n"
            "= not_done+1 txn_waits+1 txn_asked+1 txn_open:1");
-    answer_none();
-    ask(within(9, put("c", "1")));
-    ask(txn("pa2 pd2"));
-    pass(9);
-    ask(within(12, prepare(60, PART_ALONE, "pd3")));
-    pass(20);
+    reply_no_leader();
+    submit(within(9, put("c", "1")));
+    submit(txn("pa2 pd2"));
+    advance(9);
+    submit(within(12, prepare(60, PART_ALONE, "pd3")));
+    advance(20);
     expect("+9 #4 TIMEOUT group 1: \"c\" is locked by a transaction for 116 ms; "
            "group 7, which decides it, has no leader; see kvctl status\n"
            "+21 #6 TIMEOUT group 1: the deadline passed while others waited for the "
@@ -213,17 +214,17 @@ static void only_so_many_wait(void **state)
     (void)state;
     hold();
     me->group->options.limits.queued_max = 2;
-    ask(put("a", "2"));
-    ask(get("a"));
-    ask(put("b", "2"));
-    ask(get("b"));
-    pass(60);
+    submit(put("a", "2"));
+    submit(get("a"));
+    submit(put("b", "2"));
+    submit(get("b"));
+    advance(60);
     expect("#4 BUSY 10 ms: group 1: too many requests wait for keys that "
            "transactions hold; try again\n"
            "#5 BUSY 10 ms: group 1: too many requests wait for keys that "
            "transactions hold; try again\n"
            "= busy+2 txn_waits+2 txn_open:1 waiting:2");
-    ask(end(50, 0));
+    submit(end_part(50, 0));
     expect("1005 TXN_END\n"
            "#6 at 1005 done\n"
            "#3 at 1005\n"
@@ -236,9 +237,9 @@ static void without_memory_nobody_waits(void **state)
 {
     (void)state;
     hold();
-    ask(starved(put("a", "2")));
-    ask(starved(get("a")));
-    ask(put("d", "2"));
+    submit(starved(put("a", "2")));
+    submit(starved(get("a")));
+    submit(put("d", "2"));
     expect("#2 BUSY no memory to wait for a transaction; try again\n"
            "#3 BUSY no memory to wait for a transaction; try again\n"
            "1005 KV_PUT d\n"
@@ -250,16 +251,16 @@ static void a_part_of_an_outdated_try_is_void(void **state)
 {
     (void)state;
     hold();
-    ask(prepare(60, PART_ALONE, "pa2"));
-    ask(prepare(70, PART_ALONE, "pa2"));
-    around.is_outdated = true;
-    ask(prepare(61, 0, "pd2"));
-    ask(put("d", "2"));
+    submit(prepare(60, PART_ALONE, "pa2"));
+    submit(prepare(70, PART_ALONE, "pa2"));
+    stubs.is_outdated = true;
+    submit(prepare(61, 0, "pd2"));
+    submit(put("d", "2"));
     expect("#4 at 1004 void\n"
            "1005 KV_PUT d\n"
            "#5 at 1005\n"
            "= proposals+1 txn_waits+2 txn_open:1 waiting:2");
-    ask(end(50, 0));
+    submit(end_part(50, 0));
     expect("1006 TXN_END\n"
            "#6 at 1006 done\n"
            "#2 at 1006 void\n"
@@ -271,10 +272,10 @@ static void waiters_leave_a_leader_that_was(void **state)
 {
     (void)state;
     hold();
-    ask(put("a", "2"));
-    ask(get("a"));
+    submit(put("a", "2"));
+    submit(get("a"));
     hand_over(2);
-    pass(30);
+    advance(30);
     expect("+25 #2 back\n"
            "+25 #3 back\n"
            "= txn_waits+2 txn_open:1");
@@ -286,13 +287,13 @@ static void a_follower_lets_a_read_wait_for_a_moment(void **state)
 
     (void)state;
     hold();
-    ask(put("z", "1"));
-    look_at(2);
+    submit(put("z", "1"));
+    observe(2);
     assert_true(group_submit_at(me->group, get("a"), 1004));
     req = get("a");
     req->rpc.options.level = RPC_STALE;
     assert_true(group_submit_local(me->group, req));
-    pass(90);
+    advance(90);
     expect("#4 at 1005 stale age=1994\n"
            "+50 #3 back\n"
            "= reads+1 txn_waits+1 txn_open:1");
@@ -302,12 +303,12 @@ static void reads_that_were_freed_share_the_turns(void **state)
 {
     (void)state;
     hold();
-    ask(get("a"));
-    ask(get("b"));
+    submit(get("a"));
+    submit(get("b"));
     me->group->options.limits.serve_bytes_max = 1;
-    around.net_waits = true;
-    ask(end(50, 1004));
-    forget();
+    stubs.net_paused = true;
+    submit(end_part(50, 1004));
+    trace_clear();
     while (group_rev(me->group) < 1005) {
         for (uint32_t id = 1; id <= 3; id++) {
             (void)run_job(&world->nodes[id], DISK_LANE_LOG);
@@ -333,18 +334,18 @@ static void reads_that_were_freed_share_the_turns(void **state)
            "= reads+1 served+1");
 }
 
-STORIES_MAIN("server/group_park_story",
-             STORY(all_that_meets_a_lock_goes_on_in_its_order),
-             STORY(who_holds_locks_waits_only_for_younger_ones_and_not_long),
-             STORY(a_waiter_steps_back_when_an_older_one_takes_the_lock),
-             STORY(a_part_that_is_only_proposed_keeps_out_writes_alone),
-             STORY(the_older_of_two_holders_decides),
-             STORY(who_has_waited_for_a_moment_bars_its_keys),
-             STORY(a_bar_ends_when_the_lock_is_overdue),
-             STORY(an_older_part_passes_the_bar_of_a_younger_one),
-             STORY(a_timeout_says_who_is_in_the_way), STORY(only_so_many_wait),
-             STORY(without_memory_nobody_waits),
-             STORY(a_part_of_an_outdated_try_is_void),
-             STORY(waiters_leave_a_leader_that_was),
-             STORY(a_follower_lets_a_read_wait_for_a_moment),
-             STORY(reads_that_were_freed_share_the_turns))
+GROUP_TESTS_MAIN("server/group_park_story",
+                 TRACE_TEST(all_that_meets_a_lock_goes_on_in_its_order),
+                 TRACE_TEST(who_holds_locks_waits_only_for_younger_ones_and_not_long),
+                 TRACE_TEST(a_waiter_steps_back_when_an_older_one_takes_the_lock),
+                 TRACE_TEST(a_part_that_is_only_proposed_keeps_out_writes_alone),
+                 TRACE_TEST(the_older_of_two_holders_decides),
+                 TRACE_TEST(who_has_waited_for_a_moment_bars_its_keys),
+                 TRACE_TEST(a_bar_ends_when_the_lock_is_overdue),
+                 TRACE_TEST(an_older_part_passes_the_bar_of_a_younger_one),
+                 TRACE_TEST(a_timeout_says_who_is_in_the_way),
+                 TRACE_TEST(only_so_many_wait), TRACE_TEST(without_memory_nobody_waits),
+                 TRACE_TEST(a_part_of_an_outdated_try_is_void),
+                 TRACE_TEST(waiters_leave_a_leader_that_was),
+                 TRACE_TEST(a_follower_lets_a_read_wait_for_a_moment),
+                 TRACE_TEST(reads_that_were_freed_share_the_turns))

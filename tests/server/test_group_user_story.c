@@ -1,10 +1,11 @@
 /* tests/server/test_group_user_story.c - what the leader of meta says to changes of
  * users and to seals, word for word. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 static int meta_setup(void **state)
 {
-    return story_begin(state, NODE_META_GROUP);
+    return traced_group_begin(state, NODE_META_GROUP);
 }
 
 /* row NULL: he is deleted. */
@@ -62,10 +63,11 @@ static struct request *fetch(uint64_t known_rev)
 static struct request *seal(uint32_t node, size_t len)
 {
     struct request *req = request_of(RPC_AUDIT_SEAL, "", NULL);
-    uint8_t *room = room_in(req, AUDIT_SEAL_BYTES + 1);
+    uint8_t *space = alloc_in(req, AUDIT_SEAL_BYTES + 1);
 
-    audit_seal_encode(&(struct audit_seal){.node = node, .directory = req->conn}, room);
-    req->rpc.value = kv_bytes(room, len);
+    audit_seal_encode(&(struct audit_seal){.node = node, .directory = req->conn},
+                      space);
+    req->rpc.value = kv_bytes(space, len);
     return req;
 }
 
@@ -83,18 +85,18 @@ static void names_authors_and_rows_are_looked_at(void **state)
 
     (void)state;
     req->rpc.replacement.len--;
-    ask(req);
-    ask(set_plain("Ann"));
-    ask(by("", set_plain("ann")));
-    ask(by("\3bob", set_plain("node/2")));
-    ask(cut("root", USER_NEVER));
-    ask(set_like("node/2", "a", "b"));
-    ask(get("a"));
+    submit(req);
+    submit(set_plain("Ann"));
+    submit(by("", set_plain("ann")));
+    submit(by("\3bob", set_plain("node/2")));
+    submit(cut("root", USER_NEVER));
+    submit(set_like("node/2", "a", "b"));
+    submit(get("a"));
     me->node->map.level = LEVEL_USERS - 1;
-    ask(set_plain("ann"));
+    submit(set_plain("ann"));
     me->node->map.level = LEVEL_USERS;
-    ask(by("\3bob", set_plain("ann")));
-    ask(cut("root", 7));
+    submit(by("\3bob", set_plain("ann")));
+    submit(cut("root", 7));
     expect("#1 BAD_REQUEST user.set: this is no row of a user, or it has more than 4 "
            "secrets, 8 likes or 256 rights\n"
            "#2 BAD_REQUEST \"Ann\" is no name of a user: 1 to 64 of a-z 0-9 . _ @ -\n"
@@ -121,12 +123,12 @@ static void a_cut_may_lie_five_seconds_ahead(void **state)
     uint64_t wall_ms = fake_wall_ms(&me->env);
 
     (void)state;
-    ask(cut("ann", wall_ms + 5001));
-    ask(cut("ann", wall_ms + 5000));
+    submit(cut("ann", wall_ms + 5001));
+    submit(cut("ann", wall_ms + 5000));
     me->wall_off_ms = -60000;
-    ask(cut("ann", wall_ms + 5000));
-    ask(cut("ann", wall_ms));
-    ask(cut("ann", USER_NEVER));
+    submit(cut("ann", wall_ms + 5000));
+    submit(cut("ann", wall_ms));
+    submit(cut("ann", USER_NEVER));
     expect("#1 BAD_REQUEST user ann was created or cut at a time 5 s ahead of the "
            "clock of node 3; correct that clock, or the one that gave the time. "
            "Nothing was changed\n"
@@ -145,17 +147,17 @@ static void a_cut_may_lie_five_seconds_ahead(void **state)
 static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
 {
     (void)state;
-    around.hides_entries = true;
-    ask(set_plain("one"));
-    ask(set_plain("two"));
-    ask(set_plain("tri"));
-    ask(set_like("zed", "one", "two"));
-    forget();
-    ask(set_like("bob", "one", "nobody"));
-    ask(set_like("bob", "zed", "one"));
-    ask(set_like("tri", "one", "tri"));
-    ask(set_like("two", "one", "tri"));
-    ask(set("one", NULL));
+    stubs.hides_entries = true;
+    submit(set_plain("one"));
+    submit(set_plain("two"));
+    submit(set_plain("tri"));
+    submit(set_like("zed", "one", "two"));
+    trace_clear();
+    submit(set_like("bob", "one", "nobody"));
+    submit(set_like("bob", "zed", "one"));
+    submit(set_like("tri", "one", "tri"));
+    submit(set_like("two", "one", "tri"));
+    submit(set("one", NULL));
     expect("#5 BAD_REQUEST bob cannot be like nobody, who does not exist; see kvctl "
            "user list\n"
            "#6 BAD_REQUEST bob cannot be like zed, who is like somebody himself; see "
@@ -164,10 +166,10 @@ static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
            "kvctl user list\n"
            "#8 BAD_REQUEST zed is like two; first: kvctl user revoke zed like:two\n"
            "#9 BAD_REQUEST zed is like one; first: kvctl user revoke zed like:one");
-    ask(set_plain("two"));
-    ask(set("tri", NULL));
-    ask(set("zed", NULL));
-    ask(set("one", NULL));
+    submit(set_plain("two"));
+    submit(set("tri", NULL));
+    submit(set("zed", NULL));
+    submit(set("one", NULL));
     expect("#10 at 1008 swapped\n"
            "#11 at 1009 swapped\n"
            "#12 at 1010 swapped\n"
@@ -178,11 +180,11 @@ static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
 static void a_change_may_name_the_revision_that_it_replaces(void **state)
 {
     (void)state;
-    ask(if_rev(0, set_plain("ann")));
-    ask(if_rev(0, set_plain("ann")));
-    ask(if_rev(1004, set_plain("ann")));
-    ask(fetch(1004));
-    ask(fetch(1005));
+    submit(if_rev(0, set_plain("ann")));
+    submit(if_rev(0, set_plain("ann")));
+    submit(if_rev(1004, set_plain("ann")));
+    submit(fetch(1004));
+    submit(fetch(1005));
     expect("1004 USER_SET ann root\n"
            "#1 at 1004 swapped\n"
            "#2 at 1004\n"
@@ -202,12 +204,12 @@ static void a_secret_without_a_hash_is_the_stored_one(void **state)
     struct row found;
 
     (void)state;
-    ask(set("ann", &row));
+    submit(set("ann", &row));
     row.secrets[0] = (struct user_secret){USER_SECRET_MADE, 0, {3}, {7}};
     row.secrets[1] = (struct user_secret){USER_SECRET_MADE, 0, {2}, {0}};
-    ask(set("ann", &row));
+    submit(set("ann", &row));
     row.secrets[0] = (struct user_secret){USER_SECRET_MADE, 0, {1}, {0}};
-    ask(set("ann", &row));
+    submit(set("ann", &row));
     expect("1004 USER_SET ann root\n"
            "#1 at 1004 swapped\n"
            "1005 USER_SET ann root\n"
@@ -226,16 +228,16 @@ static void a_secret_without_a_hash_is_the_stored_one(void **state)
 static void a_node_seals_only_its_own_log(void **state)
 {
     (void)state;
-    ask(seal(2, AUDIT_SEAL_BYTES));
-    ask(seal(3, AUDIT_SEAL_BYTES - 1));
-    ask(seal(3, AUDIT_SEAL_BYTES + 1));
+    submit(seal(2, AUDIT_SEAL_BYTES));
+    submit(seal(3, AUDIT_SEAL_BYTES - 1));
+    submit(seal(3, AUDIT_SEAL_BYTES + 1));
     me->node->map.level = LEVEL_USERS - 1;
-    ask(seal(3, AUDIT_SEAL_BYTES));
+    submit(seal(3, AUDIT_SEAL_BYTES));
     me->node->map.level = LEVEL_USERS;
-    ask(seal(3, AUDIT_SEAL_BYTES));
-    ask(seal(3, AUDIT_SEAL_BYTES));
-    ask(seals(3));
-    ask(seals(2));
+    submit(seal(3, AUDIT_SEAL_BYTES));
+    submit(seal(3, AUDIT_SEAL_BYTES));
+    submit(seals(3));
+    submit(seals(2));
     expect("#1 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
            "feature level 6 on\n"
            "#2 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
@@ -256,13 +258,13 @@ static void a_node_seals_only_its_own_log(void **state)
 static void what_cannot_be_read_is_told(void **state)
 {
     (void)state;
-    around.rows_code = KV_ENOMEM;
-    ask(fetch(0));
-    ask(seals(3));
-    ask(set_plain("ann"));
-    around.rows_code = KV_EDAMAGED;
-    around.state_waits = true;
-    ask(fetch(0));
+    stubs.rows_code = KV_ENOMEM;
+    submit(fetch(0));
+    submit(seals(3));
+    submit(set_plain("ann"));
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    submit(fetch(0));
     expect("#1 BUSY no memory for the users; try again\n"
            "#2 BUSY no memory for the seals; try again\n"
            "#3 BUSY no memory for the users; try again\n"
@@ -276,22 +278,25 @@ static void what_cannot_be_read_is_told(void **state)
 static void one_like_is_enough_to_be_no_role(void **state)
 {
     (void)state;
-    ask(set_plain("one"));
-    ask(set("two", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("one")}}));
-    forget();
-    ask(set("tri", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("two")}}));
-    ask(set("one", NULL));
+    submit(set_plain("one"));
+    submit(
+        set("two", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("one")}}));
+    trace_clear();
+    submit(
+        set("tri", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("two")}}));
+    submit(set("one", NULL));
     expect("#3 BAD_REQUEST tri cannot be like two, who is like somebody himself; see "
            "kvctl user list\n"
            "#4 BAD_REQUEST two is like one; first: kvctl user revoke two like:one");
 }
 
-#define META(name) cmocka_unit_test_setup_teardown(name, meta_setup, story_teardown)
+#define META(name) \
+    cmocka_unit_test_setup_teardown(name, meta_setup, traced_group_teardown)
 
-STORIES_MAIN("server/group_user_story", META(names_authors_and_rows_are_looked_at),
-             META(a_cut_may_lie_five_seconds_ahead),
-             META(a_role_is_like_nobody_and_stays_while_it_is_needed),
-             META(a_change_may_name_the_revision_that_it_replaces),
-             META(a_secret_without_a_hash_is_the_stored_one),
-             META(a_node_seals_only_its_own_log), META(what_cannot_be_read_is_told),
-             META(one_like_is_enough_to_be_no_role))
+GROUP_TESTS_MAIN("server/group_user_story", META(names_authors_and_rows_are_looked_at),
+                 META(a_cut_may_lie_five_seconds_ahead),
+                 META(a_role_is_like_nobody_and_stays_while_it_is_needed),
+                 META(a_change_may_name_the_revision_that_it_replaces),
+                 META(a_secret_without_a_hash_is_the_stored_one),
+                 META(a_node_seals_only_its_own_log), META(what_cannot_be_read_is_told),
+                 META(one_like_is_enough_to_be_no_role))

@@ -1,5 +1,5 @@
 /* tests/server/test_group_write.c - outcomes of writes while leaders change. */
-#include "tests/server/fake_cluster.h"
+#include "tests/lib/group_fixture.h"
 
 static void replicates_to_all(void **state)
 {
@@ -419,22 +419,21 @@ static void batches_keep_the_order_whatever_their_sizes(void **state)
 
 int main(int argc, char **argv)
 {
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(a_leader_that_hands_over_takes_nothing),
+        GROUP_TEST(a_leader_that_hands_over_takes_nothing),
         cmocka_unit_test(batches_keep_the_order_whatever_their_sizes),
-        CASE(replicates_to_all),
-        CASE(a_follower_gives_requests_back_to_the_router),
-        CASE(no_reply_without_a_majority),
-        CASE(a_leader_may_reply_before_its_own_disk),
-        CASE(an_overwritten_write_goes_back_to_the_router),
-        CASE(a_write_that_survived_the_change_is_done),
-        CASE(a_write_of_a_cut_off_leader_ends_as_unknown),
-        CASE(a_leader_that_comes_back_keeps_old_and_new_apart),
-        CASE(leadership_is_handed_over_on_request),
-        CASE(old_requests_may_wait_behind_the_end_of_the_log),
+        GROUP_TEST(replicates_to_all),
+        GROUP_TEST(a_follower_gives_requests_back_to_the_router),
+        GROUP_TEST(no_reply_without_a_majority),
+        GROUP_TEST(a_leader_may_reply_before_its_own_disk),
+        GROUP_TEST(an_overwritten_write_goes_back_to_the_router),
+        GROUP_TEST(a_write_that_survived_the_change_is_done),
+        GROUP_TEST(a_write_of_a_cut_off_leader_ends_as_unknown),
+        GROUP_TEST(a_leader_that_comes_back_keeps_old_and_new_apart),
+        GROUP_TEST(leadership_is_handed_over_on_request),
+        GROUP_TEST(old_requests_may_wait_behind_the_end_of_the_log),
         cmocka_unit_test(a_log_that_was_cut_has_room_again),
-        CASE(messages_to_another_replica_are_ignored),
+        GROUP_TEST(messages_to_another_replica_are_ignored),
         cmocka_unit_test(little_room_delays_writes_and_never_stops_them),
     };
 

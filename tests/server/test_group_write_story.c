@@ -1,6 +1,7 @@
 /* tests/server/test_group_write_story.c - writes and changes of W: each refusal and
  * each end in its own words, and what it counts as. */
-#include "tests/server/group_story.h"
+#include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
 
 static struct request *once(uint64_t seq, struct request *req)
 {
@@ -57,12 +58,12 @@ static struct request *set_w(uint32_t w)
 static void what_an_entry_refuses_is_told(void **state)
 {
     (void)state;
-    ask(put("a", "x"));
-    ask(incr("a", 1));
-    ask(txn("pb1 ia."));
-    ask(incr("n", INT64_MAX));
-    ask(incr("n", 1));
-    ask(put(FOREIGN, "1"));
+    submit(put("a", "x"));
+    submit(incr("a", 1));
+    submit(txn("pb1 ia."));
+    submit(incr("n", INT64_MAX));
+    submit(incr("n", 1));
+    submit(put(FOREIGN, "1"));
     expect("1004 KV_PUT a\n"
            "#1 at 1004\n"
            "1005 KV_INCR a\n"
@@ -78,8 +79,8 @@ static void what_an_entry_refuses_is_told(void **state)
            "1009 KV_PUT foreign\n"
            "#6 back in 10\n"
            "= proposals+6 not_done+1");
-    ask(starved(request_of(RPC_KV_GETSET, "a", "y")));
-    ask(starved(request_of(RPC_KV_CAS, "a", NULL)));
+    submit(starved(request_of(RPC_KV_GETSET, "a", "y")));
+    submit(starved(request_of(RPC_KV_CAS, "a", NULL)));
     expect("1010 KV_GETSET a\n"
            "#7 UNKNOWN the write was carried out, but there is no memory for what it "
            "read; read the keys\n"
@@ -91,17 +92,17 @@ static void what_an_entry_refuses_is_told(void **state)
 static void what_a_receipt_refuses_is_told(void **state)
 {
     (void)state;
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     for (uint32_t id = 1; id <= 3; id++) {
         world->nodes[id].group->apply.results_max = 2;
     }
-    ask(once(1, put("a", "1")));
-    ask(once(1, put("a", "1")));
-    ask(once(1, put("a", "2")));
-    ask(once(2, put("a", "2")));
-    ask(once(3, put("a", "3")));
-    ask(idem(put("a", "1")));
-    ask(idem(put("a", "2")));
+    submit(once(1, put("a", "1")));
+    submit(once(1, put("a", "1")));
+    submit(once(1, put("a", "2")));
+    submit(once(2, put("a", "2")));
+    submit(once(3, put("a", "3")));
+    submit(idem(put("a", "1")));
+    submit(idem(put("a", "2")));
     expect("#1 at 1004\n"
            "#2 at 1005 rev=1004 repeated\n"
            "#3 BAD_REQUEST this seq of the session was used for another request; "
@@ -113,8 +114,8 @@ static void what_a_receipt_refuses_is_told(void **state)
            "#7 BAD_REQUEST this idem key was used for another request; nothing was "
            "changed\n"
            "= proposals+7");
-    ask(stamped(-KV_RETENTION_MS - 1, idem(put("b", "1"))));
-    ask(stamped(2 * KV_STAMP_AHEAD_MS_MAX, idem(put("c", "1"))));
+    submit(stamped(-KV_RETENTION_MS - 1, idem(put("b", "1"))));
+    submit(stamped(2 * KV_STAMP_AHEAD_MS_MAX, idem(put("c", "1"))));
     expect("#8 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
            "is too old, or a copy of one that has ended, and its result is not kept "
            "any more; this sending changed nothing\n"
@@ -127,9 +128,9 @@ static void a_write_from_before_the_founding_is_refused(void **state)
 {
     (void)state;
     me->group->apply.created_ms = group_time_ms(me->group);
-    ask(stamped(-1, once(1, put("a", "1"))));
-    ask(stamped(-1, idem(put("a", "1"))));
-    ask(idem(put("a", "1")));
+    submit(stamped(-1, once(1, put("a", "1"))));
+    submit(stamped(-1, idem(put("a", "1"))));
+    submit(idem(put("a", "1")));
     expect("#1 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
            "is from before the cluster was founded; this sending changed nothing\n"
            "#2 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
@@ -156,14 +157,14 @@ static void a_write_from_before_the_founding_is_refused(void **state)
 static void a_touch_has_its_level_and_its_bound(void **state)
 {
     (void)state;
-    ask(put("a", "1"));
-    forget();
+    submit(put("a", "1"));
+    trace_clear();
     me->node->map.level = LEVEL_PATTERNS - 1;
-    ask(touch(500));
+    submit(touch(500));
     me->node->map.level = LEVEL_PATTERNS;
-    ask(touch(KV_TTL_MS_MAX + 1));
-    ask(touch(KV_TTL_MS_MAX));
-    ask(get("a"));
+    submit(touch(KV_TTL_MS_MAX + 1));
+    submit(touch(KV_TTL_MS_MAX));
+    submit(get("a"));
     expect("#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 7; run: "
            "kvctl cluster upgrade\n"
            "#3 BAD_REQUEST kv.touch: a time to live has up to 30 days\n"
@@ -178,13 +179,13 @@ static void writes_are_refused_for_load(void **state)
     struct request *req;
 
     (void)state;
-    around.has_no_room = true;
-    ask(request_of(RPC_KV_GETSET, "a", "1"));
+    stubs.replies_full = true;
+    submit(request_of(RPC_KV_GETSET, "a", "1"));
     req = txn("pa1");
     req->is_cross = true;
-    ask(req);
-    ask(put("a", "1"));
-    around.has_no_room = false;
+    submit(req);
+    submit(put("a", "1"));
+    stubs.replies_full = false;
     expect("#1 BUSY 10 ms: group 1: too many answers were not read yet; read them "
            "and try again\n"
            "#2 BUSY 10 ms: group 1: too many answers were not read yet; read them "
@@ -199,7 +200,7 @@ static void writes_are_refused_for_load(void **state)
     req = put("a", "5");
     req->lane = LANE_URGENT;
     queue(req);
-    around.hides_entries = true;
+    stubs.hides_entries = true;
     settle();
     expect("#6 BUSY 10 ms: group 1: too many writes of this group are under way; try "
            "again\n"
@@ -213,18 +214,18 @@ static void a_full_disk_refuses_what_has_queued_but_deletes(void **state)
 {
     (void)state;
     me->group->options.limits.ring_max = 1;
-    around.net_waits = true;
-    around.log_waits = true;
-    ask(put("a", "1"));
-    ask(put("b", "2"));
-    ask(request_of(RPC_KV_DEL, "c", NULL));
-    ask(put("d", "3"));
+    stubs.net_paused = true;
+    stubs.log_paused = true;
+    submit(put("a", "1"));
+    submit(put("b", "2"));
+    submit(request_of(RPC_KV_DEL, "c", NULL));
+    submit(put("d", "3"));
     expect("= proposals+1 waiting:4");
     mem_store_full(me->mem, true);
-    around.log_waits = false;
+    stubs.log_paused = false;
     settle();
     group_wake(me->group);
-    ask(put("e", "4"));
+    submit(put("e", "4"));
     expect("error disk log=full writes=refused (free space on the volume of the data "
            "directory, or delete keys)\n"
            "#2 NO_SPACE group 1: the disk or quota of the leader is full; delete "
@@ -240,12 +241,12 @@ static void each_place_has_its_words_for_a_deadline(void **state)
 {
     (void)state;
     me->group->options.limits.ring_max = 3;
-    around.net_waits = true;
-    ask(within(20, put("a", "1")));
-    ask(within(22, put("a", "2")));
-    ask(within(90, put("a", "3")));
-    ask(within(11, put("a", "4")));
-    pass(50);
+    stubs.net_paused = true;
+    submit(within(20, put("a", "1")));
+    submit(within(22, put("a", "2")));
+    submit(within(90, put("a", "3")));
+    submit(within(11, put("a", "4")));
+    advance(50);
     expect("+11 #4 TIMEOUT group 1: the deadline passed before the write could be "
            "appended; try again, or with a longer deadline\n"
            "+20 #1 UNKNOWN group 1: the deadline passed before enough replicas had "
@@ -254,11 +255,11 @@ static void each_place_has_its_words_for_a_deadline(void **state)
            "the write; read the key to see whether it was applied\n"
            "= proposals+3 not_done+1 unknown+2 waiting:1");
     world->dropped_from = 3;
-    net_goes_on();
+    resume_network();
     group_on_message(me->group,
                      &(struct raft_msg){
                          .type = RAFT_MSG_HEARTBEAT, .from = 12, .to = 13, .term = 3});
-    pass(50);
+    advance(50);
     expect("+40 #3 UNKNOWN group 1: leadership changed and the deadline passed "
            "before the write was decided; read the key to see whether it was "
            "applied\n"
@@ -268,12 +269,12 @@ static void each_place_has_its_words_for_a_deadline(void **state)
 static void a_write_that_the_next_leader_lacks_goes_to_it(void **state)
 {
     (void)state;
-    around.net_waits = true;
-    ask(put("a", "1"));
-    ask(put("a", "2"));
-    ask(put("a", "3"));
+    stubs.net_paused = true;
+    submit(put("a", "1"));
+    submit(put("a", "2"));
+    submit(put("a", "3"));
     depose(true);
-    pass(1000);
+    advance(1000);
     expect("#1 back\n"
            "#2 back\n"
            "#3 back\n"
@@ -284,14 +285,14 @@ static void all_that_waits(void)
 {
     me->group->options.limits.ring_max = 1;
     fake_crash(&world->nodes[1]);
-    ask(with_w(3, put("w", "1")));
-    ask(set_w(3));
-    ask(set_w(2));
-    around.net_waits = true;
-    ask(put("a", "1"));
-    ask(put("b", "2"));
-    ask(get("a"));
-    forget();
+    submit(with_w(3, put("w", "1")));
+    submit(set_w(3));
+    submit(set_w(2));
+    stubs.net_paused = true;
+    submit(put("a", "1"));
+    submit(put("b", "2"));
+    submit(get("a"));
+    trace_clear();
 }
 
 static void a_replica_that_halts_ends_all_that_waits(void **state)
@@ -305,7 +306,7 @@ static void a_replica_that_halts_ends_all_that_waits(void **state)
     group_halt(me->group, KV_ECORRUPT, "first");
     group_halt(me->group, KV_EFORMAT, "second");
     settle();
-    ask(put("a", "1"));
+    submit(put("a", "1"));
     expect("error group=1 is=halted error=KV_ECORRUPT why=\"first\"\n"
            "#2 UNKNOWN group 1: this replica has stopped; see W in kvctl status, and "
            "set it again\n"
@@ -336,7 +337,7 @@ static void a_replica_that_leaves_ends_all_that_waits(void **state)
     all_that_waits();
     group_leave(me->group);
     assert_string_equal(
-        story.text,
+        trace.text,
         "#2 UNKNOWN group 1: this replica was moved to another node; see W in kvctl "
         "status, and set it again\n"
         "#3 NO_LEADER group 1: this replica was moved to another node; try another "
@@ -355,18 +356,18 @@ static void a_replica_that_leaves_ends_all_that_waits(void **state)
 static void a_write_waits_for_as_many_replicas_as_it_wants(void **state)
 {
     (void)state;
-    ask(with_w(4, put("a", "1")));
-    ask(with_w(3, put("a", "1")));
+    submit(with_w(4, put("a", "1")));
+    submit(with_w(3, put("a", "1")));
     expect("#1 BAD_QUORUM group 1: w is 4, and it has 3 voters; nothing was done\n"
            "1004 KV_PUT a\n"
            "#2 at 1004 replicas=3\n"
            "= proposals+1");
-    around.log_waits = true;
-    ask(within(30, with_w(3, put("a", "2"))));
-    ask(with_w(2, put("a", "3")));
-    ask(with_w(3, put("a", "4")));
-    pass(50);
-    around.log_waits = false;
+    stubs.log_paused = true;
+    submit(within(30, with_w(3, put("a", "2"))));
+    submit(with_w(2, put("a", "3")));
+    submit(with_w(3, put("a", "4")));
+    advance(50);
+    stubs.log_paused = false;
     settle();
     expect("1005 KV_PUT a\n"
            "1006 KV_PUT a\n"
@@ -383,24 +384,24 @@ static void w_is_changed_within_its_bounds_one_by_one(void **state)
     queue(set_w(1));
     queue(set_w(3));
     queue(set_w(4));
-    ask(set_w(0));
+    submit(set_w(0));
     expect("#1 BAD_QUORUM group 1: W can be 2 to 3, or 0 for the majority\n"
            "info group=1 w=3 voters=3\n"
            "#2 at 1004 w=3\n"
            "#3 BAD_QUORUM group 1: W can be 2 to 3, or 0 for the majority\n"
            "info group=1 w=2 voters=3\n"
            "#4 at 1006 w=2");
-    around.net_waits = true;
-    ask(within(20, set_w(3)));
-    ask(within(30, set_w(3)));
-    pass(40);
+    stubs.net_paused = true;
+    submit(within(20, set_w(3)));
+    submit(within(30, set_w(3)));
+    advance(40);
     expect("+20 #5 UNKNOWN group 1: the deadline passed before both write quorums "
            "had the change of W; see W in kvctl status, and set it again\n"
            "+30 #6 TIMEOUT group 1: the deadline passed while another change of its "
            "configuration was going on\n"
            "= unknown+1");
     for (int i = 0; i <= GROUP_SET_W_MAX; i++) {
-        ask(set_w(3));
+        submit(set_w(3));
     }
     expect("#23 BUSY group 1: too many changes of W are under way\n"
            "= waiting:16");
@@ -409,9 +410,9 @@ static void w_is_changed_within_its_bounds_one_by_one(void **state)
 static void a_change_of_w_ends_with_the_lead(void **state)
 {
     (void)state;
-    around.net_waits = true;
-    ask(set_w(3));
-    ask(set_w(2));
+    stubs.net_paused = true;
+    submit(set_w(3));
+    submit(set_w(2));
     depose(true);
     expect("#1 UNKNOWN group 1: leadership changed while W was being changed; see W "
            "in kvctl status, and set it again\n"
@@ -427,7 +428,7 @@ static void changes_of_the_leader_are_counted(void **state)
 
     (void)state;
     group_stats_get(me->group, &before);
-    pass(40);
+    advance(40);
     hand_over(2);
     group_stats_get(me->group, &now);
     assert_int_equal(now.leader_since_ms, world->now_ms);
@@ -435,12 +436,12 @@ static void changes_of_the_leader_are_counted(void **state)
     assert_int_equal(group_leader_node(me->group), 2);
     assert_int_equal(group_transfer(me->group, 1), KV_ENOTLEADER);
     expect("");
-    pass(40);
+    advance(40);
     hand_over(3);
     expect("= elections_won+1 elections_asked+1");
-    pass(40);
+    advance(40);
     group_stats_get(me->group, &before);
-    ask(set_w(3));
+    submit(set_w(3));
     group_stats_get(me->group, &now);
     assert_int_equal(now.leader_since_ms, world->now_ms - 40);
     assert_int_equal(now.role_changes, before.role_changes);
@@ -476,24 +477,24 @@ static void histories_share_a_quarter_of_the_memory(void **state)
 static void a_write_says_where_its_time_went(void **state)
 {
     (void)state;
-    around.hides_entries = around.tells_stages = true;
+    stubs.hides_entries = stubs.shows_stages = true;
     me->group->options.limits.ring_max = 1;
-    around.net_waits = around.log_waits = true;
-    ask(put("a", "1"));
-    ask(put("a", "2"));
-    pass(7);
-    around.log_waits = false;
-    pass(20);
-    net_goes_on();
+    stubs.net_paused = stubs.log_paused = true;
+    submit(put("a", "1"));
+    submit(put("a", "2"));
+    advance(7);
+    stubs.log_paused = false;
+    advance(20);
+    resume_network();
     expect("+27 #1 at 1004 disk:7 peers:20\n"
            "+27 #2 at 1005 queue:27\n"
            "= proposals+2");
-    around.net_waits = around.log_waits = true;
-    ask(with_w(3, put("a", "3")));
-    pass(7);
-    net_goes_on(); /* The peers are enough. */
-    pass(20);
-    around.log_waits = false;
+    stubs.net_paused = stubs.log_paused = true;
+    submit(with_w(3, put("a", "3")));
+    advance(7);
+    resume_network(); /* The peers are enough. */
+    advance(20);
+    stubs.log_paused = false;
     settle();
     expect("+27 #3 at 1006 replicas=3 peers:7\n"
            "= proposals+1");
@@ -502,27 +503,27 @@ static void a_write_says_where_its_time_went(void **state)
 /* Of a replica that has started, until it rests. */
 static void tell_turns(void)
 {
-    around.log_waits = true;
-    (void)line(me->node);
-    add("applied:");
+    stubs.log_paused = true;
+    (void)trace_line(me->node);
+    trace_add("applied:");
     for (int i = 0; i < 20 && group_is_dirty(me->group); i++) {
         raft_index before = group_applied(me->group);
 
         group_flush(me->group);
-        add_number("", group_applied(me->group) - before);
+        trace_number("", group_applied(me->group) - before);
     }
 }
 
 static void a_turn_applies_only_so_many_entries(void **state)
 {
     (void)state;
-    usual_steps();
-    around.hides_entries = true;
+    use_full_steps();
+    stubs.hides_entries = true;
     world->nodes[2].group->options.log_window = 6;
     write_some(1);
     world->nodes[2].group->options.log_window = 8192;
     write_some(300);
-    look_at(2);
+    observe(2);
     fake_crash(me);
     restart(2);
     me->group->options.limits.apply_flush_max = 128;
@@ -536,16 +537,16 @@ static void a_turn_applies_entries_until_they_have_read_enough(void **state)
     struct request *req = put("a", NULL);
 
     (void)state;
-    usual_steps();
-    around.hides_entries = true;
+    use_full_steps();
+    stubs.hides_entries = true;
     req->rpc.value = kv_bytes(half, sizeof half);
-    ask(req);
-    pass(2 * QUIET_MS);
+    submit(req);
+    advance(2 * QUIET_MS);
     for (int i = 0; i < 8; i++) {
-        ask(i < 4 ? incr("a", 1) : txn("?a1 pb1"));
+        submit(i < 4 ? incr("a", 1) : txn("?a1 pb1"));
     }
     write_some(1);
-    look_at(2);
+    observe(2);
     fake_crash(me);
     restart(2);
     tell_turns();
@@ -591,28 +592,28 @@ static void a_leader_that_loses_a_peer_to_hand_over_to_goes_on(void **state)
                      KV_ENOTLEADER);
     settle();
     changed = me->changed;
-    pass(world->options.election_timeout_ms);
+    advance(world->options.election_timeout_ms);
     assert_true(group_is_leader(me->group));
     assert_int_equal(me->changed, changed + 1);
 }
 
-STORIES_MAIN("server/group_write_story", STORY(what_an_entry_refuses_is_told),
-             STORY(what_a_receipt_refuses_is_told),
-             STORY(a_write_from_before_the_founding_is_refused),
-             STORY(a_touch_has_its_level_and_its_bound),
-             STORY(writes_are_refused_for_load),
-             STORY(a_full_disk_refuses_what_has_queued_but_deletes),
-             STORY(each_place_has_its_words_for_a_deadline),
-             STORY(a_write_that_the_next_leader_lacks_goes_to_it),
-             STORY(a_replica_that_halts_ends_all_that_waits),
-             STORY(a_replica_that_leaves_ends_all_that_waits),
-             STORY(a_write_waits_for_as_many_replicas_as_it_wants),
-             STORY(w_is_changed_within_its_bounds_one_by_one),
-             STORY(a_change_of_w_ends_with_the_lead),
-             STORY(changes_of_the_leader_are_counted),
-             STORY(histories_share_a_quarter_of_the_memory),
-             STORY(a_write_says_where_its_time_went),
-             STORY(a_turn_applies_only_so_many_entries),
-             STORY(a_turn_applies_entries_until_they_have_read_enough),
-             STORY(a_proposal_has_only_so_many_writes_and_bytes),
-             STORY(a_leader_that_loses_a_peer_to_hand_over_to_goes_on))
+GROUP_TESTS_MAIN("server/group_write_story", TRACE_TEST(what_an_entry_refuses_is_told),
+                 TRACE_TEST(what_a_receipt_refuses_is_told),
+                 TRACE_TEST(a_write_from_before_the_founding_is_refused),
+                 TRACE_TEST(a_touch_has_its_level_and_its_bound),
+                 TRACE_TEST(writes_are_refused_for_load),
+                 TRACE_TEST(a_full_disk_refuses_what_has_queued_but_deletes),
+                 TRACE_TEST(each_place_has_its_words_for_a_deadline),
+                 TRACE_TEST(a_write_that_the_next_leader_lacks_goes_to_it),
+                 TRACE_TEST(a_replica_that_halts_ends_all_that_waits),
+                 TRACE_TEST(a_replica_that_leaves_ends_all_that_waits),
+                 TRACE_TEST(a_write_waits_for_as_many_replicas_as_it_wants),
+                 TRACE_TEST(w_is_changed_within_its_bounds_one_by_one),
+                 TRACE_TEST(a_change_of_w_ends_with_the_lead),
+                 TRACE_TEST(changes_of_the_leader_are_counted),
+                 TRACE_TEST(histories_share_a_quarter_of_the_memory),
+                 TRACE_TEST(a_write_says_where_its_time_went),
+                 TRACE_TEST(a_turn_applies_only_so_many_entries),
+                 TRACE_TEST(a_turn_applies_entries_until_they_have_read_enough),
+                 TRACE_TEST(a_proposal_has_only_so_many_writes_and_bytes),
+                 TRACE_TEST(a_leader_that_loses_a_peer_to_hand_over_to_goes_on))

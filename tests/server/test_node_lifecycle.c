@@ -1,6 +1,6 @@
 /* tests/server/test_node_lifecycle.c - what a node does unasked, and exactly when:
  * nodes come and go, replicas are given up and compared, leaders go home. */
-#include "tests/server/scene.h"
+#include "tests/lib/membership_fixture.h"
 
 enum {
     LOOK_MS = 200,
@@ -9,15 +9,15 @@ enum {
 
 static void has_followed(group_id id)
 {
-    hears_of("123",
-             (struct peer_status_group){.group = id, .flags = PEER_STATUS_FOLLOWS});
+    receive_group_status(
+        "123", (struct peer_status_group){.group = id, .flags = PEER_STATUS_FOLLOWS});
 }
 
 /* ---- who comes and who goes ---- */
 
 static void a_node_that_says_its_secret_is_let_in(void **state)
 {
-    struct scene_peer *p = &scene.peers[4];
+    struct fake_peer *p = &fixture.peers[4];
 
     (void)state;
     (void)leads(NODE_META_GROUP, "123", "");
@@ -25,13 +25,13 @@ static void a_node_that_says_its_secret_is_let_in(void **state)
     wants(2, "231");
     assert_int_equal(node_lifecycle_deadline_ms(self), UINT64_MAX);
     mapped(4)->state = MAP_JOINING;
-    *p = (struct scene_peer){.blank = 0xe4,
-                             .secret = 5,
-                             .hello = {.client_port = 900,
-                                       .peer_port = 910,
-                                       .http_port = 920,
-                                       .zone = "west",
-                                       .level_max = LEVEL_NEWEST}};
+    *p = (struct fake_peer){.blank = 0xe4,
+                            .secret = 5,
+                            .hello = {.client_port = 900,
+                                      .peer_port = 910,
+                                      .http_port = 920,
+                                      .zone = "west",
+                                      .level_max = LEVEL_NEWEST}};
     after(0, node_lifecycle_tick);
     assert_int_equal(node_lifecycle_deadline_ms(self), self->now_ms + LOOK_MS);
     p->secret = mapped(4)->incarnation;
@@ -42,20 +42,20 @@ static void a_node_that_says_its_secret_is_let_in(void **state)
     after(LOOK_MS, node_lifecycle_tick);
     self->groups[NODE_META_GROUP]->map_epoch++;
     after(LOOK_MS - 1, node_lifecycle_tick);
-    said("");
+    expect("");
     after(1, node_lifecycle_tick);
-    said("group 0 proposes for 20: map 21 r2=234\n"
-         "  node 4 here h:900,910,920 zone=west disk=e4 replica=14 gone=0\n"
-         "info: map epoch=21 nodes=4 proposed=yes\n"
-         "touched 0\n");
+    expect("group 0 proposes for 20: map 21 r2=234\n"
+           "  node 4 here h:900,910,920 zone=west disk=e4 replica=14 gone=0\n"
+           "info: map epoch=21 nodes=4 proposed=yes\n"
+           "touched 0\n");
     after(AGAIN_MS - 1, node_lifecycle_tick);
-    said("");
-    scene.answer = KV_EBUSY;
+    expect("");
+    fixture.result = KV_EBUSY;
     after(1, node_lifecycle_tick);
-    said("group 0 proposes for 20: map 21 r2=234\n"
-         "  node 4 here h:900,910,920 zone=west disk=e4 replica=14 gone=0\n"
-         "info: map epoch=21 nodes=4 proposed=KV_EBUSY\n"
-         "touched 0\n");
+    expect("group 0 proposes for 20: map 21 r2=234\n"
+           "  node 4 here h:900,910,920 zone=west disk=e4 replica=14 gone=0\n"
+           "info: map epoch=21 nodes=4 proposed=KV_EBUSY\n"
+           "touched 0\n");
     for (int i = 0; i < 3; i++) {
         self->phase = i == 0 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 1;
@@ -79,19 +79,19 @@ static void a_node_is_forgotten_when_all_groups_do_without_it(void **state)
         has_followed(groups[(late + 1) % 3]);
         has_followed(groups[(late + 2) % 3]);
         after(LOOK_MS, node_lifecycle_tick);
-        said("");
+        expect("");
     }
     has_followed(FAR);
     reconcile_heard(self, FAR, EPOCH); /* Late news take nothing back. */
     after(LOOK_MS, node_lifecycle_tick);
-    said("group 0 proposes for 23: map 24 nodes=3\n"
-         "info: map epoch=24 nodes=3 proposed=yes\n"
-         "touched 0\n");
+    expect("group 0 proposes for 23: map 24 nodes=3\n"
+           "info: map epoch=24 nodes=3 proposed=yes\n"
+           "touched 0\n");
 }
 
 static void misses(uint32_t from, uint32_t node)
 {
-    hears(from, (struct peer_status){.epoch = EPOCH, .missed = node});
+    receive_status(from, (struct peer_status){.epoch = EPOCH, .missed = node});
 }
 
 static void one_silent_node_is_missed(void **state)
@@ -125,7 +125,7 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     wants(2, "123");
     self->map.heal_ms = 8000;
     is_down(4, 8000);
-    hears_of("124", (struct peer_status_group){.group = 1, .w = 3});
+    receive_group_status("124", (struct peer_status_group){.group = 1, .w = 3});
     misses(1, 4);
     misses(3, 4);
     assert_int_equal(heal_next(self), 0);
@@ -133,7 +133,7 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     misses(1, 4);
     misses(3, 4);
     assert_int_equal(heal_next(self), 0);
-    hears_of("124", (struct peer_status_group){.group = 1, .w = 2});
+    receive_group_status("124", (struct peer_status_group){.group = 1, .w = 2});
     misses(5, 4); /* It has no vote. */
     assert_int_equal(heal_next(self), 0);
     misses(1, 4);
@@ -141,26 +141,26 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     mapped(5)->state = MAP_AWAY; /* One at a time. */
     is_down(5, 9000);
     after(0, node_lifecycle_tick);
-    said("");
+    expect("");
     has_followed(NODE_META_GROUP);
     has_followed(1);
     has_followed(2);
     misses(1, 4);
     after(LOOK_MS, node_lifecycle_tick);
-    said("group 0 proposes for 20: map 21 r1=213\n"
-         "  node 4 away h:400,401,405 zone= disk=d4 replica=14 gone=0\n"
-         "info: map epoch=21 nodes=5 proposed=yes\n"
-         "touched 0\n");
-    scene.peers[5] = (struct scene_peer){.up_since_ms = self->now_ms + 1};
+    expect("group 0 proposes for 20: map 21 r1=213\n"
+           "  node 4 away h:400,401,405 zone= disk=d4 replica=14 gone=0\n"
+           "info: map epoch=21 nodes=5 proposed=yes\n"
+           "touched 0\n");
+    fixture.peers[5] = (struct fake_peer){.up_since_ms = self->now_ms + 1};
     self->now_ms += AGAIN_MS;
     assert_false(heal_is_back(self, 5));
     assert_true(heal_is_back(self, SELF));
     after(1, node_lifecycle_tick);
-    said("group 0 proposes for 20: map 21 r1=452\n"
-         "  node 5 here h:500,501,505 zone= disk=d5 replica=15 gone=0\n"
-         "info: map epoch=21 nodes=5 proposed=yes\n"
-         "touched 0\n");
-    scene.peers[5].silent_ms = PEERS_QUIET_MS_MAX;
+    expect("group 0 proposes for 20: map 21 r1=452\n"
+           "  node 5 here h:500,501,505 zone= disk=d5 replica=15 gone=0\n"
+           "info: map epoch=21 nodes=5 proposed=yes\n"
+           "touched 0\n");
+    fixture.peers[5].silent_ms = PEERS_QUIET_MS_MAX;
     assert_false(heal_is_back(self, 5));
 }
 
@@ -170,10 +170,10 @@ static void say_places(void)
 {
     for (const struct node_address *a = self->nodes; a < self->nodes + self->nodes_end;
          a++) {
-        say("%u=%s:%u,%u,%u ", a->id, a->host, a->client_port, a->peer_port,
-            a->http_port);
+        trace_add("%u=%s:%u,%u,%u ", a->id, a->host, a->client_port, a->peer_port,
+                  a->http_port);
     }
-    say("\n");
+    trace_add("\n");
 }
 
 static void flags_name_three(void)
@@ -199,13 +199,13 @@ static void the_flags_say_where_bootstrap_nodes_are(void **state)
     mapped(1)->meta = 1;
     self->map.level = LEVEL_MEMBERS;
     nodes_adopt(self, &self->map);
-    said("");
+    expect("");
     self->map.level = LEVEL_NODES;
     nodes_adopt(self, &self->map);
     say_places();
-    said("new peer 4\n"
-         "info: node=2 peer=4 is=new host=h port=401\n"
-         "1=flag:10,20,30 2=flag:11,21,31 3=h:300,301,305 4=h:400,401,405 \n");
+    expect("new peer 4\n"
+           "info: node=2 peer=4 is=new host=h port=401\n"
+           "1=flag:10,20,30 2=flag:11,21,31 3=h:300,301,305 4=h:400,401,405 \n");
     for (uint32_t failures = 0; failures < 4; failures++) {
         assert_int_equal(node_address_dial(self, 3, failures)->peer_port,
                          failures % 2 == 0 ? 301 : 22);
@@ -220,8 +220,8 @@ static void the_flags_say_where_bootstrap_nodes_are(void **state)
     self->config.join = 5; /* Then its flags name only whom it asked. */
     nodes_adopt(self, &self->map);
     say_places();
-    said("1=flag:10,20,30 2=flag:11,21,31 3=flag:12,22,305 4=h:400,401,405 \n"
-         "1=h:100,101,105 2=h:11,21,31 3=h:300,301,305 4=h:400,401,405 \n");
+    expect("1=flag:10,20,30 2=flag:11,21,31 3=flag:12,22,305 4=h:400,401,405 \n"
+           "1=h:100,101,105 2=h:11,21,31 3=h:300,301,305 4=h:400,401,405 \n");
 }
 
 static void a_new_node_takes_the_place_of_one_that_is_gone(void **state)
@@ -233,7 +233,7 @@ static void a_new_node_takes_the_place_of_one_that_is_gone(void **state)
     self->map.nodes_count = 1;
     self->phase = NODE_FORMING;
     nodes_adopt(self, &self->map);
-    said("");
+    expect("");
     self->phase = NODE_RUNNING;
     nodes_adopt(self, &self->map);
     assert_int_equal(node_position(self, 0), UINT32_MAX);
@@ -241,19 +241,19 @@ static void a_new_node_takes_the_place_of_one_that_is_gone(void **state)
     self->map.nodes_count = 2;
     nodes_adopt(self, &self->map);
     say_places();
-    said("info: node=2 peer=1 is=gone\n"
-         "gone peer 1\n"
-         "new peer 4\n"
-         "info: node=2 peer=4 is=new host=h port=401\n"
-         "4=h:400,401,405 2=flag:11,21,31 3=h:300,301,305 \n");
+    expect("info: node=2 peer=1 is=gone\n"
+           "gone peer 1\n"
+           "new peer 4\n"
+           "info: node=2 peer=4 is=new host=h port=401\n"
+           "4=h:400,401,405 2=flag:11,21,31 3=h:300,301,305 \n");
 }
 
 /* ---- replicas that go ---- */
 
 static void job_ends(int result)
 {
-    scene.job->result = result;
-    replica_gc_on_job(self, scene.job);
+    fixture.job->result = result;
+    replica_gc_on_job(self, fixture.job);
 }
 
 static void a_replica_is_closed_and_then_dropped(void **state)
@@ -271,29 +271,29 @@ static void a_replica_is_closed_and_then_dropped(void **state)
         has_followed(id);
     }
     after(LOOK_MS - 1, replica_gc_tick);
-    said("");
+    expect("");
     after(1, replica_gc_tick);
-    said("group 0 shortens its log\n"
-         "group 1 shortens its log\n"
-         "group 70 shortens its log\n"
-         "touched 0\n"
-         "touched 1\n"
-         "touched 70\n");
-    scene.groups[1].is_busy = true;
+    expect("group 0 shortens its log\n"
+           "group 1 shortens its log\n"
+           "group 70 shortens its log\n"
+           "touched 0\n"
+           "touched 1\n"
+           "touched 70\n");
+    fixture.groups[1].is_busy = true;
     after(LOOK_MS, replica_gc_tick);
-    said("leave 0\n"
-         "info: group=0 node=2 replica=closed\n"
-         "leave 1\n"
-         "leave 70\n"
-         "info: group=70 node=2 replica=closed\n"
-         "drop 70\n");
+    expect("leave 0\n"
+           "info: group=0 node=2 replica=closed\n"
+           "leave 1\n"
+           "leave 70\n"
+           "info: group=70 node=2 replica=closed\n"
+           "drop 70\n");
     assert_true(replica_gc_is_going(self, FAR));
     assert_false(replica_gc_is_going(self, 1) ||
                  replica_gc_is_going(self, NODE_META_GROUP));
-    scene.groups[1].is_busy = false;
+    fixture.groups[1].is_busy = false;
     after(LOOK_MS, replica_gc_tick);
-    said("leave 1\n"
-         "info: group=1 node=2 replica=closed\n");
+    expect("leave 1\n"
+           "info: group=1 node=2 replica=closed\n");
     assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     self->now_ms += 50;
     job_ends(KV_ENOSPACE);
@@ -302,14 +302,14 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     job_ends(0);
     assert_false(replica_gc_is_going(self, 1));
     after(LOOK_MS, replica_gc_tick);
-    scene.answer = KV_EIO;
+    fixture.result = KV_EIO;
     job_ends(0);
-    said("drop 1\n"
-         "open groups\n"
-         "drop 70\n"
-         "open groups\n"
-         "halt KV_EIO: a group of the map cannot be opened: an operating system "
-         "call failed on disk or socket\n");
+    expect("drop 1\n"
+           "open groups\n"
+           "drop 70\n"
+           "open groups\n"
+           "halt KV_EIO: a group of the map cannot be opened: an operating system "
+           "call failed on disk or socket\n");
     assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     holds(FAR, "134")->is_unwanted = true; /* It came back, and goes again. */
     replica_gc_map_changed(self);
@@ -320,12 +320,12 @@ static void a_replica_is_closed_and_then_dropped(void **state)
         after(0, replica_gc_tick);
         assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     }
-    said("");
+    expect("");
     self->map.level = LEVEL_NODES;
     assert_int_equal(replica_gc_deadline_ms(self), self->now_ms);
     after(0, replica_gc_tick);
-    said("group 70 shortens its log\n"
-         "touched 70\n");
+    expect("group 70 shortens its log\n"
+           "touched 70\n");
 }
 
 /* ---- replicas that differ ---- */
@@ -352,7 +352,7 @@ static void holds_hash(uint32_t node, raft_index index, uint64_t hash)
 }
 
 /* What node 3 is told. */
-static void say_hashes(void)
+static void trace_hashes(void)
 {
     struct peer to = {.node = 3};
     struct peer_hash *hashes;
@@ -361,17 +361,18 @@ static void say_hashes(void)
     size_t need;
 
     buf_init(&to.out, 4096);
-    scene.links.stats.frames_out = 0;
+    fixture.links.stats.frames_out = 0;
     hash_check_frame(self, &to);
-    assert_int_equal(scene.links.stats.frames_out, to.out.len > 0);
-    assert_int_equal(scene.links.arena_out.used_bytes, 0);
+    assert_int_equal(fixture.links.stats.frames_out, to.out.len > 0);
+    assert_int_equal(fixture.links.arena_out.used_bytes, 0);
     if (to.out.len > 0) {
         assert_int_equal(peer_frame_decode(to.out.data, to.out.len, &f, &need), 0);
-        assert_int_equal(peer_hashes_decode(&scene.links.decoder, f.body,
-                                            &scene.links.arena, &hashes, &count),
+        assert_int_equal(peer_hashes_decode(&fixture.links.decoder, f.body,
+                                            &fixture.links.arena, &hashes, &count),
                          0);
         assert_int_equal(count, 1);
-        say("r%u %llu %llx\n", hashes->group, LLU(hashes->index), LLU(hashes->hash));
+        trace_add("r%u %llu %llx\n", hashes->group, LLU(hashes->index),
+                  LLU(hashes->hash));
     }
     buf_close(&to.out);
 }
@@ -383,21 +384,21 @@ static void a_hash_is_told_for_ten_seconds(void **state)
     self->map.level = LEVEL_FIRST;
     holds_hash(SELF, INDEX, 0xa0);
     self->map.level = LEVEL_MEMBERS;
-    say_hashes();
-    said("");
+    trace_hashes();
+    expect("");
     holds_hash(SELF, INDEX, 0xa0);
     if (step_size(HASH_CHECK_EVERY) > 1) {
         holds_hash(SELF, INDEX + 1, 0xb0);
     }
     self->now_ms += 9999;
-    say_hashes();
-    said("r70 430080 a1\n");
+    trace_hashes();
+    expect("r70 430080 a1\n");
     self->map.level = LEVEL_FIRST;
-    say_hashes();
+    trace_hashes();
     self->map.level = LEVEL_MEMBERS;
     self->now_ms++;
-    say_hashes();
-    said("");
+    trace_hashes();
+    expect("");
 }
 
 static void replicas_that_differ_are_named_once(void **state)
@@ -412,9 +413,9 @@ static void replicas_that_differ_are_named_once(void **state)
     }
     holds_hash(SELF, INDEX, 0xa1);
     holds_hash(4, INDEX, 0xc1);
-    said("error: group=70 node=2 state=differs index=430080 text=\"the replicas of "
-         "this group hold different data, and too few answer to say which is right: "
-         "start the other nodes\"\n");
+    expect("error: group=70 node=2 state=differs index=430080 text=\"the replicas of "
+           "this group hold different data, and too few answer to say which is right: "
+           "start the other nodes\"\n");
     assert_int_equal(hash_check_disputed(self), 1);
     hash_check_node_new(self, node_position(self, 1));
     hash_check_node_new(self, node_position(self, 4));
@@ -424,15 +425,15 @@ static void replicas_that_differ_are_named_once(void **state)
     holds_hash(3, INDEX + INDEX, 0xb1);
     g->is_hidden = true;
     holds_hash(SELF, INDEX + INDEX, 0xa1);
-    said("");
+    expect("");
     g->is_hidden = false;
     holds_hash(4, INDEX + INDEX, 0xb1);
-    say_touched();
-    say_hashes(); /* What it noted is void. */
-    said("error: group=70 node=2 state=differs index=860160 text=\"the other "
-         "replicas agree on another state: this one takes it over\"\n"
-         "group 70 damaged in_state=1 at 860160\n"
-         "touched 70\n");
+    trace_touched();
+    trace_hashes(); /* What it noted is void. */
+    expect("error: group=70 node=2 state=differs index=860160 text=\"the other "
+           "replicas agree on another state: this one takes it over\"\n"
+           "group 70 damaged in_state=1 at 860160\n"
+           "touched 70\n");
 }
 
 /* ---- leaders that go home ---- */
@@ -455,29 +456,29 @@ static void leaders_go_home_one_after_the_other(void **state)
     assert_int_equal(balance_leading(self), 3);
     assert_int_equal(balance_deadline_ms(self), self->now_ms + BALANCE_STABLE_MS);
     after(BALANCE_STABLE_MS - 1, balance_tick);
-    said("");
-    scene.answer = KV_EBUSY;
-    scene.peers[3].up_since_ms = self->now_ms + 2 - BALANCE_STABLE_MS;
+    expect("");
+    fixture.result = KV_EBUSY;
+    fixture.peers[3].up_since_ms = self->now_ms + 2 - BALANCE_STABLE_MS;
     after(1, balance_tick);
-    said("group 1 goes to 1\n"
-         "info: group=1 node=2 transfer_to=1 reason=balance result=KV_EBUSY\n"
-         "touched 1\n");
-    scene.answer = 0;
+    expect("group 1 goes to 1\n"
+           "info: group=1 node=2 transfer_to=1 reason=balance result=KV_EBUSY\n"
+           "touched 1\n");
+    fixture.result = 0;
     assert_int_equal(balance_deadline_ms(self), self->now_ms + BALANCE_EVERY_MS);
-    scene.peers[3].up_since_ms = self->now_ms + BALANCE_EVERY_MS - BALANCE_STABLE_MS;
+    fixture.peers[3].up_since_ms = self->now_ms + BALANCE_EVERY_MS - BALANCE_STABLE_MS;
     after(BALANCE_EVERY_MS, balance_tick);
-    said("group 70 goes to 3\n"
-         "info: group=70 node=2 transfer_to=3 reason=balance result=begun\n"
-         "touched 70\n");
+    expect("group 70 goes to 3\n"
+           "info: group=70 node=2 transfer_to=3 reason=balance result=begun\n"
+           "touched 70\n");
     balance_note(self, FAR, false);
     assert_int_equal(balance_leading(self), 2);
     assert_int_equal(balance_deadline_ms(self), self->now_ms + BALANCE_EVERY_MS);
     after(BALANCE_AGAIN_MS - 2 * BALANCE_EVERY_MS, balance_tick);
-    said("");
+    expect("");
     after(BALANCE_EVERY_MS, balance_tick);
-    said("group 1 goes to 1\n"
-         "info: group=1 node=2 transfer_to=1 reason=balance result=begun\n"
-         "touched 1\n");
+    expect("group 1 goes to 1\n"
+           "info: group=1 node=2 transfer_to=1 reason=balance result=begun\n"
+           "touched 1\n");
     assert_int_equal(balance_transfers(self), 2);
 }
 
@@ -502,9 +503,9 @@ static void no_leader_goes_to_a_node_that_is_not_ready(void **state)
         after(BALANCE_AGAIN_MS, balance_tick);
         assert_int_equal(balance_transfers(self), i == 10);
     }
-    said("group 70 goes to 3\n"
-         "info: group=70 node=2 transfer_to=3 reason=balance result=begun\n"
-         "touched 70\n");
+    expect("group 70 goes to 3\n"
+           "info: group=70 node=2 transfer_to=3 reason=balance result=begun\n"
+           "touched 70\n");
 }
 
 static void who_leads_much_hands_over_faster(void **state)
@@ -520,40 +521,40 @@ static void who_leads_much_hands_over_faster(void **state)
 static void all_groups_flee_a_disk_that_is_stuck(void **state)
 {
     (void)state;
-    scene.stuck_ms = self->now_ms;
+    fixture.stuck_ms = self->now_ms;
     after(0, balance_tick);
     (void)leads_for(1, "213");
     (void)leads_for(FAR, "213");
-    scene.stuck_ms += 100;
-    assert_int_equal(balance_deadline_ms(self), scene.stuck_ms);
+    fixture.stuck_ms += 100;
+    assert_int_equal(balance_deadline_ms(self), fixture.stuck_ms);
     after(99, balance_tick);
-    said("");
+    expect("");
     after(1, balance_tick);
-    said("warn: disk log=stuck leaders=2\n"
-         "hand over 1\n"
-         "hand over 70\n");
+    expect("warn: disk log=stuck leaders=2\n"
+           "hand over 1\n"
+           "hand over 70\n");
     assert_int_equal(balance_deadline_ms(self), self->now_ms + BALANCE_FLEE_MS);
     balance_enable(self, false);
     after(BALANCE_FLEE_MS, balance_tick);
-    said("");
+    expect("");
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(a_node_that_says_its_secret_is_let_in),
-        STORY(a_node_is_forgotten_when_all_groups_do_without_it),
-        STORY(one_silent_node_is_missed),
-        STORY(a_node_is_away_when_most_miss_it_and_none_needs_it),
-        STORY(the_flags_say_where_bootstrap_nodes_are),
-        STORY(a_new_node_takes_the_place_of_one_that_is_gone),
-        STORY(a_replica_is_closed_and_then_dropped),
-        STORY(a_hash_is_told_for_ten_seconds),
-        STORY(replicas_that_differ_are_named_once),
-        STORY(leaders_go_home_one_after_the_other),
-        STORY(no_leader_goes_to_a_node_that_is_not_ready),
-        STORY(who_leads_much_hands_over_faster),
-        STORY(all_groups_flee_a_disk_that_is_stuck),
+        MEMBERSHIP_TEST(a_node_that_says_its_secret_is_let_in),
+        MEMBERSHIP_TEST(a_node_is_forgotten_when_all_groups_do_without_it),
+        MEMBERSHIP_TEST(one_silent_node_is_missed),
+        MEMBERSHIP_TEST(a_node_is_away_when_most_miss_it_and_none_needs_it),
+        MEMBERSHIP_TEST(the_flags_say_where_bootstrap_nodes_are),
+        MEMBERSHIP_TEST(a_new_node_takes_the_place_of_one_that_is_gone),
+        MEMBERSHIP_TEST(a_replica_is_closed_and_then_dropped),
+        MEMBERSHIP_TEST(a_hash_is_told_for_ten_seconds),
+        MEMBERSHIP_TEST(replicas_that_differ_are_named_once),
+        MEMBERSHIP_TEST(leaders_go_home_one_after_the_other),
+        MEMBERSHIP_TEST(no_leader_goes_to_a_node_that_is_not_ready),
+        MEMBERSHIP_TEST(who_leads_much_hands_over_faster),
+        MEMBERSHIP_TEST(all_groups_flee_a_disk_that_is_stuck),
     };
 
     if (argc > 1) {

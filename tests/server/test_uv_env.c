@@ -1,12 +1,6 @@
 /* tests/server/test_uv_env.c - clocks, turns, halting and starting, to the ms. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "rpc/admin/diagnostics.h"
-#include "tests/server/uv_rig.h"
+#include "tests/lib/uv_fixture.h"
 
 static const struct env_ops *ops;
 static struct env *const env = &edge.e.env;
@@ -14,7 +8,7 @@ static struct env *const env = &edge.e.env;
 static int setup(void **state)
 {
     (void)state;
-    rig_open(10);
+    fixture_open(10);
     ops = env->ops;
     EDGE_UNTIL(&edge, stub.ticks > 0);
     return 0;
@@ -23,7 +17,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    rig_close();
+    fixture_close();
     return 0;
 }
 
@@ -46,26 +40,26 @@ static void each_clock_is_read_in_its_unit(void **state)
 
     (void)state;
     assert_in_range(us, before_ns / 1000, uv_hrtime() / 1000);
-    rig.wall_ms = 1700000000456;
-    rig.cpu_ms = 3021;
-    assert_int_equal(ops->now_ms(env), RIG_BEGIN_MS);
+    sys.wall_ms = 1700000000456;
+    sys.cpu_ms = 3021;
+    assert_int_equal(ops->now_ms(env), FIXTURE_BEGIN_MS);
     assert_int_equal(ops->wall_ms(env), 1700000000456);
     assert_int_equal(ops->cpu_us(env), 3021999);
-    rig.has_no_clocks = true;
+    sys.has_no_clocks = true;
     ms = ops->now_ms(env);
     assert_in_range(ms, before_ns / 1000000, uv_hrtime() / 1000000);
     assert_int_equal(ops->wall_ms(env), 0);
-    rig.has_no_clocks = false;
+    sys.has_no_clocks = false;
 }
 
 static void time_stands_within_a_turn(void **state)
 {
     (void)state;
     for (int i = 0; i < 2; i++) {
-        uint64_t begin_ms = rig.now_ms;
+        uint64_t begin_ms = sys.now_ms;
 
         uv_env_touch(&edge.e);
-        rig.now_ms += 7;
+        sys.now_ms += 7;
         uv_env_touch(&edge.e);
         assert_int_equal(ops->now_ms(env), begin_ms);
         rounds();
@@ -77,7 +71,7 @@ static uint64_t turn_takes_ms, wanted_ms, turns_told;
 
 static void take_time(struct stub *s)
 {
-    rig.now_ms += turn_takes_ms;
+    sys.now_ms += turn_takes_ms;
     turn_takes_ms = 0;
     s->deadline_ms = wanted_ms;
 }
@@ -91,7 +85,7 @@ static void turn_told(void *ctx)
 /* The node wants no tick for long, and none is on its way. */
 static void calm_down(void)
 {
-    wanted_ms = rig.now_ms + 1000000;
+    wanted_ms = sys.now_ms + 1000000;
     stub.at_turn_end = take_time;
     turn();
     EDGE_UNTIL(&edge, edge.e.timer_at_ms == wanted_ms);
@@ -129,11 +123,11 @@ static void a_slow_turn_is_worth_a_line(void **state)
 static uint64_t timer_for(uint64_t deadline_ms)
 {
     wanted_ms = deadline_ms;
-    rig.timer = &edge.e.timer;
-    rig.timer_ms = UINT64_MAX;
+    sys.timer = &edge.e.timer;
+    sys.timer_ms = UINT64_MAX;
     uv_env_touch(&edge.e);
     edge.e.prepare.prepare_cb(&edge.e.prepare); /* The loop might fire it at once. */
-    return rig.timer_ms;
+    return sys.timer_ms;
 }
 
 static void the_timer_is_set_to_what_the_node_wants(void **state)
@@ -142,18 +136,18 @@ static void the_timer_is_set_to_what_the_node_wants(void **state)
 
     (void)state;
     calm_down();
-    rig.now_ms += 10;
-    assert_int_equal(timer_for(rig.now_ms + 5000), 5000);
-    assert_int_equal(timer_for(rig.now_ms + 5000), UINT64_MAX);
-    assert_int_equal(timer_for(rig.now_ms + 6000), 6000);
-    assert_int_equal(timer_for(rig.now_ms + 1), 1);
-    assert_int_equal(timer_for(rig.now_ms - 5), 0);
+    sys.now_ms += 10;
+    assert_int_equal(timer_for(sys.now_ms + 5000), 5000);
+    assert_int_equal(timer_for(sys.now_ms + 5000), UINT64_MAX);
+    assert_int_equal(timer_for(sys.now_ms + 6000), 6000);
+    assert_int_equal(timer_for(sys.now_ms + 1), 1);
+    assert_int_equal(timer_for(sys.now_ms - 5), 0);
     /* What is due is not pushed on. */
-    assert_int_equal(timer_for(rig.now_ms + 9000), UINT64_MAX);
+    assert_int_equal(timer_for(sys.now_ms + 9000), UINT64_MAX);
     ticks = stub.ticks;
-    EDGE_UNTIL(&edge, stub.ticks == ticks + 1 && rig.timer_ms == 9000);
+    EDGE_UNTIL(&edge, stub.ticks == ticks + 1 && sys.timer_ms == 9000);
     /* There was a tick in this millisecond. */
-    assert_int_equal(timer_for(rig.now_ms), 1);
+    assert_int_equal(timer_for(sys.now_ms), 1);
 }
 
 static void memory_goes_back_when_a_busy_log_has_come_to_rest(void **state)
@@ -205,7 +199,7 @@ static void lines_have_their_level(void **state)
 
 static void flood(void)
 {
-    rig.wall_ms = 1700000000000;
+    sys.wall_ms = 1700000000000;
     for (int i = 0; i < LOG_WINDOW_LINES + 2; i++) {
         ops->log(env, LOG_INFO, "same");
     }
@@ -218,10 +212,10 @@ static void dropped_lines_are_told_by_the_sweep_or_at_the_end(void **state)
 
     (void)state;
     flood();
-    rig.wall_ms += LOG_WINDOW_MS - 1;
+    sys.wall_ms += LOG_WINDOW_MS - 1;
     sweep_after(1);
     assert_string_equal(logged(), "");
-    rig.wall_ms++;
+    sys.wall_ms++;
     sweep_after(1);
     assert_string_equal(logged(), told);
     flood();
@@ -231,7 +225,7 @@ static void dropped_lines_are_told_by_the_sweep_or_at_the_end(void **state)
     flood();
     edge_close(&edge);
     assert_string_equal(logged(), told);
-    edge_open(&edge, 10, RIG_SLOW_MS, -1);
+    edge_open(&edge, 10, FIXTURE_SLOW_MS, -1);
 }
 
 /* ---- the end ---- */
@@ -276,7 +270,7 @@ static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
 static void after_a_halt_nothing_is_told_or_carried_out(void **state)
 {
     struct disk_job early = {.kind = DISK_LOG}, late = {.kind = DISK_LOG};
-    int fd = dial(edge.client_port), second;
+    int fd = fd_dial(edge.client_port), second;
     uint64_t link = ops->link_dial(env, "127.0.0.1", edge.peer_port), turns;
 
     (void)state;
@@ -289,11 +283,11 @@ static void after_a_halt_nothing_is_told_or_carried_out(void **state)
     assert_int_equal(ops->link_dial(env, "127.0.0.1", edge.peer_port), UINT64_MAX);
     assert_int_equal(ops->link_send(env, link, kv_bytes("x", 1)), KV_ECLOSED);
     assert_int_equal(ops->conn_send(env, stub.last_conn, kv_bytes("x", 1)), KV_ECLOSED);
-    say(fd, "x");
+    fd_write(fd, "x");
     close(fd);
-    second = dial(edge.client_port);
+    second = fd_dial(edge.client_port);
     uv_env_stop(&edge.e);
-    EDGE_UNTIL(&edge, is_ended(second) && edge.e.net.counts[UV_SOCK_CLIENT] == 0 &&
+    EDGE_UNTIL(&edge, fd_is_closed(second) && edge.e.net.counts[UV_SOCK_CLIENT] == 0 &&
                           uv_disk_pending(&edge.e.disk) == 0);
     turn();
     assert_int_equal(stub.told, 0);
@@ -309,13 +303,13 @@ static void patience_with_a_stopping_node_runs_from_the_first_wish(void **state)
     uv_env_stop(&edge.e);
     assert_true(stub.stopped && edge.e.dirty);
     rounds();
-    rig.now_ms += UV_ENV_STOP_MS - 1;
+    sys.now_ms += UV_ENV_STOP_MS - 1;
     stub.stopped = false;
     uv_env_stop(&edge.e);
     assert_false(stub.stopped);
     (void)timer_for(wanted_ms);
     assert_int_equal(edge.e.loop.stop_flag, 0);
-    rig.now_ms++;
+    sys.now_ms++;
     (void)timer_for(wanted_ms);
     assert_int_equal(edge.e.loop.stop_flag, 1);
     assert_int_equal(uv_env_run(&edge.e), 0);
@@ -362,18 +356,18 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
     int skips = 0, rc;
 
     (void)state;
-    RIG_NEEDS_MEMORY_TO_FAIL();
+    SKIP_UNLESS_CALLOC_CAN_FAIL();
     do {
-        rig_fail("calloc", skips++, 0);
+        sys_fail("calloc", skips++, 0);
         rc = uv_env_init(&e, &o);
-        if (rc == 0 && rig.failing == NULL) { /* Only io_uring is optional. */
+        if (rc == 0 && sys.failing == NULL) { /* Only io_uring is optional. */
             assert_null(e.net.streams.batch.ring);
             uv_env_close(&e);
         } else {
-            assert_int_equal(rc, rig.failing == NULL ? KV_ENOMEM : 0);
+            assert_int_equal(rc, sys.failing == NULL ? KV_ENOMEM : 0);
         }
-    } while (rig.failing == NULL);
-    rig.failing = NULL;
+    } while (sys.failing == NULL);
+    sys.failing = NULL;
     assert_true(skips > 4);
     uv_env_close(&e);
 }
@@ -381,10 +375,10 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
 /* Threads, locks and conditions that were made and not given back. */
 static _Thread_local int made;
 
-#define MAKES(name, parameters, arguments) \
-    RIG_CALL(name, parameters, arguments,  \
-             made +=                       \
-             rig.failing == NULL || strcmp(rig.failing, #name) != 0 || rig.skips > 0)
+#define MAKES(name, parameters, arguments)                                          \
+    FALLIBLE_CALL(name, parameters, arguments,                                      \
+                  made += sys.failing == NULL || strcmp(sys.failing, #name) != 0 || \
+                          sys.skips > 0)
 #define ENDS(name, type)                       \
     void name(type one)                        \
     {                                          \
@@ -400,8 +394,8 @@ static _Thread_local int made;
 MAKES(uv_mutex_init, (uv_mutex_t *m), (m))
 MAKES(uv_cond_init, (uv_cond_t *c), (c))
 MAKES(uv_thread_create, (uv_thread_t *t, uv_thread_cb f, void *arg), (t, f, arg))
-RIG_CALL(uv_thread_join, (uv_thread_t *t), (t), made--)
-RIG_CALL(uv_async_init, (uv_loop_t *l, uv_async_t *a, uv_async_cb f), (l, a, f),
+FALLIBLE_CALL(uv_thread_join, (uv_thread_t *t), (t), made--)
+FALLIBLE_CALL(uv_async_init, (uv_loop_t *l, uv_async_t *a, uv_async_cb f), (l, a, f),
          (void)0)
 ENDS(uv_mutex_destroy, uv_mutex_t *)
 ENDS(uv_cond_destroy, uv_cond_t *)
@@ -427,9 +421,9 @@ static void disk_threads_that_cannot_start_leave_nothing_behind(void **state)
 
             assert_int_equal(uv_loop_init(&loop), 0);
             made = 0;
-            rig_fail(rows[i].call, skips, UV_ENOMEM);
+            sys_fail(rows[i].call, skips, UV_ENOMEM);
             assert_int_equal(uv_disk_init(&disk, &loop, NULL, NULL), KV_ENOMEM);
-            rig.failing = NULL;
+            sys.failing = NULL;
             uv_disk_stop(&disk);
             uv_disk_stop(&disk);
             assert_int_equal(made, 0);

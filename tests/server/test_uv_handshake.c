@@ -1,17 +1,6 @@
 /* tests/server/test_uv_handshake.c - TLS over real sockets: steps, bounds, reloads,
  * HTTP. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
-#include <arpa/inet.h>
-#include <errno.h>
-#include <sys/socket.h>
-
-#include "tests/server/uv_guest.h"
+#include "tests/lib/uv_fixture.h"
 
 #define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
 
@@ -47,16 +36,16 @@ static int teardown(void **state)
 static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
 {
     static uint8_t big[3000000];
-    struct principal g;
+    struct remote g;
 
     (void)state;
     for (size_t i = 0; i < sizeof big; i++) {
         big[i] = (uint8_t)(i % 251);
     }
-    principal_handshake(&g, root, edge.client_port);
+    remote_handshake(&g, root, edge.client_port);
     assert_int_equal(stub.conns_open, 0);
     assert_int_equal(tls_seal(g.end.tls, kv_bytes(big, sizeof big), &g.end.out), 0);
-    EDGE_UNTIL(&edge, principal_pump(&g)->plain.len == sizeof big);
+    EDGE_UNTIL(&edge, remote_pump(&g)->plain.len == sizeof big);
     assert_memory_equal(g.plain.data, big, sizeof big);
     assert_true(stub.from.is_tls && stub.from.is_loopback);
     assert_string_equal(stub.from.address, "127.0.0.1");
@@ -64,21 +53,21 @@ static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
 
     uv_env_touch(&edge.e);
     stub.env->ops->conn_close(stub.env, stub.last_conn, false);
-    EDGE_UNTIL(&edge, principal_pump(&g)->end.rc == KV_ECLOSED);
-    principal_close(&g);
+    EDGE_UNTIL(&edge, remote_pump(&g)->end.rc == KV_ECLOSED);
+    remote_close(&g);
 }
 
 static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void **state)
 {
-    int client = dial(edge.client_port), link = dial(edge.peer_port), later;
+    int client = fd_dial(edge.client_port), link = fd_dial(edge.peer_port), later;
 
     (void)state;
     assert_int_equal(write(client, "PING", 4) + write(link, "KVP1", 4), 8);
-    EDGE_UNTIL(&edge, stub.bytes == 4 && is_ended(link));
+    EDGE_UNTIL(&edge, stub.bytes == 4 && fd_is_closed(link));
     assert_false(stub.from.is_tls);
     assert_int_equal(stub.links_open, 0);
     edge.e.tls.auth = RPC_AUTH_OPTIONAL;
-    later = dial(edge.peer_port);
+    later = fd_dial(edge.peer_port);
     assert_int_equal(write(later, "KVP1", 4), 4);
     EDGE_UNTIL(&edge, stub.link_bytes == 4);
     close(client);
@@ -88,17 +77,17 @@ static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void *
 
 static void the_silent_end_but_not_while_moving(void **state)
 {
-    int fd = dial(edge.client_port);
+    int fd = fd_dial(edge.client_port);
 
     (void)state;
     EDGE_UNTIL(&edge, edge.e.handshakes.counts[UV_SOCK_CLIENT] == 1);
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_HANDSHAKE_MS);
-    EDGE_UNTIL(&edge, is_ended(fd));
+    EDGE_UNTIL(&edge, fd_is_closed(fd));
     assert_int_equal(stub.conns_open + stub.conns_closed, 0);
     close(fd);
 
     edge.e.tls.auth = RPC_AUTH_OPTIONAL;
-    fd = dial(edge.client_port);
+    fd = fd_dial(edge.client_port);
     EDGE_UNTIL(&edge, edge.e.handshakes.counts[UV_SOCK_CLIENT] == 1);
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_HANDSHAKE_MS);
     assert_int_equal(stub.conns_open, 1);
@@ -109,14 +98,14 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_handshakes *all = &edge.e.handshakes;
-    struct principal g[4];
+    struct remote g[4];
     uint64_t ids[4];
 
     (void)state;
     all->steps.is_open = false; /* Nobody is woken. */
     for (uint32_t i = 0; i < 4; i++) {
-        principal_init(&g[i], i == 0 ? node : root,
-                       i == 0 ? edge.peer_port : edge.client_port);
+        remote_init(&g[i], i == 0 ? node : root,
+                    i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
         ids[i] = all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES : i - 1]
                      .sock->id;
@@ -130,7 +119,7 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 
         assert_int_equal(s->id, ids[(4 - i) % 4]);
         assert_null(s->tls);
-        principal_close(&g[i]);
+        remote_close(&g[i]);
     }
     tls_context_free(node);
 }
@@ -138,18 +127,18 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
 static void who_is_closed_during_his_step_hears_nothing(void **state)
 {
     struct uv_handshake *place = edge.e.handshakes.places;
-    struct principal g, next;
+    struct remote g, next;
 
     (void)state;
-    principal_init(&g, root, edge.client_port);
+    remote_init(&g, root, edge.client_port);
     EDGE_UNTIL(&edge, place->is_stepping);
     uv_sock_close(place->sock);
-    principal_handshake(&next, root, edge.client_port); /* In the same place. */
-    principal_send(&next);
-    EDGE_UNTIL(&edge, stub.conns_open == 1 && is_ended(g.fd));
+    remote_handshake(&next, root, edge.client_port); /* In the same place. */
+    remote_send(&next);
+    EDGE_UNTIL(&edge, stub.conns_open == 1 && fd_is_closed(g.fd));
     assert_int_equal(edge.e.tls.handshakes, 1);
-    principal_close(&g);
-    principal_close(&next);
+    remote_close(&g);
+    remote_close(&next);
 }
 
 static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
@@ -157,26 +146,26 @@ static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_handshake *place =
         &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES];
-    struct principal g;
+    struct remote g;
 
     (void)state;
     made_dir("n", foreign, foreign, (struct wish){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
-    principal_init(&g, node, edge.peer_port);
+    remote_init(&g, node, edge.peer_port);
     EDGE_UNTIL(&edge, place->is_stepping);
     uv_tls_reload(&edge.e.tls);
     assert_null(place->sock);
-    principal_close(&g);
+    remote_close(&g);
     tls_context_free(node);
 }
 
 static void only_the_time_that_we_wait_counts(void **state)
 {
     struct uv_handshake *place = edge.e.handshakes.places;
-    struct principal g;
+    struct remote g;
 
     (void)state;
-    principal_init(&g, root, edge.client_port);
+    remote_init(&g, root, edge.client_port);
     EDGE_UNTIL(&edge, place->ticket != 0);
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + UV_HANDSHAKE_MS);
     assert_non_null(place->sock);
@@ -190,29 +179,29 @@ static void only_the_time_that_we_wait_counts(void **state)
     }
     uv_net_sweep(&edge.e.net, uv_env_now_ms(&edge.e) + 8ull * UV_HANDSHAKE_MS);
     assert_null(place->sock);
-    principal_close(&g);
+    remote_close(&g);
 }
 
 static void in_a_flood_the_oldest_makes_room(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     int fds[UV_HANDSHAKE_PEER_PLACES + 20];
-    struct principal g;
+    struct remote g;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
-        fds[i] = dial(edge.peer_port);
+        fds[i] = fd_dial(edge.peer_port);
     }
-    principal_handshake(&g, node, edge.peer_port);
-    EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.links_open == 1);
+    remote_handshake(&g, node, edge.peer_port);
+    EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.links_open == 1);
     assert_int_equal(stub.from.name.node, 1);
-    assert_true(is_ended(fds[0]));
+    assert_true(fd_is_closed(fds[0]));
     assert_true(edge.e.handshakes.counts[UV_SOCK_LINK_IN] < UV_HANDSHAKE_PEER_PLACES);
     assert_int_equal(edge.e.net.stats.turned_away, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);
     }
-    principal_close(&g);
+    remote_close(&g);
     tls_context_free(node);
 }
 
@@ -223,18 +212,18 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
         &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_PLACES];
     int fds[UV_HANDSHAKE_PLACES];
     uv_os_fd_t listener;
-    struct principal g;
+    struct remote g;
 
     (void)state;
-    principal_handshake(&g, root, edge.client_port);
+    remote_handshake(&g, root, edge.client_port);
     assert_true(all->patient_ms >=
                 UV_HANDSHAKE_PATIENT_MS); /* The first one has earned it, */
     all->patient_ms = 0;
-    EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.conns_open == 1);
+    EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.conns_open == 1);
     assert_true(all->patient_ms > 0); /* and each who is through. */
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
-        fds[i] = dial(edge.client_port);
+        fds[i] = fd_dial(edge.client_port);
     }
     EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_HANDSHAKE_PLACES);
     assert_int_equal(uv_fileno((uv_handle_t *)&edge.e.net.clients.tcp, &listener), 0);
@@ -251,7 +240,7 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);
     }
-    principal_close(&g);
+    remote_close(&g);
 }
 
 static void who_moves_dials_again_without_tls(void **state)
@@ -287,7 +276,7 @@ static void a_removed_authority_ends_only_its_connections(void **state)
 {
     struct tls_context *old;
     struct rpc_auth auth = {0};
-    struct principal stays, goes, late;
+    struct remote stays, goes, late;
 
     (void)state;
     made_dir("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
@@ -295,80 +284,78 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     made_write_cert("n", "ca.crt", "a", foreign);
     edge.e.tls.rest_ms = 0;
     EDGE_UNTIL(&edge, edge.e.tls.reloads == 1);
-    principal_handshake(&stays, root, edge.client_port);
-    principal_handshake(&goes, old, edge.client_port);
-    principal_send(&stays);
-    principal_send(&goes);
+    remote_handshake(&stays, root, edge.client_port);
+    remote_handshake(&goes, old, edge.client_port);
+    remote_send(&stays);
+    remote_send(&goes);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
     stub.env->ops->certificates(stub.env, &auth);
     assert_int_equal(auth.authorities_count, 2);
     assert_true(auth.authorities[0].signs_node && auth.authorities[1].connections == 1);
-    principal_handshake(&late, old, edge.client_port);
+    remote_handshake(&late, old, edge.client_port);
 
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(&edge.e.tls);
-    EDGE_UNTIL(&edge,
-               principal_pump(&goes)->has_ended && principal_pump(&late)->has_ended);
-    principal_say(&stays, "still here");
-    EDGE_UNTIL(&edge, principal_has(&stays, "still here"));
+    EDGE_UNTIL(&edge, remote_pump(&goes)->has_ended && remote_pump(&late)->has_ended);
+    remote_write(&stays, "still here");
+    EDGE_UNTIL(&edge, remote_has(&stays, "still here"));
     assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
 
     made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
     uv_tls_reload(&edge.e.tls);
     assert_int_equal(edge.e.tls.reloads_failed, 1);
-    principal_close(&stays);
-    principal_close(&goes);
-    principal_close(&late);
+    remote_close(&stays);
+    remote_close(&goes);
+    remote_close(&late);
     tls_context_free(old);
 }
 
 static void links_begin_anew_only_below_another_authority(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    struct principal g;
+    struct remote g;
 
     (void)state;
-    principal_handshake(&g, node, edge.peer_port);
-    principal_send(&g);
+    remote_handshake(&g, node, edge.peer_port);
+    remote_send(&g);
     EDGE_UNTIL(&edge, stub.links_open == 1);
     made_dir("n", ca, ca, (struct wish){.names = NODE_1});
     uv_tls_reload(&edge.e.tls);
-    principal_say(&g, "ping");
-    EDGE_UNTIL(&edge, principal_pump(&g) != NULL && stub.link_bytes == 4);
+    remote_write(&g, "ping");
+    EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.link_bytes == 4);
 
     made_dir("n", foreign, foreign, (struct wish){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
     uv_tls_reload(&edge.e.tls);
     EDGE_UNTIL(&edge, stub.links_closed == 1);
-    principal_close(&g);
+    remote_close(&g);
     tls_context_free(node);
 }
 
 static void http_waits_for_the_auth_and_keeps_the_order(void **state)
 {
-    struct principal g;
+    struct remote g;
 
     (void)state;
     stub.auth_rc = KV_EAGAIN;
-    principal_handshake(&g, root, edge.http_port);
-    principal_say(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
-                      "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
-                      "authorization: basic YW5uOmE6Yg==\r\n\r\n"
-                      "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, principal_has(&g, "path=/livez") && stub.auth_asks >= 3);
+    remote_handshake(&g, root, edge.http_port);
+    remote_write(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
+                     "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
+                     "authorization: basic YW5uOmE6Yg==\r\n\r\n"
+                     "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, remote_has(&g, "path=/livez") && stub.auth_asks >= 3);
     assert_string_equal(stub.login, "ann/a:b");
-    assert_false(principal_has(&g, "path=/metrics") ||
-                 principal_has(&g, "path=/readyz"));
+    assert_false(remote_has(&g, "path=/metrics") || remote_has(&g, "path=/readyz"));
     stub.auth_rc = 0;
-    EDGE_UNTIL(&edge, principal_has(&g, "path=/metrics query=x") &&
-                          principal_has(&g, "path=/readyz"));
+    EDGE_UNTIL(&edge, remote_has(&g, "path=/metrics query=x") &&
+                          remote_has(&g, "path=/readyz"));
 
     stub.auth_rc = KV_EDENIED;
-    principal_say(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, principal_has(&g, "WWW-Authenticate: Basic"));
+    remote_write(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
+    EDGE_UNTIL(&edge, remote_has(&g, "WWW-Authenticate: Basic"));
     assert_string_equal(stub.login, "/");
-    assert_false(principal_has(&g, "query=verbose"));
-    principal_close(&g);
+    assert_false(remote_has(&g, "query=verbose"));
+    remote_close(&g);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

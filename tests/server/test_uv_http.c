@@ -1,24 +1,12 @@
 /* tests/server/test_uv_http.c - requests good and bad over a real socket. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
-#include <arpa/inet.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "server/admin/page.h"
-#include "tests/server/uv_stub_node.h"
+#include "tests/lib/uv_fixture.h"
 
-static struct edge edge;
 static char answer[4 * 1024 * 1024];
 static size_t answer_len;
 

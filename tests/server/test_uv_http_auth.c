@@ -1,13 +1,7 @@
 /* tests/server/test_uv_http_auth.c - who sees which page, and each refusal in full. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include <netinet/tcp.h>
 
-#include "tests/server/uv_rig.h"
+#include "tests/lib/uv_fixture.h"
 
 #define FAR  "192.0.2.1" /* What a socket on loopback is made to seem. */
 #define HOST " HTTP/1.1\r\nHost: localhost\r\n"
@@ -30,14 +24,14 @@ static char got[16384];
 static int setup(void **state)
 {
     (void)state;
-    rig_open(10);
+    fixture_open(10);
     return 0;
 }
 
 static int teardown(void **state)
 {
     (void)state;
-    rig_close();
+    fixture_close();
     if (root != NULL) {
         tls_context_free(root);
         root = NULL;
@@ -70,20 +64,20 @@ static const char *body(void)
 /* Asks on a connection that the node ends. Returns the body. */
 static const char *ask(bool with_tls, const char *request)
 {
-    struct principal g;
+    struct remote g;
 
     got[0] = '\0';
     if (with_tls) {
-        principal_handshake(&g, root, edge.http_port);
-        principal_say(&g, request);
+        remote_handshake(&g, root, edge.http_port);
+        remote_write(&g, request);
         EDGE_UNTIL(&edge,
-                   g.end.rc == KV_ECLOSED || principal_pump(&g)->end.rc == KV_ECLOSED);
+                   g.end.rc == KV_ECLOSED || remote_pump(&g)->end.rc == KV_ECLOSED);
         snprintf(got, sizeof got, "%.*s", (int)g.plain.len, (const char *)g.plain.data);
-        principal_close(&g);
+        remote_close(&g);
     } else {
-        g.fd = dial(edge.http_port);
-        say(g.fd, request);
-        EDGE_UNTIL(&edge, hear(g.fd, got, sizeof got));
+        g.fd = fd_dial(edge.http_port);
+        fd_write(g.fd, request);
+        EDGE_UNTIL(&edge, fd_read(g.fd, got, sizeof got));
         close(g.fd);
     }
     EDGE_UNTIL(&edge, http->count == 0);
@@ -166,7 +160,7 @@ static void each_refusal_says_why(void **state)
 static void the_date_has_the_format_of_the_rfc(void **state)
 {
     (void)state;
-    rig.wall_ms = 784111777000;
+    sys.wall_ms = 784111777000;
     (void)ask(false, "GET /x" HOST LAST);
     assert_non_null(strstr(got, "\r\n" DATE));
 }
@@ -203,12 +197,12 @@ static void no_refusal_of_head_has_content(void **state)
     (void)ask(false, "HEAD /x" HOST "\r\n\x01");
     assert_non_null(strstr(body(), "\r\n\r\n40"));
 
-    fd = dial(edge.http_port);
-    say(fd, "HEAD /x");
+    fd = fd_dial(edge.http_port);
+    fd_write(fd, "HEAD /x");
     EDGE_UNTIL(&edge, http->conns[0].used && http->conns[0].head_begun);
     sweep_after(UV_HTTP_HEAD_MS);
     got[0] = '\0';
-    EDGE_UNTIL(&edge, hear(fd, got, sizeof got));
+    EDGE_UNTIL(&edge, fd_read(fd, got, sizeof got));
     assert_memory_equal(got + 9, "408", 3);
     assert_string_equal(body(), "");
     close(fd);
@@ -237,14 +231,14 @@ static void path_and_head_may_be_so_long_and_no_longer(void **state)
 static void ask_on(int fd, const char *request, const char *end)
 {
     got[0] = '\0';
-    say(fd, request);
-    EDGE_UNTIL(&edge, !hear(fd, got, sizeof got) && strstr(got, end) != NULL);
+    fd_write(fd, request);
+    EDGE_UNTIL(&edge, !fd_read(fd, got, sizeof got) && strstr(got, end) != NULL);
 }
 
 static void each_request_begins_anew(void **state)
 {
     static char text[UV_HTTP_HEAD_BYTES_MAX];
-    int fd = dial(edge.http_port);
+    int fd = fd_dial(edge.http_port);
 
     (void)state;
     for (int i = 0; i < 3; i++) {
@@ -254,7 +248,7 @@ static void each_request_begins_anew(void **state)
             text, sizeof text,
             "GET /?%01500d HTTP/1.1\r\nAccept: text/html\r\nA: %05000d\r\nHost: a ", 0,
             0);
-        say(fd, text);
+        fd_write(fd, text);
         EDGE_UNTIL(&edge, c->head_bytes == strlen(text));
         ask_on(fd, "\r\n\r\n", "path=/index.html query=000");
         ask_on(fd, "GET /" HOST "Accept: text/htm\r\n\r\n", "path=/ query=\n");
@@ -275,7 +269,7 @@ static void ends_after(uint64_t ms)
 
 static void each_wait_has_its_own_time(void **state)
 {
-    int fd = dial(edge.http_port);
+    int fd = fd_dial(edge.http_port);
 
     (void)state;
     EDGE_UNTIL(&edge, http->count == 1);
@@ -283,30 +277,30 @@ static void each_wait_has_its_own_time(void **state)
     close(fd);
 
     for (int is_late = 0; is_late < 2; is_late++) {
-        fd = dial(edge.http_port);
-        rig_fail(is_late ? "uv_try_write" : NULL, 0, UV_EAGAIN);
+        fd = fd_dial(edge.http_port);
+        sys_fail(is_late ? "uv_try_write" : NULL, 0, UV_EAGAIN);
         ask_on(fd, "GET /x" HOST "\r\n", "path=/x");
         ends_after(UV_HTTP_IDLE_MS);
         close(fd);
     }
 
-    fd = dial(edge.http_port);
+    fd = fd_dial(edge.http_port);
     stub.laters = UINT32_MAX;
-    say(fd, "GET /later" HOST "\r\n");
+    fd_write(fd, "GET /later" HOST "\r\n");
     EDGE_UNTIL(&edge, http->conns[0].phase == UV_HTTP_ASKING);
     ends_after(UV_HTTP_HEAD_MS);
     close(fd);
 
-    fd = dial(edge.http_port);
+    fd = fd_dial(edge.http_port);
     ask_on(fd, "GET /x" HOST "\r\n", "path=/x");
     sweep_after(500);
-    say(fd, "GET /y");
+    fd_write(fd, "GET /y");
     EDGE_UNTIL(&edge, http->conns[0].head_begun);
     sweep_after(UV_HTTP_HEAD_MS - 1);
     assert_false(http->conns[0].ending);
     sweep_after(1);
     got[0] = '\0';
-    EDGE_UNTIL(&edge, hear(fd, got, sizeof got));
+    EDGE_UNTIL(&edge, fd_read(fd, got, sizeof got));
     is_refusal("408 Request Timeout: the request did not come in time\n");
     ends_after(UV_HTTP_LINGER_MS);
     close(fd);
@@ -325,12 +319,12 @@ static void a_connection_whose_calls_fail_ends_and_others_go_on(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        int fd = dial(edge.http_port);
+        int fd = fd_dial(edge.http_port);
 
         stub.laters = 3;
-        rig_fail(rows[i].call, rows[i].skips, UV_EINVAL);
-        say(fd, rows[i].request);
-        EDGE_UNTIL(&edge, rig.failing == NULL && http->count == 0);
+        sys_fail(rows[i].call, rows[i].skips, UV_EINVAL);
+        fd_write(fd, rows[i].request);
+        EDGE_UNTIL(&edge, sys.failing == NULL && http->count == 0);
         close(fd);
         assert_string_equal(ask(false, "GET /y" HOST LAST), "path=/y query=\n");
     }
@@ -342,10 +336,10 @@ static void those_who_linger_make_room_when_no_place_is_free(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
-        fds[i] = dial(edge.http_port);
+        fds[i] = fd_dial(edge.http_port);
         got[0] = '\0';
-        say(fds[i], "GET /x" HOST LAST);
-        EDGE_UNTIL(&edge, hear(fds[i], got, sizeof got));
+        fd_write(fds[i], "GET /x" HOST LAST);
+        EDGE_UNTIL(&edge, fd_read(fds[i], got, sizeof got));
         assert_string_equal(body(), "path=/x query=\n");
         assert_int_equal(http->count, KV_MIN(i + 1, (size_t)UV_HTTP_PLACES));
     }
@@ -363,15 +357,15 @@ static void one_more_than_may_be_ends_the_one_that_was_of_least_use(void **state
 
     (void)state;
     for (uint32_t i = 0; i < UV_HTTP_CONNS_MAX; i++) {
-        fds[i] = dial(edge.http_port);
+        fds[i] = fd_dial(edge.http_port);
     }
     EDGE_UNTIL(&edge, http->uses == UV_HTTP_CONNS_MAX);
     ask_on(fds[0], "GET /x" HOST "\r\n", "path=/x");
     assert_int_equal(http->count, UV_HTTP_CONNS_MAX);
-    fds[UV_HTTP_CONNS_MAX] = dial(edge.http_port);
-    EDGE_UNTIL(&edge, is_ended(fds[1]));
+    fds[UV_HTTP_CONNS_MAX] = fd_dial(edge.http_port);
+    EDGE_UNTIL(&edge, fd_is_closed(fds[1]));
     for (uint32_t i = 0; i <= UV_HTTP_CONNS_MAX; i++) {
-        assert_int_equal(is_ended(fds[i]), i == 1);
+        assert_int_equal(fd_is_closed(fds[i]), i == 1);
         close(fds[i]);
     }
 }
@@ -381,10 +375,10 @@ static void one_more_than_may_be_ends_the_one_that_was_of_least_use(void **state
 static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
 {
     static const uint8_t hello[] = {TLS_FIRST_BYTE, 3, 1, 0};
-    int fd = dial(edge.http_port);
+    int fd = fd_dial(edge.http_port);
 
     (void)state;
-    say(fd, (const char *)hello);
+    fd_write(fd, (const char *)hello);
     EDGE_UNTIL(&edge, http->conns[0].shut);
     assert_int_equal(recv(fd, got, sizeof got, 0), tls_refusal().len);
     assert_memory_equal(got, tls_refusal().data, tls_refusal().len);
@@ -424,7 +418,7 @@ static void pages_are_shown_by_auth_address_and_tls(void **state)
         char request[128];
 
         edge.e.tls.auth = rows[i].auth;
-        rig.other = rows[i].other;
+        sys.remote_ip = rows[i].other;
         stub.auth_asks = 0;
         snprintf(request, sizeof request, "GET %s" HOST LAST, rows[i].target);
         assert_string_equal(ask(rows[i].with_tls, request), rows[i].body);
@@ -442,7 +436,7 @@ static void pages_are_shown_by_auth_address_and_tls(void **state)
 
 struct caller {
     bool with_tls;
-    const char *other;   /* As rig.other. */
+    const char *other;   /* As sys.remote_ip. */
     const char *version; /* The rest of the request line, and headers. */
     int status;          /* Of a GET that is no health check. */
 };
@@ -459,7 +453,7 @@ static void route_check(const struct caller *caller, const char *method,
         is_health ? "\r\nAllow: GET, HEAD, OPTIONS\r\n" : "\r\nAllow: GET, HEAD\r\n";
     char request[256];
 
-    rig.other = caller->other;
+    sys.remote_ip = caller->other;
     snprintf(request, sizeof request, "%s %s%s" LAST, method, path, caller->version);
     (void)ask(caller->with_tls, request);
     if (strtol(got + 9, NULL, 10) != status || (body()[0] == '\0') != is_head ||
@@ -620,66 +614,66 @@ static void a_login_is_read_as_the_rfc_says(void **state)
 
 static void a_login_counts_for_one_request_and_is_judged_once(void **state)
 {
-    struct principal g;
+    struct remote g;
 
     (void)state;
     secure();
-    principal_handshake(&g, root, edge.http_port);
+    remote_handshake(&g, root, edge.http_port);
     stub.laters = 5;
-    principal_say(&g, "GET /later" HOST "Authorization: Basic YT");
-    principal_say(&g, "pi\r\n\r\n");
-    EDGE_UNTIL(&edge, principal_has(&g, "path=/later"));
+    remote_write(&g, "GET /later" HOST "Authorization: Basic YT");
+    remote_write(&g, "pi\r\n\r\n");
+    EDGE_UNTIL(&edge, remote_has(&g, "path=/later"));
     assert_int_equal(stub.auth_asks, 1);
     assert_string_equal(stub.login, "a/b");
     assert_null(memmem(http->conns[0].login, UV_HTTP_LOGIN_BYTES, "YTpi", 4));
     stub.auth_rc = KV_EDENIED;
-    principal_say(&g, "GET /x" HOST "\r\n");
-    EDGE_UNTIL(&edge, principal_has(&g, LOG_IN));
+    remote_write(&g, "GET /x" HOST "\r\n");
+    EDGE_UNTIL(&edge, remote_has(&g, LOG_IN));
     assert_string_equal(stub.login, "/");
     assert_int_equal(edge.e.tls.handshakes, 1);
-    principal_close(&g);
+    remote_close(&g);
 }
 
 static void a_handshake_has_its_time_and_the_request_its_own(void **state)
 {
-    struct principal g;
+    struct remote g;
 
     (void)state;
     secure();
-    principal_handshake(&g, root, edge.http_port);
+    remote_handshake(&g, root, edge.http_port);
     ends_after(UV_HANDSHAKE_MS);
-    principal_close(&g);
-    principal_handshake(&g, root, edge.http_port);
+    remote_close(&g);
+    remote_handshake(&g, root, edge.http_port);
     sweep_after(UV_HANDSHAKE_MS - 1);
-    principal_send(&g);
+    remote_send(&g);
     EDGE_UNTIL(&edge, edge.e.tls.handshakes == 1);
     ends_after(UV_HTTP_HEAD_MS);
-    principal_close(&g);
+    remote_close(&g);
 }
 
 static void what_is_no_tls_ends_the_connection(void **state)
 {
     static const char line[] = "<4>tls=refused port=http other=127.0.0.1 why=\"";
-    struct principal g;
-    int fd = dial(edge.http_port);
+    struct remote g;
+    int fd = fd_dial(edge.http_port);
 
     (void)state;
     secure();
-    say(fd, "\x16\x03\x01\x01\x01");
+    fd_write(fd, "\x16\x03\x01\x01\x01");
     snprintf(got, sizeof got, "%0300d", 0);
-    say(fd, got);
+    fd_write(fd, got);
     EDGE_UNTIL(&edge, http->conns[0].shut);
     assert_memory_equal(logged(), line, strlen(line));
     assert_int_equal(edge.e.tls.refusals, 1);
     close(fd);
     EDGE_UNTIL(&edge, http->count == 0);
 
-    principal_handshake(&g, root, edge.http_port);
-    principal_say(&g, "GET /livez" HOST "\r\n");
+    remote_handshake(&g, root, edge.http_port);
+    remote_write(&g, "GET /livez" HOST "\r\n");
     g.end.out.data[g.end.out.len - 1] ^= 1;
-    EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);
+    EDGE_UNTIL(&edge, remote_pump(&g)->has_ended);
     assert_int_equal(g.plain.len + http->requests, 0);
-    principal_close(&g);
+    remote_close(&g);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

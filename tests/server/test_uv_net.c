@@ -1,24 +1,10 @@
 /* tests/server/test_uv_net.c - turns, clients and links over real sockets. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
-#include <arpa/inet.h>
-#include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
-#include "tests/server/uv_stub_node.h"
-
-static struct edge edge;
+#include "tests/lib/uv_fixture.h"
 
 static int setup(void **state)
 {

@@ -1,16 +1,10 @@
 /* tests/server/test_uv_net_bounds.c - sockets at their limits, and calls that fail. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include <fcntl.h>
 #include <netinet/tcp.h>
 #include <stdatomic.h>
 #include <sys/resource.h>
 
-#include "tests/server/uv_rig.h"
+#include "tests/lib/uv_fixture.h"
 
 #define RAISE \
     "next=\"raise ulimit -n, or LimitNOFILE= of the service, and start again\"\n"
@@ -66,7 +60,7 @@ void freeaddrinfo(struct addrinfo *found)
 static int setup(void **state)
 {
     (void)state;
-    rig_open(2);
+    fixture_open(2);
     ops = env->ops;
     stub.echoes = false;
     return 0;
@@ -75,7 +69,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    rig_close();
+    fixture_close();
     assert_int_equal(atomic_exchange(&answers_held, 0), 0);
     return 0;
 }
@@ -84,7 +78,7 @@ static int teardown(void **state)
 static int come(bool is_client, uint64_t *out_id)
 {
     uint64_t before = stub.conns_open + stub.links_open;
-    int fd = dial(is_client ? edge.client_port : edge.peer_port);
+    int fd = fd_dial(is_client ? edge.client_port : edge.peer_port);
 
     EDGE_UNTIL(&edge, stub.conns_open + stub.links_open == before + 1);
     *out_id = is_client ? stub.last_conn : stub.last_link_in;
@@ -93,9 +87,9 @@ static int come(bool is_client, uint64_t *out_id)
 
 static void is_turned_away(uint16_t port)
 {
-    int fd = dial(port);
+    int fd = fd_dial(port);
 
-    EDGE_UNTIL(&edge, is_ended(fd));
+    EDGE_UNTIL(&edge, fd_is_closed(fd));
     close(fd);
     rounds();
     assert_int_equal(net->unplaced, 0);
@@ -115,9 +109,9 @@ static const char *dialled(void)
     static char text[64];
     char host[48] = "";
 
-    (void)uv_ip_name((struct sockaddr *)&rig.dialled, host, sizeof host);
+    (void)uv_ip_name((struct sockaddr *)&sys.dialled, host, sizeof host);
     snprintf(text, sizeof text, "%s %u", host,
-             ntohs(((struct sockaddr_in *)&rig.dialled)->sin_port));
+             ntohs(((struct sockaddr_in *)&sys.dialled)->sin_port));
     return text;
 }
 
@@ -147,7 +141,7 @@ static void a_port_that_cannot_be_had_is_explained(void **state)
     uv_net_listen_stop(net);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         rounds();
-        rig_fail(rows[i].call, 0, rows[i].rc);
+        sys_fail(rows[i].call, 0, rows[i].rc);
         snprintf(at.host, sizeof at.host, "%s", rows[i].host);
         assert_int_equal(uv_net_listen(net,
                                        i % 2 == 0 ? UV_SOCK_CLIENT : UV_SOCK_LINK_IN,
@@ -162,7 +156,7 @@ static void a_port_that_cannot_be_had_is_explained(void **state)
     snprintf(at.host, sizeof at.host, "4u");
     assert_int_equal(
         uv_net_listen(net, UV_SOCK_CLIENT, &at, &port, error, sizeof error), 0);
-    close(dial(port));
+    close(fd_dial(port));
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
 }
 
@@ -177,10 +171,10 @@ static void those_turned_away_are_counted_and_told_of_once_a_minute(void **state
                         "<4>client=turned_away count=1 open=2 max=2 next=\"raise "
                         "--max-connections\"\n");
     is_turned_away(edge.client_port);
-    rig.now_ms += UV_NET_AWAY_MS - 1;
+    sys.now_ms += UV_NET_AWAY_MS - 1;
     is_turned_away(edge.client_port);
     assert_string_equal(logged(), "");
-    rig.now_ms++;
+    sys.now_ms++;
     net->files_short = true;
     is_turned_away(edge.client_port);
     assert_string_equal(
@@ -246,7 +240,7 @@ static void files_that_are_used_up_are_told_of_once_a_minute(void **state)
     none = (struct rlimit){.rlim_cur = 1, .rlim_max = limit.rlim_max};
     for (size_t i = 0; i < KV_ARRAY_COUNT(after_ms); i++) {
         assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
-        uv_net_sweep(net, rig.now_ms + after_ms[i]);
+        uv_net_sweep(net, sys.now_ms + after_ms[i]);
         assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
         assert_string_equal(logged(),
                             i == 1 ? "" : "<4>open_files=used_up clients=1 " RAISE);
@@ -263,8 +257,8 @@ static void who_finds_no_memory_waits_for_the_sweep(void **state)
     for (uint64_t i = 0; i < 4; i++) {
         struct uv_listener *l = i < 3 ? &net->clients : &net->peers;
 
-        rig_fail("uv_tcp_init", 0, UV_ENOMEM);
-        fds[i] = dial(i < 3 ? edge.client_port : edge.peer_port);
+        sys_fail("uv_tcp_init", 0, UV_ENOMEM);
+        fds[i] = fd_dial(i < 3 ? edge.client_port : edge.peer_port);
         EDGE_UNTIL(&edge, l->blocked);
         assert_int_equal(stub.conns_open + stub.links_open + net->stats.turned_away, i);
         sweep_after(1);
@@ -285,22 +279,22 @@ static void of_a_socket_that_cannot_be_read_only_who_dialled_hears(void **state)
 
     (void)state;
     for (int i = 0; i < 2; i++) {
-        rig_fail("uv_poll_start", 0, UV_EINVAL);
+        sys_fail("uv_poll_start", 0, UV_EINVAL);
         is_turned_away(i == 0 ? edge.client_port : edge.peer_port);
     }
     assert_int_equal(
         stub.conns_open + stub.conns_closed + stub.links_open + stub.links_closed, 0);
     fd = come(true, &id);
     ops->conn_read(env, id, false);
-    rig_fail("uv_poll_start", 0, UV_EINVAL);
+    sys_fail("uv_poll_start", 0, UV_EINVAL);
     ops->conn_read(env, id, true);
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
     close(fd);
     /* Nobody accepts at that port for now, so the call is that of the dial. */
-    rig_fail("uv_tcp_init", 1, UV_ENOMEM);
+    sys_fail("uv_tcp_init", 1, UV_ENOMEM);
     (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, net->peers.blocked && stub.links_open == 1);
-    rig_fail("uv_poll_start", 0, UV_EINVAL);
+    sys_fail("uv_poll_start", 0, UV_EINVAL);
     (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_closed == 1);
     assert_int_equal(stub.links_open, 1);
@@ -342,8 +336,8 @@ static void the_node_hears_the_address_as_people_write_it(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint64_t id;
 
-        rig.other = rows[i].other;
-        rig_fail(rig.other == NULL ? "getpeername" : NULL, 0, UV_ENOTCONN);
+        sys.remote_ip = rows[i].other;
+        sys_fail(sys.remote_ip == NULL ? "getpeername" : NULL, 0, UV_ENOTCONN);
         close(come(false, &id));
         assert_string_equal(stub.from.address, rows[i].shown);
         assert_int_equal(stub.from.is_loopback, rows[i].is_loopback);
@@ -366,7 +360,7 @@ static void a_name_stands_for_its_first_address_of_ipv4_or_else_of_ipv6(void **s
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        rig_fail("uv_tcp_connect", 0, i % 2 == 0 ? UV_ECONNREFUSED : UV_ENETUNREACH);
+        sys_fail("uv_tcp_connect", 0, i % 2 == 0 ? UV_ECONNREFUSED : UV_ENETUNREACH);
         (void)ops->link_dial(env, rows[i][0], 4321);
         assert_int_equal(stub.links_closed, i);
         EDGE_UNTIL(&edge, stub.links_closed == i + 1);
@@ -411,7 +405,7 @@ static void a_dial_has_its_time_and_no_more(void **state)
 {
     (void)state;
     for (uint64_t i = 0; i < 2; i++) {
-        rig_fail("uv_tcp_connect", 0, 0); /* It begins, and never ends. */
+        sys_fail("uv_tcp_connect", 0, 0); /* It begins, and never ends. */
         (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
         sweep_after(UV_NET_DIAL_MS - 1);
         assert_int_equal(stub.links_closed, i);
@@ -429,7 +423,7 @@ static void a_dial_without_memory_halts_the_node(void **state)
     int fd = come(false, &before);
 
     (void)state;
-    rig_fail("uv_tcp_init", 0, UV_ENOMEM);
+    sys_fail("uv_tcp_init", 0, UV_ENOMEM);
     id = ops->link_dial(env, "127.0.0.1", edge.peer_port);
     assert_true(id >> UV_SOCK_SLOT_BITS > before >> UV_SOCK_SLOT_BITS);
     assert_int_equal(edge.e.halt_code, KV_ENOMEM);
@@ -456,8 +450,8 @@ static void an_id_counts_only_for_its_own_kind(void **state)
     ops->link_close(env, conn);
     ops->conn_close(env, link, true);
     ops->conn_read(env, link, false);
-    say(peer, "abc");
-    say(client, "de");
+    fd_write(peer, "abc");
+    fd_write(client, "de");
     EDGE_UNTIL(&edge, stub.link_bytes == 3 && stub.bytes == 2);
     assert_int_equal(put(false, link, 7), 0);
     ops->link_close(env, link); /* At once. */
@@ -532,19 +526,19 @@ static void who_reads_a_little_gets_time_and_who_reads_nothing_is_closed(void **
 {
     (void)state;
     for (uint64_t is_client = 0; is_client < 2; is_client++) {
-        uint64_t id, queued, now_ms = rig.now_ms + 500;
+        uint64_t id, queued, now_ms = sys.now_ms + 500;
         int fd = come(is_client, &id);
         struct uv_sock *s = jam(is_client, id, fd);
 
-        assert_int_equal(s->deadline_ms, rig.now_ms + RIG_SLOW_MS);
+        assert_int_equal(s->deadline_ms, sys.now_ms + FIXTURE_SLOW_MS);
         queued = uv_sock_queued(net, id, is_client);
         EDGE_UNTIL(&edge, uv_sock_queued(net, id, is_client) < queued ||
                               recv(fd, zeroes, 65536, MSG_DONTWAIT) == 0);
         /* The loop does not run between these, so nothing more is written. */
         uv_net_sweep(net, now_ms);
-        uv_net_sweep(net, now_ms + RIG_SLOW_MS - 1);
+        uv_net_sweep(net, now_ms + FIXTURE_SLOW_MS - 1);
         assert_string_equal(logged(), "");
-        uv_net_sweep(net, now_ms + RIG_SLOW_MS);
+        uv_net_sweep(net, now_ms + FIXTURE_SLOW_MS);
         assert_string_equal(
             logged(), is_client
                           ? "<4>client=closed cause=\"does not read\" waited_ms=30000\n"
@@ -557,8 +551,8 @@ static void who_reads_a_little_gets_time_and_who_reads_nothing_is_closed(void **
 
 ssize_t send(int fd, const void *data, size_t len, int flags)
 {
-    if (rig_fails("send")) {
-        errno = rig.rc;
+    if (sys_fails("send")) {
+        errno = sys.rc;
         return -1;
     }
     return syscall(SYS_sendto, fd, data, len, flags, NULL, 0);
@@ -572,14 +566,14 @@ static void what_cannot_be_written_at_once_goes_later_or_ends_the_socket(void **
 
     (void)state;
     for (size_t i = 1; i <= 2; i++) {
-        rig_fail("send", 0, EAGAIN);
+        sys_fail("send", 0, EAGAIN);
         uv_env_touch(&edge.e);
         assert_int_equal(ops->conn_send(env, id, kv_bytes("abc", 3)), 0);
-        EDGE_UNTIL(&edge, !hear(fd, got, sizeof got) && strlen(got) == 3 * i &&
+        EDGE_UNTIL(&edge, !fd_read(fd, got, sizeof got) && strlen(got) == 3 * i &&
                               !sock_of(id)->writing);
     }
     assert_string_equal(got, "abcabc");
-    rig_fail("uv_poll_start", 0, UV_EINVAL);
+    sys_fail("uv_poll_start", 0, UV_EINVAL);
     assert_int_equal(put(true, id, 16 << 20), 0);
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
     close(fd);
@@ -597,11 +591,11 @@ static void a_closed_client_lingers_for_its_time_and_is_not_heard(void **state)
         ops->conn_read(env, id, false);
         assert_int_equal(ops->conn_send(env, id, kv_bytes("bye", 3)), 0);
         ops->conn_close(env, id, false);
-        EDGE_UNTIL(&edge, hear(fd, got, sizeof got));
+        EDGE_UNTIL(&edge, fd_read(fd, got, sizeof got));
         assert_string_equal(got, "bye");
         ops->conn_close(env, id, false);
         ops->conn_read(env, id, false);
-        say(fd, "more");
+        fd_write(fd, "more");
         sweep_after(UV_SOCK_LINGER_MS - 1);
         assert_int_equal(uv_net_count(net), 1);
         if (stays) {
@@ -620,11 +614,11 @@ static void links_are_looked_at_each_50_ms(void **state)
     net->unacked_ms = 1000;
     uv_env_touch(&edge.e);
     rounds();
-    assert_int_equal(net->look_ms, rig.now_ms + 50);
-    uv_sock_look_all(net, rig.now_ms + 49);
-    assert_int_equal(net->look_ms, rig.now_ms + 50);
-    uv_sock_look_all(net, rig.now_ms + 50);
-    assert_int_equal(net->look_ms, rig.now_ms + 100);
+    assert_int_equal(net->look_ms, sys.now_ms + 50);
+    uv_sock_look_all(net, sys.now_ms + 49);
+    assert_int_equal(net->look_ms, sys.now_ms + 50);
+    uv_sock_look_all(net, sys.now_ms + 50);
+    assert_int_equal(net->look_ms, sys.now_ms + 100);
 }
 
 static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
@@ -635,7 +629,7 @@ static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
     int fd = come(true, &id);
 
     (void)state;
-    say(fd, (const char *)hello);
+    fd_write(fd, (const char *)hello);
     EDGE_UNTIL(&edge, sock_of(id)->phase == UV_SOCK_LINGERING);
     assert_int_equal(recv(fd, got, sizeof got, 0), tls_refusal().len);
     assert_memory_equal(got, tls_refusal().data, tls_refusal().len);
@@ -644,9 +638,9 @@ static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
     assert_int_equal(stub.bytes, 0);
     /* Only the first byte tells. */
     fd = come(true, &id);
-    say(fd, "x");
+    fd_write(fd, "x");
     EDGE_UNTIL(&edge, stub.bytes == 1);
-    say(fd, (const char *)hello);
+    fd_write(fd, (const char *)hello);
     EDGE_UNTIL(&edge, stub.bytes == 4);
     close(fd);
 }
@@ -661,7 +655,7 @@ static void a_stop_closes_sockets_of_each_kind_and_tells_nobody(void **state)
     (void)state;
     (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_open == 3);
-    rig_fail("uv_tcp_connect", 0, 0); /* It begins, and never ends. */
+    sys_fail("uv_tcp_connect", 0, 0); /* It begins, and never ends. */
     (void)ops->link_dial(env, "127.0.0.1", edge.peer_port);
     (void)ops->link_dial(env, "4u", edge.peer_port); /* Its name is looked up. */
     assert_int_equal(uv_net_count(net), 7);
@@ -669,7 +663,7 @@ static void a_stop_closes_sockets_of_each_kind_and_tells_nobody(void **state)
     assert_false(net->clients.open || net->peers.open);
     EDGE_UNTIL(&edge, uv_net_count(net) == 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
-        EDGE_UNTIL(&edge, is_ended(fds[i]));
+        EDGE_UNTIL(&edge, fd_is_closed(fds[i]));
         close(fds[i]);
     }
     assert_int_equal(stub.links_open, 3);

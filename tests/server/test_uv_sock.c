@@ -1,23 +1,13 @@
 /* tests/server/test_uv_sock.c - links that nobody hears, slow clients, crowds. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
-#include <arpa/inet.h>
 #include <fcntl.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
-#include "tests/server/uv_stub_node.h"
+#include "tests/lib/uv_fixture.h"
 
 /* What the kernel says of all connections. */
 static struct {
@@ -82,7 +72,6 @@ static void a_link_is_given_up_when_nobody_acknowledges(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        struct edge edge;
         const struct env_ops *ops;
 
         edge_open(&edge, 100, 30000, -1);
@@ -117,7 +106,6 @@ static void slow_clients_end_in_any_order(void **state)
 
     (void)state;
     for (uint32_t first = 0; first < 2; first++) {
-        struct edge edge;
         const struct env_ops *ops;
         uint64_t conns[COUNT];
         int fds[COUNT];
@@ -165,7 +153,6 @@ static void who_gives_a_dial_up_waits_for_no_name_server(void **state)
     enum {
         DIALS = 2 /* libuv asks for no more at a time. */
     };
-    struct edge edge;
     const struct env_ops *ops;
     uint32_t before;
 
@@ -203,8 +190,6 @@ static void a_clock_that_is_shifted_has_another_name(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(namespaces); i++) {
-        struct edge edge;
-
         time_namespace = namespaces[i];
         edge_open(&edge, 100, 30000, -1);
         names[i] = edge.e.env.ops->steady_name(&edge.e.env);
@@ -222,14 +207,13 @@ enum {
 };
 
 static struct {
-    struct edge edge;
     int fds[CROWD];
     uint64_t ids[CROWD];
 } crowd;
 
 static struct stream *crowd_stream(uint64_t conn)
 {
-    return &crowd.edge.e.net.slots[conn & ((1u << UV_SOCK_SLOT_BITS) - 1)]->stream;
+    return &edge.e.net.slots[conn & ((1u << UV_SOCK_SLOT_BITS) - 1)]->stream;
 }
 
 /* The client sends a byte, and it arrives. */
@@ -259,15 +243,15 @@ static bool crowd_come(void)
     if (setrlimit(RLIMIT_NOFILE, &files) != 0) {
         return false;
     }
-    edge_open(&crowd.edge, CROWD, 30000, -1);
+    edge_open(&edge, CROWD, 30000, -1);
     stub.echoes = false;
-    at.sin_port = htons(crowd.edge.client_port);
+    at.sin_port = htons(edge.client_port);
     for (uint32_t i = 0; i < CROWD; i++) {
         crowd.fds[i] = socket(AF_INET, SOCK_STREAM, 0);
         assert_int_equal(connect(crowd.fds[i], (struct sockaddr *)&at, sizeof at), 0);
         while (stub.conns_open == i) {
-            assert_int_equal(crowd.edge.e.net.stats.turned_away, 0);
-            (void)uv_run(&crowd.edge.e.loop, UV_RUN_ONCE);
+            assert_int_equal(edge.e.net.stats.turned_away, 0);
+            (void)uv_run(&edge.e.loop, UV_RUN_ONCE);
         }
         crowd.ids[i] = stub.last_conn;
     }
@@ -279,7 +263,7 @@ static bool crowd_come(void)
 
 static void crowd_go(void)
 {
-    edge_close(&crowd.edge);
+    edge_close(&edge);
     for (uint32_t i = 0; i < CROWD; i++) {
         close(crowd.fds[i]);
     }
@@ -293,7 +277,7 @@ static void a_crowd_that_never_stops_does_not_hold_the_turn(void **state)
     }
     stub.at_data = crowd_say;
     for (uint32_t round = 1; round <= 2; round++) {
-        (void)uv_run(&crowd.edge.e.loop, UV_RUN_NOWAIT);
+        (void)uv_run(&edge.e.loop, UV_RUN_NOWAIT);
         assert_int_equal(stub.bytes, round * CROWD);
     }
     crowd_go();

@@ -1,14 +1,8 @@
 /* tests/server/test_uv_tls.c - certificates over time, and what handshakes count and
  * say. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include <netinet/tcp.h>
 
-#include "tests/server/uv_rig.h"
+#include "tests/lib/uv_fixture.h"
 
 #define NODE_1 "URI:kvd://prod/node/1,DNS:localhost,IP:127.0.0.1"
 
@@ -30,9 +24,9 @@ static int setup(void **state)
     struct timespec now;
 
     (void)state;
-    rig_open(3);
+    fixture_open(3);
     assert_int_equal(syscall(SYS_clock_gettime, CLOCK_REALTIME, &now), 0);
-    begin_ms = rig.wall_ms = ((uint64_t)now.tv_sec - 60) * 1000;
+    begin_ms = sys.wall_ms = ((uint64_t)now.tv_sec - 60) * 1000;
     made_enter();
     ca = made_authority();
     foreign = made_new(NULL, (struct wish){.is_authority = true,
@@ -47,7 +41,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    rig_close();
+    fixture_close();
     tls_context_free(root);
     made_free(ca);
     made_free(foreign);
@@ -72,12 +66,12 @@ static void counts_are(uint64_t handshakes, uint64_t refusals, uint64_t reloads,
     assert_int_equal(told().reloads_failed, failed);
 }
 
-static void enter(struct principal *g, struct tls_context *c, uint16_t port)
+static void enter(struct remote *g, struct tls_context *c, uint16_t port)
 {
     uint64_t before = tls->handshakes;
 
-    principal_handshake(g, c, port);
-    principal_send(g);
+    remote_handshake(g, c, port);
+    remote_send(g);
     EDGE_UNTIL(&edge, tls->handshakes == before + 1);
 }
 
@@ -125,7 +119,7 @@ static void each_file_of_the_dir_is_watched(void **state)
 static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
 {
     static const char head[] = "<3>tls=not_reloaded old=stays dir=n why=\"";
-    struct principal g;
+    struct remote g;
 
     (void)state;
     made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
@@ -149,21 +143,21 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
         "600 n/*.key\"\n<6>tls=reloaded authorities=1 connections_ended=0\n");
     assert_false(told().is_stale);
     counts_are(1, 0, 1, 2);
-    principal_close(&g);
+    remote_close(&g);
 }
 
 static void the_end_of_a_certificate_is_told_once_a_day(void **state)
 {
     (void)state;
-    rig.wall_ms = begin_ms + 99 * DAY_MS - told().warnings.own_ms - 1;
+    sys.wall_ms = begin_ms + 99 * DAY_MS - told().warnings.own_ms - 1;
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(logged(), "");
-    rig.wall_ms++;
+    sys.wall_ms++;
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
         "<4>certificates=ending why=\"node 25 days left: kvctl cert renew prod\"\n");
-    rig.wall_ms = begin_ms + 99 * DAY_MS;
+    sys.wall_ms = begin_ms + 99 * DAY_MS;
     sweep_after(DAY_MS - UV_TLS_LOOK_MS);
     assert_string_equal(logged(), "");
     sweep_after(UV_TLS_LOOK_MS);
@@ -171,7 +165,7 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
         logged(),
         "<3>certificates=ended why=\"node has ended: kvctl cert renew prod\"\n");
     /* New files are judged at once. */
-    rig.wall_ms = begin_ms;
+    sys.wall_ms = begin_ms;
     made_dir("n", ca, ca,
              (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
     uv_tls_reload(tls);
@@ -186,7 +180,7 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
 {
     struct tls_context *old;
     struct rpc_auth auth = {0};
-    struct principal g[6];
+    struct remote g[6];
 
     (void)state;
     made_dir("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
@@ -215,18 +209,18 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
                             tls_context_info(tls->context)->authorities[i].hash,
                             TLS_HASH_BYTES);
     }
-    principal_handshake(&g[5], old, edge.http_port);
+    remote_handshake(&g[5], old, edge.http_port);
     made_write_cert("n", "ca.crt", "w", ca);
     uv_tls_reload(tls);
     assert_string_equal(logged(),
                         "<6>tls=reloaded authorities=1 connections_ended=3\n");
-    EDGE_UNTIL(&edge, principal_pump(&g[5])->has_ended);
+    EDGE_UNTIL(&edge, remote_pump(&g[5])->has_ended);
     for (int i = 0; i < 5; i++) {
-        EDGE_UNTIL(&edge, principal_pump(&g[i])->has_ended == (i % 2 == 0));
+        EDGE_UNTIL(&edge, remote_pump(&g[i])->has_ended == (i % 2 == 0));
     }
     counts_are(5, 1, 2, 0);
     for (int i = 0; i < 6; i++) {
-        principal_close(&g[i]);
+        remote_close(&g[i]);
     }
     tls_context_free(old);
 }
@@ -234,13 +228,13 @@ static void authorities_are_told_with_their_ends_and_connections(void **state)
 static void a_start_without_memory_says_so(void **state)
 {
     (void)state;
-    RIG_NEEDS_MEMORY_TO_FAIL();
+    SKIP_UNLESS_CALLOC_CAN_FAIL();
     for (int skips = 0; skips < 2; skips++) {
         char why[TLS_WHY_BYTES] = "";
 
-        rig_close();
-        rig_open(3);
-        rig_fail("calloc", skips, 0);
+        fixture_close();
+        fixture_open(3);
+        sys_fail("calloc", skips, 0);
         assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why),
                          KV_ENOMEM);
         assert_string_equal(why, "out of memory");
@@ -253,11 +247,11 @@ static void refusals_are_all_counted_and_a_few_are_told(void **state)
 {
     (void)state;
     for (uint64_t i = 0; i < 2 * (UV_TLS_LINES_MAX + 1); i++) {
-        int fd = dial(edge.peer_port);
+        int fd = fd_dial(edge.peer_port);
         bool is_last = i % (UV_TLS_LINES_MAX + 1) == UV_TLS_LINES_MAX;
 
-        say(fd, "KVP1");
-        EDGE_UNTIL(&edge, is_ended(fd));
+        fd_write(fd, "KVP1");
+        EDGE_UNTIL(&edge, fd_is_closed(fd));
         close(fd);
         assert_string_equal(
             logged(),
@@ -277,14 +271,14 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
 {
     static const char line[] = "<4>tls=refused port=client other=127.0.0.1 why=\"";
     struct tls_context *stranger;
-    struct principal g;
+    struct remote g;
     const char *text;
 
     (void)state;
     made_dir("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
     stranger = made_context((struct tls_source){.dir = "s"});
-    principal_handshake(&g, stranger, edge.client_port);
-    EDGE_UNTIL(&edge, principal_pump(&g)->has_ended);
+    remote_handshake(&g, stranger, edge.client_port);
+    EDGE_UNTIL(&edge, remote_pump(&g)->has_ended);
     assert_int_equal(g.end.rc, KV_EDENIED);
     text = logged();
     assert_memory_equal(text, line, strlen(line));
@@ -293,7 +287,7 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
     assert_int_equal(pool->counts[UV_SOCK_CLIENT], 1);
     assert_false(uv_handshakes_make_room(pool, UV_SOCK_CLIENT, 1));
     assert_int_equal(pool->counts[UV_SOCK_CLIENT], 0);
-    principal_close(&g);
+    remote_close(&g);
     rounds();
     counts_are(0, 1, 0, 0);
     assert_int_equal(stub.conns_open + stub.conns_closed, 0);
@@ -302,16 +296,16 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
 
 static void a_record_that_was_changed_ends_the_connection(void **state)
 {
-    struct principal g;
+    struct remote g;
 
     (void)state;
     enter(&g, root, edge.client_port);
-    principal_say(&g, "one");
-    principal_say(&g, "three");
+    remote_write(&g, "one");
+    remote_write(&g, "three");
     g.end.out.data[g.end.out.len - 1] ^= 1;
-    EDGE_UNTIL(&edge, principal_pump(&g)->has_ended && stub.conns_closed == 1);
+    EDGE_UNTIL(&edge, remote_pump(&g)->has_ended && stub.conns_closed == 1);
     assert_true(stub.bytes <= 3);
-    principal_close(&g);
+    remote_close(&g);
 }
 
 static void the_waits_of_a_handshake_add_up(void **state)
@@ -320,30 +314,30 @@ static void the_waits_of_a_handshake_add_up(void **state)
 
     (void)state;
     for (uint64_t i = 0; i < 2; i++) {
-        int fd = dial(edge.client_port);
+        int fd = fd_dial(edge.client_port);
 
         EDGE_UNTIL(&edge, place->sock != NULL);
         assert_int_equal(option_of(&place->sock->stream.poll, IPPROTO_TCP, TCP_NODELAY),
                          1);
         sweep_after(1000);
-        say(fd, "\x16");
+        fd_write(fd, "\x16");
         EDGE_UNTIL(&edge, place->steps == 1);
         sweep_after(700);
-        say(fd, "\x03");
+        fd_write(fd, "\x03");
         EDGE_UNTIL(&edge, place->steps == 2);
         assert_int_equal(place->waited_ms, 1700);
         sweep_after(UV_HANDSHAKE_MS - 1700 - 1);
         counts_are(0, i, 0, 0);
         sweep_after(1);
         counts_are(0, i + 1, 0, 0);
-        EDGE_UNTIL(&edge, is_ended(fd));
+        EDGE_UNTIL(&edge, fd_is_closed(fd));
         close(fd);
     }
 }
 
 static void who_says_nothing_is_no_refusal(void **state)
 {
-    int fds[] = {dial(edge.client_port), dial(edge.peer_port)};
+    int fds[] = {fd_dial(edge.client_port), fd_dial(edge.peer_port)};
 
     (void)state;
     tls->auth = RPC_AUTH_OPTIONAL;
@@ -364,22 +358,22 @@ static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **
     int fds[5];
 
     (void)state;
-    rig.timer = &pool->retry;
+    sys.timer = &pool->retry;
     for (uint32_t i = 0; i < 3; i++) {
-        fds[i] = dial(edge.client_port);
+        fds[i] = fd_dial(edge.client_port);
         EDGE_UNTIL(&edge, pool->counts[UV_SOCK_CLIENT] == i + 1);
     }
-    assert_int_equal(pool->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
-    rig.now_ms += UV_HANDSHAKE_PATIENT_MS - 1;
-    fds[3] = dial(edge.client_port);
+    assert_int_equal(pool->patient_ms, sys.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    sys.now_ms += UV_HANDSHAKE_PATIENT_MS - 1;
+    fds[3] = fd_dial(edge.client_port);
     EDGE_UNTIL(&edge, edge.e.net.clients.blocked);
-    assert_int_equal(rig.timer_ms, UV_HANDSHAKE_RETRY_MS);
+    assert_int_equal(sys.timer_ms, UV_HANDSHAKE_RETRY_MS);
     assert_int_equal(pool->counts[UV_SOCK_CLIENT], 3);
-    rig.now_ms++;
-    EDGE_UNTIL(&edge, is_ended(fds[0]) && !edge.e.net.clients.blocked);
-    fds[4] = dial(edge.client_port);
-    EDGE_UNTIL(&edge, is_ended(fds[1]) && !edge.e.net.clients.blocked);
-    assert_false(is_ended(fds[2]) || is_ended(fds[3]) || is_ended(fds[4]));
+    sys.now_ms++;
+    EDGE_UNTIL(&edge, fd_is_closed(fds[0]) && !edge.e.net.clients.blocked);
+    fds[4] = fd_dial(edge.client_port);
+    EDGE_UNTIL(&edge, fd_is_closed(fds[1]) && !edge.e.net.clients.blocked);
+    assert_false(fd_is_closed(fds[2]) || fd_is_closed(fds[3]) || fd_is_closed(fds[4]));
     assert_int_equal(edge.e.net.stats.turned_away, 0);
     for (int i = 0; i < 5; i++) {
         close(fds[i]);
@@ -388,40 +382,40 @@ static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **
 
 static void a_peer_dawdles_sooner_than_a_client(void **state)
 {
-    int fd = dial(edge.peer_port);
+    int fd = fd_dial(edge.peer_port);
 
     (void)state;
     EDGE_UNTIL(&edge, pool->counts[UV_SOCK_LINK_IN] == 1);
-    rig.timer = &pool->retry;
-    rig.now_ms += UV_HANDSHAKE_DAWDLE_MS - 1;
+    sys.timer = &pool->retry;
+    sys.now_ms += UV_HANDSHAKE_DAWDLE_MS - 1;
     assert_true(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 2));
     assert_false(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
     assert_int_equal(pool->counts[UV_SOCK_LINK_IN], 1);
-    rig.now_ms++;
+    sys.now_ms++;
     assert_false(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
     assert_int_equal(pool->counts[UV_SOCK_LINK_IN], 0);
-    assert_int_equal(rig.timer_ms, 1);
+    assert_int_equal(sys.timer_ms, 1);
     assert_true(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
     close(fd);
 }
 
 static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
 {
-    struct principal g[2];
+    struct remote g[2];
 
     (void)state;
     enter(&g[0], root, edge.client_port);
-    assert_int_equal(pool->patient_ms, rig.now_ms + UV_HANDSHAKE_PATIENT_MS);
-    principal_handshake(&g[1], root, edge.client_port);
+    assert_int_equal(pool->patient_ms, sys.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    remote_handshake(&g[1], root, edge.client_port);
     rounds();
-    rig.now_ms += UV_HANDSHAKE_PATIENT_MS + 500;
-    principal_send(&g[1]);
+    sys.now_ms += UV_HANDSHAKE_PATIENT_MS + 500;
+    remote_send(&g[1]);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
-    assert_int_equal(pool->patient_ms, rig.now_ms + UV_HANDSHAKE_DAWDLE_MS);
+    assert_int_equal(pool->patient_ms, sys.now_ms + UV_HANDSHAKE_DAWDLE_MS);
     rounds();
     assert_null(pool->steps.given);
-    principal_close(&g[0]);
-    principal_close(&g[1]);
+    remote_close(&g[0]);
+    remote_close(&g[1]);
 }
 
 static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **state)
@@ -476,8 +470,8 @@ static void a_node_without_tls_is_news_only_behind_a_locked_auth(void **state)
             uv_env_touch(&edge.e);
             assert_int_equal(
                 stub.env->ops->link_send(stub.env, link, kv_bytes("KVP1", 4)), 0);
-            say(again, "\x16ok");
-            EDGE_UNTIL(&edge, !hear(again, got, sizeof got) &&
+            fd_write(again, "\x16ok");
+            EDGE_UNTIL(&edge, !fd_read(again, got, sizeof got) &&
                                   strcmp(got, "KVP1") == 0 && stub.link_bytes == 3);
             close(again);
             EDGE_UNTIL(&edge, stub.links_closed == 2);

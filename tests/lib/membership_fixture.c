@@ -1,80 +1,42 @@
-/* tests/server/scene.h - the decisions of server/cluster/, in a made-up cluster.
- *
- * Defines what groups, peers and the disk are to those files, so that none of the real
- * ones is linked: a test sets how they are, and hears (said.h) what they are asked to
- * do. This is node 2. Replicas have the number of their node and 10; sets of nodes are
- * written as their digits.
- *
- * To be included by one .c file of a test program.
- *
- * Threads:  one.
- */
-#ifndef KV_TESTS_SERVER_SCENE_H
-#define KV_TESTS_SERVER_SCENE_H
+/* tests/lib/membership_fixture.c - stubs of the node, its peers and its groups. */
+#include "tests/lib/membership_fixture.h"
 
-#include "common/base/step_size.h"
-#include "raft/raft.h"
-#include "rpc/feature_level.h"
-#include "server/apply/command.h"
-#include "server/cluster/handover.h"
-#include "server/cluster/hash_check.h"
-#include "server/cluster/balance.h"
-#include "server/cluster/change.h"
-#include "server/cluster/heal.h"
-#include "server/cluster/reconcile.h"
-#include "server/cluster/moves.h"
-#include "server/cluster/status_broadcast.h"
-#include "server/group/group.h"
-#include "server/peer/peers_parts.h"
-#include "server/cluster/rescue.h"
-#include "server/cluster/node_lifecycle.h"
-#include "server/cluster/replica_gc.h"
-#include "server/node_parts.h"
-#include "server/request/reply.h"
-#include "server/cluster/leader_cache.h"
-#include "tests/server/said.h"
+struct membership_fixture fixture;
+struct node *const self = &fixture.node;
+char trace_text[32 * 1024];
 
-#define STORY(name) cmocka_unit_test_setup_teardown(name, scene_begin, scene_end)
+/* ---- the trace ---- */
 
-enum {
-    SELF = 2,
-    EPOCH = 20,
-    FAR = 70, /* A group beyond the first word of a set of bits. */
-    SCENE_GROUPS = 200,
-    SCENE_NODES = 100,
-    BEGIN_MS = 100000,
-};
+void trace_add(const char *format, ...)
+{
+    size_t used = strlen(trace_text);
+    va_list args;
 
-struct group {
-    group_id id;
-    bool leads, is_unwanted, is_busy, is_hidden;
-    struct raft_config config;
-    raft_index config_index;
-    struct raft_status status;
-    struct state_meta meta;
-    uint64_t map_epoch;
-};
+    va_start(args, format);
+    (void)vsnprintf(trace_text + used, sizeof trace_text - used, format, args);
+    va_end(args);
+}
 
-struct scene_peer {
-    uint64_t up_since_ms, silent_ms, blank, secret;
-    struct peer_hello hello;
-};
+void trace_list(const char *name, const uint32_t *numbers, uint32_t count)
+{
+    trace_add(" %s=[", name);
+    for (uint32_t i = 0; i < count; i++) {
+        trace_add(i == 0 ? "%u" : " %u", numbers[i]);
+    }
+    trace_add("]");
+}
 
-static struct scene {
-    struct node node;
-    struct peers links;
-    struct group *open[KV_GROUPS_MAX];
-    struct group groups[SCENE_GROUPS];
-    uint32_t leaders[SCENE_GROUPS];
-    struct scene_peer peers[SCENE_NODES];
-    int answer; /* Of whatever may fail. */
-    bool is_full;
-    uint64_t stuck_ms;
-    struct disk_job *job;
-    struct map proposed;
-} scene;
+static void trace_log(enum log_level level, const char *line)
+{
+    static const char *const names[] = {"error", "warn", "info", "debug"};
 
-static struct node *const self = &scene.node;
+    trace_add("%s: %s\n", names[level], line);
+}
+
+void trace_clear(void)
+{
+    trace_text[0] = '\0';
+}
 
 /* ---- the node ---- */
 
@@ -87,7 +49,7 @@ void node_log(struct node *n, enum log_level level, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    say_log(level, line);
+    trace_log(level, line);
 }
 
 void node_halt(struct node *n, int code, const char *format, ...)
@@ -99,12 +61,12 @@ void node_halt(struct node *n, int code, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(why, sizeof why, format, args);
     va_end(args);
-    say("halt %s: %s\n", kv_err_name(code), why);
+    trace_add("halt %s: %s\n", kv_err_name(code), why);
 }
 
 bool node_bits_next(const uint64_t *bits, uint32_t *cursor, group_id *out)
 {
-    for (; *cursor < SCENE_GROUPS; ++*cursor) {
+    for (; *cursor < FIXTURE_GROUPS; ++*cursor) {
         if ((bits[*cursor / 64] >> (*cursor % 64) & 1) != 0) {
             *out = (*cursor)++;
             return true;
@@ -139,7 +101,7 @@ bool node_group_is_unwanted(const struct node *n, group_id id)
 
 bool node_group_leave(struct node *n, group_id id)
 {
-    say("leave %u\n", id);
+    trace_add("leave %u\n", id);
     n->groups[id] = n->groups[id]->is_busy ? n->groups[id] : NULL;
     return n->groups[id] == NULL;
 }
@@ -147,40 +109,40 @@ bool node_group_leave(struct node *n, group_id id)
 int node_groups_open(struct node *n, bool is_start)
 {
     (void)n;
-    say("open groups%s\n", is_start ? " at the start" : "");
-    return scene.answer;
+    trace_add("open groups%s\n", is_start ? " at the start" : "");
+    return fixture.result;
 }
 
 void handover_begin(struct node *n, struct group *g)
 {
     (void)n;
-    say("hand over %u\n", g->id);
+    trace_add("hand over %u\n", g->id);
 }
 
 uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     (void)n;
-    return scene.leaders[group];
+    return fixture.leaders[group];
 }
 
 bool disk_no_space(const struct disk *d)
 {
     (void)d;
-    return scene.is_full;
+    return fixture.is_full;
 }
 
 uint64_t disk_stuck_ms(const struct disk *d)
 {
     (void)d;
-    return scene.stuck_ms;
+    return fixture.stuck_ms;
 }
 
 void disk_submit(struct disk *d, struct disk_job *job)
 {
     (void)d;
     assert_int_equal(job->kind, DISK_DROP);
-    say("drop %u\n", job->group);
-    scene.job = job;
+    trace_add("drop %u\n", job->group);
+    fixture.job = job;
 }
 
 void reply_error(struct request *req, int code, const char *format, ...)
@@ -192,7 +154,7 @@ void reply_error(struct request *req, int code, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    say("%s %s\n", kv_err_name(code), text);
+    trace_add("%s %s\n", kv_err_name(code), text);
 }
 
 void reply_result(struct request *req, const struct reply_result *result)
@@ -200,25 +162,25 @@ void reply_result(struct request *req, const struct reply_result *result)
     assert_non_null(req->change);
     assert_int_equal(result->at.group, NODE_META_GROUP);
     assert_int_equal(result->at.node, SELF);
-    say("at once, ");
+    trace_add("at once, ");
 }
 
 /* ---- peers ---- */
 
-static inline const struct scene_peer *scene_peer(const struct node *n, uint32_t node)
+static const struct fake_peer *fake_peer(const struct node *n, uint32_t node)
 {
     assert_ptr_equal(n, self);
-    return &scene.peers[node < SCENE_NODES ? node : 0];
+    return &fixture.peers[node < FIXTURE_NODES ? node : 0];
 }
 
 uint64_t peers_up_since_ms(const struct node *n, uint32_t node)
 {
-    return scene_peer(n, node)->up_since_ms;
+    return fake_peer(n, node)->up_since_ms;
 }
 
 bool peers_wants_to_lead(const struct node *n, uint32_t node)
 {
-    (void)scene_peer(n, node);
+    (void)fake_peer(n, node);
     return false;
 }
 
@@ -229,7 +191,7 @@ bool peers_is_up(const struct node *n, uint32_t node)
 
 uint64_t peers_silent_ms(const struct node *n, uint32_t node)
 {
-    return scene_peer(n, node)->silent_ms;
+    return fake_peer(n, node)->silent_ms;
 }
 
 bool peers_is_responsive(const struct node *n, uint32_t node)
@@ -239,18 +201,18 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
 
 uint64_t peers_blank(const struct node *n, uint32_t node)
 {
-    return scene_peer(n, node)->blank;
+    return fake_peer(n, node)->blank;
 }
 
 uint32_t peers_level(const struct node *n, uint32_t node)
 {
-    return peers_is_up(n, node) ? scene_peer(n, node)->hello.level_max : 0;
+    return peers_is_up(n, node) ? fake_peer(n, node)->hello.level_max : 0;
 }
 
 const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
                                        uint64_t secret)
 {
-    const struct scene_peer *p = scene_peer(n, node);
+    const struct fake_peer *p = fake_peer(n, node);
 
     return p->blank != 0 && p->secret == secret ? &p->hello : NULL;
 }
@@ -264,19 +226,19 @@ struct peer_head peers_head(const struct node *n, uint32_t to, enum peer_kind ki
 void peers_tell_state(struct node *n)
 {
     (void)n;
-    say("tell all\n");
+    trace_add("broadcast\n");
 }
 
 void peers_node_new(struct node *n, uint32_t node)
 {
     (void)n;
-    say("new peer %u\n", node);
+    trace_add("new peer %u\n", node);
 }
 
 void peers_node_gone(struct node *n, uint32_t node)
 {
     (void)n;
-    say("gone peer %u\n", node);
+    trace_add("gone peer %u\n", node);
 }
 
 /* ---- groups ---- */
@@ -326,90 +288,90 @@ bool group_can_show(const struct group *g)
 
 void group_on_peer_gone(struct group *g, raft_id replica)
 {
-    say("group %u waits not for %u\n", g->id, replica);
+    trace_add("group %u stops waiting for %u\n", g->id, replica);
 }
 
 void group_on_no_space(struct group *g)
 {
-    say("group %u shortens its log\n", g->id);
+    trace_add("group %u shortens its log\n", g->id);
 }
 
 void group_on_damage(struct group *g, const struct store_damage *damage)
 {
     assert_int_equal(damage->group, g->id);
-    say("group %u damaged in_state=%d at %llu\n", g->id, damage->in_state,
-        LLU(damage->index));
+    trace_add("group %u damaged in_state=%d at %llu\n", g->id, damage->in_state,
+              LLU(damage->index));
 }
 
 int group_transfer(struct group *g, uint32_t node)
 {
-    say("group %u goes to %u\n", g->id, node);
-    return scene.answer;
+    trace_add("group %u goes to %u\n", g->id, node);
+    return fixture.result;
 }
 
 int group_propose_config(struct group *g, const struct raft_config *config)
 {
-    say("group %u proposes w=%u", g->id, config->w);
-    say_list("voters", config->voters, config->voters_count);
-    say_list("learners", config->learners, config->learners_count);
-    say("\n");
-    return scene.answer;
+    trace_add("group %u proposes w=%u", g->id, config->w);
+    trace_list("voters", config->voters, config->voters_count);
+    trace_list("learners", config->learners, config->learners_count);
+    trace_add("\n");
+    return fixture.result;
 }
 
-static inline void say_node(const struct map_node *m)
+static void trace_node(const struct map_node *m)
 {
     static const char *const states[] = {"here", "joining", "leaving", "away"};
 
-    say("  node %u %s%s %s:%u,%u,%u zone=%s disk=%llx replica=%u gone=%u\n", m->id,
-        states[m->state], m->is_reader ? " reader" : "", m->host, m->client_port,
-        m->peer_port, m->http_port, m->zone, LLU(m->incarnation), m->meta, m->gone);
+    trace_add("  node %u %s%s %s:%u,%u,%u zone=%s disk=%llx replica=%u gone=%u\n",
+              m->id, states[m->state], m->is_reader ? " reader" : "", m->host,
+              m->client_port, m->peer_port, m->http_port, m->zone, LLU(m->incarnation),
+              m->meta, m->gone);
 }
 
-static inline void say_if_other(const char *name, uint64_t before, uint64_t now)
+void trace_if_changed(const char *name, uint64_t before, uint64_t now)
 {
     if (now != before) {
-        say(" %s=%llu", name, LLU(now));
+        trace_add(" %s=%llu", name, LLU(now));
     }
 }
 
-/* In what the encoded map differs from the node's. */
-static inline void say_map(struct kv_bytes encoded)
+void trace_map(struct kv_bytes encoded)
 {
     const struct map *old = &self->map;
-    struct map *m = &scene.proposed;
+    struct map *m = &fixture.proposed;
     struct arena scratch;
 
     arena_init(&scratch, 4096, 0);
     assert_int_equal(map_decode(encoded, &scratch, m), 0);
     arena_close(&scratch);
-    say("map %llu", LLU(m->epoch));
-    say_if_other("level", old->level, m->level);
-    say_if_other("next", old->next, m->next);
-    say_if_other("copies", old->copies, m->copies);
-    say_if_other("w", old->w, m->w);
-    say_if_other("last_node", old->last_node, m->last_node);
-    say_if_other("heal_ms", old->heal_ms, m->heal_ms);
-    say_if_other("closed", old->closed, m->closed);
-    say_if_other("nodes", old->nodes_count, m->nodes_count);
+    trace_add("map %llu", LLU(m->epoch));
+    trace_if_changed("level", old->level, m->level);
+    trace_if_changed("next", old->next, m->next);
+    trace_if_changed("copies", old->copies, m->copies);
+    trace_if_changed("w", old->w, m->w);
+    trace_if_changed("last_node", old->last_node, m->last_node);
+    trace_if_changed("heal_ms", old->heal_ms, m->heal_ms);
+    trace_if_changed("closed", old->closed, m->closed);
+    trace_if_changed("nodes", old->nodes_count, m->nodes_count);
     for (enum map_note i = MAP_NOTE_BACKUP; i < MAP_NOTES_COUNT; i++) {
-        say_if_other(map_note_name(i), old->notes_ms[i], m->notes_ms[i]);
+        trace_if_changed(map_note_name(i), old->notes_ms[i], m->notes_ms[i]);
     }
     for (const struct map_group *g = m->groups; g < m->groups + m->groups_count; g++) {
         if (g->since != map_group_find(old, g->id)->since) {
             assert_int_equal(g->since, m->epoch);
-            say(" r%u=", g->id);
+            trace_add(" r%u=", g->id);
             for (uint32_t r = 0; r < g->replicas_count; r++) {
-                say("%u", g->replicas[r].node);
+                trace_add("%u", g->replicas[r].node);
             }
         }
     }
-    say("\n");
+    trace_add("\n");
     for (const struct map_node *n = m->nodes; n < m->nodes + m->nodes_count; n++) {
         const struct map_node *o = map_node_find(old, n->id);
 
         if (o == NULL || o->state != n->state || o->meta != n->meta ||
             o->incarnation != n->incarnation || o->gone != n->gone) {
-            say_node(n);
+            trace_node(n);
         }
     }
 }
@@ -417,15 +379,15 @@ static inline void say_map(struct kv_bytes encoded)
 int group_propose(struct group *g, const struct command *c)
 {
     assert_int_equal(c->kind, COMMAND_MAP_SET);
-    say("group %u proposes for %llu: ", g->id, LLU(c->epoch_replaced));
-    say_map(c->map);
-    assert_int_equal(c->epoch, scene.proposed.epoch);
-    return scene.answer;
+    trace_add("group %u proposes for %llu: ", g->id, LLU(c->epoch_replaced));
+    trace_map(c->map);
+    assert_int_equal(c->epoch, fixture.proposed.epoch);
+    return fixture.result;
 }
 
-/* ---- setting the scene ---- */
+/* ---- cluster state and events ---- */
 
-static inline uint32_t replicas_of(const char *nodes, raft_id *out)
+uint32_t replicas_of(const char *nodes, raft_id *out)
 {
     uint32_t count = 0;
 
@@ -435,13 +397,12 @@ static inline uint32_t replicas_of(const char *nodes, raft_id *out)
     return count;
 }
 
-static inline struct map_node *mapped(uint32_t node)
+struct map_node *mapped(uint32_t node)
 {
     return &self->map.nodes[map_node_find(&self->map, node) - self->map.nodes];
 }
 
-/* The map wants the group on these nodes. New groups come in ascending order. */
-static inline struct map_group *wants(group_id id, const char *nodes)
+struct map_group *wants(group_id id, const char *nodes)
 {
     struct map *m = &self->map;
     const struct map_group *old = map_group_find(m, (uint16_t)id);
@@ -460,10 +421,9 @@ static inline struct map_group *wants(group_id id, const char *nodes)
     return g;
 }
 
-/* This node has a replica of the group, which knows of these voters. */
-static inline struct group *holds(group_id id, const char *voters)
+struct group *holds(group_id id, const char *voters)
 {
-    struct group *g = &scene.groups[id];
+    struct group *g = &fixture.groups[id];
 
     *g = (struct group){.id = id, .config_index = 30, .map_epoch = EPOCH};
     g->config.voters_count = replicas_of(voters, g->config.voters);
@@ -474,8 +434,7 @@ static inline struct group *holds(group_id id, const char *voters)
     return g;
 }
 
-/* It leads the group, and all have caught up. */
-static inline struct group *leads(group_id id, const char *voters, const char *learners)
+struct group *leads(group_id id, const char *voters, const char *learners)
 {
     struct group *g = holds(id, voters);
     struct raft_config *c = &g->config;
@@ -496,39 +455,37 @@ static inline struct group *leads(group_id id, const char *voters, const char *l
     return g;
 }
 
-static inline void hears(uint32_t from, struct peer_status news)
+void receive_status(uint32_t from, struct peer_status status)
 {
     struct buf b;
 
     buf_init(&b, 4096);
-    peer_status_encode(&b, &news);
+    peer_status_encode(&b, &status);
     assert_int_equal(status_broadcast_take(self, from, buf_bytes(&b)), 0);
     arena_reset(&self->peers->arena);
     buf_close(&b);
 }
 
-/* Node 1 tells of a group with these voters. */
-static inline void hears_of(const char *voters, struct peer_status_group g)
+void receive_group_status(const char *voters, struct peer_status_group g)
 {
     g.voters_count = replicas_of(voters, g.voters);
-    hears(1, (struct peer_status){
-                 .epoch = self->map.epoch, .groups_count = 1, .groups = &g});
+    receive_status(1, (struct peer_status){
+                          .epoch = self->map.epoch, .groups_count = 1, .groups = &g});
 }
 
-static inline void is_down(uint32_t node, uint64_t silent_ms)
+void is_down(uint32_t node, uint64_t silent_ms)
 {
-    scene.peers[node].up_since_ms = 0;
-    scene.peers[node].silent_ms = silent_ms;
+    fixture.peers[node].up_since_ms = 0;
+    fixture.peers[node].silent_ms = silent_ms;
 }
 
-static inline void is_up(uint32_t node)
+void is_up(uint32_t node)
 {
-    scene.peers[node] = (struct scene_peer){.up_since_ms = node == SELF ? 0 : 1000,
-                                            .hello.level_max = LEVEL_NEWEST};
+    fixture.peers[node] = (struct fake_peer){.up_since_ms = node == SELF ? 0 : 1000,
+                                             .hello.level_max = LEVEL_NEWEST};
 }
 
-/* The cluster has nodes 1 to `count`, all of which are up. */
-static inline void nodes_are(uint32_t count)
+void nodes_are(uint32_t count)
 {
     struct map *m = &self->map;
 
@@ -547,41 +504,38 @@ static inline void nodes_are(uint32_t count)
     }
 }
 
-/* Which groups were marked to be flushed at the turn's end. */
-static inline void say_touched(void)
+void trace_touched(void)
 {
     uint32_t cursor = 0;
     group_id id;
 
     while (node_bits_next(self->touched, &cursor, &id)) {
-        say("touched %u\n", id);
+        trace_add("touched %u\n", id);
     }
     memset(self->touched, 0, sizeof self->touched);
 }
 
-/* So much later a part of the node has its tick. */
-static inline void after(uint64_t ms, void (*tick)(struct node *n))
+void after(uint64_t ms, void (*tick)(struct node *n))
 {
     self->now_ms += ms;
     tick(self);
-    say_touched();
+    trace_touched();
 }
 
-/* Four nodes, three replicas, no groups yet. */
-static inline int scene_begin(void **state)
+int membership_setup(void **state)
 {
     (void)state;
-    memset(&scene, 0, sizeof scene);
-    said_forget();
-    scene.stuck_ms = UINT64_MAX;
+    memset(&fixture, 0, sizeof fixture);
+    trace_clear();
+    fixture.stuck_ms = UINT64_MAX;
     self->phase = NODE_RUNNING;
     self->config.id = SELF;
     self->config.level_max = LEVEL_NEWEST;
     self->start_ms = 500;
     self->now_ms = BEGIN_MS;
-    self->groups = scene.open;
+    self->groups = fixture.open;
     self->groups_cap = KV_GROUPS_MAX;
-    self->peers = &scene.links;
+    self->peers = &fixture.links;
     self->map_known = true;
     map_init(&self->map, 7);
     self->map.epoch = EPOCH;
@@ -589,20 +543,20 @@ static inline int scene_begin(void **state)
     self->map.vnodes = 1;
     self->map.copies = 3;
     nodes_are(4);
-    arena_init(&scene.links.arena, 4096, 0);
-    arena_init(&scene.links.arena_out, 4096, 0);
-    return rpc_decoder_init(&scene.links.decoder) | hash_check_new(&self->agree) |
+    arena_init(&fixture.links.arena, 4096, 0);
+    arena_init(&fixture.links.arena_out, 4096, 0);
+    return rpc_decoder_init(&fixture.links.decoder) | hash_check_new(&self->agree) |
            balance_new(&self->balance) | reconcile_new(&self->members) |
            moves_new(&self->moves) | status_broadcast_new(&self->news) |
            node_lifecycle_new(&self->node_lifecycle) | replica_gc_new(&self->unwanted);
 }
 
-static inline int scene_end(void **state)
+int membership_teardown(void **state)
 {
     (void)state;
-    rpc_decoder_close(&scene.links.decoder);
-    arena_close(&scene.links.arena);
-    arena_close(&scene.links.arena_out);
+    rpc_decoder_close(&fixture.links.decoder);
+    arena_close(&fixture.links.arena);
+    arena_close(&fixture.links.arena_out);
     hash_check_free(self->agree);
     balance_free(self->balance);
     reconcile_free(self->members);
@@ -610,8 +564,6 @@ static inline int scene_end(void **state)
     status_broadcast_free(self->news);
     node_lifecycle_free(self->node_lifecycle);
     replica_gc_free(self->unwanted);
-    said("");
+    expect("");
     return 0;
 }
-
-#endif

@@ -1,7 +1,24 @@
-/* tests/server/fake_node.h - what the other files of server/ define, for a lone group.
- * Included by fake_env.h, behind its types. */
-#ifndef KV_TESTS_SERVER_FAKE_NODE_H
-#define KV_TESTS_SERVER_FAKE_NODE_H
+/* tests/lib/group_fixture_node.c - replaces the node functions that a group calls, so
+ * that the linker takes none of their files. */
+#include "server/auth/auth.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/change.h"
+#include "server/cluster/cluster_map.h"
+#include "server/cluster/hash_check.h"
+#include "server/cluster/leader_cache.h"
+#include "server/cluster/reconcile.h"
+#include "server/cluster/rollback_detect.h"
+#include "server/peer/peers.h"
+#include "server/request/conn.h"
+#include "server/request/coordinator.h"
+#include "server/request/router.h"
+#include "server/times.h"
+#include "tests/lib/group_fixture_trace.h"
+
+static struct fake_node *fake_of(const struct node *n)
+{
+    return (struct fake_node *)(void *)n->env;
+}
 
 void node_log(struct node *n, enum log_level level, const char *format, ...)
 {
@@ -26,7 +43,7 @@ void node_halt(struct node *n, int code, const char *format, ...)
     n->env->ops->halt(n->env, code, why);
 }
 
-/* Replica numbers are 10 more than node ids here, so that a mix-up shows. */
+/* Replica ids are node ids plus 10, so that confusing the two fails a test. */
 uint32_t node_of_replica(const struct node *n, group_id group, raft_id replica)
 {
     (void)n;
@@ -63,11 +80,12 @@ void hash_check_applied(struct node *n, struct group *g, raft_index index)
 
 void hash_check_forget(struct node *n, group_id group)
 {
-    (void)n;
-    (void)group;
+    if (trace_line(n)) {
+        trace_add("drops hashes of group %u", group);
+    }
 }
 
-/* One group has no transactions over groups: cross_test.h has whole nodes for them. */
+/* Cross-group transactions need whole nodes. */
 void coordinator_submit(struct node *n, struct request *req)
 {
     (void)n;
@@ -83,40 +101,44 @@ bool coordinator_is_open(const struct node *n, const struct try_id *id)
 {
     (void)n;
     (void)id;
-    return false;
+    return stubs.is_open;
 }
 
 bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
 {
-    return coordinator_is_open(n, id);
+    (void)n;
+    (void)id;
+    return stubs.is_outdated;
 }
 
 int coordinator_resume(struct node *n, const struct part *decision)
 {
-    (void)n;
-    fail_msg("a decision of group %u", decision->id.group);
-    return 0;
+    assert_true(fake_of(n)->world->is_traced); /* Other tests make no decisions. */
+    if (trace_line(n)) {
+        trace_add("resumes decision %llu", (ull)decision->id.number);
+    }
+    return stubs.resume_code;
 }
 
 void coordinator_term_heard(struct node *n, group_id group, raft_term term)
 {
-    (void)n;
-    (void)group;
-    (void)term;
+    if (trace_line(n)) {
+        trace_add("group %u is in term %llu", group, (ull)term);
+    }
 }
 
 uint32_t leader_cache_find(const struct node *n, group_id group)
 {
     (void)n;
     (void)group;
-    return 0;
+    return stubs.leader;
 }
 
-/* There is no group meta that would look for deadlocks. */
 void deadlock_tell(struct node *n, group_id group)
 {
-    (void)n;
-    (void)group;
+    if (trace_line(n)) {
+        trace_add("reports waits of group %u", group);
+    }
 }
 
 void deadlock_told(struct node *n, group_id group)
@@ -125,7 +147,7 @@ void deadlock_told(struct node *n, group_id group)
     (void)group;
 }
 
-/* These nodes have no door. */
+/* Authentication is off, so nothing is audited. */
 void audit_answered(const struct request *req, const struct rpc_reply *reply)
 {
     (void)req;
@@ -153,7 +175,7 @@ void auth_heard(struct node *n, uint64_t users_rev)
     (void)users_rev;
 }
 
-/* No test here changes the map. */
+/* No test changes the cluster map. */
 bool change_request(struct node *n, struct request *req)
 {
     (void)n;
@@ -169,28 +191,24 @@ bool rollback_detect_is_suspected(const struct node *n)
 
 uint64_t times_latest_ms(const struct node *n)
 {
-    return n->env->ops->wall_ms(n->env);
+    return stubs.latest_ms != 0 ? stubs.latest_ms : n->env->ops->wall_ms(n->env);
 }
 
-/* Each process knows the time from entries alone. */
 struct clock times_noted(const struct node *n, group_id group, raft_term term)
 {
     (void)n;
-    (void)group;
-    (void)term;
-    return (struct clock){0};
+    return group == FAKE_GROUP && term == 2 ? stubs.noted : (struct clock){0};
 }
 
 void times_look(struct node *n, group_id group, raft_term term,
                 const struct clock *clock)
 {
-    (void)n;
-    (void)group;
-    (void)term;
-    (void)clock;
+    if (me != NULL && n == me->node && group == FAKE_GROUP) {
+        stubs.seen_term = term;
+        stubs.seen = *clock;
+    }
 }
 
-/* No client speaks RESP here. */
 static uint32_t fake_subscribers(struct node *n, struct kv_bytes channel,
                                  uint64_t *io_work)
 {
@@ -205,16 +223,22 @@ static void fake_publish(struct node *n, struct kv_bytes published)
     assert_int_equal(published.len, 0);
 }
 
-/* Nobody watches here. */
 static void fake_ignore(struct node *n, struct group *g)
 {
     (void)n;
     (void)g;
 }
 
-static struct node_hooks fake_hooks = {
+static void traced_history_reset(struct node *n, struct group *g)
+{
+    if (trace_line(n)) {
+        trace_add("history reset at %llu", (ull)group_rev(g));
+    }
+}
+
+const struct node_hooks fake_hooks = {
     .batch_applied = fake_ignore,
-    .history_reset = fake_ignore,
+    .history_reset = traced_history_reset,
     .subscribers_count = fake_subscribers,
     .publish = fake_publish,
 };
@@ -223,8 +247,11 @@ void router_submit(struct node *n, struct request *req)
 {
     struct fake_node *f = fake_of(n);
 
+    if (f->world->is_traced) {
+        traced_router_submit(n, req);
+        return;
+    }
     assert_int_equal(req->phase, REQ_WAITING);
-    f->rerouted_total++;
     request_list_push(&f->rerouted, req);
 }
 
@@ -238,14 +265,12 @@ void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg
 
     assert_non_null(m);
     m->msg = *msg;
-    w->messages_sent++;
     if (msg->type == RAFT_MSG_APPEND && msg->entries_count > 0) {
         m->msg.entries_count =
             group_records(g, msg->prev.index, msg->entries_count, records);
         for (uint32_t i = 0; i < m->msg.entries_count; i++) {
             bytes += records[i].len;
         }
-        w->entries_sent += m->msg.entries_count;
         m->records = kv_mem_zalloc(bytes + 1);
         m->entries = kv_mem_zalloc((m->msg.entries_count + 1) * sizeof *m->entries);
         for (uint32_t i = 0; i < m->msg.entries_count; i++) {
@@ -280,15 +305,17 @@ raft_id peers_first_replica(const struct node *n, group_id group)
 {
     (void)n;
     (void)group;
-    return 0; /* Reads ask all. */
+    return 0; /* ReadIndex contacts all replicas. */
 }
 
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64_t hash)
 {
     (void)g;
-    fake_of(n)->fetch_asked++;
     fake_of(n)->fetch_index = index;
     fake_of(n)->fetch_hash = hash;
+    if (trace_line(n)) {
+        trace_add("fetches %llu%s", (ull)index, hash != 0 ? " by hash" : "");
+    }
 }
 
 bool reconcile_are_changing(const struct node *n, group_id group)
@@ -307,17 +334,17 @@ uint64_t bootstrap_cluster(const struct node *n)
 void peers_forward_reply(struct node *n, const struct request_asker *to,
                          struct kv_bytes tail, bool is_write)
 {
+    (void)n;
     (void)is_write;
     (void)to;
     assert_true(tail.len > 0);
-    fake_of(n)->world->forwarded_replies++;
 }
 
 bool conn_reply_has_room(const struct node *n, const struct request *req)
 {
     (void)n;
     (void)req;
-    return true;
+    return !stubs.replies_full;
 }
 
 bool peers_forward_has_room(const struct node *n, const struct request_asker *to)
@@ -331,14 +358,14 @@ struct buf *conn_reply_begin(struct node *n, const struct request *req)
 {
     struct fake_node *f = fake_of(n);
 
+    (void)req;
     buf_reset(&f->out);
-    f->out_method = req->rpc.method;
     return &f->out;
 }
 
-static inline void fake_copy_text(char *out, size_t room, struct kv_bytes from)
+static void fake_copy_text(char *out, size_t size, struct kv_bytes from)
 {
-    size_t len = KV_MIN(room - 1, from.len);
+    size_t len = KV_MIN(size - 1, from.len);
 
     if (len > 0) {
         memcpy(out, from.data, len);
@@ -346,7 +373,7 @@ static inline void fake_copy_text(char *out, size_t room, struct kv_bytes from)
     out[len] = '\0';
 }
 
-/* req->conn is the ticket: the reply is kept under it. */
+/* Stores the decoded reply under the request's ticket, req->conn. */
 void conn_reply_end(struct node *n, const struct request *req, int code)
 {
     struct fake_node *f = fake_of(n);
@@ -355,6 +382,10 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
     struct rpc_reply r;
     struct rpc_item item;
 
+    if (w->is_traced) {
+        traced_reply_end(n, req, code);
+        return;
+    }
     if (w->quiet_replies) {
         out->done = true;
         out->error = code;
@@ -389,5 +420,3 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
         fake_copy_text(out->last_key, sizeof out->last_key, item.key);
     }
 }
-
-#endif

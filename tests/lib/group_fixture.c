@@ -1,153 +1,26 @@
-/* tests/server/fake_env.h - groups without a node: a clock, a disk and peers by hand.
- *
- * Plays the node's part for the files of server/group/: the functions that other files
- * of server/ define (node_log, router_submit, peers_send_raft, conn_reply_begin
- * ...) are defined here, so that none of those files is linked. Disk jobs and messages
- * between nodes wait until the test runs or delivers them; nothing happens by itself.
- *
- * To be included by one .c file of a test program.
- *
- * Threads:  one.
- */
-#ifndef KV_TESTS_SERVER_FAKE_ENV_H
-#define KV_TESTS_SERVER_FAKE_ENV_H
-
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <setjmp.h>
-#include <cmocka.h>
-#include <stdio.h>
-#include <string.h>
-
-#include "common/base/err.h"
-#include "raft/record.h"
-#include "common/util/buf.h"
-#include "rpc/slot.h"
-#include "server/deadlock.h"
-#include "server/apply/command.h"
-#include "server/request/coordinator.h"
-#include "server/cluster/leader_cache.h"
-#include "server/request/conn.h"
-#include "server/env.h"
-#include "server/cluster/hash_check.h"
-#include "server/cluster/cluster_map.h"
-#include "server/cluster/change.h"
-#include "server/cluster/rollback_detect.h"
-#include "server/group/group.h"
-#include "server/cluster/bootstrap.h"
-#include "server/cluster/reconcile.h"
-#include "server/audit/audit.h"
-#include "server/auth/auth.h"
-#include "server/node.h"
-#include "server/request/router.h"
-#include "server/warm.h"
-#include "server/peer/peers.h"
-#include "server/request/reply.h"
-#include "server/times.h"
-#include "tests/lib/mem_store.h"
-
-enum {
-    FAKE_NODES_MAX = 5,
-    FAKE_GROUP = 1,
-    FAKE_TICKETS_MAX = 4096,
-    FAKE_JOBS_MAX = 256,
-    FAKE_NODE_REQUESTS_MAX = 1 << 16,
-};
-
-/* What came of a request. */
-struct fake_reply {
-    bool done;
-    int error; /* 0 or KV_E* */
-    char text[256];
-    bool found, deleted, swapped, more, has_value;
-    char value[64];
-    size_t value_len;
-    int64_t number;
-    uint64_t rev;
-    uint32_t items, w, replicas, ttl_ms;
-    char first_key[64], last_key[64];
-    struct rpc_at at;
-};
-
-/* A raft message on its way, with its records. */
-struct fake_msg {
-    struct fake_msg *next;
-    struct raft_msg msg;
-    struct raft_entry *entries;
-    uint8_t *records;
-    uint8_t *chunk;
-};
-
-struct fake_world;
-
-struct fake_node {
-    struct env env; /* First. */
-    struct fake_world *world;
-    struct node *node; /* NULL while it is down. */
-    struct group *group;
-    struct mem_store *mem;
-    struct disk_job *jobs[DISK_LANES_COUNT][FAKE_JOBS_MAX]; /* Oldest first. */
-    uint32_t jobs_count[DISK_LANES_COUNT];
-    int64_t wall_off_ms; /* What its wall clock is wrong by. */
-    bool halted;
-    int halt_code;
-    char last_log[512];
-    struct buf out;
-    enum rpc_method out_method;
-    struct request_list rerouted;
-    uint32_t rerouted_total;
-    uint32_t changed;     /* node_group_changed() calls */
-    uint32_t fetch_asked; /* peers_fetch_entry() calls */
-    raft_index fetch_index;
-    uint64_t fetch_hash;
-    uint32_t maps_applied;  /* cluster_map_applied() calls */
-    bool reroute_resubmits; /* A rerouted request goes to the leader. */
-};
-
-struct fake_world {
-    uint32_t nodes_count;
-    struct fake_node nodes[FAKE_NODES_MAX + 1]; /* By id. */
-    uint64_t now_ms;
-    uint64_t random;
-    struct fake_msg *head, *tail; /* In the network. */
-    uint32_t dropped_from;        /* Node whose messages are lost, both ways; 0. */
-    struct group_options options;
-    group_id group_id;
-    struct fake_reply replies[FAKE_TICKETS_MAX]; /* By ticket, from 1 on. */
-    uint64_t tickets;
-    uint64_t forwarded_replies; /* peers_forward_reply() calls */
-    uint64_t messages_sent, entries_sent;
-    struct rpc_decoder decoder;
-    bool reads_held;    /* The reading thread does not come to its jobs. */
-    bool quiet_replies; /* Benchmarks: replies are not decoded. */
-};
-
-static inline struct fake_node *fake_of(const struct node *n)
-{
-    return (struct fake_node *)(void *)n->env;
-}
+/* tests/lib/group_fixture.c - nodes, events and requests of the group fixture. */
+#include "tests/lib/group_fixture.h"
 
 /* ---- struct env_ops ---- */
 
-static inline uint64_t fake_now_ms(struct env *e)
+static uint64_t fake_now_ms(struct env *e)
 {
     return ((struct fake_node *)(void *)e)->world->now_ms;
 }
 
-static inline uint64_t fake_now_us(struct env *e)
+static uint64_t fake_now_us(struct env *e)
 {
     return fake_now_ms(e) * 1000;
 }
 
-static inline uint64_t fake_wall_ms(struct env *e)
+uint64_t fake_wall_ms(struct env *e)
 {
     int64_t off_ms = ((struct fake_node *)(void *)e)->wall_off_ms;
 
     return 1700000000000u + fake_now_ms(e) + (uint64_t)off_ms;
 }
 
-static inline uint64_t fake_random(struct env *e)
+static uint64_t fake_random(struct env *e)
 {
     struct fake_world *w = ((struct fake_node *)(void *)e)->world;
 
@@ -155,7 +28,7 @@ static inline uint64_t fake_random(struct env *e)
     return w->random >> 16;
 }
 
-static inline void fake_disk_submit(struct env *e, struct disk_job *job)
+static void fake_disk_submit(struct env *e, struct disk_job *job)
 {
     struct fake_node *f = (struct fake_node *)(void *)e;
     enum disk_lane lane = disk_job_lane(job->kind);
@@ -164,24 +37,23 @@ static inline void fake_disk_submit(struct env *e, struct disk_job *job)
     f->jobs[lane][f->jobs_count[lane]++] = job;
 }
 
-static inline void fake_log(struct env *e, enum log_level level, const char *line)
+static void fake_log(struct env *e, enum log_level level, const char *line)
 {
-    struct fake_node *f = (struct fake_node *)(void *)e;
-
+    (void)e;
     (void)level;
-    (void)snprintf(f->last_log, sizeof f->last_log, "%s", line);
+    (void)line;
 }
 
-static inline void fake_halt(struct env *e, int code, const char *why)
+static void fake_halt(struct env *e, int code, const char *why)
 {
     struct fake_node *f = (struct fake_node *)(void *)e;
 
+    (void)why;
     f->halted = true;
     f->halt_code = code;
-    (void)snprintf(f->last_log, sizeof f->last_log, "%s", why);
 }
 
-static const struct env_ops fake_ops = {
+const struct env_ops fake_ops = {
     .now_ms = fake_now_ms,
     .now_us = fake_now_us,
     .wall_ms = fake_wall_ms,
@@ -191,11 +63,9 @@ static const struct env_ops fake_ops = {
     .halt = fake_halt,
 };
 
-#include "tests/server/fake_node.h"
+/* ---- nodes ---- */
 
-/* ---- the world ---- */
-
-static inline void fake_node_start(struct fake_world *w, uint32_t id)
+static void fake_node_start(struct fake_world *w, uint32_t id)
 {
     struct fake_node *f = &w->nodes[id];
     struct node *n = kv_mem_zalloc(sizeof *n);
@@ -238,7 +108,7 @@ static inline void fake_node_start(struct fake_world *w, uint32_t id)
     n->groups[w->group_id] = f->group;
 }
 
-static inline void fake_node_free(struct fake_node *f)
+void fake_node_free(struct fake_node *f)
 {
     struct node *n = f->node;
 
@@ -259,7 +129,7 @@ static inline void fake_node_free(struct fake_node *f)
     f->group = NULL;
 }
 
-static inline struct fake_world *fake_world_new(uint32_t nodes_count)
+struct fake_world *fake_world_new(uint32_t nodes_count)
 {
     struct fake_world *w = kv_mem_zalloc(sizeof *w);
 
@@ -286,14 +156,14 @@ static inline struct fake_world *fake_world_new(uint32_t nodes_count)
     return w;
 }
 
-static inline void fake_world_start(struct fake_world *w)
+void fake_world_start(struct fake_world *w)
 {
     for (uint32_t id = 1; id <= w->nodes_count; id++) {
         fake_node_start(w, id);
     }
 }
 
-static inline void fake_msg_free(struct fake_msg *m)
+void fake_msg_free(struct fake_msg *m)
 {
     kv_mem_free(m->entries);
     kv_mem_free(m->records);
@@ -301,15 +171,14 @@ static inline void fake_msg_free(struct fake_msg *m)
     kv_mem_free(m);
 }
 
-/* ---- turns ---- */
+/* ---- events ---- */
 
-static inline void fake_turn_begin(struct fake_node *f)
+void fake_turn_begin(struct fake_node *f)
 {
     f->node->now_ms = f->world->now_ms;
 }
 
-/* Ends a turn of one node, until it is quiet. */
-static inline void fake_turn_end(struct fake_node *f)
+void fake_turn_end(struct fake_node *f)
 {
     uint32_t rounds = 0;
 
@@ -318,13 +187,12 @@ static inline void fake_turn_end(struct fake_node *f)
         group_flush(f->group);
         rounds++;
     }
-    assert_true(rounds < 64); /* A group that never comes to rest. */
+    assert_true(rounds < 64); /* The group must become idle. */
     disk_flush(f->node->disk);
     warm_flush(f->node);
 }
 
-/* Runs the oldest job of a lane. False when there is none. */
-static inline bool fake_run_job(struct fake_node *f, enum disk_lane lane)
+bool fake_run_job(struct fake_node *f, enum disk_lane lane)
 {
     struct disk_job *job;
 
@@ -345,7 +213,7 @@ static inline bool fake_run_job(struct fake_node *f, enum disk_lane lane)
     return true;
 }
 
-static inline bool fake_run_jobs(struct fake_node *f)
+bool fake_run_jobs(struct fake_node *f)
 {
     bool any = false;
 
@@ -361,8 +229,7 @@ static inline bool fake_run_jobs(struct fake_node *f)
     return any;
 }
 
-/* Delivers the oldest message. False when there is none. */
-static inline bool fake_deliver(struct fake_world *w)
+bool fake_deliver(struct fake_world *w)
 {
     struct fake_msg *m = w->head;
     struct fake_node *to;
@@ -387,8 +254,7 @@ static inline bool fake_deliver(struct fake_world *w)
     return true;
 }
 
-/* Everything that can happen without time passing. */
-static inline void fake_settle(struct fake_world *w)
+void fake_settle(struct fake_world *w)
 {
     bool any = true;
     uint32_t rounds = 0;
@@ -410,8 +276,8 @@ static inline void fake_settle(struct fake_world *w)
     assert_true(rounds < 10000);
 }
 
-/* Its accounts are right. */
-static inline void fake_check(const struct fake_node *f)
+/* Checks the node's internal accounting. */
+static void fake_check(const struct fake_node *f)
 {
     group_check(f->group, false);
     request_pool_check(f->node->requests, f->node->now_ms, false);
@@ -419,8 +285,7 @@ static inline void fake_check(const struct fake_node *f)
     warm_check(f->node->warm);
 }
 
-/* Lets time pass in steps of 5 ms, with everything that follows. */
-static inline void fake_pass_ms(struct fake_world *w, uint64_t ms)
+void fake_pass_ms(struct fake_world *w, uint64_t ms)
 {
     uint64_t end = w->now_ms + ms;
 
@@ -441,7 +306,7 @@ static inline void fake_pass_ms(struct fake_world *w, uint64_t ms)
         for (uint32_t id = 1; id <= w->nodes_count; id++) {
             const struct fake_node *f = &w->nodes[id];
 
-            /* Nothing is due any more: a group that says otherwise keeps a CPU busy. */
+            /* A deadline in the past would make the event loop spin. */
             if (f->node != NULL && !f->halted) {
                 assert_true(group_deadline_ms(f->group) > w->now_ms);
             }
@@ -454,8 +319,7 @@ static inline void fake_pass_ms(struct fake_world *w, uint64_t ms)
     }
 }
 
-/* The node whose group leads; NULL when none or several do. */
-static inline struct fake_node *fake_leader(struct fake_world *w)
+struct fake_node *fake_leader(struct fake_world *w)
 {
     struct fake_node *found = NULL;
 
@@ -472,7 +336,7 @@ static inline struct fake_node *fake_leader(struct fake_world *w)
     return found;
 }
 
-static inline struct fake_node *fake_elect(struct fake_world *w)
+struct fake_node *fake_elect(struct fake_world *w)
 {
     for (int i = 0; i < 100 && fake_leader(w) == NULL; i++) {
         fake_pass_ms(w, 50);
@@ -483,8 +347,7 @@ static inline struct fake_node *fake_elect(struct fake_world *w)
     return fake_leader(w);
 }
 
-/* The process dies: jobs that did not run never happen. */
-static inline void fake_crash(struct fake_node *f)
+void fake_crash(struct fake_node *f)
 {
     struct fake_world *w = f->world;
 
@@ -492,8 +355,7 @@ static inline void fake_crash(struct fake_node *f)
         fake_check(f);
     }
     f->jobs_count[DISK_LANE_READ] = 0;
-    /* Finish the state lane's jobs as if they had just not been started: the memory of
-     * a dead process does not matter, but ours must not leak. */
+    /* Fail the pending jobs without running them, which frees their memory. */
     while (f->jobs_count[DISK_LANE_LOG] + f->jobs_count[DISK_LANE_STATE] > 0) {
         enum disk_lane lane =
             f->jobs_count[DISK_LANE_LOG] > 0 ? DISK_LANE_LOG : DISK_LANE_STATE;
@@ -502,7 +364,7 @@ static inline void fake_crash(struct fake_node *f)
         f->jobs_count[lane]--;
         memmove(&f->jobs[lane][0], &f->jobs[lane][1],
                 f->jobs_count[lane] * sizeof f->jobs[lane][0]);
-        job->result = KV_ENOSPACE; /* Did not happen. */
+        job->result = KV_ENOSPACE;
         if (job->kind != DISK_LOG) {
             disk_done(f->node->disk, job);
         }
@@ -513,13 +375,13 @@ static inline void fake_crash(struct fake_node *f)
     fake_node_free(f);
 }
 
-static inline void fake_restart(struct fake_world *w, uint32_t id)
+void fake_restart(struct fake_world *w, uint32_t id)
 {
     assert_int_equal(mem_store_reopen(w->nodes[id].mem), 0);
     fake_node_start(w, id);
 }
 
-static inline void fake_world_free(struct fake_world *w)
+void fake_world_free(struct fake_world *w)
 {
     for (uint32_t id = 1; id <= w->nodes_count; id++) {
         if (w->nodes[id].node != NULL) {
@@ -527,21 +389,15 @@ static inline void fake_world_free(struct fake_world *w)
         }
         mem_store_free(w->nodes[id].mem);
     }
-    while (w->head != NULL) {
-        struct fake_msg *m = w->head;
-
-        w->head = m->next;
-        fake_msg_free(m);
-    }
+    drop_network(w);
     rpc_decoder_close(&w->decoder);
     kv_mem_free(w);
 }
 
 /* ---- requests ---- */
 
-/* A request in REQ_READING, as the node hands it to the group. */
-static inline struct request *fake_request(struct fake_node *f, enum rpc_method method,
-                                           const char *key, const char *value)
+struct request *fake_request(struct fake_node *f, enum rpc_method method,
+                             const char *key, const char *value)
 {
     struct fake_world *w = f->world;
     struct request *req;
@@ -571,13 +427,12 @@ static inline struct request *fake_request(struct fake_node *f, enum rpc_method 
     return req;
 }
 
-static inline struct fake_reply *fake_reply_of(struct fake_world *w, uint64_t ticket)
+struct fake_reply *fake_reply_of(struct fake_world *w, uint64_t ticket)
 {
     return &w->replies[ticket % FAKE_TICKETS_MAX];
 }
 
-/* Submits and ends the turn; returns the ticket. */
-static inline uint64_t fake_submit(struct fake_node *f, struct request *req)
+uint64_t fake_submit(struct fake_node *f, struct request *req)
 {
     uint64_t ticket = req->conn;
 
@@ -587,18 +442,17 @@ static inline uint64_t fake_submit(struct fake_node *f, struct request *req)
     return ticket;
 }
 
-static inline uint64_t fake_put(struct fake_node *f, const char *key, const char *value)
+uint64_t fake_put(struct fake_node *f, const char *key, const char *value)
 {
     return fake_submit(f, fake_request(f, RPC_KV_PUT, key, value));
 }
 
-static inline uint64_t fake_get(struct fake_node *f, const char *key)
+uint64_t fake_get(struct fake_node *f, const char *key)
 {
     return fake_submit(f, fake_request(f, RPC_KV_GET, key, NULL));
 }
 
-/* Puts, settles, and demands success. */
-static inline void fake_put_ok(struct fake_node *f, const char *key, const char *value)
+void fake_put_ok(struct fake_node *f, const char *key, const char *value)
 {
     uint64_t ticket = fake_put(f, key, value);
 
@@ -607,8 +461,7 @@ static inline void fake_put_ok(struct fake_node *f, const char *key, const char 
     assert_int_equal(fake_reply_of(f->world, ticket)->error, 0);
 }
 
-/* Gets, settles, and demands this value (NULL: no such key). */
-static inline void fake_get_is(struct fake_node *f, const char *key, const char *value)
+void fake_get_is(struct fake_node *f, const char *key, const char *value)
 {
     uint64_t ticket = fake_get(f, key);
     struct fake_reply *r = fake_reply_of(f->world, ticket);
@@ -622,4 +475,161 @@ static inline void fake_get_is(struct fake_node *f, const char *key, const char 
     }
 }
 
-#endif
+/* ---- common steps ---- */
+
+int fake_cluster_setup(void **state)
+{
+    struct fake_world *w = fake_world_new(3);
+
+    fake_world_start(w);
+    fake_elect(w);
+    *state = w;
+    return 0;
+}
+
+int fake_cluster_teardown(void **state)
+{
+    fake_world_free(*state);
+    return 0;
+}
+
+struct fake_node *follower_of(struct fake_world *w, const struct fake_node *leader)
+{
+    for (uint32_t id = 1; id <= w->nodes_count; id++) {
+        if (&w->nodes[id] != leader && w->nodes[id].node != NULL) {
+            return &w->nodes[id];
+        }
+    }
+    fail();
+    return NULL;
+}
+
+uint32_t id_of(const struct fake_node *f)
+{
+    return f->node->config.id;
+}
+
+void assert_converged(struct fake_world *w)
+{
+    const struct state_meta *first = NULL;
+
+    fake_pass_ms(w, 300);
+    for (uint32_t id = 1; id <= w->nodes_count; id++) {
+        if (w->nodes[id].node != NULL) {
+            const struct state_meta *m = group_state_meta(w->nodes[id].group);
+
+            first = first == NULL ? m : first;
+            assert_int_equal(m->applied.pos.index, first->applied.pos.index);
+            assert_int_equal(m->applied.hash, first->applied.hash);
+            assert_int_equal(m->changes_hash, first->changes_hash);
+        }
+    }
+}
+
+void drop_network(struct fake_world *w)
+{
+    while (w->head != NULL) {
+        struct fake_msg *m = w->head;
+
+        w->head = m->next;
+        fake_msg_free(m);
+    }
+    w->tail = NULL;
+}
+
+void resubmit(struct fake_node *from, struct fake_node *to)
+{
+    while (from->rerouted.head != NULL) {
+        struct request *req = from->rerouted.head;
+
+        request_list_remove(&from->rerouted, req);
+        if (to == from) {
+            (void)fake_submit(to, req);
+        } else { /* Forwarding would copy the request. */
+            request_move(req, REQ_REPLIED);
+            request_free(req);
+        }
+    }
+}
+
+void send_entries(struct fake_node *leader, struct fake_node *to, raft_index prev,
+                  uint32_t count, raft_index commit)
+{
+    struct kv_bytes records[8];
+    struct raft_entry entries[9];
+    struct raft_status status;
+    struct raft_msg msg = {.type = RAFT_MSG_APPEND, .entries_count = count};
+
+    assert_true(count < KV_ARRAY_COUNT(records));
+    group_raft_status(leader->group, &status);
+    assert_int_equal(group_records(leader->group, prev - 1, count + 1, records),
+                     count + 1);
+    for (uint32_t i = 0; i <= count; i++) {
+        assert_int_equal(raft_record_decode(records[i], &entries[i]), 0);
+    }
+    msg.from = id_of(leader) + 10;
+    msg.to = id_of(to) + 10;
+    msg.term = status.term;
+    msg.prev = entries[0].pos;
+    msg.prev_hash = entries[0].hash;
+    msg.commit = commit;
+    msg.entries = entries + 1;
+    msg.round = 1;
+    fake_turn_begin(to);
+    group_on_message(to->group, &msg);
+    fake_turn_end(to);
+}
+
+void send_snapshot(struct fake_node *leader, struct fake_node *to, raft_index *out_last)
+{
+    struct store *s = mem_store_base(leader->mem);
+    struct raft_status status;
+    struct raft_msg msg = {.type = RAFT_MSG_SNAPSHOT};
+    uint8_t *data;
+
+    group_raft_status(leader->group, &status);
+    assert_int_equal(s->ops->snapshot_make(s, FAKE_GROUP, &msg.snapshot), 0);
+    data = kv_mem_zalloc(msg.snapshot.bytes);
+    assert_non_null(data);
+    assert_int_equal(s->ops->snapshot_read(s, FAKE_GROUP, msg.snapshot.id, 0,
+                                           (uint32_t)msg.snapshot.bytes, data),
+                     0);
+    msg.from = id_of(leader) + 10;
+    msg.to = id_of(to) + 10;
+    msg.term = status.term;
+    msg.chunk = (struct raft_chunk){.snapshot_id = msg.snapshot.id,
+                                    .len = (uint32_t)msg.snapshot.bytes,
+                                    .done = true};
+    msg.chunk.data = kv_bytes(data, msg.snapshot.bytes);
+    fake_turn_begin(to);
+    group_on_message(to->group, &msg);
+    fake_turn_end(to);
+    kv_mem_free(data);
+    *out_last = msg.snapshot.last.pos.index;
+}
+
+void fall_behind(struct fake_world *w, uint32_t id, int writes)
+{
+    struct fake_node *leader;
+
+    fake_crash(&w->nodes[id]);
+    leader = fake_elect(w);
+    fake_pass_ms(w, 1000); /* The leader retains the log for 1 s. */
+    for (int i = 0; i < writes; i++) {
+        char key[16];
+
+        (void)snprintf(key, sizeof key, "k%d", i % 50);
+        fake_put_ok(leader, key, "new");
+        if (i % 100 == 0) {
+            fake_pass_ms(w, 100);
+        }
+    }
+    fake_pass_ms(w, 1000);
+}
+
+void catch_up(struct fake_world *w, uint32_t id, int writes)
+{
+    fall_behind(w, id, writes);
+    fake_restart(w, id);
+    fake_pass_ms(w, 3000);
+}
