@@ -1,5 +1,12 @@
-/* tests/server/test_group_read.c - reads that may not be answered, or not yet. */
+/* tests/server/test_group_read.c - reads at each consistency level: replies, counters,
+ * waits and failures. */
+#include "rpc/peer/peer.h"
+#include "rpc/token.h"
 #include "tests/lib/group_fixture.h"
+#include "tests/lib/group_fixture_trace.h"
+#include "tests/server/txn_test.h"
+
+/* ---- leadership and the read index ---- */
 
 static void a_cut_off_leader_answers_no_reads(void **state)
 {
@@ -104,17 +111,661 @@ static void a_read_waits_for_its_index(void **state)
     fake_world_free(w);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        GROUP_TEST(a_cut_off_leader_answers_no_reads),
-        GROUP_TEST(more_rounds_than_there_may_be_wait_for_their_turn),
-        GROUP_TEST(a_leader_that_slept_gives_reads_back),
-        cmocka_unit_test(a_read_waits_for_its_index),
-    };
+/* ---- replies and failures ---- */
 
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_read", tests, NULL, NULL);
+static void fill(void)
+{
+    advance(5000); /* All know how old they are. */
+    submit(put("a", "1"));
+    submit(with_ttl(900, put("bb", "222")));
+    submit(put("c", "33"));
+    trace_clear();
 }
+
+static struct request *limited(uint32_t limit, struct request *req)
+{
+    OPTION(req, limit, limit);
+    OPTION(req, ttl, true);
+    return req;
+}
+
+static struct request *stale(struct request *req)
+{
+    OPTION(req, level, RPC_STALE);
+    return req;
+}
+
+static struct request *behind(uint64_t rev, struct request *req)
+{
+    OPTION(req, level, RPC_SESSION);
+    assert_true(token_add(&req->arena, 1, FAKE_GROUP, rev, &req->rpc.options.token));
+    return req;
+}
+
+static struct request *younger(uint32_t ms, struct request *req)
+{
+    OPTION(req, max_age_ms, ms);
+    return req;
+}
+
+/* rev 0: by its level. */
+static void ask_here(uint64_t rev, struct request *req)
+{
+    fake_turn_begin(me);
+    if (rev != 0 ? !group_submit_at(me->group, req, rev)
+                 : !group_submit_local(me->group, req)) {
+        reply_error(req, KV_ENOLEADER, "not taken");
+    }
+    settle();
+}
+
+static void a_read_says_all_and_counts_what_it_has_copied(void **state)
+{
+    (void)state;
+    fill();
+    advance(30);
+    trace_clear();
+    submit(get("bb"));
+    submit(get("x"));
+    submit(get(FOREIGN));
+    expect("#4 at 1006 222 found rev=1005 ttl=870\n"
+           "#5 at 1006\n"
+           "#6 back in 10\n"
+           "= reads+3 served+3");
+    submit(range(RPC_KV_RANGE, "", ""));
+    submit(limited(2, range(RPC_KV_RANGE, "a", "z")));
+    submit(range(RPC_KV_RANGE, "c", "c"));
+    submit(range(RPC_KV_RANGE, "c", "a"));
+    expect("#7 at 1006 [a 1] [bb 222] [c 33]\n"
+           "#8 at 1006 more next=bb [a 1] [bb 222 ttl=870]\n"
+           "#9 at 1006\n"
+           "#10 at 1006\n"
+           "= reads+4 served+17");
+    me->group->options.limits.count_max = 2;
+    submit(range(RPC_KV_COUNT, "", ""));
+    submit(range(RPC_KV_COUNT, "b", "c"));
+    submit(range(RPC_KV_COUNT, "c", "a"));
+    expect("#11 at 1006 more count=2 next=c\n"
+           "#12 at 1006 count=1\n"
+           "#13 at 1006\n"
+           "= reads+3 served+192");
+    assert_int_equal(me->node->served_last, FAKE_GROUP);
+}
+
+static void what_is_left_of_a_key_is_at_least_a_millisecond(void **state)
+{
+    uint64_t now_ms = group_time_ms(me->group);
+
+    (void)state;
+    assert_int_equal(group_left_ms(me->group, 0, false), 0);
+    assert_int_equal(group_left_ms(me->group, now_ms - 5, false), 1);
+    assert_int_equal(group_left_ms(me->group, now_ms, false), 1);
+    assert_int_equal(group_left_ms(me->group, now_ms + 2, false), 2);
+    assert_int_equal(group_left_ms(me->group, now_ms + UINT32_MAX + 9, false),
+                     UINT32_MAX);
+    assert_int_equal(group_left_ms(me->group, now_ms + UINT32_MAX + 9, true),
+                     UINT64_C(9) + UINT32_MAX);
+}
+
+static void a_bound_that_is_longer_than_a_key_becomes_the_next_key(void **state)
+{
+    uint8_t bound[KV_BOUND_BYTES_MAX];
+    struct kv_bytes whole = kv_bytes(bound, sizeof bound), none = kv_bytes(NULL, 0);
+    struct range_bounds b;
+
+    (void)state;
+    memset(bound, 0xff, sizeof bound);
+    assert_false(group_range_bounds(whole, none, &b));
+    assert_true(group_range_bounds(none, whole, &b));
+    assert_int_equal(b.end.len, 0);
+    assert_true(group_range_bounds(kv_bytes(bound, KV_KEY_BYTES_MAX), none, &b));
+    assert_int_equal(b.begin.len, KV_KEY_BYTES_MAX);
+    for (size_t at = 0; at < KV_KEY_BYTES_MAX; at += at < 2 ? 1 : 477) {
+        bound[at] = 'a';
+        assert_true(group_range_bounds(whole, none, &b));
+        assert_int_equal(b.begin.len, at + 1);
+        assert_memory_equal(b.begin.data, bound, at);
+        assert_int_equal(b.begin.data[at], 'b');
+        assert_false(group_range_bounds(whole, whole, &b));
+    }
+    assert_false(group_range_bounds(kv_bytes_str("b"), kv_bytes_str("a"), &b));
+}
+
+static void without_memory_or_room_a_read_is_busy(void **state)
+{
+    (void)state;
+    stubs.rows_code = KV_ENOMEM;
+    submit(get("a"));
+    submit(range(RPC_KV_RANGE, "", ""));
+    stubs.rows_code = 0;
+    stubs.replies_full = true;
+    submit(get("a"));
+    expect("#1 BUSY no memory for the value; try again\n"
+           "#2 BUSY no memory for the range; try again with a lower limit\n"
+           "#3 BUSY 10 ms: too many answers were not read yet; read them and try "
+           "again\n"
+           "= reads+2 busy+1");
+}
+
+static void a_damaged_key_is_told(void **state)
+{
+    (void)state;
+    stubs.rows_code = KV_EDAMAGED;
+    stubs.state_paused = true;
+    queue(get("a"));
+    settle();
+    ask_here(0, stale(get("a")));
+    ask_here(1003, get("a"));
+    expect("#1 DAMAGED group 1: node 3 cannot read its copy of the key; another "
+           "replica will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "#2 NO_LEADER not taken\n"
+           "#3 NO_LEADER not taken\n"
+           "= reads+1 state_lost");
+}
+
+static void a_damaged_range_is_told_and_who_waits_goes_elsewhere(void **state)
+{
+    (void)state;
+    stubs.state_paused = true;
+    ask_here(0, behind(1009, get("a")));
+    stubs.rows_code = KV_EDAMAGED;
+    submit(range(RPC_KV_RANGE, "", ""));
+    expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another "
+           "replica will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "#1 back in 10\n"
+           "= reads+1 state_lost");
+}
+
+static void rounds_are_bounded_and_reads_have_deadlines(void **state)
+{
+    (void)state;
+    me->group->options.limits.read_batches_max = 2;
+    me->group->options.limits.read_count_max = 2;
+    stubs.net_paused = true;
+    queue(within(20, get("a")));
+    queue(get("a"));
+    submit(get("a"));
+    assert_int_equal(me->group->reads_waiting, 2);
+    submit(get("a"));
+    submit(within(31, get("a")));
+    submit(within(33, get("a")));
+    submit(get("a"));
+    assert_int_equal(me->group->reads_waiting, 4);
+    advance(50);
+    expect("+20 #1 TIMEOUT group 1: the deadline passed before a majority confirmed "
+           "that the leader still leads; try again\n"
+           "+31 #5 TIMEOUT group 1: the deadline passed before a majority confirmed "
+           "that the leader still leads; try again\n"
+           "+36 #6 TIMEOUT group 1: the deadline passed before a majority confirmed "
+           "that the leader still leads; try again\n"
+           "= not_done+3 waiting:4");
+    resume_network();
+    expect("#2 at 1003\n"
+           "#3 at 1003\n"
+           "#4 at 1003\n"
+           "#7 at 1003\n"
+           "= reads+4");
+}
+
+static void reads_leave_with_the_lead(void **state)
+{
+    (void)state;
+    stubs.net_paused = true;
+    submit(get("a"));
+    depose(true);
+    submit(get("a"));
+    expect("#1 back\n"
+           "#2 back untried");
+    hand_over(3);
+    stubs.net_paused = true;
+    queue(get("a"));
+    queue(put("a", "1"));
+    assert_int_equal(group_transfer(me->group, 2), 0);
+    submit(get("a"));
+    expect("#5 back untried\n"
+           "#4 back in 10\n"
+           "#3 back in 10\n"
+           "= elections_won+1 elections_asked+1");
+}
+
+static void a_turn_serves_its_share_and_urgent_reads(void **state)
+{
+    struct request *urgent;
+
+    (void)state;
+    fill();
+    me->group->options.limits.serve_bytes_max = 3;
+    for (int i = 0; i < 3; i++) {
+        assert_true(group_submit_local(me->group, stale(get("c"))));
+    }
+    group_flush(me->group);
+    assert_true(group_is_dirty(me->group));
+    assert_int_equal(me->node->unserved, 0); /* It had this turn. */
+    expect("#4 at 1006 stale age=15 33 found\n"
+           "#5 at 1006 stale age=15 33 found\n"
+           "= reads+2 served+4 waiting:1");
+    me->node->served_bytes = 3;
+    me->node->served_last = 5;
+    group_flush(me->group);
+    assert_int_equal(me->node->unserved, FAKE_GROUP);
+    me->node->unserved = 6;
+    assert_true(group_share_is_used(me->group));
+    assert_int_equal(me->node->unserved, 6);
+    expect("= served+3 waiting:1");
+    settle();
+    expect("#6 at 1006 stale age=15 33 found\n"
+           "= reads+1 served+2");
+    stubs.net_paused = true;
+    urgent = get("c");
+    urgent->lane = LANE_URGENT;
+    queue(get("c"));
+    submit(urgent);
+    while (world->head->msg.to != me->group->self) {
+        (void)fake_deliver(world);
+    }
+    me->node->served_bytes = 3;
+    group_on_message(me->group, &world->head->msg);
+    group_flush(me->group);
+    expect("#7 at 1006 33 found\n"
+           "= reads+1 served+5 waiting:1");
+    resume_network();
+    expect("#8 at 1006 33 found\n"
+           "= reads+1 served+2");
+}
+
+/* ---- what this replica has ---- */
+
+static void follow(void)
+{
+    fill();
+    submit(get("a"));
+    advance(1);
+    observe(2);
+}
+
+static void a_follower_says_level_and_age(void **state)
+{
+    (void)state;
+    submit(put("a", "1"));
+    advance(5100);
+    observe(2);
+    ask_here(0, stale(get("a")));
+    ask_here(0, behind(1004, range(RPC_KV_RANGE, "", "")));
+    ask_here(1004, younger(1, get("a")));
+    ask_here(0, younger((uint32_t)group_age_ms(me->group), stale(get("a"))));
+    ask_here(0, younger((uint32_t)group_age_ms(me->group) - 1, stale(get("a"))));
+    expect("#2 at 1004 stale age=2109 1 found\n"
+           "#3 at 1004 session age=2109 [a 1]\n"
+           "#4 at 1004 1 found\n"
+           "#5 at 1004 stale age=2109 1 found\n"
+           "#6 NO_LEADER not taken\n"
+           "= reads+4 reads_following+1 served+5");
+}
+
+static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
+{
+    (void)state;
+    follow();
+    ask_here(1007, get("a"));
+    ask_here(0, within(120, behind(1007, get("a"))));
+    advance(200);
+    expect("+50 #5 back\n"
+           "+120 #6 TIMEOUT group 1: node 2 has applied revision 1006, the token "
+           "names 1007; ask another node, or wait longer\n"
+           "= not_done+1");
+    ask_here(0, behind(1007, get("a")));
+    ask_here(0,
+             younger((uint32_t)group_age_ms(me->group) + 10, behind(1009, get("a"))));
+    advance(20);
+    group_wake(me->group);
+    settle();
+    expect("+20 #8 back\n"
+           "= waiting:1");
+    stubs.hides_entries = true;
+    (void)fake_put(fake_leader(world), "a", "2");
+    advance(1100);
+    expect("#7 at 1007 session age=1233 2 found\n"
+           "= reads+1 served+1");
+}
+
+static void a_token_of_what_never_was_is_refused_after_a_second(void **state)
+{
+    (void)state;
+    advance(5000);
+    trace_clear();
+    ask_here(0, behind(1004, get("a")));
+    advance(4000);
+    expect("+2000 #1 BAD_REQUEST group 1: the token names revision 1004, which there "
+           "is not: were the cluster's data deleted since? begin a new token\n"
+           "= not_done+1");
+}
+
+/* Whether it waits for its turn or for a revision, and after any number of looks. */
+static void a_read_that_waits_here_ends_at_its_very_deadline(void **state)
+{
+    static const uint32_t deadlines_ms[] = {49, 50, 56, 62, 100, 113, 171};
+
+    (void)state;
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(deadlines_ms); i++) {
+        uint32_t ms = deadlines_ms[i / 2];
+
+        advance(60);
+        trace_clear();
+        me->node->served_bytes = me->group->options.limits.serve_bytes_max;
+        assert_true(
+            group_submit_local(me->group, within(ms, behind(1003 + i % 2, get("a")))));
+        for (; ms > 0; ms--) {
+            assert_int_equal(group_requests_count(me->group), 1);
+            world->now_ms++;
+            fake_turn_begin(me);
+            group_tick(me->group);
+            group_flush(me->group);
+        }
+        assert_int_equal(group_requests_count(me->group), 0);
+        assert_int_equal(last_reply.error, KV_ETIMEOUT);
+    }
+}
+
+static void a_read_may_time_out_while_others_are_served(void **state)
+{
+    (void)state;
+    me->node->served_bytes = me->group->options.limits.serve_bytes_max;
+    assert_true(group_submit_at(me->group, within(70, get("a")), 1003));
+    for (int i = 0; i < 8; i++) {
+        world->now_ms += 10;
+        fake_turn_begin(me);
+        group_tick(me->group);
+        group_flush(me->group);
+    }
+    me->node->served_bytes = 0;
+    expect("+70 #1 TIMEOUT group 1: the deadline passed while node 3 served others; "
+           "try again\n"
+           "= not_done+1");
+}
+
+/* ---- rows that are on the disk ---- */
+
+static void cool(void)
+{
+    fill();
+    submit(with_ttl(KV_TTL_MS_MAX, put("t", "4")));
+    advance(2 * QUIET_MS);
+    me->group->options.log_window = 2; /* A checkpoint is due. */
+    group_wake(me->group);
+    settle();
+    me->group->options.log_window = 8192;
+    assert_int_equal(state_delta_bytes(group_state(me->group)), 0);
+    me->group->options.limits.count_max = 100;
+    mem_store_cool(me->mem, 1);
+    submit(get("a")); /* Has the whole state looked at. */
+    world->reads_held = true;
+    trace_clear();
+}
+
+static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
+{
+    (void)state;
+    cool();
+    submit(within(30, get("a")));
+    submit(get("t"));
+    submit(limited(5, range(RPC_KV_RANGE, "t", "")));
+    submit(range(RPC_KV_COUNT, "", ""));
+    submit(txn("?a1"));
+    submit(txn("els gc."));
+    ask_here(0, stale(get("c")));
+    submit(range(RPC_KV_RANGE, "c", "c"));
+    advance(40);
+    expect("#13 at 1011\n"
+           "+30 #6 TIMEOUT group 1: the deadline passed before node 3 had read the "
+           "rows from its disk; try again\n"
+           "= reads+1 reads_cold+7 not_done+1 waiting:6");
+    world->reads_held = false;
+    settle();
+    expect("#7 at 1011 4 found rev=1007 ttl=2591799958\n"
+           "#8 at 1011 [t 4 ttl=2591799958]\n"
+           "#9 at 1011 count=3\n"
+           "#10 at 1011 succeeded\n"
+           "#11 at 1011 succeeded\n"
+           "#12 at 1011 stale age=40 33 found rev=1006\n"
+           "= reads+6 served+213");
+}
+
+/* ---- quorum reads ---- */
+
+static struct peer_quorum_answer says(const char *key)
+{
+    struct peer_quorum_answer a;
+
+    group_quorum_answer(me->group, kv_bytes_str(key), &me->group->records_arena, &a);
+    assert_int_equal(a.group, FAKE_GROUP);
+    assert_int_equal(a.replica, 13);
+    group_wake(me->group);
+    return a;
+}
+
+static void a_replica_tells_a_quorum_read_what_it_has(void **state)
+{
+    struct peer_quorum_answer a;
+
+    (void)state;
+    fill();
+    stubs.net_paused = true;
+    submit(put("c", "4"));
+    a = says("c");
+    assert_true(a.ok && a.found && a.is_committed);
+    expect_bytes(a.value, "33");
+    assert_int_equal(a.key_rev, 1006);
+    assert_int_equal(a.rev, 1006);
+    assert_int_equal(a.applied, 6);
+    assert_int_equal(a.pending, 7);
+    assert_int_equal(a.term, 2);
+    assert_int_equal(a.config.voters_count, 3);
+    a = says("x");
+    assert_true(a.ok && !a.found && a.pending == 0);
+    assert_false(says(FOREIGN).ok);
+    stubs.rows_code = KV_ENOMEM;
+    assert_false(says("x").ok);
+    expect("= proposals+1 reads+2 waiting:1");
+    stubs.rows_code = KV_EDAMAGED;
+    assert_false(says("x").ok);
+    assert_int_equal(me->node->touched[0], 1u << FAKE_GROUP);
+    assert_false(says("c").ok);
+    expect("error group=1 is=state_lost why=\"a row of the state failed its "
+           "checksum: this replica serves again when it has a snapshot\"\n"
+           "= waiting:1 state_lost");
+}
+
+static void an_older_copy_says_nothing_to_a_quorum_read(void **state)
+{
+    (void)state;
+    stubs.net_paused = true;
+    group_rollback(me->group);
+    assert_false(says("a").ok);
+}
+
+/* ---- what is fetched, and where the time goes ---- */
+
+static void a_read_wants_all_that_it_will_look_at(void **state)
+{
+    (void)state;
+    cool();
+    stubs.shows_spans = true;
+    submit(get("a"));
+    submit(range(RPC_KV_RANGE, "a", "b"));
+    submit(limited(5, range(RPC_KV_RANGE, "b", "")));
+    submit(limited(KV_RANGE_ITEMS_MAX + 1, range(RPC_KV_RANGE, "c", "d")));
+    submit(range(RPC_KV_COUNT, "d", "e"));
+    submit(range(RPC_KV_COUNT, "e", "e"));
+    submit(txn("?f1 ?g1 gh. els gj."));
+    expect("wants key a\n"
+           "wants ttl a\n"
+           "wants key a to b rows=1264 bytes=2097152\n"
+           "wants key b rows=269 bytes=2097152\n"
+           "wants ttl b rows=269 bytes=2097152\n"
+           "wants key c to d rows=10264 bytes=2097152\n"
+           "wants ttl c to d rows=10264 bytes=2097152\n"
+           "wants key d to e rows=364 keys_only\n"
+           "#11 at 1011\n"
+           "wants key f\n"
+           "wants ttl f\n"
+           "wants key g\n"
+           "wants ttl g\n"
+           "wants key h\n"
+           "wants ttl h\n"
+           "wants key j\n"
+           "wants ttl j\n"
+           "= reads+1 reads_cold+6 waiting:6");
+}
+
+static void an_entry_wants_the_rows_that_decide_what_it_does(void **state)
+{
+    struct request *req;
+
+    (void)state;
+    advance(2 * QUIET_MS);
+    mem_store_cool(me->mem, 1);
+    submit(get("a"));
+    trace_clear();
+    stubs.shows_spans = true;
+    history_keep_prev(group_history(me->group), true, 0);
+    submit(put("w", "1")); /* A watch wants the value before. */
+    history_keep_prev(group_history(me->group), false, 0);
+    submit(put("b", "1"));
+    submit(request_of(RPC_KV_DEL, "b", NULL));
+    submit(request_of(RPC_KV_DEL, "c", NULL));
+    req = put("d", "1");
+    OPTION(req, if_rev, 0);
+    submit(req);
+    submit(txn("?e1 pf1"));
+    submit(with_ttl(900, put("g", "1")));
+    submit(put("h", "1"));
+    expect("wants key w\n"
+           "1004 KV_PUT w\n"
+           "#2 at 1004\n"
+           "1005 KV_PUT b\n"
+           "#3 at 1005\n"
+           "1006 KV_DEL b\n"
+           "#4 at 1006 deleted\n"
+           "wants key c\n"
+           "1007 KV_DEL c\n"
+           "#5 at 1007\n"
+           "wants key d\n"
+           "1008 KV_PUT d\n"
+           "#6 at 1008 swapped\n"
+           "wants key e\n"
+           "wants key f\n"
+           "1009 TXN_WIDE\n"
+           "#7 at 1009\n"
+           "1010 KV_PUT g\n"
+           "#8 at 1010\n"
+           "wants key h\n"
+           "wants ttl h\n"
+           "1011 KV_PUT h\n"
+           "#9 at 1011\n"
+           "= proposals+8");
+}
+
+static void a_read_says_where_its_time_went(void **state)
+{
+    (void)state;
+    cool();
+    stubs.shows_stages = true;
+    stubs.net_paused = true;
+    me->group->options.limits.read_batches_max = 1;
+    submit(get("a"));
+    submit(get("c"));
+    advance(7);
+    resume_network();
+    advance(20);
+    world->reads_held = false;
+    settle();
+    expect("+27 #6 at 1011 1 found rev=1004 disk:20 peers:7\n"
+           "+27 #7 at 1011 33 found rev=1006 queue:7 disk:20\n"
+           "= reads+2 reads_cold+2 served+3");
+    ask_here(1012, get("x"));
+    advance(30);
+    submit(put("x", "1"));
+    expect("+30 1012 KV_PUT x\n"
+           "+30 #9 at 1012\n"
+           "+30 #8 at 1012 1 found apply:30\n"
+           "= proposals+1 reads+1 reads_following+1 reads_cold+1 served+1");
+}
+
+static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
+{
+    struct request *req;
+
+    (void)state;
+    use_full_steps();
+    cool();
+    world->reads_held = false;
+    submit(prepare(4, 0, "pa1"));
+    submit(get("a"));
+    submit(put("a", "2"));
+    for (int i = 0; i < 2; i++) {
+        req = get("x");
+        OPTION(req, fill_ms, 500);
+        OPTION(req, wait_ms, 500);
+        submit(req);
+    }
+    ask_here(0, behind(2000, get("b")));
+    world->reads_held = true;
+    submit(get("c"));
+    stubs.net_paused = true;
+    submit(get("d"));
+    queue(get("e"));
+    trace_clear();
+    assert_int_equal(group_requests_count(me->group), 7);
+    group_halt(me->group, KV_ECORRUPT, "why");
+    settle();
+    expect("error group=1 is=halted error=KV_ECORRUPT why=\"why\"\n"
+           "#10 back\n"
+           "#14 back\n"
+           "#11 back in 10\n"
+           "#12 back\n"
+           "#7 back in 10\n"
+           "#8 back in 10\n"
+           "#13 back\n"
+           "= txn_open:1");
+}
+
+static void a_short_deadline_of_a_read_that_waits_here_is_kept(void **state)
+{
+    (void)state;
+    ask_here(0, within(20, behind(2000, get("a"))));
+    advance(60);
+    expect("+20 #1 TIMEOUT group 1: node 3 has applied revision 1003, the token "
+           "names 2000; ask another node, or wait longer\n"
+           "= not_done+1");
+}
+
+GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_reads),
+                 GROUP_TEST(more_rounds_than_there_may_be_wait_for_their_turn),
+                 GROUP_TEST(a_leader_that_slept_gives_reads_back),
+                 cmocka_unit_test(a_read_waits_for_its_index),
+                 TRACE_TEST(a_read_says_all_and_counts_what_it_has_copied),
+                 TRACE_TEST(what_is_left_of_a_key_is_at_least_a_millisecond),
+                 TRACE_TEST(a_bound_that_is_longer_than_a_key_becomes_the_next_key),
+                 TRACE_TEST(without_memory_or_room_a_read_is_busy),
+                 TRACE_TEST(a_damaged_key_is_told),
+                 TRACE_TEST(a_damaged_range_is_told_and_who_waits_goes_elsewhere),
+                 TRACE_TEST(rounds_are_bounded_and_reads_have_deadlines),
+                 TRACE_TEST(reads_leave_with_the_lead),
+                 TRACE_TEST(a_turn_serves_its_share_and_urgent_reads),
+                 TRACE_TEST(a_follower_says_level_and_age),
+                 TRACE_TEST(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
+                 TRACE_TEST(a_token_of_what_never_was_is_refused_after_a_second),
+                 TRACE_TEST(a_read_that_waits_here_ends_at_its_very_deadline),
+                 TRACE_TEST(a_read_may_time_out_while_others_are_served),
+                 TRACE_TEST(cold_reads_wait_for_the_disk_until_their_deadlines),
+                 TRACE_TEST(a_replica_tells_a_quorum_read_what_it_has),
+                 TRACE_TEST(an_older_copy_says_nothing_to_a_quorum_read),
+                 TRACE_TEST(a_read_wants_all_that_it_will_look_at),
+                 TRACE_TEST(an_entry_wants_the_rows_that_decide_what_it_does),
+                 TRACE_TEST(a_read_says_where_its_time_went),
+                 TRACE_TEST(all_reads_that_wait_leave_a_replica_that_halts),
+                 TRACE_TEST(a_short_deadline_of_a_read_that_waits_here_is_kept))

@@ -1,4 +1,4 @@
-/* tests/server/test_group_chores_story.c - what a leader does by itself, and when: keys
+/* tests/server/test_group_maintenance.c - what a leader does by itself, and when: keys
  * and receipts end; fill tokens; runs that cannot be carried out; the group's time. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -350,7 +350,7 @@ static void a_run_waits_for_the_key_that_it_has_met(void **state)
 }
 
 GROUP_TESTS_MAIN(
-    "server/group_chores_story",
+    "server/group_maintenance",
     TRACE_TEST(a_new_leader_takes_a_later_time_unless_keys_would_end_by_it),
     TRACE_TEST(the_time_is_noted_while_keys_end_and_serves_after_a_restart),
     TRACE_TEST(keys_end_on_time_and_not_more_often_than_a_step),

@@ -1,4 +1,4 @@
-/* tests/server/test_group_txn_wait_story.c - who waits for the keys of a transaction,
+/* tests/server/test_group_txn_wait_order.c - who waits for the keys of a transaction,
  * in which order, for how long, and what it is told. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -334,7 +334,7 @@ static void reads_that_were_freed_share_the_turns(void **state)
            "= reads+1 served+1");
 }
 
-GROUP_TESTS_MAIN("server/group_park_story",
+GROUP_TESTS_MAIN("server/group_txn_wait_order",
                  TRACE_TEST(all_that_meets_a_lock_goes_on_in_its_order),
                  TRACE_TEST(who_holds_locks_waits_only_for_younger_ones_and_not_long),
                  TRACE_TEST(a_waiter_steps_back_when_an_older_one_takes_the_lock),

@@ -1,4 +1,4 @@
-/* tests/server/test_group_barrier_story.c - a hold for a backup at one leader: what it
+/* tests/server/test_group_barrier.c - a hold for a backup at one leader: what it
  * answers, whom it keeps waiting, and when it ends. */
 #include "server/request/backup_barrier.h"
 #include "tests/lib/group_fixture.h"
@@ -153,7 +153,7 @@ static void a_hold_ends_with_the_lead(void **state)
            "= reads+1 txn_decisions:1");
 }
 
-GROUP_TESTS_MAIN("server/group_moment_story", TRACE_TEST(each_round_has_its_answer),
+GROUP_TESTS_MAIN("server/group_barrier", TRACE_TEST(each_round_has_its_answer),
                  TRACE_TEST(a_hold_ends_in_time_and_the_next_waits_as_long),
                  TRACE_TEST(writes_wait_in_bounds),
                  TRACE_TEST(a_hold_is_answered_when_no_decision_is_left),

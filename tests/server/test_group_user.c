@@ -1,4 +1,4 @@
-/* tests/server/test_group_user_story.c - what the leader of meta says to changes of
+/* tests/server/test_group_user.c - what the leader of meta says to changes of
  * users and to seals, word for word. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -293,7 +293,7 @@ static void one_like_is_enough_to_be_no_role(void **state)
 #define META(name) \
     cmocka_unit_test_setup_teardown(name, meta_setup, traced_group_teardown)
 
-GROUP_TESTS_MAIN("server/group_user_story", META(names_authors_and_rows_are_looked_at),
+GROUP_TESTS_MAIN("server/group_user", META(names_authors_and_rows_are_looked_at),
                  META(a_cut_may_lie_five_seconds_ahead),
                  META(a_role_is_like_nobody_and_stays_while_it_is_needed),
                  META(a_change_may_name_the_revision_that_it_replaces),

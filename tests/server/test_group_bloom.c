@@ -1,4 +1,4 @@
-/* tests/server/test_group_bloom_story.c - when a leader looks for filters whose key is
+/* tests/server/test_group_bloom.c - when a leader looks for filters whose key is
  * gone, and what it does about them. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -189,7 +189,7 @@ static void filters_that_cannot_be_read_are_looked_at_in_the_next_round(void **s
 }
 
 GROUP_TESTS_MAIN(
-    "server/group_bloom_story",
+    "server/group_bloom",
     TRACE_TEST(a_filter_goes_behind_its_key_however_often_a_sweep_fails),
     TRACE_TEST(filters_are_looked_at_sixteen_at_a_time),
     TRACE_TEST(a_key_that_is_something_else_now_keeps_no_filter),

@@ -1,4 +1,4 @@
-/* tests/server/test_group_snapshot_story.c - each step of a snapshot at its sender and
+/* tests/server/test_group_snapshot_transfer.c - each step of a snapshot at its sender and
  * its receiver, and what follows when one fails. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -545,7 +545,7 @@ static void a_write_that_a_snapshot_covers_is_unknown(void **state)
            "= unknown+2 snapshots_installed+1");
 }
 
-GROUP_TESTS_MAIN("server/group_snapshot_story",
+GROUP_TESTS_MAIN("server/group_snapshot_transfer",
                  TRACE_TEST(a_file_serves_as_long_as_it_is_new_enough),
                  TRACE_TEST(a_leader_without_a_checkpoint_makes_one_first),
                  TRACE_TEST(a_file_that_cannot_be_made_or_read_is_made_again),

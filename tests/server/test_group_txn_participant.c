@@ -1,4 +1,4 @@
-/* tests/server/test_group_txn_story.c - one group's share in transactions over
+/* tests/server/test_group_txn_participant.c - one group's share in transactions over
  * groups: each answer, and when its leader asks, tells and forgets. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -394,7 +394,7 @@ static void what_could_not_be_forgotten_is_told_again(void **state)
            "= txn_decisions:1");
 }
 
-GROUP_TESTS_MAIN("server/group_cross_story", TRACE_TEST(what_is_no_part_is_refused),
+GROUP_TESTS_MAIN("server/group_txn_participant", TRACE_TEST(what_is_no_part_is_refused),
                  TRACE_TEST(a_part_is_read_in_two_rounds),
                  TRACE_TEST(what_cannot_be_read_is_told),
                  TRACE_TEST(a_read_of_too_much_is_refused),

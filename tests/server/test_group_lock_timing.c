@@ -1,4 +1,4 @@
-/* tests/server/test_group_lock_story.c - leases and waits of locks to the millisecond,
+/* tests/server/test_group_lock_timing.c - leases and waits of locks to the millisecond,
  * with each answer; who waits for whom; reads with a token. */
 #include "server/request/lock_view.h"
 #include "tests/lib/group_fixture.h"
@@ -706,7 +706,8 @@ static void a_long_list_of_waits_is_cut(void **state)
     assert_true(before_last < 512 * 1024 && bytes >= 512 * 1024);
 }
 
-GROUP_TESTS_MAIN("server/group_lock_story", TRACE_TEST(a_lease_ends_to_the_millisecond),
+GROUP_TESTS_MAIN("server/group_lock_timing",
+                 TRACE_TEST(a_lease_ends_to_the_millisecond),
                  TRACE_TEST(each_sign_of_life_gives_the_full_time),
                  TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
                  TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),

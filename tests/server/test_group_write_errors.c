@@ -1,4 +1,4 @@
-/* tests/server/test_group_write_story.c - writes and changes of W: each refusal and
+/* tests/server/test_group_write_errors.c - writes and changes of W: each refusal and
  * each end in its own words, and what it counts as. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -597,7 +597,7 @@ static void a_leader_that_loses_a_peer_to_hand_over_to_goes_on(void **state)
     assert_int_equal(me->changed, changed + 1);
 }
 
-GROUP_TESTS_MAIN("server/group_write_story", TRACE_TEST(what_an_entry_refuses_is_told),
+GROUP_TESTS_MAIN("server/group_write_errors", TRACE_TEST(what_an_entry_refuses_is_told),
                  TRACE_TEST(what_a_receipt_refuses_is_told),
                  TRACE_TEST(a_write_from_before_the_founding_is_refused),
                  TRACE_TEST(a_touch_has_its_level_and_its_bound),
