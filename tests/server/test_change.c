@@ -1,4 +1,5 @@
-/* tests/server/test_change.c - a cluster's level is raised, a lost disk is replaced. */
+/* tests/server/test_change.c - feature level upgrades and the replacement of lost
+ * disks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* tests/server/test_change_checks.c - each answer to an operator, word for word, and
- * the map that follows from it. */
+/* tests/server/test_change_checks.c - the reply to each membership command, and the
+ * resulting cluster map. */
 #include "server/cluster/change_internal.h"
 #include "tests/lib/membership_fixture.h"
 
@@ -462,7 +462,7 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     four_groups();
     ask(REPLACE, .node = 9);
     ask(REPLACE, .node = 4);
-    mapped(4)->meta = 4; /* A founder's. */
+    mapped(4)->meta = 4; /* A bootstrap node's id. */
     fixture.peers[4].silent_ms = 200;
     ask(REPLACE, .node = 4);
     mapped(4)->meta = 14;
@@ -743,5 +743,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/change_words", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/change_checks", tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* tests/server/test_group_barrier.c - a hold for a backup at one leader: what it
- * answers, whom it keeps waiting, and when it ends. */
+/* tests/server/test_group_barrier.c - the backup barrier at one leader: replies,
+ * delayed writes and release. */
 #include "server/request/backup_barrier.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -140,7 +140,7 @@ static void a_hold_is_answered_when_no_decision_is_left(void **state)
            "= reads+1");
 }
 
-static void a_hold_ends_with_the_lead(void **state)
+static void a_hold_is_released_when_leadership_changes(void **state)
 {
     (void)state;
     submit(decide(1, "pa1"));
@@ -157,4 +157,4 @@ GROUP_TESTS_MAIN("server/group_barrier", TRACE_TEST(each_round_has_its_answer),
                  TRACE_TEST(a_hold_ends_in_time_and_the_next_waits_as_long),
                  TRACE_TEST(writes_wait_in_bounds),
                  TRACE_TEST(a_hold_is_answered_when_no_decision_is_left),
-                 TRACE_TEST(a_hold_ends_with_the_lead))
+                 TRACE_TEST(a_hold_is_released_when_leadership_changes))

@@ -1,9 +1,9 @@
-/* tests/server/test_group_bloom.c - when a leader looks for filters whose key is
- * gone, and what it does about them. */
+/* tests/server/test_group_bloom.c - the leader's sweep of Bloom filters whose key was
+ * deleted. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
-#define ASKS "sends group 1 redis.write within 1000"
+#define SWEEP_REQUEST "sends group 1 redis.write within 1000"
 
 enum {
     NEVER = -1,
@@ -29,18 +29,18 @@ static void filter_make(const char *key)
     submit(req);
 }
 
-static void looks_in(int ms)
+static void next_scan_in(int ms)
 {
     assert_int_equal(group_bloom_deadline_ms(me->group),
                      ms == NEVER ? UINT64_MAX : world->now_ms + (uint64_t)ms);
 }
 
-/* The first one is looked at as soon as it is there: a round has just ended. */
+/* The first filter is checked at once, so a scan has just finished on return. */
 static void filters_make(int count)
 {
     use_full_steps();
     advance(2000);
-    looks_in(NEVER);
+    next_scan_in(NEVER);
     for (int i = 0; i < count; i++) {
         filter_make(key_of(i));
     }
@@ -53,7 +53,7 @@ static void key_goes(int number)
     trace_clear();
 }
 
-/* What the leader has asked for reaches its group. */
+/* Delivers the leader's sweep request to its own group. */
 static void sweep(void)
 {
     assert_non_null(subrequests.head);
@@ -75,35 +75,35 @@ static uint32_t rows_count(void)
     return count;
 }
 
-static void a_filter_goes_behind_its_key_however_often_a_sweep_fails(void **state)
+static void a_failed_sweep_is_retried_until_the_filter_is_gone(void **state)
 {
     (void)state;
     filters_make(1);
-    looks_in(NEVER); /* Nothing has changed since. */
+    next_scan_in(NEVER); /* Nothing has changed since. */
     key_goes(0);
     advance(5000);
-    expect("+1000 " ASKS);
+    expect("+1000 " SWEEP_REQUEST);
     for (int i = 0; i < 2; i++) {
-        looks_in(NEVER);
+        next_scan_in(NEVER);
         reply_no_leader();
         advance(1500);
-        expect("+1000 " ASKS);
+        expect("+1000 " SWEEP_REQUEST);
     }
     assert_int_equal(rows_count(), 2);
     sweep();
     expect("1006 RUN_FREES\n"
            "= proposals+1");
     assert_int_equal(rows_count(), 0);
-    looks_in(10);
+    next_scan_in(10);
     advance(10);
-    looks_in(1000);
+    next_scan_in(1000);
     advance(1000);
-    write_some(1); /* There are none: writes are no reason to look any more. */
-    looks_in(NEVER);
+    write_some(1); /* Without filters, a write triggers no scan. */
+    next_scan_in(NEVER);
     assert_null(subrequests.head);
 }
 
-static void filters_are_looked_at_sixteen_at_a_time(void **state)
+static void filters_are_checked_sixteen_at_a_time(void **state)
 {
     (void)state;
     filters_make(50);
@@ -111,20 +111,20 @@ static void filters_are_looked_at_sixteen_at_a_time(void **state)
     key_goes(32);
     key_goes(49);
     advance(1000);
-    expect("+1000 " ASKS);
-    for (int i = 0; i < 2; i++) { /* Sixteen that have their keys, then the next. */
+    expect("+1000 " SWEEP_REQUEST);
+    for (int i = 0; i < 2; i++) { /* Skips 16 live filters each time. */
         sweep();
         trace_clear();
         advance(100);
-        expect("+20 " ASKS);
+        expect("+20 " SWEEP_REQUEST);
     }
     sweep();
     trace_clear();
     assert_int_equal(rows_count(), 2 * 47);
     advance(10 + 1000 + 19); /* The sweeps were changes: one more round. */
-    looks_in(1);
+    next_scan_in(1);
     advance(1);
-    looks_in(NEVER);
+    next_scan_in(NEVER);
     expect("");
 }
 
@@ -137,11 +137,11 @@ static void a_key_that_is_something_else_now_keeps_no_filter(void **state)
     filter_make(key_of(1));
     trace_clear();
     advance(1000);
-    expect("+1000 " ASKS);
+    expect("+1000 " SWEEP_REQUEST);
     sweep();
     trace_clear();
     advance(10);
-    expect("+10 " ASKS);
+    expect("+10 " SWEEP_REQUEST);
     sweep();
     trace_clear();
     advance(5000);
@@ -149,36 +149,36 @@ static void a_key_that_is_something_else_now_keeps_no_filter(void **state)
     assert_int_equal(rows_count(), 2 * 2);
 }
 
-static void only_a_leader_looks_and_only_where_there_may_be_runs(void **state)
+static void only_a_leader_with_the_redis_feature_level_scans(void **state)
 {
     (void)state;
     filters_make(1);
     key_goes(0);
     assert_int_equal(group_bloom_deadline_ms(world->nodes[1].group), UINT64_MAX);
     me->node->map.level = LEVEL_REDIS - 1;
-    looks_in(NEVER);
+    next_scan_in(NEVER);
     me->node->map.level = LEVEL_REDIS;
-    looks_in(1000);
+    next_scan_in(1000);
     hand_over(2);
-    looks_in(NEVER);
+    next_scan_in(NEVER);
     assert_non_null(subrequests.head); /* The next leader has asked at once. */
 }
 
-static void filters_that_cannot_be_read_are_looked_at_in_the_next_round(void **state)
+static void unreadable_filters_are_checked_in_the_next_scan(void **state)
 {
     (void)state;
     filters_make(20);
     advance(1000);
     stubs.rows_code = KV_ENOMEM;
     advance(10);
-    looks_in(1000);
+    next_scan_in(1000);
     stubs.rows_code = 0;
     advance(1000);
-    looks_in(NEVER);
+    next_scan_in(NEVER);
     key_goes(0);
     stubs.rows_code = KV_ENOMEM;
     advance(2000);
-    looks_in(1000);
+    next_scan_in(1000);
     expect("");
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
@@ -188,10 +188,9 @@ static void filters_that_cannot_be_read_are_looked_at_in_the_next_round(void **s
            "= state_lost");
 }
 
-GROUP_TESTS_MAIN(
-    "server/group_bloom",
-    TRACE_TEST(a_filter_goes_behind_its_key_however_often_a_sweep_fails),
-    TRACE_TEST(filters_are_looked_at_sixteen_at_a_time),
-    TRACE_TEST(a_key_that_is_something_else_now_keeps_no_filter),
-    TRACE_TEST(only_a_leader_looks_and_only_where_there_may_be_runs),
-    TRACE_TEST(filters_that_cannot_be_read_are_looked_at_in_the_next_round))
+GROUP_TESTS_MAIN("server/group_bloom",
+                 TRACE_TEST(a_failed_sweep_is_retried_until_the_filter_is_gone),
+                 TRACE_TEST(filters_are_checked_sixteen_at_a_time),
+                 TRACE_TEST(a_key_that_is_something_else_now_keeps_no_filter),
+                 TRACE_TEST(only_a_leader_with_the_redis_feature_level_scans),
+                 TRACE_TEST(unreadable_filters_are_checked_in_the_next_scan))

@@ -1,15 +1,15 @@
-/* tests/server/test_group_deadline.c - wherever a request waits, it ends in time; and
- * what becomes of a group that cannot apply an entry. */
+/* tests/server/test_group_deadline.c - requests complete by their deadline in every
+ * queue; a committed entry that cannot be applied. */
 #include "server/group/group_internal.h"
 #include "tests/lib/group_fixture.h"
 
-/* What waits in a leader that nobody hears. It has one write in the log and one round
- * of reads at a time, so that the second of each waits in a queue. */
+/* Requests that wait in a partitioned leader. It allows one write and one read round in
+ * flight, so the second of each is queued. */
 static const struct {
     enum rpc_method method;
-    int late; /* What it gets at its deadline, */
+    int late; /* Error at the deadline. */
     const char *why;
-    int closed; /* and if the group ends before. */
+    int closed; /* Error if the group closes first. */
 } rows[] = {
     {RPC_KV_PUT, KV_EUNKNOWN, "before enough replicas had the write", KV_EUNKNOWN},
     {RPC_KV_PUT, KV_ETIMEOUT, "before the write could be appended", KV_ENOLEADER},
@@ -23,7 +23,7 @@ enum {
     ROWS = KV_ARRAY_COUNT(rows)
 };
 
-/* Who waits behind another has the earlier deadline. */
+/* Queued requests get the earlier deadlines. */
 static struct fake_node *all_wait(struct fake_world *w, uint64_t *tickets,
                                   uint64_t *ends_ms)
 {
@@ -112,7 +112,7 @@ static void each_way_to_fail_to_apply_stops_as_much_as_it_must(void **state)
 {
     static const struct {
         int code;
-        bool node, group, state; /* The node ends, the replica, or only its state. */
+        bool node, group, state; /* What fails: node, replica or state. */
     } ways[] = {
         {KV_ENOMEM, true, false, false},   {KV_EIO, true, false, false},
         {KV_EFORMAT, false, true, false},  {KV_ECORRUPT, false, true, false},

@@ -1,5 +1,5 @@
-/* tests/server/test_group_eval.c - runs at leaders that change, beside other
- * entries. */
+/* tests/server/test_group_eval.c - Redis command batches during leader changes and
+ * concurrent writes. */
 #include "server/group/group_internal.h"
 #include "tests/server/redis_test.h"
 
@@ -22,7 +22,7 @@ static uint32_t rows_of(struct net *net, const char *key, uint8_t kind)
     return count;
 }
 
-static void runs_of_one_key_do_not_wait_for_each_other(void **state)
+static void batches_on_one_key_do_not_wait_for_each_other(void **state)
 {
     enum {
         CLIENTS = 50
@@ -83,7 +83,7 @@ static void play(struct net *net, struct net_client **clients, const char **line
     }
 }
 
-static void runs_say_the_same_whether_those_before_are_applied_or_not(void **state)
+static void batch_results_do_not_depend_on_apply_progress(void **state)
 {
     static const char *const firsts[] = {"set a 41", "set a 41 ex 500", "hset a f 1",
                                          "sadd a x y", "zadd a 1 x"};
@@ -119,7 +119,7 @@ static void runs_say_the_same_whether_those_before_are_applied_or_not(void **sta
     }
 }
 
-static void a_run_waits_for_a_put_of_its_key_and_for_no_other(void **state)
+static void a_batch_waits_only_for_a_put_of_its_key(void **state)
 {
     struct net *net = *state;
     uint32_t leader = leader_of(net, "{a}");
@@ -147,8 +147,8 @@ static void a_run_waits_for_a_put_of_its_key_and_for_no_other(void **state)
     assert_string_equal(hear(net, c, 1), ":11");
 }
 
-/* The leader dies at each moment between the sending and the answer. */
-static void a_leaders_death_leaves_no_rollback(void **state)
+/* Kills the leader at every point between request and reply. */
+static void a_leaders_death_leaves_no_unknown_outcome(void **state)
 {
     struct net *net = *state;
     char want[32];
@@ -169,7 +169,7 @@ static void a_leaders_death_leaves_no_rollback(void **state)
     }
 }
 
-static void a_write_that_may_be_done_is_never_told_as_not_done(void **state)
+static void an_unknown_outcome_is_never_reported_as_not_applied(void **state)
 {
     struct net *net = *state;
     uint32_t leader = leader_of(net, "n"), node = follower_of(net, "n");
@@ -184,7 +184,7 @@ static void a_write_that_may_be_done_is_never_told_as_not_done(void **state)
     assert_has(ask(net, c, "incr n"), "-CLUSTERDOWN");
 }
 
-static void a_auth_with_a_wrong_time_learns_the_groups(void **state)
+static void a_front_end_with_a_wrong_clock_learns_the_group_time(void **state)
 {
     struct net *net = *state;
     uint32_t node = follower_of(net, "n");
@@ -301,12 +301,12 @@ static void a_node_with_scripts_disabled_neither_accepts_nor_evaluates_them(
 
 REDIS_TESTS_MAIN(
     REDIS_TEST(a_node_with_scripts_disabled_neither_accepts_nor_evaluates_them),
-    REDIS_TEST(runs_of_one_key_do_not_wait_for_each_other),
-    REDIS_TEST(runs_say_the_same_whether_those_before_are_applied_or_not),
-    REDIS_TEST(a_run_waits_for_a_put_of_its_key_and_for_no_other),
-    REDIS_TEST(a_leaders_death_leaves_no_rollback),
-    REDIS_TEST(a_write_that_may_be_done_is_never_told_as_not_done),
-    REDIS_TEST(a_auth_with_a_wrong_time_learns_the_groups),
+    REDIS_TEST(batches_on_one_key_do_not_wait_for_each_other),
+    REDIS_TEST(batch_results_do_not_depend_on_apply_progress),
+    REDIS_TEST(a_batch_waits_only_for_a_put_of_its_key),
+    REDIS_TEST(a_leaders_death_leaves_no_unknown_outcome),
+    REDIS_TEST(an_unknown_outcome_is_never_reported_as_not_applied),
+    REDIS_TEST(a_front_end_with_a_wrong_clock_learns_the_group_time),
     REDIS_TEST(times_are_kept_moved_and_end),
     REDIS_TEST(receipts_of_lanes_are_few_and_forgotten),
     REDIS_TEST(rows_of_filters_go_when_their_key_has),

@@ -355,8 +355,8 @@ static void info(struct model *m)
     }
 }
 
-/* Nobody holds or waits any more, whatever happened. */
-static void begin_anew(struct model *m)
+/* Removes all holders and waiters, whatever their state. */
+static void reset_lock(struct model *m)
 {
     for (uint32_t owner = 0; owner < OWNERS; owner++) {
         if (m->asking[owner] != NULL) {
@@ -393,12 +393,12 @@ static void every_answer_is_that_of_the_model(void **state)
                 run(&m, below(&m, 2) == 0 ? 0 : below(&m, 300));
             }
             if (m.is_tangled) {
-                begin_anew(&m);
+                reset_lock(&m);
             }
             info(&m);
         }
         assert_true(m.answers > 30);
-        begin_anew(&m);
+        reset_lock(&m);
         net_disconnect(net, m.caller);
         rpc_decoder_close(&m.decoder);
     }
@@ -438,8 +438,8 @@ static void party_ask(struct model *m, struct party *p, uint32_t owner)
     p->is_asking = true;
 }
 
-/* An end takes as long to be written as a lease lasts, and leaders change meanwhile.
- * Who is told that it holds still does: nobody was given a newer token before. */
+/* Committing an expiry takes as long as a lease, and leaders change meanwhile. A client
+ * is told that it holds the lock only if no newer token has been granted. */
 static void nobody_is_told_that_it_holds_when_another_does(void **state)
 {
     struct net *net = net_ready(3, 1);

@@ -1,5 +1,5 @@
-/* tests/server/test_group_lock_timing.c - leases and waits of locks to the millisecond,
- * with each answer; who waits for whom; reads with a token. */
+/* tests/server/test_group_lock_timing.c - exact timing of lock leases and waits, wait
+ * reports for deadlock detection, and fenced reads. */
 #include "server/request/lock_view.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -66,7 +66,7 @@ static void hold(uint32_t ttl_ms)
 
 /* ---- leases ---- */
 
-static void a_lease_ends_to_the_millisecond(void **state)
+static void a_lease_expires_to_the_millisecond(void **state)
 {
     (void)state;
     advance(5000);
@@ -88,7 +88,7 @@ static void a_lease_ends_to_the_millisecond(void **state)
            "= proposals+2 reads+2");
 }
 
-static void each_sign_of_life_gives_the_full_time(void **state)
+static void keepalive_and_reacquire_renew_the_lease(void **state)
 {
     (void)state;
     hold(730);
@@ -134,7 +134,7 @@ static void no_keepalive_is_answered_while_the_end_is_undecided(void **state)
     submit(info(0, 0));
     submit(keepalive(1004));
     expect("= waiting:2");
-    /* A lease of a waiter is not kept alive by its number. */
+    /* A waiter's id is not a token and cannot be kept alive. */
     resume_network();
     submit(acquire("L", "bob", 300, 5000));
     submit(keepalive(1005));
@@ -148,7 +148,7 @@ static void no_keepalive_is_answered_while_the_end_is_undecided(void **state)
            "= proposals+1 reads+3");
 }
 
-/* The end is proposed, and nobody but the leader gets it. */
+/* Drops the entries in flight, so that only the leader has the proposed expiry. */
 static void lose_entries(void)
 {
     for (struct fake_msg *m = world->head; m != NULL; m = m->next) {
@@ -183,7 +183,7 @@ static void a_keepalive_that_is_held_back_has_its_deadline(void **state)
                                     "another node");
 }
 
-/* The loop stands still, and goes on. */
+/* Stalls the event loop for `ms`. */
 static void sleep_ms(uint64_t ms)
 {
     world->now_ms += ms;
@@ -295,7 +295,7 @@ static void a_wait_ends_in_time_or_keeps_its_place(void **state)
            "= proposals+3");
 }
 
-static void who_asks_again_takes_the_place_of_its_request(void **state)
+static void a_repeated_acquire_replaces_the_waiting_request(void **state)
 {
     (void)state;
     hold(9000);
@@ -339,7 +339,7 @@ static void a_wait_whose_end_is_undecided_is_unknown(void **state)
            "+400 1006 LOCK_CANCEL L bob");
 }
 
-static void who_asks_before_the_end_of_its_claim_asks_again_behind_it(void **state)
+static void an_acquire_that_races_with_expiry_is_retried(void **state)
 {
     (void)state;
     hold(130);
@@ -390,7 +390,7 @@ static void what_a_deposed_leader_applies_is_asked_again(void **state)
            "= proposals+4");
 }
 
-static void a_semaphore_tells_its_oldest_token_and_keeps_its_permits(void **state)
+static void a_semaphore_reports_its_oldest_token_and_keeps_its_permits(void **state)
 {
     (void)state;
     submit(of_two(acquire("L", "ann", 700, 0)));
@@ -452,7 +452,7 @@ static void info_waits_for_another_holder(void **state)
            "= proposals+2 reads+3");
 }
 
-static void a_lock_that_cannot_be_read_is_told(void **state)
+static void an_unreadable_lock_is_reported(void **state)
 {
     struct request *req;
 
@@ -479,7 +479,7 @@ static void a_lock_that_cannot_be_read_is_told(void **state)
            "= reads+1 state_lost");
 }
 
-/* ---- who waits for whom ---- */
+/* ---- deadlock detection ---- */
 
 static struct request *under(struct request *req)
 {
@@ -542,7 +542,7 @@ static void waits_are_listed_by_lock(void **state)
            "= reads+1");
 }
 
-static void meta_is_told_of_old_waits_once_a_second(void **state)
+static void old_waits_are_reported_to_meta_once_a_second(void **state)
 {
     (void)state;
     hold(20000);
@@ -577,7 +577,7 @@ static void meta_is_told_of_old_waits_once_a_second(void **state)
            "= proposals+2");
 }
 
-static void a_victim_hears_why(void **state)
+static void a_deadlock_victim_gets_the_reason(void **state)
 {
     (void)state;
     hold(20000);
@@ -653,7 +653,7 @@ static void heard(uint64_t left_ms, uint64_t token, const struct lock_view *view
     settle();
 }
 
-static void a_token_goes_by_what_its_group_has_said(void **state)
+static void a_token_is_validated_against_the_locks_group(void **state)
 {
     const struct lock_view view = {.rev = 90, .newest = 60, .oldest = 40};
 
@@ -707,8 +707,8 @@ static void a_long_list_of_waits_is_cut(void **state)
 }
 
 GROUP_TESTS_MAIN("server/group_lock_timing",
-                 TRACE_TEST(a_lease_ends_to_the_millisecond),
-                 TRACE_TEST(each_sign_of_life_gives_the_full_time),
+                 TRACE_TEST(a_lease_expires_to_the_millisecond),
+                 TRACE_TEST(keepalive_and_reacquire_renew_the_lease),
                  TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
                  TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
                  TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
@@ -717,16 +717,16 @@ GROUP_TESTS_MAIN("server/group_lock_timing",
                  TRACE_TEST(locks_that_cannot_be_read_are_read_again),
                  TRACE_TEST(a_leader_that_hands_over_tries_the_end_again),
                  TRACE_TEST(a_wait_ends_in_time_or_keeps_its_place),
-                 TRACE_TEST(who_asks_again_takes_the_place_of_its_request),
+                 TRACE_TEST(a_repeated_acquire_replaces_the_waiting_request),
                  TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),
-                 TRACE_TEST(who_asks_before_the_end_of_its_claim_asks_again_behind_it),
+                 TRACE_TEST(an_acquire_that_races_with_expiry_is_retried),
                  TRACE_TEST(what_a_deposed_leader_applies_is_asked_again),
-                 TRACE_TEST(a_semaphore_tells_its_oldest_token_and_keeps_its_permits),
+                 TRACE_TEST(a_semaphore_reports_its_oldest_token_and_keeps_its_permits),
                  TRACE_TEST(info_waits_for_another_holder),
-                 TRACE_TEST(a_lock_that_cannot_be_read_is_told),
+                 TRACE_TEST(an_unreadable_lock_is_reported),
                  TRACE_TEST(waits_are_listed_by_lock),
-                 TRACE_TEST(meta_is_told_of_old_waits_once_a_second),
-                 TRACE_TEST(a_victim_hears_why),
+                 TRACE_TEST(old_waits_are_reported_to_meta_once_a_second),
+                 TRACE_TEST(a_deadlock_victim_gets_the_reason),
                  TRACE_TEST(a_newer_token_of_a_read_is_noted_first),
-                 TRACE_TEST(a_token_goes_by_what_its_group_has_said),
+                 TRACE_TEST(a_token_is_validated_against_the_locks_group),
                  TRACE_TEST(a_long_list_of_waits_is_cut))

@@ -1,5 +1,5 @@
-/* tests/server/test_group_maintenance.c - what a leader does by itself, and when: keys
- * and receipts end; fill tokens; runs that cannot be carried out; the group's time. */
+/* tests/server/test_group_maintenance.c - group time, expiry of keys and receipts, fill
+ * tokens, and failing command batches. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -11,7 +11,7 @@ static uint64_t time_of(uint32_t id)
     return group_time_ms(world->nodes[id].group);
 }
 
-static void a_new_leader_takes_a_later_time_unless_keys_would_end_by_it(void **state)
+static void a_new_leader_adopts_a_later_time_unless_keys_have_a_ttl(void **state)
 {
     uint64_t begin_ms = time_of(3);
 
@@ -34,7 +34,7 @@ static void a_new_leader_takes_a_later_time_unless_keys_would_end_by_it(void **s
     assert_int_equal(time_of(2), begin_ms + 5030);
 }
 
-static void the_time_is_noted_while_keys_end_and_serves_after_a_restart(void **state)
+static void the_time_is_saved_for_a_restart_while_keys_have_a_ttl(void **state)
 {
     uint64_t begin_ms = time_of(3);
     raft_term term;
@@ -49,7 +49,7 @@ static void the_time_is_noted_while_keys_end_and_serves_after_a_restart(void **s
     assert_int_equal(clock_at(&stubs.seen, world->now_ms), begin_ms + 300);
     stubs.noted = (struct clock){begin_ms - 1, world->now_ms};
     fake_crash(&world->nodes[1]);
-    restart(1); /* Its last entry knows better. */
+    restart(1); /* Its last entry has a later time. */
     assert_int_equal(time_of(1), begin_ms);
     stubs.noted = stubs.seen;
     fake_crash(&world->nodes[1]);
@@ -62,9 +62,9 @@ static void the_time_is_noted_while_keys_end_and_serves_after_a_restart(void **s
     assert_int_equal(term, 2);
 }
 
-/* ---- keys that end ---- */
+/* ---- key expiry ---- */
 
-static void keys_end_on_time_and_not_more_often_than_a_step(void **state)
+static void keys_expire_on_time_and_in_batches(void **state)
 {
     (void)state;
     use_full_steps();
@@ -80,7 +80,7 @@ static void keys_end_on_time_and_not_more_often_than_a_step(void **state)
            "+700 1011 EXPIRE");
 }
 
-static void a_silent_group_says_the_time_once_a_minute(void **state)
+static void an_idle_group_logs_the_time_once_a_minute(void **state)
 {
     (void)state;
     submit(with_ttl(150000, put("a", "1")));
@@ -91,7 +91,7 @@ static void a_silent_group_says_the_time_once_a_minute(void **state)
            "+150000 1007 EXPIRE");
 }
 
-static void keys_that_cannot_end_are_looked_at_again(void **state)
+static void a_failed_expiry_is_retried(void **state)
 {
     (void)state;
     submit(with_ttl(130, put("a", "1")));
@@ -142,7 +142,7 @@ static void receipts_go_when_their_time_has_passed(void **state)
     assert_int_equal(group_receipt_deadline_ms(me->group), UINT64_MAX);
 }
 
-static void receipts_are_looked_at_stretch_by_stretch(void **state)
+static void receipts_are_scanned_in_steps(void **state)
 {
     (void)state;
     step_size_set(2);
@@ -175,7 +175,7 @@ static void receipts_that_cannot_be_read_are_read_again(void **state)
     advance(100);
     trace_clear();
     stubs.rows_code = KV_EDAMAGED;
-    group_lock_stop(me->group); /* Locks would meet it first. */
+    group_lock_stop(me->group); /* Or the lock scan would fail first. */
     advance(200);
     expect("+100 error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
@@ -199,7 +199,7 @@ static struct request *early(struct request *req)
     return req;
 }
 
-static void who_waits_for_a_filler_hears_in_time(void **state)
+static void a_read_that_waits_for_a_fill_completes_in_time(void **state)
 {
     (void)state;
     use_full_steps();
@@ -222,7 +222,7 @@ static void who_waits_for_a_filler_hears_in_time(void **state)
            "= reads+3");
 }
 
-static void who_waits_for_a_write_of_the_key_has_its_deadline(void **state)
+static void a_read_that_waits_for_a_write_keeps_its_deadline(void **state)
 {
     (void)state;
     use_full_steps();
@@ -281,7 +281,7 @@ static void an_end_of_a_part_ends_the_tokens_of_its_keys(void **state)
            "= proposals+3 reads+6 served+1");
 }
 
-/* ---- runs ---- */
+/* ---- command batches ---- */
 
 static struct request *run(bool writes, const char *key, const char *resp)
 {
@@ -297,7 +297,7 @@ static struct request *run(bool writes, const char *key, const char *resp)
 #define INCR_A "*2\r\n$4\r\nincr\r\n$1\r\na\r\n"
 #define GET_A  "*2\r\n$3\r\nget\r\n$1\r\na\r\n"
 
-static void a_run_that_cannot_be_carried_out_says_why(void **state)
+static void a_failed_batch_reports_the_reason(void **state)
 {
     (void)state;
     submit(run(true, "a", "*x"));
@@ -330,7 +330,7 @@ static void a_run_that_cannot_be_carried_out_says_why(void **state)
            "= not_done+1 state_lost");
 }
 
-static void a_run_waits_for_the_key_that_it_has_met(void **state)
+static void a_batch_waits_for_a_locked_key(void **state)
 {
     (void)state;
     stubs.hides_entries = true;
@@ -349,18 +349,17 @@ static void a_run_waits_for_the_key_that_it_has_met(void **state)
            "= reads+2 not_done+3 txn_waits+2 txn_open:1");
 }
 
-GROUP_TESTS_MAIN(
-    "server/group_maintenance",
-    TRACE_TEST(a_new_leader_takes_a_later_time_unless_keys_would_end_by_it),
-    TRACE_TEST(the_time_is_noted_while_keys_end_and_serves_after_a_restart),
-    TRACE_TEST(keys_end_on_time_and_not_more_often_than_a_step),
-    TRACE_TEST(a_silent_group_says_the_time_once_a_minute),
-    TRACE_TEST(keys_that_cannot_end_are_looked_at_again),
-    TRACE_TEST(receipts_go_when_their_time_has_passed),
-    TRACE_TEST(receipts_are_looked_at_stretch_by_stretch),
-    TRACE_TEST(receipts_that_cannot_be_read_are_read_again),
-    TRACE_TEST(who_waits_for_a_filler_hears_in_time),
-    TRACE_TEST(who_waits_for_a_write_of_the_key_has_its_deadline),
-    TRACE_TEST(an_end_of_a_part_ends_the_tokens_of_its_keys),
-    TRACE_TEST(a_run_that_cannot_be_carried_out_says_why),
-    TRACE_TEST(a_run_waits_for_the_key_that_it_has_met))
+GROUP_TESTS_MAIN("server/group_maintenance",
+                 TRACE_TEST(a_new_leader_adopts_a_later_time_unless_keys_have_a_ttl),
+                 TRACE_TEST(the_time_is_saved_for_a_restart_while_keys_have_a_ttl),
+                 TRACE_TEST(keys_expire_on_time_and_in_batches),
+                 TRACE_TEST(an_idle_group_logs_the_time_once_a_minute),
+                 TRACE_TEST(a_failed_expiry_is_retried),
+                 TRACE_TEST(receipts_go_when_their_time_has_passed),
+                 TRACE_TEST(receipts_are_scanned_in_steps),
+                 TRACE_TEST(receipts_that_cannot_be_read_are_read_again),
+                 TRACE_TEST(a_read_that_waits_for_a_fill_completes_in_time),
+                 TRACE_TEST(a_read_that_waits_for_a_write_keeps_its_deadline),
+                 TRACE_TEST(an_end_of_a_part_ends_the_tokens_of_its_keys),
+                 TRACE_TEST(a_failed_batch_reports_the_reason),
+                 TRACE_TEST(a_batch_waits_for_a_locked_key))

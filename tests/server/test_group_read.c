@@ -115,7 +115,7 @@ static void a_read_waits_for_its_index(void **state)
 
 static void fill(void)
 {
-    advance(5000); /* All know how old they are. */
+    advance(5000); /* All replicas learn their staleness. */
     submit(put("a", "1"));
     submit(with_ttl(900, put("bb", "222")));
     submit(put("c", "33"));
@@ -135,7 +135,7 @@ static struct request *stale(struct request *req)
     return req;
 }
 
-static struct request *behind(uint64_t rev, struct request *req)
+static struct request *with_session(uint64_t rev, struct request *req)
 {
     OPTION(req, level, RPC_SESSION);
     assert_true(token_add(&req->arena, 1, FAKE_GROUP, rev, &req->rpc.options.token));
@@ -148,8 +148,8 @@ static struct request *younger(uint32_t ms, struct request *req)
     return req;
 }
 
-/* rev 0: by its level. */
-static void ask_here(uint64_t rev, struct request *req)
+/* Serves the read at `me` once `rev` is applied, or by its consistency level if 0. */
+static void submit_local(uint64_t rev, struct request *req)
 {
     fake_turn_begin(me);
     if (rev != 0 ? !group_submit_at(me->group, req, rev)
@@ -159,7 +159,7 @@ static void ask_here(uint64_t rev, struct request *req)
     settle();
 }
 
-static void a_read_says_all_and_counts_what_it_has_copied(void **state)
+static void reads_return_all_fields_and_count_bytes(void **state)
 {
     (void)state;
     fill();
@@ -192,7 +192,7 @@ static void a_read_says_all_and_counts_what_it_has_copied(void **state)
     assert_int_equal(me->node->served_last, FAKE_GROUP);
 }
 
-static void what_is_left_of_a_key_is_at_least_a_millisecond(void **state)
+static void remaining_ttl_is_at_least_a_millisecond(void **state)
 {
     uint64_t now_ms = group_time_ms(me->group);
 
@@ -231,7 +231,7 @@ static void a_bound_that_is_longer_than_a_key_becomes_the_next_key(void **state)
     assert_false(group_range_bounds(kv_bytes_str("b"), kv_bytes_str("a"), &b));
 }
 
-static void without_memory_or_room_a_read_is_busy(void **state)
+static void a_read_without_memory_or_reply_space_is_busy(void **state)
 {
     (void)state;
     stubs.rows_code = KV_ENOMEM;
@@ -247,15 +247,15 @@ static void without_memory_or_room_a_read_is_busy(void **state)
            "= reads+2 busy+1");
 }
 
-static void a_damaged_key_is_told(void **state)
+static void a_damaged_key_is_reported(void **state)
 {
     (void)state;
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     queue(get("a"));
     settle();
-    ask_here(0, stale(get("a")));
-    ask_here(1003, get("a"));
+    submit_local(0, stale(get("a")));
+    submit_local(1003, get("a"));
     expect("#1 DAMAGED group 1: node 3 cannot read its copy of the key; another "
            "replica will take over, try again\n"
            "error group=1 is=state_lost why=\"a row of the state failed its "
@@ -265,11 +265,11 @@ static void a_damaged_key_is_told(void **state)
            "= reads+1 state_lost");
 }
 
-static void a_damaged_range_is_told_and_who_waits_goes_elsewhere(void **state)
+static void a_damaged_range_is_reported_and_waiters_are_rerouted(void **state)
 {
     (void)state;
     stubs.state_paused = true;
-    ask_here(0, behind(1009, get("a")));
+    submit_local(0, with_session(1009, get("a")));
     stubs.rows_code = KV_EDAMAGED;
     submit(range(RPC_KV_RANGE, "", ""));
     expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another "
@@ -311,7 +311,7 @@ static void rounds_are_bounded_and_reads_have_deadlines(void **state)
            "= reads+4");
 }
 
-static void reads_leave_with_the_lead(void **state)
+static void reads_are_rerouted_when_leadership_changes(void **state)
 {
     (void)state;
     stubs.net_paused = true;
@@ -332,7 +332,7 @@ static void reads_leave_with_the_lead(void **state)
            "= elections_won+1 elections_asked+1");
 }
 
-static void a_turn_serves_its_share_and_urgent_reads(void **state)
+static void an_iteration_serves_its_budget_and_urgent_reads(void **state)
 {
     struct request *urgent;
 
@@ -344,7 +344,7 @@ static void a_turn_serves_its_share_and_urgent_reads(void **state)
     }
     group_flush(me->group);
     assert_true(group_is_dirty(me->group));
-    assert_int_equal(me->node->unserved, 0); /* It had this turn. */
+    assert_int_equal(me->node->unserved, 0); /* It was served. */
     expect("#4 at 1006 stale age=15 33 found\n"
            "#5 at 1006 stale age=15 33 found\n"
            "= reads+2 served+4 waiting:1");
@@ -377,7 +377,7 @@ static void a_turn_serves_its_share_and_urgent_reads(void **state)
            "= reads+1 served+2");
 }
 
-/* ---- what this replica has ---- */
+/* ---- local reads ---- */
 
 static void follow(void)
 {
@@ -387,17 +387,17 @@ static void follow(void)
     observe(2);
 }
 
-static void a_follower_says_level_and_age(void **state)
+static void a_follower_reports_consistency_level_and_age(void **state)
 {
     (void)state;
     submit(put("a", "1"));
     advance(5100);
     observe(2);
-    ask_here(0, stale(get("a")));
-    ask_here(0, behind(1004, range(RPC_KV_RANGE, "", "")));
-    ask_here(1004, younger(1, get("a")));
-    ask_here(0, younger((uint32_t)group_age_ms(me->group), stale(get("a"))));
-    ask_here(0, younger((uint32_t)group_age_ms(me->group) - 1, stale(get("a"))));
+    submit_local(0, stale(get("a")));
+    submit_local(0, with_session(1004, range(RPC_KV_RANGE, "", "")));
+    submit_local(1004, younger(1, get("a")));
+    submit_local(0, younger((uint32_t)group_age_ms(me->group), stale(get("a"))));
+    submit_local(0, younger((uint32_t)group_age_ms(me->group) - 1, stale(get("a"))));
     expect("#2 at 1004 stale age=2109 1 found\n"
            "#3 at 1004 session age=2109 [a 1]\n"
            "#4 at 1004 1 found\n"
@@ -410,16 +410,16 @@ static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
 {
     (void)state;
     follow();
-    ask_here(1007, get("a"));
-    ask_here(0, within(120, behind(1007, get("a"))));
+    submit_local(1007, get("a"));
+    submit_local(0, within(120, with_session(1007, get("a"))));
     advance(200);
     expect("+50 #5 back\n"
            "+120 #6 TIMEOUT group 1: node 2 has applied revision 1006, the token "
            "names 1007; ask another node, or wait longer\n"
            "= not_done+1");
-    ask_here(0, behind(1007, get("a")));
-    ask_here(0,
-             younger((uint32_t)group_age_ms(me->group) + 10, behind(1009, get("a"))));
+    submit_local(0, with_session(1007, get("a")));
+    submit_local(0, younger((uint32_t)group_age_ms(me->group) + 10,
+                            with_session(1009, get("a"))));
     advance(20);
     group_wake(me->group);
     settle();
@@ -432,19 +432,19 @@ static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
            "= reads+1 served+1");
 }
 
-static void a_token_of_what_never_was_is_refused_after_a_second(void **state)
+static void a_token_with_an_unknown_revision_is_refused(void **state)
 {
     (void)state;
     advance(5000);
     trace_clear();
-    ask_here(0, behind(1004, get("a")));
+    submit_local(0, with_session(1004, get("a")));
     advance(4000);
     expect("+2000 #1 BAD_REQUEST group 1: the token names revision 1004, which there "
            "is not: were the cluster's data deleted since? begin a new token\n"
            "= not_done+1");
 }
 
-/* Whether it waits for its turn or for a revision, and after any number of looks. */
+/* Covers waiting for the serving budget and for a revision, across several polls. */
 static void a_read_that_waits_here_ends_at_its_very_deadline(void **state)
 {
     static const uint32_t deadlines_ms[] = {49, 50, 56, 62, 100, 113, 171};
@@ -456,8 +456,8 @@ static void a_read_that_waits_here_ends_at_its_very_deadline(void **state)
         advance(60);
         trace_clear();
         me->node->served_bytes = me->group->options.limits.serve_bytes_max;
-        assert_true(
-            group_submit_local(me->group, within(ms, behind(1003 + i % 2, get("a")))));
+        assert_true(group_submit_local(
+            me->group, within(ms, with_session(1003 + i % 2, get("a")))));
         for (; ms > 0; ms--) {
             assert_int_equal(group_requests_count(me->group), 1);
             world->now_ms++;
@@ -501,7 +501,7 @@ static void cool(void)
     assert_int_equal(state_delta_bytes(group_state(me->group)), 0);
     me->group->options.limits.count_max = 100;
     mem_store_cool(me->mem, 1);
-    submit(get("a")); /* Has the whole state looked at. */
+    submit(get("a")); /* Triggers a residency check of the state. */
     world->reads_held = true;
     trace_clear();
 }
@@ -516,7 +516,7 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
     submit(range(RPC_KV_COUNT, "", ""));
     submit(txn("?a1"));
     submit(txn("els gc."));
-    ask_here(0, stale(get("c")));
+    submit_local(0, stale(get("c")));
     submit(range(RPC_KV_RANGE, "c", "c"));
     advance(40);
     expect("#13 at 1011\n"
@@ -536,7 +536,7 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
 
 /* ---- quorum reads ---- */
 
-static struct peer_quorum_answer says(const char *key)
+static struct peer_quorum_answer quorum_answer(const char *key)
 {
     struct peer_quorum_answer a;
 
@@ -547,7 +547,7 @@ static struct peer_quorum_answer says(const char *key)
     return a;
 }
 
-static void a_replica_tells_a_quorum_read_what_it_has(void **state)
+static void a_replica_reports_its_state_to_a_quorum_read(void **state)
 {
     struct peer_quorum_answer a;
 
@@ -555,7 +555,7 @@ static void a_replica_tells_a_quorum_read_what_it_has(void **state)
     fill();
     stubs.net_paused = true;
     submit(put("c", "4"));
-    a = says("c");
+    a = quorum_answer("c");
     assert_true(a.ok && a.found && a.is_committed);
     expect_bytes(a.value, "33");
     assert_int_equal(a.key_rev, 1006);
@@ -564,32 +564,32 @@ static void a_replica_tells_a_quorum_read_what_it_has(void **state)
     assert_int_equal(a.pending, 7);
     assert_int_equal(a.term, 2);
     assert_int_equal(a.config.voters_count, 3);
-    a = says("x");
+    a = quorum_answer("x");
     assert_true(a.ok && !a.found && a.pending == 0);
-    assert_false(says(FOREIGN).ok);
+    assert_false(quorum_answer(FOREIGN).ok);
     stubs.rows_code = KV_ENOMEM;
-    assert_false(says("x").ok);
+    assert_false(quorum_answer("x").ok);
     expect("= proposals+1 reads+2 waiting:1");
     stubs.rows_code = KV_EDAMAGED;
-    assert_false(says("x").ok);
+    assert_false(quorum_answer("x").ok);
     assert_int_equal(me->node->touched[0], 1u << FAKE_GROUP);
-    assert_false(says("c").ok);
+    assert_false(quorum_answer("c").ok);
     expect("error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
            "= waiting:1 state_lost");
 }
 
-static void an_older_copy_says_nothing_to_a_quorum_read(void **state)
+static void a_rolled_back_replica_abstains_from_quorum_reads(void **state)
 {
     (void)state;
     stubs.net_paused = true;
     group_rollback(me->group);
-    assert_false(says("a").ok);
+    assert_false(quorum_answer("a").ok);
 }
 
-/* ---- what is fetched, and where the time goes ---- */
+/* ---- readahead and stage times ---- */
 
-static void a_read_wants_all_that_it_will_look_at(void **state)
+static void a_read_prefetches_all_its_rows(void **state)
 {
     (void)state;
     cool();
@@ -621,7 +621,7 @@ static void a_read_wants_all_that_it_will_look_at(void **state)
            "= reads+1 reads_cold+6 waiting:6");
 }
 
-static void an_entry_wants_the_rows_that_decide_what_it_does(void **state)
+static void an_entry_prefetches_the_rows_that_it_reads(void **state)
 {
     struct request *req;
 
@@ -669,7 +669,7 @@ static void an_entry_wants_the_rows_that_decide_what_it_does(void **state)
            "= proposals+8");
 }
 
-static void a_read_says_where_its_time_went(void **state)
+static void a_read_reports_its_stage_times(void **state)
 {
     (void)state;
     cool();
@@ -686,7 +686,7 @@ static void a_read_says_where_its_time_went(void **state)
     expect("+27 #6 at 1011 1 found rev=1004 disk:20 peers:7\n"
            "+27 #7 at 1011 33 found rev=1006 queue:7 disk:20\n"
            "= reads+2 reads_cold+2 served+3");
-    ask_here(1012, get("x"));
+    submit_local(1012, get("x"));
     advance(30);
     submit(put("x", "1"));
     expect("+30 1012 KV_PUT x\n"
@@ -712,7 +712,7 @@ static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
         OPTION(req, wait_ms, 500);
         submit(req);
     }
-    ask_here(0, behind(2000, get("b")));
+    submit_local(0, with_session(2000, get("b")));
     world->reads_held = true;
     submit(get("c"));
     stubs.net_paused = true;
@@ -736,7 +736,7 @@ static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
 static void a_short_deadline_of_a_read_that_waits_here_is_kept(void **state)
 {
     (void)state;
-    ask_here(0, within(20, behind(2000, get("a"))));
+    submit_local(0, within(20, with_session(2000, get("a"))));
     advance(60);
     expect("+20 #1 TIMEOUT group 1: node 3 has applied revision 1003, the token "
            "names 2000; ask another node, or wait longer\n"
@@ -747,25 +747,25 @@ GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_rea
                  GROUP_TEST(more_rounds_than_there_may_be_wait_for_their_turn),
                  GROUP_TEST(a_leader_that_slept_gives_reads_back),
                  cmocka_unit_test(a_read_waits_for_its_index),
-                 TRACE_TEST(a_read_says_all_and_counts_what_it_has_copied),
-                 TRACE_TEST(what_is_left_of_a_key_is_at_least_a_millisecond),
+                 TRACE_TEST(reads_return_all_fields_and_count_bytes),
+                 TRACE_TEST(remaining_ttl_is_at_least_a_millisecond),
                  TRACE_TEST(a_bound_that_is_longer_than_a_key_becomes_the_next_key),
-                 TRACE_TEST(without_memory_or_room_a_read_is_busy),
-                 TRACE_TEST(a_damaged_key_is_told),
-                 TRACE_TEST(a_damaged_range_is_told_and_who_waits_goes_elsewhere),
+                 TRACE_TEST(a_read_without_memory_or_reply_space_is_busy),
+                 TRACE_TEST(a_damaged_key_is_reported),
+                 TRACE_TEST(a_damaged_range_is_reported_and_waiters_are_rerouted),
                  TRACE_TEST(rounds_are_bounded_and_reads_have_deadlines),
-                 TRACE_TEST(reads_leave_with_the_lead),
-                 TRACE_TEST(a_turn_serves_its_share_and_urgent_reads),
-                 TRACE_TEST(a_follower_says_level_and_age),
+                 TRACE_TEST(reads_are_rerouted_when_leadership_changes),
+                 TRACE_TEST(an_iteration_serves_its_budget_and_urgent_reads),
+                 TRACE_TEST(a_follower_reports_consistency_level_and_age),
                  TRACE_TEST(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
-                 TRACE_TEST(a_token_of_what_never_was_is_refused_after_a_second),
+                 TRACE_TEST(a_token_with_an_unknown_revision_is_refused),
                  TRACE_TEST(a_read_that_waits_here_ends_at_its_very_deadline),
                  TRACE_TEST(a_read_may_time_out_while_others_are_served),
                  TRACE_TEST(cold_reads_wait_for_the_disk_until_their_deadlines),
-                 TRACE_TEST(a_replica_tells_a_quorum_read_what_it_has),
-                 TRACE_TEST(an_older_copy_says_nothing_to_a_quorum_read),
-                 TRACE_TEST(a_read_wants_all_that_it_will_look_at),
-                 TRACE_TEST(an_entry_wants_the_rows_that_decide_what_it_does),
-                 TRACE_TEST(a_read_says_where_its_time_went),
+                 TRACE_TEST(a_replica_reports_its_state_to_a_quorum_read),
+                 TRACE_TEST(a_rolled_back_replica_abstains_from_quorum_reads),
+                 TRACE_TEST(a_read_prefetches_all_its_rows),
+                 TRACE_TEST(an_entry_prefetches_the_rows_that_it_reads),
+                 TRACE_TEST(a_read_reports_its_stage_times),
                  TRACE_TEST(all_reads_that_wait_leave_a_replica_that_halts),
                  TRACE_TEST(a_short_deadline_of_a_read_that_waits_here_is_kept))

@@ -527,7 +527,7 @@ static void each_entry_can_be_repaired(void **state)
 
 /* ---- the steps of a repair ---- */
 
-/* Node 2 has applied ten entries, and has them on its disk alone. */
+/* Observes node 2, which has applied ten entries and keeps them only on disk. */
 static void follow(void)
 {
     stubs.hides_entries = true;
@@ -542,7 +542,7 @@ static void flip(raft_index index)
     assert_true(mem_store_flip_entry(me->mem, FAKE_GROUP, index, 99));
 }
 
-/* The leader's entry `index` comes as the answer about `asked`. */
+/* Answers the fetch of entry `asked` with the leader's entry `index`. */
 static void fetched(raft_index asked, raft_index index)
 {
     struct kv_bytes record;
@@ -553,7 +553,7 @@ static void fetched(raft_index asked, raft_index index)
     settle();
 }
 
-/* Another entry with this index, that follows from the one before it. */
+/* Answers the fetch with a different entry that chains correctly to its predecessor. */
 static void forged(raft_index index)
 {
     struct raft_entry before = {0}, entry;
@@ -574,11 +574,11 @@ static void forged(raft_index index)
     settle();
 }
 
-static void only_the_entry_that_was_there_is_believed(void **state)
+static void only_the_original_entry_is_accepted(void **state)
 {
     (void)state;
     follow();
-    fetched(6, 6); /* Nobody has asked. */
+    fetched(6, 6); /* Unsolicited. */
     flip(6);
     report_damage(me, 6);
     trace_log_range();
@@ -650,7 +650,7 @@ static void what_is_in_memory_is_not_fetched(void **state)
     assert_true(mem_store_is_whole(me->mem, FAKE_GROUP));
 }
 
-static void a_repair_that_fails_is_made_again(void **state)
+static void a_failed_repair_is_retried(void **state)
 {
     (void)state;
     follow();
@@ -784,7 +784,7 @@ static void what_a_checkpoint_covers_is_cut_off(void **state)
     assert_true(mem_store_is_whole(me->mem, FAKE_GROUP));
 }
 
-static void a_damaged_row_is_said_once_and_replaced_each_time(void **state)
+static void a_damaged_row_is_logged_once_and_replaced_each_time(void **state)
 {
     (void)state;
     follow();
@@ -820,7 +820,7 @@ static void a_damaged_row_is_said_once_and_replaced_each_time(void **state)
            "= snapshots_installed+2");
 }
 
-/* It starts, and reads what it is to apply from its disk. */
+/* Restarts node 2 and fails its reads of the entries to apply with `code`. */
 static void apply_meets(int code)
 {
     follow();
@@ -911,16 +911,16 @@ GROUP_TESTS_MAIN(
     GROUP_TEST(a_start_survives_a_damaged_row),
     cmocka_unit_test(a_damaged_row_halts_the_only_voter),
     cmocka_unit_test(a_damaged_entry_halts_the_only_voter),
-    TRACE_TEST(only_the_entry_that_was_there_is_believed),
+    TRACE_TEST(only_the_original_entry_is_accepted),
     TRACE_TEST(the_first_and_the_last_entry_are_known_too),
     TRACE_TEST(what_is_in_memory_is_not_fetched),
-    TRACE_TEST(a_repair_that_fails_is_made_again),
+    TRACE_TEST(a_failed_repair_is_retried),
     TRACE_TEST(neighbours_are_repaired_from_the_last_one_down),
     TRACE_TEST(an_earlier_entry_comes_first),
     TRACE_TEST(after_four_tries_it_takes_a_snapshot),
     TRACE_TEST(tries_without_a_leader_do_not_count),
     TRACE_TEST(what_a_checkpoint_covers_is_cut_off),
-    TRACE_TEST(a_damaged_row_is_said_once_and_replaced_each_time),
+    TRACE_TEST(a_damaged_row_is_logged_once_and_replaced_each_time),
     TRACE_TEST(an_entry_that_apply_cannot_read_for_memory_halts_the_node),
     TRACE_TEST(an_entry_that_the_disk_does_not_give_halts_the_node),
     TRACE_TEST(an_entry_of_a_newer_format_halts_the_replica),

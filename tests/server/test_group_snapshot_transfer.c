@@ -1,9 +1,9 @@
-/* tests/server/test_group_snapshot_transfer.c - each step of a snapshot at its sender and
- * its receiver, and what follows when one fails. */
+/* tests/server/test_group_snapshot_transfer.c - each step of a snapshot transfer at the
+ * sender and the receiver, and the failure of each step. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
-/* Node 2 has missed entries that the leader has no more. */
+/* Makes node 2 miss entries that the leader has compacted away. */
 static void leave_behind(uint32_t looked_at)
 {
     struct group *leader = world->nodes[3].group;
@@ -18,7 +18,7 @@ static void leave_behind(uint32_t looked_at)
     observe(looked_at);
 }
 
-/* Until the heartbeat at which the leader finds that out. */
+/* Advances to the heartbeat at which the leader notices the gap. */
 static void found_out(void)
 {
     struct group_stats stats = {0};
@@ -41,7 +41,7 @@ static void all_are_equal(void)
     }
 }
 
-/* ---- out ---- */
+/* ---- sending ---- */
 
 static void a_file_serves_as_long_as_it_is_new_enough(void **state)
 {
@@ -59,7 +59,7 @@ static void a_file_serves_as_long_as_it_is_new_enough(void **state)
     write_some(3);
     advance(1000);
     trace_clear();
-    report_damage(&world->nodes[1], 0); /* Its checkpoint is behind the file's end. */
+    report_damage(&world->nodes[1], 0); /* Its checkpoint is newer than the file. */
     advance(2000);
     expect("+988 job checkpoint\n"
            "+988 job snapshot_make\n"
@@ -108,7 +108,7 @@ static void a_file_that_cannot_be_made_or_read_is_made_again(void **state)
     all_are_equal();
 }
 
-static void a_damaged_row_in_a_file_ends_the_lead(void **state)
+static void a_damaged_row_makes_the_sender_step_down(void **state)
 {
     (void)state;
     leave_behind(3);
@@ -141,7 +141,7 @@ static void a_file_that_a_peer_refuses_is_made_again(void **state)
     all_are_equal();
 }
 
-/* ---- in ---- */
+/* ---- receiving ---- */
 
 static void step(enum disk_lane lane)
 {
@@ -183,11 +183,11 @@ static void a_snapshot_is_installed_step_by_step(void **state)
     stubs.state_paused = stubs.log_paused = false;
     all_are_equal();
     trace_clear();
-    advance(2 * QUIET_MS); /* The disk has what it has installed. */
+    advance(2 * QUIET_MS); /* The installed state needs no checkpoint. */
     expect("");
 }
 
-static void each_step_that_fails_is_made_again(void **state)
+static void each_failed_step_is_retried(void **state)
 {
     (void)state;
     leave_behind(2);
@@ -308,7 +308,7 @@ static void an_install_waits_for_a_checkpoint(void **state)
            "= checkpoints+1");
 }
 
-/* The entries come before its chunk is stored. */
+/* The entries arrive before the snapshot's chunk is stored. */
 static void a_snapshot_that_comes_late_is_not_installed(void **state)
 {
     struct fake_node *leader = me;
@@ -332,7 +332,7 @@ static void a_snapshot_that_comes_late_is_not_installed(void **state)
            "log (0, 4], applied 4");
 }
 
-/* The entries come while its install waits for a checkpoint. */
+/* The entries arrive while the install waits for a checkpoint. */
 static void no_entry_overtakes_a_snapshot_that_waits_for_its_install(void **state)
 {
     struct fake_node *leader = me;
@@ -368,7 +368,7 @@ static void no_entry_overtakes_a_snapshot_that_waits_for_its_install(void **stat
            "= checkpoints+1 snapshots_installed+1");
 }
 
-/* The leader's snapshot for a replica without a state, but it says to end so. */
+/* Sends a replica that lost its state a snapshot with a wrong last term or hash. */
 static void other_end_halts(raft_term less_term, uint64_t other_hash)
 {
     struct store *s = mem_store_base(me->mem);
@@ -442,8 +442,8 @@ static void damage_in_what_was_installed_asks_for_another_snapshot(void **state)
     all_are_equal();
 }
 
-/* It has acknowledged them, and does not know that they are committed. */
-static void entries_behind_a_snapshot_stay_if_its_last_one_is_damaged(void **state)
+/* The follower has acknowledged the entries but does not know they are committed. */
+static void entries_after_a_snapshot_stay_if_its_last_one_is_damaged(void **state)
 {
     struct fake_node *leader = me;
     raft_index last;
@@ -549,10 +549,10 @@ GROUP_TESTS_MAIN("server/group_snapshot_transfer",
                  TRACE_TEST(a_file_serves_as_long_as_it_is_new_enough),
                  TRACE_TEST(a_leader_without_a_checkpoint_makes_one_first),
                  TRACE_TEST(a_file_that_cannot_be_made_or_read_is_made_again),
-                 TRACE_TEST(a_damaged_row_in_a_file_ends_the_lead),
+                 TRACE_TEST(a_damaged_row_makes_the_sender_step_down),
                  TRACE_TEST(a_file_that_a_peer_refuses_is_made_again),
                  TRACE_TEST(a_snapshot_is_installed_step_by_step),
-                 TRACE_TEST(each_step_that_fails_is_made_again),
+                 TRACE_TEST(each_failed_step_is_retried),
                  TRACE_TEST(a_chunk_too_many_is_refused_at_once),
                  TRACE_TEST(a_mark_that_cannot_be_cleared_halts_the_node),
                  TRACE_TEST(a_state_that_cannot_be_read_halts_the_node),
@@ -563,6 +563,6 @@ GROUP_TESTS_MAIN("server/group_snapshot_transfer",
                  TRACE_TEST(a_snapshot_with_another_hash_than_the_log_halts_the_group),
                  TRACE_TEST(a_snapshot_with_another_term_than_the_log_halts_the_group),
                  TRACE_TEST(damage_in_what_was_installed_asks_for_another_snapshot),
-                 TRACE_TEST(entries_behind_a_snapshot_stay_if_its_last_one_is_damaged),
+                 TRACE_TEST(entries_after_a_snapshot_stay_if_its_last_one_is_damaged),
                  TRACE_TEST(a_snapshot_replaces_a_checkpoint_that_met_damage),
                  TRACE_TEST(a_write_that_a_snapshot_covers_is_unknown))

@@ -380,7 +380,7 @@ static void put_bytes(size_t bytes)
     submit(req);
 }
 
-/* One more entry, whose record has so many bytes. */
+/* Appends one entry whose record has exactly this size. */
 static void append(uint64_t bytes)
 {
     struct command c = {.kind = COMMAND_KV_PUT, .key = kv_bytes_str("k")};
@@ -403,7 +403,7 @@ static raft_index base(void)
     return status_of(me).base.pos.index;
 }
 
-/* It takes a millisecond. */
+/* Starts a checkpoint, which advances the clock by 1 ms. */
 static void checkpoint_begins(void)
 {
     uint32_t ms = me->group->options.checkpoint_ms_max;

@@ -1,4 +1,4 @@
-/* tests/server/test_group_time.c - keys end in their time, whatever wall clocks say. */
+/* tests/server/test_group_time.c - keys expire on time despite wrong wall clocks. */
 #include "server/group/group_internal.h"
 #include "tests/lib/group_fixture.h"
 
@@ -93,7 +93,7 @@ static void an_idle_group_with_such_keys_says_what_time_it_is(void **state)
     raft_index last = last_of(w);
 
     fake_pass_ms(w, 5 * MINUTE_MS);
-    assert_int_equal(last_of(w), last); /* No key waits for its end. */
+    assert_int_equal(last_of(w), last); /* No key has a TTL. */
     put_ok(w, "a", 10 * MINUTE_MS);
     last = last_of(w);
     fake_pass_ms(w, 5 * MINUTE_MS);

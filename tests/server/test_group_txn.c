@@ -1,5 +1,5 @@
-/* tests/server/test_group_txn.c - who dies when: no transaction is left in half, and
- * no key stays locked. */
+/* tests/server/test_group_txn.c - cross-group transactions stay atomic and release
+ * their locks when nodes fail. */
 #include "tests/server/cross_test.h"
 
 #define MOVE  "incr A1 -30 incr B1 20 incr C1 10"
@@ -9,10 +9,10 @@
 #define MOVED "then 70 70 10"
 
 enum {
-    FREE_MS = 200, /* Behind an election. */
+    FREE_MS = 200, /* After an election. */
 };
 
-/* Kills it; then all keys are free, an election and a moment later. */
+/* Kills the node and waits until all keys are unlocked, shortly after the election. */
 static void kill_and_wait(uint32_t node)
 {
     net_kill(the_net, node);
@@ -51,7 +51,7 @@ static void the_first_leader_dies_before_it_decides(void **state)
     assert_txn(3, LOOK, NONE);
 }
 
-static void the_first_leader_dies_behind_its_decision(void **state)
+static void the_first_leader_dies_after_its_decision(void **state)
 {
     struct rpc_request q = once("m", txn(MOVE));
 
@@ -63,8 +63,8 @@ static void the_first_leader_dies_behind_its_decision(void **state)
     assert_true(net_run_until(*state, all_are_free, state, 1100));
 }
 
-/* At each fifth of a millisecond of a transaction's way. */
-static void each_node_dies_at_each_moment(void **state)
+/* Kills a node at every 200 us of a transaction. */
+static void each_node_dies_at_each_step(void **state)
 {
     struct net *net = *state;
     uint32_t count = 0, repeated = 0;
@@ -115,7 +115,7 @@ static bool others_are_led(struct net *net, void *ctx)
     return true;
 }
 
-/* Nobody is told that its links are gone. */
+/* The other nodes do not see the connections close. */
 static void a_leader_falls_silent_in_each_phase(void **state)
 {
     struct net *net = *state;
@@ -139,7 +139,7 @@ static void a_leader_falls_silent_in_each_phase(void **state)
 }
 
 /* Its client has given up, and the DECIDE is still in the log. */
-static void a_decision_in_rollback_is_waited_for(void **state)
+static void a_decision_in_doubt_is_waited_for(void **state)
 {
     struct net *net = *state;
     struct net_client *c = stop_at(hold_votes, within(50, txn(PAIR)));
@@ -174,7 +174,7 @@ static void a_group_holds_only_so_much(void **state)
     assert_txn(3, LOOK, NONE);
 }
 
-static void a_leader_of_a_part_dies_behind_its_vote(void **state)
+static void a_leader_of_a_part_dies_after_its_vote(void **state)
 {
     struct net_client *c = stop_at(hold_votes, txn(PAIR));
 
@@ -198,7 +198,7 @@ static void results_that_are_lost_are_not_made_up(void **state)
     struct net_client *c = stop_at(hold_ends, txn(PAIR));
 
     net_release(net);
-    net_cut(net, 1, 2, true); /* Behind the END. */
+    net_cut(net, 1, 2, true); /* After the END. */
     net_run_ms(net, 5);
     kill_and_wait(2);
     assert_ends(c, "UNKNOWN the transaction was carried out, but what it read is lost; "
@@ -263,7 +263,7 @@ static bool hold_all_ends(struct net *net, const struct peer_frame *f)
     return is_method(f, "txn.end");
 }
 
-/* Behind the decision of PAIR, the group of `name` loses its majority. */
+/* Makes the group of `name` lose its quorum after PAIR is decided. */
 static struct net_client *majority_lose(const char *name, uint32_t common)
 {
     struct net_client *c = begin(common, within(3000, txn(PAIR)));
@@ -362,12 +362,12 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(a_client_that_goes_leaves_its_transaction_whole),
     CROSS_TEST(a_part_asks_and_waits_while_its_try_is_open),
     CROSS_TEST(the_first_leader_dies_before_it_decides),
-    CROSS_TEST(the_first_leader_dies_behind_its_decision),
-    CROSS_TEST(each_node_dies_at_each_moment),
+    CROSS_TEST(the_first_leader_dies_after_its_decision),
+    CROSS_TEST(each_node_dies_at_each_step),
     CROSS_TEST(a_leader_falls_silent_in_each_phase),
-    CROSS_TEST(a_decision_in_rollback_is_waited_for),
+    CROSS_TEST(a_decision_in_doubt_is_waited_for),
     CROSS_TEST(a_group_holds_only_so_much),
-    CROSS_TEST(a_leader_of_a_part_dies_behind_its_vote),
+    CROSS_TEST(a_leader_of_a_part_dies_after_its_vote),
     CROSS_TEST(a_leader_of_a_part_dies_before_its_end),
     CROSS_TEST(results_that_are_lost_are_not_made_up), CROSS_TEST(all_nodes_die),
     CROSS_TEST(a_deposed_leader_decides_nothing),

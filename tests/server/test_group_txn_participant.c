@@ -1,19 +1,20 @@
-/* tests/server/test_group_txn_participant.c - one group's share in transactions over
- * groups: each answer, and when its leader asks, tells and forgets. */
+/* tests/server/test_group_txn_participant.c - one group's role in two-phase commit:
+ * votes, status queries, and resuming and forgetting decisions. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
-static struct request *question(struct try_id id)
+static struct request *status_query(struct try_id id)
 {
     return part(RPC_TXN_ASK, (struct part){.id = id, .members = members()}, NULL);
 }
 
-static struct request *look(enum rpc_txn_list list, uint64_t rev, const char *words)
+static struct request *read_part(enum rpc_txn_list list, uint64_t rev,
+                                 const char *words)
 {
     return part(RPC_TXN_READ, (struct part){.list = list, .rev = rev}, words);
 }
 
-static void told(uint64_t number)
+static void acknowledge(uint64_t number)
 {
     struct try_id id = own_try(number);
 
@@ -22,14 +23,14 @@ static void told(uint64_t number)
     settle();
 }
 
-static void rollback(void)
+static void in_doubt(void)
 {
     fake_turn_begin(me);
     group_cross_in_doubt(me->group);
     settle();
 }
 
-static void what_is_no_part_is_refused(void **state)
+static void malformed_messages_are_refused(void **state)
 {
     (void)state;
     submit(request_of(RPC_TXN_PREPARE, "", "nonsense"));
@@ -38,9 +39,9 @@ static void what_is_no_part_is_refused(void **state)
     submit(decide(1, NULL));
     submit(part(RPC_TXN_END, (struct part){0}, "pa1"));
     submit(part(RPC_TXN_ASK, (struct part){0}, "ga."));
-    submit(look(RPC_TXN_THEN, 1003, NULL));
-    submit(look(RPC_TXN_THEN, 1003, "pa1 gb."));
-    submit(look(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
+    submit(read_part(RPC_TXN_THEN, 1003, NULL));
+    submit(read_part(RPC_TXN_THEN, 1003, "pa1 gb."));
+    submit(read_part(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
     expect("#1 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
            "#2 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
            "#3 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
@@ -61,19 +62,19 @@ static void a_part_is_read_in_two_rounds(void **state)
     submit(put("a", "1"));
     submit(put("b", "22"));
     trace_clear();
-    submit(look(RPC_TXN_COMPARES, 0, "?a1 pb3"));
-    submit(look(RPC_TXN_COMPARES, 0, "?a2 gb."));
-    submit(look(RPC_TXN_THEN, 1005, "?a2 gb. els pa3"));
-    submit(look(RPC_TXN_ELSE, 1005, "?a1 pb3 els ga. gc."));
+    submit(read_part(RPC_TXN_COMPARES, 0, "?a1 pb3"));
+    submit(read_part(RPC_TXN_COMPARES, 0, "?a2 gb."));
+    submit(read_part(RPC_TXN_THEN, 1005, "?a2 gb. els pa3"));
+    submit(read_part(RPC_TXN_ELSE, 1005, "?a1 pb3 els ga. gc."));
     expect("#3 at 1005 done succeeded\n"
            "#4 at 1005 done\n"
            "#5 at 1005 done then_bytes=2 [1005 22]\n"
            "#6 at 1005 done then_bytes=1 [1004 1] [0]\n"
            "= reads+4 served+3");
-    submit(look(RPC_TXN_THEN, 1004, "gb."));
-    submit(look(RPC_TXN_THEN, 1004, "ga."));
-    submit(look(RPC_TXN_THEN, 1005, "ga. gF."));
-    submit(look(RPC_TXN_THEN, 1005, "gF. ga."));
+    submit(read_part(RPC_TXN_THEN, 1004, "gb."));
+    submit(read_part(RPC_TXN_THEN, 1004, "ga."));
+    submit(read_part(RPC_TXN_THEN, 1005, "ga. gF."));
+    submit(read_part(RPC_TXN_THEN, 1005, "gF. ga."));
     expect("#7 at 1005 changed\n"
            "#8 at 1005 done then_bytes=1 [1004 1]\n"
            "#9 back in 10\n"
@@ -86,14 +87,14 @@ static void a_part_is_read_in_two_rounds(void **state)
            "= reads+2 served+3");
 }
 
-static void what_cannot_be_read_is_told(void **state)
+static void read_errors_are_reported(void **state)
 {
     (void)state;
     submit(starved(txn("ga.")));
     stubs.rows_code = KV_ENOMEM;
     submit(txn("?a1 gb."));
     submit(txn("gb."));
-    submit(question(own_try(1)));
+    submit(status_query(own_try(1)));
     expect("#1 BUSY no memory for what the transaction reads; try again\n"
            "#2 BUSY no memory for what the transaction reads; try again\n"
            "#3 BUSY no memory for what the transaction reads; try again\n"
@@ -120,7 +121,7 @@ static void a_read_of_too_much_is_refused(void **state)
     submit(req);
     trace_clear();
     submit(txn("ga. ga. ga. ga."));
-    submit(look(RPC_TXN_THEN, 1004, "ga. ga. ga. ga."));
+    submit(read_part(RPC_TXN_THEN, 1004, "ga. ga. ga. ga."));
     me->node->served_bytes = 0;
     expect("#2 TOO_LARGE the transaction is too large\n"
            "#3 at 1004 done then_bytes=2097152 KV_ETOOLARGE\n"
@@ -131,31 +132,31 @@ static void a_try_is_void_unless_it_is_open_or_decided(void **state)
 {
     (void)state;
     submit(decide(1, "pa1"));
-    submit(question(own_try(1)));
-    submit(question(own_try(2)));
+    submit(status_query(own_try(1)));
+    submit(status_query(own_try(2)));
     expect("1004 TXN_DECIDE\n"
            "#1 at 1004 done succeeded [1004]\n"
            "#2 at 1004 done\n"
            "#3 at 1004 void\n"
            "= proposals+1 reads+2 txn_decisions:1");
     stubs.is_open = true;
-    submit(question(own_try(2)));
-    submit(question((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
+    submit(status_query(own_try(2)));
+    submit(status_query((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
     expect("#4 at 1004 done\n"
            "#5 at 1004 void\n"
            "= reads+2 txn_decisions:1");
 }
 
-static void no_try_is_void_while_a_decision_is_in_rollback(void **state)
+static void no_try_is_void_while_a_decision_is_in_doubt(void **state)
 {
     (void)state;
     stubs.net_paused = true;
-    submit(question(own_try(2)));
+    submit(status_query(own_try(2)));
     submit(decide(1, "pa1"));
-    rollback();
+    in_doubt();
     expect("= proposals+1 waiting:2");
     resume_network();
-    submit(question(own_try(2)));
+    submit(status_query(own_try(2)));
     expect("#1 at 1003 done\n"
            "1004 TXN_DECIDE\n"
            "#2 at 1004 done succeeded [1004]\n"
@@ -201,7 +202,8 @@ static void each_part_asks_in_its_own_time(void **state)
            "+100 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
            "+130 sends group 7 txn.ask within 1000: try 5, part 1/1005\n"
            "= proposals+2 txn_asked+2 txn_open:2");
-    /* The answer is about a part that has gone, though its try has another one. */
+    /* The vote refers to an aborted part, although the attempt has prepared a new
+     * one. */
     submit(end_part(4, 0));
     submit(prepare(4, 0, "pa1"));
     reply_vote(VOTE_VOID);
@@ -220,7 +222,7 @@ static void each_part_asks_in_its_own_time(void **state)
            "= proposals+3 txn_asked+1 txn_open:1");
 }
 
-static void an_end_that_is_not_heard_is_proposed_again(void **state)
+static void an_uncommitted_end_is_proposed_again(void **state)
 {
     (void)state;
     submit(prepare(4, 0, "pa1"));
@@ -301,7 +303,7 @@ static void a_group_prepares_only_so_many_parts(void **state)
            "= proposals+1 busy+1 txn_open:1024");
 }
 
-static void decisions_are_told_when_in_rollback_and_until_that_works(void **state)
+static void decisions_in_doubt_are_resumed_until_that_succeeds(void **state)
 {
     (void)state;
     submit(decide(1, "pa1"));
@@ -310,14 +312,14 @@ static void decisions_are_told_when_in_rollback_and_until_that_works(void **stat
     trace_clear();
     advance(3000);
     expect("= txn_decisions:3");
-    rollback();
+    in_doubt();
     advance(3000);
     expect("resumes decision 1\n"
            "resumes decision 2\n"
            "resumes decision 3\n"
            "= txn_decisions:3");
     stubs.resume_code = KV_ENOMEM;
-    rollback();
+    in_doubt();
     advance(1500);
     stubs.resume_code = 0;
     advance(3000);
@@ -329,13 +331,13 @@ static void decisions_are_told_when_in_rollback_and_until_that_works(void **stat
            "= txn_decisions:3");
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
-    rollback();
+    in_doubt();
     expect("error group=1 is=state_lost why=\"a row of the state failed its "
            "checksum: this replica serves again when it has a snapshot\"\n"
            "= txn_decisions:3 state_lost");
 }
 
-static void decisions_are_forgotten_a_second_after_the_first_was_heard(void **state)
+static void decisions_are_forgotten_a_second_after_the_first_ack(void **state)
 {
     (void)state;
     use_full_steps();
@@ -343,20 +345,20 @@ static void decisions_are_forgotten_a_second_after_the_first_was_heard(void **st
         submit(decide(i, "pa1"));
     }
     trace_clear();
-    told(1);
+    acknowledge(1);
     advance(400);
-    told(2);
+    acknowledge(2);
     advance(1000);
     expect("+1000 1008 TXN_FORGET\n"
            "= txn_decisions:2");
-    told(3);
+    acknowledge(3);
     advance(3000);
     expect("+600 1009 TXN_FORGET\n"
            "= txn_decisions:1");
-    /* What it has heard in an older term counts no more. */
-    told(4);
+    /* Acknowledgements from an older term are discarded. */
+    acknowledge(4);
     hand_over(2);
-    told(4);
+    acknowledge(4);
     hand_over(3);
     advance(3000);
     expect("resumes decision 4\n"
@@ -374,18 +376,18 @@ static void a_full_list_of_decisions_is_forgotten_at_once(void **state)
     }
     settle();
     for (uint64_t i = 1; i <= most; i++) {
-        told(i);
+        acknowledge(i);
         group_stats_get(me->group, &stats);
         assert_int_equal(stats.txn_decisions, i < most ? most + 1 : 1);
     }
 }
 
-static void what_could_not_be_forgotten_is_told_again(void **state)
+static void a_decision_that_was_not_forgotten_is_resumed(void **state)
 {
     (void)state;
     use_full_steps();
     submit(decide(1, "pa1"));
-    told(1);
+    acknowledge(1);
     trace_clear();
     stubs.net_paused = true;
     assert_int_equal(group_transfer(me->group, 2), 0);
@@ -394,20 +396,21 @@ static void what_could_not_be_forgotten_is_told_again(void **state)
            "= txn_decisions:1");
 }
 
-GROUP_TESTS_MAIN("server/group_txn_participant", TRACE_TEST(what_is_no_part_is_refused),
+GROUP_TESTS_MAIN("server/group_txn_participant",
+                 TRACE_TEST(malformed_messages_are_refused),
                  TRACE_TEST(a_part_is_read_in_two_rounds),
-                 TRACE_TEST(what_cannot_be_read_is_told),
+                 TRACE_TEST(read_errors_are_reported),
                  TRACE_TEST(a_read_of_too_much_is_refused),
                  TRACE_TEST(a_try_is_void_unless_it_is_open_or_decided),
-                 TRACE_TEST(no_try_is_void_while_a_decision_is_in_rollback),
+                 TRACE_TEST(no_try_is_void_while_a_decision_is_in_doubt),
                  TRACE_TEST(a_part_that_stays_asks_until_it_is_void),
                  TRACE_TEST(each_part_asks_in_its_own_time),
-                 TRACE_TEST(an_end_that_is_not_heard_is_proposed_again),
+                 TRACE_TEST(an_uncommitted_end_is_proposed_again),
                  TRACE_TEST(a_part_that_has_waited_asks_sooner),
                  TRACE_TEST(only_a_leader_asks_and_a_new_one_at_once),
                  TRACE_TEST(a_stale_token_gets_no_vote),
                  TRACE_TEST(a_group_prepares_only_so_many_parts),
-                 TRACE_TEST(decisions_are_told_when_in_rollback_and_until_that_works),
-                 TRACE_TEST(decisions_are_forgotten_a_second_after_the_first_was_heard),
+                 TRACE_TEST(decisions_in_doubt_are_resumed_until_that_succeeds),
+                 TRACE_TEST(decisions_are_forgotten_a_second_after_the_first_ack),
                  TRACE_TEST(a_full_list_of_decisions_is_forgotten_at_once),
-                 TRACE_TEST(what_could_not_be_forgotten_is_told_again))
+                 TRACE_TEST(a_decision_that_was_not_forgotten_is_resumed))

@@ -1,11 +1,12 @@
-/* tests/server/test_group_txn_wait.c - who meets the lock of a transaction. */
+/* tests/server/test_group_txn_wait.c - requests that conflict with the locks of a
+ * cross-group transaction, through whole nodes. */
 #include "tests/server/cross_test.h"
 
 #include "rpc/event.h"
 
 #define MOVE "incr A1 -30 incr B1 30 put B2 new"
 
-/* MOVE is decided, and B has not heard. */
+/* Decides MOVE but withholds the decision from group B. */
 static struct net_client *decided(void)
 {
     return stop_at(hold_ends, txn(MOVE));
@@ -131,7 +132,7 @@ static void a_range_delete_waits(void **state)
     assert_ends(del, "[2]");
 }
 
-static void a_locked_key_ends_behind_the_transaction(void **state)
+static void a_locked_key_expires_after_the_transaction(void **state)
 {
     struct rpc_request q = on(RPC_KV_PUT, "B5", "5");
     struct net_client *c;
@@ -144,7 +145,7 @@ static void a_locked_key_ends_behind_the_transaction(void **state)
     c = stop_at(hold_ends, txn("del A1 get B5"));
     rev = group_rev(replica(2, "B"));
     net_run_ms(*state, 2000);
-    assert_true(group_rev(replica(2, "B")) < rev + 20); /* It is not tried and tried. */
+    assert_true(group_rev(replica(2, "B")) < rev + 20); /* No busy retries. */
     assert_get(2, "B6", "-");
     net_release(*state);
     assert_ends(c, "then ok 5");
@@ -360,7 +361,7 @@ static void readers_do_not_starve_a_writer(void **state)
     assert_ends(next, "then 1 x");
 }
 
-static void who_waits_for_a_group_in_trouble_bars_nobody(void **state)
+static void a_waiter_for_a_stalled_group_blocks_nobody(void **state)
 {
     struct net_client *c = stop_at(hold_ends, txn("incr A1 1 get B1"));
     struct net_client *put = begin(2, on(RPC_KV_PUT, "B1", "x"));
@@ -372,7 +373,7 @@ static void who_waits_for_a_group_in_trouble_bars_nobody(void **state)
     assert_ends(put, "ok");
 }
 
-static void who_waits_follows_the_next_leader(void **state)
+static void waiters_follow_the_next_leader(void **state)
 {
     struct net_client *c = decided(), *put = begin(2, on(RPC_KV_INCR, "B1", ""));
     struct net_client *get = begin(2, on(RPC_KV_GET, "B2", ""));
@@ -393,7 +394,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(reads_wait_at_leaders_and_followers),
                  CROSS_TEST(what_is_only_read_keeps_out_writers_alone),
                  CROSS_TEST(writes_wait_and_keep_their_order),
                  CROSS_TEST(a_range_delete_waits),
-                 CROSS_TEST(a_locked_key_ends_behind_the_transaction),
+                 CROSS_TEST(a_locked_key_expires_after_the_transaction),
                  CROSS_TEST(redis_clients_wait_and_are_answered_in_order),
                  CROSS_TEST(a_redis_pipeline_writes_in_order),
                  CROSS_TEST(a_part_ends_the_fill_tokens_of_its_keys),
@@ -404,5 +405,5 @@ REDIS_TESTS_MAIN(CROSS_TEST(reads_wait_at_leaders_and_followers),
                  CROSS_TEST(a_full_disk_takes_ends_and_no_votes),
                  CROSS_TEST(an_end_passes_full_queues),
                  CROSS_TEST(readers_do_not_starve_a_writer),
-                 CROSS_TEST(who_waits_for_a_group_in_trouble_bars_nobody),
-                 CROSS_TEST(who_waits_follows_the_next_leader))
+                 CROSS_TEST(a_waiter_for_a_stalled_group_blocks_nobody),
+                 CROSS_TEST(waiters_follow_the_next_leader))

@@ -1,16 +1,16 @@
-/* tests/server/test_group_txn_wait_order.c - who waits for the keys of a transaction,
- * in which order, for how long, and what it is told. */
+/* tests/server/test_group_txn_wait_order.c - order, bounds and timeouts of requests
+ * that wait for keys locked by a transaction. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
-/* Try 50 holds a and b for writing, c for reading, since revision 1004. */
+/* Attempt 50 write-locks a and b and read-locks c at revision 1004. */
 static void hold(void)
 {
     submit(prepare(50, 0, "pa1 pb1 gc."));
     trace_clear();
 }
 
-static void all_that_meets_a_lock_goes_on_in_its_order(void **state)
+static void waiters_resume_in_order(void **state)
 {
     (void)state;
     use_full_steps();
@@ -55,7 +55,7 @@ static void all_that_meets_a_lock_goes_on_in_its_order(void **state)
            "= proposals+2 txn_open:1 txn_decisions:1");
 }
 
-static void who_holds_locks_waits_only_for_younger_ones_and_not_long(void **state)
+static void a_lock_holder_waits_briefly_and_only_for_younger_ones(void **state)
 {
     (void)state;
     hold();
@@ -125,7 +125,7 @@ static void the_older_of_two_holders_decides(void **state)
            "= txn_waits+1 txn_steps_back+2 txn_open:1 waiting:3");
 }
 
-static void who_has_waited_for_a_moment_bars_its_keys(void **state)
+static void a_waiter_reserves_its_keys_after_a_delay(void **state)
 {
     (void)state;
     hold();
@@ -148,7 +148,7 @@ static void who_has_waited_for_a_moment_bars_its_keys(void **state)
            "= proposals+2 txn_waits+1 txn_steps_back+1 txn_open:3 waiting:2");
 }
 
-static void a_bar_ends_when_the_lock_is_overdue(void **state)
+static void a_reservation_lapses_when_the_lock_is_overdue(void **state)
 {
     (void)state;
     hold();
@@ -164,7 +164,7 @@ static void a_bar_ends_when_the_lock_is_overdue(void **state)
            "= proposals+1 txn_steps_back+1 txn_open:2 waiting:1");
 }
 
-static void an_older_part_passes_the_bar_of_a_younger_one(void **state)
+static void an_older_part_ignores_a_younger_reservation(void **state)
 {
     (void)state;
     hold();
@@ -179,7 +179,7 @@ static void an_older_part_passes_the_bar_of_a_younger_one(void **state)
            "= proposals+1 txn_steps_back+1 txn_open:2 waiting:1");
 }
 
-static void a_timeout_says_who_is_in_the_way(void **state)
+static void a_timeout_names_the_blocker(void **state)
 {
     (void)state;
     hold();
@@ -209,7 +209,7 @@ static void a_timeout_says_who_is_in_the_way(void **state)
            "= not_done+2 txn_waits+3 txn_open:1 waiting:1");
 }
 
-static void only_so_many_wait(void **state)
+static void the_number_of_waiters_is_bounded(void **state)
 {
     (void)state;
     hold();
@@ -268,7 +268,7 @@ static void a_part_of_an_outdated_try_is_void(void **state)
            "= proposals+1");
 }
 
-static void waiters_leave_a_leader_that_was(void **state)
+static void waiters_leave_a_former_leader(void **state)
 {
     (void)state;
     hold();
@@ -281,7 +281,7 @@ static void waiters_leave_a_leader_that_was(void **state)
            "= txn_waits+2 txn_open:1");
 }
 
-static void a_follower_lets_a_read_wait_for_a_moment(void **state)
+static void a_follower_lets_a_read_wait_briefly(void **state)
 {
     struct request *req;
 
@@ -299,7 +299,7 @@ static void a_follower_lets_a_read_wait_for_a_moment(void **state)
            "= reads+1 txn_waits+1 txn_open:1");
 }
 
-static void reads_that_were_freed_share_the_turns(void **state)
+static void unblocked_reads_respect_the_serving_budget(void **state)
 {
     (void)state;
     hold();
@@ -334,18 +334,18 @@ static void reads_that_were_freed_share_the_turns(void **state)
            "= reads+1 served+1");
 }
 
-GROUP_TESTS_MAIN("server/group_txn_wait_order",
-                 TRACE_TEST(all_that_meets_a_lock_goes_on_in_its_order),
-                 TRACE_TEST(who_holds_locks_waits_only_for_younger_ones_and_not_long),
+GROUP_TESTS_MAIN("server/group_txn_wait_order", TRACE_TEST(waiters_resume_in_order),
+                 TRACE_TEST(a_lock_holder_waits_briefly_and_only_for_younger_ones),
                  TRACE_TEST(a_waiter_steps_back_when_an_older_one_takes_the_lock),
                  TRACE_TEST(a_part_that_is_only_proposed_keeps_out_writes_alone),
                  TRACE_TEST(the_older_of_two_holders_decides),
-                 TRACE_TEST(who_has_waited_for_a_moment_bars_its_keys),
-                 TRACE_TEST(a_bar_ends_when_the_lock_is_overdue),
-                 TRACE_TEST(an_older_part_passes_the_bar_of_a_younger_one),
-                 TRACE_TEST(a_timeout_says_who_is_in_the_way),
-                 TRACE_TEST(only_so_many_wait), TRACE_TEST(without_memory_nobody_waits),
+                 TRACE_TEST(a_waiter_reserves_its_keys_after_a_delay),
+                 TRACE_TEST(a_reservation_lapses_when_the_lock_is_overdue),
+                 TRACE_TEST(an_older_part_ignores_a_younger_reservation),
+                 TRACE_TEST(a_timeout_names_the_blocker),
+                 TRACE_TEST(the_number_of_waiters_is_bounded),
+                 TRACE_TEST(without_memory_nobody_waits),
                  TRACE_TEST(a_part_of_an_outdated_try_is_void),
-                 TRACE_TEST(waiters_leave_a_leader_that_was),
-                 TRACE_TEST(a_follower_lets_a_read_wait_for_a_moment),
-                 TRACE_TEST(reads_that_were_freed_share_the_turns))
+                 TRACE_TEST(waiters_leave_a_former_leader),
+                 TRACE_TEST(a_follower_lets_a_read_wait_briefly),
+                 TRACE_TEST(unblocked_reads_respect_the_serving_budget))

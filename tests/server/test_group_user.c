@@ -1,5 +1,5 @@
-/* tests/server/test_group_user.c - what the leader of meta says to changes of
- * users and to seals, word for word. */
+/* tests/server/test_group_user.c - validation of user changes and audit seals by the
+ * meta leader. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -8,7 +8,7 @@ static int meta_setup(void **state)
     return traced_group_begin(state, NODE_META_GROUP);
 }
 
-/* row NULL: he is deleted. */
+/* A NULL `row` deletes the user. */
 static struct request *set(const char *name, const struct user *row)
 {
     struct request *req = request_of(RPC_USER_SET, name, NULL);
@@ -79,7 +79,7 @@ static struct request *seals(uint32_t node)
     return req;
 }
 
-static void names_authors_and_rows_are_looked_at(void **state)
+static void names_authors_and_rows_are_validated(void **state)
 {
     struct request *req = set_plain("ann");
 
@@ -255,7 +255,7 @@ static void a_node_seals_only_its_own_log(void **state)
            "= proposals+2 reads+2 served+120");
 }
 
-static void what_cannot_be_read_is_told(void **state)
+static void read_errors_are_reported(void **state)
 {
     (void)state;
     stubs.rows_code = KV_ENOMEM;
@@ -293,10 +293,10 @@ static void one_like_is_enough_to_be_no_role(void **state)
 #define META(name) \
     cmocka_unit_test_setup_teardown(name, meta_setup, traced_group_teardown)
 
-GROUP_TESTS_MAIN("server/group_user", META(names_authors_and_rows_are_looked_at),
+GROUP_TESTS_MAIN("server/group_user", META(names_authors_and_rows_are_validated),
                  META(a_cut_may_lie_five_seconds_ahead),
                  META(a_role_is_like_nobody_and_stays_while_it_is_needed),
                  META(a_change_may_name_the_revision_that_it_replaces),
                  META(a_secret_without_a_hash_is_the_stored_one),
-                 META(a_node_seals_only_its_own_log), META(what_cannot_be_read_is_told),
+                 META(a_node_seals_only_its_own_log), META(read_errors_are_reported),
                  META(one_like_is_enough_to_be_no_role))

@@ -1,5 +1,5 @@
-/* tests/server/test_group_write_errors.c - writes and changes of W: each refusal and
- * each end in its own words, and what it counts as. */
+/* tests/server/test_group_write_errors.c - rejected and interrupted writes, changes of
+ * W, and the limits per event loop iteration. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -55,7 +55,7 @@ static struct request *set_w(uint32_t w)
     return req;
 }
 
-static void what_an_entry_refuses_is_told(void **state)
+static void apply_errors_are_reported(void **state)
 {
     (void)state;
     submit(put("a", "x"));
@@ -89,7 +89,7 @@ static void what_an_entry_refuses_is_told(void **state)
            "= proposals+2");
 }
 
-static void what_a_receipt_refuses_is_told(void **state)
+static void deduplication_errors_are_reported(void **state)
 {
     (void)state;
     stubs.hides_entries = true;
@@ -124,7 +124,7 @@ static void what_a_receipt_refuses_is_told(void **state)
            "= proposals+2 not_done+1");
 }
 
-static void a_write_from_before_the_founding_is_refused(void **state)
+static void a_write_from_before_bootstrap_is_refused(void **state)
 {
     (void)state;
     me->group->apply.created_ms = group_time_ms(me->group);
@@ -237,7 +237,7 @@ static void a_full_disk_refuses_what_has_queued_but_deletes(void **state)
            "= busy+3 waiting:2");
 }
 
-static void each_place_has_its_words_for_a_deadline(void **state)
+static void each_stage_has_its_own_timeout_error(void **state)
 {
     (void)state;
     me->group->options.limits.ring_max = 3;
@@ -407,7 +407,7 @@ static void w_is_changed_within_its_bounds_one_by_one(void **state)
            "= waiting:16");
 }
 
-static void a_change_of_w_ends_with_the_lead(void **state)
+static void a_change_of_w_fails_when_leadership_changes(void **state)
 {
     (void)state;
     stubs.net_paused = true;
@@ -420,7 +420,7 @@ static void a_change_of_w_ends_with_the_lead(void **state)
            "= unknown+1");
 }
 
-/* ---- who leads ---- */
+/* ---- leadership ---- */
 
 static void changes_of_the_leader_are_counted(void **state)
 {
@@ -474,7 +474,7 @@ static void histories_share_a_quarter_of_the_memory(void **state)
 
 /* ---- steps and stages ---- */
 
-static void a_write_says_where_its_time_went(void **state)
+static void a_write_reports_its_stage_times(void **state)
 {
     (void)state;
     stubs.hides_entries = stubs.shows_stages = true;
@@ -500,8 +500,8 @@ static void a_write_says_where_its_time_went(void **state)
            "= proposals+1");
 }
 
-/* Of a replica that has started, until it rests. */
-static void tell_turns(void)
+/* Traces how many entries a restarted replica applies in each iteration. */
+static void trace_iterations(void)
 {
     stubs.log_paused = true;
     (void)trace_line(me->node);
@@ -514,7 +514,7 @@ static void tell_turns(void)
     }
 }
 
-static void a_turn_applies_only_so_many_entries(void **state)
+static void entries_applied_per_iteration_are_bounded(void **state)
 {
     (void)state;
     use_full_steps();
@@ -527,11 +527,11 @@ static void a_turn_applies_only_so_many_entries(void **state)
     fake_crash(me);
     restart(2);
     me->group->options.limits.apply_flush_max = 128;
-    tell_turns();
+    trace_iterations();
     expect("applied: 128 128 44");
 }
 
-static void a_turn_applies_entries_until_they_have_read_enough(void **state)
+static void bytes_read_by_apply_per_iteration_are_bounded(void **state)
 {
     static const uint8_t half[GROUP_APPLY_BYTES / 2];
     struct request *req = put("a", NULL);
@@ -549,11 +549,11 @@ static void a_turn_applies_entries_until_they_have_read_enough(void **state)
     observe(2);
     fake_crash(me);
     restart(2);
-    tell_turns();
+    trace_iterations();
     expect("applied: 2 2 2 2");
 }
 
-static void a_proposal_has_only_so_many_writes_and_bytes(void **state)
+static void a_proposal_is_bounded_in_writes_and_bytes(void **state)
 {
     struct group_limits *limits = &me->group->options.limits;
     struct command c = {.kind = COMMAND_KV_PUT, .key = kv_bytes_str("a")};
@@ -597,23 +597,23 @@ static void a_leader_that_loses_a_peer_to_hand_over_to_goes_on(void **state)
     assert_int_equal(me->changed, changed + 1);
 }
 
-GROUP_TESTS_MAIN("server/group_write_errors", TRACE_TEST(what_an_entry_refuses_is_told),
-                 TRACE_TEST(what_a_receipt_refuses_is_told),
-                 TRACE_TEST(a_write_from_before_the_founding_is_refused),
+GROUP_TESTS_MAIN("server/group_write_errors", TRACE_TEST(apply_errors_are_reported),
+                 TRACE_TEST(deduplication_errors_are_reported),
+                 TRACE_TEST(a_write_from_before_bootstrap_is_refused),
                  TRACE_TEST(a_touch_has_its_level_and_its_bound),
                  TRACE_TEST(writes_are_refused_for_load),
                  TRACE_TEST(a_full_disk_refuses_what_has_queued_but_deletes),
-                 TRACE_TEST(each_place_has_its_words_for_a_deadline),
+                 TRACE_TEST(each_stage_has_its_own_timeout_error),
                  TRACE_TEST(a_write_that_the_next_leader_lacks_goes_to_it),
                  TRACE_TEST(a_replica_that_halts_ends_all_that_waits),
                  TRACE_TEST(a_replica_that_leaves_ends_all_that_waits),
                  TRACE_TEST(a_write_waits_for_as_many_replicas_as_it_wants),
                  TRACE_TEST(w_is_changed_within_its_bounds_one_by_one),
-                 TRACE_TEST(a_change_of_w_ends_with_the_lead),
+                 TRACE_TEST(a_change_of_w_fails_when_leadership_changes),
                  TRACE_TEST(changes_of_the_leader_are_counted),
                  TRACE_TEST(histories_share_a_quarter_of_the_memory),
-                 TRACE_TEST(a_write_says_where_its_time_went),
-                 TRACE_TEST(a_turn_applies_only_so_many_entries),
-                 TRACE_TEST(a_turn_applies_entries_until_they_have_read_enough),
-                 TRACE_TEST(a_proposal_has_only_so_many_writes_and_bytes),
+                 TRACE_TEST(a_write_reports_its_stage_times),
+                 TRACE_TEST(entries_applied_per_iteration_are_bounded),
+                 TRACE_TEST(bytes_read_by_apply_per_iteration_are_bounded),
+                 TRACE_TEST(a_proposal_is_bounded_in_writes_and_bytes),
                  TRACE_TEST(a_leader_that_loses_a_peer_to_hand_over_to_goes_on))

@@ -1,5 +1,5 @@
-/* tests/server/test_node_lifecycle.c - what a node does unasked, and exactly when:
- * nodes come and go, replicas are given up and compared, leaders go home. */
+/* tests/server/test_node_lifecycle.c - timing of automatic membership work: joining and
+ * removing nodes, replica GC, hash checks and leader balancing. */
 #include "tests/lib/membership_fixture.h"
 
 enum {
@@ -13,7 +13,7 @@ static void has_followed(group_id id)
         "123", (struct peer_status_group){.group = id, .flags = PEER_STATUS_FOLLOWS});
 }
 
-/* ---- who comes and who goes ---- */
+/* ---- joining and leaving ---- */
 
 static void a_node_that_says_its_secret_is_let_in(void **state)
 {
@@ -82,7 +82,7 @@ static void a_node_is_forgotten_when_all_groups_do_without_it(void **state)
         expect("");
     }
     has_followed(FAR);
-    reconcile_heard(self, FAR, EPOCH); /* Late news take nothing back. */
+    reconcile_heard(self, FAR, EPOCH); /* A stale status changes nothing. */
     after(LOOK_MS, node_lifecycle_tick);
     expect("group 0 proposes for 23: map 24 nodes=3\n"
            "info: map epoch=24 nodes=3 proposed=yes\n"
@@ -164,7 +164,7 @@ static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
     assert_false(heal_is_back(self, 5));
 }
 
-/* ---- places of nodes ---- */
+/* ---- node addresses ---- */
 
 static void say_places(void)
 {
@@ -248,7 +248,7 @@ static void a_new_node_takes_the_place_of_one_that_is_gone(void **state)
            "4=h:400,401,405 2=flag:11,21,31 3=h:300,301,305 \n");
 }
 
-/* ---- replicas that go ---- */
+/* ---- replica GC ---- */
 
 static void job_ends(int result)
 {
@@ -328,7 +328,7 @@ static void a_replica_is_closed_and_then_dropped(void **state)
            "touched 70\n");
 }
 
-/* ---- replicas that differ ---- */
+/* ---- hash checks ---- */
 
 enum {
     INDEX = HASH_CHECK_EVERY * 3 * 5 * 7, /* Noted also where steps are small. */
@@ -351,7 +351,7 @@ static void holds_hash(uint32_t node, raft_index index, uint64_t hash)
     buf_close(&b);
 }
 
-/* What node 3 is told. */
+/* Traces the hashes sent to node 3. */
 static void trace_hashes(void)
 {
     struct peer to = {.node = 3};
@@ -377,7 +377,7 @@ static void trace_hashes(void)
     buf_close(&to.out);
 }
 
-static void a_hash_is_told_for_ten_seconds(void **state)
+static void a_hash_is_broadcast_for_ten_seconds(void **state)
 {
     (void)state;
     (void)holds(FAR, "123");
@@ -409,7 +409,7 @@ static void replicas_that_differ_are_named_once(void **state)
     holds_hash(1, INDEX, 0xb1);
     for (uint32_t i = 1; i < HASH_CHECK_KEPT; i++) {
         holds_hash(1, INDEX + i, 0xb1);
-        holds_hash(1, INDEX + i, 0xb1); /* Told again, it takes no room. */
+        holds_hash(1, INDEX + i, 0xb1); /* A repeat uses no slot. */
     }
     holds_hash(SELF, INDEX, 0xa1);
     holds_hash(4, INDEX, 0xc1);
@@ -436,7 +436,7 @@ static void replicas_that_differ_are_named_once(void **state)
            "touched 70\n");
 }
 
-/* ---- leaders that go home ---- */
+/* ---- leader balancing ---- */
 
 static struct group *leads_for(group_id id, const char *wanted)
 {
@@ -508,7 +508,7 @@ static void no_leader_goes_to_a_node_that_is_not_ready(void **state)
            "touched 70\n");
 }
 
-static void who_leads_much_hands_over_faster(void **state)
+static void a_node_with_many_leaders_hands_over_faster(void **state)
 {
     (void)state;
     for (group_id id = 1; id <= 2 * BALANCE_FEW; id++) {
@@ -549,16 +549,16 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(the_flags_say_where_bootstrap_nodes_are),
         MEMBERSHIP_TEST(a_new_node_takes_the_place_of_one_that_is_gone),
         MEMBERSHIP_TEST(a_replica_is_closed_and_then_dropped),
-        MEMBERSHIP_TEST(a_hash_is_told_for_ten_seconds),
+        MEMBERSHIP_TEST(a_hash_is_broadcast_for_ten_seconds),
         MEMBERSHIP_TEST(replicas_that_differ_are_named_once),
         MEMBERSHIP_TEST(leaders_go_home_one_after_the_other),
         MEMBERSHIP_TEST(no_leader_goes_to_a_node_that_is_not_ready),
-        MEMBERSHIP_TEST(who_leads_much_hands_over_faster),
+        MEMBERSHIP_TEST(a_node_with_many_leaders_hands_over_faster),
         MEMBERSHIP_TEST(all_groups_flee_a_disk_that_is_stuck),
     };
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/roster", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/node_lifecycle", tests, NULL, NULL);
 }

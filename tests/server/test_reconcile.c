@@ -10,12 +10,12 @@
 /* ---- all paths between two configurations ---- */
 
 enum {
-    FIRST_NEW = 100, /* Numbers from it on are those of new disks. */
+    FIRST_NEW = 100, /* Replica ids of new disks start here. */
     SEEN_MAX = 4096,
 };
 
 /* A cluster of `nodes`, those in `replaced` (bits) with new disks. */
-struct story {
+struct search {
     uint32_t nodes;
     uint32_t voters; /* The others learn. */
     uint32_t replaced;
@@ -24,7 +24,7 @@ struct story {
     uint32_t ends;
 };
 
-static raft_id wanted(const struct story *s, uint32_t node)
+static raft_id wanted(const struct search *s, uint32_t node)
 {
     return (s->replaced >> node & 1) != 0 ? FIRST_NEW + node : 1 + node;
 }
@@ -40,7 +40,7 @@ static void add(raft_id *ids, uint32_t *count, raft_id id)
     ids[at] = id;
 }
 
-static struct desired_config wish_in(const struct story *s, uint32_t fit)
+static struct desired_config desired_in(const struct search *s, uint32_t fit)
 {
     struct desired_config w = {0};
 
@@ -59,7 +59,7 @@ static struct desired_config wish_in(const struct story *s, uint32_t fit)
     return w;
 }
 
-static struct raft_config founding(const struct story *s)
+static struct raft_config initial_config(const struct search *s)
 {
     struct raft_config c = {0};
 
@@ -74,7 +74,7 @@ static struct raft_config founding(const struct story *s)
 }
 
 /* Voters that answer: disks that were not lost, and new ones that have caught up. */
-static uint32_t alive(const struct story *s, const struct raft_config *c, uint32_t fit)
+static uint32_t alive(const struct search *s, const struct raft_config *c, uint32_t fit)
 {
     uint32_t count = 0;
 
@@ -87,7 +87,7 @@ static uint32_t alive(const struct story *s, const struct raft_config *c, uint32
     return count;
 }
 
-/* The core goes from one to the other through both. */
+/* Checks that the joint configuration between the two is valid. */
 static bool core_takes(const struct raft_config *now, const struct raft_config *next)
 {
     struct raft_config joint = *next;
@@ -100,7 +100,7 @@ static bool core_takes(const struct raft_config *now, const struct raft_config *
 }
 
 /* Follows each step from `now`, whichever new disks have caught up by then. */
-static void walk(struct story *s, const struct raft_config *now)
+static void walk(struct search *s, const struct raft_config *now)
 {
     for (uint32_t i = 0; i < s->seen_count; i++) {
         if (memcmp(&s->seen[i], now, sizeof *now) == 0) {
@@ -110,14 +110,14 @@ static void walk(struct story *s, const struct raft_config *now)
     assert_true(s->seen_count < SEEN_MAX);
     s->seen[s->seen_count++] = *now;
     for (uint32_t fit = 0; fit < 1u << s->nodes; fit++) {
-        struct desired_config wish = wish_in(s, fit);
+        struct desired_config desired = desired_in(s, fit);
         struct raft_config next;
         enum reconcile_step step;
 
         if ((fit & ~s->replaced) != 0) {
             continue;
         }
-        step = reconcile_next(now, &wish, &next);
+        step = reconcile_next(now, &desired, &next);
         if (step == RECONCILE_CHANGE) {
             assert_true(core_takes(now, &next));
             assert_memory_not_equal(&next, now, sizeof next);
@@ -133,50 +133,51 @@ static void walk(struct story *s, const struct raft_config *now)
             walk(s, &next);
         } else if (step == RECONCILE_DONE) {
             s->ends++;
-            assert_memory_equal(now->voters, wish.voters, sizeof wish.voters);
-            assert_memory_equal(now->learners, wish.learners, sizeof wish.learners);
+            assert_memory_equal(now->voters, desired.voters, sizeof desired.voters);
+            assert_memory_equal(now->learners, desired.learners,
+                                sizeof desired.learners);
         } else {
-            assert_true(fit != s->replaced); /* It waits for one that is behind. */
+            assert_true(fit != s->replaced); /* It waits for a lagging replica. */
         }
     }
 }
 
-static void each_way_ends_where_the_map_wants_it(void **state)
+static void every_path_reaches_the_desired_config(void **state)
 {
-    static struct story s;
+    static struct search s;
 
     (void)state;
     for (uint32_t nodes = 1; nodes <= 7; nodes++) {
         for (uint32_t replaced = 0; replaced < 1u << nodes; replaced++) {
             struct raft_config first;
 
-            s = (struct story){.nodes = nodes, .replaced = replaced};
+            s = (struct search){.nodes = nodes, .replaced = replaced};
             s.voters = KV_MIN(nodes, 5u);
-            first = founding(&s);
+            first = initial_config(&s);
             walk(&s, &first);
             assert_true(s.ends > 0);
         }
     }
 }
 
-/* With as many replicas as a group can have, one that learns makes room for a while. */
-static void a_full_group_has_room_for_a_new_disk(void **state)
+/* At the replica limit, a learner is removed temporarily to free a slot. */
+static void a_full_group_accepts_a_new_disk(void **state)
 {
-    struct story s = {.nodes = RAFT_REPLICAS_MAX, .voters = 5, .replaced = 1 << 2};
-    struct desired_config wish = wish_in(&s, s.replaced);
-    struct raft_config now = founding(&s), next;
+    struct search s = {.nodes = RAFT_REPLICAS_MAX, .voters = 5, .replaced = 1 << 2};
+    struct desired_config desired = desired_in(&s, s.replaced);
+    struct raft_config now = initial_config(&s), next;
     enum reconcile_step step = RECONCILE_CHANGE;
 
     (void)state;
     for (int steps = 0; step != RECONCILE_DONE; steps++) {
         assert_true(steps < 6);
-        step = reconcile_next(&now, &wish, &next);
+        step = reconcile_next(&now, &desired, &next);
         assert_int_not_equal(step, RECONCILE_WAIT);
         assert_true(step == RECONCILE_DONE || core_takes(&now, &next));
         now = step == RECONCILE_CHANGE ? next : now;
     }
-    assert_memory_equal(now.voters, wish.voters, sizeof wish.voters);
-    assert_memory_equal(now.learners, wish.learners, sizeof wish.learners);
+    assert_memory_equal(now.voters, desired.voters, sizeof desired.voters);
+    assert_memory_equal(now.learners, desired.learners, sizeof desired.learners);
 }
 
 static void set_of(uint32_t bits, raft_id *ids, uint32_t *count)
@@ -203,13 +204,13 @@ static void groups_grow_and_shrink_safely(void **state)
 
             set_of(from, now.voters, &now.voters_count);
             for (int steps = 0; step != RECONCILE_DONE; steps++) {
-                struct desired_config wish = {0};
+                struct desired_config desired = {0};
                 uint32_t able = 0;
 
                 assert_true(steps < 20);
-                set_of(to, wish.voters, &wish.voters_count);
-                set_of(fit, wish.fit, &wish.fit_count);
-                step = reconcile_next(&now, &wish, &next);
+                set_of(to, desired.voters, &desired.voters_count);
+                set_of(fit, desired.fit, &desired.fit_count);
+                step = reconcile_next(&now, &desired, &next);
                 if (step == RECONCILE_WAIT) {
                     assert_int_not_equal(fit, all);
                     fit |= (fit + 1) & all; /* One more. */
@@ -222,8 +223,8 @@ static void groups_grow_and_shrink_safely(void **state)
                     able += fit >> (next.voters[i] - 1) & 1;
                 }
                 assert_true(able > next.voters_count / 2);
-                /* It never needs more votes without surviving more. */
-                assert_true(next.voters_count == wish.voters_count ||
+                /* The quorum never grows unless fault tolerance grows too. */
+                assert_true(next.voters_count == desired.voters_count ||
                             next.voters_count / 2 <= now.voters_count / 2 ||
                             (next.voters_count - 1) / 2 > (now.voters_count - 1) / 2);
                 now = next;
@@ -236,14 +237,14 @@ static void groups_grow_and_shrink_safely(void **state)
 
 static void waits_while_a_change_is_in_flight(void **state)
 {
-    struct story s = {.nodes = 3, .voters = 3, .replaced = 1};
-    struct desired_config wish = wish_in(&s, 1);
-    struct raft_config now = founding(&s), next;
+    struct search s = {.nodes = 3, .voters = 3, .replaced = 1};
+    struct desired_config desired = desired_in(&s, 1);
+    struct raft_config now = initial_config(&s), next;
 
     (void)state;
     now.voters_old_count = 1;
     now.voters_old[0] = 1;
-    assert_int_equal(reconcile_next(&now, &wish, &next), RECONCILE_WAIT);
+    assert_int_equal(reconcile_next(&now, &desired, &next), RECONCILE_WAIT);
 }
 
 /* ---- the leader reconciles its group ---- */
@@ -260,7 +261,7 @@ static void trace_status(const struct peer_status_group *g)
     trace_add("\n");
 }
 
-static void news_are(group_id id, bool is_fresh)
+static void trace_group_status(group_id id, bool is_fresh)
 {
     struct peer_status_group g;
 
@@ -274,22 +275,24 @@ static void trace_moves(void)
     struct move m;
 
     while (moves_next(self, &id, &m)) {
-        assert_int_equal(id, m.told.group + 1);
-        trace_add("r%u %.*s %llu/%llu age=%u still=%u", m.told.group,
-                  TEXT(m.told.state), LLU(m.told.copied), LLU(m.told.bytes),
-                  m.told.age_ms, m.told.still_ms);
-        trace_list("from", m.told.from, m.told.from_count);
-        trace_list("to", m.told.to, m.told.to_count);
-        trace_add("%s%.*s\n", m.told.why.len > 0 ? " " : "", TEXT(m.told.why));
+        assert_int_equal(id, m.group_status.group + 1);
+        trace_add("r%u %.*s %llu/%llu age=%u still=%u", m.group_status.group,
+                  TEXT(m.group_status.state), LLU(m.group_status.copied),
+                  LLU(m.group_status.bytes), m.group_status.age_ms,
+                  m.group_status.still_ms);
+        trace_list("from", m.group_status.from, m.group_status.from_count);
+        trace_list("to", m.group_status.to, m.group_status.to_count);
+        trace_add("%s%.*s\n", m.group_status.why.len > 0 ? " " : "",
+                  TEXT(m.group_status.why));
     }
 }
 
-static void look(void)
+static void reconcile_once(void)
 {
     after(RECONCILE_LOOK_MS, reconcile_tick);
 }
 
-/* The group is to go from node 1 to node 4; its leader has had its first look. */
+/* Starts moving the group from node 1 to node 4, and runs the leader's first check. */
 static struct group *moving(const char *learners)
 {
     struct group *g = leads(FAR, "123", learners);
@@ -297,7 +300,7 @@ static struct group *moving(const char *learners)
     wants(FAR, "234");
     g->meta.rows_bytes = LARGE;
     reconcile_leading(self, FAR);
-    look();
+    reconcile_once();
     trace_clear();
     return g;
 }
@@ -311,7 +314,7 @@ static void a_group_follows_the_map_in_steps(void **state)
     g->map_epoch = 17;
     assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
     reconcile_map_changed(self);
-    look(); /* It learns what is committed. */
+    reconcile_once(); /* It learns what is committed. */
     expect("touched 70\n");
     assert_int_equal(reconcile_deadline_ms(self), self->now_ms + RECONCILE_LOOK_MS);
     after(RECONCILE_LOOK_MS - 1, reconcile_tick);
@@ -319,35 +322,35 @@ static void a_group_follows_the_map_in_steps(void **state)
     after(1, reconcile_tick);
     expect("group 70 proposes for 17: map 20\n"
            "touched 70\n");
-    look(); /* That is on its way. */
+    reconcile_once(); /* The proposal is in flight. */
     expect("touched 70\n");
     g->map_epoch = 18;
-    look();
+    reconcile_once();
     expect("group 70 proposes w=0 voters=[11 12 13] learners=[14]\n"
            "info: group=70 node=2 voters=3 learners=1 members=follow_map\n"
            "touched 70\n");
     (void)leads(FAR, "123", "4");
     assert_true(reconcile_are_changing(self, FAR));
     assert_int_equal(reconcile_moving(self), 1);
-    look();
+    reconcile_once();
     expect("broadcast\n"
            "group 70 proposes w=0 voters=[12 13 14] learners=[]\n"
            "info: group=70 node=2 voters=3 learners=0 members=follow_map\n"
            "touched 70\n");
     g = leads(FAR, "234", "");
     g->config_index = 101;
-    look();
+    reconcile_once();
     expect("touched 70\n");
     assert_false(reconcile_have_followed(self, FAR));
     g->config_index = 100;
-    look();
+    reconcile_once();
     expect("broadcast\n"
            "touched 70\n");
     assert_true(reconcile_have_followed(self, FAR));
     assert_false(reconcile_are_changing(self, FAR));
     assert_int_equal(reconcile_moving(self), 0);
     assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
-    news_are(FAR, true);
+    trace_group_status(FAR, true);
     expect("group 70 flags=1 w=0 bytes=0 copied=0 age=0 still=0 voters=[12 13 14]\n");
 }
 
@@ -358,26 +361,26 @@ static void the_map_is_proposed_again_when_it_may_be_lost(void **state)
     (void)state;
     g->map_epoch = 3;
     fixture.result = KV_EBUSY;
-    look();
+    reconcile_once();
     fixture.result = 0;
-    look();
-    look();
+    reconcile_once();
+    reconcile_once();
     expect("group 70 proposes for 3: map 20\n"
            "touched 70\n"
            "group 70 proposes for 3: map 20\n"
            "touched 70\n"
            "touched 70\n");
     g->map_epoch = 4; /* An older one came between. */
-    look();
+    reconcile_once();
     expect("group 70 proposes for 4: map 20\n"
            "touched 70\n");
     self->map.epoch++;
-    look();
+    reconcile_once();
     expect("group 70 proposes for 4: map 21\n"
            "touched 70\n");
     g->status.term++;
-    look();
-    look();
+    reconcile_once();
+    reconcile_once();
     expect("touched 70\n"
            "group 70 proposes for 4: map 21\n"
            "touched 70\n");
@@ -392,18 +395,18 @@ static void meta_waits_for_the_very_map(void **state)
     mapped(4)->gone = 1;
     g->map_epoch = EPOCH - 1;
     reconcile_leading(self, NODE_META_GROUP);
-    look();
+    reconcile_once();
     trace_clear();
-    look();
+    reconcile_once();
     expect("group 0 stops waiting for 5\n"
            "group 0 stops waiting for 1\n"
            "touched 0\n");
     mapped(1)->gone = mapped(4)->gone = 0;
     g->map_epoch = EPOCH;
     fixture.result = KV_EBUSY;
-    look();
+    reconcile_once();
     fixture.result = 0;
-    look();
+    reconcile_once();
     expect("group 0 proposes w=0 voters=[11 12 13] learners=[14]\n"
            "touched 0\n"
            "group 0 proposes w=0 voters=[11 12 13] learners=[14]\n"
@@ -411,7 +414,7 @@ static void meta_waits_for_the_very_map(void **state)
            "touched 0\n");
 }
 
-/* With `peer` as node 4, and so long after its last answer: does it get its vote? */
+/* Returns whether node 4, in state `peer` and silent for `quiet_ms`, is promoted. */
 static bool gets_vote(struct raft_peer_status peer, uint64_t quiet_ms)
 {
     struct group *g = leads(FAR, "123", "4");
@@ -421,7 +424,7 @@ static bool gets_vote(struct raft_peer_status peer, uint64_t quiet_ms)
     peer.active_ms =
         quiet_ms == UINT64_MAX ? 0 : self->now_ms + RECONCILE_LOOK_MS - quiet_ms;
     g->status.peers[2] = peer;
-    look();
+    reconcile_once();
     gets = strstr(trace_text, "voters=[12 13 14] learners=[]") != NULL;
     trace_clear();
     return gets;
@@ -451,14 +454,14 @@ static void only_a_replica_that_has_caught_up_gets_a_vote(void **state)
     (void)leads(FAR, "123", "4");
     g->status.applied = 99; /* The leader itself lags. */
     g->status.can_read = false;
-    look();
+    reconcile_once();
     g->status.applied = 100;
     g->status.can_read = true;
-    look();
+    reconcile_once();
     expect("touched 70\n"
            "touched 70\n");
     g->status.peers[1].match = 0; /* The leader and the newcomer are a majority. */
-    look();
+    reconcile_once();
     expect("group 70 proposes w=0 voters=[12 13 14] learners=[]\n"
            "info: group=70 node=2 voters=3 learners=0 members=follow_map\n"
            "touched 70\n");
@@ -472,7 +475,7 @@ static void nothing_is_done_before_there_is_a_map_of_members(void **state)
         self->phase = i == 0 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 1;
         self->map.level = i == 2 ? LEVEL_FIRST : LEVEL_MEMBERS;
-        look();
+        reconcile_once();
         assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
         assert_int_equal(reconcile_moving(self), i == 0);
         assert_int_equal(reconcile_are_changing(self, FAR), i == 0);
@@ -481,7 +484,7 @@ static void nothing_is_done_before_there_is_a_map_of_members(void **state)
     self->map.level = LEVEL_MEMBERS;
     assert_true(reconcile_deadline_ms(self) <= self->now_ms);
     assert_int_equal(reconcile_moving(self), 1);
-    look();
+    reconcile_once();
     expect("group 70 proposes w=0 voters=[11 12 13] learners=[14]\n"
            "info: group=70 node=2 voters=3 learners=1 members=follow_map\n"
            "touched 70\n");
@@ -497,8 +500,8 @@ static void a_leader_measures_how_far_the_copy_is(void **state)
     g->meta.rows_bytes = LARGE;
     *p = (struct raft_peer_status){.id = 14, .in_snapshot = true};
     reconcile_leading(self, FAR);
-    look();
-    look();
+    reconcile_once();
+    reconcile_once();
     trace_moves();
     expect("broadcast\n"
            "touched 70\n"
@@ -506,20 +509,20 @@ static void a_leader_measures_how_far_the_copy_is(void **state)
            "r70 copying 0/100000000 age=200 still=200 from=[1] to=[4]\n");
     p->snapshot_bytes = 800;
     p->snapshot_stored = 200;
-    look();
+    reconcile_once();
     trace_moves();
-    look();
+    reconcile_once();
     trace_moves();
     expect("touched 70\n"
            "r70 copying 25000000/100000000 age=400 still=0 from=[1] to=[4]\n"
            "touched 70\n"
            "r70 copying 25000000/100000000 age=600 still=200 from=[1] to=[4]\n");
     *p = (struct raft_peer_status){.id = 14,
-                                   .match = 10}; /* What is told never shrinks. */
-    look();
+                                   .match = 10}; /* Progress never decreases. */
+    reconcile_once();
     trace_moves();
     p->match = 75;
-    look();
+    reconcile_once();
     trace_moves();
     expect("touched 70\n"
            "r70 copying 25000000/100000000 age=800 still=0 from=[1] to=[4]\n"
@@ -527,38 +530,38 @@ static void a_leader_measures_how_far_the_copy_is(void **state)
            "r70 copying 75000000/100000000 age=1000 still=0 from=[1] to=[4]\n");
     assert_int_equal(moves_bytes_copied(self), LARGE / 4 * 3);
     p->match = 100;
-    look();
+    reconcile_once();
     p->match = g->status.commit = 120; /* It merely keeps up. */
-    look();
+    reconcile_once();
     g->meta.rows_bytes = LARGE / 2;
     trace_moves();
     expect("touched 70\n"
            "touched 70\n"
            "r70 copying 50000000/50000000 age=1400 still=200 from=[1] to=[4]\n");
     g->status.term++;
-    look();
+    reconcile_once();
     trace_moves();
     expect("touched 70\n"
            "r70 copying 50000000/50000000 age=0 still=0 from=[1] to=[4]\n");
     assert_int_equal(moves_bytes_copied(self), LARGE + LARGE / 2);
 }
 
-/* Does FAR wait, if this is told of another group that is to go to node 4? */
+/* Returns whether FAR's move waits, given the status of another move to node 4. */
 static bool waits_for(const char *voters, struct peer_status_group other)
 {
-    struct desired_config wish;
+    struct desired_config desired;
     bool is_turn;
 
     receive_group_status(voters, other);
-    assert_true(desired_config_of(&self->map, FAR, NULL, 0, &wish));
-    is_turn = moves_look(self, FAR, &wish);
+    assert_true(desired_config_of(&self->map, FAR, NULL, 0, &desired));
+    is_turn = moves_look(self, FAR, &desired);
     trace_clear();
     return !is_turn;
 }
 
 static void two_large_groups_at_a_time_are_copied(void **state)
 {
-    typedef struct peer_status_group told;
+    typedef struct peer_status_group group_status;
     const uint64_t small = step_size(MOVES_SMALL_BYTES);
     struct group *g;
 
@@ -568,30 +571,32 @@ static void two_large_groups_at_a_time_are_copied(void **state)
     wants(3, "123");
     g = moving("");
     wants(99, "234");
-    assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
-    assert_false(waits_for("12", (told){.group = 3, .bytes = LARGE}));
-    assert_false(waits_for("123", (told){.group = 2, .bytes = small}));
-    assert_true(waits_for("123", (told){.group = 2, .bytes = small + 1}));
+    assert_false(waits_for("123", (group_status){.group = 1, .bytes = LARGE}));
+    assert_false(waits_for("12", (group_status){.group = 3, .bytes = LARGE}));
+    assert_false(waits_for("123", (group_status){.group = 2, .bytes = small}));
+    assert_true(waits_for("123", (group_status){.group = 2, .bytes = small + 1}));
     assert_true(waits_for(
-        "123", (told){.group = 2, .bytes = LARGE, .still_ms = MOVES_STUCK_MS - 1}));
+        "123",
+        (group_status){.group = 2, .bytes = LARGE, .still_ms = MOVES_STUCK_MS - 1}));
     assert_false(waits_for(
-        "123", (told){.group = 2, .bytes = LARGE, .still_ms = MOVES_STUCK_MS}));
-    assert_false(waits_for("234", (told){.group = 2, .bytes = LARGE}));
-    assert_false(waits_for("123", (told){.group = 99, .bytes = LARGE}));
+        "123", (group_status){.group = 2, .bytes = LARGE, .still_ms = MOVES_STUCK_MS}));
+    assert_false(waits_for("234", (group_status){.group = 2, .bytes = LARGE}));
+    assert_false(waits_for("123", (group_status){.group = 99, .bytes = LARGE}));
     assert_true(waits_for(
-        "123", (told){.group = 99, .bytes = LARGE, .flags = PEER_STATUS_COPYING}));
-    look();
-    news_are(FAR, true);
+        "123",
+        (group_status){.group = 99, .bytes = LARGE, .flags = PEER_STATUS_COPYING}));
+    reconcile_once();
+    trace_group_status(FAR, true);
     expect("touched 70\n"
            "group 70 flags=8 w=0 bytes=100000000 copied=0 age=0 still=0 voters=[11 12 "
            "13]\n");
     g->meta.rows_bytes = small;
-    assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
+    assert_false(waits_for("123", (group_status){.group = 1, .bytes = LARGE}));
     (void)moving("4"); /* One that is being copied goes on. */
-    assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
+    assert_false(waits_for("123", (group_status){.group = 1, .bytes = LARGE}));
     (void)moving("");
     self->now_ms += STATUS_BROADCAST_FRESH_MS;
-    assert_false(waits_for("123", (told){.group = 1, .bytes = LARGE}));
+    assert_false(waits_for("123", (group_status){.group = 1, .bytes = LARGE}));
 }
 
 static void stands_for(uint32_t still_ms)
@@ -605,7 +610,7 @@ static void stands_for(uint32_t still_ms)
     trace_moves();
 }
 
-static void a_move_that_stands_says_why(void **state)
+static void a_stuck_move_reports_the_reason(void **state)
 {
     (void)state;
     wants(FAR, "234");
@@ -645,7 +650,7 @@ static void a_move_that_stands_says_why(void **state)
     expect("r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
            "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] the group has no "
            "leader. Start the nodes that are down\n");
-    self->map.level = LEVEL_MEMBERS; /* Nobody tells news there. */
+    self->map.level = LEVEL_MEMBERS; /* No status broadcasts. */
     trace_moves();
     self->map.level = LEVEL_FIRST;
     trace_moves();
@@ -655,22 +660,22 @@ static void a_move_that_stands_says_why(void **state)
 
 static void each_group_that_differs_from_the_map_is_a_move(void **state)
 {
-    typedef struct peer_status_group told;
+    typedef struct peer_status_group group_status;
 
     (void)state;
     for (group_id id = 1; id <= 8; id++) {
         wants(id, id == 8 ? "12" : "123");
     }
-    receive_group_status("123", (told){.group = NODE_META_GROUP});
-    receive_group_status("123", (told){.group = 1});
-    receive_group_status("1234", (told){.group = 2});
-    receive_group_status("123", (told){.group = 3, .flags = PEER_STATUS_JOINT});
-    receive_group_status("349", (told){.group = 4});
-    receive_group_status("124", (told){.group = 5});
-    (void)holds(5, "123"); /* It is further than the news. */
-    receive_group_status("124", (told){.group = 6});
+    receive_group_status("123", (group_status){.group = NODE_META_GROUP});
+    receive_group_status("123", (group_status){.group = 1});
+    receive_group_status("1234", (group_status){.group = 2});
+    receive_group_status("123", (group_status){.group = 3, .flags = PEER_STATUS_JOINT});
+    receive_group_status("349", (group_status){.group = 4});
+    receive_group_status("124", (group_status){.group = 5});
+    (void)holds(5, "123"); /* Newer than the broadcast. */
+    receive_group_status("124", (group_status){.group = 6});
     (void)holds(6, "124");
-    receive_group_status("1", (told){.group = 8});
+    receive_group_status("1", (group_status){.group = 8});
     trace_moves();
     expect("r0 waiting 0/0 age=0 still=0 from=[] to=[4]\n"
            "r2 voting 0/0 age=0 still=0 from=[4] to=[]\n"
@@ -684,14 +689,14 @@ static void each_group_that_differs_from_the_map_is_a_move(void **state)
     assert_int_equal(moves_replicas_missing(self), 0);
 }
 
-static void news_are_fresh_for_a_while(void **state)
+static void a_status_broadcast_goes_stale(void **state)
 {
     struct group *g;
 
     (void)state;
     wants(FAR, "123");
     assert_int_equal(status_broadcast_age_ms(self, FAR), BEGIN_MS - self->start_ms);
-    news_are(FAR, false);
+    trace_group_status(FAR, false);
     receive_group_status("134",
                          (struct peer_status_group){.group = FAR, .w = 3, .bytes = 50});
     receive_status(3,
@@ -701,7 +706,7 @@ static void news_are_fresh_for_a_while(void **state)
     g->config.w = 2;
     g->meta.rows_bytes = 60;
     self->now_ms += STATUS_BROADCAST_FRESH_MS - 1;
-    news_are(FAR, true);
+    trace_group_status(FAR, true);
     assert_int_equal(status_broadcast_missed(self, 3), 4);
     assert_true(status_broadcast_is_full(self, 3));
     assert_false(status_broadcast_is_full(self, 1) ||
@@ -711,10 +716,10 @@ static void news_are_fresh_for_a_while(void **state)
     assert_false(status_broadcast_is_full(self, 9));
     self->nodes[2].id = 3;
     self->now_ms++;
-    news_are(FAR, false);
+    trace_group_status(FAR, false);
     assert_int_equal(status_broadcast_missed(self, 3), 0);
     g->config.voters_count = 0;
-    news_are(FAR, false);
+    trace_group_status(FAR, false);
     expect("group 70 flags=0 w=0 bytes=0 copied=0 age=0 still=0 voters=[]\n"
            "group 70 flags=0 w=3 bytes=50 copied=0 age=0 still=0 voters=[11 13 14]\n"
            "group 70 flags=2 w=2 bytes=60 copied=0 age=0 still=0 voters=[11 12 13]\n"
@@ -725,7 +730,7 @@ static void news_are_fresh_for_a_while(void **state)
     assert_int_equal(status_broadcast_take(self, 1, kv_bytes_str("x")), KV_EPROTO);
 }
 
-static void a_node_tells_of_the_groups_that_it_leads(void **state)
+static void a_node_broadcasts_the_groups_that_it_leads(void **state)
 {
     struct peer to = {.node = 3};
     struct peer_frame f;
@@ -757,8 +762,8 @@ static void a_node_tells_of_the_groups_that_it_leads(void **state)
     for (uint32_t i = 0; i < status.groups_count; i++) {
         trace_status(&status.groups[i]);
     }
-    self->groups[FAR] = NULL; /* What it told last is news to itself. */
-    news_are(FAR, true);
+    self->groups[FAR] = NULL; /* Its own last broadcast still counts. */
+    trace_group_status(FAR, true);
     expect("epoch=20 missed=4 full=1\n"
            "group 0 flags=0 w=0 bytes=0 copied=0 age=0 still=0 voters=[11 12 13 14]\n"
            "group 70 flags=0 w=0 bytes=60 copied=0 age=0 still=0 voters=[11 12 13]\n"
@@ -768,20 +773,20 @@ static void a_node_tells_of_the_groups_that_it_leads(void **state)
 
 static void trace_desired(group_id id, const char *voters)
 {
-    struct desired_config wish;
+    struct desired_config desired;
     raft_id now[RAFT_REPLICAS_MAX];
     uint32_t count = replicas_of(voters, now);
 
-    assert_true(desired_config_of(&self->map, id, now, count, &wish));
-    trace_add("w=%u", wish.w);
-    trace_list("voters", wish.voters, wish.voters_count);
-    trace_list("learners", wish.learners, wish.learners_count);
+    assert_true(desired_config_of(&self->map, id, now, count, &desired));
+    trace_add("w=%u", desired.w);
+    trace_list("voters", desired.voters, desired.voters_count);
+    trace_list("learners", desired.learners, desired.learners_count);
     trace_add("\n");
 }
 
-static void the_map_says_who_votes_and_who_learns(void **state)
+static void the_map_determines_voters_and_learners(void **state)
 {
-    struct desired_config wish;
+    struct desired_config desired;
 
     (void)state;
     nodes_are(20);
@@ -804,14 +809,14 @@ static void the_map_says_who_votes_and_who_learns(void **state)
     trace_desired(2, "");
     expect("w=3 voters=[12 18 19] learners=[17]\n"
            "w=0 voters=[12 18] learners=[17 19]\n");
-    assert_false(desired_config_of(&self->map, 3, NULL, 0, &wish));
+    assert_false(desired_config_of(&self->map, 3, NULL, 0, &desired));
 }
 
 static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
 {
     static const struct {
-        const char *now, *wish, *fit;
-        uint32_t w, wish_w;
+        const char *now, *desired, *fit;
+        uint32_t w, desired_w;
     } rows[] = {
         {"123", "124", "1234", 3, 0},      {"123", "124", "1234", 2, 3},
         {"123", "12345", "12345", 2, 5},   {"12345", "123", "12345", 5, 0},
@@ -824,17 +829,17 @@ static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct raft_config now = {.w = rows[i].w}, next;
-        struct desired_config wish = {.w = rows[i].wish_w};
+        struct desired_config desired = {.w = rows[i].desired_w};
 
         now.voters_count = replicas_of(rows[i].now, now.voters);
-        wish.voters_count = replicas_of(rows[i].wish, wish.voters);
-        wish.fit_count = replicas_of(rows[i].fit, wish.fit);
-        if (reconcile_next(&now, &wish, &next) == RECONCILE_CHANGE &&
+        desired.voters_count = replicas_of(rows[i].desired, desired.voters);
+        desired.fit_count = replicas_of(rows[i].fit, desired.fit);
+        if (reconcile_next(&now, &desired, &next) == RECONCILE_CHANGE &&
             next.learners_count > 0) {
             now = next;
         }
-        trace_add("%s to %s:", rows[i].now, rows[i].wish);
-        if (reconcile_next(&now, &wish, &next) == RECONCILE_CHANGE) {
+        trace_add("%s to %s:", rows[i].now, rows[i].desired);
+        if (reconcile_next(&now, &desired, &next) == RECONCILE_CHANGE) {
             trace_add(" w=%u", next.w);
             trace_list("voters", next.voters, next.voters_count);
             trace_list("learners", next.learners, next.learners_count);
@@ -857,7 +862,7 @@ static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
            "1 to 123: waits\n");
 }
 
-/* rescue.c names it; the real one would bring the real peers with it. */
+/* Needed by rescue.c. The real function would link the real peers. */
 bool rollback_detect_would_suspect(struct store *s)
 {
     (void)s;
@@ -901,8 +906,8 @@ static void the_map_of_a_rescue_is_proposed_until_meta_has_it(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_way_ends_where_the_map_wants_it),
-        cmocka_unit_test(a_full_group_has_room_for_a_new_disk),
+        cmocka_unit_test(every_path_reaches_the_desired_config),
+        cmocka_unit_test(a_full_group_accepts_a_new_disk),
         cmocka_unit_test(groups_grow_and_shrink_safely),
         cmocka_unit_test(waits_while_a_change_is_in_flight),
         MEMBERSHIP_TEST(a_group_follows_the_map_in_steps),
@@ -912,11 +917,11 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(nothing_is_done_before_there_is_a_map_of_members),
         MEMBERSHIP_TEST(a_leader_measures_how_far_the_copy_is),
         MEMBERSHIP_TEST(two_large_groups_at_a_time_are_copied),
-        MEMBERSHIP_TEST(a_move_that_stands_says_why),
+        MEMBERSHIP_TEST(a_stuck_move_reports_the_reason),
         MEMBERSHIP_TEST(each_group_that_differs_from_the_map_is_a_move),
-        MEMBERSHIP_TEST(news_are_fresh_for_a_while),
-        MEMBERSHIP_TEST(a_node_tells_of_the_groups_that_it_leads),
-        MEMBERSHIP_TEST(the_map_says_who_votes_and_who_learns),
+        MEMBERSHIP_TEST(a_status_broadcast_goes_stale),
+        MEMBERSHIP_TEST(a_node_broadcasts_the_groups_that_it_leads),
+        MEMBERSHIP_TEST(the_map_determines_voters_and_learners),
         MEMBERSHIP_TEST(w_is_kept_as_far_as_the_voters_can_have_it),
         MEMBERSHIP_TEST(the_map_of_a_rescue_is_proposed_until_meta_has_it),
     };

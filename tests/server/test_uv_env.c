@@ -1,4 +1,4 @@
-/* tests/server/test_uv_env.c - clocks, turns, halting and starting, to the ms. */
+/* tests/server/test_uv_env.c - clocks, event loop iterations, halting and startup. */
 #include "rpc/admin/diagnostics.h"
 #include "tests/lib/uv_fixture.h"
 
@@ -21,7 +21,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void anew(void)
+static void reopen(void)
 {
     assert_int_equal(teardown(NULL) | setup(NULL), 0);
 }
@@ -52,7 +52,7 @@ static void each_clock_is_read_in_its_unit(void **state)
     sys.has_no_clocks = false;
 }
 
-static void time_stands_within_a_turn(void **state)
+static void time_is_constant_within_an_iteration(void **state)
 {
     (void)state;
     for (int i = 0; i < 2; i++) {
@@ -82,7 +82,7 @@ static void turn_told(void *ctx)
     turns_told++;
 }
 
-/* The node wants no tick for long, and none is on its way. */
+/* Moves the node's deadline far ahead and lets any pending tick fire. */
 static void calm_down(void)
 {
     wanted_ms = sys.now_ms + 1000000;
@@ -91,7 +91,7 @@ static void calm_down(void)
     EDGE_UNTIL(&edge, edge.e.timer_at_ms == wanted_ms);
 }
 
-static void a_slow_turn_is_worth_a_line(void **state)
+static void a_slow_iteration_is_logged(void **state)
 {
     static const struct {
         uint64_t ms, most_ms;
@@ -142,7 +142,7 @@ static void the_timer_is_set_to_what_the_node_wants(void **state)
     assert_int_equal(timer_for(sys.now_ms + 6000), 6000);
     assert_int_equal(timer_for(sys.now_ms + 1), 1);
     assert_int_equal(timer_for(sys.now_ms - 5), 0);
-    /* What is due is not pushed on. */
+    /* A timer that is due is not postponed. */
     assert_int_equal(timer_for(sys.now_ms + 9000), UINT64_MAX);
     ticks = stub.ticks;
     EDGE_UNTIL(&edge, stub.ticks == ticks + 1 && sys.timer_ms == 9000);
@@ -178,7 +178,7 @@ static void memory_goes_back_when_a_busy_log_has_come_to_rest(void **state)
     }
 }
 
-/* ---- speaking ---- */
+/* ---- logging ---- */
 
 static void lines_have_their_level(void **state)
 {
@@ -228,17 +228,17 @@ static void dropped_lines_are_told_by_the_sweep_or_at_the_end(void **state)
     edge_open(&edge, 10, FIXTURE_SLOW_MS, -1);
 }
 
-/* ---- the end ---- */
+/* ---- shutdown ---- */
 
 static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
 {
-    static const char mend[] = "mend the disk, then start this node again";
+    static const char remedy[] = "mend the disk, then start this node again";
     static const char keep[] = "keep the data directory as it is and report this";
     static const struct {
         int code, status;
         const char *next;
     } rows[] = {
-        {KV_EIO, 7, mend},
+        {KV_EIO, 7, remedy},
         {KV_ENOSPACE, 7,
          "free space on the data directory's file system, then start this "
          "node again"},
@@ -263,7 +263,7 @@ static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
         ops->halt(env, KV_EINVAL, "second");
         assert_int_equal(uv_env_run(&edge.e), rows[i].status);
         assert_string_equal(logged(), want);
-        anew();
+        reopen();
     }
 }
 
@@ -295,7 +295,7 @@ static void after_a_halt_nothing_is_told_or_carried_out(void **state)
     close(second);
 }
 
-static void patience_with_a_stopping_node_runs_from_the_first_wish(void **state)
+static void the_stop_timeout_runs_from_the_first_request(void **state)
 {
     (void)state;
     calm_down();
@@ -315,7 +315,7 @@ static void patience_with_a_stopping_node_runs_from_the_first_wish(void **state)
     assert_int_equal(uv_env_run(&edge.e), 0);
 }
 
-/* ---- the beginning ---- */
+/* ---- startup ---- */
 
 static void options_reach_their_parts(void **state)
 {
@@ -372,7 +372,7 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
     uv_env_close(&e);
 }
 
-/* Threads, locks and conditions that were made and not given back. */
+/* Threads, mutexes and condition variables not yet destroyed. */
 static _Thread_local int made;
 
 #define MAKES(name, parameters, arguments)                                          \
@@ -439,15 +439,15 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(each_clock_is_read_in_its_unit),
-        T(time_stands_within_a_turn),
-        T(a_slow_turn_is_worth_a_line),
+        T(time_is_constant_within_an_iteration),
+        T(a_slow_iteration_is_logged),
         T(the_timer_is_set_to_what_the_node_wants),
         T(memory_goes_back_when_a_busy_log_has_come_to_rest),
         T(lines_have_their_level),
         T(dropped_lines_are_told_by_the_sweep_or_at_the_end),
         T(a_halt_says_why_and_what_to_do_and_has_its_status),
         T(after_a_halt_nothing_is_told_or_carried_out),
-        T(patience_with_a_stopping_node_runs_from_the_first_wish),
+        T(the_stop_timeout_runs_from_the_first_request),
         T(options_reach_their_parts),
         T(a_start_without_memory_leaves_nothing_behind),
         T(disk_threads_that_cannot_start_leave_nothing_behind),

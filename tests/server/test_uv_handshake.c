@@ -57,7 +57,7 @@ static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
     remote_close(&g);
 }
 
-static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void **state)
+static void plain_clients_pass_and_plain_links_only_if_tls_is_optional(void **state)
 {
     int client = fd_dial(edge.client_port), link = fd_dial(edge.peer_port), later;
 
@@ -75,7 +75,7 @@ static void plain_clients_are_handed_on_and_plain_links_only_while_moving(void *
     close(later);
 }
 
-static void the_silent_end_but_not_while_moving(void **state)
+static void silent_sockets_close_unless_tls_is_optional(void **state)
 {
     int fd = fd_dial(edge.client_port);
 
@@ -124,7 +124,7 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
     tls_context_free(node);
 }
 
-static void who_is_closed_during_his_step_hears_nothing(void **state)
+static void a_socket_closed_during_its_step_gets_no_event(void **state)
 {
     struct uv_handshake *place = edge.e.handshakes.places;
     struct remote g, next;
@@ -141,7 +141,7 @@ static void who_is_closed_during_his_step_hears_nothing(void **state)
     remote_close(&next);
 }
 
-static void a_link_in_its_step_ends_when_the_authority_changes(void **state)
+static void a_link_in_its_step_closes_when_the_ca_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_handshake *place =
@@ -182,7 +182,7 @@ static void only_the_time_that_we_wait_counts(void **state)
     remote_close(&g);
 }
 
-static void in_a_flood_the_oldest_makes_room(void **state)
+static void a_flood_evicts_the_oldest_handshake(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     int fds[UV_HANDSHAKE_PEER_PLACES + 20];
@@ -243,7 +243,7 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
     remote_close(&g);
 }
 
-static void who_moves_dials_again_without_tls(void **state)
+static void optional_tls_redials_without_tls(void **state)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -272,7 +272,7 @@ static void who_moves_dials_again_without_tls(void **state)
     close(listener);
 }
 
-static void a_removed_authority_ends_only_its_connections(void **state)
+static void removing_a_ca_closes_only_its_connections(void **state)
 {
     struct tls_context *old;
     struct rpc_auth auth = {0};
@@ -310,7 +310,7 @@ static void a_removed_authority_ends_only_its_connections(void **state)
     tls_context_free(old);
 }
 
-static void links_begin_anew_only_below_another_authority(void **state)
+static void links_reconnect_only_when_the_ca_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct remote g;
@@ -364,22 +364,22 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(the_node_hears_who_it_is_and_then_plain_bytes),
-        T(plain_clients_are_handed_on_and_plain_links_only_while_moving),
-        T(the_silent_end_but_not_while_moving),
+        T(plain_clients_pass_and_plain_links_only_if_tls_is_optional),
+        T(silent_sockets_close_unless_tls_is_optional),
         T(the_newest_is_first_and_ports_take_turns),
-        T(who_is_closed_during_his_step_hears_nothing),
-        T(a_link_in_its_step_ends_when_the_authority_changes),
+        T(a_socket_closed_during_its_step_gets_no_event),
+        T(a_link_in_its_step_closes_when_the_ca_changes),
         T(only_the_time_that_we_wait_counts),
-        T(in_a_flood_the_oldest_makes_room),
+        T(a_flood_evicts_the_oldest_handshake),
         T(a_crowd_that_gets_through_is_no_flood),
-        T(who_moves_dials_again_without_tls),
-        T(a_removed_authority_ends_only_its_connections),
-        T(links_begin_anew_only_below_another_authority),
+        T(optional_tls_redials_without_tls),
+        T(removing_a_ca_closes_only_its_connections),
+        T(links_reconnect_only_when_the_ca_changes),
         T(http_waits_for_the_auth_and_keeps_the_order),
     };
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/uv_shake", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/uv_handshake", tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* tests/server/test_uv_http_auth.c - who sees which page, and each refusal in full. */
+/* tests/server/test_uv_http_auth.c - HTTP access control, error responses and
+ * timeouts. */
 #include <netinet/tcp.h>
 
 #include "tests/lib/uv_fixture.h"
@@ -61,7 +62,7 @@ static const char *body(void)
     return strstr(got, "\r\n\r\n") + 4;
 }
 
-/* Asks on a connection that the node ends. Returns the body. */
+/* Sends a request on a connection that the node then closes. Returns the body. */
 static const char *ask(bool with_tls, const char *request)
 {
     struct remote g;
@@ -227,7 +228,7 @@ static void path_and_head_may_be_so_long_and_no_longer(void **state)
                "too much\n");
 }
 
-/* Asks on a connection that stays. */
+/* Sends a request on a persistent connection. */
 static void ask_on(int fd, const char *request, const char *end)
 {
     got[0] = '\0';
@@ -235,7 +236,7 @@ static void ask_on(int fd, const char *request, const char *end)
     EDGE_UNTIL(&edge, !fd_read(fd, got, sizeof got) && strstr(got, end) != NULL);
 }
 
-static void each_request_begins_anew(void **state)
+static void each_request_starts_with_a_clean_state(void **state)
 {
     static char text[UV_HTTP_HEAD_BYTES_MAX];
     int fd = fd_dial(edge.http_port);
@@ -330,7 +331,7 @@ static void a_connection_whose_calls_fail_ends_and_others_go_on(void **state)
     }
 }
 
-static void those_who_linger_make_room_when_no_place_is_free(void **state)
+static void lingering_connections_are_evicted_when_full(void **state)
 {
     int fds[UV_HTTP_PLACES + 2];
 
@@ -370,9 +371,9 @@ static void one_more_than_may_be_ends_the_one_that_was_of_least_use(void **state
     }
 }
 
-/* ---- the door ---- */
+/* ---- authentication ---- */
 
-static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
+static void tls_on_a_plain_port_is_reported(void **state)
 {
     static const uint8_t hello[] = {TLS_FIRST_BYTE, 3, 1, 0};
     int fd = fd_dial(edge.http_port);
@@ -564,7 +565,7 @@ static void loopback_needs_a_login_for_other_hosts_and_through_proxies(void **st
         ask(false, "GET /readyz?verbose" HOST "Via: 1.1 proxy\r\n" LAST), NOT_LOCAL);
 }
 
-/* `login` is what the door is asked; NULL: it is not, and the answer is no. */
+/* `login` is what auth_http() must receive. NULL: the login is rejected before that. */
 static void logs_in(const char *value, const char *login)
 {
     char request[1024];
@@ -612,7 +613,7 @@ static void a_login_is_read_as_the_rfc_says(void **state)
     logs_in(value, NULL);
 }
 
-static void a_login_counts_for_one_request_and_is_judged_once(void **state)
+static void a_login_counts_for_one_request_and_is_checked_once(void **state)
 {
     struct remote g;
 
@@ -685,17 +686,17 @@ int main(int argc, char **argv)
         T(the_date_has_the_format_of_the_rfc),
         T(no_refusal_of_head_has_content),
         T(path_and_head_may_be_so_long_and_no_longer),
-        T(each_request_begins_anew),
+        T(each_request_starts_with_a_clean_state),
         T(each_wait_has_its_own_time),
         T(a_connection_whose_calls_fail_ends_and_others_go_on),
-        T(those_who_linger_make_room_when_no_place_is_free),
+        T(lingering_connections_are_evicted_when_full),
         T(one_more_than_may_be_ends_the_one_that_was_of_least_use),
-        T(who_speaks_tls_to_a_plain_port_is_told_so),
+        T(tls_on_a_plain_port_is_reported),
         T(pages_are_shown_by_auth_address_and_tls),
         T(every_route_and_method_for_every_caller),
         T(loopback_needs_a_login_for_other_hosts_and_through_proxies),
         T(a_login_is_read_as_the_rfc_says),
-        T(a_login_counts_for_one_request_and_is_judged_once),
+        T(a_login_counts_for_one_request_and_is_checked_once),
         T(a_handshake_has_its_time_and_the_request_its_own),
         T(what_is_no_tls_ends_the_connection),
     };
@@ -703,5 +704,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/uv_http_door", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/uv_http_auth", tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* tests/server/test_uv_machine.c - what Linux says, held against other ways to ask. */
+/* tests/server/test_uv_machine.c - system information, compared with independent
+ * sources. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -65,7 +66,7 @@ static void tells_the_file_system_and_an_empty_reserve(void **state)
     assert_int_equal(diag_of(NULL).disk_bytes, 0);
 }
 
-/* ---- a machine that is made up ---- */
+/* ---- a fake machine ---- */
 
 static struct {
     uint32_t fs;        /* 0: all is as it is. */

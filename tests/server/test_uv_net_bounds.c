@@ -122,7 +122,7 @@ static void a_port_that_cannot_be_had_is_explained(void **state)
     static const struct {
         const char *host, *call;
         int rc;
-        const char *shown, *advice;
+        const char *shown, *hint;
     } rows[] = {
         {"127.0.0.1", "uv_listen", UV_EADDRINUSE, "127.0.0.1:0",
          "stop the process that does, or choose another port"},
@@ -149,7 +149,7 @@ static void a_port_that_cannot_be_had_is_explained(void **state)
                          KV_ECONNECT);
         snprintf(want, sizeof want, "--%s %s: cannot listen there: %s; %s",
                  i % 2 == 0 ? "listen" : "peer", rows[i].shown, uv_strerror(rows[i].rc),
-                 rows[i].advice);
+                 rows[i].hint);
         assert_string_equal(error, want);
     }
     rounds();
@@ -160,7 +160,7 @@ static void a_port_that_cannot_be_had_is_explained(void **state)
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
 }
 
-static void those_turned_away_are_counted_and_told_of_once_a_minute(void **state)
+static void rejected_clients_are_counted_and_logged_once_a_minute(void **state)
 {
     uint64_t id;
     int first = come(true, &id), second = come(true, &id);
@@ -228,7 +228,7 @@ static void a_spare_file_goes_for_each_accept_that_found_none(void **state)
     assert_int_equal(spare_files(), UV_NET_SPARE_FILES);
 }
 
-static void files_that_are_used_up_are_told_of_once_a_minute(void **state)
+static void descriptor_exhaustion_is_logged_once_a_minute(void **state)
 {
     static const uint64_t after_ms[] = {0, UV_NET_AWAY_MS - 1, UV_NET_AWAY_MS};
     struct rlimit limit, none;
@@ -248,7 +248,7 @@ static void files_that_are_used_up_are_told_of_once_a_minute(void **state)
     close(fd);
 }
 
-static void who_finds_no_memory_waits_for_the_sweep(void **state)
+static void an_accept_without_memory_waits_for_the_sweep(void **state)
 {
     int fds[4];
 
@@ -272,7 +272,7 @@ static void who_finds_no_memory_waits_for_the_sweep(void **state)
     }
 }
 
-static void of_a_socket_that_cannot_be_read_only_who_dialled_hears(void **state)
+static void an_unreadable_socket_is_reported_only_if_dialled(void **state)
 {
     uint64_t id;
     int fd;
@@ -300,7 +300,7 @@ static void of_a_socket_that_cannot_be_read_only_who_dialled_hears(void **state)
     assert_int_equal(stub.links_open, 1);
 }
 
-static void sockets_send_at_once_and_look_whether_the_other_lives(void **state)
+static void sockets_use_nodelay_and_keepalive(void **state)
 {
     (void)state;
     for (int is_client = 0; is_client < 2; is_client++) {
@@ -522,7 +522,7 @@ static struct uv_sock *jam(bool is_client, uint64_t id, int fd)
     return sock_of(id);
 }
 
-static void who_reads_a_little_gets_time_and_who_reads_nothing_is_closed(void **state)
+static void slow_readers_stay_and_stalled_readers_are_closed(void **state)
 {
     (void)state;
     for (uint64_t is_client = 0; is_client < 2; is_client++) {
@@ -608,7 +608,7 @@ static void a_closed_client_lingers_for_its_time_and_is_not_heard(void **state)
     assert_int_equal(stub.bytes + stub.conns_closed, 0);
 }
 
-static void links_are_looked_at_each_50_ms(void **state)
+static void links_are_checked_every_50_ms(void **state)
 {
     (void)state;
     net->unacked_ms = 1000;
@@ -621,7 +621,7 @@ static void links_are_looked_at_each_50_ms(void **state)
     assert_int_equal(net->look_ms, sys.now_ms + 100);
 }
 
-static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
+static void tls_on_a_plain_port_is_reported(void **state)
 {
     static const uint8_t hello[] = {TLS_FIRST_BYTE, 3, 1, 0};
     uint8_t got[64];
@@ -645,7 +645,7 @@ static void who_speaks_tls_to_a_plain_port_is_told_so(void **state)
     close(fd);
 }
 
-/* ---- the end ---- */
+/* ---- shutdown ---- */
 
 static void a_stop_closes_sockets_of_each_kind_and_tells_nobody(void **state)
 {
@@ -677,12 +677,12 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(a_port_that_cannot_be_had_is_explained),
-        T(those_turned_away_are_counted_and_told_of_once_a_minute),
+        T(rejected_clients_are_counted_and_logged_once_a_minute),
         T(a_spare_file_goes_for_each_accept_that_found_none),
-        T(files_that_are_used_up_are_told_of_once_a_minute),
-        T(who_finds_no_memory_waits_for_the_sweep),
-        T(of_a_socket_that_cannot_be_read_only_who_dialled_hears),
-        T(sockets_send_at_once_and_look_whether_the_other_lives),
+        T(descriptor_exhaustion_is_logged_once_a_minute),
+        T(an_accept_without_memory_waits_for_the_sweep),
+        T(an_unreadable_socket_is_reported_only_if_dialled),
+        T(sockets_use_nodelay_and_keepalive),
         T(the_node_hears_the_address_as_people_write_it),
         T(a_name_stands_for_its_first_address_of_ipv4_or_else_of_ipv6),
         T(a_name_without_an_address_is_worth_a_line),
@@ -692,11 +692,11 @@ int main(int argc, char **argv)
         T(an_id_counts_only_for_its_own_kind),
         T(output_is_bounded_for_each_client_and_for_all),
         T(small_buffers_are_used_again_and_large_ones_go_back),
-        T(who_reads_a_little_gets_time_and_who_reads_nothing_is_closed),
+        T(slow_readers_stay_and_stalled_readers_are_closed),
         T(what_cannot_be_written_at_once_goes_later_or_ends_the_socket),
         T(a_closed_client_lingers_for_its_time_and_is_not_heard),
-        T(links_are_looked_at_each_50_ms),
-        T(who_speaks_tls_to_a_plain_port_is_told_so),
+        T(links_are_checked_every_50_ms),
+        T(tls_on_a_plain_port_is_reported),
         T(a_stop_closes_sockets_of_each_kind_and_tells_nobody),
     };
 

@@ -1,4 +1,5 @@
-/* tests/server/test_uv_sock.c - links that nobody hears, slow clients, crowds. */
+/* tests/server/test_uv_sock.c - unacknowledged peer connections, slow clients and many
+ * simultaneous clients. */
 #include <fcntl.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
@@ -148,7 +149,7 @@ static void slow_clients_end_in_any_order(void **state)
 }
 
 /* Its slot is free at once, and its memory when the name server has answered. */
-static void who_gives_a_dial_up_waits_for_no_name_server(void **state)
+static void cancelling_a_dial_does_not_wait_for_dns(void **state)
 {
     enum {
         DIALS = 2 /* libuv asks for no more at a time. */
@@ -200,7 +201,7 @@ static void a_clock_that_is_shifted_has_another_name(void **state)
     assert_true(names[0] != names[3] && names[3] != 0);
 }
 
-/* ---- more clients than one poll of libuv tells of ---- */
+/* ---- more clients than one libuv poll reports ---- */
 
 enum {
     CROWD = 1100,
@@ -288,7 +289,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_link_is_given_up_when_nobody_acknowledges),
         cmocka_unit_test(slow_clients_end_in_any_order),
-        cmocka_unit_test(who_gives_a_dial_up_waits_for_no_name_server),
+        cmocka_unit_test(cancelling_a_dial_does_not_wait_for_dns),
         cmocka_unit_test(a_clock_that_is_shifted_has_another_name),
         cmocka_unit_test(a_crowd_that_never_stops_does_not_hold_the_turn),
     };

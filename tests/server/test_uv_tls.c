@@ -1,5 +1,5 @@
-/* tests/server/test_uv_tls.c - certificates over time, and what handshakes count and
- * say. */
+/* tests/server/test_uv_tls.c - certificate reloads and expiry; handshake counters and
+ * log lines. */
 #include <netinet/tcp.h>
 
 #include "tests/lib/uv_fixture.h"
@@ -75,7 +75,7 @@ static void enter(struct remote *g, struct tls_context *c, uint16_t port)
     EDGE_UNTIL(&edge, tls->handshakes == before + 1);
 }
 
-/* ---- the folder ---- */
+/* ---- the certificate directory ---- */
 
 static void changed_files_are_read_when_they_have_rested(void **state)
 {
@@ -146,7 +146,7 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     remote_close(&g);
 }
 
-static void the_end_of_a_certificate_is_told_once_a_day(void **state)
+static void certificate_expiry_is_logged_once_a_day(void **state)
 {
     (void)state;
     sys.wall_ms = begin_ms + 99 * DAY_MS - told().warnings.own_ms - 1;
@@ -164,7 +164,7 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
     assert_string_equal(
         logged(),
         "<3>certificates=ended why=\"node has ended: kvctl cert renew prod\"\n");
-    /* New files are judged at once. */
+    /* New files are validated at once. */
     sys.wall_ms = begin_ms;
     made_dir("n", ca, ca,
              (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
@@ -176,7 +176,7 @@ static void the_end_of_a_certificate_is_told_once_a_day(void **state)
         "<4>certificates=ending why=\"node 1 day left: kvctl cert renew prod\"\n");
 }
 
-static void authorities_are_told_with_their_ends_and_connections(void **state)
+static void cas_are_reported_with_expiry_and_connections(void **state)
 {
     struct tls_context *old;
     struct rpc_auth auth = {0};
@@ -243,7 +243,7 @@ static void a_start_without_memory_says_so(void **state)
 
 /* ---- handshakes ---- */
 
-static void refusals_are_all_counted_and_a_few_are_told(void **state)
+static void refusals_are_all_counted_and_a_few_are_logged(void **state)
 {
     (void)state;
     for (uint64_t i = 0; i < 2 * (UV_TLS_LINES_MAX + 1); i++) {
@@ -267,23 +267,23 @@ static void refusals_are_all_counted_and_a_few_are_told(void **state)
     }
 }
 
-static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
+static void an_untrusted_client_gets_an_alert_and_causes_no_event(void **state)
 {
     static const char line[] = "<4>tls=refused port=client other=127.0.0.1 why=\"";
-    struct tls_context *stranger;
+    struct tls_context *untrusted;
     struct remote g;
     const char *text;
 
     (void)state;
     made_dir("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
-    stranger = made_context((struct tls_source){.dir = "s"});
-    remote_handshake(&g, stranger, edge.client_port);
+    untrusted = made_context((struct tls_source){.dir = "s"});
+    remote_handshake(&g, untrusted, edge.client_port);
     EDGE_UNTIL(&edge, remote_pump(&g)->has_ended);
     assert_int_equal(g.end.rc, KV_EDENIED);
     text = logged();
     assert_memory_equal(text, line, strlen(line));
     assert_null(strstr(text, "out of memory"));
-    /* It is the first to go when room is needed. */
+    /* This connection is evicted first when the pool is full. */
     assert_int_equal(pool->counts[UV_SOCK_CLIENT], 1);
     assert_false(uv_handshakes_make_room(pool, UV_SOCK_CLIENT, 1));
     assert_int_equal(pool->counts[UV_SOCK_CLIENT], 0);
@@ -291,7 +291,7 @@ static void a_stranger_gets_an_alert_and_the_node_hears_nothing(void **state)
     rounds();
     counts_are(0, 1, 0, 0);
     assert_int_equal(stub.conns_open + stub.conns_closed, 0);
-    tls_context_free(stranger);
+    tls_context_free(untrusted);
 }
 
 static void a_record_that_was_changed_ends_the_connection(void **state)
@@ -335,7 +335,7 @@ static void the_waits_of_a_handshake_add_up(void **state)
     }
 }
 
-static void who_says_nothing_is_no_refusal(void **state)
+static void a_silent_client_is_not_counted_as_refused(void **state)
 {
     int fds[] = {fd_dial(edge.client_port), fd_dial(edge.peer_port)};
 
@@ -353,7 +353,7 @@ static void who_says_nothing_is_no_refusal(void **state)
     close(fds[1]);
 }
 
-static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **state)
+static void the_oldest_stalled_handshake_is_evicted_when_full(void **state)
 {
     int fds[5];
 
@@ -380,7 +380,7 @@ static void when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room(void **
     }
 }
 
-static void a_peer_dawdles_sooner_than_a_client(void **state)
+static void a_peer_counts_as_stalled_sooner_than_a_client(void **state)
 {
     int fd = fd_dial(edge.peer_port);
 
@@ -399,7 +399,7 @@ static void a_peer_dawdles_sooner_than_a_client(void **state)
     close(fd);
 }
 
-static void each_who_gets_through_earns_patience_up_to_a_bound(void **state)
+static void each_completed_handshake_adds_bounded_wait_time(void **state)
 {
     struct remote g[2];
 
@@ -438,7 +438,7 @@ static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **stat
     counts_are(2, 0, 0, 0);
 }
 
-static void a_node_without_tls_is_news_only_behind_a_locked_auth(void **state)
+static void a_node_without_tls_is_logged_only_if_auth_is_required(void **state)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -489,19 +489,19 @@ int main(int argc, char **argv)
         T(changed_files_are_read_when_they_have_rested),
         T(each_file_of_the_dir_is_watched),
         T(files_that_are_refused_leave_the_old_ones_in_force),
-        T(the_end_of_a_certificate_is_told_once_a_day),
-        T(authorities_are_told_with_their_ends_and_connections),
+        T(certificate_expiry_is_logged_once_a_day),
+        T(cas_are_reported_with_expiry_and_connections),
         T(a_start_without_memory_says_so),
-        T(refusals_are_all_counted_and_a_few_are_told),
-        T(a_stranger_gets_an_alert_and_the_node_hears_nothing),
+        T(refusals_are_all_counted_and_a_few_are_logged),
+        T(an_untrusted_client_gets_an_alert_and_causes_no_event),
         T(a_record_that_was_changed_ends_the_connection),
         T(the_waits_of_a_handshake_add_up),
-        T(who_says_nothing_is_no_refusal),
-        T(when_all_sockets_are_taken_the_oldest_who_dawdles_makes_room),
-        T(a_peer_dawdles_sooner_than_a_client),
-        T(each_who_gets_through_earns_patience_up_to_a_bound),
+        T(a_silent_client_is_not_counted_as_refused),
+        T(the_oldest_stalled_handshake_is_evicted_when_full),
+        T(a_peer_counts_as_stalled_sooner_than_a_client),
+        T(each_completed_handshake_adds_bounded_wait_time),
         T(a_link_that_was_dialled_has_tls_and_is_not_dialled_again),
-        T(a_node_without_tls_is_news_only_behind_a_locked_auth),
+        T(a_node_without_tls_is_logged_only_if_auth_is_required),
     };
 
     if (argc > 1) {
