@@ -330,7 +330,7 @@ static void a_disk_that_is_back_is_not_replaced(void **state)
     assert_int_equal(mem_store_reopen(old), 0);
     assert_int_equal(net_start(net, 3), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, 2000));
-    refused(net, RPC_CLUSTER_REPLACE, 3, "node 3 is up and its disk is whole");
+    refused(net, RPC_CLUSTER_REPLACE, 3, "node 3 is up with its data intact");
     mem_store_free(new);
     net_free(net);
 }
@@ -412,7 +412,7 @@ static void a_group_without_a_majority_is_noticed_from_afar(void **state)
                      KV_EBADREQUEST);
     (void)snprintf(id, sizeof id, " %u ", g->id);
     assert_non_null(strstr(a.text, id));
-    assert_non_null(strstr(a.text, " 1 of 3 voters. Start "));
+    assert_non_null(strstr(a.text, " 1 of 3 voters; start node "));
     net_free(net);
 }
 
@@ -443,11 +443,11 @@ static void what_cannot_be_replaced_is_refused(void **state)
     struct net *net = net_ready(3, GROUPS);
 
     (void)state;
-    refused(net, RPC_CLUSTER_REPLACE, 9, "there is no node 9");
-    refused(net, RPC_CLUSTER_REPLACE, 3, "node 3 is up and its disk is whole");
+    refused(net, RPC_CLUSTER_REPLACE, 9, "node 9 does not exist");
+    refused(net, RPC_CLUSTER_REPLACE, 3, "node 3 is up with its data intact");
     net_kill(net, 3);
     net_run_ms(net, 3000);
-    refused(net, RPC_CLUSTER_REPLACE, 3, "no empty disk waits in its place");
+    refused(net, RPC_CLUSTER_REPLACE, 3, "no replacement is waiting");
     net_free(net);
 }
 
@@ -481,10 +481,9 @@ static void the_level_follows_the_oldest_node(void **state)
     (void)state;
     assert_int_equal(net->nodes[1].node->map.level, LEVEL_FIRST);
     assert_int_equal(cluster_map_level_max(net->nodes[1].node), LEVEL_FIRST);
-    refused(
-        net, RPC_CLUSTER_UPGRADE, 0,
-        "node 2 runs 0.1.0 (level 1). Restart it with the new kvd, then again; if it "
-        "is dead: --without 2");
+    refused(net, RPC_CLUSTER_UPGRADE, 0,
+            "node 2 runs 0.1.0 (feature level 1); restart it with the new kvd and try "
+            "again, or if it is permanently down, add --without 2");
     refused(net, RPC_CLUSTER_REPLACE, 3, "kvctl cluster upgrade");
     restart(net, 2, LEVEL_NEWEST);
     assert_int_equal(change(net, 3, RPC_CLUSTER_UPGRADE, 0, &a), 0);

@@ -84,7 +84,7 @@ static void nothing_changes_by_a_map_that_meta_lacks(void **state)
     four_groups();
     self->groups[NODE_META_GROUP]->map_epoch--;
     ask(SET_HEAL, .count = 5000);
-    expect("KV_EBUSY the leader of meta has just begun; try again\n");
+    expect("KV_EBUSY the leader of meta is not ready yet; try again\n");
     self->groups[NODE_META_GROUP]->map_epoch++;
     self->map_known = false;
     assert_false(change_is_possible(self));
@@ -107,26 +107,27 @@ static void each_change_names_the_level_that_it_needs(void **state)
     self->map.level = LEVEL_NOTES - 1;
     ask(NOTE, .value = "drill");
     ask(CLOSE, .token = 5);
-    expect("KV_EBADREQUEST the cluster is at level 1, and nodes are replaced from 2 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and nodes are replaced from 3 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and nodes come and go from 3 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and the number of replicas "
-           "changes from 3 on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and it heals from 3 on. First: "
-           "kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 2, and moves are called off from 3 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 6, and backups are noted from 7 "
-           "on. First: kvctl cluster upgrade\n"
-           "KV_EBADREQUEST the cluster is at level 6, and a backup is restored from 7 "
-           "on. First: kvctl cluster upgrade\n");
+    expect(
+        "KV_EBADREQUEST the cluster is at feature level 1, but replacing a node "
+        "requires level 2; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but replacing a node "
+        "requires level 3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but replacing a node "
+        "requires level 3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but adding or removing a "
+        "node requires level 3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but adding or removing a "
+        "node requires level 3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but changing the "
+        "replication factor requires level 3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but healing requires level "
+        "3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 2, but canceling a move "
+        "requires level 3; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 6, but recording a backup "
+        "requires level 7; run: kvctl cluster upgrade\n"
+        "KV_EBADREQUEST the cluster is at feature level 6, but restoring a backup "
+        "requires level 7; run: kvctl cluster upgrade\n");
 }
 
 static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
@@ -136,26 +137,28 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
     self->config.level_max = 8;
     self->map.level = 8;
     ask(UPGRADE, .node = 0);
-    expect("at once, epoch 20 level 8: the cluster is at level 8\n");
+    expect("at once, epoch 20 level 8: the cluster is at feature level 8\n");
     self->map.level = 4;
     fixture.peers[1].hello.level_max = 6;
     ask(UPGRADE, .dry_run = true);
-    expect("at once, epoch 21 level 6: the cluster would be at level 6\n");
+    expect("at once, epoch 21 level 6: the cluster would be at feature level 6\n");
     fixture.peers[4].hello.level_max = 5;
     ask(UPGRADE, .node = 0);
-    expect("epoch 21 level 5: the cluster is at level 5\n"
+    expect("epoch 21 level 5: the cluster is at feature level 5\n"
            "map 21 level=5\n");
     fixture.peers[3].hello.level_max = 4;
     ask(UPGRADE, .node = 0);
-    expect("KV_EBADREQUEST node 3 runs an older kvd (level 4). Restart it with the "
-           "new kvd, then again; if it is dead: --without 3\n");
+    expect(
+        "KV_EBADREQUEST node 3 runs an older kvd (feature level 4); restart it with "
+        "the new kvd and try again, or if it is permanently down, add --without 3\n");
     is_down(3, 0);
     ask(UPGRADE, .node = 0);
-    expect("KV_EBADREQUEST node 3 is down, so nobody knows what it can read. Start it "
-           "with this kvd; if its disk is lost, with an empty one; or: kvctl cluster "
-           "upgrade --without 3\n");
+    expect(
+        "KV_EBADREQUEST node 3 is down, so its feature level is unknown; start it with "
+        "this kvd (with an empty data directory if its disk is lost), or run: kvctl "
+        "cluster upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
-    expect("epoch 21 level 5: the cluster is at level 5\n"
+    expect("epoch 21 level 5: the cluster is at feature level 5\n"
            "map 21 level=5\n");
 }
 
@@ -170,43 +173,48 @@ static void the_number_of_replicas_is_set_with_its_w(void **state)
     ask(SET_REPLICAS, .count = 4, .w = 2);
     ask(SET_REPLICAS, .count = 3, .w = 4);
     ask(SET_REPLICAS, .count = 3, .w = 1);
-    expect("KV_EBADREQUEST a group can have 1 to 7 replicas, not 0\n"
-           "KV_EBADREQUEST a group can have 1 to 7 replicas, not 8\n"
-           "KV_EBADREQUEST 7 replicas need 7 nodes, and there are 4. First: kvctl "
-           "node add\n"
-           "KV_EBADREQUEST 5 replicas need 5 nodes, and there are 4. First: kvctl "
-           "node add\n"
-           "KV_EBADREQUEST W cannot be 2 of 4. Say: --w majority | 3 | 4\n"
-           "KV_EBADREQUEST W cannot be 4 of 3. Say: --w majority | 2 | 3\n"
-           "KV_EBADREQUEST W cannot be 1 of 3. Say: --w majority | 2 | 3\n");
+    expect(
+        "KV_EBADREQUEST a group can have 1 to 7 replicas, not 0\n"
+        "KV_EBADREQUEST a group can have 1 to 7 replicas, not 8\n"
+        "KV_EBADREQUEST 7 replicas require 7 nodes, but the cluster has 4; add nodes "
+        "with: kvctl node add\n"
+        "KV_EBADREQUEST 5 replicas require 5 nodes, but the cluster has 4; add nodes "
+        "with: kvctl node add\n"
+        "KV_EBADREQUEST W cannot be 2 with 4 replicas; use --w majority | 3 | 4\n"
+        "KV_EBADREQUEST W cannot be 4 with 3 replicas; use --w majority | 2 | 3\n"
+        "KV_EBADREQUEST W cannot be 1 with 3 replicas; use --w majority | 2 | 3\n");
     ask(SET_REPLICAS, .count = 3);
     ask(SET_REPLICAS, .count = 3, .w = 2);
     expect(
-        "at once, epoch 20 level 11: each group has 3 replicas already, or gets them\n"
-        "at once, epoch 20 level 11: each group has 3 replicas already, or gets "
-        "them. To change W: kvctl cluster set-w\n");
+        "at once, epoch 20 level 11: the replication factor is already 3\n"
+        "at once, epoch 20 level 11: the replication factor is already 3; to change W, "
+        "run: kvctl cluster set-w\n");
     ask(SET_REPLICAS, .count = 4, .w = 4);
-    expect("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
-           "4 (532 MB) are made anew. Look: kvctl moves\n"
-           "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
+    expect(
+        "epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; 4 "
+        "new replicas (532 MB) are created; see: kvctl moves\n"
+        "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .w = 3);
-    expect("epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; "
-           "4 (532 MB) are made anew. Look: kvctl moves\n"
-           "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
+    expect(
+        "epoch 21 level 11 replicas=4 bytes=532000000: each group gets 4 replicas; 4 "
+        "new replicas (532 MB) are created; see: kvctl moves\n"
+        "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .dry_run = true);
-    expect("at once, epoch 21 level 11 replicas=4 bytes=532000000: each group would "
-           "get 4 replicas; 4 (532 MB) would be made anew. Look: kvctl moves\n");
+    expect(
+        "at once, epoch 21 level 11 replicas=4 bytes=532000000: each group would get 4 "
+        "replicas; 4 new replicas (532 MB) would be created; see: kvctl moves\n");
     is_down(3, 0); /* Its replicas go first. */
     ask(SET_REPLICAS, .count = 2);
-    expect("epoch 21 level 11: each group gets 2 replicas; 0 (0 B) are made anew. "
-           "Look: kvctl moves\n"
+    expect("epoch 21 level 11: each group gets 2 replicas; 0 new replicas (0 B) are "
+           "created; see: kvctl moves\n"
            "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
     is_up(3);
     wants(FAR, "41"); /* A move was called off. */
     ask(SET_REPLICAS, .count = 3);
-    expect("epoch 21 level 11 replicas=1 bytes=490000000: each group gets 3 replicas; "
-           "1 (490 MB) are made anew. Look: kvctl moves\n"
-           "map 21 r70=412\n");
+    expect(
+        "epoch 21 level 11 replicas=1 bytes=490000000: each group gets 3 replicas; 1 "
+        "new replicas (490 MB) are created; see: kvctl moves\n"
+        "map 21 r70=412\n");
 }
 
 static void groups_with_a_w_by_hand_are_named(void **state)
@@ -236,13 +244,15 @@ static void groups_with_a_w_by_hand_are_named(void **state)
     group_is(FAR, "1234", 4);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(SET_REPLICAS, .count = 4);
-    expect("KV_EBADREQUEST W is 3 of 3 in groups 2 to 4 6 70, set by hand. Say what "
-           "it shall be of 4: --w majority | 3 | 4\n");
+    expect(
+        "KV_EBADREQUEST W is explicitly set to 3 of 3 in groups 2 to 4 6 70; choose W "
+        "for 4 replicas with --w majority | 3 | 4\n");
     group_is(2, "1234", 3);
     group_is(3, "12345", 4);
     ask(SET_REPLICAS, .count = 1);
-    expect("KV_EBADREQUEST W is 4 of 5 in groups 3 4 6 70, set by hand. Say what it "
-           "shall be of 1: --w majority | 1\n");
+    expect(
+        "KV_EBADREQUEST W is explicitly set to 4 of 5 in groups 3 4 6 70; choose W for "
+        "1 replicas with --w majority | 1\n");
 }
 
 static void a_list_that_is_full_ends_with_dots(void **state)
@@ -270,25 +280,28 @@ static void healing_says_what_it_waits_for(void **state)
     ask(SET_HEAL, .count = 999);
     ask(SET_HEAL, .count = 0);
     ask(SET_HEAL, .count = 1000);
-    expect("KV_EBADREQUEST 999 ms are too short: say 1s or more, usually 30m; or: off\n"
-           "at once, epoch 20 level 11: the replicas of a silent node are left where "
-           "they are\n"
-           "epoch 21 level 11: the replicas of a node that is silent for 1 s are made "
-           "elsewhere\n"
-           "map 21 heal_ms=1000\n");
+    expect(
+        "KV_EBADREQUEST 999 ms is too short; use at least 1s (typically 30m), or off\n"
+        "at once, epoch 20 level 11: the replicas of an unreachable node are left in "
+        "place\n"
+        "epoch 21 level 11: the replicas of a node that is unreachable for 1 s are "
+        "rebuilt on other nodes\n"
+        "map 21 heal_ms=1000\n");
     self->map.heal_ms = 120000;
     ask(SET_HEAL, .count = 0, .dry_run = true);
     mapped(4)->state = MAP_AWAY;
     ask(SET_HEAL, .count = 120000);
     self->map.copies = 2;
     ask(SET_HEAL, .count = 120000, .dry_run = true);
-    expect("at once, epoch 21 level 11: the replicas of a silent node would be left "
-           "where they are\n"
-           "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
-           "min are made elsewhere, once there is a node to spare: kvctl node add\n"
-           "at once, epoch 20 level 11: the replicas of a node that is silent for 2 "
-           "min would be made elsewhere, once groups have 3 replicas: kvctl cluster "
-           "set-replicas 3\n");
+    expect(
+        "at once, epoch 21 level 11: the replicas of an unreachable node would be left "
+        "in place\n"
+        "at once, epoch 20 level 11: the replicas of a node that is unreachable for 2 "
+        "min are rebuilt on other nodes, once there are more nodes than replicas: "
+        "kvctl node add\n"
+        "at once, epoch 20 level 11: the replicas of a node that is unreachable for 2 "
+        "min would be rebuilt on other nodes, once groups have 3 replicas: kvctl "
+        "cluster set-replicas 3\n");
 }
 
 static void a_move_is_called_off_where_it_stands(void **state)
@@ -298,9 +311,11 @@ static void a_move_is_called_off_where_it_stands(void **state)
     ask(CANCEL, .node = 0);
     ask(CANCEL, .node = 9);
     ask(CANCEL, .node = 3);
-    expect("KV_EBADREQUEST r0 follows the nodes that there are; see: kvctl help node\n"
-           "KV_EBADREQUEST there is no group 9; see: kvctl moves\n"
-           "at once, epoch 20 level 11: nothing moves: group 3 stays on nodes 1 3 4\n");
+    expect(
+        "KV_EBADREQUEST r0 cannot be canceled, because meta follows the list of nodes; "
+        "see: kvctl help node\n"
+        "KV_EBADREQUEST group 9 does not exist; see: kvctl moves\n"
+        "at once, epoch 20 level 11: no move in progress: group 3 stays on nodes 1 3 4\n");
     group_is(3, "234", 0);
     ask(CANCEL, .node = 3, .dry_run = true);
     expect("at once, epoch 21 level 11: group 3 would stay on nodes 2 3 4\n");
@@ -313,17 +328,18 @@ static void a_move_is_called_off_where_it_stands(void **state)
     mapped(3)->state = MAP_HERE;
     group_is(2, "34", 0);
     ask(CANCEL, .node = 2);
-    expect("epoch 21 level 11: group 2 stays on nodes 3 4. Others have 3 replicas; to "
-           "go on: kvctl cluster set-replicas 3\n"
-           "map 21 r2=34\n");
+    expect(
+        "epoch 21 level 11: group 2 stays on nodes 3 4; other groups have 3 replicas; "
+        "to resume, run: kvctl cluster set-replicas 3\n"
+        "map 21 r2=34\n");
     group_is(2, "349", 0);
     ask(CANCEL, .node = 2);
     self->now_ms += STATUS_BROADCAST_FRESH_MS;
     ask(CANCEL, .node = 3);
-    expect("KV_EBADREQUEST r2 replaces a disk that is refused for good. To copy it to "
-           "another node: kvctl node remove NODE\n"
-           "KV_EBADREQUEST group 3 has no leader to say who votes. Start the nodes "
-           "that are down, then again\n");
+    expect("KV_EBADREQUEST r2 cannot be canceled, because it replaces a lost disk; to "
+           "move the replica to another node, run: kvctl node remove NODE\n"
+           "KV_EBADREQUEST group 3 has no leader, so its voters are unknown; start the "
+           "nodes that are down and try again\n");
 }
 
 static void notes_only_go_forward(void **state)
@@ -337,14 +353,14 @@ static void notes_only_go_forward(void **state)
     ask(NOTE, .value = "backup", .token = 9000000 + 3600000);
     ask(NOTE, .value = "restore", .token = 9000000 + 3600001);
     expect(
-        "KV_EBADREQUEST there is no note \"nap\"; there are: backup, drill, restore\n"
-        "at once, epoch 20 level 11: this drill or a later one is noted\n"
-        "epoch 21 level 11: the drill is noted\n"
+        "KV_EBADREQUEST unknown note \"nap\"; use backup, drill or restore\n"
+        "at once, epoch 20 level 11: this drill or a later one is recorded\n"
+        "epoch 21 level 11: the drill is recorded\n"
         "map 21 drill=5001\n"
-        "epoch 21 level 11: the backup is noted\n"
+        "epoch 21 level 11: the backup is recorded\n"
         "map 21 backup=12600000\n"
-        "KV_EBADREQUEST this restore lies 3600 s ahead of the clock of node 2; set "
-        "the clock that is wrong\n");
+        "KV_EBADREQUEST the time of this restore is 3600 s ahead of the clock of node "
+        "2; correct the wrong clock\n");
     ask(CLOSE, .token = 0);
     ask(OPEN, .token = 1);
     ask(CLOSE, .token = 1);
@@ -352,13 +368,13 @@ static void notes_only_go_forward(void **state)
     ask(CLOSE, .token = 0xabc);
     ask(OPEN, .token = 0xabd);
     ask(OPEN, .token = 0xabc);
-    expect("KV_EBADREQUEST a restore needs a number above 0\n"
-           "at once, epoch 20 level 11: it is open already\n"
+    expect("KV_EBADREQUEST the restore id must not be 0\n"
+           "at once, epoch 20 level 11: the cluster is already open\n"
            "epoch 21 level 11: closed\n"
            "map 21 closed=1\n"
-           "at once, epoch 20 level 11: it is closed already\n"
-           "KV_EBADREQUEST the restore of another backup has begun (id "
-           "0000000000000abc). Run that one again, or see: kvctl restore --abandon\n"
+           "at once, epoch 20 level 11: the cluster is already closed\n"
+           "KV_EBADREQUEST a restore of another backup is in progress (id "
+           "0000000000000abc); repeat that restore, or see: kvctl restore --abandon\n"
            "epoch 21 level 11: open\n"
            "map 21 closed=0\n");
 }
@@ -374,25 +390,25 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
     ask(ADD, .value = "h:65535", .token = 1);
     ask(ADD, .value = "h:900", .token = 0);
     ask(ADD, .value = "h:900", .token = PEERS_SECRET_MAX + 1ULL);
-    expect("KV_EBADREQUEST the node's address: nobody can connect to this host; write "
-           "HOST:PORT, where clients reach it\n"
-           "KV_EBADREQUEST the node's address: nobody can connect to this host; write "
-           "HOST:PORT, where clients reach it\n"
-           "KV_EBADREQUEST the node's address: its port leaves none for peers; write "
-           "HOST:PORT, where clients reach it\n"
-           "KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
-           "KV_EBADREQUEST the secret must be from 1 to 4294967295\n");
+    expect("KV_EBADREQUEST invalid node address: a wildcard host is not reachable; use "
+           "the HOST:PORT at which clients reach the node\n"
+           "KV_EBADREQUEST invalid node address: a wildcard host is not reachable; use "
+           "the HOST:PORT at which clients reach the node\n"
+           "KV_EBADREQUEST invalid node address: the peer port (PORT + 1) would exceed "
+           "65535; use the HOST:PORT at which clients reach the node\n"
+           "KV_EBADREQUEST the join secret must be from 1 to 4294967295\n"
+           "KV_EBADREQUEST the join secret must be from 1 to 4294967295\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(taken); i++) {
         ask(ADD, .value = taken[i], .token = 1);
     }
-    expect("KV_EBADREQUEST node 1 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n"
-           "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n"
-           "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n"
-           "KV_EBADREQUEST node 4 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n");
+    expect("KV_EBADREQUEST node 1 already uses this port or the peer port (PORT + 1); "
+           "choose another port; see: kvctl status\n"
+           "KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
+           "choose another port; see: kvctl status\n"
+           "KV_EBADREQUEST node 4 already uses this port or the peer port (PORT + 1); "
+           "choose another port; see: kvctl status\n"
+           "KV_EBADREQUEST node 4 already uses this port or the peer port (PORT + 1); "
+           "choose another port; see: kvctl status\n");
     ask(ADD, .value = "other:100", .token = 1);
     expect("epoch 21 level 11: 5.00000001\n"
            "map 21 next=25 last_node=5 nodes=5\n"
@@ -410,9 +426,10 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
     ask(ADD, .node = 3, .value = "h:900", .token = 1);
     self->map.last_node = UINT32_MAX;
     ask(ADD, .value = "h:900", .token = 1);
-    expect("KV_EBADREQUEST there is a node 3; see: kvctl status. To give it another "
-           "disk: kvctl node replace 3\n"
-           "KV_EBADREQUEST there is no number above that of the last node; name one\n");
+    expect("KV_EBADREQUEST node 3 already exists; to replace its disk, run: kvctl node "
+           "replace 3\n"
+           "KV_EBADREQUEST no node ID is left above the highest one used; specify an "
+           "ID\n");
 }
 
 static void adding_a_node_again_tells_its_secret_again(void **state)
@@ -424,14 +441,14 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .node = 5, .value = "h:300", .token = 1);
     expect("at once, epoch 20 level 11: 3\n"
            "at once, epoch 20 level 11: 3\n"
-           "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n");
+           "KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
+           "choose another port; see: kvctl status\n");
     is_down(3, 0);
     ask(ADD, .value = "h:300", .token = 1);
     mapped(3)->state = MAP_JOINING;
     ask(ADD, .value = "h:300", .token = 1);
-    expect("KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n"
+    expect("KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
+           "choose another port; see: kvctl status\n"
            "at once, epoch 20 level 11: 3.000000d3\n");
 }
 
@@ -441,8 +458,8 @@ static void nodes_and_readers_are_bounded(void **state)
     four_groups();
     nodes_are(KV_NODES_MAX);
     ask(ADD, .value = "new:900", .token = 1);
-    expect("KV_EBADREQUEST a cluster has 64 nodes at most. First: kvctl node remove "
-           "NODE\n");
+    expect("KV_EBADREQUEST a cluster can have at most 64 nodes; first run: kvctl node "
+           "remove NODE\n");
     nodes_are(KV_NODES_MAX - 1);
     mapped(5)->is_reader = mapped(6)->is_reader = mapped(KV_NODES_MAX - 1)->is_reader =
         true;
@@ -451,8 +468,8 @@ static void nodes_and_readers_are_bounded(void **state)
     ask(ADD, .value = "new:900", .token = 1, .reader = true);
     ask(ADD, .value = "new:900", .token = 1, .dry_run = true);
     expect("at once, epoch 21 level 11: 64.00000001\n"
-           "KV_EBADREQUEST a cluster has 4 readers at most. First: kvctl node remove "
-           "NODE\n"
+           "KV_EBADREQUEST a cluster can have at most 4 readers; first run: kvctl node "
+           "remove NODE\n"
            "at once, epoch 21 level 11: 64.00000001\n");
 }
 
@@ -470,35 +487,38 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     ask(REPLACE, .node = 4);
     fixture.peers[4].blank = mapped(4)->incarnation;
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST there is no node 9; see: kvctl status\n"
-           "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
-           "Look: kvctl moves\n"
-           "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.2 s ago). To "
-           "empty it first: kvctl node remove 4\n"
-           "KV_EBADREQUEST node 4 is down, and no empty disk waits in its place. "
-           "Start it there with its old flags and an empty --data-dir, then again\n"
-           "at once, epoch 20 level 11: node 4: its new disk was admitted before. "
-           "Look: kvctl moves\n");
+    expect(
+        "KV_EBADREQUEST node 9 does not exist; see: kvctl status\n"
+        "at once, epoch 20 level 11: node 4: its new disk is already admitted; see: "
+        "kvctl moves\n"
+        "KV_EBADREQUEST node 4 is up with its data intact (last contact 0.2 s ago); to "
+        "move its replicas away, run: kvctl node remove 4\n"
+        "KV_EBADREQUEST node 4 is down, and no replacement is waiting; start it at the "
+        "same address with the same flags and an empty --data-dir, then try again\n"
+        "at once, epoch 20 level 11: node 4: its new disk is already admitted; see: "
+        "kvctl moves\n");
     fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4, .dry_run = true);
-    expect("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
-           "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
-           "at a time, about 16 s. Look: kvctl moves\n");
+    expect(
+        "at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty disk "
+        "is waiting to be admitted; 4 replicas (525 MB) would be copied to it, 2 at a "
+        "time, in about 16 s; see: kvctl moves\n");
     ask(REPLACE, .node = 4);
     expect("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
-           "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
+           "replicas (525 MB) are copied to it, 2 at a time, in about 16 s; see: kvctl "
            "moves\n"
            "map 21 next=25 r2=234 r3=341 r70=412\n"
            "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=0\n");
     group_is(2, "234", 3);
     group_is(1, "123", 3); /* It does not need this node. */
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
-           "node 4: bring it back. If nothing will run on it again: kvctl node "
-           "replace 4 --disk-is-gone\n");
+    expect(
+        "KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
+        "node 4; restore that disk or, if it will never be used again, run: kvctl node "
+        "replace 4 --disk-is-gone\n");
     ask(REPLACE, .node = 4, .disk_is_gone = true);
     expect("epoch 21 level 11 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
-           "replicas (525 MB) are copied to it, 2 at a time, about 16 s. Look: kvctl "
+           "replicas (525 MB) are copied to it, 2 at a time, in about 16 s; see: kvctl "
            "moves\n"
            "map 21 next=25 r2=234 r3=341 r70=412\n"
            "  node 4 here h:400,401,405 zone= disk=e4 replica=24 gone=14\n");
@@ -506,11 +526,12 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     ask(REPLACE, .node = 4, .dry_run = true);
     mapped(4)->state = MAP_JOINING;
     ask(REPLACE, .node = 4);
-    expect("at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty "
-           "disk waits to be admitted; 4 replicas (525 MB) would be copied to it, 2 "
-           "at a time, about 16 s. Look: kvctl moves\n"
-           "KV_EBADREQUEST node 4 has not come yet. Start it with the line that this "
-           "prints again: kvctl node replace 4 --with h:400\n");
+    expect(
+        "at once, epoch 21 level 11 replicas=4 bytes=525000000: node 4: an empty disk "
+        "is waiting to be admitted; 4 replicas (525 MB) would be copied to it, 2 at a "
+        "time, in about 16 s; see: kvctl moves\n"
+        "KV_EBADREQUEST node 4 has not joined yet; start it with the command line "
+        "printed by: kvctl node replace 4 --with h:400\n");
 }
 
 static void an_id_goes_to_another_machine(void **state)
@@ -521,12 +542,13 @@ static void an_id_goes_to_another_machine(void **state)
     ask(REPLACE_WITH, .node = 4, .value = "h:300", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
-    expect("KV_EBADREQUEST the secret must be from 1 to 4294967295\n"
-           "KV_EBADREQUEST node 3 has this port, or the next one, which is for peers. "
-           "Take another; see: kvctl status\n"
-           "at once, epoch 20 level 11: 4\n"
-           "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
-           "empty it first: kvctl node remove 4\n");
+    expect(
+        "KV_EBADREQUEST the join secret must be from 1 to 4294967295\n"
+        "KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
+        "choose another port; see: kvctl status\n"
+        "at once, epoch 20 level 11: 4\n"
+        "KV_EBADREQUEST node 4 is up with its data intact (last contact 0.0 s ago); to "
+        "move its replicas away, run: kvctl node remove 4\n");
     is_down(4, 5000);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
     expect("epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
@@ -536,18 +558,20 @@ static void an_id_goes_to_another_machine(void **state)
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef,
         .disk_is_gone = true);
-    expect("KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
-           "node 4: bring it back. If nothing will run on it again: kvctl node "
-           "replace 4 --disk-is-gone\n"
-           "epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
-           "map 21 next=25 r2=234 r3=341 r70=412\n"
-           "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
+    expect(
+        "KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
+        "node 4; restore that disk or, if it will never be used again, run: kvctl node "
+        "replace 4 --disk-is-gone\n"
+        "epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
+        "map 21 next=25 r2=234 r3=341 r70=412\n"
+        "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
     mapped(4)->incarnation = RESCUE_NO_DIR;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     expect("at once, epoch 21 level 11 replicas=4 bytes=525000000: 4.0000beef\n"
-           "KV_EBADREQUEST node 4 is leaving. For another machine: kvctl node add\n");
+           "KV_EBADREQUEST node 4 is being removed; to add another machine, run: kvctl "
+           "node add\n");
 }
 
 static void groups_without_a_majority_say_who_is_missed(void **state)
@@ -559,21 +583,23 @@ static void groups_without_a_majority_say_who_is_missed(void **state)
     is_down(1, 0);
     fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST groups 3 70 have 1 of 3 voters. Start 1 or 4 with its old "
-           "disk; if both are lost: kvctl rescue\n");
+    expect("KV_EBADREQUEST groups 3 70 have only 1 of 3 voters; start node 1 or 4 with "
+           "its old disk or, if both are lost, see: kvctl help rescue\n");
     group_is(3, "234", 0);
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST group 70 has 1 of 3 voters. Start 1 or 4 with its old "
-           "disk; if both are lost: kvctl rescue\n");
+    expect("KV_EBADREQUEST group 70 has only 1 of 3 voters; start node 1 or 4 with its "
+           "old disk or, if both are lost, see: kvctl help rescue\n");
     wants(FAR, "423"); /* Node 3 was to take over. */
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST group 70 has 1 of 3 voters: 3 is not copied yet. Start 1 "
-           "or 4 with its old disk; if both are lost: kvctl rescue\n");
+    expect(
+        "KV_EBADREQUEST group 70 has only 1 of 3 voters (node 3 is catching up); start "
+        "node 1 or 4 with its old disk or, if both are lost, see: kvctl help rescue\n");
     is_down(3, 0);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST meta and groups 2 3 70 have 1 of 4 voters. Start 1 or 3 or "
-           "4 with its old disk; if all are lost: kvctl rescue\n");
+    expect(
+        "KV_EBADREQUEST meta and groups 2 3 70 have only 1 of 4 voters; start node 1 "
+        "or 3 or 4 with its old disk or, if all are lost, see: kvctl help rescue\n");
 }
 
 static void is_hopeless(bool wanted)
@@ -594,18 +620,20 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     is_hopeless(false);
     is_down(1, STATUS_BROADCAST_FRESH_MS);
     is_hopeless(true);
-    expect("KV_ENOLEADER meta and group 1 have 1 of 3 voters: 4 is not copied yet. "
-           "Start 1 or 3 with its old disk; if both are lost: kvctl rescue\n");
+    expect("KV_ENOLEADER meta and group 1 have only 1 of 3 voters (node 4 is catching "
+           "up); start node 1 or 3 with its old disk or, if both are lost, see: kvctl "
+           "help rescue\n");
     is_up(3);
     is_up(4);
     (void)holds(NODE_META_GROUP, "129");
     is_hopeless(true);
-    expect("KV_ENOLEADER meta has 1 of 3 voters: 4 is not copied yet. Start 1 with "
-           "its old disk; if it is lost: kvctl rescue\n");
+    expect(
+        "KV_ENOLEADER meta has only 1 of 3 voters (node 4 is catching up); start node "
+        "1 with its old disk or, if it is lost, see: kvctl help rescue\n");
     (void)holds(NODE_META_GROUP, "289");
     is_hopeless(true);
-    expect("KV_ENOLEADER meta has 1 of 3 voters, and the disks of the others were "
-           "replaced: kvctl rescue\n");
+    expect("KV_ENOLEADER meta has only 1 of 3 voters, and the disks of the others were "
+           "replaced; see: kvctl help rescue\n");
 }
 
 static void those_that_are_removed_are_read_strictly(void **state)
@@ -618,12 +646,13 @@ static void those_that_are_removed_are_read_strictly(void **state)
     ask(REMOVE, .node = 0);
     ask(REMOVE, .node = 5);
     ask(REMOVE, .node = 1, .others = "3,109");
-    expect("KV_EBADREQUEST there is no node 0; see: kvctl status\n"
-           "KV_EBADREQUEST there is no node 5; see: kvctl status\n"
-           "KV_EBADREQUEST there is no node 109; see: kvctl status\n");
+    expect("KV_EBADREQUEST node 0 does not exist; see: kvctl status\n"
+           "KV_EBADREQUEST node 5 does not exist; see: kvctl status\n"
+           "KV_EBADREQUEST node 109 does not exist; see: kvctl status\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
         ask(REMOVE, .node = 1, .others = lists[i]);
-        expect("KV_EBADREQUEST option others must be numbers of nodes, like 3,4\n");
+        expect(
+            "KV_EBADREQUEST option others must be a list of node IDs, such as 3,4\n");
     }
     self->map.last_node = 40;
     ask(REMOVE, .node = 40);
@@ -631,12 +660,12 @@ static void those_that_are_removed_are_read_strictly(void **state)
     ask(REMOVE, .node = 20, .others = "9,21,10,11,12,13,14,15,16,17,18,19,5,6,7,8");
     mapped(4)->state = MAP_LEAVING;
     ask(REMOVE, .node = 4, .others = "9");
-    expect(
-        "at once, epoch 20 level 11: node 40: not in the cluster any more\n"
-        "at once, epoch 20 level 11: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
-        "20: not in the cluster any more\n"
-        "KV_EBADREQUEST 16 nodes at most are removed at a time\n"
-        "at once, epoch 20 level 11: nodes 4 9: leaving already. Look: kvctl moves\n");
+    expect("at once, epoch 20 level 11: node 40: already removed\n"
+           "at once, epoch 20 level 11: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
+           "20: already removed\n"
+           "KV_EBADREQUEST at most 16 nodes can be removed at a time\n"
+           "at once, epoch 20 level 11: nodes 4 9: already being removed; see: kvctl "
+           "moves\n");
 }
 
 static void nodes_are_removed_if_others_can_take_all(void **state)
@@ -649,61 +678,63 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4);
     self->map.copies = 3;
     ask(REMOVE, .node = 4, .disk_is_gone = true);
-    expect("KV_EBADREQUEST without nodes 1 2 3 4 nobody is left; to end the cluster, "
-           "stop it\n"
-           "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 3 "
-           "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n"
-           "KV_EBADREQUEST 4 nodes for 4 replicas: nobody can take those of node 4. "
-           "Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 3\n"
-           "KV_EBADREQUEST node 4 is up and its disk is whole (heard 0.0 s ago). To "
-           "empty it first: kvctl node remove 4\n");
+    expect(
+        "KV_EBADREQUEST removing nodes 1 2 3 4 would leave no voting node; to shut "
+        "down the cluster, stop its nodes\n"
+        "KV_EBADREQUEST 4 nodes for 3 replicas: no other node can take the replicas of "
+        "nodes 3 4; first run kvctl node add, or: kvctl cluster set-replicas 1\n"
+        "KV_EBADREQUEST 4 nodes for 4 replicas: no other node can take the replicas of "
+        "node 4; first run kvctl node add, or: kvctl cluster set-replicas 3\n"
+        "KV_EBADREQUEST node 4 is up with its data intact (last contact 0.0 s ago); to "
+        "move its replicas away, run: kvctl node remove 4\n");
     ask(REMOVE, .node = 4);
-    expect("epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 "
-           "%, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 may be "
-           "stopped\n"
-           "map 21 r2=231 r3=312 r70=123\n"
-           "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
+    expect(
+        "epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 %, "
+        "525 MB) to nodes 1 2 3 and transfers 1 leader; then node 4 may be stopped\n"
+        "map 21 r2=231 r3=312 r70=123\n"
+        "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     is_down(1, 0);
     group_is(1, "123", 3);
     ask(REMOVE, .node = 1);
     ask(REMOVE, .node = 1, .disk_is_gone = true);
-    expect("KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
-           "node 1: bring it back. If nothing will run on it again: kvctl node remove "
-           "1 --disk-is-gone\n"
-           "epoch 21 level 11 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 "
-           "%, 518 MB) to nodes 2 3 4, hands 1 leader over; then node 1 may be "
-           "stopped\n"
-           "map 21 next=25 r1=234 r3=342 r70=423\n"
-           "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 "
-           "gone=11\n");
+    expect(
+        "KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
+        "node 1; restore that disk or, if it will never be used again, run: kvctl "
+        "node remove 1 --disk-is-gone\n"
+        "epoch 21 level 11 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 %, "
+        "518 MB) to nodes 2 3 4 and transfers 1 leader; then node 1 may be stopped\n"
+        "map 21 next=25 r1=234 r3=342 r70=423\n"
+        "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 "
+        "gone=11\n");
     is_up(1);
     nodes_are(5);
     ask(REMOVE, .node = 4, .others = "3");
-    expect("epoch 21 level 11 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 "
-           "%, 567 MB) to nodes 1 2 5, hands 2 leaders over; then nodes 3 4 may be "
-           "stopped\n"
-           "map 21 r1=521 r2=251 r3=152 r70=125\n"
-           "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
-           "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
+    expect(
+        "epoch 21 level 11 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 %, "
+        "567 MB) to nodes 1 2 5 and transfers 2 leaders; then nodes 3 4 may be "
+        "stopped\n"
+        "map 21 r1=521 r2=251 r3=152 r70=125\n"
+        "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
+        "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     mapped(5)->state = MAP_JOINING;
     ask(REMOVE, .node = 5);
-    expect("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
+    expect("epoch 21 level 11: no replicas need to move; node 5 may be stopped\n"
            "map 21 nodes=4\n");
     mapped(5)->state = MAP_HERE;
     mapped(5)->is_reader = true;
     ask(REMOVE, .node = 5);
-    expect("epoch 21 level 11: nothing is to be moved; node 5 may be stopped\n"
+    expect("epoch 21 level 11: no replicas need to move; node 5 may be stopped\n"
            "map 21\n"
            "  node 5 leaving reader h:500,501,505 zone= disk=d5 replica=15 gone=0\n");
     mapped(4)->state = MAP_JOINING; /* Its id was to move, with its replicas. */
     ask(REMOVE, .node = 4, .dry_run = true);
     ask(REMOVE, .node = 4, .others = "1");
     expect(
-        "at once, epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 "
-        "replicas (25 %, 525 MB) to nodes 1 2 3, hands 1 leader over; then node 4 "
-        "may be stopped\n"
-        "KV_EBADREQUEST 4 nodes for 3 replicas: nobody can take those of nodes 1 "
-        "4. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1\n");
+        "at once, epoch 21 level 11 replicas=3 bytes=525000000: moves 3 of 12 replicas "
+        "(25 %, 525 MB) to nodes 1 2 3 and transfers 1 leader; then node 4 may be "
+        "stopped\n"
+        "KV_EBADREQUEST 4 nodes for 3 replicas: no other node can take the replicas of "
+        "nodes 1 4; first run kvctl node add, or: kvctl cluster set-replicas 1\n");
 }
 
 static void one_replica_goes_to_one_node(void **state)
@@ -712,8 +743,9 @@ static void one_replica_goes_to_one_node(void **state)
     (void)leads(NODE_META_GROUP, "1234", "");
     wants(1, "123");
     ask(REMOVE, .node = 1, .dry_run = true);
-    expect("at once, epoch 21 level 11 replicas=1: moves 1 of 3 replicas (33 %, 0 B) "
-           "to node 4, hands 0 leaders over; then node 1 may be stopped\n");
+    expect(
+        "at once, epoch 21 level 11 replicas=1: moves 1 of 3 replicas (33 %, 0 B) to "
+        "node 4 and transfers 0 leaders; then node 1 may be stopped\n");
 }
 
 int main(int argc, char **argv)

@@ -31,8 +31,8 @@ static void each_round_has_its_answer(void **state)
     submit(round_of(MOMENT_END + 1, 0));
     submit(round_of(MOMENT_LOOK, 0));
     submit(round_of(MOMENT_END, 0));
-    expect("#1 BAD_REQUEST moment.hold: this is no round of a moment\n"
-           "#2 BAD_REQUEST moment.hold: this is no round of a moment\n"
+    expect("#1 BAD_REQUEST moment.hold: invalid backup barrier request\n"
+           "#2 BAD_REQUEST moment.hold: invalid backup barrier request\n"
            "#3 at 1003 found\n"
            "#4 at 1003\n"
            "= reads+4");
@@ -104,20 +104,22 @@ static void writes_wait_in_bounds(void **state)
     submit(put("c", "3"));
     submit(end_part(4, 0));
     submit(fenced(FOREIGN, 50, get("a")));
-    expect("#1 at 1003 found ticket\n"
-           "#4 BUSY 10 ms: group 1: too many writes wait for the moment of a backup; "
-           "try again\n"
-           "1004 TXN_END\n"
-           "#5 at 1004 gone\n"
-           "1005 FENCE_MARK foreign 50\n"
-           "#6 at 1005\n"
-           "= proposals+2 reads+2 busy+1 waiting:2");
+    expect(
+        "#1 at 1003 found ticket\n"
+        "#4 BUSY 10 ms: group 1: too many writes are waiting for a backup barrier; try "
+        "again\n"
+        "1004 TXN_END\n"
+        "#5 at 1004 gone\n"
+        "1005 FENCE_MARK foreign 50\n"
+        "#6 at 1005\n"
+        "= proposals+2 reads+2 busy+1 waiting:2");
     advance(200);
-    expect("+40 #2 TIMEOUT group 1: the deadline passed before the write could be "
-           "appended; try again, or with a longer deadline\n"
-           "+130 1006 KV_PUT b\n"
-           "+130 #3 at 1006\n"
-           "= proposals+1 not_done+1");
+    expect(
+        "+40 #2 TIMEOUT group 1: timed out before the write was appended to the log; "
+        "try again, or use a longer timeout\n"
+        "+130 1006 KV_PUT b\n"
+        "+130 #3 at 1006\n"
+        "= proposals+1 not_done+1");
 }
 
 static void a_hold_is_answered_when_no_decision_is_left(void **state)

@@ -184,7 +184,7 @@ static void unreadable_filters_are_checked_in_the_next_scan(void **state)
     stubs.state_paused = true;
     advance(1000);
     expect("+1000 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+           "checksum; this replica will serve again after it installs a snapshot\"\n"
            "= state_lost");
 }
 

@@ -11,12 +11,15 @@ static const struct {
     const char *why;
     int closed; /* Error if the group closes first. */
 } rows[] = {
-    {RPC_KV_PUT, KV_EUNKNOWN, "before enough replicas had the write", KV_EUNKNOWN},
-    {RPC_KV_PUT, KV_ETIMEOUT, "before the write could be appended", KV_ENOLEADER},
+    {RPC_KV_PUT, KV_EUNKNOWN, "before enough replicas had stored the write",
+     KV_EUNKNOWN},
+    {RPC_KV_PUT, KV_ETIMEOUT, "before the write was appended", KV_ENOLEADER},
     {RPC_KV_GET, KV_ETIMEOUT, "before a majority confirmed", KV_ENOLEADER},
     {RPC_KV_GET, KV_ETIMEOUT, "before a majority confirmed", KV_ENOLEADER},
-    {RPC_CLUSTER_SET_W, KV_EUNKNOWN, "before both write quorums had", KV_EUNKNOWN},
-    {RPC_CLUSTER_SET_W, KV_ETIMEOUT, "while another change of its", KV_ENOLEADER},
+    {RPC_CLUSTER_SET_W, KV_EUNKNOWN, "before the old and the new write quorum had",
+     KV_EUNKNOWN},
+    {RPC_CLUSTER_SET_W, KV_ETIMEOUT, "waiting for another configuration change",
+     KV_ENOLEADER},
 };
 
 enum {

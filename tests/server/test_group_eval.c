@@ -192,7 +192,7 @@ static void a_front_end_with_a_wrong_clock_learns_the_group_time(void **state)
     uint64_t *skew;
 
     assert_asks(c, "incr n", ":1");
-    skew = &net->nodes[node].node->redis->lanes[group_of(net, "n")].skew_ms;
+    skew = &net->nodes[node].node->redis->dedup[group_of(net, "n")].skew_ms;
     *skew = 1;
     assert_asks(c, "incr n", ":2");
     *skew += 2 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
@@ -215,7 +215,7 @@ static void times_are_kept_moved_and_end(void **state)
     assert_int_equal(rows_of(net, "n", ROW_TTL) + rows_of(net, "n", ROW_DUE), 0);
 }
 
-static void receipts_of_lanes_are_few_and_forgotten(void **state)
+static void receipts_of_dedup_sessions_are_few_and_forgotten(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, follower_of(net, "n"));
@@ -264,7 +264,7 @@ static void a_script_that_never_ends_lets_the_write_behind_it_pass(void **state)
 
     say(net, c, "eval \"redis.call('incr', KEYS[1]) while true do end\" 1 n\n");
     assert_asks(d, "incr n", ":1");
-    assert_has(hear(net, c, 1), "-ERR the script takes more than");
+    assert_has(hear(net, c, 1), "-ERR the script exceeds");
 }
 
 static void a_node_with_scripts_disabled_neither_accepts_nor_evaluates_them(
@@ -308,6 +308,6 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(an_unknown_outcome_is_never_reported_as_not_applied),
     REDIS_TEST(a_front_end_with_a_wrong_clock_learns_the_group_time),
     REDIS_TEST(times_are_kept_moved_and_end),
-    REDIS_TEST(receipts_of_lanes_are_few_and_forgotten),
+    REDIS_TEST(receipts_of_dedup_sessions_are_few_and_forgotten),
     REDIS_TEST(rows_of_filters_go_when_their_key_has),
     REDIS_TEST(a_script_that_never_ends_lets_the_write_behind_it_pass))

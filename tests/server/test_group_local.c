@@ -201,7 +201,8 @@ static void r_is_for_quorum_reads_only(void **state)
     option(&q, RPC_OPT_r);
     (void)net_call_once(net, 1, &q, &a);
     assert_int_equal(a.error, KV_EBADREQUEST);
-    assert_string_equal(a.text, "BAD_REQUEST option r needs the level quorum");
+    assert_string_equal(a.text,
+                        "BAD_REQUEST option r requires consistency level quorum");
     net_free(net);
 }
 
@@ -249,7 +250,7 @@ static void a_token_of_what_never_was_is_refused(void **state)
     put(net, 1, "k", "1", &nothing, &seen);
     seen.token_len = token_make(bootstrap_cluster(net->nodes[1].node), 1,
                                 seen.at.rev + 4000, seen.token);
-    snprintf(text, sizeof text, "the token names revision %llu, which there is not",
+    snprintf(text, sizeof text, "token names revision %llu, which does not exist",
              (unsigned long long)seen.at.rev + 4000);
     set_token(&q, &seen);
     set_deadline(&q, 5000);
@@ -276,7 +277,7 @@ static void a_token_that_was_changed_is_refused(void **state)
     (void)net_call_once(net, 1, &q, &a);
     assert_int_equal(a.error, KV_EBADREQUEST);
     assert_string_equal(
-        a.text, "BAD_REQUEST option token is none of this cluster's, or was changed");
+        a.text, "BAD_REQUEST option token belongs to another cluster or is corrupted");
     net_free(net);
 }
 

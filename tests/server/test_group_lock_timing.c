@@ -102,9 +102,9 @@ static void keepalive_and_reacquire_renew_the_lease(void **state)
     expect("+210 #2 at 1004 ttl=730\n"
            "+910 1005 LOCK_ACQUIRE L ann\n"
            "+910 #3 at 1005 acquired token=1004 ttl=730\n"
-           "+910 #4 FENCED the lock is not held with token 1003 any more\n"
+           "+910 #4 FENCED the lock is no longer held with token 1003\n"
            "+1640 1006 LOCK_EXPIRE L 1004\n"
-           "+1910 #5 FENCED the lock is not held with token 1004 any more\n"
+           "+1910 #5 FENCED the lock is no longer held with token 1004\n"
            "= proposals+1 reads+3");
 }
 
@@ -142,7 +142,7 @@ static void no_keepalive_is_answered_while_the_end_is_undecided(void **state)
     expect("#2 at 1004 permits=1 last=1004 [ann v 1004 left=730]\n"
            "#3 at 1004 ttl=730\n"
            "1005 LOCK_ACQUIRE L bob\n"
-           "#5 FENCED the lock is not held with token 1005 any more\n"
+           "#5 FENCED the lock is no longer held with token 1005\n"
            "+730 1006 LOCK_EXPIRE L 1004\n"
            "+730 #4 at 1006 acquired token=1006 ttl=300\n"
            "= proposals+1 reads+3");
@@ -175,8 +175,8 @@ static void a_keepalive_that_is_held_back_has_its_deadline(void **state)
     resume_network();
     advance(60);
     expect("#4 at 1004 permits=1 last=1004 [ann v 1004 left=0]\n"
-           "+40 #2 TIMEOUT group 1: the lease has run out, and that is not decided "
-           "yet\n"
+           "+40 #2 TIMEOUT group 1: the lease has run out, but its expiry is not "
+           "committed yet\n"
            "= reads+3 waiting:1");
     fake_crash(me);
     assert_string_equal(trace.text, "#3 NO_LEADER group 1: the node is stopping; try "
@@ -248,8 +248,8 @@ static void locks_that_cannot_be_read_are_read_again(void **state)
     stubs.state_paused = true;
     assert_int_equal(group_transfer(world->nodes[2].group, 3), 0);
     settle();
-    expect("error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "= elections_won+1 elections_asked+1 state_lost");
 }
 
@@ -334,9 +334,10 @@ static void a_wait_whose_end_is_undecided_is_unknown(void **state)
     stubs.net_paused = true;
     advance(400);
     resume_network();
-    expect("+300 #2 UNKNOWN group 1: the deadline passed before it was decided; ask "
-           "again as the same owner\n"
-           "+400 1006 LOCK_CANCEL L bob");
+    expect(
+        "+300 #2 UNKNOWN group 1: timed out before the lock request was decided; retry "
+        "with the same owner\n"
+        "+400 1006 LOCK_CANCEL L bob");
 }
 
 static void an_acquire_that_races_with_expiry_is_retried(void **state)
@@ -406,10 +407,10 @@ static void a_semaphore_reports_its_oldest_token_and_keeps_its_permits(void **st
            "+30 #2 at 1005 acquired token=1005 oldest=1004 ttl=900\n"
            "+30 1006 LOCK_ACQUIRE L cy\n"
            "+30 1007 LOCK_ACQUIRE L di\n"
-           "+30 #4 BAD_REQUEST it is held with another number of permits; nothing "
-           "was changed\n"
-           "+30 #5 at 1007 waiting=1 permits=2 last=1005 [ann v 1004 left=670] [bob "
-           "v 1005 left=900]\n"
+           "+30 #4 BAD_REQUEST the lock is held with a different number of permits; "
+           "nothing was changed\n"
+           "+30 #5 at 1007 waiting=1 permits=2 last=1005 [ann v 1004 left=670] [bob v "
+           "1005 left=900]\n"
            "+30 1008 LOCK_RELEASE L 1004\n"
            "+30 #3 at 1008 acquired token=1008 oldest=1005 ttl=500\n"
            "+30 #6 at 1008 released\n"
@@ -465,18 +466,19 @@ static void an_unreadable_lock_is_reported(void **state)
     req = starved(info(0, 0));
     submit(req);
     expect("#1 back in 10\n"
-           "#2 BUSY no memory for the lock; try again\n"
-           "#3 BUSY no memory for the lock; try again\n"
-           "#4 BUSY no memory for the lock; try again\n"
+           "#2 BUSY out of memory for the lock; try again\n"
+           "#3 BUSY out of memory for the lock; try again\n"
+           "#4 BUSY out of memory for the lock; try again\n"
            "= reads+3");
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     submit(keepalive(1004));
-    expect("#5 DAMAGED group 1: node 3 cannot read its copy of the lock; another "
-           "replica will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
-           "= reads+1 state_lost");
+    expect(
+        "#5 DAMAGED group 1: node 3 cannot read its copy of the lock; another replica "
+        "will take over, try again\n"
+        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+        "this replica will serve again after it installs a snapshot\"\n"
+        "= reads+1 state_lost");
 }
 
 /* ---- deadlock detection ---- */
@@ -611,35 +613,37 @@ static void a_newer_token_of_a_read_is_noted_first(void **state)
     submit(fenced(FOREIGN, 50, get("a")));
     submit(fenced(FOREIGN, 49, get("a")));
     submit(fenced(FOREIGN, 49, put("a", "1")));
-    expect("1004 FENCE_MARK foreign 50\n"
-           "#1 at 1004\n"
-           "#2 at 1004\n"
-           "#3 FENCED group 1: token 49 of the lock is not the newest that was seen "
-           "or is not held any more; take the lock again\n"
-           "1005 KV_PUT a\n"
-           "#4 FENCED group 1: token 49 of the lock is not the newest that was seen "
-           "or is not held any more; take the lock again\n"
-           "= proposals+2 reads+2");
+    expect(
+        "1004 FENCE_MARK foreign 50\n"
+        "#1 at 1004\n"
+        "#2 at 1004\n"
+        "#3 FENCED group 1: token 49 of the lock has been superseded or is no longer "
+        "held; acquire the lock again\n"
+        "1005 KV_PUT a\n"
+        "#4 FENCED group 1: token 49 of the lock has been superseded or is no longer "
+        "held; acquire the lock again\n"
+        "= proposals+2 reads+2");
     use_full_steps();
     queue(fenced(FOREIGN, 50, get("a")));
     queue(fenced(FOREIGN, 51, get("a")));
     queue(fenced(FOREIGN, 53, put("a", "2")));
     submit(fenced(FOREIGN, 52, get("a")));
-    expect("#5 at 1005\n"
-           "1006 FENCE_MARK foreign 51\n"
-           "1007 KV_PUT a\n"
-           "1008 FENCE_MARK foreign 52\n"
-           "#6 FENCED group 1: token 51 of the lock is not the newest that was seen "
-           "or is not held any more; take the lock again\n"
-           "#7 at 1007\n"
-           "#8 FENCED group 1: token 52 of the lock is not the newest that was seen "
-           "or is not held any more; take the lock again\n"
-           "= proposals+3 reads+1");
+    expect(
+        "#5 at 1005\n"
+        "1006 FENCE_MARK foreign 51\n"
+        "1007 KV_PUT a\n"
+        "1008 FENCE_MARK foreign 52\n"
+        "#6 FENCED group 1: token 51 of the lock has been superseded or is no longer "
+        "held; acquire the lock again\n"
+        "#7 at 1007\n"
+        "#8 FENCED group 1: token 52 of the lock has been superseded or is no longer "
+        "held; acquire the lock again\n"
+        "= proposals+3 reads+1");
     stubs.net_paused = true;
     submit(within(30, fenced(FOREIGN, 60, get("a"))));
     advance(40);
-    expect("+30 #9 TIMEOUT group 1: the read's token was not noted in time: the "
-           "deadline passed before enough replicas had the write\n"
+    expect("+30 #9 TIMEOUT group 1: the read's fencing token was not recorded in time: "
+           "timed out before enough replicas had stored the write\n"
            "= proposals+1 not_done+1");
 }
 
@@ -664,13 +668,13 @@ static void a_token_is_validated_against_the_locks_group(void **state)
     heard(201, 60, NULL);
     hand_over(2);
     heard(100, 60, &view);
-    expect("#1 FENCED token 61 of the lock was never given: group 1, where the lock "
-           "lives, has given none above 60; is it mistyped, or of another lock or "
-           "cluster? take the lock again\n"
+    expect("#1 FENCED token 61 of the lock was never issued: group 1, which owns the "
+           "lock, has issued none above 60; it may be mistyped or from another lock or "
+           "cluster; acquire the lock again\n"
            "1004 KV_PUT a\n"
            "#2 at 1004\n"
-           "#3 BUSY group 1, where the lock lives, did not say in time whether its "
-           "token is real; nothing was done, see kvctl status\n"
+           "#3 BUSY group 1, which owns the lock, did not validate the token in time; "
+           "nothing was changed, see kvctl status\n"
            "#4 back\n"
            "#5 back\n"
            "= proposals+1");

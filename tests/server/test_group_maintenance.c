@@ -178,7 +178,7 @@ static void receipts_that_cannot_be_read_are_read_again(void **state)
     group_lock_stop(me->group); /* Or the lock scan would fail first. */
     advance(200);
     expect("+100 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+           "checksum; this replica will serve again after it installs a snapshot\"\n"
            "= state_lost");
 }
 
@@ -239,11 +239,12 @@ static void a_read_that_waits_for_a_write_keeps_its_deadline(void **state)
     mem_store_full_to_the_brim(world->nodes[2].mem);
     resume_network();
     advance(100);
-    expect("+40 #2 TIMEOUT group 1: the deadline passed before a write of the key "
-           "was decided; try again\n"
-           "+70 #3 TIMEOUT group 1: the deadline passed before a write of the key "
-           "was decided; try again\n"
-           "= proposals+2 reads+3 not_done+2 served+6 waiting:3");
+    expect(
+        "+40 #2 TIMEOUT group 1: timed out waiting for an in-flight write of the key; "
+        "try again\n"
+        "+70 #3 TIMEOUT group 1: timed out waiting for an in-flight write of the key; "
+        "try again\n"
+        "= proposals+2 reads+3 not_done+2 served+6 waiting:3");
 }
 
 static void an_end_of_a_part_ends_the_tokens_of_its_keys(void **state)
@@ -311,22 +312,22 @@ static void a_failed_batch_reports_the_reason(void **state)
     submit(run(true, "a", INCR_A));
     me->node->map.level = LEVEL_REDIS;
     me->node->served_bytes = 0;
-    expect("#1 BAD_REQUEST these are no commands\n"
+    expect("#1 BAD_REQUEST the request does not contain valid Redis commands\n"
            "#2 back in 10\n"
            "#3 back in 10\n"
-           "#4 BUSY no memory for the command; try again\n"
-           "#5 BUSY no memory for the command; try again\n"
-           "#6 BAD_REQUEST Redis commands and filters need feature level 5, the "
+           "#4 BUSY out of memory for the command; try again\n"
+           "#5 BUSY out of memory for the command; try again\n"
+           "#6 BAD_REQUEST Redis commands and Bloom filters need feature level 5, the "
            "cluster has 4; run: kvctl cluster upgrade\n"
            "= reads+2 not_done+3");
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     submit(run(true, "a", INCR_A));
     me->node->served_bytes = 0;
-    expect("#7 DAMAGED group 1: node 3 cannot read its copy of a key; another "
-           "replica will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("#7 DAMAGED group 1: node 3 cannot read its copy of a key; another replica "
+           "will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "= not_done+1 state_lost");
 }
 
@@ -341,11 +342,11 @@ static void a_batch_waits_for_a_locked_key(void **state)
     submit(within(40, run(true, "a", INCR_A)));
     advance(50);
     me->node->served_bytes = 0;
-    expect("#2 BUSY no memory for the command; try again\n"
-           "+30 #3 TIMEOUT group 1: \"a\" is locked by a transaction for 30 ms; group "
-           "7, which decides it, has no leader; see kvctl status\n"
-           "+40 #4 TIMEOUT group 1: \"a\" is locked by a transaction for 40 ms; group "
-           "7, which decides it, has no leader; see kvctl status\n"
+    expect("#2 BUSY out of memory for the command; try again\n"
+           "+30 #3 TIMEOUT group 1: \"a\" has been locked by a transaction for 30 ms; "
+           "group 7, its coordinator, has no leader; see kvctl status\n"
+           "+40 #4 TIMEOUT group 1: \"a\" has been locked by a transaction for 40 ms; "
+           "group 7, its coordinator, has no leader; see kvctl status\n"
            "= reads+2 not_done+3 txn_waits+2 txn_open:1");
 }
 

@@ -240,10 +240,9 @@ static void a_read_without_memory_or_reply_space_is_busy(void **state)
     stubs.rows_code = 0;
     stubs.replies_full = true;
     submit(get("a"));
-    expect("#1 BUSY no memory for the value; try again\n"
-           "#2 BUSY no memory for the range; try again with a lower limit\n"
-           "#3 BUSY 10 ms: too many answers were not read yet; read them and try "
-           "again\n"
+    expect("#1 BUSY out of memory for the value; try again\n"
+           "#2 BUSY out of memory for the range; try again with a lower limit\n"
+           "#3 BUSY 10 ms: too many replies are unread; read them and try again\n"
            "= reads+2 busy+1");
 }
 
@@ -256,13 +255,14 @@ static void a_damaged_key_is_reported(void **state)
     settle();
     submit_local(0, stale(get("a")));
     submit_local(1003, get("a"));
-    expect("#1 DAMAGED group 1: node 3 cannot read its copy of the key; another "
-           "replica will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
-           "#2 NO_LEADER not taken\n"
-           "#3 NO_LEADER not taken\n"
-           "= reads+1 state_lost");
+    expect(
+        "#1 DAMAGED group 1: node 3 cannot read its copy of the key; another replica "
+        "will take over, try again\n"
+        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+        "this replica will serve again after it installs a snapshot\"\n"
+        "#2 NO_LEADER not taken\n"
+        "#3 NO_LEADER not taken\n"
+        "= reads+1 state_lost");
 }
 
 static void a_damaged_range_is_reported_and_waiters_are_rerouted(void **state)
@@ -272,10 +272,10 @@ static void a_damaged_range_is_reported_and_waiters_are_rerouted(void **state)
     submit_local(0, with_session(1009, get("a")));
     stubs.rows_code = KV_EDAMAGED;
     submit(range(RPC_KV_RANGE, "", ""));
-    expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another "
-           "replica will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another replica "
+           "will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "#1 back in 10\n"
            "= reads+1 state_lost");
 }
@@ -296,13 +296,14 @@ static void rounds_are_bounded_and_reads_have_deadlines(void **state)
     submit(get("a"));
     assert_int_equal(me->group->reads_waiting, 4);
     advance(50);
-    expect("+20 #1 TIMEOUT group 1: the deadline passed before a majority confirmed "
-           "that the leader still leads; try again\n"
-           "+31 #5 TIMEOUT group 1: the deadline passed before a majority confirmed "
-           "that the leader still leads; try again\n"
-           "+36 #6 TIMEOUT group 1: the deadline passed before a majority confirmed "
-           "that the leader still leads; try again\n"
-           "= not_done+3 waiting:4");
+    expect(
+        "+20 #1 TIMEOUT group 1: timed out before a majority confirmed the leader; try "
+        "again\n"
+        "+31 #5 TIMEOUT group 1: timed out before a majority confirmed the leader; try "
+        "again\n"
+        "+36 #6 TIMEOUT group 1: timed out before a majority confirmed the leader; try "
+        "again\n"
+        "= not_done+3 waiting:4");
     resume_network();
     expect("#2 at 1003\n"
            "#3 at 1003\n"
@@ -414,8 +415,8 @@ static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
     submit_local(0, within(120, with_session(1007, get("a"))));
     advance(200);
     expect("+50 #5 back\n"
-           "+120 #6 TIMEOUT group 1: node 2 has applied revision 1006, the token "
-           "names 1007; ask another node, or wait longer\n"
+           "+120 #6 TIMEOUT group 1: node 2 has applied revision 1006, but the session "
+           "token needs 1007; try another node or a longer timeout\n"
            "= not_done+1");
     submit_local(0, with_session(1007, get("a")));
     submit_local(0, younger((uint32_t)group_age_ms(me->group) + 10,
@@ -439,8 +440,9 @@ static void a_token_with_an_unknown_revision_is_refused(void **state)
     trace_clear();
     submit_local(0, with_session(1004, get("a")));
     advance(4000);
-    expect("+2000 #1 BAD_REQUEST group 1: the token names revision 1004, which there "
-           "is not: were the cluster's data deleted since? begin a new token\n"
+    expect("+2000 #1 BAD_REQUEST group 1: the session token names revision 1004, which "
+           "does not exist; the cluster's data may have been deleted; start with a new "
+           "token\n"
            "= not_done+1");
 }
 
@@ -482,9 +484,10 @@ static void a_read_may_time_out_while_others_are_served(void **state)
         group_flush(me->group);
     }
     me->node->served_bytes = 0;
-    expect("+70 #1 TIMEOUT group 1: the deadline passed while node 3 served others; "
-           "try again\n"
-           "= not_done+1");
+    expect(
+        "+70 #1 TIMEOUT group 1: timed out while node 3 was serving other reads; try "
+        "again\n"
+        "= not_done+1");
 }
 
 /* ---- rows that are on the disk ---- */
@@ -519,10 +522,11 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
     submit_local(0, stale(get("c")));
     submit(range(RPC_KV_RANGE, "c", "c"));
     advance(40);
-    expect("#13 at 1011\n"
-           "+30 #6 TIMEOUT group 1: the deadline passed before node 3 had read the "
-           "rows from its disk; try again\n"
-           "= reads+1 reads_cold+7 not_done+1 waiting:6");
+    expect(
+        "#13 at 1011\n"
+        "+30 #6 TIMEOUT group 1: timed out while node 3 was reading from its disk; try "
+        "again\n"
+        "= reads+1 reads_cold+7 not_done+1 waiting:6");
     world->reads_held = false;
     settle();
     expect("#7 at 1011 4 found rev=1007 ttl=2591799958\n"
@@ -574,8 +578,8 @@ static void a_replica_reports_its_state_to_a_quorum_read(void **state)
     assert_false(quorum_answer("x").ok);
     assert_int_equal(me->node->touched[0], 1u << FAKE_GROUP);
     assert_false(quorum_answer("c").ok);
-    expect("error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "= waiting:1 state_lost");
 }
 
@@ -738,8 +742,8 @@ static void a_short_deadline_of_a_read_that_waits_here_is_kept(void **state)
     (void)state;
     submit_local(0, within(20, with_session(2000, get("a"))));
     advance(60);
-    expect("+20 #1 TIMEOUT group 1: node 3 has applied revision 1003, the token "
-           "names 2000; ask another node, or wait longer\n"
+    expect("+20 #1 TIMEOUT group 1: node 3 has applied revision 1003, but the session "
+           "token needs 2000; try another node or a longer timeout\n"
            "= not_done+1");
 }
 

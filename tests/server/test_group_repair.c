@@ -732,8 +732,8 @@ static void after_four_tries_it_takes_a_snapshot(void **state)
            "+500 fetches 6 by hash\n"
            "+1000 fetches 6 by hash\n"
            "+1500 fetches 6 by hash\n"
-           "+2000 error group=1 damaged_entry=6 is=state_lost why=\"no peer has this "
-           "entry any more: this replica serves again when it has a snapshot\"\n"
+           "+2000 error group=1 damaged_entry=6 is=state_lost why=\"no peer still has "
+           "this entry; this replica will serve again after it installs a snapshot\"\n"
            "+2500 fetches 6 by hash\n"
            "+2991 job chunk_store\n"
            "+2991 job install\n"
@@ -796,8 +796,8 @@ static void a_damaged_row_is_logged_once_and_replaced_each_time(void **state)
         trace_log_range();
     }
     expect("error group=1 damaged=row index=0\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "log (0, 10], applied 10 impaired\n"
            "+997 job chunk_store\n"
            "+997 job install\n"
@@ -808,7 +808,7 @@ static void a_damaged_row_is_logged_once_and_replaced_each_time(void **state)
            "+1994 log (10, 10], applied 10\n"
            "+1994 error group=1 damaged=row index=0\n"
            "+1994 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+           "checksum; this replica will serve again after it installs a snapshot\"\n"
            "+1994 log (10, 10], applied 10 impaired\n"
            "+2991 job chunk_store\n"
            "+2991 job install\n"
@@ -834,7 +834,8 @@ static void an_entry_that_apply_cannot_read_for_memory_halts_the_node(void **sta
 {
     (void)state;
     apply_meets(KV_ENOMEM);
-    expect("node halts: KV_ENOMEM group=1 index=1 no memory to apply an entry");
+    expect(
+        "node halts: KV_ENOMEM group=1 index=1 out of memory while applying an entry");
 }
 
 static void an_entry_that_the_disk_does_not_give_halts_the_node(void **state)
@@ -848,8 +849,8 @@ static void an_entry_of_a_newer_format_halts_the_replica(void **state)
 {
     (void)state;
     apply_meets(KV_EFORMAT);
-    expect("error group=1 is=halted error=KV_EFORMAT why=\"an entry has a kind or "
-           "version that this program does not know; a newer kvd is needed\"");
+    expect("error group=1 is=halted error=KV_EFORMAT why=\"a log entry has a kind or "
+           "version that this kvd does not support; install a newer kvd\"");
 }
 
 static void an_entry_that_is_missing_halts_the_replica(void **state)
@@ -888,11 +889,12 @@ static void a_write_whose_rows_are_damaged_is_unknown(void **state)
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     submit(request_of(RPC_KV_DEL, "a", NULL));
-    expect("#1 UNKNOWN group 1: the leader stopped while applying the write; read "
-           "the key to see whether it was applied\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
-           "= proposals+1 unknown+1 state_lost");
+    expect(
+        "#1 UNKNOWN group 1: the leader stopped while applying the write; read the key "
+        "to see whether it was applied\n"
+        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+        "this replica will serve again after it installs a snapshot\"\n"
+        "= proposals+1 unknown+1 state_lost");
 }
 
 GROUP_TESTS_MAIN(

@@ -114,13 +114,13 @@ static void a_damaged_row_makes_the_sender_step_down(void **state)
     leave_behind(3);
     stubs.job_code[DISK_SNAPSHOT_MAKE] = KV_EDAMAGED;
     found_out();
-    expect("+997 job checkpoint\n"
-           "+997 job snapshot_make\n"
-           "+997 warn group=1 snapshot=failed error=\"stored data failed its "
-           "checksum\"\n"
-           "+997 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
-           "= checkpoints+1 state_lost");
+    expect(
+        "+997 job checkpoint\n"
+        "+997 job snapshot_make\n"
+        "+997 warn group=1 snapshot=failed error=\"stored data failed its checksum\"\n"
+        "+997 error group=1 is=state_lost why=\"a row of the state failed its "
+        "checksum; this replica will serve again after it installs a snapshot\"\n"
+        "= checkpoints+1 state_lost");
     assert_false(group_is_leader(me->group));
 }
 
@@ -254,8 +254,8 @@ static void a_mark_that_cannot_be_cleared_halts_the_node(void **state)
            "+997 drops hashes of group 1\n"
            "+997 history reset at 1012\n"
            "+997 job mark_clear\n"
-           "+997 node halts: KV_EIO group=1 cannot clear the mark: invalid argument "
-           "or configuration");
+           "+997 node halts: KV_EIO group=1 cannot clear the snapshot install mark: "
+           "invalid argument or configuration");
 }
 
 static void a_state_that_cannot_be_read_halts_the_node(void **state)
@@ -268,7 +268,7 @@ static void a_state_that_cannot_be_read_halts_the_node(void **state)
            "+997 job install\n"
            "+997 drops hashes of group 1\n"
            "+997 node halts: KV_ENOMEM group=1 cannot read the installed state: out "
-           "of memory, or an arena's cap is reached");
+           "of memory, or at a memory limit");
 }
 
 static void a_map_that_cannot_be_read_is_not_announced(void **state)
@@ -281,11 +281,11 @@ static void a_map_that_cannot_be_read_is_not_announced(void **state)
     group_announce_map(me->group);
     stubs.rows_code = KV_EIO;
     group_announce_map(me->group);
-    expect("error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
-           "node halts: KV_EIO group=1 cannot read the installed map: an operating "
-           "system call failed on disk or socket\n"
-           "= state_lost");
+    expect(
+        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+        "this replica will serve again after it installs a snapshot\"\n"
+        "node halts: KV_EIO group=1 cannot read the installed cluster map: disk or socket I/O error\n"
+        "= state_lost");
     assert_int_equal(me->maps_applied, 0);
 }
 
@@ -399,7 +399,7 @@ static void other_end_halts(raft_term less_term, uint64_t other_hash)
     settle();
     expect("job chunk_store\n"
            "error group=1 is=halted error=KV_ECORRUPT why=\"the leader's snapshot "
-           "contradicts a committed entry\"\n"
+           "conflicts with a committed entry\"\n"
            "= state_lost");
 }
 
@@ -494,8 +494,8 @@ static void a_snapshot_replaces_a_checkpoint_that_met_damage(void **state)
     group_wake(me->group);
     advance(3000);
     expect("job checkpoint\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "+994 job chunk_store\n"
            "+994 job install\n"
            "+994 drops hashes of group 1\n"
@@ -531,18 +531,19 @@ static void a_write_that_a_snapshot_covers_is_unknown(void **state)
     world->dropped_from = 0;
     advance(2000);
     trace_log_range();
-    expect("+991 job chunk_store\n"
-           "+991 job install\n"
-           "+991 drops hashes of group 1\n"
-           "+991 history reset at 1013\n"
-           "+991 #1 UNKNOWN group 1: this node fell behind and took a snapshot that "
-           "covers the write; read the key to see whether it was applied\n"
-           "+991 #2 UNKNOWN group 1: this node fell behind and took a snapshot that "
-           "covers the write; read the key to see whether it was applied\n"
-           "+991 job mark_clear\n"
-           "+991 info group=1 snapshot=installed index=13 term=3\n"
-           "+2000 log (13, 13], applied 13\n"
-           "= unknown+2 snapshots_installed+1");
+    expect(
+        "+991 job chunk_store\n"
+        "+991 job install\n"
+        "+991 drops hashes of group 1\n"
+        "+991 history reset at 1013\n"
+        "+991 #1 UNKNOWN group 1: this node fell behind and installed a snapshot that "
+        "covers the write's log index; read the key to see whether it was applied\n"
+        "+991 #2 UNKNOWN group 1: this node fell behind and installed a snapshot that "
+        "covers the write's log index; read the key to see whether it was applied\n"
+        "+991 job mark_clear\n"
+        "+991 info group=1 snapshot=installed index=13 term=3\n"
+        "+2000 log (13, 13], applied 13\n"
+        "= unknown+2 snapshots_installed+1");
 }
 
 GROUP_TESTS_MAIN("server/group_snapshot_transfer",

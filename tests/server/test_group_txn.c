@@ -131,7 +131,7 @@ static void a_leader_falls_silent_in_each_phase(void **state)
         assert_has(run(3, within(FREE_MS, txn("get A1 get B1"))), "then");
         net_isolate(net, silent, false);
         net_release(net);
-        assert_has(end(c), i == 1 ? "what it read is lost" : "then");
+        assert_has(end(c), i == 1 ? "its results are lost" : "then");
         assert_true(net_run_until(net, leaders_are_home, NULL, 10 * PATIENCE_MS));
         net_run_ms(net, 20);
     }
@@ -164,8 +164,9 @@ static void a_group_holds_only_so_much(void **state)
         (void)snprintf(text, sizeof text, "del A9 put Bx%zu *1048576", i);
         calls[i] = stop_at(hold_ends, txn(text));
     }
-    assert_has(run(3, txn("del C1 put B1 *1048576")),
-               "too many transactions over groups are under way; nothing was changed");
+    assert_has(
+        run(3, txn("del C1 put B1 *1048576")),
+        "too many cross-group transactions are in progress; nothing was changed");
     assert_int_equal(last.reply.error, KV_EBUSY);
     net_release(*state);
     for (size_t i = 0; i < KV_ARRAY_COUNT(calls); i++) {
@@ -201,8 +202,9 @@ static void results_that_are_lost_are_not_made_up(void **state)
     net_cut(net, 1, 2, true); /* After the END. */
     net_run_ms(net, 5);
     kill_and_wait(2);
-    assert_ends(c, "UNKNOWN the transaction was carried out, but what it read is lost; "
-                   "read the keys");
+    assert_ends(
+        c,
+        "UNKNOWN the transaction was applied, but its results are lost; read the keys");
     assert_txn(3, LOOK, "then 70 80 0");
 }
 
@@ -297,7 +299,7 @@ static void the_first_group_loses_its_majority(void **state)
     assert_has(end(majority_lose("A", common)), "UNKNOWN");
     net_run_ms(*state, 2000);
     assert_has(run(common, within(500, on(RPC_KV_GET, "B1", ""))),
-               "which decides it, has no leader; see kvctl status");
+               "its coordinator, has no leader; see kvctl status");
     assert_string_equal(run(common, on(RPC_KV_INCR, "B2", "")), "1");
     majority_return(common);
 }

@@ -42,18 +42,18 @@ static void malformed_messages_are_refused(void **state)
     submit(read_part(RPC_TXN_THEN, 1003, NULL));
     submit(read_part(RPC_TXN_THEN, 1003, "pa1 gb."));
     submit(read_part(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
-    expect("#1 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
-           "#2 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
-           "#3 BAD_REQUEST txn.prepare: this is no part of a transaction\n"
-           "#4 BAD_REQUEST txn.decide: this is no part of a transaction\n"
-           "#5 BAD_REQUEST txn.end: this is no part of a transaction\n"
-           "#6 BAD_REQUEST txn.ask: this is no part of a transaction\n"
-           "#7 BAD_REQUEST txn.read: this is no part of a transaction\n"
-           "#8 BAD_REQUEST txn.read: this is no part of a transaction\n"
-           "#9 BAD_REQUEST txn.read: this is no part of a transaction");
+    expect("#1 BAD_REQUEST txn.prepare: invalid transaction message\n"
+           "#2 BAD_REQUEST txn.prepare: invalid transaction message\n"
+           "#3 BAD_REQUEST txn.prepare: invalid transaction message\n"
+           "#4 BAD_REQUEST txn.decide: invalid transaction message\n"
+           "#5 BAD_REQUEST txn.end: invalid transaction message\n"
+           "#6 BAD_REQUEST txn.ask: invalid transaction message\n"
+           "#7 BAD_REQUEST txn.read: invalid transaction message\n"
+           "#8 BAD_REQUEST txn.read: invalid transaction message\n"
+           "#9 BAD_REQUEST txn.read: invalid transaction message");
     me->node->map.level = LEVEL_CROSS - 1;
     submit(prepare(1, 0, "pa1"));
-    expect("#10 NO_LEADER this node has not heard of the cluster's feature level yet");
+    expect("#10 NO_LEADER this node has not learned the cluster's feature level yet");
 }
 
 static void a_part_is_read_in_two_rounds(void **state)
@@ -95,18 +95,18 @@ static void read_errors_are_reported(void **state)
     submit(txn("?a1 gb."));
     submit(txn("gb."));
     submit(status_query(own_try(1)));
-    expect("#1 BUSY no memory for what the transaction reads; try again\n"
-           "#2 BUSY no memory for what the transaction reads; try again\n"
-           "#3 BUSY no memory for what the transaction reads; try again\n"
-           "#4 BUSY no memory for what the transaction reads; try again\n"
+    expect("#1 BUSY out of memory for the transaction's results; try again\n"
+           "#2 BUSY out of memory for the transaction's results; try again\n"
+           "#3 BUSY out of memory for the transaction's results; try again\n"
+           "#4 BUSY out of memory for the transaction's results; try again\n"
            "= reads+4");
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     submit(txn("gb."));
-    expect("#5 DAMAGED group 1: node 3 cannot read its copy of a key; another "
-           "replica will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("#5 DAMAGED group 1: node 3 cannot read its copy of a key; another replica "
+           "will take over, try again\n"
+           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "= reads+1 state_lost");
 }
 
@@ -277,14 +277,15 @@ static void a_stale_token_gets_no_vote(void **state)
     submit(fenced(FOREIGN, 49, prepare(4, 0, "pa2")));
     submit(fenced(FOREIGN, 49, decide(5, "pa2")));
     submit(end_part(4, 0));
-    expect("1005 TXN_PREPARE\n"
-           "#2 at 1005 fenced\n"
-           "1006 TXN_DECIDE\n"
-           "#3 FENCED group 1: token 49 of the lock is not the newest that was seen "
-           "or is not held any more; take the lock again\n"
-           "1007 TXN_END\n"
-           "#4 at 1007 gone\n"
-           "= proposals+3");
+    expect(
+        "1005 TXN_PREPARE\n"
+        "#2 at 1005 fenced\n"
+        "1006 TXN_DECIDE\n"
+        "#3 FENCED group 1: token 49 of the lock has been superseded or is no longer "
+        "held; acquire the lock again\n"
+        "1007 TXN_END\n"
+        "#4 at 1007 gone\n"
+        "= proposals+3");
 }
 
 static void a_group_prepares_only_so_many_parts(void **state)
@@ -298,7 +299,7 @@ static void a_group_prepares_only_so_many_parts(void **state)
     trace_clear();
     submit(prepare(5000, 0, "ga."));
     expect("2028 TXN_PREPARE\n"
-           "#1025 BUSY group 1: too many transactions over groups are under way; "
+           "#1025 BUSY group 1: too many cross-group transactions are in progress; "
            "nothing was changed, try again\n"
            "= proposals+1 busy+1 txn_open:1024");
 }
@@ -332,8 +333,8 @@ static void decisions_in_doubt_are_resumed_until_that_succeeds(void **state)
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     in_doubt();
-    expect("error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("error group=1 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "= txn_decisions:3 state_lost");
 }
 

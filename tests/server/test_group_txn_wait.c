@@ -292,7 +292,7 @@ static void a_timeout_names_key_and_decider(void **state)
 
     (void)state;
     (void)snprintf(want, sizeof want,
-                   "TIMEOUT group %u: \"%s\" is locked by a transaction",
+                   "TIMEOUT group %u: \"%s\" has been locked by a transaction",
                    group_named("B"), key("B1"));
     for (uint32_t node = 1; node <= NODES; node++) {
         assert_has(run(node, within(200, on(RPC_KV_GET, "B1", ""))), want);
@@ -302,10 +302,11 @@ static void a_timeout_names_key_and_decider(void **state)
         assert_has(run(node, within(200, txn("get C1 get B1"))), want);
     }
     (void)snprintf(want, sizeof want,
-                   "ms; group %u, which decides it, has not ended it",
+                   "ms; group %u, its coordinator, has not completed it",
                    group_named("A"));
     assert_has(last.words, want);
-    assert_has(run(2, within(200, on(RPC_KV_DELRANGE, "B", "B9"))), "a key from ");
+    assert_has(run(2, within(200, on(RPC_KV_DELRANGE, "B", "B9"))),
+               "a key at or after ");
     finish(c);
     assert_txn(1, "get B1 get C1", "then 80 0");
 }
@@ -338,7 +339,7 @@ static void an_end_passes_full_queues(void **state)
         net_run_ms(*state, 1);
     }
     assert_has(run(2, on(RPC_KV_INCR, "B1", "")),
-               "too many requests wait for keys that transactions hold");
+               "too many requests are waiting for keys locked by transactions");
     assert_int_equal(last.reply.error, KV_EBUSY);
     finish(c);
     for (int i = 0; i < 4; i++) {

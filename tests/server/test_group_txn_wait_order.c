@@ -186,25 +186,26 @@ static void a_timeout_names_the_blocker(void **state)
     advance(7);
     submit(within(13, get("b")));
     advance(20);
-    expect("+20 #2 TIMEOUT group 1: \"b\" is locked by a transaction for 20 ms; "
-           "group 7, which decides it, has no leader; see kvctl status\n"
+    expect("+20 #2 TIMEOUT group 1: \"b\" has been locked by a transaction for 20 ms; "
+           "group 7, its coordinator, has no leader; see kvctl status\n"
            "= not_done+1 txn_waits+1 txn_open:1");
     stubs.leader = 2;
     submit(within(31, range(RPC_KV_RANGE, "0", "z")));
     advance(80);
-    expect("+31 #3 TIMEOUT group 1: a key from \"0\" is locked by a transaction for "
-           "58 ms; group 7, which decides it, has not ended it yet; try again\n"
-           "+73 sends group 7 txn.ask within 1000: try 50, part 1/1004\n"
-           "= not_done+1 txn_waits+1 txn_asked+1 txn_open:1");
+    expect(
+        "+31 #3 TIMEOUT group 1: a key at or after \"0\" has been locked by a transaction for "
+        "58 ms; group 7, its coordinator, has not completed it yet; try again\n"
+        "+73 sends group 7 txn.ask within 1000: try 50, part 1/1004\n"
+        "= not_done+1 txn_waits+1 txn_asked+1 txn_open:1");
     reply_no_leader();
     submit(within(9, put("c", "1")));
     submit(txn("pa2 pd2"));
     advance(9);
     submit(within(12, prepare(60, PART_ALONE, "pd3")));
     advance(20);
-    expect("+9 #4 TIMEOUT group 1: \"c\" is locked by a transaction for 116 ms; "
-           "group 7, which decides it, has no leader; see kvctl status\n"
-           "+21 #6 TIMEOUT group 1: the deadline passed while others waited for the "
+    expect("+9 #4 TIMEOUT group 1: \"c\" has been locked by a transaction for 116 ms; "
+           "group 7, its coordinator, has no leader; see kvctl status\n"
+           "+21 #6 TIMEOUT group 1: timed out while queued with other requests for the "
            "same keys; try again\n"
            "= not_done+2 txn_waits+3 txn_open:1 waiting:1");
 }
@@ -219,10 +220,10 @@ static void the_number_of_waiters_is_bounded(void **state)
     submit(put("b", "2"));
     submit(get("b"));
     advance(60);
-    expect("#4 BUSY 10 ms: group 1: too many requests wait for keys that "
-           "transactions hold; try again\n"
-           "#5 BUSY 10 ms: group 1: too many requests wait for keys that "
-           "transactions hold; try again\n"
+    expect("#4 BUSY 10 ms: group 1: too many requests are waiting for keys locked by "
+           "transactions; try again\n"
+           "#5 BUSY 10 ms: group 1: too many requests are waiting for keys locked by "
+           "transactions; try again\n"
            "= busy+2 txn_waits+2 txn_open:1 waiting:2");
     submit(end_part(50, 0));
     expect("1005 TXN_END\n"
@@ -240,8 +241,8 @@ static void without_memory_nobody_waits(void **state)
     submit(starved(put("a", "2")));
     submit(starved(get("a")));
     submit(put("d", "2"));
-    expect("#2 BUSY no memory to wait for a transaction; try again\n"
-           "#3 BUSY no memory to wait for a transaction; try again\n"
+    expect("#2 BUSY out of memory while waiting for a transaction; try again\n"
+           "#3 BUSY out of memory while waiting for a transaction; try again\n"
            "1005 KV_PUT d\n"
            "#4 at 1005\n"
            "= proposals+1 txn_open:1");

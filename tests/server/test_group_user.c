@@ -97,25 +97,27 @@ static void names_authors_and_rows_are_validated(void **state)
     me->node->map.level = LEVEL_USERS;
     submit(by("\3bob", set_plain("ann")));
     submit(cut("root", 7));
-    expect("#1 BAD_REQUEST user.set: this is no row of a user, or it has more than 4 "
-           "secrets, 8 likes or 256 rights\n"
-           "#2 BAD_REQUEST \"Ann\" is no name of a user: 1 to 64 of a-z 0-9 . _ @ -\n"
-           "#3 DENIED only root may change ann: kvctl cert root makes his "
-           "certificate\n"
-           "#4 DENIED only root may change node/2: kvctl cert root makes his "
-           "certificate\n"
-           "#5 BAD_REQUEST root comes in by a certificate, and has no secrets or "
-           "rights of his own; he can only be cut\n"
-           "#6 BAD_REQUEST node/2 comes in by a certificate, and has no secrets or "
-           "rights of his own; he can only be cut\n"
-           "#7 BAD_REQUEST the group meta holds no keys\n"
-           "#8 BAD_REQUEST users need feature level 6, the cluster has 5; run: kvctl "
-           "cluster upgrade\n"
-           "1004 USER_SET ann bob\n"
-           "#9 at 1004 swapped\n"
-           "1005 USER_SET root root\n"
-           "#10 at 1005 swapped\n"
-           "= proposals+2");
+    expect(
+        "#1 BAD_REQUEST user.set: the user record is invalid, or has more than 4 "
+        "secrets, 8 roles or 256 permissions\n"
+        "#2 BAD_REQUEST \"Ann\" is not a valid user name; use 1 to 64 characters of "
+        "a-z 0-9 . _ @ -\n"
+        "#3 DENIED only root may change ann; create root's certificate with: kvctl "
+        "cert root\n"
+        "#4 DENIED only root may change node/2; create root's certificate with: kvctl "
+        "cert root\n"
+        "#5 BAD_REQUEST root authenticates by certificate and cannot have secrets or "
+        "permissions; only kvctl user cut applies\n"
+        "#6 BAD_REQUEST node/2 authenticates by certificate and cannot have secrets or "
+        "permissions; only kvctl user cut applies\n"
+        "#7 BAD_REQUEST the meta group stores no keys\n"
+        "#8 BAD_REQUEST users need feature level 6, the cluster has 5; run: kvctl "
+        "cluster upgrade\n"
+        "1004 USER_SET ann bob\n"
+        "#9 at 1004 swapped\n"
+        "1005 USER_SET root root\n"
+        "#10 at 1005 swapped\n"
+        "= proposals+2");
 }
 
 static void a_cut_may_lie_five_seconds_ahead(void **state)
@@ -129,19 +131,20 @@ static void a_cut_may_lie_five_seconds_ahead(void **state)
     submit(cut("ann", wall_ms + 5000));
     submit(cut("ann", wall_ms));
     submit(cut("ann", USER_NEVER));
-    expect("#1 BAD_REQUEST user ann was created or cut at a time 5 s ahead of the "
-           "clock of node 3; correct that clock, or the one that gave the time. "
-           "Nothing was changed\n"
-           "1004 USER_SET ann root\n"
-           "#2 at 1004 swapped\n"
-           "1005 USER_SET ann root\n"
-           "#3 at 1005 swapped\n"
-           "#4 BAD_REQUEST user ann was created or cut at a time 60 s ahead of the "
-           "clock of node 3; correct that clock, or the one that gave the time. "
-           "Nothing was changed\n"
-           "1006 USER_SET ann root\n"
-           "#5 at 1006 swapped\n"
-           "= proposals+3");
+    expect(
+        "#1 BAD_REQUEST user ann has a creation or revocation time 5 s ahead of the "
+        "clock of node 3; nothing was changed; correct the clock of that node or of "
+        "the client\n"
+        "1004 USER_SET ann root\n"
+        "#2 at 1004 swapped\n"
+        "1005 USER_SET ann root\n"
+        "#3 at 1005 swapped\n"
+        "#4 BAD_REQUEST user ann has a creation or revocation time 60 s ahead of the "
+        "clock of node 3; nothing was changed; correct the clock of that node or of "
+        "the client\n"
+        "1006 USER_SET ann root\n"
+        "#5 at 1006 swapped\n"
+        "= proposals+3");
 }
 
 static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
@@ -158,14 +161,16 @@ static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
     submit(set_like("tri", "one", "tri"));
     submit(set_like("two", "one", "tri"));
     submit(set("one", NULL));
-    expect("#5 BAD_REQUEST bob cannot be like nobody, who does not exist; see kvctl "
-           "user list\n"
-           "#6 BAD_REQUEST bob cannot be like zed, who is like somebody himself; see "
-           "kvctl user list\n"
-           "#7 BAD_REQUEST tri cannot be like tri, who is like somebody himself; see "
-           "kvctl user list\n"
-           "#8 BAD_REQUEST zed is like two; first: kvctl user revoke zed like:two\n"
-           "#9 BAD_REQUEST zed is like one; first: kvctl user revoke zed like:one");
+    expect("#5 BAD_REQUEST user bob cannot have the role nobody, which does not exist; "
+           "see kvctl user list\n"
+           "#6 BAD_REQUEST user bob cannot have the role zed, because roles cannot be "
+           "nested; see kvctl user list\n"
+           "#7 BAD_REQUEST user tri cannot have the role tri, because roles cannot be "
+           "nested; see kvctl user list\n"
+           "#8 BAD_REQUEST user zed has the role two; first run: kvctl user revoke zed "
+           "like:two\n"
+           "#9 BAD_REQUEST user zed has the role one; first run: kvctl user revoke zed "
+           "like:one");
     submit(set_plain("two"));
     submit(set("tri", NULL));
     submit(set("zed", NULL));
@@ -214,7 +219,7 @@ static void a_secret_without_a_hash_is_the_stored_one(void **state)
            "#1 at 1004 swapped\n"
            "1005 USER_SET ann root\n"
            "#2 at 1005 swapped\n"
-           "#3 BAD_REQUEST user.set: ann has no secret with this salt to be kept\n"
+           "#3 BAD_REQUEST user.set: user ann has no stored secret with this salt\n"
            "= proposals+2");
     assert_int_equal(state_get(group_state(me->group), ROW_USER, kv_bytes_str("ann"),
                                &me->group->batch, &found),
@@ -238,14 +243,14 @@ static void a_node_seals_only_its_own_log(void **state)
     submit(seal(3, AUDIT_SEAL_BYTES));
     submit(seals(3));
     submit(seals(2));
-    expect("#1 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
-           "feature level 6 on\n"
-           "#2 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
-           "feature level 6 on\n"
-           "#3 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
-           "feature level 6 on\n"
-           "#4 BAD_REQUEST audit.seal takes a seal of the node that sends it, from "
-           "feature level 6 on\n"
+    expect("#1 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
+           "level 6\n"
+           "#2 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
+           "level 6\n"
+           "#3 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
+           "level 6\n"
+           "#4 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
+           "level 6\n"
            "1004 AUDIT_SEAL\n"
            "#5 at 1004\n"
            "1005 AUDIT_SEAL\n"
@@ -265,13 +270,13 @@ static void read_errors_are_reported(void **state)
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     submit(fetch(0));
-    expect("#1 BUSY no memory for the users; try again\n"
-           "#2 BUSY no memory for the seals; try again\n"
-           "#3 BUSY no memory for the users; try again\n"
-           "#4 DAMAGED node 3 cannot read its copy of the users; another replica "
-           "will take over, try again\n"
-           "error group=0 is=state_lost why=\"a row of the state failed its "
-           "checksum: this replica serves again when it has a snapshot\"\n"
+    expect("#1 BUSY out of memory for the users; try again\n"
+           "#2 BUSY out of memory for the seals; try again\n"
+           "#3 BUSY out of memory for the users; try again\n"
+           "#4 DAMAGED node 3 cannot read its copy of the users; another replica will "
+           "take over, try again\n"
+           "error group=0 is=state_lost why=\"a row of the state failed its checksum; "
+           "this replica will serve again after it installs a snapshot\"\n"
            "= reads+3 state_lost");
 }
 
@@ -285,9 +290,10 @@ static void one_like_is_enough_to_be_no_role(void **state)
     submit(
         set("tri", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("two")}}));
     submit(set("one", NULL));
-    expect("#3 BAD_REQUEST tri cannot be like two, who is like somebody himself; see "
-           "kvctl user list\n"
-           "#4 BAD_REQUEST two is like one; first: kvctl user revoke two like:one");
+    expect("#3 BAD_REQUEST user tri cannot have the role two, because roles cannot be "
+           "nested; see kvctl user list\n"
+           "#4 BAD_REQUEST user two has the role one; first run: kvctl user revoke two "
+           "like:one");
 }
 
 #define META(name) \

@@ -64,29 +64,31 @@ static void apply_errors_are_reported(void **state)
     submit(incr("n", INT64_MAX));
     submit(incr("n", 1));
     submit(put(FOREIGN, "1"));
-    expect("1004 KV_PUT a\n"
-           "#1 at 1004\n"
-           "1005 KV_INCR a\n"
-           "#2 BAD_REQUEST the key's value is not a decimal 64-bit integer; nothing "
-           "was changed\n"
-           "1006 TXN_WIDE\n"
-           "#3 BAD_REQUEST an incr of the transaction meets a value that is not a "
-           "decimal 64-bit integer; nothing was changed\n"
-           "1007 KV_INCR n\n"
-           "#4 at 1007 number=9223372036854775807\n"
-           "1008 KV_INCR n\n"
-           "#5 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n"
-           "1009 KV_PUT foreign\n"
-           "#6 back in 10\n"
-           "= proposals+6 not_done+1");
+    expect(
+        "1004 KV_PUT a\n"
+        "#1 at 1004\n"
+        "1005 KV_INCR a\n"
+        "#2 BAD_REQUEST the key's value is not a decimal 64-bit integer; nothing was "
+        "changed\n"
+        "1006 TXN_WIDE\n"
+        "#3 BAD_REQUEST a value that the transaction increments is not a decimal "
+        "64-bit integer; nothing was changed\n"
+        "1007 KV_INCR n\n"
+        "#4 at 1007 number=9223372036854775807\n"
+        "1008 KV_INCR n\n"
+        "#5 OVERFLOW the result would overflow a 64-bit integer; nothing was changed\n"
+        "1009 KV_PUT foreign\n"
+        "#6 back in 10\n"
+        "= proposals+6 not_done+1");
     submit(starved(request_of(RPC_KV_GETSET, "a", "y")));
     submit(starved(request_of(RPC_KV_CAS, "a", NULL)));
-    expect("1010 KV_GETSET a\n"
-           "#7 UNKNOWN the write was carried out, but there is no memory for what it "
-           "read; read the keys\n"
-           "1011 KV_CAS a\n"
-           "#8 BUSY no memory for the current value; nothing was changed, try again\n"
-           "= proposals+2");
+    expect(
+        "1010 KV_GETSET a\n"
+        "#7 UNKNOWN the write was applied, but there is no memory for its results; "
+        "read the keys\n"
+        "1011 KV_CAS a\n"
+        "#8 BUSY out of memory for the current value; nothing was changed, try again\n"
+        "= proposals+2");
 }
 
 static void deduplication_errors_are_reported(void **state)
@@ -103,25 +105,27 @@ static void deduplication_errors_are_reported(void **state)
     submit(once(3, put("a", "3")));
     submit(idem(put("a", "1")));
     submit(idem(put("a", "2")));
-    expect("#1 at 1004\n"
-           "#2 at 1005 rev=1004 repeated\n"
-           "#3 BAD_REQUEST this seq of the session was used for another request; "
-           "nothing was changed\n"
-           "#4 at 1007\n"
-           "#5 BUSY 2 results of this session are kept in this slot; acknowledge "
-           "some with option ack\n"
-           "#6 at 1009\n"
-           "#7 BAD_REQUEST this idem key was used for another request; nothing was "
-           "changed\n"
-           "= proposals+7");
+    expect(
+        "#1 at 1004\n"
+        "#2 at 1005 rev=1004 repeated\n"
+        "#3 BAD_REQUEST this sequence number of the session was used for a different "
+        "request; nothing was changed\n"
+        "#4 at 1007\n"
+        "#5 BUSY the session has 2 unacknowledged results in this slot; acknowledge "
+        "some with option ack\n"
+        "#6 at 1009\n"
+        "#7 BAD_REQUEST this idempotency key was used for a different request; nothing was "
+        "changed\n"
+        "= proposals+7");
     submit(stamped(-KV_RETENTION_MS - 1, idem(put("b", "1"))));
     submit(stamped(2 * KV_STAMP_AHEAD_MS_MAX, idem(put("c", "1"))));
-    expect("#8 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
-           "is too old, or a copy of one that has ended, and its result is not kept "
-           "any more; this sending changed nothing\n"
-           "#9 BUSY 1700000099700 is the group's time in ms, and the stamp lies 7200 "
-           "s ahead of it; is a node's clock wrong?\n"
-           "= proposals+2 not_done+1");
+    expect(
+        "#8 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request is "
+        "too old or duplicates a completed one, and its result is no longer stored; "
+        "this attempt changed nothing\n"
+        "#9 BUSY 1700000099700 is the group's time in ms, and the request's stamp is "
+        "7200 s ahead of it; check the clocks of the nodes\n"
+        "= proposals+2 not_done+1");
 }
 
 static void a_write_from_before_bootstrap_is_refused(void **state)
@@ -131,10 +135,10 @@ static void a_write_from_before_bootstrap_is_refused(void **state)
     submit(stamped(-1, once(1, put("a", "1"))));
     submit(stamped(-1, idem(put("a", "1"))));
     submit(idem(put("a", "1")));
-    expect("#1 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
-           "is from before the cluster was founded; this sending changed nothing\n"
-           "#2 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
-           "is from before the cluster was founded; this sending changed nothing\n"
+    expect("#1 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request "
+           "predates the cluster's bootstrap; this attempt changed nothing\n"
+           "#2 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request "
+           "predates the cluster's bootstrap; this attempt changed nothing\n"
            "1004 KV_PUT a\n"
            "#3 at 1004\n"
            "= proposals+1 not_done+2");
@@ -145,10 +149,10 @@ static void a_write_from_before_bootstrap_is_refused(void **state)
     me->group->apply.created_ms = group_time_ms(me->group);
     group_write_founded(me->group);
     settle();
-    expect("#4 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
-           "is from before the cluster was founded; this sending changed nothing\n"
-           "#6 SESSION_EXPIRED 1700000099700 is the group's time in ms: this request "
-           "is from before the cluster was founded; this sending changed nothing\n"
+    expect("#4 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request "
+           "predates the cluster's bootstrap; this attempt changed nothing\n"
+           "#6 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request "
+           "predates the cluster's bootstrap; this attempt changed nothing\n"
            "1005 KV_PUT c\n"
            "#5 at 1005\n"
            "= proposals+1 not_done+2");
@@ -165,13 +169,14 @@ static void a_touch_has_its_level_and_its_bound(void **state)
     submit(touch(KV_TTL_MS_MAX + 1));
     submit(touch(KV_TTL_MS_MAX));
     submit(get("a"));
-    expect("#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 7; run: "
-           "kvctl cluster upgrade\n"
-           "#3 BAD_REQUEST kv.touch: a time to live has up to 30 days\n"
-           "1005 KV_TOUCH a\n"
-           "#4 at 1005 rev=1004 swapped\n"
-           "#5 at 1005 1 found rev=1004 ttl=2592000000\n"
-           "= proposals+1 reads+1 served+1");
+    expect(
+        "#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 7; run: kvctl "
+        "cluster upgrade\n"
+        "#3 BAD_REQUEST kv.touch: the TTL must be at most 30 days\n"
+        "1005 KV_TOUCH a\n"
+        "#4 at 1005 rev=1004 swapped\n"
+        "#5 at 1005 1 found rev=1004 ttl=2592000000\n"
+        "= proposals+1 reads+1 served+1");
 }
 
 static void writes_are_refused_for_load(void **state)
@@ -186,13 +191,12 @@ static void writes_are_refused_for_load(void **state)
     submit(req);
     submit(put("a", "1"));
     stubs.replies_full = false;
-    expect("#1 BUSY 10 ms: group 1: too many answers were not read yet; read them "
-           "and try again\n"
-           "#2 BUSY 10 ms: group 1: too many answers were not read yet; read them "
-           "and try again\n"
-           "1004 KV_PUT a\n"
-           "#3 at 1004\n"
-           "= proposals+1 busy+2");
+    expect(
+        "#1 BUSY 10 ms: group 1: too many replies are unread; read them and try again\n"
+        "#2 BUSY 10 ms: group 1: too many replies are unread; read them and try again\n"
+        "1004 KV_PUT a\n"
+        "#3 at 1004\n"
+        "= proposals+1 busy+2");
     me->group->options.limits.queued_max = 2;
     queue(put("a", "2"));
     queue(put("a", "3"));
@@ -202,8 +206,7 @@ static void writes_are_refused_for_load(void **state)
     queue(req);
     stubs.hides_entries = true;
     settle();
-    expect("#6 BUSY 10 ms: group 1: too many writes of this group are under way; try "
-           "again\n"
+    expect("#6 BUSY 10 ms: group 1: too many writes are in flight; try again\n"
            "#4 at 1005\n"
            "#5 at 1006\n"
            "#7 at 1007\n"
@@ -226,15 +229,16 @@ static void a_full_disk_refuses_what_has_queued_but_deletes(void **state)
     settle();
     group_wake(me->group);
     submit(put("e", "4"));
-    expect("error disk log=full writes=refused (free space on the volume of the data "
-           "directory, or delete keys)\n"
-           "#2 NO_SPACE group 1: the disk or quota of the leader is full; delete "
-           "keys or free space\n"
-           "#4 NO_SPACE group 1: the disk or quota of the leader is full; delete "
-           "keys or free space\n"
-           "#5 NO_SPACE group 1: the disk or quota of the leader is full; delete "
-           "keys or free space\n"
-           "= busy+3 waiting:2");
+    expect(
+        "error disk log=full writes=refused (free space on the volume of the data "
+        "directory, or delete keys)\n"
+        "#2 NO_SPACE group 1: the leader's disk or quota is full; delete keys or free "
+        "space\n"
+        "#4 NO_SPACE group 1: the leader's disk or quota is full; delete keys or free "
+        "space\n"
+        "#5 NO_SPACE group 1: the leader's disk or quota is full; delete keys or free "
+        "space\n"
+        "= busy+3 waiting:2");
 }
 
 static void each_stage_has_its_own_timeout_error(void **state)
@@ -247,22 +251,22 @@ static void each_stage_has_its_own_timeout_error(void **state)
     submit(within(90, put("a", "3")));
     submit(within(11, put("a", "4")));
     advance(50);
-    expect("+11 #4 TIMEOUT group 1: the deadline passed before the write could be "
-           "appended; try again, or with a longer deadline\n"
-           "+20 #1 UNKNOWN group 1: the deadline passed before enough replicas had "
-           "the write; read the key to see whether it was applied\n"
-           "+25 #2 UNKNOWN group 1: the deadline passed before enough replicas had "
-           "the write; read the key to see whether it was applied\n"
-           "= proposals+3 not_done+1 unknown+2 waiting:1");
+    expect(
+        "+11 #4 TIMEOUT group 1: timed out before the write was appended to the log; "
+        "try again, or use a longer timeout\n"
+        "+20 #1 UNKNOWN group 1: timed out before enough replicas had stored the "
+        "write; read the key to see whether it was applied\n"
+        "+25 #2 UNKNOWN group 1: timed out before enough replicas had stored the "
+        "write; read the key to see whether it was applied\n"
+        "= proposals+3 not_done+1 unknown+2 waiting:1");
     world->dropped_from = 3;
     resume_network();
     group_on_message(me->group,
                      &(struct raft_msg){
                          .type = RAFT_MSG_HEARTBEAT, .from = 12, .to = 13, .term = 3});
     advance(50);
-    expect("+40 #3 UNKNOWN group 1: leadership changed and the deadline passed "
-           "before the write was decided; read the key to see whether it was "
-           "applied\n"
+    expect("+40 #3 UNKNOWN group 1: leadership changed, and the write timed out before "
+           "its outcome was known; read the key to see whether it was applied\n"
            "= unknown+1");
 }
 
@@ -307,17 +311,18 @@ static void a_replica_that_halts_ends_all_that_waits(void **state)
     group_halt(me->group, KV_EFORMAT, "second");
     settle();
     submit(put("a", "1"));
-    expect("error group=1 is=halted error=KV_ECORRUPT why=\"first\"\n"
-           "#2 UNKNOWN group 1: this replica has stopped; see W in kvctl status, and "
-           "set it again\n"
-           "#3 NO_LEADER group 1: this replica has stopped; try another node\n"
-           "#1 at 1004 replicas=2\n"
-           "#5 NO_LEADER group 1: this replica has stopped; try another node\n"
-           "#4 UNKNOWN group 1: this replica has stopped; read the key to see "
-           "whether it was applied\n"
-           "#6 back\n"
-           "#7 back untried\n"
-           "= unknown+2");
+    expect(
+        "error group=1 is=halted error=KV_ECORRUPT why=\"first\"\n"
+        "#2 UNKNOWN group 1: this replica has halted; check W with kvctl status, and "
+        "set it again\n"
+        "#3 NO_LEADER group 1: this replica has halted; try another node\n"
+        "#1 at 1004 replicas=2\n"
+        "#5 NO_LEADER group 1: this replica has halted; try another node\n"
+        "#4 UNKNOWN group 1: this replica has halted; read the key to see whether it "
+        "was applied\n"
+        "#6 back\n"
+        "#7 back untried\n"
+        "= unknown+2");
     assert_int_equal(me->changed, changed + 1);
     assert_int_equal(group_halted(me->group), KV_ECORRUPT);
     assert_int_equal(group_deadline_ms(me->group), UINT64_MAX);
@@ -338,8 +343,8 @@ static void a_replica_that_leaves_ends_all_that_waits(void **state)
     group_leave(me->group);
     assert_string_equal(
         trace.text,
-        "#2 UNKNOWN group 1: this replica was moved to another node; see W in kvctl "
-        "status, and set it again\n"
+        "#2 UNKNOWN group 1: this replica was moved to another node; check W with "
+        "kvctl status, and set it again\n"
         "#3 NO_LEADER group 1: this replica was moved to another node; try another "
         "node\n"
         "#1 at 1004 replicas=2\n"
@@ -358,7 +363,8 @@ static void a_write_waits_for_as_many_replicas_as_it_wants(void **state)
     (void)state;
     submit(with_w(4, put("a", "1")));
     submit(with_w(3, put("a", "1")));
-    expect("#1 BAD_QUORUM group 1: w is 4, and it has 3 voters; nothing was done\n"
+    expect("#1 BAD_QUORUM group 1: w is 4, but the group has 3 voters; nothing was "
+           "changed\n"
            "1004 KV_PUT a\n"
            "#2 at 1004 replicas=3\n"
            "= proposals+1");
@@ -385,25 +391,25 @@ static void w_is_changed_within_its_bounds_one_by_one(void **state)
     queue(set_w(3));
     queue(set_w(4));
     submit(set_w(0));
-    expect("#1 BAD_QUORUM group 1: W can be 2 to 3, or 0 for the majority\n"
+    expect("#1 BAD_QUORUM group 1: W must be 2 to 3, or 0 for a majority\n"
            "info group=1 w=3 voters=3\n"
            "#2 at 1004 w=3\n"
-           "#3 BAD_QUORUM group 1: W can be 2 to 3, or 0 for the majority\n"
+           "#3 BAD_QUORUM group 1: W must be 2 to 3, or 0 for a majority\n"
            "info group=1 w=2 voters=3\n"
            "#4 at 1006 w=2");
     stubs.net_paused = true;
     submit(within(20, set_w(3)));
     submit(within(30, set_w(3)));
     advance(40);
-    expect("+20 #5 UNKNOWN group 1: the deadline passed before both write quorums "
-           "had the change of W; see W in kvctl status, and set it again\n"
-           "+30 #6 TIMEOUT group 1: the deadline passed while another change of its "
-           "configuration was going on\n"
-           "= unknown+1");
+    expect(
+        "+20 #5 UNKNOWN group 1: timed out before the old and the new write quorum had "
+        "stored the change of W; check W with kvctl status, and set it again\n"
+        "+30 #6 TIMEOUT group 1: timed out waiting for another configuration change\n"
+        "= unknown+1");
     for (int i = 0; i <= GROUP_SET_W_MAX; i++) {
         submit(set_w(3));
     }
-    expect("#23 BUSY group 1: too many changes of W are under way\n"
+    expect("#23 BUSY group 1: too many changes of W are in progress\n"
            "= waiting:16");
 }
 
@@ -414,8 +420,8 @@ static void a_change_of_w_fails_when_leadership_changes(void **state)
     submit(set_w(3));
     submit(set_w(2));
     depose(true);
-    expect("#1 UNKNOWN group 1: leadership changed while W was being changed; see W "
-           "in kvctl status, and set it again\n"
+    expect("#1 UNKNOWN group 1: leadership changed while W was being changed; check W "
+           "with kvctl status, and set it again\n"
            "#2 back\n"
            "= unknown+1");
 }

@@ -304,12 +304,12 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     after(LOOK_MS, replica_gc_tick);
     fixture.result = KV_EIO;
     job_ends(0);
-    expect("drop 1\n"
-           "open groups\n"
-           "drop 70\n"
-           "open groups\n"
-           "halt KV_EIO: a group of the map cannot be opened: an operating system "
-           "call failed on disk or socket\n");
+    expect(
+        "drop 1\n"
+        "open groups\n"
+        "drop 70\n"
+        "open groups\n"
+        "halt KV_EIO: cannot open a group of the cluster map: disk or socket I/O error\n");
     assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     holds(FAR, "134")->is_unwanted = true; /* It came back, and goes again. */
     replica_gc_map_changed(self);
@@ -413,9 +413,10 @@ static void replicas_that_differ_are_named_once(void **state)
     }
     holds_hash(SELF, INDEX, 0xa1);
     holds_hash(4, INDEX, 0xc1);
-    expect("error: group=70 node=2 state=differs index=430080 text=\"the replicas of "
-           "this group hold different data, and too few answer to say which is right: "
-           "start the other nodes\"\n");
+    expect(
+        "error: group=70 node=2 state=differs index=430080 text=\"the replicas of this "
+        "group hold different data, and too few respond to determine which is correct; "
+        "start the other nodes\"\n");
     assert_int_equal(hash_check_disputed(self), 1);
     hash_check_node_new(self, node_position(self, 1));
     hash_check_node_new(self, node_position(self, 4));
@@ -430,10 +431,11 @@ static void replicas_that_differ_are_named_once(void **state)
     holds_hash(4, INDEX + INDEX, 0xb1);
     trace_touched();
     trace_hashes(); /* What it noted is void. */
-    expect("error: group=70 node=2 state=differs index=860160 text=\"the other "
-           "replicas agree on another state: this one takes it over\"\n"
-           "group 70 damaged in_state=1 at 860160\n"
-           "touched 70\n");
+    expect(
+        "error: group=70 node=2 state=differs index=860160 text=\"this replica's state "
+        "differs from that of the majority; replacing it with a snapshot\"\n"
+        "group 70 damaged in_state=1 at 860160\n"
+        "touched 70\n");
 }
 
 /* ---- leader balancing ---- */

@@ -275,15 +275,13 @@ static void trace_moves(void)
     struct move m;
 
     while (moves_next(self, &id, &m)) {
-        assert_int_equal(id, m.group_status.group + 1);
-        trace_add("r%u %.*s %llu/%llu age=%u still=%u", m.group_status.group,
-                  TEXT(m.group_status.state), LLU(m.group_status.copied),
-                  LLU(m.group_status.bytes), m.group_status.age_ms,
-                  m.group_status.still_ms);
-        trace_list("from", m.group_status.from, m.group_status.from_count);
-        trace_list("to", m.group_status.to, m.group_status.to_count);
-        trace_add("%s%.*s\n", m.group_status.why.len > 0 ? " " : "",
-                  TEXT(m.group_status.why));
+        assert_int_equal(id, m.told.group + 1);
+        trace_add("r%u %.*s %llu/%llu age=%u still=%u", m.told.group,
+                  TEXT(m.told.state), LLU(m.told.copied), LLU(m.told.bytes),
+                  m.told.age_ms, m.told.still_ms);
+        trace_list("from", m.told.from, m.told.from_count);
+        trace_list("to", m.told.to, m.told.to_count);
+        trace_add("%s%.*s\n", m.told.why.len > 0 ? " " : "", TEXT(m.told.why));
     }
 }
 
@@ -616,15 +614,17 @@ static void a_stuck_move_reports_the_reason(void **state)
     wants(FAR, "234");
     stands_for(MOVES_SLOW_MS - 1);
     stands_for(MOVES_SLOW_MS);
-    expect("r70 copying 300/900 age=77777 still=59999 from=[1] to=[4]\n"
-           "r70 stuck 300/900 age=77777 still=60000 from=[1] to=[4] no cause is "
-           "known. Read the log of the group's leader\n");
+    expect(
+        "r70 copying 300/900 age=77777 still=59999 from=[1] to=[4]\n"
+        "r70 stuck 300/900 age=77777 still=60000 from=[1] to=[4] unknown cause; check "
+        "the log of the group's leader\n");
     fixture.is_full = true;
     stands_for(MOVES_STUCK_MS - 1);
     stands_for(MOVES_STUCK_MS);
-    expect("r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
-           "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 2 is full. "
-           "Free space\n");
+    expect(
+        "r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 2 is full; free "
+        "disk space\n");
     fixture.peers[4].blank = 0xe4;
     fixture.peers[4].silent_ms = STATUS_BROADCAST_FRESH_MS - 1;
     receive_status(4, (struct peer_status){.epoch = EPOCH, .is_full = true});
@@ -635,27 +635,29 @@ static void a_stuck_move_reports_the_reason(void **state)
     stands_for(MOVES_STUCK_MS);
     mapped(4)->state = MAP_JOINING;
     stands_for(MOVES_STUCK_MS);
-    expect("r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is full. "
-           "Free space\n"
-           "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is down. "
-           "Start it\n"
-           "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has an "
-           "empty disk. Replace it\n"
-           "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not "
-           "come yet. Start it\n");
+    expect(
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is full; free "
+        "disk space\n"
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is down; start "
+        "it\n"
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has an empty "
+        "disk; run kvctl node replace\n"
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not joined "
+        "yet; start it\n");
     self->now_ms += MOVES_STUCK_MS - 1;
     trace_moves();
     self->now_ms++;
     trace_moves();
     expect("r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
            "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] the group has no "
-           "leader. Start the nodes that are down\n");
+           "leader; start the nodes that are down\n");
     self->map.level = LEVEL_MEMBERS; /* No status broadcasts. */
     trace_moves();
     self->map.level = LEVEL_FIRST;
     trace_moves();
-    expect("r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not "
-           "come yet. Start it\n");
+    expect(
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not joined "
+        "yet; start it\n");
 }
 
 static void each_group_that_differs_from_the_map_is_a_move(void **state)

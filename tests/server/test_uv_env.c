@@ -208,7 +208,7 @@ static void flood(void)
 
 static void dropped_lines_are_told_by_the_sweep_or_at_the_end(void **state)
 {
-    static const char told[] = "<6>same... and 2 more like it in 10 s\n";
+    static const char told[] = "<6>same... and 2 similar lines in 10 s\n";
 
     (void)state;
     flood();
@@ -232,18 +232,18 @@ static void dropped_lines_are_told_by_the_sweep_or_at_the_end(void **state)
 
 static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
 {
-    static const char remedy[] = "mend the disk, then start this node again";
-    static const char keep[] = "keep the data directory as it is and report this";
+    static const char remedy[] = "repair the disk, then restart this node";
+    static const char keep[] =
+        "leave the data directory untouched and report this as a bug";
     static const struct {
         int code, status;
         const char *next;
     } rows[] = {
         {KV_EIO, 7, remedy},
         {KV_ENOSPACE, 7,
-         "free space on the data directory's file system, then start this "
-         "node again"},
+         "free space on the data directory's file system, then restart this node"},
         {KV_ELOST, 7,
-         "bring the right data directory back, unless this one was replaced"},
+         "restore this node's current data directory, unless the node was replaced"},
         {KV_EDAMAGED, 7, keep},
         {KV_EFORMAT, 7, keep},
         {KV_ENOMEM, 70, keep},

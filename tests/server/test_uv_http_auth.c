@@ -9,13 +9,14 @@
 #define DATE "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n"
 #define LAST "Connection: close\r\n\r\n"
 #define WANTS_TLS                                                                   \
-    "400 Bad Request: this node wants TLS; write https://. What you sent could be " \
-    "read on the way\n"
-#define LOG_IN \
-    "401 Unauthorized: log in first, with Basic or a certificate: curl --user NAME\n"
+    "400 Bad Request: this node requires TLS; use https://. This request was sent " \
+    "unencrypted\n"
+#define LOG_IN                                                                         \
+    "401 Unauthorized: authentication required; use HTTP Basic (curl --user NAME) or " \
+    "a client certificate\n"
 #define NOT_LOCAL                                                                 \
     "421 Misdirected Request: this request names another host or came through a " \
-    "proxy; use https:// with a login, or ask localhost directly\n"
+    "proxy; use https:// with authentication, or connect to localhost directly\n"
 #define WRONG "401 Unauthorized: wrong user or secret\n"
 
 static struct uv_http *const http = &edge.e.http;
@@ -124,20 +125,21 @@ static void each_refusal_says_why(void **state)
 {
     static const char *const rows[][2] = {
         {"PUT /x" HOST "\r\n",
-         "405 Method Not Allowed: this path only answers GET and HEAD\n"},
+         "405 Method Not Allowed: this path supports only GET and HEAD\n"},
         {"BREW /x" HOST "\r\n",
-         "405 Method Not Allowed: this port only answers GET and HEAD, in HTTP/1.1\n"},
+         "405 Method Not Allowed: this port supports only GET and HEAD over "
+         "HTTP/1.1\n"},
         {"GET /x" HOST "Content-Length: 1\r\n\r\nx",
-         "413 Content Too Large: requests have no body here\n"},
+         "413 Content Too Large: request bodies are not supported\n"},
         {"GET ftp://a/x" HOST "\r\n",
          "400 Bad Request: the path must begin with a slash\n"},
         {"GET /x HTTP/1.1\r\n\r\n",
-         "400 Bad Request: HTTP/1.1 needs one Host header, with a host\n"},
+         "400 Bad Request: HTTP/1.1 requires exactly one valid Host header\n"},
         {"GET /x HTTP/1.1\r\nHost: a\tb\r\n\r\n",
-         "400 Bad Request: HTTP/1.1 needs one Host header, with a host\n"},
+         "400 Bad Request: HTTP/1.1 requires exactly one valid Host header\n"},
         {"GET /x HTTP/1.1\r\nHost: @a\r\n\r\n",
-         "400 Bad Request: HTTP/1.1 needs one Host header, with a host\n"},
-        {"GET /x HTTP/x\r\n\r\n", "400 Bad Request: this is not HTTP/1.1\n"},
+         "400 Bad Request: HTTP/1.1 requires exactly one valid Host header\n"},
+        {"GET /x HTTP/x\r\n\r\n", "400 Bad Request: malformed HTTP/1.1 request\n"},
     };
 
     (void)state;
@@ -155,7 +157,7 @@ static void each_refusal_says_why(void **state)
     buf_close(&http->body);
     buf_init(&http->body, 5);
     (void)ask(false, "GET /x" HOST "\r\n");
-    is_refusal("503 Service Unavailable: the answer is too large; out of memory\n");
+    is_refusal("503 Service Unavailable: out of memory: the response is too large\n");
 }
 
 static void the_date_has_the_format_of_the_rfc(void **state)
@@ -224,8 +226,9 @@ static void path_and_head_may_be_so_long_and_no_longer(void **state)
     assert_string_equal(ask(false, text), "path=/x query=\n");
     snprintf(text, sizeof text, "GET /x" HOST "A: %0*d\r\n" LAST, rest + 2, 0);
     (void)ask(false, text);
-    is_refusal("431 Request Header Fields Too Large: request line and headers take "
-               "too much\n");
+    is_refusal(
+        "431 Request Header Fields Too Large: the request line and headers are too "
+        "large\n");
 }
 
 /* Sends a request on a persistent connection. */
@@ -302,7 +305,7 @@ static void each_wait_has_its_own_time(void **state)
     sweep_after(1);
     got[0] = '\0';
     EDGE_UNTIL(&edge, fd_read(fd, got, sizeof got));
-    is_refusal("408 Request Timeout: the request did not come in time\n");
+    is_refusal("408 Request Timeout: timed out waiting for the request\n");
     ends_after(UV_HTTP_LINGER_MS);
     close(fd);
 }
@@ -431,8 +434,9 @@ static void pages_are_shown_by_auth_address_and_tls(void **state)
     assert_int_equal(stub.from.name.kind, TLS_ROOT);
     stub.auth_rc = KV_EBUSY;
     (void)ask(true, "GET /metrics" HOST "\r\n");
-    is_refusal("503 Service Unavailable: logins cannot be judged now; try again, or "
-               "another node\n");
+    is_refusal(
+        "503 Service Unavailable: credentials cannot be verified now; try again, or "
+        "try another node\n");
 }
 
 struct caller {

@@ -6,8 +6,7 @@
 
 #include "tests/lib/uv_fixture.h"
 
-#define RAISE \
-    "next=\"raise ulimit -n, or LimitNOFILE= of the service, and start again\"\n"
+#define RAISE "next=\"raise ulimit -n or the service's LimitNOFILE=, then restart\"\n"
 
 static const struct env_ops *ops;
 static struct env *const env = &edge.e.env;
@@ -118,18 +117,18 @@ static const char *dialled(void)
 static void a_port_that_cannot_be_had_is_explained(void **state)
 {
     static const char resolve[] =
-        "does the name resolve? Give one that does, or an address of this machine";
+        "use a host name that resolves, or an address of this machine";
     static const struct {
         const char *host, *call;
         int rc;
         const char *shown, *hint;
     } rows[] = {
         {"127.0.0.1", "uv_listen", UV_EADDRINUSE, "127.0.0.1:0",
-         "stop the process that does, or choose another port"},
+         "stop the process that uses the port, or choose another port"},
         {"127.0.0.1", "uv_tcp_bind", UV_EACCES, "127.0.0.1:0",
-         "ports below 1024 are for root; choose another port"},
+         "ports below 1024 require root; choose another port"},
         {"::1", "uv_tcp_bind", UV_EADDRNOTAVAIL, "[::1]:0",
-         "give an address of this machine"},
+         "use an address of this machine"},
         {"none", NULL, UV_EAI_NONAME, "none:0", resolve},
         {"uu", NULL, UV_EAI_NONAME, "uu:0", resolve},
     };
@@ -147,7 +146,7 @@ static void a_port_that_cannot_be_had_is_explained(void **state)
                                        i % 2 == 0 ? UV_SOCK_CLIENT : UV_SOCK_LINK_IN,
                                        &at, &port, error, sizeof error),
                          KV_ECONNECT);
-        snprintf(want, sizeof want, "--%s %s: cannot listen there: %s; %s",
+        snprintf(want, sizeof want, "--%s %s: cannot listen: %s; %s",
                  i % 2 == 0 ? "listen" : "peer", rows[i].shown, uv_strerror(rows[i].rc),
                  rows[i].hint);
         assert_string_equal(error, want);
@@ -178,8 +177,8 @@ static void rejected_clients_are_counted_and_logged_once_a_minute(void **state)
     net->files_short = true;
     is_turned_away(edge.client_port);
     assert_string_equal(
-        logged(), "<4>client=turned_away count=3 open=2 max=2 cause=\"too few open "
-                  "files\" " RAISE);
+        logged(),
+        "<4>client=turned_away count=3 open=2 max=2 cause=\"the open file limit is too low\" " RAISE);
     edge.e.node = NULL;
     is_turned_away(edge.peer_port);
     edge.e.node = (struct node *)&stub;
@@ -427,7 +426,7 @@ static void a_dial_without_memory_halts_the_node(void **state)
     id = ops->link_dial(env, "127.0.0.1", edge.peer_port);
     assert_true(id >> UV_SOCK_SLOT_BITS > before >> UV_SOCK_SLOT_BITS);
     assert_int_equal(edge.e.halt_code, KV_ENOMEM);
-    assert_string_equal(edge.e.halt_why, "no memory for a socket");
+    assert_string_equal(edge.e.halt_why, "out of memory for a socket");
     assert_int_equal(uv_env_run(&edge.e), UV_ENV_EXIT_BROKEN);
     close(fd);
 }
@@ -540,9 +539,9 @@ static void slow_readers_stay_and_stalled_readers_are_closed(void **state)
         assert_string_equal(logged(), "");
         uv_net_sweep(net, now_ms + FIXTURE_SLOW_MS);
         assert_string_equal(
-            logged(), is_client
-                          ? "<4>client=closed cause=\"does not read\" waited_ms=30000\n"
-                          : "<4>peer=closed cause=\"does not read\" waited_ms=30000\n");
+            logged(),
+            is_client ? "<4>client=closed cause=\"stopped reading\" waited_ms=30000\n"
+                      : "<4>peer=closed cause=\"stopped reading\" waited_ms=30000\n");
         assert_int_equal(net->stats.stalled, is_client + 1);
         EDGE_UNTIL(&edge, stub.conns_closed + stub.links_closed == is_client + 1);
         close(fd);

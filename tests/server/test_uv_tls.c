@@ -126,8 +126,8 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     uv_tls_reload(tls);
     assert_string_equal(
         logged(),
-        "<3>tls=not_reloaded old=stays dir=n why=\"tls.crt is of the cluster test, "
-        "and this is prod; copy the right folder\"\n");
+        "<3>tls=not_reloaded old=stays dir=n why=\"tls.crt belongs to cluster test, "
+        "not to prod; install this cluster's certificates\"\n");
     assert_int_equal(unlink("n/tls.key"), 0);
     uv_tls_reload(tls);
     assert_memory_equal(logged(), head, strlen(head));
@@ -139,8 +139,9 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     uv_tls_reload(tls);
     assert_string_equal(
         logged(),
-        "<4>tls=odd why=\"everybody on this machine can read a key\" next=\"chmod "
-        "600 n/*.key\"\n<6>tls=reloaded authorities=1 connections_ended=0\n");
+        "<4>tls=odd why=\"a private key is readable by all users\" next=\"chmod 600 "
+        "n/*.key\"\n"
+        "<6>tls=reloaded authorities=1 connections_ended=0\n");
     assert_false(told().is_stale);
     counts_are(1, 0, 1, 2);
     remote_close(&g);
@@ -156,14 +157,14 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<4>certificates=ending why=\"node 25 days left: kvctl cert renew prod\"\n");
+        "<4>certificates=ending why=\"node certificate expires in 25 days: kvctl cert renew prod\"\n");
     sys.wall_ms = begin_ms + 99 * DAY_MS;
     sweep_after(DAY_MS - UV_TLS_LOOK_MS);
     assert_string_equal(logged(), "");
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<3>certificates=ended why=\"node has ended: kvctl cert renew prod\"\n");
+        "<3>certificates=ended why=\"node certificate has expired: kvctl cert renew prod\"\n");
     /* New files are validated at once. */
     sys.wall_ms = begin_ms;
     made_dir("n", ca, ca,
@@ -173,7 +174,7 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<4>certificates=ending why=\"node 1 day left: kvctl cert renew prod\"\n");
+        "<4>certificates=ending why=\"node certificate expires in 1 day: kvctl cert renew prod\"\n");
 }
 
 static void cas_are_reported_with_expiry_and_connections(void **state)
@@ -257,9 +258,9 @@ static void refusals_are_all_counted_and_a_few_are_logged(void **state)
             logged(),
             is_last
                 ? ""
-                : "<4>tls=refused port=peer other=127.0.0.1 why=\"it speaks without "
-                  "TLS; start that node with --tls, or this one with --insecure "
-                  "until all have it\"\n");
+                : "<4>tls=refused port=peer other=127.0.0.1 why=\"the peer connected "
+                  "without TLS; start it with --tls, or start this node with "
+                  "--insecure until all nodes use TLS\"\n");
         counts_are(0, i + 1, 0, 0);
         if (is_last) {
             sweep_after(UV_TLS_LOOK_MS);
