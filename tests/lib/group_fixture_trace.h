@@ -106,6 +106,10 @@ void trace_clear(void);
 /* Makes node `id` the observed node `me`, and clears the trace. */
 void observe(uint32_t id);
 
+/* The line that a damaged row adds to the trace. */
+#define STATE_LOST \
+    "error group=1 is=state_lost why=\"a row of the state failed its checksum; this replica will serve again after it installs a snapshot\"\n"
+
 /* Asserts that the trace equals `want`, then clears it. */
 #define expect(want) expect_at(__FILE__, __LINE__, want)
 void expect_at(const char *file, int at, const char *want);

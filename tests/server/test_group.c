@@ -627,40 +627,26 @@ static void closing_ends_what_is_open(void **state)
     fake_node_free(f);
 }
 
-int main(int argc, char **argv)
-{
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        CASE(becomes_leader_and_owns_its_slots),
-        CASE(answers_a_put_only_when_it_is_durable),
-        CASE(a_get_sees_the_put_before_it),
-        CASE(writes_of_a_turn_share_one_commit),
-        CASE(revisions_grow_and_reads_repeat_them),
-        CASE(delete_says_whether_there_was_one),
-        CASE(cas_swaps_only_what_is_expected),
-        CASE(incr_counts_and_refuses_what_is_no_number),
-        CASE(range_pages_through_the_group),
-        CASE(range_takes_bounds_longer_than_a_key),
-        cmocka_unit_test(the_group_meta_holds_no_keys),
-        cmocka_unit_test(meta_applies_a_map_and_tells_the_node),
-        CASE(a_write_in_the_log_past_its_deadline_is_unknown),
-        cmocka_unit_test(a_write_that_never_was_appended_times_out),
-        CASE(full_disk_refuses_puts_lets_deletes_through_and_heals),
-        CASE(a_failed_commit_halts_the_node),
-        CASE(too_many_writes_get_busy_at_once),
-        CASE(a_restart_replays_what_was_acknowledged),
-        CASE(a_checkpoint_and_a_restart_give_the_same_state),
-        CASE(no_checkpoint_ahead_of_the_durable_log),
-        cmocka_unit_test(the_log_is_compacted_behind_the_checkpoint),
-        cmocka_unit_test(the_log_is_bounded_in_bytes_as_well),
-        CASE(a_full_disk_gives_up_the_log_behind_the_checkpoint),
-        CASE(a_full_disk_delays_a_checkpoint_and_nothing_else),
-        CASE(an_idle_group_is_never_dirty),
-        CASE(closing_ends_what_is_open),
-    };
 
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN(
+    "server/group", CASE(becomes_leader_and_owns_its_slots),
+    CASE(answers_a_put_only_when_it_is_durable), CASE(a_get_sees_the_put_before_it),
+    CASE(writes_of_a_turn_share_one_commit), CASE(revisions_grow_and_reads_repeat_them),
+    CASE(delete_says_whether_there_was_one), CASE(cas_swaps_only_what_is_expected),
+    CASE(incr_counts_and_refuses_what_is_no_number),
+    CASE(range_pages_through_the_group), CASE(range_takes_bounds_longer_than_a_key),
+    cmocka_unit_test(the_group_meta_holds_no_keys),
+    cmocka_unit_test(meta_applies_a_map_and_tells_the_node),
+    CASE(a_write_in_the_log_past_its_deadline_is_unknown),
+    cmocka_unit_test(a_write_that_never_was_appended_times_out),
+    CASE(full_disk_refuses_puts_lets_deletes_through_and_heals),
+    CASE(a_failed_commit_halts_the_node), CASE(too_many_writes_get_busy_at_once),
+    CASE(a_restart_replays_what_was_acknowledged),
+    CASE(a_checkpoint_and_a_restart_give_the_same_state),
+    CASE(no_checkpoint_ahead_of_the_durable_log),
+    cmocka_unit_test(the_log_is_compacted_behind_the_checkpoint),
+    cmocka_unit_test(the_log_is_bounded_in_bytes_as_well),
+    CASE(a_full_disk_gives_up_the_log_behind_the_checkpoint),
+    CASE(a_full_disk_delays_a_checkpoint_and_nothing_else),
+    CASE(an_idle_group_is_never_dirty), CASE(closing_ends_what_is_open))

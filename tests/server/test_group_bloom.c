@@ -183,9 +183,7 @@ static void unreadable_filters_are_checked_in_the_next_scan(void **state)
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     advance(1000);
-    expect("+1000 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum; this replica will serve again after it installs a snapshot\"\n"
-           "= state_lost");
+    expect("+1000 " STATE_LOST "= state_lost");
 }
 
 GROUP_TESTS_MAIN("server/group_bloom",

@@ -390,26 +390,16 @@ static void a_fenced_read_outlives_its_mark(void **state)
     assert_converged(w);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        GROUP_TEST(a_fenced_read_outlives_its_mark),
-        GROUP_TEST(the_loop_looks_only_behind_the_job),
-        GROUP_TEST(reads_of_a_turn_share_a_job_and_later_ones_the_next),
-        GROUP_TEST(a_range_waits_as_well),
-        GROUP_TEST(all_that_a_range_covers_is_fetched_first),
-        GROUP_TEST(a_cold_read_sees_what_was_written_meanwhile),
-        GROUP_TEST(a_late_job_finds_its_read_gone),
-        GROUP_TEST(a_damaged_row_is_told_as_ever),
-        GROUP_TEST(losing_the_lead_does_not_lose_the_read),
-        GROUP_TEST(closing_the_group_ends_the_read_before_its_job),
-        GROUP_TEST(entries_have_their_rows_fetched_and_wait_for_nobody),
-        GROUP_TEST(too_many_cold_reads_are_refused),
-        cmocka_unit_test(a_snapshot_may_be_installed_meanwhile),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_cold", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_cold", GROUP_TEST(a_fenced_read_outlives_its_mark),
+                 GROUP_TEST(the_loop_looks_only_behind_the_job),
+                 GROUP_TEST(reads_of_a_turn_share_a_job_and_later_ones_the_next),
+                 GROUP_TEST(a_range_waits_as_well),
+                 GROUP_TEST(all_that_a_range_covers_is_fetched_first),
+                 GROUP_TEST(a_cold_read_sees_what_was_written_meanwhile),
+                 GROUP_TEST(a_late_job_finds_its_read_gone),
+                 GROUP_TEST(a_damaged_row_is_told_as_ever),
+                 GROUP_TEST(losing_the_lead_does_not_lose_the_read),
+                 GROUP_TEST(closing_the_group_ends_the_read_before_its_job),
+                 GROUP_TEST(entries_have_their_rows_fetched_and_wait_for_nobody),
+                 GROUP_TEST(too_many_cold_reads_are_refused),
+                 cmocka_unit_test(a_snapshot_may_be_installed_meanwhile))

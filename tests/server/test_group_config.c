@@ -304,25 +304,15 @@ static void more_replicas_than_there_are_is_refused_before_anything(void **state
     fake_get_is(f, "k", NULL);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        GROUP_TEST(w_may_be_raised_to_all_replicas),
-        GROUP_TEST(a_replica_may_learn_and_vote_again),
-        GROUP_TEST(only_the_leader_takes_what_can_be),
-        GROUP_TEST(an_operator_raises_and_lowers_w),
-        GROUP_TEST(w_below_the_majority_or_above_all_is_refused),
-        GROUP_TEST(w_is_not_lowered_without_both_quorums),
-        GROUP_TEST(another_leader_makes_a_change_of_w_unknown),
-        GROUP_TEST(a_write_may_ask_for_more_replicas_than_w),
-        GROUP_TEST(a_change_of_w_says_nothing_of_what_was_committed_before),
-        GROUP_TEST(large_results_do_not_wait_for_ever),
-        GROUP_TEST(a_deposed_leader_says_how_many_hold_what_it_applied),
-        GROUP_TEST(more_replicas_than_there_are_is_refused_before_anything),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_config", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_config", GROUP_TEST(w_may_be_raised_to_all_replicas),
+                 GROUP_TEST(a_replica_may_learn_and_vote_again),
+                 GROUP_TEST(only_the_leader_takes_what_can_be),
+                 GROUP_TEST(an_operator_raises_and_lowers_w),
+                 GROUP_TEST(w_below_the_majority_or_above_all_is_refused),
+                 GROUP_TEST(w_is_not_lowered_without_both_quorums),
+                 GROUP_TEST(another_leader_makes_a_change_of_w_unknown),
+                 GROUP_TEST(a_write_may_ask_for_more_replicas_than_w),
+                 GROUP_TEST(a_change_of_w_says_nothing_of_what_was_committed_before),
+                 GROUP_TEST(large_results_do_not_wait_for_ever),
+                 GROUP_TEST(a_deposed_leader_says_how_many_hold_what_it_applied),
+                 GROUP_TEST(more_replicas_than_there_are_is_refused_before_anything))

@@ -152,16 +152,7 @@ static void each_way_to_fail_to_apply_stops_as_much_as_it_must(void **state)
     }
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(wherever_it_waits_a_request_ends_at_its_deadline),
-        cmocka_unit_test(wherever_it_waits_it_ends_with_the_group),
-        cmocka_unit_test(each_way_to_fail_to_apply_stops_as_much_as_it_must),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_deadline", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_deadline",
+                 cmocka_unit_test(wherever_it_waits_a_request_ends_at_its_deadline),
+                 cmocka_unit_test(wherever_it_waits_it_ends_with_the_group),
+                 cmocka_unit_test(each_way_to_fail_to_apply_stops_as_much_as_it_must))

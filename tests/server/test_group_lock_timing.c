@@ -248,9 +248,7 @@ static void locks_that_cannot_be_read_are_read_again(void **state)
     stubs.state_paused = true;
     assert_int_equal(group_transfer(world->nodes[2].group, 3), 0);
     settle();
-    expect("error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "= elections_won+1 elections_asked+1 state_lost");
+    expect(STATE_LOST "= elections_won+1 elections_asked+1 state_lost");
 }
 
 static void a_leader_that_hands_over_tries_the_end_again(void **state)
@@ -475,10 +473,7 @@ static void an_unreadable_lock_is_reported(void **state)
     submit(keepalive(1004));
     expect(
         "#5 DAMAGED group 1: node 3 cannot read its copy of the lock; another replica "
-        "will take over, try again\n"
-        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-        "this replica will serve again after it installs a snapshot\"\n"
-        "= reads+1 state_lost");
+        "will take over, try again\n" STATE_LOST "= reads+1 state_lost");
 }
 
 /* ---- deadlock detection ---- */

@@ -177,9 +177,7 @@ static void receipts_that_cannot_be_read_are_read_again(void **state)
     stubs.rows_code = KV_EDAMAGED;
     group_lock_stop(me->group); /* Or the lock scan would fail first. */
     advance(200);
-    expect("+100 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum; this replica will serve again after it installs a snapshot\"\n"
-           "= state_lost");
+    expect("+100 " STATE_LOST "= state_lost");
 }
 
 /* ---- fill tokens ---- */
@@ -325,10 +323,7 @@ static void a_failed_batch_reports_the_reason(void **state)
     submit(run(true, "a", INCR_A));
     me->node->served_bytes = 0;
     expect("#7 DAMAGED group 1: node 3 cannot read its copy of a key; another replica "
-           "will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "= not_done+1 state_lost");
+           "will take over, try again\n" STATE_LOST "= not_done+1 state_lost");
 }
 
 static void a_batch_waits_for_a_locked_key(void **state)

@@ -257,10 +257,7 @@ static void a_damaged_key_is_reported(void **state)
     submit_local(1003, get("a"));
     expect(
         "#1 DAMAGED group 1: node 3 cannot read its copy of the key; another replica "
-        "will take over, try again\n"
-        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-        "this replica will serve again after it installs a snapshot\"\n"
-        "#2 NO_LEADER not taken\n"
+        "will take over, try again\n" STATE_LOST "#2 NO_LEADER not taken\n"
         "#3 NO_LEADER not taken\n"
         "= reads+1 state_lost");
 }
@@ -273,10 +270,7 @@ static void a_damaged_range_is_reported_and_waiters_are_rerouted(void **state)
     stubs.rows_code = KV_EDAMAGED;
     submit(range(RPC_KV_RANGE, "", ""));
     expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another replica "
-           "will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "#1 back in 10\n"
+           "will take over, try again\n" STATE_LOST "#1 back in 10\n"
            "= reads+1 state_lost");
 }
 
@@ -578,9 +572,7 @@ static void a_replica_reports_its_state_to_a_quorum_read(void **state)
     assert_false(quorum_answer("x").ok);
     assert_int_equal(me->node->touched[0], 1u << FAKE_GROUP);
     assert_false(quorum_answer("c").ok);
-    expect("error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "= waiting:1 state_lost");
+    expect(STATE_LOST "= waiting:1 state_lost");
 }
 
 static void a_rolled_back_replica_abstains_from_quorum_reads(void **state)

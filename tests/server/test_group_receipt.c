@@ -272,22 +272,13 @@ static void nothing_is_due_while_apply_lags_behind(void **state)
 #define CASE(name) \
     cmocka_unit_test_setup_teardown(name, setup_small, fake_cluster_teardown)
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        CASE(a_retry_at_the_next_leader_finds_the_result),
-        CASE(all_restart_and_a_retry_finds_the_result),
-        cmocka_unit_test(a_retry_finds_the_result_in_a_snapshot),
-        CASE(a_retry_finds_the_result_until_its_end_was_said),
-        CASE(the_leader_forgets_in_time_and_not_before),
-        cmocka_unit_test(what_lay_there_at_the_start_is_forgotten_in_time),
-        CASE(many_receipts_are_forgotten_in_steps),
-        CASE(without_receipts_there_is_nothing_to_do),
-        CASE(nothing_is_due_while_apply_lags_behind),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_receipt", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_receipt",
+                 CASE(a_retry_at_the_next_leader_finds_the_result),
+                 CASE(all_restart_and_a_retry_finds_the_result),
+                 cmocka_unit_test(a_retry_finds_the_result_in_a_snapshot),
+                 CASE(a_retry_finds_the_result_until_its_end_was_said),
+                 CASE(the_leader_forgets_in_time_and_not_before),
+                 cmocka_unit_test(what_lay_there_at_the_start_is_forgotten_in_time),
+                 CASE(many_receipts_are_forgotten_in_steps),
+                 CASE(without_receipts_there_is_nothing_to_do),
+                 CASE(nothing_is_due_while_apply_lags_behind))

@@ -795,9 +795,7 @@ static void a_damaged_row_is_logged_once_and_replaced_each_time(void **state)
         advance(2 * HEARTBEAT_MS);
         trace_log_range();
     }
-    expect("error group=1 damaged=row index=0\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
+    expect("error group=1 damaged=row index=0\n" STATE_LOST
            "log (0, 10], applied 10 impaired\n"
            "+997 job chunk_store\n"
            "+997 job install\n"
@@ -807,9 +805,7 @@ static void a_damaged_row_is_logged_once_and_replaced_each_time(void **state)
            "+997 info group=1 snapshot=installed index=10 term=2\n"
            "+1994 log (10, 10], applied 10\n"
            "+1994 error group=1 damaged=row index=0\n"
-           "+1994 error group=1 is=state_lost why=\"a row of the state failed its "
-           "checksum; this replica will serve again after it installs a snapshot\"\n"
-           "+1994 log (10, 10], applied 10 impaired\n"
+           "+1994 " STATE_LOST "+1994 log (10, 10], applied 10 impaired\n"
            "+2991 job chunk_store\n"
            "+2991 job install\n"
            "+2991 drops hashes of group 1\n"
@@ -891,9 +887,7 @@ static void a_write_whose_rows_are_damaged_is_unknown(void **state)
     submit(request_of(RPC_KV_DEL, "a", NULL));
     expect(
         "#1 UNKNOWN group 1: the leader stopped while applying the write; read the key "
-        "to see whether it was applied\n"
-        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-        "this replica will serve again after it installs a snapshot\"\n"
+        "to see whether it was applied\n" STATE_LOST
         "= proposals+1 unknown+1 state_lost");
 }
 

@@ -430,24 +430,16 @@ static void compaction_waits_for_who_catches_up(void **state)
     fake_world_free(w);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_node_that_was_away_too_long_catches_up_by_snapshot),
-        cmocka_unit_test(a_full_disk_delays_a_snapshot_only),
-        cmocka_unit_test(the_log_waits_for_a_snapshot_that_is_being_made),
-        cmocka_unit_test(a_crash_while_installing_is_finished_at_the_next_start),
-        cmocka_unit_test(an_installed_state_that_is_damaged_is_replaced),
-        cmocka_unit_test(a_full_disk_while_installing_is_waited_for),
-        cmocka_unit_test(a_write_below_a_snapshot_is_unknown),
-        GROUP_TEST(a_snapshot_keeps_the_entries_behind_it),
-        GROUP_TEST(a_checkpoint_that_waits_for_an_install_keeps_nobody_awake),
-        cmocka_unit_test(compaction_waits_for_a_snapshot_on_its_way),
-        cmocka_unit_test(compaction_waits_for_who_catches_up),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_snapshot", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN(
+    "server/group_snapshot",
+    cmocka_unit_test(a_node_that_was_away_too_long_catches_up_by_snapshot),
+    cmocka_unit_test(a_full_disk_delays_a_snapshot_only),
+    cmocka_unit_test(the_log_waits_for_a_snapshot_that_is_being_made),
+    cmocka_unit_test(a_crash_while_installing_is_finished_at_the_next_start),
+    cmocka_unit_test(an_installed_state_that_is_damaged_is_replaced),
+    cmocka_unit_test(a_full_disk_while_installing_is_waited_for),
+    cmocka_unit_test(a_write_below_a_snapshot_is_unknown),
+    GROUP_TEST(a_snapshot_keeps_the_entries_behind_it),
+    GROUP_TEST(a_checkpoint_that_waits_for_an_install_keeps_nobody_awake),
+    cmocka_unit_test(compaction_waits_for_a_snapshot_on_its_way),
+    cmocka_unit_test(compaction_waits_for_who_catches_up))

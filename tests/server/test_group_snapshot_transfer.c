@@ -118,9 +118,7 @@ static void a_damaged_row_makes_the_sender_step_down(void **state)
         "+997 job checkpoint\n"
         "+997 job snapshot_make\n"
         "+997 warn group=1 snapshot=failed error=\"stored data failed its checksum\"\n"
-        "+997 error group=1 is=state_lost why=\"a row of the state failed its "
-        "checksum; this replica will serve again after it installs a snapshot\"\n"
-        "= checkpoints+1 state_lost");
+        "+997 " STATE_LOST "= checkpoints+1 state_lost");
     assert_false(group_is_leader(me->group));
 }
 
@@ -282,8 +280,7 @@ static void a_map_that_cannot_be_read_is_not_announced(void **state)
     stubs.rows_code = KV_EIO;
     group_announce_map(me->group);
     expect(
-        "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-        "this replica will serve again after it installs a snapshot\"\n"
+        STATE_LOST
         "node halts: KV_EIO group=1 cannot read the installed cluster map: disk or socket I/O error\n"
         "= state_lost");
     assert_int_equal(me->maps_applied, 0);
@@ -493,10 +490,7 @@ static void a_snapshot_replaces_a_checkpoint_that_met_damage(void **state)
     me->group->options.log_window = 2;
     group_wake(me->group);
     advance(3000);
-    expect("job checkpoint\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "+994 job chunk_store\n"
+    expect("job checkpoint\n" STATE_LOST "+994 job chunk_store\n"
            "+994 job install\n"
            "+994 drops hashes of group 1\n"
            "+994 history reset at 1005\n"

@@ -175,18 +175,8 @@ static void catching_up_waits_until_idempotency_keys_have_expired(void **state)
     assert_true(put_once(w, 10 * MINUTE_MS) > rev);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        GROUP_TEST(a_clock_that_jumps_moves_no_key),
-        GROUP_TEST(the_next_leader_goes_on_whatever_its_clock_says),
-        GROUP_TEST(an_idle_group_with_such_keys_says_what_time_it_is),
-        GROUP_TEST(a_group_without_such_keys_takes_over_the_nodes_time),
-        GROUP_TEST(catching_up_waits_until_idempotency_keys_have_expired),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_time", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_time", GROUP_TEST(a_clock_that_jumps_moves_no_key),
+                 GROUP_TEST(the_next_leader_goes_on_whatever_its_clock_says),
+                 GROUP_TEST(an_idle_group_with_such_keys_says_what_time_it_is),
+                 GROUP_TEST(a_group_without_such_keys_takes_over_the_nodes_time),
+                 GROUP_TEST(catching_up_waits_until_idempotency_keys_have_expired))

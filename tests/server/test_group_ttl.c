@@ -147,20 +147,10 @@ static void a_damaged_plan_ends_with_the_leader(void **state)
     fake_get_is(fake_leader(w), "a", NULL);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        GROUP_TEST(a_key_ends_in_its_time),
-        GROUP_TEST(a_shorter_time_wakes_the_leader),
-        GROUP_TEST(the_next_leader_goes_on_with_the_same_times),
-        GROUP_TEST(all_restart_and_what_was_due_ends),
-        GROUP_TEST(many_that_end_together_end_in_steps),
-        GROUP_TEST(who_asks_hears_what_is_left),
-        GROUP_TEST(a_damaged_plan_ends_with_the_leader),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_ttl", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_ttl", GROUP_TEST(a_key_ends_in_its_time),
+                 GROUP_TEST(a_shorter_time_wakes_the_leader),
+                 GROUP_TEST(the_next_leader_goes_on_with_the_same_times),
+                 GROUP_TEST(all_restart_and_what_was_due_ends),
+                 GROUP_TEST(many_that_end_together_end_in_steps),
+                 GROUP_TEST(who_asks_hears_what_is_left),
+                 GROUP_TEST(a_damaged_plan_ends_with_the_leader))

@@ -104,10 +104,7 @@ static void read_errors_are_reported(void **state)
     stubs.state_paused = true;
     submit(txn("gb."));
     expect("#5 DAMAGED group 1: node 3 cannot read its copy of a key; another replica "
-           "will take over, try again\n"
-           "error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "= reads+1 state_lost");
+           "will take over, try again\n" STATE_LOST "= reads+1 state_lost");
 }
 
 static void a_read_of_too_much_is_refused(void **state)
@@ -333,9 +330,7 @@ static void decisions_in_doubt_are_resumed_until_that_succeeds(void **state)
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     in_doubt();
-    expect("error group=1 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
-           "= txn_decisions:3 state_lost");
+    expect(STATE_LOST "= txn_decisions:3 state_lost");
 }
 
 static void decisions_are_forgotten_a_second_after_the_first_ack(void **state)

@@ -417,28 +417,19 @@ static void batches_keep_the_order_whatever_their_sizes(void **state)
     fake_world_free(w);
 }
 
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        GROUP_TEST(a_leader_that_hands_over_takes_nothing),
-        cmocka_unit_test(batches_keep_the_order_whatever_their_sizes),
-        GROUP_TEST(replicates_to_all),
-        GROUP_TEST(a_follower_gives_requests_back_to_the_router),
-        GROUP_TEST(no_reply_without_a_majority),
-        GROUP_TEST(a_leader_may_reply_before_its_own_disk),
-        GROUP_TEST(an_overwritten_write_goes_back_to_the_router),
-        GROUP_TEST(a_write_that_survived_the_change_is_done),
-        GROUP_TEST(a_write_of_a_cut_off_leader_ends_as_unknown),
-        GROUP_TEST(a_leader_that_comes_back_keeps_old_and_new_apart),
-        GROUP_TEST(leadership_is_handed_over_on_request),
-        GROUP_TEST(old_requests_may_wait_behind_the_end_of_the_log),
-        cmocka_unit_test(a_log_that_was_cut_has_room_again),
-        GROUP_TEST(messages_to_another_replica_are_ignored),
-        cmocka_unit_test(little_room_delays_writes_and_never_stops_them),
-    };
-
-    if (argc > 1) {
-        cmocka_set_test_filter(argv[1]);
-    }
-    return cmocka_run_group_tests_name("server/group_write", tests, NULL, NULL);
-}
+GROUP_TESTS_MAIN("server/group_write",
+                 GROUP_TEST(a_leader_that_hands_over_takes_nothing),
+                 cmocka_unit_test(batches_keep_the_order_whatever_their_sizes),
+                 GROUP_TEST(replicates_to_all),
+                 GROUP_TEST(a_follower_gives_requests_back_to_the_router),
+                 GROUP_TEST(no_reply_without_a_majority),
+                 GROUP_TEST(a_leader_may_reply_before_its_own_disk),
+                 GROUP_TEST(an_overwritten_write_goes_back_to_the_router),
+                 GROUP_TEST(a_write_that_survived_the_change_is_done),
+                 GROUP_TEST(a_write_of_a_cut_off_leader_ends_as_unknown),
+                 GROUP_TEST(a_leader_that_comes_back_keeps_old_and_new_apart),
+                 GROUP_TEST(leadership_is_handed_over_on_request),
+                 GROUP_TEST(old_requests_may_wait_behind_the_end_of_the_log),
+                 cmocka_unit_test(a_log_that_was_cut_has_room_again),
+                 GROUP_TEST(messages_to_another_replica_are_ignored),
+                 cmocka_unit_test(little_room_delays_writes_and_never_stops_them))
