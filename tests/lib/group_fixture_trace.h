@@ -107,8 +107,9 @@ void trace_clear(void);
 void observe(uint32_t id);
 
 /* The line that a damaged row adds to the trace. */
-#define STATE_LOST \
-    "error group=1 is=state_lost why=\"a row of the state failed its checksum; this replica will serve again after it installs a snapshot\"\n"
+#define STATE_LOST                                                               \
+    "error group=1 is=state_lost why=\"a row of the state failed its checksum; " \
+    "this replica will serve again after it installs a snapshot\"\n"
 
 /* Asserts that the trace equals `want`, then clears it. */
 #define expect(want) expect_at(__FILE__, __LINE__, want)

@@ -104,7 +104,7 @@ void sys_fail(const char *name, int skips, int rc);
 bool sys_fails(const char *name);
 
 /* Defines a libuv call that sys_fail() can fail. `first` runs in either case. */
-#define FALLIBLE_CALL(name, parameters, arguments, first)  \
+#define MAY_FAIL(name, parameters, arguments, first)       \
     int name parameters                                    \
     {                                                      \
         __typeof__(name) *real;                            \

@@ -49,22 +49,22 @@ static void sys_note_address(const struct sockaddr *to)
 }
 
 /* clang-format off */
-FALLIBLE_CALL(uv_tcp_init, (uv_loop_t *l, uv_tcp_t *t), (l, t), (void)0)
-FALLIBLE_CALL(uv_listen, (uv_stream_t *s, int n, uv_connection_cb f), (s, n, f), (void)0)
-FALLIBLE_CALL(uv_read_start, (uv_stream_t *s, uv_alloc_cb a, uv_read_cb f), (s, a, f),
+MAY_FAIL(uv_tcp_init, (uv_loop_t *l, uv_tcp_t *t), (l, t), (void)0)
+MAY_FAIL(uv_listen, (uv_stream_t *s, int n, uv_connection_cb f), (s, n, f), (void)0)
+MAY_FAIL(uv_read_start, (uv_stream_t *s, uv_alloc_cb a, uv_read_cb f), (s, a, f),
          (void)0)
-FALLIBLE_CALL(uv_try_write, (uv_stream_t *s, const uv_buf_t b[], unsigned n), (s, b, n),
+MAY_FAIL(uv_try_write, (uv_stream_t *s, const uv_buf_t b[], unsigned n), (s, b, n),
          (void)0)
-FALLIBLE_CALL(uv_write,
+MAY_FAIL(uv_write,
          (uv_write_t *w, uv_stream_t *s, const uv_buf_t b[], unsigned n, uv_write_cb f),
          (w, s, b, n, f), (void)0)
-FALLIBLE_CALL(uv_tcp_bind, (uv_tcp_t *t, const struct sockaddr *a, unsigned flags),
+MAY_FAIL(uv_tcp_bind, (uv_tcp_t *t, const struct sockaddr *a, unsigned flags),
          (t, a, flags), sys_note_address(a))
-FALLIBLE_CALL(uv_tcp_connect,
+MAY_FAIL(uv_tcp_connect,
          (uv_connect_t *c, uv_tcp_t *t, const struct sockaddr *a, uv_connect_cb f),
          (c, t, a, f), sys_note_address(a))
-FALLIBLE_CALL(uv_poll_start, (uv_poll_t *p, int on, uv_poll_cb f), (p, on, f), (void)0)
-FALLIBLE_CALL(uv_timer_start, (uv_timer_t *t, uv_timer_cb f, uint64_t ms, uint64_t again),
+MAY_FAIL(uv_poll_start, (uv_poll_t *p, int on, uv_poll_cb f), (p, on, f), (void)0)
+MAY_FAIL(uv_timer_start, (uv_timer_t *t, uv_timer_cb f, uint64_t ms, uint64_t again),
          (t, f, ms, again), if (t == sys.timer) { sys.timer_ms = ms; })
 /* clang-format on */
 

@@ -315,7 +315,8 @@ static void a_move_is_called_off_where_it_stands(void **state)
         "KV_EBADREQUEST r0 cannot be canceled, because meta follows the list of nodes; "
         "see: kvctl help node\n"
         "KV_EBADREQUEST group 9 does not exist; see: kvctl moves\n"
-        "at once, epoch 20 level 11: no move in progress: group 3 stays on nodes 1 3 4\n");
+        "at once, epoch 20 level 11: no move in progress: group 3 stays on nodes "
+        "1 3 4\n");
     group_is(3, "234", 0);
     ask(CANCEL, .node = 3, .dry_run = true);
     expect("at once, epoch 21 level 11: group 3 would stay on nodes 2 3 4\n");

@@ -279,10 +279,10 @@ static void a_map_that_cannot_be_read_is_not_announced(void **state)
     group_announce_map(me->group);
     stubs.rows_code = KV_EIO;
     group_announce_map(me->group);
-    expect(
-        STATE_LOST
-        "node halts: KV_EIO group=1 cannot read the installed cluster map: disk or socket I/O error\n"
-        "= state_lost");
+    expect(STATE_LOST
+           "node halts: KV_EIO group=1 cannot read the installed cluster map: disk "
+           "or socket I/O error\n"
+           "= state_lost");
     assert_int_equal(me->maps_applied, 0);
 }
 

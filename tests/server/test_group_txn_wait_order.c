@@ -192,11 +192,11 @@ static void a_timeout_names_the_blocker(void **state)
     stubs.leader = 2;
     submit(within(31, range(RPC_KV_RANGE, "0", "z")));
     advance(80);
-    expect(
-        "+31 #3 TIMEOUT group 1: a key at or after \"0\" has been locked by a transaction for "
-        "58 ms; group 7, its coordinator, has not completed it yet; try again\n"
-        "+73 sends group 7 txn.ask within 1000: try 50, part 1/1004\n"
-        "= not_done+1 txn_waits+1 txn_asked+1 txn_open:1");
+    expect("+31 #3 TIMEOUT group 1: a key at or after \"0\" has been locked by a "
+           "transaction for "
+           "58 ms; group 7, its coordinator, has not completed it yet; try again\n"
+           "+73 sends group 7 txn.ask within 1000: try 50, part 1/1004\n"
+           "= not_done+1 txn_waits+1 txn_asked+1 txn_open:1");
     reply_no_leader();
     submit(within(9, put("c", "1")));
     submit(txn("pa2 pd2"));

@@ -114,7 +114,8 @@ static void deduplication_errors_are_reported(void **state)
         "#5 BUSY the session has 2 unacknowledged results in this slot; acknowledge "
         "some with option ack\n"
         "#6 at 1009\n"
-        "#7 BAD_REQUEST this idempotency key was used for a different request; nothing was "
+        "#7 BAD_REQUEST this idempotency key was used for a different request; "
+        "nothing was "
         "changed\n"
         "= proposals+7");
     submit(stamped(-KV_RETENTION_MS - 1, idem(put("b", "1"))));

@@ -304,12 +304,12 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     after(LOOK_MS, replica_gc_tick);
     fixture.result = KV_EIO;
     job_ends(0);
-    expect(
-        "drop 1\n"
-        "open groups\n"
-        "drop 70\n"
-        "open groups\n"
-        "halt KV_EIO: cannot open a group of the cluster map: disk or socket I/O error\n");
+    expect("drop 1\n"
+           "open groups\n"
+           "drop 70\n"
+           "open groups\n"
+           "halt KV_EIO: cannot open a group of the cluster map: disk or socket I/O "
+           "error\n");
     assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     holds(FAR, "134")->is_unwanted = true; /* It came back, and goes again. */
     replica_gc_map_changed(self);

@@ -375,10 +375,10 @@ static void a_start_without_memory_leaves_nothing_behind(void **state)
 /* Threads, mutexes and condition variables not yet destroyed. */
 static _Thread_local int made;
 
-#define MAKES(name, parameters, arguments)                                          \
-    FALLIBLE_CALL(name, parameters, arguments,                                      \
-                  made += sys.failing == NULL || strcmp(sys.failing, #name) != 0 || \
-                          sys.skips > 0)
+#define MAKES(name, parameters, arguments) \
+    MAY_FAIL(name, parameters, arguments,  \
+             made +=                       \
+             sys.failing == NULL || strcmp(sys.failing, #name) != 0 || sys.skips > 0)
 #define ENDS(name, type)                       \
     void name(type one)                        \
     {                                          \
@@ -394,8 +394,8 @@ static _Thread_local int made;
 MAKES(uv_mutex_init, (uv_mutex_t *m), (m))
 MAKES(uv_cond_init, (uv_cond_t *c), (c))
 MAKES(uv_thread_create, (uv_thread_t *t, uv_thread_cb f, void *arg), (t, f, arg))
-FALLIBLE_CALL(uv_thread_join, (uv_thread_t *t), (t), made--)
-FALLIBLE_CALL(uv_async_init, (uv_loop_t *l, uv_async_t *a, uv_async_cb f), (l, a, f),
+MAY_FAIL(uv_thread_join, (uv_thread_t *t), (t), made--)
+MAY_FAIL(uv_async_init, (uv_loop_t *l, uv_async_t *a, uv_async_cb f), (l, a, f),
          (void)0)
 ENDS(uv_mutex_destroy, uv_mutex_t *)
 ENDS(uv_cond_destroy, uv_cond_t *)

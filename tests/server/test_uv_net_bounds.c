@@ -178,7 +178,8 @@ static void rejected_clients_are_counted_and_logged_once_a_minute(void **state)
     is_turned_away(edge.client_port);
     assert_string_equal(
         logged(),
-        "<4>client=turned_away count=3 open=2 max=2 cause=\"the open file limit is too low\" " RAISE);
+        "<4>client=turned_away count=3 open=2 max=2 cause=\"the open file limit "
+        "is too low\" " RAISE);
     edge.e.node = NULL;
     is_turned_away(edge.peer_port);
     edge.e.node = (struct node *)&stub;

@@ -157,14 +157,16 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<4>certificates=ending why=\"node certificate expires in 25 days: kvctl cert renew prod\"\n");
+        "<4>certificates=ending why=\"node certificate expires in 25 days: kvctl "
+        "cert renew prod\"\n");
     sys.wall_ms = begin_ms + 99 * DAY_MS;
     sweep_after(DAY_MS - UV_TLS_LOOK_MS);
     assert_string_equal(logged(), "");
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<3>certificates=ended why=\"node certificate has expired: kvctl cert renew prod\"\n");
+        "<3>certificates=ended why=\"node certificate has expired: kvctl cert "
+        "renew prod\"\n");
     /* New files are validated at once. */
     sys.wall_ms = begin_ms;
     made_dir("n", ca, ca,
@@ -174,7 +176,8 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
     sweep_after(UV_TLS_LOOK_MS);
     assert_string_equal(
         logged(),
-        "<4>certificates=ending why=\"node certificate expires in 1 day: kvctl cert renew prod\"\n");
+        "<4>certificates=ending why=\"node certificate expires in 1 day: kvctl "
+        "cert renew prod\"\n");
 }
 
 static void cas_are_reported_with_expiry_and_connections(void **state)
