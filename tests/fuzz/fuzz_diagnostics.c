@@ -1,7 +1,6 @@
-/* tests/fuzz/fuzz_diagnostics.c - a report from bytes.
+/* tests/fuzz/fuzz_diagnostics.c - decodes a diagnostics report.
  *
- * What was accepted keeps its encoding from then on, and can be judged.
- */
+ * An accepted report must re-encode stably and be valid input for the health checks. */
 #include <string.h>
 
 #include "common/base/err.h"

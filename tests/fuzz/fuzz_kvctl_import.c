@@ -1,8 +1,7 @@
-/* tests/fuzz/fuzz_kvctl_import.c - a file as `kvctl import` reads it, a backup too.
+/* tests/fuzz/fuzz_kvctl_import.c - parses a `kvctl import` file or a backup.
  *
- * What is accepted is a key and a value that kvd takes. It does not matter in which
- * pieces the bytes come.
- */
+ * Accepted keys and values must be within kvd's limits, and the result must not depend
+ * on how the input is split into chunks. */
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -16,10 +15,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 enum {
     INPUT_MAX = 16 * 1024,
-    ROOM = 2048, /* Of an object: small, so that some have none. */
+    ROOM = 2048, /* Per object; small, so that some objects do not fit. */
 };
 
-/* Adds what was found to the hash. False: nothing is read behind it. */
+/* Adds the parse result to the hash. Returns false if parsing stops here. */
 static bool take(struct ctl *ctl, const struct objects *o, enum objects_found found,
                  struct record *r, uint64_t *io_hash)
 {

@@ -1,8 +1,9 @@
-/* tests/fuzz/fuzz_principal.c - a stream at a locked door; rows and tables of users.
+/* tests/fuzz/fuzz_principal.c - requests with authentication required; user rows and
+ * tables.
  *
- * The first byte says who sends the rest: a stranger, ann, who has the keys behind "a",
- * or an administrator, who has none. Only root reads or changes the key "hidden".
- */
+ * The first byte selects the sender: an unauthenticated client, ann, who may use the
+ * prefix "a", or an administrator without key permissions. Only root may read or change
+ * the key "hidden". */
 #include "common/base/err.h"
 #include "server/auth/auth_internal.h"
 #include "tests/lib/node_net.h"
@@ -103,7 +104,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     c = come(net, name[0] == '\0' ? TLS_NOBODY : TLS_USER, name);
     net_send(net, c, data + 1, len - 1);
     net_run_ms(net, 10);
-    /* An administrator may give himself what he likes. */
+    /* An administrator can grant itself any permission. */
     if (name[0] != 'b' && memmem(data, len, "treasure", 8) == NULL) {
         KV_ASSERT(c->in.len == 0 || memmem(c->in.data, c->in.len, HIDDEN, 10) == NULL);
         KV_ASSERT(as_root(net, RPC_KV_GET, "hidden", kv_bytes(NULL, 0)) == rev);

@@ -1,8 +1,7 @@
-/* tests/fuzz/fuzz_rescue.c - a rescue's plan, as kvd reads it from a file.
+/* tests/fuzz/fuzz_rescue.c - parses a rescue plan file.
  *
- * The input stands between the first line and the one with the hash. What is accepted
- * leads to a map that keeps all rules, or contradicts itself.
- */
+ * The input goes between the first line and the hash line. An accepted plan must
+ * produce a valid map or be rejected as inconsistent. */
 #include <stdio.h>
 #include <string.h>
 

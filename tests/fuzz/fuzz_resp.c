@@ -1,8 +1,7 @@
-/* tests/fuzz/fuzz_resp.c - the scanner at once and in pieces, lines, and the reader.
+/* tests/fuzz/fuzz_resp.c - the RESP scanner, inline commands and the reply reader.
  *
- * The first byte chooses the size of the pieces. What the scanner lets through must
- * split, and be written back as it came; numbers must read back as they are printed.
- */
+ * The first byte selects the chunk size. Input that the scanner accepts must split into
+ * arguments and re-encode to the same bytes. Numbers must survive a round trip. */
 #include "common/base/err.h"
 #include "rpc/resp.h"
 

@@ -1,8 +1,8 @@
-/* tests/fuzz/fuzz_tls_handshake.c - what a stranger may send to a handshake.
+/* tests/fuzz/fuzz_tls_handshake.c - TLS handshake bytes from an unauthenticated client.
  *
- * The first byte chooses the port and the size of the pieces. Bytes that were made
- * before our answer can finish no handshake, and are taken up to a bound only.
- */
+ * The first byte selects the port and the chunk size. Input that does not depend on the
+ * server's reply must never complete a handshake, and only a bounded amount is
+ * accepted. */
 #include "tests/common/certs.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

@@ -1,4 +1,4 @@
-/* tests/fuzz/fuzz_tls_name.c - a URI that is taken is the only one of its holder. */
+/* tests/fuzz/fuzz_tls_name.c - each certificate identity has only one accepted URI. */
 #include "common/base/check.h"
 #include "common/tls/name.h"
 

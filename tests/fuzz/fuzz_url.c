@@ -1,8 +1,7 @@
-/* tests/fuzz/fuzz_url.c - the URL of a cluster.
+/* tests/fuzz/fuzz_url.c - parses a cluster URL.
  *
- * Only a URL with TLS has a login. What is printed reads as the same, with the secret
- * or without it.
- */
+ * Only a TLS URL may contain a login. A printed URL, with or without its secret, must
+ * parse to the same fields. */
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,13 +1,12 @@
-/* tests/lib/held.c - a test program that ends with memory of ours or open files fails.
+/* tests/lib/held.c - fails a test program that leaks memory, descriptors or mappings.
  *
- * The Makefile links this file into each program of unit tests, which need to do
- * nothing for it. When main() returns, what was taken through common/base/arena.h must
- * have gone back, each file, socket and timer must be closed, and no file mapped. What
- * was open in the beginning must be open still, and nobody may close what is not open:
- * with a little less luck that is somebody else's file.
- * Programs that fail anyway are left alone, because a failed test leaves its things
- * behind; so are children that a test forks.
- */
+ * The Makefile links this file into every unit test program. When main() returns, all
+ * memory from common/base/arena.h must be freed, all files, sockets and timers closed,
+ * and no file mapped. Descriptors that were open at the start must still be open.
+ * Closing a closed descriptor also fails, because its number could have been reused.
+ *
+ * Programs that already fail are exempt, because a failed test skips its cleanup. So
+ * are forked children. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,11 +27,11 @@ enum {
 
 static struct stat began[FILES_LOOKED_AT]; /* st_nlink 0: was not open. */
 
-#ifndef __SANITIZE_THREAD__ /* It has a close() of its own. */
+#ifndef __SANITIZE_THREAD__ /* ThreadSanitizer intercepts close(). */
 int close(int fd)
 {
     int rc = (int)syscall(SYS_close, fd);
-    /* Whoever starts a program may have closed its streams. */
+    /* The parent may have closed the standard streams. */
     bool was_open = rc == 0 || errno != EBADF || fd <= STDERR_FILENO;
 
     KV_ASSERT(was_open);
@@ -40,7 +39,7 @@ int close(int fd)
 }
 #endif
 
-/* The file behind a descriptor; st_nlink 0: none. */
+/* Returns the descriptor's file; st_nlink is 0 if it is closed. */
 static struct stat file_of(int fd)
 {
     struct stat st;
@@ -52,14 +51,15 @@ static struct stat file_of(int fd)
     return st;
 }
 
-/* Says which file is open now and was not, or the other way round, if there is one. */
+/* Reports descriptors opened or closed since the start. Returns true if there are
+ * any. */
 static bool files_differ(void)
 {
     for (int fd = 0; fd < FILES_LOOKED_AT; fd++) {
         char path[32], name[256] = "";
         struct stat now = file_of(fd);
 
-        /* What is opened first takes the place of a stream that was closed. */
+        /* The first open() reuses the number of a closed standard stream. */
         if (fd <= STDERR_FILENO && began[fd].st_nlink == 0) {
             continue;
         }
@@ -75,8 +75,8 @@ static bool files_differ(void)
     return false;
 }
 
-/* Says what is still mapped that others see, too, if there is anything: a file, or a
- * ring of the kernel. Shared libraries are mapped for this program alone. */
+/* Reports remaining shared mappings: files and kernel rings. Shared libraries are
+ * mapped privately, so they do not count. */
 static bool maps_are_left(void)
 {
     FILE *maps = fopen("/proc/self/maps", "r");

@@ -1,16 +1,15 @@
-/* tests/lib/probe.c - which lines each case of a test reaches; which cases run.
+/* tests/lib/probe.c - records the lines that each test case reaches; selects cases.
  *
  * Only scripts/mutate.py links this file, with --wrap=_cmocka_run_group_tests. Cases
- * count from 0 through all groups of a program.
+ * are numbered from 0 across all groups of a program.
  *
- * PROBE_DIR    probe_reached[] is the file with the case's number in that folder, so it
- *              also has what was killed. Its first bytes are the time at which the case
- *              began. Programs without cases write to "0".
- * PROBE_FILE   is set for programs that a case starts: they write to its file.
- * PROBE_CASES  ",0,7,": only these cases run.
+ *   PROBE_DIR    probe_reached[] maps the file with the case's number in this
+ *                directory, so it survives a kill. The file begins with the case's
+ *                start time. Programs without cases write to "0".
+ *   PROBE_FILE   Set for programs that a case starts, which write to the case's file.
+ *   PROBE_CASES  ",0,7,": only these cases run.
  *
- * System calls are made directly, because tests put their own open() in front.
- */
+ * Uses raw system calls, because tests interpose open(). */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -28,10 +27,10 @@
 
 enum {
     PROBE_BYTES = 1 << 20, /* 1,024 lines of 1,024 files. */
-    CASES_MAX = 1024       /* Of a group. */
+    CASES_MAX = 1024       /* Per group. */
 };
 
-/* Sources with probes (scripts/mistakes.py) set the byte of each line they come to. */
+/* Instrumented sources (scripts/mistakes.py) set a byte for each line they reach. */
 extern char probe_reached[PROBE_BYTES];
 char probe_reached[PROBE_BYTES] __attribute__((aligned(1 << 16)));
 
@@ -55,7 +54,7 @@ static void note_in(const char *path)
     struct timespec now;
 
     if (fd < 0) {
-        return; /* As another user, or in another root. */
+        return; /* Running as another user, or in a chroot. */
     }
     if (syscall(SYS_ftruncate, fd, PROBE_BYTES) == 0) {
         map(MAP_SHARED, fd);
@@ -77,7 +76,7 @@ static void note_case(size_t number)
     note_in(path);
 }
 
-/* Before tests/lib/held.c looks for maps that are left. */
+/* Runs before tests/lib/held.c checks for leaked mappings. */
 static void note_no_more(void)
 {
     map(MAP_PRIVATE | MAP_ANONYMOUS, -1);

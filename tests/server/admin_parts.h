@@ -1,7 +1,8 @@
-/* tests/server/admin_parts.h - the parts of a node that admin.c, diagnostics.c and
- * metrics.c ask, each with answers that a test sets. No two numbers are alike.
+/* tests/server/admin_parts.h - stubs of the modules that admin.c, diagnostics.c and
+ * metrics.c query. All stub values differ, so a misplaced value is detected.
  *
- * The linker takes these and not the real ones. To be included by one .c file. */
+ * The stubs replace the real symbols at link time. Only test_admin_parts.c includes
+ * this file. */
 #ifndef KV_TESTS_SERVER_ADMIN_PARTS_H
 #define KV_TESTS_SERVER_ADMIN_PARTS_H
 
@@ -48,7 +49,7 @@ static struct {
     struct env_tls tls;
     bool has_tls, has_no_space, is_rollback_suspected, has_address;
     uint64_t wall_ms;
-    int auth_sim[10]; /* By node: 1 more than its state; 0: not known. */
+    int auth_sim[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
     struct move moves[3];
     uint32_t moves_count;
     const struct diag_report *gathered;
@@ -91,7 +92,7 @@ void group_raft_status(const struct group *g, struct raft_status *out)
     *out = g->status;
 }
 
-/* ---- the cluster: 2 is up and heard, 7 only up, 9 neither ---- */
+/* ---- the cluster: node 2 is up and responsive, 7 only up, 9 neither ---- */
 
 SAYS(bool, peers_is_up(const struct node *n, uint32_t node), node == 2 || node == 7)
 SAYS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)

@@ -1,16 +1,15 @@
-/* tests/server/cross_model.h - transactions over groups as states and steps.
+/* tests/server/cross_model.h - a state-space model of cross-group transactions.
  *
- * It follows server/request/coordinator.c, server/group/group_txn.c and
- * server/apply/apply_cross.c, and decides by the real txn_locks.c and txn_rule.h.
+ * It mirrors server/request/coordinator.c, server/group/group_txn.c and
+ * server/apply/apply_cross.c, and uses the real txn_locks.c and txn_rule.h.
  *
- * Each group has one key, whose value says who has written it, in order. A message
- * arrives at any time after it was sent, or never; so only DECIDE, whose term counts,
- * needs a log: any other entry that is applied late is a message that comes late.
+ * Each group has one key, whose value lists its writers in order. A message arrives at
+ * any time after it is sent, or never. Only DECIDE, whose term matters, needs a log:
+ * any other entry that is applied late is equivalent to a late message.
  *
- * Not in it: bars, fences, option w, limits, and compares that fail.
+ * Not modeled: bars, fences, the option w, limits, and failing compares.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SERVER_CROSS_MODEL_H
 #define KV_TESTS_SERVER_CROSS_MODEL_H
 
@@ -20,31 +19,31 @@
 enum {
     GROUPS = 3,
     TRIES = 3,
-    READER = TRIES, /* Among those who have claims. */
-    NOOP = TRIES,   /* In a log, beside the DECIDEs of tries. */
+    READER = TRIES, /* The reader's index in `claims`. */
+    NOOP = TRIES,   /* A log entry that is not an attempt's DECIDE. */
 };
 
 enum rule {
     RULES_ALL,
     RULE_CONFIRMED,  /* txn.ask is a linearizable read. */
-    RULE_INHERITED,  /* It says void only when older terms' entries are applied, */
+    RULE_INHERITED,  /* It replies void only after applying older terms, */
     RULE_DOUBT,      /* and each DECIDE whose coordinator gave up; */
-    RULE_OPEN,       /* not of a try that is under way, */
-    RULE_NAMED,      /* nor of a part that a decision names. */
-    RULE_ASKS,       /* A part that stays asks. */
-    RULE_TERM,       /* A DECIDE counts in the term of its try only. */
-    RULE_SILENT,     /* Who gives up on a DECIDE drops no part. */
-    RULE_REV,        /* An END names the PREPARE that has voted. */
-    RULE_TOLD,       /* A decision is forgotten behind its last END. */
-    RULE_SCAN_TERM,  /* A new leader tells the decisions that it finds, */
-    RULE_SCAN_DOUBT, /* and so does one that had a doubt. */
-    RULE_AGE,        /* Who holds locks does not wait for an older one. */
-    RULE_ADMIT,      /* Apply looks at the locks again. */
-    RULE_SHARED,     /* What is only read is locked, too. */
+    RULE_OPEN,       /* never for an attempt in progress, */
+    RULE_NAMED,      /* nor for a part that a decision names. */
+    RULE_ASKS,       /* A part that stays prepared sends txn.ask. */
+    RULE_TERM,       /* A DECIDE is valid only in its attempt's term. */
+    RULE_SILENT,     /* Giving up on a DECIDE aborts no part. */
+    RULE_REV,        /* An END names the PREPARE that voted. */
+    RULE_TOLD,       /* A decision is forgotten after its last END. */
+    RULE_SCAN_TERM,  /* A new leader delivers the decisions that it finds, */
+    RULE_SCAN_DOUBT, /* as does a leader after an in-doubt DECIDE. */
+    RULE_AGE,        /* A lock holder does not wait for an older attempt. */
+    RULE_ADMIT,      /* Apply checks the locks again. */
+    RULE_SHARED,     /* Keys that are only read are locked too. */
     RULE_RECEIPT,    /* DECIDE keeps a receipt. */
-    RULE_ANSWER,     /* The client is answered behind the last END, */
-    RULE_COPY,       /* a copy behind votes of its own. */
-    RULE_CHANGED,    /* A read's second round looks for changes, */
+    RULE_ANSWER,     /* The client gets its reply after the last END, */
+    RULE_COPY,       /* and a duplicate after its own votes. */
+    RULE_CHANGED,    /* A read's second round checks for changes, */
     RULE_SECOND,     /* and waits for locks. */
     RULE_GET,        /* A get waits for locks. */
     RULES_COUNT,
@@ -52,33 +51,33 @@ enum rule {
 
 enum harm {
     HARM_NONE,
-    HARM_PART,  /* A part is lost, or was not decided. */
-    HARM_TWICE, /* A transaction or a part is carried out twice. */
-    HARM_ORDER, /* It has not met what was there at its moment. */
-    HARM_EARLY, /* It was acknowledged, and a group lacks it. */
-    HARM_READ,  /* A reader has seen what never was, or has gone back. */
-    HARM_WAITS, /* Something stays for ever. */
+    HARM_PART,  /* A part is lost, or applied without a decision. */
+    HARM_TWICE, /* A transaction or a part is applied twice. */
+    HARM_ORDER, /* A vote did not see the state at the commit point. */
+    HARM_EARLY, /* Acknowledged before all groups applied it. */
+    HARM_READ,  /* A reader saw an impossible state, or went back. */
+    HARM_WAITS, /* A wait never ends. */
 };
 
 enum reads {
     READS_NONE,
-    READS_ROUNDS, /* A kv.txn that only reads, all groups. */
-    READS_GETS,   /* One get behind the other. */
+    READS_ROUNDS, /* A read-only kv.txn on all groups. */
+    READS_GETS,   /* Consecutive gets. */
 };
 
-/* One try that may be made. */
+/* One possible attempt. */
 struct plan {
-    uint8_t txn;     /* 1..3; the same one: a copy, or the next try. */
+    uint8_t txn;     /* 1..3; equal for duplicates and retries. */
     uint8_t first;   /* Its first group. */
     const char *ops; /* For each group: w puts, g gets, c compares, - nothing. */
     uint8_t age;
-    bool is_next; /* It begins when the one before it has failed. */
+    bool is_next; /* Starts when the preceding attempt has failed. */
 };
 
 struct scene {
     const char *name;
     struct plan plans[TRIES];
-    uint8_t elections, copies; /* So many in all; copies of a PREPARE. */
+    uint8_t elections, copies; /* Total budgets; `copies` are duplicate PREPAREs. */
     enum reads reads;
 };
 
@@ -99,12 +98,12 @@ enum answer {
     REFUSED,
 };
 
-/* A try in one group. Revisions are counted for each by itself. */
+/* An attempt's state in one group. Each share counts its own revisions. */
 struct share {
-    uint8_t answer, rev, seen; /* At the coordinator; `seen` was the value. */
+    uint8_t answer, rev, seen; /* At the coordinator; `seen` is the value read. */
     bool is_told;
-    bool has_prepare, was_sent; /* On its way; a copy may come. */
-    bool has_drop, has_end;     /* These come any number of times. */
+    bool has_prepare, was_sent; /* In flight; a duplicate may arrive. */
+    bool has_drop, has_end;     /* These may arrive any number of times. */
     uint8_t prepares, held;     /* In the group; `held` is a revision, or 0. */
     bool is_void;
 };
@@ -112,19 +111,19 @@ struct share {
 struct
 try {
     uint8_t phase, term;
-    uint8_t alone;      /* 1 + the group that it asks first; 0: all at once. */
+    uint8_t alone;      /* 1 + the group prepared first; 0: all at once. */
     uint8_t failed_at;  /* 1 + the group. */
-    bool has_decide;    /* On its way. */
+    bool has_decide;    /* In flight. */
     uint8_t entry_term; /* Of its DECIDE in the log; 0: none. */
     bool has_client, is_decided;
     struct share shares[GROUPS];
 };
 
-/* What a leader answers txn.ask from. */
+/* The state from which a leader answers txn.ask. */
 struct leader {
     uint8_t term;               /* 0: there is none. */
     uint8_t decisions;          /* A bit for each try. */
-    uint8_t inherited, doubted; /* So many entries are still to be applied. */
+    uint8_t inherited, doubted; /* Entries that remain to be applied. */
 };
 
 struct group {
@@ -138,7 +137,7 @@ struct group {
 struct world {
     struct try tries[TRIES];
     struct group groups[GROUPS];
-    uint8_t moments[TRIES], moments_count; /* The tries that were carried out. */
+    uint8_t moments[TRIES], moments_count; /* Committed attempts, in order. */
     uint8_t elections, copies;
     uint8_t looked[2], seen[GROUPS], floor; /* The reader: a bit for each group. */
     uint8_t harm;
@@ -152,15 +151,14 @@ struct model {
     struct txn_locks tables[GROUPS][1 << TRIES]; /* For each set of holders. */
 };
 
-/* What a step is called with. It returns false, and has changed nothing, if it cannot
- * happen. */
+/* The arguments of a step. A step that is not enabled returns false without effect. */
 struct at {
     const struct model *m;
     struct world *w;
     int t, g;
 };
 
-/* ---- looking ---- */
+/* ---- queries ---- */
 
 static bool holds(const struct at *a, enum rule rule)
 {
@@ -224,7 +222,7 @@ static void harm(const struct at *a, bool is_so, enum harm what)
     }
 }
 
-/* A group's value, had the first `count` transactions been done at their moments. */
+/* Returns a group's value after the first `count` commits, applied serially. */
 static uint8_t truth(const struct at *a, int g, int count)
 {
     unsigned value = 0;
@@ -278,7 +276,7 @@ static void acknowledge(const struct at *a)
     try_of(a)->has_client = false;
 }
 
-/* Its coordinator forgets it; drops: and tells its parts so. */
+/* The coordinator forgets the attempt and, with `drops`, aborts its parts. */
 static void try_end(const struct at *a, enum phase phase, bool drops)
 {
     struct try *x = try_of(a);
@@ -303,7 +301,7 @@ static void try_fail(const struct at *a, int g)
     try_end(a, has_next ? FAILED : GONE, true);
 }
 
-/* Asks for the votes that are missing; with all of them, for the decision. */
+/* Requests the missing votes, or the decision once all votes have arrived. */
 static void votes_go_on(const struct at *a)
 {
     struct try *x = try_of(a);
@@ -371,7 +369,7 @@ static bool begin_deposed(const struct at *a)
     return begin_in(a, first_of(a)->deposed.term);
 }
 
-/* For any reason, while its DECIDE is certainly in no log. */
+/* Aborts for any reason, while the DECIDE is certainly in no log. */
 static bool give_up(const struct at *a)
 {
     const struct try *x = try_of(a);
@@ -384,7 +382,7 @@ static bool give_up(const struct at *a)
     return true;
 }
 
-/* Its DECIDE is in a log, or on its way to another leader. */
+/* Gives up while the DECIDE is in a log or in flight to another leader. */
 static bool rollback(const struct at *a)
 {
     struct group *first = first_of(a);
@@ -458,7 +456,7 @@ static bool prepare(const struct at *a)
     return true;
 }
 
-/* Nobody hears its vote: it is late, or a copy. */
+/* Applies a late or duplicate PREPARE, whose vote is not received. */
 static bool prepare_unheard(const struct at *a)
 {
     struct share *s = share_of(a);
@@ -475,7 +473,7 @@ static bool prepare_unheard(const struct at *a)
     return true;
 }
 
-/* False: it is not meant for what is prepared. */
+/* Returns false if the END does not match the prepared part. */
 static bool part_end(const struct at *a, uint8_t rev, enum rpc_txn_list list)
 {
     struct share *s = share_of(a);
@@ -538,7 +536,7 @@ static bool ask_at(const struct at *a, const struct leader *l)
     if (s->held == 0 || s->is_void || l->term == 0 || !holds(a, RULE_ASKS)) {
         return false;
     }
-    /* A deposed one may have been confirmed just before, but not since a newer try. */
+    /* A deposed leader may have been just confirmed, but not after a newer attempt. */
     asked = (struct txn_asked){
         .is_confirmed = x->term <= l->term || !holds(a, RULE_CONFIRMED),
         .is_settled =
@@ -563,7 +561,7 @@ static bool ask_deposed(const struct at *a)
 
 /* ---- the first group ---- */
 
-/* A coordinator that hears of a newer term's log knows that it is deposed. */
+/* A coordinator that learns of a newer term's log knows that it is deposed. */
 static void deposed_learns(const struct at *a)
 {
     if (try_of(a)->phase == DECIDING && try_of(a)->term == first_of(a)->deposed.term) {
@@ -595,7 +593,7 @@ static bool decide(const struct at *a)
     return true;
 }
 
-/* The transaction's moment: each group must be as its vote has seen it. */
+/* The commit point: each group must still have the value that its vote saw. */
 static void moment(const struct at *a)
 {
     const struct plan *p = plan_of(a);
@@ -696,8 +694,9 @@ static bool forget(const struct at *a)
     return true;
 }
 
-/* The next leader has a->t entries fewer. Who was telling stops, but what he has sent
- * still comes; other tries go on, or end by give_up() and doubt(). */
+/* Elects a leader that lacks the last a->t entries. Delivery of decisions stops, but
+ * sent messages still arrive. Other attempts continue, or end in give_up() or
+ * give_up_in_doubt(). */
 static bool elect(const struct at *a)
 {
     struct group *g = &a->w->groups[a->g];
@@ -737,7 +736,7 @@ static bool elect(const struct at *a)
 
 /* ---- the reader ---- */
 
-/* Moves the floor to the first moment at which these groups were as it saw them. */
+/* Advances the floor to the first commit at which these groups match the reads. */
 static void reader_judge(const struct at *a, unsigned groups)
 {
     for (struct world *w = a->w; w->floor <= w->moments_count; w->floor++) {
@@ -769,7 +768,7 @@ static bool look(const struct at *a)
     }
     w->looked[round] |= (uint8_t)bit;
     if (round == 1 && value != w->seen[a->g] && holds(a, RULE_CHANGED)) {
-        w->looked[1] = (uint8_t)all; /* It would begin again. */
+        w->looked[1] = (uint8_t)all; /* The read would restart. */
     } else {
         w->seen[a->g] = value;
         if (is_get || w->looked[1] == all) {
@@ -795,7 +794,7 @@ static const struct step {
     const char *name;
     bool (*happen)(const struct at *a);
     enum whom whom;
-    bool is_sure; /* It is tried until it happens, and needs no deadline to pass. */
+    bool is_sure; /* Retried until it happens, without waiting for a timeout. */
 } steps[] = {
     {"begins", begin, OF_TRY, false},
     {"PREPARE", prepare, OF_BOTH, true},
@@ -817,7 +816,8 @@ static const struct step {
     {"the reader looks", look, OF_GROUP, false},
 };
 
-/* Where no sure step is left: nothing stays, and each group has all, in one order. */
+/* When no `is_sure` step is enabled, nothing may remain, and all groups must reflect
+ * one serial order. */
 static void rest_judge(const struct at *a)
 {
     const struct world *w = a->w;

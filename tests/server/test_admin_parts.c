@@ -1,5 +1,5 @@
-/* tests/server/test_admin_parts.c - each thing that a part of the node knows is shown
- * in its place: in /readyz, /v1/status, /metrics and the facts. */
+/* tests/server/test_admin_parts.c - each module's values appear in the right place in
+ * /readyz, /v1/status, /metrics and the diagnostics. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -56,7 +56,7 @@ static const char *get(const char *path, const char *query, int status)
     return body;
 }
 
-/* The lines of `body` that begin so, without that beginning. */
+/* Returns the lines of `body` that start with `begin`, without that prefix. */
 static const char *lines(const char *begin)
 {
     static char out[1 << 16];
@@ -122,7 +122,7 @@ static void certificates_are_judged_to_the_day(void **state)
 {
     const struct {
         int64_t own_ms, authority_ms,
-            public_ms; /* From now; public 0: there is none. */
+            public_ms; /* From now; public_ms is 0 without a public certificate. */
         bool is_stale;
         int status;
         const char *line;
@@ -282,7 +282,7 @@ static void other_answers_are_these(void **state)
 
 /* ---- /metrics ---- */
 
-/* Each of these samples is there, "kvd_" left out; they are divided by blanks. */
+/* Expects the space-separated samples in `all`, given without the prefix "kvd_". */
 static void samples_are(const char *labels, const char *all)
 {
     for (const char *at = all; *at != '\0'; at += strspn(at, " ")) {
@@ -452,7 +452,7 @@ static void figures_of_the_cluster_come_from_its_report(void **state)
     assert_null(strstr(get("/metrics", NULL, 200), "kvd_hears"));
 }
 
-/* ---- facts ---- */
+/* ---- diagnostics ---- */
 
 KV_PRINTF(2, 3) static void is_text(const char *want, const char *format, ...)
 {
@@ -543,7 +543,7 @@ static void a_replica_says_what_its_group_says(void **state)
     g->status.peers_count = 6;
     g->status.peers[0] =
         (struct raft_peer_status){.id = 31, .amnesiac = true, .has_state = true};
-    g->status.peers[1] = (struct raft_peer_status){.id = 32}; /* Was never heard. */
+    g->status.peers[1] = (struct raft_peer_status){.id = 32}; /* Never responded. */
     g->status.peers[2] =
         (struct raft_peer_status){.id = 33, .in_snapshot = true, .has_state = true};
     g->status.peers[3] =

@@ -1,5 +1,5 @@
-/* tests/server/test_apply_cross.c - the entries of transactions over groups, in one
- * group. test_coordinator_model.c has the orders in which they may come. */
+/* tests/server/test_apply_cross.c - one group applies the entries of cross-group
+ * transactions. test_coordinator_model.c covers their possible orders. */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>
@@ -31,7 +31,7 @@ static int setup(void **unused)
     return 0;
 }
 
-/* What is kept in memory is what the rows say. */
+/* Checks that the in-memory state matches the rows. */
 static int teardown(void **unused)
 {
     struct apply read;
@@ -99,7 +99,7 @@ static void drop(uint64_t number)
     assert_true(end(number, 0, RPC_TXN_COMPARES).is_unlocked);
 }
 
-/* A DECIDE with one member, which has work in these lists. */
+/* A DECIDE with one member, which has operations in the branches `lists`. */
 static struct part decision(uint64_t number, uint8_t lists, struct kv_bytes txn)
 {
     uint8_t *member = arena_alloc(&m->keep, PART_MEMBER_BYTES);
@@ -145,9 +145,9 @@ static void expire(uint16_t rows_max)
                       &(struct command){.kind = COMMAND_EXPIRE, .rows_max = rows_max});
 }
 
-/* ---- looking ---- */
+/* ---- queries ---- */
 
-/* Without a key if there is none. */
+/* The result has an empty key if the row is missing. */
 static struct row row_of(const char *key)
 {
     struct row row;
@@ -245,7 +245,7 @@ static void late_and_doubled_entries_do_nothing_twice(void **state)
     assert_int_equal(end(1, rev, RPC_TXN_THEN).results[0].number, 1);
     assert_int_equal(end(1, rev, RPC_TXN_THEN).vote.word, VOTE_GONE);
 
-    late = prepare(1, incr).rev; /* Behind its own END. */
+    late = prepare(1, incr).rev; /* After its own END. */
     assert_int_equal(end(1, rev, RPC_TXN_THEN).vote.word, VOTE_GONE);
     assert_int_equal(put("n", "5"), LOCKED);
     assert_true(end(1, late, RPC_TXN_COMPARES).is_unlocked);
@@ -269,7 +269,7 @@ static void a_replica_that_nobody_asks_locks_the_same(void **state)
     assert_int_equal(prepare(1, branch()).rev, r.entry_rev); /* It leads now. */
 }
 
-/* Around the size at which a second row begins, and the greatest. */
+/* Tests the sizes around the start of a second row, and the maximum. */
 static void large_parts_outlive_a_reload(void **state)
 {
     static const size_t sizes[] = {KV_VALUE_BYTES_MAX - PART_HEAD_BYTES,
@@ -306,7 +306,7 @@ static void large_parts_outlive_a_reload(void **state)
     assert_int_equal(rows_count(), rows + 8);
 }
 
-/* Full of parts and of bytes at once: the most that a reload has to read. */
+/* Reaches the part limit and the byte limit together: the largest reload. */
 static void a_full_table_refuses_parts_and_is_read_again(void **state)
 {
     struct rpc_txn_op op = op_on(RPC_TXN_PUT, "", "");
@@ -349,7 +349,7 @@ static void an_add_has_the_number_of_its_prepare(void **state)
     assert_int_equal(row_of(key).rev, r.rev);
 }
 
-/* ---- who meets a lock ---- */
+/* ---- lock conflicts ---- */
 
 static void a_write_of_a_locked_key_changes_nothing_and_keeps_no_receipt(void **state)
 {

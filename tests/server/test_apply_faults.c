@@ -1,6 +1,6 @@
-/* tests/server/test_apply_faults.c - each kind of command on a state that has each kind
- * of row: when a read or an allocation fails, and when a row is none of ours. A replica
- * either stops, or comes to the same state as all others. */
+/* tests/server/test_apply_faults.c - applies each kind of command to a state with each
+ * kind of row, while a read or an allocation fails or a row is malformed. The replica
+ * must halt or reach the same state as all others. */
 #include "common/base/err.h"
 #include "raft/record.h"
 #include "rpc/slot.h"
@@ -20,14 +20,14 @@ enum {
     OFFSET = 1000,
 };
 
-static uint32_t mallocs_left; /* The last of them fails; 0: none does. */
+static uint32_t mallocs_left; /* The last of these fails; 0: no failure. */
 
 static bool malloc_fails(void)
 {
     return mallocs_left > 0 && --mallocs_left == 0;
 }
 
-/* They make the state, and each of them comes a second time. */
+/* These commands build the state, and each is then applied again. */
 static const struct command before[] = {
     {.kind = COMMAND_KV_PUT, .key = TEXT("a"), .value = TEXT("1"), .ttl_ms = 9000},
     {.kind = COMMAND_KV_PUT, .key = TEXT("b"), .value = TEXT("22"), .ttl_ms = 50},
@@ -182,7 +182,8 @@ static void run(struct machine *m, uint32_t number)
     assert_int_equal(machine_run(m, &c).code, 0);
 }
 
-/* All is in the store; key b and the idem key have ended. It keeps one mark. */
+/* Everything is checkpointed, key b and the idempotency key have expired, and one mark
+ * is kept. */
 static struct machine *machine_full(void)
 {
     struct machine *m = machine_new();
@@ -230,7 +231,7 @@ static void arena_split(struct arena *a)
 
 struct outcome {
     int rc;
-    bool was_met; /* The fault. */
+    bool was_met; /* The fault occurred. */
     struct apply_result result;
     uint64_t changes_hash;
     size_t told_bytes; /* Of what the result points to. */
@@ -378,7 +379,7 @@ static void nothing_of_a_state_outlives_the_next_one(void **state)
     a->st = empty->st;
     assert_int_equal(apply_reload(a), 0);
     assert_false(a->has_slots || a->has_ttls);
-    assert_true(a->has_receipts && a->has_blooms); /* Nobody has looked yet. */
+    assert_true(a->has_receipts && a->has_blooms); /* Not checked yet. */
     assert_int_equal(a->rev_offset | a->founded | a->created_ms | a->map_epoch, 0);
     assert_int_equal(a->marks_count | a->locks.count | a->decisions_count, 0);
     assert_int_equal(a->due_ms, UINT64_MAX);
@@ -417,7 +418,7 @@ static int meet(struct machine *m, uint32_t number)
                          &result);
 }
 
-/* The values of all rows of a kind whose keys begin so get another length. */
+/* Changes the value length of all rows of `kind` with the given key prefix. */
 static void rows_spoil(struct machine *m, uint8_t kind, struct kv_bytes prefix,
                        int more)
 {
@@ -489,7 +490,7 @@ static void a_time_to_live_under_another_key_is_not_believed(void **state)
         struct machine *m = machine_full();
         struct row row = due;
 
-        row.key.len -= by[i] == OPEN; /* Before that of b; else behind it. */
+        row.key.len -= by[i] == OPEN; /* Sorts before b's row, or else after it. */
         assert_int_equal(state_put(m->st, &row), 0);
         assert_int_equal(meet(m, by[i]), KV_EFORMAT);
         machine_drop(m);

@@ -1,7 +1,7 @@
-/* tests/server/test_apply_formats.c - the bytes of commands, transactions and locks.
+/* tests/server/test_apply_formats.c - the encoding of commands, transactions and locks.
  *
- * Logs and rows of released versions hold them, so they are spelt out here as
- * command.h, txn.h and lock.h describe them, with no help from an encoder. */
+ * Logs and rows of released versions contain these bytes, so they are written out as
+ * command.h, txn.h and lock.h specify them, without using an encoder. */
 #include "tests/lib/txn_make.h"
 
 #include <stdio.h>
@@ -215,7 +215,7 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
     }
 }
 
-/* Votes differ from one sending of a DECIDE to the next; its hash does not. */
+/* Votes differ between retransmissions of a DECIDE; its hash does not. */
 static void a_part_is_known_by_all_its_bytes_and_a_decide_by_its_hash(void **state)
 {
     struct command c;
@@ -300,7 +300,7 @@ static void each_field_of_a_transaction_has_its_limits(void **state)
 #define COMPARE "b1 b0 b0 "
 #define OP      "b0 b0 b1 "
     static const char *const rows[][2] = {
-        /* Valid, and one beyond. */
+        /* A valid value, and the first invalid value. */
         {COMPARE "b1 b1 h1 z1 w0", COMPARE "b0 b1 h1 z1 w0"},
         {COMPARE "b5 b1 h1 z1 q0", COMPARE "b6 b1 h1 z1 w0"},
         {COMPARE "b2 b1 h1 z1 q0", COMPARE "b2 b0 h1 z1 q0"},

@@ -1,9 +1,9 @@
-/* tests/server/test_apply_txn_hashes.c - an entry KV_TXN does what it always did.
+/* tests/server/test_apply_txn_hashes.c - KV_TXN entries apply as in released versions.
  *
- * Old logs are read again, and replicas of two releases compare their hashes. The
- * numbers here are those of the code that wrote each operation at once and took it back
- * after a failure. They are never written anew: if they differ, the change is wrong.
- */
+ * Old logs are replayed, and replicas of different releases compare hashes. The
+ * expected hashes come from an implementation that wrote each operation immediately and
+ * undid it after a failure. Never regenerate them: a difference means that the change
+ * is wrong. */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>
@@ -21,7 +21,7 @@ enum {
 };
 
 enum size {
-    SMALL, /* Few keys, numbers and words, times to live. */
+    SMALL, /* Few keys, with numbers, words and TTLs. */
     LONG,  /* Values at the limits of what is read and replaced. */
     MANY,  /* Rows at the limits of ranges. */
 };
@@ -29,8 +29,8 @@ enum size {
 struct eval {
     enum size size;
     struct prng r;
-    struct machine *m, *unasked; /* Nobody waits for the results of the second. */
-    uint64_t seen;               /* Over all that clients and watches got. */
+    struct machine *m, *unasked; /* No request awaits the results of `unasked`. */
+    uint64_t seen;               /* Hash of all results and watch events. */
     uint32_t done, failed, too_large;
 };
 
@@ -41,7 +41,7 @@ static uint32_t below(struct eval *x, uint32_t limit)
     return (uint32_t)prng_below(&x->r, limit);
 }
 
-/* ---- what came of it ---- */
+/* ---- results ---- */
 
 static void see(struct eval *x, struct kv_bytes bytes, uint64_t number)
 {
@@ -244,7 +244,7 @@ static struct eval run(enum size size, uint64_t seed, uint32_t rounds, uint64_t 
         }
         x.m->time_ms += below(&x, 4);
         some_txn(&x);
-        if (below(&x, 10) == 0) { /* Keys of one time end in the order of their puts. */
+        if (below(&x, 10) == 0) { /* Keys with equal expiry go in put order. */
             entry(&x, &(struct command){.kind = COMMAND_EXPIRE,
                                         .rows_max = (uint16_t)(1 + below(&x, 3))});
         }

@@ -1,4 +1,5 @@
-/* tests/server/test_cluster_map.c - which map, the same at all nodes, and damaged. */
+/* tests/server/test_cluster_map.c - the initial cluster map, its replication and its
+ * repair. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,7 +39,7 @@ static void the_map_respects_the_zones_of_all_nodes(void **state)
         }
         assert_true(used[0] && used[1] && used[2]);
     }
-    /* Five vote in meta, the sixth learns. */
+    /* Five nodes vote in meta; the sixth is a learner. */
     assert_int_equal(
         group_config(node_group(net->nodes[6].node, NODE_META_GROUP))->voters_count, 5);
     assert_int_equal(
@@ -76,7 +77,7 @@ static bool is_installed(struct net *net, void *ctx)
     return job != NULL && job->kind == DISK_MARK_CLEAR;
 }
 
-/* The map came with a snapshot, and cannot be read: another snapshot brings it. */
+/* A map that came with a snapshot and is unreadable is repaired by another snapshot. */
 static void a_map_damaged_right_after_an_install_is_fetched_again(void **state)
 {
     struct net *net = make(3);
@@ -87,7 +88,7 @@ static void a_map_damaged_right_after_an_install_is_fetched_again(void **state)
     net_run_ms(net, 5000); /* Checkpointed. */
     net_kill(net, 3);
     assert_true(map_damage(net, 3));
-    net->nodes[3].config.scrub_bytes_per_s = 0; /* Nobody else finds it. */
+    net->nodes[3].config.scrub_bytes_per_s = 0; /* The scrubber must not find it. */
     assert_int_equal(net_start(net, 3), 0);
     assert_false(net->nodes[3].node->map_known);
     assert_true(net_run_until(net, is_installed, NULL, 5000));
@@ -97,7 +98,7 @@ static void a_map_damaged_right_after_an_install_is_fetched_again(void **state)
     net_free(net);
 }
 
-/* Each node would store it, and end. */
+/* Every node would store such a map and halt. */
 static void a_map_that_nobody_could_read_is_not_proposed(void **state)
 {
     struct net *net = make(1);

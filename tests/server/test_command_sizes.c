@@ -1,8 +1,8 @@
-/* tests/server/test_command_sizes.c - each field of each command at its least and
- * greatest size, and one beyond.
+/* tests/server/test_command_sizes.c - each field of each command at its minimum and
+ * maximum size, and one byte beyond.
  *
- * COMMAND_KINDS says which commands there are, and their encoding which fields they
- * have: a new kind is tested with the others. The limits are those of rpc/limits.h. */
+ * The commands come from COMMAND_KINDS and their fields from their encoding, so a new
+ * kind is covered automatically. The limits are in rpc/limits.h. */
 #include "tests/lib/txn_make.h"
 
 #include <stddef.h>
@@ -36,7 +36,7 @@ struct field {
     size_t offset; /* In struct command. */
     uint32_t least;
     uint32_t most;
-    uint32_t lock_most; /* The same of locks. */
+    uint32_t lock_most; /* The maximum in lock commands. */
     bool is_prefix;     /* Only of kinds with a slot. */
 };
 
@@ -141,8 +141,8 @@ static void expect_taken(struct fixture *f, const struct command *c,
     assert_memory_equal(f->payload, f->other, bytes);
 }
 
-/* No encoder writes it, so it is made of the payload with `len` bytes: the length
- * stands where the one with a byte more or less differs first. */
+/* The encoder refuses such a payload, so it is derived from the payload with `len`
+ * bytes. The length field is where payloads of adjacent lengths first differ. */
 static void expect_refused(struct fixture *f, const struct command *c,
                            const struct field *field, size_t len, int more)
 {
@@ -208,7 +208,7 @@ static void each_field_of_each_kind_has_its_limits(void **state)
     free(f);
 }
 
-/* Numbers with limits, where command.h says that they stand. */
+/* Numeric fields with limits, at the offsets that command.h specifies. */
 static void each_number_has_its_limits(void **state)
 {
     static const struct {
@@ -253,7 +253,7 @@ static void each_number_has_its_limits(void **state)
     free(f);
 }
 
-/* So many PUTs, written by hand as effect.h has them: no encoder goes beyond. */
+/* Writes the PUTs by hand (effect.h), because the encoder enforces the limit. */
 static void each_effect_of_a_run_has_its_limits(void **state)
 {
     static const struct {

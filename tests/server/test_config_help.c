@@ -1,4 +1,4 @@
-/* tests/server/test_config_help.c - --help and the manual pages say it all. */
+/* tests/server/test_config_help.c - --help and the manual pages are complete. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,9 +18,9 @@ static const char *const flags[][2] = {
 };
 
 static char text[32768];
-static const char *at; /* How far it was read. */
+static const char *at; /* The read position. */
 
-/* Writes it, and takes roff's escapes of single letters back. */
+/* Captures the output, and undoes roff's single-character escapes. */
 static void begin(void (*write_to)(FILE *to))
 {
     static const char *const escapes[][2] = {
@@ -40,7 +40,7 @@ static void begin(void (*write_to)(FILE *to))
     at = text;
 }
 
-/* Exactly this comes next. */
+/* Expects exactly this text next. */
 KV_PRINTF(1, 2) static void then(const char *format, ...)
 {
     char want[1024];
@@ -55,7 +55,7 @@ KV_PRINTF(1, 2) static void then(const char *format, ...)
     at += strlen(want);
 }
 
-/* Some words come next, and then this; no section lies between. */
+/* Expects some words and then `want`, within the same section. */
 static void words_then(const char *want)
 {
     const char *found = strstr(at, want);

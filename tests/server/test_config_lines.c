@@ -1,4 +1,5 @@
-/* tests/server/test_config_lines.c - mistakes in settings, each with its whole line. */
+/* tests/server/test_config_lines.c - the exact error message for each invalid
+ * setting. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -32,7 +33,7 @@ static char error[CONFIG_ERROR_BYTES];
 static enum config_action action;
 static int found_held;
 
-/* A name server that knows "known". */
+/* A resolver that resolves only "known". */
 int getaddrinfo(const char *restrict name, const char *restrict service,
                 const struct addrinfo *restrict hints, struct addrinfo **restrict out)
 {
@@ -48,7 +49,7 @@ void freeaddrinfo(struct addrinfo *found)
     found_held--;
 }
 
-/* Returns the error; "": there is none. */
+/* Returns the error message, or "". */
 static const char *parse(const char *line)
 {
     static char words[2 * CONFIG_PATH_BYTES];

@@ -1,14 +1,12 @@
-/* tests/server/test_coordinator_model.c - every state of a few transactions over
- * groups.
+/* tests/server/test_coordinator_model.c - explores all states of cross_model.h.
  *
- * The promises (cross_model.h has the steps): a transaction is carried out in all of
- * its groups or in none, once, and meets in each what was there at its moment;
- * acknowledged means carried out everywhere; readers see moments, and never go back.
- * And nobody waits for ever: no steps go in a circle, and where no sure one is left,
- * nothing is locked.
+ * Safety: a transaction is applied once in all of its groups or in none, and sees in
+ * each the state at its commit point. An acknowledged transaction is applied
+ * everywhere. Readers see committed states, and never go back. Liveness: steps form no
+ * cycle, and nothing stays locked once no step that must happen is left.
  *
- * Each scene is walked with all rules; then each rule is left out, and its harm must
- * come. KV_MODEL_SHOW=1 prints the steps that lead to it. */
+ * Each scenario is explored with all rules. Then each rule is omitted, which must cause
+ * its expected violation. KV_MODEL_SHOW=1 prints the steps that lead to it. */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>
@@ -109,11 +107,11 @@ static void tables_make(struct model *m, int g, struct arena *arena)
     }
 }
 
-/* ---- the walk ---- */
+/* ---- the search ---- */
 
 struct walk {
     struct model model;
-    uint64_t *seen; /* Hashes of states; the lowest bit: it is on the way here. */
+    uint64_t *seen; /* State hashes; the lowest bit marks the current path. */
     uint32_t states, all_done;
     uint32_t taken[KV_ARRAY_COUNT(steps)];
     enum harm harm;

@@ -1,4 +1,4 @@
-/* tests/server/test_diagnostics.c - what a whole node says of itself. */
+/* tests/server/test_diagnostics.c - the diagnostics report of a running node. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

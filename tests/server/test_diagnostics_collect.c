@@ -1,5 +1,5 @@
-/* tests/server/test_diagnostics_collect.c - cluster.facts at whole nodes, and the
- * newest report. */
+/* tests/server/test_diagnostics_collect.c - collection and caching of cluster
+ * diagnostics. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,8 +17,8 @@ struct fixture {
     struct net *net;
     struct rpc_decoder decoder;
     struct arena arena;
-    struct diag_report r; /* The last one, */
-    uint64_t took_ms;     /* which came after so long. */
+    struct diag_report r; /* The last report. */
+    uint64_t took_ms;     /* Its latency. */
 };
 
 static int setup(void **state)
@@ -77,7 +77,7 @@ static const char *answers(const struct diag_report *r)
 
 static uint32_t questions;
 
-/* Counts the questions that travel. */
+/* Counts the queries between nodes. */
 static bool count_questions(struct net *net, uint32_t from, uint32_t to,
                             struct kv_bytes frames)
 {

@@ -1,4 +1,4 @@
-/* tests/server/test_effect.c - effects and patches there and back; invalid bodies. */
+/* tests/server/test_effect.c - round trips of effects and patches; invalid bodies. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

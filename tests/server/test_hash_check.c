@@ -1,4 +1,4 @@
-/* tests/server/test_hash_check.c - replicas that hold different data are found out. */
+/* tests/server/test_hash_check.c - detection and repair of diverged replicas. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,9 +18,9 @@ static void more_of_the_others_are_right(void **state)
         enum hash_check_verdict verdict;
     } rows[] = {
         {{7, 7, 7, 7, 7}, HASH_CHECK_SAME},    {{7, 0, 0, 0, 0}, HASH_CHECK_SAME},
-        {{0, 8, 8, 9, 0}, HASH_CHECK_SAME}, /* We are not that far. */
+        {{0, 8, 8, 9, 0}, HASH_CHECK_SAME}, /* This replica lags. */
         {{7, 8, 0, 0, 0}, HASH_CHECK_DIFFER},  {{7, 8, 9, 0, 0}, HASH_CHECK_DIFFER},
-        {{7, 7, 8, 0, 0}, HASH_CHECK_DIFFER}, /* The other one finds it out itself. */
+        {{7, 7, 8, 0, 0}, HASH_CHECK_DIFFER}, /* The other replica detects it. */
         {{7, 8, 8, 0, 0}, HASH_CHECK_MISTAKE}, {{7, 7, 8, 8, 0}, HASH_CHECK_DIFFER},
         {{7, 7, 8, 8, 8}, HASH_CHECK_MISTAKE}, {{7, 7, 7, 8, 8}, HASH_CHECK_DIFFER},
     };
@@ -31,7 +31,7 @@ static void more_of_the_others_are_right(void **state)
     }
 }
 
-/* Something is in the state of one replica that no entry put there. */
+/* Changes one replica's state without a log entry. */
 static void spoil(struct net *net, uint32_t node)
 {
     struct state *st = group_state(node_group(net->nodes[node].node, 1));
@@ -53,7 +53,7 @@ static void write_some(struct net *net, uint32_t at)
     for (int i = 0; i < 8; i++) {
         assert_int_equal(net_put(net, at, "a", "1"), 0);
     }
-    net_run_ms(net, 3000); /* Notes go out each second. */
+    net_run_ms(net, 3000); /* Hashes are sent each second. */
 }
 
 static bool are_same(struct net *net, void *ctx)
@@ -65,7 +65,7 @@ static bool are_same(struct net *net, void *ctx)
 static void one_of_three_takes_over_what_the_others_hold(void **state)
 {
     (void)state;
-    step_size_set(2);                            /* A note behind every second entry. */
+    step_size_set(2);                            /* A hash after every second entry. */
     for (uint32_t node = 1; node <= 3; node++) { /* One of them leads. */
         struct net *net = net_ready(3, 1);
 

@@ -1,5 +1,5 @@
-/* tests/server/test_initial_rev.c - numbers never come twice; what is from before a
- * founding is refused by name. */
+/* tests/server/test_initial_rev.c - revisions are never reused, and positions and
+ * retries from before a bootstrap are rejected. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -74,7 +74,7 @@ static void a_refounded_group_counts_on_from_higher_up(void **state)
         assert_true(m->apply.founded == r.rev && m->apply.created_ms == 0);
         assert_true(put(m) == r.rev + 1);
 
-        /* A clock that is behind: above all that may have been given. */
+        /* With a slow clock, revisions still exceed all that may have been issued. */
         before = put(m);
         r = rescue(m, (uint64_t)8 << 20);
         assert_true(r.rev == before + 1 + (1 << 20));
@@ -99,10 +99,10 @@ static void a_group_that_never_gave_a_number_is_founded_as_ever(void **state)
     machine_free(m);
 }
 
-/* ---- whole nodes ---- */
+/* ---- running nodes ---- */
 
 enum {
-    LATER_MS = 3600 * 1000, /* The second cluster is so much younger. */
+    LATER_MS = 3600 * 1000, /* The second cluster starts this much later. */
 };
 
 /* A cluster whose clocks show a time of this release. */
@@ -175,7 +175,7 @@ static void positions_from_before_are_refused(void **state)
     net_free(net);
 }
 
-/* Its first sending may be in data that was brought here from the cluster before. */
+/* The original request may be in data imported from the previous cluster. */
 static void a_numbered_write_from_before_is_not_done_again(void **state)
 {
     struct net *net = cluster(0, LEVEL_NEWEST);

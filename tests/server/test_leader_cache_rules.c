@@ -1,5 +1,5 @@
-/* tests/server/test_leader_cache_rules.c - whose word on a leader counts; who hears
- * it. */
+/* tests/server/test_leader_cache_rules.c - which leader hints are trusted, and which
+ * clients are notified. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,7 +28,7 @@ struct group {
 static struct node node;
 static struct group group, *groups[3] = {[2] = &group};
 static struct buf out[CONNS + 2]; /* By connection. */
-static uint64_t deaf;             /* This one takes nothing now. */
+static uint64_t deaf;             /* This connection is not writable. */
 static char routed[32];
 
 uint32_t group_leader_node(const struct group *g)
@@ -73,7 +73,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* What a connection is told in the next turn: "group:node@term ". */
+/* Returns a connection's notifications in the next iteration: "group:node@term ". */
 static const char *told(uint64_t conn)
 {
     static char text[128];
@@ -102,7 +102,7 @@ static const char *told(uint64_t conn)
 
 static void each_word_counts_as_far_as_its_source_can_know(void **state)
 {
-    /* s: seen by the replica here; h: heard from `from`; m: missed at `from`. */
+    /* s: seen by the local replica; h: reported by `from`; m: not found at `from`. */
     static const struct {
         char how;
         uint32_t from, leader, term, found;
@@ -111,12 +111,12 @@ static void each_word_counts_as_far_as_its_source_can_know(void **state)
         {'h', 4, 3, 5, 3, "1:3", "1:3@5 "}, /* Nothing was known. */
         {'h', 3, 3, 5, 3, "", ""},          {'h', 4, 2, 6, 3, "", ""},
         {'h', 3, 0, 5, 3, "", ""},          {'h', 2, 2, 4, 3, "", ""},
-        {'h', 3, 2, 6, 2, "1:2", "1:2@6 "}, /* The old one says so. */
+        {'h', 3, 2, 6, 2, "1:2", "1:2@6 "}, /* Reported by the old leader. */
         {'h', 2, 0, 9, 0, "1:0", ""},       {'h', 2, 2, 6, 2, "1:2", "1:2@6 "},
         {'m', 3, 0, 0, 2, "", ""},          {'m', 2, 2, 0, 0, "", ""},
         {'m', 2, 4, 0, 4, "", ""},          {'h', 4, 4, 7, 4, "", "1:4@7 "},
         {'s', 0, 0, 7, 0, "", ""},          {'s', 0, 1, 8, 1, "1:1", "1:1@8 "},
-        {'h', 1, 9, 9, 0, "1:9", "1:9@9 "}, /* It knows best whether it leads. */
+        {'h', 1, 9, 9, 0, "1:9", "1:9@9 "}, /* A node knows whether it leads. */
     };
 
     (void)state;
@@ -198,7 +198,7 @@ static void a_turn_tells_so_many(void **state)
         assert_int_equal(told_count(), 3);
         assert_int_equal(leader_cache_deadline_ms(&node), UINT64_MAX);
     }
-    /* Those who have heard all do not count. */
+    /* Connections that are up to date do not count. */
     leader_cache_conn_closed(&node, 1);
     leader_cache_subscribe(&node, 1);
     assert_int_equal(told_count(), 1);

@@ -1,4 +1,4 @@
-/* tests/server/test_numbered.c - kv.add, and add in transactions, at whole nodes. */
+/* tests/server/test_numbered.c - sequential keys from kv.add and from transactions. */
 #include "tests/lib/txn_make.h"
 
 #include <inttypes.h>

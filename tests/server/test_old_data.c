@@ -1,8 +1,8 @@
-/* tests/server/test_old_data.c - what tests/data/VERSION/three.tar.gz is made of: every
- * kind of row and of entry that this release of kvd writes is in there.
+/* tests/server/test_old_data.c - tests/data/VERSION/three.tar.gz contains every kind of
+ * row and log entry that the release writes.
  *
- * tests/e2e/292_old_cluster.sh and 293_cluster_0.2.sh check what clients read from it.
- */
+ * tests/e2e/292_old_cluster.sh and 293_cluster_0.2.sh check what clients read from
+ * it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -25,7 +25,7 @@ enum {
     IDS_MAX = 64,
 };
 
-/* What a command may have beside its kind: each of them is a part of the format. */
+/* Optional fields of a command, each of which is part of the format. */
 #define PARTS(X)                          \
     X(session, c->session.session != 0)   \
     X(idem, c->idem.key.len > 0)          \
@@ -47,16 +47,16 @@ struct ids {
     uint32_t count;
 };
 
-/* How many there are of each kind, in all folders together. */
+/* Counts of each kind, over all data directories. */
 struct found {
     uint32_t level; /* The release's newest feature level. */
     uint32_t rows[KINDS_MAX];
-    uint32_t receipts[256]; /* By the letter in their keys: who is remembered. */
-    /* Of entries that the state of their folder does not have: a start applies them. */
+    uint32_t receipts[256]; /* By the type letter in their keys. */
+    /* Entries that are not yet in the state, and that a start applies. */
     uint32_t entries[KINDS_MAX];
     uint32_t commands[KINDS_MAX];
     uint32_t parts[PARTS_COUNT];
-    uint32_t snapshots;  /* Groups whose log begins behind their first entries. */
+    uint32_t snapshots;  /* Groups whose log has been compacted. */
     struct ids prepared; /* In a state: their PREPARE was committed and applied. */
     struct ids decided;  /* By a DECIDE entry or a decision row. */
     struct ids ended;    /* By an END entry. */

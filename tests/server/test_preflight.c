@@ -1,4 +1,4 @@
-/* tests/server/test_preflight.c - what kvd --check makes of what it finds. */
+/* tests/server/test_preflight.c - the checks and verdicts of kvd --check. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +23,7 @@ static const struct preflight well = {
     .sync_us = 50000,
     .machine = {.fs = "ext4", .disk_bytes = 100, .disk_free_bytes = 20}};
 
-/* `line` is among what is said; NULL: all is in order. */
+/* Expects `line` in the output; NULL expects no warning. */
 static void says(const struct preflight *p, bool is_fit, const char *line)
 {
     char text[4096] = "";
@@ -148,9 +148,9 @@ static void each_thing_has_its_line(void **state)
     assert_null(strstr(printed(&c, &p, true), "/\n"));
 }
 
-/* ---- looking ---- */
+/* ---- probing ---- */
 
-/* A disk whose syncs take so long, and a clock that only they move. */
+/* A disk with set fsync durations, and a clock that only fsync advances. */
 static struct {
     uint64_t now_us, sync_us[4];
     uint32_t syncs, failing_sync;

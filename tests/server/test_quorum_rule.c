@@ -1,9 +1,8 @@
-/* tests/server/test_quorum_rule.c - the rule of quorum reads: by case and by force.
+/* tests/server/test_quorum_rule.c - the quorum read rule, by example and exhaustively.
  *
- * The model: a few replicas, one key, a log of writes and changes of configuration, a
- * leader and perhaps a second one that diverges. Every state that Raft's rules can
- * reach is visited; in each one every set of answers is decided upon.
- */
+ * The model has a few replicas, one key, a log of writes and configuration changes, a
+ * leader, and optionally a second leader that diverges. The test visits every state
+ * that Raft can reach, and evaluates every set of replies in each. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -129,7 +128,7 @@ static void a_joint_configuration_needs_both_halves(void **state)
     assert_int_equal(decide(a, 2, 0, 0).verdict, QUORUM_ANSWER);
 }
 
-/* ---- by force ---- */
+/* ---- exhaustive search ---- */
 
 enum {
     MODEL_REPLICAS_MAX = 5,
@@ -220,7 +219,7 @@ static bool is_write(const struct model *m, uint32_t index, uint32_t fork)
     return index > fork || m->log[index].kind != CONFIG;
 }
 
-/* The newest write at or before an index; the second leader writes behind fork. */
+/* The newest write at or before an index; the second leader writes after `fork`. */
 static uint32_t visible(const struct model *m, uint32_t index, uint32_t fork)
 {
     while (index > 0 && !is_write(m, index, fork)) {
@@ -252,7 +251,7 @@ static uint64_t len_of(const void *ctx, raft_id id)
     const struct world *w = ctx;
     const struct replica *r = &w->r[id - 1];
 
-    /* What lies behind the fork counts only for followers of the second leader. */
+    /* Entries after the fork count only for followers of the second leader. */
     return w->has_second && !r->is_second && r->len > w->fork ? w->fork : r->len;
 }
 
@@ -325,7 +324,7 @@ static void step_leader(struct model *m, struct world w)
         visit(m, &next);
     }
     if (w.has_second ? l->len < w.fork + m->second : l->len < m->log_count) {
-        /* One change at a time, and what is joint is left when it is committed. */
+        /* One change at a time; a joint configuration is left once it is committed. */
         (void)config_at(m, l->len, fork_of(&w, l), &at);
         if (w.has_second || m->log[l->len + 1].kind != CONFIG || at <= w.commit) {
             l->len++;
@@ -412,7 +411,7 @@ static void add(struct model *m, enum entry_kind kind, struct raft_config config
     m->log[++m->log_count] = (struct model_entry){kind, config};
 }
 
-/* ---- the stories ---- */
+/* ---- scenarios ---- */
 
 static const struct raft_config none;
 
@@ -478,7 +477,7 @@ static void no_set_of_answers_misses_a_write(void **state)
     assert_right(adds_voters());
 }
 
-/* So the model can tell: without the joint step one replica misses a write. */
+/* Validates the model: without the joint step, one replica misses a write. */
 static void lowering_w_without_both_quorums_misses_writes(void **state)
 {
     struct model m = lowers_w(true);

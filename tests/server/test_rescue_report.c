@@ -1,5 +1,5 @@
-/* tests/server/test_rescue_report.c - kvd --report, of a folder whose logs are made
- * up. */
+/* tests/server/test_rescue_report.c - kvd --report on a data directory with mock
+ * logs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,7 +26,7 @@ static const struct store_ops *real;
 static struct store_ops ops;
 static struct map map;
 static char text[16384];
-/* Of the group LAST: its state is at entry 40, and its log goes on to 43. */
+/* Group LAST has its state at entry 40 and its log up to 43. */
 static struct {
     int log_rc, state_rc, entry_rc; /* The last is that of entry 43. */
     uint64_t commit, rows;
@@ -165,8 +165,8 @@ static void it_names_the_dir_and_its_map(void **state)
     assert_int_not_equal(print(strlen(text) - 1), 0);
 }
 
-/* Notes a map in which node n has the number 20 + n and the folder a0 + n, and node 1
- * has not come yet, as far as the level can say so. */
+/* Stores a map in which node n has replica id 20 + n and directory id a0 + n. Node 1
+ * has not joined yet, if the feature level can express that. */
 static void map_note(uint32_t level, uint64_t epoch)
 {
     struct buf encoded;
@@ -204,7 +204,7 @@ static void a_map_of_each_level_is_told_by_what_that_level_knows(void **state)
              (unsigned long long)map.nodes[0].incarnation,
              (unsigned long long)map.nodes[1].incarnation,
              (unsigned long long)map.nodes[2].incarnation);
-    map_note(LEVEL_NEWEST, epoch); /* No newer than that of the log: passed over. */
+    map_note(LEVEL_NEWEST, epoch); /* Not newer than the log's map, so ignored. */
     assert_int_equal(print(sizeof text - 1), 0);
     assert_non_null(strstr(text, first));
     for (uint32_t level = LEVEL_FIRST; level <= LEVEL_NEWEST; level++) {

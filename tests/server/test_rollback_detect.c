@@ -1,4 +1,5 @@
-/* tests/server/test_rollback_detect.c - folders that were copied or put back. */
+/* tests/server/test_rollback_detect.c - data directories that were copied or rolled
+ * back. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -48,8 +49,8 @@ static bool no_rollback_suspected(struct net *net, void *ctx)
     return net_is_ready(net, NULL);
 }
 
-/* Nodes 1 and 3 acknowledged "new"; then node 3 gets its older folder back, and node 1,
- * the only one that has it all, is down. */
+/* Nodes 1 and 3 acknowledge "new". Then node 3 is rolled back, and node 1, the only
+ * node with the write, is down. */
 static struct net *only_one_knows(bool in_place)
 {
     struct net *net = net_ready(3, 4);
@@ -83,7 +84,7 @@ static void an_older_copy_waits_for_who_knows_more(void **state)
     net_run_ms(net, 3000);
     assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
     assert_true(rollback_detect_is_suspected(net->nodes[3].node));
-    net_run_ms(net, 70 * 1000); /* It says every 10 s what it waits for. */
+    net_run_ms(net, 70 * 1000); /* The node logs its wait every 10 s. */
     assert_int_equal(net_lines(net, "node=3 data=copied groups=5 down=\"1\" "
                                     "next=\"start the nodes that are down"),
                      7);
@@ -95,7 +96,7 @@ static void an_older_copy_waits_for_who_knows_more(void **state)
     net_free(net);
 }
 
-/* Only node 2 can tell: it knows a later start. */
+/* Only node 2 can detect it, because it has seen a later start. */
 static void a_snapshot_of_the_machine_is_an_older_copy(void **state)
 {
     struct net *net = only_one_knows(true);
@@ -114,7 +115,7 @@ static void a_snapshot_of_the_machine_is_an_older_copy(void **state)
     assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
     expect_all(net, 3, "new");
     net_run_ms(net, 3000);
-    assert_true(no_rollback_suspected(net, NULL)); /* It is said once. */
+    assert_true(no_rollback_suspected(net, NULL)); /* It is reported once. */
     net_free(net);
 }
 
@@ -140,7 +141,7 @@ static void an_operator_can_end_the_rollback(void **state)
     assert_int_equal(net_start(net, 3), 0);
     assert_int_equal(net_start(net, 2), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, 10000));
-    expect_all(net, 2, "old"); /* Which is why it is never done by itself. */
+    expect_all(net, 2, "old"); /* Hence this is never automatic. */
     net_free(net);
 }
 
@@ -164,7 +165,8 @@ static void a_cluster_that_was_copied_as_a_whole_goes_on(void **state)
     net_free(net);
 }
 
-/* What ended the doubt lies in memory yet, and is lost: so the doubt must not be. */
+/* The data that clears the suspicion is lost with memory, so the suspicion must
+ * persist. */
 static void the_rollback_ends_when_the_disk_has_it_all(void **state)
 {
     struct net *net = only_one_knows(false);
@@ -188,7 +190,7 @@ static void the_rollback_ends_when_the_disk_has_it_all(void **state)
     net_free(net);
 }
 
-/* Node 3 was put back in place, out of an image that is `starts` starts old. */
+/* Rolls node 3 back in place, to an image that is `starts` starts old. */
 static void put_back(struct net *net, uint32_t starts)
 {
     struct mem_image *image;
@@ -204,7 +206,7 @@ static void put_back(struct net *net, uint32_t starts)
     mem_image_free(image);
 }
 
-/* Node 2 was cut off meanwhile. What it knows is told once, not with each link. */
+/* Node 2 was partitioned meanwhile. It reports the rollback once, not on every link. */
 static void a_rollback_that_has_ended_does_not_come_back(void **state)
 {
     struct net *net = net_ready(3, 4);
@@ -232,7 +234,7 @@ static void a_rollback_that_has_ended_does_not_come_back(void **state)
     net_free(net);
 }
 
-/* Only node 2 knows, which is heard later than the leaders, and no client writes. */
+/* Only node 2 can detect it, and connects after the leaders. No client writes. */
 static void the_rollback_ends_in_an_idle_cluster(void **state)
 {
     struct net *net = net_ready(3, 4);
@@ -254,7 +256,7 @@ static void the_rollback_ends_in_an_idle_cluster(void **state)
     net_free(net);
 }
 
-/* Node 2 is to note that node 3 was started anew. */
+/* Node 2 must record that node 3 has restarted. */
 static void a_full_disk_is_not_asked_again_at_once(void **state)
 {
     struct net *net = net_ready(3, 1);
@@ -270,7 +272,7 @@ static void a_full_disk_is_not_asked_again_at_once(void **state)
     net_run_ms(net, 1000);
     refused = mem_store_faults_met(m);
     net_run_ms(net, 20000);
-    /* Others ask now and then, the note every 10 s. */
+    /* Other writes retry occasionally, and this record every 10 s. */
     assert_in_range(mem_store_faults_met(m) - refused, 1, 400);
     net_free(net);
 }

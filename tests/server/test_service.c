@@ -1,4 +1,4 @@
-/* tests/server/test_service.c - what systemd hears. */
+/* tests/server/test_service.c - notifications to systemd. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* tests/server/test_stages.c - where time goes at whole nodes, whose links and disks
- * take a known time. */
+/* tests/server/test_stages.c - request stage timings, on nodes whose links and disks
+ * have known latencies. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -257,7 +257,7 @@ static uint64_t count_reading(struct env *e)
     return true_ops->now_us(e);
 }
 
-/* The leader's readings of the clock for so many requests that come together. */
+/* Counts the leader's clock reads for a batch of requests. */
 static uint32_t readings_for(struct fixture *f, uint32_t node, enum rpc_method method,
                              uint32_t count)
 {
@@ -287,7 +287,8 @@ static uint32_t readings_for(struct fixture *f, uint32_t node, enum rpc_method m
     return readings;
 }
 
-/* /metrics has one reading where a request begins, and one where a client's ends. */
+/* /metrics reads the clock when a request begins, and when a client's request
+ * completes. */
 static void no_clock_is_read_for_one_requests_stages(void **state)
 {
     struct fixture *f = *state;
@@ -373,7 +374,7 @@ static void waiting_for_a_lock_is_not_slow(void **state)
     assert_int_equal(stages_slowest(f->net->nodes[f->leader].node, slowest), 0);
 }
 
-/* ---- syncs ---- */
+/* ---- fsync ---- */
 
 static void write_for(struct fixture *f, uint32_t seconds, uint32_t disk_ms)
 {

@@ -1,4 +1,4 @@
-/* tests/server/test_times.c - one time for all groups, and over restarts. */
+/* tests/server/test_times.c - group time across groups and restarts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,7 +38,7 @@ static bool is_there(struct net *net, uint32_t node, const char *key)
     return found;
 }
 
-/* All nodes are killed, and come back so much later. */
+/* Kills all nodes, and restarts them `ms` later. */
 static void away_ms(struct net *net, uint64_t ms, bool rebooted)
 {
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
@@ -70,7 +70,7 @@ static void time_goes_on_while_all_are_away(void **state)
     net_free(net);
 }
 
-/* Its length is unknown: what was left is left, whatever the wall clocks say. */
+/* The downtime is unknown, so remaining TTLs are kept whatever the wall clocks show. */
 static void after_a_reboot_no_key_ends_early(void **state)
 {
     struct net *net = net_ready(3, GROUPS);
@@ -100,7 +100,8 @@ static void a_note_is_written_when_it_is_wrong(void **state)
 
     (void)state;
     (void)group_clock(node_group(n, 1), &term);
-    assert_int_equal(times_noted(n, 1, term).time_ms, 0); /* No key ends by it. */
+    /* No key's expiry depends on it. */
+    assert_int_equal(times_noted(n, 1, term).time_ms, 0);
     put_for(net, 1, "a", HOUR_MS);
     net_run_ms(net, 100);
     first = times_noted(n, 1, term);
@@ -114,7 +115,7 @@ static void a_note_is_written_when_it_is_wrong(void **state)
     net_free(net);
 }
 
-/* Whichever write it is that finds the disk full, once. */
+/* Each write in turn finds the disk full, once. */
 static void a_note_that_found_no_room_is_written_later(void **state)
 {
     (void)state;
@@ -150,7 +151,7 @@ static bool is_noting(struct net *net, void *ctx)
     return false;
 }
 
-/* Whatever the store says: after a restart keys would end late, unknown to all. */
+/* For any store error: otherwise keys would silently expire late after a restart. */
 static void a_note_that_fails_otherwise_ends_the_node(void **state)
 {
     static const int codes[] = {KV_EIO, KV_EDAMAGED};
@@ -232,7 +233,7 @@ static bool is_noted(struct net *net, void *ctx)
     return times_are_noted(net->nodes[1].node);
 }
 
-/* Group 1 says that its clock is so far from the note, in so many terms later. */
+/* Reports group 1's clock as `off_ms` from the note, `later` terms later. */
 static void look(struct node *n, int64_t off_ms, raft_term later)
 {
     struct clock clock;

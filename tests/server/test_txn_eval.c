@@ -1,4 +1,4 @@
-/* tests/server/test_txn_eval.c - what a transaction would do; the state stays. */
+/* tests/server/test_txn_eval.c - evaluates transactions without changing the state. */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>
@@ -51,7 +51,7 @@ static int finish(void)
     return e.sum.code;
 }
 
-/* Its code, which is the same where nobody waits for results. */
+/* Returns the result code, which must not depend on whether results are collected. */
 static int evaluate(const struct rpc_txn_op *ops, uint32_t count)
 {
     struct txn_sum unkept;
@@ -199,7 +199,7 @@ static void a_range_merges_the_state_and_its_own_writes(void **state)
     }
 }
 
-/* All replicas must come to the same end, whatever room the asked one has. */
+/* All replicas must reach the same state, even if one has no memory for results. */
 static void results_without_room_are_lost_and_nothing_else(void **state)
 {
     const struct rpc_txn_op ops[] = {op_on(RPC_TXN_RANGE, "{a}", "{a}~"),

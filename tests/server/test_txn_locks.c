@@ -1,4 +1,4 @@
-/* tests/server/test_txn_locks.c - the lock table, against sets of keys. */
+/* tests/server/test_txn_locks.c - compares the lock table with a model of key sets. */
 #include "tests/server/txn_test.h"
 
 #include "common/base/prng.h"

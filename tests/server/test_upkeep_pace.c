@@ -1,4 +1,4 @@
-/* tests/server/test_upkeep_pace.c - when sweeps and scrubs begin, to the ms. */
+/* tests/server/test_upkeep_pace.c - the exact schedule of sweeps and scrubs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,7 +20,7 @@ struct group {
 
 static struct node node;
 static struct group group, *groups[3] = {[2] = &group};
-static struct disk_job *jobs[DISK_KINDS_COUNT]; /* Under way. */
+static struct disk_job *jobs[DISK_KINDS_COUNT]; /* In flight. */
 static char line[128];
 static struct disk_stats written;
 

@@ -1,4 +1,5 @@
-/* tests/server/test_wait_graph.c - victims of deadlocks, against trying all orders. */
+/* tests/server/test_wait_graph.c - compares deadlock victims with an exhaustive
+ * search. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -111,7 +112,7 @@ static uint32_t judged(const struct world *before, const struct world *now,
 
 /* ---- all orders ---- */
 
-/* Is its lock given to it, when the parties in `done` have given back all they had? */
+/* Returns whether p gets its lock once the parties in `done` have released theirs. */
 static bool is_served(const struct world *w, uint32_t p, uint32_t done)
 {
     uint32_t free, ahead = 0;
@@ -144,7 +145,7 @@ static uint32_t get_through(const struct world *w, uint32_t gone)
     return any;
 }
 
-/* Those of `stuck` that p waits for, over others or not. */
+/* Returns the parties in `stuck` that p waits for, directly or transitively. */
 static uint32_t waited_for(const struct world *w, uint32_t p, uint32_t stuck)
 {
     uint32_t bits = holders_of(w, w->wants[p]) & stuck;
@@ -202,7 +203,7 @@ static void victims_are_in_deadlocks_and_end_them_all(void **state)
     assert_true(by_count[0] > 100 && by_count[1] > 100 && by_count[3] > 100);
 }
 
-/* ---- one by one ---- */
+/* ---- individual cases ---- */
 
 static const struct world ring = {
     .holds = {1, 2, 4, 8}, .wants = {1, 2, 0, 0, NONE, NONE}, .age_ms = {5, 6, 7, 1}};
@@ -249,7 +250,7 @@ static void the_victim_hears_why_in_one_line(void **state)
                         "lock, for a, which you hold");
 }
 
-/* Rings of `size` locks with the longest names. */
+/* Cycles of `size` locks with the longest names. */
 static uint32_t judged_rings(uint32_t locks, uint32_t size, struct arena *a)
 {
     char name[KV_LOCK_NAME_BYTES_MAX + 1], held[sizeof name];
@@ -337,7 +338,7 @@ static void link_add(const char *name, const char *who, uint32_t id, const char 
     waiter_add(id, held, 1);
 }
 
-/* Judges the list as both rounds, and empties it. */
+/* Evaluates the list as both rounds, and empties it. */
 static uint32_t list_judged(void)
 {
     struct wait_graph_rounds rounds = {
@@ -422,8 +423,8 @@ static void a_permit_that_comes_back_moves_the_queue(void **state)
         holder_add(1, "me");
         waiter_add(10, "a", 1);
         waiter_add(11, "a", 1);
-        waiter_add(12, "a", 2);  /* A token that has ended, */
-        waiter_add(13, "a", 10); /* and one that is none. */
+        waiter_add(12, "a", 2);  /* An expired token, */
+        waiter_add(13, "a", 10); /* and a token that never existed. */
         rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
         assert_int_equal(list_judged(), permits == 1 ? 2 : 0);
     }

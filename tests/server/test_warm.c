@@ -1,4 +1,4 @@
-/* tests/server/test_warm.c - what waits for the reading thread, and looks. */
+/* tests/server/test_warm.c - queuing and pacing of page cache warming. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +23,7 @@ struct group {
 static struct node node;
 static struct group group, *groups[3] = {[2] = &group};
 static struct store store;
-static struct disk_job *job; /* Handed out, and not back. */
+static struct disk_job *job; /* In flight. */
 static struct {
     uint64_t state_bytes, looks;
     bool is_there, all_is_there;
@@ -132,7 +132,7 @@ static uint64_t want(group_id id, const char *begin, const char *end, uint32_t r
     return number;
 }
 
-/* The job that a turn hands out takes so long. Returns what it asked of the store. */
+/* Runs the next job, which takes `us`. Returns its calls to the store. */
 static const char *run(uint64_t us)
 {
     struct disk_job *one;

@@ -1,6 +1,5 @@
-/* tests/server/test_write_overlay.c - what a group keeps beside its log: rows that runs
- * wrote ahead, and what these, leases, records and a history do when memory is
- * refused. */
+/* tests/server/test_write_overlay.c - the overlay of unapplied rows, and allocation
+ * failures in the overlay, leases, log tail and watch history. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -31,7 +30,7 @@ static bool malloc_fails(void)
     return refused_in > 0 && --refused_in == 0;
 }
 
-/* Was memory refused since refused_in was set? It is not from now on. */
+/* Returns whether an allocation failed since refused_in was set, and disarms it. */
 static bool was_refused(void)
 {
     bool was = refused_in == 0;
@@ -40,7 +39,7 @@ static bool was_refused(void)
     return was;
 }
 
-/* ---- rows ahead ---- */
+/* ---- overlay ---- */
 
 static struct eval_key row_of(uint32_t i, const char *value)
 {
@@ -258,7 +257,7 @@ static void a_tail_fills_its_chunks_and_keeps_one_for_what_comes(void **state)
     }
     log_tail_handed_out(&t, 1);
     log_tail_written(&t, 1);
-    log_tail_drop(&t, 2); /* A large one is no spare. */
+    log_tail_drop(&t, 2); /* A large chunk is not kept for reuse. */
     assert_int_equal(t.chunks_bytes, 3 * chunk);
     log_tail_drop(&t, t.end - 1);
     assert_int_equal(t.chunks_bytes, 2 * chunk);
@@ -296,7 +295,7 @@ static void entries_that_cannot_be_noted_count_for_every_key(void **state)
         assert_false(pending_has_other(&p, other, unknown, i));
     }
     assert_true(unknown > 2);
-    for (raft_index i = 200; i < 1000; i++) { /* What is applied takes no room. */
+    for (raft_index i = 200; i < 1000; i++) { /* Applied entries take no memory. */
         const struct raft_entry e = {.pos = {i, 1}, .type = RAFT_ENTRY_COMMAND};
 
         refused_in = 1;

@@ -1,7 +1,6 @@
-/* tests/server/txn_test.h - bodies of transactions, written item by item as txn.h says.
+/* tests/server/txn_test.h - builds transaction bodies item by item, as txn.h specifies.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SERVER_TXN_TEST_H
 #define KV_TESTS_SERVER_TXN_TEST_H
 
@@ -77,7 +76,7 @@ static inline struct kv_bytes body_of(const struct rpc_txn *txn, uint8_t *room)
     return kv_bytes(room, (size_t)(p - room));
 }
 
-/* No compare; they are its `then`. */
+/* A transaction without compares, with `ops` as its `then` branch. */
 static inline struct kv_bytes body_of_ops(const struct rpc_txn_op *ops, uint32_t count,
                                           uint8_t *room)
 {

@@ -1,10 +1,11 @@
-/* tests/sim/ambush.c - which fault meets a try, and copies of its messages. */
+/* tests/sim/ambush.c - chooses a fault for a prepared part, and replays its
+ * messages. */
 #include "tests/sim/ambush.h"
 
 #include "server/request/subrequest.h"
 
 enum {
-    AMBUSH_DOOM_CALLS = 60, /* To the outside: about the rest of a try. */
+    AMBUSH_DOOM_CALLS = 60, /* Environment calls; about the rest of an attempt. */
     AMBUSH_PAUSE_MS = 1500,
     AMBUSH_STALL_MS = 500,
     AMBUSH_ECHO_DEADLINE_MS = 500,
@@ -17,7 +18,7 @@ static void crash(struct sim *s, uint32_t first, uint32_t node)
     s->counts.cross_crashes++;
 }
 
-/* Leaders stay, and confirm reads, but commit nothing. */
+/* Stalls every log. Leaders stay and confirm reads, but commit nothing. */
 static void stall(struct sim *s)
 {
     uint64_t us = 1000 * (uint64_t)faults_draw_between(s, 100, AMBUSH_STALL_MS);

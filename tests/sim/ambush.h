@@ -1,13 +1,12 @@
-/* tests/sim/ambush.h - faults that strike between the vote of a part and its end.
+/* tests/sim/ambush.h - faults aimed at a prepared part of a transaction.
  *
- * A try lasts for milliseconds, so faults that come at random times seldom meet one.
+ * An attempt lasts milliseconds, so faults at random times rarely hit one.
  *
- *   single   the leader of the first group or of the part dies
- *   ambush   that, or the first group's leader stands still, or all disks do, or the
- *            PREPARE and its END come once more when the part has ended
+ *   single   the coordinator or the part's leader crashes
+ *   ambush   such a crash, a pause of the coordinator, a stall of all disks, or a
+ *            replay of PREPARE and END after the part has ended
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_AMBUSH_H
 #define KV_TESTS_SIM_AMBUSH_H
 
@@ -18,9 +17,9 @@ enum {
     AMBUSH_PART_BYTES = 2048,
 };
 
-/* Zeroed, it waits for the first part. */
+/* Zero-initialize. */
 struct ambush {
-    uint64_t next_us; /* Nothing happens before. */
+    uint64_t next_us; /* Earliest time of the next fault. */
     enum ambush_echo {
         AMBUSH_SILENT,
         AMBUSH_AWAITS_END,
@@ -33,11 +32,11 @@ struct ambush {
     uint8_t prepare[AMBUSH_PART_BYTES], end[PART_HEAD_BYTES];
 };
 
-/* This node is the first to apply a PREPARE that locks, or an END that unlocks. */
+/* Called by the first replica to apply a PREPARE that locks or an END that unlocks. */
 void ambush_prepared(struct sim *s, struct ambush *a, uint32_t node, uint32_t group,
                      struct kv_bytes part);
 void ambush_ended(struct ambush *a, uint32_t group, struct kv_bytes part);
-/* An event is over. */
+/* Called after each simulator event. */
 void ambush_event(struct sim *s, struct ambush *a);
 
 #endif

@@ -1,4 +1,4 @@
-/* tests/sim/auth_sim.c - locked and moving doors, certificates, the hash thread. */
+/* tests/sim/auth_sim.c - simulated authentication modes, certificates and hashing. */
 #include "tests/sim/auth_sim.h"
 
 #include <inttypes.h>
@@ -7,7 +7,7 @@
 #include "common/tls/secret.h"
 
 enum {
-    AUTH_SIM_RENEW_MS = 3000, /* So long a node that is cut may keep its certificate. */
+    AUTH_SIM_RENEW_MS = 3000, /* Longest delay before a revoked node renews. */
     AUTH_SIM_AUDIT_BYTES = 16 * 1024,
     AUTH_SIM_SEAL_MS = 4000,
 };
@@ -32,7 +32,7 @@ void auth_sim_config(struct sim *s, struct node_config *c)
     }
 }
 
-/* ---- who connects ---- */
+/* ---- connections ---- */
 
 struct env_from auth_sim_certificate(uint32_t name, uint64_t made)
 {
@@ -78,7 +78,7 @@ const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
     return room;
 }
 
-/* ---- nodes that are cut ---- */
+/* ---- revoked nodes ---- */
 
 void auth_sim_cut(struct sim *s, uint32_t node, uint64_t moment)
 {
@@ -92,7 +92,8 @@ void auth_sim_frames(struct sim *s, const struct sim_link *l, struct kv_bytes fr
 {
     uint64_t rev;
 
-    /* Kind at 5 (rpc/peer/peer.h). HELLO may tell why it is refused. */
+    /* Byte 5 is the kind (rpc/peer/peer.h). HELLO is allowed: it explains a
+     * rejection. */
     if (s->tables == NULL || s->is_rescued || frames.data[5] == PEER_HELLO ||
         l->certificate == s->nodes[l->peer_node].cut) {
         return;

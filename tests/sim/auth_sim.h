@@ -1,10 +1,8 @@
-/* tests/sim/auth_sim.h - what the edge of kvd says and does where nodes have a door.
+/* tests/sim/auth_sim.h - replaces TLS in seeds with clients of the kind `principals`.
  *
- * Nodes have one in the seeds with clients of the kind `guests`. There is no TLS here:
- * the world says who connects, and with which certificate.
+ * The simulator passes a node the certificate of each connection directly.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_AUTH_SIM_H
 #define KV_TESTS_SIM_AUTH_SIM_H
 
@@ -12,31 +10,31 @@
 
 enum {
     AUTH_SIM_NEVER_CUT =
-        1000000000, /* The moment of a certificate that no cut reaches. */
+        1000000000, /* An issue time later than any revocation. */
 };
 
 void auth_sim_init(struct sim *s);
-/* Of a node that starts. */
+/* Draws the authentication mode of a starting node. */
 void auth_sim_config(struct sim *s, struct node_config *c);
 
-/* ---- who connects ---- */
+/* ---- connections ---- */
 
-/* A certificate of one of the names of tables.h. */
+/* Returns a certificate for a name of tables.h, issued at `made`. */
 struct env_from auth_sim_certificate(uint32_t name, uint64_t made);
-/* A client of another kind than `guests`, who may everything. */
+/* Returns unrestricted credentials, for clients of the other kinds. */
 struct env_from auth_sim_ordinary(struct sim *s, uint32_t node);
-/* The other end of this link, in `room`; NULL: there are no doors. */
+/* Writes the peer's credentials to `room`. Returns NULL if authentication is off. */
 const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
                                      struct env_from *room);
 
-/* ---- nodes that are cut ---- */
+/* ---- revoked nodes ---- */
 
-/* The node is to be cut at this moment, and gets a new certificate some time later. */
+/* Records a revocation of the node's certificate, and schedules its renewal. */
 void auth_sim_cut(struct sim *s, uint32_t node, uint64_t moment);
-/* 30. Its owner sends these frames on a link. */
+/* Checks invariant 30 for frames that the link's owner sends. */
 void auth_sim_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frames);
 
-/* The hash thread, with SHA-256: one scrypt would take as long as a seed. */
+/* Runs a password job with SHA-256, because one scrypt takes as long as a seed. */
 void auth_sim_hash(struct disk_job *job);
 
 #endif

@@ -1,13 +1,12 @@
-/* tests/sim/backup.c - clients that make backups as kvctl does, one after the other.
+/* tests/sim/backup.c - clients that make backups repeatedly, for invariant 31.
  *
- * The merge is kvctl's own. A client has one connection, so it moves from node to node
- * where kvctl has several: its watch goes on from its position, and pages are also
- * asked for while there is none. A backup that is done must be what truth.h says of the
- * revisions of its moment, and these must have all that was committed before (31).
+ * They use kvctl's merge code. kvctl has several connections, while a simulated client
+ * has one and moves between nodes: its watch resumes from its position, and it also
+ * reads pages while no watch is open. A finished backup must equal truth.h's state at
+ * the backup's revisions, which must include all earlier commits.
  *
- * When one asks cluster.moment, the other begins a transfer over groups.
- * The accounts of a backup with such a moment must add up to nothing (31).
- */
+ * When one client requests a backup barrier, the other starts a cross-group transfer.
+ * The accounts in a backup with a barrier must sum to 0. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -26,37 +25,38 @@ enum {
     SAVER_HELD_BYTES = 16 * 1024 * 1024,
     SAVER_ARENA_BYTES = 64 * 1024,
     SAVER_ACCOUNTS = 8,
-    SAVER_MOVED = 4, /* Accounts of a transfer. */
-    SAVER_ALL = 0,   /* In place of a group: one watch of all. */
+    SAVER_MOVED = 4, /* Accounts per transfer. */
+    SAVER_ALL = 0,   /* Group number of a watch on all groups. */
 };
 
-/* Of a group, or of all. */
+/* A watch on one group or on all. */
 struct saver_watch {
-    uint64_t conn; /* Where it was asked for last, */
-    uint64_t id;   /* and its number there; 0: that node does not serve it. */
+    uint64_t conn; /* Connection of the last request. */
+    uint64_t id;   /* Watch id there; 0 if that node does not serve it. */
 };
 
 struct saver {
     struct backup_merge merge;
-    struct truth_key *keys; /* The last line of each. */
-    struct arena arena;     /* Their bytes. */
-    bool by_group;          /* Some node has not all groups. */
-    uint32_t limit;         /* Of a page. */
-    uint32_t moves_of;      /* It leaves its node at one turn of so many. */
-    uint32_t asked;         /* The watch that it has asked for last. */
+    struct truth_key *keys; /* The last record of each key. */
+    struct arena arena;     /* Holds their bytes. */
+    bool by_group;          /* Some node lacks a replica of some group. */
+    uint32_t limit;         /* Keys per page. */
+    uint32_t moves_of;      /* Changes node once in this many requests. */
+    uint32_t asked;         /* Index of the last requested watch. */
     struct saver_watch watches[SIM_GROUPS_MAX];
     uint32_t cluster;
-    uint64_t told[SIM_GROUPS_MAX];    /* Also before all groups have a position. */
-    raft_index least[SIM_GROUPS_MAX]; /* Committed when the moment was asked for. */
-    uint64_t moment_us;   /* When it will ask cluster.moment; 0: not planned. */
-    uint64_t transfer_us; /* The same for a transfer. */
-    bool is_held;         /* Its moment is to be of cluster.moment, not of a range. */
-    bool is_void;         /* It begins anew, on another connection. */
-    bool is_done;         /* And it has yet to ask what kvctl asks then. */
+    uint64_t told[SIM_GROUPS_MAX];    /* Watch position; may lack groups. */
+    /* Commit indexes when the revisions were requested. */
+    raft_index least[SIM_GROUPS_MAX];
+    uint64_t moment_us;   /* Time of the planned barrier, or 0. */
+    uint64_t transfer_us; /* Time of the planned transfer, or 0. */
+    bool is_held;         /* Revisions come from a barrier instead of a range read. */
+    bool is_void;         /* Must restart on another connection. */
+    bool is_done;         /* Finished; kvctl's follow-up request is pending. */
     struct sim *sim;
 };
 
-/* ---- lines ---- */
+/* ---- records ---- */
 
 static void line_write(struct saver *v, const struct backup_change *c)
 {
@@ -96,7 +96,7 @@ static void saver_begin(struct sim *s, struct sim_client *c)
     v->is_void = false;
 }
 
-/* ---- the verdict ---- */
+/* ---- checks ---- */
 
 static bool is_same(const struct truth_key *a, const struct truth_key *b)
 {
@@ -194,7 +194,7 @@ static void done_look(struct sim *s, struct sim_client *c)
     v->is_void = true;
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static struct kv_bytes pos_of(const struct saver *v, uint8_t *room)
 {
@@ -223,7 +223,7 @@ static bool ask_watch(struct sim *s, struct sim_client *c, uint32_t group,
     return true;
 }
 
-/* A page, or the moment. */
+/* Requests a page, or the backup's revisions. */
 static bool ask_range(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct saver *v = c->own;
@@ -245,7 +245,7 @@ static bool ask_range(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* Whatever comes of it, the sum stays. */
+/* A transfer preserves the sum whatever its outcome. */
 static bool ask_transfer(struct sim *s, struct sim_client *c, struct buf *b)
 {
     uint32_t first = (uint32_t)prng_below(&c->prng, SAVER_ACCOUNTS);
@@ -270,13 +270,13 @@ static bool ask_transfer(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* Up to 2^most, and as often short as long. */
+/* Draws a roughly log-uniform value up to 2^most. */
 static uint64_t span_draw(struct sim_client *c, uint32_t least, uint32_t most)
 {
     return 1 + prng_below(&c->prng, (uint64_t)1 << prng_between(&c->prng, least, most));
 }
 
-/* Late enough for the others to have thought. */
+/* Plans the barrier late enough for the other client's think time to pass. */
 static void moment_plan(struct sim *s, struct sim_client *c)
 {
     struct saver *v = c->own;
@@ -313,7 +313,7 @@ static bool ask_moment(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* Behind a backup: the bits of a filter, or the note, or the facts that show it. */
+/* After a backup, dumps a Bloom filter, records the backup or reads diagnostics. */
 static bool ask_after(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct saver *v = c->own;
@@ -351,7 +351,7 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct saver *v = c->own;
     enum backup_phase phase = v->merge.phase;
     bool waits = phase == BACKUP_UNPLACED || phase == BACKUP_LAST;
-    bool is_in_vain = false; /* It waits for what this node does not tell. */
+    bool is_in_vain = false; /* This node cannot deliver what the merge needs. */
 
     if (v->transfer_us > s->now_us) {
         c->wake_us = v->transfer_us;
@@ -389,7 +389,7 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return !waits && ask_range(s, c, b);
 }
 
-/* ---- hearing ---- */
+/* ---- replies and events ---- */
 
 static void pos_take(struct sim *s, struct sim_client *c, struct kv_bytes pos)
 {
@@ -459,7 +459,7 @@ static void watch_answer(struct sim *s, struct sim_client *c, const struct rpc_r
     } else if (r->error == KV_EBADREQUEST) {
         v->by_group = true;
     } else if (r->error == KV_ECOMPACTED &&
-               ask_chance(c, 3)) { /* Or another keeps it. */
+               ask_chance(c, 3)) { /* Otherwise tries another node. */
         s->counts.backup_restart++;
         v->is_void = true;
     }
@@ -511,7 +511,7 @@ static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_r
         moment_answer(s, c, r);
     } else if (c->method == RPC_CLUSTER_MOMENT) {
         s->counts.backup_restless += r->error == 0;
-        v->is_held = r->error != KV_EBADREQUEST; /* The level is too low. */
+        v->is_held = r->error != KV_EBADREQUEST; /* The feature level is too low. */
     } else if (c->method != RPC_KV_RANGE) {
         s->counts.backup_notes += r->error == 0 && c->method == RPC_CLUSTER_NOTE;
     } else if (r->error == 0 && v->merge.phase == BACKUP_MOMENT) {
@@ -522,7 +522,7 @@ static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_r
     ask_finish(s, c, r->error == 0 ? LINEAR_OK : ask_outcome(r->error), r->error);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void saver_open(struct sim *s, struct sim_client *c)
 {

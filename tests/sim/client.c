@@ -124,7 +124,7 @@ static void client_silence(struct sim *s, struct sim_client *c)
     client_end(s, c);
 }
 
-/* Who he is, as the data of an event; NULL: there are no doors. */
+/* The client's credentials, as event data; NULL if authentication is off. */
 static uint8_t *client_from(struct sim *s, struct sim_client *c)
 {
     struct env_from *from;

@@ -1,9 +1,8 @@
-/* tests/sim/cross.c - a bank over all groups, and transactions over the shared keys.
+/* tests/sim/cross.c - a cross-group bank, and transactions on the shared keys.
  *
- * An account that is not there holds nothing, so the sum is 0 from the start. Both
- * lists of a transfer move money. Beside it stands what makes it hard: compares, an
- * incr that fails, keys that end within milliseconds, a fence, w.
- */
+ * A missing account counts as 0, so the sum is 0 from the start. Both branches of a
+ * transfer move money. Transfers also carry compares, failing increments, TTLs of a few
+ * milliseconds, fences and the option w. */
 #include "tests/sim/cross.h"
 
 #include <inttypes.h>
@@ -17,7 +16,7 @@
 #include "tests/sim/vanish.h"
 
 enum {
-    CROSS_BEAT_US = 8000, /* How long a beat lasts. */
+    CROSS_BEAT_US = 8000, /* Duration of a burst of requests. */
     CROSS_SINGLE_ONE_IN = 6,
     CROSS_KEYS_MIN = 6,
     CROSS_OPS_PER_S_MAX = 100,
@@ -38,16 +37,16 @@ enum cross_wish {
 
 struct crosser {
     enum cross_wish wish;
-    uint64_t token; /* Of the lock; 0: none. */
-    /* The transaction under way. */
+    uint64_t token; /* Fencing token, or 0. */
+    /* The transaction in flight. */
     struct rpc_txn txn;
     struct rpc_txn_compare compares[CROSS_COMPARES_MAX];
     struct rpc_txn_op ops[2][CROSS_OPS_MAX];
-    bool fails[2];  /* That list has an incr that overflows. */
-    bool reads_all; /* Each list ends with a get of each account. */
+    bool fails[2];  /* The branch has an incr that overflows. */
+    bool reads_all; /* Each branch ends by reading all accounts. */
     bool is_fenced;
     uint32_t w;
-    uint64_t shown[SIM_GROUPS_MAX]; /* When it was asked. */
+    uint64_t shown[SIM_GROUPS_MAX]; /* crossers.shown when the request was sent. */
     struct linear_op shared[CROSS_SHARED_MAX];
     char names[CROSS_SHARED_MAX][ASK_NAME_BYTES];
     char values[CROSS_SHARED_MAX][ASK_NAME_BYTES];
@@ -58,7 +57,7 @@ static uint32_t draw(struct sim_client *c, uint32_t below)
     return (uint32_t)prng_below(&c->prng, below);
 }
 
-/* ---- the seed ---- */
+/* ---- per-seed state ---- */
 
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed)
 {
@@ -67,12 +66,13 @@ void cross_swarm(struct sim *s, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_cross) == 0) {
         return;
     }
-    /* Many unknown outcomes on one key take the search for an order minutes. */
+    /* Many unknown outcomes on one key slow the linearizability check to minutes. */
     w->keys = fixed->keys != 0 ? w->keys : KV_MAX(w->keys, (uint32_t)CROSS_KEYS_MIN);
     if (fixed->ops_per_s == 0) {
         w->ops_per_s = KV_MIN(w->ops_per_s, (uint32_t)CROSS_OPS_PER_S_MAX);
     }
-    /* More than a crash: guests cut certificates of nodes, backups hold writes. */
+    /* `single` allows only crashes, but principals revoke nodes and backups pause
+     * writes. */
     if (faults_draw_between(s, 1, CROSS_SINGLE_ONE_IN) != 1 ||
         (w->kinds & (1u << KINDS_principals | 1u << KINDS_backup)) != 0) {
         w->f.ambush_ms = faults_coin(s) ? faults_draw_between(s, 300, 2000) : 0;
@@ -153,7 +153,7 @@ void cross_judge(struct sim *s, const struct peace *p)
     }
 }
 
-/* ---- for all these clients ---- */
+/* ---- shared by the cross-group clients ---- */
 
 bool cross_is_beat(struct sim *s, struct sim_client *c)
 {
@@ -220,7 +220,7 @@ enum linear_outcome cross_outcome(struct sim *s, struct sim_client *c,
     }
     if (is_too_early(r)) {
         s->counts.cross_too_early++;
-        /* A cluster that formed without one of its nodes has the first level. */
+        /* A cluster bootstrapped without one of its nodes starts at feature level 1. */
         if (s->swarm.f.upgrade_every_ms == 0 && !s->healed && ask_chance(c, 8)) {
             disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
         }
@@ -252,7 +252,7 @@ static void compares_fill(struct sim *s, struct sim_client *c, struct crosser *k
 
         *m = (struct rpc_txn_compare){.what = RPC_TXN_VALUE, .test = RPC_TXN_GE};
         m->key = account_draw(s, c);
-        m->value = kv_bytes_str("0"); /* As bytes: it is not in debt. */
+        m->value = kv_bytes_str("0"); /* Bytewise: the balance is not negative. */
         if (ask_chance(c, 2)) {
             m->what = ask_chance(c, 2) ? RPC_TXN_EXISTS : RPC_TXN_LEASE;
             m->test = RPC_TXN_EQ;
@@ -311,7 +311,7 @@ static void bank_fill(struct sim *s, struct sim_client *c, struct crosser *k,
     }
 }
 
-/* 20: no group takes a token behind a newer one. */
+/* Invariant 20: no group accepts a token after a newer token. */
 static void fence_take(struct sim *s, const struct crosser *k,
                        const struct rpc_reply *r)
 {
@@ -358,7 +358,7 @@ static void bank_take(struct sim *s, const struct crosser *k, const struct rpc_r
     sum_judge(s, sum, "in a transaction");
 }
 
-/* ---- the shared keys: each operation goes into the history of its key ---- */
+/* ---- shared keys: each operation enters its key's history ---- */
 
 static void shared_fill(struct sim *s, struct sim_client *c, struct crosser *k)
 {
@@ -418,7 +418,7 @@ static void shared_take(struct sim *s, struct sim_client *c, const struct rpc_re
     s->counts.cross_shared += outcome == LINEAR_OK;
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static void ask_single(struct sim *s, struct sim_client *c, struct buf *b)
 {
@@ -482,9 +482,10 @@ static bool cross_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* Others fill the shared counters; a group may have fewer replicas than w by now. */
+/* Returns whether the error is expected. Other clients may fill the shared counters,
+ * and a group may have shrunk below w replicas. */
 static bool was_asked_for(const struct crosser *k, int error)
 {
     return (error == KV_EOVERFLOW &&

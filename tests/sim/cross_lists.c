@@ -1,13 +1,12 @@
-/* tests/sim/cross_lists.c - clients that read lists of all groups and append to them.
+/* tests/sim/cross_lists.c - clients of a list-append workload over all groups.
  *
- *   a list is       it is read by              an element is appended by
- *   numbered keys   range                      add, without a look
- *   one value       get, or a compare with     put, behind a compare with what was
- *                   what was seen last         seen last
+ *   list format       read                       append
+ *   sequential keys   range                      add, unconditionally
+ *   one value         get, or a compare with     put, guarded by a compare with
+ *                     the last value read        the last value read
  *
- * A transaction of one operation may go as kv.get, kv.range, kv.add, kv.cas or GET:
- * such reads, one behind the other, must not see half of a transaction either.
- */
+ * A transaction of one operation may be sent as kv.get, kv.range, kv.add, kv.cas or
+ * GET. Consecutive reads of that kind must not see half of a transaction either. */
 #include <stdio.h>
 
 #include "common/base/arena.h"
@@ -15,18 +14,18 @@
 #include "tests/sim/cross.h"
 
 enum {
-    CROSS_ADDS_MAX = 600, /* Of a seed: each is a key (truth.h). */
+    CROSS_ADDS_MAX = 600, /* Per seed: truth.h tracks a bounded number of keys. */
     CROSS_ELEMENT_BYTES = 4,
     CROSS_TXN_LISTS_MAX = LISTS_OPS_MAX / 2,
 };
 
 struct lister {
     struct lists_txn t;
-    uint32_t places[LISTS_OPS_MAX]; /* Of each operation: its list in `in_use`, */
-    bool is_compare[LISTS_OPS_MAX]; /* and whether it has no result. */
+    uint32_t places[LISTS_OPS_MAX]; /* Each operation's index in `in_use`. */
+    bool is_compare[LISTS_OPS_MAX]; /* The operation is a compare, without a result. */
 };
 
-/* A kv.txn, and what it points to. */
+/* A kv.txn and its buffers. */
 struct wording {
     struct rpc_txn txn;
     struct rpc_txn_compare compares[LISTS_OPS_MAX];
@@ -83,7 +82,7 @@ static struct list list_of(struct sim *s, struct kv_bytes value,
     return l;
 }
 
-/* One that is full makes room for a new one. */
+/* Replaces a full list with a new list. */
 static struct cross_list *list_at(struct crossers *x, uint32_t place)
 {
     struct cross_list *l = &x->in_use[place];
@@ -105,7 +104,7 @@ static void list_seen(struct crossers *x, const struct lister *k, uint32_t i,
     }
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static struct lists_op *op_new(struct lister *k, uint32_t place, uint32_t key)
 {
@@ -125,7 +124,7 @@ static void say_read(struct lister *k, struct wording *w, uint32_t place, uint32
                             .value = name_of(key, "~", names[1])};
 }
 
-/* If it is not so, the else list gets the list as it is. */
+/* If the compare fails, the else branch reads the current list. */
 static void say_compare(struct lister *k, struct wording *w, uint32_t place,
                         const struct cross_list *l)
 {
@@ -152,7 +151,7 @@ static void say_append(struct crossers *x, struct lister *k, struct wording *w,
     struct lists_op *op = op_new(k, place, l->key);
 
     op->element = ++x->elements;
-    op->read = adds ? (struct list){0} : l->seen; /* What is written. */
+    op->read = adds ? (struct list){0} : l->seen; /* The value to write. */
     op->read.elements[op->read.count++] = op->element;
     l->adds += adds;
     x->adds += adds;
@@ -180,7 +179,7 @@ static void say_one(struct sim *s, struct sim_client *c, struct wording *w,
     }
 }
 
-/* The transaction has one operation: the method that does the same. */
+/* Sends a transaction of one operation as the equivalent method. */
 static void ask_alone(struct sim *s, struct sim_client *c, const struct wording *w,
                       struct buf *b)
 {
@@ -209,7 +208,7 @@ static bool lister_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct rpc_request q;
     bool writes;
 
-    /* Behind a single read the next request comes at once. */
+    /* After a single read, the next request follows immediately. */
     if (c->method != RPC_KV_GET && c->method != RPC_KV_RANGE && !cross_is_beat(s, c)) {
         return false;
     }
@@ -234,7 +233,7 @@ static bool lister_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void lister_end(struct sim *s, struct sim_client *c, enum linear_outcome outcome,
                        int error)
@@ -251,7 +250,7 @@ static void lister_end(struct sim *s, struct sim_client *c, enum linear_outcome 
     ask_finish(s, c, outcome, error);
 }
 
-/* The results are those of the operations, or else those of the compares. */
+/* Results belong to the operations on success, and otherwise to the compares. */
 static void results_take(struct sim *s, struct lister *k, const struct rpc_reply *r)
 {
     uint32_t taken = 0;
@@ -310,7 +309,7 @@ const struct client_kind kind_cross_lists = {.open = lister_open,
                                              .answer = lister_answer,
                                              .silence = lister_silence};
 
-/* ---- in RESP: GET of a list, and INCRBY of an account by nothing ---- */
+/* ---- RESP: GET of a list, and INCRBY of an account by 0 ---- */
 
 static bool resp_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {

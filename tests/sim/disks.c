@@ -1,4 +1,4 @@
-/* tests/sim/disks.c - lost disks are replaced, kvd by another version. */
+/* tests/sim/disks.c - disk replacement, membership changes, healing and upgrades. */
 #include "tests/sim/disks.h"
 
 #include "raft/quorum.h"
@@ -7,11 +7,11 @@
 #include "tests/lib/mem_store.h"
 
 enum {
-    HEAL_MS = 1500, /* The longest that the cluster is told to wait for a node. */
-    ASK_MS = 3000,  /* What the operator's requests get. */
+    HEAL_MS = 1500, /* Longest healing delay that is configured. */
+    ASK_MS = 3000,  /* Deadline of the operator's requests. */
 };
 
-/* ---- numbers ---- */
+/* ---- replica ids ---- */
 
 uint32_t disks_node(const struct sim *s, uint32_t replica)
 {
@@ -76,7 +76,7 @@ static void on_answer(struct node *n, void *owner, const struct rpc_reply *reply
     s->counts.changes_refused += reply->error != 0;
 }
 
-/* Asks for a change of the map at the leader. False: there is none. */
+/* Sends a map change to the leader of `meta`. Returns false if there is no leader. */
 static bool ask_for(struct sim *s, const struct rpc_request *q)
 {
     uint32_t leader = operator_leader(s, NODE_META_GROUP);
@@ -103,7 +103,7 @@ void disks_ask(struct sim *s, enum rpc_method method, uint32_t about)
     (void)ask_for(s, &q);
 }
 
-/* Numbers that the judge has room for. */
+/* Returns whether the checker has capacity for another replica id. */
 static bool has_numbers(const struct sim *s)
 {
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
@@ -125,7 +125,7 @@ void disks_replace(struct sim *s, uint32_t node)
         if (!n->is_lost || !has_numbers(s)) {
             continue;
         }
-        if (n->replica != 0) { /* Damaged: the operator puts an empty one in. */
+        if (n->replica != 0) { /* The operator replaces a damaged disk. */
             if (world_is_up(s, i)) {
                 faults_node_died(s, i);
             }
@@ -140,8 +140,8 @@ void disks_replace(struct sim *s, uint32_t node)
     }
 }
 
-/* May the cluster have a map that the first version cannot read? A disk of a node that
- * is down may have one. */
+/* Returns whether a map above the first feature level may exist, possibly on the disk
+ * of a node that is down. */
 static bool is_above_first(const struct sim *s)
 {
     bool above = false;
@@ -159,7 +159,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
     struct sim_node *n = &s->nodes[node];
 
     if (s->is_upgrading || faults_draw_between(s, 1, 4) == 1) {
-        s->is_upgrading = true; /* There is no way back. */
+        s->is_upgrading = true; /* An upgrade cannot be undone. */
         n->level_max = LEVEL_NEWEST;
         disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
     } else {
@@ -173,7 +173,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
     }
 }
 
-/* ---- who belongs to it ---- */
+/* ---- membership ---- */
 
 const struct map *disks_newest_map(const struct sim *s)
 {
@@ -215,7 +215,7 @@ bool disks_left(struct sim *s, uint32_t node)
     return true;
 }
 
-/* The empty disk of a node that was removed is added, under its old number. */
+/* Adds a removed node again, with its old id and an empty disk. */
 static void add_again(struct sim *s, uint32_t node)
 {
     struct sim_node *n = &s->nodes[node];
@@ -276,7 +276,7 @@ void disks_heal(struct sim *s, uint32_t node)
                       ? 0
                       : faults_draw_between(s, KV_HEAL_MS_MIN, HEAL_MS);
         (void)ask_for(s, &q);
-    } else if (world_is_up(s, node)) { /* It may be back in the middle of it. */
+    } else if (world_is_up(s, node)) { /* The node may return during healing. */
         uint64_t until_us = faults_until_us(s, HEAL_MS) + (uint64_t)map->heal_ms * 1000;
 
         world_crash_node(s, node);
@@ -287,7 +287,7 @@ void disks_heal(struct sim *s, uint32_t node)
     }
 }
 
-/* Does the disk of a replica hold everything up to `index`? */
+/* Returns whether a replica's disk has the log up to `index`. */
 static bool has_up_to(const struct sim *s, uint32_t replica, uint32_t group,
                       raft_index index)
 {
@@ -299,7 +299,7 @@ static bool has_up_to(const struct sim *s, uint32_t replica, uint32_t group,
            head.last.pos.index >= index;
 }
 
-/* A disk may be gone before any map says so: no leader can know that. */
+/* A leader cannot know that a disk is gone while the map still lists its replica. */
 static bool is_still_wanted(const struct sim *s, uint32_t group, uint32_t replica)
 {
     const struct map *map = disks_newest_map(s);

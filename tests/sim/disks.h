@@ -1,54 +1,52 @@
-/* tests/sim/disks.h - which disk is which replica, as nodes lose and get them.
+/* tests/sim/disks.h - tracks which disk holds which replica id.
  *
- * The judge knows replicas by their numbers. A node begins with its own id as the
- * number of its replicas; a new disk in its place has another one in every group.
+ * The checker identifies replicas by id. A node's first disk uses the node id; a
+ * replacement disk gets a new replica id, the same in every group.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_DISKS_H
 #define KV_TESTS_SIM_DISKS_H
 
 #include "tests/sim/sim.h"
 
-/* The node whose disk is this replica now; 0: the disk is gone. */
+/* Returns the node whose disk holds this replica, or 0 if the disk is gone. */
 uint32_t disks_node(const struct sim *s, uint32_t replica);
-/* The core of a replica stepped on this node. A number belongs to one disk for ever. */
+/* Records a Raft step of the replica on this node. An id never changes its disk. */
 void disks_seen(struct sim *s, uint32_t node, uint32_t replica);
-/* The node's disk is an empty one from now on. */
+/* Records that the node's disk is empty. */
 void disks_wiped(struct sim *s, uint32_t node);
-/* Does the cluster's map let the node's new disk in? */
+/* Returns whether some node's cluster map admits the node's new disk. */
 bool disks_is_admitted(const struct sim *s, uint32_t node);
 
-/* Asks the leader of `meta` for a change about a node, if there is a leader. */
+/* Sends a change concerning node `about` to the leader of `meta`, if there is one. */
 void disks_ask(struct sim *s, enum rpc_method method, uint32_t about);
-/* The operator: lets an empty disk in; restarts a node with another version of kvd, or
- * raises the cluster's level. */
+/* Operator actions: admit an empty disk; restart a node with another version of kvd, or
+ * raise the feature level. */
 void disks_replace(struct sim *s, uint32_t node);
 void disks_upgrade(struct sim *s, uint32_t node);
-/* Removes a node, adds one again, changes how many replicas groups have, or calls a
- * move off. */
+/* Removes or re-adds a node, changes the replication factor, or cancels a move. */
 void disks_member(struct sim *s, uint32_t node);
-/* Sets the time after which silent nodes are healed, or keeps one down for longer. */
+/* Sets the healing delay, or keeps a node down for longer than that delay. */
 void disks_heal(struct sim *s, uint32_t node);
 
-/* Of the nodes that run; NULL: none has one. */
+/* Returns the newest map of any running node, or NULL. */
 const struct map *disks_newest_map(const struct sim *s);
-/* Does the newest map want it, now or when it is back? One that was removed ends, or
- * never hears of it; one that was added may not have come. */
+/* Returns whether the newest map lists the node as present or away. A removed node may
+ * not know of its removal, and an added node may not have joined. */
 bool disks_is_member(const struct sim *s, uint32_t node);
-/* The node ended, as the cluster does without it. False: it does not. */
+/* Records that a removed node exited. Returns false if the map still lists it. */
 bool disks_left(struct sim *s, uint32_t node);
 
-/* 24, 25. A leader goes from one configuration to the next: nobody who was replaced
- * comes back, and who begins to vote has what was committed when it began to learn. */
+/* Invariants 24 and 25, at a leader's configuration change: no replaced replica
+ * returns, and a new voter has all that was committed when it became a learner. */
 void disks_config(struct sim *s, const struct judge_view *v,
                   const struct raft_config *before);
 
-/* 24. The node gives its replica of a group away: never one that votes. */
+/* Invariant 24: a node never drops a replica that votes. */
 void disks_closed(struct sim *s, uint32_t node, uint32_t group);
 
-/* 27. Nothing is written that a node's version cannot read, and no frame is sent that
- * the cluster's level does not have. */
+/* Invariant 27: no node has a map that its version cannot read, or sends a frame above
+ * the cluster's feature level. */
 void disks_look(struct sim *s, uint32_t node);
 void disks_frame(struct sim *s, uint32_t node, uint32_t kind);
 

@@ -1,10 +1,8 @@
-/* tests/sim/ends.c - clients whose keys have a time to live: is each there until then?
+/* tests/sim/ends.c - clients that check when keys expire (invariant 21).
  *
- * Each key is put once and read by its client until it is gone: not before its time has
- * passed, measured by the world's clock, whatever the nodes' clocks say. Half of them
- * live for so long that no seed sees their end. In the end, when all else is at peace,
- * the others must go in their time as well.
- */
+ * Each key is written once and read until it is gone, which must not happen before its
+ * TTL has passed in simulated time, whatever the nodes' clocks show. Half of the keys
+ * outlive the seed. The others must have expired after the liveness phase. */
 #include <stdio.h>
 
 #include "common/base/arena.h"
@@ -13,20 +11,20 @@
 
 enum {
     ENDS_KEYS = 6,
-    ENDS_TTL_MS = 3000,         /* At most, */
-    ENDS_LONG_MS = 3600 * 1000, /* or so long. */
+    ENDS_TTL_MS = 3000,         /* Longest short TTL. */
+    ENDS_LONG_MS = 3600 * 1000, /* The long TTL. */
 };
 _Static_assert(ENDS_TTL_MS * 11 / 10 < (int)KINDS_OVER_MS, "by clocks 5 % slow");
 
 struct ends_key {
-    uint32_t number; /* Of its name; 0: there is none. */
+    uint32_t number; /* Suffix of its name; 0: unused. */
     uint32_t ttl_ms;
-    uint64_t put_us; /* When it was asked for. */
+    uint64_t put_us; /* When the put was sent. */
 };
 
 struct ends {
     uint32_t count; /* Keys put so far. */
-    uint32_t at;    /* The key that is asked for. */
+    uint32_t at;    /* Key of the request in flight. */
     struct ends_key keys[ENDS_KEYS];
 };
 
@@ -72,7 +70,7 @@ static void ends_answer(struct sim *s, struct sim_client *c, const struct rpc_re
 
     ask_finish(s, c, r->error == 0 ? LINEAR_OK : ask_outcome(r->error), r->error);
     if (c->method == RPC_KV_PUT) {
-        k->number = r->error == 0 ? k->number : 0; /* Unknown: it takes another name. */
+        k->number = r->error == 0 ? k->number : 0; /* Abandons the key. */
         return;
     }
     if (r->error != 0) {
@@ -99,7 +97,7 @@ static void ends_silence(struct sim *s, struct sim_client *c)
     }
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void ends_open(struct sim *s, struct sim_client *c)
 {

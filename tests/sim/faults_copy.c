@@ -1,4 +1,4 @@
-/* tests/sim/faults_copy.c - a data folder comes back as it was some time ago. */
+/* tests/sim/faults_copy.c - rolls a data directory back to an older copy. */
 #include "server/cluster/rollback_detect.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/sim.h"
@@ -23,8 +23,8 @@ bool faults_any_old(struct sim *s)
     return any;
 }
 
-/* The first time it is copied, later the copy takes its place, or is made anew. Often
- * another node goes down with it, which may be the only one that knows more. */
+/* Takes a copy of the directory, or restores the copy. A restore often also crashes
+ * another node, which may be the only node with newer data. */
 void faults_copy(struct sim *s, uint32_t node)
 {
     struct sim_node *n = &s->nodes[node];

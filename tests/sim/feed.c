@@ -1,4 +1,4 @@
-/* tests/sim/feed.c - adds to a feed, and reads it. */
+/* tests/sim/feed.c - appends sequential keys to a feed, and reads them. */
 #include "tests/sim/feed.h"
 
 #include <stdio.h>
@@ -23,7 +23,7 @@ void feed_ask(struct sim *s, struct sim_client *c, struct feed *f, struct buf *b
     buf_init(&packed, 256);
     if (f->owed_count + 2 > FEED_OWED_MAX || ask_chance(c, 3)) {
         ask_begin(s, c, &q, RPC_KV_RANGE, LINEAR_READ);
-        c->is_range = false; /* Not of shared keys. */
+        c->is_range = false; /* Not a range of the shared keys. */
         q.begin =
             f->offset[0] == '\0' ? add.key : kv_bytes(f->offset, strlen(f->offset) + 1);
         q.end = kv_bytes_str("{feed}q0");

@@ -1,11 +1,9 @@
-/* tests/sim/feed.h - numbered keys: who reads on behind his offset misses none.
+/* tests/sim/feed.h - checks that a reader of sequential keys misses none.
  *
- * The clients of the banks also add to one feed, and follow it. A new key must lie
- * behind all that its client knew when he asked, and each key that he was told must
- * come by when he reads on.
+ * The bank clients also append to one feed and follow it. A new key must sort after all
+ * keys that its client knew, and must appear when the client reads on from its offset.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_FEED_H
 #define KV_TESTS_SIM_FEED_H
 
@@ -16,15 +14,15 @@ enum {
     FEED_OWED_MAX = 16,
 };
 
-/* Zeroed at first. */
+/* Zero-initialize. */
 struct feed {
     char offset[FEED_KEY_BYTES];              /* The last key that was read. */
-    char highest[FEED_KEY_BYTES];             /* Of those that were read or added. */
+    char highest[FEED_KEY_BYTES];             /* Highest key read or added. */
     char owed[FEED_OWED_MAX][FEED_KEY_BYTES]; /* Added and not read yet, ascending. */
     uint32_t owed_count;
 };
 
-/* As `choose` and `answer` of a kind; the answer is no error. */
+/* Like client_kind's `choose` and `answer`. `r` must not be an error. */
 void feed_ask(struct sim *s, struct sim_client *c, struct feed *f, struct buf *b);
 void feed_take(struct sim *s, struct sim_client *c, struct feed *f,
                const struct rpc_reply *r);

@@ -1,12 +1,11 @@
-/* tests/sim/fill.c - clients that cache a source, and invalidate it: invariant 33.
+/* tests/sim/fill.c - clients that fill and invalidate a cache (invariant 33).
  *
- * Each key caches a number that only grows. Who changes it deletes the key afterwards;
- * who is given a token reads the source, and puts that some time later, often behind
- * another leader's time. What must hold:
+ * Each key caches an increasing version number. A client that changes the source then
+ * deletes the key. A client that gets a fill token reads the source and stores the
+ * value later, often after a leader change. The checks:
  *
- *   - behind a delete that was answered no older version is read, at any level;
- *   - no write of the key lies between the get that gave a token and its stored put.
- */
+ *   - after an acknowledged delete, no read returns an older version;
+ *   - no write of the key lies between the get that gave a token and its stored put. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -17,22 +16,22 @@
 
 enum {
     FILL_KEYS = 12,
-    FILL_HOT_KEYS = 2, /* These change, and are filled, as fast as it goes. */
-    FILL_KEPT = 16,    /* Writes of a key that are remembered. */
+    FILL_HOT_KEYS = 2, /* Changed and filled without delay. */
+    FILL_KEPT = 16,    /* Writes remembered per key. */
     FILL_SLOW_MS = 6000,
     FILL_SEEDS = 64,
     FILL_TRANSFER_EVERY_MS = 300,
 };
 
-/* A write at `rev`; of a fill, `since` is the revision of its get, else the same. */
+/* A write at `rev`. `since` is the revision of the get for a fill, else `rev`. */
 struct fill_write {
     uint64_t since, rev;
 };
 
 struct fill_source {
     uint64_t version;
-    uint64_t change_us;        /* Not again before. */
-    uint64_t floor, floor_rev; /* From that revision on, no older version. */
+    uint64_t change_us;        /* Earliest next change. */
+    uint64_t floor, floor_rev; /* Lowest version allowed from floor_rev on. */
     struct fill_write writes[FILL_KEPT];
     uint32_t writes_count;
 };
@@ -41,14 +40,14 @@ struct fill_token {
     uint64_t token; /* 0: none. */
     uint64_t since;
     uint64_t version;
-    uint64_t put_us; /* The computation ends. */
+    uint64_t put_us; /* When the computation finishes. */
 };
 
 struct filler {
-    struct fill_source sources[FILL_KEYS]; /* Those of the seed's last client count. */
+    struct fill_source sources[FILL_KEYS]; /* Only the last fill client's are used. */
     struct fill_token tokens[FILL_KEYS];
-    uint32_t key;           /* Asked for. */
-    struct fill_token used; /* By the put under way; of a delete only the version. */
+    uint32_t key;           /* Key of the request in flight. */
+    struct fill_token used; /* By the put in flight; a delete sets only `version`. */
     bool is_keeping;
 };
 
@@ -74,7 +73,7 @@ static uint64_t later_us(const struct sim *s, struct sim_client *c, uint32_t key
            (key < FILL_HOT_KEYS ? 0 : 1000 * prng_below(&c->prng, FILL_SLOW_MS));
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static void ask_get(struct sim *s, struct sim_client *c, struct rpc_request *q)
 {
@@ -116,7 +115,7 @@ static void ask_put(struct sim *s, struct sim_client *c, struct rpc_request *q,
     q->options.has |= RPC_OPT_BIT(RPC_OPT_fill) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
 }
 
-/* The source changes; its key is deleted in one of three ways. */
+/* Changes the source, and deletes its key with one of three methods. */
 static void ask_delete(struct sim *s, struct sim_client *c, struct rpc_request *q)
 {
     static const enum rpc_method ways[] = {RPC_KV_DEL, RPC_KV_DEL, RPC_KV_TXN,
@@ -162,7 +161,7 @@ static bool fill_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* ---- judging ---- */
+/* ---- checks ---- */
 
 static void write_note(struct sim *s, uint32_t key, struct fill_write w)
 {

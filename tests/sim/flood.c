@@ -1,8 +1,8 @@
-/* tests/sim/flood.c - clients that send far more at once than a node has room for.
+/* tests/sim/flood.c - clients that overload a node.
  *
- * A wave is many puts, gets and counts in one piece, of keys that nobody else has. Each
- * must be answered once. The simulator's clients are too few to fill the urgent lane.
- */
+ * A wave is a pipeline of puts, gets and counts on keys that only these clients use.
+ * Each request must get exactly one reply. The simulator has too few clients to exhaust
+ * the urgent priority class. */
 #include "tests/sim/flood.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@ enum {
     FLOOD_WAVE_MIN = 16,
     FLOOD_WAVE_MAX = 64, /* The bits of `open`. */
     FLOOD_KEYS = 16,
-    FLOOD_REQUESTS_MAX = 12, /* A node's bounds, where the seed has drawn none. */
+    FLOOD_REQUESTS_MAX = 12, /* Node limits, unless the seed draws its own. */
     FLOOD_QUEUED_MAX = 2,
     FLOOD_RING_MAX = 2,
     FLOOD_WAITING_MAX = 2,
@@ -24,7 +24,7 @@ enum {
 
 struct flooder {
     uint32_t first; /* The msgid of the wave's first request. */
-    uint64_t open;  /* Those that have no answer yet. */
+    uint64_t open;  /* A bit per unanswered request. */
 };
 
 void flood_swarm(struct sim_swarm *w)
@@ -46,7 +46,7 @@ void flood_judge(struct sim *s, const struct sim_client *c, const struct rpc_rep
         return;
     }
     s->counts.flood_leases += (s->swarm.kinds >> KINDS_flood & 1) != 0 && r->error == 0;
-    /* An allocation that fails is told in the same word. */
+    /* A failed allocation also returns BUSY. */
     if (r->error == KV_EBUSY && s->swarm.f.memory_every_ms == 0) {
         judge_fail(&s->judge, JUDGE_FLOOD, "node %u answers %s with %.*s", c->node,
                    rpc_method_name(c->method), (int)r->error_text.len,

@@ -15,7 +15,7 @@
 
 enum {
     KINDS_OVER_MS = 3500,
-    KINDS_PRINCIPALS_MIN = 4, /* The first clients of a seed with guests. */
+    KINDS_PRINCIPALS_MIN = 4, /* The first clients of a seed with principals. */
     KINDS_SAVERS = 2,         /* The last ones of a seed with backups. */
     KINDS_FLOODERS = 4, /* Behind those, in a seed with a flood: every other locks. */
     KINDS_FILLERS = 3,  /* Behind those, in a seed with fill tokens. */
@@ -26,8 +26,7 @@ struct client_kind {
     /* Makes c->own; NULL: it has none. kv_mem_free() frees it, after `close`. */
     void (*open)(struct sim *s, struct sim_client *c);
     void (*close)(struct sim *s, struct sim_client *c);
-    /* Who he is on a new connection to c->node, which has a door. NULL: one who may
-     * everything. */
+    /* The credentials for a new connection to c->node. NULL: unrestricted. */
     void (*come)(struct sim *s, struct sim_client *c, struct env_from *out);
     /* Picks the client's next request, notes it with ask_begin(), and encodes it.
      * False: nothing now, it thinks again. */
@@ -74,7 +73,7 @@ enum kinds_number {
 #define KINDS_DECLARE(name, table) extern const struct client_kind table;
 KINDS_MAP(KINDS_DECLARE)
 #undef KINDS_DECLARE
-/* Those of the guests who speak RESP. */
+/* The principals that speak RESP. */
 extern const struct client_kind kind_principals_redis;
 
 /* "once"; NULL behind the last. */

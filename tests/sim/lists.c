@@ -1,4 +1,4 @@
-/* tests/sim/lists.c - rows of a history, and the checker's verdict. */
+/* tests/sim/lists.c - records list transactions, and runs the checker. */
 #include "tests/sim/lists.h"
 
 #include <stdio.h>
@@ -12,7 +12,7 @@
 
 struct lists {
     struct history history;
-    int32_t doubts[LISTS_CLIENTS_MAX]; /* After each the client is another process. */
+    int32_t doubts[LISTS_CLIENTS_MAX]; /* Each unknown outcome starts a new process. */
 };
 
 struct lists *lists_new(void)

@@ -1,11 +1,10 @@
-/* tests/sim/lists.h - the history of transactions over lists, for kvjepsen's checker.
+/* tests/sim/lists.h - the history of list transactions, for kvjepsen's checker.
  *
- * Each element is appended once, so a read of a list tells the order of its writers.
- * The checker looks for cycles among them, real time included. This header keeps it
- * apart from the server, which has a `struct history` of its own.
+ * Each element is appended once, so a read reveals the order of the list's writers. The
+ * checker searches for dependency cycles, including real-time edges. This header hides
+ * it from the server, which has its own `struct history`.
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_LISTS_H
 #define KV_TESTS_SIM_LISTS_H
 
@@ -31,8 +30,8 @@ struct lists_txn {
     uint32_t count;
     struct lists_op {
         uint32_t key;
-        int64_t element;  /* That is appended; 0: it is a read, */
-        struct list read; /* of this. */
+        int64_t element;  /* The element to append; 0 for a read. */
+        struct list read; /* The result of a read. */
     } ops[LISTS_OPS_MAX];
 };
 
@@ -45,7 +44,7 @@ void lists_call(struct lists *l, const struct lists_txn *t, uint64_t now_us);
 void lists_return(struct lists *l, const struct lists_txn *t, uint64_t now_us,
                   enum linear_outcome outcome);
 
-/* False, and a line in `why`: the history is not strictly serializable. */
+/* Returns false, with a line in `why`, unless the history is strictly serializable. */
 bool lists_are_serial(const struct lists *l, char *why, size_t why_bytes);
 
 #endif

@@ -1,16 +1,15 @@
-/* tests/sim/misses.c - two lockers who just miss a deadlock, while meta looks.
+/* tests/sim/misses.c - two lock clients that narrowly avoid a deadlock.
  *
  *   leaver   holds b ── waits for a ──────────┤
  *   asker    holds a ─────────────────────────────┤ waits for b ──────┤
- *   meta                          asks a's group ^   ^ and b's
+ *   meta                       queries a's group ^   ^ and b's
  *
- * One round of meta shows that as a ring, if its second question is late. So the two
- * peek at when the next round is, and in seeds with clogs they hold it up. Each
- * leaves a bystander in the other's queue, so that meta keeps asking both groups.
- * Nothing else is given back: it ends by its lease.
+ * One round of deadlock detection sees a false cycle if its second query is late. The
+ * clients therefore read the time of the next round, and in seeds with clogs delay it.
+ * Each leaves a bystander in the other's queue, so that `meta` keeps querying both
+ * groups. All other claims expire with their leases.
  *
- * They are the first two of a seed's pairs, and become as the others later.
- */
+ * They are the first two clients of pairs.c, and later behave like the rest. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -22,17 +21,17 @@
 enum {
     MISS_UNTIL_MS = 6000,
     MISS_TTL_MS = 3000,
-    MISS_PLACE_MS = 60, /* The deadline of a request that leaves a place behind. */
-    MISS_WAIT_MS = 250, /* Of the asker: time enough to be told. */
+    MISS_PLACE_MS = 60, /* Deadline of a request that leaves a queued waiter. */
+    MISS_WAIT_MS = 250, /* The asker's wait: enough to be reported as a victim. */
     MISS_MEET_MS = 1500,
     MISS_LOOK_MS = 20,
 };
 
 enum miss_stage {
     MISS_TAKE,
-    MISS_STAND, /* The bystander. */
+    MISS_STAND, /* Queues the bystander. */
     MISS_WAIT,  /* Only the leaver. */
-    MISS_GO,    /* The leaver leaves, the asker asks. */
+    MISS_GO,    /* The leaver stops waiting, the asker starts. */
 };
 
 struct miss {
@@ -40,8 +39,8 @@ struct miss {
     bool side;      /* Which of the two locks it holds. */
     bool is_leaver; /* In this round. */
     struct rings_says says;
-    uint64_t bystander; /* In its owner: one who was served is not asked for again. */
-    uint64_t ready_us, go_us; /* Of MISS_GO; 0: not agreed on yet. */
+    uint64_t bystander; /* Part of the bystander's owner; changes once it is served. */
+    uint64_t ready_us, go_us; /* For MISS_GO; 0: not scheduled yet. */
 };
 
 static const struct client_kind kind_misses;
@@ -56,9 +55,9 @@ static struct miss *partner_of(struct sim *s, const struct sim_client *c)
     return NULL;
 }
 
-/* ---- aiming ---- */
+/* ---- timing ---- */
 
-/* How long until meta's next round; 0: none is due. */
+/* Returns the time until the next detection round, or 0 if none is due. */
 static uint64_t round_in_us(struct sim *s)
 {
     struct sim_node *n = &s->nodes[operator_leader(s, 0)];
@@ -76,13 +75,13 @@ static uint32_t leader_of(const struct sim *s, uint32_t lock)
     return operator_leader(s, kinds_group_of(s, rings_name(lock, name)));
 }
 
-/* The leaver's lock: meta's question for it can be held up. */
+/* Returns the leaver's lock, for which the query from `meta` can be delayed. */
 static uint32_t late_lock(const struct sim *s)
 {
     return RINGS_PAIRED + (leader_of(s, RINGS_PAIRED) == operator_leader(s, 0));
 }
 
-/* Shortly before a round, says when each of the two goes, and clogs the link. */
+/* Shortly before a round, schedules both clients and clogs the link. */
 static void moment_agree(struct sim *s, struct miss *leaver, struct miss *asker)
 {
     const uint64_t hop_us = s->swarm.delay_us_min + s->swarm.delay_us_mean;
@@ -101,7 +100,7 @@ static void moment_agree(struct sim *s, struct miss *leaver, struct miss *asker)
     }
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static void request_send(struct sim *s, struct sim_client *c, struct buf *b)
 {
@@ -124,7 +123,7 @@ static void request_send(struct sim *s, struct sim_client *c, struct buf *b)
     o->has |= RPC_OPT_BIT(RPC_OPT_owner);
     if (!leaves) {
         says.token =
-            m->stage == MISS_STAND ? 1 : says.token; /* No lock has that one. */
+            m->stage == MISS_STAND ? 1 : says.token; /* 1 is never a valid token. */
         pairs_acquire_fill(&q, lock, &says,
                            m->stage == MISS_GO ? MISS_WAIT_MS : MISS_TTL_MS);
     }
@@ -152,7 +151,7 @@ static bool miss_choose(struct sim *s, struct sim_client *c, struct buf *b)
         if (s->now_us > m->ready_us + MISS_MEET_MS * 1000) {
             m->go_us = s->now_us;
         } else if (!m->is_leaver && c->node == operator_leader(s, 0)) {
-            client_hang_up(s, c); /* Its request would be held up, too. */
+            client_hang_up(s, c); /* The clog would also delay this client's request. */
         } else if (m->is_leaver && !other->is_leaver && other->stage == MISS_GO &&
                    other->go_us == 0) {
             moment_agree(s, m, other);
@@ -170,7 +169,7 @@ static void stage_next(struct sim *s, struct sim_client *c)
 {
     struct miss *m = c->own;
 
-    /* It does not think as long as others do. */
+    /* Skips the usual think time. */
     heap_push(s, (struct sim_event){.at_us = s->now_us + MISS_LOOK_MS * 1000,
                                     .kind = EV_CLIENT_WAKE,
                                     .node = c->number});

@@ -1,10 +1,9 @@
-/* tests/sim/pairs.c - lockers who take two locks, in any order.
+/* tests/sim/pairs.c - clients that take two locks in random order.
  *
- * A client takes a lock that is free, waits for another one with option `under`, and
- * gives both back. Some wait until they are served or told of a deadlock. Others give
- * up soon and keep the first lock for a while.
- * Now and then one waits for the next holder of a lock.
- */
+ * A client takes a free lock, waits for a second lock with the option `under`, and
+ * releases both. Some wait until they acquire it or become a deadlock victim. Others
+ * time out early and keep the first lock for a while. Occasionally a client waits for a
+ * lock's next holder. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -13,11 +12,11 @@
 #include "tests/sim/rings.h"
 
 enum {
-    PAIR_FIRST_TTL_MS = 9000, /* No lease ends a deadlock in time. */
+    PAIR_FIRST_TTL_MS = 9000, /* Too long for expiry to resolve a deadlock. */
     PAIR_SECOND_TTL_MS = 500,
-    PAIR_WAIT_MS = 6500, /* A client waits 7 s for an answer. */
+    PAIR_WAIT_MS = 6500, /* Below the client's timeout of 7 s. */
     PAIR_FOLLOW_MS = 300,
-    PAIR_SEEDS = 8 * HOLDERS_LOCKS, /* The last of so many has pairs: see lockers.c. */
+    PAIR_SEEDS = 8 * HOLDERS_LOCKS, /* One seed in this many; see lockers.c. */
     PAIR_CLIENTS = 8,
     PAIR_CLOG_EVERY_MS = 30000,
 };
@@ -34,7 +33,7 @@ struct pair {
     enum pair_stage stage;
     struct rings_says says;
     uint32_t second;
-    uint64_t after; /* The last token that it has heard of. */
+    uint64_t after; /* The last token seen. */
     uint64_t sent_us;
     uint64_t asleep_until_us;
 };
@@ -131,7 +130,7 @@ static void sleep_some(struct sim *s, struct sim_client *c, struct pair *p)
         s->now_us + prng_below(&c->prng, ask_chance(c, 6) ? 4000000 : 400000);
 }
 
-/* True: it has heard the last token, and waits for the next. */
+/* Returns true if the reply has a new token, after which the client may wait again. */
 static bool followed(struct sim *s, struct pair *p, const struct rpc_reply *r)
 {
     bool is_news = r->last_token != p->after;
@@ -180,7 +179,7 @@ static void pair_silence(struct sim *s, struct sim_client *c)
 {
     struct pair *p = c->own;
 
-    /* The second lock is asked for again, as the same owner. */
+    /* The second lock is requested again, with the same owner. */
     p->stage = p->stage == PAIR_FIRST ? PAIR_LEAVE_FIRST : p->stage;
     ask_finish(s, c, LINEAR_UNKNOWN, 0);
 }

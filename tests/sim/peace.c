@@ -421,7 +421,8 @@ bool peace_reached(struct sim *s, struct peace *p)
         all = false;
     }
     for (uint32_t group = 1; group <= s->swarm.groups; group++) {
-        /* A node with a door passes nothing on before it has heard a leader of meta. */
+        /* With authentication, a node forwards nothing until a leader of meta
+         * replies. */
         if (!p->probed[group] && peace_lives(s, p, group) &&
             (s->tables == NULL || peace_lives(s, p, 0))) {
             snprintf(p->why, sizeof p->why, "group %u takes no new write", group);

@@ -1,9 +1,8 @@
-/* tests/sim/principals.c - clients who come with a name, and an administrator.
+/* tests/sim/principals.c - authenticated clients and an administrator.
  *
- * Client 0 is root, and changes users all the time. The others come with a certificate,
- * a secret, a password or nothing, also with one that counts no more, and ask without
- * regard to their rights. Each answer and each notification is held against tables.h.
- */
+ * Client 0 is root and changes users continuously. The others present a certificate, a
+ * secret, a password or nothing, possibly revoked, and send requests regardless of
+ * their permissions. tables.h checks each reply and notification. */
 #include "tests/sim/principals.h"
 
 #include <inttypes.h>
@@ -16,11 +15,12 @@
 #include "tests/sim/kinds.h"
 
 enum {
-    /* Then he has another address: so no right password is refused for wrong ones. */
+    /* Passwords tried per address, so that the rate limit never rejects a correct
+     * one. */
     PRINCIPALS_GUESSES = PASSWORD_WRONG_OF_USER_MAX - 2,
 };
 
-/* ---- coming in ---- */
+/* ---- authentication ---- */
 
 static void principal_come(struct sim *s, struct sim_client *c, struct env_from *out)
 {
@@ -47,14 +47,14 @@ static void principal_come(struct sim *s, struct sim_client *c, struct env_from 
     g->moves_on = g->is_watching = false;
 }
 
-/* A secret of now, one that was good before, another user's, or none that there is. */
+/* Draws a secret that is current, formerly valid, another user's or nonexistent. */
 static void login_draw(struct sim *s, struct sim_client *c)
 {
     struct sim_principal *g = c->own;
     const struct tables_draft *row = tables_newest(s, principals_draw(c, TABLES_USERS));
     struct tables_who *login = &g->login;
     const struct tables_who *old = &g->good[principals_draw(c, PRINCIPALS_GOOD)];
-    /* Nodes remember passwords, so one that has gone is tried more often. */
+    /* Nodes cache verified passwords, so removed passwords are tried more often. */
     bool has_gone = old->secret.is_password &&
                     !tables_has(tables_newest(s, old->name), old->secret.number);
 
@@ -81,7 +81,7 @@ static bool principal_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct sim_principal *g = c->own;
 
-    /* A cluster that formed without one of its nodes has the first level. */
+    /* A cluster bootstrapped without one of its nodes starts at feature level 1. */
     if (g->is_too_early && s->swarm.f.upgrade_every_ms == 0) {
         disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
     }
@@ -112,14 +112,14 @@ static bool principal_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static bool has_text(struct kv_bytes text, const char *part)
 {
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-/* A write that was denied has done nothing. */
+/* A denied write must have no effect. */
 static void value_check(struct sim *s, struct kv_bytes text)
 {
     int64_t value;
@@ -155,7 +155,7 @@ static void login_end(struct sim *s, struct sim_principal *g, int error)
     }
 }
 
-/* Other errors than these may come from in front of the door or from behind it. */
+/* Other errors do not reveal whether the request was authorized. */
 static void request_end(struct sim *s, struct sim_client *c, int error)
 {
     struct sim_principal *g = c->own;
@@ -183,7 +183,7 @@ static void principal_answer(struct sim *s, struct sim_client *c,
     struct sim_principal *g = c->own;
 
     g->is_too_early = has_text(r->error_detail, "feature level");
-    /* A change may not fit the table any more, and a watch may lack replicas. */
+    /* A change may conflict with the current table, and a watch may lack replicas. */
     if ((r->error == KV_EBADREQUEST && !g->is_too_early && g->draft == 0 &&
          c->method != RPC_KV_WATCH) ||
         r->error == KV_ECROSSSLOT) {
@@ -210,7 +210,7 @@ static void principal_answer(struct sim *s, struct sim_client *c,
     request_end(s, c, r->error);
 }
 
-/* What it tells is judged by the table that its node had when it was sent. */
+/* Checks an event against the table that the node had when it sent the event. */
 static void principal_notice(struct sim *s, struct sim_client *c,
                              struct kv_bytes message)
 {
@@ -285,7 +285,7 @@ static bool principal_hear(struct sim *s, struct sim_client *c, struct kv_bytes 
                  c->number);
         return false;
     }
-    /* Where there is no key nothing is deleted. */
+    /* A missing key needs no delete permission. */
     for (uint32_t i = 0; item.type == '_' && i < TABLES_PLACES; i++) {
         g->need.actions[i] &= (uint8_t)~USER_DELETE;
     }
@@ -296,7 +296,7 @@ static bool principal_hear(struct sim *s, struct sim_client *c, struct kv_bytes 
     return true;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void principal_open(struct sim *s, struct sim_client *c)
 {

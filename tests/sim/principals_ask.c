@@ -1,4 +1,4 @@
-/* tests/sim/principals_ask.c - what guests ask for, and which rights that takes. */
+/* tests/sim/principals_ask.c - principals' requests and the permissions they need. */
 #include "tests/sim/principals.h"
 
 #include <inttypes.h>
@@ -15,10 +15,10 @@ enum {
 #define PRINCIPALS_SCRIPT \
     "redis.call('SET', KEYS[2], ARGV[1]) return redis.call('GET', KEYS[1])"
 
-/* The places that have keys, by their {tag}. */
+/* The places (tables.h) that have keys, by {tag}. */
 static const uint8_t tagged[2][PRINCIPALS_TAG_PLACES] = {{3, 4, 5}, {7, 8, 9}};
 
-/* What a request is made of, until it is encoded. */
+/* A request under construction. */
 struct wish {
     struct sim *s;
     struct sim_client *c;
@@ -47,8 +47,8 @@ static char *text_new(struct wish *w)
     return w->texts[w->texts_count++];
 }
 
-/* A key on which the request needs these actions. It ends in v for a value, n for a
- * number, l for a lock. */
+/* Draws a key on which the request needs `actions`. `ending` is v for a value, n for a
+ * number and l for a lock. */
 static struct kv_bytes key_new(struct wish *w, uint32_t actions, char ending)
 {
     uint32_t place = tagged[w->tag][principals_draw(w->c, PRINCIPALS_TAG_PLACES)];
@@ -130,7 +130,7 @@ static void permissions_draw(struct sim_client *c, struct tables_draft *d)
 {
     uint32_t prefix = principals_draw(c, TABLES_PREFIXES);
 
-    /* Wide rights are rare, or nothing would be refused. */
+    /* Broad permissions are rare; otherwise nothing would be denied. */
     if (ask_chance(c, 3) || (prefix < 2 && !ask_chance(c, 3))) {
         d->actions[prefix] = 0;
     } else {
@@ -163,7 +163,7 @@ static void user_draw(struct sim *s, struct sim_client *c, struct tables_draft *
     if (dice < 45) {
         permissions_draw(c, d);
         permissions_draw(c, d);
-    } else if (dice < 55) { /* One action goes everywhere. */
+    } else if (dice < 55) { /* Revokes one action on all prefixes. */
         uint32_t action = 1u << principals_draw(c, 5);
 
         for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {
@@ -315,7 +315,7 @@ static void wish_watch(struct wish *w)
     begin(w, RPC_KV_WATCH);
     if (dice == 0) {
         w->q.key = key_new(w, actions, 'v');
-    } else if (dice == 1) { /* Of all places with this {tag}. */
+    } else if (dice == 1) { /* All places with this {tag}. */
         range_need(w, actions, w->tag == 0 ? 2 : 7, w->tag == 0 ? 6 : 10, &w->q.key,
                    &w->q.end);
         w->q.options.prefix = true;

@@ -1,10 +1,9 @@
-/* tests/sim/redis.c - clients that speak RESP, some commands at a time.
+/* tests/sim/redis.c - clients that send RESP pipelines.
  *
- * What they ask of the shared keys goes into the same history as what all others ask.
- * A client's own ledger shows how often each INCRBY happened and in which order: an
- * answer has the digits of all commands that were answered before it, and of none that
- * stands behind it in the pipeline. ECHO shows whose turn an answer takes.
- */
+ * Commands on the shared keys enter the same history as other clients' requests. A
+ * client's own ledger shows how often and in which order each INCRBY was applied: a
+ * reply must include all commands answered before it, and none that follows it in the
+ * pipeline. ECHO checks the order of replies. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -16,22 +15,22 @@
 #include "tests/sim/vanish.h"
 
 enum {
-    REDIS_STEPS_MAX = 5,                      /* Of a pipeline; */
-    REDIS_COMMANDS_MAX = 3 * REDIS_STEPS_MAX, /* a step is up to three commands. */
+    REDIS_STEPS_MAX = 5,                      /* Per pipeline. */
+    REDIS_COMMANDS_MAX = 3 * REDIS_STEPS_MAX, /* A step has up to three commands. */
     REDIS_WORDS_MAX = 6,
-    REDIS_TTL_MS = 3000,         /* Of a shared key, at most. */
-    REDIS_LONG_MS = 3600 * 1000, /* Of a page: no seed sees its end. */
-    REDIS_ITEMS = 8,             /* Of the filter, remembered. */
+    REDIS_TTL_MS = 3000,         /* Longest TTL of a shared key. */
+    REDIS_LONG_MS = 3600 * 1000, /* TTL of a ledger page; outlives the seed. */
+    REDIS_ITEMS = 8,             /* Filter items remembered. */
 };
 
-/* As SET .. IFEQ .. GET; the empty string stands for no key. */
+/* Equivalent to SET .. IFEQ .. GET; the empty string means a missing key. */
 #define REDIS_SWAP_SCRIPT                                                   \
     "local v = redis.call('GET', KEYS[1]) "                                 \
     "if (v or '') == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2]) end " \
     "return v"
 
 enum redis_verb {
-    /* Of a shared key. */
+    /* On a shared key. */
     REDIS_GET,
     REDIS_SET,
     REDIS_DEL,
@@ -39,17 +38,17 @@ enum redis_verb {
     REDIS_GETSET,
     REDIS_SWAP,
     REDIS_GET_WATCHED,
-    REDIS_EXEC, /* Of one GETSET. */
-    /* Of the ledger. */
+    REDIS_EXEC, /* Contains one GETSET. */
+    /* On the ledger. */
     REDIS_OWN_INCR,
     REDIS_OWN_GET,
     REDIS_OWN_EXPIRE,
     REDIS_OWN_TTL,
-    /* Of the filter. */
+    /* On the Bloom filter. */
     REDIS_FILTER_ADD,
     REDIS_FILTER_HAS,
     REDIS_FILTER_DEL,
-    /* Of the connection. */
+    /* On the connection. */
     REDIS_ECHO,
     REDIS_WATCH,
     REDIS_MULTI,
@@ -57,7 +56,7 @@ enum redis_verb {
     REDIS_CHANNEL,
 };
 
-/* The types that an answer may have, errors aside. */
+/* The RESP types that a successful reply may have. */
 static const struct {
     const char *types;
     bool writes;
@@ -78,26 +77,26 @@ struct redis_command {
     enum redis_verb verb;
     struct linear_op op;    /* `value` is also an item, or what is echoed. */
     uint32_t ttl_ms;        /* REDIS_SET */
-    struct ledger_place at; /* Of the ledger. */
-    uint32_t filter;        /* Of the filter. */
+    struct ledger_place at; /* For ledger commands. */
+    uint32_t filter;        /* For filter commands. */
 };
 
 struct redis_client {
     struct redis_command commands[REDIS_COMMANDS_MAX];
     uint32_t count, answered;
-    struct buf *out; /* While it chooses. */
-    uint64_t conn;   /* That the following is true of: */
-    bool is_lost;    /* nobody knows whether it is within MULTI or subscribed; */
+    struct buf *out; /* Valid during redis_choose(). */
+    uint64_t conn;   /* The connection that the next fields describe. */
+    bool is_lost;    /* Its MULTI or subscription state is unknown. */
     bool is_watching;
     uint32_t watched_key;
-    bool is_watched;  /* WATCH was answered, */
-    bool has_watched; /* and so was the GET behind it: */
+    bool is_watched;  /* WATCH has succeeded. */
+    bool has_watched; /* The GET after it has returned `watched`. */
     uint64_t watched;
-    bool is_too_early; /* It was told that the cluster's level is too low. */
+    bool is_too_early; /* The feature level was reported as too low. */
     struct ledger ledger;
-    uint32_t timed_page;         /* 1 + the page that was given a time to live. */
-    uint32_t filter;             /* Number of its name. */
-    uint64_t items[REDIS_ITEMS]; /* That it has; 0: none. */
+    uint32_t timed_page;         /* 1 + the page that has a TTL. */
+    uint32_t filter;             /* Suffix of the filter's name. */
+    uint64_t items[REDIS_ITEMS]; /* Items added to it; 0: unused. */
 };
 
 /* ---- commands ---- */
@@ -107,7 +106,7 @@ static enum rpc_method method_of(enum redis_verb verb)
     return verbs[verb].writes ? RPC_REDIS_WRITE : RPC_REDIS_READ;
 }
 
-/* Notes a command. Its words follow with say(). */
+/* Records a command. command_send() then encodes it. */
 static struct redis_command *command_new(struct sim *s, struct sim_client *c,
                                          enum redis_verb verb, enum linear_kind kind,
                                          uint32_t key)
@@ -123,7 +122,7 @@ static struct redis_command *command_new(struct sim *s, struct sim_client *c,
     return &r->commands[r->count++];
 }
 
-/* The words of `form`; the n-th ? stands for args[n]. */
+/* Encodes the words of `form`; the n-th ? stands for args[n]. */
 static void say(struct sim *s, struct sim_client *c, const char *form,
                 const struct kv_bytes *args)
 {
@@ -241,7 +240,8 @@ static void choose_own(struct sim *s, struct sim_client *c)
 
     if (verb == REDIS_OWN_INCR) {
         at = ledger_add(&r->ledger, LEDGER_NO_BANK);
-        ledger_decide(&r->ledger, at, LEDGER_NOT); /* Not before its turn. */
+        /* Not before the preceding replies. */
+        ledger_decide(&r->ledger, at, LEDGER_NOT);
         number = (int64_t)1 << (2 * at.digit);
     }
     command_new(s, c, verb, LINEAR_READ, ASK_OTHER_KEYS + at.page)->at = at;
@@ -254,7 +254,7 @@ static void choose_own(struct sim *s, struct sim_client *c)
                             resp_print_int(number, room)});
 }
 
-/* A filter that is deleted leaves rows for its leader to sweep; the next has another
+/* A deleted filter leaves rows for the leader to sweep. The next filter gets a new
  * name. */
 static void choose_filter(struct sim *s, struct sim_client *c)
 {
@@ -291,8 +291,8 @@ static void choose_echo(struct sim *s, struct sim_client *c)
     say(s, c, "ECHO ?", (struct kv_bytes[]){resp_print_int(c->msgid, room)});
 }
 
-/* WATCH and GET, or what uses them. Like choose_channel() it ends its pipeline: after
- * an error nobody knows what further commands would mean. */
+/* Sends WATCH and GET, or the MULTI block that follows them. Like choose_channel(), it
+ * ends the pipeline, because an error leaves the connection's state unknown. */
 static void choose_watch(struct sim *s, struct sim_client *c)
 {
     struct redis_client *r = c->own;
@@ -319,7 +319,7 @@ static void choose_watch(struct sim *s, struct sim_client *c)
     say(s, c, "EXEC", &k);
 }
 
-/* Nobody publishes; the nodes tell each other who listens. */
+/* Nothing is published, but nodes exchange their subscriptions. */
 static void choose_channel(struct sim *s, struct sim_client *c)
 {
     struct kv_bytes channel = kv_bytes_str("quiet");
@@ -333,7 +333,7 @@ static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct redis_client *r = c->own;
     uint64_t steps = ask_chance(c, 2) ? 1 : prng_between(&c->prng, 2, REDIS_STEPS_MAX);
 
-    /* A cluster that formed without one of its nodes has the first level. */
+    /* A cluster bootstrapped without one of its nodes starts at feature level 1. */
     if (r->is_too_early && s->swarm.f.upgrade_every_ms == 0 && ask_chance(c, 4)) {
         disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
     }
@@ -369,7 +369,7 @@ static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static bool has_text(struct kv_bytes text, const char *part, bool is_first)
 {
@@ -387,7 +387,7 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
                                          struct kv_bytes text)
 {
     struct redis_client *r = c->own;
-    /* A buffer that cannot grow is told as the limit of that buffer. */
+    /* A buffer that fails to grow is reported as having reached its limit. */
     bool may_lack = s->swarm.f.memory_every_ms != 0 && has_text(text, "ERR ", true);
 
     if (has_text(text, "UNKNOWN ", true)) {
@@ -408,7 +408,7 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
     return LINEAR_FAIL;
 }
 
-/* What a shared key held. */
+/* Returns the value of a shared key in a reply. */
 static uint64_t value_told(struct sim *s, const struct sim_client *c, uint32_t key,
                            const struct resp_item *item)
 {
@@ -421,8 +421,8 @@ static uint64_t value_told(struct sim *s, const struct sim_client *c, uint32_t k
     return value;
 }
 
-/* WATCH knows a key by its revision, and one that is not there has none: such a key may
- * have come and gone since. */
+/* WATCH compares revisions. A missing key has none, so it may have been created and
+ * deleted in between. */
 static void exec_check(struct sim *s, const struct sim_client *c, uint64_t met)
 {
     const struct redis_client *r = c->own;
@@ -508,7 +508,7 @@ static void take_other(struct sim *s, struct sim_client *c,
     }
 }
 
-/* The next command is over; `item` is its answer where it was done. */
+/* Completes the next command. `item` is its reply if the outcome is LINEAR_OK. */
 static void command_end(struct sim *s, struct sim_client *c,
                         enum linear_outcome outcome, const struct resp_item *item)
 {
@@ -546,7 +546,7 @@ static void answer_take(struct sim *s, struct sim_client *c, struct kv_bytes ans
 
     KV_ASSERT(resp_next(&answer, &item));
     if (r->is_lost) {
-        outcome = LINEAR_UNKNOWN; /* Without MULTI its command was done at once. */
+        outcome = LINEAR_UNKNOWN; /* Outside MULTI, the command ran immediately. */
     } else if (item.type == '-') {
         outcome = error_outcome(s, c, item.text);
         r->is_lost = verb > REDIS_WATCH || verb == REDIS_EXEC;
@@ -586,7 +586,7 @@ static void redis_silence(struct sim *s, struct sim_client *c)
     }
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void redis_client_open(struct sim *s, struct sim_client *c)
 {

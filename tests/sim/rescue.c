@@ -1,4 +1,4 @@
-/* tests/sim/rescue.c - disks are lost for good; do numbers only grow all the same? */
+/* tests/sim/rescue.c - simulates permanent quorum loss and the rescue after it. */
 #include "tests/sim/rescue.h"
 
 #include <inttypes.h>
@@ -12,11 +12,11 @@
 #include "tests/sim/disks.h"
 
 enum {
-    RESCUE_CUT_MS = 1000, /* The others go on without those that will be left. */
+    RESCUE_CUT_MS = 1000, /* The survivors are partitioned for about this long. */
     RESCUE_NAME_BYTES = 40,
 };
 
-/* What clients were told of a group. */
+/* What a group has acknowledged to clients. */
 struct told {
     uint64_t rev; /* The highest revision or token. */
     int64_t count;
@@ -24,17 +24,18 @@ struct told {
 
 struct rescue {
     struct told told[SIM_GROUPS_MAX];
-    struct told before[SIM_CLIENTS_MAX]; /* When the request under way was sent. */
-    uint32_t group[SIM_CLIENTS_MAX];     /* Where it goes. */
+    struct told before[SIM_CLIENTS_MAX]; /* When the request in flight was sent. */
+    uint32_t group[SIM_CLIENTS_MAX];     /* The group of that request. */
     bool has_counted[SIM_GROUPS_MAX];    /* Since the rescue. */
     bool has_locked[SIM_GROUPS_MAX];
-    bool left[SIM_NODES_MAX + 1]; /* By node: its disk is not lost. */
-    char why[256];                /* What is still missing. */
+    bool left[SIM_NODES_MAX + 1]; /* By node: its disk survives. */
+    char why[256];                /* The condition being awaited. */
 };
 
 /* ---- clients ---- */
 
-/* The first group that has yet to do both; 0: there is none. */
+/* Returns the first group without both an increment and a lock since the rescue, or
+ * 0. */
 static uint32_t group_to_hear(const struct sim *s)
 {
     for (uint32_t group = 1; group <= s->swarm.groups; group++) {
@@ -67,7 +68,7 @@ static bool rescue_choose(struct sim *s, struct sim_client *c, struct buf *b)
     r->group[c->number] = group;
     r->before[c->number] = r->told[group];
     q.key = kv_bytes_str(name);
-    if (locks) { /* As a new owner: what it gets is a new token. */
+    if (locks) { /* A new owner gets a new token. */
         snprintf(owner, sizeof owner, "c%u-%u", c->number, c->msgid);
         q.options.owner = kv_bytes_str(owner);
         q.options.ttl_ms = KV_LOCK_TTL_MS_MIN;
@@ -79,7 +80,7 @@ static bool rescue_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* 23. Until the rescue a revision is the index of its entry. */
+/* Invariant 23. Before the rescue, a revision is the index of its entry. */
 static void number_given(struct sim *s, const struct sim_client *c, const char *what,
                          uint64_t number)
 {
@@ -122,7 +123,7 @@ static void rescue_answer(struct sim *s, struct sim_client *c,
 const struct client_kind kind_rescue = {.choose = rescue_choose,
                                         .answer = rescue_answer};
 
-/* ---- what is waited for ---- */
+/* ---- conditions ---- */
 
 static void await(struct sim *s, bool (*is_so)(struct sim *s))
 {
@@ -152,7 +153,7 @@ static bool groups_write(struct sim *s)
     return group == 0;
 }
 
-/* The operator starts each lost node on an empty disk, and lets that in. */
+/* The operator starts each lost node on an empty disk, and admits that disk. */
 static bool disks_are_replaced(struct sim *s)
 {
     const struct map *map = disks_newest_map(s);
@@ -178,7 +179,7 @@ static bool disks_are_replaced(struct sim *s)
     return true;
 }
 
-/* Has each replica that the map wants on a node that runs what the leader has? */
+/* Returns whether every desired replica on a running node matches the leader. */
 static bool group_is_whole(const struct sim *s, uint32_t group)
 {
     uint32_t leader = operator_leader(s, group);
@@ -216,7 +217,7 @@ static bool groups_are_whole(struct sim *s)
     return true;
 }
 
-/* ---- the act ---- */
+/* ---- the scenario ---- */
 
 static void clients_go_on(struct sim *s)
 {
@@ -230,7 +231,7 @@ static void clients_stop(struct sim *s)
     await(s, clients_are_idle);
 }
 
-/* Some nodes, more often few than many, and never all. */
+/* Chooses the survivors: more often few than many, and never all nodes. */
 static void left_choose(struct sim *s)
 {
     uint32_t a = faults_draw_between(s, 1, s->swarm.nodes - 1);
@@ -241,12 +242,12 @@ static void left_choose(struct sim *s)
     }
 }
 
-/* It comes in the middle of whatever the faults and the operator had begun. */
+/* Strikes while faults and the operator's changes are in progress. */
 static void disaster(struct sim *s)
 {
     bool *left = s->rescue->left;
 
-    faults_heal(s); /* Who was left out of the peace is back. */
+    faults_heal(s); /* Nodes excluded from the liveness phase return. */
     s->healed = false;
     faults_start(s);
     clients_go_on(s);
@@ -280,12 +281,12 @@ static void go_on(struct sim *s, const bool *is_whole)
     }
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         s->nodes[i].is_gone = !r->left[i];
-        s->nodes[i].level_max = LEVEL_NEWEST; /* Only that kvd carries out a plan. */
+        s->nodes[i].level_max = LEVEL_NEWEST; /* Only the newest kvd executes a plan. */
     }
     faults_heal(s);
     clients_go_on(s);
     await(s, groups_write);
-    if (!s->swarm.lmdb) { /* The real stores get no empty folders here. */
+    if (!s->swarm.lmdb) { /* The LMDB simulation cannot replace a disk. */
         await(s, disks_are_replaced);
     }
     clients_stop(s);

@@ -1,36 +1,34 @@
-/* tests/sim/rescue.h - the last act of a seed: disks are lost for good, and a rescue.
+/* tests/sim/rescue.h - the last phase of a seed: permanent disk loss and a rescue.
  *
- *   the verdict ──► the faults begin again ──► some nodes are cut off ──► all stop,
- *   only those are left ──► plan, as kvctl makes it ──► they go on ──► empty disks in
- *   place of the lost ones
+ *   final checks ──► faults resume ──► the survivors are partitioned ──► all stop
+ *   ──► kvctl's plan ──► the survivors restart ──► empty disks replace the lost disks
  *
- * A rescue may lose acknowledged writes and numbers replicas anew, so the judge's logs
- * end with it, and the seed's kinds of clients before it. In this act all clients count
- * and lock, in every group. What must hold:
+ * A rescue may lose acknowledged writes and renumbers replicas, so the checker stops
+ * tracking logs, and the seed's usual workloads end before it. Instead, all clients
+ * increment counters and take locks in every group. Invariants:
  *
- *   23  each revision and token is above all that were committed or told before
- *    4  a group of which the plan says so has lost nothing that was acknowledged
- *   13  each group takes writes, gets the members of the map, and its replicas agree
+ *   23  each revision and token exceeds all that were committed or returned before
+ *    4  a group that the plan reports as complete has lost no acknowledged write
+ *   13  each group accepts writes, gets the map's members, and its replicas agree
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_RESCUE_H
 #define KV_TESTS_SIM_RESCUE_H
 
 #include "tests/sim/kinds.h"
 
-/* What clients ask while s->rescue is there. */
+/* The workload of all clients while s->rescue is set. */
 extern const struct client_kind kind_rescue;
 
-/* All is at peace, and no client is connected. */
+/* Call after the liveness phase, with no client connected. */
 void rescue_run(struct sim *s);
 
 /* ---- rescue_plan.c: the operator ---- */
 
-/* Reads the reports of the stopped nodes that are left, plans, and carries that out on
- * each of them. False: kvctl refuses, or the seed has failed.
- * io_left    by node; a folder that the cluster does without is taken off.
- * out_whole  by group: nothing that was acknowledged is missing, says the plan. */
+/* Reads the stopped survivors' reports, makes a plan and executes it on each survivor.
+ * Returns false if kvctl refuses or the seed has failed.
+ *   io_left    by node; cleared for a directory that is not part of the cluster
+ *   out_whole  by group: according to the plan, no acknowledged write is missing */
 bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole);
 
 #endif

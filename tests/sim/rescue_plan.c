@@ -1,8 +1,6 @@
 /* tests/sim/rescue_plan.c - kvd --report, kvctl rescue plan and kvd --rescue.
  *
- * What reads, decides and writes is the product's own; only the files between them are
- * left out.
- */
+ * Uses the product's code for all three, without the files between them. */
 #include "client/kvctl/cluster/rescue.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
@@ -14,7 +12,7 @@ enum {
     PLAN_REPLICAS_MAX = SIM_GROUPS_MAX * SIM_NODES_MAX,
 };
 
-/* What the lists of a report point to. */
+/* Storage for the lists of a report. */
 struct dir_diag {
     struct map map;
     struct rescue_node nodes[SIM_NODES_MAX];
@@ -96,7 +94,7 @@ static void map_list(const struct store_identity *id, struct dir_diag *f,
     }
 }
 
-/* False: the folder has no map, so it has nothing to report. */
+/* Returns false if the data directory has no map, and so nothing to report. */
 static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
                         struct rescue_report *out)
 {
@@ -145,7 +143,7 @@ static bool is_listed(const struct rescue_report *r, struct rescue_node node)
     return listed;
 }
 
-/* As kvctl asks for it, reports of folders that the newest map lacks are left out. */
+/* Omits reports of directories that the newest map does not list, as kvctl requires. */
 static void reports_read(struct sim *s, struct desk *d, bool *io_left)
 {
     uint32_t at = 0;
@@ -183,8 +181,8 @@ static void group_add(struct rescue_order *p, const struct rescue_group *g)
     }
 }
 
-/* Has a node that is left the log of a replica that it gave away, further than the one
- * that goes on? It cannot hold the group again (README.md, what is missing). */
+/* Returns whether a survivor has a dropped replica whose log is ahead of the chosen
+ * log. That node could not host the group again (README.md, Limitations). */
 static bool is_contradicted(const struct desk *d, const struct rescue_group *g)
 {
     for (uint32_t i = 0; g->way == RESCUE_GO_ON && i < d->count; i++) {
@@ -240,7 +238,7 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
     return true;
 }
 
-/* ---- carrying it out ---- */
+/* ---- executing the plan ---- */
 
 struct errand {
     const struct rescue_order *plan;

@@ -1,4 +1,4 @@
-/* tests/sim/rings.c - finds deadlocks by itself, slowly and with all states at once. */
+/* tests/sim/rings.c - a slow, independent deadlock detector with a global view. */
 #include "tests/sim/rings.h"
 
 #include <inttypes.h>
@@ -8,8 +8,8 @@
 #include "tests/sim/holders.h"
 
 enum {
-    CLAIMS_MAX = 4 * SIM_CLIENTS_MAX, /* Of a lock; those behind are not looked at. */
-    QUIET_US = 1500000,               /* Until the last word to meta has ended. */
+    CLAIMS_MAX = 4 * SIM_CLIENTS_MAX, /* Per lock; further claims are ignored. */
+    QUIET_US = 1500000, /* Until the last report to `meta` has completed. */
 };
 
 struct seen_claim {
@@ -27,11 +27,11 @@ struct seen_lock {
 
 struct rings {
     struct seen_lock locks[RINGS_LOCKS];
-    uint64_t round_in[SIM_CLIENTS_MAX]; /* The last that was seen in a deadlock. */
-    bool is_any;                        /* Somebody is in one now. */
-    struct rings_says watched;          /* One of them, at peace, */
-    uint64_t watched_us;                /* since then; 0: none. */
-    uint64_t waited_us;                 /* When a leader last had waits to tell of. */
+    uint64_t round_in[SIM_CLIENTS_MAX]; /* Each client's last round in a deadlock. */
+    bool is_any;                        /* A deadlock exists now. */
+    struct rings_says watched;          /* A deadlocked waiter that is being timed. */
+    uint64_t watched_us;                /* Start of that timing, or 0. */
+    uint64_t waited_us;                 /* When a leader last had waits to report. */
 };
 
 struct rings *rings_new(void)
@@ -53,9 +53,9 @@ uint32_t rings_permits(uint32_t lock)
     return lock == RINGS_PAIRED - 1 ? 2 : 1;
 }
 
-/* ---- who is in a deadlock ---- */
+/* ---- detection ---- */
 
-/* Bits of the locks that waiters who cannot go on want, while they keep this token. */
+/* Returns a bit for each lock that a blocked waiter wants while holding `token`. */
 static uint32_t kept_for(const struct rings *r, uint32_t lock, uint64_t token)
 {
     uint32_t bits = 0;
@@ -72,7 +72,8 @@ static uint32_t kept_for(const struct rings *r, uint32_t lock, uint64_t token)
     return bits;
 }
 
-/* A waiter at place n goes on when n of those before it do. True: another one does. */
+/* A waiter at position n proceeds once n claims before it do. Returns true on a
+ * change. */
 static bool lock_step(struct rings *r, uint32_t lock)
 {
     struct seen_lock *l = &r->locks[lock];
@@ -157,10 +158,10 @@ void rings_victim(struct sim *s, const struct rings *r, const struct rings_says 
     }
 }
 
-/* ---- does it end? ---- */
+/* ---- resolution ---- */
 
-/* Has the lock's leader a request for this wait? A client may be at a node that is cut
- * off, and a group may be lost. */
+/* Returns whether the lock's leader has a request for this wait. It may not, if the
+ * client's node is partitioned or the group is unavailable. */
 static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64_t id)
 {
     uint32_t group = r->locks[lock].group, leader = operator_leader(s, group);
@@ -173,7 +174,7 @@ static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64
     return l != NULL && l->req != NULL;
 }
 
-/* Watches one waiter while it is in a deadlock and all can be done about it. */
+/* Times one deadlocked waiter for as long as nothing prevents the resolution. */
 static void deadlocks_watch(struct sim *s, struct rings *r)
 {
     const struct rings_says *first = NULL;
@@ -204,9 +205,9 @@ static void deadlocks_watch(struct sim *s, struct rings *r)
     }
 }
 
-/* ---- the states ---- */
+/* ---- reading lock state ---- */
 
-/* True: its claims are others than before. */
+/* Returns true if the lock's claims have changed. */
 static bool lock_see(struct sim *s, struct seen_lock *l, struct kv_bytes value)
 {
     struct lock now;

@@ -1,12 +1,11 @@
-/* tests/sim/rings.h - deadlocks, as the judge sees them in the states of all groups.
+/* tests/sim/rings.h - checks deadlock detection with a global view.
  *
- * A claim's value says which token it keeps while it waits. After each entry that some
- * replica has applied, the judge lets all go on who can; who is left and waits for
- * himself is in a deadlock. Only such a one may be told so, and at peace none stays in
- * one for RINGS_END_MS.
+ * A claim's value names the token that its client holds while waiting. After each
+ * applied entry, the checker marks all claims that can proceed. A remaining waiter that
+ * transitively waits for itself is deadlocked. Only such a waiter may become a victim,
+ * and without faults no deadlock may last RINGS_END_MS (invariant 34).
  *
- * Threads:  one.
- */
+ * Threads: one. */
 #ifndef KV_TESTS_SIM_RINGS_H
 #define KV_TESTS_SIM_RINGS_H
 
@@ -23,10 +22,10 @@ enum {
 
 /* The value of a claim. */
 struct rings_says {
-    uint64_t token; /* Kept while it waits; 0: none. */
-    uint32_t lock;  /* Of that token. */
+    uint64_t token; /* Held while waiting, or 0. */
+    uint32_t lock;  /* The lock of that token. */
     uint32_t client;
-    uint64_t round; /* When it began; each of a client has another owner. */
+    uint64_t round; /* Start time; each round uses a new owner. */
 };
 
 struct rings;
@@ -35,33 +34,32 @@ struct rings *rings_new(void); /* kv_mem_free() frees it. */
 struct kv_bytes rings_name(uint32_t lock, char *out);
 uint32_t rings_permits(uint32_t lock);
 
-/* As holders_look(). */
+/* Like holders_look(). */
 void rings_look(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
                 raft_index applied);
-/* A client was told that it is a victim. */
+/* Checks a client that was reported as a deadlock victim. */
 void rings_victim(struct sim *s, const struct rings *r, const struct rings_says *who);
-/* At peace: does nobody wait any more, and nobody look for deadlocks? */
+/* Returns whether no client waits and deadlock detection is idle. */
 bool rings_are_gone(struct sim *s, const struct rings *r, const struct peace *p);
 
-/* ---- pairs.c: lockers who take two locks in any order ---- */
+/* ---- pairs.c: clients that take two locks in random order ---- */
 
 extern const struct client_kind kind_pairs;
-/* One seed in 32 has only them, and no fault but a rare clog: most faults end a
- * deadlock before meta has looked twice. */
+/* Gives one seed in 32 only these clients and no fault but a rare clog, because most
+ * faults end a deadlock before two detection rounds complete. */
 void pairs_swarm(uint64_t seed, struct sim_swarm *w);
-/* Makes the client one of them. */
 void pairs_join(struct sim_client *c);
-/* Of an acquire: permits, value and lease; and that it waits while it keeps its token.
- * `says` and `room` live until it is sent. */
+/* Set an acquire's permits, value and lease, and its wait while holding a token. `says`
+ * and `room` must stay valid until the request is sent. */
 void pairs_acquire_fill(struct rpc_request *q, uint32_t lock,
                         const struct rings_says *says, uint32_t ttl_ms);
 void pairs_wait_fill(struct rpc_request *q, const struct rings_says *says,
                      uint32_t wait_ms, uint32_t deadline_ms,
                      uint8_t room[RINGS_UNDER_BYTES]);
 
-/* ---- misses.c: two who just miss a deadlock ---- */
+/* ---- misses.c: two clients that narrowly avoid a deadlock ---- */
 
-/* Makes the client one of them. False: there are two already. */
+/* Returns false if the seed already has two such clients. */
 bool misses_join(struct sim *s, struct sim_client *c);
 
 #endif

@@ -202,7 +202,7 @@ static bool is_quiet(const struct sim *s)
     return true;
 }
 
-/* A door that finds no leader of meta asks for the users again and again. */
+/* Without a leader of meta, a node keeps requesting the user table. */
 static void run_to_pause_of_auth(struct sim *s, const struct sim_node *n)
 {
     uint64_t until_us = s->now_us + (uint64_t)RUN_QUIET_MS * 1000;
@@ -229,7 +229,7 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
         }
     }
     for (uint32_t i = 1; !sim_failed(s) && i <= s->swarm.nodes; i++) {
-        /* At a leader of meta that cannot commit, some door's question always waits;
+        /* At a leader of meta that cannot commit, some user.fetch always waits;
          * a part asks for ever what a dead group has decided. */
         bool may_rest = (s->tables == NULL || peace_lives(s, p, NODE_META_GROUP)) &&
                         tries_can_all_end(s, p);

@@ -446,10 +446,10 @@ struct sim {
     struct chains *chains;     /* What is changed under them. */
     struct crossers *crossers; /* NULL: no transaction is over groups, */
     struct tries *tries;       /* and then this is. */
-    struct tables *tables;     /* Of users; NULL: the nodes have no doors. */
-    struct prng auth_prng;     /* Seeds without doors draw nothing for them. */
-    uint32_t locked_of_4;      /* Starts of a node; else its door is moving. */
-    uint64_t moment;           /* Of the last cut. */
+    struct tables *tables;     /* Of users; NULL: authentication is off. */
+    struct prng auth_prng;     /* Used only in seeds with authentication. */
+    uint32_t locked_of_4;      /* Starts, of 4, that require authentication. */
+    uint64_t moment;           /* Time of the last revocation. */
     struct arena peek;         /* kinds.c: a value of the state. */
     char dir[STORE_DIR_BYTES]; /* With the folders of all nodes; "": none. */
     struct sim_cover cover;

@@ -1,5 +1,4 @@
-/* tests/sim/tables.c - drafts of rows, the tables that nodes had, and their
- * verdicts. */
+/* tests/sim/tables.c - an independent model of user tables and authorization. */
 #include "tests/sim/tables.h"
 
 #include <inttypes.h>
@@ -9,16 +8,15 @@
 #include "common/tls/secret.h"
 
 enum {
-    /* A row's limit of requests is this plus the number of its draft: nobody meets it,
-     * and no two rows are the same. */
+    /* A row's rate limit is this plus its draft number: never reached, and unique. */
     TABLES_PER_S = 1000000,
 };
 
 struct table {
     uint64_t rev;
     uint32_t drafts[TABLES_NAMES];        /* 0: no such row. */
-    uint64_t revs[TABLES_NAMES];          /* Of the rows. */
-    uint64_t since_us[SIM_NODES_MAX + 1]; /* In the node's last life; 0: never. */
+    uint64_t revs[TABLES_NAMES];          /* Revisions of the rows. */
+    uint64_t since_us[SIM_NODES_MAX + 1]; /* Since the node's last start; 0: never. */
 };
 
 struct tables {
@@ -26,11 +24,11 @@ struct tables {
     uint32_t drafts_count;
     struct table *all; /* Ascending; [0] is the empty one. */
     uint32_t count;
-    uint64_t committed; /* The highest revision that is known to be. */
+    uint64_t committed; /* The highest revision known to be committed. */
     struct tables_floor nodes[SIM_NODES_MAX + 1];
 };
 
-/* Behind the keys of all other clients, so a range with an open end deletes none. */
+/* These sort after all other clients' keys, so an open-ended delete spares those. */
 static const char *const prefixes[TABLES_PREFIXES] = {"",      "~",    "~{a}", "~{a}x",
                                                       "~{a}y", "~{b}", "~{b}x"};
 
@@ -60,7 +58,7 @@ struct kv_bytes tables_secret_text(struct tables_secret secret,
     return kv_bytes_str(out);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void tables_init(struct sim *s)
 {
@@ -117,7 +115,7 @@ const struct tables_draft *tables_newest(const struct sim *s, uint32_t name)
     return row_of(s->tables, &s->tables->all[s->tables->count - 1], name);
 }
 
-/* Passwords have the hash of made secrets here: see auth_sim_hash(). */
+/* Passwords are hashed like generated secrets here; see auth_sim_hash(). */
 static struct user_secret secret_stored(struct tables_secret secret, bool is_kept)
 {
     struct user_secret out = {.kind = secret.is_password ? USER_SECRET_PASSWORD
@@ -168,7 +166,7 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
     buf_close(&permissions);
 }
 
-/* May a deletion lie between this draft and the table? */
+/* Returns whether a deletion may lie between this draft and the table. */
 static bool may_be_deleted(const struct tables *t, const struct tables_draft *d,
                            const struct table *table)
 {
@@ -183,7 +181,7 @@ static bool may_be_deleted(const struct tables *t, const struct tables_draft *d,
     return false;
 }
 
-/* A change is in the tables from its revision on, until another one replaces it. */
+/* A change must be in all tables from its revision on, until it is replaced. */
 static void draft_check(struct sim *s, uint32_t number, const struct table *table)
 {
     const struct tables_draft *d = &s->tables->drafts[number];
@@ -219,9 +217,9 @@ void tables_draft_end(struct sim *s, uint32_t number, uint64_t rev)
     }
 }
 
-/* ---- what nodes have ---- */
+/* ---- the nodes' tables ---- */
 
-/* 0: nobody asked for this row. */
+/* Returns the row's draft number, or 0 if no client requested the row. */
 static uint32_t draft_find(const struct sim *s, const struct user_item *item)
 {
     struct user u;
@@ -260,7 +258,7 @@ static void table_read(struct sim *s, uint32_t node, struct table *out)
     }
 }
 
-/* Where the first table from this revision on stands. */
+/* Returns the index of the first table at or after `rev`. */
 static uint32_t table_find(const struct tables *t, uint64_t rev)
 {
     uint32_t at = t->count;
@@ -370,7 +368,7 @@ uint64_t tables_cut(const struct sim *s, uint64_t rev, uint32_t name)
     return row != NULL ? row->cut : 0;
 }
 
-/* ---- verdicts ---- */
+/* ---- authorization ---- */
 
 static bool is_somebody(const struct tables_who *who, const struct tables_draft *row)
 {
@@ -414,8 +412,8 @@ static bool allows(const struct tables *t, const struct table *table,
     return !need->is_admin || row->is_admin || (like != NULL && like->is_admin);
 }
 
-/* A node that may be behind serves root, and at a moving door those whom it does not
- * know. Everybody else has to wait. */
+/* A node whose table may be stale serves root and, if authentication is optional,
+ * unknown clients. All other clients must wait. */
 static bool must_wait(const struct tables_who *who)
 {
     return who->is_tls &&

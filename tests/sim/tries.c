@@ -1,4 +1,5 @@
-/* tests/sim/tries.c - what became of each try and part; who waits, and how long. */
+/* tests/sim/tries.c - tracks the outcome, waits and duration of each attempt and
+ * part. */
 #include "tests/sim/tries.h"
 
 #include <inttypes.h>
@@ -19,16 +20,16 @@ enum {
 struct part_seen {
     struct part_seen *next;
     uint32_t group;
-    uint64_t rev, ended_rev; /* 0: it is prepared. */
-    enum rpc_txn_list list;  /* That a decision gave it. */
-    uint64_t keys;           /* Digest of their revisions; 0: not known. */
+    uint64_t rev, ended_rev; /* ended_rev is 0 while prepared. */
+    enum rpc_txn_list list;  /* The branch that a decision assigned. */
+    uint64_t keys;           /* Digest of its keys' revisions; 0: unknown. */
     uint64_t since_us;       /* On the clock of `led_us`. */
 };
 
 struct try_seen {
     struct try_seen *next;
     struct try_id id;
-    uint64_t decided_rev; /* 0: it is not. */
+    uint64_t decided_rev; /* 0: undecided. */
     struct part_seen *parts;
 };
 
@@ -36,25 +37,25 @@ struct tries {
     struct try_seen *buckets[TRIES_BUCKETS];
     raft_index applied[SIM_GROUPS_MAX]; /* By any replica. */
     struct ambush ambush;
-    /* With single crashes. */
-    uint64_t led_us; /* How long all groups have had a leader, */
+    /* For the fault `single`. */
+    uint64_t led_us; /* Total time in which all groups had a leader. */
     uint64_t looked_us;
-    bool is_led; /* and whether they had then. */
+    bool is_led; /* All groups had a leader at looked_us. */
 };
 
-/* An entry, as one replica has applied it. */
+/* An entry that one replica has applied. */
 struct applied {
     struct sim *s;
     struct sim_node *n;
     struct group *g;
     const struct apply_result *result;
-    bool is_first; /* No replica has before. */
+    bool is_first; /* No replica applied it earlier. */
     struct kv_bytes bytes;
-    struct part part; /* Of them. */
+    struct part part; /* Decoded from `bytes`. */
     struct try_seen *try;
 };
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void tries_open(struct sim *s)
 {
@@ -94,7 +95,7 @@ static struct try_seen *try_of(struct tries *all, const struct try_id *id)
     return *link;
 }
 
-/* The one that ended at this revision; 0: that is prepared. NULL: there is none. */
+/* Returns the part that ended at `ended_rev`, or for 0 the prepared part, or NULL. */
 static struct part_seen *part_find(const struct try_seen *t, uint32_t group,
                                    uint64_t ended_rev)
 {
@@ -106,7 +107,7 @@ static struct part_seen *part_find(const struct try_seen *t, uint32_t group,
     return p;
 }
 
-/* The judge's looks meet no faults. */
+/* Exempts the checker's reads from injected faults. */
 static void observe(struct sim_node *n, bool is_on)
 {
     arena_reset(&n->sim->peek);
@@ -115,7 +116,7 @@ static void observe(struct sim_node *n, bool is_on)
     }
 }
 
-/* ---- 36 ---- */
+/* ---- invariant 36 ---- */
 
 static void broken(const struct applied *a, enum judge_number number, const char *what)
 {
@@ -128,7 +129,7 @@ static void broken(const struct applied *a, enum judge_number number, const char
                id->number, what);
 }
 
-/* Of the revisions of the keys that a part names. 0: one cannot be read. */
+/* Digests the revisions of a part's keys. Returns 0 if a read fails. */
 static uint64_t keys_digest(const struct applied *a, struct kv_bytes txn)
 {
     struct arena *arena = &a->s->peek;
@@ -303,9 +304,9 @@ void tries_applied(struct env *e, struct group *g, const struct raft_entry *entr
     }
 }
 
-/* ---- 37 ---- */
+/* ---- invariant 37 ---- */
 
-/* A lock that came later than the waiter is noticed at the group's next look. */
+/* Ignores locks taken after the request was parked; the group rechecks those later. */
 static void waiter_look(struct sim *s, const struct group *g, const struct request *req)
 {
     struct part p = part_of(req->rpc.value);
@@ -348,7 +349,7 @@ void tries_turn(struct sim *s, uint32_t node)
     }
 }
 
-/* ---- 38 ---- */
+/* ---- invariant 38 ---- */
 
 /* An election is over when the leader has applied an entry of its term. */
 static bool is_led(const struct sim *s, uint32_t group)
@@ -371,13 +372,13 @@ void tries_event(struct sim *s)
     }
     t->led_us += t->is_led ? s->now_us - t->looked_us : 0;
     t->looked_us = s->now_us;
-    t->is_led = !s->healed; /* Then several nodes may be left out. */
+    t->is_led = !s->healed; /* The liveness phase may exclude several nodes. */
     for (uint32_t group = 1; group <= s->swarm.groups && t->is_led; group++) {
         t->is_led = is_led(s, group);
     }
 }
 
-/* ---- at peace ---- */
+/* ---- liveness phase ---- */
 
 bool tries_can_all_end(const struct sim *s, const struct peace *p)
 {
@@ -403,7 +404,7 @@ static uint32_t rows_count(struct sim_node *n, struct group *g)
     return rc == 0 ? count : g->apply.locks.count + g->apply.decisions_count;
 }
 
-/* Those parts whose first group can tell them. */
+/* Counts the prepared parts whose first group is available to resolve them. */
 static uint32_t parts_count(const struct sim *s, const struct peace *p,
                             const struct group *g)
 {
@@ -427,7 +428,7 @@ bool tries_are_over(struct sim *s, struct peace *p)
         if (node == 0 || !peace_lives(s, p, group)) {
             continue;
         }
-        /* One that is cut off may still think that it leads. */
+        /* A partitioned node may still consider itself the leader. */
         g = node_group(s->nodes[node].node, group);
         count = !p->core[node] ? 1
                 : can_all      ? rows_count(&s->nodes[node], g)
