@@ -50,7 +50,7 @@ void ambush_prepared(struct sim *s, struct ambush *a, uint32_t node, uint32_t gr
         crash(s, first, node);
     } else if (dice < 4) {
         s->nodes[first].paused_until_us = faults_until_us(s, AMBUSH_PAUSE_MS);
-        sim_note(s, first, "paused within a try");
+        sim_note(s, first, "paused during a transaction");
     } else if (dice < 8) {
         stall(s);
     } else if (part.len <= sizeof a->prepare) {

@@ -101,8 +101,8 @@ void auth_sim_frames(struct sim *s, const struct sim_link *l, struct kv_bytes fr
     rev = tables_floor(s, l->owner, s->now_us).had;
     if (l->certificate < tables_cut(s, rev, TABLES_ROOT + l->peer_node)) {
         judge_fail(&s->judge, JUDGE_CUT,
-                   "node %u speaks with node %u, whose certificate its table %" PRIu64
-                   " has cut",
+                   "node %u sends to node %u, whose certificate its user table %" PRIu64
+                   " revokes",
                    l->owner, l->peer_node, rev);
     }
 }

@@ -45,7 +45,7 @@ struct saver {
     uint32_t asked;         /* Index of the last requested watch. */
     struct saver_watch watches[SIM_GROUPS_MAX];
     uint32_t cluster;
-    uint64_t told[SIM_GROUPS_MAX];    /* Watch position; may lack groups. */
+    uint64_t told[SIM_GROUPS_MAX]; /* Watch position; may lack groups. */
     /* Commit indexes when the revisions were requested. */
     raft_index least[SIM_GROUPS_MAX];
     uint64_t moment_us;   /* Time of the planned barrier, or 0. */
@@ -127,8 +127,9 @@ static void group_judge(struct sim *s, const struct sim_client *c, uint32_t grou
 
     if (v->merge.goal[group] < v->least[group]) {
         judge_fail(&s->judge, JUDGE_BACKUP,
-                   "client %u: the moment has revision %" PRIu64
-                   " of group %u, and %" PRIu64 " was committed before it",
+                   "client %u: the backup has revision %" PRIu64
+                   " of group %u, and %" PRIu64
+                   " was committed before it was requested",
                    c->number, v->merge.goal[group], group, v->least[group]);
     }
     for (uint32_t i = 0; i < TRUTH_KEYS && !sim_failed(s); i++) {
@@ -398,7 +399,7 @@ static void pos_take(struct sim *s, struct sim_client *c, struct kv_bytes pos)
     bool is_placed = true;
 
     if (pos.len == 0 || !token_is_valid(pos, 0)) {
-        sim_fail(s, "node %u: the position of a watch is no token", c->node);
+        sim_fail(s, "node %u: a watch position is not a valid token", c->node);
         return;
     }
     v->cluster = token_cluster(pos);
@@ -419,7 +420,7 @@ static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
     struct rpc_events events;
 
     if (rpc_events_decode(&c->decoder, message, &events) != 0) {
-        sim_fail(s, "node %u sent a notification that is none", c->node);
+        sim_fail(s, "node %u sent an invalid notification", c->node);
         return;
     }
     for (uint32_t g = 0; g <= s->swarm.groups; g++) {

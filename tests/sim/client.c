@@ -240,11 +240,11 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
     struct rpc_reply r;
 
     if (rpc_reply_decode(&c->decoder, message, c->method, &r) != 0) {
-        sim_fail(s, "node %u sent a reply that is none", c->node);
+        sim_fail(s, "node %u sent an invalid reply", c->node);
         return;
     }
     if (!c->busy || r.msgid != c->msgid) {
-        sim_fail(s, "node %u answered request %u, asked was %u", c->node, r.msgid,
+        sim_fail(s, "node %u answered request %u instead of %u", c->node, r.msgid,
                  c->busy ? c->msgid : 0);
         return;
     }
@@ -252,13 +252,14 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
     /* A node without room, or without data, need not look at what is wrong. */
     if (c->wants != 0 && r.error != c->wants && r.error != KV_EBUSY &&
         r.error != KV_ENOLEADER) {
-        sim_fail(s, "node %u: a wrong request got %s", c->node, kv_err_name(r.error));
+        sim_fail(s, "node %u: an invalid request got %s", c->node,
+                 kv_err_name(r.error));
     }
     if (r.error == 0) {
         levels_check(s, c, &r);
     } else if (r.error == KV_EBADREQUEST && c->wants == 0 && c->level == RPC_SESSION &&
                s->counts.ruined == 0) {
-        sim_fail(s, "node %u refuses a good token: %.*s", c->node,
+        sim_fail(s, "node %u rejects a valid token: %.*s", c->node,
                  (int)r.error_text.len, (const char *)r.error_text.data);
     }
     flood_judge(s, c, &r);
@@ -301,7 +302,7 @@ static void client_data(struct sim *s, struct sim_client *c, struct sim_event *e
             return;
         }
         if (rc != 0) {
-            sim_fail(s, "node %u sent bytes that are no message: %s", c->node,
+            sim_fail(s, "node %u sent an invalid message: %s", c->node,
                      scan_why(&c->scan));
             return;
         }

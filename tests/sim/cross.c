@@ -149,7 +149,7 @@ void cross_judge(struct sim *s, const struct peace *p)
         sum += has_all ? amount_of(s, value) : 0;
     }
     if (has_all && tries_can_all_end(s, p)) {
-        sum_judge(s, sum, "at peace");
+        sum_judge(s, sum, "after the faults");
     }
 }
 
@@ -322,7 +322,7 @@ static void fence_take(struct sim *s, const struct crosser *k,
         if (k->token < k->shown[at.group]) {
             judge_fail(&s->judge, JUDGE_LOCK,
                        "group %u carried out a transaction with token %" PRIu64
-                       " behind one with %" PRIu64,
+                       " after one with %" PRIu64,
                        at.group, k->token, k->shown[at.group]);
         }
         s->crossers->shown[at.group] = KV_MAX(s->crossers->shown[at.group], k->token);
@@ -338,7 +338,8 @@ static void bank_take(struct sim *s, const struct crosser *k, const struct rpc_r
     s->counts.cross_elses += !r->succeeded;
     s->counts.cross_with_w += k->w > 0;
     if (k->fails[!r->succeeded]) {
-        judge_fail(&s->judge, JUDGE_SERIAL, "an incr overflowed, and all was done");
+        judge_fail(&s->judge, JUDGE_SERIAL,
+                   "a transaction was applied although an incr overflowed");
     }
     if (k->w > 0 && r->replicas == 0) {
         sim_fail(s, "a transaction with w does not say how many replicas hold it");

@@ -41,7 +41,7 @@ void disks_seen(struct sim *s, uint32_t node, uint32_t replica)
     s->number_given[replica] = true;
     s->judge.nodes_count = KV_MAX(s->judge.nodes_count, replica);
     s->counts.disks_new++;
-    sim_note(s, node, "its new disk takes part");
+    sim_note(s, node, "its new disk is in use");
 }
 
 void disks_wiped(struct sim *s, uint32_t node)
@@ -376,8 +376,9 @@ void disks_look(struct sim *s, uint32_t node)
         away_count(s, &n->map);
     }
     if (n->map_known && n->map.level > n->config.level_max) {
-        judge_fail(&s->judge, JUDGE_LEVEL, "node %u of level %u has a map of level %u",
-                   node, n->config.level_max, n->map.level);
+        judge_fail(&s->judge, JUDGE_LEVEL,
+                   "node %u of feature level %u has a map of level %u", node,
+                   n->config.level_max, n->map.level);
     }
 }
 
@@ -390,8 +391,9 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t kind)
                                                  : LEVEL_REDIS;
 
     if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
-        judge_fail(&s->judge, JUDGE_LEVEL,
-                   "node %u sends a frame of kind %u before the cluster has level %u",
-                   node, kind, needed);
+        judge_fail(
+            &s->judge, JUDGE_LEVEL,
+            "node %u sends a frame of kind %u before the cluster has feature level %u",
+            node, kind, needed);
     }
 }

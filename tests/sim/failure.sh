@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/sim/failure.sh - a failure of kvsim says all there is to know, repeats, shrinks.
+# tests/sim/failure.sh - kvsim's failures are fully reported, reproduce and shrink.
 #
 #   failure.sh KVSIM BUG...
 #
@@ -67,7 +67,7 @@ for bug; do
     [ "$(grep -c '^  still fails:' "$work/shrunk")" -ge 3 ]
   check "$bug: its command fails in the same way" fails_the_same "$small" "$number"
   cpu_limited 60 bash -c "$small --trace" > "$work/trace" 2> /dev/null
-  check "$bug: its story ends with the report" \
+  check "$bug: its trace ends with the report" \
     [ "$(grep -c '^\[ *[0-9.]* ms\] ' "$work/trace")" -ge 5 -a "$(violated "$work/trace")" = "$number" ]
 done
 echo "1..$n"

@@ -37,11 +37,11 @@ void faults_copy(struct sim *s, uint32_t node)
     if (n->image == NULL || anew) {
         mem_image_free(n->image);
         n->image = mem_store_image(n->disk);
-        sim_note(s, node, "its folder is copied");
+        sim_note(s, node, "its data directory is copied");
         return;
     }
     s->counts.older_copies++;
-    sim_note(s, node, "its folder is an older copy");
+    sim_note(s, node, "its data directory is rolled back");
     if (world_is_up(s, node)) {
         faults_node_died(s, node);
     }

@@ -75,7 +75,7 @@ void faults_hunt(struct sim *s, uint32_t node)
     s->hunted_group = faults_draw_between(s, 0, s->swarm.groups);
     s->hunt_until_us = faults_until_us(s, HUNT_MS);
     s->counts.hunts++;
-    sim_note(s, node, "leaders are hunted");
+    sim_note(s, node, "each new leader will crash");
 }
 
 void faults_elected(struct sim *s, uint32_t node, uint32_t group)

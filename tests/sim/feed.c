@@ -53,8 +53,8 @@ static void take_added(struct sim *s, struct sim_client *c, struct feed *f,
 {
     if (kv_bytes_compare(key, kv_bytes_str(f->highest)) <= 0) {
         judge_fail(&s->judge, JUDGE_LINEAR,
-                   "node %u: the new key %.*s is not behind %s", c->node, (int)key.len,
-                   (const char *)key.data, f->highest);
+                   "node %u: the new key %.*s does not sort after %s", c->node,
+                   (int)key.len, (const char *)key.data, f->highest);
     }
     KV_ASSERT(f->owed_count < FEED_OWED_MAX);
     key_copy(key, f->highest);

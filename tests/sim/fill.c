@@ -174,7 +174,7 @@ static void write_note(struct sim *s, uint32_t key, struct fill_write w)
         if (first.rev > last.since) {
             judge_fail(&s->judge, JUDGE_FILL,
                        "key %u: a token of revision %" PRIu64 " was stored at %" PRIu64
-                       ", behind a write at %" PRIu64,
+                       ", after a write at %" PRIu64,
                        key, last.since, last.rev, first.rev);
         }
     }
@@ -194,7 +194,8 @@ static void take_get(struct sim *s, struct sim_client *c, const struct rpc_reply
                    f->key, version, r->at.rev, source->floor, source->floor_rev);
     }
     if (f->is_keeping && r->fill != 0 && r->fill != f->tokens[f->key].token) {
-        judge_fail(&s->judge, JUDGE_FILL, "key %u: a token became another", f->key);
+        judge_fail(&s->judge, JUDGE_FILL,
+                   "key %u: extending a fill token returned another token", f->key);
     }
     if (!f->is_keeping && r->fill != 0) {
         s->counts.fill_tokens++;

@@ -139,8 +139,7 @@ static void broken(struct sim *s, uint32_t lock, const struct holder *h)
 {
     judge_fail(&s->judge, JUDGE_LOCK,
                "lock %u: token %" PRIu64
-               " has ended, its client was told that it holds "
-               "for %" PRIu64 " us more",
+               " has expired, but its client was promised %" PRIu64 " us more",
                lock, h->token, h->until_us - s->now_us);
 }
 
@@ -237,8 +236,9 @@ static void see_granted(struct sim *s, uint32_t lock, const struct lock *now,
     for (uint32_t i = 0; i < now->waiters_count && !h->seen; i++) {
         if (lock_waiter(now, i)->id < arrival) {
             judge_fail(&s->judge, JUDGE_LOCK,
-                       "lock %u: token %" PRIu64 " is given to who came at %" PRIu64
-                       ", somebody waits since %" PRIu64,
+                       "lock %u: token %" PRIu64
+                       " is given to a client that came at %" PRIu64
+                       ", another waits since %" PRIu64,
                        lock, c->id, arrival, lock_waiter(now, i)->id);
         }
     }
@@ -284,7 +284,7 @@ void holders_see(struct sim *s, uint32_t lock, raft_index applied,
 
     if (lock_decode(value, &s->peek, &now) != 0 ||
         (now.permits != 0 && now.permits != holders_permits(lock))) {
-        judge_fail(&s->judge, JUDGE_LOCK, "lock %u has a row that is none", lock);
+        judge_fail(&s->judge, JUDGE_LOCK, "lock %u has an invalid row", lock);
         return;
     }
     for (uint32_t i = 0; i < now.holders_count; i++) {

@@ -52,8 +52,9 @@ static bool compare(struct slot *w, const struct sim_options *o, uint64_t digest
     if (result.digest == digest) {
         return true;
     }
-    printf("seed %" PRIu64 " FAILED\n  violated: %d, %s\n  two runs of it went "
-           "different ways\n",
+    printf("seed %" PRIu64 " FAILED\n"
+           "  violated: %d, %s\n"
+           "  two runs of the seed differ\n",
            w->seed, JUDGE_DETERMINISM, judge_name(JUDGE_DETERMINISM));
     return false;
 }

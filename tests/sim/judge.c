@@ -363,14 +363,15 @@ static void check_adopted(struct judge *j, const struct judge_view *v,
         ((newest != 0 && v->config_index != newest) ||
          (newest == 0 && v->config_index >= up->entries[0].pos.index))) {
         judge_fail(j, JUDGE_CONFIG,
-                   "group %u: node %u goes by the configuration at %llu, its log says "
-                   "%llu (before: %llu)",
+                   "group %u: node %u uses the configuration at %llu, its log has %llu "
+                   "(before: %llu)",
                    v->group, v->node, (ull)v->config_index, (ull)newest,
                    (ull)p->config_index);
     }
     if (v->config_index > v->st.last.index) {
-        judge_fail(j, JUDGE_CONFIG, "group %u: node %u has no entry %llu to go by",
-                   v->group, v->node, (ull)v->config_index);
+        judge_fail(j, JUDGE_CONFIG,
+                   "group %u: node %u lacks the configuration entry %llu", v->group,
+                   v->node, (ull)v->config_index);
     }
 }
 

@@ -23,42 +23,42 @@ enum {
 };
 
 /* X(number, name, text) */
-#define JUDGE_MAP(X)                                                              \
-    X(1, JUDGE_ELECTION, "election safety")                                       \
-    X(2, JUDGE_APPEND_ONLY, "leader append-only")                                 \
-    X(3, JUDGE_LOG_MATCHING, "log matching")                                      \
-    X(4, JUDGE_COMPLETENESS, "leader completeness")                               \
-    X(5, JUDGE_STATE_MACHINE, "state machine safety")                             \
-    X(6, JUDGE_ORDER, "order of indexes")                                         \
-    X(7, JUDGE_TERM_VOTE, "one vote per term, terms only grow")                   \
-    X(8, JUDGE_DURABLE, "durable before it is said")                              \
-    X(9, JUDGE_QUORUMS, "every quorum holds what is committed")                   \
-    X(10, JUDGE_CONFIG, "one configuration change at a time")                     \
-    X(11, JUDGE_READ, "a read sees what was committed before it")                 \
-    X(12, JUDGE_ONCE, "exactly once")                                             \
-    X(13, JUDGE_LIVENESS, "liveness")                                             \
-    X(14, JUDGE_STRANGERS, "only members are heard")                              \
-    X(15, JUDGE_DETERMINISM, "determinism")                                       \
-    X(16, JUDGE_BOUNDS, "bounded resources")                                      \
-    X(17, JUDGE_LINEAR, "linearizability")                                        \
-    X(18, JUDGE_HEALTH, "a node works: it starts, answers well, never halts")     \
-    X(19, JUDGE_WATCHES, "a watch tells each change once")                        \
-    X(20, JUDGE_LOCK, "a lock is held as long as was promised, and fences")       \
-    X(21, JUDGE_TIME, "a key ends in its time")                                   \
-    X(23, JUDGE_NUMBERS, "revisions and tokens never come twice")                 \
-    X(24, JUDGE_REMOVED, "a replica's number belongs to one disk")                \
-    X(25, JUDGE_MEMBERS, "no change of members takes a majority away")            \
-    X(27, JUDGE_LEVEL, "nothing is written above the level")                      \
-    X(28, JUDGE_PERMISSIONS, "everybody gets what his rights allow, and no more") \
-    X(29, JUDGE_TABLES, "nodes have the users that were made")                    \
-    X(30, JUDGE_CUT, "a node that is cut is out")                                 \
-    X(31, JUDGE_BACKUP, "a backup is the keys of its moment")                     \
-    X(33, JUDGE_FILL, "what was invalidated is not filled in again")              \
-    X(34, JUDGE_DEADLOCK, "a deadlock ends; no victim was in none")               \
-    X(35, JUDGE_FLOOD, "no flood ends a lease whose client asks")                 \
-    X(36, JUDGE_OUTCOME, "a transaction has one outcome, in all its parts")       \
-    X(37, JUDGE_EDGES, "only the older transaction waits")                        \
-    X(38, JUDGE_LOCKED, "no single crash holds a key for long")                   \
+#define JUDGE_MAP(X)                                                        \
+    X(1, JUDGE_ELECTION, "election safety")                                 \
+    X(2, JUDGE_APPEND_ONLY, "leader append-only")                           \
+    X(3, JUDGE_LOG_MATCHING, "log matching")                                \
+    X(4, JUDGE_COMPLETENESS, "leader completeness")                         \
+    X(5, JUDGE_STATE_MACHINE, "state machine safety")                       \
+    X(6, JUDGE_ORDER, "order of indexes")                                   \
+    X(7, JUDGE_TERM_VOTE, "one vote per term, terms only grow")             \
+    X(8, JUDGE_DURABLE, "durable before it is sent")                        \
+    X(9, JUDGE_QUORUMS, "every quorum holds what is committed")             \
+    X(10, JUDGE_CONFIG, "one configuration change at a time")               \
+    X(11, JUDGE_READ, "a read sees what was committed before it")           \
+    X(12, JUDGE_ONCE, "exactly once")                                       \
+    X(13, JUDGE_LIVENESS, "liveness")                                       \
+    X(14, JUDGE_STRANGERS, "only messages for the replica are processed")   \
+    X(15, JUDGE_DETERMINISM, "determinism")                                 \
+    X(16, JUDGE_BOUNDS, "bounded resources")                                \
+    X(17, JUDGE_LINEAR, "linearizability")                                  \
+    X(18, JUDGE_HEALTH, "a node starts, replies correctly and never halts") \
+    X(19, JUDGE_WATCHES, "a watch delivers each change once")               \
+    X(20, JUDGE_LOCK, "lock exclusion, leases and fencing")                 \
+    X(21, JUDGE_TIME, "keys expire on time")                                \
+    X(23, JUDGE_NUMBERS, "revisions and tokens are never reused")           \
+    X(24, JUDGE_REMOVED, "a replica id belongs to one disk")                \
+    X(25, JUDGE_MEMBERS, "membership changes preserve the quorum")          \
+    X(27, JUDGE_LEVEL, "nothing exceeds the feature level")                 \
+    X(28, JUDGE_PERMISSIONS, "authorization matches the permissions")       \
+    X(29, JUDGE_TABLES, "nodes have the committed user tables")             \
+    X(30, JUDGE_CUT, "a revoked node is excluded")                          \
+    X(31, JUDGE_BACKUP, "a backup is a point-in-time copy")                 \
+    X(33, JUDGE_FILL, "an invalidated value is not filled again")           \
+    X(34, JUDGE_DEADLOCK, "deadlocks are resolved, without false victims")  \
+    X(35, JUDGE_FLOOD, "overload does not end a renewed lease")             \
+    X(36, JUDGE_OUTCOME, "a transaction has one outcome, in all its parts") \
+    X(37, JUDGE_EDGES, "only the older transaction waits")                  \
+    X(38, JUDGE_LOCKED, "a single crash locks no key for long")             \
     X(39, JUDGE_SERIAL, "transactions are strictly serializable")
 
 enum judge_number {

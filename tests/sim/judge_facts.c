@@ -396,8 +396,8 @@ void judge_sent(struct judge *j, const struct judge_view *v, const struct raft_m
     }
     if (!asks && !durable_term(j, v, m->term)) {
         judge_fail(j, JUDGE_DURABLE,
-                   "group %u: node %u speaks of term %llu, its disk is at %llu",
-                   v->group, v->node, (ull)m->term, (ull)g->last[v->node].term_durable);
+                   "group %u: node %u sends term %llu, its disk is at %llu", v->group,
+                   v->node, (ull)m->term, (ull)g->last[v->node].term_durable);
     }
     switch (m->type) {
     case RAFT_MSG_VOTE:

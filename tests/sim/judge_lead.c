@@ -39,11 +39,12 @@ void judge_stands(struct judge *j, const struct judge_view *v,
 
     if (ev->kind == RAFT_EV_TICK && p->life == v->life && v->st.term > p->term &&
         p->config.voters_count > 0 && !alone) {
-        judge_fail(j, JUDGE_LIVENESS,
-                   "group %u: node %u raises its term from %llu to %llu, nobody said "
-                   "that it would have a vote",
-                   v->group, v->node, (unsigned long long)p->term,
-                   (unsigned long long)v->st.term);
+        judge_fail(
+            j, JUDGE_LIVENESS,
+            "group %u: node %u raises its term from %llu to %llu without a granted "
+            "pre-vote",
+            v->group, v->node, (unsigned long long)p->term,
+            (unsigned long long)v->st.term);
     }
 }
 

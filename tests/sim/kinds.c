@@ -188,11 +188,13 @@ bool kinds_are_over(struct sim *s, struct peace *p)
         }
         p->calm_us = p->calm_us == 0 ? s->now_us : p->calm_us;
         if (s->now_us > p->calm_us + (uint64_t)KINDS_OVER_MS * 1000) {
-            judge_fail(&s->judge, JUDGE_TIME,
-                       "client %u: keys are there %d ms after all else was at peace",
-                       c->number, KINDS_OVER_MS);
+            judge_fail(
+                &s->judge, JUDGE_TIME,
+                "client %u: keys have not expired %d ms after the cluster recovered",
+                c->number, KINDS_OVER_MS);
         }
-        snprintf(p->why, sizeof p->why, "client %u: a key has yet to end", c->number);
+        snprintf(p->why, sizeof p->why, "client %u: a key has not expired yet",
+                 c->number);
         return false;
     }
     return true;

@@ -67,10 +67,11 @@ static void print_speed(const struct jobs_total *t, double real_s)
     double sim_s = (double)t->sim_us / 1e6, cpu_s = cpu_seconds();
 
     fflush(stdout);
-    fprintf(stderr,
-            "%.0f simulated seconds in %.1f s: %.0f times real time; %.1f s of "
-            "processor: %.0f times on one core\n",
-            sim_s, real_s, sim_s / (real_s + 1e-9), cpu_s, sim_s / (cpu_s + 1e-9));
+    fprintf(
+        stderr,
+        "%.0f simulated seconds in %.1f s: %.0f times real time; %.1f s of CPU time: "
+        "%.0f times on one core\n",
+        sim_s, real_s, sim_s / (real_s + 1e-9), cpu_s, sim_s / (cpu_s + 1e-9));
 }
 
 int main(int argc, char **argv)

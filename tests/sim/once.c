@@ -463,7 +463,7 @@ static void write_refused(struct sim *s, struct sim_client *c, struct once *o,
 
     if (error == KV_EBADREQUEST) {
         judge_fail(&s->judge, JUDGE_ONCE,
-                   "client %u: the same request got BAD_REQUEST at its sending %u",
+                   "client %u: the same request got BAD_REQUEST at attempt %u",
                    c->number, w->sendings);
         return;
     }

@@ -242,29 +242,31 @@ static void usage(FILE *out)
 {
     int column = 0;
 
-    fputs("kvsim - a whole cluster in one process, from one seed\n"
-          "\n"
-          "  kvsim --seeds 1..1000 --time 60s     run many seeds, print what happened\n"
-          "  kvsim --seed 42 --trace              tell the story of one\n"
-          "  kvsim --seed 42 --shrink             look for a smaller run that fails\n"
-          "\n"
-          "  --jobs N            processes at a time (1); 0: run in this one\n"
-          "  --coverage FILE     how often each thing happened, tab separated\n"
-          "  --heartbeats        tell of heartbeats, too\n"
-          "  --twice             run each seed twice and compare (else one in 100)\n"
-          "  --quiet             no table of what happened\n"
-          "  --store lmdb        the real stores on a simulated disk\n"
-          "  --keep              leave their folders behind\n"
-          "Instead of drawing it from the seed:\n"
-          "  --nodes --groups --replicas --clients --keys --ops (per second)  N\n"
-          "  --kinds A,B         kinds of clients, of:",
-          out);
+    fputs(
+        "kvsim - deterministic simulation of a kvd cluster in one process\n"
+        "\n"
+        "  kvsim --seeds 1..1000 --time 60s     run many seeds and print event counts\n"
+        "  kvsim --seed 42 --trace              print the trace of one seed\n"
+        "  kvsim --seed 42 --shrink             search for a smaller failing run\n"
+        "\n"
+        "  --time DURATION     simulated time per seed, in s or ms; default 20s\n"
+        "  --jobs N            parallel processes; default 1; 0 runs in this process\n"
+        "  --coverage FILE     write the event counts to FILE, tab-separated\n"
+        "  --heartbeats        include heartbeats in the trace\n"
+        "  --twice             run each seed twice and compare; default: one in 100\n"
+        "  --quiet             do not print the event counts\n"
+        "  --store lmdb        run the real storage code on a simulated disk\n"
+        "  --keep              keep the data directories of --store lmdb\n"
+        "Options that override what the seed draws:\n"
+        "  --nodes --groups --replicas --clients --keys --ops (per second)  N\n"
+        "  --kinds A,B         client workloads, from:",
+        out);
     for (uint32_t i = 0; kinds_name(i) != NULL; i++) {
         column = name_print(out, column, kinds_name(i), strlen(kinds_name(i)));
     }
     fputs("\n"
-          "  --only A,B          no other faults than these\n"
-          "  --without A,B       faults that are off; all, or of:",
+          "  --only A,B          inject only these faults\n"
+          "  --without A,B       disable these faults; all, or from:",
           out);
     column = 0;
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(strengths); i++) {
@@ -275,7 +277,7 @@ static void usage(FILE *out)
         }
     }
     fputs("\n"
-          "  --skip 3,7..9       faults that do not happen, by number\n"
+          "  --skip 3,7..9       skip the injected faults with these sequence numbers\n"
           "Exit status: 0 all seeds passed, 1 a seed failed, 2 usage.\n",
           out);
 }

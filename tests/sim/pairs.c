@@ -136,7 +136,8 @@ static bool followed(struct sim *s, struct pair *p, const struct rpc_reply *r)
     bool is_news = r->last_token != p->after;
 
     if (!is_news && s->now_us < p->sent_us + PAIR_FOLLOW_MS * 900) {
-        judge_fail(&s->judge, JUDGE_LOCK, "pair%u: a follower is told no news, early",
+        judge_fail(&s->judge, JUDGE_LOCK,
+                   "pair%u: a wait for the next holder returned early without one",
                    p->says.lock);
     }
     s->counts.locks_followed += is_news;

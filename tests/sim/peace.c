@@ -61,7 +61,7 @@ static void leave_out(struct sim *s, struct peace *p, uint32_t id)
     for (uint32_t other = 1; other <= s->swarm.nodes; other++) {
         s->cut[id][other] = s->cut[other][id] = other != id;
     }
-    sim_note(s, id, "cut off for ever");
+    sim_note(s, id, "permanently partitioned");
 }
 
 /* Does the log of a end behind that of b? */
@@ -392,7 +392,8 @@ static bool members_are_right(const struct sim *s, struct peace *p, uint32_t gro
     if (leader == 0 || reconcile_follow(s->nodes[leader].node, group)) {
         return true;
     }
-    snprintf(p->why, sizeof p->why, "group %u has not the members of the map", group);
+    snprintf(p->why, sizeof p->why, "group %u does not have the members of the map",
+             group);
     return false;
 }
 
@@ -425,7 +426,7 @@ bool peace_reached(struct sim *s, struct peace *p)
          * replies. */
         if (!p->probed[group] && peace_lives(s, p, group) &&
             (s->tables == NULL || peace_lives(s, p, 0))) {
-            snprintf(p->why, sizeof p->why, "group %u takes no new write", group);
+            snprintf(p->why, sizeof p->why, "group %u accepts no new write", group);
             client_probe(s, p, group);
             all = false;
         }

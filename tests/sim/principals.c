@@ -221,7 +221,7 @@ static void principal_notice(struct sim *s, struct sim_client *c,
 
     if (rpc_events_decode(&c->decoder, message, &events) != 0 ||
         events.events.count == 0 || !g->is_watching || events.watch != g->watch) {
-        sim_fail(s, "node %u tells client %u of a watch that he has not", c->node,
+        sim_fail(s, "node %u sends client %u an event of an unknown watch", c->node,
                  c->number);
         return;
     }

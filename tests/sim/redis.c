@@ -402,7 +402,7 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
         r->is_too_early = true;
     } else if (!may_lack && !has_text(text, "overflow", false) &&
                !has_text(text, "memory", false)) {
-        sim_fail(s, "node %u refuses a good command of client %u: %.*s", c->node,
+        sim_fail(s, "node %u rejects a valid command of client %u: %.*s", c->node,
                  c->number, (int)text.len, (const char *)text.data);
     }
     return LINEAR_FAIL;

@@ -131,7 +131,7 @@ static void await(struct sim *s, bool (*is_so)(struct sim *s))
 
     while (!sim_failed(s) && !is_so(s)) {
         if (s->now_us >= until_us) {
-            judge_fail(&s->judge, JUDGE_LIVENESS, "%d s on in a rescue: %s",
+            judge_fail(&s->judge, JUDGE_LIVENESS, "a rescue is stuck for %d s: %s",
                        PEACE_LIMIT_MS / 1000, s->rescue->why);
         }
         sim_run_for(s, PEACE_STEP_MS);
@@ -148,7 +148,7 @@ static bool groups_write(struct sim *s)
 {
     uint32_t group = group_to_hear(s);
 
-    snprintf(s->rescue->why, sizeof s->rescue->why, "group %u takes no write or lock",
+    snprintf(s->rescue->why, sizeof s->rescue->why, "group %u accepts no write or lock",
              group);
     return group == 0;
 }
@@ -165,7 +165,8 @@ static bool disks_are_replaced(struct sim *s)
         if (m->incarnation != RESCUE_NO_DIR || m->state == MAP_LEAVING) {
             continue;
         }
-        snprintf(s->rescue->why, sizeof s->rescue->why, "node %u is not let in", n->id);
+        snprintf(s->rescue->why, sizeof s->rescue->why, "node %u is not admitted",
+                 n->id);
         if (n->is_gone) {
             s->counts.rescue_replaced++;
             n->is_gone = false;
@@ -258,7 +259,7 @@ static void disaster(struct sim *s)
             s->cut[a][b] = left[a] != left[b];
         }
     }
-    sim_note(s, 0, "who will be left is cut off");
+    sim_note(s, 0, "the survivors are partitioned");
     sim_run_for(s, faults_draw_between(s, 0, 2 * RESCUE_CUT_MS));
     s->healed = true;
     for (uint32_t i = 1; i <= s->swarm.nodes && !sim_failed(s); i++) {

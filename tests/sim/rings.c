@@ -152,8 +152,8 @@ void rings_victim(struct sim *s, const struct rings *r, const struct rings_says 
 {
     if (r->round_in[who->client] != who->round) {
         judge_fail(&s->judge, JUDGE_DEADLOCK,
-                   "client %u is told of a deadlock, and with token %" PRIu64
-                   " of pair%u it was in none",
+                   "client %u is a deadlock victim, but with token %" PRIu64
+                   " of pair%u it was not deadlocked",
                    who->client, who->token, who->lock);
     }
 }
@@ -200,8 +200,8 @@ static void deadlocks_watch(struct sim *s, struct rings *r)
         r->watched_us = s->now_us;
     } else if (s->now_us > r->watched_us + (uint64_t)RINGS_END_MS * 1000) {
         judge_fail(&s->judge, JUDGE_DEADLOCK,
-                   "client %u is in a deadlock for %d ms of peace", r->watched.client,
-                   RINGS_END_MS);
+                   "client %u is deadlocked for %d ms without faults",
+                   r->watched.client, RINGS_END_MS);
     }
 }
 

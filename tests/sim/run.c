@@ -263,7 +263,7 @@ static void run_to_peace(struct sim *s)
             return;
         }
     }
-    judge_fail(&s->judge, JUDGE_LIVENESS, "no peace %d s after the last fault: %s",
+    judge_fail(&s->judge, JUDGE_LIVENESS, "no recovery %d s after the last fault: %s",
                PEACE_LIMIT_MS / 1000, p.why);
 }
 
@@ -377,7 +377,7 @@ static void memory_check(struct sim *s, size_t before, struct sim_result *out)
 
     if (now != before && !sim_failed(s)) {
         s->gone = true;
-        judge_fail(&s->judge, JUDGE_BOUNDS, "%zu objects in memory were not given back",
+        judge_fail(&s->judge, JUDGE_BOUNDS, "%zu allocations were not freed",
                    now - before);
         out->violated = s->judge.violated;
         if (!s->options->silent) {

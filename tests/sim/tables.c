@@ -249,7 +249,7 @@ static void table_read(struct sim *s, uint32_t node, struct table *out)
 
         if (number == 0) {
             judge_fail(&s->judge, JUDGE_TABLES,
-                       "node %u has a row of %.*s that nobody asked for", node,
+                       "node %u has a row of %.*s that no client wrote", node,
                        (int)item.name.len, (const char *)item.name.data);
             return;
         }
@@ -431,7 +431,7 @@ void tables_judge(struct sim *s, const struct sim_client *c,
 
     if (must_wait(who) && now->life == floor.life && now->had < floor.start) {
         judge_fail(&s->judge, JUDGE_PERMISSIONS,
-                   "node %u judges %s of client %u by table %" PRIu64 "; %" PRIu64
+                   "node %u authorizes %s of client %u by table %" PRIu64 "; %" PRIu64
                    " was committed before its start",
                    c->node, what, c->number, now->had, floor.start);
         return;

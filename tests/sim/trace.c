@@ -156,8 +156,8 @@ void trace_config(struct trace *t, uint64_t at_us, uint32_t node, uint32_t group
     char text[RAFT_TRACE_BYTES];
 
     raft_trace_config(config, text, sizeof text);
-    snprintf(r->u.text, sizeof r->u.text, "goes by entry %llu: %.70s", (ull)index,
-             text);
+    snprintf(r->u.text, sizeof r->u.text, "uses the configuration at %llu: %.70s",
+             (ull)index, text);
     trace_mix(t, kv_hash64(r->u.text, strlen(r->u.text)));
     tell(t, r);
 }
@@ -167,13 +167,12 @@ void trace_config(struct trace *t, uint64_t at_us, uint32_t node, uint32_t group
 static void say_entries(struct words *w, const struct trace_msg *m)
 {
     if (m->count == 0) {
-        say(w, "no entry behind %llu of term %llu", (ull)m->pos.index,
-            (ull)m->pos.term);
+        say(w, "no entry after %llu of term %llu", (ull)m->pos.index, (ull)m->pos.term);
     } else if (m->count == 1) {
-        say(w, "entry %llu behind one of term %llu", (ull)m->pos.index + 1,
+        say(w, "entry %llu after one of term %llu", (ull)m->pos.index + 1,
             (ull)m->pos.term);
     } else {
-        say(w, "entries %llu to %llu behind one of term %llu", (ull)m->pos.index + 1,
+        say(w, "entries %llu to %llu after one of term %llu", (ull)m->pos.index + 1,
             (ull)(m->pos.index + m->count), (ull)m->pos.term);
     }
     say(w, ", committed up to %llu", (ull)m->number);
@@ -238,8 +237,8 @@ static void say_msg(struct words *w, const struct trace_msg *m)
 
 static void say_role(struct words *w, const struct trace_record *r)
 {
-    static const char *const becomes[] = {"follows", "asks around in", "campaigns in",
-                                          "leads"};
+    static const char *const becomes[] = {"follows", "starts a pre-vote in",
+                                          "campaigns in", "leads"};
 
     say(w, "%s term %llu", becomes[r->u.role.role % 4], (ull)r->u.role.term);
     if (r->u.role.role == RAFT_FOLLOWER && r->u.role.leader != 0) {
@@ -284,11 +283,11 @@ void trace_words(const struct trace_record *r, char *out, size_t cap)
         say(&w, "%s", r->u.text);
         break;
     case TRACE_SENT:
-        say(&w, "tells %u: ", r->u.msg.to);
+        say(&w, "sends to %u: ", r->u.msg.to);
         say_msg(&w, &r->u.msg);
         break;
     case TRACE_HEARD:
-        say(&w, "hears %u: ", r->u.msg.from);
+        say(&w, "receives from %u: ", r->u.msg.from);
         say_msg(&w, &r->u.msg);
         break;
     case TRACE_ROLE:

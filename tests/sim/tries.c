@@ -256,8 +256,8 @@ static void end_seen(const struct applied *a)
     }
     locked_ms = (a->s->tries->led_us - p->since_us) / 1000;
     if (locked_ms > TRIES_LOCKED_MS_MAX) {
-        snprintf(text, sizeof text, "held keys for %" PRIu64 " ms beside elections",
-                 locked_ms);
+        snprintf(text, sizeof text,
+                 "held keys for %" PRIu64 " ms, not counting elections", locked_ms);
         broken(a, JUDGE_LOCKED, text);
     }
 }

@@ -50,7 +50,7 @@ static void rev_note(struct sim *s, uint32_t node, uint32_t group, uint64_t rev,
     if (r->is_known &&
         !are_same(kv_bytes(r->changes, r->len), changes, r->has_prevs && has_prevs)) {
         judge_fail(&s->judge, JUDGE_WATCHES,
-                   "group %u: node %u tells of revision %" PRIu64
+                   "group %u: node %u reports for revision %" PRIu64
                    " other changes than node %u did",
                    group, node, rev, r->node);
     }

@@ -219,7 +219,7 @@ static void judge_rev(struct sim *s, struct sim_client *c, struct heard *h,
         if (h->at == h->count || !is_same(w, &e, rev, &change)) {
             judge_fail(&s->judge, JUDGE_WATCHES,
                        "node %u: client %u is to be past revision %" PRIu64
-                       " of group %u and was not told of %.*s",
+                       " of group %u and received no event for %.*s",
                        c->node, c->number, rev, group, (int)change.key.len,
                        (const char *)change.key.data);
             return;
@@ -235,7 +235,7 @@ static void judge_pos(struct sim *s, struct sim_client *c, struct heard *h,
     struct watcher *w = c->own;
 
     if (!token_is_valid(pos, 0) || pos.len == 0 || pos.len > sizeof w->pos) {
-        sim_fail(s, "node %u: the position of a watch is no token", c->node);
+        sim_fail(s, "node %u: a watch position is not a valid token", c->node);
         return;
     }
     for (uint32_t g = 1; g < SIM_GROUPS_MAX && !sim_failed(s); g++) {
@@ -258,8 +258,8 @@ static void judge_pos(struct sim *s, struct sim_client *c, struct heard *h,
 
         rpc_event_get(h->events, h->at, &e);
         judge_fail(&s->judge, JUDGE_WATCHES,
-                   "node %u: client %u was told of %.*s at revision %" PRIu64
-                   ", which was not to be told, or not now",
+                   "node %u: client %u received an event for %.*s at revision %" PRIu64
+                   ", which is unexpected or out of order",
                    c->node, c->number, (int)e.key.len, (const char *)e.key.data, e.rev);
     }
     memcpy(w->pos, pos.data, pos.len);
@@ -289,9 +289,11 @@ static void judge_dropped(struct sim *s, const struct sim_client *c, int error,
                           bool ends)
 {
     if (!is_dropped(s, c, ends)) {
-        judge_fail(&s->judge, JUDGE_WATCHES,
-                   "node %u: %s for client %u, and it keeps all behind its position",
-                   c->node, kv_err_word(error), c->number);
+        judge_fail(
+            &s->judge, JUDGE_WATCHES,
+            "node %u: %s for client %u, although the node has all changes after its "
+            "position",
+            c->node, kv_err_word(error), c->number);
     }
 }
 
@@ -326,7 +328,7 @@ static void watcher_notice(struct sim *s, struct sim_client *c, struct kv_bytes 
 
     if (rpc_events_decode(&c->decoder, message, &events) != 0 ||
         events.events.count == 0) {
-        sim_fail(s, "node %u sent a notification that is none", c->node);
+        sim_fail(s, "node %u sent an invalid notification", c->node);
         return;
     }
     if (!w->open || w->conn != c->conn || events.watch != w->id) {
