@@ -10,16 +10,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 static void judge(const struct diag_report *r, struct arena *arena)
 {
-    struct health advice;
-    int rc = health_check(r, arena, &advice);
+    struct health health;
+    int rc = health_check(r, arena, &health);
 
     KV_ASSERT(rc == 0);
-    KV_ASSERT(advice.spare.nodes <= advice.spare.nodes_whole);
-    for (uint32_t i = 0; i < advice.count; i++) {
-        KV_ASSERT(advice.findings[i].what[0] != '\0');
-        KV_ASSERT(advice.findings[i].severity <= advice.worst);
+    KV_ASSERT(health.spare.nodes <= health.spare.nodes_whole);
+    for (uint32_t i = 0; i < health.count; i++) {
+        KV_ASSERT(health.findings[i].what[0] != '\0');
+        KV_ASSERT(health.findings[i].severity <= health.worst);
     }
-    rc = health_without(r, 1, arena, &advice);
+    rc = health_without(r, 1, arena, &health);
     KV_ASSERT(rc == 0);
 }
 

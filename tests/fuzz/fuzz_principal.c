@@ -1,5 +1,4 @@
-/* tests/fuzz/fuzz_principal.c - requests with authentication required; user rows and
- * tables.
+/* tests/fuzz/fuzz_principal.c - requests that need authentication; user tables.
  *
  * The first byte selects the sender: an unauthenticated client, ann, who may use the
  * prefix "a", or an administrator without key permissions. Only root may read or change

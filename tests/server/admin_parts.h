@@ -49,7 +49,7 @@ static struct {
     struct env_tls tls;
     bool has_tls, has_no_space, is_rollback_suspected, has_address;
     uint64_t wall_ms;
-    int auth_sim[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
+    int auth[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
     struct move moves[3];
     uint32_t moves_count;
     const struct diag_report *gathered;
@@ -58,24 +58,24 @@ static struct {
 } parts;
 
 /* clang-format off */
-#define SAYS(type, call, value) type call { return value; }
+#define RETURNS(type, call, value) type call { return value; }
 #define FILLS(call, type, ...) void call { *out = (struct type){__VA_ARGS__}; }
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wunused-parameter"
 
 /* ---- groups ---- */
 
-SAYS(group_id, group_id_get(const struct group *g), g->id)
-SAYS(uint32_t, group_leader_node(const struct group *g), g->leader)
-SAYS(bool, group_is_leader(const struct group *g), g->leader == parts.node.config.id)
-SAYS(uint32_t, group_requests_count(const struct group *g), g->requests)
-SAYS(uint64_t, group_age_ms(const struct group *g), g->age_ms)
-SAYS(int, group_halted(const struct group *g), g->halted)
-SAYS(const struct state_meta *, group_state_meta(const struct group *g), &g->meta)
-SAYS(const struct raft_config *, group_config(const struct group *g), &g->config)
-SAYS(bool, node_group_is_unwanted(const struct node *n, group_id id),
+RETURNS(group_id, group_id_get(const struct group *g), g->id)
+RETURNS(uint32_t, group_leader_node(const struct group *g), g->leader)
+RETURNS(bool, group_is_leader(const struct group *g), g->leader == parts.node.config.id)
+RETURNS(uint32_t, group_requests_count(const struct group *g), g->requests)
+RETURNS(uint64_t, group_age_ms(const struct group *g), g->age_ms)
+RETURNS(int, group_halted(const struct group *g), g->halted)
+RETURNS(const struct state_meta *, group_state_meta(const struct group *g), &g->meta)
+RETURNS(const struct raft_config *, group_config(const struct group *g), &g->config)
+RETURNS(bool, node_group_is_unwanted(const struct node *n, group_id id),
      parts.groups[id].is_unwanted)
-SAYS(uint32_t, node_of_replica(const struct node *n, group_id group, raft_id replica),
+RETURNS(uint32_t, node_of_replica(const struct node *n, group_id group, raft_id replica),
      replica - 10 * group)
 FILLS(node_group_status(const struct node *n, group_id id,
                         struct rpc_group_status *out), rpc_group_status,
@@ -94,30 +94,30 @@ void group_raft_status(const struct group *g, struct raft_status *out)
 
 /* ---- the cluster: node 2 is up and responsive, 7 only up, 9 neither ---- */
 
-SAYS(bool, peers_is_up(const struct node *n, uint32_t node), node == 2 || node == 7)
-SAYS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)
-SAYS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node), 1000 + node)
-SAYS(const char *, peers_trouble(const struct node *n, uint32_t node),
+RETURNS(bool, peers_is_up(const struct node *n, uint32_t node), node == 2 || node == 7)
+RETURNS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)
+RETURNS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node), 1000 + node)
+RETURNS(const char *, peers_trouble(const struct node *n, uint32_t node),
      node == 2 ? "" : "odd")
-SAYS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out),
-     (*out = (enum rpc_auth_state)(KV_MAX(parts.auth_sim[node], 1) - 1),
-      parts.auth_sim[node] != 0))
-SAYS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
-SAYS(uint32_t, ignored_find(const struct node *n,
+RETURNS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out),
+     (*out = (enum rpc_auth_state)(KV_MAX(parts.auth[node], 1) - 1),
+      parts.auth[node] != 0))
+RETURNS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
+RETURNS(uint32_t, ignored_find(const struct node *n,
                             struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
-SAYS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
-SAYS(uint64_t, bootstrap_cluster_told(const struct node *n), 0xc2)
-SAYS(bool, rollback_detect_is_suspected(const struct node *n),
+RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
+RETURNS(uint64_t, bootstrap_cluster_told(const struct node *n), 0xc2)
+RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
      parts.is_rollback_suspected)
-SAYS(uint32_t, hash_check_disputed(const struct node *n), 201)
-SAYS(uint32_t, balance_leading(const struct node *n), 202)
-SAYS(uint64_t, balance_transfers(const struct node *n), 203)
-SAYS(uint64_t, moves_bytes_copied(const struct node *n), 204)
-SAYS(uint32_t, moves_replicas_missing(const struct node *n), 205)
+RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
+RETURNS(uint32_t, balance_leading(const struct node *n), 202)
+RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
+RETURNS(uint64_t, moves_bytes_copied(const struct node *n), 204)
+RETURNS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 #define PARTS_WORD(name, word) state == (name) ? (word) :
-SAYS(const char *, moves_state_word(enum move_state state),
+RETURNS(const char *, moves_state_word(enum move_state state),
      MOVE_STATE_MAP(PARTS_WORD) "")
-SAYS(const struct diag_report *,
+RETURNS(const struct diag_report *,
      diag_collect_newest(struct node *n, enum diag_collect_looker who,
                          uint64_t *out_age_ms),
      (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
@@ -143,11 +143,11 @@ const struct node_address *node_address_find(const struct node *n, uint32_t node
 
 static uint64_t parts_refusals[LANES_COUNT] = {211, 212, 213};
 
-SAYS(uint64_t *, request_pool_refusals(struct request_pool *p), parts_refusals)
-SAYS(uint32_t, request_pool_count(const struct request_pool *p), 214)
-SAYS(size_t, request_pool_bytes(const struct request_pool *p), 215)
-SAYS(uint32_t, ranges_count(const struct ranges *rs), 216)
-SAYS(bool, disk_no_space(const struct disk *d), parts.has_no_space)
+RETURNS(uint64_t *, request_pool_refusals(struct request_pool *p), parts_refusals)
+RETURNS(uint32_t, request_pool_count(const struct request_pool *p), 214)
+RETURNS(size_t, request_pool_bytes(const struct request_pool *p), 215)
+RETURNS(uint32_t, ranges_count(const struct ranges *rs), 216)
+RETURNS(bool, disk_no_space(const struct disk *d), parts.has_no_space)
 FILLS(disk_stats_get(const struct disk *d, struct disk_stats *out), disk_stats,
       .log_us_total = 2500001, .log_jobs = 302, .log_writes = 303, .log_records = 304,
       .log_bytes = 305, .log_queued = 306, .state_jobs = {[DISK_CHECKPOINT] = 307})
@@ -176,7 +176,7 @@ FILLS(auth_stats_get(const struct node *n, struct auth_stats *out), auth_stats,
 
 const uint64_t stages_bucket_us[STAGES_BUCKETS] = {1500, UINT64_MAX};
 
-SAYS(const char *, stages_kind_word(enum stages_kind kind),
+RETURNS(const char *, stages_kind_word(enum stages_kind kind),
      kind == STAGES_READ ? "read" : "write")
 
 const struct stages_histogram *stages_histogram(const struct node *n,
@@ -204,8 +204,8 @@ uint32_t stages_slowest(const struct node *n, struct stages_slow out[STAGES_SLOW
 
 /* ---- the environment and the store ---- */
 
-SAYS(static uint64_t, parts_wall_ms(struct env *e), parts.wall_ms)
-SAYS(static bool, parts_tls(struct env *e, struct env_tls *out),
+RETURNS(static uint64_t, parts_wall_ms(struct env *e), parts.wall_ms)
+RETURNS(static bool, parts_tls(struct env *e, struct env_tls *out),
      (*out = parts.tls, parts.has_tls))
 
 static void parts_machine(struct env *e, struct diag *out)

@@ -25,27 +25,27 @@ enum {
 
 enum rule {
     RULES_ALL,
-    RULE_CONFIRMED,  /* txn.ask is a linearizable read. */
-    RULE_INHERITED,  /* It replies void only after applying older terms, */
-    RULE_DOUBT,      /* and each DECIDE whose coordinator gave up; */
-    RULE_OPEN,       /* never for an attempt in progress, */
-    RULE_NAMED,      /* nor for a part that a decision names. */
-    RULE_ASKS,       /* A part that stays prepared sends txn.ask. */
-    RULE_TERM,       /* A DECIDE is valid only in its attempt's term. */
-    RULE_SILENT,     /* Giving up on a DECIDE aborts no part. */
-    RULE_REV,        /* An END names the PREPARE that voted. */
-    RULE_TOLD,       /* A decision is forgotten after its last END. */
-    RULE_SCAN_TERM,  /* A new leader delivers the decisions that it finds, */
-    RULE_SCAN_DOUBT, /* as does a leader after an in-doubt DECIDE. */
-    RULE_AGE,        /* A lock holder does not wait for an older attempt. */
-    RULE_ADMIT,      /* Apply checks the locks again. */
-    RULE_SHARED,     /* Keys that are only read are locked too. */
-    RULE_RECEIPT,    /* DECIDE keeps a receipt. */
-    RULE_ANSWER,     /* The client gets its reply after the last END, */
-    RULE_COPY,       /* and a duplicate after its own votes. */
-    RULE_CHANGED,    /* A read's second round checks for changes, */
-    RULE_SECOND,     /* and waits for locks. */
-    RULE_GET,        /* A get waits for locks. */
+    RULE_CONFIRMED,     /* txn.ask is a linearizable read. */
+    RULE_INHERITED,     /* It replies void only after applying older terms, */
+    RULE_IN_DOUBT,      /* and each DECIDE whose coordinator gave up; */
+    RULE_OPEN,          /* never for an attempt in progress, */
+    RULE_NAMED,         /* nor for a part that a decision names. */
+    RULE_ASKS,          /* A part that stays prepared sends txn.ask. */
+    RULE_TERM,          /* A DECIDE is valid only in its attempt's term. */
+    RULE_SILENT,        /* Giving up on a DECIDE aborts no part. */
+    RULE_REV,           /* An END names the PREPARE that voted. */
+    RULE_TOLD,          /* A decision is forgotten after its last END. */
+    RULE_SCAN_TERM,     /* A new leader delivers the decisions that it finds, */
+    RULE_SCAN_IN_DOUBT, /* as does a leader after an in-doubt DECIDE. */
+    RULE_AGE,           /* A lock holder does not wait for an older attempt. */
+    RULE_ADMIT,         /* Apply checks the locks again. */
+    RULE_SHARED,        /* Keys that are only read are locked too. */
+    RULE_RECEIPT,       /* DECIDE keeps a receipt. */
+    RULE_ANSWER,        /* The client gets its reply after the last END, */
+    RULE_COPY,          /* and a duplicate after its own votes. */
+    RULE_CHANGED,       /* A read's second round checks for changes, */
+    RULE_SECOND,        /* and waits for locks. */
+    RULE_GET,           /* A get waits for locks. */
     RULES_COUNT,
 };
 
@@ -74,7 +74,7 @@ struct plan {
     bool is_next; /* Starts when the preceding attempt has failed. */
 };
 
-struct scene {
+struct scenario {
     const char *name;
     struct plan plans[TRIES];
     uint8_t elections, copies; /* Total budgets; `copies` are duplicate PREPAREs. */
@@ -121,9 +121,9 @@ try {
 
 /* The state from which a leader answers txn.ask. */
 struct leader {
-    uint8_t term;               /* 0: there is none. */
-    uint8_t decisions;          /* A bit for each try. */
-    uint8_t inherited, doubted; /* Entries that remain to be applied. */
+    uint8_t term;                /* 0: there is none. */
+    uint8_t decisions;           /* A bit for each try. */
+    uint8_t inherited, in_doubt; /* Entries that remain to be applied. */
 };
 
 struct group {
@@ -137,14 +137,14 @@ struct group {
 struct world {
     struct try tries[TRIES];
     struct group groups[GROUPS];
-    uint8_t moments[TRIES], moments_count; /* Committed attempts, in order. */
+    uint8_t commits[TRIES], commits_count; /* Committed attempts, in order. */
     uint8_t elections, copies;
     uint8_t looked[2], seen[GROUPS], floor; /* The reader: a bit for each group. */
     uint8_t harm;
 };
 
 struct model {
-    const struct scene *scene;
+    const struct scenario *scenario;
     enum rule without;
     int groups_count, tries_count;
     struct claims claims[GROUPS][TRIES + 1];
@@ -167,7 +167,7 @@ static bool holds(const struct at *a, enum rule rule)
 
 static const struct plan *plan_of(const struct at *a)
 {
-    return &a->m->scene->plans[a->t];
+    return &a->m->scenario->plans[a->t];
 }
 
 static struct try *try_of(const struct at *a)
@@ -228,7 +228,7 @@ static uint8_t truth(const struct at *a, int g, int count)
     unsigned value = 0;
 
     for (int i = 0; i < count; i++) {
-        const struct plan *p = &a->m->scene->plans[a->w->moments[i]];
+        const struct plan *p = &a->m->scenario->plans[a->w->commits[i]];
 
         value = p->ops[g] == 'w' ? value << 2 | p->txn : value;
     }
@@ -247,8 +247,8 @@ static bool has_receipt(const struct at *a)
 {
     bool found = false;
 
-    for (int i = 0; i < a->w->moments_count; i++) {
-        found = found || a->m->scene->plans[a->w->moments[i]].txn == plan_of(a)->txn;
+    for (int i = 0; i < a->w->commits_count; i++) {
+        found = found || a->m->scenario->plans[a->w->commits[i]].txn == plan_of(a)->txn;
     }
     return found;
 }
@@ -383,7 +383,7 @@ static bool give_up(const struct at *a)
 }
 
 /* Gives up while the DECIDE is in a log or in flight to another leader. */
-static bool rollback(const struct at *a)
+static bool give_up_in_doubt(const struct at *a)
 {
     struct group *first = first_of(a);
     const struct try *x = try_of(a);
@@ -392,10 +392,10 @@ static bool rollback(const struct at *a)
         return false;
     }
     if (x->term == first->leader.term) {
-        first->leader.doubted = holds(a, RULE_DOUBT) ? first->log_count : 0;
-        first->must_scan |= holds(a, RULE_SCAN_DOUBT);
+        first->leader.in_doubt = holds(a, RULE_IN_DOUBT) ? first->log_count : 0;
+        first->must_scan |= holds(a, RULE_SCAN_IN_DOUBT);
     } else if (x->term == first->deposed.term) {
-        first->deposed.doubted = 1; /* It applies nothing more. */
+        first->deposed.in_doubt = 1; /* It applies nothing more. */
     }
     try_end(a, GONE, !holds(a, RULE_SILENT));
     return true;
@@ -463,7 +463,7 @@ static bool prepare_unheard(const struct at *a)
     bool is_late = s->has_prepare && s->answer != ASKED;
 
     if (!s->was_sent || s->held != 0 ||
-        (!is_late && a->w->copies == a->m->scene->copies) ||
+        (!is_late && a->w->copies == a->m->scenario->copies) ||
         holder_of(a, a->t, a->g) != NULL) {
         return false;
     }
@@ -540,7 +540,7 @@ static bool ask_at(const struct at *a, const struct leader *l)
     asked = (struct txn_asked){
         .is_confirmed = x->term <= l->term || !holds(a, RULE_CONFIRMED),
         .is_settled =
-            l->doubted == 0 && (l->inherited == 0 || !holds(a, RULE_INHERITED)),
+            l->in_doubt == 0 && (l->inherited == 0 || !holds(a, RULE_INHERITED)),
         .is_open = x->term == l->term && (x->phase == VOTING || x->phase == DECIDING) &&
                    holds(a, RULE_OPEN),
         .is_named = (l->decisions >> a->t & 1) != 0 && s->rev == s->held &&
@@ -594,7 +594,7 @@ static bool decide(const struct at *a)
 }
 
 /* The commit point: each group must still have the value that its vote saw. */
-static void moment(const struct at *a)
+static void commit_point(const struct at *a)
 {
     const struct plan *p = plan_of(a);
     struct try *x = try_of(a);
@@ -606,13 +606,13 @@ static void moment(const struct at *a)
         uint8_t seen = g == p->first ? w->groups[g].value : s->seen;
 
         harm(a, has_work(p, g) && s->held != s->rev, HARM_PART);
-        harm(a, p->ops[g] != '-' && seen != truth(a, g, w->moments_count), HARM_ORDER);
+        harm(a, p->ops[g] != '-' && seen != truth(a, g, w->commits_count), HARM_ORDER);
         if (has_work(p, g)) {
             first_of(a)->leader.decisions |= (uint8_t)(1 << a->t);
         }
     }
     key_write(a, p->first);
-    w->moments[w->moments_count++] = (uint8_t)a->t;
+    w->commits[w->commits_count++] = (uint8_t)a->t;
     x->is_decided = true;
 }
 
@@ -637,7 +637,7 @@ static void decide_apply(const struct at *a)
             try_end(a, GONE, true);
         }
     } else {
-        moment(a);
+        commit_point(a);
         for (int g = 0; is_awaited && g < a->m->groups_count; g++) {
             x->shares[g].has_drop = is_member(p, g) && !has_work(p, g);
         }
@@ -658,7 +658,7 @@ static bool apply(const struct at *a)
     memmove(g->log, g->log + 1, --g->log_count);
     g->log[g->log_count] = 0;
     g->leader.inherited = (uint8_t)(g->leader.inherited - (g->leader.inherited > 0));
-    g->leader.doubted = (uint8_t)(g->leader.doubted - (g->leader.doubted > 0));
+    g->leader.in_doubt = (uint8_t)(g->leader.in_doubt - (g->leader.in_doubt > 0));
     if (t != NOOP) {
         decide_apply(&(struct at){a->m, a->w, t, a->g});
     }
@@ -669,7 +669,7 @@ static bool scan(const struct at *a)
 {
     struct group *g = &a->w->groups[a->g];
 
-    if (!g->must_scan || g->leader.inherited + g->leader.doubted > 0) {
+    if (!g->must_scan || g->leader.inherited + g->leader.in_doubt > 0) {
         return false;
     }
     g->must_scan = false;
@@ -703,9 +703,10 @@ static bool elect(const struct at *a)
     bool is_first = false;
 
     for (int t = 0; t < a->m->tries_count; t++) {
-        is_first = is_first || a->m->scene->plans[t].first == a->g;
+        is_first = is_first || a->m->scenario->plans[t].first == a->g;
     }
-    if (!is_first || a->w->elections == a->m->scene->elections || a->t > g->log_count) {
+    if (!is_first || a->w->elections == a->m->scenario->elections ||
+        a->t > g->log_count) {
         return false;
     }
     a->w->elections++;
@@ -721,7 +722,7 @@ static bool elect(const struct at *a)
     for (int t = 0; t < a->m->tries_count; t++) {
         uint8_t phase = a->w->tries[t].phase;
 
-        if (a->m->scene->plans[t].first == a->g &&
+        if (a->m->scenario->plans[t].first == a->g &&
             (phase == TELLING || phase == TOLD)) {
             try_end(&(struct at){a->m, a->w, t, a->g}, GONE, false);
         }
@@ -737,9 +738,9 @@ static bool elect(const struct at *a)
 /* ---- the reader ---- */
 
 /* Advances the floor to the first commit at which these groups match the reads. */
-static void reader_judge(const struct at *a, unsigned groups)
+static void reader_check(const struct at *a, unsigned groups)
 {
-    for (struct world *w = a->w; w->floor <= w->moments_count; w->floor++) {
+    for (struct world *w = a->w; w->floor <= w->commits_count; w->floor++) {
         bool fits = true;
 
         for (int g = 0; g < a->m->groups_count; g++) {
@@ -753,15 +754,15 @@ static void reader_judge(const struct at *a, unsigned groups)
     harm(a, true, HARM_READ);
 }
 
-static bool look(const struct at *a)
+static bool reader_read(const struct at *a)
 {
     struct world *w = a->w;
-    bool is_get = a->m->scene->reads == READS_GETS;
+    bool is_get = a->m->scenario->reads == READS_GETS;
     unsigned all = (1u << a->m->groups_count) - 1, bit = 1u << a->g;
     int round = !is_get && w->looked[0] == all;
     uint8_t value = w->groups[a->g].value;
 
-    if (a->m->scene->reads == READS_NONE || (w->looked[round] & bit) != 0 ||
+    if (a->m->scenario->reads == READS_NONE || (w->looked[round] & bit) != 0 ||
         (holder_of(a, READER, a->g) != NULL &&
          (is_get ? holds(a, RULE_GET) : round == 0 || holds(a, RULE_SECOND)))) {
         return false;
@@ -772,7 +773,7 @@ static bool look(const struct at *a)
     } else {
         w->seen[a->g] = value;
         if (is_get || w->looked[1] == all) {
-            reader_judge(a, is_get ? bit : all);
+            reader_check(a, is_get ? bit : all);
         }
     }
     if (w->looked[!is_get] == all) {
@@ -809,16 +810,16 @@ static const struct step {
     {"PREPARE, unheard", prepare_unheard, OF_BOTH, false},
     {"END, unheard", end_unheard, OF_BOTH, false},
     {"gives up", give_up, OF_BOTH, false},
-    {"gives up in doubt", rollback, OF_TRY, false},
+    {"gives up in doubt", give_up_in_doubt, OF_TRY, false},
     {"election (try: entries lost)", elect, OF_BOTH, false},
     {"begins at the deposed leader", begin_deposed, OF_TRY, false},
     {"asks the deposed leader: void", ask_deposed, OF_BOTH, false},
-    {"the reader looks", look, OF_GROUP, false},
+    {"the reader reads", reader_read, OF_GROUP, false},
 };
 
 /* When no `is_sure` step is enabled, nothing may remain, and all groups must reflect
  * one serial order. */
-static void rest_judge(const struct at *a)
+static void rest_check(const struct at *a)
 {
     const struct world *w = a->w;
 
@@ -831,7 +832,7 @@ static void rest_judge(const struct at *a)
         harm(a, w->groups[g].leader.decisions != 0, HARM_WAITS);
     }
     for (int g = 0; g < a->m->groups_count; g++) {
-        harm(a, w->groups[g].value != truth(a, g, w->moments_count), HARM_PART);
+        harm(a, w->groups[g].value != truth(a, g, w->commits_count), HARM_PART);
     }
 }
 

@@ -118,10 +118,10 @@ static void each_check_fails_by_itself(void **state)
     fails_with(503, "map failed: waiting: for a map\n");
 }
 
-static void certificates_are_judged_to_the_day(void **state)
+static void certificate_expiry_is_checked_to_the_day(void **state)
 {
     const struct {
-        int64_t own_ms, authority_ms,
+        int64_t own_ms, ca_ms,
             public_ms; /* From now; public_ms is 0 without a public certificate. */
         bool is_stale;
         int status;
@@ -153,7 +153,7 @@ static void certificates_are_judged_to_the_day(void **state)
         char want[512];
 
         parts.tls.own.until_ms = parts.wall_ms + (uint64_t)rows[i].own_ms;
-        parts.tls.authority_until_ms = parts.wall_ms + (uint64_t)rows[i].authority_ms;
+        parts.tls.authority_until_ms = parts.wall_ms + (uint64_t)rows[i].ca_ms;
         parts.tls.public_until_ms =
             rows[i].public_ms == 0 ? 0 : parts.wall_ms + (uint64_t)rows[i].public_ms;
         parts.tls.is_stale = rows[i].is_stale;
@@ -167,12 +167,12 @@ static void certificates_are_judged_to_the_day(void **state)
     }
 }
 
-static void open_auth_sim_and_stuck_moves_are_told_to_who_asks(void **state)
+static void missing_auth_and_stuck_moves_are_reported_on_request(void **state)
 {
     (void)state;
-    parts.auth_sim[2] = parts.auth_sim[9] = 1 + RPC_AUTH_OFF;
+    parts.auth[2] = parts.auth[9] = 1 + RPC_AUTH_OFF;
     assert_string_equal(get("/readyz", "verbose", 200), ALL_OK "readyz check passed\n");
-    parts.auth_sim[2] = 1 + RPC_AUTH_OPTIONAL;
+    parts.auth[2] = 1 + RPC_AUTH_OPTIONAL;
     parts.moves_count = 3;
     for (int i = 0; i < 2; i++) {
         assert_string_equal(
@@ -182,7 +182,7 @@ static void open_auth_sim_and_stuck_moves_are_told_to_who_asks(void **state)
                    "[-]door open at node 9: start it with --tls DIR --insecure\n"
                    "[-]move r3 is stuck: no way\nreadyz check passed\n");
         assert_string_equal(get("/readyz", NULL, 200), "ok\n");
-        parts.auth_sim[5] = 1 + RPC_AUTH_REQUIRED;
+        parts.auth[5] = 1 + RPC_AUTH_REQUIRED;
     }
 }
 
@@ -196,7 +196,7 @@ static const char *unquoted(void)
     return body;
 }
 
-static void the_status_has_each_thing_in_its_place(void **state)
+static void the_status_has_each_field(void **state)
 {
     (void)state;
     n->phase = NODE_STOPPING;
@@ -299,7 +299,7 @@ static void samples_are(const char *labels, const char *all)
     }
 }
 
-static void each_figure_is_that_of_its_part(void **state)
+static void each_metric_comes_from_its_module(void **state)
 {
     (void)state;
     parts.moves_count = 3;
@@ -370,7 +370,7 @@ static void each_figure_is_that_of_its_part(void **state)
     assert_string_equal(lines("kvd_users"), "");
 }
 
-static void a_node_with_a_auth_has_more_figures(void **state)
+static void auth_adds_metrics(void **state)
 {
     (void)state;
     parts.has_tls = true;
@@ -421,7 +421,7 @@ static void requests_count_by_outcome_and_in_the_bucket_of_their_time(void **sta
     assert_null(strstr(body, "outcome=\"\""));
 }
 
-static void figures_of_the_cluster_come_from_its_report(void **state)
+static void cluster_metrics_come_from_the_report(void **state)
 {
     (void)state;
     n->map.notes_ms[MAP_NOTE_DRILL] = 1650000000999;
@@ -495,7 +495,7 @@ static const struct diag *own(bool is_whole)
     return &diag_node_find(&r, n->config.id)->diag;
 }
 
-static void a_node_says_what_its_parts_say(void **state)
+static void node_diagnostics_come_from_the_modules(void **state)
 {
     const struct diag *f = own(false);
 
@@ -534,7 +534,7 @@ static void a_node_says_what_its_parts_say(void **state)
     assert_true(own(false)->is_full);
 }
 
-static void a_replica_says_what_its_group_says(void **state)
+static void replica_diagnostics_come_from_the_group(void **state)
 {
     struct group *g = &parts.groups[3];
     const struct diag_replica *one;
@@ -668,17 +668,17 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(each_check_fails_by_itself),
-        T(certificates_are_judged_to_the_day),
-        T(open_auth_sim_and_stuck_moves_are_told_to_who_asks),
-        T(the_status_has_each_thing_in_its_place),
+        T(certificate_expiry_is_checked_to_the_day),
+        T(missing_auth_and_stuck_moves_are_reported_on_request),
+        T(the_status_has_each_field),
         T(slots_and_the_cluster_are_shown_by_a_node_that_is_in_it),
         T(other_answers_are_these),
-        T(each_figure_is_that_of_its_part),
-        T(a_node_with_a_auth_has_more_figures),
+        T(each_metric_comes_from_its_module),
+        T(auth_adds_metrics),
         T(requests_count_by_outcome_and_in_the_bucket_of_their_time),
-        T(figures_of_the_cluster_come_from_its_report),
-        T(a_node_says_what_its_parts_say),
-        T(a_replica_says_what_its_group_says),
+        T(cluster_metrics_come_from_the_report),
+        T(node_diagnostics_come_from_the_modules),
+        T(replica_diagnostics_come_from_the_group),
         T(the_whole_report_has_the_map_with_moves_and_notes),
         T(a_node_that_the_map_lacks_has_its_place_in_the_report),
         T(a_report_is_whole_or_there_is_none),

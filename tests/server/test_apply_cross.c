@@ -415,7 +415,7 @@ static void a_range_is_not_deleted_around_a_key_that_is_about_to_come(void **sta
         machine_run(m, &(struct command){.kind = c.kind, .rows_max = 10}).number, 2);
 }
 
-static void a_locked_key_ends_behind_its_transaction_and_others_in_time(void **state)
+static void a_locked_key_expires_after_its_transaction(void **state)
 {
     const struct rpc_txn_op ops[] = {op_on(RPC_TXN_GET, "read", ""),
                                      op_on(RPC_TXN_INCR, "written", "")};
@@ -442,7 +442,7 @@ static void a_locked_key_ends_behind_its_transaction_and_others_in_time(void **s
     assert_true(row_of("read").rev == 0 && row_of("written").rev == r.rev);
 }
 
-static void a_range_keeps_all_of_its_keys_from_ending(void **state)
+static void a_locked_range_delays_expiry_of_its_keys(void **state)
 {
     static const char *const keys[] = {"{a}1", "{a}2", "{a}3", "{a}4", "z"};
     uint64_t rev;
@@ -571,7 +571,7 @@ static void a_copy_finds_the_receipt_whatever_its_votes_say(void **state)
     expect_bytes(row_of("n").value, "1");
 }
 
-static void what_fails_in_any_group_is_refused_for_good(void **state)
+static void a_failure_in_any_group_is_final(void **state)
 {
     static const struct {
         struct txn_sum then, otherwise;
@@ -730,11 +730,10 @@ int main(int argc, char **argv)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_range_is_not_deleted_around_a_key_that_is_about_to_come, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_locked_key_ends_behind_its_transaction_and_others_in_time, setup,
-            teardown),
-        cmocka_unit_test_setup_teardown(a_range_keeps_all_of_its_keys_from_ending,
+        cmocka_unit_test_setup_teardown(a_locked_key_expires_after_its_transaction,
                                         setup, teardown),
+        cmocka_unit_test_setup_teardown(a_locked_range_delays_expiry_of_its_keys, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(all_slots_must_be_owned, setup, teardown),
         cmocka_unit_test_setup_teardown(a_fenced_part_locks_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(
@@ -745,8 +744,8 @@ int main(int argc, char **argv)
                                         teardown),
         cmocka_unit_test_setup_teardown(a_copy_finds_the_receipt_whatever_its_votes_say,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(what_fails_in_any_group_is_refused_for_good,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(a_failure_in_any_group_is_final, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(decisions_are_forgotten_many_at_once, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(

@@ -314,7 +314,7 @@ static void no_entry_is_applied_past_a_damaged_row(void **state)
     }
 }
 
-static void without_memory_it_stops_or_says_what_it_has_lost(void **state)
+static void without_memory_apply_halts_or_reports_the_loss(void **state)
 {
     (void)state;
     for (uint32_t number = 0; number < COMMANDS; number++) {
@@ -439,7 +439,7 @@ static void rows_spoil(struct machine *m, uint8_t kind, struct kv_bytes prefix,
     }
 }
 
-static void a_row_of_another_length_is_not_believed(void **state)
+static void a_row_of_a_wrong_length_is_rejected(void **state)
 {
     static const struct {
         uint8_t kind;
@@ -479,7 +479,7 @@ static void a_row_of_another_length_is_not_believed(void **state)
     }
 }
 
-static void a_time_to_live_under_another_key_is_not_believed(void **state)
+static void a_ttl_row_with_a_wrong_key_is_rejected(void **state)
 {
     const struct row due = {
         .kind = ROW_DUE, .key = TEXT("\0\0\0\0\0\0\xc3\x82!"), .value = TEXT("b")};
@@ -512,11 +512,11 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_replica_that_nobody_asks_comes_to_the_same_state),
         cmocka_unit_test(no_entry_is_applied_past_a_damaged_row),
-        cmocka_unit_test(without_memory_it_stops_or_says_what_it_has_lost),
+        cmocka_unit_test(without_memory_apply_halts_or_reports_the_loss),
         cmocka_unit_test(a_state_is_opened_whole_or_not_at_all),
         cmocka_unit_test(nothing_of_a_state_outlives_the_next_one),
-        cmocka_unit_test(a_row_of_another_length_is_not_believed),
-        cmocka_unit_test(a_time_to_live_under_another_key_is_not_believed),
+        cmocka_unit_test(a_row_of_a_wrong_length_is_rejected),
+        cmocka_unit_test(a_ttl_row_with_a_wrong_key_is_rejected),
         cmocka_unit_test(a_repeated_getset_says_that_there_was_a_value),
     };
 

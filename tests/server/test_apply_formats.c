@@ -362,7 +362,7 @@ static void expect_made(const struct rpc_txn_op *ops, uint32_t count, int code,
     arena_close(&arena);
 }
 
-static void a_transaction_that_is_refused_hears_why(void **state)
+static void an_invalid_transaction_gets_a_reason(void **state)
 {
     static const uint8_t prefix[KV_KEY_BYTES_MAX] = "{t}";
     struct rpc_txn_op ops[102] = {{RPC_TXN_RANGE, B("{a}1"), .value = B("{ab}")},
@@ -520,7 +520,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_part_is_known_by_all_its_bytes_and_a_decide_by_its_hash),
         cmocka_unit_test(a_transaction_has_the_bytes_that_logs_hold),
         cmocka_unit_test(each_field_of_a_transaction_has_its_limits),
-        cmocka_unit_test(a_transaction_that_is_refused_hears_why),
+        cmocka_unit_test(an_invalid_transaction_gets_a_reason),
         cmocka_unit_test(an_add_is_a_transaction_of_one_operation),
         cmocka_unit_test(a_lock_has_the_bytes_that_rows_hold),
         cmocka_unit_test(each_field_of_a_lock_has_its_limits),

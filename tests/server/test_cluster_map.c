@@ -1,5 +1,4 @@
-/* tests/server/test_cluster_map.c - the initial cluster map, its replication and its
- * repair. */
+/* tests/server/test_cluster_map.c - creation, replication and repair of the map. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,4 @@
-/* tests/server/test_config_lines.c - the exact error message for each invalid
- * setting. */
+/* tests/server/test_config_lines.c - the message for each invalid setting. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -133,7 +132,7 @@ static void each_mistake_has_its_line(void **state)
     }
 }
 
-static void flags_choose_the_action_and_the_auth(void **state)
+static void flags_choose_the_action_and_the_auth_mode(void **state)
 {
     static const struct {
         const char *line;
@@ -264,7 +263,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_mistake_has_its_line),
-        cmocka_unit_test(flags_choose_the_action_and_the_auth),
+        cmocka_unit_test(flags_choose_the_action_and_the_auth_mode),
         cmocka_unit_test(a_path_may_be_so_long_and_no_longer),
         cmocka_unit_test(a_name_that_does_not_resolve_is_the_better_explanation),
         cmocka_unit_test(a_file_has_64_kib_at_most),

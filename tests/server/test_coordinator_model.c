@@ -36,11 +36,11 @@ enum {
     ROUNDS,
     ROUNDS_THREE,
     GETS,
-    SCENES_COUNT,
+    SCENARIOS_COUNT,
 };
 
 /* clang-format off */
-static const struct scene scenes[SCENES_COUNT] = {
+static const struct scenario scenarios[SCENARIOS_COUNT] = {
     [CROSSWISE] = {"each decides where the other has its part",
         {{1, 0, "ww", 1, false}, {2, 1, "ww", 2, false}}, 1, 1, READS_NONE},
     [LEADERS] = {"the same, and two leaders are lost",
@@ -91,7 +91,7 @@ static struct kv_bytes body_for(char op, uint8_t *room)
 static void tables_make(struct model *m, int g, struct arena *arena)
 {
     for (int who = 0; who <= READER; who++) {
-        const struct plan *p = who < m->tries_count ? &m->scene->plans[who] : NULL;
+        const struct plan *p = who < m->tries_count ? &m->scenario->plans[who] : NULL;
         char op = p == NULL ? 'g' : p->ops[g];
         uint8_t *room = arena_alloc(arena, BODY_BYTES);
         struct part part = {.id.number = (uint64_t)who, .age = p == NULL ? 0 : p->age};
@@ -171,16 +171,16 @@ static void visit(struct walk *k, const struct world *w)
         }
     }
     if (is_rest) {
-        rest_judge(&a);
+        rest_check(&a);
         k->harm = (enum harm)next.harm;
-        k->all_done += w->moments_count > 0;
+        k->all_done += w->commits_count > 0;
     }
     *cell = hash - 1;
 }
 
-static void way_print(const struct walk *k)
+static void path_print(const struct walk *k)
 {
-    print_message("%s, without rule %d: harm %d\n", k->model.scene->name,
+    print_message("%s, without rule %d: harm %d\n", k->model.scenario->name,
                   k->model.without, k->harm);
     for (int i = 0; i < k->depth; i++) {
         const struct step *s = k->way[i].step;
@@ -191,16 +191,17 @@ static void way_print(const struct walk *k)
     }
 }
 
-static void walk(struct walk *k, const struct scene *scene, enum rule without)
+static void walk(struct walk *k, const struct scenario *scenario, enum rule without)
 {
     struct model *m = &k->model;
     struct world w = {0};
     struct arena arena;
 
-    *k = (struct walk){.model = {scene, without, (int)strlen(scene->plans[0].ops)},
-                       .seen = calloc(SEEN_CELLS, sizeof *k->seen)};
+    *k =
+        (struct walk){.model = {scenario, without, (int)strlen(scenario->plans[0].ops)},
+                      .seen = calloc(SEEN_CELLS, sizeof *k->seen)};
     assert_non_null(k->seen);
-    while (m->tries_count < TRIES && scene->plans[m->tries_count].txn != 0) {
+    while (m->tries_count < TRIES && scenario->plans[m->tries_count].txn != 0) {
         m->tries_count++;
     }
     arena_init(&arena, 4096, 0);
@@ -222,11 +223,11 @@ static void all_promises_hold_in_every_state(void **state)
     struct walk k;
 
     (void)state;
-    for (int i = 0; i < SCENES_COUNT; i++) {
-        walk(&k, &scenes[i], RULES_ALL);
-        print_message("%7u states: %s\n", k.states, scenes[i].name);
+    for (int i = 0; i < SCENARIOS_COUNT; i++) {
+        walk(&k, &scenarios[i], RULES_ALL);
+        print_message("%7u states: %s\n", k.states, scenarios[i].name);
         if (k.harm != HARM_NONE) {
-            way_print(&k);
+            path_print(&k);
             fail();
         }
         assert_true(k.all_done > 0);
@@ -242,12 +243,12 @@ static void all_promises_hold_in_every_state(void **state)
 static void each_rule_is_needed(void **state)
 {
     static const struct {
-        int scene;
+        int scenario;
         enum harm harm;
     } without[RULES_COUNT] = {
         [RULE_CONFIRMED] = {CROSSWISE, HARM_PART},
         [RULE_INHERITED] = {CROSSWISE, HARM_PART},
-        [RULE_DOUBT] = {CROSSWISE, HARM_PART},
+        [RULE_IN_DOUBT] = {CROSSWISE, HARM_PART},
         [RULE_OPEN] = {CROSSWISE, HARM_PART},
         [RULE_NAMED] = {CROSSWISE, HARM_PART},
         [RULE_ASKS] = {CROSSWISE, HARM_WAITS},
@@ -256,7 +257,7 @@ static void each_rule_is_needed(void **state)
         [RULE_REV] = {CROSSWISE, HARM_TWICE},
         [RULE_TOLD] = {CROSSWISE, HARM_PART},
         [RULE_SCAN_TERM] = {CROSSWISE, HARM_WAITS},
-        [RULE_SCAN_DOUBT] = {CROSSWISE, HARM_WAITS},
+        [RULE_SCAN_IN_DOUBT] = {CROSSWISE, HARM_WAITS},
         [RULE_AGE] = {CIRCLE, HARM_WAITS},
         [RULE_ADMIT] = {CROSSWISE, HARM_ORDER},
         [RULE_SHARED] = {SKEW, HARM_ORDER},
@@ -271,9 +272,9 @@ static void each_rule_is_needed(void **state)
 
     (void)state;
     for (int rule = RULES_ALL + 1; rule < RULES_COUNT; rule++) {
-        walk(&k, &scenes[without[rule].scene], (enum rule)rule);
+        walk(&k, &scenarios[without[rule].scenario], (enum rule)rule);
         if (k.harm != without[rule].harm || getenv("KV_MODEL_SHOW") != NULL) {
-            way_print(&k);
+            path_print(&k);
         }
         assert_int_not_equal(k.harm, HARM_NONE);
         assert_int_equal(k.harm, without[rule].harm);

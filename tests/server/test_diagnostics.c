@@ -67,7 +67,7 @@ static void the_report_has_the_map_and_each_replica(void **state)
     assert_true(f->r.created_at_ms > 0);
 }
 
-static void it_says_whom_it_hears_and_since_when_one_leads(void **state)
+static void reports_peer_contact_and_leader_age(void **state)
 {
     struct fixture *f = *state;
     uint32_t leader, other;
@@ -127,7 +127,7 @@ static void without_memory_there_is_no_report(void **state)
 
 static const struct CMUnitTest tests[] = {
     TEST(the_report_has_the_map_and_each_replica),
-    TEST(it_says_whom_it_hears_and_since_when_one_leads),
+    TEST(reports_peer_contact_and_leader_age),
     TEST(a_slow_request_is_in_it),
     TEST(without_memory_there_is_no_report),
 };

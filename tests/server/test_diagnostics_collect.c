@@ -1,5 +1,4 @@
-/* tests/server/test_diagnostics_collect.c - collection and caching of cluster
- * diagnostics. */
+/* tests/server/test_diagnostics_collect.c - collecting and caching reports. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -94,7 +93,7 @@ static void listen_in(struct net *net)
 
 /* ---- the method ---- */
 
-static void each_node_speaks_of_itself(void **state)
+static void each_node_reports_its_own_state(void **state)
 {
     struct fixture *f = *state;
     struct router_stats router;
@@ -188,7 +187,7 @@ static void too_many_at_once_are_refused_and_the_rest_end_with_the_node(void **s
     net_kill(f->net, 1);
 }
 
-static void an_old_node_says_no_more_and_is_not_asked(void **state)
+static void an_old_node_is_marked_and_not_queried(void **state)
 {
     struct net_options o = {.nodes = 3, .groups = 2, .replicas = 3};
     struct fixture *f = *state;
@@ -205,7 +204,7 @@ static void an_old_node_says_no_more_and_is_not_asked(void **state)
     assert_int_equal(questions, 1);
 }
 
-static void before_there_is_a_cluster_a_node_speaks_of_itself(void **state)
+static void before_bootstrap_a_node_reports_its_own_state(void **state)
 {
     struct net_options o = {.nodes = 3, .groups = 2, .replicas = 3};
     struct fixture *f = *state;
@@ -222,13 +221,14 @@ static void before_there_is_a_cluster_a_node_speaks_of_itself(void **state)
 
 /* ---- the newest report ---- */
 
-static const struct diag_report *look(struct net *net, enum diag_collect_looker who,
-                                      uint64_t *out_age_ms)
+static const struct diag_report *newest_report(struct net *net,
+                                               enum diag_collect_looker who,
+                                               uint64_t *out_age_ms)
 {
     return diag_collect_newest(net->nodes[1].node, who, out_age_ms);
 }
 
-static void a_page_gets_a_new_report_each_second_while_it_looks(void **state)
+static void a_polling_page_gets_a_new_report_each_second(void **state)
 {
     struct fixture *f = *state;
     uint64_t age_ms;
@@ -237,10 +237,11 @@ static void a_page_gets_a_new_report_each_second_while_it_looks(void **state)
     net_run_ms(f->net, 3000);
     assert_int_equal(questions, 0);
 
-    assert_null(look(f->net, DIAG_COLLECT_PAGE, &age_ms));
+    assert_null(newest_report(f->net, DIAG_COLLECT_PAGE, &age_ms));
     for (uint32_t i = 0; i < 20; i++) {
         net_run_ms(f->net, 490);
-        assert_string_equal(answers(look(f->net, DIAG_COLLECT_PAGE, &age_ms)), "GGG");
+        assert_string_equal(answers(newest_report(f->net, DIAG_COLLECT_PAGE, &age_ms)),
+                            "GGG");
         assert_true(age_ms <= 1000);
     }
     assert_int_equal(questions, 2 * 10);
@@ -258,10 +259,11 @@ static void metrics_get_one_each_15_seconds(void **state)
     uint64_t age_ms;
 
     listen_in(f->net);
-    assert_null(look(f->net, DIAG_COLLECT_METRICS, &age_ms));
+    assert_null(newest_report(f->net, DIAG_COLLECT_METRICS, &age_ms));
     net_run_ms(f->net, 40000);
 
-    assert_string_equal(answers(look(f->net, DIAG_COLLECT_METRICS, &age_ms)), "GGG");
+    assert_string_equal(answers(newest_report(f->net, DIAG_COLLECT_METRICS, &age_ms)),
+                        "GGG");
     assert_in_range(age_ms, 9800, 10000);
     assert_int_equal(questions, 2 * 3);
 }
@@ -269,14 +271,14 @@ static void metrics_get_one_each_15_seconds(void **state)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 static const struct CMUnitTest tests[] = {
-    TEST(each_node_speaks_of_itself),
+    TEST(each_node_reports_its_own_state),
     TEST(without_forward_nobody_is_asked),
     TEST(a_silent_node_is_waited_for_and_a_dead_one_is_not),
     TEST(a_short_deadline_gets_what_is_there_and_cuts_no_round_short),
     TEST(too_many_at_once_are_refused_and_the_rest_end_with_the_node),
-    TEST(an_old_node_says_no_more_and_is_not_asked),
-    TEST(before_there_is_a_cluster_a_node_speaks_of_itself),
-    TEST(a_page_gets_a_new_report_each_second_while_it_looks),
+    TEST(an_old_node_is_marked_and_not_queried),
+    TEST(before_bootstrap_a_node_reports_its_own_state),
+    TEST(a_polling_page_gets_a_new_report_each_second),
     TEST(metrics_get_one_each_15_seconds),
 };
 

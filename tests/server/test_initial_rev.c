@@ -19,7 +19,7 @@ static const uint64_t day_ms = 24 * 3600 * 1000ull;
 
 /* ---- the rule ---- */
 
-static void later_foundings_begin_higher_up(void **state)
+static void later_bootstraps_start_at_higher_revisions(void **state)
 {
     uint64_t first = founding_begin_ms + 354 * day_ms;
 
@@ -57,7 +57,7 @@ static struct apply_result rescue(struct machine *m, uint64_t least)
     return machine_run(m, &c);
 }
 
-static void a_refounded_group_counts_on_from_higher_up(void **state)
+static void a_rescued_group_continues_at_a_higher_revision(void **state)
 {
     static const uint64_t offsets[] = {0, (uint64_t)7 << 20};
 
@@ -87,7 +87,7 @@ static void a_refounded_group_counts_on_from_higher_up(void **state)
     }
 }
 
-static void a_group_that_never_gave_a_number_is_founded_as_ever(void **state)
+static void a_group_without_revisions_bootstraps_normally(void **state)
 {
     struct machine *m = machine_new();
 
@@ -208,10 +208,10 @@ static void a_numbered_write_from_before_is_not_done_again(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(later_foundings_begin_higher_up),
+        cmocka_unit_test(later_bootstraps_start_at_higher_revisions),
         cmocka_unit_test(a_wrong_clock_counts_as_the_first_day),
-        cmocka_unit_test(a_refounded_group_counts_on_from_higher_up),
-        cmocka_unit_test(a_group_that_never_gave_a_number_is_founded_as_ever),
+        cmocka_unit_test(a_rescued_group_continues_at_a_higher_revision),
+        cmocka_unit_test(a_group_without_revisions_bootstraps_normally),
         cmocka_unit_test(a_new_cluster_gives_no_number_again),
         cmocka_unit_test(positions_from_before_are_refused),
         cmocka_unit_test(a_numbered_write_from_before_is_not_done_again),

@@ -100,7 +100,7 @@ static const char *told(uint64_t conn)
     return text;
 }
 
-static void each_word_counts_as_far_as_its_source_can_know(void **state)
+static void a_hint_counts_only_if_its_source_can_know(void **state)
 {
     /* s: seen by the local replica; h: reported by `from`; m: not found at `from`. */
     static const struct {
@@ -144,7 +144,7 @@ static void each_word_counts_as_far_as_its_source_can_know(void **state)
     assert_int_equal(leader_cache_find(&node, KV_GROUPS_MAX), 0);
 }
 
-static void who_could_not_hear_hears_all_that_he_missed_the_next_time(void **state)
+static void a_blocked_client_gets_missed_hints_later(void **state)
 {
     (void)state;
     leader_cache_seen(&node, KV_GROUPS_MAX - 1, 2, 3);
@@ -185,7 +185,7 @@ static uint32_t told_count(void)
     return count;
 }
 
-static void a_turn_tells_so_many(void **state)
+static void notifications_per_iteration_are_bounded(void **state)
 {
     (void)state;
     for (uint64_t conn = 1; conn <= CONNS + 1; conn++) { /* One too many. */
@@ -210,9 +210,9 @@ static void a_turn_tells_so_many(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(each_word_counts_as_far_as_its_source_can_know),
-        T(who_could_not_hear_hears_all_that_he_missed_the_next_time),
-        T(a_turn_tells_so_many),
+        T(a_hint_counts_only_if_its_source_can_know),
+        T(a_blocked_client_gets_missed_hints_later),
+        T(notifications_per_iteration_are_bounded),
     };
 
     if (argc > 1) {

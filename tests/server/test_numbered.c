@@ -62,7 +62,7 @@ static void a_repeated_add_answers_the_same_key(void **state)
     net_free(net);
 }
 
-static void it_may_have_a_time_to_live(void **state)
+static void an_added_key_may_have_a_ttl(void **state)
 {
     struct net *net = net_ready(1, 1);
     struct rpc_request q = add_of("{a}");
@@ -82,7 +82,7 @@ static void it_may_have_a_time_to_live(void **state)
     net_free(net);
 }
 
-static void it_waits_for_its_level(void **state)
+static void add_needs_its_feature_level(void **state)
 {
     const struct rpc_txn_op add = {.verb = RPC_TXN_ADD, .key = kv_bytes_str("{a}")};
     struct net *net =
@@ -158,8 +158,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_repeated_add_answers_the_same_key),
-        cmocka_unit_test(it_may_have_a_time_to_live),
-        cmocka_unit_test(it_waits_for_its_level),
+        cmocka_unit_test(an_added_key_may_have_a_ttl),
+        cmocka_unit_test(add_needs_its_feature_level),
         cmocka_unit_test(a_full_list_of_the_longest_prefixes_or_nothing),
     };
 

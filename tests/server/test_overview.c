@@ -234,7 +234,7 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
     json_decref(json);
 }
 
-static void each_fact_has_its_name_and_place(void **state)
+static void each_field_has_its_name_and_position(void **state)
 {
     static const uint32_t ids[] = {4, 6, 8};
     const struct diag_peer peers[] = {
@@ -288,7 +288,7 @@ static void each_fact_has_its_name_and_place(void **state)
                                   .notes_count = 2};
     const struct health_finding findings[] = {{HEALTH_WARN, "i", 71, "x", "c"},
                                               {HEALTH_NOTE, "j", 72, "y", ""}};
-    const struct health advice = {.findings = findings,
+    const struct health health = {.findings = findings,
                                   .count = 2,
                                   .worst = HEALTH_BAD,
                                   .verdict = "so",
@@ -300,7 +300,7 @@ static void each_fact_has_its_name_and_place(void **state)
                                             .nodes_whole = 77,
                                             .has_zones = true,
                                             .zones = -78}};
-    json_t *json = written(&r, &advice);
+    json_t *json = written(&r, &health);
 
     (void)state;
     assert_json(
@@ -329,7 +329,7 @@ static void each_fact_has_its_name_and_place(void **state)
         "'notes':[{'name':'a','at_ms':51},{'name':'b','at_ms':52}]}");
     json_decref(json);
     node.state = MAP_STATES_COUNT;
-    json = written(&r, &advice);
+    json = written(&r, &health);
     assert_json(json_object_get(item(json, "nodes", 0), "state"), "''");
     json_decref(json);
 }
@@ -343,7 +343,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(large_numbers_do_not_become_negative),
         cmocka_unit_test(a_failed_allocation_gives_an_error_or_the_whole_document),
         cmocka_unit_test(a_group_is_shown_as_its_leader_sees_it),
-        cmocka_unit_test(each_fact_has_its_name_and_place),
+        cmocka_unit_test(each_field_has_its_name_and_position),
     };
 
     if (argc > 1) {

@@ -24,7 +24,7 @@ static const struct preflight well = {
     .machine = {.fs = "ext4", .disk_bytes = 100, .disk_free_bytes = 20}};
 
 /* Expects `line` in the output; NULL expects no warning. */
-static void says(const struct preflight *p, bool is_fit, const char *line)
+static void expect_verdict(const struct preflight *p, bool is_fit, const char *line)
 {
     char text[4096] = "";
     FILE *to = fmemopen(text, sizeof text, "w");
@@ -36,20 +36,20 @@ static void says(const struct preflight *p, bool is_fit, const char *line)
     assert_non_null(strstr(text, is_fit ? "can start" : "cannot start"));
 }
 
-static void what_is_odd_is_said_and_keeps_no_node_down(void **state)
+static void warnings_do_not_prevent_a_start(void **state)
 {
     struct preflight p = well;
 
     (void)state;
-    says(&p, true, NULL);
+    expect_verdict(&p, true, NULL);
     p.sync_us++;
-    says(&p, true, "!  disk: the slowest of 3 syncs took 50.0 ms");
+    expect_verdict(&p, true, "!  disk: the slowest of 3 syncs took 50.0 ms");
     p.machine.disk_free_bytes--;
-    says(&p, true, "writes stop when it is full");
+    expect_verdict(&p, true, "writes stop when it is full");
     p.machine.is_clock_unsynced = true;
-    says(&p, true, "!  clock");
+    expect_verdict(&p, true, "!  clock");
     p.machine.fs = "overlay";
-    says(&p, true, "!  data: /d is on overlay");
+    expect_verdict(&p, true, "!  data: /d is on overlay");
 }
 
 static void a_node_with_data_starts_where_a_new_one_does_not(void **state)
@@ -58,13 +58,13 @@ static void a_node_with_data_starts_where_a_new_one_does_not(void **state)
 
     (void)state;
     p.machine.fs = "nfs";
-    says(&p, false, "--network-disk");
+    expect_verdict(&p, false, "--network-disk");
     p.is_new = false;
-    says(&p, true, "!  data: /d is on nfs");
+    expect_verdict(&p, true, "!  data: /d is on nfs");
     p.error = ENOSPC;
-    says(&p, true, "!  data");
+    expect_verdict(&p, true, "!  data");
     p.is_new = true;
-    says(&p, false, "NO data");
+    expect_verdict(&p, false, "NO data");
 }
 
 /* ---- the whole text ---- */
@@ -213,7 +213,7 @@ static const char *inside(const char *name)
     return path;
 }
 
-static struct preflight look(const char *name)
+static struct preflight probe(const char *name)
 {
     static struct config c;
     struct preflight p;
@@ -225,7 +225,7 @@ static struct preflight look(const char *name)
     return p;
 }
 
-static void folder_make(void)
+static void directory_make(void)
 {
     memset(&disk, 0, sizeof disk);
     snprintf(directory, sizeof directory, "/tmp/kvd-preflight.XXXXXX");
@@ -238,22 +238,22 @@ static void a_dir_is_tried_where_it_is_or_will_be(void **state)
     struct preflight p;
 
     (void)state;
-    folder_make();
+    directory_make();
     for (int is_missing = 0; is_missing < 2; is_missing++) {
         disk.has_no_tmpfile = is_missing;
-        p = look(is_missing ? "/new" : "");
+        p = probe(is_missing ? "/new" : "");
         assert_string_equal(p.dir, directory);
         assert_string_equal(p.failed, is_missing ? "make" : "write to");
         assert_true(p.is_new && !p.is_in_use && p.error == 0 && disk.syncs == 4);
     }
-    assert_int_equal(look("/far/away").error, ENOENT);
+    assert_int_equal(probe("/far/away").error, ENOENT);
     disk.has_no_tmpfile = false;
-    assert_int_equal(look("/far/away").error, ENOENT);
+    assert_int_equal(probe("/far/away").error, ENOENT);
     for (size_t i = 0; i < KV_ARRAY_COUNT(parts); i++) {
         assert_int_equal(mkdir(inside(parts[i]), 0700), 0);
-        assert_false(look("").is_new);
+        assert_false(probe("").is_new);
         disk.forbidden = parts[i];
-        assert_int_equal(look("").error, EACCES);
+        assert_int_equal(probe("").error, EACCES);
         assert_int_equal(disk.syncs, 0);
         disk.forbidden = NULL;
         assert_int_equal(rmdir(inside(parts[i])), 0);
@@ -267,49 +267,49 @@ static void the_lock_of_a_node_is_seen(void **state)
     int fd;
 
     (void)state;
-    folder_make();
+    directory_make();
     fd = open(inside("/LOCK"), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    assert_false(look("").is_in_use);
+    assert_false(probe("").is_in_use);
     assert_int_equal(fcntl(fd, F_OFD_SETLK, &all), 0);
-    assert_true(look("").is_in_use);
-    assert_int_equal(look("/LOCK").error, ENOTDIR);
-    assert_string_equal(look("/LOCK/below").failed, "write to");
+    assert_true(probe("").is_in_use);
+    assert_int_equal(probe("/LOCK").error, ENOTDIR);
+    assert_string_equal(probe("/LOCK/below").failed, "write to");
     assert_int_equal(close(fd) | unlink(inside("/LOCK")), 0);
     assert_int_equal(rmdir(directory), 0);
 }
 
-static void the_slowest_sync_counts_but_not_the_first(void **state)
+static void the_slowest_fsync_counts_but_not_the_first(void **state)
 {
     static const uint64_t rows[][5] = {{9000000, 1500002, 30, 20, 1500002},
                                        {99, 10, 20, 30, 30},
                                        {0, 0, 1ull << 33, 0, UINT32_MAX}};
 
     (void)state;
-    folder_make();
+    directory_make();
     disk.now_us = 5999990;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         memcpy(disk.sync_us, rows[i], sizeof disk.sync_us);
-        assert_int_equal(look("").sync_us, rows[i][4]);
+        assert_int_equal(probe("").sync_us, rows[i][4]);
     }
     disk.now_us = 0;
     memset(disk.sync_us, 0, sizeof disk.sync_us);
     disk.failing_sync = 2;
-    assert_int_equal(look("").error, EIO);
+    assert_int_equal(probe("").error, EIO);
     assert_int_equal(disk.syncs, 2);
     disk.is_short = true;
-    assert_int_equal(look("").error, ENOSPC);
+    assert_int_equal(probe("").error, ENOSPC);
     assert_int_equal(rmdir(directory), 0);
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_odd_is_said_and_keeps_no_node_down),
+        cmocka_unit_test(warnings_do_not_prevent_a_start),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
         cmocka_unit_test(each_thing_has_its_line),
         cmocka_unit_test(a_dir_is_tried_where_it_is_or_will_be),
         cmocka_unit_test(the_lock_of_a_node_is_seen),
-        cmocka_unit_test(the_slowest_sync_counts_but_not_the_first),
+        cmocka_unit_test(the_slowest_fsync_counts_but_not_the_first),
     };
 
     if (argc > 1) {

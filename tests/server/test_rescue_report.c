@@ -1,5 +1,4 @@
-/* tests/server/test_rescue_report.c - kvd --report on a data directory with mock
- * logs. */
+/* tests/server/test_rescue_report.c - kvd --report with mock logs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -194,7 +193,7 @@ static void map_note(uint32_t level, uint64_t epoch)
     buf_close(&encoded);
 }
 
-static void a_map_of_each_level_is_told_by_what_that_level_knows(void **state)
+static void reports_the_map_of_each_feature_level(void **state)
 {
     char first[128], want[512];
     uint64_t epoch = map.epoch;
@@ -230,7 +229,7 @@ static void a_map_of_each_level_is_told_by_what_that_level_knows(void **state)
     }
 }
 
-static void a_log_is_told_as_far_as_it_can_be_read(void **state)
+static void reports_the_readable_part_of_a_log(void **state)
 {
     static const char whole[] = "43,7,'000000000000012b'],'time_ms':1043";
     static const char cut[] = "42,7,'000000000000012a'],'time_ms':1042";
@@ -294,8 +293,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(it_names_the_dir_and_its_map),
-        T(a_map_of_each_level_is_told_by_what_that_level_knows),
-        T(a_log_is_told_as_far_as_it_can_be_read),
+        T(reports_the_map_of_each_feature_level),
+        T(reports_the_readable_part_of_a_log),
         T(what_cannot_be_read_at_all_is_an_error),
     };
 

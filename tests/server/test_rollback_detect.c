@@ -1,5 +1,4 @@
-/* tests/server/test_rollback_detect.c - data directories that were copied or rolled
- * back. */
+/* tests/server/test_rollback_detect.c - copied or rolled-back data directories. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -72,7 +71,7 @@ static struct net *only_one_knows(bool in_place)
     return net;
 }
 
-static void an_older_copy_waits_for_who_knows_more(void **state)
+static void an_older_copy_waits_for_nodes_with_newer_data(void **state)
 {
     struct net *net = only_one_knows(false);
     char value[64];
@@ -119,7 +118,7 @@ static void a_snapshot_of_the_machine_is_an_older_copy(void **state)
     net_free(net);
 }
 
-static void rollback_outlives_the_process(void **state)
+static void the_suspicion_survives_a_restart(void **state)
 {
     struct net *net = only_one_knows(false);
 
@@ -132,7 +131,7 @@ static void rollback_outlives_the_process(void **state)
     net_free(net);
 }
 
-static void an_operator_can_end_the_rollback(void **state)
+static void an_operator_can_clear_the_suspicion(void **state)
 {
     struct net *net = only_one_knows(false);
 
@@ -167,7 +166,7 @@ static void a_cluster_that_was_copied_as_a_whole_goes_on(void **state)
 
 /* The data that clears the suspicion is lost with memory, so the suspicion must
  * persist. */
-static void the_rollback_ends_when_the_disk_has_it_all(void **state)
+static void the_suspicion_clears_once_the_data_is_durable(void **state)
 {
     struct net *net = only_one_knows(false);
 
@@ -207,7 +206,7 @@ static void put_back(struct net *net, uint32_t starts)
 }
 
 /* Node 2 was partitioned meanwhile. It reports the rollback once, not on every link. */
-static void a_rollback_that_has_ended_does_not_come_back(void **state)
+static void a_cleared_suspicion_does_not_return(void **state)
 {
     struct net *net = net_ready(3, 4);
 
@@ -235,7 +234,7 @@ static void a_rollback_that_has_ended_does_not_come_back(void **state)
 }
 
 /* Only node 2 can detect it, and connects after the leaders. No client writes. */
-static void the_rollback_ends_in_an_idle_cluster(void **state)
+static void the_suspicion_clears_in_an_idle_cluster(void **state)
 {
     struct net *net = net_ready(3, 4);
 
@@ -280,14 +279,14 @@ static void a_full_disk_is_not_asked_again_at_once(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_rollback_that_has_ended_does_not_come_back),
-        cmocka_unit_test(the_rollback_ends_in_an_idle_cluster),
-        cmocka_unit_test(the_rollback_ends_when_the_disk_has_it_all),
-        cmocka_unit_test(an_older_copy_waits_for_who_knows_more),
+        cmocka_unit_test(a_cleared_suspicion_does_not_return),
+        cmocka_unit_test(the_suspicion_clears_in_an_idle_cluster),
+        cmocka_unit_test(the_suspicion_clears_once_the_data_is_durable),
+        cmocka_unit_test(an_older_copy_waits_for_nodes_with_newer_data),
         cmocka_unit_test(a_snapshot_of_the_machine_is_an_older_copy),
         cmocka_unit_test(a_full_disk_is_not_asked_again_at_once),
-        cmocka_unit_test(rollback_outlives_the_process),
-        cmocka_unit_test(an_operator_can_end_the_rollback),
+        cmocka_unit_test(the_suspicion_survives_a_restart),
+        cmocka_unit_test(an_operator_can_clear_the_suspicion),
         cmocka_unit_test(a_cluster_that_was_copied_as_a_whole_goes_on),
     };
 

@@ -23,7 +23,7 @@ static const char *heard(int fd)
     return text;
 }
 
-static void ready_is_said_until_it_is_heard_and_then_only_news(void **state)
+static void ready_is_resent_until_delivered_then_only_changes(void **state)
 {
     int fd = socket(AF_UNIX, SOCK_DGRAM, 0);
     struct service s;
@@ -46,7 +46,7 @@ static void ready_is_said_until_it_is_heard_and_then_only_news(void **state)
     close(fd);
 }
 
-static void without_a_socket_nothing_is_said(void **state)
+static void without_a_socket_nothing_is_sent(void **state)
 {
     char name[200] = "";
     struct service s;
@@ -125,8 +125,8 @@ static void the_journal_is_known_by_device_and_inode(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ready_is_said_until_it_is_heard_and_then_only_news),
-        cmocka_unit_test(without_a_socket_nothing_is_said),
+        cmocka_unit_test(ready_is_resent_until_delivered_then_only_changes),
+        cmocka_unit_test(without_a_socket_nothing_is_sent),
         cmocka_unit_test(a_status_is_printable_and_has_its_longest),
         cmocka_unit_test(a_name_must_fit_an_address),
         cmocka_unit_test(the_journal_is_known_by_device_and_inode),

@@ -71,7 +71,7 @@ static void time_goes_on_while_all_are_away(void **state)
 }
 
 /* The downtime is unknown, so remaining TTLs are kept whatever the wall clocks show. */
-static void after_a_reboot_no_key_ends_early(void **state)
+static void after_a_reboot_no_key_expires_early(void **state)
 {
     struct net *net = net_ready(3, GROUPS);
 
@@ -116,7 +116,7 @@ static void a_note_is_written_when_it_is_wrong(void **state)
 }
 
 /* Each write in turn finds the disk full, once. */
-static void a_note_that_found_no_room_is_written_later(void **state)
+static void a_note_is_retried_after_a_full_disk(void **state)
 {
     (void)state;
     for (uint32_t nth = 1; nth <= 6; nth++) {
@@ -152,7 +152,7 @@ static bool is_noting(struct net *net, void *ctx)
 }
 
 /* For any store error: otherwise keys would silently expire late after a restart. */
-static void a_note_that_fails_otherwise_ends_the_node(void **state)
+static void another_note_error_halts_the_node(void **state)
 {
     static const int codes[] = {KV_EIO, KV_EDAMAGED};
 
@@ -234,7 +234,7 @@ static bool is_noted(struct net *net, void *ctx)
 }
 
 /* Reports group 1's clock as `off_ms` from the note, `later` terms later. */
-static void look(struct node *n, int64_t off_ms, raft_term later)
+static void clock_report(struct node *n, int64_t off_ms, raft_term later)
 {
     struct clock clock;
     raft_term term;
@@ -260,17 +260,17 @@ static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **
         assert_false(times_are_noted(n));
         assert_true(net_run_until(net, is_noted, NULL, 100));
         due_ms = n->now_ms + 1000;
-        look(n, 500, 0);
-        look(n, -500, 0);
+        clock_report(n, 500, 0);
+        clock_report(n, -500, 0);
         assert_int_equal(times_deadline_ms(n), UINT64_MAX);
-        look(n, wrong[i][0], (raft_term)wrong[i][1]);
-        look(n, 0, 0);
+        clock_report(n, wrong[i][0], (raft_term)wrong[i][1]);
+        clock_report(n, 0, 0);
         assert_false(times_are_noted(n));
         assert_int_equal(times_deadline_ms(n), due_ms);
         assert_true(net_run_until(net, is_noting, NULL, 2000));
         assert_int_equal(n->now_ms, due_ms);
     }
-    look(n, 501, 0); /* While one is being written. */
+    clock_report(n, 501, 0); /* While one is being written. */
     assert_int_equal(times_deadline_ms(n), UINT64_MAX);
     mem_store_fail(net->nodes[1].store, 1, KV_ENOSPACE, false);
     assert_true(net_run_until(net, is_noted, NULL, 100));
@@ -282,10 +282,10 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(time_goes_on_while_all_are_away),
-        cmocka_unit_test(after_a_reboot_no_key_ends_early),
+        cmocka_unit_test(after_a_reboot_no_key_expires_early),
         cmocka_unit_test(a_note_is_written_when_it_is_wrong),
-        cmocka_unit_test(a_note_that_found_no_room_is_written_later),
-        cmocka_unit_test(a_note_that_fails_otherwise_ends_the_node),
+        cmocka_unit_test(a_note_is_retried_after_a_full_disk),
+        cmocka_unit_test(another_note_error_halts_the_node),
         cmocka_unit_test(a_stamp_of_any_node_serves_for_each_group),
         cmocka_unit_test(a_note_may_be_half_a_second_wrong_and_is_written_each_second),
     };

@@ -200,7 +200,7 @@ static void a_range_merges_the_state_and_its_own_writes(void **state)
 }
 
 /* All replicas must reach the same state, even if one has no memory for results. */
-static void results_without_room_are_lost_and_nothing_else(void **state)
+static void without_memory_only_the_results_are_lost(void **state)
 {
     const struct rpc_txn_op ops[] = {op_on(RPC_TXN_RANGE, "{a}", "{a}~"),
                                      op_on(RPC_TXN_GET, "{a}7", ""),
@@ -316,8 +316,8 @@ int main(int argc, char **argv)
                                         teardown),
         cmocka_unit_test_setup_teardown(a_range_merges_the_state_and_its_own_writes,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(results_without_room_are_lost_and_nothing_else,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(without_memory_only_the_results_are_lost, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_lease_is_compared_at_the_time_that_is_given,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(numbers_are_compared_as_integers, setup,

@@ -1,5 +1,4 @@
-/* tests/server/test_txn_message.c - parts and votes: their bytes, their limits, their
- * sums. */
+/* tests/server/test_txn_message.c - encoding, limits and sums of parts and votes. */
 #include "tests/server/txn_test.h"
 
 #include "common/base/err.h"

@@ -182,7 +182,7 @@ static void the_journal_is_flushed_periodically_under_light_load(void **state)
     assert_true((UPKEEP_LIGHT_INTERVALS + 1) * UPKEEP_SWEEP_MS < 5000);
 }
 
-static void a_scrub_has_its_share_and_tells_what_it_finds(void **state)
+static void a_scrub_is_rate_limited_and_reports_damage(void **state)
 {
     struct upkeep_stats stats;
     struct disk_job *job;
@@ -229,7 +229,7 @@ int main(int argc, char **argv)
         T(a_sweep_follows_at_once_only_while_there_is_more),
         T(the_journal_is_flushed_when_idle_and_not_under_load),
         T(the_journal_is_flushed_periodically_under_light_load),
-        T(a_scrub_has_its_share_and_tells_what_it_finds),
+        T(a_scrub_is_rate_limited_and_reports_damage),
         T(the_slowest_scrubber_gets_on),
     };
 

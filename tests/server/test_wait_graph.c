@@ -1,5 +1,4 @@
-/* tests/server/test_wait_graph.c - compares deadlock victims with an exhaustive
- * search. */
+/* tests/server/test_wait_graph.c - deadlock victims against an exhaustive search. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -225,7 +224,7 @@ static void a_wait_counts_only_if_both_rounds_have_it(void **state)
     assert_int_equal(judged(&other, &ring, true), 0);
 }
 
-static void who_cannot_be_told_is_no_victim(void **state)
+static void a_waiter_without_a_request_is_no_victim(void **state)
 {
     struct world w = ring;
 
@@ -237,7 +236,7 @@ static void who_cannot_be_told_is_no_victim(void **state)
     assert_int_equal(judged(&w, &w, true), 0);
 }
 
-static void the_victim_hears_why_in_one_line(void **state)
+static void the_victim_gets_a_one_line_reason(void **state)
 {
     (void)state;
     assert_int_equal(judged(&ring, &ring, true), 1);
@@ -284,7 +283,7 @@ static uint32_t judged_rings(uint32_t locks, uint32_t size, struct arena *a)
     return rc == 0 ? count : UINT32_MAX;
 }
 
-static void long_rings_and_many_stay_in_bounds(void **state)
+static void long_and_many_cycles_stay_in_bounds(void **state)
 {
     struct arena small;
 
@@ -375,7 +374,7 @@ static void names_are_quoted_cleaned_and_cut(void **state)
                                         "...\", who waits for b, which you hold");
 }
 
-static void a_long_ring_is_told_from_its_beginning_as_far_as_it_fits(void **state)
+static void a_long_cycle_is_reported_as_far_as_it_fits(void **state)
 {
     (void)state;
     for (int more = 0; more <= 1; more++) {
@@ -450,11 +449,11 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(victims_are_in_deadlocks_and_end_them_all),
         cmocka_unit_test(a_wait_counts_only_if_both_rounds_have_it),
-        cmocka_unit_test(who_cannot_be_told_is_no_victim),
-        cmocka_unit_test(the_victim_hears_why_in_one_line),
-        cmocka_unit_test(long_rings_and_many_stay_in_bounds),
+        cmocka_unit_test(a_waiter_without_a_request_is_no_victim),
+        cmocka_unit_test(the_victim_gets_a_one_line_reason),
+        cmocka_unit_test(long_and_many_cycles_stay_in_bounds),
         cmocka_unit_test(names_are_quoted_cleaned_and_cut),
-        cmocka_unit_test(a_long_ring_is_told_from_its_beginning_as_far_as_it_fits),
+        cmocka_unit_test(a_long_cycle_is_reported_as_far_as_it_fits),
         cmocka_unit_test(a_knot_loses_eight_waits_in_a_round_the_youngest_first),
         cmocka_unit_test(a_permit_that_comes_back_moves_the_queue),
         cmocka_unit_test(with_any_memory_the_answer_is_whole_or_none),

@@ -194,7 +194,7 @@ static void only_so_many_wait(void **state)
     warm_flush(&node); /* Those of a job go with the rest. */
 }
 
-static void a_large_state_is_looked_at_for_a_hundredth_of_the_time(void **state)
+static void a_large_state_is_probed_for_a_hundredth_of_the_time(void **state)
 {
     static const uint64_t rows[][2] = {{7, WARM_LOOK_MS}, {50000, 5000}};
 
@@ -233,7 +233,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(spans_go_in_order_and_in_jobs_of_some_rows),
         T(only_so_many_wait),
-        T(a_large_state_is_looked_at_for_a_hundredth_of_the_time),
+        T(a_large_state_is_probed_for_a_hundredth_of_the_time),
     };
 
     if (argc > 1) {

@@ -308,7 +308,7 @@ static void entries_that_cannot_be_noted_count_for_every_key(void **state)
 
 /* ---- history ---- */
 
-static void a_history_that_misses_a_batch_begins_behind_it(void **state)
+static void a_history_that_misses_a_batch_begins_after_it(void **state)
 {
     static const uint8_t zeros[70000];
     const struct row row = {.kind = ROW_KV,
@@ -353,7 +353,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(followers_share_an_id_and_texts_go_with_their_lease),
         cmocka_unit_test(a_tail_fills_its_chunks_and_keeps_one_for_what_comes),
         cmocka_unit_test(entries_that_cannot_be_noted_count_for_every_key),
-        cmocka_unit_test(a_history_that_misses_a_batch_begins_behind_it),
+        cmocka_unit_test(a_history_that_misses_a_batch_begins_after_it),
     };
 
     if (argc > 1) {

@@ -1,5 +1,4 @@
-/* tests/sim/ambush.c - chooses a fault for a prepared part, and replays its
- * messages. */
+/* tests/sim/ambush.c - injects faults into prepared parts; replays messages. */
 #include "tests/sim/ambush.h"
 
 #include "server/request/subrequest.h"

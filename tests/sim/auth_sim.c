@@ -14,10 +14,10 @@ enum {
 
 void auth_sim_init(struct sim *s)
 {
-    static const uint32_t locked[] = {0, 2, 4, 4};
+    static const uint32_t required[] = {0, 2, 4, 4};
 
     if ((s->swarm.kinds & 1u << KINDS_principals) != 0) {
-        s->locked_of_4 = locked[prng_below(&s->auth_prng, KV_ARRAY_COUNT(locked))];
+        s->locked_of_4 = required[prng_below(&s->auth_prng, KV_ARRAY_COUNT(required))];
         tables_init(s);
     }
 }
@@ -80,9 +80,9 @@ const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
 
 /* ---- revoked nodes ---- */
 
-void auth_sim_cut(struct sim *s, uint32_t node, uint64_t moment)
+void auth_sim_cut(struct sim *s, uint32_t node, uint64_t revoked_at)
 {
-    s->nodes[node].cut = moment;
+    s->nodes[node].cut = revoked_at;
     s->nodes[node].renews_us =
         s->now_us + 1000 * prng_below(&s->auth_prng, AUTH_SIM_RENEW_MS);
     s->counts.users_nodes_cut++;

@@ -9,8 +9,7 @@
 #include "tests/sim/tables.h"
 
 enum {
-    AUTH_SIM_NEVER_CUT =
-        1000000000, /* An issue time later than any revocation. */
+    AUTH_SIM_NEVER_CUT = 1000000000, /* An issue time later than any revocation. */
 };
 
 void auth_sim_init(struct sim *s);
@@ -30,7 +29,7 @@ const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
 /* ---- revoked nodes ---- */
 
 /* Records a revocation of the node's certificate, and schedules its renewal. */
-void auth_sim_cut(struct sim *s, uint32_t node, uint64_t moment);
+void auth_sim_cut(struct sim *s, uint32_t node, uint64_t revoked_at);
 /* Checks invariant 30 for frames that the link's owner sends. */
 void auth_sim_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frames);
 

@@ -48,10 +48,10 @@ struct saver {
     uint64_t told[SIM_GROUPS_MAX]; /* Watch position; may lack groups. */
     /* Commit indexes when the revisions were requested. */
     raft_index least[SIM_GROUPS_MAX];
-    uint64_t moment_us;   /* Time of the planned barrier, or 0. */
+    uint64_t barrier_us;  /* Time of the planned barrier, or 0. */
     uint64_t transfer_us; /* Time of the planned transfer, or 0. */
-    bool is_held;         /* Revisions come from a barrier instead of a range read. */
-    bool is_void;         /* Must restart on another connection. */
+    bool uses_barrier;    /* Revisions come from a barrier instead of a range read. */
+    bool must_restart;    /* Must restart on another connection. */
     bool is_done;         /* Finished; kvctl's follow-up request is pending. */
     struct sim *sim;
 };
@@ -91,9 +91,9 @@ static void saver_begin(struct sim *s, struct sim_client *c)
     memset(v->told, 0, sizeof v->told);
     v->limit = 1 + s->swarm.keys / (uint32_t)prng_between(&c->prng, 1, 8);
     v->moves_of = (uint32_t)prng_between(&c->prng, 3, 30);
-    v->is_held = !ask_chance(c, 3);
-    v->moment_us = 0;
-    v->is_void = false;
+    v->uses_barrier = !ask_chance(c, 3);
+    v->barrier_us = 0;
+    v->must_restart = false;
 }
 
 /* ---- checks ---- */
@@ -119,7 +119,7 @@ static void differs(struct sim *s, const struct sim_client *c, uint32_t group,
                got->is_there ? "there" : "missing", got->rev);
 }
 
-static void group_judge(struct sim *s, const struct sim_client *c, uint32_t group,
+static void group_check(struct sim *s, const struct sim_client *c, uint32_t group,
                         struct truth_key *truth)
 {
     struct saver *v = c->own;
@@ -151,7 +151,7 @@ static struct kv_bytes account_name(uint32_t account, char out[ASK_NAME_BYTES])
     return kv_bytes_str(out);
 }
 
-static void sum_judge(struct sim *s, const struct sim_client *c)
+static void sum_check(struct sim *s, const struct sim_client *c)
 {
     struct saver *v = c->own;
     int64_t sum = 0;
@@ -172,27 +172,27 @@ static void sum_judge(struct sim *s, const struct sim_client *c)
     }
 }
 
-static void done_look(struct sim *s, struct sim_client *c)
+static void backup_check(struct sim *s, struct sim_client *c)
 {
     struct saver *v = c->own;
     struct truth_key *truth;
 
-    if (v->merge.phase != BACKUP_DONE || v->is_void || s->is_rescued) {
+    if (v->merge.phase != BACKUP_DONE || v->must_restart || s->is_rescued) {
         return;
     }
     truth = kv_mem_zalloc(TRUTH_KEYS * sizeof *truth);
     KV_ASSERT(truth != NULL);
     for (uint32_t g = 1; g <= s->swarm.groups && !sim_failed(s); g++) {
-        group_judge(s, c, g, truth);
+        group_check(s, c, g, truth);
     }
     kv_mem_free(truth);
-    if (v->is_held && s->counts.ruined == 0 && !sim_failed(s)) {
-        sum_judge(s, c);
+    if (v->uses_barrier && s->counts.ruined == 0 && !sim_failed(s)) {
+        sum_check(s, c);
     }
     s->counts.backups++;
     v->is_done = true;
     s->counts.backups_by_group += v->by_group;
-    v->is_void = true;
+    v->must_restart = true;
 }
 
 /* ---- requests ---- */
@@ -278,35 +278,35 @@ static uint64_t span_draw(struct sim_client *c, uint32_t least, uint32_t most)
 }
 
 /* Plans the barrier late enough for the other client's think time to pass. */
-static void moment_plan(struct sim *s, struct sim_client *c)
+static void barrier_plan(struct sim *s, struct sim_client *c)
 {
     struct saver *v = c->own;
 
-    v->moment_us =
+    v->barrier_us =
         s->now_us + (uint64_t)s->swarm.clients * 2000000 / s->swarm.ops_per_s;
     for (uint32_t i = 0; i < s->swarm.clients; i++) {
         struct saver *other = s->clients[i].own;
 
         if (s->clients[i].kind == c->kind && other != v) {
-            other->transfer_us = v->moment_us + span_draw(c, 9, 13) -
-                                 KV_MIN(span_draw(c, 9, 14), v->moment_us);
+            other->transfer_us = v->barrier_us + span_draw(c, 9, 13) -
+                                 KV_MIN(span_draw(c, 9, 14), v->barrier_us);
         }
     }
 }
 
-static bool ask_moment(struct sim *s, struct sim_client *c, struct buf *b)
+static bool ask_barrier(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct saver *v = c->own;
     struct rpc_request q;
 
-    if (v->moment_us == 0) {
-        moment_plan(s, c);
+    if (v->barrier_us == 0) {
+        barrier_plan(s, c);
     }
-    if (s->now_us < v->moment_us) {
-        c->wake_us = v->moment_us;
+    if (s->now_us < v->barrier_us) {
+        c->wake_us = v->barrier_us;
         return false;
     }
-    v->moment_us = 0;
+    v->barrier_us = 0;
     ask_begin(s, c, &q, RPC_CLUSTER_MOMENT, LINEAR_READ);
     c->op.key = ASK_OTHER_KEYS;
     q.count = (uint32_t)span_draw(c, 5, 9);
@@ -362,13 +362,13 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
         v->transfer_us = 0;
         return ask_transfer(s, c, b);
     }
-    if (v->moment_us != 0 && !v->is_void) {
-        return ask_moment(s, c, b);
+    if (v->barrier_us != 0 && !v->must_restart) {
+        return ask_barrier(s, c, b);
     }
     if (v->is_done) {
         return ask_after(s, c, b);
     }
-    if (v->is_void) {
+    if (v->must_restart) {
         client_hang_up(s, c);
         saver_begin(s, c);
         return false;
@@ -384,8 +384,8 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
         client_hang_up(s, c);
         return false;
     }
-    if (phase == BACKUP_MOMENT && v->is_held) {
-        return ask_moment(s, c, b);
+    if (phase == BACKUP_MOMENT && v->uses_barrier) {
+        return ask_barrier(s, c, b);
     }
     return !waits && ask_range(s, c, b);
 }
@@ -409,7 +409,7 @@ static void pos_take(struct sim *s, struct sim_client *c, struct kv_bytes pos)
     }
     if (is_placed) {
         backup_merge_told(&v->merge, pos_of(v, room));
-        done_look(s, c);
+        backup_check(s, c);
     }
 }
 
@@ -435,7 +435,7 @@ static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
         if (e.type == RPC_EVENT_END) {
             w->id = 0;
         } else if (e.type != RPC_EVENT_PROGRESS) {
-            v->is_void |= kinds_group_of(s, e.key) == 0; /* All nodes are down. */
+            v->must_restart |= kinds_group_of(s, e.key) == 0; /* All nodes are down. */
             s->counts.backup_held += v->merge.phase == BACKUP_PAGE;
             backup_merge_change(
                 &v->merge, &(struct backup_change){.key = e.key,
@@ -462,30 +462,30 @@ static void watch_answer(struct sim *s, struct sim_client *c, const struct rpc_r
     } else if (r->error == KV_ECOMPACTED &&
                ask_chance(c, 3)) { /* Otherwise tries another node. */
         s->counts.backup_restart++;
-        v->is_void = true;
+        v->must_restart = true;
     }
 }
 
-static void moment_answer(struct sim *s, struct sim_client *c,
-                          const struct rpc_reply *r)
+static void revisions_answer(struct sim *s, struct sim_client *c,
+                             const struct rpc_reply *r)
 {
     struct saver *v = c->own;
     struct token_at ats[SIM_GROUPS_MAX];
     uint32_t count = 0;
 
     KV_ASSERT(r->ats.count <= SIM_GROUPS_MAX);
-    for (uint32_t i = 0; !v->is_held && i < r->ats.count; i++) {
+    for (uint32_t i = 0; !v->uses_barrier && i < r->ats.count; i++) {
         struct rpc_at at;
 
         rpc_reply_at_get(r, i, &at);
         ats[count++] = (struct token_at){at.group, at.rev};
     }
-    for (uint32_t g = 1; v->is_held && g <= s->swarm.groups; g++) {
+    for (uint32_t g = 1; v->uses_barrier && g <= s->swarm.groups; g++) {
         ats[count++] = (struct token_at){g, token_rev(r->value, g)};
     }
     memcpy(v->least, c->least, sizeof v->least);
-    v->is_void |= !backup_merge_moment(&v->merge, ats, count);
-    done_look(s, c);
+    v->must_restart |= !backup_merge_moment(&v->merge, ats, count);
+    backup_check(s, c);
 }
 
 static void page_answer(struct saver *v, const struct rpc_reply *r)
@@ -509,14 +509,15 @@ static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_r
     } else if (c->method == RPC_BF_DUMP) {
         s->counts.backup_filters += r->error == 0 && r->value.len > 0;
     } else if (c->method == RPC_CLUSTER_MOMENT && r->error == 0 && r->found) {
-        moment_answer(s, c, r);
+        revisions_answer(s, c, r);
     } else if (c->method == RPC_CLUSTER_MOMENT) {
         s->counts.backup_restless += r->error == 0;
-        v->is_held = r->error != KV_EBADREQUEST; /* The feature level is too low. */
+        v->uses_barrier =
+            r->error != KV_EBADREQUEST; /* The feature level is too low. */
     } else if (c->method != RPC_KV_RANGE) {
         s->counts.backup_notes += r->error == 0 && c->method == RPC_CLUSTER_NOTE;
     } else if (r->error == 0 && v->merge.phase == BACKUP_MOMENT) {
-        moment_answer(s, c, r);
+        revisions_answer(s, c, r);
     } else if (r->error == 0) {
         page_answer(v, r);
     }

@@ -27,7 +27,7 @@ enum {
     CROSS_LEASE_MS = 1500,
 };
 
-enum cross_wish {
+enum cross_action {
     CROSS_TRANSFER,
     CROSS_SUM,
     CROSS_SHARED,
@@ -36,7 +36,7 @@ enum cross_wish {
 };
 
 struct crosser {
-    enum cross_wish wish;
+    enum cross_action action;
     uint64_t token; /* Fencing token, or 0. */
     /* The transaction in flight. */
     struct rpc_txn txn;
@@ -121,7 +121,7 @@ static int64_t amount_of(struct sim *s, struct kv_bytes value)
     return amount;
 }
 
-static void sum_judge(struct sim *s, int64_t sum, const char *when)
+static void sum_check(struct sim *s, int64_t sum, const char *when)
 {
     s->counts.cross_sums++;
     if (sum != 0) {
@@ -149,7 +149,7 @@ void cross_judge(struct sim *s, const struct peace *p)
         sum += has_all ? amount_of(s, value) : 0;
     }
     if (has_all && tries_can_all_end(s, p)) {
-        sum_judge(s, sum, "after the faults");
+        sum_check(s, sum, "after the faults");
     }
 }
 
@@ -269,8 +269,8 @@ static void list_fill(struct sim *s, struct sim_client *c, struct crosser *k,
 {
     struct rpc_txn_op *op = k->ops[list];
 
-    k->fails[list] = k->wish == CROSS_TRANSFER && ask_chance(c, 12);
-    if (k->wish == CROSS_TRANSFER && (list == 0 || ask_chance(c, 2))) {
+    k->fails[list] = k->action == CROSS_TRANSFER && ask_chance(c, 12);
+    if (k->action == CROSS_TRANSFER && (list == 0 || ask_chance(c, 2))) {
         op += cross_transfer(s, c, op);
         if (ask_chance(c, 2)) {
             *op++ = (struct rpc_txn_op){.verb = RPC_TXN_PUT,
@@ -294,7 +294,7 @@ static void list_fill(struct sim *s, struct sim_client *c, struct crosser *k,
 static void bank_fill(struct sim *s, struct sim_client *c, struct crosser *k,
                       struct rpc_options *o)
 {
-    k->reads_all = k->wish == CROSS_SUM || ask_chance(c, 10);
+    k->reads_all = k->action == CROSS_SUM || ask_chance(c, 10);
     compares_fill(s, c, k);
     list_fill(s, c, k, 0);
     list_fill(s, c, k, 1);
@@ -334,7 +334,7 @@ static void bank_take(struct sim *s, const struct crosser *k, const struct rpc_r
     uint32_t count = r->results.count;
     int64_t sum = 0;
 
-    s->counts.cross_transfers += k->wish == CROSS_TRANSFER;
+    s->counts.cross_transfers += k->action == CROSS_TRANSFER;
     s->counts.cross_elses += !r->succeeded;
     s->counts.cross_with_w += k->w > 0;
     if (k->fails[!r->succeeded]) {
@@ -356,7 +356,7 @@ static void bank_take(struct sim *s, const struct crosser *k, const struct rpc_r
         rpc_reply_result_get(r, i, &op);
         sum += amount_of(s, op.value);
     }
-    sum_judge(s, sum, "in a transaction");
+    sum_check(s, sum, "in a transaction");
 }
 
 /* ---- shared keys: each operation enters its key's history ---- */
@@ -463,18 +463,18 @@ static bool cross_choose(struct sim *s, struct sim_client *c, struct buf *b)
     *k = (struct crosser){
         .token = k->token,
         .txn = {.compares = k->compares, .ops = {k->ops[0], k->ops[1]}},
-        .wish = dice < 50   ? CROSS_TRANSFER
-                : dice < 72 ? CROSS_SUM
-                : dice < 84 ? CROSS_SHARED
-                : dice < 93 ? CROSS_SINGLE
-                            : CROSS_TOKEN};
-    if (k->wish == CROSS_SINGLE || k->wish == CROSS_TOKEN) {
-        (k->wish == CROSS_SINGLE ? ask_single : ask_token)(s, c, b);
+        .action = dice < 50   ? CROSS_TRANSFER
+                  : dice < 72 ? CROSS_SUM
+                  : dice < 84 ? CROSS_SHARED
+                  : dice < 93 ? CROSS_SINGLE
+                              : CROSS_TOKEN};
+    if (k->action == CROSS_SINGLE || k->action == CROSS_TOKEN) {
+        (k->action == CROSS_SINGLE ? ask_single : ask_token)(s, c, b);
         return true;
     }
     ask_begin(s, c, &q, RPC_KV_TXN, LINEAR_ADD);
     c->op.key = ASK_OTHER_KEYS;
-    if (k->wish == CROSS_SHARED) {
+    if (k->action == CROSS_SHARED) {
         shared_fill(s, c, k);
     } else {
         bank_fill(s, c, k, &q.options);
@@ -490,7 +490,7 @@ static bool cross_choose(struct sim *s, struct sim_client *c, struct buf *b)
 static bool was_asked_for(const struct crosser *k, int error)
 {
     return (error == KV_EOVERFLOW &&
-            (k->fails[0] || k->fails[1] || k->wish == CROSS_SHARED)) ||
+            (k->fails[0] || k->fails[1] || k->action == CROSS_SHARED)) ||
            (error == KV_EFENCED && k->is_fenced) ||
            (error == KV_EBADREQUEST && k->w > 1);
 }
@@ -507,7 +507,7 @@ static void cross_take(struct sim *s, struct sim_client *c, const struct rpc_rep
         r->results.count != k->txn.ops_count[!r->succeeded]) {
         sim_fail(s, "node %u: %u results of %u operations", c->node, r->results.count,
                  k->txn.ops_count[!r->succeeded]);
-    } else if (k->wish == CROSS_SHARED) {
+    } else if (k->action == CROSS_SHARED) {
         shared_take(s, c, r, outcome);
     } else if (outcome == LINEAR_OK && c->method == RPC_KV_TXN) {
         bank_take(s, k, r);
@@ -521,7 +521,7 @@ static void cross_silence(struct sim *s, struct sim_client *c)
 {
     const struct crosser *k = c->own;
 
-    if (k->wish == CROSS_SHARED) {
+    if (k->action == CROSS_SHARED) {
         shared_take(s, c, NULL, LINEAR_UNKNOWN);
     }
     ask_finish(s, c, LINEAR_UNKNOWN, 0);

@@ -26,7 +26,7 @@ struct lister {
 };
 
 /* A kv.txn and its buffers. */
-struct wording {
+struct txn_builder {
     struct rpc_txn txn;
     struct rpc_txn_compare compares[LISTS_OPS_MAX];
     struct rpc_txn_op ops[2][LISTS_OPS_MAX];
@@ -113,7 +113,8 @@ static struct lists_op *op_new(struct lister *k, uint32_t place, uint32_t key)
     return &k->t.ops[k->t.count++];
 }
 
-static void say_read(struct lister *k, struct wording *w, uint32_t place, uint32_t key)
+static void add_read(struct lister *k, struct txn_builder *w, uint32_t place,
+                     uint32_t key)
 {
     char(*names)[ASK_NAME_BYTES] = w->names[k->t.count];
 
@@ -125,7 +126,7 @@ static void say_read(struct lister *k, struct wording *w, uint32_t place, uint32
 }
 
 /* If the compare fails, the else branch reads the current list. */
-static void say_compare(struct lister *k, struct wording *w, uint32_t place,
+static void add_compare(struct lister *k, struct txn_builder *w, uint32_t place,
                         const struct cross_list *l)
 {
     uint32_t i = k->t.count;
@@ -142,7 +143,7 @@ static void say_compare(struct lister *k, struct wording *w, uint32_t place,
         (struct rpc_txn_op){.verb = RPC_TXN_GET, .key = name};
 }
 
-static void say_append(struct crossers *x, struct lister *k, struct wording *w,
+static void add_append(struct crossers *x, struct lister *k, struct txn_builder *w,
                        uint32_t place)
 {
     struct cross_list *l = &x->in_use[place];
@@ -161,26 +162,26 @@ static void say_append(struct crossers *x, struct lister *k, struct wording *w,
                             .value = list_encode(&op->read, w->values[i])};
 }
 
-static void say_one(struct sim *s, struct sim_client *c, struct wording *w,
-                    uint32_t place, bool appends)
+static void add_list_ops(struct sim *s, struct sim_client *c, struct txn_builder *w,
+                         uint32_t place, bool appends)
 {
     const struct cross_list *l = list_at(s->crossers, place);
     struct lister *k = c->own;
     bool compares = !is_numbered(l->key) && (appends || ask_chance(c, 3));
 
     if (compares) {
-        say_compare(k, w, place, l);
+        add_compare(k, w, place, l);
     }
     if (appends) {
-        say_append(s->crossers, k, w, place);
+        add_append(s->crossers, k, w, place);
     }
     if (!compares && (!appends || ask_chance(c, 4))) {
-        say_read(k, w, place, l->key);
+        add_read(k, w, place, l->key);
     }
 }
 
 /* Sends a transaction of one operation as the equivalent method. */
-static void ask_alone(struct sim *s, struct sim_client *c, const struct wording *w,
+static void ask_alone(struct sim *s, struct sim_client *c, const struct txn_builder *w,
                       struct buf *b)
 {
     static const enum rpc_method methods[] = {[RPC_TXN_GET] = RPC_KV_GET,
@@ -203,7 +204,8 @@ static void ask_alone(struct sim *s, struct sim_client *c, const struct wording 
 static bool lister_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct lister *k = c->own;
-    struct wording w = {.txn = {.compares = w.compares, .ops = {w.ops[0], w.ops[1]}}};
+    struct txn_builder w = {
+        .txn = {.compares = w.compares, .ops = {w.ops[0], w.ops[1]}}};
     uint32_t count, place, stride;
     struct rpc_request q;
     bool writes;
@@ -218,8 +220,8 @@ static bool lister_choose(struct sim *s, struct sim_client *c, struct buf *b)
     writes = !ask_chance(c, 3);
     *k = (struct lister){.t = {.client = c->number}};
     for (uint32_t i = 0; i < count; i++) {
-        say_one(s, c, &w, (place + i * stride) % CROSS_LISTS,
-                writes && !ask_chance(c, 3));
+        add_list_ops(s, c, &w, (place + i * stride) % CROSS_LISTS,
+                     writes && !ask_chance(c, 3));
     }
     lists_call(s->crossers->lists, &k->t, s->now_us);
     if (count == 1 && w.txn.ops_count[0] == 1) {

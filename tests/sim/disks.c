@@ -368,7 +368,7 @@ static void away_count(struct sim *s, const struct map *map)
     }
 }
 
-void disks_look(struct sim *s, uint32_t node)
+void disks_check(struct sim *s, uint32_t node)
 {
     const struct node *n = s->nodes[node].node;
 

@@ -47,7 +47,7 @@ void disks_closed(struct sim *s, uint32_t node, uint32_t group);
 
 /* Invariant 27: no node has a map that its version cannot read, or sends a frame above
  * the cluster's feature level. */
-void disks_look(struct sim *s, uint32_t node);
+void disks_check(struct sim *s, uint32_t node);
 void disks_frame(struct sim *s, uint32_t node, uint32_t kind);
 
 #endif

@@ -29,12 +29,12 @@ void faults_copy(struct sim *s, uint32_t node)
 {
     struct sim_node *n = &s->nodes[node];
     uint32_t other = faults_draw_between(s, 1, s->swarm.nodes);
-    bool anew = faults_draw_between(s, 0, 2) == 0;
+    bool copies_again = faults_draw_between(s, 0, 2) == 0;
 
     if (n->disk == NULL || !faults_may_lose(s, node)) {
         return;
     }
-    if (n->image == NULL || anew) {
+    if (n->image == NULL || copies_again) {
         mem_image_free(n->image);
         n->image = mem_store_image(n->disk);
         sim_note(s, node, "its data directory is copied");

@@ -333,7 +333,7 @@ void holders_look(struct sim *s, uint32_t node, uint32_t group, raft_index appli
     struct group *g = node_group(s->nodes[node].node, group);
 
     if (s->holders->rings != NULL) {
-        rings_look(s, s->holders->rings, node, group, applied);
+        rings_check(s, s->holders->rings, node, group, applied);
         return;
     }
     /* The group meta has none, and an unknown group is 0 as well. */

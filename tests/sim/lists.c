@@ -12,7 +12,8 @@
 
 struct lists {
     struct history history;
-    int32_t doubts[LISTS_CLIENTS_MAX]; /* Each unknown outcome starts a new process. */
+    int32_t
+        unknowns[LISTS_CLIENTS_MAX]; /* Each unknown outcome starts a new process. */
 };
 
 struct lists *lists_new(void)
@@ -36,7 +37,7 @@ static void lists_add(struct lists *l, const struct lists_txn *t, uint64_t now_u
     struct history_micro micros[LISTS_OPS_MAX];
     int64_t ints[LISTS_OPS_MAX * (4 + LISTS_LENGTH_MAX)];
     struct history_op row = {.time_ns = (int64_t)now_us * 1000,
-                             .process = l->doubts[t->client] * LISTS_CLIENTS_MAX +
+                             .process = l->unknowns[t->client] * LISTS_CLIENTS_MAX +
                                         (int32_t)t->client,
                              .type = type,
                              .f = HISTORY_TXN};
@@ -70,7 +71,7 @@ void lists_return(struct lists *l, const struct lists_txn *t, uint64_t now_us,
               outcome == LINEAR_OK     ? HISTORY_OK
               : outcome == LINEAR_FAIL ? HISTORY_FAIL
                                        : HISTORY_INFO);
-    l->doubts[t->client] += outcome == LINEAR_UNKNOWN;
+    l->unknowns[t->client] += outcome == LINEAR_UNKNOWN;
 }
 
 bool lists_are_serial(const struct lists *l, char *why, size_t why_bytes)

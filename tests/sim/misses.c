@@ -24,7 +24,7 @@ enum {
     MISS_PLACE_MS = 60, /* Deadline of a request that leaves a queued waiter. */
     MISS_WAIT_MS = 250, /* The asker's wait: enough to be reported as a victim. */
     MISS_MEET_MS = 1500,
-    MISS_LOOK_MS = 20,
+    MISS_POLL_MS = 20,
 };
 
 enum miss_stage {
@@ -38,7 +38,7 @@ struct miss {
     enum miss_stage stage;
     bool side;      /* Which of the two locks it holds. */
     bool is_leaver; /* In this round. */
-    struct rings_says says;
+    struct rings_claim says;
     uint64_t bystander; /* Part of the bystander's owner; changes once it is served. */
     uint64_t ready_us, go_us; /* For MISS_GO; 0: not scheduled yet. */
 };
@@ -82,14 +82,14 @@ static uint32_t late_lock(const struct sim *s)
 }
 
 /* Shortly before a round, schedules both clients and clogs the link. */
-static void moment_agree(struct sim *s, struct miss *leaver, struct miss *asker)
+static void schedule_both(struct sim *s, struct miss *leaver, struct miss *asker)
 {
     const uint64_t hop_us = s->swarm.delay_us_min + s->swarm.delay_us_mean;
     const uint64_t write_us = 3 * hop_us + s->swarm.disk_us_min + s->swarm.disk_us_mean;
     const uint32_t from = operator_leader(s, 0), to = leader_of(s, leaver->says.lock);
     const uint64_t in_us = round_in_us(s);
 
-    if (in_us < MISS_LOOK_MS * 1000 || in_us > 2 * MISS_LOOK_MS * 1000) {
+    if (in_us < MISS_POLL_MS * 1000 || in_us > 2 * MISS_POLL_MS * 1000) {
         return;
     }
     leaver->go_us = s->now_us + in_us + 2 * hop_us;
@@ -108,7 +108,7 @@ static void request_send(struct sim *s, struct sim_client *c, struct buf *b)
     const bool leaves = m->stage == MISS_GO && m->is_leaver;
     const uint32_t lock = RINGS_PAIRED + (m->stage == MISS_TAKE ? m->side : !m->side);
     char name[RINGS_NAME_BYTES], owner[2 * ASK_NAME_BYTES];
-    struct rings_says says = m->says;
+    struct rings_claim says = m->says;
     uint8_t under[RINGS_UNDER_BYTES];
     struct rpc_request q;
     struct rpc_options *o = &q.options;
@@ -144,7 +144,7 @@ static bool miss_choose(struct sim *s, struct sim_client *c, struct buf *b)
         return false;
     }
     if (m->stage == MISS_TAKE) {
-        m->says = (struct rings_says){
+        m->says = (struct rings_claim){
             .lock = RINGS_PAIRED + m->side, .client = c->number, .round = s->now_us};
         m->is_leaver = m->says.lock == late_lock(s);
     } else if (m->stage == MISS_GO && m->go_us == 0) {
@@ -154,11 +154,11 @@ static bool miss_choose(struct sim *s, struct sim_client *c, struct buf *b)
             client_hang_up(s, c); /* The clog would also delay this client's request. */
         } else if (m->is_leaver && !other->is_leaver && other->stage == MISS_GO &&
                    other->go_us == 0) {
-            moment_agree(s, m, other);
+            schedule_both(s, m, other);
         }
     }
     if (m->stage == MISS_GO && (m->go_us == 0 || s->now_us < m->go_us)) {
-        c->wake_us = m->go_us != 0 ? m->go_us : s->now_us + MISS_LOOK_MS * 1000;
+        c->wake_us = m->go_us != 0 ? m->go_us : s->now_us + MISS_POLL_MS * 1000;
         return false;
     }
     request_send(s, c, b);
@@ -170,7 +170,7 @@ static void stage_next(struct sim *s, struct sim_client *c)
     struct miss *m = c->own;
 
     /* Skips the usual think time. */
-    heap_push(s, (struct sim_event){.at_us = s->now_us + MISS_LOOK_MS * 1000,
+    heap_push(s, (struct sim_event){.at_us = s->now_us + MISS_POLL_MS * 1000,
                                     .kind = EV_CLIENT_WAKE,
                                     .node = c->number});
     m->stage = m->stage == MISS_GO || m->says.token == 0 ? MISS_TAKE

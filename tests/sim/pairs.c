@@ -31,7 +31,7 @@ enum pair_stage {
 
 struct pair {
     enum pair_stage stage;
-    struct rings_says says;
+    struct rings_claim says;
     uint32_t second;
     uint64_t after; /* The last token seen. */
     uint64_t sent_us;
@@ -46,7 +46,7 @@ static void option_set(struct rpc_request *q, enum rpc_option option, uint32_t *
 }
 
 void pairs_acquire_fill(struct rpc_request *q, uint32_t lock,
-                        const struct rings_says *says, uint32_t ttl_ms)
+                        const struct rings_claim *says, uint32_t ttl_ms)
 {
     q->permits = rings_permits(lock);
     q->options.value = kv_bytes(says, sizeof *says);
@@ -54,7 +54,7 @@ void pairs_acquire_fill(struct rpc_request *q, uint32_t lock,
     option_set(q, RPC_OPT_ttl_ms, &q->options.ttl_ms, ttl_ms);
 }
 
-void pairs_wait_fill(struct rpc_request *q, const struct rings_says *says,
+void pairs_wait_fill(struct rpc_request *q, const struct rings_claim *says,
                      uint32_t wait_ms, uint32_t deadline_ms,
                      uint8_t room[RINGS_UNDER_BYTES])
 {
@@ -73,7 +73,7 @@ static void round_begin(struct sim *s, struct sim_client *c, struct pair *p)
     uint32_t first = (uint32_t)prng_below(&c->prng, RINGS_PAIRED);
 
     p->says =
-        (struct rings_says){.lock = first, .client = c->number, .round = s->now_us};
+        (struct rings_claim){.lock = first, .client = c->number, .round = s->now_us};
     p->second =
         (first + (uint32_t)prng_between(&c->prng, 1, RINGS_PAIRED - 1)) % RINGS_PAIRED;
 }
@@ -133,16 +133,16 @@ static void sleep_some(struct sim *s, struct sim_client *c, struct pair *p)
 /* Returns true if the reply has a new token, after which the client may wait again. */
 static bool followed(struct sim *s, struct pair *p, const struct rpc_reply *r)
 {
-    bool is_news = r->last_token != p->after;
+    bool is_new_token = r->last_token != p->after;
 
-    if (!is_news && s->now_us < p->sent_us + PAIR_FOLLOW_MS * 900) {
+    if (!is_new_token && s->now_us < p->sent_us + PAIR_FOLLOW_MS * 900) {
         judge_fail(&s->judge, JUDGE_LOCK,
                    "pair%u: a wait for the next holder returned early without one",
                    p->says.lock);
     }
-    s->counts.locks_followed += is_news;
+    s->counts.locks_followed += is_new_token;
     p->after = r->last_token;
-    return is_news;
+    return is_new_token;
 }
 
 static void pair_answer(struct sim *s, struct sim_client *c, const struct rpc_reply *r)

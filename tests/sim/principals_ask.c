@@ -19,7 +19,7 @@ enum {
 static const uint8_t tagged[2][PRINCIPALS_TAG_PLACES] = {{3, 4, 5}, {7, 8, 9}};
 
 /* A request under construction. */
-struct wish {
+struct builder {
     struct sim *s;
     struct sim_client *c;
     struct sim_principal *g;
@@ -29,19 +29,19 @@ struct wish {
     uint32_t texts_count;
 };
 
-static struct wish wish_new(struct sim *s, struct sim_client *c)
+static struct builder builder_new(struct sim *s, struct sim_client *c)
 {
-    return (struct wish){.s = s, .c = c, .g = c->own, .tag = principals_draw(c, 2)};
+    return (struct builder){.s = s, .c = c, .g = c->own, .tag = principals_draw(c, 2)};
 }
 
-static void begin(struct wish *w, enum rpc_method method)
+static void begin(struct builder *w, enum rpc_method method)
 {
     ask_begin(w->s, w->c, &w->q, method, LINEAR_READ);
     w->c->op.key = ASK_OTHER_KEYS;
     w->g->what = rpc_method_name(method);
 }
 
-static char *text_new(struct wish *w)
+static char *text_new(struct builder *w)
 {
     KV_ASSERT(w->texts_count < KV_ARRAY_COUNT(w->texts));
     return w->texts[w->texts_count++];
@@ -49,7 +49,7 @@ static char *text_new(struct wish *w)
 
 /* Draws a key on which the request needs `actions`. `ending` is v for a value, n for a
  * number and l for a lock. */
-static struct kv_bytes key_new(struct wish *w, uint32_t actions, char ending)
+static struct kv_bytes key_new(struct builder *w, uint32_t actions, char ending)
 {
     uint32_t place = tagged[w->tag][principals_draw(w->c, PRINCIPALS_TAG_PLACES)];
     char *text = text_new(w);
@@ -59,7 +59,7 @@ static struct kv_bytes key_new(struct wish *w, uint32_t actions, char ending)
     return kv_bytes_str(text);
 }
 
-static struct kv_bytes value_new(struct wish *w)
+static struct kv_bytes value_new(struct builder *w)
 {
     char *text = text_new(w);
 
@@ -68,7 +68,7 @@ static struct kv_bytes value_new(struct wish *w)
     return kv_bytes_str(text);
 }
 
-static void range_need(struct wish *w, uint32_t actions, uint32_t from, uint32_t to,
+static void range_need(struct builder *w, uint32_t actions, uint32_t from, uint32_t to,
                        struct kv_bytes *out_begin, struct kv_bytes *out_end)
 {
     for (uint32_t i = from; i < to; i++) {
@@ -79,7 +79,7 @@ static void range_need(struct wish *w, uint32_t actions, uint32_t from, uint32_t
 }
 
 /* Place 0 has the keys of all other clients. */
-static void range_new(struct wish *w, uint32_t actions)
+static void range_new(struct builder *w, uint32_t actions)
 {
     uint32_t first = actions == USER_DELETE;
     uint32_t from = first + principals_draw(w->c, TABLES_PLACES - first);
@@ -90,12 +90,13 @@ static void range_new(struct wish *w, uint32_t actions)
                &w->q.end);
 }
 
-static void option(struct wish *w, enum rpc_option name)
+static void option(struct builder *w, enum rpc_option name)
 {
     w->q.options.has |= RPC_OPT_BIT(name);
 }
 
-static void say(struct wish *w, struct buf *b, struct kv_bytes *words, uint32_t count)
+static void command_send(struct builder *w, struct buf *b, struct kv_bytes *words,
+                         uint32_t count)
 {
     ask_tell(w->s, w->c);
     resp_command(b, (struct resp_args){words, count});
@@ -106,7 +107,7 @@ static void say(struct wish *w, struct buf *b, struct kv_bytes *words, uint32_t 
 
 void principals_ask_login(struct sim *s, struct sim_client *c, struct buf *b)
 {
-    struct wish w = wish_new(s, c);
+    struct builder w = builder_new(s, c);
     struct kv_bytes words[] = {kv_bytes_str("AUTH"),
                                kv_bytes_str(tables_name(w.g->login.name)),
                                tables_secret_text(w.g->login.secret, text_new(&w))};
@@ -114,7 +115,7 @@ void principals_ask_login(struct sim *s, struct sim_client *c, struct buf *b)
     begin(&w, RPC_HELLO);
     w.g->what = "a login";
     if (c->kind == &kind_principals_redis) {
-        say(&w, b, words, KV_ARRAY_COUNT(words));
+        command_send(&w, b, words, KV_ARRAY_COUNT(words));
         return;
     }
     w.q.options.user = words[1];
@@ -186,7 +187,7 @@ static void user_draw(struct sim *s, struct sim_client *c, struct tables_draft *
 
 void principals_ask_change(struct sim *s, struct sim_client *c, struct buf *b)
 {
-    struct wish w = wish_new(s, c);
+    struct builder w = builder_new(s, c);
     struct tables_draft d = {.name = principals_draw(c, TABLES_USERS)};
     struct buf row;
 
@@ -214,7 +215,7 @@ void principals_ask_change(struct sim *s, struct sim_client *c, struct buf *b)
 
 /* ---- MessagePack ---- */
 
-static void wish_key(struct wish *w)
+static void build_key(struct builder *w)
 {
     static const struct {
         enum rpc_method method;
@@ -254,7 +255,7 @@ static void wish_key(struct wish *w)
     }
 }
 
-static struct rpc_txn_op op_new(struct wish *w)
+static struct rpc_txn_op op_new(struct builder *w)
 {
     struct rpc_txn_op op = {.verb = principals_draw(w->c, RPC_TXN_ADD), .delta = 1};
 
@@ -277,7 +278,7 @@ static struct rpc_txn_op op_new(struct wish *w)
     return op;
 }
 
-static void wish_txn(struct wish *w, struct buf *packed)
+static void build_txn(struct builder *w, struct buf *packed)
 {
     struct rpc_txn_compare compare = {
         .what = principals_draw(w->c, RPC_TXN_WHATS_COUNT), .rev = 1};
@@ -298,7 +299,7 @@ static void wish_txn(struct wish *w, struct buf *packed)
     w->q.txn_packed = buf_bytes(packed);
 }
 
-static void wish_range(struct wish *w)
+static void build_range(struct builder *w)
 {
     static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_RANGE, RPC_KV_COUNT,
                                               RPC_KV_DELRANGE};
@@ -307,7 +308,7 @@ static void wish_range(struct wish *w)
     range_new(w, w->q.method == RPC_KV_DELRANGE ? USER_DELETE : USER_READ);
 }
 
-static void wish_watch(struct wish *w)
+static void build_watch(struct builder *w)
 {
     const uint32_t actions = USER_READ | USER_WATCH;
     uint32_t dice = principals_draw(w->c, 3);
@@ -326,7 +327,7 @@ static void wish_watch(struct wish *w)
     }
 }
 
-static void wish_lock(struct wish *w)
+static void build_lock(struct builder *w)
 {
     begin(w, ask_chance(w->c, 3) ? RPC_LOCK_INFO : RPC_LOCK_ACQUIRE);
     w->q.key = key_new(w, USER_LOCK, 'l');
@@ -340,21 +341,21 @@ static void wish_lock(struct wish *w)
 
 void principals_ask_packed(struct sim *s, struct sim_client *c, struct buf *b)
 {
-    struct wish w = wish_new(s, c);
+    struct builder w = builder_new(s, c);
     uint32_t dice = principals_draw(c, 100);
     struct buf packed;
 
     buf_init(&packed, 4096);
     if (dice < 25 && !w.g->is_watching) {
-        wish_watch(&w);
+        build_watch(&w);
     } else if (dice < 58) {
-        wish_key(&w);
+        build_key(&w);
     } else if (dice < 74) {
-        wish_range(&w);
+        build_range(&w);
     } else if (dice < 89) {
-        wish_txn(&w, &packed);
+        build_txn(&w, &packed);
     } else if (dice < 95) {
-        wish_lock(&w);
+        build_lock(&w);
     } else {
         begin(&w, dice < 97   ? RPC_USER_LIST
                   : dice < 99 ? RPC_CLUSTER_DOOR
@@ -388,7 +389,7 @@ void principals_ask_redis(struct sim *s, struct sim_client *c, struct buf *b)
         {"EVAL S 2 R K V", USER_WRITE},
         {"EVAL S 2 R K V", USER_WRITE},
     };
-    struct wish w = wish_new(s, c);
+    struct builder w = builder_new(s, c);
     uint32_t pick = principals_draw(c, KV_ARRAY_COUNT(rows)), count = 0;
     struct kv_bytes words[6];
 
@@ -406,5 +407,5 @@ void principals_ask_redis(struct sim *s, struct sim_client *c, struct buf *b)
                                          : kv_bytes(at, len);
         at += len + (at[len] == ' ');
     }
-    say(&w, b, words, count);
+    command_send(&w, b, words, count);
 }

@@ -123,8 +123,8 @@ static struct redis_command *command_new(struct sim *s, struct sim_client *c,
 }
 
 /* Encodes the words of `form`; the n-th ? stands for args[n]. */
-static void say(struct sim *s, struct sim_client *c, const char *form,
-                const struct kv_bytes *args)
+static void command_send(struct sim *s, struct sim_client *c, const char *form,
+                         const struct kv_bytes *args)
 {
     struct redis_client *r = c->own;
     struct kv_bytes words[REDIS_WORDS_MAX];
@@ -142,11 +142,12 @@ static void say(struct sim *s, struct sim_client *c, const char *form,
     ask_tell(s, c);
 }
 
-static void say_plain(struct sim *s, struct sim_client *c, enum redis_verb verb,
-                      const char *form, const struct kv_bytes *args)
+static void command_send_plain(struct sim *s, struct sim_client *c,
+                               enum redis_verb verb, const char *form,
+                               const struct kv_bytes *args)
 {
     (void)command_new(s, c, verb, LINEAR_READ, ASK_OTHER_KEYS);
-    say(s, c, form, args);
+    command_send(s, c, form, args);
 }
 
 static uint64_t value_new(struct sim *s, uint32_t key)
@@ -172,11 +173,11 @@ static void choose_swap(struct sim *s, struct sim_client *c, uint32_t key)
                           : ask_value_bytes(key, op->expected, expected);
     if (ask_chance(c, 3)) {
         s->counts.redis_scripts++;
-        say(s, c, "EVAL ? 1 ? ? ?",
-            (struct kv_bytes[]){kv_bytes_str(REDIS_SWAP_SCRIPT), k, e, v});
+        command_send(s, c, "EVAL ? 1 ? ? ?",
+                     (struct kv_bytes[]){kv_bytes_str(REDIS_SWAP_SCRIPT), k, e, v});
     } else {
-        say(s, c, op->expected == 0 ? "SET ? ? NX GET" : "SET ? ? IFEQ ? GET",
-            (struct kv_bytes[]){k, v, e});
+        command_send(s, c, op->expected == 0 ? "SET ? ? NX GET" : "SET ? ? IFEQ ? GET",
+                     (struct kv_bytes[]){k, v, e});
     }
 }
 
@@ -191,13 +192,13 @@ static void choose_set(struct sim *s, struct sim_client *c, uint32_t key)
     if (!gets && !ask_is_counter(key) && ask_chance(c, 4)) {
         m->ttl_ms = 1 + (uint32_t)prng_below(&c->prng, REDIS_TTL_MS);
     }
-    say(s, c,
-        gets             ? "GETSET ? ?"
-        : m->ttl_ms != 0 ? "SET ? ? PX ?"
-                         : "SET ? ?",
-        (struct kv_bytes[]){ask_key_name(key, name),
-                            ask_value_bytes(key, m->op.value, value),
-                            resp_print_int(m->ttl_ms, ttl)});
+    command_send(s, c,
+                 gets             ? "GETSET ? ?"
+                 : m->ttl_ms != 0 ? "SET ? ? PX ?"
+                                  : "SET ? ?",
+                 (struct kv_bytes[]){ask_key_name(key, name),
+                                     ask_value_bytes(key, m->op.value, value),
+                                     resp_print_int(m->ttl_ms, ttl)});
 }
 
 static void choose_shared(struct sim *s, struct sim_client *c)
@@ -209,18 +210,18 @@ static void choose_shared(struct sim *s, struct sim_client *c)
 
     if (dice < 35) {
         (void)command_new(s, c, REDIS_GET, LINEAR_READ, key);
-        say(s, c, "GET ?", &k);
+        command_send(s, c, "GET ?", &k);
     } else if (dice < 42) {
         (void)command_new(s, c, REDIS_DEL, LINEAR_DELETE, key);
-        say(s, c, "DEL ?", &k);
+        command_send(s, c, "DEL ?", &k);
     } else if (dice < 50 || (dice < 78 && !ask_is_counter(key))) {
         choose_set(s, c, key);
     } else if (ask_is_counter(key)) {
         int64_t delta = (int64_t)prng_below(&c->prng, 11) - 5;
 
         command_new(s, c, REDIS_INCR, LINEAR_ADD, key)->op.expected = (uint64_t)delta;
-        say(s, c, delta == 1 ? "INCR ?" : "INCRBY ? ?",
-            (struct kv_bytes[]){k, resp_print_int(delta, room)});
+        command_send(s, c, delta == 1 ? "INCR ?" : "INCRBY ? ?",
+                     (struct kv_bytes[]){k, resp_print_int(delta, room)});
     } else {
         choose_swap(s, c, key);
     }
@@ -245,13 +246,13 @@ static void choose_own(struct sim *s, struct sim_client *c)
         number = (int64_t)1 << (2 * at.digit);
     }
     command_new(s, c, verb, LINEAR_READ, ASK_OTHER_KEYS + at.page)->at = at;
-    say(s, c,
-        verb == REDIS_OWN_INCR     ? "INCRBY ? ?"
-        : verb == REDIS_OWN_GET    ? "GET ?"
-        : verb == REDIS_OWN_EXPIRE ? "PEXPIRE ? ?"
-                                   : "PTTL ?",
-        (struct kv_bytes[]){ledger_name(&r->ledger, at.page, name),
-                            resp_print_int(number, room)});
+    command_send(s, c,
+                 verb == REDIS_OWN_INCR     ? "INCRBY ? ?"
+                 : verb == REDIS_OWN_GET    ? "GET ?"
+                 : verb == REDIS_OWN_EXPIRE ? "PEXPIRE ? ?"
+                                            : "PTTL ?",
+                 (struct kv_bytes[]){ledger_name(&r->ledger, at.page, name),
+                                     resp_print_int(number, room)});
 }
 
 /* A deleted filter leaves rows for the leader to sweep. The next filter gets a new
@@ -269,12 +270,12 @@ static void choose_filter(struct sim *s, struct sim_client *c)
     m->filter = r->filter;
     m->op.value = verb == REDIS_FILTER_ADD ? ++s->next_value : known;
     snprintf(name, sizeof name, "sieve-%u-%u", c->number, r->filter);
-    say(s, c,
-        verb == REDIS_FILTER_ADD   ? "BF.ADD ? ?"
-        : verb == REDIS_FILTER_HAS ? "BF.EXISTS ? ?"
-                                   : "DEL ?",
-        (struct kv_bytes[]){kv_bytes_str(name),
-                            resp_print_int((int64_t)m->op.value, room)});
+    command_send(s, c,
+                 verb == REDIS_FILTER_ADD   ? "BF.ADD ? ?"
+                 : verb == REDIS_FILTER_HAS ? "BF.EXISTS ? ?"
+                                            : "DEL ?",
+                 (struct kv_bytes[]){kv_bytes_str(name),
+                                     resp_print_int((int64_t)m->op.value, room)});
     if (verb == REDIS_FILTER_DEL) {
         r->filter++;
         memset(r->items, 0, sizeof r->items);
@@ -288,7 +289,7 @@ static void choose_echo(struct sim *s, struct sim_client *c)
     char room[RESP_NUMBER_BYTES];
 
     m->op.value = c->msgid;
-    say(s, c, "ECHO ?", (struct kv_bytes[]){resp_print_int(c->msgid, room)});
+    command_send(s, c, "ECHO ?", (struct kv_bytes[]){resp_print_int(c->msgid, room)});
 }
 
 /* Sends WATCH and GET, or the MULTI block that follows them. Like choose_channel(), it
@@ -306,17 +307,17 @@ static void choose_watch(struct sim *s, struct sim_client *c)
     if (r->is_watching) {
         r->watched_key = key;
         r->is_watched = r->has_watched = false;
-        say_plain(s, c, REDIS_WATCH, "WATCH ?", &k);
+        command_send_plain(s, c, REDIS_WATCH, "WATCH ?", &k);
         (void)command_new(s, c, REDIS_GET_WATCHED, LINEAR_READ, key);
-        say(s, c, "GET ?", &k);
+        command_send(s, c, "GET ?", &k);
         return;
     }
     next = value_new(s, key);
-    say_plain(s, c, REDIS_MULTI, "MULTI", &k);
-    say_plain(s, c, REDIS_QUEUE, "GETSET ? ?",
-              (struct kv_bytes[]){k, ask_value_bytes(key, next, value)});
+    command_send_plain(s, c, REDIS_MULTI, "MULTI", &k);
+    command_send_plain(s, c, REDIS_QUEUE, "GETSET ? ?",
+                       (struct kv_bytes[]){k, ask_value_bytes(key, next, value)});
     command_new(s, c, REDIS_EXEC, LINEAR_WRITE, key)->op.value = next;
-    say(s, c, "EXEC", &k);
+    command_send(s, c, "EXEC", &k);
 }
 
 /* Nothing is published, but nodes exchange their subscriptions. */
@@ -324,8 +325,8 @@ static void choose_channel(struct sim *s, struct sim_client *c)
 {
     struct kv_bytes channel = kv_bytes_str("quiet");
 
-    say_plain(s, c, REDIS_CHANNEL, "SUBSCRIBE ?", &channel);
-    say_plain(s, c, REDIS_CHANNEL, "UNSUBSCRIBE ?", &channel);
+    command_send_plain(s, c, REDIS_CHANNEL, "SUBSCRIBE ?", &channel);
+    command_send_plain(s, c, REDIS_CHANNEL, "UNSUBSCRIBE ?", &channel);
 }
 
 static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)

@@ -20,7 +20,7 @@ struct dir_diag {
     struct rescue_log logs[SIM_GROUPS_MAX];
 };
 
-struct desk {
+struct planner {
     struct dir_diag diag[SIM_NODES_MAX + 1]; /* By node. */
     struct rescue_report reports[SIM_NODES_MAX];
     uint32_t count;
@@ -122,7 +122,7 @@ static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
     return rc == 0;
 }
 
-static const struct rescue_report *newest_of(const struct desk *d)
+static const struct rescue_report *newest_of(const struct planner *d)
 {
     const struct rescue_report *newest = &d->reports[0];
 
@@ -144,7 +144,7 @@ static bool is_listed(const struct rescue_report *r, struct rescue_node node)
 }
 
 /* Omits reports of directories that the newest map does not list, as kvctl requires. */
-static void reports_read(struct sim *s, struct desk *d, bool *io_left)
+static void reports_read(struct sim *s, struct planner *d, bool *io_left)
 {
     uint32_t at = 0;
 
@@ -183,7 +183,7 @@ static void group_add(struct rescue_order *p, const struct rescue_group *g)
 
 /* Returns whether a survivor has a dropped replica whose log is ahead of the chosen
  * log. That node could not host the group again (README.md, Limitations). */
-static bool is_contradicted(const struct desk *d, const struct rescue_group *g)
+static bool is_contradicted(const struct planner *d, const struct rescue_group *g)
 {
     for (uint32_t i = 0; g->way == RESCUE_GO_ON && i < d->count; i++) {
         for (uint32_t k = 0; k < d->reports[i].logs_count; k++) {
@@ -199,7 +199,8 @@ static bool is_contradicted(const struct desk *d, const struct rescue_group *g)
     return false;
 }
 
-static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out_whole)
+static bool plan_make(struct sim *s, struct planner *d, const bool *left,
+                      bool *out_whole)
 {
     const struct rescue_report *newest = newest_of(d);
     struct rescue_plan decided = {.groups = d->groups};
@@ -240,22 +241,22 @@ static bool plan_make(struct sim *s, struct desk *d, const bool *left, bool *out
 
 /* ---- executing the plan ---- */
 
-struct errand {
+struct plan_job {
     const struct rescue_order *plan;
     uint64_t wall_ms;
     char text[RESCUE_TEXT_BYTES];
 };
 
-static int errand_run(struct store *store, void *ctx)
+static int plan_job_run(struct store *store, void *ctx)
 {
-    struct errand *e = ctx;
+    struct plan_job *e = ctx;
 
     return rescue_carry_out(store, e->plan, e->wall_ms, e->text);
 }
 
 bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole)
 {
-    struct desk *d = kv_mem_zalloc(sizeof *d);
+    struct planner *d = kv_mem_zalloc(sizeof *d);
     bool is_planned;
 
     KV_ASSERT(d != NULL);
@@ -263,8 +264,8 @@ bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole)
     is_planned = d->count > 0 && plan_make(s, d, io_left, out_whole);
     for (uint32_t i = 0; is_planned && i < d->count; i++) {
         struct sim_node *n = &s->nodes[d->reports[i].self.id];
-        struct errand e = {.plan = &d->plan, .wall_ms = n->env.ops->wall_ms(&n->env)};
-        int rc = store_call(n, errand_run, &e);
+        struct plan_job e = {.plan = &d->plan, .wall_ms = n->env.ops->wall_ms(&n->env)};
+        int rc = store_call(n, plan_job_run, &e);
 
         sim_note(s, n->id, e.text);
         if (rc != 0) {

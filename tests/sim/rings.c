@@ -14,7 +14,7 @@ enum {
 
 struct seen_claim {
     uint64_t id;
-    struct rings_says says;
+    struct rings_claim says;
     bool goes_on;
 };
 
@@ -29,7 +29,7 @@ struct rings {
     struct seen_lock locks[RINGS_LOCKS];
     uint64_t round_in[SIM_CLIENTS_MAX]; /* Each client's last round in a deadlock. */
     bool is_any;                        /* A deadlock exists now. */
-    struct rings_says watched;          /* A deadlocked waiter that is being timed. */
+    struct rings_claim watched;         /* A deadlocked waiter that is being timed. */
     uint64_t watched_us;                /* Start of that timing, or 0. */
     uint64_t waited_us;                 /* When a leader last had waits to report. */
 };
@@ -78,23 +78,23 @@ static bool lock_step(struct rings *r, uint32_t lock)
 {
     struct seen_lock *l = &r->locks[lock];
     uint32_t before = 0;
-    bool is_news = false;
+    bool has_changed = false;
 
     for (uint32_t k = 0; k < l->count; k++) {
         struct seen_claim *c = &l->claims[k];
         bool goes_on =
             k < l->holders ? kept_for(r, lock, c->id) == 0 : before > k - l->holders;
 
-        is_news = is_news || goes_on != c->goes_on;
+        has_changed = has_changed || goes_on != c->goes_on;
         c->goes_on = goes_on;
         before += goes_on;
     }
-    return is_news;
+    return has_changed;
 }
 
 /* Does the wait for `lock` lead back to the waiter's own token? */
 static bool waits_for_itself(const struct rings *r, uint32_t lock,
-                             const struct rings_says *own)
+                             const struct rings_claim *own)
 {
     const struct seen_lock *kept = &r->locks[own->lock];
     uint32_t reached = 1u << lock;
@@ -122,23 +122,23 @@ static bool is_in_deadlock(const struct rings *r, uint32_t lock, uint32_t k)
 
 static void deadlocks_find(struct rings *r)
 {
-    bool is_news = true;
+    bool has_changed = true;
 
     for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
         for (uint32_t k = 0; k < r->locks[i].count; k++) {
             r->locks[i].claims[k].goes_on = false;
         }
     }
-    while (is_news) {
-        is_news = false;
+    while (has_changed) {
+        has_changed = false;
         for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
-            is_news = lock_step(r, i) || is_news;
+            has_changed = lock_step(r, i) || has_changed;
         }
     }
     r->is_any = false;
     for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
         for (uint32_t k = r->locks[i].holders; k < r->locks[i].count; k++) {
-            const struct rings_says *who = &r->locks[i].claims[k].says;
+            const struct rings_claim *who = &r->locks[i].claims[k].says;
 
             if (is_in_deadlock(r, i, k)) {
                 r->round_in[who->client] = KV_MAX(r->round_in[who->client], who->round);
@@ -148,7 +148,7 @@ static void deadlocks_find(struct rings *r)
     }
 }
 
-void rings_victim(struct sim *s, const struct rings *r, const struct rings_says *who)
+void rings_victim(struct sim *s, const struct rings *r, const struct rings_claim *who)
 {
     if (r->round_in[who->client] != who->round) {
         judge_fail(&s->judge, JUDGE_DEADLOCK,
@@ -177,7 +177,7 @@ static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64
 /* Times one deadlocked waiter for as long as nothing prevents the resolution. */
 static void deadlocks_watch(struct sim *s, struct rings *r)
 {
-    const struct rings_says *first = NULL;
+    const struct rings_claim *first = NULL;
     bool can_end =
              r->is_any && (s->healed || s->faults == 0) && operator_leader(s, 0) != 0,
          stays = false;
@@ -212,27 +212,28 @@ static bool lock_see(struct sim *s, struct seen_lock *l, struct kv_bytes value)
 {
     struct lock now;
     uint32_t count;
-    bool is_news;
+    bool has_changed;
 
     KV_ASSERT(lock_decode(value, &s->peek, &now) == 0);
     count = KV_MIN(now.holders_count + now.waiters_count, (uint32_t)CLAIMS_MAX);
-    is_news = count != l->count;
+    has_changed = count != l->count;
     for (uint32_t k = 0; k < count; k++) {
-        KV_ASSERT(now.claims[k].value.len == sizeof(struct rings_says));
-        is_news = is_news || l->claims[k].id != now.claims[k].id;
+        KV_ASSERT(now.claims[k].value.len == sizeof(struct rings_claim));
+        has_changed = has_changed || l->claims[k].id != now.claims[k].id;
         l->claims[k].id = now.claims[k].id;
-        memcpy(&l->claims[k].says, now.claims[k].value.data, sizeof(struct rings_says));
+        memcpy(&l->claims[k].says, now.claims[k].value.data,
+               sizeof(struct rings_claim));
     }
     l->holders = now.holders_count;
     l->count = count;
-    return is_news;
+    return has_changed;
 }
 
-void rings_look(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
-                raft_index applied)
+void rings_check(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
+                 raft_index applied)
 {
     struct group *g = node_group(s->nodes[node].node, group);
-    bool is_news = false;
+    bool has_changed = false;
 
     for (uint32_t i = 0; i < RINGS_LOCKS && group != 0; i++) {
         struct seen_lock *l = &r->locks[i];
@@ -243,13 +244,13 @@ void rings_look(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
         if (l->group == group && applied > l->applied && group_state_is_whole(g) &&
             holders_read_row(s, node, g, rings_name(i, name), &value)) {
             l->applied = applied;
-            is_news = lock_see(s, l, value) || is_news;
+            has_changed = lock_see(s, l, value) || has_changed;
         }
     }
     if (g->locks.leases.tell_ms != 0 && g->locks.leases.count > 0) {
         r->waited_us = s->now_us;
     }
-    if (is_news) {
+    if (has_changed) {
         deadlocks_find(r);
     }
     deadlocks_watch(s, r);

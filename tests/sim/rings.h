@@ -21,7 +21,7 @@ enum {
 };
 
 /* The value of a claim. */
-struct rings_says {
+struct rings_claim {
     uint64_t token; /* Held while waiting, or 0. */
     uint32_t lock;  /* The lock of that token. */
     uint32_t client;
@@ -35,10 +35,10 @@ struct kv_bytes rings_name(uint32_t lock, char *out);
 uint32_t rings_permits(uint32_t lock);
 
 /* Like holders_look(). */
-void rings_look(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
-                raft_index applied);
+void rings_check(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
+                 raft_index applied);
 /* Checks a client that was reported as a deadlock victim. */
-void rings_victim(struct sim *s, const struct rings *r, const struct rings_says *who);
+void rings_victim(struct sim *s, const struct rings *r, const struct rings_claim *who);
 /* Returns whether no client waits and deadlock detection is idle. */
 bool rings_are_gone(struct sim *s, const struct rings *r, const struct peace *p);
 
@@ -52,8 +52,8 @@ void pairs_join(struct sim_client *c);
 /* Set an acquire's permits, value and lease, and its wait while holding a token. `says`
  * and `room` must stay valid until the request is sent. */
 void pairs_acquire_fill(struct rpc_request *q, uint32_t lock,
-                        const struct rings_says *says, uint32_t ttl_ms);
-void pairs_wait_fill(struct rpc_request *q, const struct rings_says *says,
+                        const struct rings_claim *says, uint32_t ttl_ms);
+void pairs_wait_fill(struct rpc_request *q, const struct rings_claim *says,
                      uint32_t wait_ms, uint32_t deadline_ms,
                      uint8_t room[RINGS_UNDER_BYTES]);
 

@@ -305,7 +305,7 @@ void tables_start(struct sim *s, uint32_t node)
     }
 }
 
-void tables_look(struct sim *s, uint32_t node)
+void tables_check(struct sim *s, uint32_t node)
 {
     struct tables *t = s->tables;
     struct auth_stats stats;

@@ -93,7 +93,7 @@ void tables_draft_end(struct sim *s, uint32_t number, uint64_t rev);
 /* ---- invariant 29: nodes have the committed tables, and never go back ---- */
 
 void tables_start(struct sim *s, uint32_t node);
-void tables_look(struct sim *s, uint32_t node);
+void tables_check(struct sim *s, uint32_t node);
 /* Returns whether all nodes in p->core have the newest table. */
 bool tables_agree(const struct sim *s, struct peace *p);
 /* Returns the node's floor as of just before `at_us`. */

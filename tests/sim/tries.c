@@ -1,5 +1,4 @@
-/* tests/sim/tries.c - tracks the outcome, waits and duration of each attempt and
- * part. */
+/* tests/sim/tries.c - tracks the outcome, waits and duration of each attempt. */
 #include "tests/sim/tries.h"
 
 #include <inttypes.h>
@@ -69,8 +68,8 @@ void tries_close(struct sim *s)
 {
     for (uint32_t i = 0; s->tries != NULL && i < TRIES_BUCKETS; i++) {
         for (struct try_seen *t = s->tries->buckets[i], *next; t != NULL; t = next) {
-            for (struct part_seen *p = t->parts, *behind; p != NULL; p = behind) {
-                behind = p->next;
+            for (struct part_seen *p = t->parts, *after; p != NULL; p = after) {
+                after = p->next;
                 kv_mem_free(p);
             }
             next = t->next;
@@ -161,7 +160,7 @@ static uint64_t keys_digest(const struct applied *a, struct kv_bytes txn)
     return rc == 0 ? digest : 0;
 }
 
-static void keys_look(struct applied *a)
+static void keys_check(struct applied *a)
 {
     for (const struct prepared *p = a->g->apply.locks.first; p != NULL; p = p->next) {
         uint64_t digest = keys_digest(a, p->part.txn);
@@ -300,14 +299,15 @@ void tries_applied(struct env *e, struct group *g, const struct raft_entry *entr
     command_seen(&a, &c);
     if (a.is_first) {
         a.s->tries->applied[g->id] = entry->pos.index;
-        keys_look(&a);
+        keys_check(&a);
     }
 }
 
 /* ---- invariant 37 ---- */
 
 /* Ignores locks taken after the request was parked; the group rechecks those later. */
-static void waiter_look(struct sim *s, const struct group *g, const struct request *req)
+static void waiter_check(struct sim *s, const struct group *g,
+                         const struct request *req)
 {
     struct part p = part_of(req->rpc.value);
     struct claims claims;
@@ -339,7 +339,7 @@ void tries_turn(struct sim *s, uint32_t node)
             s->cover.method[RPC_TXN_READ] += req->rpc.method == RPC_TXN_READ;
             if (req->rpc.method == RPC_TXN_PREPARE ||
                 req->rpc.method == RPC_TXN_DECIDE) {
-                waiter_look(s, g, req);
+                waiter_check(s, g, req);
             }
         }
         for (const struct prepared *p = g == NULL ? NULL : g->apply.locks.first;

@@ -319,7 +319,7 @@ void watch_turn(struct sim *s, uint32_t id)
     if ((s->counts.turns & 63) != 0 || n == NULL) {
         return;
     }
-    disks_look(s, id);
+    disks_check(s, id);
     for (uint32_t gi = 0; gi < n->groups_cap && gi < SIM_GROUPS_MAX; gi++) {
         struct group *g = node_group(n, gi);
         struct group_stats stats;

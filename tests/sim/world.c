@@ -194,7 +194,7 @@ static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
         return 0;
     }
     truth_look(of_env(e)->sim, of_env(e)->id);
-    tables_look(of_env(e)->sim, of_env(e)->id);
+    tables_check(of_env(e)->sim, of_env(e)->id);
     client_from_node(of_env(e)->sim, of_env(e)->id, conn, messages);
     return 0;
 }
@@ -479,5 +479,5 @@ void world_turn_end(struct sim *s, uint32_t id)
     watch_turn(s, id);
     tries_turn(s, id);
     truth_look(s, id);
-    tables_look(s, id);
+    tables_check(s, id);
 }
