@@ -53,14 +53,18 @@ static void a_forming_node_lives_but_is_not_ready(void **state)
     assert_int_equal(get(net, "/livez", NULL), 200);
     assert_string_equal(body, "ok\n");
     assert_int_equal(get(net, "/readyz", "verbose"), 503);
-    snprintf(
-        want, sizeof want,
-        "[-]formed failed: waiting: %s\n[-]map failed: waiting: %s\n"
-        "[-]groups failed: 0 groups without a known leader, the first is 0\n"
-        "[+]disk ok\n[+]running ok\n[+]data ok\n[+]catchup ok\nreadyz check failed\n",
-        net->nodes[1].node->waiting_for, net->nodes[1].node->waiting_for);
+    snprintf(want, sizeof want,
+             "[-]formed failed: waiting: %s\n"
+             "[-]map failed: waiting: %s\n"
+             "[-]groups failed: 0 groups have no known leader, starting with group 0\n"
+             "[+]disk ok\n"
+             "[+]running ok\n"
+             "[+]data ok\n"
+             "[+]catchup ok\n"
+             "readyz check failed\n",
+             net->nodes[1].node->waiting_for, net->nodes[1].node->waiting_for);
     assert_string_equal(body, want);
-    assert_non_null(strstr(body, "waiting: to form the cluster: node 2"));
+    assert_non_null(strstr(body, "waiting: to bootstrap the cluster: node 2"));
     assert_int_equal(get(net, "/readyz", NULL), 503);
     assert_int_equal(get(net, "/health", ""), 503);
     net_free(net);
@@ -115,10 +119,14 @@ static void a_cut_off_node_is_not_ready(void **state)
     net_run_ms(net, 3000);
     assert_int_equal(get(net, "/readyz", "verbose"), 503);
     assert_string_equal(
-        body,
-        "[+]formed ok\n[+]map ok\n"
-        "[-]groups failed: 5 groups without a known leader, the first is 0\n"
-        "[+]disk ok\n[+]running ok\n[+]data ok\n[+]catchup ok\nreadyz check failed\n");
+        body, "[+]formed ok\n"
+              "[+]map ok\n"
+              "[-]groups failed: 5 groups have no known leader, starting with group 0\n"
+              "[+]disk ok\n"
+              "[+]running ok\n"
+              "[+]data ok\n"
+              "[+]catchup ok\n"
+              "readyz check failed\n");
     assert_int_equal(get(net, "/livez", NULL), 200);
     net_free(net);
 }
@@ -321,7 +329,8 @@ static void a_slot_is_where_the_map_says(void **state)
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         assert_int_equal(get(net, "/v1/slot", wrong[i]), 400);
-        assert_string_equal(body, "name a slot from 0 to 16383: /v1/slot?n=12182\n");
+        assert_string_equal(
+            body, "n must be a slot from 0 to 16383, as in /v1/slot?n=12182\n");
     }
     net_free(net);
 }

@@ -93,21 +93,22 @@ static void each_check_fails_by_itself(void **state)
     (void)state;
     fails_with(200, "");
     parts.has_no_space = true;
-    fails_with(
-        200,
-        "disk failed: no space: writes are refused, reads and deletes work; free or "
-        "add space\n");
+    fails_with(200,
+               "disk failed: disk full: only reads and deletes are served; free or add "
+               "space\n");
     parts.has_no_space = false;
     parts.is_rollback_suspected = true;
     fails_with(
         503,
-        "data failed: the data folder was copied or put back: this node votes again "
-        "once it has heard all others\n");
+        "data failed: suspected rollback: the data directory was copied or restored; "
+        "this node votes again after contact with all other nodes\n");
     parts.is_rollback_suspected = false;
     parts.groups[3].leader = 0;
-    fails_with(503, "groups failed: 1 groups without a known leader, the first is 3\n");
+    fails_with(503,
+               "groups failed: 1 groups have no known leader, starting with group 3\n");
     parts.groups[0].leader = 0;
-    fails_with(503, "groups failed: 2 groups without a known leader, the first is 0\n");
+    fails_with(503,
+               "groups failed: 2 groups have no known leader, starting with group 0\n");
     parts.groups[0].is_unwanted = parts.groups[3].is_unwanted = true;
     fails_with(200, "");
     n->phase = NODE_HALTED;
@@ -138,12 +139,12 @@ static void certificate_expiry_is_checked_to_the_day(void **state)
          "[-]certificates failed: node has ended: kvctl cert renew prod; authority "
          "1 day left: kvctl cert rotate prod"},
         {99 * DAY_MS, -1, 0, true, 503,
-         "[-]certificates failed: authority has ended: kvctl cert rotate prod; the "
-         "new files were refused, see the log"},
+         "[-]certificates failed: authority has ended: kvctl cert rotate prod; the new "
+         "certificate files were rejected, see the log"},
         {99 * DAY_MS, 99 * DAY_MS, -1, false, 200,
          "[-]certificates failed: public has ended: replace public.crt and public.key"},
         {99 * DAY_MS, 99 * DAY_MS, 0, true, 200,
-         "[+]certificates ok, the new files were refused, see the log"},
+         "[+]certificates ok, the new certificate files were rejected, see the log"},
     };
 
     (void)state;
@@ -176,11 +177,13 @@ static void missing_auth_and_stuck_moves_are_reported_on_request(void **state)
     parts.moves_count = 3;
     for (int i = 0; i < 2; i++) {
         assert_string_equal(
-            get("/readyz", "verbose", 200),
-            ALL_OK "[-]door open at node 2: once all have --tls and everybody logs in, "
-                   "start it without --insecure\n"
-                   "[-]door open at node 9: start it with --tls DIR --insecure\n"
-                   "[-]move r3 is stuck: no way\nreadyz check passed\n");
+            get("/readyz", "verbose", 200), ALL_OK
+            "[-]authentication is not required at node 2: once all nodes use --tls and "
+            "all clients authenticate, restart it without --insecure\n"
+            "[-]authentication is not required at node 9: start it with --tls DIR "
+            "--insecure\n"
+            "[-]move of group 3 is stuck: no way\n"
+            "readyz check passed\n");
         assert_string_equal(get("/readyz", NULL, 200), "ok\n");
         parts.auth[5] = 1 + RPC_AUTH_REQUIRED;
     }
@@ -262,8 +265,8 @@ static void other_answers_are_these(void **state)
         "or / in a browser\n");
     buf_init(&b, 100);
     assert_int_equal(admin_get(n, "/v1/status", NULL, &b, &type), 500);
-    assert_true(
-        kv_bytes_equal(buf_bytes(&b), kv_bytes_str("no memory for the answer\n")));
+    assert_true(kv_bytes_equal(buf_bytes(&b),
+                               kv_bytes_str("out of memory for the response\n")));
     assert_string_equal(type, PLAIN);
     buf_close(&b);
 #ifdef KV_FAILPOINTS
@@ -275,8 +278,9 @@ static void other_answers_are_these(void **state)
     }
     assert_string_equal(get("/debug/failpoints", NULL, 200), want);
     assert_string_equal(get("/debug/failpoints", "", 200), want);
-    assert_string_equal(get("/debug/failpoints", "x", 404),
-                        "no such point, or it cannot do that; see kvd --failpoints\n");
+    assert_string_equal(
+        get("/debug/failpoints", "x", 404),
+        "unknown failpoint or unsupported action; see kvd --failpoints\n");
 #endif
 }
 

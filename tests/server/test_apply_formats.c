@@ -370,20 +370,23 @@ static void an_invalid_transaction_gets_a_reason(void **state)
 
     (void)state;
     expect_made(ops, 0, KV_EBADREQUEST,
-                "kv.txn: there is neither a compare nor an operation");
-    expect_made(ops, 2, KV_ECROSSSLOT,
-                "kv.txn: keys from \"{a}1\" to \"{ab}\" may have several slots; both "
-                "bounds must begin with the same {tag}");
+                "kv.txn: the transaction has no compare and no operation");
+    expect_made(
+        ops, 2, KV_ECROSSSLOT,
+        "kv.txn: the range from \"{a}1\" to \"{ab}\" may span several slots; both "
+        "bounds must begin with the same {tag}");
     ops[0] = (struct rpc_txn_op){RPC_TXN_ADD, .key = B("q/")};
-    expect_made(ops, 2, KV_ECROSSSLOT,
-                "add: each key behind the prefix \"q/\" would have another slot; give "
-                "it a {tag}, like {mail}q/");
+    expect_made(
+        ops, 2, KV_ECROSSSLOT,
+        "add: keys with the prefix \"q/\" would hash to different slots; add a {tag}, "
+        "as in {mail}q/");
     ops[0].key = kv_bytes(prefix, 462);
     expect_made(ops, 2, 0, NULL);
     ops[0].key.len++;
     expect_made(
         ops, 2, KV_ETOOLARGE,
-        "add: the prefix has 463 bytes; 462 are allowed, since 18 digits follow");
+        "add: the prefix has 463 bytes; the limit is 462, because 18 digits are "
+        "appended");
     for (int i = 0; i < 102; i++) {
         ops[i] = (struct rpc_txn_op){i < 2 ? RPC_TXN_PUT : RPC_TXN_INCR, .key = B("k")};
     }
@@ -392,8 +395,10 @@ static void an_invalid_transaction_gets_a_reason(void **state)
                                        (3 + 2 * 8 + 100 * 12));
     expect_made(ops, 102, 0, NULL);
     ops[1].value.len++;
-    expect_made(ops, 102, KV_ETOOLARGE,
-                "kv.txn: 1572865 bytes, 1572864 are allowed; use several");
+    expect_made(
+        ops, 102, KV_ETOOLARGE,
+        "kv.txn: the transaction has 1572865 bytes, the limit is 1572864; split it "
+        "into several");
 }
 
 static void an_add_is_a_transaction_of_one_operation(void **state)
@@ -420,7 +425,7 @@ static void an_add_is_a_transaction_of_one_operation(void **state)
     arena.max_bytes = 1;
     q.value = kv_bytes(spelt, 100000);
     assert_int_equal(txn_encode(&q, &arena, &body, &shape, &error), KV_ENOMEM);
-    assert_string_equal(error.text, "no memory for the transaction");
+    assert_string_equal(error.text, "out of memory for the transaction");
     arena_close(&arena);
 }
 

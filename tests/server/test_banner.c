@@ -161,8 +161,10 @@ static void readiness_needs_map_and_leaders(void **state)
     banner_state_get(&node, &s);
     assert_false(s.ready);
     banner_status(&node, &s, text, sizeof text);
-    assert_string_equal(text, "node=1 waiting: for a leader of 1 groups; a majority of "
-                              "their nodes must be up");
+    assert_string_equal(
+        text,
+        "node=1 waiting: for leaders in 1 groups; a majority of each group's nodes "
+        "must be up");
 
     groups[3].is_unwanted = true;
     banner_state_get(&node, &s);
@@ -205,10 +207,10 @@ static void one_with_tls_names_its_certificate(void **state)
     assert_string_equal(
         strstr(text, "  http "),
         "  http      https://127.0.0.1:7412/readyz?verbose\n"
-        "  tls       t: kvd://prod/node/1, until 2023-11-14\n"
+        "  tls       t: kvd://prod/node/1, expires 2023-11-14\n"
         "  cluster   not formed yet\n"
         "  groups    8, 3 replicas each\n"
-        "  INSECURE: also without TLS and login; node=1 waiting: for the "
+        "  INSECURE: TLS and authentication are optional; node=1 waiting: for the "
         "cluster map\n");
 }
 

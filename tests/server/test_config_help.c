@@ -82,9 +82,9 @@ static void the_help_has_examples_settings_flags_and_statuses(void **state)
         words_then("\n");
     }
     assert_string_equal(
-        at, "\nExit status: 0 stopped when asked to; 2 wrong settings; 3 cannot "
-            "listen;\n7 data or I/O error; 70 a broken invariant. Logs go to standard "
-            "error.\n");
+        at, "\n"
+            "Exit status: 0 clean shutdown; 2 wrong settings; 3 cannot listen;\n"
+            "7 data or I/O error; 70 internal error. Logs go to standard error.\n");
 }
 
 static void item(const char *before, const char *name, const char *arg)

@@ -72,18 +72,19 @@ static void each_mistake_has_its_line(void **state)
         {"", "--id is missing; start with kvd --id 1 --data-dir DIR (kvd --help)"},
         {"--id 7",
          "--data-dir is missing; start with kvd --id 7 --data-dir DIR (kvd --help)"},
-        {"--id", "--id: needs a value; kvd --help shows which"},
-        {ONE "x y", "x: kvd takes flags only; write --NAME VALUE (kvd --help)"},
+        {"--id", "--id: needs a value; see: kvd --help"},
+        {ONE "x y",
+         "x: unexpected argument; write settings as --NAME VALUE (see kvd --help)"},
         {"--report", "--data-dir is missing; write kvd --data-dir DIR --report"},
         {"--rescue p", "--data-dir is missing; write kvd --data-dir DIR --rescue PLAN"},
         {"--back-to-0.1",
          "--data-dir is missing; write kvd --data-dir DIR --back-to-0.1"},
         {"--report --check",
-         "--check: is about a start, and does not go with --report, --rescue or "
-         "--back-to-0.1; leave one of them out"},
+         "--check cannot be combined with --report, --rescue or --back-to-0.1; omit "
+         "one of them"},
         {"--id 5813 --data-dir d", ""},
         {"--id 5814 --data-dir d",
-         "--id 5814: has no default port; add --listen HOST:PORT"},
+         "--id 5814: too large for a default port; add --listen HOST:PORT"},
         {"--id 5814 --data-dir d --listen 127.0.0.1:5", ""},
         {ONE "--listen 127.0.0.1:65534", PORTS("65534, 65535, 0")},
         {ONE "--http 127.0.0.1:7420", PORTS("7420, 7421, 7420")},
@@ -94,19 +95,19 @@ static void each_mistake_has_its_line(void **state)
         {TWO "--tls t --listen 0.0.0.0:20 --peer [::]:21", ""},
         {TWO "--insecure --listen name:20", ""},
         {TWO "--insecure --listen 10.0.0.3:20",
-         "--listen 10.0.0.3:20: the other nodes look for node 2 at 10.0.0.2:20, as "
-         "--initial-cluster says; make them the same, or leave --listen out"},
+         "--listen 10.0.0.3:20: differs from --initial-cluster, which has node 2 at "
+         "10.0.0.2:20; make them match, or omit --listen"},
         {TWO "--insecure --peer 10.0.0.2:22",
-         "--peer 10.0.0.2:22: the other nodes look for node 2 at 10.0.0.2:21, as "
-         "--initial-cluster says; make them the same, or leave --peer out"},
+         "--peer 10.0.0.2:22: differs from --initial-cluster, which has node 2 at "
+         "10.0.0.2:21; make them match, or omit --peer"},
         {ONE "--initial-cluster 2=[::1]:20:21 --listen [0::1]:20", ""},
         {ONE "--initial-cluster 2=[::1]:20:21 --listen [::2]:20",
-         "--listen [::2]:20: the other nodes look for node 2 at [::1]:20, as "
-         "--initial-cluster says; make them the same, or leave --listen out"},
+         "--listen [::2]:20: differs from --initial-cluster, which has node 2 at "
+         "[::1]:20; make them match, or omit --listen"},
         {ONE "--initial-cluster 1=a:20:21",
-         "--initial-cluster: does not name node 2, which --id says this is; to join a "
-         "running cluster: kvctl node add; for a new one, add "
-         "2=HOST:CLIENTPORT:PEERPORT to it on every node"},
+         "--initial-cluster: does not include this node (--id 2); to join a running "
+         "cluster, use kvctl node add; for a new cluster, add "
+         "2=HOST:CLIENTPORT:PEERPORT to the list on every node"},
         {ONE "--initial-cluster-state existing --advertise ::1", ""},
         {ONE "--initial-cluster-state new --advertise db.example", ""},
         {ONE "--initial-cluster-state old",
@@ -115,15 +116,15 @@ static void each_mistake_has_its_line(void **state)
         {ONE "--advertise db:7410", "--advertise db:7410" NO_HOST},
         {TWO "--insecure --replicas 2", ""},
         {TWO "--insecure --replicas 3",
-         "--replicas 3: --initial-cluster names only 2 nodes; set --replicas 2 or "
-         "name more nodes"},
+         "--replicas 3: --initial-cluster lists only 2 nodes; set --replicas 2 or list "
+         "more nodes"},
         {TWO "--join x",
-         "--join, --initial-cluster: a node joins a cluster or founds one; leave "
-         "one of them out"},
+         "--join and --initial-cluster cannot be combined; use --join for a running "
+         "cluster, or --initial-cluster to bootstrap a new one"},
         {ONE "--heartbeat-ms 300 --election-timeout-ms 600", ""},
         {ONE "--heartbeat-ms 301 --election-timeout-ms 600",
          "--heartbeat-ms 301: must be at most half of --election-timeout-ms 600, or "
-         "followers lose patience with a healthy leader; set --heartbeat-ms 200"},
+         "followers start elections against a healthy leader; set --heartbeat-ms 200"},
     };
 
     (void)state;
@@ -204,7 +205,8 @@ static void a_file_has_64_kib_at_most(void **state)
     assert_string_equal(parse(line), "");
     assert_int_equal(config.node.id, 7);
     assert_int_equal(write(fd, "\n", 1), 1);
-    snprintf(want, sizeof want, "--config /proc/self/fd/%d: is larger than 64 KiB", fd);
+    snprintf(want, sizeof want,
+             "--config /proc/self/fd/%d: the file is larger than 64 KiB", fd);
     assert_string_equal(parse(line), want);
     close(fd);
     snprintf(want, sizeof want, "--config .: cannot be read: %s", strerror(EISDIR));
@@ -228,7 +230,8 @@ static const char *ini(const char *text, size_t len)
 static void each_mistake_in_a_file_has_its_line(void **state)
 {
     static const char *const rows[][2] = {
-        {"\nid = 1\n\n\nid = 2", "f:5: id: is set twice, first in line 2; delete one"},
+        {"\nid = 1\n\n\nid = 2",
+         "f:5: id: already set on line 2; delete one of the two lines"},
         {"[x]", "f:1: [x]: no such section; use [kvd] or [initial-cluster]"},
         {"[kvd", "f:1: [kvd]: no such section; use [kvd] or [initial-cluster]"},
         {"id", "f:1: \"id\"" FORM},
@@ -236,8 +239,8 @@ static void each_mistake_in_a_file_has_its_line(void **state)
         {"{a: 1}", "f:1: \"{a: 1}\"" FORM},
         {"<a b=1>", "f:1: \"<a b=1>\"" FORM},
         {"data-dir = a #b",
-         "f:1: data-dir: is \"#b\" a comment? Put a blank behind the #; or quotes "
-         "around the path, if it belongs to it"},
+         "f:1: data-dir: \"#b\" could be a comment or part of the path; put a space "
+         "after the #, or quote the path"},
         {"data-dir = a\t## b\nzone = c #d", ""},
     };
     static char text[CONFIG_CLUSTER_BYTES + 16];
@@ -249,7 +252,7 @@ static void each_mistake_in_a_file_has_its_line(void **state)
     }
     assert_string_equal(config.data_dir, "a");
     assert_string_equal(config.node.zone, "c");
-    assert_string_equal(ini("id = 1\0\0\0\1", 10), "f:1: is not a text file");
+    assert_string_equal(ini("id = 1\0\0\0\1", 10), "f:1: not a text file");
     snprintf(text, sizeof text, "1=a\n2=%0*d", CONFIG_CLUSTER_BYTES - 7, 0);
     assert_string_equal(ini(text, strlen(text)), "");
     assert_int_equal(strlen(config.cluster), CONFIG_CLUSTER_BYTES - 1);

@@ -241,7 +241,8 @@ static void the_next_window_begins_with_what_the_last_one_dropped(void **state)
     log_sink_write(&f->sink, LOG_INFO, 15000, "x=3");
     log_sink_flush(&f->sink, 15000, true);
     (void)lines(f);
-    assert_string_equal(f->text, "<4>x=2... and 1 more like it in 10 s\n<6>x=3\n");
+    assert_string_equal(f->text, "<4>x=2... and 1 similar lines in 10 s\n"
+                                 "<6>x=3\n");
 }
 
 static void lines_that_nobody_took_are_counted_each_time_anew(void **state)

@@ -43,7 +43,7 @@ static void warnings_do_not_prevent_a_start(void **state)
     (void)state;
     expect_verdict(&p, true, NULL);
     p.sync_us++;
-    expect_verdict(&p, true, "!  disk: the slowest of 3 syncs took 50.0 ms");
+    expect_verdict(&p, true, "!  disk: the slowest of 3 fsyncs took 50.0 ms");
     p.machine.disk_free_bytes--;
     expect_verdict(&p, true, "writes stop when it is full");
     p.machine.is_clock_unsynced = true;
@@ -95,13 +95,15 @@ static void each_thing_has_its_line(void **state)
     char want[1024];
 
     (void)state;
-    assert_string_equal(
-        printed(&c, &p, true),
-        "ok settings: node 3, on loopback only\nok data: /d, new\n"
-        "ok disk: 100.0 of 500.0 GB are free\n"
-        "ok disk: the slowest of 3 syncs took 1.3 ms\nok ports: a:10 [::1]:11 c:12\n"
-        "ok open files: enough for 44 clients\nok clock: synchronised\n"
-        "This node can start.\n");
+    assert_string_equal(printed(&c, &p, true),
+                        "ok settings: node 3, listening on loopback only\n"
+                        "ok data: /d, new\n"
+                        "ok disk: 100.0 of 500.0 GB free\n"
+                        "ok disk: the slowest of 3 fsyncs took 1.3 ms\n"
+                        "ok ports: a:10 [::1]:11 c:12\n"
+                        "ok open files: enough for 44 clients\n"
+                        "ok clock: synchronised\n"
+                        "This node can start.\n");
     c.tls_dir[0] = 't';
     p.is_new = false;
     p.is_in_use = p.machine.is_clock_unsynced = true;
@@ -110,38 +112,47 @@ static void each_thing_has_its_line(void **state)
     p.machine.disk_free_bytes--;
     assert_string_equal(
         printed(&c, &p, true),
-        "ok settings: node 3, its certificates can be read\n"
-        "ok data: /d, has a node's data\n"
-        "!  disk: 100.0 of 500.0 GB are free; writes stop when it is full\n"
-        "!  disk: the slowest of 3 syncs took 777.7 ms; each write waits that long. "
-        "Use a faster disk\n"
+        "ok settings: node 3, certificates loaded\n"
+        "ok data: /d, contains a node's data\n"
+        "!  disk: 100.0 of 500.0 GB free; writes are rejected when the disk is full\n"
+        "!  disk: the slowest of 3 fsyncs took 777.7 ms; every write waits for an "
+        "fsync, so use a faster disk\n"
         "ok ports: a:10 [::1]:11 c:12, not tried\n"
-        "!  open files: enough for 44 clients only; raise the limit with ulimit -n, "
+        "!  open files: enough for 44 clients only; raise the limit with ulimit -n "
         "or LimitNOFILE\n"
-        "!  clock: not synchronised; certificates and backups go by it. Run chrony "
-        "or systemd-timesyncd\n"
-        "A node runs on this data directory; this one could start in its place.\n");
+        "!  clock: not synchronized; certificates and backups depend on it, so run "
+        "chrony or systemd-timesyncd\n"
+        "A node is running on this data directory; this node can start after it "
+        "stops.\n");
     c.insecure = true;
     p = (struct preflight){.is_deaf = true, .error = EDQUOT, .machine.fs = "9p"};
     assert_string_equal(
         printed(&c, &p, true),
-        "!  settings: node 3, insecure: who can connect may read and write all data\n"
-        "!  data: /d is on 9p, which may lose acknowledged writes; use a local disk,"
-        " or a volume\n"
-        "ok disk: 0.0 of 0.0 GB are free\nNO ports: a:10 [::1]:11 c:12\n"
-        "ok open files: enough for 44 clients\nok clock: synchronised\n"
+        "!  settings: node 3, insecure: anyone who can connect may read and write all "
+        "data\n"
+        "!  data: /d is on 9p, which may lose acknowledged writes; use a local disk or "
+        "a volume\n"
+        "ok disk: 0.0 of 0.0 GB free\n"
+        "NO ports: a:10 [::1]:11 c:12\n"
+        "ok open files: enough for 44 clients\n"
+        "ok clock: synchronised\n"
         "This node cannot start.\n");
     p = (struct preflight){.error = EROFS, .failed = "make"};
-    snprintf(want, sizeof want,
-             "\nNO data: user %lu cannot make /d: %s; give a --data-dir that this user "
-             "may write to, or make in a folder that exists\nok ports",
-             (unsigned long)geteuid(), strerror(EROFS));
+    snprintf(
+        want, sizeof want,
+        "\n"
+        "NO data: user %lu cannot make /d: %s; choose a --data-dir that this user can "
+        "write to, or can create in an existing directory\n"
+        "ok ports",
+        (unsigned long)geteuid(), strerror(EROFS));
     assert_non_null(strstr(printed(&c, &p, false), want));
     p = (struct preflight){.is_new = true, .machine.fs = "ceph"};
     assert_non_null(
         strstr(printed(&c, &p, false),
-               "\nNO data: /d is on ceph; give a folder on a local disk, or add "
-               "--network-disk\nok ports"));
+               "\n"
+               "NO data: /d is on ceph; use a directory on a local disk, or add "
+               "--network-disk\n"
+               "ok ports"));
     c.network_disk = true;
     c.data_dir[1] = '\n';
     assert_non_null(strstr(printed(&c, &p, true), " is on ceph, which may lose"));

@@ -244,9 +244,10 @@ static void the_victim_gets_a_one_line_reason(void **state)
                         "b is held by \"b???b\", who waits for c, held by \"cat\", who "
                         "waits for a, which you hold");
     assert_int_equal(judged(&ring, &ring, false), 1);
-    assert_string_equal(victims[0].why,
-                        "b is held by \"b???b\", who waits, over 1 more "
-                        "lock, for a, which you hold");
+    assert_string_equal(
+        victims[0].why,
+        "b is held by \"b???b\", who waits, through 1 more lock, for a, which you "
+        "hold");
 }
 
 /* Cycles of `size` locks with the longest names. */
@@ -289,7 +290,7 @@ static void long_and_many_cycles_stay_in_bounds(void **state)
 
     (void)state;
     assert_int_equal(judged_rings(5000, 5000, &arena), 1);
-    assert_non_null(strstr(victims[0].why, ", over 4998 more locks, for "));
+    assert_non_null(strstr(victims[0].why, ", through 4998 more locks, for "));
     assert_non_null(strstr(victims[0].why, "...\", which you hold"));
     assert_int_equal(judged_rings(5000, 2, &arena), WAITS_VICTIMS_MAX);
     arena_init(&small, 1024, 4096);
@@ -393,9 +394,9 @@ static void a_long_cycle_is_reported_as_far_as_it_fits(void **state)
                        "a is held by \"" MOST "\", who waits for b, held by \"" MOST
                        "\", who waits for c, held by \"" MOST
                        "\", who waits%s for f, which you hold",
-                       more ? ", over 2 more locks,"
+                       more ? ", through 2 more locks,"
                             : " for d, held by \"" TEN
-                              "012345\", who waits, over 1 more lock,");
+                              "012345\", who waits, through 1 more lock,");
         assert_string_equal(victims[0].why, want);
     }
 }
