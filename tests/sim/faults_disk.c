@@ -338,7 +338,7 @@ bool faults_excuse_halt(struct sim *s, uint32_t node, int code)
      * others. */
     if (code == KV_EIO &&
         (n->has_io_error ||
-         (n->has_misread && strstr(n->halt_why, "cannot be opened") != NULL))) {
+         (n->has_misread && strstr(n->halt_why, ": cannot open ") != NULL))) {
         s->counts.halts_io_error++;
         return true;
     }

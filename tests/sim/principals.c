@@ -182,7 +182,8 @@ static void principal_answer(struct sim *s, struct sim_client *c,
 {
     struct sim_principal *g = c->own;
 
-    g->is_too_early = has_text(r->error_detail, "feature level");
+    g->is_too_early =
+        r->error != KV_ENOLEADER && has_text(r->error_detail, "feature level");
     /* A change may conflict with the current table, and a watch may lack replicas. */
     if ((r->error == KV_EBADREQUEST && !g->is_too_early && g->draft == 0 &&
          c->method != RPC_KV_WATCH) ||
@@ -263,7 +264,8 @@ static int redis_error_of(struct sim *s, struct sim_client *c, struct kv_bytes t
             return words[i].error;
         }
     }
-    if (s->swarm.f.memory_every_ms == 0 && !has_text(text, "memory")) {
+    if (s->swarm.f.memory_every_ms == 0 &&
+        (!has_text(text, "memory") || has_text(text, "MiB of memory"))) {
         sim_fail(s, "node %u refuses %s of client %u: %.*s", c->node, g->what,
                  c->number, (int)text.len, (const char *)text.data);
     }

@@ -390,6 +390,9 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
     struct redis_client *r = c->own;
     /* A buffer that fails to grow is reported as having reached its limit. */
     bool may_lack = s->swarm.f.memory_every_ms != 0 && has_text(text, "ERR ", true);
+    /* A failed allocation is expected; exceeding a command's memory limit is not. */
+    bool lacks_memory =
+        has_text(text, "memory", false) && !has_text(text, "MiB of memory", false);
 
     if (has_text(text, "UNKNOWN ", true)) {
         s->counts.redis_unknown++;
@@ -401,8 +404,7 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
     } else if (has_text(text, "feature level", false)) {
         s->counts.redis_too_early++;
         r->is_too_early = true;
-    } else if (!may_lack && !has_text(text, "overflow", false) &&
-               !has_text(text, "memory", false)) {
+    } else if (!may_lack && !has_text(text, "overflow", false) && !lacks_memory) {
         sim_fail(s, "node %u rejects a valid command of client %u: %.*s", c->node,
                  c->number, (int)text.len, (const char *)text.data);
     }
