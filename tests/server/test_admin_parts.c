@@ -122,27 +122,28 @@ static void each_check_fails_by_itself(void **state)
 static void certificate_expiry_is_checked_to_the_day(void **state)
 {
     const struct {
-        int64_t own_ms, ca_ms,
-            public_ms; /* From now; public_ms is 0 without a public certificate. */
+        int64_t own_ms, ca_ms, public_ms; /* From now; public_ms 0: none. */
         bool is_stale;
         int status;
         const char *line;
     } rows[] = {
         {60 * DAY_MS + 1, 99 * DAY_MS, 0, false, 200, "[+]certificates ok"},
         {60 * DAY_MS, 99 * DAY_MS, 99 * DAY_MS, false, 200,
-         "[+]certificates ok, node 60 days left: kvctl cert renew prod"},
+         "[+]certificates ok, node certificate expires in 60 days: kvctl cert renew "
+         "prod"},
         {1, DAY_MS + 1, DAY_MS, false, 200,
-         "[+]certificates ok, node 1 day left: kvctl cert renew prod; authority 2 "
-         "days left: kvctl cert rotate prod; public 1 day left: replace public.crt "
-         "and public.key"},
+         "[+]certificates ok, node certificate expires in 1 day: kvctl cert renew "
+         "prod; CA certificate expires in 2 days: kvctl cert rotate prod; public "
+         "certificate expires in 1 day: replace public.crt and public.key"},
         {0, DAY_MS, 0, false, 503,
-         "[-]certificates failed: node has ended: kvctl cert renew prod; authority "
-         "1 day left: kvctl cert rotate prod"},
+         "[-]certificates failed: node certificate has expired: kvctl cert renew prod; "
+         "CA certificate expires in 1 day: kvctl cert rotate prod"},
         {99 * DAY_MS, -1, 0, true, 503,
-         "[-]certificates failed: authority has ended: kvctl cert rotate prod; the new "
-         "certificate files were rejected, see the log"},
+         "[-]certificates failed: CA certificate has expired: kvctl cert rotate prod; "
+         "the new certificate files were rejected, see the log"},
         {99 * DAY_MS, 99 * DAY_MS, -1, false, 200,
-         "[-]certificates failed: public has ended: replace public.crt and public.key"},
+         "[-]certificates failed: public certificate has expired: replace public.crt "
+         "and public.key"},
         {99 * DAY_MS, 99 * DAY_MS, 0, true, 200,
          "[+]certificates ok, the new certificate files were rejected, see the log"},
     };
@@ -180,7 +181,7 @@ static void missing_auth_and_stuck_moves_are_reported_on_request(void **state)
             get("/readyz", "verbose", 200), ALL_OK
             "[-]authentication is not required at node 2: once all nodes use --tls and "
             "all clients authenticate, restart it without --insecure\n"
-            "[-]authentication is not required at node 9: start it with --tls DIR "
+            "[-]authentication is not required at node 9: restart it with --tls DIR "
             "--insecure\n"
             "[-]move of group 3 is stuck: no way\n"
             "readyz check passed\n");

@@ -80,7 +80,7 @@ static void a_forming_node_says_what_it_waits_for(void **state)
                               "  clients   127.0.0.1:7410\n"
                               "  peers     127.0.0.1:7411\n"
                               "  http      http://127.0.0.1:7412/readyz?verbose\n"
-                              "  cluster   not formed yet\n"
+                              "  cluster   not bootstrapped yet\n"
                               "  groups    8, 3 replicas each\n"
                               "  node=1 waiting: node 2; start kvd --id 2\n");
 }
@@ -208,7 +208,7 @@ static void one_with_tls_names_its_certificate(void **state)
         strstr(text, "  http "),
         "  http      https://127.0.0.1:7412/readyz?verbose\n"
         "  tls       t: kvd://prod/node/1, expires 2023-11-14\n"
-        "  cluster   not formed yet\n"
+        "  cluster   not bootstrapped yet\n"
         "  groups    8, 3 replicas each\n"
         "  INSECURE: TLS and authentication are optional; node=1 waiting: for the "
         "cluster map\n");

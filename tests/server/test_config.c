@@ -191,15 +191,16 @@ static void mistakes_in_a_file_name_the_line(void **state)
         const char *says;
     } cases[] = {
         {"id = 1\ngroups = zero\n", ":2: --groups zero: must be a number"},
-        {"id = 1\nid = 2\n", ":2: id: is set twice"},
+        {"id = 1\nid = 2\n", ":2: id: already set on line 1"},
         {"id = 1\n[server]\nx = 1\n", ":2: [server]: no such section"},
         {"id = 1\ngruops = 2\n", ":2: gruops: no such setting; did you mean groups?"},
         {"My node\nid = 1\n", ":1: \"My node\" is not \"key = value\"; write for"},
         {"{\"id\": 1}\n", "is not \"key = value\""},
         {"insecure = maybe\n", ":1: insecure = maybe: must be true or false"},
-        {"data-dir = $HOME/x\n", ":1: --data-dir $HOME/x: only a shell knows"},
-        {"data-dir = /no/disk #2\n", ":1: data-dir: is \"#2\" a comment?"},
-        {"data-dir = /no/disk\xe4\n", ":1: data-dir: has letters of an old code page"},
+        {"data-dir = $HOME/x\n",
+         ":1: --data-dir $HOME/x: kvd cannot expand the leading $"},
+        {"data-dir = /no/disk #2\n", ":1: data-dir: \"#2\" could be a comment"},
+        {"data-dir = /no/disk\xe4\n", ":1: data-dir: the path is not valid UTF-8"},
         {"zone = rack 3\n", ":1: --zone \"rack 3\": must be"},
         {"id = 1\x1b\x01x\n", ":1: --id 1\\x1b\\x01x: must be a number"},
     };
@@ -270,11 +271,11 @@ static void a_tilde_is_the_home_dir(void **state)
     assert_int_equal(setenv("HOME", home, 1), 0);
     assert_int_equal(PARSE("--id", "1", "--data-dir=~/kvd"), 0);
     assert_int_equal(strlen(config.data_dir), CONFIG_PATH_BYTES - 1);
-    FAILS("write the whole path", "--id", "1", "--data-dir=~/kvd2");
+    FAILS("write the full path", "--id", "1", "--data-dir=~/kvd2");
     assert_int_equal(setenv("HOME", "/home/ann", 1), 0);
     assert_int_equal(PARSE("--id", "1", "--data-dir=~/kvd"), 0);
     assert_string_equal(config.data_dir, "/home/ann/kvd");
-    FAILS("write the whole path", "--id", "1", "--data-dir", "~bob/kvd");
+    FAILS("write the full path", "--id", "1", "--data-dir", "~bob/kvd");
     FAILS("--config /home/ann/kvd.ini: cannot be opened", "--config=~/kvd.ini");
 }
 
@@ -493,10 +494,10 @@ static void a_name_may_be_as_long_as_the_dns_allows(void **state)
 static void a_name_that_may_be_anywhere_is_told(void **state)
 {
     (void)state;
-    FAILS("is no loopback address", "--id", "1", "--data-dir", "d", "--listen",
+    FAILS("not a loopback address", "--id", "1", "--data-dir", "d", "--listen",
           "old-name.invalid:1");
     assert_string_equal(config.doubtful_name, "old-name.invalid");
-    FAILS("is no loopback address", "--id", "1", "--data-dir", "d", "--listen",
+    FAILS("not a loopback address", "--id", "1", "--data-dir", "d", "--listen",
           "10.0.0.1:1");
     assert_string_equal(config.doubtful_name, "");
 }
@@ -514,10 +515,10 @@ static void the_list_of_nodes_is_checked(void **state)
         {"1=h:1:0", "is not ID=HOST"},
         {"1=h:1:99999", "is not ID=HOST"},
         {"9999999999=h:1:2", "is not ID=HOST"},
-        {"1=h:1:2,1=h:3:4", "node 1 is named twice"},
+        {"1=h:1:2,1=h:3:4", "node 1 is listed twice"},
         {"1=h:1:2,2=h:3:2", "share a port of h"},
         {"1=h:1:2,2=h:2:4", "share a port of h"},
-        {",,", "names no node"},
+        {",,", "the list is empty"},
     };
     struct node_config c;
 
@@ -569,7 +570,7 @@ static void more_nodes_than_there_may_be_are_refused(void **state)
         len += (size_t)snprintf(text + len, sizeof text - len, "%d=h%d:1:2,", i, i);
     }
     assert_int_equal(config_cluster_parse(text, &c, error, sizeof error), KV_EINVAL);
-    assert_non_null(strstr(error, "more than 64 nodes"));
+    assert_non_null(strstr(error, "more than the maximum of 64 nodes"));
 }
 
 static void join_takes_addresses_with_and_without_ids(void **state)
@@ -586,16 +587,16 @@ static void join_takes_addresses_with_and_without_ids(void **state)
     assert_string_equal(config.node.contacts[0].host, "10.0.0.1");
     assert_int_equal(config.node.contacts[1].peer_port, 7441);
     assert_int_equal(PARSE("--data-dir", "d", "--join", "3.1f@10.0.0.1:7411"), 0);
-    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@");
-    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@10.0.0.1");
-    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@=10.0.0.1:7411");
-    FAILS("--join: is not", "--data-dir", "d", "--join", "3.1f@3=10.0.0.1:7411");
+    FAILS("--join: expected", "--data-dir", "d", "--join", "3.1f@");
+    FAILS("--join: expected", "--data-dir", "d", "--join", "3.1f@10.0.0.1");
+    FAILS("--join: expected", "--data-dir", "d", "--join", "3.1f@=10.0.0.1:7411");
+    FAILS("--join: expected", "--data-dir", "d", "--join", "3.1f@3=10.0.0.1:7411");
 }
 
 static void other_addresses_than_loopback_need_insecure(void **state)
 {
     (void)state;
-    FAILS("--listen 0.0.0.0:7410: is no loopback address", "--id", "1", "--data-dir",
+    FAILS("--listen 0.0.0.0:7410: not a loopback address", "--id", "1", "--data-dir",
           "d", "--listen", "0.0.0.0:7410");
     assert_int_equal(
         PARSE("--id", "1", "--data-dir", "d", "--listen", "0.0.0.0:7410", "--tls", "t"),
@@ -620,18 +621,20 @@ static void other_addresses_than_loopback_need_insecure(void **state)
 static void listeners_must_agree_with_what_others_are_told(void **state)
 {
     (void)state;
-    FAILS("the other nodes look for node 1 at 127.0.0.1:7410", "--id", "1",
-          "--data-dir", "d", "--initial-cluster", THREE, "--listen", "127.0.0.1:7419");
+    FAILS("differs from --initial-cluster, which has node 1 at 127.0.0.1:7410", "--id",
+          "1", "--data-dir", "d", "--initial-cluster", THREE, "--listen",
+          "127.0.0.1:7419");
     FAILS("--peer 127.0.0.2:7411", "--id", "1", "--data-dir", "d", "--initial-cluster",
           THREE, "--peer", "127.0.0.2:7411");
-    FAILS("--listen [::2]:7410: the other nodes look for node 1 at [::1]:7410", "--id",
-          "1", "--data-dir", "d", "--initial-cluster", "1=[::1]:7410:7411", "--listen",
-          "[::2]:7410");
+    FAILS("--listen [::2]:7410: differs from --initial-cluster, which has node 1 at "
+          "[::1]:7410",
+          "--id", "1", "--data-dir", "d", "--initial-cluster", "1=[::1]:7410:7411",
+          "--listen", "[::2]:7410");
     assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--initial-cluster",
                            "1=[::1]:7410:7411", "--listen", "[0::1]:7410"),
                      0);
-    FAILS("does not name node 4", "--id", "4", "--data-dir", "d", "--initial-cluster",
-          THREE);
+    FAILS("does not include this node (--id 4)", "--id", "4", "--data-dir", "d",
+          "--initial-cluster", THREE);
     assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--initial-cluster", THREE,
                            "--listen", "0.0.0.0:7410", "--insecure"),
                      0);
@@ -644,7 +647,7 @@ static void timers_and_replicas_must_fit(void **state)
     (void)state;
     FAILS("set --heartbeat-ms 33", "--id", "1", "--data-dir", "d",
           "--election-timeout-ms", "100", "--heartbeat-ms", "60");
-    FAILS("names only 1 nodes", "--id", "1", "--data-dir", "d", "--replicas", "3");
+    FAILS("lists only 1 nodes", "--id", "1", "--data-dir", "d", "--replicas", "3");
 }
 
 static void mistyped_flags_get_a_hint(void **state)
@@ -654,9 +657,9 @@ static void mistyped_flags_get_a_hint(void **state)
     FAILS("did you mean --data-dir?", "--id", "1", "--Data_Dir", "d");
     FAILS("did you mean --listen?", "--id", "1", "--port", "7410");
     assert_int_equal(PARSE("-id", "1", "-data-dir=d", "--insecure=false"), 0);
-    FAILS("--frobnicate: no such setting; kvd --help", "--frobnicate");
+    FAILS("--frobnicate: no such setting; see: kvd --help", "--frobnicate");
     FAILS("--groups: needs a value", "--groups");
-    FAILS("kvd takes flags only", "--id", "1", "start");
+    FAILS("unexpected argument", "--id", "1", "start");
     FAILS("--id is missing", "--data-dir", "d");
     FAILS("--data-dir is missing", "--id", "1");
     FAILS("--config /nonexistent/x: cannot be opened: No such file", "--config",
@@ -715,7 +718,7 @@ static void help_and_version_win_over_mistakes_elsewhere(void **state)
     assert_non_null(to);
     config_help(to);
     fclose(to);
-    assert_true(strstr(text, "Examples:") < strstr(text, "Settings:"));
+    assert_true(strstr(text, "Examples:") < strstr(text, "Node and cluster:"));
     assert_non_null(strstr(text, "--initial-cluster ID=HOST:CLIENTPORT:PEERPORT"));
 }
 
@@ -749,7 +752,7 @@ static void a_check_needs_all_that_a_start_needs(void **state)
     assert_int_equal(action, CONFIG_CHECK);
     assert_int_equal(config.listen.port, 7410);
     FAILS("--id is missing", "--check", "--data-dir", "d");
-    FAILS("leave one of them out", "--report", "--check", "--data-dir", "d");
+    FAILS("omit one of them", "--report", "--check", "--data-dir", "d");
     assert_int_equal(PARSE("--man"), 0);
     assert_int_equal(action, CONFIG_MAN);
     assert_int_equal(PARSE("--man-conf"), 0);

@@ -9,7 +9,8 @@
 
 #include "server/config/config_keys.h"
 
-#define HEAD " 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n.SH NAME\n"
+#define INDENT "        "
+#define HEAD   " 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n.SH NAME\n"
 
 static const char *const flags[][2] = {
     {"config", "FILE"},      {"check", ""},      {"back-to-0.1", ""},
@@ -66,25 +67,68 @@ static void words_then(const char *want)
     at = found + strlen(want);
 }
 
+/* Expects a heading if a topic begins at setting `i`. */
+static void topic(size_t i, bool is_roff)
+{
+    static const char *const topics[][2] = {
+        {"id", "Node and cluster"},
+        {"listen", "Network"},
+        {"tls", "Security"},
+        {"election-timeout-ms", "Raft"},
+        {"max-connections", "Limits and timeouts"},
+        {"quota-bytes", "Storage"},
+        {"trust-data", "Recovery"},
+    };
+
+    for (size_t k = 0; k < KV_ARRAY_COUNT(topics); k++) {
+        if (strcmp(topics[k][0], config_keys[i].name) == 0) {
+            then(is_roff ? ".SS %s\n" : "\n%s:\n", topics[k][1]);
+        }
+    }
+}
+
+/* Expects `help`, indented and wrapped at spaces to 80 columns. */
+static void wrapped(const char *help)
+{
+    while (*help != '\0') {
+        size_t len;
+
+        then(INDENT);
+        len = strcspn(at, "\n");
+        assert_in_range(len, 1, KV_MIN(strlen(help), 80 - strlen(INDENT)));
+        then("%.*s\n", (int)len, help);
+        assert_true(help[len] == ' ' || help[len] == '\0');
+        help += len + (help[len] == ' ');
+    }
+}
+
 static void the_help_has_examples_settings_flags_and_statuses(void **state)
 {
     (void)state;
     begin(config_help);
-    then("kvd - one node of a replicated key-value store\n\nExamples:\n  A node alone");
-    words_then("/readyz?verbose'\n\nSettings:\n");
+    then(
+        "kvd - one node of a replicated key-value store\n\nExamples:\n  Start a single");
+    words_then("/readyz?verbose'\n");
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
-        then("  --%s %s\n        %s\n", config_keys[i].name, config_keys[i].arg,
-             config_keys[i].help);
+        const struct config_key *key = &config_keys[i];
+
+        topic(i, false);
+        then("  --%s%s%s\n", key->name, key->arg[0] != '\0' ? " " : "", key->arg);
+        wrapped(key->help);
     }
+    then("\nCommand line only:\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
         then("  --%s%s%s\n        ", flags[i][0], flags[i][1][0] != '\0' ? " " : "",
              flags[i][1]);
-        words_then("\n");
+        do {
+            words_then("\n");
+        } while (strncmp(at, INDENT, strlen(INDENT)) == 0);
     }
-    assert_string_equal(
-        at, "\n"
-            "Exit status: 0 clean shutdown; 2 wrong settings; 3 cannot listen;\n"
-            "7 data or I/O error; 70 internal error. Logs go to standard error.\n");
+    then("\nSizes may be written");
+    words_then("\nLogs go to standard error.\n\nExit status:\n");
+    assert_string_equal(at, "  0   clean shutdown\n  2   invalid settings\n"
+                            "  3   cannot listen on a port\n  7   data or I/O error\n"
+                            "  70  internal error\n");
 }
 
 static void item(const char *before, const char *name, const char *arg)
@@ -110,9 +154,11 @@ static void the_manual_of_kvd_has_each_section_and_item(void **state)
     words_then("\n.SH DESCRIPTION\n");
     words_then("\n.SH OPTIONS\n");
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        topic(i, true);
         item("--", config_keys[i].name, config_keys[i].arg);
         then("%s\n", config_keys[i].help);
     }
+    then(".SS Command line only\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(flags); i++) {
         item("--", flags[i][0], flags[i][1]);
         words_then("\n");
@@ -124,7 +170,7 @@ static void the_manual_of_kvd_has_each_section_and_item(void **state)
             words_then("\n");
         }
     }
-    then(".SH EXAMPLES\n.nf\n  A node alone");
+    then(".SH EXAMPLES\n.nf\n  Start a single");
     words_then("/readyz?verbose'\n.fi\n");
     assert_string_equal(at, ".SH SEE ALSO\n.BR kvctl (1),\n.BR kvd.conf (5)\n");
 }
@@ -135,10 +181,11 @@ static void the_manual_of_the_file_has_each_setting(void **state)
     begin(config_man_file);
     then(".TH KVD.CONF 5" HEAD "kvd.conf - ");
     words_then("\n.SH SYNOPSIS\n.I /etc/kvd/kvd.conf\n.SH DESCRIPTION\nEach line is");
-    words_then("\n.PP\nThe file is read");
+    words_then("\n.PP\nkvd reads the file");
     words_then("\n.PP\n.nf\n");
     words_then(" --check\n.fi\n.SH SETTINGS\n");
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
+        topic(i, true);
         item(config_keys[i].name, " =",
              config_keys[i].type == CONFIG_SWITCH ? "true|false" : config_keys[i].arg);
         then("%s\n", config_keys[i].help);

@@ -16,16 +16,15 @@
 #include "server/config/config_keys.h"
 
 #define NO_HOST                                 \
-    ": is no host that others can connect to; " \
-    "write a name or an IP address, without a port"
+    ": not a host that others can connect to; " \
+    "give a host name or an IP address, without a port"
 #define ONE "--id 2 --data-dir d "
 #define TWO ONE "--initial-cluster 1=10.0.0.1:10:11,2=10.0.0.2:20:21 "
-#define PORTS(ports)                            \
-    "--listen, --peer and --http: ports " ports \
-    " must be three different ones; set them with --listen, --peer and --http"
-#define OPEN                                                                         \
-    ": is no loopback address, so anybody could read and write all data. Add --tls " \
-    "DIR (kvctl cert create makes it), or --insecure in a network that you trust"
+#define PORTS(ports) \
+    "--listen, --peer and --http: ports " ports " must be three different nonzero ports"
+#define OPEN                                                                        \
+    ": not a loopback address, so anyone who can connect could read and write all " \
+    "data; add --tls DIR (from kvctl cert create), or --insecure on a trusted network"
 
 static struct config config;
 static char error[CONFIG_ERROR_BYTES];
@@ -225,7 +224,7 @@ static const char *ini(const char *text, size_t len)
 }
 
 #define FORM \
-    " is not \"key = value\"; write for example: id = 1, or # in front of a comment"
+    " is not \"key = value\"; write for example id = 1, or begin a comment with #"
 
 static void each_mistake_in_a_file_has_its_line(void **state)
 {

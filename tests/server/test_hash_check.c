@@ -76,8 +76,7 @@ static void one_of_three_takes_over_what_the_others_hold(void **state)
         }
         assert_false(are_same(net, NULL));
         assert_true(net_run_until(net, are_same, NULL, 20000));
-        assert_int_equal(net_lines(net, "the other replicas agree on another state"),
-                         1);
+        assert_int_equal(net_lines(net, "differs from that of the majority"), 1);
         assert_int_equal(hash_check_disputed(net->nodes[node].node), 0);
         net_free(net);
     }

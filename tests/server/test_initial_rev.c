@@ -169,7 +169,7 @@ static void positions_from_before_are_refused(void **state)
     watch.options.has = RPC_OPT_BIT(RPC_OPT_pos);
     for (uint32_t node = 1; node <= 3; node++) {
         assert_int_equal(net_call_once(net, node, &get, &a), KV_EBADREQUEST);
-        assert_non_null(strstr(a.text, "from before this cluster was founded"));
+        assert_non_null(strstr(a.text, "predates this cluster's bootstrap"));
         assert_int_equal(net_call_once(net, node, &watch, &a), KV_ECOMPACTED);
     }
     net_free(net);
@@ -197,7 +197,7 @@ static void a_numbered_write_from_before_is_not_done_again(void **state)
         q.options.has |= RPC_OPT_BIT(RPC_OPT_stamp);
         q.options.stamp = founded - 1;
         assert_int_equal(net_call_once(net, 1, &q, &a), KV_ESESSION);
-        assert_non_null(strstr(a.text, "from before the cluster was founded"));
+        assert_non_null(strstr(a.text, "predates the cluster's bootstrap"));
         q.options.stamp = founded + 2000;
         assert_int_equal(net_call_once(net, 1, &q, &a), 0);
         assert_false(a.repeated);

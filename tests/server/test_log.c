@@ -130,7 +130,8 @@ static void counts_repeats_instead_of_writing_them(void **state)
     assert_int_equal(lines(f), 0);
     log_sink_flush(&f->sink, 5000 + LOG_WINDOW_MS, false);
     assert_int_equal(lines(f), 1);
-    assert_non_null(strstr(f->text, "client=turned_away open=999... and 960 more"));
+    assert_non_null(
+        strstr(f->text, "client=turned_away open=999... and 960 similar lines"));
 
     log_sink_write(&f->sink, LOG_WARN, 20000, "client=turned_away open=7");
     assert_int_equal(lines(f), 1);
@@ -159,7 +160,7 @@ static void reports_open_windows_at_the_end(void **state)
     (void)lines(f);
     log_sink_flush(&f->sink, 5001, true);
     assert_int_equal(lines(f), 1);
-    assert_non_null(strstr(f->text, "and 5 more"));
+    assert_non_null(strstr(f->text, "and 5 similar lines"));
 }
 
 static void a_clock_set_back_ends_the_window(void **state)

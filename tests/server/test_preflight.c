@@ -45,7 +45,7 @@ static void warnings_do_not_prevent_a_start(void **state)
     p.sync_us++;
     expect_verdict(&p, true, "!  disk: the slowest of 3 fsyncs took 50.0 ms");
     p.machine.disk_free_bytes--;
-    expect_verdict(&p, true, "writes stop when it is full");
+    expect_verdict(&p, true, "writes are rejected when the disk is full");
     p.machine.is_clock_unsynced = true;
     expect_verdict(&p, true, "!  clock");
     p.machine.fs = "overlay";
@@ -89,7 +89,7 @@ static void each_thing_has_its_line(void **state)
                               .http = {"c", 12}};
     struct preflight p = {
         .is_new = true,
-        .failed = "make",
+        .failed = "create",
         .sync_us = 1300,
         .machine = {.disk_bytes = 500000000000, .disk_free_bytes = 100000000000}};
     char want[1024];
@@ -102,7 +102,7 @@ static void each_thing_has_its_line(void **state)
                         "ok disk: the slowest of 3 fsyncs took 1.3 ms\n"
                         "ok ports: a:10 [::1]:11 c:12\n"
                         "ok open files: enough for 44 clients\n"
-                        "ok clock: synchronised\n"
+                        "ok clock: synchronized\n"
                         "This node can start.\n");
     c.tls_dir[0] = 't';
     p.is_new = false;
@@ -117,7 +117,7 @@ static void each_thing_has_its_line(void **state)
         "!  disk: 100.0 of 500.0 GB free; writes are rejected when the disk is full\n"
         "!  disk: the slowest of 3 fsyncs took 777.7 ms; every write waits for an "
         "fsync, so use a faster disk\n"
-        "ok ports: a:10 [::1]:11 c:12, not tried\n"
+        "ok ports: a:10 [::1]:11 c:12, not checked while a node is running\n"
         "!  open files: enough for 44 clients only; raise the limit with ulimit -n "
         "or LimitNOFILE\n"
         "!  clock: not synchronized; certificates and backups depend on it, so run "
@@ -135,14 +135,14 @@ static void each_thing_has_its_line(void **state)
         "ok disk: 0.0 of 0.0 GB free\n"
         "NO ports: a:10 [::1]:11 c:12\n"
         "ok open files: enough for 44 clients\n"
-        "ok clock: synchronised\n"
+        "ok clock: synchronized\n"
         "This node cannot start.\n");
-    p = (struct preflight){.error = EROFS, .failed = "make"};
+    p = (struct preflight){.error = EROFS, .failed = "create"};
     snprintf(
         want, sizeof want,
         "\n"
-        "NO data: user %lu cannot make /d: %s; choose a --data-dir that this user can "
-        "write to, or can create in an existing directory\n"
+        "NO data: user %lu cannot create /d: %s; choose a --data-dir that this user "
+        "can write to, or can create in an existing directory\n"
         "ok ports",
         (unsigned long)geteuid(), strerror(EROFS));
     assert_non_null(strstr(printed(&c, &p, false), want));
@@ -254,7 +254,7 @@ static void a_dir_is_tried_where_it_is_or_will_be(void **state)
         disk.has_no_tmpfile = is_missing;
         p = probe(is_missing ? "/new" : "");
         assert_string_equal(p.dir, directory);
-        assert_string_equal(p.failed, is_missing ? "make" : "write to");
+        assert_string_equal(p.failed, is_missing ? "create" : "write to");
         assert_true(p.is_new && !p.is_in_use && p.error == 0 && disk.syncs == 4);
     }
     assert_int_equal(probe("/far/away").error, ENOENT);
