@@ -74,9 +74,10 @@ RETURNS(int, group_halted(const struct group *g), g->halted)
 RETURNS(const struct state_meta *, group_state_meta(const struct group *g), &g->meta)
 RETURNS(const struct raft_config *, group_config(const struct group *g), &g->config)
 RETURNS(bool, node_group_is_unwanted(const struct node *n, group_id id),
-     parts.groups[id].is_unwanted)
-RETURNS(uint32_t, node_of_replica(const struct node *n, group_id group, raft_id replica),
-     replica - 10 * group)
+        parts.groups[id].is_unwanted)
+RETURNS(uint32_t, node_of_replica(const struct node *n,
+                                  group_id group, raft_id replica),
+        replica - 10 * group)
 FILLS(node_group_status(const struct node *n, group_id id,
                         struct rpc_group_status *out), rpc_group_status,
       .id = id, .leader = 7, .term = 20 + id, .commit = 40 + id, .applied = 30 + id,
@@ -98,17 +99,18 @@ RETURNS(bool, peers_is_up(const struct node *n, uint32_t node), node == 2 || nod
 RETURNS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)
 RETURNS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node), 1000 + node)
 RETURNS(const char *, peers_trouble(const struct node *n, uint32_t node),
-     node == 2 ? "" : "odd")
+        node == 2 ? "" : "odd")
 RETURNS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out),
-     (*out = (enum rpc_auth_state)(KV_MAX(parts.auth[node], 1) - 1),
-      parts.auth[node] != 0))
-RETURNS(uint32_t, peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
+        (*out = (enum rpc_auth_state)(KV_MAX(parts.auth[node], 1) - 1),
+         parts.auth[node] != 0))
+RETURNS(uint32_t,
+        peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
 RETURNS(uint32_t, ignored_find(const struct node *n,
-                            struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
+                               struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
 RETURNS(uint64_t, bootstrap_cluster_told(const struct node *n), 0xc2)
 RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
-     parts.is_rollback_suspected)
+        parts.is_rollback_suspected)
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
 RETURNS(uint32_t, balance_leading(const struct node *n), 202)
 RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
@@ -116,11 +118,11 @@ RETURNS(uint64_t, moves_bytes_copied(const struct node *n), 204)
 RETURNS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 #define PARTS_WORD(name, word) state == (name) ? (word) :
 RETURNS(const char *, moves_state_word(enum move_state state),
-     MOVE_STATE_MAP(PARTS_WORD) "")
+        MOVE_STATE_MAP(PARTS_WORD) "")
 RETURNS(const struct diag_report *,
-     diag_collect_newest(struct node *n, enum diag_collect_looker who,
-                         uint64_t *out_age_ms),
-     (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
+        diag_collect_newest(struct node *n, enum diag_collect_looker who,
+                            uint64_t *out_age_ms),
+        (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
 
 bool moves_next(const struct node *n, group_id *io_group, struct move *out)
 {
@@ -177,7 +179,7 @@ FILLS(auth_stats_get(const struct node *n, struct auth_stats *out), auth_stats,
 const uint64_t stages_bucket_us[STAGES_BUCKETS] = {1500, UINT64_MAX};
 
 RETURNS(const char *, stages_kind_word(enum stages_kind kind),
-     kind == STAGES_READ ? "read" : "write")
+        kind == STAGES_READ ? "read" : "write")
 
 const struct stages_histogram *stages_histogram(const struct node *n,
                                                 enum stages_kind kind,
@@ -206,7 +208,7 @@ uint32_t stages_slowest(const struct node *n, struct stages_slow out[STAGES_SLOW
 
 RETURNS(static uint64_t, parts_wall_ms(struct env *e), parts.wall_ms)
 RETURNS(static bool, parts_tls(struct env *e, struct env_tls *out),
-     (*out = parts.tls, parts.has_tls))
+        (*out = parts.tls, parts.has_tls))
 
 static void parts_machine(struct env *e, struct diag *out)
 {

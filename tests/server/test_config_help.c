@@ -106,8 +106,7 @@ static void the_help_has_examples_settings_flags_and_statuses(void **state)
 {
     (void)state;
     begin(config_help);
-    then(
-        "kvd - one node of a replicated key-value store\n\nExamples:\n  Start a single");
+    then("kvd - one node of a replicated key-value store\n\nExamples:\n  Start");
     words_then("/readyz?verbose'\n");
     for (size_t i = 0; i < CONFIG_KEYS_COUNT; i++) {
         const struct config_key *key = &config_keys[i];

@@ -134,5 +134,5 @@ static const struct CMUnitTest tests[] = {
 
 int main(void)
 {
-    return cmocka_run_group_tests_name("server/facts", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/diagnostics", tests, NULL, NULL);
 }
