@@ -1,10 +1,11 @@
-/* tests/server/test_acl.c - each method, option and verb needs what the manual
- * says. */
+/* tests/server/test_acl.c - the permissions that each method, option and verb
+ * requires. */
 #include "rpc/waits.h"
 #include "server/node_parts.h"
 #include "tests/server/auth_test.h"
 
-/* What a method needs on the keys of net_request_of(); "A": admin; "": a login. */
+/* Returns the permissions that a method requires on the keys of net_request_of(). "A"
+ * is admin; "" requires only a login. */
 static const char *needs_of(enum rpc_method method)
 {
     static const struct {
@@ -33,7 +34,8 @@ static const char *needs_of(enum rpc_method method)
     return rpc_method_kind(method) == RPC_KIND_LOCK ? "l" : "A";
 }
 
-/* With exactly `needs` on `prefix` it is served; with all but one of them it is not. */
+/* The request succeeds with exactly `needs` on `prefix`, and fails if any of those
+ * permissions is missing. */
 static void assert_needs(struct net *net, struct rpc_request *q, const char *needs,
                          const char *prefix)
 {

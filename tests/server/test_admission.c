@@ -1,5 +1,5 @@
-/* tests/server/test_admission.c - whole nodes under floods: who hears BUSY, and who
- * does not. */
+/* tests/server/test_admission.c - admission control: which requests get BUSY under
+ * overload. */
 #include <stdlib.h>
 
 #include "server/node_parts.h"
@@ -7,17 +7,17 @@
 #include "tests/server/lock_test.h"
 
 enum {
-    ROOM = 40, /* What the bound under test is set to. */
+    ROOM = 40, /* The value of the limit under test. */
     FLOOD = 200,
 };
 
-/* What a client has heard. */
+/* The replies that a client has received. */
 struct heard {
     uint32_t all, busy;
-    uint32_t wait_ms; /* Of the last BUSY; 0: it named none. */
+    uint32_t wait_ms; /* Of the last BUSY; 0 if absent. */
 };
 
-/* One group; `nodes` have started with `change` made to their settings. */
+/* Starts `nodes` nodes with one group, after applying `change` to their settings. */
 static struct fixture *make(void **state, uint32_t nodes,
                             void (*change)(struct node_config *c))
 {
@@ -33,7 +33,7 @@ static struct fixture *make(void **state, uint32_t nodes,
     assert_int_equal(rpc_decoder_init(&f->decoder), 0);
     net_start_all(f->net);
     assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
-    net_run_ms(f->net, 3000); /* Leaders have found their places. */
+    net_run_ms(f->net, 3000); /* Leadership has been balanced. */
     f->client = net_connect(f->net, net_leader(f->net, 1));
     return f;
 }
@@ -133,7 +133,7 @@ static struct rpc_request of_token(enum rpc_method method, uint64_t token)
     return q;
 }
 
-/* Waiters for a lock stay in the pool for as long as one likes. */
+/* Fills the request pool with lock waiters, which stay there indefinitely. */
 static void park(struct fixture *f, uint32_t node, uint32_t count)
 {
     struct net_client *c = net_connect(f->net, node);
@@ -248,7 +248,7 @@ static void a_release_passes_a_full_queue_of_writes(void **state)
         flood(f, net_leader(f->net, 1), request_of(RPC_KV_PUT, "k"), FLOOD);
     struct heard h;
 
-    send_many(f, c, request_of(RPC_KV_PUT, "k"), FLOOD); /* Behind the first batch. */
+    send_many(f, c, request_of(RPC_KV_PUT, "k"), FLOOD); /* After the first batch. */
     assert_true(release(f, "l", token));
     h = hear(c);
     assert_true(h.busy > 0 && h.wait_ms > 0);
@@ -280,7 +280,8 @@ static void a_keepalive_does_not_wait_for_other_reads(void **state)
     struct kv_bytes m, tail;
 
     assert_int_equal(net_put(f->net, 1, "k", "value"), 0);
-    /* A turn serves one get. More turns than there are batches each bring a flood. */
+    /* Each event loop iteration serves one get. Flood more iterations than there are
+     * batches. */
     for (uint32_t i = 0; i < 6; i++) {
         send_many(f, f->client, request_of(RPC_KV_GET, "k"), FLOOD / 2);
     }

@@ -1,5 +1,5 @@
-/* tests/server/test_audit.c - what three nodes with a door write, and what they
- * seal. */
+/* tests/server/test_audit.c - audit records and seals on three nodes with
+ * authentication. */
 #include "rpc/admin/audit_check.h"
 #include "server/audit/audit_internal.h"
 #include "server/group/group_internal.h"
@@ -57,7 +57,8 @@ static uint64_t newest_of(struct net *net, uint32_t id, enum audit_chain chain,
     return newest;
 }
 
-/* How often this stands in a node's files, once all is written; ' is a quote. */
+/* Waits for pending writes, then counts the text in a node's audit files. ' stands for
+ * a double quote. */
 static uint32_t noted(struct net *net, uint32_t id, enum audit_chain chain,
                       const char *format, ...)
 {
@@ -470,7 +471,7 @@ static void redis_keys_and_outcomes_come_from_the_evaluation(void **state)
     }
 }
 
-/* The leader dies after the commit; the next one answers from the run's receipt. */
+/* The leader dies after the commit; its successor replies from the stored result. */
 static void without_a_report_the_error_reply_of_a_script_is_unknown(void **state)
 {
     struct net *net = *state;

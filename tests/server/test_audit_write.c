@@ -1,5 +1,5 @@
-/* tests/server/test_audit_write.c - the writer of the audit log alone, over a store in
- * memory: numbers, files, torn and lost lines. */
+/* tests/server/test_audit_write.c - the audit log writer over an in-memory store:
+ * sequence numbers, file rotation, torn and lost lines. */
 #include "tests/server/eval_golden.h"
 
 #include "common/base/err.h"
@@ -13,14 +13,14 @@ struct desk {
     struct buf text;
 };
 
-static uint32_t mallocs_left; /* The last one fails; 0: none. */
+static uint32_t mallocs_left; /* Countdown to a failure; 0: off. */
 
 static bool malloc_fails(void)
 {
     return mallocs_left > 0 && --mallocs_left == 0;
 }
 
-/* As after a start. */
+/* Resets the writer as a process start does. */
 static void writer_begin(struct desk *d, uint64_t file_bytes)
 {
     d->w = (struct audit_writer){
@@ -86,7 +86,7 @@ static struct mem_audit_file *file_of(const struct desk *d, const char *name)
     return f;
 }
 
-/* Its lines with a bar behind each, without quotes, hashes and the day. */
+/* Returns the file's lines, each followed by '|', without quotes, hashes and dates. */
 static const char *lines_of(struct desk *d, const char *name)
 {
     static const struct {

@@ -1,5 +1,5 @@
-/* tests/server/test_auth.c - users are changed, and reach each node or keep it from
- * judging. */
+/* tests/server/test_auth.c - user changes and their replication. A node whose user
+ * table may be stale does not authorize requests. */
 #include "rpc/feature_level.h"
 #include "tests/server/auth_test.h"
 
@@ -135,7 +135,7 @@ static void a_node_that_may_be_behind_does_not_judge(void **state)
     stale.options.has = RPC_OPT_BIT(RPC_OPT_level);
     for (int round = 0; round < 2; round++) {
         user_put(net, "ann", "r:");
-        net_run_ms(net, 40 * 1000); /* A checkpoint has her. */
+        net_run_ms(net, 40 * 1000); /* A checkpoint includes the user. */
         net_kill(net, node);
         user_store(net, "ann", (struct user){0}, NULL);
         net_isolate(net, node, true);

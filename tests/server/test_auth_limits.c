@@ -1,4 +1,5 @@
-/* tests/server/test_auth_limits.c - the door's tables, times and bounds, exactly. */
+/* tests/server/test_auth_limits.c - exact table sizes, timeouts and limits of
+ * authentication. */
 #include "server/audit/audit_internal.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
@@ -12,7 +13,7 @@ enum {
 };
 
 static const struct net *starved;
-static uint32_t mallocs_left; /* The last one fails; 0: none. */
+static uint32_t mallocs_left; /* Countdown to a failure; 0: off. */
 
 static bool malloc_fails(void)
 {
@@ -55,7 +56,7 @@ static struct env_from from_at(struct net *net, const char *format, uint32_t num
     return from;
 }
 
-/* How often this stands in node 1's files. */
+/* Counts `part` in node 1's audit files. */
 static uint32_t noted(struct net *net, const char *part)
 {
     uint32_t count = 0;
@@ -72,7 +73,7 @@ static uint32_t noted(struct net *net, const char *part)
     return count;
 }
 
-/* ---- a table ---- */
+/* ---- user table ---- */
 
 static void table_add(struct buf *table, const char *name, struct user u,
                       const char *words)
@@ -206,7 +207,7 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
         auth_stats_get(n, &stats);
         assert_true(stats.is_behind && stats.users == 1);
 
-        /* A leader that has none of these knows better. */
+        /* A leader whose table differs takes precedence. */
         net_isolate(net, id, false);
         assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
         assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
@@ -234,7 +235,8 @@ static bool is_fetching_as(struct net *net, void *ctx)
     return net->nodes[id / 2].node->auth->is_fetching == (id % 2 == 1);
 }
 
-/* Runs until the node begins, or ends, to ask for the table; returns the ms it took. */
+/* Runs until the node begins or finishes fetching the user table. Returns the elapsed
+ * ms. */
 static uint64_t fetch_await(struct net *net, uint32_t id, bool begins)
 {
     uint64_t begin_us = net->now_us;
@@ -320,7 +322,7 @@ static void hashes_are_listed_only_when_asked_for(void **state)
     rpc_decoder_close(&d);
 }
 
-/* ---- guests ---- */
+/* ---- principals ---- */
 
 static void secrets_and_certificates_end_at_their_time(void **state)
 {
@@ -477,7 +479,7 @@ static void a_run_has_room_for_the_permissions_that_go_with_it(void **state)
     user_put(net, "ann", words);
     c = come(net, 1, "ann");
     for (size_t more = 0; more <= 1; more++) {
-        /* Head, kvd.exec and frames; then the name and the rights. */
+        /* Subtract header, kvd.exec and framing, then the name and the permissions. */
         size_t last = KV_REQUEST_BYTES_MAX - 1024 - 1000000 - (4 + 25 + 32 + 31) -
                       (1 + 3 + 10004);
 
@@ -528,7 +530,7 @@ static void a_minute_begins_with_the_first_wrong_password(void **state)
     assert_int_equal(http_try(net, 11, PASSWORD), 0);
     for (uint64_t late = 0; late <= 1; late++) {
         run_to(net, begin_ms + PASSWORD_MINUTE_MS - 1 + late);
-        assert_asks(c, "ping", "+PONG"); /* The node looks at its clock. */
+        assert_asks(c, "ping", "+PONG"); /* Makes the node read its clock. */
         assert_int_equal(http_try(net, 1, PASSWORD), late ? 0 : KV_EDENIED);
     }
     assert_int_equal(stats_of(net).hashes, 2);
@@ -744,7 +746,7 @@ static void the_log_says_when_it_is_due_and_holds_a_stop_for_2_s(void **state)
     net_kill(net, 1);
 }
 
-/* ---- no memory ---- */
+/* ---- allocation failures ---- */
 
 static bool has_message_or_ends(struct net *net, void *ctx)
 {

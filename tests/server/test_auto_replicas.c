@@ -7,7 +7,8 @@ enum {
     LEVEL_OLD = LEVEL_AUTO_REPLICAS - 1,
 };
 
-/* Configures the founders as config_parse() does without --replicas. Starts no node. */
+/* Configures the initial nodes as config_parse() does without --replicas. Starts no
+ * node. */
 static struct net *configure(uint32_t bootstrap_nodes)
 {
     struct net_options o = {
@@ -70,7 +71,7 @@ static void set_w(struct net *net, uint32_t w)
     q.group = 1;
     q.w = w;
     answered(net, q, 0, "");
-    net_run_ms(net, 3000); /* The leader of meta has heard of it. */
+    net_run_ms(net, 3000); /* The leader of meta has noticed. */
 }
 
 static void kill_and_wait(struct net *net, uint32_t id)
@@ -92,7 +93,7 @@ static void new_cluster_gets_the_default_for_its_size(void **state)
     }
 }
 
-/* Each founder is new, old, or has --replicas 3; each of them starts last in turn. */
+/* Each initial node is new, old, or has --replicas 3; each starts last in turn. */
 static void every_mix_of_bootstrap_nodes_forms_one_cluster_with_one_map(void **state)
 {
     (void)state;

@@ -1,5 +1,5 @@
-/* tests/server/test_backup_barrier.c - cluster.moment and a leader's hold, at whole
- * nodes. */
+/* tests/server/test_backup_barrier.c - the backup barrier (cluster.moment) and the
+ * write hold that it places on each group's leader. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,10 +26,10 @@ struct fixture {
     struct net *net;
     struct rpc_decoder decoder;
     char keys[GROUPS + 1][16]; /* One of each group. */
-    const char *lost;          /* Sends that have this text do not arrive. */
+    const char *lost;          /* Sends with this text are dropped. */
 };
 
-/* What a group says to moment.hold. */
+/* A group's reply to moment.hold. */
 struct word {
     bool is_said, yes;
     int error;
@@ -84,7 +84,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* ---- clients, which do not wait ---- */
+/* ---- asynchronous clients ---- */
 
 static struct net_client *begin(struct fixture *f, uint32_t node, struct rpc_request *q)
 {
@@ -137,7 +137,7 @@ static struct net_client *moment(struct fixture *f, uint32_t node, uint32_t hold
     return begin(f, node, &q);
 }
 
-/* Group 1 decides it; its part is in a group that another node leads. */
+/* Group 1 coordinates; the other participant is a group that another node leads. */
 static struct net_client *transfer(struct fixture *f, group_id *out_other)
 {
     group_id other = *out_other =
@@ -159,7 +159,7 @@ static struct net_client *transfer(struct fixture *f, group_id *out_other)
     return c;
 }
 
-/* ---- a node, which asks one group ---- */
+/* ---- subrequests to one group ---- */
 
 static void on_word(struct node *n, void *owner, const struct rpc_reply *reply)
 {
@@ -179,10 +179,10 @@ static void round_ask(struct fixture *f, group_id group, enum moment_round round
     q.value = kv_bytes(body, sizeof body);
     *out = (struct word){0};
     subrequest_group(n, group, &q, n->now_ms + HOLD_MS, on_word, out);
-    (void)moment(f, n->config.id, 0); /* It is refused, and gives the node a turn. */
+    (void)moment(f, n->config.id, 0); /* Refused, but runs the event loop. */
 }
 
-/* 0: it says no. */
+/* Returns 0 if the group refuses. */
 static uint64_t hold(struct fixture *f, group_id group)
 {
     struct word w;

@@ -1,5 +1,5 @@
-/* tests/server/test_bootstrap_steps.c - one node forms a cluster or joins one, notes
- * its map and doubts its folder: all that it stores and says, in order. */
+/* tests/server/test_bootstrap_steps.c - bootstrap and join of one node with scripted
+ * peers: every frame, disk write and log line, in order. */
 #include "server/admin/admin.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
@@ -10,14 +10,14 @@ static void say_waiting(void)
     say("waits: %s\n", self->waiting_for);
 }
 
-/* An empty folder, whose dials take their time. */
+/* Starts with an empty data directory and a long dial timeout. */
 static void empty(void)
 {
     lone.config.election_timeout_ms = 50000;
     assert_int_equal(start(), 0);
 }
 
-/* ---- founders ---- */
+/* ---- initial nodes ---- */
 
 static void all_are_stored_and_confirm_before_it_is_formed(void **state)
 {
@@ -146,7 +146,7 @@ static void who_is_late_forms_without_a_node_that_was_removed(void **state)
          "link 101 to 1: HELLO epoch=0 stored formed\n");
 }
 
-/* ---- empty folders of a cluster that runs ---- */
+/* ---- an empty data directory in a running cluster ---- */
 
 static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
 {
@@ -188,14 +188,14 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
     assert_int_equal(bootstrap_epoch(self), EPOCH);
     assert_false(bootstrap_was_met(self, 3, 0xd3));
     hello(incoming(), .from = 3, .flags = USUAL);
-    lone.map.epoch--; /* It is not in that one. */
+    lone.map.epoch--; /* That map lacks this node. */
     map_comes(3);
     from_now();
-    pass(PEERS_LOOK_MS); /* It asks until it has a map. */
+    pass(PEERS_LOOK_MS); /* The node polls until it has a map. */
     said("0 ms, notes folder\n"
          "100 ms, link 3 to 3: HELLO epoch=0 ask formed\n");
     assert_false(self->map_known);
-    hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1); /* A founder's flags. */
+    hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1); /* An initial node. */
     hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
     said("link 4 to 1: HELLO epoch=0 refused formed why=4\n"
          "warn: peer=1 node=2 refused=yes why=\"its data directory was lost or "
@@ -294,7 +294,7 @@ static void a_note_of_another_form_is_not_guessed_at(void **state)
 static void a_formed_node_starts_with_its_noted_map(void **state)
 {
     (void)state;
-    lone.map.nodes[0].client_port = 900; /* The flags know better. */
+    lone.map.nodes[0].client_port = 900; /* The flags take precedence. */
     lone.map.nodes[0].http_port = 905;
     lone.map.nodes[1].http_port = 906;
     disk_is_formed(true);
@@ -331,7 +331,7 @@ static void the_map_of_a_closed_cluster_is_noted(void **state)
          "2000 ms, notes map\n"
          "4000 ms, notes map\n");
     lone.map.epoch++;
-    lone.map.closed = 0; /* So is the one that opens it. */
+    lone.map.closed = 0; /* The map that reopens the cluster is stored too. */
     map_comes(1);
     pass(0);
     lone.map.epoch++;
@@ -366,7 +366,7 @@ static void a_node_that_a_map_lacks_ends(void **state)
          "data directory may be deleted\n");
 }
 
-/* ---- the folder ---- */
+/* ---- rollback detection ---- */
 
 static void starts_of_others_are_known_after_a_restart(void **state)
 {
@@ -392,7 +392,7 @@ static void starts_of_others_are_known_after_a_restart(void **state)
                      0x2abcdef0123);
 }
 
-/* Whatever goes through all groups of a node ends with that one. */
+/* Loops over all groups of a node must include the highest id. */
 static void the_group_with_the_greatest_id_is_one_like_any(void **state)
 {
     static const char *const paths[] = {"/metrics", "/readyz", "/livez"};

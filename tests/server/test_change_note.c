@@ -1,4 +1,5 @@
-/* tests/server/test_change_note.c - notes of backups; a cluster that is closed. */
+/* tests/server/test_change_note.c - backup notes, and closing a cluster for a
+ * restore. */
 #include "tests/server/nodes_test.h"
 
 #include "rpc/feature_level.h"
@@ -24,7 +25,7 @@ static int call_as(struct net *net, uint32_t node, enum rpc_method method,
     return net_call_once(net, node, &q, out);
 }
 
-/* Each method of keys, at each node. */
+/* Checks every key method on every node. */
 static void assert_closed(struct net *net)
 {
     for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
@@ -72,7 +73,7 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
     net_free(net);
 }
 
-/* A node that starts knows its map at once, though its log has not been applied. */
+/* A restarted node knows its map before its log has been applied. */
 static void it_is_closed_from_the_first_request_after_all_were_killed(void **state)
 {
     struct net *net = make(3, 3, 3);

@@ -1,5 +1,5 @@
-/* tests/server/test_conn_auth.c - one node's connections with a door, with watches and
- * with RESP; reads of rows that are not in memory; requests without memory. */
+/* tests/server/test_conn_auth.c - one node's connections with authentication, watches
+ * and RESP; reads from disk; allocation failures during requests. */
 #include "server/auth/auth.h"
 #include "server/auth/principal.h"
 #include "server/request/quorum_read.h"
@@ -22,7 +22,7 @@ static void sends(uint64_t conn, const void *data, size_t len)
     turn();
 }
 
-/* ---- the door ---- */
+/* ---- authentication ---- */
 
 static const struct env_from by_tls = {.address = "127.0.0.1", .is_tls = true};
 
@@ -58,7 +58,7 @@ static void a_stranger_is_told_nothing_of_the_node(void **state)
          "" KV_VERSION_STRING
          ", proto 1, node 2, cluster 00000000000000c1, features [], time "
          "1700000100000, clock 1700000100000}\n");
-    ask_on(3, "kv.get [a]"); /* Without TLS it gets one answer. */
+    ask_on(3, "kv.get [a]"); /* A plaintext client gets one reply. */
     ask_on(3, "kv.get [a]");
     turn();
     said("conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200. What you sent "
@@ -108,7 +108,7 @@ static void a_connection_without_memory_is_refused(void **state)
          "conn 1 closed\n");
 }
 
-/* ---- the users' table ---- */
+/* ---- user table ---- */
 
 static void users_are(uint64_t rev)
 {
@@ -162,7 +162,7 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
          "closed_protocol +1\n");
 }
 
-/* ---- paused in the middle ---- */
+/* ---- pausing within a message ---- */
 
 static void half_a_message_waits_as_long_as_it_is_not_read(void **state)
 {
@@ -236,7 +236,7 @@ static void a_quorum_read_waits_for_the_disk(void **state)
     mem_store_cool(lone.store, 0);
 }
 
-/* ---- memory of a request ---- */
+/* ---- allocation failures ---- */
 
 static char outcome[KV_ERROR_TEXT_MAX + 64];
 
@@ -249,8 +249,8 @@ static void outcome_note(struct node *n, void *owner, const struct rpc_reply *re
                    TEXT(reply->error_detail));
 }
 
-/* A request whose message has filled its arena's block; the nth allocation fails.
- * False: there were not so many. */
+/* Sends a request that fills its arena's block, and fails the nth allocation. Returns
+ * false if there were fewer allocations. */
 static bool comes_full(const char *text, uint32_t nth)
 {
     struct request *req;
@@ -303,7 +303,7 @@ static void each_lack_of_memory_is_named(void **state)
     lone.map.groups[2].id = FAR;
     serving();
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
-        (void)comes_full(requests[i], 0); /* What is made once is there now. */
+        (void)comes_full(requests[i], 0); /* Performs the one-time allocations. */
         if (comes_full(requests[i], 1)) {
             (void)snprintf(all + strlen(all), sizeof all - strlen(all), "%.*s: %s\n",
                            (int)strcspn(requests[i], " "), requests[i], outcome);
@@ -356,7 +356,7 @@ static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
          "conn 1 closed\n");
 }
 
-/* ---- the end ---- */
+/* ---- shutdown ---- */
 
 static void say_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
 {
@@ -429,7 +429,7 @@ static void a_node_that_is_not_formed_cannot_judge_a_token(void **state)
          "--initial-cluster\n");
 }
 
-/* ---- answers without room ---- */
+/* ---- replies that exceed the output limit ---- */
 
 static void a_write_whose_answer_has_no_room_is_unknown(void **state)
 {

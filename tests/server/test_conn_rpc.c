@@ -1,4 +1,4 @@
-/* tests/server/test_conn_rpc.c - messages found in a stream, and refused. */
+/* tests/server/test_conn_rpc.c - framing and refusal of MessagePack-RPC messages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,7 +21,7 @@ static void get_add(struct buf *b, uint32_t msgid)
     assert_int_equal(b->error, 0);
 }
 
-/* The msgid that is refused now; 0: it cannot be answered. */
+/* Returns the msgid for an error reply, or 0 if no reply is possible. */
 static uint32_t refused(const struct conn_rpc *r)
 {
     struct rpc_decoder d;
@@ -41,7 +41,6 @@ static uint32_t refused(const struct conn_rpc *r)
     return reply.msgid;
 }
 
-/* However the stream is cut, each message ends where it ends. */
 static void finds_each_message_in_pieces_of_any_size(void **state)
 {
     struct buf b;

@@ -1,11 +1,11 @@
-/* tests/server/test_conn_steps.c - clients' connections at each of their bounds, to the
- * byte and the millisecond; what is logged and counted then. */
+/* tests/server/test_conn_steps.c - the limits of client connections, exact to the byte
+ * and millisecond, with their log lines and counters. */
 #include "server/request/request.h"
 #include "tests/server/lone_client.h"
 
 enum {
     MIB = 1024 * 1024,
-    SHARE = 8 * MIB, /* Of all input, and of all unread output. */
+    SHARE = 8 * MIB, /* Budget for all input, and for all unread output. */
     LEAST = 256 * 1024,
 };
 
@@ -40,7 +40,7 @@ static void sends(uint64_t conn, const void *data, size_t len)
     turn();
 }
 
-/* It is answered, and has then not read so much. */
+/* Triggers a reply, after which the client has `bytes` of unread output. */
 static void leaves_unread(uint64_t conn, uint64_t bytes)
 {
     clients.is_quiet = true;
@@ -70,7 +70,7 @@ static void garbage_is_warned_of_once_a_minute(void **state)
     (void)state;
     begin(4);
     node_conn_data(self, 1, (const uint8_t *)"\x94\x01\x05\xc0\xc0", 5);
-    ask("session.close [5]"); /* Nothing counts behind it. */
+    ask("session.close [5]"); /* Ignored after the garbage. */
     said("warn: client=closed node=2 why=\"not a request\" speaks=\"no "
          "MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
          "debug: conn=1 node=2 closed=protocol why=\"not a request\"\n"
@@ -104,7 +104,7 @@ static void half_a_message_has_thirty_seconds(void **state)
         sends(conn, "\x94\x00\x07\xad", conn);
         later(10);
     }
-    sends(1, "\x00", 1); /* That gives it no more time. */
+    sends(1, "\x00", 1); /* Does not extend the deadline. */
     node_conn_closed(self, 2);
     sends(4, "session.close\x91\x05", 15);
     later(CONN_PARTIAL_MS_MAX);
@@ -215,7 +215,7 @@ static void room_for_answers_depends_on_what_is_unread(void **state)
     leaves_unread(1, 1);
     leaves_unread(2, SHARE / 2 - 1);
     assert_null(conn_notify_begin(self, 2));
-    for (int over = 0; over < 2; over++) { /* All together hold half, and more. */
+    for (int over = 0; over < 2; over++) { /* Total at half the budget, then above. */
         leaves_unread(1, 1 + (uint64_t)over);
         assert_int_equal(has_room(1, LANE_ORDINARY, RPC_KV_GET), !over);
         assert_int_equal(conn_notify_begin(self, 1) != NULL, !over);
@@ -289,16 +289,16 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
     static const char head[] = "\x94\x00\x07\xa6kv.put\x92\xa1k\xc6\x00\x10\x00\x00";
 
     (void)state;
-    lone.config.memory_bytes_max = (size_t)16 * MIB; /* Two of them for input. */
+    lone.config.memory_bytes_max = (size_t)16 * MIB; /* 2 MiB for input. */
     begin(4);
     for (uint64_t conn = 1; conn <= 3; conn++) {
         sends(conn, head, sizeof head - 1);
     }
     sends(1, zeroes, MIB / 2);
     sends(2, zeroes, MIB / 2);
-    sends(3, zeroes, MIB); /* Its last piece is too much. */
+    sends(3, zeroes, MIB); /* The last piece exceeds the budget. */
     sends(4, head, sizeof head - 1);
-    sends(4, zeroes, MIB - 1); /* So is one in the middle. */
+    sends(4, zeroes, MIB - 1); /* Here a middle piece does. */
     sends(4, zeroes, 1);
     sends(4, "\x94\x00\x08\xad", 4);
     sends(4, "session.close\x91\x05", 15);

@@ -1,4 +1,5 @@
-/* tests/server/test_coordinator.c - the tries of a transaction over groups. */
+/* tests/server/test_coordinator.c - cross-group transactions on three nodes: conflicts,
+ * retries, options and failures. */
 #include "tests/server/cross_test.h"
 
 #include "tests/lib/fault_malloc.h"
@@ -19,7 +20,7 @@ static uint64_t steps_back(void)
            stats(3, "C").txn_steps_back;
 }
 
-/* Returns how often ADD was done; in all groups alike. */
+/* Returns how often ADD was applied, and checks that all groups agree. */
 static unsigned long adds_done(uint32_t node)
 {
     unsigned long count = strtoul(strrchr(run(node, txn(LOOK)), ' '), NULL, 10);
@@ -79,7 +80,7 @@ static void its_own_keys_are_waited_for_without_locks(void **state)
     assert_ends(young, "then 52 1");
 }
 
-/* In all orders, over all nodes, between readers. */
+/* Uses different key orders and all nodes, with concurrent readers. */
 static void all_get_through_on_the_same_keys(void **state)
 {
     static const char *const texts[] = {ADD, "incr B1 1 incr C1 1 incr A1 1",
@@ -105,7 +106,7 @@ static void all_get_through_on_the_same_keys(void **state)
     assert_int_equal(adds_done(1), 90);
 }
 
-/* Somebody always waits for each key. */
+/* Every key has a waiting writer at all times. */
 static void single_writes_starve_no_transaction(void **state)
 {
     static const char *const names[] = {"A1", "B1", "C1"};
@@ -155,7 +156,7 @@ static void a_deadline_behind_the_decision_does_not_stop_it(void **state)
 
     assert_has(end(c), "UNKNOWN the transaction is decided, and group ");
     assert_has(last.words, "has not carried out its part yet; it will");
-    the_net->hold = NULL; /* What is held stays so. */
+    the_net->hold = NULL; /* Frames that are already held stay held. */
     net_run_ms(*state, 1100);
     assert_int_equal(adds_done(2), 1);
 }
@@ -235,7 +236,7 @@ static void a_copy_of_what_failed_fails_too(void **state)
     assert_int_equal(adds_done(2), 0);
 }
 
-/* Else its client would hear "not done" of one that was. */
+/* Otherwise the client would receive FENCED for a transaction that was applied. */
 static void a_copy_is_not_fenced(void **state)
 {
     uint64_t token = lock_take("Cl");
@@ -261,7 +262,7 @@ static void a_trace_goes_along(void **state)
 
 /* ---- reads ---- */
 
-/* Each time that B has been looked at, a key of A changes. */
+/* A key of A changes after each read of B. */
 static void a_read_that_is_disturbed_takes_locks_at_last(void **state)
 {
     struct net_client *c = stop_at(hold_votes, txn("get A1 get B1"));
@@ -294,7 +295,7 @@ static void a_read_compares_and_reads_at_one_moment(void **state)
     assert_int_equal(last.reply.tries, 2);
 }
 
-/* ---- nodes in trouble ---- */
+/* ---- node failures ---- */
 
 static bool is_stopped(struct net *net, void *ctx)
 {

@@ -1,5 +1,5 @@
-/* tests/server/test_coordinator_split.c - the way of a transaction, and its one
- * answer. */
+/* tests/server/test_coordinator_split.c - splitting a transaction by group, and merging
+ * the results into one reply. */
 #include "tests/server/cross_test.h"
 
 #include "rpc/feature_level.h"
@@ -118,7 +118,7 @@ static void several_slots_wait_for_their_level(void **state)
     assert_has(run(2, txn("get A1 get a1")), "CROSS_SLOT");
     before = entries();
     assert_txn(2, "get A1", "then -");
-    assert_int_equal(entries(), before + 1); /* An old leader knows no other way. */
+    assert_int_equal(entries(), before + 1); /* An old leader supports only this. */
     *state = net;
 }
 
@@ -222,7 +222,7 @@ static void a_closed_cluster_takes_those_of_its_restore(void **state)
     assert_string_equal(run(3, q), "ok");
     net_run_ms(*state, 500);
     net_release(*state);
-    assert_ends(c, "then 101 51"); /* What was decided is carried out. */
+    assert_ends(c, "then 101 51"); /* A decided transaction completes. */
     assert_has(run(1, within(100, txn("del A1 del B1"))), "is being restored");
     assert_has(run(2, within(100, txn("get A1 get B1"))), "is being restored");
     q = txn("incr A1 1 incr B1 1");

@@ -1,5 +1,5 @@
-/* tests/server/test_coordinator_steps.c - a transaction over groups at its first
- * group's leader; the other groups are the test. Each question to them, and when. */
+/* tests/server/test_coordinator_steps.c - two-phase commit at the coordinator, with
+ * scripted participants: every message and its timing. */
 #include "server/request/coordinator.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
@@ -11,8 +11,8 @@
 
 struct voice {
     enum vote_word word;
-    bool is_false;      /* Its compares. */
-    const char *value;  /* Of its one get. */
+    bool is_false;      /* The compares fail. */
+    const char *value;  /* Result of the only get. */
     struct txn_sum sum; /* Of `then`. */
     uint32_t replicas;
 };
@@ -37,7 +37,7 @@ static void votes_so(group_id group, struct voice v)
 
 #define votes(group, ...) votes_so(group, (struct voice){.word = __VA_ARGS__})
 
-/* Groups 1 and 2 are elsewhere. */
+/* Groups 1 and 2 are on other nodes. */
 static void begin(void)
 {
     lone.map.groups[0] = lone.map.groups[1];
@@ -45,7 +45,7 @@ static void begin(void)
     led();
 }
 
-/* The node's own group takes its steps. */
+/* Lets the coordinator's own group make progress. */
 static void goes_on(void)
 {
     lone.zero_ms = lone.now_ms;
@@ -371,14 +371,14 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
     assert_int_equal(coordinator_resume(self, &decision), 0);
     turn();
     fails(2, KV_EBUSY, "later");
-    later(10); /* Each has its own pause. */
+    later(10); /* Each decision has its own backoff. */
     said("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
          "rev=42 try=70.1.10\n"
          "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
          "list=2 rev=42 try=70.1.9\n"
          "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
          "list=2 rev=42 try=70.1.10\n");
-    decision.id.group = 2; /* Its next leader will find it. */
+    decision.id.group = 2; /* That group's next leader resumes it. */
     assert_int_equal(coordinator_resume(self, &decision), 0);
     turn();
     said("");
@@ -445,14 +445,14 @@ static void a_group_that_does_not_count_its_replicas_has_one(void **state)
          "3, results [{rev 3} {found true, rev 33, value two}]}\n");
 }
 
-static uint32_t fails_in; /* Allocations while a frame is taken. */
+static uint32_t fails_in; /* Counts allocations during frame input. */
 
 static bool malloc_fails(void)
 {
     return lone.is_reading && fails_in > 0 && --fails_in == 0;
 }
 
-/* Group 2 has carried out a del, an incr and a get of `bytes` bytes. */
+/* Group 2 reports the results of a del, an incr and a get of `bytes` bytes. */
 static void has_results(size_t bytes)
 {
     static char value[4096];
@@ -498,7 +498,7 @@ static void results_of_another_group_are_whole_or_called_lost(void **state)
             continue;
         }
         later(10);
-        if (strstr(said_text, "txn.end") != NULL) { /* It was not heard. */
+        if (strstr(said_text, "txn.end") != NULL) { /* The reply was dropped. */
             has_results(4096);
         }
         if (strstr(said_text, "value <4096 bytes>}]}\n") == NULL) {

@@ -1,4 +1,4 @@
-/* tests/server/test_count.c - keys counted in all groups, step by step. */
+/* tests/server/test_count.c - kv.count over all groups, in several steps. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +27,8 @@ struct box {
     struct rpc_reply r;
 };
 
-/* The longest that there are: a step ends behind one, at a bound of one byte more. */
+/* Keys have the maximum length, so the bound after a step is one byte longer than any
+ * key. */
 static const char *key_of(uint32_t i, char out[KV_KEY_BYTES_MAX + 1])
 {
     memset(out, '.', KV_KEY_BYTES_MAX);
@@ -116,7 +117,7 @@ static void without_bounds_all_keys_count(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(levels); i++) {
         struct rpc_request q = request("", "");
 
-        net_run_ms(b->net, 1000); /* Followers have all of it. */
+        net_run_ms(b->net, 1000); /* Followers have caught up. */
         q.options.level = levels[i];
         q.options.has = RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_token);
         assert_int_equal(net_call(b->net, b->c, &q, &b->d, &b->r), 0);

@@ -1,4 +1,5 @@
-/* tests/server/test_deadlock.c - deadlocks and followers through whole nodes. */
+/* tests/server/test_deadlock.c - deadlock detection and following a lock's holder, on
+ * whole nodes. */
 #include "tests/server/lock_test.h"
 
 #include "rpc/waits.h"

@@ -1,9 +1,10 @@
-/* tests/server/test_eval.c - units, limits, times and receipts of runs. */
+/* tests/server/test_eval.c - command batches: atomicity, limits, expiry and
+ * deduplication. */
 #include "tests/server/eval_test.h"
 
 #include "rpc/slot.h"
 
-/* ---- units ---- */
+/* ---- atomicity ---- */
 
 static void a_multi_has_all_of_its_effects_or_none(void **state)
 {
@@ -293,7 +294,7 @@ static void the_keys_of_a_body_are_named_as_rows_have_them(void **state)
     }
 }
 
-/* ---- receipts ---- */
+/* ---- deduplication ---- */
 
 static void lane_is_at(struct fake_run *f, uint64_t seq)
 {
@@ -334,7 +335,7 @@ static void a_stamp_far_from_now_is_refused(void **state)
     f->world.stamp_ms--;
     says(f, "incr a -> :2");
 
-    /* Its receipt stays as long as a copy of it would be taken. */
+    /* The stored result is kept for as long as a retry would be accepted. */
     lane_is_at(f, 2);
     says(f, "incr a -> :3");
     f->world.stamp_ms += KV_STAMP_AHEAD_MS_MAX;

@@ -1,4 +1,4 @@
-/* tests/server/test_eval_bloom.c - filters: their error rates measured; rows;
+/* tests/server/test_eval_bloom.c - Bloom filters: measured error rates, rows and
  * sweeps. */
 #include "tests/server/eval_test.h"
 
@@ -9,7 +9,7 @@ enum {
     QUESTIONS = 100 * 1000,
 };
 
-/* Sends the numbers from `first` on as items. Returns how many got a yes. */
+/* Sends the numbers from `first` on as items. Returns the count of positive replies. */
 static uint32_t items(struct fake_run *f, const char *command, int64_t first,
                       int64_t count)
 {
@@ -85,7 +85,7 @@ static void an_add_changes_one_row_of_bits_however_large_the_filter(void **state
     }
 }
 
-/* Of the oldest filter. */
+/* Sweeps the oldest filter. */
 static void sweep(struct fake_run *f)
 {
     fake_run_add_with(f, "kvd.sweep",
@@ -132,7 +132,8 @@ static void a_head_without_its_rows_is_no_filter(void **state)
     says(f, "bf.exists g a -> -ERR this key is only the head of a filter...");
 }
 
-/* The answer of bf.dump from this part on; NULL: nil. Until the next run. */
+/* Returns the bf.dump reply that starts at part `from`, or NULL data for nil. Valid
+ * until the next evaluation. */
 static struct kv_bytes dump(struct fake_run *f, struct kv_bytes head, uint32_t from)
 {
     uint8_t asked[1024];

@@ -1,4 +1,5 @@
-/* tests/server/test_eval_commands.c - what each command answers, as transcripts. */
+/* tests/server/test_eval_commands.c - the replies of each Redis command, as
+ * transcripts. */
 #include "tests/server/eval_test.h"
 
 #include "rpc/user.h"

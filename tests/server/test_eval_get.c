@@ -1,5 +1,5 @@
-/* tests/server/test_eval_get.c - a GET says the same by its short way as by the way of
- * all commands, which "Get" takes. */
+/* tests/server/test_eval_get.c - the fast path of GET agrees with the general path,
+ * which the spelling "Get" takes. */
 #include "tests/server/eval_test.h"
 
 #include "rpc/slot.h"
@@ -11,7 +11,7 @@ struct outcome {
     struct buf answers;
 };
 
-/* The body with another spelling of its command, which begins at byte 8. */
+/* Evaluates the commands after replacing the command name at byte 8. */
 static void evaluate(struct fake_run *f, struct kv_bytes commands, const char *spelling,
                      struct outcome *out)
 {
@@ -36,7 +36,7 @@ static void evaluate(struct fake_run *f, struct kv_bytes commands, const char *s
     buf_close(&body);
 }
 
-/* Returns whether it took the short way. */
+/* Returns whether the fast path was taken. */
 static bool agree_on(struct fake_run *f, struct kv_bytes commands)
 {
     struct outcome usual, other;
@@ -118,7 +118,7 @@ static void permissions_fences_and_errors_count(void **state)
 
     says(f, "set a secret -> +OK");
     f->world.may_write = false;
-    f->world.is_judged = true; /* Without any right. */
+    f->world.is_judged = true; /* A user without permissions. */
     f->world.user = kv_bytes_str("ann");
     assert_false(agree(f, key));
     f->world.is_judged = false;

@@ -1,12 +1,7 @@
-/* tests/server/test_eval_golden.c - runs do what tests/scenarios/eval says.
+/* tests/server/test_eval_golden.c - golden test of the Redis command evaluator.
  *
- * A step is commands, or "lua TEXT", a script with the keys k1 k2 and the arguments a1
- * a2. Its output is the answers, the rows that are written, and what is published.
- * Before that, it is tried with each read and each piece of memory failing in turn.
- *
- *   :db N  :resp N  :pass MS  :row KEY VALUE  :user [ACTIONS PREFIX]...  :anybody
- *   :lane N SEQ  :reads  :writes  :work (shows that alone)  :faults N (so many at most)
- */
+ * tests/scenarios/eval/README.md describes the files. Each step is first evaluated with
+ * each read and each allocation failing in turn. */
 #include "tests/server/eval_golden.h"
 
 #include "server/redis/eval/eval_internal.h"
@@ -14,14 +9,14 @@
 #include "tests/server/fake_eval.h"
 
 struct reader {
-    struct fake_run f; /* First. */
+    struct fake_run f; /* Must be first. */
     struct buf permissions, rows, published;
     uint64_t steps, work;
     uint32_t faults_max;
     bool shows_work;
 };
 
-static uint32_t mallocs_left, reads_left; /* The last one fails; 0: none. */
+static uint32_t mallocs_left, reads_left; /* Countdown to a failure; 0: off. */
 
 static bool malloc_fails(void)
 {
@@ -52,7 +47,8 @@ static bool changes_are_equal(const struct eval_key *a, const struct eval_key *b
     return a == NULL && b == NULL;
 }
 
-/* What is not to be had ends the evaluation with its error, or changes nothing. */
+/* A failed read or allocation either fails the evaluation with `error` or leaves the
+ * result unchanged. */
 static void faults_try(struct reader *x, uint32_t *left, int error)
 {
     struct fake_run *f = &x->f;
@@ -68,7 +64,7 @@ static void faults_try(struct reader *x, uint32_t *left, int error)
         int rc;
 
         assert_int_equal(eval_new(&r), 0);
-        arena_init(&r->arena, 64, 0); /* Nearly all is taken by itself. */
+        arena_init(&r->arena, 64, 0); /* Forces a malloc() for most objects. */
         *left = nth;
         rc = eval_evaluate(r, &f->world, buf_bytes(&f->body), &got);
         has_failed = *left == 0;
@@ -112,7 +108,8 @@ static void row_note(struct reader *x, const struct eval_key *k)
     }
 }
 
-/* One unit at a time, so that the size of steps does not show. */
+/* Evaluates one command or MULTI block, so that the output does not depend on the batch
+ * size. */
 static void unit_go(struct reader *x, struct buf *out)
 {
     struct fake_run *f = &x->f;

@@ -1,12 +1,12 @@
-/* tests/server/test_eval_model.c - every order of a few events around runs.
+/* tests/server/test_eval_model.c - exhaustive model check of command batch replication.
  *
- * A run is evaluated at the leader, and only its effects are logged
- * (server/group/group_eval.c). The promise: when its entry is applied, those effects
- * are what the run would have done there and then, and a numbered run has them once.
+ * The leader evaluates a batch and logs only its effects (server/group/group_eval.c).
+ * The guarantee: when the entry is applied, the effects equal those of evaluating the
+ * batch at that log position, and a batch with a sequence number takes effect once.
  *
  * The model has one key, two numbered INCRs that may each arrive twice, a plain put, a
- * time to live that ends, a core that refuses a proposal, and leaders that change. It
- * walks every order of these, with all rules and then without each. */
+ * TTL that expires, a Raft core that refuses a proposal, and leader changes. It
+ * explores every order of these events, with all rules and then without each rule. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdbool.h>
@@ -16,12 +16,12 @@
 #include <cmocka.h>
 
 enum rule {
-    RULE_AHEAD,   /* A run sees the effects of runs that are not applied yet. */
-    RULE_OTHERS,  /* It waits for other entries that may change its keys. */
-    RULE_TERM,    /* A new leader first applies what it has inherited. */
-    RULE_REFUSED, /* What the core did not append is forgotten. */
-    RULE_DUE,     /* A key whose time is over is gone, whether deleted or not. */
-    RULE_RECEIPT, /* The receipt is looked up before the run. */
+    RULE_AHEAD,   /* A batch sees the effects of batches not yet applied. */
+    RULE_OTHERS,  /* A batch waits for other entries that may change its keys. */
+    RULE_TERM,    /* A new leader first applies its inherited entries. */
+    RULE_REFUSED, /* Effects that the core did not append are discarded. */
+    RULE_DUE,     /* An expired key is absent even before it is deleted. */
+    RULE_RECEIPT, /* The stored result is looked up before evaluation. */
     RULES_COUNT,
 };
 
@@ -52,8 +52,8 @@ enum {
 
 struct rows {
     int value;        /* 0: no such key. */
-    bool ends;        /* At time 1. */
-    bool receipts[2]; /* Of the two runs. */
+    bool ends;        /* Expires at time 1. */
+    bool receipts[2]; /* One per batch. */
 };
 
 struct entry {
@@ -69,7 +69,7 @@ struct world {
     int applied, last, time;
     int term_begin;    /* Entries before it are of other leaders. */
     int ahead_index;   /* `ahead` counts while applied is below it. */
-    struct rows ahead; /* What this leader's runs have written. */
+    struct rows ahead; /* Written by this leader's batches. */
     int wait_for;
     int sent[2];
 };
@@ -171,7 +171,7 @@ static bool new_leader(struct world *w, bool cuts)
     return append(w, (struct entry){.kind = NOOP});
 }
 
-/* False: it cannot happen now. */
+/* Returns false if the event is impossible in this state. */
 static bool happen(struct walk *k, struct world *w, enum event e)
 {
     switch (e) {

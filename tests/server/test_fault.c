@@ -1,5 +1,5 @@
-/* tests/server/test_fault.c - memory that cannot be had and disks that fail, at each
- * place where a node needs them. */
+/* tests/server/test_fault.c - allocation and disk failures at every point where a node
+ * can encounter them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,8 +16,8 @@
 #include "tests/lib/node_net.h"
 
 static struct net *net;
-static uint32_t taken;   /* By nodes, since fail_next(). */
-static uint32_t fail_at; /* This one is not to be had; 0: all are. */
+static uint32_t taken;   /* Allocations by nodes since fail_next(). */
+static uint32_t fail_at; /* The allocation that fails; 0: none. */
 
 static bool malloc_fails(void)
 {
@@ -42,7 +42,7 @@ static struct net *make(void)
     return net_new(&o);
 }
 
-/* Fails at each place in turn until a start succeeds; returns how many there were. */
+/* Fails each allocation in turn until a start succeeds. Returns their number. */
 static uint32_t start(void)
 {
     uint32_t nth = 0;
@@ -80,7 +80,7 @@ static void a_start_without_memory_says_so_and_can_be_repeated(void **state)
     net = NULL;
 }
 
-/* Nodes that ended for want of memory come back. */
+/* Restarts the nodes that halted for lack of memory. */
 static uint32_t restart_all(void)
 {
     uint32_t count = 0;
@@ -96,7 +96,7 @@ static uint32_t restart_all(void)
     return count;
 }
 
-/* What could not be made or written down is tried again, or the node comes back. */
+/* After a failure the node either retries or halts and is restarted. */
 static void a_cluster_is_formed_without_memory_at_any_place(void **state)
 {
     bool failed = true;
@@ -121,7 +121,7 @@ static void a_cluster_is_formed_without_memory_at_any_place(void **state)
     }
 }
 
-/* May a request end so when some memory was not to be had? */
+/* Is this reply acceptable after an allocation failure? */
 static bool is_fair(const struct rpc_request *q, const struct net_answer *a)
 {
     return a->error == 0 || a->error == KV_EBUSY || a->error == KV_ECLOSED ||
@@ -131,7 +131,7 @@ static bool is_fair(const struct rpc_request *q, const struct net_answer *a)
            (a->error == KV_EUNKNOWN && rpc_method_is_write(q->method));
 }
 
-/* At the node that is asked, or another one that has to do with it. */
+/* The failure hits the node that receives the request or any other node involved. */
 static void each_method_may_meet_a_lack_of_memory_anywhere(void **state)
 {
     uint32_t failures = 0;
@@ -164,7 +164,7 @@ static void each_method_may_meet_a_lack_of_memory_anywhere(void **state)
     net = NULL;
 }
 
-/* The same where nothing lies ready from earlier requests. */
+/* As above, without the buffers that earlier requests leave behind. */
 static void the_first_requests_may_meet_it_too(void **state)
 {
     bool failed = true;
@@ -194,7 +194,7 @@ static void the_first_requests_may_meet_it_too(void **state)
 
 /* ---- disks ---- */
 
-/* It says which disk job failed, and how. */
+/* Checks that the halt message names the disk job and its error. */
 static void start_again(uint32_t id)
 {
     assert_int_equal(net->nodes[id].halt_code, KV_EIO);
@@ -202,12 +202,12 @@ static void start_again(uint32_t id)
     assert_int_equal(net_start(net, id), 0);
 }
 
-/* What a disk does once, at the nth call from now. */
+/* A fault that occurs once, at the nth disk call from now. */
 enum disk_fault {
-    MISREAD, /* A sound row or entry looks damaged. */
+    MISREAD, /* An intact row or entry reads as damaged. */
     FULL,
-    BROKEN,   /* The write is lost, */
-    DOUBTFUL, /* or done, and nobody knows. */
+    BROKEN,   /* The write fails and is lost. */
+    DOUBTFUL, /* The write fails but takes effect. */
     DISK_FAULTS,
 };
 
@@ -220,7 +220,7 @@ static void disk_fail(struct mem_store *m, enum disk_fault fault, uint32_t nth)
     }
 }
 
-/* Also before there is a cluster: it is formed a little later. */
+/* A failure before bootstrap only delays it. */
 static void a_cluster_is_formed_whatever_write_fails(void **state)
 {
     uint32_t halts = 0;
@@ -251,8 +251,8 @@ static void a_cluster_is_formed_whatever_write_fails(void **state)
     assert_true(halts > 12);
 }
 
-/* A node whose disk fails may end, and comes back; nothing that was acknowledged is
- * lost, and all replicas agree in the end. */
+/* A node whose disk fails may halt and is restarted. No acknowledged write is lost, and
+ * all replicas converge. */
 static void disks_may_fail_at_any_call(void **state)
 {
     (void)state;

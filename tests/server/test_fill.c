@@ -1,4 +1,5 @@
-/* tests/server/test_fill.c - fill tokens of whole nodes: who gets one, what ends it. */
+/* tests/server/test_fill.c - cache fill tokens: which client gets one, and what
+ * invalidates it. */
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "server/group/group_internal.h"
@@ -84,7 +85,7 @@ static struct heard end(struct net *net, struct net_client *c, enum rpc_method m
     return h;
 }
 
-/* Through a follower. */
+/* Calls through a follower. */
 static struct heard call(struct net *net, struct rpc_request q)
 {
     return end(net, begin(net, follower_of(net, KEY), q), q.method);
@@ -117,7 +118,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
     struct net_client *waiters[NODES];
     uint64_t token = token_of(net, KEY);
 
-    step_size_set(NODES); /* So many may wait. */
+    step_size_set(NODES); /* Limits the number of waiters. */
     assert_in_range(token, 1, (uint64_t)1 << 53);
     assert_int_equal(token_of(net, KEY), 0);
     for (uint32_t i = 0; i < NODES; i++) {
@@ -125,7 +126,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
     }
     net_run_ms(net, 1000);
     assert_int_equal(leader_group(net)->fills.waiting_count, NODES);
-    assert_false(is_stored(net, KEY, token + 1)); /* And it ends no token. */
+    assert_false(is_stored(net, KEY, token + 1)); /* The real token stays valid. */
     assert_true(is_stored(net, KEY, token));
     for (uint32_t i = 0; i < NODES; i++) {
         struct heard h = end(net, waiters[i], RPC_KV_GET);
@@ -203,7 +204,7 @@ static void a_miss_of_any_level_asks_the_leader(void **state)
     }
 }
 
-/* Is the token of KEY still good behind this request, or these Redis commands? */
+/* Is KEY's token still valid after this request or these Redis commands? */
 static bool survives(struct net *net, struct rpc_request *q, const char *commands)
 {
     uint64_t token;

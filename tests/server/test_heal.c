@@ -1,5 +1,5 @@
-/* tests/server/test_heal.c - others take what a silent node has, and when they do
- * not. */
+/* tests/server/test_heal.c - automatic re-replication of an unresponsive node's
+ * replicas, and the conditions that prevent it. */
 #include "tests/server/nodes_test.h"
 
 #include "server/cluster/heal.h"
@@ -62,7 +62,7 @@ static void one_after_the_other_and_another_votes_in_meta(void **state)
         assert_int_equal(meta_voters(net), 5);
         assert_keys(net);
     }
-    done(net, RPC_CLUSTER_REMOVE, 6, 0); /* It is gone for good. */
+    done(net, RPC_CLUSTER_REMOVE, 6, 0); /* The node is permanently lost. */
     settle(net);
     assert_null(map_node_find(&net->nodes[1].node->map, 6));
     net_free(net);

@@ -1,5 +1,5 @@
-/* tests/server/test_lane.c - who is in which lane, its room, and the time that it
- * waits. */
+/* tests/server/test_lane.c - priority classes: classification, capacity and retry
+ * delay. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 
 #include "server/request/lane.h"
 
-/* A request of this method, as far as the lane reads it, and zeros up to `len`. */
+/* Classifies a request that has this method and is padded with zeros to `len` bytes. */
 static enum lane lane_of(const char *method, size_t len)
 {
     uint8_t m[2 * LANE_URGENT_BYTES_MAX] = {0x94, 0, 7, 0xa0};

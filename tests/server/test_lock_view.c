@@ -1,10 +1,11 @@
-/* tests/server/test_lock_view.c - made-up tokens, and what it takes to know them. */
+/* tests/server/test_lock_view.c - validation of fencing tokens against the lock's
+ * group. */
 #include "tests/server/lock_test.h"
 
 #include "rpc/feature_level.h"
 #include "rpc/waits.h"
 
-/* A made-up token would shut out all true ones. */
+/* A forged high token would fence out all real holders. */
 static void a_token_that_nobody_was_given_changes_nothing(void **state)
 {
     struct fixture *f = *state;
@@ -79,7 +80,8 @@ static void only_the_innermost_fence_counts_below_the_feature_level(void **state
     assert_int_equal(nested_put(f, "key", inner, outer), 0);
 }
 
-/* The leader of the key's group knows nothing of the lock at first: it asks, once. */
+/* The leader of the key's group does not know the lock at first, and queries it
+ * once. */
 static void a_new_token_is_believed_everywhere_at_once(void **state)
 {
     struct fixture *f = *state;
@@ -102,7 +104,7 @@ static void a_new_token_is_believed_everywhere_at_once(void **state)
     }
 }
 
-/* Loses everything that one group's leader could be asked with, and its answers. */
+/* Drops the forwarded requests and replies of one group's leader. */
 static bool lose_forwards(struct net *net, uint32_t from, uint32_t to,
                           struct kv_bytes frames)
 {
@@ -112,7 +114,8 @@ static bool lose_forwards(struct net *net, uint32_t from, uint32_t to,
            (frames.data[5] == PEER_FORWARD || frames.data[5] == PEER_FORWARD_REPLY);
 }
 
-/* It is unknown whether the token is real: certainly not done, and in time. */
+/* The token cannot be validated, so the write fails as not applied, before its
+ * deadline. */
 static void without_the_locks_group_nothing_is_done(void **state)
 {
     struct fixture *f = *state;
@@ -165,7 +168,7 @@ static uint32_t key_led_elsewhere(struct fixture *f, const char *lock, char *out
     return 0;
 }
 
-/* The lock's group has had this revision, but for something else. */
+/* The lock's group used this revision for something other than a grant. */
 static void a_revision_that_was_no_token_changes_nothing(void **state)
 {
     static const enum rpc_method methods[] = {
@@ -192,7 +195,8 @@ static void a_revision_that_was_no_token_changes_nothing(void **state)
     }
 }
 
-/* Nobody can tell it from a made-up one, and it is below all tokens to come. */
+/* A former token is indistinguishable from a forged one, but is lower than all future
+ * tokens. */
 static void a_former_token_passes_where_no_newer_one_was_seen(void **state)
 {
     struct fixture *f = *state;
@@ -202,7 +206,7 @@ static void a_former_token_passes_where_no_newer_one_was_seen(void **state)
     (void)key_led_elsewhere(f, "l", key);
     assert_true(release(f, "l", first));
     second = acquire(f, "l", "bob");
-    assert_int_equal(fenced_put(f, key, "l", first), 0); /* Another holds. */
+    assert_int_equal(fenced_put(f, key, "l", first), 0); /* Another owner holds it. */
     assert_true(release(f, "l", second));
     third = acquire(f, "l", "cy");
     assert_true(release(f, "l", third));
@@ -240,7 +244,7 @@ static void no_fence_shuts_out_a_semaphores_oldest_holder(void **state)
     }
 }
 
-/* It would leave the mark as it is. */
+/* A forged token is refused even if it would not raise the key's fence. */
 static void a_true_oldest_lets_no_made_up_token_in(void **state)
 {
     struct fixture *f = *state;
@@ -252,7 +256,8 @@ static void a_true_oldest_lets_no_made_up_token_in(void **state)
     assert_int_equal(fenced_put_beside(f, key, token + 1000, token), KV_EFENCED);
 }
 
-/* From now on, requests go to the leader of a key's group, which cannot ask `home`. */
+/* Sends further requests to the leader of the key's group, and cuts that leader off
+ * from `home`. */
 static void cut_questions(struct fixture *f, const char *key, uint32_t *home)
 {
     f->client = net_connect(f->net, net_leader(f->net, group_of(f, key)));
@@ -267,13 +272,13 @@ static void a_replica_of_the_locks_group_saves_the_question(void **state)
     char key[16];
     uint32_t home = key_led_elsewhere(f, "l", key);
 
-    (void)rev_unused(f, "l"); /* With it the followers hear that the grant counts. */
+    (void)rev_unused(f, "l"); /* Tells the followers that the grant is committed. */
     cut_questions(f, key, &home);
     assert_int_equal(fenced_put(f, key, "l", token), 0);
     f->net->lose = NULL;
 }
 
-/* A later holder's token stays above the mark. */
+/* A later holder's token stays above the key's fence. */
 static void an_answer_saves_the_next_question(void **state)
 {
     struct fixture *f = *state;
@@ -288,7 +293,8 @@ static void an_answer_saves_the_next_question(void **state)
     f->net->lose = NULL;
 }
 
-/* The result is kept with the key: a node that knows nothing of the lock tells it. */
+/* The result is stored with the key, so a node can repeat it without knowing the
+ * lock. */
 static void a_repeated_write_needs_no_question(void **state)
 {
     struct fixture *f = *state;
@@ -315,7 +321,8 @@ static void a_repeated_write_needs_no_question(void **state)
     f->net->lose = NULL;
 }
 
-/* More locks than views are kept of, in one turn: each is judged by its own. */
+/* One iteration has more locks than the cache has views. Each request is validated
+ * against its own lock. */
 static void many_locks_are_asked_about_at_once(void **state)
 {
     enum {
@@ -370,7 +377,7 @@ static void a_node_ends_while_it_asks_about_a_lock(void **state)
     cut_questions(f, key, &home);
     (void)net_ask(f->net, f->client, &q);
     assert_true(net_run_until(f->net, has_question, &leader, 1000));
-    net_kill(f->net, leader); /* The sanitizers see what is left or used too late. */
+    net_kill(f->net, leader); /* The sanitizers detect leaks and use after free. */
     f->net->lose = NULL;
 }
 

@@ -1,5 +1,5 @@
-/* tests/server/test_many.c - more nodes than `meta` has places; nodes that are found by
- * their addresses, and at new ones. */
+/* tests/server/test_many.c - clusters with more nodes than `meta` has replicas;
+ * discovery by address, and address changes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -29,7 +29,7 @@ enum {
     ELSEWHERE = 100, /* Added to the ports of a node on another machine. */
 };
 
-/* ---- looking at the cluster ---- */
+/* ---- inspecting the cluster ---- */
 
 static struct node *node_of(const struct net *net, uint32_t id)
 {
@@ -69,7 +69,8 @@ static bool node_is_settled(struct net *net, const struct node *n, uint64_t epoc
     return is && admin_checks(n, checks);
 }
 
-/* All running nodes are linked and ready, and hold what the newest map wants there. */
+/* All running nodes are connected and ready, and host the replicas that the newest map
+ * assigns to them. */
 static bool is_settled(struct net *net)
 {
     uint32_t leader = net_leader(net, NODE_META_GROUP);
@@ -82,7 +83,7 @@ static bool is_settled(struct net *net)
     return is;
 }
 
-/* It looks now and then: after each event of so many nodes would take too long. */
+/* Polls periodically, because a check after every event is too slow with many nodes. */
 static void settle(struct net *net)
 {
     for (uint32_t ms = 0; !is_settled(net); ms += 50) {
@@ -107,7 +108,7 @@ static void assert_meta(struct net *net, uint32_t voters, uint32_t learners)
     assert_int_equal(open, voters + learners);
 }
 
-/* Every key is there, whichever running node is asked. */
+/* Every key is readable through the running nodes. */
 static void assert_keys(struct net *net)
 {
     for (uint32_t i = 0; i < KEYS; i++) {
@@ -149,9 +150,10 @@ static bool has_ended(struct net *net, void *ctx)
     return !net->nodes[*(uint32_t *)ctx].up;
 }
 
-/* ---- changing it ---- */
+/* ---- changing the cluster ---- */
 
-/* The first `founders` of `nodes` that there can be; none runs yet. */
+/* Configures `nodes` nodes, of which the first `bootstrap_nodes` are initial nodes.
+ * Starts none. */
 static struct net *plan(uint32_t nodes, uint32_t bootstrap_nodes)
 {
     struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = 3};
@@ -207,7 +209,7 @@ static int ask(struct net *net, uint32_t at, enum rpc_method method, uint32_t nu
     struct rpc_request q;
 
     rpc_request_init(&q, method, 0);
-    /* A node that is added is dialled one port behind that for clients. */
+    /* An added node's peer port is its client port plus one. */
     snprintf(address, sizeof address, "node%u:%u", number, NET_PEER_PORT + number - 1);
     q.node = method == RPC_CLUSTER_SET_REPLICAS ? 0 : number;
     q.count = method == RPC_CLUSTER_SET_REPLICAS ? number : 0;
@@ -235,8 +237,8 @@ static struct node_address address_of(uint32_t id, uint32_t shift)
     return a;
 }
 
-/* Starts an empty node with a --join of two addresses without ids; at the first nobody
- * listens. */
+/* Starts an empty node with two --join addresses without ids. Nothing listens at the
+ * first. */
 static void join(struct net *net, uint32_t id, uint32_t shift, uint32_t contact)
 {
     struct node_config *c = &net->nodes[id].config;
@@ -260,7 +262,7 @@ static void remove_node(struct net *net, uint32_t at, uint32_t id)
     settle(net);
 }
 
-/* ---- more nodes than places ---- */
+/* ---- more nodes than replicas of meta ---- */
 
 static void twenty_nodes_found_a_cluster(void **state)
 {
@@ -277,7 +279,7 @@ static void twenty_nodes_found_a_cluster(void **state)
     assert_int_equal(status.w, 3);
 
     done(net, 20, RPC_CLUSTER_SET_REPLICAS, 5);
-    for (uint32_t id = 16; id <= 20; id++) { /* The map is as quick as the answer. */
+    for (uint32_t id = 16; id <= 20; id++) { /* The map arrives with the reply. */
         assert_int_equal(node_of(net, id)->map.copies, 5);
     }
     settle(net);
@@ -288,7 +290,8 @@ static void twenty_nodes_found_a_cluster(void **state)
     net_free(net);
 }
 
-/* All sixteen begin in `meta`, as with kvd 0.1.0, and stay there at its level. */
+/* All sixteen start in `meta`, as in kvd 0.1.0, and stay there at that feature
+ * level. */
 static void the_sixteenth_bootstrap_node_gives_its_place_up(void **state)
 {
     struct net *net = plan(16, 16);
@@ -318,7 +321,7 @@ static bool is_formed(struct net *net, void *ctx)
     return is;
 }
 
-/* At level 1 no map is sent to anybody. */
+/* At feature level 1, maps are never sent between nodes. */
 static void a_bootstrap_node_is_down_at_the_first_map(void **state)
 {
     struct net *net = plan(17, 17);
@@ -407,7 +410,7 @@ static void a_map_comes_without_the_leader_of_meta(void **state)
     net_free(net);
 }
 
-/* A node without a place, and without a replica whose log could name a map. */
+/* Finds a node outside `meta` without any replica whose log could reference a map. */
 static uint32_t idle_node(const struct net *net)
 {
     uint32_t id = net->nodes_count;
@@ -457,7 +460,7 @@ static bool has_map(struct net *net, void *ctx)
     return node_of(net, *(uint32_t *)ctx)->map_known;
 }
 
-/* A group that the node has open, and the map does not want there; 0: none. */
+/* Returns a group that is open on the node but not assigned to it by the map, or 0. */
 static group_id unwanted_on(const struct node *n)
 {
     group_id g = GROUPS;
@@ -468,8 +471,8 @@ static group_id unwanted_on(const struct node *n)
     return g;
 }
 
-/* The map wants one replica of each group, and all three still vote. The first map
- * after the start is the noted one, or comes from another node. */
+/* The map assigns one replica per group, but all three still vote. The first map after
+ * the restart is the stored map or comes from another node. */
 static void unwanted_replicas_vote_after_a_restart(void **state)
 {
     (void)state;
@@ -479,7 +482,7 @@ static void unwanted_replicas_vote_after_a_restart(void **state)
         group_id g;
 
         net_start_all(net);
-        if (!is_noted) { /* None of them ever notes a map. */
+        if (!is_noted) { /* No node ever stores a map. */
             assert_true(net_run_until(net, is_formed, NULL, WAIT_MS));
             net->notes_fail = true;
         }
@@ -504,7 +507,7 @@ static void unwanted_replicas_vote_after_a_restart(void **state)
     }
 }
 
-/* Its old replica of `meta` is open, and hears of no leader. */
+/* The node's former replica of `meta` is open and has no leader. */
 static void a_lost_place_does_not_keep_a_node_from_being_ready(void **state)
 {
     struct net *net = make(20, 20);
@@ -522,7 +525,7 @@ static void a_lost_place_does_not_keep_a_node_from_being_ready(void **state)
     net_free(net);
 }
 
-/* ---- an id goes to another machine ---- */
+/* ---- moving a node id to another machine ---- */
 
 static void move(struct net *net, uint32_t id)
 {
@@ -554,7 +557,7 @@ static void move(struct net *net, uint32_t id)
     kv_mem_free(m);
 }
 
-/* What each running node tells clients: a map that they take, with this address. */
+/* Checks that every running node gives clients a valid map with this address. */
 static void assert_told(struct net *net, uint32_t id, uint32_t shift)
 {
     struct node_address a = address_of(id, shift);
@@ -654,7 +657,7 @@ static void a_machine_that_never_comes_is_removed(void **state)
     net_free(net);
 }
 
-/* Would node 3 have the newest map at its start, before it dials anybody? */
+/* Would node 3 have the newest map after a restart, before it dials any peer? */
 static bool is_checkpointed(struct net *net, void *ctx)
 {
     struct store *s = mem_store_base(net->nodes[3].store);
@@ -667,8 +670,8 @@ static bool is_checkpointed(struct net *net, void *ctx)
                    ->applied.pos.index;
 }
 
-/* All get new addresses in --initial-cluster, also the one that had moved before.
- * None runs. */
+/* Gives all nodes new addresses in --initial-cluster, including the node that moved
+ * earlier. Starts none. */
 static struct net *move_all(bool has_checkpoint)
 {
     struct net *net = make(3, 3);
@@ -717,8 +720,8 @@ static bool has_met_first(struct net *net, void *ctx)
     return peers_is_up(node_of(net, *(uint32_t *)ctx), 1);
 }
 
-/* The leader of `meta` has not met node 1 there, so its next map has the old
- * address. */
+/* The leader of `meta` has not seen node 1 at its new address, so the next map has the
+ * old address. */
 static void a_node_that_was_met_stays_where_it_is(void **state)
 {
     struct net *net = move_all(true);
@@ -774,7 +777,7 @@ static bool runs(struct net *net, void *ctx)
     return node_of(net, *(uint32_t *)ctx)->phase == NODE_RUNNING;
 }
 
-/* Both times it knows no node but by an address, and no node dials it. */
+/* At both starts the node knows its peers only by address, and no peer dials it. */
 static void one_that_joins_restarts_before_it_has_a_map(void **state)
 {
     struct net *net = make(4, 3);

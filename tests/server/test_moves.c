@@ -1,5 +1,5 @@
-/* tests/server/test_moves.c - what is told of replicas on their way, and whose turn it
- * is. */
+/* tests/server/test_moves.c - replica moves: status reports, scheduling and
+ * cancellation. */
 #include "tests/server/nodes_test.h"
 
 #include "common/base/step_size.h"
@@ -55,7 +55,7 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
     (void)state;
 #ifndef KV_DEBUG_CHECKS
     net_free(net);
-    skip(); /* Only there a group can be made to count as large. */
+    skip(); /* Only builds with checks can mark a group as large. */
 #endif
     step_size_set(3);
     for (uint32_t round = 0; round < 2; round++) {
@@ -107,7 +107,7 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
     look(net, 1, &seen);
     assert_int_equal(seen.by_state[MOVE_STUCK], 0);
     net_run_ms(net, 5 * MOVES_STUCK_MS);
-    for (uint32_t at = 1; at <= 3; at++) { /* Each node tells the same. */
+    for (uint32_t at = 1; at <= 3; at++) { /* All nodes report the same. */
         look(net, at, &seen);
         assert_int_equal(seen.count, lacks);
         assert_int_equal(seen.by_state[MOVE_STUCK], lacks);
@@ -146,7 +146,7 @@ static void what_cannot_be_called_off(void **state)
     net_kill(net, 3);
     refused(net, RPC_CLUSTER_CANCEL, 1, 0,
             "r1 replaces a disk that is refused for good");
-    /* And the next disk is lost before the first is copied. */
+    /* The next disk is lost before the first is copied. */
     lose_disk(net, 2);
     answered(
         net, asking(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
@@ -241,7 +241,7 @@ static void a_w_set_by_hand_is_not_guessed(void **state)
     net_free(net);
 }
 
-/* A change of W that was tried first is in the way, too. */
+/* An earlier attempt to change W is blocked too. */
 static void writes_of_all_go_on_when_a_disk_is_gone(void **state)
 {
     struct net *net = make(3, 3, 3);
@@ -368,7 +368,7 @@ static void lost_disk_step(struct net *net, char step)
     net_run_ms(net, 4000);
 }
 
-/* With W = 3 a group stops for good if it waits for a lost replica. */
+/* With W = 3, a group that waits for a lost replica blocks permanently. */
 static void lost_disks_are_remembered(void **state)
 {
     static const struct {
@@ -443,7 +443,7 @@ static void a_reader_learns_all_and_never_votes(void **state)
     assert_int_equal(net_put(net, 4, "k1", "new"), 0);
     net_run_ms(net, 1000);
 
-    net_isolate(net, 4, true); /* It answers by itself. */
+    net_isolate(net, 4, true); /* The node replies from local state. */
     rpc_request_init(&q, RPC_KV_GET, 0);
     q.key = kv_bytes_str("k1");
     q.options.level = RPC_STALE;

@@ -1,8 +1,8 @@
-/* tests/server/test_node_group.c - which replicas a node opens, and their turns.
+/* tests/server/test_node_group.c - which replicas a node opens, and how it schedules
+ * them.
  *
- * Groups and the store are the test. This is node 2 of 1 to 3; by the map, replicas
- * have the number of their node and 10.
- */
+ * Groups and the store are stubs. The node has id 2 of 1 to 3; in the map, a replica's
+ * id is its node's id plus 10. */
 #include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/bootstrap.h"
@@ -43,7 +43,7 @@ static struct world {
 static struct node *const self = &world.node;
 static struct group *const groups = world.groups;
 
-/* ---- what is around ---- */
+/* ---- stubs ---- */
 
 void node_log(struct node *n, enum log_level level, const char *format, ...)
 {
@@ -209,7 +209,7 @@ static uint32_t watches_count(const struct node *n, group_id group)
     return groups[group].watches;
 }
 
-/* Only node_group_status() calls these three; test_router_steps.c tests it. */
+/* Only node_group_status() calls these three; test_node_status.c tests it. */
 const struct raft_config *group_config(const struct group *g)
 {
     (void)g;
@@ -242,7 +242,7 @@ static int state_load(struct store *s, group_id group, struct state_meta *out)
     return groups[group].state_error;
 }
 
-/* ---- what the test does ---- */
+/* ---- helpers ---- */
 
 static void nodes_are(uint32_t count)
 {
@@ -319,7 +319,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* ---- who hosts what ---- */
+/* ---- replica placement ---- */
 
 static void replicas_and_nodes_find_each_other_at_each_level(void **state)
 {
@@ -418,7 +418,7 @@ static void meta_begins_with_its_bootstrap_nodes_and_others_need_a_log(void **st
 static void a_group_gets_the_settings_of_its_node(void **state)
 {
     static const size_t tails[][3] = {
-        /* memory, as it is set, what a group gets */
+        /* node memory, configured value, memory per group */
         {(size_t)16 * MIB, 0, MIB / 4},
         {(size_t)128 * MIB, 0, MIB},
         {(size_t)16 * MIB, 1, 1},
@@ -523,7 +523,7 @@ static void a_replica_leaves_when_idle_and_its_deadlines_with_it(void **state)
     assert_int_equal(self->waiting[1], 0);
 }
 
-/* ---- changes and turns ---- */
+/* ---- changes and scheduling ---- */
 
 static void all_who_care_hear_of_a_new_role(void **state)
 {
@@ -580,7 +580,7 @@ static void a_turn_goes_once_around_from_its_first_group(void **state)
     groups[FAR].deadline_ms = 1700;
     turn();
     said("flush 63\nflush 0\n");
-    groups[FAR].deadline_ms = 1800; /* It is not asked without an event. */
+    groups[FAR].deadline_ms = 1800; /* Read only after an event. */
     turn();
     assert_int_equal(timers_first_ms(self->timers), 1700);
     holds(0)->halts = true;
@@ -598,7 +598,7 @@ static void groups_tick_when_due_and_requests_expire_every_20_ms(void **state)
     holds(FAR)->requests = holds(FAR + 1)->requests = holds(3)->requests = 1;
     turn();
     said_forget();
-    timers_set(self->timers, 9, 1005); /* Of one that is gone. */
+    timers_set(self->timers, 9, 1005); /* A timer of a closed group. */
     self->now_ms = 1010;
     node_groups_tick(self);
     said("tick 0\ntick 1\nexpire 3\nexpire 70\nexpire 71\n");

@@ -1,5 +1,5 @@
-/* tests/server/test_node_methods.c - each method is answered; what a node answers
- * itself. */
+/* tests/server/test_node_methods.c - every method gets a reply; methods that a node
+ * serves locally. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 
-/* pause_ms: before each, so that what was written lies on the disk only. */
+/* Waits pause_ms before each method, so that earlier writes are only on disk. */
 static void all_methods(struct net *net, uint64_t pause_ms)
 {
     for (int m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
@@ -36,7 +36,7 @@ static void answers_every_method(void **state)
     net_free(net);
 }
 
-/* Also where no row is in memory, and keys have a time to live. */
+/* Covers rows that are not in memory and keys with a TTL. */
 static void answers_every_method_from_its_disk(void **state)
 {
     struct net_options o = {.nodes = 1, .groups = 2, .replicas = 1};
@@ -101,7 +101,7 @@ static void answers_hello_status_and_map_itself(void **state)
     net_free(net);
 }
 
-/* Does a group's leader answer it? */
+/* Does the method need a group's leader? */
 static bool needs_leader(enum rpc_method method)
 {
     enum rpc_kind kind = rpc_method_kind(method);
@@ -110,7 +110,7 @@ static bool needs_leader(enum rpc_method method)
            net_error_of(method) != KV_EDENIED;
 }
 
-/* A node that nobody hears answers at the deadline, and not much earlier. */
+/* An isolated node replies at the deadline, and not much earlier. */
 static void each_method_keeps_the_deadline(void **state)
 {
     static const struct {
@@ -154,7 +154,7 @@ static void each_method_keeps_the_deadline(void **state)
     net_free(net);
 }
 
-/* One second more is asked for than any request may take. */
+/* Requests a deadline one second above the maximum. */
 static void no_deadline_is_later_than_the_latest(void **state)
 {
     struct net *net = net_ready(3, 1);
@@ -175,7 +175,7 @@ static void no_deadline_is_later_than_the_latest(void **state)
     net_free(net);
 }
 
-/* A node that stops sends clients to the others, for all that others can answer. */
+/* A stopping node redirects every request that another node can serve. */
 static void a_stopping_node_answers_only_for_itself(void **state)
 {
     struct net *net = net_ready(3, 2);
@@ -199,7 +199,7 @@ static void a_stopping_node_answers_only_for_itself(void **state)
     net_free(net);
 }
 
-/* A node that waits for others says what it waits for, whoever asks for what. */
+/* A node without a map reports what it waits for, for every method. */
 static void without_a_map_each_method_says_what_is_missing(void **state)
 {
     struct net_options o = {.nodes = 3, .groups = 2, .replicas = 3};
@@ -243,7 +243,7 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
     net_free(net);
 }
 
-/* The time that a node names for writes that must not be done twice. */
+/* Returns the node's timestamp for deduplicated writes. */
 static uint64_t stamp_of(struct net *net)
 {
     struct net_client *c = net_connect(net, 1);
@@ -259,7 +259,7 @@ static uint64_t stamp_of(struct net *net)
     return reply.time_ms;
 }
 
-/* What a write may meet in the state; nothing is changed then. */
+/* Writes that conflict with the stored state fail and change nothing. */
 static void writes_that_cannot_be_done_say_why(void **state)
 {
     struct net *net = net_ready(3, 1);
@@ -298,7 +298,7 @@ static void writes_that_cannot_be_done_say_why(void **state)
         assert_false(a.repeated);
         assert_int_equal(net_call_once(net, 1, &q, &a), 0);
         assert_true(a.repeated);
-        q.value = kv_bytes_str("2"); /* Another request by the same name. */
+        q.value = kv_bytes_str("2"); /* Another request with the same id. */
         assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
         assert_non_null(
             strstr(a.text, is_idem ? "this idem key was used for another request"
@@ -319,7 +319,7 @@ static void writes_that_cannot_be_done_say_why(void **state)
     net_free(net);
 }
 
-/* Not only apply knows the bound: the client hears of it. */
+/* The limit that apply enforces is reported to the client. */
 static void a_txn_that_reads_too_much_changes_nothing(void **state)
 {
     static uint8_t large[KV_VALUE_BYTES_MAX];
@@ -355,7 +355,7 @@ static void a_txn_that_reads_too_much_changes_nothing(void **state)
     net_free(net);
 }
 
-/* Through each node, so that two of them pass it on; the list fills a request. */
+/* Uses every node, so that two of them forward. The list fills a whole request. */
 static void filters_take_the_smallest_and_the_greatest(void **state)
 {
     static uint8_t fill[KV_VALUE_BYTES_MAX + KV_BLOOM_ITEMS_MAX];

@@ -1,5 +1,5 @@
-/* tests/server/test_node_stop.c - to whom a stopping node hands over, and when it is
- * done. */
+/* tests/server/test_node_stop.c - graceful shutdown: leadership transfer and
+ * completion. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@
 #include "server/node_parts.h"
 #include "server/times.h"
 
-/* Stubs instead of the parts of the node. Replicas are 10 more than their nodes. */
+/* Stubs for the node's modules. A replica's id is its node's id plus 10. */
 struct group {
     group_id id;
     bool leads;
@@ -106,8 +106,8 @@ static void on_halt(struct env *e, int code, const char *why)
     on_log(e, LOG_ERROR, why);
 }
 
-/* Node 5 leads; of the voters 4 has most, then 1 and 3. 6 does not vote, and no node
- * has replica 10. */
+/* Node 5 leads. Among the voters, 4 has the longest log, then 1 and 3. Node 6 does not
+ * vote, and no node hosts replica 10. */
 static int setup(void **state)
 {
     static const struct env_ops ops = {.log = on_log, .halt = on_halt};
@@ -194,7 +194,7 @@ static void it_tries_at_once_and_then_at_its_pace(void **state)
         node.now_ms += rows[i].ms;
         node_stop_tick(&node);
         assert_int_equal(world.handed_to, rows[i].to);
-        node_stop(&node); /* A second wish changes nothing. */
+        node_stop(&node); /* A second call changes nothing. */
     }
     assert_false(node_stopped(&node));
     groups[0] = NULL;

@@ -1,4 +1,5 @@
-/* tests/server/test_nodes.c - nodes come and go while the cluster serves. */
+/* tests/server/test_nodes.c - adding and removing nodes while the cluster serves
+ * requests. */
 #include "tests/server/nodes_test.h"
 
 #include "common/util/address.h"
@@ -8,7 +9,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers_parts.h"
 
-/* ---- stories ---- */
+/* ---- adding and removing ---- */
 
 static void a_node_is_added_and_takes_its_share(void **state)
 {
@@ -16,8 +17,8 @@ static void a_node_is_added_and_takes_its_share(void **state)
 
     (void)state;
     done(net, RPC_CLUSTER_ADD, 4, 0);
-    done(net, RPC_CLUSTER_ADD, 4, 0); /* Again: the same. */
-    start_joining(net, 4, SECRET, 3); /* It does not know what was printed. */
+    done(net, RPC_CLUSTER_ADD, 4, 0); /* Idempotent. */
+    start_joining(net, 4, SECRET, 3); /* With the wrong secret. */
     net_run_ms(net, 3000);
     assert_int_equal(net->nodes[4].node->phase, NODE_FORMING);
     net_kill(net, 4);
@@ -80,7 +81,8 @@ static void bootstrap_nodes_and_newcomers_replace_each_other(void **state)
     net_free(net);
 }
 
-/* The other founders were removed, and are started again with empty folders, too. */
+/* The other initial nodes were removed, and also restart with empty data
+ * directories. */
 static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
 {
     struct net *net = make(5, 3, 3);
@@ -117,7 +119,7 @@ static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
     net_free(net);
 }
 
-/* A script that asks again after the work is done must harm nobody. */
+/* Repeating a completed change must not affect another node. */
 static void what_was_done_is_not_done_to_another_node(void **state)
 {
     struct net *net = make(4, 3, 3);
@@ -135,7 +137,7 @@ static void what_was_done_is_not_done_to_another_node(void **state)
     assert_int_equal(net->nodes[1].node->map.nodes_count, 4);
     done(net, RPC_CLUSTER_REMOVE, 4, 0);
     settle(net);
-    assert_int_not_equal(net_lines(net, "is=back"), 0); /* And that is no damage. */
+    assert_int_not_equal(net_lines(net, "is=back"), 0); /* Not reported as damage. */
     assert_int_equal(net_lines(net, "is=state_lost"), 0);
     answered(net, add, 0, "5.1f0c9a7c");
     answered(net, asking(RPC_CLUSTER_REMOVE, 4, 0), 0,
@@ -180,7 +182,7 @@ static bool is_removed(struct net *net, void *ctx)
     return ask(net, RPC_CLUSTER_REMOVE, *(uint32_t *)ctx, 0, &a) == 0;
 }
 
-/* Nobody dials a node that was forgotten: it has to ask, whatever its number. */
+/* No peer dials a removed node, so that node must dial, whatever its id. */
 static void one_that_was_removed_while_it_was_down_ends(void **state)
 {
     struct net *net = make(5, 5, 3);
@@ -214,7 +216,7 @@ static void groups_get_more_and_fewer_replicas(void **state)
     net_free(net);
 }
 
-/* Groups do without the replica that is down, and none waits for it. */
+/* Groups drop the replica that is down, and none waits for it. */
 static void fewer_replicas_while_a_node_is_down(void **state)
 {
     struct net *net = make(3, 3, 3);
@@ -248,7 +250,7 @@ static void what_cannot_be_is_refused(void **state)
     refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 5,
             "5 replicas need 5 nodes, and there are 3. First: kvctl node add");
     refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 0, "1 to 7 replicas, not 0");
-    /* One that was added and never came is forgotten at once. */
+    /* A node that was added but never started is removed at once. */
     done(net, RPC_CLUSTER_ADD, 4, 0);
     refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 has not come yet");
     done(net, RPC_CLUSTER_REMOVE, 4, 0);

@@ -1,4 +1,5 @@
-/* tests/server/test_password.c - passwords cost one hash, and cannot be guessed. */
+/* tests/server/test_password.c - password hashing: caching, queueing and throttling of
+ * guesses. */
 #include "tests/server/auth_test.h"
 
 static uint64_t hashes(const struct net *net)
@@ -24,7 +25,7 @@ static struct said try_from(struct net *net, const char *address, const char *us
     return said;
 }
 
-/* The code of the next answer. */
+/* Returns the error code of the next reply. */
 static int answer_of(struct net_client *c)
 {
     struct kv_bytes message, tail, text;
@@ -78,7 +79,7 @@ static void a_password_that_was_seen_ends_with_its_row(void **state)
     assert_int_equal(try_from(net, "10.0.0.1", "ann", "another one").error, 0);
     user_store(net, "ann", (struct user){0}, NULL);
     assert_int_equal(try_from(net, "10.0.0.1", "ann", "another one").error, KV_EDENIED);
-    assert_int_equal(hashes(net), 5); /* Also for him who does not exist. */
+    assert_int_equal(hashes(net), 5); /* Also for an unknown user. */
 }
 
 static void wrong_ones_shut_out_their_address_for_a_minute(void **state)

@@ -1,4 +1,5 @@
-/* tests/server/test_peers_auth.c - certificates of links, and doors that are open. */
+/* tests/server/test_peers_auth.c - certificates on peer links, and nodes with optional
+ * authentication. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-/* tests/server/test_peers_link.c - links of one node: when it dials and gives up, whom
- * it lets in, and each frame that it sends for that. */
+/* tests/server/test_peers_link.c - peer links of one node: dialling, timeouts, the
+ * HELLO handshake and the frames that the node sends. */
 #include "server/cluster/leader_cache.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone.h"
@@ -37,7 +37,7 @@ static void dials_come_later_each_time(void **state)
          "link 107 to 1: HELLO epoch=20 stored formed\n");
     assert_int_equal(peers_up_since_ms(self, 1), lone.now_ms);
     from_now();
-    ends(lone.dials, false); /* At once, and then as the first time. */
+    ends(lone.dials, false); /* Redials at once, then restarts the backoff. */
     ends(lone.dials, false);
     pass(40);
     said("info: peer=1 node=2 link=down\n"
@@ -96,7 +96,7 @@ static void a_link_that_is_silent_ends(void **state)
     said("5000 ms, link 1 closed\n"
          "5000 ms, info: peer=3 node=2 link=down\n"
          "5000 ms, link 102 dials h3:301\n");
-    (void)answered(); /* It was only asked whether somebody listens. */
+    (void)answered(); /* That dial only probed for a listener. */
     pass(500);
     said("link 102 closed\n");
     assert_int_equal(peers_silent_ms(self, 3), PEERS_SILENT_MS_MAX + 500);
@@ -213,7 +213,7 @@ static void each_refusal_says_why(void **state)
          "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
          "refused +1\n");
     say("%s\n%s\n", peers_trouble(self, 3), peers_trouble(self, SELF));
-    frame(lone.links, PEER_RAFT, 0); /* Nothing counts on a link that was refused. */
+    frame(lone.links, PEER_RAFT, 0); /* A refused link's frames are ignored. */
     hello(incoming(), .from = 3, .flags = USUAL, .level_min = 9);
     said("its kvd is too old for this cluster: start a newer one\n"
          "\n"
@@ -487,7 +487,8 @@ static void a_state_tells_leaders_and_the_auth(void **state)
     }
     assert_int_equal(leader_cache_find(self, 5), 1);
     assert_int_equal(leader_cache_find(self, 2), 3);
-    assert_int_equal(leader_cache_find(self, 6), 0); /* That item is of no group. */
+    /* That item names no known group. */
+    assert_int_equal(leader_cache_find(self, 6), 0);
     assert_true(peers_auth(self, SELF, &auth) && !peers_auth(self, 9, &auth));
     state_comes(1, KV_GROUPS_MAX - 1, 3, 7);
     said("");
@@ -606,7 +607,7 @@ static void a_link_that_is_not_up_ends_with_its_node(void **state)
         g->replicas[0] = g->replicas[--g->replicas_count];
     }
     map_comes(1);
-    node_link_open(self, 101, true, NULL); /* It was on its way. */
+    node_link_open(self, 101, true, NULL); /* The dial was in flight. */
     pass(500);
     said("info: node=2 peer=1 is=gone\n"
          "link 101 closed\n"

@@ -1,5 +1,5 @@
-/* tests/server/test_peers_raft.c - what crosses links that are up: Raft's messages,
- * entries that are fetched, requests that are passed on; and the room of each. */
+/* tests/server/test_peers_raft.c - traffic on established links: Raft messages, fetched
+ * entries, forwarded requests, and the limits of each. */
 #include "raft/record.h"
 #include "server/group/group_internal.h"
 #include "tests/server/lone.h"
@@ -122,7 +122,7 @@ static void a_message_has_entries_for_half_a_frame_at_most(void **state)
          "messages_out +1\n");
     send_entries(first, 8);
     send_entries(first, 7);
-    send_entries(first, 2); /* The frame has no room for it. */
+    send_entries(first, 2); /* Does not fit into the frame. */
     send(3, beat);
     sent();
     said("link 1 to 3: RAFT 2, first of r70 with 8 entries\n"
@@ -231,7 +231,7 @@ static void an_entry_is_given_if_it_is_that_very_one(void **state)
          "link 1 to 3: FETCHED 44 r70 index=900 found=0\n"
          "link 1 to 3: FETCHED 44 r2 index=1 found=0\n");
     peers_fetch_entry(self, node_group(self, 1), 7, 55);
-    peers_fetch_entry(self, g, 7, 55); /* Nobody else has it. */
+    peers_fetch_entry(self, g, 7, 55); /* No other node has the entry. */
     turn();
     ends(101, false);
     peers_fetch_entry(self, node_group(self, 1), 8, 0);
@@ -284,7 +284,7 @@ static void each_lane_has_its_room_on_a_link(void **state)
     assert_false(peers_forward_has_room(self, &(struct request_asker){.node = 1}));
 }
 
-/* Answers node 3 with a tail of so many bytes, which is an error. */
+/* Replies to node 3 with an error of `bytes` bytes. */
 static void reply(uint64_t id, uint16_t bytes, bool is_write, bool is_urgent)
 {
     static uint8_t tail[2048] = {0xa4, 'B', 'U', 'S', 'Y', 0xc5};

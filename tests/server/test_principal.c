@@ -1,4 +1,5 @@
-/* tests/server/test_principal.c - strangers, logins, limits, and the end of a stay. */
+/* tests/server/test_principal.c - unauthenticated clients, logins, per-user limits and
+ * expiry of credentials. */
 #include "rpc/event.h"
 #include "server/admin/metrics.h"
 #include "tests/server/auth_test.h"
@@ -20,7 +21,8 @@ static void a_stranger_is_told_nothing(void **state)
     assert_string_equal(login(net, c, "bob", SECRET).text, "wrong user or secret");
     assert_string_equal(login(net, c, "root", SECRET).text, "wrong user or secret");
     assert_int_equal(login(net, c, "ann", SECRET).reply.node, 1);
-    assert_int_equal(on_key(net, c, RPC_HELLO, "a").reply.node, 1); /* She stays. */
+    /* Still logged in. */
+    assert_int_equal(on_key(net, c, RPC_HELLO, "a").reply.node, 1);
     assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, 0);
 
     buf_init(&page, (size_t)1024 * 1024);
@@ -108,7 +110,8 @@ static void limits_count_per_user_and_node(void **state)
         assert_int_equal(on_key(net, c[0], RPC_KV_GET, "a").error, KV_EBUSY);
         assert_has(ask(net, c[1], "get a"), "-TRYAGAIN ann has had his 3 requests");
         for (int i = 0; i < 4;
-             i++) { /* Leases count apart; he has no right to this one. */
+             /* Leases are counted separately; the user may not take this lock. */
+             i++) {
             struct rpc_request q;
             struct rpc_reply r;
 
@@ -179,7 +182,8 @@ static void roots_certificate_ends_and_is_cut(void **state)
     assert_int_equal(on_key(net, thief, RPC_KV_GET, "a").error, KV_EDENIED);
 }
 
-/* The types of the events that have come, as letters; the last position. */
+/* Returns the types of the received events as letters, and stores the last position in
+ * `pos`. */
 static const char *events_of(struct net_client *c, struct buf *pos)
 {
     static char types[16];

@@ -1,5 +1,5 @@
-/* tests/server/test_range_steps.c - requests to all groups, whose leaders are the test:
- * what each group is asked, and what is made of their answers. */
+/* tests/server/test_range_steps.c - scatter-gather requests with scripted group
+ * leaders: the subrequests and the merging of their replies. */
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/request/range.h"
@@ -7,8 +7,8 @@
 #include "tests/lib/fault_malloc.h"
 #include "tests/server/lone_client.h"
 
-static uint32_t fails_in;         /* That many allocations; 0: none does. */
-static uint32_t reading_fails_in; /* The same, of those while a frame is taken. */
+static uint32_t fails_in;         /* Countdown to an allocation failure; 0: off. */
+static uint32_t reading_fails_in; /* As above, during frame input only. */
 
 static bool malloc_fails(void)
 {
@@ -42,7 +42,7 @@ static void lists(group_id group, const char *keys, bool more)
 static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
 {
     (void)state;
-    step_size_set(UINT32_MAX); /* The sizes of steps are what is looked at. */
+    step_size_set(UINT32_MAX); /* This test checks the page sizes. */
     led_elsewhere();
     ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
     said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl "
@@ -98,7 +98,7 @@ static void ranges_share_their_memory(void **state)
     assert_non_null(strstr(said_text, "the node's memory for ranges is used up"));
     assert_in_range(ranges_count(self->ranges), 4, 5);
     said_forget();
-    lists(1, "a", false); /* Who has nothing yet gives way. */
+    lists(1, "a", false); /* A range without any items yet is refused. */
     assert_non_null(strstr(said_text, "the node's memory for ranges is used up"));
 }
 
@@ -139,7 +139,7 @@ static void a_count_goes_on_where_each_group_stopped(void **state)
     ask("kv.count [a y]");
     from_now();
     fails(2, KV_EBUSY, "x");
-    counts(1, 70, "m"); /* Nobody is asked any more. */
+    counts(1, 70, "m"); /* No further subrequest follows. */
     said("");
     fails(FAR, KV_EFENCED, "second");
     said("#2 BUSY x\n");
@@ -213,7 +213,7 @@ static void a_range_delete_adds_up_what_groups_did(void **state)
     said("#5 UNKNOWN 0 keys were deleted, and perhaps others: first\n");
 }
 
-/* ---- moments ---- */
+/* ---- backup barriers ---- */
 
 static void says(group_id group, bool yes, struct kv_bytes value)
 {
@@ -224,7 +224,7 @@ static void says(group_id group, bool yes, struct kv_bytes value)
     replied(clients.last[group]);
 }
 
-/* All say yes, but for this group. */
+/* All groups accept, except group `no`. */
 static void all_but(group_id no)
 {
     says(1, no != 1, kv_bytes_str(""));
@@ -276,9 +276,9 @@ static void a_moment_takes_four_rounds(void **state)
     said("#3 BUSY first\n");
 }
 
-/* ---- waits ---- */
+/* ---- lock waits ---- */
 
-/* A group tells of so many locks with a holder each; then perhaps that it has more. */
+/* A group reports `locks` locks with one holder each, and truncation if `is_cut`. */
 static void waits(group_id group, uint32_t locks, bool is_cut)
 {
     struct buf b;
@@ -299,7 +299,7 @@ static void waits(group_id group, uint32_t locks, bool is_cut)
     buf_close(&b);
 }
 
-/* A record of a lock or a holder has 32 bytes here, and that of a cut 20. */
+/* A lock or holder record has 32 bytes here, and a truncation record 20. */
 static void the_list_of_waits_is_cut_between_locks(void **state)
 {
     static const uint32_t rows[][3] = {
@@ -334,7 +334,7 @@ static void the_list_of_waits_is_cut_between_locks(void **state)
 
 /* ---- memory ---- */
 
-/* With so many groups what a request keeps of each is more than its first block. */
+/* With this many groups, a request's per-group state exceeds its first arena block. */
 static void a_request_without_memory_is_answered_all_the_same(void **state)
 {
     static const char *const requests[] = {
@@ -360,7 +360,7 @@ static void a_request_without_memory_is_answered_all_the_same(void **state)
     }
     serving();
     clients.is_quiet = true;
-    ask("hello []"); /* From now on there is a buffer for answers. */
+    ask("hello []"); /* Allocates the reply buffer. */
     buf_init(&b, 4096);
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
         for (uint32_t nth = 1; nth <= 6; nth++) {

@@ -1,5 +1,4 @@
-/* tests/server/test_redis.c - sessions of Redis clients: order, limits,
- * transactions. */
+/* tests/server/test_redis.c - Redis sessions: ordering, limits and transactions. */
 #include <stdlib.h>
 
 #include "server/request/request_stats.h"
@@ -490,11 +489,11 @@ static void a_full_disk_refuses_what_adds_and_takes_what_deletes(void **state)
     c = net_connect(net, 1);
     assert_asks(c, "select 1\nmset a 1 b 2", "+OK +OK");
     mem_store_full(net->nodes[1].store, true);
-    (void)ask(net, c, "incr met"); /* By this one it is noticed. */
+    (void)ask(net, c, "incr met"); /* This command triggers the detection. */
     assert_has(ask(net, c, "set c 3"), "-OOM");
     assert_has(ask(net, c, "multi\nset c 3\nexec"), "+OK +QUEUED -OOM");
     assert_has(ask(net, c, "eval \"redis.call('set', 'c', 3)\" 0"), "-OOM");
-    said = ask(net, c, "del b\nset c 3"); /* In one run, both are refused. */
+    said = ask(net, c, "del b\nset c 3"); /* One batch: both are refused. */
     assert_has(said, " -OOM");
     said = said[0] == '-' ? "*4 _ 2 _ 1 +OK" : "*4 _ _ _ 1 +OK";
     assert_asks(c, "get a", "1");

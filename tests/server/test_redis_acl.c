@@ -1,4 +1,4 @@
-/* tests/server/test_redis_acl.c - Redis clients at a locked door. */
+/* tests/server/test_redis_acl.c - Redis clients with authentication required. */
 #include "tests/server/auth_test.h"
 
 #define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled."
@@ -23,8 +23,9 @@ static void logins_count_from_their_place_in_a_pipeline(void **state)
     assert_asks(c, "auth " SECRET "\nreset\nacl whoami", "+OK +RESET ann");
 }
 
-/* Each command that has a key, in three wrappings, on keys of each type: a user who has
- * no right on them hears NOPERM or what he hears of a missing key, and changes none. */
+/* Runs every command that has a key, in three wrappers, on keys of every type. A user
+ * without permission gets NOPERM or the reply for a missing key, and changes
+ * nothing. */
 static void no_command_reaches_another_users_keys(void **state)
 {
     static const char *const makes[] = {"set k 71 ex 900", "hset k 71 71", "sadd k 71",

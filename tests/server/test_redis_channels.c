@@ -1,5 +1,5 @@
-/* tests/server/test_redis_channels.c - messages and counts between nodes; changes of
- * keys. */
+/* tests/server/test_redis_channels.c - pub/sub across nodes: messages, subscriber
+ * counts and keyspace notifications. */
 #include "tests/server/redis_test.h"
 
 static void a_message_reaches_the_subscribers_of_all_nodes(void **state)
@@ -125,7 +125,7 @@ static void patterns_of_keys_are_few_and_others_cost_keys_nothing(void **state)
     }
 }
 
-/* Each message is held against each pattern, on the loop of every node. */
+/* Every node matches each message against each pattern on its event loop. */
 static void what_patterns_cost_a_message_has_a_bound(void **state)
 {
     struct net *net = *state;

@@ -1,5 +1,5 @@
-/* tests/server/test_redis_flow.c - input, turns and answers of Redis clients when there
- * is much of them. */
+/* tests/server/test_redis_flow.c - flow control of the Redis front end: input, work per
+ * event loop iteration, and replies. */
 #include "tests/server/redis_alone.h"
 
 #include "common/base/step_size.h"
@@ -88,7 +88,7 @@ static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
     buf_close(&want);
 }
 
-/* 1 MiB of answers ends a run: here with one command left, then with two. */
+/* 1 MiB of replies ends a batch: first with one command left, then with two. */
 static void the_last_commands_of_a_run_go_again_alone(void **state)
 {
     struct net *net = *state;
@@ -106,9 +106,9 @@ static void the_last_commands_of_a_run_go_again_alone(void **state)
     step_size_set(0);
 }
 
-/* ---- input and turns ---- */
+/* ---- input and work limits ---- */
 
-/* Gives the newest session commands, as its connection would; no turn follows. */
+/* Gives commands to the newest session without running the event loop. */
 static void input_add(struct net *net, const char *step, uint32_t times)
 {
     struct buf expanded, b;
@@ -207,9 +207,9 @@ static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **st
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* The answers behind a write that hangs are held, and have no room. */
+/* The replies after a blocked write are buffered until they exceed the limit. */
 static void without_room_reads_go_again_and_writes_say_that_they_were_done(void **state)
 {
     struct net *net = *state;
@@ -237,7 +237,7 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     step_size_set(1000 * 1000);
     net_stall(c, true);
     c->queued = REDIS_UNREAD_BYTES_MAX - 100;
-    say(net, c, "ping\n"); /* By its answer the node learns of them. */
+    say(net, c, "ping\n"); /* This reply reveals the unread output. */
     net_run_ms(net, 5);
     (void)tell(net, c, "<6*getset k# small ; >ping");
     net_run_ms(net, 50);
@@ -326,7 +326,7 @@ static void many_subscriptions_in_one_turn_reach_the_others(void **state)
     assert_has(ask(net, b, "info stats"), "pubsub_channels:2500\r\n");
 }
 
-/* ---- the face ---- */
+/* ---- CLUSTER INFO ---- */
 
 static void nodes_count_for_the_face_by_their_state(void **state)
 {

@@ -1,14 +1,7 @@
-/* tests/server/test_redis_golden.c - three nodes answer, refuse and note what
- * tests/scenarios/redis and tests/scenarios/auth say.
+/* tests/server/test_redis_golden.c - golden test of Redis commands, authentication and
+ * audit records on three nodes.
  *
- *   a> COMMANDS            the Redis client a sends them in one piece
- *   a! METHOD NAME=VALUE   the client a of kvd's own protocol asks
- *   :come a NODE [plain|tls|HOLDER [ADDRESS]]   :go a   :wait MS   :kill N   :start N
- *   :user NAME RIGHTS [NAME=VALUE]...   :drop NAME   :http FROM [USER SECRET]
- *
- * The output is what each client hears and who is closed; with a door also node 1's new
- * lines of audit, without numbers, times and hashes, and what its counts have grown by.
- */
+ * tests/scenarios/redis/README.md describes the files. */
 #include "tests/server/eval_golden.h"
 
 #include "rpc/admin/audit.h"
@@ -27,13 +20,13 @@ struct reader {
     struct net *net;
     struct net_client *clients[CLIENTS];
     bool is_redis[CLIENTS];
-    size_t noted[AUDIT_CHAINS]; /* Bytes that were shown. */
+    size_t noted[AUDIT_CHAINS]; /* Audit bytes already printed. */
     struct auth_stats stats;
 };
 
 /* ---- output ---- */
 
-/* Gives each `part` from `mark` on the name `word`, which is no longer. */
+/* Replaces each `part` after `mark` with `word`, which must not be longer. */
 static void rename_all(struct buf *out, size_t mark, const char *part, const char *word)
 {
     uint8_t *at;
@@ -191,7 +184,7 @@ static void commands_send(struct reader *x, struct net_client *c, const char *li
     assert_true(net_run_until(x->net, has_all, &awaited, PATIENCE_MS));
 }
 
-/* What stands behind "name=" in one of the words; NULL: it is in none. */
+/* Returns the value of the word "name=value", or NULL. */
 static const char *value_of(const struct book_words *w, const char *name)
 {
     for (uint32_t i = 1; i < w->count; i++) {
@@ -306,7 +299,7 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
     buf_close(&packed);
     book_print(out, "  %s%s", said.error == 0 ? "ok" : kv_err_word(said.error),
                said.text[0] != '\0' ? " " : "");
-    /* What other parts of a node refuse is theirs to word. */
+    /* Other modules test the wording of their own errors. */
     if (said.error == 0 || said.error == KV_EDENIED || said.error == KV_EBUSY) {
         book_text(out, kv_bytes_str(said.text));
     }
@@ -318,7 +311,7 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
     book_print(out, "\n");
 }
 
-/* ---- the world ---- */
+/* ---- directives ---- */
 
 static struct env_from from_named(struct net *net, const char *how, const char *address)
 {
@@ -332,7 +325,7 @@ static struct env_from from_named(struct net *net, const char *how, const char *
     return from;
 }
 
-/* Through node 2, so that node 1 notes nothing but the change. */
+/* Uses node 2, so that node 1 audits only the change itself. */
 static void user_change(struct net *net, const char *name, struct user u,
                         const char *words)
 {
@@ -344,7 +337,8 @@ static void user_change(struct net *net, const char *name, struct user u,
     assert_true(net_run_until(net, all_judge, &said.reply.rev, PATIENCE_MS));
 }
 
-/* secrets=ab makes "kvd_a" and "kvd_b"; p is PASSWORD. until= is of the first. */
+/* secrets=ab creates "kvd_a" and "kvd_b"; p is PASSWORD. until= applies to the first
+ * secret. */
 static void user_make(struct net *net, const struct book_words *w)
 {
     const char *letters = value_of(w, "secrets"), *certs = value_of(w, "certs");

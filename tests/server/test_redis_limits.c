@@ -1,5 +1,5 @@
-/* tests/server/test_redis_limits.c - the door for Redis clients: its counts, its bounds
- * exactly, what travels together, and lack of memory. */
+/* tests/server/test_redis_limits.c - the Redis front end: counters, exact limits,
+ * batching and allocation failures. */
 #include "tests/server/redis_alone.h"
 
 #include "common/base/step_size.h"
@@ -11,14 +11,14 @@
 #define ECHOES_ID "098e0f0d1448c0a81dafe820f66d460eb09263da"
 
 static const struct net *starved;
-static uint32_t mallocs_left; /* The last one fails; 0: none. */
+static uint32_t mallocs_left; /* Countdown to a failure; 0: off. */
 
 static bool malloc_fails(void)
 {
     return mallocs_left > 0 && starved->in_node && --mallocs_left == 0;
 }
 
-/* ---- what it tells ---- */
+/* ---- introspection ---- */
 
 static void info_has_the_counts_of_the_node(void **state)
 {
@@ -110,7 +110,7 @@ static void keys_are_counted_for_info_once_a_second(void **state)
     }
 }
 
-/* The same without what depends on memory. */
+/* Removes the fields that depend on memory use. */
 static const char *without_memory(const char *said)
 {
     static char line[1024];
@@ -244,7 +244,7 @@ static void a_node_without_a_map_says_so(void **state)
     net_free(net);
 }
 
-/* ---- what travels together ---- */
+/* ---- batching ---- */
 
 static uint64_t runs_of(struct net *net, enum rpc_method method)
 {
@@ -338,7 +338,8 @@ static void a_session_has_so_many_runs_in_flight(void **state)
     step_size_set(0);
 }
 
-/* A run ends behind 1 MiB of answers; the rest goes again as what it was. */
+/* A batch ends after 1 MiB of replies. The remaining commands are resubmitted
+ * unchanged. */
 static void the_rest_of_a_run_keeps_its_order_and_its_protocol(void **state)
 {
     struct net *net = *state;
@@ -395,7 +396,7 @@ static void the_cache_keeps_the_newest_scripts(void **state)
         assert_asks(c, "eval_ro --more 1 k\nscript exists " ECHOES_ID, "_ *1 :0");
     }
     hear_well(net, c, tell(net, c, "script flush ; eval_ro " ECHOES " 1 k x"));
-    for (int i = 0; i <= 8; i++) { /* It is noted, whether it is run or not. */
+    for (int i = 0; i <= 8; i++) { /* Recorded whether or not it runs. */
         (void)snprintf(step, sizeof step, "eval_ro %d<%zu*x> -1", i,
                        (i < 8 ? 1000000 : rest) - 1);
         (void)hear(net, c, tell(net, c, step));
@@ -558,7 +559,7 @@ static void memory_goes_back_behind_large_commands(void **state)
     }
 }
 
-/* ---- walks ---- */
+/* ---- scans ---- */
 
 /* Returns what follows the cursor. */
 static const char *scan_on(struct net *net, struct net_client *c, char cursor[32],
@@ -635,14 +636,15 @@ static void a_flush_that_has_begun_is_not_said_to_be_undone(void **state)
     net_free(net);
 }
 
-/* ---- no memory ---- */
+/* ---- allocation failures ---- */
 
 static bool has_answer_or_ends(struct net *net, void *ctx)
 {
     return has_answer(net, ctx) || !((const struct net_client *)ctx)->open;
 }
 
-/* Up to an error each answer is right; behind it they are still one for each. */
+/* Replies are correct up to the first error. After it, each command still gets one
+ * reply. */
 static void answers_check(struct net *net, struct net_client *c, const char *step,
                           const char *want)
 {
@@ -704,7 +706,7 @@ static void without_memory_each_command_has_its_answer_or_an_error(void **state)
             assert_true(n->redis == NULL ||
                         (n->redis->sessions == NULL &&
                          n->redis->channels.count + n->redis->patterns.count == 0));
-            redis_free(n->redis); /* The next one has nothing spare. */
+            redis_free(n->redis); /* The next instance has no cached buffers. */
             n->redis = NULL;
         }
     }

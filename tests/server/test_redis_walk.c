@@ -25,7 +25,8 @@ static void fill(struct net *net, struct net_client *c)
                 "+OK +OK +OK +OK");
 }
 
-/* Scans to the end; returns the keys that came. Each "k<number>" must come once. */
+/* Scans to the end and returns the number of keys. Each "k<number>" must appear
+ * once. */
 static uint32_t scan_all(struct net *net, struct net_client *c, const char *options)
 {
     bool seen[KEYS] = {false};

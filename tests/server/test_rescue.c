@@ -1,6 +1,7 @@
-/* tests/server/test_rescue.c - a rescue's plan: read whole or not at all, and its map.
+/* tests/server/test_rescue.c - parsing a rescue plan, and the cluster map that it
+ * produces.
  *
- * tests/client/test_kvctl_rescue.c carries plans out. */
+ * tests/client/test_kvctl_rescue.c executes plans. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,7 @@ enum {
     TEXT_BYTES = 4096,
 };
 
-/* Three nodes of the first level, two groups on all of them. */
+/* Three nodes at the first feature level, with two groups on all of them. */
 static void map_make(struct map *m)
 {
     map_init(m, 7);
@@ -44,7 +45,7 @@ static size_t check_add(char *text, size_t len)
                                   (unsigned long long)kv_hash64(text, len));
 }
 
-/* A plan with these lines behind its map. Returns its length. */
+/* Builds a plan with `lines` after its map. Returns its length. */
 static size_t plan_make(char *text, const char *lines)
 {
     struct map *m = kv_mem_zalloc(sizeof *m);
@@ -186,7 +187,7 @@ static void the_next_map_has_no_lost_disk(void **state)
     }
     assert_int_equal(m->groups[0].bootstrap_nodes_count, 3);
     assert_int_equal(m->groups[1].bootstrap_nodes_count,
-                     1); /* It begins anew, there. */
+                     1); /* The group restarts empty there. */
     assert_int_equal(m->groups[1].bootstrap_nodes[0], 1);
     assert_int_equal(m->groups[1].w, 0);
 
@@ -202,8 +203,8 @@ static void the_next_map_has_no_lost_disk(void **state)
     kv_mem_free(p);
 }
 
-/* It takes the place of a lost one where it had no replica, or comes on top; and its
- * node does not leave. */
+/* The surviving replica replaces a lost one or is added, and its node does not
+ * leave. */
 static void a_group_gets_a_place_where_it_goes_on(void **state)
 {
     const struct store_identity id = {.cluster = 7,
@@ -227,7 +228,7 @@ static void a_group_gets_a_place_where_it_goes_on(void **state)
     assert_int_equal(replica, m->nodes[0].meta); /* A node has one number. */
     assert_int_equal(m->groups[1].bootstrap_nodes[0], replica);
     assert_int_equal(m->groups[1].replicas_count, 2);
-    p->lost_count = 0; /* Nobody makes room. */
+    p->lost_count = 0; /* No lost replica to replace. */
     p->groups[1].is_new = false;
     p->map = *m;
     p->map.nodes[0].state = MAP_LEAVING;

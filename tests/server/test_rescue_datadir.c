@@ -1,5 +1,5 @@
-/* tests/server/test_rescue_datadir.c - a rescue's plan is carried out on a folder: what
- * its logs get, entry by entry, and each refusal. */
+/* tests/server/test_rescue_datadir.c - applying a rescue plan to a data directory: the
+ * entries appended to each log, and every refusal. */
 #include "raft/record.h"
 #include "server/cluster/rescue_report.h"
 #include "server/apply/command.h"
@@ -22,7 +22,7 @@ static bool malloc_fails(void)
     return fails_in > 0 && --fails_in == 0;
 }
 
-/* The log gets an entry of term 3; the replica has heard of term 5. */
+/* Appends an entry of term 3. The replica's current term is 5. */
 static void log_gets(group_id group, uint8_t type, struct kv_bytes payload)
 {
     static uint8_t bytes[4096];
@@ -64,7 +64,7 @@ static void meta_gets_map(uint64_t replaced, uint64_t epoch)
     buf_reset(&lone.body);
 }
 
-/* The plan lets the log go on as it is now, in term 6. */
+/* Adds an order to continue the log as it is, in term 6. */
 static struct rescue_order_group *goes_on(group_id group, uint32_t node)
 {
     struct rescue_order_group *g = &plan->groups[plan->groups_count++];
@@ -82,7 +82,7 @@ static void begins_anew(group_id group)
         (struct rescue_order_group){.id = group, .node = SELF, .is_new = true};
 }
 
-/* Node 1 is lost. Here are logs of `meta` and group 1. */
+/* Node 1 is lost. This node has the logs of `meta` and group 1. */
 static int begin(void **state)
 {
     int rc = lone_begin(state);
@@ -134,7 +134,7 @@ static void say_entry(struct kv_bytes record, uint64_t *io_hash)
     say("\n");
 }
 
-/* What it has beyond the entries of log_gets(). */
+/* Traces the entries after those of log_gets(). */
 static void say_raft_log(group_id group)
 {
     struct log_state log;
@@ -239,7 +239,8 @@ static void without_memory_no_log_is_touched(void **state)
 
     (void)state;
     (void)goes_on(1, SELF);
-    for (uint32_t nth = 1; nth <= 8; nth++) { /* Later ones are the disk's. */
+    /* Later allocations belong to the store. */
+    for (uint32_t nth = 1; nth <= 8; nth++) {
         int rc;
 
         fails_in = nth;
@@ -299,7 +300,7 @@ static void a_log_that_is_not_as_reported_is_refused(void **state)
         g->end.index += i == 0;
         g->end.term += i == 1;
         g->hash += i == 2;
-        g->term -= i == 3; /* It has heard of that term meanwhile. */
+        g->term -= i == 3; /* The replica has reached that term since. */
         if (i == 4) {
             log_begins(1);
         }

@@ -1,7 +1,8 @@
-/* tests/server/test_rounds.c - rounds of questions, ms by ms: for deadlocks, for facts.
+/* tests/server/test_rounds.c - the timing of periodic polls: deadlock detection and
+ * diagnostics collection.
  *
  * server/deadlock.c and server/admin/diagnostics_collect.c are real; groups, other
- * nodes and the clock are the test. This is node 2 of 1 to 4. */
+ * nodes and the clock are stubs. The node has id 2 of 1 to 4. */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/admin/diagnostics.h"
@@ -33,7 +34,7 @@ static struct world {
     struct node node;
     struct env env;
     struct group meta, *open[1];
-    request_done *done; /* Of the last question to a group. */
+    request_done *done; /* Of the last subrequest. */
     void *owner;
     struct {
         bool is_down, is_old, is_silent;
@@ -52,7 +53,7 @@ static bool malloc_fails(void)
     return fails_in > 0 && --fails_in == 0;
 }
 
-/* ---- what is around ---- */
+/* ---- stubs ---- */
 
 #define SAY_LINE(format)                                  \
     do {                                                  \
@@ -147,7 +148,7 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
     return world.questions;
 }
 
-/* Not whole: of this node alone. */
+/* Without is_whole, the report covers only this node. */
 int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
                     struct diag_report *out)
 {
@@ -420,7 +421,7 @@ static void a_list_that_does_not_fit_is_left_out_alone(void **state)
     deadlock_free(self);
 }
 
-/* ---- facts ---- */
+/* ---- diagnostics ---- */
 
 static void client_asks(uint32_t number, uint64_t left_ms)
 {
@@ -432,7 +433,8 @@ static void client_asks(uint32_t number, uint64_t left_ms)
     diag_collect_request(self, req);
 }
 
-/* With facts of node `of`, whose clock is 1000 ms behind; or with an error. */
+/* Replies with the diagnostics of node `of`, whose clock lags by 1000 ms, or with an
+ * error. */
 static bool node_answers(uint32_t node, uint64_t id, uint32_t of, int error)
 {
     struct diag_node one = {.id = of, .host = "h", .zone = "", .answer = DIAG_GIVEN};
@@ -569,7 +571,7 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
     assert_true(node_answers(3, 1, 3, 0));
     due_in(992);
     said("ask 3 #2\n");
-    world.report_error = KV_ENOMEM; /* The one before stays. */
+    world.report_error = KV_ENOMEM; /* The previous report is kept. */
     due_in(DIAG_COLLECT_ROUND_MS);
     world.report_error = 0;
     world.more_us = 2000;

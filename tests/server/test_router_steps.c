@@ -1,5 +1,5 @@
-/* tests/server/test_router_steps.c - the way of one request through one node: where it
- * is sent and when, and each answer that the node gives by itself. */
+/* tests/server/test_router_steps.c - routing on one node with scripted peers:
+ * forwarding, retries, and requests that the node refuses itself. */
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group.h"
 #include "server/request/quorum_read.h"
@@ -13,7 +13,7 @@ static void done(void)
     replied(clients.last[0]);
 }
 
-/* ---- passing on ---- */
+/* ---- forwarding ---- */
 
 static void the_leader_gets_a_little_less_time(void **state)
 {
@@ -21,7 +21,7 @@ static void the_leader_gets_a_little_less_time(void **state)
     led();
     ask("kv.put [@2 v]");
     done();
-    done(); /* Nobody waits for that. */
+    done(); /* A duplicate reply is dropped. */
     say_router();
     said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v]\n"
          "#1 {at [2 211 7 1 linearizable 0], rev 55}\n"
@@ -33,7 +33,7 @@ static void the_leader_gets_a_little_less_time(void **state)
          "link 101 to 1: FORWARD 3 flags=0 left=1 kv.get [k7 {deadline_ms 1}]\n"
          "link 101 to 1: FORWARD 4 flags=0 left=59950 kv.get [k7 {deadline_ms "
          "70000}]\n");
-    clients.links[clients.last[0]] = 1; /* Another node cannot answer it. */
+    clients.links[clients.last[0]] = 1; /* A reply from the wrong node is dropped. */
     done();
     later(100);
     say_router();
@@ -66,7 +66,7 @@ static void tries_come_later_each_time(void **state)
          "520 ms, link 1 to 3: FORWARD 8 flags=0 left=4430 kv.put [k7 v]\n"
          "720 ms, link 101 to 1: FORWARD 9 flags=0 left=4230 kv.put [k7 v]\n"
          "waiting=0 forwarded=1 forwards=9 retries=8 unknown=0 stale=0\n");
-    fails(0, KV_ENOTLEADER, "h9:900"); /* Nobody knows who that is. */
+    fails(0, KV_ENOTLEADER, "h9:900"); /* An unknown address. */
     later(300);
     said("");
     state_comes(1, 2, 3, 8);
@@ -163,7 +163,7 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
     ask("kv.put [@2 v]");
     ask("kv.get [@1 {deadline_ms 100}]");
     from_now();
-    state_comes(1, 2, 3, 8); /* It asks the next leader; the put must not. */
+    state_comes(1, 2, 3, 8); /* The acquire is resent; the put must not be. */
     said("link 1 to 3: FORWARD 5 flags=0 left=230 lock.acquire [k7 {owner me, "
          "deadline_ms 300}]\n");
     fails(0, KV_ENOLEADER, "none");
@@ -419,7 +419,7 @@ static void options_that_contradict_each_other_are_refused(void **state)
          "keys must share one slot, give them the same {tag}\n"
          "#11 BAD_REQUEST kv.txn: the lock \"k7\" must have the slot of the first "
          "compare; put it first. Nothing was changed\n");
-    ask("kv.get [@2 []]"); /* Some languages have one form for no list and no map. */
+    ask("kv.get [@2 []]"); /* Some languages encode an empty map as an empty list. */
     said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {}]\n");
 }
 
@@ -455,7 +455,7 @@ static void reads_get_the_level_of_their_connection(void **state)
          "link 101 to 1: FORWARD 8 flags=8002 left=4950 kv.count [a b]\n");
 }
 
-/* ---- what the node knows ---- */
+/* ---- status ---- */
 
 static void the_status_is_what_this_node_knows(void **state)
 {
@@ -519,7 +519,7 @@ static void voters_are_told_as_nodes_in_their_order(void **state)
         lone.map.groups[1].replicas[0].replica = 21;
     led();
     meta = self->groups[NODE_META_GROUP];
-    self->groups[NODE_META_GROUP] = NULL; /* As at a node that has no place there. */
+    self->groups[NODE_META_GROUP] = NULL; /* As on a node without a replica of meta. */
     for (; g.w <= 4; g.w++) {
         peer_status_encode(
             &lone.body,
@@ -538,7 +538,7 @@ static void voters_are_told_as_nodes_in_their_order(void **state)
 
 /* ---- quorum reads ---- */
 
-/* A replica of group 2 answers; value NULL: it has no state to show. */
+/* A replica of group 2 replies. `value` is NULL if it has no readable state. */
 static void tells(uint32_t node, uint64_t id, raft_index applied, raft_index pending,
                   const char *value)
 {
@@ -592,7 +592,7 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
     pass(PEERS_QUIET_MS_MAX);
     state_comes(101, 2, 0, 0);
     from_now();
-    ask("kv.get [@2 {level quorum}]"); /* Who is heard comes first. */
+    ask("kv.get [@2 {level quorum}]"); /* Responsive replicas are preferred. */
     ask("kv.get [@2 {level quorum}]");
     said("link 101 to 1: ASK 5 r2 k7 goal=0\n"
          "link 101 to 1: ASK 6 r2 k7 goal=0\n");

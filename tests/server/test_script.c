@@ -1,4 +1,5 @@
-/* tests/server/test_script.c - scripts: values, the sandbox, and each bound. */
+/* tests/server/test_script.c - Lua scripts: value conversion, the sandbox and resource
+ * limits. */
 #include "tests/server/eval_test.h"
 
 #include <lualib.h>

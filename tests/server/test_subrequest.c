@@ -1,4 +1,5 @@
-/* tests/server/test_subrequest.c - a node asks one group, wherever that is led. */
+/* tests/server/test_subrequest.c - internal requests to one group, wherever its leader
+ * is. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +17,7 @@ enum {
     PATIENCE_MS = 500,
 };
 
-/* What was heard. */
+/* The outcome of a subrequest. */
 struct heard {
     uint32_t times;
     int error;

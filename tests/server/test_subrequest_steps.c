@@ -1,9 +1,9 @@
-/* tests/server/test_subrequest_steps.c - who asks other groups for a request's sake,
- * with what and until when: index_read.c, lock_view.c; and the bodies of
- * eval_request.c.
+/* tests/server/test_subrequest_steps.c - work that precedes routing: ReadIndex for
+ * follower reads (index_read.c), lock lookups for fenced requests (lock_view.c) and
+ * command batch encoding (eval_request.c).
  *
- * Groups, the router and ask.c are stand-ins that say what they get. A request is known
- * by its msgid. */
+ * Groups, the router and subrequest.c are stubs that trace their calls. The trace
+ * identifies a request by its msgid. */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
@@ -49,7 +49,7 @@ static bool malloc_fails(void)
     return w.fails_in > 0 && --w.fails_in == 0;
 }
 
-/* ---- stand-ins ---- */
+/* ---- stubs ---- */
 
 static void asked(const struct rpc_request *q, uint64_t deadline_ms, request_done *done,
                   void *owner)
@@ -192,7 +192,7 @@ static void answer(uint32_t ask, int error, uint64_t rev)
     self->touched[0] = 0;
 }
 
-/* ---- reads at followers ---- */
+/* ---- follower reads ---- */
 
 static void reads(group_id group)
 {
@@ -212,7 +212,8 @@ static void each_group_is_asked_once_a_turn(void **state)
     said("");
     index_reads_flush(self);
     index_reads_flush(self);
-    reads(3); /* The question under way may be older than a write that it knows of. */
+    /* The ReadIndex in flight may predate a write that this client has seen. */
+    reads(3);
     index_reads_flush(self);
     said("ask 0, group 5: kv.range for 93 ms\n"
          "ask 1, group 3: kv.range for 93 ms\n"
@@ -254,7 +255,7 @@ static void only_plain_reads_with_time_to_spare_stay(void **state)
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(r); i++) {
         r[i] = request(i == 0 ? RPC_KV_PUT : RPC_KV_RANGE, 3);
     }
-    r[1]->rpc.begin = r[1]->rpc.end = kv_bytes_str("a"); /* A question itself. */
+    r[1]->rpc.begin = r[1]->rpc.end = kv_bytes_str("a"); /* Itself a ReadIndex. */
     r[2]->tries = 1;
     r[3]->origin = REQ_FROM_PEER;
     r[4]->rpc.options.level = RPC_SESSION;
@@ -264,7 +265,7 @@ static void only_plain_reads_with_time_to_spare_stay(void **state)
     r[8]->group = 4;
     r[9]->group = 5;
     w.groups[5].is_hidden = true;
-    /* 10 finds no memory; the rest stay. */
+    /* Request 10 fails to allocate; the later ones are served locally. */
     r[11]->deadline_ms = NOW_MS + 201;
     r[12]->origin = REQ_FROM_INTERNAL;
     r[13]->rpc.begin = r[14]->rpc.begin = r[14]->rpc.end = kv_bytes_str("a");
@@ -284,7 +285,7 @@ static void only_plain_reads_with_time_to_spare_stay(void **state)
          "#15 read here at 9\n#16 read here at 9\ntouched 3\n");
 }
 
-/* ---- views of locks ---- */
+/* ---- lock views ---- */
 
 static void fenced(const char *lock, int64_t left_ms)
 {
@@ -303,7 +304,8 @@ static void view_of(const char *lock)
     say_view(&v);
 }
 
-/* The lock has so many holders, with tokens from 31 on; 38 was the last one given. */
+/* Replies that the lock has `count` holders with tokens from 31 on, and that the last
+ * token was 38. */
 static void info(uint32_t ask, uint64_t rev, uint32_t count)
 {
     const struct rpc_lock_holder holders[] = {{.token = 31}, {.token = 32}};
@@ -340,7 +342,7 @@ static void a_question_ends_before_the_first_of_its_requests(void **state)
     answer(0, KV_ETIMEOUT, 70);
     info(1, 40, 2);
     info(3, 50, 0);
-    info(2, 45, 1); /* It is older than what is kept. */
+    info(2, 45, 1); /* Older than the cached view. */
     said("#5 hears nothing\n"
          "#2 hears rev=40 newest=38 oldest=31\n"
          "#3 hears rev=40 newest=38 oldest=31\n"
@@ -404,7 +406,7 @@ static void no_request_is_left_without_memory_or_at_the_end(void **state)
          "#4 hears nothing\n#3 hears nothing\n#2 hears nothing\n");
 }
 
-/* ---- runs ---- */
+/* ---- command batches ---- */
 
 static struct request *filter(enum rpc_method method)
 {
@@ -513,7 +515,7 @@ static void an_error_behind_other_answers_leaves_the_outcome_open(void **state)
          "3 KV_EBADREQUEST bf.madd: x\n"
          "4 KV_EBADREQUEST bf.madd: ERRS x\n"
          "6 KV_EUNKNOWN bf.madd: full\n");
-    req->rpc.method = RPC_REDIS_READ; /* Its errors are answers. */
+    req->rpc.method = RPC_REDIS_READ; /* Errors of Redis commands are replies. */
     assert_false(eval_request_failed(req, &error));
 }
 

@@ -1,4 +1,5 @@
-/* tests/server/test_waiting.c - who may say and see what of waits; the level. */
+/* tests/server/test_waiting.c - permissions and feature level for declaring and listing
+ * lock waits. */
 #include "tests/server/auth_test.h"
 
 #include "rpc/feature_level.h"

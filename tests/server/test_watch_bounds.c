@@ -1,5 +1,5 @@
-/* tests/server/test_watch_bounds.c - which keys and groups a watch covers, what it is
- * refused with, and when it hears. */
+/* tests/server/test_watch_bounds.c - the keys and groups that a watch covers, refusals,
+ * and progress notifications. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,7 +19,7 @@ static struct net *net;
 static struct net_client *client;
 static struct rpc_decoder decoder;
 static struct rpc_reply reply;
-static struct node *n; /* That of the client. */
+static struct node *n; /* The client's node. */
 
 static int setup(void **state)
 {
@@ -104,9 +104,10 @@ static struct watches_stats stats(void)
     return out;
 }
 
-static uint64_t progress_rev; /* Of the last mark that came. */
+static uint64_t progress_rev; /* Of the last progress notification. */
 
-/* The keys of what has come, each with a blank; "+" for a mark of progress. */
+/* Returns the keys of the received events, each followed by a space; "+" is a progress
+ * notification. */
 static const char *heard(void)
 {
     static char text[512];
@@ -134,7 +135,7 @@ static const char *heard(void)
     return text;
 }
 
-/* Until just behind a round of marks. */
+/* Runs until just after a round of progress notifications. */
 static void round_pass(void)
 {
     net_run_ms(net, 1);
@@ -317,7 +318,7 @@ static void a_position_that_has_moved_is_told_once_with_the_next_round(void **st
         assert_string_equal(heard(), "+ ");
         assert_int_equal(progress_rev, group_rev(node_group(n, 1)));
     }
-    /* An event tells it as well. */
+    /* An event reports the position too. */
     assert_int_equal(net_put(net, 1, "k", "v"), 0);
     round_pass();
     assert_string_equal(heard(), "k ");

@@ -1,8 +1,7 @@
-/* tests/server/test_watch_feed.c - watches alone: all that they answer and tell.
+/* tests/server/test_watch_feed.c - every reply and notification of the watch module.
  *
- * Histories are real; groups, connections and the clock are the test. This is node 2.
- * Key "t" is of group 3, "f" of FAR, all others are of group 1.
- */
+ * Histories are real; groups, connections and the clock are stubs. The node has id 2.
+ * Key "t" is in group 3, "f" in FAR, and all others in group 1. */
 #include <msgpack.h>
 
 #include "common/base/step_size.h"
@@ -42,7 +41,7 @@ static struct world {
     struct group groups[FAR + 1], *open[KV_GROUPS_MAX];
     struct buf conns[CONNS + 2];
     struct rpc_decoder decoder;
-    uint32_t leader, room; /* room: so often a connection takes more. */
+    uint32_t leader, room; /* room: further sends that a connection accepts. */
     uint32_t notes;
     bool is_brief, is_mute, has_permissions;
 } world;
@@ -57,7 +56,7 @@ static bool malloc_fails(void)
     return fails_in > 0 && --fails_in == 0;
 }
 
-/* ---- what is around the watches ---- */
+/* ---- stubs ---- */
 
 group_id group_id_get(const struct group *g)
 {
@@ -188,7 +187,7 @@ void reply_encoded(struct request *req, struct buf *b)
     }
 }
 
-/* ---- what the test does ---- */
+/* ---- helpers ---- */
 
 static void say_note(uint32_t conn, struct kv_bytes message)
 {
@@ -216,7 +215,7 @@ static void say_note(uint32_t conn, struct kv_bytes message)
     say_pos(events.pos);
 }
 
-/* Ends a turn. Only whole notifications are left in the buffers. */
+/* Ends an event loop iteration. The buffers then hold only whole notifications. */
 static void flush(void)
 {
     watches_flush(self);
@@ -397,7 +396,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* ---- coming and going ---- */
+/* ---- starting and cancelling ---- */
 
 static void a_watch_begins_where_it_is_told_or_where_the_group_is(void **state)
 {
@@ -536,7 +535,7 @@ static void options_choose_the_events_and_what_they_carry(void **state)
     WATCH(1, "a", .only = RPC_ONLY_DEL, .ttl = true);
     said("tell peers\n");
     world.is_mute = false;
-    for (uint64_t id = 1; id <= 5; id++) { /* The order of their turns. */
+    for (uint64_t id = 1; id <= 5; id++) { /* The order in which they are served. */
         watch_move(self->watches, idmap_find(&self->watches->table, id), WATCH_READY);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(causes); i++) {
@@ -656,7 +655,7 @@ static void what_found_no_room_is_told_whole_at_the_next_look(void **state)
     }
 }
 
-/* ---- ends ---- */
+/* ---- termination ---- */
 
 static void the_end_of_a_slow_watch_waits_for_room_too(void **state)
 {
