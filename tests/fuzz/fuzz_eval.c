@@ -1,15 +1,15 @@
-/* tests/fuzz/fuzz_eval.c - bodies against a world; fake_eval.h judges each result.
+/* tests/fuzz/fuzz_eval.c - Redis command batches; eval_fixture.c checks each result.
  *
- * The first byte chooses the protocol, a lane, database 0, and whether the commands
- * travel together. Then come commands as lines, or behind a '*' a body's own bytes.
- * A line that begins with '=' is the value of the key "k", as kv.put could write it.
- */
-#include "tests/server/fake_eval.h"
+ * The first byte selects the protocol, deduplication, database 0, and whether the
+ * commands form one batch. Inline commands follow, one per line, or raw RESP from a '*'
+ * on. A line that starts with '=' sets the raw value of the key "k", as kv.put
+ * could. */
+#include "tests/lib/eval_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 enum {
-    WORK_MAX = 5 * 1000 * 1000, /* No further run begins: sanitizers are slow. */
+    WORK_MAX = 5 * 1000 * 1000, /* Bounds the time under sanitizers. */
 };
 
 static void key_found(void *ctx, struct kv_bytes key)
@@ -18,30 +18,30 @@ static void key_found(void *ctx, struct kv_bytes key)
     KV_ASSERT(key.len >= KV_KEY_BYTES_MIN && key.len <= KV_KEY_BYTES_MAX);
 }
 
-/* Returns its work. */
-static uint64_t send_body(struct fake_run *f)
+/* Returns the work that the batch cost. */
+static uint64_t send_body(struct fake_eval *f)
 {
     int rc;
 
     eval_keys_each(buf_bytes(&f->body), &f->arena, key_found, NULL);
     f->world.seq++;
     f->world.stamp_ms = f->world.now_ms;
-    rc = fake_run_body(f, buf_bytes(&f->body));
+    rc = fake_eval_body(f, buf_bytes(&f->body));
     KV_ASSERT(rc == 0 || rc == KV_EPROTO || rc == KV_ENOMEM);
     buf_rewind(&f->body, EVAL_HEAD_BYTES);
-    fake_run_pass(f, 1);
+    fake_eval_advance(f, 1);
     return f->result.work;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    struct fake_run f;
+    struct fake_eval f;
     uint64_t work = 0;
 
     if (len < 2) {
         return 0;
     }
-    fake_run_open(&f);
+    fake_eval_open(&f);
     f.head =
         (struct eval_head){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
     f.world.lane = data[0] & 2;
@@ -54,13 +54,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 
         at += line.len + 1;
         if (line.len > 0 && line.data[0] == '=') {
-            fake_run_write(&f,
-                           &(struct effect){
-                               .verb = EFFECT_PUT,
-                               .kind = ROW_KV,
-                               .key = kv_bytes_str("{db1}k"),
-                               .value = kv_bytes(line.data + 1,
-                                                 KV_MIN(line.len - 1, (size_t)4096))});
+            fake_eval_write(&f,
+                            &(struct effect){
+                                .verb = EFFECT_PUT,
+                                .kind = ROW_KV,
+                                .key = kv_bytes_str("{db1}k"),
+                                .value = kv_bytes(line.data + 1,
+                                                  KV_MIN(line.len - 1, (size_t)4096))});
         } else if (line.len > 0 && line.data[0] == '*') {
             buf_append_bytes(&f.body, line);
         } else {
@@ -70,6 +70,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
             work += send_body(&f);
         }
     }
-    fake_run_close(&f);
+    fake_eval_close(&f);
     return 0;
 }

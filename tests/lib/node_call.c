@@ -33,7 +33,7 @@ bool net_take(struct net_client *c, struct kv_bytes *out)
     return true;
 }
 
-static bool has_answer(struct net *net, void *ctx)
+bool net_has_reply(struct net *net, void *ctx)
 {
     struct net_client *c = ctx;
     struct net_client look = *c;
@@ -83,7 +83,7 @@ int net_call(struct net *net, struct net_client *c, struct rpc_request *q,
     int rc;
 
     (void)net_ask(net, c, q);
-    if (!net_run_until(net, has_answer, c, 70000)) {
+    if (!net_run_until(net, net_has_reply, c, 70000)) {
         return KV_ETIMEOUT;
     }
     if (!net_take(c, &message)) {

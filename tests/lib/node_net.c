@@ -864,13 +864,18 @@ bool net_is_ready(struct net *net, void *ctx)
     return true;
 }
 
+void net_start_ready(struct net *net)
+{
+    net_start_all(net);
+    KV_ASSERT(net_run_until(net, net_is_ready, NULL, 20000));
+}
+
 struct net *net_ready(uint32_t nodes, uint32_t groups)
 {
     struct net_options o = {.nodes = nodes, .groups = groups, .replicas = 3};
     struct net *net = net_new(&o);
 
-    net_start_all(net);
-    KV_ASSERT(net_run_until(net, net_is_ready, NULL, 20000));
+    net_start_ready(net);
     net_run_ms(net, 500);
     return net;
 }
@@ -956,6 +961,16 @@ uint32_t net_leader(struct net *net, uint32_t group)
         }
     }
     return leader;
+}
+
+uint32_t net_group_of(const struct net *net, const char *key)
+{
+    uint32_t id = 1;
+
+    while (!net->nodes[id].up) {
+        id++;
+    }
+    return map_group_for_key(&net->nodes[id].node->map, kv_bytes_str(key));
 }
 
 uint32_t net_lines(const struct net *net, const char *part)

@@ -135,6 +135,8 @@ struct net *net_ready(uint32_t nodes, uint32_t groups);
 /* Starts a node's process on its disk. 0 or node_new()'s error (error_text). */
 int net_start(struct net *net, uint32_t id);
 void net_start_all(struct net *net);
+/* Starts all nodes and runs until net_is_ready(). */
+void net_start_ready(struct net *net);
 /* kill -9. */
 void net_kill(struct net *net, uint32_t id);
 /* Its disk is replaced by an empty one. */
@@ -178,6 +180,8 @@ uint32_t net_ask(struct net *net, struct net_client *c, struct rpc_request *q);
 void net_stall(struct net_client *c, bool stalled);
 /* Takes the next whole response that has arrived; false when there is none. */
 bool net_take(struct net_client *c, struct kv_bytes *out);
+/* For net_run_until(): has the client `ctx` a whole response, or is it closed? */
+bool net_has_reply(struct net *net, void *ctx);
 /* Asks and runs until the answer is there. The reply lives until the next call with the
  * same decoder. 0; KV_ETIMEOUT (none within max_ms), KV_ECLOSED. */
 int net_call(struct net *net, struct net_client *c, struct rpc_request *q,
@@ -213,6 +217,8 @@ int net_get(struct net *net, uint32_t node, const char *key, bool *out_found,
 
 /* Leader of a group as the running nodes see it, 0 when none or several. */
 uint32_t net_leader(struct net *net, uint32_t group);
+/* The group of a key in the map of the first running node. */
+uint32_t net_group_of(const struct net *net, const char *key);
 /* How often a log line containing `part` was written. */
 uint32_t net_lines(const struct net *net, const char *part);
 

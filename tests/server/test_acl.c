@@ -2,7 +2,8 @@
  * requires. */
 #include "rpc/waits.h"
 #include "server/node_parts.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 /* Returns the permissions that a method requires on the keys of net_request_of(). "A"
  * is admin; "" requires only a login. */
@@ -52,7 +53,7 @@ static void assert_needs(struct net *net, struct rpc_request *q, const char *nee
         }
         words[len] = '\0';
         user_put(net, "ann", words);
-        c = come_as(net, 2, "ann");
+        c = connect_as(net, 2, "ann");
         if (call(net, c, q).error != KV_EDENIED) {
             fail_msg("%s is served with %s", rpc_method_name(q->method), words);
         }
@@ -61,7 +62,7 @@ static void assert_needs(struct net *net, struct rpc_request *q, const char *nee
     (void)snprintf(words, sizeof words, "%s%s%s", needs, *needs != '\0' ? ":" : "",
                    *needs == 'A' || *needs == '\0' ? "" : prefix);
     user_put(net, "ann", words);
-    c = come_as(net, 2, "ann");
+    c = connect_as(net, 2, "ann");
     if (call(net, c, q).error == KV_EDENIED) {
         fail_msg("%s is refused with %s", rpc_method_name(q->method), words);
     }
@@ -73,7 +74,7 @@ static void each_method_needs_its_permissions_and_no_more(void **state)
     struct net *net = *state;
 
     for (int method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {
-        struct net_client *stranger = come(net, 1, NULL);
+        struct net_client *stranger = connect_tls(net, 1, NULL);
         struct rpc_request q;
         char prefix[64];
 
@@ -82,7 +83,7 @@ static void each_method_needs_its_permissions_and_no_more(void **state)
                          method == RPC_HELLO ? 0 : KV_EDENIED);
         net_disconnect(net, stranger);
         if (net_is_for_nodes(q.method)) {
-            assert_int_equal(call(net, come(net, 1, "root"), &q).error,
+            assert_int_equal(call(net, connect_tls(net, 1, "root"), &q).error,
                              net_error_of(q.method));
             continue;
         }
@@ -174,8 +175,8 @@ static void each_item_of_a_transaction_needs_what_its_method_does(void **state)
     assert_txn_needs(net, &(struct rpc_txn){.ops = {&op}, .ops_count = {1}}, "wd");
 }
 
-static struct said over(struct net *net, struct net_client *c, enum rpc_method method,
-                        const char *begin, const char *end)
+static struct outcome over(struct net *net, struct net_client *c,
+                           enum rpc_method method, const char *begin, const char *end)
 {
     struct rpc_request q;
 
@@ -195,7 +196,7 @@ static void a_range_is_his_whole_or_refused(void **state)
 
     user_put(net, "role", "*:c");
     user_put(net, "ann", "*:b like:role");
-    c = come_as(net, 1, "ann");
+    c = connect_as(net, 1, "ann");
     for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
         assert_int_equal(over(net, c, methods[i], "b", "d").error, 0);
         assert_int_equal(over(net, c, methods[i], "b", "d\1").error, KV_EDENIED);
@@ -211,17 +212,18 @@ static void refusals_say_what_to_do(void **state)
     struct net_client *c;
 
     user_put(net, "shop", "*:shop/ r:rates/");
-    c = come_as(net, 1, "shop");
+    c = connect_as(net, 1, "shop");
     assert_string_equal(
-        on_key(net, c, RPC_KV_PUT, "pay/7").text,
+        call_on_key(net, c, RPC_KV_PUT, "pay/7").text,
         "shop may not write pay/7. An administrator can allow it: kvctl "
         "user allow shop write:pay/");
     assert_string_equal(over(net, c, RPC_KV_RANGE, "", "").text,
                         "shop may read only a part of this range: rates/ shop/. Try: "
                         "kvctl range --prefix shop/");
-    assert_has(on_key(net, c, RPC_KV_GET, "$(reboot)/a").text,
+    assert_has(call_on_key(net, c, RPC_KV_GET, "$(reboot)/a").text,
                "allow shop read:PREFIX");
-    assert_has(on_key(net, c, RPC_USER_LIST, "shop").text, "user allow shop admin");
+    assert_has(call_on_key(net, c, RPC_USER_LIST, "shop").text,
+               "user allow shop admin");
 }
 
 static void a_lock_that_is_named_as_held_needs_its_right_too(void **state)
@@ -238,7 +240,8 @@ static void a_lock_that_is_named_as_held_needs_its_right_too(void **state)
     net_request_of(&q, RPC_LOCK_ACQUIRE);
     q.options.under = kv_bytes(under, (size_t)(end - under));
     q.options.has |= RPC_OPT_BIT(RPC_OPT_under);
-    assert_has(call(net, come_as(net, 1, "ann"), &q).text, "ann may not lock other.");
+    assert_has(call(net, connect_as(net, 1, "ann"), &q).text,
+               "ann may not lock other.");
 }
 
 static void nobody_signs_for_another(void **state)
@@ -251,7 +254,7 @@ static void nobody_signs_for_another(void **state)
     q.key = kv_bytes_str("root");
     q.options.by = kv_bytes_str("\4root");
     q.options.has = RPC_OPT_BIT(RPC_OPT_by);
-    assert_string_equal(call(net, come_as(net, 1, "ann"), &q).text,
+    assert_string_equal(call(net, connect_as(net, 1, "ann"), &q).text,
                         "option by is for nodes");
 }
 
@@ -276,11 +279,11 @@ static void a_request_without_a_principal_may_do_nothing(void **state)
     assert_int_equal(error, KV_EDENIED);
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(each_method_needs_its_permissions_and_no_more),
-                 LOCKED_TEST(options_need_more),
-                 LOCKED_TEST(each_item_of_a_transaction_needs_what_its_method_does),
-                 LOCKED_TEST(a_range_is_his_whole_or_refused),
-                 LOCKED_TEST(refusals_say_what_to_do),
-                 LOCKED_TEST(a_lock_that_is_named_as_held_needs_its_right_too),
-                 LOCKED_TEST(nobody_signs_for_another),
-                 LOCKED_TEST(a_request_without_a_principal_may_do_nothing))
+REDIS_TESTS_MAIN(AUTH_TEST(each_method_needs_its_permissions_and_no_more),
+                 AUTH_TEST(options_need_more),
+                 AUTH_TEST(each_item_of_a_transaction_needs_what_its_method_does),
+                 AUTH_TEST(a_range_is_his_whole_or_refused),
+                 AUTH_TEST(refusals_say_what_to_do),
+                 AUTH_TEST(a_lock_that_is_named_as_held_needs_its_right_too),
+                 AUTH_TEST(nobody_signs_for_another),
+                 AUTH_TEST(a_request_without_a_principal_may_do_nothing))

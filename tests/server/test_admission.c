@@ -4,7 +4,7 @@
 
 #include "server/node_parts.h"
 #include "server/request/conn.h"
-#include "tests/server/lock_test.h"
+#include "tests/lib/node_lock_fixture.h"
 
 enum {
     ROOM = 40, /* The value of the limit under test. */
@@ -31,8 +31,7 @@ static struct fixture *make(void **state, uint32_t nodes,
         change(&f->net->nodes[i].config);
     }
     assert_int_equal(rpc_decoder_init(&f->decoder), 0);
-    net_start_all(f->net);
-    assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
+    net_start_ready(f->net);
     net_run_ms(f->net, 3000); /* Leadership has been balanced. */
     f->client = net_connect(f->net, net_leader(f->net, 1));
     return f;

@@ -4,7 +4,8 @@
 #include "server/audit/audit_internal.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/mem_store_parts.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 enum {
     FILE_BYTES = 16 * 1024,
@@ -21,9 +22,8 @@ static int setup_small(void **state)
         net->nodes[id].config.audit_file_bytes = FILE_BYTES;
         net->nodes[id].config.audit_seal_ms = SEAL_MS;
     }
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
-    assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
+    net_start_ready(net);
+    assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
     net_run_ms(net, 500);
     *state = net;
     return 0;
@@ -95,7 +95,7 @@ static uint32_t noted(struct net *net, uint32_t id, enum audit_chain chain,
 static struct kv_bytes seals_of(struct net *net, uint32_t id)
 {
     static uint8_t room[AUDIT_SEALS_MAX * AUDIT_SEAL_BYTES];
-    struct net_client *root = come(net, 3, "root");
+    struct net_client *root = connect_tls(net, 3, "root");
     struct rpc_decoder d;
     struct rpc_request q;
     struct rpc_reply reply;
@@ -144,7 +144,7 @@ static void restart(struct net *net)
 {
     assert_int_equal(net_start(net, 1), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
-    assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
+    assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
     net_run_ms(net, 500);
 }
 
@@ -226,15 +226,16 @@ static void requests_of_administrators_have_files_of_their_own(void **state)
     user_put(net, "shop", "*:");
     (void)snprintf(from.name.user, sizeof from.name.user, "ann");
     root = net_connect_from(net, 1, &from);
-    assert_int_equal(on_key(net, root, RPC_USER_LIST, "shop").error, 0);
-    assert_int_equal(on_key(net, root, RPC_USER_LIST, "kvd_misplaced").error, 0);
+    assert_int_equal(call_on_key(net, root, RPC_USER_LIST, "shop").error, 0);
+    assert_int_equal(call_on_key(net, root, RPC_USER_LIST, "kvd_misplaced").error, 0);
     net_request_of(&q, RPC_CLUSTER_ADD);
     q.node = 4;
     q.token = 987654321;
     assert_int_equal(call(net, root, &q).error, KV_EBADREQUEST);
-    assert_int_equal(on_key(net, come_as(net, 1, "shop"), RPC_AUDIT_SEALS, "").error,
-                     KV_EDENIED);
-    assert_int_equal(on_key(net, root, RPC_AUDIT_SEAL, "").error, KV_EDENIED);
+    assert_int_equal(
+        call_on_key(net, connect_as(net, 1, "shop"), RPC_AUDIT_SEALS, "").error,
+        KV_EDENIED);
+    assert_int_equal(call_on_key(net, root, RPC_AUDIT_SEAL, "").error, KV_EDENIED);
 
     assert_admin(1, "'who':'root','person':'ann','from':'10.0.0.7','did':'user.list',"
                     "'what':'shop','ok':true");
@@ -256,13 +257,14 @@ static void the_same_line_comes_once_a_minute(void **state)
     struct net_client *c;
 
     user_put(net, "shop", "r:a/");
-    c = come_as(net, 1, "shop");
+    c = connect_as(net, 1, "shop");
     for (int i = 0; i < 5; i++) {
-        assert_int_equal(on_key(net, c, RPC_KV_PUT, "a/1").error, KV_EDENIED);
-        assert_int_equal(login(net, come(net, 1, NULL), "shop", "kvd_bad").error,
+        assert_int_equal(call_on_key(net, c, RPC_KV_PUT, "a/1").error, KV_EDENIED);
+        assert_int_equal(login(net, connect_tls(net, 1, NULL), "shop", "kvd_bad").error,
                          KV_EDENIED);
-        assert_int_equal(login(net, come(net, 1, NULL), "kvd_oops", "kvd_bad").error,
-                         KV_EDENIED);
+        assert_int_equal(
+            login(net, connect_tls(net, 1, NULL), "kvd_oops", "kvd_bad").error,
+            KV_EDENIED);
     }
     assert_use(1, "'who':'shop','from':'10.0.0.7','did':'login','what':'secret',"
                   "'ok':true");
@@ -272,7 +274,7 @@ static void the_same_line_comes_once_a_minute(void **state)
 
     net_run_ms(net, AUDIT_TALLY_MS);
     assert_use(3, "'error':'DENIED','times':4,");
-    assert_int_equal(on_key(net, c, RPC_KV_PUT, "a/1").error, KV_EDENIED);
+    assert_int_equal(call_on_key(net, c, RPC_KV_PUT, "a/1").error, KV_EDENIED);
     assert_use(2, "'key':'a/1'");
     net_run_ms(net, AUDIT_TALLY_MS);
     assert_use(1, "'key':'a/1','ok':false,'error':'DENIED','times':1,");
@@ -288,14 +290,14 @@ static void refusals_are_bounded_and_crowd_no_login_out(void **state)
 
     user_put(net, "shop", "r:a/");
     user_put(net, "web", "r:a/");
-    c = come_as(net, 1, "shop");
+    c = connect_as(net, 1, "shop");
     for (int i = 0; i < AUDIT_TALLY_MAX + 10; i++) {
         char key[16];
 
         (void)snprintf(key, sizeof key, "b/%d", i);
-        assert_int_equal(on_key(net, c, RPC_KV_GET, key).error, KV_EDENIED);
+        assert_int_equal(call_on_key(net, c, RPC_KV_GET, key).error, KV_EDENIED);
     }
-    (void)come_as(net, 1, "web");
+    (void)connect_as(net, 1, "web");
     net_run_ms(net, AUDIT_TALLY_MS);
 
     assert_use(AUDIT_TALLY_MAX, "'did':'kv.get'");
@@ -314,7 +316,7 @@ static void audited_keys_are_noted_with_their_revision(void **state)
 
     user_store(net, "role", (struct user){0}, "U:pay/");
     user_put(net, "shop", "*: like:role");
-    c = come_as(net, 1, "shop");
+    c = connect_as(net, 1, "shop");
     for (int i = 0; i < 12; i++) {
         char key[16];
         unsigned long long rev;
@@ -324,15 +326,15 @@ static void audited_keys_are_noted_with_their_revision(void **state)
         q.key = kv_bytes_str(key);
         q.value = kv_bytes_str("precious");
         rev = call(net, c, &q).reply.rev;
-        assert_int_equal(on_key(net, c, RPC_KV_GET, key).error, 0);
+        assert_int_equal(call_on_key(net, c, RPC_KV_GET, key).error, 0);
         assert_use(1, "'kv.put','key':'%s','ok':true,'rev':%llu,", key, rev);
         assert_use(1, "'kv.get','key':'%s','ok':true,'rev':%llu,", key, rev);
         forwarded += leader_of(net, key) != 1;
     }
     assert_in_range(forwarded, 1, 11);
-    assert_int_equal(on_key(net, c, RPC_KV_PUT, "other").error, 0);
-    assert_int_equal(on_key(net, c, RPC_KV_CAS, "pay/1").error, 0);
-    assert_int_equal(on_key(net, c, RPC_LOCK_ACQUIRE, "pay/\"\\\n\xff").error, 0);
+    assert_int_equal(call_on_key(net, c, RPC_KV_PUT, "other").error, 0);
+    assert_int_equal(call_on_key(net, c, RPC_KV_CAS, "pay/1").error, 0);
+    assert_int_equal(call_on_key(net, c, RPC_LOCK_ACQUIRE, "pay/\"\\\n\xff").error, 0);
     net_request_of(&q, RPC_KV_RANGE);
     assert_int_equal(call(net, c, &q).error, 0);
     q.end = kv_bytes(NULL, 0);
@@ -369,7 +371,7 @@ static void of_a_txn_the_branch_that_was_taken_is_noted(void **state)
     rpc_txn_encode(&lists, &(struct rpc_txn){NULL, {then, other}, 0, {2, 1}});
     rpc_request_init(&q, RPC_KV_TXN, 0);
     q.txn_packed = buf_bytes(&lists);
-    assert_true(call(net, come_as(net, 1, "shop"), &q).reply.succeeded);
+    assert_true(call(net, connect_as(net, 1, "shop"), &q).reply.succeeded);
     buf_close(&lists);
 
     assert_use(1, "kv.txn");
@@ -383,7 +385,7 @@ static void redis_commands_are_noted_by_the_keys_that_they_name(void **state)
     struct net_client *c;
 
     user_put(net, "shop", "*:pay/ *:{p} *:free/ *:{db1} U:pay/ U:{p} U:{db1}x");
-    c = come(net, 1, NULL);
+    c = connect_tls(net, 1, NULL);
     assert_has(ask(net, c, "GET pay/0"), "NOAUTH");
     assert_has(ask(net, c, "AUTH shop " SECRET), "OK");
     for (int i = 0; i < 8; i++) {
@@ -457,7 +459,7 @@ static void redis_keys_and_outcomes_come_from_the_evaluation(void **state)
 
     user_put(net, "shop", "*:{db1} U:{db1}pay/ rU:loose");
     for (size_t n = 0; n < KV_ARRAY_COUNT(nodes); n++) {
-        struct net_client *c = come(net, nodes[n], "shop");
+        struct net_client *c = connect_tls(net, nodes[n], "shop");
 
         assert_asks(c, "select 1", "+OK");
         for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -481,7 +483,7 @@ static void without_a_report_the_error_reply_of_a_script_is_unknown(void **state
     raft_index applied;
 
     user_put(net, "shop", "*:{db1} U:{db1}pay/");
-    c = come(net, node, "shop");
+    c = connect_tls(net, node, "shop");
     assert_asks(c, "select 1\nset x 1", "+OK +OK");
     applied = group_applied(g);
     say(net, c,
@@ -505,7 +507,7 @@ static void audit_lines_that_exceed_a_report_are_counted_as_lost(void **state)
     uint32_t logged;
 
     user_put(net, "shop", "*:{db1} U:{db1}");
-    assert_asks(come(net, 1, "shop"),
+    assert_asks(connect_tls(net, 1, "shop"),
                 "select 1\neval \"local k = ('k'):rep(400) for i = 1, 3000 do "
                 "redis.call('get', k .. i) end\" 0",
                 "+OK _");
@@ -521,7 +523,7 @@ static void redis_lock_commands_are_logged_as_the_native_methods(void **state)
     char token[32];
 
     user_put(net, "shop", "*:pay/ U:pay/");
-    c = come(net, 1, "shop");
+    c = connect_tls(net, 1, "shop");
     (void)snprintf(token, sizeof token, "%s", ask(net, c, "kvd lock pay/l a 5000") + 1);
     say(net, c, "kvd renew pay/l %s\nkvd unlock pay/l %s\n", token, token);
     assert_string_equal(hear(net, c, 2), ":5000 :1");
@@ -542,7 +544,7 @@ static void a_del_over_slots_is_noted_once_and_only_if_it_is_done(void **state)
     struct net_client *c;
 
     user_put(net, "shop", "*:pay/ *:free/ U:pay/");
-    c = come(net, 1, "shop");
+    c = connect_tls(net, 1, "shop");
     assert_has(ask(net, c, "DEL pay/1 closed/1"), "-NOPERM");
     assert_use(0, "pay/1");
     assert_asks(c, "DEL pay/1 free/1", ":0");
@@ -553,10 +555,10 @@ static void a_del_over_slots_is_noted_once_and_only_if_it_is_done(void **state)
 
 static void reads_make(struct net *net, uint32_t count)
 {
-    struct net_client *c = come_as(net, 1, "shop");
+    struct net_client *c = connect_as(net, 1, "shop");
 
     for (uint32_t i = 0; i < count; i++) {
-        assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, 0);
+        assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, 0);
     }
     net_disconnect(net, c);
     net_run_ms(net, WRITTEN_MS);
@@ -620,12 +622,12 @@ static void a_full_disk_loses_lines_and_stops_nothing(void **state)
     uint64_t lines;
 
     user_put(net, "shop", "rU:");
-    c = come_as(net, 1, "shop");
+    c = connect_as(net, 1, "shop");
     net_run_ms(net, 2 * SEAL_MS);
     lines = stats_of(net).audit_lines;
     net->nodes[1].store->is_full = true;
     for (int i = 0; i < 7; i++) {
-        assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, 0);
+        assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, 0);
         net_run_ms(net, WRITTEN_MS);
     }
     assert_int_equal(stats_of(net).audit_lost, 7);
@@ -691,8 +693,8 @@ static void a_clean_stop_writes_what_was_counted_and_seals(void **state)
     struct net *net = *state;
 
     user_put(net, "shop", "r:");
-    (void)come_as(net, 1, "shop");
-    (void)come_as(net, 1, "shop");
+    (void)connect_as(net, 1, "shop");
+    (void)connect_as(net, 1, "shop");
     assert_int_equal(seals_of(net, 1).len, 0);
     node_stop(net->nodes[1].node);
     assert_true(net_run_until(net, has_stopped, NULL, PATIENCE_MS));
@@ -720,9 +722,9 @@ static void only_what_is_new_is_sealed_and_the_last_ones_are_kept(void **state)
     assert_int_equal(seals.len, 0);
 
     net->nodes[1].node->config.audit_seal_ms = 1;
-    c = come_as(net, 1, "shop");
+    c = connect_as(net, 1, "shop");
     for (int i = 0; i < AUDIT_SEALS_MAX + 20; i++) {
-        assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, 0);
+        assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, 0);
         net_run_ms(net, 110);
     }
     seals = seals_of(net, 1);
@@ -732,24 +734,24 @@ static void only_what_is_new_is_sealed_and_the_last_ones_are_kept(void **state)
     assert_sealed(net, AUDIT_USE);
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(each_node_says_what_has_changed_of_a_user),
-                 LOCKED_TEST(a_change_is_noted_once_over_restarts),
-                 LOCKED_TEST(requests_of_administrators_have_files_of_their_own),
-                 LOCKED_TEST(the_same_line_comes_once_a_minute),
-                 LOCKED_TEST(refusals_are_bounded_and_crowd_no_login_out),
-                 LOCKED_TEST(audited_keys_are_noted_with_their_revision),
-                 LOCKED_TEST(of_a_txn_the_branch_that_was_taken_is_noted),
-                 LOCKED_TEST(redis_commands_are_noted_by_the_keys_that_they_name),
-                 LOCKED_TEST(redis_keys_and_outcomes_come_from_the_evaluation),
-                 LOCKED_TEST(without_a_report_the_error_reply_of_a_script_is_unknown),
-                 LOCKED_TEST(audit_lines_that_exceed_a_report_are_counted_as_lost),
-                 LOCKED_TEST(redis_lock_commands_are_logged_as_the_native_methods),
-                 LOCKED_TEST(a_del_over_slots_is_noted_once_and_only_if_it_is_done),
+REDIS_TESTS_MAIN(AUTH_TEST(each_node_says_what_has_changed_of_a_user),
+                 AUTH_TEST(a_change_is_noted_once_over_restarts),
+                 AUTH_TEST(requests_of_administrators_have_files_of_their_own),
+                 AUTH_TEST(the_same_line_comes_once_a_minute),
+                 AUTH_TEST(refusals_are_bounded_and_crowd_no_login_out),
+                 AUTH_TEST(audited_keys_are_noted_with_their_revision),
+                 AUTH_TEST(of_a_txn_the_branch_that_was_taken_is_noted),
+                 AUTH_TEST(redis_commands_are_noted_by_the_keys_that_they_name),
+                 AUTH_TEST(redis_keys_and_outcomes_come_from_the_evaluation),
+                 AUTH_TEST(without_a_report_the_error_reply_of_a_script_is_unknown),
+                 AUTH_TEST(audit_lines_that_exceed_a_report_are_counted_as_lost),
+                 AUTH_TEST(redis_lock_commands_are_logged_as_the_native_methods),
+                 AUTH_TEST(a_del_over_slots_is_noted_once_and_only_if_it_is_done),
                  SMALL_TEST(a_flood_of_lines_takes_only_its_own_oldest_files),
                  SMALL_TEST(the_chain_goes_on_behind_a_torn_line),
                  SMALL_TEST(a_full_disk_loses_lines_and_stops_nothing),
-                 LOCKED_TEST(a_disk_that_lags_loses_what_the_queue_cannot_hold),
-                 LOCKED_TEST(a_file_that_was_cut_stays_as_it_is),
+                 AUTH_TEST(a_disk_that_lags_loses_what_the_queue_cannot_hold),
+                 AUTH_TEST(a_file_that_was_cut_stays_as_it_is),
                  REDIS_TEST(an_open_cluster_writes_nothing),
-                 LOCKED_TEST(a_clean_stop_writes_what_was_counted_and_seals),
+                 AUTH_TEST(a_clean_stop_writes_what_was_counted_and_seals),
                  SMALL_TEST(only_what_is_new_is_sealed_and_the_last_ones_are_kept))

@@ -1,11 +1,10 @@
 /* tests/server/test_audit_write.c - the audit log writer over an in-memory store:
  * sequence numbers, file rotation, torn and lost lines. */
-#include "tests/server/eval_golden.h"
-
 #include "common/base/err.h"
 #include "server/audit/audit_write.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
+#include "tests/lib/node_transcript.h"
 
 struct desk {
     struct mem_store *store;
@@ -26,7 +25,7 @@ static void writer_begin(struct desk *d, uint64_t file_bytes)
     d->w = (struct audit_writer){
         .node = 7, .directory = 0xabc, .file_bytes = file_bytes, .wall_ms = 9000};
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
-        buf_init(&d->w.pens[chain].batch, BOOK_BYTES);
+        buf_init(&d->w.pens[chain].batch, STEP_BYTES_MAX);
     }
 }
 
@@ -35,7 +34,7 @@ static int setup(void **state)
     static struct desk d;
 
     assert_int_equal(mem_store_new(1, &d.store), 0);
-    buf_init(&d.text, BOOK_BYTES);
+    buf_init(&d.text, STEP_BYTES_MAX);
     writer_begin(&d, 1 << 24);
     *state = &d;
     return 0;
@@ -80,7 +79,7 @@ static struct mem_audit_file *file_of(const struct desk *d, const char *name)
 {
     struct mem_audit_file *f = d->store->audit;
 
-    while (f != NULL && !book_is(f->name, name)) {
+    while (f != NULL && !is_word(f->name, name)) {
         f = f->next;
     }
     return f;
@@ -110,7 +109,7 @@ static const char *lines_of(struct desk *d, const char *name)
                 skip = left_out[i].len;
             }
         }
-        book_print(&d->text, "%.*s", skip == 0,
+        out_printf(&d->text, "%.*s", skip == 0,
                    f->data[at] == '\n' ? "|" : (const char *)f->data + at);
         at += KV_MAX(skip, (size_t)1);
     }

@@ -1,7 +1,8 @@
 /* tests/server/test_auth.c - user changes and their replication. A node whose user
  * table may be stale does not authorize requests. */
 #include "rpc/feature_level.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 static uint32_t beside_meta(struct net *net)
 {
@@ -12,50 +13,56 @@ static void a_change_that_makes_no_sense_is_refused(void **state)
 {
     struct net *net = *state;
     struct user none = {0}, cut = {.certificates_from_ms = wall_of(net) + 60 * 1000};
-    struct net_client *root = come(net, beside_meta(net), "root"), *boss;
+    struct net_client *root = connect_tls(net, beside_meta(net), "root"), *boss;
 
     user_put(net, "boss", "A");
     user_put(net, "role", "r:");
     user_put(net, "ann", "like:role");
-    boss = come_as(net, beside_meta(net), "boss");
-    assert_has(user_ask(net, boss, "Ann", none, "").text, "is no name of a user");
-    assert_has(user_ask(net, boss, "", none, "").text, "is no name of a user");
-    assert_has(user_ask(net, boss, "root", none, "").text, "only root may change root");
-    assert_has(user_ask(net, boss, "node/3", none, NULL).text, "only root may");
-    assert_has(user_ask(net, root, "node/3", none, "r:").text, "he can only be cut");
-    assert_has(user_ask(net, root, "root", cut, "").text,
+    boss = connect_as(net, beside_meta(net), "boss");
+    assert_has(user_set_call(net, boss, "Ann", none, "").text, "is no name of a user");
+    assert_has(user_set_call(net, boss, "", none, "").text, "is no name of a user");
+    assert_has(user_set_call(net, boss, "root", none, "").text,
+               "only root may change root");
+    assert_has(user_set_call(net, boss, "node/3", none, NULL).text, "only root may");
+    assert_has(user_set_call(net, root, "node/3", none, "r:").text,
+               "he can only be cut");
+    assert_has(user_set_call(net, root, "root", cut, "").text,
                "s ahead of the clock of node");
     cut.certificates_from_ms = USER_NEVER;
-    assert_has(user_ask(net, root, "root", cut, "").text, "he can only be cut");
-    assert_has(user_ask(net, boss, "bob", none, "like:eve").text, "does not exist");
-    assert_has(user_ask(net, boss, "bob", none, "like:ann").text,
+    assert_has(user_set_call(net, root, "root", cut, "").text, "he can only be cut");
+    assert_has(user_set_call(net, boss, "bob", none, "like:eve").text,
+               "does not exist");
+    assert_has(user_set_call(net, boss, "bob", none, "like:ann").text,
                "like somebody himself");
-    assert_has(user_ask(net, boss, "role", none, NULL).text, "ann is like role");
-    assert_has(user_ask(net, boss, "role", none, "like:boss").text, "ann is like role");
-    assert_has(user_ask(net, boss, "bob", none, "A:x").text, "no row of a user");
-    assert_true(user_ask(net, boss, "bob", cut, "like:role").reply.swapped);
+    assert_has(user_set_call(net, boss, "role", none, NULL).text, "ann is like role");
+    assert_has(user_set_call(net, boss, "role", none, "like:boss").text,
+               "ann is like role");
+    assert_has(user_set_call(net, boss, "bob", none, "A:x").text, "no row of a user");
+    assert_true(user_set_call(net, boss, "bob", cut, "like:role").reply.swapped);
 }
 
 static void hashes_stay_inside_and_are_kept_by_their_salt(void **state)
 {
     static const uint8_t zeroes[USER_HASH_BYTES];
     struct net *net = *state;
-    struct net_client *root = come(net, beside_meta(net), "root");
+    struct net_client *root = connect_tls(net, beside_meta(net), "root");
     struct kv_bytes table;
     struct user_item item;
     struct rpc_request q;
-    struct said said;
+    struct outcome said;
     struct user row;
 
     user_put(net, "ann", "r:");
     user_put(net, "bob", "r:");
-    table = on_key(net, root, RPC_USER_LIST, "ann").reply.value;
+    table = call_on_key(net, root, RPC_USER_LIST, "ann").reply.value;
     assert_true(user_item_next(&table, &item) && table.len == 0);
     assert_true(user_decode(item.row, &row));
     assert_memory_equal(row.secrets[0].hash, zeroes, sizeof zeroes);
     user_store(net, "ann", row, "w:");
-    assert_int_equal(on_key(net, come_as(net, 1, "ann"), RPC_KV_PUT, "a").error, 0);
-    assert_has(user_ask(net, root, "eve", row, "").text, "no secret with this salt");
+    assert_int_equal(call_on_key(net, connect_as(net, 1, "ann"), RPC_KV_PUT, "a").error,
+                     0);
+    assert_has(user_set_call(net, root, "eve", row, "").text,
+               "no secret with this salt");
 
     rpc_request_init(&q, RPC_USER_SET, 0);
     q.key = kv_bytes_str("ann");
@@ -70,7 +77,7 @@ static void hashes_stay_inside_and_are_kept_by_their_salt(void **state)
 static void of_two_changes_of_one_revision_one_is_made(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     struct rpc_decoder d;
     struct rpc_request q;
     struct rpc_reply reply;
@@ -99,9 +106,9 @@ static void of_two_changes_of_one_revision_one_is_made(void **state)
 static void the_largest_table_reaches_all_nodes(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     char words[34 * KV_KEY_BYTES_MAX], name[16];
-    struct said said = {0};
+    struct outcome said = {0};
     uint32_t count = 0;
 
     for (size_t i = 0; i < sizeof words; i++) {
@@ -112,14 +119,14 @@ static void the_largest_table_reaches_all_nodes(void **state)
     words[sizeof words - 1] = '\0';
     for (; said.error == 0; count++) {
         (void)snprintf(name, sizeof name, "u%u", count);
-        said = user_ask(net, root, name, (struct user){0}, words);
+        said = user_set_call(net, root, name, (struct user){0}, words);
     }
     assert_int_equal(said.error, KV_ETOOLARGE);
     assert_in_range(count, USERS_BYTES_MAX / USER_ROW_BYTES_MAX, 200);
     user_store(net, "u0", (struct user){0}, NULL);
     user_store(net, name, (struct user){0}, words);
     assert_int_equal(net->nodes[3].node->auth->users.count, count - 1);
-    assert_true(on_key(net, root, RPC_USER_LIST, "").reply.value.len >
+    assert_true(call_on_key(net, root, RPC_USER_LIST, "").reply.value.len >
                 USERS_BYTES_MAX - USER_ROW_BYTES_MAX);
 }
 
@@ -141,19 +148,19 @@ static void a_node_that_may_be_behind_does_not_judge(void **state)
         net_isolate(net, node, true);
         assert_int_equal(net_start(net, node), 0);
         net_run_ms(net, 1000);
-        root = come(net, node, "root");
-        holder = come(net, node, "ann");
-        assert_int_equal(login(net, come(net, node, NULL), "ann", SECRET).error,
+        root = connect_tls(net, node, "root");
+        holder = connect_tls(net, node, "ann");
+        assert_int_equal(login(net, connect_tls(net, node, NULL), "ann", SECRET).error,
                          KV_ENOLEADER);
         assert_int_equal(call(net, holder, &stale).error, KV_ENOLEADER);
         assert_int_equal(call(net, root, &stale).error, 0);
-        assert_has(on_key(net, root, RPC_KV_PUT, "a").text,
+        assert_has(call_on_key(net, root, RPC_KV_PUT, "a").text,
                    "only serves the level stale");
         net_isolate(net, node, false);
-        assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
+        assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
         net_run_ms(net, 2000);
         assert_false(holder->open);
-        assert_int_equal(on_key(net, root, RPC_KV_PUT, "a").error, 0);
+        assert_int_equal(call_on_key(net, root, RPC_KV_PUT, "a").error, 0);
         node = beside_meta(net);
     }
 }
@@ -163,25 +170,26 @@ static void without_a_leader_all_go_on_until_they_hear_of_more(void **state)
     struct net *net = *state;
     uint32_t node = beside_meta(net);
     struct net_client *c;
-    struct said said;
+    struct outcome said;
 
     user_put(net, "ann", "r:");
     net_isolate(net, node, true);
     net_run_ms(net, 30 * 1000);
-    c = come_as(net, node, "ann");
+    c = connect_as(net, node, "ann");
 
     net_isolate(net, node, false);
     net_cut(net, node, net_leader(net, NODE_META_GROUP), true);
-    said = user_ask(net, come(net, net_leader(net, NODE_META_GROUP), "root"), "ann",
-                    with_secret(SECRET), "");
+    said =
+        user_set_call(net, connect_tls(net, net_leader(net, NODE_META_GROUP), "root"),
+                      "ann", with_secret(SECRET), "");
     assert_true(said.reply.swapped);
     net_run_ms(net, 4000);
-    assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
+    assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
     net_run_ms(net, 5000);
-    assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, KV_ENOLEADER);
+    assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, KV_ENOLEADER);
     net_isolate(net, node, false);
-    assert_true(net_run_until(net, all_judge, &said.reply.rev, PATIENCE_MS));
-    assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, KV_EDENIED);
+    assert_true(net_run_until(net, all_have_users, &said.reply.rev, PATIENCE_MS));
+    assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, KV_EDENIED);
 }
 
 static void a_node_without_a_place_in_meta_has_the_users(void **state)
@@ -194,7 +202,8 @@ static void a_node_without_a_place_in_meta_has_the_users(void **state)
         assert_true(++node <= net->nodes_count);
     }
     user_put(net, "ann", "w:");
-    assert_int_equal(on_key(net, come_as(net, node, "ann"), RPC_KV_PUT, "a").error, 0);
+    assert_int_equal(
+        call_on_key(net, connect_as(net, node, "ann"), RPC_KV_PUT, "a").error, 0);
     net_free(net);
 }
 
@@ -222,12 +231,11 @@ static void users_wait_for_their_level(void **state)
         net->nodes[id].config.auth = RPC_AUTH_REQUIRED;
         net->nodes[id].config.level_max = LEVEL_USERS - 1;
     }
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
-    assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
-    root = come(net, 2, "root");
-    assert_int_equal(on_key(net, root, RPC_KV_PUT, "a").error, 0);
-    assert_has(user_ask(net, root, "ann", (struct user){0}, "").text,
+    net_start_ready(net);
+    assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
+    root = connect_tls(net, 2, "root");
+    assert_int_equal(call_on_key(net, root, RPC_KV_PUT, "a").error, 0);
+    assert_has(user_set_call(net, root, "ann", (struct user){0}, "").text,
                "run: kvctl cluster upgrade");
     net_free(net);
 }
@@ -239,17 +247,19 @@ static void an_open_cluster_has_no_auth_and_no_users(void **state)
 
     assert_null(net->nodes[1].node->auth);
     assert_string_equal(login(net, c, "ann", SECRET).text, "");
-    assert_has(user_ask(net, c, "ann", (struct user){0}, "").text, "users need TLS");
-    assert_has(on_key(net, c, RPC_USER_FETCH, "a").text, "user.fetch is for nodes");
+    assert_has(user_set_call(net, c, "ann", (struct user){0}, "").text,
+               "users need TLS");
+    assert_has(call_on_key(net, c, RPC_USER_FETCH, "a").text,
+               "user.fetch is for nodes");
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(a_change_that_makes_no_sense_is_refused),
-                 LOCKED_TEST(hashes_stay_inside_and_are_kept_by_their_salt),
-                 LOCKED_TEST(of_two_changes_of_one_revision_one_is_made),
-                 LOCKED_TEST(the_largest_table_reaches_all_nodes),
-                 LOCKED_TEST(a_node_that_may_be_behind_does_not_judge),
-                 LOCKED_TEST(without_a_leader_all_go_on_until_they_hear_of_more),
+REDIS_TESTS_MAIN(AUTH_TEST(a_change_that_makes_no_sense_is_refused),
+                 AUTH_TEST(hashes_stay_inside_and_are_kept_by_their_salt),
+                 AUTH_TEST(of_two_changes_of_one_revision_one_is_made),
+                 AUTH_TEST(the_largest_table_reaches_all_nodes),
+                 AUTH_TEST(a_node_that_may_be_behind_does_not_judge),
+                 AUTH_TEST(without_a_leader_all_go_on_until_they_hear_of_more),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
-                 LOCKED_TEST(a_dir_with_users_wants_its_auth),
+                 AUTH_TEST(a_dir_with_users_wants_its_auth),
                  cmocka_unit_test(users_wait_for_their_level),
                  REDIS_TEST(an_open_cluster_has_no_auth_and_no_users))

@@ -3,7 +3,8 @@
 #include "server/audit/audit_internal.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 enum {
     WRITE_MS = 100,
@@ -21,13 +22,14 @@ static bool malloc_fails(void)
            --mallocs_left == 0;
 }
 
-static int setup_alone(void **state)
+static int setup_auth_alone(void **state)
 {
     *state = auth_net((struct net_options){1, 1, 1, {0}}, RPC_AUTH_REQUIRED);
     return 0;
 }
 
-#define ALONE_TEST(name) cmocka_unit_test_setup_teardown(name, setup_alone, teardown)
+#define AUTH_ALONE_TEST(name) \
+    cmocka_unit_test_setup_teardown(name, setup_auth_alone, teardown)
 
 static struct node *node_of(struct net *net)
 {
@@ -181,36 +183,37 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
     struct net_client *c;
 
     user_put(net, "ann", "r:");
-    c = come_as(net, id, "ann");
+    c = connect_as(net, id, "ann");
     for (int round = 0; round < 2; round++) {
         uint64_t begin_ms;
 
         net_isolate(net, id, true);
         auth_heard(n, n->auth->users.rev);
         net_run_ms(net, 1000);
-        assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
+        assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         begin_ms = n->now_ms;
         auth_heard(n, n->auth->users.rev + 1);
         net_run_ms(net, 1000);
         auth_heard(n, n->auth->users.rev + 2);
         run_to(net, begin_ms + BEHIND_MS - 2);
-        assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
+        assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         run_to(net, begin_ms + BEHIND_MS);
-        assert_has(on_key(net, c, RPC_CLUSTER_MAP, "a").text,
+        assert_has(call_on_key(net, c, RPC_CLUSTER_MAP, "a").text,
                    " has not heard who the users are now; ask another node, or see "
                    "kvctl status as root");
         assert_int_equal(auth_http(n, &holder, none, none), KV_ENOLEADER);
-        assert_int_equal(on_key(net, come(net, id, "root"), RPC_CLUSTER_MAP, "a").error,
-                         0);
-        assert_has(ask(net, come(net, id, NULL), "auth ann " SECRET),
+        assert_int_equal(
+            call_on_key(net, connect_tls(net, id, "root"), RPC_CLUSTER_MAP, "a").error,
+            0);
+        assert_has(ask(net, connect_tls(net, id, NULL), "auth ann " SECRET),
                    "-CLUSTERDOWN node");
         auth_stats_get(n, &stats);
         assert_true(stats.is_behind && stats.users == 1);
 
         /* A leader whose table differs takes precedence. */
         net_isolate(net, id, false);
-        assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
-        assert_int_equal(on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
+        assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
+        assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         net_run_ms(net, 3000);
     }
 }
@@ -218,13 +221,13 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
 static void a_change_reaches_all_nodes_at_once(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
 
     for (int round = 0; round < 4; round++) {
-        struct said said =
-            user_ask(net, root, "ann", (struct user){0}, round % 2 ? "r:" : "w:");
+        struct outcome said =
+            user_set_call(net, root, "ann", (struct user){0}, round % 2 ? "r:" : "w:");
 
-        assert_true(net_run_until(net, all_judge, &said.reply.rev, 200));
+        assert_true(net_run_until(net, all_have_users, &said.reply.rev, 200));
     }
 }
 
@@ -292,7 +295,7 @@ static void hashes_are_listed_only_when_asked_for(void **state)
     struct net *net = *state;
     struct user u = {.secrets_count = 2,
                      .secrets = {secret_of("kvd_a", 1), secret_of("kvd_b", 2)}};
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     struct rpc_decoder d;
     struct rpc_request q;
 
@@ -346,7 +349,7 @@ static void secrets_and_certificates_end_at_their_time(void **state)
     assert_int_equal(auth_http(n, &from, ann, kv_bytes_str(longest)), KV_EDENIED);
     assert_int_equal(auth_http(n, &from, ann, kv_bytes(longest, USER_SECRET_BYTES_MAX)),
                      0);
-    assert_int_equal(login(net, come(net, 1, NULL), "ann", "x").error, 0);
+    assert_int_equal(login(net, connect_tls(net, 1, NULL), "ann", "x").error, 0);
     for (uint64_t late = 0; late <= 1; late++) {
         int want = late ? KV_EDENIED : 0;
 
@@ -373,7 +376,7 @@ static void a_stay_ends_with_what_was_to_end_already_at_the_login(void **state)
     u.secrets[0].until_ms = wall_of(net) + 3000;
     from.name.until_ms = wall_of(net) + 6000;
     user_store(net, "ann", u, "");
-    by_secret = come_as(net, 1, "ann");
+    by_secret = connect_as(net, 1, "ann");
     by_certificate = net_connect_from(net, 1, &from);
     net_run_ms(net, 2800);
     assert_true(by_secret->open);
@@ -390,9 +393,9 @@ static void a_stranger_has_his_10_s_from_when_he_became_one(void **state)
     struct net_client *c;
 
     user_put(net, "ann", "r:");
-    c = come_as(net, 1, "ann");
+    c = connect_as(net, 1, "ann");
     net_run_ms(net, 3333);
-    assert_asks(come(net, 1, "ann"), "ping", "+PONG");
+    assert_asks(connect_tls(net, 1, "ann"), "ping", "+PONG");
     assert_int_equal(login(net, c, "ann", "kvd_wrong").error, KV_EDENIED);
     net_run_ms(net, PRINCIPAL_LOGIN_TIMEOUT_MS - 3);
     assert_true(c->open);
@@ -408,9 +411,9 @@ static void a_full_node_says_whom_it_keeps_room_for(void **state)
     user_put(net, "ann", "r:");
     node_of(net)->config.max_connections = 8;
     for (size_t i = 0; i < KV_ARRAY_COUNT(c); i++) {
-        c[i] = come_as(net, 1, "ann");
+        c[i] = connect_as(net, 1, "ann");
     }
-    late = come(net, 1, NULL);
+    late = connect_tls(net, 1, NULL);
     assert_string_equal(login(net, late, "ann", SECRET).text,
                         "node 1 has 6 clients, and keeps the rest of --max-connections "
                         "for logins and administrators");
@@ -439,7 +442,7 @@ static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
 {
     static const uint32_t order[] = {1, 2, 3, 4, 5, 6, 7, 8, 9, 5, 2};
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     struct env_from from;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(order); i++) {
@@ -477,7 +480,7 @@ static void a_run_has_room_for_the_permissions_that_go_with_it(void **state)
                        i);
     }
     user_put(net, "ann", words);
-    c = come(net, 1, "ann");
+    c = connect_tls(net, 1, "ann");
     for (size_t more = 0; more <= 1; more++) {
         /* Subtract header, kvd.exec and framing, then the name and the permissions. */
         size_t last = KV_REQUEST_BYTES_MAX - 1024 - 1000000 - (4 + 25 + 32 + 31) -
@@ -511,7 +514,7 @@ static int http_try(struct net *net, uint32_t address, const char *password)
 static void a_minute_begins_with_the_first_wrong_password(void **state)
 {
     struct net *net = *state;
-    struct net_client *c = come(net, 1, "root");
+    struct net_client *c = connect_tls(net, 1, "root");
     struct node *n = node_of(net);
     struct env_from from = from_at(net, "10.0.1.", 1);
     uint64_t begin_ms;
@@ -548,7 +551,7 @@ static void passwords_in_a_queue_get_each_its_own_verdict(void **state)
     user_store(net, "ann", u, "");
     net->disk_us = 5000;
     for (size_t i = 0; i < KV_ARRAY_COUNT(c); i++) {
-        c[i] = come(net, 1, NULL);
+        c[i] = connect_tls(net, 1, NULL);
         say(net, c[i], "auth ann \"%s\"\nacl whoami\n", tried[i]);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(c); i++) {
@@ -564,9 +567,9 @@ static void a_login_that_waits_too_long_is_refused(void **state)
 {
     struct net *net = *state;
     struct rpc_request hello = hello_of("ann", PASSWORD);
-    struct net_client *c = come(net, 1, "root");
+    struct net_client *c = connect_tls(net, 1, "root");
     uint64_t begin_us = net->now_us;
-    struct said said;
+    struct outcome said;
 
     net->disk_us = 2 * 1000 * 1000;
     hello.options.deadline_ms = 300;
@@ -574,7 +577,7 @@ static void a_login_that_waits_too_long_is_refused(void **state)
     said = call(net, c, &hello);
     assert_string_equal(said.text, "too many passwords wait to be checked; try again");
     assert_in_range(net->now_us - begin_us, 299 * 1000, 360 * 1000);
-    assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, KV_EBUSY);
+    assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, KV_EBUSY);
     net->disk_us = 300;
 }
 
@@ -591,7 +594,7 @@ static void lines_are_written_every_100_ms_and_tried_again_after_5_s(void **stat
     struct net_client *c;
 
     user_put(net, "ann", "wU:");
-    c = come(net, 1, "ann");
+    c = connect_tls(net, 1, "ann");
     for (uint32_t round = 1; round <= 2; round++) {
         uint64_t lines, begin_ms;
 
@@ -664,7 +667,7 @@ static void a_blank_in_a_prefix_does_not_read_as_its_end(void **state)
     net_request_of(&q, RPC_USER_SET);
     q.key = kv_bytes_str("ann");
     q.replacement = buf_bytes(&row);
-    assert_true(call(net, come(net, 1, "root"), &q).reply.swapped);
+    assert_true(call(net, connect_tls(net, 1, "root"), &q).reply.swapped);
     net_run_ms(net, 2 * WRITE_MS);
     assert_int_equal(noted(net, "\"what\":\"ann add read:a\\\\x20b\\\"\","), 1);
     buf_close(&permissions);
@@ -697,7 +700,7 @@ static void a_seal_that_fails_is_tried_again_and_keeps_no_node_up(void **state)
     begin_ms = net->now_us / 1000;
     assert_int_equal(net_start(net, 1), 0);
     net_run_ms(net, 4000);
-    c = come(net, 1, "ann");
+    c = connect_tls(net, 1, "ann");
     for (uint64_t round = 1; round <= 2; round++) {
         line_make(net, c);
         run_to(net, begin_ms + round * SEAL_MS - 2);
@@ -766,7 +769,7 @@ static void without_memory_a_line_is_written_or_counted_as_lost(void **state)
         bool has_failed = true;
 
         for (uint32_t nth = 1; has_failed; nth++) {
-            struct net_client *c = come(net, 1, "ann");
+            struct net_client *c = connect_tls(net, 1, "ann");
             struct auth_stats before, after;
             struct rpc_request q;
 
@@ -796,23 +799,23 @@ static void without_memory_a_line_is_written_or_counted_as_lost(void **state)
 REDIS_TESTS_MAIN(
     cmocka_unit_test(a_table_is_ascending_whole_and_bounded),
     cmocka_unit_test(shares_last_a_second_and_over_a_new_table),
-    LOCKED_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
-    LOCKED_TEST(a_change_reaches_all_nodes_at_once),
-    LOCKED_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
-    ALONE_TEST(a_auth_that_finds_no_memory_leaves_nothing),
-    ALONE_TEST(the_log_says_when_it_is_due_and_holds_a_stop_for_2_s),
-    ALONE_TEST(hashes_are_listed_only_when_asked_for),
-    ALONE_TEST(secrets_and_certificates_end_at_their_time),
-    ALONE_TEST(a_stay_ends_with_what_was_to_end_already_at_the_login),
-    ALONE_TEST(a_stranger_has_his_10_s_from_when_he_became_one),
-    ALONE_TEST(a_full_node_says_whom_it_keeps_room_for),
-    MOVING_TEST(the_last_passers_by_are_named_as_far_as_they_fit),
-    ALONE_TEST(a_run_has_room_for_the_permissions_that_go_with_it),
-    ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
-    ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
-    ALONE_TEST(a_login_that_waits_too_long_is_refused),
-    ALONE_TEST(lines_are_written_every_100_ms_and_tried_again_after_5_s),
-    ALONE_TEST(logins_beyond_the_tally_are_counted_each_minute),
-    ALONE_TEST(a_blank_in_a_prefix_does_not_read_as_its_end),
-    LOCKED_TEST(a_seal_that_fails_is_tried_again_and_keeps_no_node_up),
-    ALONE_TEST(without_memory_a_line_is_written_or_counted_as_lost))
+    AUTH_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
+    AUTH_TEST(a_change_reaches_all_nodes_at_once),
+    AUTH_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
+    AUTH_ALONE_TEST(a_auth_that_finds_no_memory_leaves_nothing),
+    AUTH_ALONE_TEST(the_log_says_when_it_is_due_and_holds_a_stop_for_2_s),
+    AUTH_ALONE_TEST(hashes_are_listed_only_when_asked_for),
+    AUTH_ALONE_TEST(secrets_and_certificates_end_at_their_time),
+    AUTH_ALONE_TEST(a_stay_ends_with_what_was_to_end_already_at_the_login),
+    AUTH_ALONE_TEST(a_stranger_has_his_10_s_from_when_he_became_one),
+    AUTH_ALONE_TEST(a_full_node_says_whom_it_keeps_room_for),
+    OPTIONAL_AUTH_TEST(the_last_passers_by_are_named_as_far_as_they_fit),
+    AUTH_ALONE_TEST(a_run_has_room_for_the_permissions_that_go_with_it),
+    AUTH_ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
+    AUTH_ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
+    AUTH_ALONE_TEST(a_login_that_waits_too_long_is_refused),
+    AUTH_ALONE_TEST(lines_are_written_every_100_ms_and_tried_again_after_5_s),
+    AUTH_ALONE_TEST(logins_beyond_the_tally_are_counted_each_minute),
+    AUTH_ALONE_TEST(a_blank_in_a_prefix_does_not_read_as_its_end),
+    AUTH_TEST(a_seal_that_fails_is_tried_again_and_keeps_no_node_up),
+    AUTH_ALONE_TEST(without_memory_a_line_is_written_or_counted_as_lost))

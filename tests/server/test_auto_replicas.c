@@ -1,6 +1,6 @@
 /* tests/server/test_auto_replicas.c - the replication factor without --replicas. */
 #include "rpc/feature_level.h"
-#include "tests/server/nodes_test.h"
+#include "tests/lib/node_admin_fixture.h"
 
 enum {
     NODES = 5,
@@ -59,7 +59,7 @@ static void assert_factor(struct net *net, uint32_t copies)
 
 static void add_and_start(struct net *net, uint32_t id)
 {
-    done(net, RPC_CLUSTER_ADD, id, 0);
+    assert_done(net, RPC_CLUSTER_ADD, id, 0);
     start_joining(net, id, SECRET + id, 1);
 }
 
@@ -70,7 +70,7 @@ static void set_w(struct net *net, uint32_t w)
     rpc_request_init(&q, RPC_CLUSTER_SET_W, 0);
     q.group = 1;
     q.w = w;
-    answered(net, q, 0, "");
+    assert_reply(net, q, 0, "");
     net_run_ms(net, 3000); /* The leader of meta has noticed. */
 }
 
@@ -142,14 +142,14 @@ static void old_cluster_keeps_its_factor_and_id(void **state)
         assert_int_equal(net_start(net, id), 0);
         assert_factor(net, 3);
     }
-    answered(net, asking(RPC_CLUSTER_UPGRADE, 0, 0), 0, "is at level");
+    assert_reply(net, admin_request(RPC_CLUSTER_UPGRADE, 0, 0), 0, "is at level");
     assert_factor(net, 3);
     assert_int_equal(net->nodes[1].node->map.level, LEVEL_NEWEST);
     net_kill(net, 2);
     net_wipe(net, 2);
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 5000);
-    done(net, RPC_CLUSTER_REPLACE, 2, 0);
+    assert_done(net, RPC_CLUSTER_REPLACE, 2, 0);
     assert_factor(net, 3);
     assert_int_equal(net->nodes[2].node->map.cluster, cluster);
     net_kill(net, 2);
@@ -172,7 +172,7 @@ static void factor_follows_nodes_up_and_down(void **state)
         assert_factor(net, copies[id]);
     }
     for (uint32_t id = NODES + 1; id >= 2; id--) {
-        done(net, RPC_CLUSTER_REMOVE, id, 0);
+        assert_done(net, RPC_CLUSTER_REMOVE, id, 0);
         assert_factor(net, copies[id - 1]);
         assert_keys(net);
     }
@@ -181,16 +181,16 @@ static void factor_follows_nodes_up_and_down(void **state)
 
 static void absent_nodes_and_readers_do_not_count(void **state)
 {
-    struct rpc_request reader = asking(RPC_CLUSTER_ADD, 2, 0);
+    struct rpc_request reader = admin_request(RPC_CLUSTER_ADD, 2, 0);
     struct net *net = bootstrap(1);
 
     (void)state;
     reader.options.has = RPC_OPT_BIT(RPC_OPT_reader);
     reader.options.reader = true;
-    answered(net, reader, 0, "");
+    assert_reply(net, reader, 0, "");
     start_joining(net, 2, SECRET + 2, 1);
     assert_factor(net, 1);
-    done(net, RPC_CLUSTER_ADD, 3, 0);
+    assert_done(net, RPC_CLUSTER_ADD, 3, 0);
     net_run_ms(net, 10000);
     assert_int_equal(net->nodes[1].node->map.copies, 1);
     assert_keys(net);
@@ -202,7 +202,8 @@ static void set_replicas_fixes_the_factor_across_restarts(void **state)
     struct net *net = bootstrap(4);
 
     (void)state;
-    answered(net, asking(RPC_CLUSTER_SET_REPLICAS, 0, 3), 0, "no longer follows");
+    assert_reply(net, admin_request(RPC_CLUSTER_SET_REPLICAS, 0, 3), 0,
+                 "no longer follows");
     for (uint32_t id = 1; id <= 4; id++) {
         net_kill(net, id);
     }
@@ -220,7 +221,7 @@ static void factor_does_not_drop_below_three_bootstrap_nodes(void **state)
     struct net *net = bootstrap(3);
 
     (void)state;
-    refused(net, RPC_CLUSTER_REMOVE, 3, 0, "3 nodes for 3 replicas");
+    assert_refused(net, RPC_CLUSTER_REMOVE, 3, 0, "3 nodes for 3 replicas");
     net_free(net);
 }
 
@@ -232,10 +233,10 @@ static void two_dead_nodes_of_five_are_removed(void **state)
     (void)state;
     kill_and_wait(net, 2);
     kill_and_wait(net, 5);
-    answered(net, asking(RPC_CLUSTER_REMOVE, 2, 0), 0, "drops from 5 to 3");
+    assert_reply(net, admin_request(RPC_CLUSTER_REMOVE, 2, 0), 0, "drops from 5 to 3");
     assert_factor(net, 3);
     assert_int_equal(replicas_on(net, 1, 5), 0);
-    done(net, RPC_CLUSTER_REMOVE, 5, 0);
+    assert_done(net, RPC_CLUSTER_REMOVE, 5, 0);
     assert_factor(net, 3);
     assert_keys(net);
     net_free(net);
@@ -244,17 +245,17 @@ static void two_dead_nodes_of_five_are_removed(void **state)
 /* Node 1 leaves the map at once, which shifts the position of the dead node. */
 static void shrinking_avoids_a_dead_node_after_one_that_never_started(void **state)
 {
-    struct rpc_request both = asking(RPC_CLUSTER_REMOVE, 2, 0);
+    struct rpc_request both = admin_request(RPC_CLUSTER_REMOVE, 2, 0);
     struct net *net = bootstrap(NODES + 1);
 
     (void)state;
-    done(net, RPC_CLUSTER_REMOVE, 1, 0);
+    assert_done(net, RPC_CLUSTER_REMOVE, 1, 0);
     assert_factor(net, 5);
-    done(net, RPC_CLUSTER_ADD, 1, 0);
+    assert_done(net, RPC_CLUSTER_ADD, 1, 0);
     kill_and_wait(net, 5);
     both.options.has = RPC_OPT_BIT(RPC_OPT_others);
     both.options.others = kv_bytes_str("1");
-    answered(net, both, 0, "drops from 5 to 3");
+    assert_reply(net, both, 0, "drops from 5 to 3");
     assert_factor(net, 3);
     assert_int_equal(replicas_on(net, 3, 5), 0);
     net_free(net);
@@ -286,7 +287,7 @@ static void w_above_the_majority_holds_the_factor(void **state)
     set_w(net, 2);
     assert_factor(net, 5);
     set_w(net, 4);
-    refused(net, RPC_CLUSTER_REMOVE, 5, 0, "kvctl cluster set-w majority");
+    assert_refused(net, RPC_CLUSTER_REMOVE, 5, 0, "kvctl cluster set-w majority");
     net_free(net);
 }
 

@@ -3,7 +3,7 @@
 #include "server/admin/admin.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
-#include "tests/server/lone.h"
+#include "tests/lib/node_peer_fixture.h"
 
 static void say_waiting(void)
 {
@@ -13,8 +13,8 @@ static void say_waiting(void)
 /* Starts with an empty data directory and a long dial timeout. */
 static void empty(void)
 {
-    lone.config.election_timeout_ms = 50000;
-    assert_int_equal(start(), 0);
+    fx.config.election_timeout_ms = 50000;
+    assert_int_equal(start_node(), 0);
 }
 
 /* ---- initial nodes ---- */
@@ -29,13 +29,13 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
          "0 ms, stores node=2 formed=0\n"
          "waits: to form the cluster: node 1 (h1:101) node 3 (h3:301); start them "
          "with the same --initial-cluster\n");
-    hello(answered(), .from = 1, .flags = FLAG(OWN_ID));
+    hello(complete_dial(), .from = 1, .flags = FLAG(OWN_ID));
     said("link 101 to 1: HELLO epoch=0 ask\n"
          "info: peer=1 node=2 link=up host=h1 port=101\n"
          "stores node=2 formed=0 1:d1\n"
          "link 101 to 1: HELLO epoch=0 stored\n");
     hello(101, .from = 1, .flags = FLAG(OWN_ID) | FLAG(STORED));
-    hello(incoming(), .from = 3, .flags = FLAG(OWN_ID) | FLAG(ASK));
+    hello(accept_link(), .from = 3, .flags = FLAG(OWN_ID) | FLAG(ASK));
     say_waiting();
     said("info: peer=3 node=2 link=up host=h3 port=301\n"
          "link 1 to 3: HELLO epoch=0\n"
@@ -52,8 +52,8 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
          "link 1 to 3: HELLO epoch=0 stored formed\n"
          "waits: the first cluster map: a majority of the nodes must be up\n");
     assert_int_not_equal(bootstrap_cluster_told(self),
-                         bootstrap_initial_id(&lone.config));
-    assert_int_equal(start(), 0); /* Without a warning. */
+                         bootstrap_initial_id(&fx.config));
+    assert_int_equal(start_node(), 0); /* Without a warning. */
     said("0 ms, link 102 dials h1:101\n");
 }
 
@@ -61,9 +61,9 @@ static void it_says_every_ten_seconds_who_is_missing(void **state)
 {
     (void)state;
     empty();
-    hello(incoming(), .from = 3, .cluster = 5);
-    from_now();
-    pass(20000);
+    hello(accept_link(), .from = 3, .cluster = 5);
+    trace_restart();
+    advance(20000);
     said("1000 ms, link 1 closed\n"
          "10000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
          "node 3 (h3:301); it belongs to another cluster: compare "
@@ -71,8 +71,8 @@ static void it_says_every_ten_seconds_who_is_missing(void **state)
          "20000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
          "node 3 (h3:301); it belongs to another cluster: compare "
          "--initial-cluster, --groups and --replicas\"\n");
-    hello(incoming(), .from = 3, .flags = FLAG(JOIN), .epoch = 77);
-    hello(incoming(), .from = 9);
+    hello(accept_link(), .from = 3, .flags = FLAG(JOIN), .epoch = 77);
+    hello(accept_link(), .from = 9);
     said(
         "link 2 to 3: HELLO epoch=0 refused why=1\n"
         "refused +1\n"
@@ -85,18 +85,17 @@ static void nothing_is_taken_before_it_is_formed(void **state)
 {
     (void)state;
     empty();
-    hello(incoming(), .from = 3);
-    from_now();
-    buf_append(&lone.body, "\xc1", 1);
-    frame(1, PEER_RAFT, 0);
-    peer_fetch_encode(&lone.body,
-                      &(struct peer_fetch){.id = 4, .group = 1, .index = 1});
-    frame(1, PEER_FETCH_ENTRY, 0);
-    peer_quorum_ask_encode(&lone.body,
+    hello(accept_link(), .from = 3);
+    trace_restart();
+    buf_append(&fx.body, "\xc1", 1);
+    receive_frame(1, PEER_RAFT, 0);
+    peer_fetch_encode(&fx.body, &(struct peer_fetch){.id = 4, .group = 1, .index = 1});
+    receive_frame(1, PEER_FETCH_ENTRY, 0);
+    peer_quorum_ask_encode(&fx.body,
                            &(struct peer_quorum_ask){4, 1, kv_bytes_str("k"), 0});
-    frame(1, PEER_QUORUM_ASK, 0);
+    receive_frame(1, PEER_QUORUM_ASK, 0);
     said("");
-    lone.is_disk_held = true;
+    fx.is_disk_held = true;
     assert_int_equal(bootstrap_met(self, 1, 0xd1), BOOTSTRAP_STORING);
     assert_int_equal(bootstrap_met(self, 1, 0xd1), BOOTSTRAP_STORING);
     assert_int_equal(bootstrap_met(self, 1, 0xe1), BOOTSTRAP_REPLACED);
@@ -115,16 +114,16 @@ static void a_full_disk_is_tried_again_and_a_broken_one_ends_it(void **state)
 {
     (void)state;
     empty();
-    from_now();
-    lone.store_error = KV_ENOSPACE;
-    hello(incoming(), .from = 3, .flags = FLAG(STORED));
-    pass(1000);
+    trace_restart();
+    fx.store_error = KV_ENOSPACE;
+    hello(accept_link(), .from = 3, .flags = FLAG(STORED));
+    advance(1000);
     said("info: peer=3 node=2 link=up host=h3 port=301\n"
          "stores node=2 formed=0 3:d3\n"
          "500 ms, stores node=2 formed=0 3:d3\n"
          "1000 ms, stores node=2 formed=0 3:d3\n");
-    lone.store_error = KV_EIO;
-    pass(500);
+    fx.store_error = KV_EIO;
+    advance(500);
     said("1500 ms, stores node=2 formed=0 3:d3\n"
          "halt KV_EIO: disk job identity failed: an operating system call failed on "
          "disk or socket\n");
@@ -134,13 +133,13 @@ static void who_is_late_forms_without_a_node_that_was_removed(void **state)
 {
     (void)state;
     empty();
-    hello(answered(), .from = 1, .flags = FLAG(OWN_ID));
+    hello(complete_dial(), .from = 1, .flags = FLAG(OWN_ID));
     hello(101, .from = 1, .flags = USUAL, .cluster = CLUSTER);
-    from_now();
-    lone.map.nodes_count = 2;
-    lone.map.groups_count = 1;
-    lone.map.groups[0].replicas_count = 2;
-    map_comes(101);
+    trace_restart();
+    fx.map.nodes_count = 2;
+    fx.map.groups_count = 1;
+    fx.map.groups[0].replicas_count = 2;
+    receive_map(101);
     said("stores node=2 formed=1 1:d1\n"
          "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n"
          "link 101 to 1: HELLO epoch=0 stored formed\n");
@@ -152,8 +151,8 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
 {
     (void)state;
     empty();
-    from_now();
-    hello(answered(), .from = 1, .cluster = CLUSTER,
+    trace_restart();
+    hello(complete_dial(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
     said("link 101 to 1: HELLO epoch=0 ask\n"
          "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or "
@@ -163,40 +162,42 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
          "knows node 2 with another one. Is its disk mounted? If it is lost: kvctl "
          "node replace 2\"\n");
     assert_true(bootstrap_is_blank(self));
-    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
-    lone.map.nodes[1].incarnation = 0xaa;
-    map_comes(1);
+    hello(accept_link(), .from = 3, .cluster = CLUSTER,
+          .flags = FLAG(FORMED) | FLAG(ASK));
+    fx.map.nodes[1].incarnation = 0xaa;
+    receive_map(1);
     said("link 1 to 3: HELLO epoch=0\n");
-    lone.map.nodes[1].incarnation = 0xd2;
-    lone.map.nodes[1].meta = lone.map.groups[0].replicas[1].replica = 24;
-    lone.map.groups_count = 2;
-    lone.store_error = KV_ENOSPACE;
-    map_comes(1);
+    fx.map.nodes[1].incarnation = 0xd2;
+    fx.map.nodes[1].meta = fx.map.groups[0].replicas[1].replica = 24;
+    fx.map.groups_count = 2;
+    fx.store_error = KV_ENOSPACE;
+    receive_map(1);
     said("link 1 closed\n"
          "notes replica\n");
     assert_true(bootstrap_is_blank(self));
-    lone.store_error = 0;
-    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = FLAG(FORMED) | FLAG(ASK));
-    map_comes(2);
+    fx.store_error = 0;
+    hello(accept_link(), .from = 3, .cluster = CLUSTER,
+          .flags = FLAG(FORMED) | FLAG(ASK));
+    receive_map(2);
     said("link 2 to 3: HELLO epoch=0\n"
          "link 2 closed\n"
          "notes replica\n"
          "stores node=2 formed=1 1:d1 3:d3\n"
          "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n");
-    assert_int_equal(start(), 0);
+    assert_int_equal(start_node(), 0);
     assert_int_equal(bootstrap_replica(self), 24);
     assert_int_equal(bootstrap_epoch(self), EPOCH);
     assert_false(bootstrap_was_met(self, 3, 0xd3));
-    hello(incoming(), .from = 3, .flags = USUAL);
-    lone.map.epoch--; /* That map lacks this node. */
-    map_comes(3);
-    from_now();
-    pass(PEERS_LOOK_MS); /* The node polls until it has a map. */
+    hello(accept_link(), .from = 3, .flags = USUAL);
+    fx.map.epoch--; /* That map lacks this node. */
+    receive_map(3);
+    trace_restart();
+    advance(PEERS_LOOK_MS); /* The node polls until it has a map. */
     said("0 ms, notes folder\n"
          "100 ms, link 3 to 3: HELLO epoch=0 ask formed\n");
     assert_false(self->map_known);
-    hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1); /* An initial node. */
-    hello(incoming(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
+    hello(accept_link(), .from = 1, .cluster = 5, .disk = 0xe1); /* An initial node. */
+    hello(accept_link(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
     said("link 4 to 1: HELLO epoch=0 refused formed why=4\n"
          "warn: peer=1 node=2 refused=yes why=\"its data directory was lost or "
          "replaced\"\n"
@@ -211,8 +212,8 @@ static void a_copy_from_before_the_bootstrap_ends(void **state)
 {
     (void)state;
     empty();
-    from_now();
-    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
+    trace_restart();
+    hello(accept_link(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
     said("halt KV_ELOST: node 3 knows this node with another data directory: that "
          "of node 2 was lost or replaced, and with it votes and acknowledged "
          "writes. Bring it back in place of this one, which is new; if it is gone, "
@@ -222,7 +223,7 @@ static void a_copy_from_before_the_bootstrap_ends(void **state)
 
 static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
 {
-    struct node_config *c = &lone.config;
+    struct node_config *c = &fx.config;
 
     (void)state;
     c->join = 77;
@@ -232,7 +233,7 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     c->nodes[0] = c->nodes[1];
     c->nodes_count = 1;
     empty();
-    pass(2000);
+    advance(2000);
     say_waiting();
     said("0 ms, link 101 dials h1:101\n"
          "0 ms, notes folder\n"
@@ -241,14 +242,14 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
          "2000 ms, link 103 dials h1:101\n"
          "waits: to join the cluster: no node of --join has answered. Are they up, "
          "and are those their peer ports?\n");
-    lone.map.nodes[1].state = MAP_JOINING;
-    lone.map.nodes[1].incarnation = 77;
-    lone.map.nodes[1].meta = 24;
-    lone.map.groups[0] = lone.map.groups[1];
-    lone.map.groups_count = 1;
+    fx.map.nodes[1].state = MAP_JOINING;
+    fx.map.nodes[1].incarnation = 77;
+    fx.map.nodes[1].meta = 24;
+    fx.map.groups[0] = fx.map.groups[1];
+    fx.map.groups_count = 1;
     assert_false(bootstrap_is_awaited(self));
-    map_comes(answered());
-    pass(0);
+    receive_map(complete_dial());
+    advance(0);
     said("link 103 to 0: HELLO epoch=77 ask join\n"
          "info: node=2 peer=1 is=new host=h1 port=101\n"
          "info: node=2 peer=3 is=new host=h3 port=301\n"
@@ -257,15 +258,15 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
          "kvctl node add\"\n"
          "2000 ms, link 104 dials h1:101\n");
     assert_true(bootstrap_is_awaited(self));
-    hello(answered(), .from = 1, .cluster = CLUSTER,
+    hello(complete_dial(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
     said("link 104 to 1: HELLO epoch=77 ask join\n"
          "link 104 closed\n");
-    lone.map.nodes[1].state = MAP_HERE;
-    lone.map.nodes[1].incarnation = 0xd2;
-    hello(incoming(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
-    lone.store_error = KV_EIO;
-    map_comes(1);
+    fx.map.nodes[1].state = MAP_HERE;
+    fx.map.nodes[1].incarnation = 0xd2;
+    hello(accept_link(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
+    fx.store_error = KV_EIO;
+    receive_map(1);
     said("link 1 to 3: HELLO epoch=77 join\n"
          "link 1 closed\n"
          "notes replica\n"
@@ -278,14 +279,14 @@ static void a_note_of_another_form_is_not_guessed_at(void **state)
     uint8_t note[13] = {2, 24};
 
     (void)state;
-    disk_is_formed(false);
-    note_is("replica", kv_bytes(note, sizeof note));
-    assert_int_equal(start(), KV_EFORMAT);
+    store_identity(false);
+    store_note("replica", kv_bytes(note, sizeof note));
+    assert_int_equal(start_node(), KV_EFORMAT);
     note[0] = 1;
-    note_is("replica", kv_bytes(note, sizeof note - 1));
-    assert_int_equal(start(), KV_EFORMAT);
-    note_is("replica", kv_bytes(note, sizeof note));
-    assert_int_equal(start(), 0);
+    store_note("replica", kv_bytes(note, sizeof note - 1));
+    assert_int_equal(start_node(), KV_EFORMAT);
+    store_note("replica", kv_bytes(note, sizeof note));
+    assert_int_equal(start_node(), 0);
     assert_int_equal(bootstrap_replica(self), 24);
 }
 
@@ -294,11 +295,11 @@ static void a_note_of_another_form_is_not_guessed_at(void **state)
 static void a_formed_node_starts_with_its_noted_map(void **state)
 {
     (void)state;
-    lone.map.nodes[0].client_port = 900; /* The flags take precedence. */
-    lone.map.nodes[0].http_port = 905;
-    lone.map.nodes[1].http_port = 906;
-    disk_is_formed(true);
-    assert_int_equal(start(), 0);
+    fx.map.nodes[0].client_port = 900; /* The flags take precedence. */
+    fx.map.nodes[0].http_port = 905;
+    fx.map.nodes[1].http_port = 906;
+    store_identity(true);
+    assert_int_equal(start_node(), 0);
     say_waiting();
     for (const struct map_node *m = self->map.nodes; m < self->map.nodes + 3; m++) {
         say("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
@@ -317,34 +318,34 @@ static void a_formed_node_starts_with_its_noted_map(void **state)
 static void the_map_of_a_closed_cluster_is_noted(void **state)
 {
     (void)state;
-    linked();
-    lone.shown = 0;
-    lone.map.epoch++;
-    lone.map.closed = 5;
-    lone.store_error = KV_ENOSPACE;
-    map_comes(1);
-    pass(2000);
-    lone.store_error = 0;
-    pass(2500);
+    start_linked();
+    fx.shown = 0;
+    fx.map.epoch++;
+    fx.map.closed = 5;
+    fx.store_error = KV_ENOSPACE;
+    receive_map(1);
+    advance(2000);
+    fx.store_error = 0;
+    advance(2500);
     said("info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
          "0 ms, notes map\n"
          "2000 ms, notes map\n"
          "4000 ms, notes map\n");
-    lone.map.epoch++;
-    lone.map.closed = 0; /* The map that reopens the cluster is stored too. */
-    map_comes(1);
-    pass(0);
-    lone.map.epoch++;
-    map_comes(1);
-    pass(0);
+    fx.map.epoch++;
+    fx.map.closed = 0; /* The map that reopens the cluster is stored too. */
+    receive_map(1);
+    advance(0);
+    fx.map.epoch++;
+    receive_map(1);
+    advance(0);
     said("info: map epoch=22 nodes=3 groups=3 adopted=yes\n"
          "4500 ms, notes map\n"
          "info: map epoch=23 nodes=3 groups=3 adopted=yes\n");
-    lone.map.epoch++;
-    lone.map.closed = 6;
-    lone.store_error = KV_EIO;
-    map_comes(1);
-    pass(0);
+    fx.map.epoch++;
+    fx.map.closed = 6;
+    fx.store_error = KV_EIO;
+    receive_map(1);
+    advance(0);
     said("info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
          "4500 ms, notes map\n"
          "halt KV_EIO: disk job note failed: an operating system call failed on "
@@ -354,13 +355,13 @@ static void the_map_of_a_closed_cluster_is_noted(void **state)
 static void a_node_that_a_map_lacks_ends(void **state)
 {
     (void)state;
-    linked();
-    lone.map.epoch++;
-    lone.map.nodes[1] = lone.map.nodes[2];
-    lone.map.nodes_count = 2;
-    lone.map.groups[0] = lone.map.groups[1];
-    lone.map.groups_count = 1;
-    map_comes(1);
+    start_linked();
+    fx.map.epoch++;
+    fx.map.nodes[1] = fx.map.nodes[2];
+    fx.map.nodes_count = 2;
+    fx.map.groups[0] = fx.map.groups[1];
+    fx.map.groups_count = 1;
+    receive_map(1);
     said("info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
          "halt KV_ECLOSED: node 2 was removed: the cluster does without it, and its "
          "data directory may be deleted\n");
@@ -371,22 +372,22 @@ static void a_node_that_a_map_lacks_ends(void **state)
 static void starts_of_others_are_known_after_a_restart(void **state)
 {
     (void)state;
-    linked();
-    assert_int_equal(start(), 0);
-    from_now();
+    start_linked();
+    assert_int_equal(start_node(), 0);
+    trace_restart();
     assert_false(rollback_detect_start_seen(self, 1, (uint64_t)5 << 40 | 9));
     assert_true(rollback_detect_start_seen(self, 1, (uint64_t)5 << 40 | 1));
-    hello(incoming(), .from = 3, .flags = USUAL, .start = 4);
-    pass(0);
+    hello(accept_link(), .from = 3, .flags = USUAL, .start = 4);
+    advance(0);
     said("info: peer=3 node=2 link=up host=h3 port=301\n"
          "link 2 to 3: HELLO epoch=20 formed older\n"
          "link 2 to 3: HELLO epoch=20 stored formed\n");
     hello(2, .from = 3, .flags = USUAL | FLAG(ROLLBACK), .start = 4);
-    pass(0);
+    advance(0);
     said("0 ms, notes folder\n");
     hello(2, .from = 3, .flags = USUAL | FLAG(ROLLBACK), .start = 4);
     hello(2, .from = 3, .flags = USUAL, .start = 4);
-    pass(0);
+    advance(0);
     said("");
     assert_int_equal(rollback_detect_nonce(self, (uint64_t)0xabcdef0122 << 24),
                      0x2abcdef0123);
@@ -400,30 +401,30 @@ static void the_group_with_the_greatest_id_is_one_like_any(void **state)
     struct raft_status status;
 
     (void)state;
-    lone.config.election_timeout_ms = 50000;
-    lone.map.groups[2] = lone.map.groups[0];
-    lone.map.groups[2].id = (uint16_t)last;
-    lone.shown = 0;
-    formed();
-    hello(incoming(), .from = 3, .flags = USUAL);
-    pass(0);
+    fx.config.election_timeout_ms = 50000;
+    fx.map.groups[2] = fx.map.groups[0];
+    fx.map.groups[2].id = (uint16_t)last;
+    fx.shown = 0;
+    start_formed();
+    hello(accept_link(), .from = 3, .flags = USUAL);
+    advance(0);
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     group_raft_status(node_group(self, last), &status);
     assert_true(status.doubtful);
-    pass(100);
-    from_now();
+    advance(100);
+    trace_restart();
     for (int i = 0; i < 5; i++) {
-        state_comes(1, 2, 0, 0);
-        pass(2100);
+        receive_state(1, 2, 0, 0);
+        advance(2100);
     }
     said("10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the "
          "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
         const char *type;
 
-        assert_int_not_equal(admin_get(self, paths[i], "", &lone.body, &type), 404);
-        assert_true(lone.body.len > 0);
-        buf_reset(&lone.body);
+        assert_int_not_equal(admin_get(self, paths[i], "", &fx.body, &type), 404);
+        assert_true(fx.body.len > 0);
+        buf_reset(&fx.body);
     }
     node_check(self, false);
 }
@@ -431,65 +432,65 @@ static void the_group_with_the_greatest_id_is_one_like_any(void **state)
 static void a_dir_that_is_told_to_be_older_doubts(void **state)
 {
     (void)state;
-    lone.config.election_timeout_ms = 50000;
-    formed();
-    hello(incoming(), .from = 3, .flags = USUAL);
-    pass(0);
-    from_now();
+    fx.config.election_timeout_ms = 50000;
+    start_formed();
+    hello(accept_link(), .from = 3, .flags = USUAL);
+    advance(0);
+    trace_restart();
     assert_int_equal(rollback_detect_deadline_ms(self), UINT64_MAX);
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
-    assert_int_equal(rollback_detect_deadline_ms(self), lone.now_ms + 100);
-    pass(100);
+    assert_int_equal(rollback_detect_deadline_ms(self), fx.now_ms + 100);
+    advance(100);
     said("warn: node=2 data=older text=\"the other nodes know a later start of this "
          "one: its data folder was put back; it votes again once it has heard them "
          "all\"\n"
          "100 ms, notes folder\n"
-         "100 ms, link 1 to 3: HELLO epoch=20 stored formed doubt\n");
+         "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback\n");
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
-    said("link 1 to 3: HELLO epoch=20 stored formed doubt\n");
-    lone.shown = 0;
+    said("link 1 to 3: HELLO epoch=20 stored formed rollback\n");
+    fx.shown = 0;
     for (int i = 0; i < 5; i++) {
-        state_comes(1, 2, 0, 0);
-        pass(2100);
+        receive_state(1, 2, 0, 0);
+        advance(2100);
     }
     said("10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the "
          "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
-    assert_true(rollback_detect_would_suspect(mem_store_base(lone.store)));
-    assert_int_equal(start(), 0);
+    assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
+    assert_int_equal(start_node(), 0);
     said("warn: node=2 data=copied text=\"the data folder was copied, or put back "
          "out of a backup: this node votes again once it has heard all others\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 102 dials h1:101\n");
     assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));
-    lone.config.trust_data = true;
-    assert_int_equal(start(), 0);
+    fx.config.trust_data = true;
+    assert_int_equal(start_node(), 0);
     said("warn: node=2 data=trusted why=\"--trust-data\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 103 dials h1:101\n"
          "0 ms, notes folder\n");
     assert_false(rollback_detect_is_suspected(self) ||
-                 rollback_detect_would_suspect(mem_store_base(lone.store)));
+                 rollback_detect_would_suspect(mem_store_base(fx.store)));
 }
 
 static void the_note_of_the_dir_waits_for_space(void **state)
 {
     (void)state;
-    lone.config.election_timeout_ms = 50000;
-    lone.config.nodes_count = 2;
-    lone.store_error = KV_ENOSPACE;
-    disk_is_formed(false);
-    assert_int_equal(start(), 0);
-    from_now();
-    pass(10000);
-    lone.store_error = KV_EIO;
-    pass(10000);
+    fx.config.election_timeout_ms = 50000;
+    fx.config.nodes_count = 2;
+    fx.store_error = KV_ENOSPACE;
+    store_identity(false);
+    assert_int_equal(start_node(), 0);
+    trace_restart();
+    advance(10000);
+    fx.store_error = KV_EIO;
+    advance(10000);
     said("10000 ms, notes folder\n"
          "20000 ms, notes folder\n"
          "halt KV_EIO: disk job note failed: an operating system call failed on "
          "disk or socket\n");
-    note_is("folder", kv_bytes_str("\1"));
-    assert_true(rollback_detect_would_suspect(mem_store_base(lone.store)));
+    store_note("folder", kv_bytes_str("\1"));
+    assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
 }
 
 static void starts_of_replaced_disks_make_room(void **state)
@@ -497,7 +498,7 @@ static void starts_of_replaced_disks_make_room(void **state)
     const uint64_t first = (uint64_t)5 << 40;
 
     (void)state;
-    linked();
+    start_linked();
     for (raft_id replica = 100; replica < 100 + 2 * STORE_NODES_MAX; replica++) {
         self->map.nodes[2].meta = replica;
         assert_true(rollback_detect_start_seen(self, 3, first));
@@ -509,23 +510,23 @@ static void starts_of_replaced_disks_make_room(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(all_are_stored_and_confirm_before_it_is_formed),
-        STORY(it_says_every_ten_seconds_who_is_missing),
-        STORY(nothing_is_taken_before_it_is_formed),
-        STORY(a_full_disk_is_tried_again_and_a_broken_one_ends_it),
-        STORY(who_is_late_forms_without_a_node_that_was_removed),
-        STORY(an_empty_dir_waits_until_a_map_lets_it_in),
-        STORY(a_copy_from_before_the_bootstrap_ends),
-        STORY(a_node_that_joins_asks_its_contacts_in_turn),
-        STORY(a_note_of_another_form_is_not_guessed_at),
-        STORY(a_formed_node_starts_with_its_noted_map),
-        STORY(the_map_of_a_closed_cluster_is_noted),
-        STORY(a_node_that_a_map_lacks_ends),
-        STORY(starts_of_others_are_known_after_a_restart),
-        STORY(the_group_with_the_greatest_id_is_one_like_any),
-        STORY(a_dir_that_is_told_to_be_older_doubts),
-        STORY(the_note_of_the_dir_waits_for_space),
-        STORY(starts_of_replaced_disks_make_room),
+        PEER_TEST(all_are_stored_and_confirm_before_it_is_formed),
+        PEER_TEST(it_says_every_ten_seconds_who_is_missing),
+        PEER_TEST(nothing_is_taken_before_it_is_formed),
+        PEER_TEST(a_full_disk_is_tried_again_and_a_broken_one_ends_it),
+        PEER_TEST(who_is_late_forms_without_a_node_that_was_removed),
+        PEER_TEST(an_empty_dir_waits_until_a_map_lets_it_in),
+        PEER_TEST(a_copy_from_before_the_bootstrap_ends),
+        PEER_TEST(a_node_that_joins_asks_its_contacts_in_turn),
+        PEER_TEST(a_note_of_another_form_is_not_guessed_at),
+        PEER_TEST(a_formed_node_starts_with_its_noted_map),
+        PEER_TEST(the_map_of_a_closed_cluster_is_noted),
+        PEER_TEST(a_node_that_a_map_lacks_ends),
+        PEER_TEST(starts_of_others_are_known_after_a_restart),
+        PEER_TEST(the_group_with_the_greatest_id_is_one_like_any),
+        PEER_TEST(a_dir_that_is_told_to_be_older_doubts),
+        PEER_TEST(the_note_of_the_dir_waits_for_space),
+        PEER_TEST(starts_of_replaced_disks_make_room),
     };
 
     if (argc > 1) {

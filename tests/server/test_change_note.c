@@ -1,13 +1,12 @@
 /* tests/server/test_change_note.c - backup notes, and closing a cluster for a
  * restore. */
-#include "tests/server/nodes_test.h"
-
 #include "rpc/feature_level.h"
+#include "tests/lib/node_admin_fixture.h"
 
 static struct rpc_request with(enum rpc_method method, const char *name,
                                uint64_t number)
 {
-    struct rpc_request q = asking(method, 0, 0);
+    struct rpc_request q = admin_request(method, 0, 0);
 
     q.value = kv_bytes_str(name);
     q.token = number;
@@ -43,16 +42,17 @@ static void assert_closed(struct net *net)
 
 static void only_the_restore_gets_at_keys_until_it_opens(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
     struct net_answer a;
 
     (void)state;
     for (uint64_t id = 7; id <= 8; id++) {
-        answered(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed");
-        answered(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed already");
-        answered(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST, "another backup");
-        answered(net, with(RPC_CLUSTER_OPEN, "", 9), KV_EBADREQUEST,
-                 id == 7 ? "(id 0000000000000007)" : "(id 0000000000000008)");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed already");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST,
+                     "another backup");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 9), KV_EBADREQUEST,
+                     id == 7 ? "(id 0000000000000007)" : "(id 0000000000000008)");
         net_run_ms(net, 500);
         assert_closed(net);
         for (uint32_t node = 1; node <= 3; node++) {
@@ -63,8 +63,8 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
             assert_int_equal(call_as(net, node, RPC_CLUSTER_STATUS, 0, &a), 0);
         }
 
-        answered(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open");
-        answered(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open already");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open already");
         net_run_ms(net, 500);
         assert_int_equal(call_as(net, 2, RPC_KV_PUT, id, &a),
                          KV_ENOLEADER); /* A late one. */
@@ -76,11 +76,11 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
 /* A restarted node knows its map before its log has been applied. */
 static void it_is_closed_from_the_first_request_after_all_were_killed(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
     struct net_answer a;
 
     (void)state;
-    answered(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
+    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
     net_run_ms(net, 500);
     assert_int_equal(call_as(net, 1, RPC_KV_PUT, 7, &a), 0);
     for (uint32_t id = 1; id <= 3; id++) {
@@ -97,7 +97,7 @@ static void it_is_closed_from_the_first_request_after_all_were_killed(void **sta
 
 static void what_waited_for_a_leader_is_refused_as_well(void **state)
 {
-    struct net *net = make(5, 5, 3);
+    struct net *net = cluster_new(5, 5, 3);
     const struct map *m = &net->nodes[1].node->map;
     const struct map_group *g =
         map_group_find(m, map_group_for_key(m, kv_bytes_str("a")));
@@ -119,7 +119,7 @@ static void what_waited_for_a_leader_is_refused_as_well(void **state)
     rpc_request_encode(&b, &q);
     net_send(net, c, b.data, b.len);
     buf_close(&b);
-    answered(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
+    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
     assert_int_equal(net_start(net, down[0]), 0);
     net_run_ms(net, 5000);
     assert_true(net_take(c, &answer));
@@ -130,16 +130,17 @@ static void what_waited_for_a_leader_is_refused_as_well(void **state)
 
 static void each_node_knows_the_latest_note(void **state)
 {
-    struct net *net = make(4, 4, 3);
+    struct net *net = cluster_new(4, 4, 3);
 
     (void)state;
-    answered(net, with(RPC_CLUSTER_NOTE, "backup", 2000), 0, "the backup is noted");
-    answered(net, with(RPC_CLUSTER_NOTE, "backup", 1999), 0, "or a later one");
-    answered(net, with(RPC_CLUSTER_NOTE, "drill", 3000), 0, "the drill is noted");
-    answered(net, with(RPC_CLUSTER_NOTE, "restore", 4000), 0, "the restore is noted");
-    answered(net, with(RPC_CLUSTER_NOTE, "back", 1), KV_EBADREQUEST, "no note");
-    answered(net, with(RPC_CLUSTER_NOTE, "backup", UINT64_MAX), KV_EBADREQUEST,
-             "ahead of the clock");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 2000), 0, "the backup is noted");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 1999), 0, "or a later one");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "drill", 3000), 0, "the drill is noted");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "restore", 4000), 0,
+                 "the restore is noted");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "back", 1), KV_EBADREQUEST, "no note");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", UINT64_MAX), KV_EBADREQUEST,
+                 "ahead of the clock");
     net_run_ms(net, 500);
     for (uint32_t id = 1; id <= 4; id++) {
         const uint64_t *notes_ms = net->nodes[id].node->map.notes_ms;
@@ -162,9 +163,10 @@ static void both_wait_for_their_level(void **state)
         assert_int_equal(net_start(net, id), 0);
     }
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
-    answered(net, with(RPC_CLUSTER_NOTE, "backup", 1), KV_EBADREQUEST,
-             "cluster upgrade");
-    answered(net, with(RPC_CLUSTER_CLOSE, "", 7), KV_EBADREQUEST, "cluster upgrade");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 1), KV_EBADREQUEST,
+                 "cluster upgrade");
+    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), KV_EBADREQUEST,
+                 "cluster upgrade");
     net_free(net);
 }
 

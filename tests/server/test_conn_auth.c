@@ -5,7 +5,8 @@
 #include "server/request/quorum_read.h"
 #include "server/request/reply.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/lone_client.h"
+#include "tests/lib/node_peer_fixture.h"
+#include "tests/lib/node_peer_fixture_client.h"
 
 static uint8_t filler[300 * 1024];
 static uint32_t fails_in;
@@ -19,7 +20,7 @@ static bool malloc_fails(void)
 static void sends(uint64_t conn, const void *data, size_t len)
 {
     node_conn_data(self, conn, data, len);
-    turn();
+    run_loop();
 }
 
 /* ---- authentication ---- */
@@ -28,11 +29,11 @@ static const struct env_from by_tls = {.address = "127.0.0.1", .is_tls = true};
 
 static void locked(void)
 {
-    lone.config.auth = RPC_AUTH_REQUIRED;
-    lone.config.election_timeout_ms = 500000;
-    formed();
+    fx.config.auth = RPC_AUTH_REQUIRED;
+    fx.config.election_timeout_ms = 500000;
+    start_formed();
     assert_true(node_conn_open(self, 1, &by_tls));
-    from_now();
+    trace_restart();
 }
 
 static void a_stranger_is_told_nothing_of_the_node(void **state)
@@ -48,7 +49,7 @@ static void a_stranger_is_told_nothing_of_the_node(void **state)
     ask("kv.get [a]");
     ask("hello [{user ann, secret wrong}]");
     ask_on(2, "hello []");
-    turn();
+    run_loop();
     said("#1 {at [0 0 0 0 linearizable 0], server kvd, version , proto 1, node 0, "
          "cluster 0000000000000000, features [], time 0, clock 0}\n"
          "#2 DENIED log in first: kvctl login kvds://USER@h2:200\n"
@@ -60,7 +61,7 @@ static void a_stranger_is_told_nothing_of_the_node(void **state)
          "1700000100000, clock 1700000100000}\n");
     ask_on(3, "kv.get [a]"); /* A plaintext client gets one reply. */
     ask_on(3, "kv.get [a]");
-    turn();
+    run_loop();
     said("conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200. What you sent "
          "could be read on the way\n"
          "conn 3 closed\n");
@@ -116,7 +117,7 @@ static void users_are(uint64_t rev)
 
     rpc_reply_get(&clients.reply, 0, &at,
                   &(struct rpc_item){.value = kv_bytes_str(""), .rev = rev});
-    replied(clients.last[0]);
+    leader_replies(clients.last[0]);
 }
 
 static void nodes_tell_each_other_of_a_newer_table(void **state)
@@ -124,27 +125,27 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
     struct peer_state states[] = {{2, 3, 8, 5}, {.applied = 44}};
 
     (void)state;
-    lone.config.auth = RPC_AUTH_OPTIONAL;
-    lone.config.election_timeout_ms = 500000;
-    lone.map.groups_count = 2;
-    serving();
-    state_comes(101, NODE_META_GROUP, 1, 7);
-    lone.shown |= KIND(STATE);
+    fx.config.auth = RPC_AUTH_OPTIONAL;
+    fx.config.election_timeout_ms = 500000;
+    fx.map.groups_count = 2;
+    start_serving();
+    receive_state(101, NODE_META_GROUP, 1, 7);
+    fx.shown |= KIND(STATE);
     users_are(44);
-    pass(0);
+    advance(0);
     said("link 101 to 1: FORWARD 1 flags=8000 left=950 user.fetch [{if_rev 0}]\n"
          "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
          "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n");
     for (; states[1].applied <= 45; states[1].applied++) {
-        peer_state_encode(&lone.body, states, 2);
-        frame(1, PEER_STATE, FLAG(USERS));
-        pass(0);
+        peer_state_encode(&fx.body, states, 2);
+        receive_frame(1, PEER_STATE, FLAG(USERS));
+        advance(0);
         say("told of %llu\n", LLU(states[1].applied));
     }
     users_are(45);
-    pass(0);
-    peer_state_encode(&lone.body, NULL, 0);
-    frame(1, PEER_STATE, FLAG(USERS));
+    advance(0);
+    peer_state_encode(&fx.body, NULL, 0);
+    receive_frame(1, PEER_STATE, FLAG(USERS));
     ask("kv.put [@2 v {forward false}]");
     said("told of 44\n"
          "0 ms, link 101 to 1: FORWARD 2 flags=8000 left=1950 user.fetch [{if_rev "
@@ -153,7 +154,7 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
          "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
          "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n"
          "#1 NOT_LEADER h3:300\n");
-    state_comes(1, KV_GROUPS_MAX, 3, 8);
+    receive_state(1, KV_GROUPS_MAX, 3, 8);
     said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
          "that no node sends\"\n"
          "link 1 closed\n"
@@ -167,16 +168,16 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
 static void half_a_message_waits_as_long_as_it_is_not_read(void **state)
 {
     (void)state;
-    lone.config.election_timeout_ms = 500000;
-    lone.map.groups_count = 2;
-    led();
+    fx.config.election_timeout_ms = 500000;
+    fx.map.groups_count = 2;
+    start_led();
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES + 1;
     ask_on(1, "session.close [5]");
     sends(1, "\x94\x00\x07\xad", 4);
-    later(CONN_PARTIAL_MS_MAX + 5000);
+    advance_linked(CONN_PARTIAL_MS_MAX + 5000);
     sends(1, "session", 7);
     clients.unread[1] = 0;
-    later(CONN_PARTIAL_MS_MAX + 100);
+    advance_linked(CONN_PARTIAL_MS_MAX + 100);
     said("#1 {at [0 0 0 2 linearizable 0], closed true}\n"
          "conn 1 is not read\n"
          "35020 ms, conn 1 is read\n"
@@ -189,25 +190,25 @@ static void half_a_message_waits_as_long_as_it_is_not_read(void **state)
 static void watches_end_with_their_connection(void **state)
 {
     (void)state;
-    serving();
+    start_serving();
     for (uint64_t conn = 2; conn <= 4; conn++) {
         assert_true(node_conn_open(self, conn, NULL));
         clients.is_quiet = true;
         ask_on(conn, "hello [{leaders true}]");
         ask_on(conn, "kv.watch [@70]");
-        turn();
+        run_loop();
     }
     node_conn_closed(self, 2);
     conn_finish(self, 3, false);
-    later(10);
+    advance_linked(10);
     clients.is_quiet = false;
     for (uint64_t conn = 2; conn <= 3; conn++) { /* The next ones inherit nothing. */
         assert_true(node_conn_open(self, conn, NULL));
     }
-    from_now();
+    trace_restart();
     ask("kv.put [@70 v]");
-    state_comes(101, 2, 1, 7);
-    later(200);
+    receive_state(101, 2, 1, 7);
+    advance_linked(200);
     assert_non_null(strstr(said_text, "conn 4, "));
     assert_null(strstr(said_text, "conn 2, "));
     assert_null(strstr(said_text, "conn 3, "));
@@ -218,22 +219,22 @@ static void watches_end_with_their_connection(void **state)
 static void a_quorum_read_waits_for_the_disk(void **state)
 {
     (void)state;
-    lone.config.cold_bytes_min = 0;
-    mem_store_cool(lone.store, 1);
-    serving();
-    lone.is_disk_held = true;
+    fx.config.cold_bytes_min = 0;
+    mem_store_cool(fx.store, 1);
+    start_serving();
+    fx.is_disk_held = true;
     ask("kv.get [@70 {level quorum}]");
     peer_quorum_ask_encode(
-        &lone.body, &(struct peer_quorum_ask){9, FAR, kv_bytes_str(key_of(FAR)), 0});
-    frame(1, PEER_QUORUM_ASK, 0);
-    pass(2 * QUORUM_AGAIN_MS);
+        &fx.body, &(struct peer_quorum_ask){9, FAR, kv_bytes_str(key_of(FAR)), 0});
+    receive_frame(1, PEER_QUORUM_ASK, 0);
+    advance(2 * QUORUM_AGAIN_MS);
     said("");
-    lone.is_disk_held = false;
-    turn();
+    fx.is_disk_held = false;
+    run_loop();
     said("#1 {at [70 2 1 2 quorum 0], found false, rev 0, value nil}\n"
          "link 1 to 3: ANSWER 9 r70 replica=2 ok=1 found=0\n");
-    assert_true(mem_store_warmed(lone.store) > 0);
-    mem_store_cool(lone.store, 0);
+    assert_true(mem_store_warmed(fx.store) > 0);
+    mem_store_cool(fx.store, 0);
 }
 
 /* ---- allocation failures ---- */
@@ -256,21 +257,21 @@ static bool comes_full(const char *text, uint32_t nth)
     struct request *req;
     bool has_failed;
 
-    request_pack(&lone.body, text);
-    assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
-    buf_reset(&lone.body);
+    request_pack(&fx.body, text);
+    assert_int_equal(request_new(self->requests, buf_bytes(&fx.body), &req), 0);
+    buf_reset(&fx.body);
     assert_non_null(
         arena_alloc(&req->arena, req->arena.taken_bytes - req->arena.used_bytes));
     req->origin = REQ_FROM_INTERNAL;
     req->on_done = outcome_note;
-    req->deadline_ms = lone.now_ms + 1;
+    req->deadline_ms = fx.now_ms + 1;
     outcome[0] = '\0';
     fails_in = nth;
     node_request(self, req);
     has_failed = fails_in == 0;
     fails_in = 0;
-    turn();
-    later(60);
+    run_loop();
+    advance_linked(60);
     assert_string_not_equal(outcome, "");
     assert_int_equal(request_pool_count(self->requests), 0);
     return has_failed;
@@ -298,10 +299,10 @@ static void each_lack_of_memory_is_named(void **state)
     char all[4096] = "";
 
     (void)state;
-    lone.config.election_timeout_ms = 500000;
-    lone.map.groups[2] = lone.map.groups[1];
-    lone.map.groups[2].id = FAR;
-    serving();
+    fx.config.election_timeout_ms = 500000;
+    fx.map.groups[2] = fx.map.groups[1];
+    fx.map.groups[2].id = FAR;
+    start_serving();
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
         (void)comes_full(requests[i], 0); /* Performs the one-time allocations. */
         if (comes_full(requests[i], 1)) {
@@ -335,9 +336,9 @@ static void each_lack_of_memory_is_named(void **state)
 static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
 {
     (void)state;
-    serving();
+    start_serving();
     ask("session.close [5]");
-    from_now();
+    trace_restart();
     sends(1, "\x94\x00\x07\xadsession.close\x91\xc5\xff\xff", 21);
     fails_in = 1;
     sends(1, filler, 0xffff);
@@ -346,7 +347,7 @@ static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
          "#2 {at [0 0 0 2 linearizable 0], closed true}\n");
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES + 1;
     ask("session.close [5]");
-    from_now();
+    trace_restart();
     fails_in = 1;
     sends(1, filler, 100);
     said("warn: client=closed node=2 why=\"more input than was asked for\" "
@@ -370,22 +371,22 @@ static void all_that_is_in_flight_ends_with_the_node(void **state)
     static char requests[][32] = {"kv.put [@2 v]", "kv.get [@2]", "kv.put [@1 v]",
                                   "kv.get [@2 {level quorum}]"};
     (void)state;
-    serving();
-    state_comes(101, 2, 1, 7);
+    start_serving();
+    receive_state(101, 2, 1, 7);
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
         struct request *req;
 
-        request_pack(&lone.body, requests[i]);
-        assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
-        buf_reset(&lone.body);
+        request_pack(&fx.body, requests[i]);
+        assert_int_equal(request_new(self->requests, buf_bytes(&fx.body), &req), 0);
+        buf_reset(&fx.body);
         req->origin = REQ_FROM_INTERNAL;
         req->on_done = say_outcome;
         req->owner = requests[i];
         node_request(self, req);
     }
-    turn();
-    from_now();
-    stop();
+    run_loop();
+    trace_restart();
+    stop_node();
     said("kv.put [@1 v]: KV_ENOLEADER the node has stopped\n"
          "kv.put [@2 v]: KV_EUNKNOWN the node has stopped\n"
          "kv.get [@2]: KV_ENOLEADER the node has stopped\n"
@@ -401,13 +402,13 @@ static void a_node_that_stops_takes_nothing_of_keys(void **state)
         "cluster.set_w [2 2]"};
 
     (void)state;
-    led();
+    start_led();
     self->phase = NODE_STOPPING;
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
         ask_on(1, requests[i]);
     }
     self->phase = NODE_RUNNING;
-    turn();
+    run_loop();
     said("link 101 to 1: FORWARD 1 flags=0 left=4950 cluster.set_w [2 2]\n"
          "#1 NO_LEADER node 2 is stopping; ask another node\n"
          "#2 NO_LEADER node 2 is stopping; ask another node\n"
@@ -420,9 +421,9 @@ static void a_node_that_stops_takes_nothing_of_keys(void **state)
 static void a_node_that_is_not_formed_cannot_judge_a_token(void **state)
 {
     (void)state;
-    assert_int_equal(start(), 0);
+    assert_int_equal(start_node(), 0);
     assert_true(node_conn_open(self, 1, NULL));
-    from_now();
+    trace_restart();
     ask("kv.get [a {token abcdefghijklmn}]");
     said("#1 NO_LEADER the cluster has no map yet; waiting: to form the cluster: "
          "node 1 (h1:101) node 3 (h3:301); start them with the same "
@@ -437,16 +438,16 @@ static void a_write_whose_answer_has_no_room_is_unknown(void **state)
     struct rpc_at at = at_of(2);
 
     (void)state;
-    led();
+    start_led();
     ask("kv.getset [@2 v]");
     ask("kv.get [@2]");
     clients.unread[1] = CONN_OUTPUT_BYTES_MAX;
     ask("session.close [5]");
-    from_now();
+    trace_restart();
     rpc_reply_getset(&clients.reply, 0, &at, &large, 6);
-    replied(1);
+    leader_replies(1);
     rpc_reply_get(&clients.reply, 0, &at, &large);
-    replied(2);
+    leader_replies(2);
     said("#1 UNKNOWN no memory for the reply; read the key to see what is there\n"
          "#2 BUSY no memory for the reply; read the key to see what is there\n");
 }
@@ -456,7 +457,7 @@ static void another_node_hears_the_outcome_without_any_memory(void **state)
     static const int codes[] = {0, KV_EUNKNOWN, KV_EFENCED};
 
     (void)state;
-    led();
+    start_led();
     for (uint32_t i = 0; i < 2 * KV_ARRAY_COUNT(codes); i++) {
         struct request *req;
 
@@ -464,8 +465,8 @@ static void another_node_hears_the_outcome_without_any_memory(void **state)
         req->is_write = i >= KV_ARRAY_COUNT(codes);
         rpc_request_init(&req->rpc, req->is_write ? RPC_KV_PUT : RPC_KV_GET, 0);
         req->origin = REQ_FROM_PEER;
-        req->begin_us = req->stages.since_us = lone.now_ms * 1000;
-        req->asker = (struct request_asker){3, lone.heads[1].boot_nonce, 1 + i, false};
+        req->begin_us = req->stages.since_us = fx.now_ms * 1000;
+        req->asker = (struct request_asker){3, fx.heads[1].boot_nonce, 1 + i, false};
         all_fail = true;
         if (i % KV_ARRAY_COUNT(codes) == 0) {
             reply_result(req, &(struct reply_result){.rev = 5});
@@ -473,7 +474,7 @@ static void another_node_hears_the_outcome_without_any_memory(void **state)
             reply_error(req, codes[i % KV_ARRAY_COUNT(codes)], "why");
         }
         all_fail = false;
-        turn();
+        run_loop();
     }
     said("link 1 to 3: REPLY 1 KV_EBUSY\n"
          "link 1 to 3: REPLY 2 KV_EBUSY\n"
@@ -488,12 +489,12 @@ static void a_large_answer_without_memory_becomes_a_small_one(void **state)
     struct request_asker to = {.node = 3};
 
     (void)state;
-    led();
-    to.nonce = lone.heads[1].boot_nonce;
+    start_led();
+    to.nonce = fx.heads[1].boot_nonce;
     for (to.id = 1; to.id <= 2; to.id++) {
         fails_in = 1;
         peers_forward_reply(self, &to, kv_bytes(filler, sizeof filler), to.id == 2);
-        turn();
+        run_loop();
     }
     said("link 1 to 3: REPLY 1 KV_EBUSY no memory for the answer; read the key to "
          "see what is there\n"
@@ -509,28 +510,28 @@ static void a_large_answer_without_memory_becomes_a_small_one(void **state)
                                               .deadline_ms = 5,
                                               .request = {filler, sizeof filler}}),
         KV_EBUSY);
-    turn();
+    run_loop();
     said("");
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(a_stranger_is_told_nothing_of_the_node),
-        STORY(a_stranger_may_send_only_so_much),
-        STORY(a_connection_without_memory_is_refused),
-        STORY(nodes_tell_each_other_of_a_newer_table),
-        STORY(half_a_message_waits_as_long_as_it_is_not_read),
-        STORY(watches_end_with_their_connection),
-        STORY(a_quorum_read_waits_for_the_disk),
-        STORY(each_lack_of_memory_is_named),
-        STORY(input_that_cannot_be_kept_is_not_lost_in_silence),
-        STORY(all_that_is_in_flight_ends_with_the_node),
-        STORY(a_node_that_stops_takes_nothing_of_keys),
-        STORY(a_node_that_is_not_formed_cannot_judge_a_token),
-        STORY(a_write_whose_answer_has_no_room_is_unknown),
-        STORY(another_node_hears_the_outcome_without_any_memory),
-        STORY(a_large_answer_without_memory_becomes_a_small_one),
+        CLIENT_TEST(a_stranger_is_told_nothing_of_the_node),
+        CLIENT_TEST(a_stranger_may_send_only_so_much),
+        CLIENT_TEST(a_connection_without_memory_is_refused),
+        CLIENT_TEST(nodes_tell_each_other_of_a_newer_table),
+        CLIENT_TEST(half_a_message_waits_as_long_as_it_is_not_read),
+        CLIENT_TEST(watches_end_with_their_connection),
+        CLIENT_TEST(a_quorum_read_waits_for_the_disk),
+        CLIENT_TEST(each_lack_of_memory_is_named),
+        CLIENT_TEST(input_that_cannot_be_kept_is_not_lost_in_silence),
+        CLIENT_TEST(all_that_is_in_flight_ends_with_the_node),
+        CLIENT_TEST(a_node_that_stops_takes_nothing_of_keys),
+        CLIENT_TEST(a_node_that_is_not_formed_cannot_judge_a_token),
+        CLIENT_TEST(a_write_whose_answer_has_no_room_is_unknown),
+        CLIENT_TEST(another_node_hears_the_outcome_without_any_memory),
+        CLIENT_TEST(a_large_answer_without_memory_becomes_a_small_one),
     };
 
     if (argc > 1) {

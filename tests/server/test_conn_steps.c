@@ -1,7 +1,8 @@
 /* tests/server/test_conn_steps.c - the limits of client connections, exact to the byte
  * and millisecond, with their log lines and counters. */
 #include "server/request/request.h"
-#include "tests/server/lone_client.h"
+#include "tests/lib/node_peer_fixture.h"
+#include "tests/lib/node_peer_fixture_client.h"
 
 enum {
     MIB = 1024 * 1024,
@@ -26,9 +27,9 @@ static void say_conns(void)
 
 static void begin(uint64_t conns)
 {
-    lone.map.groups_count = 2;
-    lone.config.election_timeout_ms = 500000;
-    led();
+    fx.map.groups_count = 2;
+    fx.config.election_timeout_ms = 500000;
+    start_led();
     for (uint64_t conn = 2; conn <= conns; conn++) {
         assert_true(node_conn_open(self, conn, NULL));
     }
@@ -37,7 +38,7 @@ static void begin(uint64_t conns)
 static void sends(uint64_t conn, const void *data, size_t len)
 {
     node_conn_data(self, conn, data, len);
-    turn();
+    run_loop();
 }
 
 /* Triggers a reply, after which the client has `bytes` of unread output. */
@@ -46,14 +47,14 @@ static void leaves_unread(uint64_t conn, uint64_t bytes)
     clients.is_quiet = true;
     clients.unread[conn] = bytes;
     ask_on(conn, "session.close [5]");
-    turn();
+    run_loop();
     clients.is_quiet = false;
 }
 
 static void one_too_many_is_refused(void **state)
 {
     (void)state;
-    lone.config.max_connections = 2;
+    fx.config.max_connections = 2;
     begin(2);
     assert_false(node_conn_open(self, 3, NULL));
     node_conn_closed(self, 1);
@@ -75,9 +76,9 @@ static void garbage_is_warned_of_once_a_minute(void **state)
          "MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
          "debug: conn=1 node=2 closed=protocol why=\"not a request\"\n"
          "conn 1 closed\n");
-    later(59999);
+    advance_linked(59999);
     sends(2, "\x94\x00\x07\xc1", 4);
-    later(1);
+    advance_linked(1);
     sends(3, "\x16\x03\x01", 3);
     sends(4, "\x94\x00\x08\xdb\xff\xff\xff\xff", 8);
     say_conns();
@@ -102,12 +103,12 @@ static void half_a_message_has_thirty_seconds(void **state)
     begin(4);
     for (uint64_t conn = 1; conn <= 4; conn++) {
         sends(conn, "\x94\x00\x07\xad", conn);
-        later(10);
+        advance_linked(10);
     }
     sends(1, "\x00", 1); /* Does not extend the deadline. */
     node_conn_closed(self, 2);
     sends(4, "session.close\x91\x05", 15);
-    later(CONN_PARTIAL_MS_MAX);
+    advance_linked(CONN_PARTIAL_MS_MAX);
     say_conns();
     said("conn 4, #7 {at [0 0 0 2 linearizable 0], closed true}\n"
          "30000 ms, info: conn=1 node=2 closed=slow_sender bytes=2\n"
@@ -125,22 +126,22 @@ static void who_does_not_read_is_not_read(void **state)
     (void)state;
     begin(1);
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES);
-    later(1);
+    advance_linked(1);
     said("");
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES + 1);
     said("conn 1 is not read\n");
-    assert_int_equal(conns_deadline_ms(self->conns), lone.now_ms + 1);
+    assert_int_equal(conns_deadline_ms(self->conns), fx.now_ms + 1);
     ask("session.close [5]");
     ask("session.close [5]");
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES / 2 + 1;
-    later(30);
+    advance_linked(30);
     say_conns();
     said("open=1 paused=1 accepted=1 refused=0 protocol=0 slow=0 busy=0 "
          "unread=524289\n");
     clients.unread[1]--;
-    later(30);
+    advance_linked(30);
     clients.unread[1] = 0;
-    later(30);
+    advance_linked(30);
     say_conns();
     said("42 ms, conn 1 is read\n"
          "42 ms, #3 {at [0 0 0 2 linearizable 0], closed true}\n"
@@ -153,7 +154,7 @@ static void who_sends_on_while_he_is_not_read_is_closed(void **state)
     (void)state;
     begin(1);
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES + 1);
-    from_now();
+    trace_restart();
     sends(1, zeroes, sizeof zeroes - 1);
     sends(1, zeroes, 1);
     said("");
@@ -171,11 +172,11 @@ static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
     leaves_unread(1, 2 * MIB);
     leaves_unread(2, 4 * MIB);
     leaves_unread(3, 2 * MIB);
-    from_now();
-    later(5);
+    trace_restart();
+    advance_linked(5);
     said("");
     clients.unread[3]++;
-    later(40);
+    advance_linked(40);
     said("20 ms, warn: conn=2 node=2 closed=slow_reader queued=4194304 all=8388609\n"
          "20 ms, conn 2 closed at once\n");
     leaves_unread(4, CONN_OUTPUT_BYTES_MAX + 1);
@@ -229,14 +230,14 @@ static void room_for_answers_depends_on_what_is_unread(void **state)
     assert_true(has_room(1, LANE_URGENT, RPC_CLUSTER_STATUS));
     clients.unread[1]++;
     assert_false(has_room(1, LANE_URGENT, RPC_CLUSTER_STATUS));
-    turn();
+    run_loop();
     assert_int_equal(conn_resp_out(self, 2)->max,
                      CONN_OUTPUT_BYTES_MAX - (SHARE / 2 - 1));
-    turn();
+    run_loop();
     leaves_unread(3, CONN_OUTPUT_BYTES_MAX);
     assert_int_equal(conn_resp_out(self, 3)->max, LEAST);
     node_conn_closed(self, 3);
-    turn();
+    run_loop();
 }
 
 static void a_client_may_go_while_answers_wait_for_it(void **state)
@@ -250,7 +251,7 @@ static void a_client_may_go_while_answers_wait_for_it(void **state)
     conn_finish(self, 2, false);
     conn_finish(self, 3, true);
     assert_null(conn_notify_begin(self, 2));
-    turn();
+    run_loop();
     said("warn: conn=3 node=2 closed=slow_reader queued=55\n"
          "conn 3 closed at once\n"
          "conn 2, #2 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n"
@@ -264,7 +265,7 @@ static void with_all_requests_open_only_urgent_ones_are_taken(void **state)
 
     (void)state;
     begin(2);
-    lone.shown = 0;
+    fx.shown = 0;
     for (uint32_t i = 0; i < 2 * KV_INFLIGHT_PER_CONN_MAX; i++) {
         ask_on(1 + i % 2, i == 0 ? "kv.get [@2 {deadline_ms 10}]" : "kv.get [@2]");
     }
@@ -272,13 +273,13 @@ static void with_all_requests_open_only_urgent_ones_are_taken(void **state)
         ask_on(2, "lock.keepalive [@2 5]");
     }
     ask_on(2, "lock.keepalive [@2 5]");
-    turn();
+    run_loop();
     said("");
     ask_on(2, "lock.keepalive [@2 5]");
     ask("kv.get []");
     said("conn 2 is not read\n"
          "conn 1 is not read\n");
-    later(50);
+    advance_linked(50);
     said("50 ms, conn 1 is read\n"
          "50 ms, #1 TIMEOUT group 2: no answer from node 1 before the deadline\n"
          "50 ms, #2178 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n");
@@ -289,7 +290,7 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
     static const char head[] = "\x94\x00\x07\xa6kv.put\x92\xa1k\xc6\x00\x10\x00\x00";
 
     (void)state;
-    lone.config.memory_bytes_max = (size_t)16 * MIB; /* 2 MiB for input. */
+    fx.config.memory_bytes_max = (size_t)16 * MIB; /* 2 MiB for input. */
     begin(4);
     for (uint64_t conn = 1; conn <= 3; conn++) {
         sends(conn, head, sizeof head - 1);
@@ -314,16 +315,16 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(one_too_many_is_refused),
-        STORY(garbage_is_warned_of_once_a_minute),
-        STORY(half_a_message_has_thirty_seconds),
-        STORY(who_does_not_read_is_not_read),
-        STORY(who_sends_on_while_he_is_not_read_is_closed),
-        STORY(the_slowest_reader_is_closed_when_all_hold_too_much),
-        STORY(room_for_answers_depends_on_what_is_unread),
-        STORY(a_client_may_go_while_answers_wait_for_it),
-        STORY(with_all_requests_open_only_urgent_ones_are_taken),
-        STORY(input_that_finds_no_memory_is_answered_busy),
+        CLIENT_TEST(one_too_many_is_refused),
+        CLIENT_TEST(garbage_is_warned_of_once_a_minute),
+        CLIENT_TEST(half_a_message_has_thirty_seconds),
+        CLIENT_TEST(who_does_not_read_is_not_read),
+        CLIENT_TEST(who_sends_on_while_he_is_not_read_is_closed),
+        CLIENT_TEST(the_slowest_reader_is_closed_when_all_hold_too_much),
+        CLIENT_TEST(room_for_answers_depends_on_what_is_unread),
+        CLIENT_TEST(a_client_may_go_while_answers_wait_for_it),
+        CLIENT_TEST(with_all_requests_open_only_urgent_ones_are_taken),
+        CLIENT_TEST(input_that_finds_no_memory_is_answered_busy),
     };
 
     if (argc > 1) {

@@ -1,8 +1,8 @@
 /* tests/server/test_coordinator.c - cross-group transactions on three nodes: conflicts,
  * retries, options and failures. */
-#include "tests/server/cross_test.h"
-
 #include "tests/lib/fault_malloc.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_txn.h"
 
 #define ADD  "incr A1 1 incr B1 1 incr C1 1"
 #define LOOK "get A1 get B1 get C1"

@@ -1,10 +1,10 @@
 /* tests/server/test_coordinator_split.c - splitting a transaction by group, and merging
  * the results into one reply. */
-#include "tests/server/cross_test.h"
-
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
+#include "tests/lib/node_fixture_txn.h"
 
 static uint64_t entries(void)
 {
@@ -110,8 +110,7 @@ static void several_slots_wait_for_their_level(void **state)
     uint64_t before;
 
     net->nodes[3].config.level_max = LEVEL_CROSS - 1;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    net_start_ready(net);
     net_run_ms(net, 500);
     tags_find(net);
     assert_has(run(1, txn("put A1 x put B1 x")), ", or run: kvctl cluster upgrade");
@@ -239,15 +238,17 @@ static void permissions_count_for_each_key_and_parts_are_for_nodes(void **state)
     (void)snprintf(permissions, sizeof permissions, "rw:%s rw:%s r:%s", key("A"),
                    key("B"), key("C"));
     user_put(net, "ann", permissions);
-    assert_ends(begin_on(come_as(net, 3, "ann"), txn("incr A1 1 incr B1 2 get C1")),
+    assert_ends(begin_on(connect_as(net, 3, "ann"), txn("incr A1 1 incr B1 2 get C1")),
                 "then 1 2 -");
-    assert_has(end(begin_on(come_as(net, 3, "ann"), txn("incr A1 1 else put C1 x"))),
+    assert_has(end(begin_on(connect_as(net, 3, "ann"), txn("incr A1 1 else put C1 x"))),
                "DENIED");
-    assert_has(end(begin_on(come_as(net, 3, "ann"), txn("get A1 get a1"))), "DENIED");
-    assert_ends(begin_on(come_as(net, 2, "ann"), txn("get A1 get B1")), "then 1 2");
+    assert_has(end(begin_on(connect_as(net, 3, "ann"), txn("get A1 get a1"))),
+               "DENIED");
+    assert_ends(begin_on(connect_as(net, 2, "ann"), txn("get A1 get B1")), "then 1 2");
     for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
         if (rpc_method_kind(m) == RPC_KIND_PART) {
-            assert_has(end(begin_on(come(net, 2, "root"), on(m, "B1", "x"))), "DENIED");
+            assert_has(end(begin_on(connect_tls(net, 2, "root"), on(m, "B1", "x"))),
+                       "DENIED");
         }
     }
 }
@@ -264,4 +265,4 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(numbered_keys_have_the_order_of_their_transactions),
     CROSS_TEST(a_token_covers_all_parts),
     CROSS_TEST(a_closed_cluster_takes_those_of_its_restore),
-    LOCKED_TEST(permissions_count_for_each_key_and_parts_are_for_nodes))
+    AUTH_TEST(permissions_count_for_each_key_and_parts_are_for_nodes))

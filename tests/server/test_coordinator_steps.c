@@ -2,7 +2,8 @@
  * scripted participants: every message and its timing. */
 #include "server/request/coordinator.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/lone_client.h"
+#include "tests/lib/node_peer_fixture.h"
+#include "tests/lib/node_peer_fixture_client.h"
 
 #define WRITE_TWO   "kv.txn [nil [[put @70 a] [get @2]] nil"
 #define WRITE_THREE "kv.txn [nil [[put @70 a] [get @1] [get @2]] nil"
@@ -31,8 +32,8 @@ static void votes_so(group_id group, struct voice v)
     at.replicas = v.replicas;
     rpc_reply_txn_more(&clients.reply, 0, &at, !v.is_false, at.rev + 1, &got,
                        v.value != NULL, &more);
-    replied(clients.last[group]);
-    later(0);
+    leader_replies(clients.last[group]);
+    advance_linked(0);
 }
 
 #define votes(group, ...) votes_so(group, (struct voice){.word = __VA_ARGS__})
@@ -40,16 +41,16 @@ static void votes_so(group_id group, struct voice v)
 /* Groups 1 and 2 are on other nodes. */
 static void begin(void)
 {
-    lone.map.groups[0] = lone.map.groups[1];
-    lone.map.groups[0].id = 1;
-    led();
+    fx.map.groups[0] = fx.map.groups[1];
+    fx.map.groups[0].id = 1;
+    start_led();
 }
 
 /* Lets the coordinator's own group make progress. */
 static void goes_on(void)
 {
-    lone.zero_ms = lone.now_ms;
-    later(2);
+    fx.zero_ms = fx.now_ms;
+    advance_linked(2);
 }
 
 static bool is_open(uint64_t number)
@@ -116,8 +117,8 @@ static void a_lock_makes_it_step_back_and_begin_there(void **state)
     (void)state;
     begin();
     ask(WRITE_THREE "]");
-    from_now();
-    later(7);
+    trace_restart();
+    advance_linked(7);
     votes(1, VOTE_DONE);
     votes(2, VOTE_LOCKED);
     said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
@@ -128,7 +129,7 @@ static void a_lock_makes_it_step_back_and_begin_there(void **state)
     said("link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
          "rev=0 try=70.1.2 items=0,1,0\n");
     votes(1, VOTE_VOID);
-    later(10);
+    advance_linked(10);
     said("link 101 to 1: FORWARD 6 flags=8001 left=75 txn.end flags=0 list=0 "
          "rev=112 try=70.1.2\n"
          "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
@@ -162,8 +163,8 @@ static void patience_doubles_up_to_a_bound(void **state)
         const char *last;
 
         (void)state;
-        fails(slow, KV_ETIMEOUT, "slow");
-        later(10);
+        leader_fails(slow, KV_ETIMEOUT, "slow");
+        advance_linked(10);
         said_forget();
         votes(slow, VOTE_DONE);
         last = strstr(said_text, "left=");
@@ -177,34 +178,34 @@ static void a_refusal_ends_it_and_drops_all_parts(void **state)
     (void)state;
     begin();
     ask(WRITE_THREE "]");
-    from_now();
-    fails(1, KV_ETIMEOUT, "slow");
-    fails(2, KV_EBUSY, "full");
+    trace_restart();
+    leader_fails(1, KV_ETIMEOUT, "slow");
+    leader_fails(2, KV_EBUSY, "full");
     said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=0 "
          "try=70.1.1\n"
          "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
          "try=70.1.1\n"
          "#1 BUSY full\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
-    from_now();
-    later(25);
-    fails(2, KV_ETIMEOUT, "slow");
-    later(10);
+    trace_restart();
+    advance_linked(25);
+    leader_fails(2, KV_ETIMEOUT, "slow");
+    advance_linked(10);
     said("link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
          "try=70.1.2\n"
          "35 ms, #2 TIMEOUT slow\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
-    from_now();
-    later(100);
+    trace_restart();
+    advance_linked(100);
     said("65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 "
          "rev=0 try=70.1.3\n"
          "65 ms, #3 TIMEOUT group 2 did not answer for its keys in time; nothing "
          "was changed, see kvctl status\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
-    from_now();
-    lone.now_ms += 30;
+    trace_restart();
+    fx.now_ms += 30;
     votes(2, VOTE_LOCKED);
-    pass(0);
+    advance(0);
     assert_non_null(strstr(
         said_text, "#4 TIMEOUT group 70: the deadline passed while others used the "
                    "transaction's keys; nothing was changed, try again\n"));
@@ -250,11 +251,11 @@ static void a_decision_is_told_until_it_is_heard(void **state)
     ask(WRITE_TWO " {deadline_ms 30}]");
     votes(2, VOTE_DONE);
     goes_on();
-    from_now();
-    fails(2, KV_EBUSY, "later");
-    later(25);
-    fails(2, KV_EBUSY, "later");
-    later(15);
+    trace_restart();
+    leader_fails(2, KV_EBUSY, "later");
+    advance_linked(25);
+    leader_fails(2, KV_EBUSY, "later");
+    advance_linked(15);
     said("10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 "
          "rev=212 try=70.1.1\n"
          "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
@@ -263,12 +264,12 @@ static void a_decision_is_told_until_it_is_heard(void **state)
          "out its part yet; it will, see kvctl status\n");
     rpc_reply_txn(&clients.reply, 0, &(struct rpc_at){.group = 2, .node = 1}, true, 5,
                   NULL, 0);
-    replied(clients.last[2]); /* Without a vote. */
-    later(10);
+    leader_replies(clients.last[2]); /* Without a vote. */
+    advance_linked(10);
     said("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 "
          "list=1 rev=212 try=70.1.1\n");
     votes(2, VOTE_DONE);
-    later(2000);
+    advance_linked(2000);
     said("");
 }
 
@@ -280,13 +281,13 @@ static void results_that_do_not_come_are_called_lost(void **state)
     goes_on();
     votes(2, VOTE_DONE);
     goes_on();
-    from_now();
+    trace_restart();
     votes(2, VOTE_DONE);
     said("#1 BUSY what the transaction read is lost; try again\n");
     ask(WRITE_TWO "]");
     votes(2, VOTE_DONE);
     goes_on();
-    from_now();
+    trace_restart();
     votes(2, VOTE_GONE);
     said("#2 UNKNOWN the transaction was carried out, but what it read is lost; "
          "read the keys\n");
@@ -341,7 +342,7 @@ static void a_read_looks_twice_and_takes_locks_at_last(void **state)
     goes_on();
     votes(2, VOTE_DONE);
     goes_on();
-    from_now();
+    trace_restart();
     votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
     said("#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
          "items, or replaces more than 16777216 bytes; nothing was changed\n");
@@ -362,16 +363,16 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
     assert_int_equal(coordinator_resume(self, &decision), 0);
     assert_int_equal(coordinator_resume(self, &decision), 0);
     assert_int_equal(coordinator_deadline_ms(self), self->now_ms);
-    turn();
+    run_loop();
     said("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
          "rev=42 try=70.1.9\n");
-    fails(2, KV_EBUSY, "later");
-    later(4);
+    leader_fails(2, KV_EBUSY, "later");
+    advance_linked(4);
     decision.id.number++;
     assert_int_equal(coordinator_resume(self, &decision), 0);
-    turn();
-    fails(2, KV_EBUSY, "later");
-    later(10); /* Each decision has its own backoff. */
+    run_loop();
+    leader_fails(2, KV_EBUSY, "later");
+    advance_linked(10); /* Each decision has its own backoff. */
     said("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
          "rev=42 try=70.1.10\n"
          "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
@@ -380,7 +381,7 @@ static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
          "list=2 rev=42 try=70.1.10\n");
     decision.id.group = 2; /* That group's next leader resumes it. */
     assert_int_equal(coordinator_resume(self, &decision), 0);
-    turn();
+    run_loop();
     said("");
 }
 
@@ -417,7 +418,7 @@ static void a_repeated_transaction_drops_its_parts(void **state)
     (void)state;
     begin();
     for (int i = 0; i < 2; i++) {
-        from_now();
+        trace_restart();
         ask(WRITE_TWO " {idem i, stamp 1700000101000}]");
         votes(2, VOTE_DONE);
         goes_on();
@@ -438,8 +439,8 @@ static void a_group_that_does_not_count_its_replicas_has_one(void **state)
     goes_on();
     votes(2, VOTE_DONE, .value = "two");
     goes_on();
-    from_now();
-    fails(2, KV_EBUSY, "later");
+    trace_restart();
+    leader_fails(2, KV_EBUSY, "later");
     said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
          "0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev "
          "3, results [{rev 3} {found true, rev 33, value two}]}\n");
@@ -449,7 +450,7 @@ static uint32_t fails_in; /* Counts allocations during frame input. */
 
 static bool malloc_fails(void)
 {
-    return lone.is_reading && fails_in > 0 && --fails_in == 0;
+    return fx.is_reading && fails_in > 0 && --fails_in == 0;
 }
 
 /* Group 2 reports the results of a del, an incr and a get of `bytes` bytes. */
@@ -468,7 +469,7 @@ static void has_results(size_t bytes)
     struct rpc_txn_more more = {.vote = vote_encode(&(struct vote){0}, room)};
 
     rpc_reply_txn_more(&clients.reply, 0, &at, true, at.rev, got, 3, &more);
-    replied(clients.last[2]);
+    leader_replies(clients.last[2]);
 }
 
 static void results_of_another_group_are_whole_or_called_lost(void **state)
@@ -484,7 +485,7 @@ static void results_of_another_group_are_whole_or_called_lost(void **state)
         ask(txn);
         votes(2, VOTE_DONE);
         goes_on();
-        from_now();
+        trace_restart();
         fails_in = nth;
         has_results(nth == 0 ? 2 : 4096);
         has_failed = fails_in == 0;
@@ -497,7 +498,7 @@ static void results_of_another_group_are_whole_or_called_lost(void **state)
                  "{found true, rev 33, value vv}]}\n");
             continue;
         }
-        later(10);
+        advance_linked(10);
         if (strstr(said_text, "txn.end") != NULL) { /* The reply was dropped. */
             has_results(4096);
         }
@@ -521,14 +522,14 @@ static void own_request(char *name, const char *text)
 {
     struct request *req;
 
-    request_pack(&lone.body, text);
-    assert_int_equal(request_new(self->requests, buf_bytes(&lone.body), &req), 0);
-    buf_reset(&lone.body);
+    request_pack(&fx.body, text);
+    assert_int_equal(request_new(self->requests, buf_bytes(&fx.body), &req), 0);
+    buf_reset(&fx.body);
     req->origin = REQ_FROM_INTERNAL;
     req->on_done = say_outcome;
     req->owner = name;
     node_request(self, req);
-    turn();
+    run_loop();
 }
 
 static void at_the_nodes_end_only_a_decided_write_is_unknown(void **state)
@@ -542,8 +543,8 @@ static void at_the_nodes_end_only_a_decided_write_is_unknown(void **state)
     goes_on();
     own_request(names[1], WRITE_TWO "]");
     own_request(names[2], READ_TWO "]");
-    from_now();
-    stop();
+    trace_restart();
+    stop_node();
     said("reading: KV_ENOLEADER the node has stopped\n"
          "voting: KV_ENOLEADER the node has stopped\n"
          "decided: KV_EUNKNOWN the node has stopped\n");
@@ -552,10 +553,10 @@ static void at_the_nodes_end_only_a_decided_write_is_unknown(void **state)
 static void numbered_keys_wait_for_their_level(void **state)
 {
     (void)state;
-    lone.map.level = LEVEL_PATTERNS - 1;
-    led();
+    fx.map.level = LEVEL_PATTERNS - 1;
+    start_led();
     ask("kv.add [% v]");
-    passed_on(0, 100, "kv.add [% v]");
+    receive_forward(0, 100, "kv.add [% v]");
     said("#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; "
          "run: kvctl cluster upgrade\n"
          "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not heard of the "
@@ -565,23 +566,23 @@ static void numbered_keys_wait_for_their_level(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(all_vote_and_then_all_are_told),
-        STORY(names_of_one_byte_count_like_any),
-        STORY(a_lock_makes_it_step_back_and_begin_there),
-        STORY(patience_doubles_up_to_a_bound),
-        STORY(a_refusal_ends_it_and_drops_all_parts),
-        STORY(what_other_groups_found_decides),
-        STORY(a_decision_is_told_until_it_is_heard),
-        STORY(results_that_do_not_come_are_called_lost),
-        STORY(a_read_looks_twice_and_takes_locks_at_last),
-        STORY(a_decision_that_was_found_is_told_to_who_has_work),
-        STORY(tries_of_older_terms_are_known),
-        STORY(only_a_plain_read_goes_without_an_entry),
-        STORY(a_repeated_transaction_drops_its_parts),
-        STORY(a_group_that_does_not_count_its_replicas_has_one),
-        STORY(results_of_another_group_are_whole_or_called_lost),
-        STORY(at_the_nodes_end_only_a_decided_write_is_unknown),
-        STORY(numbered_keys_wait_for_their_level),
+        CLIENT_TEST(all_vote_and_then_all_are_told),
+        CLIENT_TEST(names_of_one_byte_count_like_any),
+        CLIENT_TEST(a_lock_makes_it_step_back_and_begin_there),
+        CLIENT_TEST(patience_doubles_up_to_a_bound),
+        CLIENT_TEST(a_refusal_ends_it_and_drops_all_parts),
+        CLIENT_TEST(what_other_groups_found_decides),
+        CLIENT_TEST(a_decision_is_told_until_it_is_heard),
+        CLIENT_TEST(results_that_do_not_come_are_called_lost),
+        CLIENT_TEST(a_read_looks_twice_and_takes_locks_at_last),
+        CLIENT_TEST(a_decision_that_was_found_is_told_to_who_has_work),
+        CLIENT_TEST(tries_of_older_terms_are_known),
+        CLIENT_TEST(only_a_plain_read_goes_without_an_entry),
+        CLIENT_TEST(a_repeated_transaction_drops_its_parts),
+        CLIENT_TEST(a_group_that_does_not_count_its_replicas_has_one),
+        CLIENT_TEST(results_of_another_group_are_whole_or_called_lost),
+        CLIENT_TEST(at_the_nodes_end_only_a_decided_write_is_unknown),
+        CLIENT_TEST(numbered_keys_wait_for_their_level),
     };
 
     if (argc > 1) {

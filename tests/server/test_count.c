@@ -49,8 +49,7 @@ static struct box *box_new(uint32_t nodes, uint32_t node)
     for (uint32_t id = 1; id <= nodes; id++) {
         b->net->nodes[id].config.limits.count_max = STEP;
     }
-    net_start_all(b->net);
-    assert_true(net_run_until(b->net, net_is_ready, NULL, 20000));
+    net_start_ready(b->net);
     b->c = net_connect(b->net, node);
     assert_int_equal(rpc_decoder_init(&b->d), 0);
     for (uint32_t i = 0; i < KEYS; i++) {

@@ -1,8 +1,7 @@
 /* tests/server/test_deadlock.c - deadlock detection and following a lock's holder, on
  * whole nodes. */
-#include "tests/server/lock_test.h"
-
 #include "rpc/waits.h"
+#include "tests/lib/node_lock_fixture.h"
 
 enum {
     LONG_MS = 50000

@@ -1,8 +1,7 @@
 /* tests/server/test_eval_bloom.c - Bloom filters: measured error rates, rows and
  * sweeps. */
-#include "tests/server/eval_test.h"
-
 #include "server/redis/eval/object.h"
+#include "tests/lib/eval_fixture.h"
 
 enum {
     BATCH = 500,
@@ -10,7 +9,7 @@ enum {
 };
 
 /* Sends the numbers from `first` on as items. Returns the count of positive replies. */
-static uint32_t items(struct fake_run *f, const char *command, int64_t first,
+static uint32_t items(struct fake_eval *f, const char *command, int64_t first,
                       int64_t count)
 {
     struct resp_out out = {.buf = &f->body};
@@ -27,7 +26,7 @@ static uint32_t items(struct fake_run *f, const char *command, int64_t first,
         for (int i = 0; i < BATCH; i++) {
             resp_bulk(out, resp_print_int(at + i, room));
         }
-        answer = fake_run_go(f);
+        answer = fake_eval_run(f);
         assert_null(strchr(answer, '-'));
         for (; *answer != '\0'; answer++) {
             yes += answer[0] == ':' && answer[1] == '1';
@@ -37,7 +36,7 @@ static uint32_t items(struct fake_run *f, const char *command, int64_t first,
 }
 
 /* Fills the filter; all items are found, and few others. */
-static void measure(struct fake_run *f, int64_t count, double rate)
+static void measure(struct fake_eval *f, int64_t count, double rate)
 {
     double measured;
 
@@ -50,33 +49,33 @@ static void measure(struct fake_run *f, int64_t count, double rate)
 
 static void a_full_filter_errs_less_than_1_percent(void **state)
 {
-    says(*state, "bf.reserve f 0.01 20000 nonscaling -> +OK");
+    assert_eval(*state, "bf.reserve f 0.01 20000 nonscaling -> +OK");
     measure(*state, 20000, 0.01);
 }
 
 static void a_full_filter_errs_less_than_1_per_mille(void **state)
 {
-    says(*state, "bf.reserve f 0.001 20000 nonscaling -> +OK");
+    assert_eval(*state, "bf.reserve f 0.001 20000 nonscaling -> +OK");
     measure(*state, 20000, 0.001);
 }
 
 static void a_filter_that_has_grown_errs_less_than_was_asked(void **state)
 {
-    says(*state, "bf.reserve f 0.01 2800 -> +OK");
+    assert_eval(*state, "bf.reserve f 0.01 2800 -> +OK");
     measure(*state, 41500, 0.01);
-    says(*state, "bf.info f filters -> *1 :4");
+    assert_eval(*state, "bf.info f filters -> *1 :4");
 }
 
 static void an_add_changes_one_row_of_bits_however_large_the_filter(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
-    says(f, "bf.reserve f 0.001 100000000 -> +OK");
+    assert_eval(f, "bf.reserve f 0.001 100000000 -> +OK");
     for (int i = 0; i < 100; i++) {
         const struct eval_key *k;
 
-        fake_run_add(f, "bf.add f %d", i);
-        answers_are(f, "bf.add", ":1");
+        fake_eval_add(f, "bf.add f %d", i);
+        assert_replies(f, "bf.add", ":1");
         k = f->result.changed;
         assert_int_equal(k->named.kind, ROW_BLOOM);
         assert_int_equal(k->next_changed->named.kind, ROW_KV);
@@ -86,55 +85,55 @@ static void an_add_changes_one_row_of_bits_however_large_the_filter(void **state
 }
 
 /* Sweeps the oldest filter. */
-static void sweep(struct fake_run *f)
+static void sweep(struct fake_eval *f)
 {
-    fake_run_add_with(f, "kvd.sweep",
-                      f->rows[fake_run_place(f, ROW_BLOOM, kv_bytes(NULL, 0))].key);
-    answers_are(f, "kvd.sweep", "+OK");
+    fake_eval_add_with(f, "kvd.sweep",
+                       f->rows[fake_eval_seek(f, ROW_BLOOM, kv_bytes(NULL, 0))].key);
+    assert_replies(f, "kvd.sweep", "+OK");
 }
 
 static void a_renamed_filter_keeps_its_rows(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
-    says(f, "bf.add f a; rename f g -> :1 +OK");
+    assert_eval(f, "bf.add f a; rename f g -> :1 +OK");
     sweep(f);
-    says(f, "bf.exists g a; bf.exists f a; bf.add f a -> :1 :0 :1");
+    assert_eval(f, "bf.exists g a; bf.exists f a; bf.add f a -> :1 :0 :1");
 }
 
 static void sweeps_delete_the_rows_of_a_filter_that_is_gone(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
-    says(f, "bf.reserve f 0.01 10000000 -> +OK");
+    assert_eval(f, "bf.reserve f 0.01 10000000 -> +OK");
     (void)items(f, "bf.madd", 0, BATCH);
-    says(f, "del f; bf.add f new; bf.exists f 1 -> :1 :1 :0");
-    assert_true(fake_run_rows(f, ROW_BLOOM) > 400);
+    assert_eval(f, "del f; bf.add f new; bf.exists f 1 -> :1 :1 :0");
+    assert_true(fake_eval_rows(f, ROW_BLOOM) > 400);
     for (int i = 0; i <= BATCH; i++) {
         sweep(f);
     }
-    assert_int_equal(fake_run_rows(f, ROW_BLOOM), 2);
-    says(f, "bf.exists f new; pexpire f 1 -> :1 :1");
-    fake_run_pass(f, 1);
+    assert_int_equal(fake_eval_rows(f, ROW_BLOOM), 2);
+    assert_eval(f, "bf.exists f new; pexpire f 1 -> :1 :1");
+    fake_eval_advance(f, 1);
     sweep(f);
-    assert_int_equal(fake_run_rows(f, ROW_BLOOM), 0);
+    assert_int_equal(fake_eval_rows(f, ROW_BLOOM), 0);
 }
 
 static void a_head_without_its_rows_is_no_filter(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
-    says(f, "bf.add f a -> :1");
-    fake_run_write(f, &(struct effect){.verb = EFFECT_PUT,
-                                       .kind = ROW_KV,
-                                       .key = kv_bytes_str("{db1}g"),
-                                       .value = f->rows[0].row.value});
-    says(f, "bf.exists g a -> -ERR this key is only the head of a filter...");
+    assert_eval(f, "bf.add f a -> :1");
+    fake_eval_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                        .kind = ROW_KV,
+                                        .key = kv_bytes_str("{db1}g"),
+                                        .value = f->rows[0].row.value});
+    assert_eval(f, "bf.exists g a -> -ERR this key is only the head of a filter...");
 }
 
 /* Returns the bf.dump reply that starts at part `from`, or NULL data for nil. Valid
  * until the next evaluation. */
-static struct kv_bytes dump(struct fake_run *f, struct kv_bytes head, uint32_t from)
+static struct kv_bytes dump(struct fake_eval *f, struct kv_bytes head, uint32_t from)
 {
     uint8_t asked[1024];
     struct kv_bytes answers;
@@ -143,8 +142,8 @@ static struct kv_bytes dump(struct fake_run *f, struct kv_bytes head, uint32_t f
     KV_ASSERT(head.data != NULL);
     kv_put_u32be(asked, from);
     memcpy(asked + 4, head.data, head.len);
-    fake_run_add_with(f, "bf.dump f", kv_bytes(asked, 4 + head.len));
-    assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
+    fake_eval_add_with(f, "bf.dump f", kv_bytes(asked, 4 + head.len));
+    assert_int_equal(fake_eval_body(f, buf_bytes(&f->body)), 0);
     buf_reset(&f->body);
     answers = f->result.answers;
     assert_true(resp_next(&answers, &item));
@@ -157,41 +156,41 @@ static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
         PART = 4 + 4096,
         COUNT = 200 * BATCH
     };
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
     struct buf head, parts;
     struct kv_bytes got;
 
     buf_init(&head, 1000);
     buf_init(&parts, 1 << 24);
-    says(f, "bf.reserve f 0.001 3000 -> +OK");
+    assert_eval(f, "bf.reserve f 0.001 3000 -> +OK");
     (void)items(f, "bf.madd", 0, COUNT);
     buf_append_bytes(&head, f->rows[0].row.value);
-    says(f, "rename f g -> +OK");
+    assert_eval(f, "rename f g -> +OK");
     for (uint32_t from = 0; (got = dump(f, buf_bytes(&head), from)).len > 0;) {
         buf_append_bytes(&parts, got);
         from = kv_get_u32be(got.data + got.len - PART) + 1;
     }
     assert_non_null(got.data);
-    assert_int_equal(parts.len, (fake_run_rows(f, ROW_BLOOM) - 1) * PART);
+    assert_int_equal(parts.len, (fake_eval_rows(f, ROW_BLOOM) - 1) * PART);
     assert_true(parts.len > 64 * (size_t)PART);
 
-    fake_run_write(f, &(struct effect){.verb = EFFECT_PUT,
-                                       .kind = ROW_KV,
-                                       .key = kv_bytes_str("{db1}f"),
-                                       .value = buf_bytes(&head)});
-    fake_run_add_with(f, "bf.load f", kv_bytes(parts.data, PART - 1));
-    answers_are(f, "a cut row", "-ERR the key holds no filter...");
+    fake_eval_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                        .kind = ROW_KV,
+                                        .key = kv_bytes_str("{db1}f"),
+                                        .value = buf_bytes(&head)});
+    fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data, PART - 1));
+    assert_replies(f, "a cut row", "-ERR the key holds no filter...");
     for (size_t at = 0; at < parts.len; at += PART) {
-        fake_run_add_with(f, "bf.load f", kv_bytes(parts.data + at, PART));
-        answers_are(f, "bf.load", "+OK");
+        fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data + at, PART));
+        assert_replies(f, "bf.load", "+OK");
     }
     assert_int_equal(items(f, "bf.mexists", 0, COUNT), COUNT);
     assert_in_range(items(f, "bf.mexists", COUNT, COUNT), 0, COUNT / 1000);
-    assert_int_equal(fake_run_rows(f, ROW_BLOOM), 2 * (parts.len / PART + 1));
+    assert_int_equal(fake_eval_rows(f, ROW_BLOOM), 2 * (parts.len / PART + 1));
 
     kv_put_u32be(parts.data, 31u << 16);
-    fake_run_add_with(f, "bf.load f", kv_bytes(parts.data, PART));
-    answers_are(f, "another layer", "-ERR the key holds no filter...");
+    fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data, PART));
+    assert_replies(f, "another layer", "-ERR the key holds no filter...");
     head.data[OBJECT_HEAD_BYTES] ^= 1; /* No filter has this id. */
     assert_null(dump(f, buf_bytes(&head), 0).data);
     buf_close(&head);
@@ -201,14 +200,14 @@ static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(a_full_filter_errs_less_than_1_percent),
-        WORLD_TEST(a_full_filter_errs_less_than_1_per_mille),
-        WORLD_TEST(a_filter_that_has_grown_errs_less_than_was_asked),
-        WORLD_TEST(an_add_changes_one_row_of_bits_however_large_the_filter),
-        WORLD_TEST(a_renamed_filter_keeps_its_rows),
-        WORLD_TEST(sweeps_delete_the_rows_of_a_filter_that_is_gone),
-        WORLD_TEST(a_head_without_its_rows_is_no_filter),
-        WORLD_TEST(a_filter_of_many_layers_is_dumped_and_loaded),
+        EVAL_TEST(a_full_filter_errs_less_than_1_percent),
+        EVAL_TEST(a_full_filter_errs_less_than_1_per_mille),
+        EVAL_TEST(a_filter_that_has_grown_errs_less_than_was_asked),
+        EVAL_TEST(an_add_changes_one_row_of_bits_however_large_the_filter),
+        EVAL_TEST(a_renamed_filter_keeps_its_rows),
+        EVAL_TEST(sweeps_delete_the_rows_of_a_filter_that_is_gone),
+        EVAL_TEST(a_head_without_its_rows_is_no_filter),
+        EVAL_TEST(a_filter_of_many_layers_is_dumped_and_loaded),
     };
 
     if (argc > 1) {

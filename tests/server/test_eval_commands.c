@@ -1,9 +1,8 @@
 /* tests/server/test_eval_commands.c - the replies of each Redis command, as
  * transcripts. */
-#include "tests/server/eval_test.h"
-
 #include "rpc/user.h"
 #include "server/redis/eval/eval_table.h"
+#include "tests/lib/eval_fixture.h"
 
 static const char *const strings[] = {
     "get a; strlen a; set a one; GET a; strlen a -> _ :0 +OK one :3",
@@ -132,12 +131,12 @@ static const char *const *const transcripts[] = {strings, keys,        times,  h
 
 static void commands_answer_as_the_transcripts_say(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(transcripts); i++) {
         f->head.db = (uint8_t)(i == 1 ? 1 : 8 + i); /* Each has its own keys. */
         for (const char *const *line = transcripts[i]; *line != NULL; line++) {
-            says(f, *line);
+            assert_eval(f, *line);
         }
     }
 }
@@ -163,14 +162,14 @@ static bool is_in_a_transcript(const char *name)
 
 static void each_command_is_in_a_transcript_or_refused_in_a_run(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     for (uint32_t i = 0; i < run_commands_count; i++) {
         const struct eval_command *c = &run_commands[i];
 
         if (c->carry_out == NULL) {
-            fake_run_add(f, "%s%.*s", c->name, 2 * (abs(c->arity) - 1), " 1 1 1 1");
-            answers_are(f, c->name, "-ERR This Redis command is not allowed...");
+            fake_eval_add(f, "%s%.*s", c->name, 2 * (abs(c->arity) - 1), " 1 1 1 1");
+            assert_replies(f, c->name, "-ERR This Redis command is not allowed...");
         } else if (!is_in_a_transcript(c->name)) {
             fail_msg("%s is in no transcript", c->name);
         }
@@ -221,12 +220,12 @@ static int recording_get(void *ctx, uint8_t kind, struct kv_bytes key,
     if (kind == ROW_KV) {
         key_set_add(&accessed, key);
     }
-    return fake_run_get(ctx, kind, key, arena, out);
+    return fake_eval_get(ctx, kind, key, arena, out);
 }
 
 /* Runs one command after `wrapper`, and compares its audit report with the keys that
  * were read or changed and with the keys that the command names. */
-static void check_report(struct fake_run *f, const char *wrapper, const char *command)
+static void check_report(struct fake_eval *f, const char *wrapper, const char *command)
 {
     struct key_set named = {"\n"}, reported = {"\n"};
     const struct eval_command *c =
@@ -239,12 +238,12 @@ static void check_report(struct fake_run *f, const char *wrapper, const char *co
         return;
     }
     if (strcmp(wrapper, "multi") == 0) {
-        fake_run_add(f, "kvd.exec 1");
+        fake_eval_add(f, "kvd.exec 1");
     }
-    fake_run_add(f, "%s %s", strcmp(wrapper, "multi") == 0 ? "" : wrapper, command);
+    fake_eval_add(f, "%s %s", strcmp(wrapper, "multi") == 0 ? "" : wrapper, command);
     eval_keys_each(buf_bytes(&f->body), &f->arena, key_set_add, &named);
     accessed = (struct key_set){"\n"};
-    assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
+    assert_int_equal(fake_eval_body(f, buf_bytes(&f->body)), 0);
     for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         if (k->named.kind == ROW_KV) {
             key_set_add(&accessed, k->named.name);
@@ -278,7 +277,7 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
 {
     static const char *const wrappers[] = {"", "multi",
                                            "eval 'return redis.call(unpack(ARGV))' 0"};
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
     struct buf permissions;
 
     buf_init(&permissions, 64);
@@ -288,8 +287,8 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
     user_right_append(&permissions, (struct user_right){.actions = USER_WRITE,
                                                         .prefix = kv_bytes_str("abc")});
     for (size_t w = 0; w < KV_ARRAY_COUNT(wrappers); w++) {
-        fake_run_close(f);
-        fake_run_open(f);
+        fake_eval_close(f);
+        fake_eval_open(f);
         f->world.get = recording_get;
         f->world.is_judged = true;
         f->world.permissions = buf_bytes(&permissions);
@@ -326,12 +325,12 @@ static void the_table_is_ascending_and_each_name_is_found(void **state)
 
 static void resp3_has_its_own_types(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     f->head.flags = EVAL_RESP3;
-    says(f, "hset h a 1; hgetall h; sadd s a; smembers s -> :1 %1 a 1 :1 ~1 a");
-    says(f, "zadd z 1.5 a; zrange z 0 0 withscores -> :1 *1 *2 a ,1.5");
-    says(f, "zscan z 0; zpopmin z; bf.add f a -> *2 0 *2 a 1.5 *2 a ,1.5 #t");
+    assert_eval(f, "hset h a 1; hgetall h; sadd s a; smembers s -> :1 %1 a 1 :1 ~1 a");
+    assert_eval(f, "zadd z 1.5 a; zrange z 0 0 withscores -> :1 *1 *2 a ,1.5");
+    assert_eval(f, "zscan z 0; zpopmin z; bf.add f a -> *2 0 *2 a 1.5 *2 a ,1.5 #t");
 }
 
 static void patterns_match_as_in_redis(void **state)
@@ -355,12 +354,12 @@ static void patterns_match_as_in_redis(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(commands_answer_as_the_transcripts_say),
-        WORLD_TEST(each_command_is_in_a_transcript_or_refused_in_a_run),
-        WORLD_TEST(every_command_reports_the_keys_that_it_accesses),
-        WORLD_TEST(the_table_is_ascending_and_each_name_is_found),
-        WORLD_TEST(resp3_has_its_own_types),
-        WORLD_TEST(patterns_match_as_in_redis),
+        EVAL_TEST(commands_answer_as_the_transcripts_say),
+        EVAL_TEST(each_command_is_in_a_transcript_or_refused_in_a_run),
+        EVAL_TEST(every_command_reports_the_keys_that_it_accesses),
+        EVAL_TEST(the_table_is_ascending_and_each_name_is_found),
+        EVAL_TEST(resp3_has_its_own_types),
+        EVAL_TEST(patterns_match_as_in_redis),
     };
 
     if (argc > 1) {

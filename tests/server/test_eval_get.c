@@ -1,9 +1,8 @@
 /* tests/server/test_eval_get.c - the fast path of GET agrees with the general path,
  * which the spelling "Get" takes. */
-#include "tests/server/eval_test.h"
-
 #include "rpc/slot.h"
 #include "server/redis/eval/eval_internal.h"
+#include "tests/lib/eval_fixture.h"
 
 struct outcome {
     int rc;
@@ -12,20 +11,20 @@ struct outcome {
 };
 
 /* Evaluates the commands after replacing the command name at byte 8. */
-static void evaluate(struct fake_run *f, struct kv_bytes commands, const char *spelling,
-                     struct outcome *out)
+static void evaluate(struct fake_eval *f, struct kv_bytes commands,
+                     const char *spelling, struct outcome *out)
 {
     struct eval_result result;
     struct buf body;
 
-    buf_init(&body, FAKE_RUN_BYTES_MAX);
+    buf_init(&body, FAKE_EVAL_BYTES_MAX);
     eval_head_encode(&body, &f->head);
     buf_append_bytes(&body, commands);
     memcpy(body.data + EVAL_HEAD_BYTES + 8, spelling, 3);
     f->run->last = NULL;
     out->rc = eval_evaluate(f->run, &f->world, buf_bytes(&body), &result);
     out->is_short = f->run->last == NULL && result.count == 1 && result.work > 0;
-    buf_init(&out->answers, FAKE_RUN_BYTES_MAX);
+    buf_init(&out->answers, FAKE_EVAL_BYTES_MAX);
     assert_int_equal(buf_grow(&out->answers, 1), 0);
     if (out->rc == 0) {
         assert_int_equal(result.effects.len + result.published.len, 0);
@@ -37,7 +36,7 @@ static void evaluate(struct fake_run *f, struct kv_bytes commands, const char *s
 }
 
 /* Returns whether the fast path was taken. */
-static bool agree_on(struct fake_run *f, struct kv_bytes commands)
+static bool agree_on(struct fake_eval *f, struct kv_bytes commands)
 {
     struct outcome usual, other;
 
@@ -53,13 +52,13 @@ static bool agree_on(struct fake_run *f, struct kv_bytes commands)
     return other.is_short;
 }
 
-static bool agree(struct fake_run *f, struct kv_bytes key)
+static bool agree(struct fake_eval *f, struct kv_bytes key)
 {
     struct kv_bytes words[] = {kv_bytes_str("GET"), key};
     struct buf commands;
     bool is_short;
 
-    buf_init(&commands, FAKE_RUN_BYTES_MAX);
+    buf_init(&commands, FAKE_EVAL_BYTES_MAX);
     resp_command(&commands, (struct resp_args){words, 2});
     is_short = agree_on(f, buf_bytes(&commands));
     buf_close(&commands);
@@ -69,19 +68,20 @@ static bool agree(struct fake_run *f, struct kv_bytes key)
 static void each_kind_of_row_in_each_protocol_and_database(void **state)
 {
     static const uint8_t dbs[] = {0, 1, 15};
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(dbs); i++) {
         f->head = (struct eval_head){.db = dbs[i / 2],
                                      .flags = i % 2 == 0 ? 0 : EVAL_RESP3,
                                      .slot = slot_of(kv_bytes_str("a"))};
         f->world.may_write = true;
-        fake_run_add_with(f, "set {a}large", many_bytes(KV_VALUE_BYTES_MAX));
-        (void)fake_run_go(f);
-        fake_run_add_with(f, "set {a}magic",
-                          kv_bytes(OBJECT_MAGIC "hh", OBJECT_MAGIC_BYTES + 2));
-        says(f, "set a text; set {a}empty ''; set {a}ends x px 5; hset {a}hash f v -> "
-                "+OK +OK +OK +OK...");
+        fake_eval_add_with(f, "set {a}large", many_bytes(KV_VALUE_BYTES_MAX));
+        (void)fake_eval_run(f);
+        fake_eval_add_with(f, "set {a}magic",
+                           kv_bytes(OBJECT_MAGIC "hh", OBJECT_MAGIC_BYTES + 2));
+        assert_eval(
+            f, "set a text; set {a}empty ''; set {a}ends x px 5; hset {a}hash f v -> "
+               "+OK +OK +OK +OK...");
         f->world.may_write = false;
         assert_true(agree(f, kv_bytes_str("a")) && agree(f, kv_bytes_str("{a}none")));
         assert_true(agree(f, kv_bytes_str("{a}empty")));
@@ -99,7 +99,7 @@ static void each_kind_of_row_in_each_protocol_and_database(void **state)
 
 static void keys_of_each_length(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     f->world.may_write = false;
     for (size_t i = 0; i < 2 * 1002; i++) {
@@ -113,10 +113,10 @@ static void keys_of_each_length(void **state)
 
 static void permissions_fences_and_errors_count(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
     struct kv_bytes key = kv_bytes_str("a");
 
-    says(f, "set a secret -> +OK");
+    assert_eval(f, "set a secret -> +OK");
     f->world.may_write = false;
     f->world.is_judged = true; /* A user without permissions. */
     f->world.user = kv_bytes_str("ann");
@@ -133,9 +133,9 @@ static void any_byte_of_the_command_may_be_another(void **state)
 {
     static const char whole[] = "*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n*";
     uint8_t changed[sizeof whole];
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
-    says(f, "set 0123456789 x -> +OK");
+    assert_eval(f, "set 0123456789 x -> +OK");
     f->world.may_write = false;
     for (size_t len = 11; len < sizeof whole; len++) {
         assert_int_equal(agree_on(f, kv_bytes(whole, len)), len == sizeof whole - 2);
@@ -150,10 +150,10 @@ static void any_byte_of_the_command_may_be_another(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(each_kind_of_row_in_each_protocol_and_database),
-        WORLD_TEST(keys_of_each_length),
-        WORLD_TEST(permissions_fences_and_errors_count),
-        WORLD_TEST(any_byte_of_the_command_may_be_another),
+        EVAL_TEST(each_kind_of_row_in_each_protocol_and_database),
+        EVAL_TEST(keys_of_each_length),
+        EVAL_TEST(permissions_fences_and_errors_count),
+        EVAL_TEST(any_byte_of_the_command_may_be_another),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

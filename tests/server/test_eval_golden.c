@@ -2,14 +2,13 @@
  *
  * tests/scenarios/eval/README.md describes the files. Each step is first evaluated with
  * each read and each allocation failing in turn. */
-#include "tests/server/eval_golden.h"
-
 #include "server/redis/eval/eval_internal.h"
+#include "tests/lib/eval_fixture.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/fake_eval.h"
+#include "tests/lib/node_transcript.h"
 
 struct reader {
-    struct fake_run f; /* Must be first. */
+    struct fake_eval f; /* Must be first. */
     struct buf permissions, rows, published;
     uint64_t steps, work;
     uint32_t faults_max;
@@ -28,13 +27,13 @@ static int failing_get(void *ctx, uint8_t kind, struct kv_bytes key,
 {
     return reads_left > 0 && --reads_left == 0
                ? KV_EDAMAGED
-               : fake_run_get(ctx, kind, key, arena, out);
+               : fake_eval_get(ctx, kind, key, arena, out);
 }
 
 static int failing_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
     return reads_left > 0 && --reads_left == 0 ? KV_EDAMAGED
-                                               : fake_run_range(ctx, io, arena);
+                                               : fake_eval_range(ctx, io, arena);
 }
 
 static bool changes_are_equal(const struct eval_key *a, const struct eval_key *b)
@@ -51,7 +50,7 @@ static bool changes_are_equal(const struct eval_key *a, const struct eval_key *b
  * result unchanged. */
 static void faults_try(struct reader *x, uint32_t *left, int error)
 {
-    struct fake_run *f = &x->f;
+    struct fake_eval *f = &x->f;
     struct eval_result want, got;
     bool has_failed = true;
 
@@ -93,17 +92,17 @@ static void row_note(struct reader *x, const struct eval_key *k)
     if (x->rows.len > 100) {
         return;
     }
-    book_print(&x->rows, " %s", k->exists ? "put:" : "del:");
+    out_printf(&x->rows, " %s", k->exists ? "put:" : "del:");
     if (k->named.kind == ROW_KV) {
-        book_text(&x->rows, kv_bytes(key.data + prefix, key.len - prefix));
+        out_escaped(&x->rows, kv_bytes(key.data + prefix, key.len - prefix));
     } else {
-        book_print(&x->rows, "(%s)",
+        out_printf(&x->rows, "(%s)",
                    k->named.kind == ROW_RECEIPT ? "receipt"
                    : key.data[0] == 'o'         ? "owner"
                                                 : "bits");
     }
     if (k->row.until_ms != 0) {
-        book_print(&x->rows, "+%llums",
+        out_printf(&x->rows, "+%llums",
                    (unsigned long long)(k->row.until_ms - x->f.world.now_ms));
     }
 }
@@ -112,34 +111,34 @@ static void row_note(struct reader *x, const struct eval_key *k)
  * size. */
 static void unit_go(struct reader *x, struct buf *out)
 {
-    struct fake_run *f = &x->f;
+    struct fake_eval *f = &x->f;
     struct kv_bytes rest;
     int rc;
 
     faults_try(x, &reads_left, KV_EDAMAGED);
     faults_try(x, &mallocs_left, KV_ENOMEM);
-    rc = fake_run_body(f, buf_bytes(&f->body));
+    rc = fake_eval_body(f, buf_bytes(&f->body));
     x->work += f->result.work;
     if (rc != 0) {
-        book_print(out, " (%s)", kv_err_name(rc));
+        out_printf(out, " (%s)", kv_err_name(rc));
         return;
     }
     rest = f->result.answers;
-    book_answer(out, &rest);
+    out_reply(out, &rest);
     for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         row_note(x, k);
     }
     for (rest = f->result.published; rest.len > 0;) {
-        book_answer(&x->published, &rest);
+        out_reply(&x->published, &rest);
     }
 }
 
 static void commands_go(struct reader *x, struct kv_bytes rest, struct buf *out)
 {
-    struct fake_run *f = &x->f;
+    struct fake_eval *f = &x->f;
     size_t mark = buf_mark(out);
 
-    book_print(out, " ");
+    out_printf(out, " ");
     while (rest.len > 0) {
         struct kv_bytes unit = rest;
         struct resp_args a;
@@ -160,19 +159,19 @@ static void commands_go(struct reader *x, struct kv_bytes rest, struct buf *out)
             unit *= 10;
         }
         buf_rewind(out, mark);
-        book_print(out, "  work %llu", (unsigned long long)(x->work / unit * unit));
+        out_printf(out, "  work %llu", (unsigned long long)(x->work / unit * unit));
     } else if (x->rows.len > 0) {
-        book_print(out, "  =>");
+        out_printf(out, "  =>");
         buf_append_bytes(out, buf_bytes(&x->rows));
     }
     if (x->published.len > 0 && !x->shows_work) {
-        book_print(out, "  publishes");
+        out_printf(out, "  publishes");
         buf_append_bytes(out, buf_bytes(&x->published));
     }
-    book_print(out, "\n");
+    out_printf(out, "\n");
 }
 
-static void user_set(struct reader *x, const struct book_words *w)
+static void user_set(struct reader *x, const struct step_words *w)
 {
     buf_reset(&x->permissions);
     for (uint32_t i = 1; i < w->count; i += 2) {
@@ -183,39 +182,39 @@ static void user_set(struct reader *x, const struct book_words *w)
                                    (strchr(w->v[i], 'd') != NULL ? USER_DELETE : 0));
         user_right_append(&x->permissions, right);
     }
-    x->f.world.is_judged = book_is(w->v[0], ":user");
+    x->f.world.is_judged = is_word(w->v[0], ":user");
     x->f.world.user = kv_bytes_str("ann");
     x->f.world.permissions = buf_bytes(&x->permissions);
 }
 
 static void direct(struct reader *x, const char *line)
 {
-    struct fake_run *f = &x->f;
-    struct book_words w;
+    struct fake_eval *f = &x->f;
+    struct step_words w;
     uint64_t number;
 
-    book_split(line, &w);
-    number = book_number(w.v[1]);
-    if (book_is(w.v[0], ":db")) {
+    step_split(line, &w);
+    number = to_number(w.v[1]);
+    if (is_word(w.v[0], ":db")) {
         f->head.db = (uint8_t)number;
-    } else if (book_is(w.v[0], ":resp")) {
+    } else if (is_word(w.v[0], ":resp")) {
         f->head.flags = number == 3 ? EVAL_RESP3 : 0;
-    } else if (book_is(w.v[0], ":pass")) {
-        fake_run_pass(f, number);
-    } else if (book_is(w.v[0], ":row")) {
-        fake_run_write(f, &(struct effect){.verb = EFFECT_PUT,
-                                           .kind = ROW_KV,
-                                           .key = kv_bytes_str(w.v[1]),
-                                           .value = kv_bytes(w.v[2], w.len[2])});
-    } else if (book_is(w.v[0], ":user") || book_is(w.v[0], ":anybody")) {
+    } else if (is_word(w.v[0], ":pass")) {
+        fake_eval_advance(f, number);
+    } else if (is_word(w.v[0], ":row")) {
+        fake_eval_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                            .kind = ROW_KV,
+                                            .key = kv_bytes_str(w.v[1]),
+                                            .value = kv_bytes(w.v[2], w.len[2])});
+    } else if (is_word(w.v[0], ":user") || is_word(w.v[0], ":anybody")) {
         user_set(x, &w);
-    } else if (book_is(w.v[0], ":lane")) {
+    } else if (is_word(w.v[0], ":lane")) {
         f->world.lane = number;
-        f->world.seq = book_number(w.v[2]);
-        f->world.stamp_ms = f->world.now_ms + book_number(w.v[3]);
-    } else if (book_is(w.v[0], ":reads") || book_is(w.v[0], ":writes")) {
-        f->world.may_write = book_is(w.v[0], ":writes");
-    } else if (book_is(w.v[0], ":work")) {
+        f->world.seq = to_number(w.v[2]);
+        f->world.stamp_ms = f->world.now_ms + to_number(w.v[3]);
+    } else if (is_word(w.v[0], ":reads") || is_word(w.v[0], ":writes")) {
+        f->world.may_write = is_word(w.v[0], ":writes");
+    } else if (is_word(w.v[0], ":work")) {
         x->shows_work = true;
     } else {
         assert_string_equal(w.v[0], ":faults");
@@ -236,7 +235,7 @@ static void step(void *ctx, const char *line, struct buf *out)
         direct(x, line);
         return;
     }
-    buf_init(&commands, BOOK_BYTES);
+    buf_init(&commands, STEP_BYTES_MAX);
     if (strncmp(line, "lua ", 4) == 0) {
         const char *words[] = {"eval", line + 4, "2", "k1", "k2", "a1", "a2"};
 
@@ -245,7 +244,7 @@ static void step(void *ctx, const char *line, struct buf *out)
             resp_str((struct resp_out){.buf = &commands}, words[i]);
         }
     } else {
-        (void)book_commands(&commands, line);
+        (void)step_encode(&commands, line);
     }
     commands_go(x, buf_bytes(&commands), out);
     buf_close(&commands);
@@ -255,17 +254,17 @@ static void chapter(void **state)
 {
     struct reader x = {.faults_max = 24};
 
-    fake_run_open(&x.f);
+    fake_eval_open(&x.f);
     x.f.world.get = failing_get;
     x.f.world.range = failing_range;
-    buf_init(&x.permissions, BOOK_BYTES);
-    buf_init(&x.rows, BOOK_BYTES);
-    buf_init(&x.published, BOOK_BYTES);
-    book_read(*state, step, &x);
+    buf_init(&x.permissions, STEP_BYTES_MAX);
+    buf_init(&x.rows, STEP_BYTES_MAX);
+    buf_init(&x.published, STEP_BYTES_MAX);
+    transcript_run(*state, step, &x);
     buf_close(&x.permissions);
     buf_close(&x.rows);
     buf_close(&x.published);
-    fake_run_close(&x.f);
+    fake_eval_close(&x.f);
 }
 
 #define CHAPTER(name, file)                  \

@@ -3,7 +3,7 @@
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "server/group/group_internal.h"
-#include "tests/server/redis_test.h"
+#include "tests/lib/node_fixture.h"
 
 #define KEY       "{t}k"
 #define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)

@@ -1,8 +1,7 @@
 /* tests/server/test_heal.c - automatic re-replication of an unresponsive node's
  * replicas, and the conditions that prevent it. */
-#include "tests/server/nodes_test.h"
-
 #include "server/cluster/heal.h"
+#include "tests/lib/node_admin_fixture.h"
 
 enum {
     HEAL_MS = 20 * 1000,
@@ -21,11 +20,11 @@ static uint32_t meta_voters(struct net *net)
 
 static void a_silent_node_is_replaced_elsewhere_and_comes_back(void **state)
 {
-    struct net *net = make(4, 4, 3);
+    struct net *net = cluster_new(4, 4, 3);
 
     (void)state;
-    answered(net, asking(RPC_CLUSTER_SET_HEAL, 0, HEAL_MS), 0,
-             "the replicas of a node that is silent for 20 s are made elsewhere");
+    assert_reply(net, admin_request(RPC_CLUSTER_SET_HEAL, 0, HEAL_MS), 0,
+                 "the replicas of a node that is silent for 20 s are made elsewhere");
     for (uint32_t round = 0; round < 2; round++) {
         net_kill(net, 4);
         net_run_ms(net, HEAL_MS - 1000);
@@ -50,10 +49,10 @@ static void a_silent_node_is_replaced_elsewhere_and_comes_back(void **state)
 
 static void one_after_the_other_and_another_votes_in_meta(void **state)
 {
-    struct net *net = make(6, 6, 3);
+    struct net *net = cluster_new(6, 6, 3);
 
     (void)state;
-    done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
     for (uint32_t id = 2; id <= 6; id += 4) {
         net_kill(net, id);
         net_run_ms(net, HEAL_MS + 3000);
@@ -62,7 +61,7 @@ static void one_after_the_other_and_another_votes_in_meta(void **state)
         assert_int_equal(meta_voters(net), 5);
         assert_keys(net);
     }
-    done(net, RPC_CLUSTER_REMOVE, 6, 0); /* The node is permanently lost. */
+    assert_done(net, RPC_CLUSTER_REMOVE, 6, 0); /* The node is permanently lost. */
     settle(net);
     assert_null(map_node_find(&net->nodes[1].node->map, 6));
     net_free(net);
@@ -78,22 +77,23 @@ static void assert_stays(struct net *net, uint32_t at)
 
 static void not_while_it_is_off_or_two_are_down(void **state)
 {
-    struct net *net = make(5, 5, 3);
+    struct net *net = cluster_new(5, 5, 3);
 
     (void)state;
     net_kill(net, 5);
     assert_stays(net, 1);
     net_kill(net, 4);
     net_run_ms(net, 5000);
-    done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
     net_run_ms(net, 500);
     assert_stays(net, 1);
-    done(net, RPC_CLUSTER_SET_HEAL, 0, 0);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, 0);
     net_run_ms(net, 500);
     assert_int_equal(net_start(net, 4), 0);
     assert_stays(net, 1);
-    refused(net, RPC_CLUSTER_SET_HEAL, 0, KV_HEAL_MS_MIN - 1, "999 ms are too short");
-    done(net, RPC_CLUSTER_SET_HEAL, 0, KV_HEAL_MS_MIN);
+    assert_refused(net, RPC_CLUSTER_SET_HEAL, 0, KV_HEAL_MS_MIN - 1,
+                   "999 ms are too short");
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, KV_HEAL_MS_MIN);
     net_run_ms(net, 3000);
     assert_int_equal(state_of(net, 1, 5), MAP_AWAY);
     net_free(net);
@@ -102,11 +102,11 @@ static void not_while_it_is_off_or_two_are_down(void **state)
 /* Two of four voters are no majority. */
 static void not_when_only_some_miss_it(void **state)
 {
-    struct net *net = make(4, 4, 3);
+    struct net *net = cluster_new(4, 4, 3);
     uint32_t leader, node, other;
 
     (void)state;
-    done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
     net_run_ms(net, 10000);
     leader = net_leader(net, NODE_META_GROUP);
     node = leader % 4 + 1;
@@ -123,14 +123,14 @@ static void not_when_only_some_miss_it(void **state)
 
 static void not_while_writes_need_it(void **state)
 {
-    struct net *net = make(4, 4, 3);
-    struct rpc_request q = asking(RPC_CLUSTER_SET_W, 1, 0);
+    struct net *net = cluster_new(4, 4, 3);
+    struct rpc_request q = admin_request(RPC_CLUSTER_SET_W, 1, 0);
     uint32_t node = net->nodes[1].node->map.groups[0].replicas[1].node;
 
     (void)state;
     q.w = 3;
-    answered(net, q, 0, "");
-    done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
+    assert_reply(net, q, 0, "");
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
     net_run_ms(net, 500);
     net_kill(net, node);
     assert_stays(net, node % 4 + 1);

@@ -1,9 +1,9 @@
 /* tests/server/test_lock_admin.c - lock.list and lock.revoke, and the feature level
  * that they share with numeric compares and long TTLs. */
-#include "tests/server/auth_test.h"
-
 #include "rpc/feature_level.h"
 #include "rpc/method.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 enum {
     NAMES_BYTES = 1024,
@@ -15,7 +15,7 @@ static uint64_t acquire(struct net *net, struct net_client *c, const char *name,
                         const char *owner, uint32_t permits)
 {
     struct rpc_request q;
-    struct said said;
+    struct outcome said;
 
     net_request_of(&q, RPC_SEM_ACQUIRE);
     q.key = kv_bytes_str(name);
@@ -32,7 +32,7 @@ static bool revoke_token(struct net *net, struct net_client *c, const char *name
                          uint64_t token)
 {
     struct rpc_request q;
-    struct said said;
+    struct outcome said;
 
     net_request_of(&q, RPC_LOCK_REVOKE);
     q.key = kv_bytes_str(name);
@@ -121,19 +121,19 @@ static void lists_the_permitted_locks_in_pages_of_any_size(void **state)
         {"", "", "", ""},
     };
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(held); i++) {
         (void)acquire(net, root, held[i], "owner", 1 + (uint32_t)i % 2);
     }
     assert_true(revoke_token(net, root, "a4", acquire(net, root, "a4", "owner", 1)));
-    assert_int_equal(on_key(net, root, RPC_KV_PUT, "a0").error, 0);
+    assert_int_equal(call_on_key(net, root, RPC_KV_PUT, "a0").error, 0);
     assert_string_equal(names_list(net, root, "", "", 100), rows[0].names);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct net_client *ann;
 
         user_put(net, "ann", rows[i].permissions);
-        ann = come_as(net, 1 + (uint32_t)i % NODES, "ann");
+        ann = connect_as(net, 1 + (uint32_t)i % NODES, "ann");
         for (uint32_t limit = 1; limit <= 4; limit++) {
             assert_string_equal(names_list(net, ann, rows[i].begin, rows[i].end, limit),
                                 rows[i].names);
@@ -145,13 +145,13 @@ static void lists_the_permitted_locks_in_pages_of_any_size(void **state)
 static void no_group_accepts_a_revoked_token(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     uint64_t token = acquire(net, root, "job", "old", 1);
     struct rpc_request keepalive;
 
     user_put(net, "ann", "l:job"); /* Revoking needs no permission for keys. */
     assert_int_equal(fenced_puts(net, root, "job", token), FENCED_KEYS);
-    assert_true(revoke_token(net, come_as(net, 2, "ann"), "job", token));
+    assert_true(revoke_token(net, connect_as(net, 2, "ann"), "job", token));
     assert_int_equal(fenced_puts(net, root, "job", token), 0);
 
     net_request_of(&keepalive, RPC_LOCK_KEEPALIVE);
@@ -165,7 +165,7 @@ static void no_group_accepts_a_revoked_token(void **state)
 static void revoking_another_token_leaves_the_holder_alone(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     uint64_t old = acquire(net, root, "job", "old", 1);
     uint64_t token;
 
@@ -181,7 +181,7 @@ static void revoking_another_token_leaves_the_holder_alone(void **state)
 static void revoking_a_permit_leaves_the_other_holders_alone(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     uint64_t first = acquire(net, root, "cpu", "first", 3);
     uint64_t second = acquire(net, root, "cpu", "second", 3);
     uint64_t third = acquire(net, root, "cpu", "third", 3);
@@ -199,7 +199,7 @@ static void requests_of_level_11_are_refused_below_it(void **state)
     const struct rpc_txn_compare compare = {.what = RPC_TXN_NUMBER,
                                             .key = kv_bytes_str("n")};
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
     struct buf packed;
 
     buf_init(&packed, 256);
@@ -207,7 +207,7 @@ static void requests_of_level_11_are_refused_below_it(void **state)
                    &(struct rpc_txn){.compares = &compare, .compares_count = 1});
     for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
         struct rpc_request q;
-        struct said said;
+        struct outcome said;
 
         net_request_of(&q, methods[i]);
         q.txn_packed = buf_bytes(&packed);
@@ -231,7 +231,7 @@ static void long_ttls_are_capped_only_for_readers_without_the_option(void **stat
     static const uint64_t ttls_ms[] = {KV_TTL_MS_MAX + UINT64_C(1), UINT32_MAX,
                                        UINT64_C(1) << 32, UINT64_C(1) << 62};
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root");
+    struct net_client *root = connect_tls(net, 1, "root");
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(ttls_ms); i++) {
         uint64_t capped_ms = KV_MIN(ttls_ms[i], (uint64_t)UINT32_MAX);
@@ -250,9 +250,9 @@ static void long_ttls_are_capped_only_for_readers_without_the_option(void **stat
     }
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(lists_the_permitted_locks_in_pages_of_any_size),
-                 LOCKED_TEST(no_group_accepts_a_revoked_token),
-                 LOCKED_TEST(revoking_another_token_leaves_the_holder_alone),
-                 LOCKED_TEST(revoking_a_permit_leaves_the_other_holders_alone),
-                 LOCKED_TEST(requests_of_level_11_are_refused_below_it),
-                 LOCKED_TEST(long_ttls_are_capped_only_for_readers_without_the_option))
+REDIS_TESTS_MAIN(AUTH_TEST(lists_the_permitted_locks_in_pages_of_any_size),
+                 AUTH_TEST(no_group_accepts_a_revoked_token),
+                 AUTH_TEST(revoking_another_token_leaves_the_holder_alone),
+                 AUTH_TEST(revoking_a_permit_leaves_the_other_holders_alone),
+                 AUTH_TEST(requests_of_level_11_are_refused_below_it),
+                 AUTH_TEST(long_ttls_are_capped_only_for_readers_without_the_option))

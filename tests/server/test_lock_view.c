@@ -1,9 +1,8 @@
 /* tests/server/test_lock_view.c - validation of fencing tokens against the lock's
  * group. */
-#include "tests/server/lock_test.h"
-
 #include "rpc/feature_level.h"
 #include "rpc/waits.h"
+#include "tests/lib/node_lock_fixture.h"
 
 /* A forged high token would fence out all real holders. */
 static void a_token_that_nobody_was_given_changes_nothing(void **state)

@@ -1,11 +1,10 @@
 /* tests/server/test_moves.c - replica moves: status reports, scheduling and
  * cancellation. */
-#include "tests/server/nodes_test.h"
-
 #include "common/base/step_size.h"
 #include "server/admin/admin.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/status_broadcast.h"
+#include "tests/lib/node_admin_fixture.h"
 
 struct seen {
     uint32_t count;
@@ -49,7 +48,7 @@ static bool page_has(struct net *net, const char *path, const char *words)
 /* Each group counts as large here. */
 static void two_groups_at_a_time_are_copied_to_a_node(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
     uint32_t most = 0;
 
     (void)state;
@@ -60,8 +59,8 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
     step_size_set(3);
     for (uint32_t round = 0; round < 2; round++) {
         lose_disk(net, 3);
-        answered(net, asking(RPC_CLUSTER_REPLACE, 3, 0), 0,
-                 "node 3: new disk admitted; 7 replicas (");
+        assert_reply(net, admin_request(RPC_CLUSTER_REPLACE, 3, 0), 0,
+                     "node 3: new disk admitted; 7 replicas (");
         assert_true(page_has(net, "/metrics", "\nkvd_replicas_missing 6\n"));
         for (uint32_t ms = 0; !is_settled(net, NULL); ms += 10) {
             uint32_t copied = 0;
@@ -92,7 +91,7 @@ static void two_groups_at_a_time_are_copied_to_a_node(void **state)
 /* Node 4 dies when it has just been given replicas; node 1 was to leave. */
 static void a_stuck_move_says_why_and_is_called_off(void **state)
 {
-    struct net *net = make(4, 4, 3);
+    struct net *net = cluster_new(4, 4, 3);
     uint32_t lacks = GROUPS - replicas_on(net, 1, 4);
     struct seen seen;
 
@@ -102,7 +101,7 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
     assert_int_equal(seen.count, 0);
     net_kill(net, 4);
     net_run_ms(net, 2000);
-    done(net, RPC_CLUSTER_REMOVE, 3, 0);
+    assert_done(net, RPC_CLUSTER_REMOVE, 3, 0);
     net_run_ms(net, MOVES_STUCK_MS - 2000);
     look(net, 1, &seen);
     assert_int_equal(seen.by_state[MOVE_STUCK], 0);
@@ -119,8 +118,9 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
     assert_true(page_has(net, "/readyz", " is stuck: node 4 is down. Start it\n"));
     while (seen.count > 0) {
         for (uint32_t again = 0; again < 2; again++) {
-            answered(net, asking(RPC_CLUSTER_CANCEL, seen.last.told.group, 0), 0,
-                     " stays on nodes 1 2 3");
+            assert_reply(net,
+                         admin_request(RPC_CLUSTER_CANCEL, seen.last.told.group, 0), 0,
+                         " stays on nodes 1 2 3");
         }
         net_run_ms(net, 1500);
         look(net, 1, &seen);
@@ -135,21 +135,21 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
 
 static void what_cannot_be_called_off(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
     struct seen seen;
 
     (void)state;
-    refused(net, RPC_CLUSTER_CANCEL, 0, 0, "r0 follows the nodes");
-    refused(net, RPC_CLUSTER_CANCEL, GROUPS + 1, 0, "there is no group 7");
+    assert_refused(net, RPC_CLUSTER_CANCEL, 0, 0, "r0 follows the nodes");
+    assert_refused(net, RPC_CLUSTER_CANCEL, GROUPS + 1, 0, "there is no group 7");
     lose_disk(net, 3);
-    done(net, RPC_CLUSTER_REPLACE, 3, 0);
+    assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
     net_kill(net, 3);
-    refused(net, RPC_CLUSTER_CANCEL, 1, 0,
-            "r1 replaces a disk that is refused for good");
+    assert_refused(net, RPC_CLUSTER_CANCEL, 1, 0,
+                   "r1 replaces a disk that is refused for good");
     /* The next disk is lost before the first is copied. */
     lose_disk(net, 2);
-    answered(
-        net, asking(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
+    assert_reply(
+        net, admin_request(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
         "meta and groups 1 to 6 have 1 of 3 voters: 3 is not copied yet. Start 2 with "
         "its old disk; if it is lost: kvctl rescue");
     net_run_ms(net, MOVES_STUCK_MS);
@@ -161,8 +161,8 @@ static void what_cannot_be_called_off(void **state)
 
 static void nodes_leave_together_and_it_is_told_before(void **state)
 {
-    struct net *net = make(5, 5, 3);
-    struct rpc_request q = asking(RPC_CLUSTER_REMOVE, 5, 0);
+    struct net *net = cluster_new(5, 5, 3);
+    struct rpc_request q = admin_request(RPC_CLUSTER_REMOVE, 5, 0);
     uint32_t held = replicas_on(net, 1, 4) + replicas_on(net, 1, 5);
     char words[64];
 
@@ -171,22 +171,22 @@ static void nodes_leave_together_and_it_is_told_before(void **state)
     q.options.has = RPC_OPT_BIT(RPC_OPT_others) | RPC_OPT_BIT(RPC_OPT_dry_run);
     q.options.dry_run = true;
     q.options.others = kv_bytes_str("4,3");
-    answered(net, q, KV_EBADREQUEST,
-             "5 nodes for 3 replicas: nobody can take those of nodes 3 4 5");
+    assert_reply(net, q, KV_EBADREQUEST,
+                 "5 nodes for 3 replicas: nobody can take those of nodes 3 4 5");
     q.options.others = kv_bytes_str("4,3,2,1");
-    answered(net, q, KV_EBADREQUEST, "nobody is left");
+    assert_reply(net, q, KV_EBADREQUEST, "nobody is left");
     q.options.others = kv_bytes_str("4,9");
-    answered(net, q, KV_EBADREQUEST, "there is no node 9");
+    assert_reply(net, q, KV_EBADREQUEST, "there is no node 9");
     q.options.others = kv_bytes_str("4;3");
-    answered(net, q, KV_EBADREQUEST, "like 3,4");
+    assert_reply(net, q, KV_EBADREQUEST, "like 3,4");
     q.options.others = kv_bytes_str("4,5,4");
     (void)snprintf(words, sizeof words, "moves %u of 18 replicas (%u %%, ", held,
                    100 * held / 18);
-    answered(net, q, 0, words);
+    assert_reply(net, q, 0, words);
     assert_int_equal(net->nodes[1].node->map.epoch, 1);
     q.options.dry_run = false;
-    answered(net, q, 0, " over; then nodes 4 5 may be stopped");
-    answered(net, q, 0, "nodes 4 5: leaving already");
+    assert_reply(net, q, 0, " over; then nodes 4 5 may be stopped");
+    assert_reply(net, q, 0, "nodes 4 5: leaving already");
     settle(net);
     assert_false(net->nodes[4].up || net->nodes[5].up);
     assert_keys(net);
@@ -196,10 +196,10 @@ static void nodes_leave_together_and_it_is_told_before(void **state)
 static void set_w(struct net *net, uint32_t w)
 {
     for (group_id g = 1; g <= GROUPS; g++) {
-        struct rpc_request q = asking(RPC_CLUSTER_SET_W, g, 0);
+        struct rpc_request q = admin_request(RPC_CLUSTER_SET_W, g, 0);
 
         q.w = w;
-        answered(net, q, 0, "");
+        assert_reply(net, q, 0, "");
     }
     net_run_ms(net, 1500);
 }
@@ -217,24 +217,24 @@ static void assert_w(struct net *net, uint32_t w, uint32_t voters)
 
 static void a_w_set_by_hand_is_not_guessed(void **state)
 {
-    struct net *net = make(5, 5, 3);
-    struct rpc_request q = asking(RPC_CLUSTER_SET_REPLICAS, 0, 5);
+    struct net *net = cluster_new(5, 5, 3);
+    struct rpc_request q = admin_request(RPC_CLUSTER_SET_REPLICAS, 0, 5);
 
     (void)state;
     set_w(net, 3);
-    answered(
+    assert_reply(
         net, q, KV_EBADREQUEST,
         "W is 3 of 3 in groups 1 to 6, set by hand. Say what it shall be of 5: --w "
         "majority | 3 | 4 | 5");
     q.w = 2;
-    answered(net, q, KV_EBADREQUEST, "W cannot be 2 of 5");
+    assert_reply(net, q, KV_EBADREQUEST, "W cannot be 2 of 5");
     q.w = 4;
-    answered(net, q, 0, "each group gets 5 replicas; 12 (");
+    assert_reply(net, q, 0, "each group gets 5 replicas; 12 (");
     settle(net);
     assert_w(net, 4, 5);
     q.count = 3;
     q.w = 2;
-    answered(net, q, 0, "each group gets 3 replicas; 0 (0 B)");
+    assert_reply(net, q, 0, "each group gets 3 replicas; 0 (0 B)");
     settle(net);
     assert_w(net, 2, 3);
     assert_keys(net);
@@ -244,23 +244,24 @@ static void a_w_set_by_hand_is_not_guessed(void **state)
 /* An earlier attempt to change W is blocked too. */
 static void writes_of_all_go_on_when_a_disk_is_gone(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
 
     (void)state;
     for (uint32_t node = 3; node >= 2; node--) {
-        struct rpc_request q = asking(RPC_CLUSTER_SET_W, 1, 0);
+        struct rpc_request q = admin_request(RPC_CLUSTER_SET_W, 1, 0);
         struct net_answer a;
 
         set_w(net, 3);
         lose_disk(net, node);
         assert_int_not_equal(net_put(net, 1, "k0", "k0"), 0);
         q.w = 3;
-        assert_int_not_equal(ask_with(net, q, &a), 0);
-        refused(net, RPC_CLUSTER_REPLACE, node, 0, "W is 3 of 3 in groups 1 to 6");
-        q = asking(RPC_CLUSTER_REPLACE, node, 0);
+        assert_int_not_equal(admin_send(net, q, &a), 0);
+        assert_refused(net, RPC_CLUSTER_REPLACE, node, 0,
+                       "W is 3 of 3 in groups 1 to 6");
+        q = admin_request(RPC_CLUSTER_REPLACE, node, 0);
         q.options.has = RPC_OPT_BIT(RPC_OPT_disk_is_gone);
         q.options.disk_is_gone = true;
-        answered(net, q, 0, "new disk admitted");
+        assert_reply(net, q, 0, "new disk admitted");
         settle(net);
         assert_w(net, 3, 3);
         assert_int_equal(net_put(net, 1, "k0", "k0"), 0);
@@ -271,18 +272,18 @@ static void writes_of_all_go_on_when_a_disk_is_gone(void **state)
 
 static void a_node_that_each_write_needs_is_removed(void **state)
 {
-    struct net *net = make(4, 4, 3);
-    struct rpc_request q = asking(RPC_CLUSTER_REMOVE, 4, 0);
+    struct net *net = cluster_new(4, 4, 3);
+    struct rpc_request q = admin_request(RPC_CLUSTER_REMOVE, 4, 0);
 
     (void)state;
     set_w(net, 3);
     q.options.has = RPC_OPT_BIT(RPC_OPT_disk_is_gone);
     q.options.disk_is_gone = true;
-    answered(net, q, KV_EBADREQUEST, "node 4 is up");
+    assert_reply(net, q, KV_EBADREQUEST, "node 4 is up");
     net_kill(net, 4);
     net_run_ms(net, 3000);
-    refused(net, RPC_CLUSTER_REMOVE, 4, 0, "kvctl node remove 4 --disk-is-gone");
-    answered(net, q, 0, "moves ");
+    assert_refused(net, RPC_CLUSTER_REMOVE, 4, 0, "kvctl node remove 4 --disk-is-gone");
+    assert_reply(net, q, 0, "moves ");
     assert_int_equal(net_start(net, 4), 0); /* The operator was wrong. */
     settle(net);
     assert_false(net->nodes[4].up);
@@ -321,7 +322,7 @@ static bool is_partly_replaced(struct net *net, void *ctx)
 /* Runs one step of a row of lost_disks_are_remembered(); node 3 is the subject. */
 static void lost_disk_step(struct net *net, char step)
 {
-    struct rpc_request q = asking(RPC_CLUSTER_REPLACE_WITH, 3, 0);
+    struct rpc_request q = admin_request(RPC_CLUSTER_REPLACE_WITH, 3, 0);
     struct net_answer a;
 
     switch (step) {
@@ -331,10 +332,10 @@ static void lost_disk_step(struct net *net, char step)
         break;
     case 't': /* It is replaced at a mistyped address, */
         q.value = kv_bytes_str("typo:1003");
-        answered(net, disk_is_gone(q), 0, "3.");
+        assert_reply(net, disk_is_gone(q), 0, "3.");
         break;
     case 'w': /* at the right address, */
-        answered(net, disk_is_gone(q), 0, "3.");
+        assert_reply(net, disk_is_gone(q), 0, "3.");
         break;
     case 'j': /* and the new machine starts. */
         start_joining(net, 3, SECRET + 3, 2);
@@ -342,20 +343,21 @@ static void lost_disk_step(struct net *net, char step)
     case 'd': /* An empty disk replaces it in place. */
         assert_int_equal(net_start(net, 3), 0);
         net_run_ms(net, 2000);
-        answered(net, disk_is_gone(asking(RPC_CLUSTER_REPLACE, 3, 0)), 0, "admitted");
+        assert_reply(net, disk_is_gone(admin_request(RPC_CLUSTER_REPLACE, 3, 0)), 0,
+                     "admitted");
         return;
     case 'p': /* Some groups, but not all, replace the lost replica. */
         assert_true(net_run_until(net, is_partly_replaced, NULL, 20000));
         return;
     case 'l': /* It begins to leave. */
-        done(net, RPC_CLUSTER_REMOVE, 3, 0);
+        assert_done(net, RPC_CLUSTER_REMOVE, 3, 0);
         return;
     case 'x':
-        answered(net, disk_is_gone(asking(RPC_CLUSTER_REMOVE, 3, 0)), 0, "");
+        assert_reply(net, disk_is_gone(admin_request(RPC_CLUSTER_REMOVE, 3, 0)), 0, "");
         return;
     case 'c': /* Groups that still count on a lost disk refuse this. */
         for (group_id g = 1; g <= GROUPS; g++) {
-            (void)ask(net, RPC_CLUSTER_CANCEL, g, 0, &a);
+            (void)admin_call(net, RPC_CLUSTER_CANCEL, g, 0, &a);
         }
         break;
     default: /* The other nodes restart. */
@@ -383,7 +385,7 @@ static void lost_disks_are_remembered(void **state)
     (void)state;
     step_size_set(3); /* Groups move two at a time. */
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct net *net = make(rows[i].nodes, rows[i].nodes, 3);
+        struct net *net = cluster_new(rows[i].nodes, rows[i].nodes, 3);
 
         print_message("# %s\n", rows[i].steps);
         set_w(net, 3);
@@ -401,7 +403,7 @@ static void lost_disks_are_remembered(void **state)
 
 static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
 {
-    struct net *net = make(4, 4, 3);
+    struct net *net = cluster_new(4, 4, 3);
     group_id group = 1;
 
     (void)state;
@@ -410,15 +412,15 @@ static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
     }
     net_kill(net, 4);
     net_run_ms(net, 3000);
-    done(net, RPC_CLUSTER_SET_REPLICAS, 0, 4);
-    answered(net, asking(RPC_CLUSTER_CANCEL, group, 0), 0,
-             "to go on: kvctl cluster set-replicas 4");
+    assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 4);
+    assert_reply(net, admin_request(RPC_CLUSTER_CANCEL, group, 0), 0,
+                 "to go on: kvctl cluster set-replicas 4");
     assert_int_equal(net_start(net, 4), 0);
     settle(net);
     net_run_ms(net, 1500);
     assert_int_equal(moves_replicas_missing(net->nodes[1].node), 1);
-    answered(net, asking(RPC_CLUSTER_SET_REPLICAS, 0, 4), 0,
-             "each group gets 4 replicas; 1 (");
+    assert_reply(net, admin_request(RPC_CLUSTER_SET_REPLICAS, 0, 4), 0,
+                 "each group gets 4 replicas; 1 (");
     settle(net);
     assert_w(net, 3, 4);
     net_free(net);
@@ -426,20 +428,20 @@ static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
 
 static void a_reader_learns_all_and_never_votes(void **state)
 {
-    struct net *net = make(4, 3, 3);
-    struct rpc_request q = asking(RPC_CLUSTER_ADD, 4, 0);
+    struct net *net = cluster_new(4, 3, 3);
+    struct rpc_request q = admin_request(RPC_CLUSTER_ADD, 4, 0);
     struct net_answer a;
 
     (void)state;
     q.options.has = RPC_OPT_BIT(RPC_OPT_reader);
     q.options.reader = true;
-    answered(net, q, 0, "4.1f0c9a7b");
+    assert_reply(net, q, 0, "4.1f0c9a7b");
     start_joining(net, 4, SECRET + 4, 3);
     settle(net);
     assert_int_equal(replicas_on(net, 1, 4), 0);
     assert_w(net, 2, 3);
     assert_int_equal(group_config(node_group(net->nodes[1].node, 0))->voters_count, 3);
-    refused(net, RPC_CLUSTER_REMOVE, 3, 0, "3 nodes for 3 replicas");
+    assert_refused(net, RPC_CLUSTER_REMOVE, 3, 0, "3 nodes for 3 replicas");
     assert_int_equal(net_put(net, 4, "k1", "new"), 0);
     net_run_ms(net, 1000);
 
@@ -457,7 +459,8 @@ static void a_reader_learns_all_and_never_votes(void **state)
     assert_int_equal(net_call_once(net, 4, &q, &a), 0);
     assert_string_equal(a.value, "k1");
 
-    answered(net, asking(RPC_CLUSTER_REMOVE, 4, 0), 0, "nothing is to be moved");
+    assert_reply(net, admin_request(RPC_CLUSTER_REMOVE, 4, 0), 0,
+                 "nothing is to be moved");
     settle(net);
     assert_false(net->nodes[4].up);
     assert_keys(net);

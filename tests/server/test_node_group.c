@@ -14,7 +14,7 @@
 #include "server/node_parts.h"
 #include "server/request/router.h"
 #include "server/cluster/leader_cache.h"
-#include "tests/server/said.h"
+#include "tests/lib/node_trace.h"
 
 enum {
     FAR = 70,

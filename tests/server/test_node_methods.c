@@ -46,8 +46,7 @@ static void answers_every_method_from_its_disk(void **state)
 
     (void)state;
     net->nodes[1].config.cold_bytes_min = 0;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    net_start_ready(net);
     for (uint32_t nth = 1; nth <= 3; nth++) {
         mem_store_cool(net->nodes[1].store, nth);
         net_request_of(&q, RPC_KV_PUT);
@@ -407,8 +406,7 @@ static void filters_wait_for_their_feature_level(void **state)
 
     (void)state;
     net->nodes[1].config.level_max = LEVEL_REDIS - 1;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    net_start_ready(net);
     for (int m = RPC_BF_RESERVE; m <= RPC_BF_INFO; m++) {
         struct net_answer a;
         struct rpc_request q;

@@ -1,24 +1,23 @@
 /* tests/server/test_nodes.c - adding and removing nodes while the cluster serves
  * requests. */
-#include "tests/server/nodes_test.h"
-
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "server/admin/admin.h"
 #include "server/admin/ignored.h"
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers_parts.h"
+#include "tests/lib/node_admin_fixture.h"
 
 /* ---- adding and removing ---- */
 
 static void a_node_is_added_and_takes_its_share(void **state)
 {
-    struct net *net = make(5, 3, 3);
+    struct net *net = cluster_new(5, 3, 3);
 
     (void)state;
-    done(net, RPC_CLUSTER_ADD, 4, 0);
-    done(net, RPC_CLUSTER_ADD, 4, 0); /* Idempotent. */
-    start_joining(net, 4, SECRET, 3); /* With the wrong secret. */
+    assert_done(net, RPC_CLUSTER_ADD, 4, 0);
+    assert_done(net, RPC_CLUSTER_ADD, 4, 0); /* Idempotent. */
+    start_joining(net, 4, SECRET, 3);        /* With the wrong secret. */
     net_run_ms(net, 3000);
     assert_int_equal(net->nodes[4].node->phase, NODE_FORMING);
     net_kill(net, 4);
@@ -27,7 +26,7 @@ static void a_node_is_added_and_takes_its_share(void **state)
     assert_in_range(replicas_on(net, 1, 4), 4, 5); /* A quarter of 18. */
     assert_keys(net);
 
-    done(net, RPC_CLUSTER_ADD, 5, 0);
+    assert_done(net, RPC_CLUSTER_ADD, 5, 0);
     start_joining(net, 5, SECRET + 5, 2);
     settle(net);
     assert_in_range(replicas_on(net, 1, 5), 3, 4);
@@ -56,15 +55,15 @@ static void bootstrap_nodes_and_newcomers_replace_each_other(void **state)
     static const struct {
         uint32_t lost, leader;
     } rows[] = {{3, 4}, {4, 1}, {1, 4}, {4, 3}};
-    struct net *net = make(4, 3, 3);
+    struct net *net = cluster_new(4, 3, 3);
 
     (void)state;
-    done(net, RPC_CLUSTER_ADD, 4, 0);
+    assert_done(net, RPC_CLUSTER_ADD, 4, 0);
     start_joining(net, 4, SECRET + 4, 2);
     settle(net);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint32_t leader = rows[i].leader;
-        struct rpc_request q = asking(RPC_CLUSTER_REPLACE, rows[i].lost, 0);
+        struct rpc_request q = admin_request(RPC_CLUSTER_REPLACE, rows[i].lost, 0);
         struct net_answer a;
 
         assert_true(net_run_until(net, meta_is_led_by, &leader, 20000));
@@ -85,17 +84,17 @@ static void bootstrap_nodes_and_newcomers_replace_each_other(void **state)
  * directories. */
 static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
 {
-    struct net *net = make(5, 3, 3);
+    struct net *net = cluster_new(5, 3, 3);
     uint64_t begin_us;
     struct net_answer a;
     struct rpc_request q;
 
     (void)state;
     for (uint32_t id = 4; id <= 5; id++) {
-        done(net, RPC_CLUSTER_ADD, id, 0);
+        assert_done(net, RPC_CLUSTER_ADD, id, 0);
         start_joining(net, id, SECRET + id, 2);
         settle(net);
-        done(net, RPC_CLUSTER_REMOVE, id - 2, 0);
+        assert_done(net, RPC_CLUSTER_REMOVE, id - 2, 0);
         settle(net);
     }
     net_kill(net, 1);
@@ -106,13 +105,14 @@ static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
     }
     assert_int_equal(net->nodes[1].node->phase, NODE_FORMING);
     begin_us = net->now_us;
-    answered(net, asking(RPC_CLUSTER_MAP, 0, 0), KV_ENOLEADER, "kvctl node replace 1");
+    assert_reply(net, admin_request(RPC_CLUSTER_MAP, 0, 0), KV_ENOLEADER,
+                 "kvctl node replace 1");
     assert_true(net->now_us - begin_us < 100000); /* Clients go on to the next node. */
     for (uint32_t id = 2; id <= 3; id++) {
         assert_int_equal(net->nodes[id].node->phase, NODE_FORMING);
         net_kill(net, id);
     }
-    q = asking(RPC_CLUSTER_REPLACE, 1, 0);
+    q = admin_request(RPC_CLUSTER_REPLACE, 1, 0);
     assert_int_equal(net_call_once(net, 4, &q, &a), 0);
     settle(net);
     assert_keys(net);
@@ -122,43 +122,43 @@ static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
 /* Repeating a completed change must not affect another node. */
 static void what_was_done_is_not_done_to_another_node(void **state)
 {
-    struct net *net = make(4, 3, 3);
-    struct rpc_request add = asking(RPC_CLUSTER_ADD, 4, 0);
+    struct net *net = cluster_new(4, 3, 3);
+    struct rpc_request add = admin_request(RPC_CLUSTER_ADD, 4, 0);
 
     (void)state;
     add.node = 0;
-    answered(net, add, 0, "4.1f0c9a7b");
+    assert_reply(net, add, 0, "4.1f0c9a7b");
     add.token++;
-    answered(net, add, 0, "4.1f0c9a7b");
+    assert_reply(net, add, 0, "4.1f0c9a7b");
     start_joining(net, 4, SECRET + 4, 2);
     settle(net);
-    answered(net, add, 0, "4");
-    answered(net, asking(RPC_CLUSTER_REPLACE_WITH, 4, 0), 0, "4");
+    assert_reply(net, add, 0, "4");
+    assert_reply(net, admin_request(RPC_CLUSTER_REPLACE_WITH, 4, 0), 0, "4");
     assert_int_equal(net->nodes[1].node->map.nodes_count, 4);
-    done(net, RPC_CLUSTER_REMOVE, 4, 0);
+    assert_done(net, RPC_CLUSTER_REMOVE, 4, 0);
     settle(net);
     assert_int_not_equal(net_lines(net, "is=back"), 0); /* Not reported as damage. */
     assert_int_equal(net_lines(net, "is=state_lost"), 0);
-    answered(net, add, 0, "5.1f0c9a7c");
-    answered(net, asking(RPC_CLUSTER_REMOVE, 4, 0), 0,
-             "node 4: not in the cluster any more");
+    assert_reply(net, add, 0, "5.1f0c9a7c");
+    assert_reply(net, admin_request(RPC_CLUSTER_REMOVE, 4, 0), 0,
+                 "node 4: not in the cluster any more");
     add.value = kv_bytes_str("node1:2000");
-    answered(net, add, KV_EBADREQUEST, "node 1 has this port, or the next one");
+    assert_reply(net, add, KV_EBADREQUEST, "node 1 has this port, or the next one");
     add.value = kv_bytes_str("0.0.0.0:7410");
-    answered(net, add, KV_EBADREQUEST, "nobody can connect to this host");
+    assert_reply(net, add, KV_EBADREQUEST, "nobody can connect to this host");
     net_free(net);
 }
 
 static void a_node_is_removed_and_ends(void **state)
 {
-    struct net *net = make(4, 4, 3);
+    struct net *net = cluster_new(4, 4, 3);
 
     (void)state;
     for (uint32_t id = 1; id <= 4; id += 3) {
         if (id == 4) {
-            done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
+            assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
         }
-        done(net, RPC_CLUSTER_REMOVE, id, 0);
+        assert_done(net, RPC_CLUSTER_REMOVE, id, 0);
         assert_true(net_run_until(net, is_forgotten, &id, 60000));
         assert_followed(net);
         settle(net);
@@ -179,13 +179,13 @@ static bool is_removed(struct net *net, void *ctx)
 {
     struct net_answer a;
 
-    return ask(net, RPC_CLUSTER_REMOVE, *(uint32_t *)ctx, 0, &a) == 0;
+    return admin_call(net, RPC_CLUSTER_REMOVE, *(uint32_t *)ctx, 0, &a) == 0;
 }
 
 /* No peer dials a removed node, so that node must dial, whatever its id. */
 static void one_that_was_removed_while_it_was_down_ends(void **state)
 {
-    struct net *net = make(5, 5, 3);
+    struct net *net = cluster_new(5, 5, 3);
 
     (void)state;
     for (uint32_t id = 1; id <= 5; id += 4) {
@@ -203,12 +203,12 @@ static void one_that_was_removed_while_it_was_down_ends(void **state)
 static void groups_get_more_and_fewer_replicas(void **state)
 {
     static const uint32_t wanted[] = {5, 3, 1, 3, 5, 2};
-    struct net *net = make(5, 5, 3);
+    struct net *net = cluster_new(5, 5, 3);
 
     (void)state;
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(wanted); i++) {
-        done(net, RPC_CLUSTER_SET_REPLICAS, 0, wanted[i]);
-        done(net, RPC_CLUSTER_SET_REPLICAS, 0, wanted[i]);
+        assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, wanted[i]);
+        assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, wanted[i]);
         settle(net);
         assert_int_equal(net->nodes[1].node->map.groups[0].replicas_count, wanted[i]);
         assert_keys(net);
@@ -219,17 +219,17 @@ static void groups_get_more_and_fewer_replicas(void **state)
 /* Groups drop the replica that is down, and none waits for it. */
 static void fewer_replicas_while_a_node_is_down(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
 
     (void)state;
     net_run_ms(net, 5000); /* Groups are quiet, */
     net_kill(net, 3);
     net_run_ms(net, 5000); /* and the others know that it is down. */
-    done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
+    assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
     settle(net);
     assert_int_equal(replicas_on(net, 1, 3), 0);
     assert_keys(net);
-    done(net, RPC_CLUSTER_REMOVE, 3, 0);
+    assert_done(net, RPC_CLUSTER_REMOVE, 3, 0);
     settle(net);
     assert_keys(net);
     net_free(net);
@@ -237,23 +237,24 @@ static void fewer_replicas_while_a_node_is_down(void **state)
 
 static void what_cannot_be_is_refused(void **state)
 {
-    struct net *net = make(4, 3, 3);
-    struct rpc_request again = asking(RPC_CLUSTER_ADD, 2, 0);
+    struct net *net = cluster_new(4, 3, 3);
+    struct rpc_request again = admin_request(RPC_CLUSTER_ADD, 2, 0);
 
     (void)state;
     again.value = kv_bytes_str("node9:1000");
-    answered(net, again, KV_EBADREQUEST, "there is a node 2");
-    refused(net, RPC_CLUSTER_REMOVE, 9, 0, "there is no node 9");
-    refused(net, RPC_CLUSTER_REMOVE, 2, 0,
-            "3 nodes for 3 replicas: nobody can take those of node 2. Add one: kvctl "
-            "node add   or keep fewer: kvctl cluster set-replicas 1");
-    refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 5,
-            "5 replicas need 5 nodes, and there are 3. First: kvctl node add");
-    refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 0, "1 to 7 replicas, not 0");
+    assert_reply(net, again, KV_EBADREQUEST, "there is a node 2");
+    assert_refused(net, RPC_CLUSTER_REMOVE, 9, 0, "there is no node 9");
+    assert_refused(
+        net, RPC_CLUSTER_REMOVE, 2, 0,
+        "3 nodes for 3 replicas: nobody can take those of node 2. Add one: kvctl "
+        "node add   or keep fewer: kvctl cluster set-replicas 1");
+    assert_refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 5,
+                   "5 replicas need 5 nodes, and there are 3. First: kvctl node add");
+    assert_refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 0, "1 to 7 replicas, not 0");
     /* A node that was added but never started is removed at once. */
-    done(net, RPC_CLUSTER_ADD, 4, 0);
-    refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 has not come yet");
-    done(net, RPC_CLUSTER_REMOVE, 4, 0);
+    assert_done(net, RPC_CLUSTER_ADD, 4, 0);
+    assert_refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 has not come yet");
+    assert_done(net, RPC_CLUSTER_REMOVE, 4, 0);
     settle(net);
     assert_null(map_node_find(&net->nodes[1].node->map, 4));
     start_joining(net, 4, SECRET + 4, 2);
@@ -284,7 +285,7 @@ static void add_node(struct net *net, uint32_t id)
 {
     struct node_config *c = &net->nodes[id].config;
 
-    done(net, RPC_CLUSTER_ADD, id, 0);
+    assert_done(net, RPC_CLUSTER_ADD, id, 0);
     c->contacts[0] = address_of(1, false);
     c->contacts[0].id = 0;
     c->contacts_count = 1;
@@ -346,7 +347,7 @@ static void new_addresses_reach_the_map(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct net *net = make(5, 3, 3);
+        struct net *net = cluster_new(5, 3, 3);
 
         add_node(net, 4);
         add_node(net, 5);
@@ -382,7 +383,7 @@ static void new_addresses_reach_the_map(void **state)
 
 static void a_second_process_does_not_move_a_running_node(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
     struct peer_head head = {.kind = PEER_HELLO, .from = 3, .to = 1, .boot_nonce = 5};
     struct peer_hello hello = {.host = "copy",
                                .client_port = 8,
@@ -441,7 +442,7 @@ static void a_node_advertises_a_host_that_others_can_use(void **state)
         assert_int_equal(net_start(net, 1), 0);
         settle(net);
         if (id == 2) {
-            done(net, RPC_CLUSTER_ADD, 2, 0);
+            assert_done(net, RPC_CLUSTER_ADD, 2, 0);
             c->contacts[c->contacts_count++] = net->nodes[1].config.nodes[0];
             c->join = SECRET + 2;
             assert_int_equal(net_start(net, 2), 0);
@@ -471,7 +472,7 @@ static bool is_ready(struct net *net, void *ctx)
 
 static void a_node_is_ready_once_it_has_caught_up(void **state)
 {
-    struct net *net = make(3, 3, 3);
+    struct net *net = cluster_new(3, 3, 3);
     struct admin_check checks[ADMIN_CHECKS];
     uint32_t id = 3;
 
@@ -498,7 +499,7 @@ static void a_cold_start_of_a_majority_becomes_ready(void **state)
 {
     (void)state;
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
-        struct net *net = make(nodes, nodes, nodes);
+        struct net *net = cluster_new(nodes, nodes, nodes);
 
         kill_all(net);
         for (uint32_t id = 1; id <= nodes / 2 + 1; id++) {
@@ -532,7 +533,7 @@ static void assert_ignored(struct net *net, uint32_t id, const char *name,
 
 static void ignored_settings_are_reported(void **state)
 {
-    struct net *net = make(3, 1, 1);
+    struct net *net = cluster_new(3, 1, 1);
     struct node_config *c = &net->nodes[1].config, first = *c;
 
     (void)state;
@@ -563,8 +564,8 @@ static void ignored_settings_are_reported(void **state)
 
     /* Flags stay as they are when kvctl changes the cluster. */
     c->replicas = 1;
-    done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
-    done(net, RPC_CLUSTER_REMOVE, 3, 0);
+    assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 2);
+    assert_done(net, RPC_CLUSTER_REMOVE, 3, 0);
     settle(net);
     assert_ignored(net, 1, "", "");
     net_free(net);
@@ -572,7 +573,7 @@ static void ignored_settings_are_reported(void **state)
 
 static void an_added_node_with_an_empty_disk_asks_to_be_replaced(void **state)
 {
-    struct net *net = make(4, 3, 3);
+    struct net *net = cluster_new(4, 3, 3);
 
     (void)state;
     add_node(net, 4);
@@ -587,7 +588,7 @@ static void an_added_node_with_an_empty_disk_asks_to_be_replaced(void **state)
 /* All nodes stop, and the initial ones start first, with empty disks. */
 static struct net *bootstrap_nodes_start_empty(bool never_bootstraps)
 {
-    struct net *net = make(4, 3, 3);
+    struct net *net = cluster_new(4, 3, 3);
 
     add_node(net, 4);
     kill_all(net);
@@ -629,7 +630,7 @@ static void cluster_state_existing_prevents_a_bootstrap(void **state)
     net_free(net);
 
     /* It prevents neither a restart nor a replacement. */
-    net = make(3, 3, 3);
+    net = cluster_new(3, 3, 3);
     kill_all(net);
     net_wipe(net, 2);
     for (uint32_t id = 1; id <= 3; id++) {
@@ -637,7 +638,7 @@ static void cluster_state_existing_prevents_a_bootstrap(void **state)
     }
     net_start_all(net);
     net_run_ms(net, 3000);
-    done(net, RPC_CLUSTER_REPLACE, 2, 0);
+    assert_done(net, RPC_CLUSTER_REPLACE, 2, 0);
     settle(net);
     assert_keys(net);
     net_free(net);

@@ -1,6 +1,7 @@
 /* tests/server/test_password.c - password hashing: caching, queueing and throttling of
  * guesses. */
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 static uint64_t hashes(const struct net *net)
 {
@@ -15,11 +16,11 @@ static struct net_client *come_from(struct net *net, const char *address)
     return net_connect_from(net, 1, &from);
 }
 
-static struct said try_from(struct net *net, const char *address, const char *user,
-                            const char *secret)
+static struct outcome try_from(struct net *net, const char *address, const char *user,
+                               const char *secret)
 {
     struct net_client *c = come_from(net, address);
-    struct said said = login(net, c, user, secret);
+    struct outcome said = login(net, c, user, secret);
 
     net_disconnect(net, c);
     return said;
@@ -40,13 +41,14 @@ static void all_with_one_password_wait_for_one_hash(void **state)
 {
     struct net *net = *state;
     struct rpc_request hello = hello_of("ann", PASSWORD), put;
-    struct net_client *c[20], *redis = come(net, 1, NULL), *gone = come(net, 1, NULL);
+    struct net_client *c[20], *redis = connect_tls(net, 1, NULL),
+                              *gone = connect_tls(net, 1, NULL);
 
     user_store(net, "ann", with_secret(PASSWORD), "rw:");
     net_request_of(&put, RPC_KV_PUT);
     net->disk_us = 70 * 1000;
     for (size_t i = 0; i < KV_ARRAY_COUNT(c); i++) {
-        c[i] = come(net, 1, NULL);
+        c[i] = connect_tls(net, 1, NULL);
         (void)net_ask(net, c[i], &hello);
         (void)net_ask(net, c[i], &put);
     }
@@ -157,8 +159,8 @@ static void http_takes_what_the_other_ports_take(void **state)
     assert_int_equal(auth_http(n, &tls, none, none), 0);
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(all_with_one_password_wait_for_one_hash),
-                 LOCKED_TEST(a_password_that_was_seen_ends_with_its_row),
-                 LOCKED_TEST(wrong_ones_shut_out_their_address_for_a_minute),
-                 LOCKED_TEST(one_address_fills_no_queue_and_nobody_waits_for_ever),
-                 LOCKED_TEST(http_takes_what_the_other_ports_take))
+REDIS_TESTS_MAIN(AUTH_TEST(all_with_one_password_wait_for_one_hash),
+                 AUTH_TEST(a_password_that_was_seen_ends_with_its_row),
+                 AUTH_TEST(wrong_ones_shut_out_their_address_for_a_minute),
+                 AUTH_TEST(one_address_fills_no_queue_and_nobody_waits_for_ever),
+                 AUTH_TEST(http_takes_what_the_other_ports_take))

@@ -10,7 +10,8 @@
 #include "server/admin/admin.h"
 #include "server/admin/expiry.h"
 #include "server/peer/peers_parts.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 static struct net *locked(void)
 {

@@ -2,7 +2,7 @@
  * entries, forwarded requests, and the limits of each. */
 #include "raft/record.h"
 #include "server/group/group_internal.h"
-#include "tests/server/lone.h"
+#include "tests/lib/node_peer_fixture.h"
 
 enum {
     FORWARD_BYTES = 32 * 1024 * 1024,
@@ -12,21 +12,21 @@ enum {
 /* The node leads FAR, whose log has entries. */
 static struct group *leading(void)
 {
-    linked();
-    pass(900);
+    start_linked();
+    advance(900);
     assert_true(node_leads(self, FAR));
-    from_now();
-    lone.seen.messages_out = self->peers->stats.messages_out;
-    lone.seen.messages_dropped = self->peers->stats.messages_dropped;
+    trace_restart();
+    fx.seen.messages_out = self->peers->stats.messages_out;
+    fx.seen.messages_dropped = self->peers->stats.messages_dropped;
     return node_group(self, FAR);
 }
 
 static void sent(void)
 {
-    lone.shown |= KIND(RAFT);
-    turn();
-    say_count("messages_out", &lone.seen.messages_out, self->peers->stats.messages_out);
-    say_count("messages_dropped", &lone.seen.messages_dropped,
+    fx.shown |= KIND(RAFT);
+    run_loop();
+    say_count("messages_out", &fx.seen.messages_out, self->peers->stats.messages_out);
+    say_count("messages_dropped", &fx.seen.messages_dropped,
               self->peers->stats.messages_dropped);
 }
 
@@ -65,8 +65,8 @@ static void messages_share_frames_up_to_a_bound(void **state)
                               .chunk = {.snapshot_id = 9, .len = 10}});
     sent();
     said("messages_dropped +3\n");
-    ends(101, false);
-    from_now();
+    close_link(101, false);
+    trace_restart();
     send(1, beat);
     sent();
     said("messages_dropped +1\n");
@@ -82,7 +82,7 @@ static size_t log_gets(struct group *g, raft_index *io_last, size_t value_bytes)
     struct kv_bytes record;
 
     assert_int_equal(group_propose(g, &put), 0);
-    turn();
+    run_loop();
     assert_int_equal(group_records(g, (*io_last)++, 1, &record), 1);
     return record.len;
 }
@@ -104,7 +104,7 @@ static void a_message_has_entries_for_half_a_frame_at_most(void **state)
     size_t around;
 
     (void)state;
-    lone.is_disk_held = true;
+    fx.is_disk_held = true;
     around = log_gets(g, &last, eighth) - eighth;
     first = last;
     for (size_t i = 0; i <= 8; i++) {
@@ -128,8 +128,8 @@ static void a_message_has_entries_for_half_a_frame_at_most(void **state)
     said("link 1 to 3: RAFT 2, first of r70 with 8 entries\n"
          "link 1 to 3: RAFT 2, first of r70 with 2 entries\n"
          "messages_out +4\n");
-    lone.is_disk_held = false;
-    turn();
+    fx.is_disk_held = false;
+    run_loop();
 }
 
 static void a_link_keeps_the_memory_of_a_chunk_and_no_more(void **state)
@@ -149,7 +149,7 @@ static void a_link_keeps_the_memory_of_a_chunk_and_no_more(void **state)
         size_t kept = i % 2 == 0 ? KV_SNAPSHOT_CHUNK_BYTES_MAX : 0;
 
         send_entries(first, 1 + i % 2);
-        turn();
+        run_loop();
         assert_int_equal(p->msgs.cap, kept);
         assert_int_equal(p->out.cap, kept);
     }
@@ -159,7 +159,7 @@ static void entries_wait_when_a_link_is_full(void **state)
 {
     (void)state;
     (void)leading();
-    lone.queued = PEERS_APPEND_QUEUE_BYTES_MAX;
+    fx.queued = PEERS_APPEND_QUEUE_BYTES_MAX;
     send(3, entry);
     send(3, entry); /* The first one counts. */
     send(3, (struct raft_msg){.type = RAFT_MSG_APPEND, .round = 1});
@@ -177,24 +177,24 @@ static void raft_comes(uint32_t group, raft_id from, raft_id to)
         .msg = {
             .type = RAFT_MSG_HEARTBEAT, .from = from, .to = to, .term = 3, .round = 1}};
 
-    peer_raft_encode(&lone.body, &m);
+    peer_raft_encode(&fx.body, &m);
 }
 
 static void a_node_speaks_for_its_own_replicas_only(void **state)
 {
     (void)state;
-    linked();
-    peer_raft_begin(&lone.body, 4);
+    start_linked();
+    peer_raft_begin(&fx.body, 4);
     raft_comes(2, 3, SELF);
     raft_comes(1, 1, SELF);
     raft_comes(1, 3, 1);
     raft_comes(1, 3, SELF);
-    frame(1, PEER_RAFT, 0);
+    receive_frame(1, PEER_RAFT, 0);
     said("messages_strange +3\n"
          "messages_in +1\n");
     assert_int_equal(group_leader_node(node_group(self, 1)), 3);
-    buf_append(&lone.body, "\xc1", 1);
-    frame(1, PEER_RAFT, 0);
+    buf_append(&fx.body, "\xc1", 1);
+    receive_frame(1, PEER_RAFT, 0);
     said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
          "that no node sends\"\n"
          "link 1 closed\n"
@@ -206,9 +206,9 @@ static void a_node_speaks_for_its_own_replicas_only(void **state)
 static void fetch_comes(uint32_t group, raft_index index, uint64_t hash)
 {
     peer_fetch_encode(
-        &lone.body,
+        &fx.body,
         &(struct peer_fetch){.id = 44, .group = group, .index = index, .hash = hash});
-    frame(1, PEER_FETCH_ENTRY, 0);
+    receive_frame(1, PEER_FETCH_ENTRY, 0);
 }
 
 static void an_entry_is_given_if_it_is_that_very_one(void **state)
@@ -232,10 +232,10 @@ static void an_entry_is_given_if_it_is_that_very_one(void **state)
          "link 1 to 3: FETCHED 44 r2 index=1 found=0\n");
     peers_fetch_entry(self, node_group(self, 1), 7, 55);
     peers_fetch_entry(self, g, 7, 55); /* No other node has the entry. */
-    turn();
-    ends(101, false);
+    run_loop();
+    close_link(101, false);
     peers_fetch_entry(self, node_group(self, 1), 8, 0);
-    turn();
+    run_loop();
     said("link 101 to 1: FETCH 1 r1 index=7 hash=55\n"
          "link 1 to 3: FETCH 2 r1 index=7 hash=55\n"
          "info: peer=1 node=2 link=down\n"
@@ -255,30 +255,30 @@ static int forward(uint32_t node, enum lane lane, group_id part_of)
 
 static void each_lane_has_its_room_on_a_link(void **state)
 {
-    linked();
+    start_linked();
     assert_int_equal(forward(9, LANE_ORDINARY, 0), KV_ECLOSED);
     for (enum lane lane = LANE_ORDINARY; lane < LANES_COUNT; lane++) {
         struct request_asker to = {.node = 3, .is_urgent = lane == LANE_URGENT};
 
         (void)state;
-        lone.queued = lane_bound(lane, FORWARD_BYTES) - 1;
+        fx.queued = lane_bound(lane, FORWARD_BYTES) - 1;
         assert_true(peers_forward_has_room(self, &to));
-        lone.queued++;
+        fx.queued++;
         assert_int_equal(peers_forward_has_room(self, &to), lane == LANE_BULK);
         assert_int_equal(forward(3, lane, lane == LANE_BULK ? FAR : 0), 0);
         assert_int_equal(forward(3, lane, 0), KV_EBUSY);
-        turn();
+        run_loop();
     }
     said("link 1 to 3: FORWARD 44 flags=0 left=250\n"
          "link 1 to 3: FORWARD 44 flags=0 left=250\n"
          "link 1 to 3: FORWARD 44 flags=8046 left=250\n");
-    lone.queued = VALUES_BYTES;
+    fx.queued = VALUES_BYTES;
     assert_true(peers_channels(self, 3, kv_bytes_str("x")));
     assert_false(peers_channels(self, 3, kv_bytes_str("x")));
     assert_false(peers_channels(self, 9, kv_bytes_str("x")));
-    turn();
+    run_loop();
     said("link 1 to 3: CHANNELS\n");
-    ends(101, false); /* It is being dialled. */
+    close_link(101, false); /* It is being dialled. */
     assert_int_equal(forward(1, LANE_ORDINARY, 0), KV_ECLOSED);
     assert_false(peers_channels(self, 1, kv_bytes_str("x")));
     assert_false(peers_forward_has_room(self, &(struct request_asker){.node = 1}));
@@ -288,27 +288,27 @@ static void each_lane_has_its_room_on_a_link(void **state)
 static void reply(uint64_t id, uint16_t bytes, bool is_write, bool is_urgent)
 {
     static uint8_t tail[2048] = {0xa4, 'B', 'U', 'S', 'Y', 0xc5};
-    struct request_asker to = {3, lone.heads[1].boot_nonce, id, is_urgent};
+    struct request_asker to = {3, fx.heads[1].boot_nonce, id, is_urgent};
 
     tail[6] = (uint8_t)((bytes - 8) >> 8);
     tail[7] = (uint8_t)(bytes - 8);
     peers_forward_reply(self, &to, kv_bytes(tail, bytes), is_write);
-    turn();
+    run_loop();
 }
 
 static void large_answers_to_reads_give_way(void **state)
 {
     (void)state;
-    linked();
-    lone.queued = VALUES_BYTES;
+    start_linked();
+    fx.queued = VALUES_BYTES;
     reply(1, 1025, false, false);
-    lone.queued++;
+    fx.queued++;
     reply(2, 1024, false, false);
     reply(3, 1025, true, false);
     reply(4, 1025, false, false);
-    lone.queued = lane_bound(LANE_URGENT, FORWARD_BYTES);
+    fx.queued = lane_bound(LANE_URGENT, FORWARD_BYTES);
     reply(5, 1025, false, true);
-    lone.queued++;
+    fx.queued++;
     reply(6, 1025, false, true);
     said("link 1 to 3: REPLY 1 KV_EBUSY\n"
          "link 1 to 3: REPLY 2 KV_EBUSY\n"
@@ -324,9 +324,9 @@ static void large_answers_to_reads_give_way(void **state)
 
 static void forward_comes(uint64_t link, uint64_t id, const char *request)
 {
-    peer_forward_encode(&lone.body,
+    peer_forward_encode(&fx.body,
                         &(struct peer_forward){id, 100, kv_bytes_str(request)});
-    frame(link, PEER_FORWARD, 0);
+    receive_frame(link, PEER_FORWARD, 0);
 }
 
 static void forwards_are_known_again_within_a_process(void **state)
@@ -334,7 +334,7 @@ static void forwards_are_known_again_within_a_process(void **state)
     static const uint64_t ids[] = {100, 100, 37, 37, 36, 163, 100, 101, 227, 164, 163};
 
     (void)state;
-    linked();
+    start_linked();
     for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
         forward_comes(1, ids[i], "\x94");
     }
@@ -344,14 +344,14 @@ static void forwards_are_known_again_within_a_process(void **state)
          "link 1 to 3: REPLY 101 KV_EBADREQUEST not a request\n"
          "link 1 to 3: REPLY 227 KV_EBADREQUEST not a request\n"
          "link 1 to 3: REPLY 164 KV_EBADREQUEST not a request\n");
-    ends(1, false);
-    hello(incoming(), .from = 3, .flags = USUAL);
-    from_now();
+    close_link(1, false);
+    hello(accept_link(), .from = 3, .flags = USUAL);
+    trace_restart();
     forward_comes(2, 227, "\x94");
     said("");
-    ends(2, false);
-    hello(incoming(), .from = 3, .flags = USUAL, .start = 6);
-    from_now();
+    close_link(2, false);
+    hello(accept_link(), .from = 3, .flags = USUAL, .start = 6);
+    trace_restart();
     forward_comes(3, 1, "\x94");
     self->phase = NODE_STOPPING;
     forward_comes(3, 2, "\x94");
@@ -365,33 +365,33 @@ static void quorum_frames_need_room_and_the_process_that_asked(void **state)
     const struct peer_quorum_answer answer = {.id = 4, .group = 1, .replica = SELF};
 
     (void)state;
-    linked();
+    start_linked();
     peers_quorum_ask(self, 1, &ask);
-    peers_quorum_answer(self, 3, lone.heads[1].boot_nonce, &answer);
-    peers_quorum_answer(self, 1, lone.heads[1].boot_nonce, &answer);
-    turn();
+    peers_quorum_answer(self, 3, fx.heads[1].boot_nonce, &answer);
+    peers_quorum_answer(self, 1, fx.heads[1].boot_nonce, &answer);
+    run_loop();
     said("link 101 to 1: ASK 4 r1 k goal=0\n"
          "link 1 to 3: ANSWER 4 r1 replica=2 ok=0 found=0\n");
-    lone.queued = FORWARD_BYTES;
+    fx.queued = FORWARD_BYTES;
     peers_quorum_ask(self, 1, &ask);
-    peers_quorum_answer(self, 3, lone.heads[1].boot_nonce, &answer);
-    turn();
+    peers_quorum_answer(self, 3, fx.heads[1].boot_nonce, &answer);
+    run_loop();
     said("");
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(messages_share_frames_up_to_a_bound),
-        STORY(a_message_has_entries_for_half_a_frame_at_most),
-        STORY(a_link_keeps_the_memory_of_a_chunk_and_no_more),
-        STORY(entries_wait_when_a_link_is_full),
-        STORY(a_node_speaks_for_its_own_replicas_only),
-        STORY(an_entry_is_given_if_it_is_that_very_one),
-        STORY(each_lane_has_its_room_on_a_link),
-        STORY(large_answers_to_reads_give_way),
-        STORY(forwards_are_known_again_within_a_process),
-        STORY(quorum_frames_need_room_and_the_process_that_asked),
+        PEER_TEST(messages_share_frames_up_to_a_bound),
+        PEER_TEST(a_message_has_entries_for_half_a_frame_at_most),
+        PEER_TEST(a_link_keeps_the_memory_of_a_chunk_and_no_more),
+        PEER_TEST(entries_wait_when_a_link_is_full),
+        PEER_TEST(a_node_speaks_for_its_own_replicas_only),
+        PEER_TEST(an_entry_is_given_if_it_is_that_very_one),
+        PEER_TEST(each_lane_has_its_room_on_a_link),
+        PEER_TEST(large_answers_to_reads_give_way),
+        PEER_TEST(forwards_are_known_again_within_a_process),
+        PEER_TEST(quorum_frames_need_room_and_the_process_that_asked),
     };
 
     if (argc > 1) {

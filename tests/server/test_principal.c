@@ -2,19 +2,20 @@
  * expiry of credentials. */
 #include "rpc/event.h"
 #include "server/admin/metrics.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 static void a_stranger_is_told_nothing(void **state)
 {
     struct net *net = *state;
-    struct net_client *c = come(net, 1, NULL);
-    struct said said = on_key(net, c, RPC_HELLO, "a");
+    struct net_client *c = connect_tls(net, 1, NULL);
+    struct outcome said = call_on_key(net, c, RPC_HELLO, "a");
     struct buf page;
 
     assert_int_equal(said.error, 0);
     assert_true(said.reply.node == 0 && said.reply.cluster == 0 &&
                 said.reply.time_ms == 0 && said.reply.version.len == 0);
-    assert_has(on_key(net, c, RPC_CLUSTER_MAP, "a").text,
+    assert_has(call_on_key(net, c, RPC_CLUSTER_MAP, "a").text,
                "log in first: kvctl login kvds://USER@");
     user_put(net, "ann", "r:");
     assert_string_equal(login(net, c, "ann", "kvd_other").text, "wrong user or secret");
@@ -22,8 +23,8 @@ static void a_stranger_is_told_nothing(void **state)
     assert_string_equal(login(net, c, "root", SECRET).text, "wrong user or secret");
     assert_int_equal(login(net, c, "ann", SECRET).reply.node, 1);
     /* Still logged in. */
-    assert_int_equal(on_key(net, c, RPC_HELLO, "a").reply.node, 1);
-    assert_int_equal(on_key(net, c, RPC_KV_GET, "a").error, 0);
+    assert_int_equal(call_on_key(net, c, RPC_HELLO, "a").reply.node, 1);
+    assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, 0);
 
     buf_init(&page, (size_t)1024 * 1024);
     metrics_write(net->nodes[1].node, &page);
@@ -50,8 +51,10 @@ static void a_stranger_has_bounds(void **state)
     static const uint8_t begun[PRINCIPAL_INPUT_BYTES_MAX + 1] = {0x94, 0, 1,
                                                                  0xc6, 0, 1};
     struct net *net = *state;
-    struct net_client *slow = come(net, 1, NULL), *large = come(net, 1, NULL);
-    struct net_client *chatty = come(net, 1, NULL), *root = come(net, 1, "root");
+    struct net_client *slow = connect_tls(net, 1, NULL),
+                      *large = connect_tls(net, 1, NULL);
+    struct net_client *chatty = connect_tls(net, 1, NULL),
+                      *root = connect_tls(net, 1, "root");
 
     net_send(net, large, begun, sizeof begun - 1);
     for (int i = 0; i < PRINCIPAL_MESSAGES_MAX; i++) {
@@ -70,23 +73,27 @@ static void room_is_kept_for_logins_and_administrators(void **state)
 {
     struct net *net = *state;
     uint32_t all = net->nodes[1].config.max_connections;
-    struct net_client *oldest = come(net, 1, NULL), *second = come(net, 1, NULL);
+    struct net_client *oldest = connect_tls(net, 1, NULL),
+                      *second = connect_tls(net, 1, NULL);
 
     user_put(net, "ann", "r:");
     user_put(net, "boss", "A");
     for (uint32_t i = 2; i <= all / 4; i++) {
-        (void)come(net, 1, NULL);
+        (void)connect_tls(net, 1, NULL);
     }
     net_run_ms(net, 100);
     assert_true(!oldest->open && second->open);
     net_run_ms(net, PRINCIPAL_LOGIN_TIMEOUT_MS);
     for (uint32_t i = 0; i < all - all / 4; i++) {
-        (void)come_as(net, 1, "ann");
+        (void)connect_as(net, 1, "ann");
     }
-    assert_int_equal(login(net, come(net, 1, NULL), "ann", SECRET).error, KV_EBUSY);
-    assert_int_equal(on_key(net, come(net, 1, "ann"), RPC_KV_GET, "a").error, KV_EBUSY);
-    (void)come_as(net, 1, "boss");
-    assert_int_equal(on_key(net, come(net, 1, "root"), RPC_KV_GET, "a").error, 0);
+    assert_int_equal(login(net, connect_tls(net, 1, NULL), "ann", SECRET).error,
+                     KV_EBUSY);
+    assert_int_equal(
+        call_on_key(net, connect_tls(net, 1, "ann"), RPC_KV_GET, "a").error, KV_EBUSY);
+    (void)connect_as(net, 1, "boss");
+    assert_int_equal(
+        call_on_key(net, connect_tls(net, 1, "root"), RPC_KV_GET, "a").error, 0);
 }
 
 static void limits_count_per_user_and_node(void **state)
@@ -100,14 +107,14 @@ static void limits_count_per_user_and_node(void **state)
     u.connections_max = 2;
     u.per_s_max = 3;
     user_store(net, "ann", u, "r:");
-    c[0] = come_as(net, 1, "ann");
-    c[1] = come(net, 1, "ann");
+    c[0] = connect_as(net, 1, "ann");
+    c[1] = connect_tls(net, 1, "ann");
     for (int round = 0; round < 2; round++) {
         net_run_ms(net, 1000);
         assert_asks(c[1], "get a\nget b", "_ _");
-        assert_int_equal(on_key(net, c[0], RPC_KV_GET, "a").error, 0);
+        assert_int_equal(call_on_key(net, c[0], RPC_KV_GET, "a").error, 0);
         user_put(net, "bob", "");
-        assert_int_equal(on_key(net, c[0], RPC_KV_GET, "a").error, KV_EBUSY);
+        assert_int_equal(call_on_key(net, c[0], RPC_KV_GET, "a").error, KV_EBUSY);
         assert_has(ask(net, c[1], "get a"), "-TRYAGAIN ann has had his 3 requests");
         for (int i = 0; i < 4;
              /* Leases are counted separately; the user may not take this lock. */
@@ -119,13 +126,15 @@ static void limits_count_per_user_and_node(void **state)
             assert_int_equal(net_call(net, c[0], &q, &decoder, &r), 0);
             assert_int_equal(r.error, i < 3 ? KV_EDENIED : KV_EBUSY);
         }
-        assert_int_equal(login(net, come(net, 1, NULL), "ann", SECRET).error, KV_EBUSY);
+        assert_int_equal(login(net, connect_tls(net, 1, NULL), "ann", SECRET).error,
+                         KV_EBUSY);
         assert_int_equal(login(net, c[0], "ann", SECRET).error, 0);
         net_disconnect(net, c[0]);
         net_run_ms(net, 5);
-        c[0] = come_as(net, 1, "ann");
+        c[0] = connect_as(net, 1, "ann");
     }
-    assert_int_equal(on_key(net, come_as(net, 2, "ann"), RPC_KV_GET, "a").error, 0);
+    assert_int_equal(call_on_key(net, connect_as(net, 2, "ann"), RPC_KV_GET, "a").error,
+                     0);
     rpc_decoder_close(&decoder);
 }
 
@@ -136,28 +145,29 @@ static void a_connection_ends_with_what_it_came_by(void **state)
     struct net_client *old, *fresh, *holder;
 
     user_store(net, "ann", u, "r:");
-    old = come_as(net, 1, "ann");
-    holder = come(net, 2, "ann");
+    old = connect_as(net, 1, "ann");
+    holder = connect_tls(net, 2, "ann");
     u.secrets[0].until_ms = wall_of(net) + 60 * 1000;
     u.secrets[u.secrets_count++] = secret_of("kvd_new", 2);
     user_store(net, "ann", u, "r:");
-    fresh = come(net, 3, NULL);
+    fresh = connect_tls(net, 3, NULL);
     assert_int_equal(login(net, fresh, "ann", "kvd_new").error, 0);
     net_run_ms(net, 58 * 1000);
     assert_true(old->open);
     net_run_ms(net, 4000);
     assert_true(!old->open && fresh->open && holder->open);
-    assert_int_equal(login(net, come(net, 1, NULL), "ann", SECRET).error, KV_EDENIED);
+    assert_int_equal(login(net, connect_tls(net, 1, NULL), "ann", SECRET).error,
+                     KV_EDENIED);
 
     u.certificates_from_ms = wall_of(net);
     user_store(net, "ann", u, "r:");
     assert_true(fresh->open && !holder->open);
-    holder = come(net, 2, "ann");
-    assert_int_equal(on_key(net, holder, RPC_KV_GET, "a").error, 0);
+    holder = connect_tls(net, 2, "ann");
+    assert_int_equal(call_on_key(net, holder, RPC_KV_GET, "a").error, 0);
     user_store(net, "ann", u, NULL);
     assert_true(!fresh->open && !holder->open);
     assert_has(
-        on_key(net, come(net, 2, "ann"), RPC_KV_GET, "a").text,
+        call_on_key(net, connect_tls(net, 2, "ann"), RPC_KV_GET, "a").text,
         "the certificate of ann is older than kvctl user add or user cut, or the");
 }
 
@@ -174,12 +184,13 @@ static void roots_certificate_ends_and_is_cut(void **state)
     user_store(net, "root", (struct user){.certificates_from_ms = wall_of(net)}, "");
     assert_false(thief->open);
     thief = net_connect_from(net, 2, &stolen);
-    assert_int_equal(on_key(net, thief, RPC_KV_GET, "a").error, KV_EDENIED);
-    assert_int_equal(on_key(net, come(net, 2, "root"), RPC_KV_GET, "a").error, 0);
+    assert_int_equal(call_on_key(net, thief, RPC_KV_GET, "a").error, KV_EDENIED);
+    assert_int_equal(
+        call_on_key(net, connect_tls(net, 2, "root"), RPC_KV_GET, "a").error, 0);
     stolen.name.kind = TLS_NODE;
     stolen.name.from_ms = wall_of(net);
     thief = net_connect_from(net, 2, &stolen);
-    assert_int_equal(on_key(net, thief, RPC_KV_GET, "a").error, KV_EDENIED);
+    assert_int_equal(call_on_key(net, thief, RPC_KV_GET, "a").error, KV_EDENIED);
 }
 
 /* Returns the types of the received events as letters, and stores the last position in
@@ -213,7 +224,7 @@ static const char *events_of(struct net_client *c, struct buf *pos)
 static void a_watch_ends_with_its_right_and_goes_on_without_a_gap(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root"), *c;
+    struct net_client *root = connect_tls(net, 1, "root"), *c;
     struct rpc_request q;
     struct buf pos;
 
@@ -221,15 +232,15 @@ static void a_watch_ends_with_its_right_and_goes_on_without_a_gap(void **state)
     user_put(net, "role", "rn:a");
     user_put(net, "ann", "like:role");
     user_put(net, "bob", "r:a");
-    c = come_as(net, 2, "ann");
+    c = connect_as(net, 2, "ann");
     rpc_request_init(&q, RPC_KV_WATCH, 0);
     q.key = kv_bytes_str("a");
     q.options.prefix = true;
     q.options.has = RPC_OPT_BIT(RPC_OPT_prefix);
     assert_int_equal(call(net, c, &q).error, 0);
-    assert_int_equal(on_key(net, root, RPC_KV_PUT, "a1").error, 0);
+    assert_int_equal(call_on_key(net, root, RPC_KV_PUT, "a1").error, 0);
     user_put(net, "role", "r:a n:a1");
-    assert_int_equal(on_key(net, root, RPC_KV_PUT, "a2").error, 0);
+    assert_int_equal(call_on_key(net, root, RPC_KV_PUT, "a2").error, 0);
     net_run_ms(net, 200);
     assert_string_equal(events_of(c, &pos), "pD");
 
@@ -248,17 +259,18 @@ static void a_watch_ends_with_its_right_and_goes_on_without_a_gap(void **state)
 static void a_moving_auth_serves_strangers_but_not_behind_a_wrong_login(void **state)
 {
     struct net *net = *state;
-    struct net_client *plain = net_connect(net, 1), *c = come(net, 1, NULL);
+    struct net_client *plain = net_connect(net, 1), *c = connect_tls(net, 1, NULL);
     struct rpc_auth auth;
 
     user_put(net, "ann", "r:");
     net_run_ms(net, 2 * (uint64_t)PRINCIPAL_LOGIN_TIMEOUT_MS);
-    assert_int_equal(on_key(net, plain, RPC_KV_PUT, "a").error, 0);
-    assert_int_equal(on_key(net, c, RPC_KV_PUT, "a").error, 0);
-    assert_int_equal(user_ask(net, c, "eve", (struct user){0}, "A").error, KV_EDENIED);
-    assert_int_equal(on_key(net, c, RPC_USER_LIST, "ann").error, KV_EDENIED);
+    assert_int_equal(call_on_key(net, plain, RPC_KV_PUT, "a").error, 0);
+    assert_int_equal(call_on_key(net, c, RPC_KV_PUT, "a").error, 0);
+    assert_int_equal(user_set_call(net, c, "eve", (struct user){0}, "A").error,
+                     KV_EDENIED);
+    assert_int_equal(call_on_key(net, c, RPC_USER_LIST, "ann").error, KV_EDENIED);
     for (int round = 0; round < 2; round++) {
-        struct said said = on_key(net, c, RPC_CLUSTER_DOOR, "a");
+        struct outcome said = call_on_key(net, c, RPC_CLUSTER_DOOR, "a");
 
         rpc_reply_auth_get(&said.reply, &auth);
         assert_int_equal(auth.state, RPC_AUTH_OPTIONAL);
@@ -271,17 +283,17 @@ static void a_moving_auth_serves_strangers_but_not_behind_a_wrong_login(void **s
 
     assert_has(login(net, plain, "ann", SECRET).text, "a login needs TLS");
     assert_int_equal(login(net, c, "ann", "kvd_other").error, KV_EDENIED);
-    assert_int_equal(on_key(net, c, RPC_KV_PUT, "a").error, KV_EDENIED);
+    assert_int_equal(call_on_key(net, c, RPC_KV_PUT, "a").error, KV_EDENIED);
     assert_int_equal(login(net, c, "ann", SECRET).error, 0);
-    assert_has(on_key(net, c, RPC_KV_PUT, "a").text, "ann may not write a");
+    assert_has(call_on_key(net, c, RPC_KV_PUT, "a").text, "ann may not write a");
 }
 
 REDIS_TESTS_MAIN(
-    LOCKED_TEST(a_stranger_is_told_nothing),
-    LOCKED_TEST(a_plain_client_hears_one_sentence), LOCKED_TEST(a_stranger_has_bounds),
-    LOCKED_TEST(room_is_kept_for_logins_and_administrators),
-    LOCKED_TEST(limits_count_per_user_and_node),
-    LOCKED_TEST(a_connection_ends_with_what_it_came_by),
-    LOCKED_TEST(roots_certificate_ends_and_is_cut),
-    LOCKED_TEST(a_watch_ends_with_its_right_and_goes_on_without_a_gap),
-    MOVING_TEST(a_moving_auth_serves_strangers_but_not_behind_a_wrong_login))
+    AUTH_TEST(a_stranger_is_told_nothing), AUTH_TEST(a_plain_client_hears_one_sentence),
+    AUTH_TEST(a_stranger_has_bounds),
+    AUTH_TEST(room_is_kept_for_logins_and_administrators),
+    AUTH_TEST(limits_count_per_user_and_node),
+    AUTH_TEST(a_connection_ends_with_what_it_came_by),
+    AUTH_TEST(roots_certificate_ends_and_is_cut),
+    AUTH_TEST(a_watch_ends_with_its_right_and_goes_on_without_a_gap),
+    OPTIONAL_AUTH_TEST(a_moving_auth_serves_strangers_but_not_behind_a_wrong_login))

@@ -5,14 +5,15 @@
 #include "server/request/range.h"
 #include "server/request/request.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/lone_client.h"
+#include "tests/lib/node_peer_fixture.h"
+#include "tests/lib/node_peer_fixture_client.h"
 
 static uint32_t fails_in;         /* Countdown to an allocation failure; 0: off. */
 static uint32_t reading_fails_in; /* As above, during frame input only. */
 
 static bool malloc_fails(void)
 {
-    if (lone.is_reading && reading_fails_in > 0) {
+    if (fx.is_reading && reading_fails_in > 0) {
         return --reading_fails_in == 0;
     }
     return fails_in > 0 && --fails_in == 0;
@@ -36,14 +37,14 @@ static void lists(group_id group, const char *keys, bool more)
                                                  kv_bytes_str("v"), group, 0};
     }
     rpc_reply_range(&clients.reply, 0, &r);
-    replied(clients.last[group]);
+    leader_replies(clients.last[group]);
 }
 
 static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
 {
     (void)state;
     step_size_set(UINT32_MAX); /* This test checks the page sizes. */
-    led_elsewhere();
+    start_led_remotely();
     ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
     said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl "
          "true}]\n"
@@ -74,8 +75,8 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
          "1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v "
          "70]]}\n");
     ask("kv.range [a y]");
-    fails(2, KV_EBUSY, "first");
-    fails(1, KV_EFENCED, "second");
+    leader_fails(2, KV_EBUSY, "first");
+    leader_fails(1, KV_EFENCED, "second");
     assert_int_equal(ranges_count(self->ranges), 1);
     lists(FAR, "a", true);
     assert_int_equal(ranges_count(self->ranges), 0);
@@ -89,8 +90,8 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
 static void ranges_share_their_memory(void **state)
 {
     (void)state;
-    lone.config.memory_bytes_max = (size_t)16 * 1024 * 1024;
-    led_elsewhere();
+    fx.config.memory_bytes_max = (size_t)16 * 1024 * 1024;
+    start_led_remotely();
     while (said_text[0] == '\0' || strstr(said_text, "BUSY") == NULL) {
         said_forget();
         ask("kv.range [a y {limit 10000}]");
@@ -114,13 +115,13 @@ static void counts(group_id group, uint64_t keys, const char *next)
                                                .keys = keys,
                                                .more = next[0] != '\0',
                                                .next = kv_bytes_str(next)});
-    replied(clients.last[group]);
+    leader_replies(clients.last[group]);
 }
 
 static void a_count_goes_on_where_each_group_stopped(void **state)
 {
     (void)state;
-    led_elsewhere();
+    start_led_remotely();
     ask("kv.count [a y {level stale, max_age_ms 700, deadline_ms 1000}]");
     counts(2, 5, "m");
     counts(1, 70, "");
@@ -137,11 +138,11 @@ static void a_count_goes_on_where_each_group_stopped(void **state)
          "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
          "1 linearizable 0]], more false, next nil, count 4375}\n");
     ask("kv.count [a y]");
-    from_now();
-    fails(2, KV_EBUSY, "x");
+    trace_restart();
+    leader_fails(2, KV_EBUSY, "x");
     counts(1, 70, "m"); /* No further subrequest follows. */
     said("");
-    fails(FAR, KV_EFENCED, "second");
+    leader_fails(FAR, KV_EFENCED, "second");
     said("#2 BUSY x\n");
 }
 
@@ -159,13 +160,13 @@ static void deletes(group_id group, uint64_t keys, const char *next, uint32_t re
                                                      .deleted = keys,
                                                      .more = next[0] != '\0',
                                                      .next = kv_bytes_str(next)});
-    replied(clients.last[group]);
+    leader_replies(clients.last[group]);
 }
 
 static void a_range_delete_adds_up_what_groups_did(void **state)
 {
     (void)state;
-    led_elsewhere();
+    start_led_remotely();
     ask("kv.delrange [a y {limit 9, w 2, session 4, seq 6, ack 5, stamp 8, fence "
         "[l 3]}]");
     deletes(1, 5, "p", 3);
@@ -181,7 +182,7 @@ static void a_range_delete_adds_up_what_groups_did(void **state)
          "1 linearizable 0]], replicas 2, repeated true, deleted 375, more true, "
          "next m}\n");
     ask("kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]");
-    fails(1, KV_EBUSY, "later");
+    leader_fails(1, KV_EBUSY, "later");
     deletes(2, 0, "", 0);
     deletes(FAR, 1, "", 0);
     said("link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.delrange ['' y {idem i, "
@@ -193,23 +194,23 @@ static void a_range_delete_adds_up_what_groups_did(void **state)
          "#2 {at [[2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
          "1, more true, next ~}\n");
     ask("kv.delrange [b y]");
-    from_now();
+    trace_restart();
     deletes(1, 1, "m", 0);
-    fails(2, KV_EBUSY, "later");
+    leader_fails(2, KV_EBUSY, "later");
     deletes(FAR, 0, "", 0);
     said("#3 {at [[1 111 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
          "1, more true, next b}\n");
     ask("kv.delrange [b y]");
-    from_now();
-    fails(1, KV_EFENCED, "x");
-    fails(2, KV_EBUSY, "later");
+    trace_restart();
+    leader_fails(1, KV_EFENCED, "x");
+    leader_fails(2, KV_EBUSY, "later");
     deletes(FAR, 0, "", 0);
     said("#4 FENCED x\n");
     ask("kv.delrange [b y]");
-    from_now();
-    fails(1, KV_EBUSY, "a longer text");
-    fails(2, KV_EUNKNOWN, "first");
-    fails(FAR, KV_EUNKNOWN, "second");
+    trace_restart();
+    leader_fails(1, KV_EBUSY, "a longer text");
+    leader_fails(2, KV_EUNKNOWN, "first");
+    leader_fails(FAR, KV_EUNKNOWN, "second");
     said("#5 UNKNOWN 0 keys were deleted, and perhaps others: first\n");
 }
 
@@ -221,7 +222,7 @@ static void says(group_id group, bool yes, struct kv_bytes value)
     struct rpc_item item = {.value = value, .rev = 5000 + group};
 
     rpc_reply_get(&clients.reply, 0, &at, yes ? &item : NULL);
-    replied(clients.last[group]);
+    leader_replies(clients.last[group]);
 }
 
 /* All groups accept, except group `no`. */
@@ -235,7 +236,7 @@ static void all_but(group_id no)
 static void a_moment_takes_four_rounds(void **state)
 {
     (void)state;
-    led_elsewhere();
+    start_led_remotely();
     ask("cluster.moment [2000]");
     for (int round = 0; round < 4; round++) {
         all_but(0);
@@ -261,17 +262,17 @@ static void a_moment_takes_four_rounds(void **state)
          "#1 {at [0 0 0 2 linearizable 0], found true, rev 0, value <17 bytes>}\n");
     ask("cluster.moment [1]");
     all_but(0);
-    from_now();
+    trace_restart();
     says(2, false, kv_bytes_str(""));
-    fails(1, KV_EBUSY, "later");
+    leader_fails(1, KV_EBUSY, "later");
     says(FAR, true, kv_bytes_str(""));
     says(FAR, true, kv_bytes_str(""));
     said("link 101 to 1: FORWARD 19 flags=8046 left=1 moment.hold round=3 ticket=5070\n"
          "#2 {at [2 0 0 2 linearizable 0], found false, rev 0, value nil}\n");
     ask("cluster.moment [100]");
-    from_now();
-    fails(2, KV_EBUSY, "first");
-    fails(1, KV_EFENCED, "second");
+    trace_restart();
+    leader_fails(2, KV_EBUSY, "first");
+    leader_fails(1, KV_EFENCED, "second");
     says(FAR, true, kv_bytes_str(""));
     said("#3 BUSY first\n");
 }
@@ -306,7 +307,7 @@ static void the_list_of_waits_is_cut_between_locks(void **state)
         {0, 0, 0}, {1, 2, 0}, {1, 2, 1}, {8192, 8192, 0}, {8192, 8193, 0}};
 
     (void)state;
-    led_elsewhere();
+    start_led_remotely();
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         size_t before = strlen(said_text);
 
@@ -323,8 +324,8 @@ static void the_list_of_waits_is_cut_between_locks(void **state)
         "#4 {at [0 0 0 2 linearizable 0], found true, rev 0, value <1048576 bytes>}\n"
         "#5 {at [0 0 0 2 linearizable 0], found true, rev 0, value <1048596 bytes>}\n");
     ask("cluster.waits []");
-    fails(2, KV_EBUSY, "first");
-    fails(1, KV_EFENCED, "second");
+    leader_fails(2, KV_EBUSY, "first");
+    leader_fails(1, KV_EFENCED, "second");
     waits(FAR, 1, false);
     said("link 101 to 1: FORWARD 16 flags=8001 left=4950 lock.waits [a]\n"
          "link 101 to 1: FORWARD 17 flags=8002 left=4950 lock.waits [a]\n"
@@ -351,14 +352,12 @@ static void a_request_without_memory_is_answered_all_the_same(void **state)
     struct buf b;
 
     (void)state;
-    lone.map.groups[0] = lone.map.groups[1];
-    for (lone.map.groups_count = 0; lone.map.groups_count < 300;
-         lone.map.groups_count++) {
-        lone.map.groups[lone.map.groups_count] = lone.map.groups[0];
-        lone.map.groups[lone.map.groups_count].id =
-            (uint16_t)(lone.map.groups_count + 1);
+    fx.map.groups[0] = fx.map.groups[1];
+    for (fx.map.groups_count = 0; fx.map.groups_count < 300; fx.map.groups_count++) {
+        fx.map.groups[fx.map.groups_count] = fx.map.groups[0];
+        fx.map.groups[fx.map.groups_count].id = (uint16_t)(fx.map.groups_count + 1);
     }
-    serving();
+    start_serving();
     clients.is_quiet = true;
     ask("hello []"); /* Allocates the reply buffer. */
     buf_init(&b, 4096);
@@ -371,8 +370,8 @@ static void a_request_without_memory_is_answered_all_the_same(void **state)
             fails_in = nth;
             node_conn_data(self, 1, b.data, b.len);
             fails_in = 0;
-            turn();
-            later(20);
+            run_loop();
+            advance_linked(20);
             assert_true(clients.bytes_out > before);
             assert_int_equal(request_pool_count(self->requests), 0);
         }
@@ -400,7 +399,7 @@ static void deleted_keys_are_never_denied_for_lack_of_memory(void **state)
     static const char *const whole[] = {"items [[b v 70]]", "count 15", "deleted 15"};
 
     (void)state;
-    led_elsewhere();
+    start_led_remotely();
     for (int kind = 0; kind < 3; kind++) {
         uint32_t refusals = 0;
         bool has_failed = true;
@@ -409,7 +408,7 @@ static void deleted_keys_are_never_denied_for_lack_of_memory(void **state)
             ask(requests[kind]);
             answers(kind, 1);
             answers(kind, 2);
-            from_now();
+            trace_restart();
             reading_fails_in = nth;
             answers(kind, FAR);
             has_failed = reading_fails_in == 0;
@@ -433,9 +432,9 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
 {
     (void)state;
     step_size_set(UINT32_MAX);
-    led_elsewhere();
+    start_led_remotely();
     ask("kv.range [a y {limit 10}]");
-    from_now();
+    trace_restart();
     lists(2, "ad", false);
     lists(FAR, "e", false);
     lists(1, "b", true);
@@ -444,7 +443,7 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
          "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
          "1 linearizable 0]], more true, next c~, items [[a v 2] [b v 1] [c v 1]]}\n");
     ask("kv.range [a y {limit 10000}]");
-    from_now();
+    trace_restart();
     lists(2, "", false);
     lists(FAR, "", false);
     lists(1, "b", true);
@@ -459,9 +458,9 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
 static void the_only_group_answers_a_range_itself(void **state)
 {
     (void)state;
-    lone.map.groups[0] = lone.map.groups[1];
-    lone.map.groups_count = 1;
-    led();
+    fx.map.groups[0] = fx.map.groups[1];
+    fx.map.groups_count = 1;
+    start_led();
     ask("kv.range [a y]");
     lists(2, "b", true);
     ask("kv.delrange [a y]");
@@ -480,7 +479,7 @@ static void without_a_map_no_group_is_asked(void **state)
         "kv.add [% v]"};
 
     (void)state;
-    without_a_map();
+    start_without_map();
     for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
         char wanted[160];
 
@@ -496,17 +495,17 @@ static void without_a_map_no_group_is_asked(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(a_group_that_runs_out_is_asked_for_twice_as_much),
-        STORY(ranges_share_their_memory),
-        STORY(a_count_goes_on_where_each_group_stopped),
-        STORY(a_range_delete_adds_up_what_groups_did),
-        STORY(a_moment_takes_four_rounds),
-        STORY(the_list_of_waits_is_cut_between_locks),
-        STORY(a_request_without_memory_is_answered_all_the_same),
-        STORY(deleted_keys_are_never_denied_for_lack_of_memory),
-        STORY(a_group_that_gives_all_that_fits_is_not_asked_again),
-        STORY(the_only_group_answers_a_range_itself),
-        STORY(without_a_map_no_group_is_asked),
+        CLIENT_TEST(a_group_that_runs_out_is_asked_for_twice_as_much),
+        CLIENT_TEST(ranges_share_their_memory),
+        CLIENT_TEST(a_count_goes_on_where_each_group_stopped),
+        CLIENT_TEST(a_range_delete_adds_up_what_groups_did),
+        CLIENT_TEST(a_moment_takes_four_rounds),
+        CLIENT_TEST(the_list_of_waits_is_cut_between_locks),
+        CLIENT_TEST(a_request_without_memory_is_answered_all_the_same),
+        CLIENT_TEST(deleted_keys_are_never_denied_for_lack_of_memory),
+        CLIENT_TEST(a_group_that_gives_all_that_fits_is_not_asked_again),
+        CLIENT_TEST(the_only_group_answers_a_range_itself),
+        CLIENT_TEST(without_a_map_no_group_is_asked),
     };
 
     if (argc > 1) {

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "server/request/request_stats.h"
-#include "tests/server/redis_test.h"
+#include "tests/lib/node_fixture.h"
 
 static uint64_t runs_of(struct net *net, uint32_t node, enum rpc_method method)
 {
@@ -465,8 +465,7 @@ static void an_old_cluster_says_what_to_run(void **state)
 
     (void)state;
     net->nodes[3].config.level_max = LEVEL_REDIS - 1;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    net_start_ready(net);
     c = net_connect(net, 1);
     assert_has(ask(net, c, "set k v"), "run: kvctl cluster upgrade");
     assert_has(ask(net, c, "publish a b"), "run: kvctl cluster upgrade");
@@ -484,8 +483,7 @@ static void a_full_disk_refuses_what_adds_and_takes_what_deletes(void **state)
     const char *said;
 
     (void)state;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    net_start_ready(net);
     c = net_connect(net, 1);
     assert_asks(c, "select 1\nmset a 1 b 2", "+OK +OK");
     mem_store_full(net->nodes[1].store, true);

@@ -1,5 +1,6 @@
 /* tests/server/test_redis_acl.c - Redis clients with authentication required. */
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 #define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled."
 #define NOAUTH    "-NOAUTH Authentication required."
@@ -7,7 +8,7 @@
 static void logins_count_from_their_place_in_a_pipeline(void **state)
 {
     struct net *net = *state;
-    struct net_client *c = come(net, follower_of(net, "a"), NULL);
+    struct net_client *c = connect_tls(net, follower_of(net, "a"), NULL);
 
     user_put(net, "ann", "rw:a");
     user_put(net, "default", "rw:b");
@@ -19,7 +20,7 @@ static void logins_count_from_their_place_in_a_pipeline(void **state)
     assert_has(ask(net, c, "get a"), "-NOPERM default may not read");
     assert_has(ask(net, c, "hello 3 auth ann " SECRET "\nget a"), "*0 1");
     assert_asks(c, "reset\nget a", "+RESET " NOAUTH);
-    c = come(net, 1, "ann");
+    c = connect_tls(net, 1, "ann");
     assert_asks(c, "auth " SECRET "\nreset\nacl whoami", "+OK +RESET ann");
 }
 
@@ -34,11 +35,11 @@ static void no_command_reaches_another_users_keys(void **state)
         "k",       "k 1",    "k k",       "k 1 1",   "k 0 -1", "k my", "my k",
         "k my 71", "my 1 k", "k 0.1 100", "usage k", "k - +",  "1 k",  "k 1 my"};
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root"), *c;
+    struct net_client *root = connect_tls(net, 1, "root"), *c;
     char line[256], rev[64];
 
     user_put(net, "ann", "*:{db1}my");
-    c = come(net, 2, "ann");
+    c = connect_tls(net, 2, "ann");
     assert_asks(root, "select 1", "+OK");
     assert_asks(c, "select 1", "+OK");
     for (size_t i = 0; i < KV_ARRAY_COUNT(makes) * run_commands_count; i++) {
@@ -100,11 +101,11 @@ static void commands_need_what_they_do(void **state)
         {"publish k 1", "w"},
     };
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root"), *c;
+    struct net_client *root = connect_tls(net, 1, "root"), *c;
     char words[64];
 
     user_put(net, "ann", "");
-    c = come(net, follower_of(net, "k"), "ann");
+    c = connect_tls(net, follower_of(net, "k"), "ann");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         bool has_two = strstr(rows[i].line, "k2") != NULL;
 
@@ -131,7 +132,7 @@ static void a_refused_unit_leaves_nothing(void **state)
 
     user_put(net, "ann", "*:{db1}a r:{db1}b");
     user_put(net, "bob", "*:{db1}b");
-    c = come(net, 1, "ann");
+    c = connect_tls(net, 1, "ann");
     assert_has(ask(net, c, "select 1\nmulti\nset a 1\nset b 1\nexec"),
                "+QUEUED -NOPERM");
     assert_has(ask(net, c, "mset a 1 b 1"), "-NOPERM");
@@ -142,19 +143,20 @@ static void a_refused_unit_leaves_nothing(void **state)
     assert_asks(c, "mget a b\nscard a2\nkvd once n incr a", "*2 _ _ :1 :1");
     assert_has(ask(net, c, "kvd fence l 1 incr a"), "-NOPERM ann may not lock l");
     user_put(net, "eve", "*:e");
-    assert_has(ask(net, come(net, 1, "eve"), "set e 1\ndel e z\nget e"), "+OK -NOPERM");
-    assert_asks(come(net, 1, "eve"), "get e", "1");
-    assert_has(ask(net, come(net, 1, "bob"), "select 1\nkvd once n incr a"),
+    assert_has(ask(net, connect_tls(net, 1, "eve"), "set e 1\ndel e z\nget e"),
+               "+OK -NOPERM");
+    assert_asks(connect_tls(net, 1, "eve"), "get e", "1");
+    assert_has(ask(net, connect_tls(net, 1, "bob"), "select 1\nkvd once n incr a"),
                "+OK -ERR");
 }
 
 static void walks_see_and_delete_what_is_his(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root"), *c;
+    struct net_client *root = connect_tls(net, 1, "root"), *c;
 
     user_put(net, "ann", "r:{db1}b rd:{db1}d rd:y");
-    c = come(net, 2, "ann");
+    c = connect_tls(net, 2, "ann");
     assert_asks(root, "set x 1\nset y 1\nset z 1\nselect 1\nmset a 1 b 1 c 1 d 1 e 1",
                 "+OK +OK +OK +OK +OK");
     assert_asks(c, "keys *\nscan 0 count 100\nrandomkey", "*1 y *2 0 *1 y y");
@@ -169,14 +171,15 @@ static void walks_see_and_delete_what_is_his(void **state)
 static void subscribers_hear_what_they_may_watch(void **state)
 {
     struct net *net = *state;
-    struct net_client *root = come(net, 1, "root"), *c;
+    struct net_client *root = connect_tls(net, 1, "root"), *c;
 
     user_put(net, "ann", "n:my");
-    c = come(net, 2, "ann");
+    c = connect_tls(net, 2, "ann");
     assert_has(ask(net, c, "subscribe other"),
                "-NOPERM ann may not watch this channel");
     assert_has(ask(net, c, "psubscribe o*"), "-NOPERM");
-    assert_has(ask(net, come(net, 2, "root"), "subscribe other"), "subscribe other");
+    assert_has(ask(net, connect_tls(net, 2, "root"), "subscribe other"),
+               "subscribe other");
     assert_asks(c, "pubsub channels\npubsub numsub other", "*0 *2 other :0");
     assert_has(ask(net, c, "psubscribe *\nsubscribe __keyevent@0__:set"), ":2");
     net_run_ms(net, 100);
@@ -196,8 +199,8 @@ static void the_rest_is_for_administrators(void **state)
 
     user_put(net, "ann", "rw:a/");
     user_put(net, "boss", "A like:ann");
-    boss = come(net, 1, "boss");
-    c = come(net, 1, "ann");
+    boss = connect_tls(net, 1, "boss");
+    c = connect_tls(net, 1, "ann");
     assert_asks(boss, "acl users\nacl list\nacl getuser eve",
                 "*2 ann boss *2 user ann read,write:a/ user boss like:ann admin _");
     assert_asks(boss, "acl getuser ann", "*4 flags *1 on rights read,write:a/");
@@ -208,15 +211,15 @@ static void the_rest_is_for_administrators(void **state)
     assert_has(ask(net, boss, "client list"), "user=ann");
     assert_asks(c, "script load \"return 1\"",
                 "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
-    assert_asks(come(net, 2, "ann"),
+    assert_asks(connect_tls(net, 2, "ann"),
                 "evalsha e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0", ":1");
     assert_asks(boss, "script flush", "+OK");
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(logins_count_from_their_place_in_a_pipeline),
-                 LOCKED_TEST(no_command_reaches_another_users_keys),
-                 LOCKED_TEST(commands_need_what_they_do),
-                 LOCKED_TEST(a_refused_unit_leaves_nothing),
-                 LOCKED_TEST(walks_see_and_delete_what_is_his),
-                 LOCKED_TEST(subscribers_hear_what_they_may_watch),
-                 LOCKED_TEST(the_rest_is_for_administrators))
+REDIS_TESTS_MAIN(AUTH_TEST(logins_count_from_their_place_in_a_pipeline),
+                 AUTH_TEST(no_command_reaches_another_users_keys),
+                 AUTH_TEST(commands_need_what_they_do),
+                 AUTH_TEST(a_refused_unit_leaves_nothing),
+                 AUTH_TEST(walks_see_and_delete_what_is_his),
+                 AUTH_TEST(subscribers_hear_what_they_may_watch),
+                 AUTH_TEST(the_rest_is_for_administrators))

@@ -1,6 +1,6 @@
 /* tests/server/test_redis_channels.c - pub/sub across nodes: messages, subscriber
  * counts and keyspace notifications. */
-#include "tests/server/redis_test.h"
+#include "tests/lib/node_fixture.h"
 
 static void a_message_reaches_the_subscribers_of_all_nodes(void **state)
 {

@@ -1,9 +1,9 @@
 /* tests/server/test_redis_flow.c - flow control of the Redis front end: input, work per
  * event loop iteration, and replies. */
-#include "tests/server/redis_alone.h"
-
 #include "common/base/step_size.h"
 #include "server/request/conn.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_transcript.h"
 
 enum {
     KEYS = 5,
@@ -25,31 +25,31 @@ static void command_draw(struct prng *prng, int counters[KEYS], struct buf *comm
 
     switch (prng_below(prng, 12)) {
     case 0:
-        book_print(commands, "echo %d\n", a);
-        book_print(want, " %d", a);
+        out_printf(commands, "echo %d\n", a);
+        out_printf(want, " %d", a);
         break;
     case 1:
-        book_print(commands, "del %d %d\n", a, b);
-        book_print(want, " :%d", (counters[a] > 0) + (counters[b] > 0));
+        out_printf(commands, "del %d %d\n", a, b);
+        out_printf(want, " :%d", (counters[a] > 0) + (counters[b] > 0));
         counters[a] = counters[b] = 0;
         break;
     case 2:
-        book_print(commands, "mget none %d\n", a);
-        book_print(want, counters[a] > 0 ? " *2 _ %d" : " *2 _ _%.0d", counters[a]);
+        out_printf(commands, "mget none %d\n", a);
+        out_printf(want, counters[a] > 0 ? " *2 _ %d" : " *2 _ _%.0d", counters[a]);
         break;
     case 3:
-        book_print(commands, "eval \"return redis.call('incr', %d)\" 0\n", a);
-        book_print(want, " :%d", ++counters[a]);
+        out_printf(commands, "eval \"return redis.call('incr', %d)\" 0\n", a);
+        out_printf(want, " :%d", ++counters[a]);
         break;
     case 4:
     case 5:
     case 6:
-        book_print(commands, "get %d\n", a);
-        book_print(want, counters[a] > 0 ? " %d" : " _%.0d", counters[a]);
+        out_printf(commands, "get %d\n", a);
+        out_printf(want, counters[a] > 0 ? " %d" : " _%.0d", counters[a]);
         break;
     default:
-        book_print(commands, "incr %d\n", a);
-        book_print(want, " :%d", ++counters[a]);
+        out_printf(commands, "incr %d\n", a);
+        out_printf(want, " :%d", ++counters[a]);
     }
 }
 
@@ -64,8 +64,8 @@ static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
     int counters[KEYS] = {0};
     struct prng prng;
 
-    buf_init(&commands, BOOK_BYTES);
-    buf_init(&want, BOOK_BYTES);
+    buf_init(&commands, STEP_BYTES_MAX);
+    buf_init(&want, STEP_BYTES_MAX);
     prng_init(&prng, 1);
     for (uint32_t most = 0; most <= 3; most++) {
         buf_reset(&commands);
@@ -95,12 +95,12 @@ static void the_last_commands_of_a_run_go_again_alone(void **state)
     struct net_client *c = net_connect(net, 1);
 
     step_size_set(1000 * 1000);
-    hear_well(net, c, tell(net, c, "set {a}big <1048576*x>"));
-    (void)tell(net, c, "incr a ; get {a}big ; incr a");
+    assert_no_errors(net, c, send_step(net, c, "set {a}big <1048576*x>"));
+    (void)send_step(net, c, "incr a ; get {a}big ; incr a");
     assert_string_equal(hear(net, c, 1), ":1");
     assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
     assert_string_equal(hear(net, c, 1), ":2");
-    (void)tell(net, c, "get {a}big ; ping ; incrby a 5 ; get a");
+    (void)send_step(net, c, "get {a}big ; ping ; incrby a 5 ; get a");
     assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
     assert_string_equal(hear(net, c, 3), "+PONG :7 7");
     step_size_set(0);
@@ -113,10 +113,10 @@ static void input_add(struct net *net, const char *step, uint32_t times)
 {
     struct buf expanded, b;
 
-    buf_init(&expanded, BOOK_BYTES);
-    buf_init(&b, BOOK_BYTES);
-    book_expand(&expanded, step);
-    (void)book_commands(&b, (const char *)expanded.data);
+    buf_init(&expanded, STEP_BYTES_MAX);
+    buf_init(&b, STEP_BYTES_MAX);
+    step_expand(&expanded, step);
+    (void)step_encode(&b, (const char *)expanded.data);
     while (times-- > 0) {
         assert_true(redis_protocol.execute(auth_of(net)->sessions, buf_bytes(&b)));
     }
@@ -133,7 +133,7 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
 
     /* With its frames and its record each of these takes 64 KiB, or a byte less. */
     for (int less = 1; less >= 0; less--) {
-        hear_well(net, c, tell(net, c, "ping"));
+        assert_no_errors(net, c, send_step(net, c, "ping"));
         auth = auth_of(net);
         s = auth->sessions;
         input_add(net, less ? "select <65504*x>" : "select <65505*x>", 1);
@@ -167,7 +167,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     struct node *n = net->nodes[1].node;
 
     step_size_set(1000 * 1000);
-    hear_well(net, c, tell(net, c, "ping"));
+    assert_no_errors(net, c, send_step(net, c, "ping"));
     assert_int_equal(redis_deadline_ms(n), UINT64_MAX);
     input_add(net, "ping", 20000);
     assert_int_equal(redis_deadline_ms(n), 0);
@@ -179,16 +179,16 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     assert_int_equal(commands_of_a_pass(net), 0);
     redis_tell_peers(n);
     assert_int_equal(commands_of_a_pass(net), 2048);
-    hear_well(net, c, 20000);
+    assert_no_errors(net, c, 20000);
 
     input_add(net, "echo <500000*x>", 8);
     assert_int_equal(commands_of_a_pass(net), 7);
-    hear_well(net, c, 8);
+    assert_no_errors(net, c, 8);
     input_add(net, "script load --<30000*x>", 1);
     input_add(net, "ping", 1);
     assert_int_equal(commands_of_a_pass(net), 0);
     assert_in_range(auth_of(net)->turn_work, 66 * 30000, 67 * 30000);
-    hear_well(net, c, 2);
+    assert_no_errors(net, c, 2);
     step_size_set(0);
 }
 
@@ -198,10 +198,11 @@ static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **st
     struct net_client *c = net_connect(net, 1);
 
     for (size_t less = 0; less <= 1; less++) {
-        hear_well(net, c, tell(net, c, "multi ; echo <70000*x>"));
+        assert_no_errors(net, c, send_step(net, c, "multi ; echo <70000*x>"));
         /* What is queued, and the next command with its record. */
         auth_of(net)->bytes_max = (70024 + 5 + 21) / 2 - less;
-        assert_int_equal(hear(net, c, tell(net, c, "ping x"))[0], less ? '-' : '+');
+        assert_int_equal(hear(net, c, send_step(net, c, "ping x"))[0],
+                         less ? '-' : '+');
         assert_asks(c, "discard", "+OK");
         auth_of(net)->bytes_max = REDIS_INPUT_BYTES_MAX;
     }
@@ -219,15 +220,15 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     for (int i = 0; i < 6; i++) {
         say(net, c, "setrange k%d %d x\n", i, LARGE - 1);
     }
-    hear_well(net, c, 6);
+    assert_no_errors(net, c, 6);
     auth_of(net)->bytes_max = LARGE / 4;
     for (int round = 0; round < 2; round++) {
         net_hang(net, 1, true);
-        (void)tell(net, c, "incr n ; <6*get k# ; >echo last");
+        (void)send_step(net, c, "incr n ; <6*get k# ; >echo last");
         net_run_ms(net, 50);
         assert_in_range(auth_of(net)->held_bytes, 0, LARGE + 100);
         net_hang(net, 1, false);
-        assert_is(hear(net, c, 1), ":%d", round + 1);
+        assert_formatted(hear(net, c, 1), ":%d", round + 1);
         for (int i = 0; i < 6; i++) {
             assert_int_equal(hear_raw(net, c).len, LARGE + 11);
         }
@@ -239,7 +240,7 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     c->queued = REDIS_UNREAD_BYTES_MAX - 100;
     say(net, c, "ping\n"); /* This reply reveals the unread output. */
     net_run_ms(net, 5);
-    (void)tell(net, c, "<6*getset k# small ; >ping");
+    (void)send_step(net, c, "<6*getset k# small ; >ping");
     net_run_ms(net, 50);
     assert_in_range(auth_of(net)->held_bytes, LARGE, 3 * LARGE);
     net_stall(c, false);
@@ -263,7 +264,7 @@ static void keys_that_find_no_room_say_why(void **state)
     struct redis *auth;
 
     (void)snprintf(step, sizeof step, "select 1 ; mset <200*#%0400d v >", 0);
-    hear_well(net, c, tell(net, c, step));
+    assert_no_errors(net, c, send_step(net, c, step));
     auth = auth_of(net);
     for (size_t more = 0; more <= 1; more++) {
         size_t others = 2 * auth->bytes_max - 100 * 1000 + more * 100001;
@@ -320,8 +321,8 @@ static void many_subscriptions_in_one_turn_reach_the_others(void **state)
     (void)ask(net, a, "psubscribe first");
     net_run_ms(net, 10);
     (void)snprintf(step, sizeof step, "subscribe <2500*#%0500d >", 0);
-    (void)tell(net, a, step);
-    hear_well(net, a, 2500);
+    (void)send_step(net, a, step);
+    assert_no_errors(net, a, 2500);
     net_run_ms(net, 10);
     assert_has(ask(net, b, "info stats"), "pubsub_channels:2500\r\n");
 }
@@ -348,7 +349,7 @@ static void nodes_count_for_the_face_by_their_state(void **state)
 
     net_kill(net, 2);
     net_run_ms(net, 2000);
-    hear_well(net, c, tell(net, c, "ping"));
+    assert_no_errors(net, c, send_step(net, c, "ping"));
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const char *said;
 

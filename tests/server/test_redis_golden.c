@@ -2,12 +2,12 @@
  * audit records on three nodes.
  *
  * tests/scenarios/redis/README.md describes the files. */
-#include "tests/server/eval_golden.h"
-
 #include "rpc/admin/audit.h"
 #include "server/cluster/bootstrap.h"
 #include "tests/lib/mem_store_parts.h"
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
+#include "tests/lib/node_transcript.h"
 
 enum {
     CLIENTS = 26,
@@ -52,12 +52,12 @@ static void heard_show(struct reader *x, struct buf *out)
         for (; c != NULL && x->is_redis[i] && has_answer(x->net, c); count++) {
             struct kv_bytes answer = hear_raw(x->net, c);
 
-            book_print(out, count == 0 ? "  %c:" : " ;", 'a' + i);
-            book_answer(out, &answer);
+            out_printf(out, count == 0 ? "  %c:" : " ;", 'a' + i);
+            out_reply(out, &answer);
         }
         buf_append(out, "\n", count > 0);
         if (c != NULL && !c->open) {
-            book_print(out, "  %c is closed\n", 'a' + i);
+            out_printf(out, "  %c is closed\n", 'a' + i);
             net_disconnect(x->net, c);
             x->clients[i] = NULL;
         }
@@ -74,12 +74,12 @@ static void line_show(struct buf *out, const char *at, const char *end)
     at = strstr(at, "Z\",") + strlen("Z\",");
     end = memmem(at, (size_t)(end - at), ",\"h\":", 5);
     if (memmem(at, (size_t)(end - at), "\"folder\":", 9) != NULL) {
-        book_print(out, "(opening)");
+        out_printf(out, "(opening)");
         return;
     }
     while (at < end && strncmp(at, ",\"users\":", 9) != 0) {
         if (strncmp(at, rev, strlen(rev)) == 0) {
-            book_print(out, "rev:%c", at[strlen(rev)] == '0' ? '0' : 'N');
+            out_printf(out, "rev:%c", at[strlen(rev)] == '0' ? '0' : 'N');
             at += strlen(rev) + strspn(at + strlen(rev), "0123456789");
         } else {
             buf_append(out, at, *at != '"');
@@ -101,14 +101,14 @@ static void audit_show(struct reader *x, struct buf *out)
             const uint8_t *end = memchr(at, '\n', f->len - x->noted[chain]);
             struct buf line, shown;
 
-            buf_init(&line, BOOK_BYTES);
-            buf_init(&shown, BOOK_BYTES);
+            buf_init(&line, STEP_BYTES_MAX);
+            buf_init(&shown, STEP_BYTES_MAX);
             buf_append(&line, at, (size_t)(end - at));
             buf_append(&line, "", 1);
             line_show(&shown, (char *)line.data, (char *)line.data + line.len);
-            book_print(out, "  %s ", chain == AUDIT_USE ? "use" : "admin");
-            book_text(out, buf_bytes(&shown));
-            book_print(out, "\n");
+            out_printf(out, "  %s ", chain == AUDIT_USE ? "use" : "admin");
+            out_escaped(out, buf_bytes(&shown));
+            out_printf(out, "\n");
             buf_close(&line);
             buf_close(&shown);
             x->noted[chain] += (size_t)(end - at) + 1;
@@ -119,7 +119,7 @@ static void audit_show(struct reader *x, struct buf *out)
 static void count_show(struct buf *out, const char *name, uint64_t old, uint64_t now)
 {
     if (now != old) {
-        book_print(out, " %s%+d", name, (int)(now - old));
+        out_printf(out, " %s%+d", name, (int)(now - old));
     }
 }
 
@@ -129,7 +129,7 @@ static void counts_show(struct reader *x, struct buf *out)
     size_t mark = buf_mark(out);
 
     auth_stats_get(x->net->nodes[1].node, now);
-    book_print(out, "  counts");
+    out_printf(out, "  counts");
     count_show(out, "users", old.users, now->users);
     count_show(out, "guests", old.principals, now->principals);
     count_show(out, "strangers", old.strangers, now->strangers);
@@ -141,7 +141,7 @@ static void counts_show(struct reader *x, struct buf *out)
     count_show(out, "thrown_out", old.thrown_out, now->thrown_out);
     count_show(out, "lost", old.audit_lost, now->audit_lost);
     count_show(out, "behind", old.is_behind, now->is_behind);
-    book_print(out, "\n");
+    out_printf(out, "\n");
     if (out->len == mark + strlen("  counts\n")) {
         buf_rewind(out, mark);
     }
@@ -175,8 +175,8 @@ static void commands_send(struct reader *x, struct net_client *c, const char *li
     struct awaited awaited = {.c = c};
     struct buf b;
 
-    buf_init(&b, BOOK_BYTES);
-    awaited.count = book_commands(&b, line);
+    buf_init(&b, STEP_BYTES_MAX);
+    awaited.count = step_encode(&b, line);
     for (size_t at = 0; at < b.len; at += 65536) {
         net_send(x->net, c, b.data + at, KV_MIN(b.len - at, (size_t)65536));
     }
@@ -185,7 +185,7 @@ static void commands_send(struct reader *x, struct net_client *c, const char *li
 }
 
 /* Returns the value of the word "name=value", or NULL. */
-static const char *value_of(const struct book_words *w, const char *name)
+static const char *value_of(const struct step_words *w, const char *name)
 {
     for (uint32_t i = 1; i < w->count; i++) {
         if (strncmp(w->v[i], name, strlen(name)) == 0 && w->v[i][strlen(name)] == '=') {
@@ -195,7 +195,7 @@ static const char *value_of(const struct book_words *w, const char *name)
     return NULL;
 }
 
-static bool text_take(const struct book_words *w, const char *name,
+static bool text_take(const struct step_words *w, const char *name,
                       struct kv_bytes *out)
 {
     const char *value = value_of(w, name);
@@ -204,16 +204,16 @@ static bool text_take(const struct book_words *w, const char *name,
     return value != NULL;
 }
 
-static bool number_take(const struct book_words *w, const char *name, uint32_t *out)
+static bool number_take(const struct step_words *w, const char *name, uint32_t *out)
 {
     const char *value = value_of(w, name);
 
-    *out = value != NULL ? (uint32_t)book_number(value) : *out;
+    *out = value != NULL ? (uint32_t)to_number(value) : *out;
     return value != NULL;
 }
 
 /* if=KEY holds where the key exists; then.VERB=KEY, else.VERB=KEY. */
-static void txn_take(const struct book_words *w, struct buf *packed)
+static void txn_take(const struct step_words *w, struct buf *packed)
 {
     struct rpc_txn_compare compare = {.what = RPC_TXN_EXISTS, .exists = true};
     struct rpc_txn_op ops[2][TXN_ITEMS];
@@ -241,7 +241,7 @@ static void txn_take(const struct book_words *w, struct buf *packed)
 #define OPTION_IF(is_there, name) \
     (o->has |= (is_there) ? RPC_OPT_BIT(RPC_OPT_##name) : 0)
 
-static void request_take(const struct book_words *w, struct rpc_request *q)
+static void request_take(const struct step_words *w, struct rpc_request *q)
 {
     struct rpc_options *o = &q->options;
     uint32_t number = 0;
@@ -275,19 +275,19 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
                          struct buf *out)
 {
     int method = RPC_UNKNOWN + 1;
-    struct book_words w;
+    struct step_words w;
     struct rpc_request q;
     struct rpc_auth auth;
-    struct said said;
+    struct outcome said;
     struct buf packed;
 
-    book_split(line, &w);
-    while (!book_is(rpc_method_name((enum rpc_method)method), w.v[0])) {
+    step_split(line, &w);
+    while (!is_word(rpc_method_name((enum rpc_method)method), w.v[0])) {
         assert_true(++method < RPC_METHODS_COUNT);
     }
     net_request_of(&q, (enum rpc_method)method);
     request_take(&w, &q);
-    buf_init(&packed, BOOK_BYTES);
+    buf_init(&packed, STEP_BYTES_MAX);
     if (method == RPC_KV_TXN) {
         txn_take(&w, &packed);
         q.txn_packed = buf_bytes(&packed);
@@ -297,26 +297,26 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
     }
     said = call(x->net, c, &q);
     buf_close(&packed);
-    book_print(out, "  %s%s", said.error == 0 ? "ok" : kv_err_word(said.error),
+    out_printf(out, "  %s%s", said.error == 0 ? "ok" : kv_err_word(said.error),
                said.text[0] != '\0' ? " " : "");
     /* Other modules test the wording of their own errors. */
     if (said.error == 0 || said.error == KV_EDENIED || said.error == KV_EBUSY) {
-        book_text(out, kv_bytes_str(said.text));
+        out_escaped(out, kv_bytes_str(said.text));
     }
     if (said.error == 0 && method == RPC_CLUSTER_DOOR) {
         rpc_reply_auth_get(&said.reply, &auth);
         assert_int_equal(auth.users_rev, x->stats.users_rev);
-        book_print(out, " state=%d strangers=%s", (int)auth.state, auth.strangers);
+        out_printf(out, " state=%d strangers=%s", (int)auth.state, auth.strangers);
     }
-    book_print(out, "\n");
+    out_printf(out, "\n");
 }
 
 /* ---- directives ---- */
 
 static struct env_from from_named(struct net *net, const char *how, const char *address)
 {
-    bool is_plain = how[0] == '\0' || book_is(how, "plain");
-    struct env_from from = from_of(net, is_plain || book_is(how, "tls") ? NULL : how);
+    bool is_plain = how[0] == '\0' || is_word(how, "plain");
+    struct env_from from = from_of(net, is_plain || is_word(how, "tls") ? NULL : how);
 
     from.is_tls = !is_plain;
     if (address[0] != '\0') {
@@ -329,17 +329,17 @@ static struct env_from from_named(struct net *net, const char *how, const char *
 static void user_change(struct net *net, const char *name, struct user u,
                         const char *words)
 {
-    struct net_client *root = come(net, 2, "root");
-    struct said said = user_ask(net, root, name, u, words);
+    struct net_client *root = connect_tls(net, 2, "root");
+    struct outcome said = user_set_call(net, root, name, u, words);
 
     assert_string_equal(said.text, "");
     net_disconnect(net, root);
-    assert_true(net_run_until(net, all_judge, &said.reply.rev, PATIENCE_MS));
+    assert_true(net_run_until(net, all_have_users, &said.reply.rev, PATIENCE_MS));
 }
 
 /* secrets=ab creates "kvd_a" and "kvd_b"; p is PASSWORD. until= applies to the first
  * secret. */
-static void user_make(struct net *net, const struct book_words *w)
+static void user_make(struct net *net, const struct step_words *w)
 {
     const char *letters = value_of(w, "secrets"), *certs = value_of(w, "certs");
     struct user u = {0};
@@ -353,7 +353,7 @@ static void user_make(struct net *net, const struct book_words *w)
     }
     u.secrets[0].until_ms = number_take(w, "until", &ms) ? wall_of(net) + ms : 0;
     if (certs != NULL) {
-        u.certificates_from_ms = book_is(certs, "none") ? USER_NEVER : wall_of(net);
+        u.certificates_from_ms = is_word(certs, "none") ? USER_NEVER : wall_of(net);
     }
     (void)number_take(w, "connections", &u.connections_max);
     (void)number_take(w, "per_s", &u.per_s_max);
@@ -363,27 +363,27 @@ static void user_make(struct net *net, const struct book_words *w)
 static void direct(struct reader *x, const char *line, struct buf *out)
 {
     struct net *net = x->net;
-    struct book_words w;
+    struct step_words w;
     struct env_from from;
 
-    book_split(line, &w);
-    if (book_is(w.v[0], ":come")) {
+    step_split(line, &w);
+    if (is_word(w.v[0], ":come")) {
         from = from_named(net, w.v[3], w.v[4]);
         x->is_redis[w.v[1][0] - 'a'] = false;
         x->clients[w.v[1][0] - 'a'] =
-            net_connect_from(net, (uint32_t)book_number(w.v[2]), &from);
-    } else if (book_is(w.v[0], ":go")) {
+            net_connect_from(net, (uint32_t)to_number(w.v[2]), &from);
+    } else if (is_word(w.v[0], ":go")) {
         net_disconnect(net, x->clients[w.v[1][0] - 'a']);
         x->clients[w.v[1][0] - 'a'] = NULL;
-    } else if (book_is(w.v[0], ":wait")) {
-        net_run_ms(net, book_number(w.v[1]));
-    } else if (book_is(w.v[0], ":kill")) {
-        net_kill(net, (uint32_t)book_number(w.v[1]));
-    } else if (book_is(w.v[0], ":start")) {
-        assert_int_equal(net_start(net, (uint32_t)book_number(w.v[1])), 0);
-    } else if (book_is(w.v[0], ":user")) {
+    } else if (is_word(w.v[0], ":wait")) {
+        net_run_ms(net, to_number(w.v[1]));
+    } else if (is_word(w.v[0], ":kill")) {
+        net_kill(net, (uint32_t)to_number(w.v[1]));
+    } else if (is_word(w.v[0], ":start")) {
+        assert_int_equal(net_start(net, (uint32_t)to_number(w.v[1])), 0);
+    } else if (is_word(w.v[0], ":user")) {
         user_make(net, &w);
-    } else if (book_is(w.v[0], ":drop")) {
+    } else if (is_word(w.v[0], ":drop")) {
         user_change(net, w.v[1], (struct user){0}, NULL);
     } else {
         int rc;
@@ -392,7 +392,7 @@ static void direct(struct reader *x, const char *line, struct buf *out)
         from = from_named(net, w.v[1], "");
         rc = auth_http(net->nodes[1].node, &from, kv_bytes_str(w.v[2]),
                        kv_bytes_str(w.v[3]));
-        book_print(out, "  %s\n", rc == 0 ? "ok" : kv_err_name(rc));
+        out_printf(out, "  %s\n", rc == 0 ? "ok" : kv_err_name(rc));
     }
 }
 
@@ -429,10 +429,10 @@ static void chapter(void **state)
     void *net = NULL;
 
     (void)(strncmp(name, "auth/", 5) != 0 ? setup(&net)
-           : book_is(name, "auth/moving") ? setup_moving(&net)
-                                          : setup_locked(&net));
+           : is_word(name, "auth/moving") ? setup_auth_optional(&net)
+                                          : setup_auth_required(&net));
     x.net = net;
-    book_read(name, step, &x);
+    transcript_run(name, step, &x);
     net_free(x.net);
 }
 

@@ -1,11 +1,11 @@
 /* tests/server/test_redis_limits.c - the Redis front end: counters, exact limits,
  * batching and allocation failures. */
-#include "tests/server/redis_alone.h"
-
 #include "common/base/step_size.h"
 #include "server/request/conn.h"
 #include "server/request/request_stats.h"
 #include "tests/lib/fault_malloc.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_transcript.h"
 
 #define ECHOES    "\"return ARGV[1]\""
 #define ECHOES_ID "098e0f0d1448c0a81dafe820f66d460eb09263da"
@@ -32,37 +32,39 @@ static void info_has_the_counts_of_the_node(void **state)
 
     net_disconnect(net, net_connect(net, 1));
     say(net, sub, "subscribe a b c d\npsubscribe e f g h i\n");
-    hear_well(net, sub, 9);
-    hear_well(net, c,
-              tell(net, c, "set a <700000*x> ; set b <900000*x> ; ping ; ping"));
+    assert_no_errors(net, sub, 9);
+    assert_no_errors(
+        net, c, send_step(net, c, "set a <700000*x> ; set b <900000*x> ; ping ; ping"));
     conns_stats_get(n->conns, &conns);
     said = ask(net, c, "info stats clients");
-    assert_is(said,
-              "# Clients\r\nconnected_clients:2\r\nmaxclients:%u\r\n"
-              "blocked_clients:0\r\n\r\n# Stats\r\ntotal_connections_received:3\r\n"
-              "total_commands_processed:6\r\ntotal_net_input_bytes:%llu\r\n"
-              "total_net_output_bytes:%zu\r\nrejected_connections:0\r\n"
-              "evicted_keys:0\r\npubsub_channels:4\r\npubsub_patterns:5\r\n",
-              n->config.max_connections,
-              (unsigned long long)conns.bytes_in + strlen("info stats clients\n"),
-              (size_t)conns.bytes_out);
+    assert_formatted(
+        said,
+        "# Clients\r\nconnected_clients:2\r\nmaxclients:%u\r\n"
+        "blocked_clients:0\r\n\r\n# Stats\r\ntotal_connections_received:3\r\n"
+        "total_commands_processed:6\r\ntotal_net_input_bytes:%llu\r\n"
+        "total_net_output_bytes:%zu\r\nrejected_connections:0\r\n"
+        "evicted_keys:0\r\npubsub_channels:4\r\npubsub_patterns:5\r\n",
+        n->config.max_connections,
+        (unsigned long long)conns.bytes_in + strlen("info stats clients\n"),
+        (size_t)conns.bytes_out);
     for (group_id id = 1; id <= 2; id++) {
         rows += group_state_meta(n->groups[id])->rows_bytes;
     }
     assert_in_range(rows, 1600000, 1610000);
-    assert_is(ask(net, c, "info memory"),
-              "# Memory\r\nused_memory:%llu\r\nused_memory_human:1.53M\r\n"
-              "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n",
-              (unsigned long long)rows);
+    assert_formatted(ask(net, c, "info memory"),
+                     "# Memory\r\nused_memory:%llu\r\nused_memory_human:1.53M\r\n"
+                     "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n",
+                     (unsigned long long)rows);
     n->start_ms = n->now_ms - up_ms;
     said = ask(net, c, "info server");
     n->start_ms = start_ms;
-    assert_is(said,
-              "# Server\r\nredis_version:7.2.4\r\nkvd_version:" KV_VERSION_STRING
-              "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:00000001%016d"
-              "%016llx\r\ntcp_port:1001\r\nuptime_in_seconds:259207\r\n"
-              "uptime_in_days:3\r\n",
-              8 * sizeof(void *), 0, (unsigned long long)n->boot_nonce);
+    assert_formatted(
+        said,
+        "# Server\r\nredis_version:7.2.4\r\nkvd_version:" KV_VERSION_STRING
+        "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:00000001%016d"
+        "%016llx\r\ntcp_port:1001\r\nuptime_in_seconds:259207\r\n"
+        "uptime_in_days:3\r\n",
+        8 * sizeof(void *), 0, (unsigned long long)n->boot_nonce);
 }
 
 static void info_without_a_section_has_them_all(void **state)
@@ -118,8 +120,8 @@ static const char *without_memory(const char *said)
 
     while (*said != '\0' && len + 1 < sizeof line) {
         if (strncmp(said, " tot-mem=", 9) == 0) {
-            assert_true(book_number(said + 9) >= sizeof(struct redis_session));
-            assert_true(book_number(said + 9) < 16 * 1024);
+            assert_true(to_number(said + 9) >= sizeof(struct redis_session));
+            assert_true(to_number(said + 9) < 16 * 1024);
             said += 1 + strcspn(said + 1, " ");
         }
         line[len++] = *said++;
@@ -143,18 +145,20 @@ static void client_list_has_a_line_for_each_that_is_there(void **state)
     (void)ask(net, b, "psubscribe x");
     net_disconnect(net, gone);
     net_run_ms(net, 3000);
-    assert_is(without_memory(ask(net, c, "client list")),
-              "id=3 addr=?:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 "
-              "multi=-1 qbuf=31 %s resp=2 lib-name= lib-ver=\n"
-              "id=2 addr=?:0 name= age=7 idle=3 flags=P db=0 sub=0 psub=1 ssub=0 "
-              "multi=-1 qbuf=0 %s resp=3 lib-name=py lib-ver=5.1\n"
-              "id=1 addr=?:0 name=first age=7 idle=7 flags=x db=9 sub=0 psub=0 ssub=0 "
-              "multi=2 qbuf=0 %s resp=2 lib-name= lib-ver=\n",
-              rest, rest, rest);
-    assert_is(without_memory(ask(net, c, "client info")),
-              "id=3 addr=?:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 "
-              "multi=-1 qbuf=31 %s resp=2 lib-name= lib-ver=\n",
-              rest);
+    assert_formatted(
+        without_memory(ask(net, c, "client list")),
+        "id=3 addr=?:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 "
+        "multi=-1 qbuf=31 %s resp=2 lib-name= lib-ver=\n"
+        "id=2 addr=?:0 name= age=7 idle=3 flags=P db=0 sub=0 psub=1 ssub=0 "
+        "multi=-1 qbuf=0 %s resp=3 lib-name=py lib-ver=5.1\n"
+        "id=1 addr=?:0 name=first age=7 idle=7 flags=x db=9 sub=0 psub=0 ssub=0 "
+        "multi=2 qbuf=0 %s resp=2 lib-name= lib-ver=\n",
+        rest, rest, rest);
+    assert_formatted(
+        without_memory(ask(net, c, "client info")),
+        "id=3 addr=?:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 "
+        "multi=-1 qbuf=31 %s resp=2 lib-name= lib-ver=\n",
+        rest);
 }
 
 static void command_lists_the_table_and_time_is_the_walls(void **state)
@@ -164,25 +168,26 @@ static void command_lists_the_table_and_time_is_the_walls(void **state)
     struct buf names, all;
     uint32_t count = 0;
 
-    buf_init(&names, BOOK_BYTES);
-    buf_init(&all, BOOK_BYTES);
+    buf_init(&names, STEP_BYTES_MAX);
+    buf_init(&all, STEP_BYTES_MAX);
     for (const struct eval_command *at = run_commands;
          at < run_commands + run_commands_count; at++) {
         if ((at->flags & (CMD_OURS | CMD_REFUSED)) == 0) {
             count++;
-            book_print(&names, " %s", at->name);
+            out_printf(&names, " %s", at->name);
             say(net, c, "command info %s\n", at->name);
-            book_print(&all, "%s", hear(net, c, 1) + strlen("*1"));
+            out_printf(&all, "%s", hear(net, c, 1) + strlen("*1"));
         }
     }
     buf_append(&names, "", 1);
     buf_append(&all, "", 1);
-    assert_is(ask(net, c, "command count"), ":%u", count);
-    assert_is(ask(net, c, "command list"), "*%u%s", count, (const char *)names.data);
+    assert_formatted(ask(net, c, "command count"), ":%u", count);
+    assert_formatted(ask(net, c, "command list"), "*%u%s", count,
+                     (const char *)names.data);
     for (int i = 0; i < 2; i++) {
         const char *said = ask(net, c, i == 0 ? "command" : "command info");
 
-        assert_int_equal(book_number(said + 1), count);
+        assert_int_equal(to_number(said + 1), count);
         assert_string_equal(strchr(said, ' '), (const char *)all.data);
     }
     buf_close(&names);
@@ -216,8 +221,8 @@ static void errors_get_the_words_that_clients_act_on(void **state)
                     &(struct rpc_reply){.error = rows[i].code,
                                         .error_detail = kv_bytes("why", i % 3)});
         buf_append(&b, "", 1);
-        assert_is((const char *)b.data, "-%s %.*s\r\n", rows[i].word, (int)(i % 3),
-                  "why");
+        assert_formatted((const char *)b.data, "-%s %.*s\r\n", rows[i].word,
+                         (int)(i % 3), "why");
     }
     buf_close(&b);
 }
@@ -291,7 +296,7 @@ static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
         uint64_t reads = runs_of(net, RPC_REDIS_READ);
         uint64_t writes = runs_of(net, RPC_REDIS_WRITE);
 
-        hear_well(net, c, tell(net, c, rows[i].step));
+        assert_no_errors(net, c, send_step(net, c, rows[i].step));
         reads = runs_of(net, RPC_REDIS_READ) - reads;
         writes = runs_of(net, RPC_REDIS_WRITE) - writes;
         if (reads != rows[i].reads || writes != rows[i].writes) {
@@ -326,13 +331,13 @@ static void a_session_has_so_many_runs_in_flight(void **state)
         uint32_t count;
 
         net_hang(net, 1, true);
-        count = tell(net, c, rows[i].step);
+        count = send_step(net, c, rows[i].step);
         net_run_ms(net, 20);
         if (request_pool_count(n->requests) != rows[i].runs) {
             fail_msg("%s: %u", rows[i].step, (unsigned)request_pool_count(n->requests));
         }
         net_hang(net, 1, false);
-        hear_well(net, c, count);
+        assert_no_errors(net, c, count);
         net_run_ms(net, 20);
     }
     step_size_set(0);
@@ -345,12 +350,13 @@ static void the_rest_of_a_run_keeps_its_order_and_its_protocol(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
-    hear_well(net, c, tell(net, c, "hello 3 ; select 2 ; set big <600000*x>"));
+    assert_no_errors(net, c,
+                     send_step(net, c, "hello 3 ; select 2 ; set big <600000*x>"));
     for (int round = 0; round < 2; round++) {
-        (void)tell(net, c, "<6*get big ; incr n ; echo # ; get none ; >del n");
+        (void)send_step(net, c, "<6*get big ; incr n ; echo # ; get none ; >del n");
         for (int i = 0; i < 6; i++) {
             assert_int_equal(hear_raw(net, c).len, 600000 + strlen("$600000\r\n\r\n"));
-            assert_is(hear(net, c, 2), ":%d %d", i + 1, i);
+            assert_formatted(hear(net, c, 2), ":%d %d", i + 1, i);
             assert_true(kv_bytes_equal(hear_raw(net, c), kv_bytes_str("_\r\n")));
         }
         assert_string_equal(hear(net, c, 1), ":1");
@@ -372,7 +378,7 @@ static void what_a_client_has_left_behind_may_wait_for_the_cluster(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
-    (void)tell(net, c, "del c d ; keys * ; script load " ECHOES " ; incr e");
+    (void)send_step(net, c, "del c d ; keys * ; script load " ECHOES " ; incr e");
     net_run_ms(net, 0);
     net_disconnect(net, c);
     net_run_ms(net, 500);
@@ -390,16 +396,19 @@ static void the_cache_keeps_the_newest_scripts(void **state)
     char step[128];
 
     for (int round = 0; round < 2; round++) {
-        hear_well(net, c, tell(net, c, "script flush ; eval_ro " ECHOES " 1 k x"));
-        hear_well(net, c, tell(net, c, "<499*eval_ro --# 1 k ; >eval_ro --0 1 k"));
+        assert_no_errors(net, c,
+                         send_step(net, c, "script flush ; eval_ro " ECHOES " 1 k x"));
+        assert_no_errors(net, c,
+                         send_step(net, c, "<499*eval_ro --# 1 k ; >eval_ro --0 1 k"));
         assert_asks(c, "script exists " ECHOES_ID, "*1 :1");
         assert_asks(c, "eval_ro --more 1 k\nscript exists " ECHOES_ID, "_ *1 :0");
     }
-    hear_well(net, c, tell(net, c, "script flush ; eval_ro " ECHOES " 1 k x"));
+    assert_no_errors(net, c,
+                     send_step(net, c, "script flush ; eval_ro " ECHOES " 1 k x"));
     for (int i = 0; i <= 8; i++) { /* Recorded whether or not it runs. */
         (void)snprintf(step, sizeof step, "eval_ro %d<%zu*x> -1", i,
                        (i < 8 ? 1000000 : rest) - 1);
-        (void)hear(net, c, tell(net, c, step));
+        (void)hear(net, c, send_step(net, c, step));
     }
     assert_asks(c, "script exists " ECHOES_ID, "*1 :1");
     assert_has(ask(net, c, "eval_ro x -1\nscript exists " ECHOES_ID), "*1 :0");
@@ -432,16 +441,18 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
         (void)snprintf(step, sizeof step,
                        "watch k ; multi ; set k <1000000*x> ; set k <%zu*x> ; discard",
                        last + more);
-        assert_is(hear(net, c, tell(net, c, step)), "+OK +OK +QUEUED %s +OK",
-                  more == 0 ? "+QUEUED"
-                            : "-ERR a transaction has 1.5 MiB at most. For bulk loads: "
-                              "pipeline(transaction=False)");
+        assert_formatted(
+            hear(net, c, send_step(net, c, step)), "+OK +OK +QUEUED %s +OK",
+            more == 0 ? "+QUEUED"
+                      : "-ERR a transaction has 1.5 MiB at most. For bulk loads: "
+                        "pipeline(transaction=False)");
     }
     auth = net->nodes[1].node->redis;
     auth->bytes_max = 10000;
     assert_string_equal(
         hear(net, c,
-             tell(net, c, "multi ; set k <60000*x> ; set k <6000*x> ; ping ; exec")),
+             send_step(net, c,
+                       "multi ; set k <60000*x> ; set k <6000*x> ; ping ; exec")),
         "+OK +QUEUED -TRYAGAIN the node's memory for input is used up +QUEUED "
         "-EXECABORT Transaction discarded because of previous errors.");
     assert_int_equal(auth->in_bytes, 0);
@@ -456,16 +467,16 @@ static void a_node_has_so_many_patterns_and_subscriptions(void **state)
     struct net_client *a = net_connect(net, 1), *b = net_connect(net, 1);
     struct net_client *c = net_connect(net, 1);
 
-    (void)tell(net, a, "psubscribe <4096*# >");
-    hear_well(net, a, REDIS_PATTERNS_MAX);
+    (void)send_step(net, a, "psubscribe <4096*# >");
+    assert_no_errors(net, a, REDIS_PATTERNS_MAX);
     assert_asks(b, "psubscribe more 7", full);
     assert_asks(b, "psubscribe 7", "*3 psubscribe 7 :1");
-    (void)tell(net, a, "subscribe <126974*# >");
-    hear_well(net, a, REDIS_CHANNELS_MAX - REDIS_PATTERNS_MAX - 2);
+    (void)send_step(net, a, "subscribe <126974*# >");
+    assert_no_errors(net, a, REDIS_CHANNELS_MAX - REDIS_PATTERNS_MAX - 2);
     assert_asks(b, "subscribe last", "*3 subscribe last :2");
     assert_asks(b, "subscribe last", "*3 subscribe last :2");
     assert_asks(b, "subscribe 7", full);
-    assert_string_equal(hear(net, c, tell(net, c, "pubsub channels <500*x>")),
+    assert_string_equal(hear(net, c, send_step(net, c, "pubsub channels <500*x>")),
                         "-ERR the pattern is too long for so many channels");
     assert_asks(c, "pubsub channels las?", "*1 last");
 }
@@ -489,9 +500,9 @@ static void frames_have_the_bounds_of_commands(void **state)
     struct net *net = *state;
     struct buf b;
 
-    buf_init(&b, BOOK_BYTES);
+    buf_init(&b, STEP_BYTES_MAX);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        book_expand(&b, rows[i].body);
+        step_expand(&b, rows[i].body);
         assert_int_equal(
             redis_channels_take(net->nodes[1].node, 2, kv_bytes(b.data, b.len - 1)),
             rows[i].rc);
@@ -513,12 +524,12 @@ static void counts_come_whole_behind_a_full_link_and_a_restart(void **state)
     (void)ask(net, a, "psubscribe old");
     net_run_ms(net, 10);
     net->link_queued = UINT32_MAX;
-    (void)tell(net, a, "punsubscribe ; psubscribe a b");
+    (void)send_step(net, a, "punsubscribe ; psubscribe a b");
     for (int i = 0; i < 2; i++) {
         (void)snprintf(step, sizeof step, "subscribe <2500*#%0500d >", i);
-        (void)tell(net, a, step);
+        (void)send_step(net, a, step);
     }
-    hear_well(net, a, 5003);
+    assert_no_errors(net, a, 5003);
     assert_asks(b, "pubsub numpat", ":1");
     net->link_queued = 0;
     for (int round = 0; round < 2; round++) {
@@ -542,11 +553,12 @@ static void memory_goes_back_behind_large_commands(void **state)
     const struct redis *auth;
 
     (void)ask(net, sub, "subscribe c");
-    hear_well(net, c,
-              tell(net, c,
-                   "set a <90000*x> ; mget a b ; publish c <90000*x> ; watch a ; "
-                   "multi ; set a <90000*x> ; exec ; script load --<90000*x> ; "
-                   "echo <90000*x>"));
+    assert_no_errors(
+        net, c,
+        send_step(net, c,
+                  "set a <90000*x> ; mget a b ; publish c <90000*x> ; watch a ; "
+                  "multi ; set a <90000*x> ; exec ; script load --<90000*x> ; "
+                  "echo <90000*x>"));
     auth = net->nodes[1].node->redis;
     assert_true(auth->text.cap + auth->note.cap + auth->news.cap <=
                 3 * (size_t)REDIS_SPARE_BYTES_MAX);
@@ -579,13 +591,14 @@ static void scans_keep_their_places_and_may_change_their_patterns(void **state)
     struct net_client *c = net_connect(net, 1);
     char one[32] = "0", other[32] = "0", old[32];
 
-    hear_well(net, c, tell(net, c, "select 1 ; mset <4*a# v > b v c v d v e v"));
+    assert_no_errors(net, c,
+                     send_step(net, c, "select 1 ; mset <4*a# v > b v c v d v e v"));
     assert_string_equal(scan_on(net, c, one, "count 2"), "*2 a0 a1");
     assert_string_equal(scan_on(net, c, other, "count 1"), "*1 a0");
     memcpy(old, one, sizeof old);
     assert_string_equal(scan_on(net, c, one, "match a* count 1"), "*1 a2");
-    assert_int_equal(book_number(old) % REDIS_SCANS_MAX,
-                     book_number(one) % REDIS_SCANS_MAX);
+    assert_int_equal(to_number(old) % REDIS_SCANS_MAX,
+                     to_number(one) % REDIS_SCANS_MAX);
     assert_string_equal(scan_on(net, c, old, "count 1"), "*1 a0");
     assert_string_equal(scan_on(net, c, one, "count 3"), "*3 a3 b c");
     assert_string_equal(scan_on(net, c, other, "match c* count 5"), "*1 c");
@@ -594,7 +607,7 @@ static void scans_keep_their_places_and_may_change_their_patterns(void **state)
     assert_string_equal(scan_on(net, c, one, "match a*"), "*0");
     assert_string_equal(one, "0");
     assert_string_equal(scan_on(net, c, old, "count 1"), "*1 a0");
-    hear_well(net, c, tell(net, c, "mset <20*k# v >"));
+    assert_no_errors(net, c, send_step(net, c, "mset <20*k# v >"));
     assert_memory_equal(scan_on(net, c, one, "match k*"), "*10 ", 4);
 }
 
@@ -606,7 +619,7 @@ static void randomkey_takes_any_key(void **state)
 
     assert_asks(c, "select 1\nmset 0 v 1 v 2 v", "+OK +OK");
     for (int i = 0; i < 120; i++) {
-        seen[KV_MIN(book_number(ask(net, c, "randomkey")), (uint64_t)2)]++;
+        seen[KV_MIN(to_number(ask(net, c, "randomkey")), (uint64_t)2)]++;
     }
     assert_true(seen[0] > 15 && seen[1] > 15 && seen[2] > 15);
 }
@@ -619,13 +632,12 @@ static void a_flush_that_has_begun_is_not_said_to_be_undone(void **state)
     struct net_client *c;
 
     (void)state;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    net_start_ready(net);
     net_run_ms(net, 500);
     first = net_leader(net, 1);
     assert_int_not_equal(first, net_leader(net, 2));
     c = net_connect(net, first);
-    hear_well(net, c, tell(net, c, "<20*set k# v ; >ping"));
+    assert_no_errors(net, c, send_step(net, c, "<20*set k# v ; >ping"));
     net_kill(net, 3 - first);
     net_run_ms(net, 3000);
     assert_memory_equal(ask(net, c, "keys *"), "-CLUSTERDOWN ", 13);
@@ -650,7 +662,7 @@ static void answers_check(struct net *net, struct net_client *c, const char *ste
 {
     bool is_right = true;
 
-    for (uint32_t left = tell(net, c, step); left > 0; left--) {
+    for (uint32_t left = send_step(net, c, step); left > 0; left--) {
         size_t len = strcspn(want, "|");
         const char *said;
 

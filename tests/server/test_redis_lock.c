@@ -1,7 +1,8 @@
 /* tests/server/test_redis_lock.c - KVD LOCK, RENEW, UNLOCK and FENCE on three nodes. */
 #include <stdlib.h>
 
-#include "tests/server/auth_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 enum {
     KEYS = 40, /* Enough to reach every group. */
@@ -34,7 +35,7 @@ static const char *with_token(struct net *net, struct net_client *c, const char 
 static struct rpc_reply info(struct net *net)
 {
     struct net_client *c = net_connect(net, follower_of(net, "l"));
-    struct said said = on_key(net, c, RPC_LOCK_INFO, "l");
+    struct outcome said = call_on_key(net, c, RPC_LOCK_INFO, "l");
 
     assert_int_equal(said.error, 0);
     net_disconnect(net, c);
@@ -299,10 +300,11 @@ static void lock_commands_need_the_lock_permission(void **state)
 
     user_put(net, "ann", "l:l");
     user_put(net, "bob", "rwdn: l:other");
-    token = lock(net, come(net, 1, "ann"), "l a 60000");
-    assert_has(ask(net, come(net, 1, NULL), "kvd lock l a 60000"), "-NOAUTH");
-    assert_has(with_token(net, come(net, 1, NULL), "unlock", token, ""), "-NOAUTH");
-    c = come(net, 2, "bob");
+    token = lock(net, connect_tls(net, 1, "ann"), "l a 60000");
+    assert_has(ask(net, connect_tls(net, 1, NULL), "kvd lock l a 60000"), "-NOAUTH");
+    assert_has(with_token(net, connect_tls(net, 1, NULL), "unlock", token, ""),
+               "-NOAUTH");
+    c = connect_tls(net, 2, "bob");
     assert_has(ask(net, c, "kvd lock l a 60000"), "-NOPERM bob may not lock l");
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(verbs); i++) {
         assert_has(with_token(net, c, verbs[i / 2][0], token + i % 2, verbs[i / 2][1]),
@@ -319,7 +321,7 @@ static void a_user_at_the_rate_limit_can_renew_and_unlock(void **state)
 
     u.per_s_max = 5;
     user_store(net, "ann", u, "l:l");
-    c = come(net, 1, "ann");
+    c = connect_tls(net, 1, "ann");
     token = lock(net, c, "l a 60000");
     assert_has(ask(net, c, "ping\nping\nping\nping\nping\nping"), "-TRYAGAIN");
     assert_string_equal(with_token(net, c, "renew", token, ""), ":60000");
@@ -336,5 +338,5 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_lock_is_acquired_renewed_and_released_on_any_node)
                  REDIS_TEST(a_failover_neither_repeats_nor_loses_a_grant),
                  REDIS_TEST(errors_say_whether_the_lock_may_be_held),
                  REDIS_TEST(a_fence_has_one_result_for_all_keys),
-                 LOCKED_TEST(lock_commands_need_the_lock_permission),
-                 LOCKED_TEST(a_user_at_the_rate_limit_can_renew_and_unlock))
+                 AUTH_TEST(lock_commands_need_the_lock_permission),
+                 AUTH_TEST(a_user_at_the_rate_limit_can_renew_and_unlock))

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "common/base/step_size.h"
-#include "tests/server/redis_test.h"
+#include "tests/lib/node_fixture.h"
 
 enum {
     KEYS = 60

@@ -6,10 +6,9 @@
 #include "server/apply/initial_rev.h"
 #include "server/cluster/rescue.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/lone.h"
+#include "tests/lib/node_peer_fixture.h"
 
-#undef STORY
-#define STORY(name) cmocka_unit_test_setup_teardown(name, begin, end)
+#define RESCUE_TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 static const uint64_t wall_ms = 1800000000000;
 
@@ -55,13 +54,13 @@ static void meta_gets_map(uint64_t replaced, uint64_t epoch)
     struct command c = {
         .kind = COMMAND_MAP_SET, .epoch = epoch, .epoch_replaced = replaced};
 
-    lone.map.epoch = epoch;
-    map_encode(&lone.body, &lone.map);
-    c.map = buf_bytes(&lone.body);
+    fx.map.epoch = epoch;
+    map_encode(&fx.body, &fx.map);
+    c.map = buf_bytes(&fx.body);
     assert_true(command_bytes(&c) <= sizeof bytes);
     command_encode(&c, bytes);
     log_gets(NODE_META_GROUP, RAFT_ENTRY_COMMAND, kv_bytes(bytes, command_bytes(&c)));
-    buf_reset(&lone.body);
+    buf_reset(&fx.body);
 }
 
 /* Adds an order to continue the log as it is, in term 6. */
@@ -76,7 +75,7 @@ static struct rescue_order_group *goes_on(group_id group, uint32_t node)
     return g;
 }
 
-static void begins_anew(group_id group)
+static void assert_restarted(group_id group)
 {
     plan->groups[plan->groups_count++] =
         (struct rescue_order_group){.id = group, .node = SELF, .is_new = true};
@@ -85,17 +84,17 @@ static void begins_anew(group_id group)
 /* Node 1 is lost. This node has the logs of `meta` and group 1. */
 static int begin(void **state)
 {
-    int rc = lone_begin(state);
+    int rc = peer_setup(state);
 
-    store = mem_store_base(lone.store);
-    disk_is_formed(false);
+    store = mem_store_base(fx.store);
+    store_identity(false);
     log_begins(NODE_META_GROUP);
     log_begins(1);
     meta_gets_map(0, EPOCH);
     plan = kv_mem_zalloc(sizeof *plan);
     assert_non_null(plan);
     plan->cluster = CLUSTER;
-    plan->map = lone.map;
+    plan->map = fx.map;
     plan->lost[plan->lost_count++] = 1;
     plan->left[plan->left_count++] = (struct store_peer){SELF, 0xd2};
     plan->left[plan->left_count++] = (struct store_peer){3, 0xd3};
@@ -105,7 +104,7 @@ static int begin(void **state)
 static int end(void **state)
 {
     kv_mem_free(plan);
-    return lone_end(state);
+    return peer_teardown(state);
 }
 
 static void say_entry(struct kv_bytes record, uint64_t *io_hash)
@@ -146,7 +145,7 @@ static void say_raft_log(group_id group)
         struct kv_bytes *records;
         uint32_t count;
 
-        assert_int_equal(store->ops->log_read(store, group, i, i + 1, 4096, &lone.arena,
+        assert_int_equal(store->ops->log_read(store, group, i, i + 1, 4096, &fx.arena,
                                               &records, &count),
                          0);
         say_entry(records[0], &hash);
@@ -164,14 +163,14 @@ static void carry_out(void)
 static uint64_t noted_epoch(void)
 {
     struct kv_bytes note;
-    int rc = rescue_note_read(store, &lone.arena, &note);
+    int rc = rescue_note_read(store, &fx.arena, &note);
 
     if (rc == KV_ENOTFOUND) {
         return 0;
     }
     assert_int_equal(rc, 0);
-    assert_int_equal(map_decode(note, &lone.arena, &lone.told), 0);
-    return lone.told.epoch;
+    assert_int_equal(map_decode(note, &fx.arena, &fx.told), 0);
+    return fx.told.epoch;
 }
 
 #define READY(count)                                                                \
@@ -183,7 +182,7 @@ static void plan_has_each_kind(void)
     (void)goes_on(NODE_META_GROUP, SELF);
     (void)goes_on(2, 3);
     (void)goes_on(1, SELF);
-    begins_anew(FAR);
+    assert_restarted(FAR);
 }
 
 static void each_kind_is_continued(void)
@@ -202,14 +201,14 @@ static void each_kind_is_continued(void)
          "group 70 term=1 vote=2\n"
          "  1 of term 1 at 1800000000000: voters=[2]\n");
     assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP);
-    assert_int_equal(lone.told.next, 30 + RESCUE_STEP + 1);
+    assert_int_equal(fx.told.next, 30 + RESCUE_STEP + 1);
 }
 
 static void logs_go_on_once_even_on_a_full_disk(void **state)
 {
     (void)state;
     plan_has_each_kind();
-    mem_store_full(lone.store, true);
+    mem_store_full(fx.store, true);
     carry_out();
     carry_out();
     said(READY(3) READY(0));
@@ -221,7 +220,7 @@ static void a_write_that_fails_is_made_up_for(void **state)
     (void)state;
     plan_has_each_kind();
     for (uint32_t nth = 1; nth <= 2; nth++) {
-        mem_store_fail(lone.store, nth, KV_EIO, false);
+        mem_store_fail(fx.store, nth, KV_EIO, false);
         carry_out();
     }
     assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP); /* The map comes first. */
@@ -265,7 +264,7 @@ static void a_replica_that_was_given_away_begins_anew_behind_its_log(void **stat
     meta.applied = log.end;
     assert_int_equal(store->ops->checkpoint(store, 1, &meta, NULL, 0), 0);
     assert_int_equal(store->ops->state_drop(store, 1), 0);
-    begins_anew(1);
+    assert_restarted(1);
     carry_out();
     say_raft_log(1);
     assert_int_equal(store->ops->state_load(store, 1, &meta), 0);
@@ -325,7 +324,7 @@ static void a_plan_for_another_dir_or_time_is_refused(void **state)
     plan->left[0] = (struct store_peer){3, 0xd2};
     is_refused_with(other);
     plan->left[1] = (struct store_peer){SELF, 0xd2};
-    begins_anew(9);
+    assert_restarted(9);
     is_refused_with("the plan contradicts itself; make it anew");
     meta_gets_map(EPOCH, EPOCH + 1);
     is_refused_with(changed);
@@ -338,8 +337,8 @@ static void a_plan_for_another_dir_or_time_is_refused(void **state)
 static void a_dir_without_meta_takes_the_map_too(void **state)
 {
     (void)state;
-    mem_store_wipe(lone.store, 0xd2);
-    disk_is_formed(false);
+    mem_store_wipe(fx.store, 0xd2);
+    store_identity(false);
     carry_out();
     said(READY(0));
     assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP);
@@ -348,7 +347,7 @@ static void a_dir_without_meta_takes_the_map_too(void **state)
 static void a_copied_dir_is_told_how_to_start(void **state)
 {
     (void)state;
-    note_is("folder", kv_bytes_str("of another place"));
+    store_note("folder", kv_bytes_str("of another place"));
     carry_out();
     said("done: node 2 is ready, 0 of its logs go on. Start it with --trust-data, as "
          "this folder is a copy, once all nodes that are left have carried out the "
@@ -358,14 +357,14 @@ static void a_copied_dir_is_told_how_to_start(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(logs_go_on_once_even_on_a_full_disk),
-        STORY(a_write_that_fails_is_made_up_for),
-        STORY(without_memory_no_log_is_touched),
-        STORY(a_replica_that_was_given_away_begins_anew_behind_its_log),
-        STORY(a_log_that_is_not_as_reported_is_refused),
-        STORY(a_plan_for_another_dir_or_time_is_refused),
-        STORY(a_dir_without_meta_takes_the_map_too),
-        STORY(a_copied_dir_is_told_how_to_start),
+        RESCUE_TEST(logs_go_on_once_even_on_a_full_disk),
+        RESCUE_TEST(a_write_that_fails_is_made_up_for),
+        RESCUE_TEST(without_memory_no_log_is_touched),
+        RESCUE_TEST(a_replica_that_was_given_away_begins_anew_behind_its_log),
+        RESCUE_TEST(a_log_that_is_not_as_reported_is_refused),
+        RESCUE_TEST(a_plan_for_another_dir_or_time_is_refused),
+        RESCUE_TEST(a_dir_without_meta_takes_the_map_too),
+        RESCUE_TEST(a_copied_dir_is_told_how_to_start),
     };
 
     if (argc > 1) {

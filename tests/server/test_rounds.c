@@ -17,7 +17,7 @@
 #include "server/request/router.h"
 #include "server/wait_graph.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/said.h"
+#include "tests/lib/node_trace.h"
 
 enum {
     NODES = 4,

@@ -3,14 +3,15 @@
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group.h"
 #include "server/request/quorum_read.h"
-#include "tests/server/lone_client.h"
+#include "tests/lib/node_peer_fixture.h"
+#include "tests/lib/node_peer_fixture_client.h"
 
 static void done(void)
 {
     struct rpc_at at = at_of(2);
 
     rpc_reply_put(&clients.reply, 0, &at, 55);
-    replied(clients.last[0]);
+    leader_replies(clients.last[0]);
 }
 
 /* ---- forwarding ---- */
@@ -18,7 +19,7 @@ static void done(void)
 static void the_leader_gets_a_little_less_time(void **state)
 {
     (void)state;
-    led();
+    start_led();
     ask("kv.put [@2 v]");
     done();
     done(); /* A duplicate reply is dropped. */
@@ -35,7 +36,7 @@ static void the_leader_gets_a_little_less_time(void **state)
          "70000}]\n");
     clients.links[clients.last[0]] = 1; /* A reply from the wrong node is dropped. */
     done();
-    later(100);
+    advance_linked(100);
     say_router();
     said("50 ms, #3 TIMEOUT group 2: no answer from node 1 before the deadline\n"
          "100 ms, #2 UNKNOWN group 2: no answer from node 1 before the deadline\n"
@@ -44,16 +45,16 @@ static void the_leader_gets_a_little_less_time(void **state)
 
 static void tries_come_later_each_time(void **state)
 {
-    led();
+    start_led();
     ask("kv.put [@2 v]");
-    from_now();
+    trace_restart();
     for (int i = 0; i < 8; i++) {
         uint64_t last = clients.last[0];
 
         (void)state;
-        fails(0, KV_ENOTLEADER, i % 2 == 0 ? "h3:300" : "h1:100");
+        leader_fails(0, KV_ENOTLEADER, i % 2 == 0 ? "h3:300" : "h1:100");
         while (clients.last[0] == last) {
-            later(1);
+            advance_linked(1);
         }
     }
     say_router();
@@ -66,13 +67,13 @@ static void tries_come_later_each_time(void **state)
          "520 ms, link 1 to 3: FORWARD 8 flags=0 left=4430 kv.put [k7 v]\n"
          "720 ms, link 101 to 1: FORWARD 9 flags=0 left=4230 kv.put [k7 v]\n"
          "waiting=0 forwarded=1 forwards=9 retries=8 unknown=0 stale=0\n");
-    fails(0, KV_ENOTLEADER, "h9:900"); /* An unknown address. */
-    later(300);
+    leader_fails(0, KV_ENOTLEADER, "h9:900"); /* An unknown address. */
+    advance_linked(300);
     said("");
-    state_comes(1, 2, 3, 8);
+    receive_state(1, 2, 3, 8);
     said("link 1 to 3: FORWARD 10 flags=0 left=3930 kv.put [k7 v]\n");
-    fails(0, KV_ENOLEADER, "none");
-    later(5000);
+    leader_fails(0, KV_ENOLEADER, "none");
+    advance_linked(5000);
     said("5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER "
          "ms=5000 queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
          "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; are most of "
@@ -82,21 +83,21 @@ static void tries_come_later_each_time(void **state)
 static void what_never_left_is_sent_again(void **state)
 {
     (void)state;
-    led();
+    start_led();
     ask("kv.put [@2 sent]");
-    from_now();
-    lone.send_error = KV_EBUSY;
+    trace_restart();
+    fx.send_error = KV_EBUSY;
     ask_on(1, "kv.put [@2 first]");
     ask("kv.put [@2 second]");
-    lone.send_error = 0;
+    fx.send_error = 0;
     say_router();
-    state_comes(101, 2, 1, 7);
+    receive_state(101, 2, 1, 7);
     said("waiting=2 forwarded=1 forwards=3 retries=2 unknown=0 stale=0\n"
          "link 101 to 1: FORWARD 4 flags=0 left=4950 kv.put [k7 first]\n"
          "link 101 to 1: FORWARD 5 flags=0 left=4950 kv.put [k7 second]\n");
-    lone.has_lost = true;
+    fx.has_lost = true;
     ask_on(1, "kv.put [@2 third]");
-    ends(101, false);
+    close_link(101, false);
     say_router();
     said("info: peer=1 node=2 link=down\n"
          "link 102 dials h1:101\n"
@@ -107,25 +108,25 @@ static void what_never_left_is_sent_again(void **state)
          "#3 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
          "read the key to see whether it was done\n"
          "waiting=1 forwarded=0 forwards=6 retries=3 unknown=3 stale=0\n");
-    state_comes(1, 2, 3, 8);
+    receive_state(1, 2, 3, 8);
     said("link 1 to 3: FORWARD 7 flags=0 left=4950 kv.put [k7 third]\n");
 }
 
 static void what_went_to_a_node_that_is_removed_is_unknown(void **state)
 {
-    led();
+    start_led();
     ask("kv.put [@2 v]");
-    from_now();
-    lone.map.epoch++;
-    memmove(lone.map.nodes, lone.map.nodes + 1,
-            --lone.map.nodes_count * sizeof lone.map.nodes[0]);
+    trace_restart();
+    fx.map.epoch++;
+    memmove(fx.map.nodes, fx.map.nodes + 1,
+            --fx.map.nodes_count * sizeof fx.map.nodes[0]);
     for (uint32_t i = 0; i < 2; i++) {
-        struct map_group *g = &lone.map.groups[i];
+        struct map_group *g = &fx.map.groups[i];
 
         (void)state;
         g->replicas[0] = g->replicas[--g->replicas_count];
     }
-    map_comes(1);
+    receive_map(1);
     said("info: node=2 peer=1 is=gone\n"
          "link 101 to 1: MAP 21\n"
          "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
@@ -136,48 +137,48 @@ static void what_went_to_a_node_that_is_removed_is_unknown(void **state)
 static void a_full_link_is_tried_again(void **state)
 {
     (void)state;
-    led();
-    lone.queued = 1u << 30;
+    start_led();
+    fx.queued = 1u << 30;
     ask("kv.put [@2 v {deadline_ms 95}]");
-    later(100);
+    advance_linked(100);
     said("100 ms, #1 TIMEOUT group 2: the deadline passed before it was sent; are "
          "most of its nodes up? see kvctl status\n");
     ask("kv.put [@2 v]");
-    later(40);
-    lone.queued = 0;
-    later(100);
+    advance_linked(40);
+    fx.queued = 0;
+    advance_linked(100);
     said("170 ms, link 101 to 1: FORWARD 1 flags=0 left=4880 kv.put [k7 v]\n");
 }
 
 static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
 {
     (void)state;
-    led();
+    start_led();
     ask("lock.acquire [@2 {owner me, deadline_ms 300}]");
-    fails(0, KV_EUNKNOWN, "perhaps");
-    later(20);
+    leader_fails(0, KV_EUNKNOWN, "perhaps");
+    advance_linked(20);
     said("link 101 to 1: FORWARD 1 flags=0 left=250 lock.acquire [k7 {owner me, "
          "deadline_ms 300}]\n"
          "10 ms, link 101 to 1: FORWARD 2 flags=0 left=240 lock.acquire [k7 {owner "
          "me, deadline_ms 300}]\n");
     ask("kv.put [@2 v]");
     ask("kv.get [@1 {deadline_ms 100}]");
-    from_now();
-    state_comes(1, 2, 3, 8); /* The acquire is resent; the put must not be. */
+    trace_restart();
+    receive_state(1, 2, 3, 8); /* The acquire is resent; the put must not be. */
     said("link 1 to 3: FORWARD 5 flags=0 left=230 lock.acquire [k7 {owner me, "
          "deadline_ms 300}]\n");
-    fails(0, KV_ENOLEADER, "none");
-    later(300);
+    leader_fails(0, KV_ENOLEADER, "none");
+    advance_linked(300);
     said("140 ms, #3 TIMEOUT group 1: no answer from node 1 before the deadline\n"
          "280 ms, #1 UNKNOWN group 2: no answer in time, and the lock may be held; "
          "ask again as the same owner, or release it\n");
-    state_comes(1, 2, 3, 9);
+    receive_state(1, 2, 3, 9);
     ask("lock.acquire [@2 {owner me}]");
-    from_now();
-    ends(1, false);
-    lone.map.epoch++;
-    lone.map.closed = 5;
-    map_comes(101);
+    trace_restart();
+    close_link(1, false);
+    fx.map.epoch++;
+    fx.map.closed = 5;
+    receive_map(101);
     say_router();
     said("info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"
@@ -196,13 +197,13 @@ static void every_refusal_of_a_repeated_acquire_is_unknown(void **state)
     char want[256];
 
     (void)state;
-    led();
+    start_led();
     for (size_t i = 0; i < KV_ARRAY_COUNT(codes); i++) {
         ask("lock.acquire [@2 {owner me}]");
-        fails(0, KV_EUNKNOWN, "perhaps");
-        later(20);
-        from_now();
-        fails(0, codes[i], "refused");
+        leader_fails(0, KV_EUNKNOWN, "perhaps");
+        advance_linked(20);
+        trace_restart();
+        leader_fails(0, codes[i], "refused");
         (void)snprintf(want, sizeof want,
                        "#%zu UNKNOWN an earlier attempt may have acquired the lock; "
                        "ask again as the same owner, or release it. The last attempt: "
@@ -215,29 +216,29 @@ static void every_refusal_of_a_repeated_acquire_is_unknown(void **state)
 static void a_read_of_any_replica_tries_them_in_turn(void **state)
 {
     (void)state;
-    led();
-    state_comes(1, 2, 3, 8);
+    start_led();
+    receive_state(1, 2, 3, 8);
     ask("kv.get [@2 {level stale}]");
     for (int i = 0; i < 3; i++) {
-        fails(0, KV_ENOLEADER, "none");
-        later(30);
+        leader_fails(0, KV_ENOLEADER, "none");
+        advance_linked(30);
     }
     said("link 1 to 3: FORWARD 1 flags=0 left=4950 kv.get [k7 {level stale}]\n"
          "10 ms, link 1 to 3: FORWARD 2 flags=0 left=4940 kv.get [k7 {level stale}]\n"
          "40 ms, link 101 to 1: FORWARD 3 flags=0 left=4910 kv.get [k7 {level stale}]\n"
          "80 ms, link 1 to 3: FORWARD 4 flags=0 left=4870 kv.get [k7 {level stale}]\n");
     done();
-    from_now();
+    trace_restart();
     ask("kv.get [@2 {level session, forward false}]");
-    passed_on(0, 100, "kv.get [@2 {level stale}]");
+    receive_forward(0, 100, "kv.get [@2 {level stale}]");
     said("#2 NO_LEADER group 2: no leader is known here; try again\n"
          "link 1 to 3: REPLY 3 KV_ENOLEADER group 2: no leader is known here; try "
          "again\n");
-    pass(PEERS_QUIET_MS_MAX);
-    from_now();
+    advance(PEERS_QUIET_MS_MAX);
+    trace_restart();
     ask("kv.get [@2 {level session}]");
-    later(10);
-    later(10);
+    advance_linked(10);
+    advance_linked(10);
     said("20 ms, link 101 to 1: FORWARD 5 flags=0 left=4930 kv.get [k7 {level "
          "session}]\n");
 }
@@ -245,13 +246,13 @@ static void a_read_of_any_replica_tries_them_in_turn(void **state)
 static void older_nodes_are_not_asked_for_a_trace(void **state)
 {
     (void)state;
-    lone.map.level = LEVEL_USERS;
-    led();
-    hello(incoming(), .from = 3, .flags = USUAL, .level_max = LEVEL_NOTES - 1);
-    hello(incoming(), .from = 1, .flags = USUAL, .level_max = LEVEL_NOTES);
-    from_now();
+    fx.map.level = LEVEL_USERS;
+    start_led();
+    hello(accept_link(), .from = 3, .flags = USUAL, .level_max = LEVEL_NOTES - 1);
+    hello(accept_link(), .from = 1, .flags = USUAL, .level_max = LEVEL_NOTES);
+    trace_restart();
     ask("kv.put [@2 v {trace true}]");
-    state_comes(2, 2, 3, 8);
+    receive_state(2, 2, 3, 8);
     ask("kv.put [@2 v {trace true}]");
     said("link 3 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {trace true}]\n"
          "link 2 to 3: FORWARD 2 flags=0 left=4950 kv.put [k7 v {}]\n");
@@ -262,13 +263,13 @@ static void older_nodes_are_not_asked_for_a_trace(void **state)
 static void who_wants_no_forwarding_is_told_where_to_go(void **state)
 {
     (void)state;
-    serving();
+    start_serving();
     ask("kv.put [@2 v {forward false}]");
-    passed_on(0, 100, "kv.put [@2 v]");
-    state_comes(101, 2, 1, 7);
+    receive_forward(0, 100, "kv.put [@2 v]");
+    receive_state(101, 2, 1, 7);
     ask("kv.put [@2 v {forward false}]");
-    passed_on(0, 100, "kv.put [@2 v]");
-    passed_on(0, 100, "kv.put [@70 v]");
+    receive_forward(0, 100, "kv.put [@2 v]");
+    receive_forward(0, 100, "kv.put [@70 v]");
     said("#1 NO_LEADER group 2: no leader is known here; try again\n"
          "link 1 to 3: REPLY 2 KV_ENOLEADER group 2: no leader is known here; try "
          "again\n"
@@ -277,11 +278,11 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
          "link 1 to 3: REPLY 5 ok\n");
     ask("cluster.set_w [9 1]");
     ask("cluster.set_w [1024 1]");
-    passed_on(9, 100, "kv.count [a b]");
-    passed_on(FAR, 100, "kv.count [a b]");
-    passed_on(FAR, 100, "kv.get [a]");
-    passed_on(0, 100, "txn.ask [x]");
-    passed_on(0, 100, "redis.read [x]");
+    receive_forward(9, 100, "kv.count [a b]");
+    receive_forward(FAR, 100, "kv.count [a b]");
+    receive_forward(FAR, 100, "kv.get [a]");
+    receive_forward(0, 100, "txn.ask [x]");
+    receive_forward(0, 100, "redis.read [x]");
     said("#6 BAD_REQUEST there is no group 9\n"
          "#7 BAD_REQUEST cluster.set_w: parameters must be a group, 0 to 1023, and "
          "W, 0 to 16\n"
@@ -295,12 +296,12 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
 static void without_a_map_each_says_what_it_waits_for(void **state)
 {
     (void)state;
-    without_a_map();
+    start_without_map();
     ask("kv.get [a {forward false}]");
     ask("cluster.set_w [1 1 {forward false}]");
     ask("cluster.cancel [1 {forward false}]");
-    passed_on(0, 100, "kv.get [a]");
-    passed_on(1, 100, "kv.count [a b]");
+    receive_forward(0, 100, "kv.get [a]");
+    receive_forward(1, 100, "kv.count [a b]");
     said("#1 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
          "a majority of the nodes must be up\n"
          "#2 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
@@ -312,12 +313,12 @@ static void without_a_map_each_says_what_it_waits_for(void **state)
          "link 1 to 3: REPLY 5 KV_ENOLEADER group 1 is not known here\n");
     ask("kv.get [a {deadline_ms 25}]");
     ask("kv.get [a {deadline_ms 500}]");
-    pass(30);
+    advance(30);
     said("30 ms, #6 NO_LEADER the cluster has no map yet; waiting: the first "
          "cluster map: a majority of the nodes must be up\n");
-    map_comes(1);
-    state_comes(1, 1, 3, 7);
-    state_comes(1, 2, 3, 7);
+    receive_map(1);
+    receive_state(1, 1, 3, 7);
+    receive_state(1, 2, 3, 7);
     say_router();
     said("info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "link 1 to 3: FORWARD 1 flags=0 left=420 kv.get [a {deadline_ms 500}]\n"
@@ -327,13 +328,13 @@ static void without_a_map_each_says_what_it_waits_for(void **state)
 static void a_closed_cluster_serves_its_restore_only(void **state)
 {
     (void)state;
-    lone.map.closed = 5;
-    led();
+    fx.map.closed = 5;
+    start_led();
     ask("kv.put [@2 v]");
     ask("kv.put [@2 v {restore 6}]");
     ask("kv.put [@2 v {restore 5}]");
     ask("cluster.set_w [2 2]");
-    passed_on(FAR, 100, "kv.count [a b]");
+    receive_forward(FAR, 100, "kv.count [a b]");
     said("#1 NO_LEADER the cluster is being restored, and opens when it is whole; "
          "if kvctl restore has ended, run it again\n"
          "#2 NO_LEADER node 2 does not know the cluster to be closed for this restore\n"
@@ -345,8 +346,8 @@ static void a_closed_cluster_serves_its_restore_only(void **state)
 static void only_so_many_wait_for_a_leader(void **state)
 {
     (void)state;
-    lone.config.waiting_max = 2;
-    serving();
+    fx.config.waiting_max = 2;
+    start_serving();
     for (int i = 0; i < 3; i++) {
         ask("kv.get [@2]");
     }
@@ -359,8 +360,8 @@ static void only_so_many_wait_for_a_leader(void **state)
 static void what_a_lower_level_lacks_is_named(void **state)
 {
     (void)state;
-    lone.map.level = LEVEL_INITIAL_REV;
-    led();
+    fx.map.level = LEVEL_INITIAL_REV;
+    start_led();
     ask("bf.info [@2]");
     ask("kv.txn [nil [[get @1] [get @2]] nil]");
     ask("lock.info [a {after 5}]");
@@ -380,9 +381,9 @@ static void what_a_lower_level_lacks_is_named(void **state)
          "run: kvctl cluster upgrade\n"
          "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; "
          "run: kvctl cluster upgrade\n");
-    passed_on(0, 100, "bf.info [@2]");
-    passed_on(0, 100, "kv.txn [nil [[get @1] [get @2]] nil]");
-    passed_on(0, 100, "lock.info [@2 {after 5}]");
+    receive_forward(0, 100, "bf.info [@2]");
+    receive_forward(0, 100, "kv.txn [nil [[get @1] [get @2]] nil]");
+    receive_forward(0, 100, "lock.info [@2 {after 5}]");
     said("link 1 to 3: REPLY 7 KV_ENOLEADER this node has not heard of the new "
          "level yet\n"
          "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not heard of the "
@@ -393,7 +394,7 @@ static void what_a_lower_level_lacks_is_named(void **state)
 static void options_that_contradict_each_other_are_refused(void **state)
 {
     (void)state;
-    led();
+    start_led();
     ask("kv.get [a {fence [l 5], level stale}]");
     ask("kv.get [a {r 2}]");
     ask("kv.get [a {token abcdefghijklmn}]");
@@ -426,7 +427,7 @@ static void options_that_contradict_each_other_are_refused(void **state)
 static void reads_get_the_level_of_their_connection(void **state)
 {
     (void)state;
-    led();
+    start_led();
     clients.is_quiet = true;
     ask("hello [{level stale, max_age_ms 700}]");
     ask("hello []");
@@ -469,16 +470,15 @@ static void the_status_is_what_this_node_knows(void **state)
                                   .voters = {1, 2}};
 
     (void)state;
-    lone.map.groups[1].w = 2;
-    lone.config.election_timeout_ms = 50000;
-    lone.map.groups_count = 2;
-    led();
-    pass(STATUS_BROADCAST_FRESH_MS - 1);
-    peer_status_encode(
-        &lone.body,
-        &(struct peer_status){.epoch = EPOCH, .groups_count = 1, .groups = &g});
-    frame(101, PEER_STATUS, 0);
-    pass(1);
+    fx.map.groups[1].w = 2;
+    fx.config.election_timeout_ms = 50000;
+    fx.map.groups_count = 2;
+    start_led();
+    advance(STATUS_BROADCAST_FRESH_MS - 1);
+    peer_status_encode(&fx.body, &(struct peer_status){
+                                     .epoch = EPOCH, .groups_count = 1, .groups = &g});
+    receive_frame(101, PEER_STATUS, 0);
+    advance(1);
     ask("cluster.status []");
     said("#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch "
          "20, level 11, level_max 11, differing 0, moving 0, joining [], leaving [], "
@@ -515,23 +515,23 @@ static void voters_are_told_as_nodes_in_their_order(void **state)
     struct group *meta;
 
     (void)state;
-    lone.map.nodes[0].meta = lone.map.groups[0].replicas[0].replica =
-        lone.map.groups[1].replicas[0].replica = 21;
-    led();
+    fx.map.nodes[0].meta = fx.map.groups[0].replicas[0].replica =
+        fx.map.groups[1].replicas[0].replica = 21;
+    start_led();
     meta = self->groups[NODE_META_GROUP];
     self->groups[NODE_META_GROUP] = NULL; /* As on a node without a replica of meta. */
     for (; g.w <= 4; g.w++) {
         peer_status_encode(
-            &lone.body,
+            &fx.body,
             &(struct peer_status){.epoch = EPOCH, .groups_count = 1, .groups = &g});
-        frame_comes(101, PEER_STATUS, 0);
+        frame_input(101, PEER_STATUS, 0);
         node_group_status(self, NODE_META_GROUP, &s);
         say("w=%u", s.w);
         say_list("voters", s.voters, s.voters_count);
         say("\n");
     }
     self->groups[NODE_META_GROUP] = meta;
-    turn();
+    run_loop();
     said("w=3 voters=[1 2 3]\n"
          "w=4 voters=[1 2 3]\n");
 }
@@ -557,16 +557,16 @@ static void tells(uint32_t node, uint64_t id, raft_index applied, raft_index pen
                                    .key_rev = applied + 900};
 
     a.before = a.config;
-    peer_quorum_answer_encode(&lone.body, &a);
-    frame(node == 1 ? 101 : 1, PEER_QUORUM_ANSWER, 0);
+    peer_quorum_answer_encode(&fx.body, &a);
+    receive_frame(node == 1 ? 101 : 1, PEER_QUORUM_ANSWER, 0);
 }
 
 static void a_quorum_read_asks_few_and_then_all(void **state)
 {
     (void)state;
-    serving();
+    start_serving();
     ask("kv.get [@2 {level quorum, deadline_ms 100}]");
-    later(100);
+    advance_linked(100);
     said("link 1 to 3: ASK 1 r2 k7 goal=0\n"
          "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
          "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
@@ -589,9 +589,9 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
          "link 101 to 1: ASK 4 r2 k7 goal=0\n"
          "link 1 to 3: ASK 4 r2 k7 goal=0\n"
          "#4 BAD_QUORUM group 2: r is 3; it can be 1 to 2, so that W and R overlap\n");
-    pass(PEERS_QUIET_MS_MAX);
-    state_comes(101, 2, 0, 0);
-    from_now();
+    advance(PEERS_QUIET_MS_MAX);
+    receive_state(101, 2, 0, 0);
+    trace_restart();
     ask("kv.get [@2 {level quorum}]"); /* Responsive replicas are preferred. */
     ask("kv.get [@2 {level quorum}]");
     said("link 101 to 1: ASK 5 r2 k7 goal=0\n"
@@ -601,11 +601,11 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
 static void a_quorum_read_waits_for_a_pending_write(void **state)
 {
     (void)state;
-    serving();
+    start_serving();
     ask("kv.get [@2 {level quorum, deadline_ms 120}]");
-    later(5);
+    advance_linked(5);
     tells(3, 1, 40, 42, "old");
-    later(115);
+    advance_linked(115);
     said("link 1 to 3: ASK 1 r2 k7 goal=0\n"
          "link 101 to 1: ASK 1 r2 k7 goal=42\n"
          "link 1 to 3: ASK 1 r2 k7 goal=42\n"
@@ -627,10 +627,9 @@ static void a_quorum_read_waits_for_a_pending_write(void **state)
 
 static void quorum_ask_comes(uint64_t id, group_id group, raft_index goal)
 {
-    peer_quorum_ask_encode(
-        &lone.body,
-        &(struct peer_quorum_ask){id, group, kv_bytes_str(key_of(group)), goal});
-    frame(1, PEER_QUORUM_ASK, 0);
+    peer_quorum_ask_encode(&fx.body, &(struct peer_quorum_ask){
+                                         id, group, kv_bytes_str(key_of(group)), goal});
+    receive_frame(1, PEER_QUORUM_ASK, 0);
 }
 
 static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state)
@@ -638,7 +637,7 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
     raft_index applied;
 
     (void)state;
-    serving();
+    start_serving();
     applied = group_state_meta(node_group(self, FAR))->applied.pos.index;
     quorum_ask_comes(1, FAR, applied);
     quorum_ask_comes(2, 2, 0);
@@ -648,7 +647,7 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
          "link 1 to 3: ANSWER 2 r2 replica=2 ok=0 found=0\n");
     clients.is_quiet = true;
     ask("kv.put [@70 v]");
-    later(QUORUM_AGAIN_MS);
+    advance_linked(QUORUM_AGAIN_MS);
     said("link 1 to 3: ANSWER 3 r70 replica=2 ok=1 found=1\n"
          "50 ms, link 1 to 3: ANSWER 4 r70 replica=2 ok=1 found=1\n");
     for (uint64_t i = 0; i <= QUORUM_PARKED_MAX; i++) {
@@ -659,8 +658,8 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
 
 static void only_so_many_quorum_reads_are_in_flight(void **state)
 {
-    serving();
-    lone.shown = 0;
+    start_serving();
+    fx.shown = 0;
     for (uint32_t i = 0; i < QUORUMS_MAX; i++) {
         uint64_t conn = 2 + i % (CLIENTS - 2);
 
@@ -675,15 +674,15 @@ static void only_so_many_quorum_reads_are_in_flight(void **state)
 static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)
 {
     (void)state;
-    serving();
+    start_serving();
     ask("kv.get [@2 {level quorum}]");
     said("link 1 to 3: ASK 1 r2 k7 goal=0\n");
     tells(3, 1, 0, 0, NULL);
     said("link 101 to 1: ASK 1 r2 k7 goal=0\n");
     tells(1, 1, 0, 0, NULL);
-    later(QUORUM_HEDGE_MS - 1);
+    advance_linked(QUORUM_HEDGE_MS - 1);
     said("");
-    later(1);
+    advance_linked(1);
     tells(1, 1, 40, 0, "v");
     said("15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
          "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
@@ -693,29 +692,29 @@ static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(the_leader_gets_a_little_less_time),
-        STORY(tries_come_later_each_time),
-        STORY(what_never_left_is_sent_again),
-        STORY(what_went_to_a_node_that_is_removed_is_unknown),
-        STORY(a_full_link_is_tried_again),
-        STORY(an_acquire_that_may_be_held_is_never_called_undone),
-        STORY(every_refusal_of_a_repeated_acquire_is_unknown),
-        STORY(a_read_of_any_replica_tries_them_in_turn),
-        STORY(older_nodes_are_not_asked_for_a_trace),
-        STORY(who_wants_no_forwarding_is_told_where_to_go),
-        STORY(without_a_map_each_says_what_it_waits_for),
-        STORY(a_closed_cluster_serves_its_restore_only),
-        STORY(only_so_many_wait_for_a_leader),
-        STORY(what_a_lower_level_lacks_is_named),
-        STORY(options_that_contradict_each_other_are_refused),
-        STORY(reads_get_the_level_of_their_connection),
-        STORY(the_status_is_what_this_node_knows),
-        STORY(voters_are_told_as_nodes_in_their_order),
-        STORY(a_quorum_read_asks_few_and_then_all),
-        STORY(a_quorum_read_waits_for_a_pending_write),
-        STORY(a_replica_answers_when_it_has_the_goal_or_after_a_while),
-        STORY(only_so_many_quorum_reads_are_in_flight),
-        STORY(a_replica_without_a_state_is_not_asked_again_at_once),
+        CLIENT_TEST(the_leader_gets_a_little_less_time),
+        CLIENT_TEST(tries_come_later_each_time),
+        CLIENT_TEST(what_never_left_is_sent_again),
+        CLIENT_TEST(what_went_to_a_node_that_is_removed_is_unknown),
+        CLIENT_TEST(a_full_link_is_tried_again),
+        CLIENT_TEST(an_acquire_that_may_be_held_is_never_called_undone),
+        CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
+        CLIENT_TEST(a_read_of_any_replica_tries_them_in_turn),
+        CLIENT_TEST(older_nodes_are_not_asked_for_a_trace),
+        CLIENT_TEST(who_wants_no_forwarding_is_told_where_to_go),
+        CLIENT_TEST(without_a_map_each_says_what_it_waits_for),
+        CLIENT_TEST(a_closed_cluster_serves_its_restore_only),
+        CLIENT_TEST(only_so_many_wait_for_a_leader),
+        CLIENT_TEST(what_a_lower_level_lacks_is_named),
+        CLIENT_TEST(options_that_contradict_each_other_are_refused),
+        CLIENT_TEST(reads_get_the_level_of_their_connection),
+        CLIENT_TEST(the_status_is_what_this_node_knows),
+        CLIENT_TEST(voters_are_told_as_nodes_in_their_order),
+        CLIENT_TEST(a_quorum_read_asks_few_and_then_all),
+        CLIENT_TEST(a_quorum_read_waits_for_a_pending_write),
+        CLIENT_TEST(a_replica_answers_when_it_has_the_goal_or_after_a_while),
+        CLIENT_TEST(only_so_many_quorum_reads_are_in_flight),
+        CLIENT_TEST(a_replica_without_a_state_is_not_asked_again_at_once),
     };
 
     if (argc > 1) {

@@ -1,24 +1,24 @@
 /* tests/server/test_script.c - Lua scripts: value conversion, the sandbox and resource
  * limits. */
-#include "tests/server/eval_test.h"
-
 #include <lualib.h>
 
 #include "server/redis/eval/script.h"
 
 #include <lua-cjson.h> /* Needs lua.h. */
 
+#include "tests/lib/eval_fixture.h"
+
 #define TOO_LONG "-ERR the script takes more than..."
 
-static void gives(struct fake_run *f, const char *script, const char *want)
+static void gives(struct fake_eval *f, const char *script, const char *want)
 {
-    fake_run_add(f, "eval \"%s\" 1 k v", script);
-    answers_are(f, script, want);
+    fake_eval_add(f, "eval \"%s\" 1 k v", script);
+    assert_replies(f, script, want);
 }
 
 static void values_become_answers(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     gives(f, "return {KEYS[1], ARGV[1], -2.9, true, false, {}, nil, 1}",
           "*6 k v :-2 :1 _ *0");
@@ -35,7 +35,7 @@ static void values_become_answers(void **state)
 
 static void answers_become_values(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     gives(f, "return redis.call('get', 'k') == false", ":1");
     gives(f, "return {redis.call('set', 'k', 0.5).ok, redis.call('get', 'k')}",
@@ -51,7 +51,7 @@ static void answers_become_values(void **state)
 
 static void libraries_work_behind_their_meters(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     gives(f, "return {('a.b'):find('.', 1, true)}", "*2 :2 :2");
     gives(f, "return {('k=v'):gsub('(.)=(.)', '%2=%1')}", "*2 v=k :1");
@@ -85,11 +85,12 @@ static void a_script_reaches_nothing_outside(void **state)
                                         "coroutine",
                                         "collectgarbage",
                                         "_G['table' .. string.char(0)]"};
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
-        fake_run_add(f, "eval \"return %s\" 0", names[i]);
-        answers_are(f, names[i], "-ERR user_script:1: Script attempted to access...");
+        fake_eval_add(f, "eval \"return %s\" 0", names[i]);
+        assert_replies(f, names[i],
+                       "-ERR user_script:1: Script attempted to access...");
     }
     gives(f, "\\x1bLua", "-ERR Error compiling script: it is no text");
     gives(f, "return (", "-ERR Error compiling script...");
@@ -97,7 +98,8 @@ static void a_script_reaches_nothing_outside(void **state)
     gives(f, "return {rawget(_G, 'left') == nil, string.len('a')}", "*2 :1 :1");
     gives(f, "redis.call('eval', 'return 1', 0)", "-ERR This Redis command is not...");
     gives(f, "redis.call('kvd.exec', 0)", "-ERR unknown command...");
-    says(f, "eval_ro \"redis.call('del', 'k')\" 0 -> -ERR Write commands are not...");
+    assert_eval(
+        f, "eval_ro \"redis.call('del', 'k')\" 0 -> -ERR Write commands are not...");
 }
 
 static void a_script_gets_no_function_without_its_meter(void **state)
@@ -126,17 +128,21 @@ static void the_shebang_line_is_checked_and_no_writes_is_enforced(void **state)
         {"#!lua flags=", ":2"},
         {"#!lua flags=allow-oom,allow-stale,no-cluster,allow-cross-slot-keys", ":3"},
     };
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        fake_run_add(f, "eval \"%s\\nreturn redis.call('incr', 'k')\" 0", rows[i][0]);
-        answers_are(f, rows[i][0], rows[i][1]);
+        fake_eval_add(f, "eval \"%s\\nreturn redis.call('incr', 'k')\" 0", rows[i][0]);
+        assert_replies(f, rows[i][0], rows[i][1]);
     }
-    says(f, "eval_ro \"#!lua flags=no-writes\\nreturn redis.call('get', 'k')\" 0 -> 3");
-    says(f, "eval_ro \"#!lua\\nredis.call('incr', 'k')\" 0 -> -ERR Write commands...");
-    says(f, "eval \"#!lua flags=no-writes\\nredis.call('publish', 'c', 1)\" 0 -> "
-            "-ERR Write commands...");
-    says(f, "kvd.exec 2; eval \"#!lua flags=no-writes\\n\" 0; incr k -> *2 _ :4");
+    assert_eval(
+        f, "eval_ro \"#!lua flags=no-writes\\nreturn redis.call('get', 'k')\" 0 -> 3");
+    assert_eval(
+        f, "eval_ro \"#!lua\\nredis.call('incr', 'k')\" 0 -> -ERR Write commands...");
+    assert_eval(f,
+                "eval \"#!lua flags=no-writes\\nredis.call('publish', 'c', 1)\" 0 -> "
+                "-ERR Write commands...");
+    assert_eval(f,
+                "kvd.exec 2; eval \"#!lua flags=no-writes\\n\" 0; incr k -> *2 _ :4");
     assert_false(eval_script_check(f->run, &f->world, kv_bytes_str("#!lua flags=x\n"),
                                    (struct resp_out){.buf = &f->text}));
     gives(f,
@@ -160,7 +166,7 @@ static void counted_work_ends_a_script_and_undoes_it(void **state)
         "table.insert({}, -2^31, 1)",
         "local t = {} for i = 1, 50 do t = {t, t} end cjson.encode(t)",
     };
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(scripts); i++) {
         gives(f, scripts[i], TOO_LONG);
@@ -170,14 +176,14 @@ static void counted_work_ends_a_script_and_undoes_it(void **state)
 
 static void processor_time_ends_what_nobody_counts(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     f->slow_ms = 1;
     gives(f, "for i = 1, 1000 do end return 1", ":1");
     gives(f, "for i = 1, 1e4 do end", TOO_LONG);
     /* With a large value each instruction may take long. */
-    fake_run_add_with(f, "eval 'for i = 1, 100 do end' 0", many_bytes(1000000));
-    answers_are(f, "a large value", TOO_LONG);
+    fake_eval_add_with(f, "eval 'for i = 1, 100 do end' 0", many_bytes(1000000));
+    assert_replies(f, "a large value", TOO_LONG);
 }
 
 /* Each row pushes 2,000 values from C. The fake clock advances when it is read. */
@@ -189,14 +195,14 @@ static void loops_in_c_check_the_cpu_time(void **state)
         "redis.call('srandmember', 's', -2000)",
         "redis.call('get', 'text'):gsub('.....', {})",
     };
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
     char text[5 * 2000 + 1];
 
     for (int i = 0; i < 2000; i++) {
         (void)snprintf(text + 5 * i, 6, "%05d", i);
     }
-    fake_run_add_with(f, "set text", kv_bytes_str(text));
-    says(f, "sadd s a -> +OK :1");
+    fake_eval_add_with(f, "set text", kv_bytes_str(text));
+    assert_eval(f, "sadd s a -> +OK :1");
     f->slow_ms = 1;
     for (size_t i = 0; i < KV_ARRAY_COUNT(scripts); i++) {
         gives(f, scripts[i], TOO_LONG);
@@ -208,20 +214,20 @@ static void loops_in_c_check_the_cpu_time(void **state)
                                                      : i == 1 ? ""
                                                               : "0");
     }
-    answers_are(f, "many arguments", TOO_LONG);
+    assert_replies(f, "many arguments", TOO_LONG);
 }
 
 static void scripts_of_a_multi_share_the_cpu_time(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     f->slow_ms = 1;
     for (int count = 1; count <= 10; count += 9) {
-        fake_run_add(f, "kvd.exec %d", count);
+        fake_eval_add(f, "kvd.exec %d", count);
         for (int i = 0; i < count; i++) {
-            fake_run_add(f, "eval 'for i = 1, 1000 do end' 0");
+            fake_eval_add(f, "eval 'for i = 1, 1000 do end' 0");
         }
-        answers_are(f, "a MULTI", count == 1 ? "*1 _" : TOO_LONG);
+        assert_replies(f, "a MULTI", count == 1 ? "*1 _" : TOO_LONG);
     }
 }
 
@@ -235,7 +241,7 @@ static void the_buffer_of_cjson_counts_as_memory(void **state)
 
 static void memory_and_depth_have_bounds(void **state)
 {
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
 
     gives(f,
           "local s = 'x' pcall(function() while true do s = s .. s end end) return 1",
@@ -345,7 +351,7 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
         TEXTS = 100,
         ROUNDS = 100
     };
-    struct fake_run *f = *state;
+    struct fake_eval *f = *state;
     struct resp_out body = {.buf = &f->body};
     lua_State *lua = luaL_newstate();
     char texts[TEXTS][128], part[100];
@@ -384,7 +390,7 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
         }
         lua_setglobal(lua, "ARGV");
         assert_int_equal(luaL_dostring(lua, script), 0);
-        assert_int_equal(fake_run_body(f, buf_bytes(&f->body)), 0);
+        assert_int_equal(fake_eval_body(f, buf_bytes(&f->body)), 0);
         rest = f->result.answers;
         assert_true(resp_next(&rest, &item) && item.number == TEXTS);
         for (int i = 0; i < TEXTS; i++) {
@@ -404,20 +410,20 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WORLD_TEST(values_become_answers),
-        WORLD_TEST(answers_become_values),
-        WORLD_TEST(libraries_work_behind_their_meters),
-        WORLD_TEST(a_script_reaches_nothing_outside),
-        WORLD_TEST(a_script_gets_no_function_without_its_meter),
-        WORLD_TEST(the_shebang_line_is_checked_and_no_writes_is_enforced),
-        WORLD_TEST(counted_work_ends_a_script_and_undoes_it),
-        WORLD_TEST(processor_time_ends_what_nobody_counts),
-        WORLD_TEST(loops_in_c_check_the_cpu_time),
-        WORLD_TEST(scripts_of_a_multi_share_the_cpu_time),
-        WORLD_TEST(the_buffer_of_cjson_counts_as_memory),
-        WORLD_TEST(the_json_decoder_agrees_with_lua_cjson),
-        WORLD_TEST(memory_and_depth_have_bounds),
-        WORLD_TEST(the_trial_finds_as_many_matches_as_lua),
+        EVAL_TEST(values_become_answers),
+        EVAL_TEST(answers_become_values),
+        EVAL_TEST(libraries_work_behind_their_meters),
+        EVAL_TEST(a_script_reaches_nothing_outside),
+        EVAL_TEST(a_script_gets_no_function_without_its_meter),
+        EVAL_TEST(the_shebang_line_is_checked_and_no_writes_is_enforced),
+        EVAL_TEST(counted_work_ends_a_script_and_undoes_it),
+        EVAL_TEST(processor_time_ends_what_nobody_counts),
+        EVAL_TEST(loops_in_c_check_the_cpu_time),
+        EVAL_TEST(scripts_of_a_multi_share_the_cpu_time),
+        EVAL_TEST(the_buffer_of_cjson_counts_as_memory),
+        EVAL_TEST(the_json_decoder_agrees_with_lua_cjson),
+        EVAL_TEST(memory_and_depth_have_bounds),
+        EVAL_TEST(the_trial_finds_as_many_matches_as_lua),
     };
 
     if (argc > 1) {

@@ -16,9 +16,9 @@
 #include "server/request/eval_request.h"
 #include "server/redis/eval/eval.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/said.h"
+#include "tests/lib/node_trace.h"
 
-#define STORY(name) cmocka_unit_test_setup_teardown(name, begin, end)
+#define STUB_TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 enum {
     NOW_MS = 10000,
@@ -522,15 +522,15 @@ static void an_error_behind_other_answers_leaves_the_outcome_open(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORY(each_group_is_asked_once_a_turn),
-        STORY(reads_go_to_the_leader_when_their_replica_is_of_no_use),
-        STORY(only_plain_reads_with_time_to_spare_stay),
-        STORY(a_question_ends_before_the_first_of_its_requests),
-        STORY(a_lock_is_never_taken_for_the_one_that_displaced_it),
-        STORY(no_request_is_left_without_memory_or_at_the_end),
-        STORY(a_call_of_a_filter_becomes_its_command),
-        STORY(commands_of_another_node_stay_as_they_are),
-        STORY(an_error_behind_other_answers_leaves_the_outcome_open),
+        STUB_TEST(each_group_is_asked_once_a_turn),
+        STUB_TEST(reads_go_to_the_leader_when_their_replica_is_of_no_use),
+        STUB_TEST(only_plain_reads_with_time_to_spare_stay),
+        STUB_TEST(a_question_ends_before_the_first_of_its_requests),
+        STUB_TEST(a_lock_is_never_taken_for_the_one_that_displaced_it),
+        STUB_TEST(no_request_is_left_without_memory_or_at_the_end),
+        STUB_TEST(a_call_of_a_filter_becomes_its_command),
+        STUB_TEST(commands_of_another_node_stay_as_they_are),
+        STUB_TEST(an_error_behind_other_answers_leaves_the_outcome_open),
     };
 
     if (argc > 1) {

@@ -1,9 +1,9 @@
 /* tests/server/test_waiting.c - permissions and feature level for declaring and listing
  * lock waits. */
-#include "tests/server/auth_test.h"
-
 #include "rpc/feature_level.h"
 #include "rpc/waits.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_auth.h"
 
 /* held NULL: without `under`. */
 static struct rpc_request acquire_of(const char *name, const char *owner,
@@ -31,9 +31,9 @@ static void wait_for(struct net *net, const char *name, const char *held)
 {
     struct rpc_request q = acquire_of(name, "holder", NULL);
 
-    assert_true(call(net, come(net, 1, "root"), &q).reply.acquired);
+    assert_true(call(net, connect_tls(net, 1, "root"), &q).reply.acquired);
     q = acquire_of(name, "waiter", held);
-    (void)net_ask(net, come(net, 1, "root"), &q);
+    (void)net_ask(net, connect_tls(net, 1, "root"), &q);
     net_run_ms(net, 100);
 }
 
@@ -71,10 +71,12 @@ static void a_user_sees_only_the_locks_that_he_may_take(void **state)
     user_put(net, "ann", "l:a rw:");
     user_put(net, "bob", "rw:");
     wait_for(net, "a1", "z2");
-    assert_string_equal(seen_by(net, come(net, 2, "root")), "a1/ holder/ waiter/z2 ");
+    assert_string_equal(seen_by(net, connect_tls(net, 2, "root")),
+                        "a1/ holder/ waiter/z2 ");
     wait_for(net, "z1", "a2");
-    assert_string_equal(seen_by(net, come_as(net, 2, "ann")), "a1/ holder/ waiter/ ");
-    assert_string_equal(seen_by(net, come_as(net, 3, "bob")), "");
+    assert_string_equal(seen_by(net, connect_as(net, 2, "ann")),
+                        "a1/ holder/ waiter/ ");
+    assert_string_equal(seen_by(net, connect_as(net, 3, "bob")), "");
 }
 
 static void under_needs_the_right_to_its_locks(void **state)
@@ -83,23 +85,23 @@ static void under_needs_the_right_to_its_locks(void **state)
     struct rpc_request q = acquire_of("a1", "ann", "z");
 
     user_put(net, "ann", "l:a");
-    assert_int_equal(call(net, come_as(net, 2, "ann"), &q).error, KV_EDENIED);
+    assert_int_equal(call(net, connect_as(net, 2, "ann"), &q).error, KV_EDENIED);
     q = acquire_of("a1", "ann", "a2");
-    assert_true(call(net, come_as(net, 2, "ann"), &q).reply.acquired);
+    assert_true(call(net, connect_as(net, 2, "ann"), &q).reply.acquired);
 }
 
 static void below_the_level_they_are_refused_with_the_command(void **state)
 {
     struct net *net = *state;
     struct rpc_request q[3] = {acquire_of("a", "ann", "b")};
-    struct net_client *c = come(net, 1, "root");
+    struct net_client *c = connect_tls(net, 1, "root");
 
     net_request_of(&q[1], RPC_CLUSTER_WAITS);
     net_request_of(&q[2], RPC_LOCK_INFO);
     q[2].options.has = RPC_OPT_BIT(RPC_OPT_after);
     net->nodes[1].node->map.level = LEVEL_PATTERNS - 1;
     for (size_t i = 0; i < KV_ARRAY_COUNT(q); i++) {
-        struct said said = call(net, c, &q[i]);
+        struct outcome said = call(net, c, &q[i]);
 
         assert_int_equal(said.error, KV_EBADREQUEST);
         assert_non_null(strstr(said.text, "run: kvctl cluster upgrade"));
@@ -111,8 +113,8 @@ static void a_waiter_that_loses_its_leader_is_told_unknown(void **state)
 {
     struct net *net = *state;
     uint32_t leader = leader_of(net, "a");
-    struct net_client *waiter = come(net, leader, "root");
-    struct net_client *other = come(net, leader % NODES + 1, "root");
+    struct net_client *waiter = connect_tls(net, leader, "root");
+    struct net_client *other = connect_tls(net, leader % NODES + 1, "root");
     struct rpc_request q = acquire_of("a", "holder", NULL);
     struct kv_bytes response, tail, text;
     uint32_t msgid;
@@ -134,7 +136,7 @@ static void a_waiter_that_loses_its_leader_is_told_unknown(void **state)
     assert_int_equal(call(net, other, &q).reply.waiting, 1);
 }
 
-REDIS_TESTS_MAIN(LOCKED_TEST(a_waiter_that_loses_its_leader_is_told_unknown),
-                 LOCKED_TEST(a_user_sees_only_the_locks_that_he_may_take),
-                 LOCKED_TEST(under_needs_the_right_to_its_locks),
-                 LOCKED_TEST(below_the_level_they_are_refused_with_the_command))
+REDIS_TESTS_MAIN(AUTH_TEST(a_waiter_that_loses_its_leader_is_told_unknown),
+                 AUTH_TEST(a_user_sees_only_the_locks_that_he_may_take),
+                 AUTH_TEST(under_needs_the_right_to_its_locks),
+                 AUTH_TEST(below_the_level_they_are_refused_with_the_command))

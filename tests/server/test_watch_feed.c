@@ -17,7 +17,7 @@
 #include "server/cluster/leader_cache.h"
 #include "server/watch/watch_parts.h"
 #include "tests/lib/fault_malloc.h"
-#include "tests/server/said.h"
+#include "tests/lib/node_trace.h"
 
 enum {
     CLUSTER = 0xc1,

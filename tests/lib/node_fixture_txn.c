@@ -1,64 +1,40 @@
-/* tests/server/cross_test.h - transactions over the groups of three whole nodes.
- *
- * Node 1 leads the group of the keys A..., node 2 of B..., node 3 of C...; a... is
- * another slot of A's group. A transaction is written as words, its answer as well:
- *
- *   "if A1 = 5 then incr A1 -2 put B1 x else get B1"      "then 3 ok"
- *
- * A test stops a transaction in a phase by holding the frames that would end it.
- */
-#ifndef KV_TESTS_SERVER_CROSS_TEST_H
-#define KV_TESTS_SERVER_CROSS_TEST_H
-
-#include <stdlib.h>
-
-#include "common/base/err.h"
-#include "server/group/group_internal.h"
-#include "tests/server/redis_test.h"
-
-#define OPTION(q, name, to) \
-    ((q).options.name = (to), (q).options.has |= RPC_OPT_BIT(RPC_OPT_##name))
+/* tests/lib/node_fixture_txn.c - transactions and replies as words. */
+#include "tests/lib/node_fixture_txn.h"
 
 enum {
     WORDS_MAX = 512,
-    SHOWN_BYTES_MAX = 40, /* Of a longer value an answer says the length. */
+    SHOWN_BYTES_MAX = 40, /* A longer value is shown as its length. */
 };
 
-static struct net *the_net;
+struct net *the_net;
+struct txn_reply last;
+
 static const char tag_names[] = "ABCa";
 static char tags[4][8];
 static enum rpc_method asked[NET_CLIENTS_MAX];
 
-/* ---- keys ---- */
-
-/* Valid for many calls. */
-static inline const char *key(const char *name)
+const char *key(const char *name)
 {
-    static char rooms[WORDS_MAX][48];
+    static char keys[WORDS_MAX][48];
     static uint32_t next;
-    char *room = rooms[next++ % WORDS_MAX];
+    char *out = keys[next++ % WORDS_MAX];
 
-    (void)snprintf(room, sizeof rooms[0], "{%s}%s",
+    (void)snprintf(out, sizeof keys[0], "{%s}%s",
                    tags[strchr(tag_names, name[0]) - tag_names], name + (name[0] != 0));
-    return room;
+    return out;
 }
 
-static inline group_id group_named(const char *name)
+group_id group_named(const char *name)
 {
-    uint32_t id = 1;
-
-    while (!the_net->nodes[id].up) {
-        id++;
-    }
-    return the_net->nodes[id].node->map.slots[slot_of(kv_bytes_str(key(name)))];
+    return net_group_of(the_net, key(name));
 }
 
-static inline struct group *replica(uint32_t node, const char *name)
+struct group *replica(uint32_t node, const char *name)
 {
     return node_group(the_net->nodes[node].node, group_named(name));
 }
 
-static inline struct group_stats stats(uint32_t node, const char *name)
+struct group_stats stats(uint32_t node, const char *name)
 {
     struct group_stats out;
 
@@ -66,7 +42,7 @@ static inline struct group_stats stats(uint32_t node, const char *name)
     return out;
 }
 
-static inline void tags_find(struct net *net)
+void tags_find(struct net *net)
 {
     uint32_t number = 0;
 
@@ -82,10 +58,7 @@ static inline void tags_find(struct net *net)
     }
 }
 
-/* ---- requests ---- */
-
-/* "*N" stands for so many bytes. */
-static inline struct kv_bytes value_of(const char *word)
+static struct kv_bytes value_of(const char *word)
 {
     static uint8_t fill[KV_VALUE_BYTES_MAX];
 
@@ -93,8 +66,7 @@ static inline struct kv_bytes value_of(const char *word)
                           : kv_bytes_str(word);
 }
 
-static inline struct rpc_request on(enum rpc_method method, const char *name,
-                                    const char *value)
+struct rpc_request on(enum rpc_method method, const char *name, const char *value)
 {
     struct rpc_request q;
 
@@ -108,8 +80,8 @@ static inline struct rpc_request on(enum rpc_method method, const char *name,
     return q;
 }
 
-/* KEY = VALUE, or: KEY lock TOKEN */
-static inline struct rpc_txn_compare compare_of(const char **words)
+/* Parses "KEY = VALUE" or "KEY lock TOKEN". */
+static struct rpc_txn_compare compare_of(const char **words)
 {
     return (struct rpc_txn_compare){.what = words[1][0] == 'l' ? RPC_TXN_LOCK
                                                                : RPC_TXN_VALUE,
@@ -118,8 +90,8 @@ static inline struct rpc_txn_compare compare_of(const char **words)
                                     .rev = strtoull(words[2], NULL, 10)};
 }
 
-/* Returns how many words it has. */
-static inline uint32_t op_of(const char **words, struct rpc_txn_op *out)
+/* Returns the number of words consumed. */
+static uint32_t op_of(const char **words, struct rpc_txn_op *out)
 {
     static const char *const verbs[] = {"get", "put", "del", "incr", "range", "add"};
 
@@ -135,8 +107,7 @@ static inline uint32_t op_of(const char **words, struct rpc_txn_op *out)
     return 3;
 }
 
-/* Valid until the next call. */
-static inline struct rpc_request txn(const char *text)
+struct rpc_request txn(const char *text)
 {
     static uint8_t packed[KV_REQUEST_BYTES_MAX];
     struct rpc_txn_compare compares[KV_TXN_OPS_MAX];
@@ -175,14 +146,13 @@ static inline struct rpc_request txn(const char *text)
     return q;
 }
 
-static inline struct rpc_request within(uint32_t ms, struct rpc_request q)
+struct rpc_request within(uint32_t ms, struct rpc_request q)
 {
     OPTION(q, deadline_ms, ms);
     return q;
 }
 
-/* Each copy of it is the same request. */
-static inline struct rpc_request once(const char *idem, struct rpc_request q)
+struct rpc_request once(const char *idem, struct rpc_request q)
 {
     struct env *e = &the_net->nodes[1].env;
 
@@ -191,8 +161,7 @@ static inline struct rpc_request once(const char *idem, struct rpc_request q)
     return q;
 }
 
-static inline struct rpc_request fenced(const char *lock, uint64_t token,
-                                        struct rpc_request q)
+struct rpc_request fenced(const char *lock, uint64_t token, struct rpc_request q)
 {
     q.options.fence_lock = kv_bytes_str(key(lock));
     q.options.fence_token = token;
@@ -200,7 +169,7 @@ static inline struct rpc_request fenced(const char *lock, uint64_t token,
     return q;
 }
 
-static inline struct net_client *begin_on(struct net_client *c, struct rpc_request q)
+struct net_client *begin_on(struct net_client *c, struct rpc_request q)
 {
     assert_non_null(c);
     asked[c - the_net->clients] = q.method;
@@ -208,23 +177,13 @@ static inline struct net_client *begin_on(struct net_client *c, struct rpc_reque
     return c;
 }
 
-static inline struct net_client *begin(uint32_t node, struct rpc_request q)
+struct net_client *begin(uint32_t node, struct rpc_request q)
 {
     return begin_on(net_connect(the_net, node), q);
 }
 
-/* ---- answers ---- */
-
-/* The last one; of `reply` only what is no view. */
-static struct {
-    struct rpc_reply reply;
-    char words[1024];
-    struct rpc_at ats[GROUPS];
-    uint64_t revs[KV_TXN_OPS_MAX];
-    uint8_t token[KV_TOKEN_BYTES_MAX];
-} last;
-
-KV_PRINTF(1, 2) static inline void word_add(const char *format, ...)
+KV_PRINTF(1, 2)
+static void word_add(const char *format, ...)
 {
     size_t len = strlen(last.words);
     va_list args;
@@ -238,7 +197,7 @@ KV_PRINTF(1, 2) static inline void word_add(const char *format, ...)
     va_end(args);
 }
 
-static inline void value_add(struct kv_bytes value)
+static void value_add(struct kv_bytes value)
 {
     if (value.len > SHOWN_BYTES_MAX) {
         word_add("*%zu", value.len);
@@ -247,8 +206,8 @@ static inline void value_add(struct kv_bytes value)
     }
 }
 
-/* What has neither a value nor a number is "ok" if it has a revision, else "-". */
-static inline void results_add(const struct rpc_reply *r)
+/* A result without value or number is "ok" if it has a revision, else "-". */
+static void results_add(const struct rpc_reply *r)
 {
     word_add("%s%s", r->succeeded ? "then" : "else", r->repeated ? " repeated" : "");
     for (uint32_t i = 0; i < r->results.count; i++) {
@@ -268,7 +227,7 @@ static inline void results_add(const struct rpc_reply *r)
     }
 }
 
-static inline void reply_keep(enum rpc_method method, const struct rpc_reply *r)
+static void reply_keep(enum rpc_method method, const struct rpc_reply *r)
 {
     last.reply = *r;
     last.words[0] = '\0';
@@ -295,17 +254,12 @@ static inline void reply_keep(enum rpc_method method, const struct rpc_reply *r)
     }
 }
 
-static inline bool is_answered(struct net *net, void *ctx)
+bool is_answered(struct net *net, void *ctx)
 {
-    struct net_client look = *(struct net_client *)ctx;
-    struct kv_bytes message;
-
-    (void)net;
-    return !look.open || net_take(&look, &message);
+    return net_has_reply(net, ctx);
 }
 
-/* Waits for the answer, and closes the connection. "CLOSED": the node did. */
-static inline const char *end(struct net_client *c)
+const char *end(struct net_client *c)
 {
     enum rpc_method method = asked[c - the_net->clients];
     struct rpc_reply r = {.error = KV_ECLOSED, .error_text = kv_bytes_str("CLOSED")};
@@ -323,24 +277,17 @@ static inline const char *end(struct net_client *c)
     return last.words;
 }
 
-static inline const char *run(uint32_t node, struct rpc_request q)
+const char *run(uint32_t node, struct rpc_request q)
 {
     return end(begin(node, q));
 }
 
-#define assert_txn(node, text, want) assert_string_equal(run(node, txn(text)), want)
-#define assert_get(node, name, want) \
-    assert_string_equal(run(node, on(RPC_KV_GET, name, "")), want)
-#define assert_ends(c, want) assert_string_equal(end(c), want)
-#define assert_waits(c, ms)  assert_false(net_run_until(the_net, is_answered, c, ms))
-
-static inline uint64_t now_ms(void)
+uint64_t now_ms(void)
 {
     return the_net->now_us / 1000;
 }
 
-/* Who holds the lock gives it back, and it is taken anew. Returns the token. */
-static inline uint64_t lock_take(const char *name)
+uint64_t lock_take(const char *name)
 {
     struct rpc_request q = on(RPC_LOCK_RELEASE, name, "");
 
@@ -353,37 +300,32 @@ static inline uint64_t lock_take(const char *name)
     return last.reply.lock_token;
 }
 
-/* ---- phases ---- */
-
-static inline bool is_method(const struct peer_frame *f, const char *name)
+bool is_method(const struct peer_frame *f, const char *name)
 {
     return f->head.kind == PEER_FORWARD &&
            memmem(f->body.data, f->body.len, name, strlen(name)) != NULL;
 }
 
-/* Node 1 hears no vote of node 2, nor what it has read. */
-static inline bool hold_votes(struct net *net, const struct peer_frame *f)
+bool hold_votes(struct net *net, const struct peer_frame *f)
 {
     (void)net;
     return f->head.kind == PEER_FORWARD_REPLY && f->head.from == 2 && f->head.to == 1 &&
            memmem(f->body.data, f->body.len, "succeeded", 9) != NULL;
 }
 
-static inline bool hold_ends(struct net *net, const struct peer_frame *f)
+bool hold_ends(struct net *net, const struct peer_frame *f)
 {
     (void)net;
     return f->head.from == 1 && is_method(f, "txn.end");
 }
 
-static inline bool has_held(struct net *net, void *ctx)
+bool has_held(struct net *net, void *ctx)
 {
     return net->held_count > *(uint32_t *)ctx;
 }
 
-/* Asks node 1, and returns once a frame is held, and followers know what leaders do. */
-static inline struct net_client *stop_at(bool (*hold)(struct net *,
-                                                      const struct peer_frame *),
-                                         struct rpc_request q)
+struct net_client *stop_at(bool (*hold)(struct net *, const struct peer_frame *),
+                           struct rpc_request q)
 {
     uint32_t before = the_net->held_count;
     struct net_client *c = begin(1, q);
@@ -394,8 +336,7 @@ static inline struct net_client *stop_at(bool (*hold)(struct net *,
     return c;
 }
 
-/* No replica holds a lock, and with `ctx` none a decision. */
-static inline bool all_are_free(struct net *net, void *ctx)
+bool all_are_free(struct net *net, void *ctx)
 {
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
         for (group_id i = 1; net->nodes[id].up && i <= GROUPS; i++) {
@@ -410,16 +351,14 @@ static inline bool all_are_free(struct net *net, void *ctx)
     return true;
 }
 
-static inline bool leaders_are_home(struct net *net, void *ctx)
+bool leaders_are_home(struct net *net, void *ctx)
 {
     return net_is_ready(net, ctx) && net_leader(net, group_named("A")) == 1 &&
            net_leader(net, group_named("B")) == 2 &&
            net_leader(net, group_named("C")) == 3;
 }
 
-/* ---- life ---- */
-
-static inline int cross_setup(void **state)
+int cross_setup(void **state)
 {
     (void)setup(state);
     tags_find(*state);
@@ -428,8 +367,7 @@ static inline int cross_setup(void **state)
     return 0;
 }
 
-/* Whatever has happened: once all is well again, nothing stays. */
-static inline int cross_teardown(void **state)
+int cross_teardown(void **state)
 {
     struct net *net = *state;
 
@@ -443,8 +381,3 @@ static inline int cross_teardown(void **state)
     assert_true(net_run_until(net, all_are_free, state, PATIENCE_MS));
     return teardown(state);
 }
-
-#define CROSS_TEST(name) \
-    cmocka_unit_test_setup_teardown(name, cross_setup, cross_teardown)
-
-#endif

@@ -1,20 +1,7 @@
-/* tests/server/auth_test.h - three nodes with a door, and guests of all kinds.
- *
- * Rights are written as words: "rw:shop/ d:a/ A like:web". r w d l n stand for read,
- * write, delete, lock and watch, * for these five, A for admin, U for audit.
- */
-#ifndef KV_TESTS_SERVER_AUTH_TEST_H
-#define KV_TESTS_SERVER_AUTH_TEST_H
+/* tests/lib/node_fixture_auth.c - certificates, logins and user changes. */
+#include "tests/lib/node_fixture_auth.h"
 
-#include "common/base/err.h"
-#include "server/auth/auth_internal.h"
-#include "tests/server/redis_test.h"
-#include "common/tls/secret.h"
-
-#define SECRET   "kvd_secret" /* Of each user of user_put(). */
-#define PASSWORD "correct horse battery"
-
-static inline bool all_judge(struct net *net, void *ctx)
+bool all_have_users(struct net *net, void *ctx)
 {
     const uint64_t *rev = ctx;
 
@@ -28,7 +15,7 @@ static inline bool all_judge(struct net *net, void *ctx)
     return true;
 }
 
-static inline struct net *auth_net(struct net_options options, enum rpc_auth_state auth)
+struct net *auth_net(struct net_options options, enum rpc_auth_state auth)
 {
     struct net *net = net_new(&options);
 
@@ -37,37 +24,30 @@ static inline struct net *auth_net(struct net_options options, enum rpc_auth_sta
         net->nodes[id].config.is_insecure = auth == RPC_AUTH_OPTIONAL;
         net->nodes[id].config.max_connections = 400;
     }
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
-    assert_true(net_run_until(net, all_judge, NULL, PATIENCE_MS));
+    net_start_ready(net);
+    assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
     net_run_ms(net, 500);
     return net;
 }
 
-static inline int setup_locked(void **state)
+int setup_auth_required(void **state)
 {
     *state = auth_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_AUTH_REQUIRED);
     return 0;
 }
 
-static inline int setup_moving(void **state)
+int setup_auth_optional(void **state)
 {
     *state = auth_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_AUTH_OPTIONAL);
     return 0;
 }
 
-#define LOCKED_TEST(name) cmocka_unit_test_setup_teardown(name, setup_locked, teardown)
-#define MOVING_TEST(name) cmocka_unit_test_setup_teardown(name, setup_moving, teardown)
-
-static inline uint64_t wall_of(struct net *net)
+uint64_t wall_of(struct net *net)
 {
     return net->nodes[1].env.ops->wall_ms(&net->nodes[1].env);
 }
 
-/* ---- guests ---- */
-
-/* Over TLS, with a certificate of this moment for a day: "root", a user's, or NULL. */
-static inline struct env_from from_of(struct net *net, const char *holder)
+struct env_from from_of(struct net *net, const char *holder)
 {
     struct env_from from = {.address = "10.0.0.7", .is_tls = true};
 
@@ -83,25 +63,16 @@ static inline struct env_from from_of(struct net *net, const char *holder)
     return from;
 }
 
-static inline struct net_client *come(struct net *net, uint32_t node,
-                                      const char *holder)
+struct net_client *connect_tls(struct net *net, uint32_t node, const char *holder)
 {
     struct env_from from = from_of(net, holder);
 
     return net_connect_from(net, node, &from);
 }
 
-/* An answer, copied. */
-struct said {
-    int error;
-    char text[KV_ERROR_TEXT_MAX + 1]; /* Of the error; of hello the user. */
-    struct rpc_reply reply;           /* Without what it points to. */
-};
-
-static inline struct said call(struct net *net, struct net_client *c,
-                               struct rpc_request *q)
+struct outcome call(struct net *net, struct net_client *c, struct rpc_request *q)
 {
-    struct said said = {0};
+    struct outcome said = {0};
     struct kv_bytes text;
     struct rpc_decoder d;
 
@@ -117,7 +88,7 @@ static inline struct said call(struct net *net, struct net_client *c,
     return said;
 }
 
-static inline struct rpc_request hello_of(const char *user, const char *secret)
+struct rpc_request hello_of(const char *user, const char *secret)
 {
     struct rpc_request q;
 
@@ -128,25 +99,24 @@ static inline struct rpc_request hello_of(const char *user, const char *secret)
     return q;
 }
 
-static inline struct said login(struct net *net, struct net_client *c, const char *user,
-                                const char *secret)
+struct outcome login(struct net *net, struct net_client *c, const char *user,
+                     const char *secret)
 {
     struct rpc_request q = hello_of(user, secret);
 
     return call(net, c, &q);
 }
 
-static inline struct net_client *come_as(struct net *net, uint32_t node,
-                                         const char *user)
+struct net_client *connect_as(struct net *net, uint32_t node, const char *user)
 {
-    struct net_client *c = come(net, node, NULL);
+    struct net_client *c = connect_tls(net, node, NULL);
 
     assert_string_equal(login(net, c, user, SECRET).text, user);
     return c;
 }
 
-static inline struct said on_key(struct net *net, struct net_client *c,
-                                 enum rpc_method method, const char *key)
+struct outcome call_on_key(struct net *net, struct net_client *c,
+                           enum rpc_method method, const char *key)
 {
     struct rpc_request q;
 
@@ -155,9 +125,7 @@ static inline struct said on_key(struct net *net, struct net_client *c,
     return call(net, c, &q);
 }
 
-/* ---- users ---- */
-
-static inline struct user_secret secret_of(const char *text, uint8_t salt)
+struct user_secret secret_of(const char *text, uint8_t salt)
 {
     struct user_secret s = {.kind = USER_SECRET_MADE, .salt = {salt}};
 
@@ -170,7 +138,7 @@ static inline struct user_secret secret_of(const char *text, uint8_t salt)
     return s;
 }
 
-static inline void row_encode(struct buf *out, struct user u, const char *words)
+void row_encode(struct buf *out, struct user u, const char *words)
 {
     static const char letters[] = "rwdlnAU";
     struct buf permissions;
@@ -199,12 +167,11 @@ static inline void row_encode(struct buf *out, struct user u, const char *words)
     buf_close(&permissions);
 }
 
-/* `words` NULL deletes him. Does not wait for the nodes to have it. */
-static inline struct said user_ask(struct net *net, struct net_client *c,
-                                   const char *name, struct user u, const char *words)
+struct outcome user_set_call(struct net *net, struct net_client *c, const char *name,
+                             struct user u, const char *words)
 {
     struct rpc_request q;
-    struct said said;
+    struct outcome said;
     struct buf row;
 
     buf_init(&row, 2 * (size_t)USER_ROW_BYTES_MAX);
@@ -218,28 +185,25 @@ static inline struct said user_ask(struct net *net, struct net_client *c,
     return said;
 }
 
-/* As root at the leader of meta; returns when all nodes that run have it. */
-static inline void user_store(struct net *net, const char *name, struct user u,
-                              const char *words)
+void user_store(struct net *net, const char *name, struct user u, const char *words)
 {
-    struct net_client *root = come(net, net_leader(net, NODE_META_GROUP), "root");
-    struct said said = user_ask(net, root, name, u, words);
+    struct net_client *root =
+        connect_tls(net, net_leader(net, NODE_META_GROUP), "root");
+    struct outcome said = user_set_call(net, root, name, u, words);
 
     assert_string_equal(said.text, "");
     assert_true(said.error == 0 && said.reply.swapped);
     net_disconnect(net, root);
-    assert_true(net_run_until(net, all_judge, &said.reply.rev, PATIENCE_MS));
+    assert_true(net_run_until(net, all_have_users, &said.reply.rev, PATIENCE_MS));
     net_run_ms(net, 5);
 }
 
-static inline struct user with_secret(const char *text)
+struct user with_secret(const char *text)
 {
     return (struct user){.secrets_count = 1, .secrets = {secret_of(text, 1)}};
 }
 
-static inline void user_put(struct net *net, const char *name, const char *words)
+void user_put(struct net *net, const char *name, const char *words)
 {
     user_store(net, name, with_secret(SECRET), words);
 }
-
-#endif

@@ -1,44 +1,11 @@
-/* tests/server/lone_client.h - clients of the node of lone.h, and the leaders that it
- * passes their requests to.
- *
- * Messages are written as text, in and out: [a list], {key value}, numbers, nil, true,
- * false, '' for no bytes, and words. @7 is a key of group 7, % a prefix with a tag.
- *
- * Threads:  one.
- */
-#ifndef KV_TESTS_SERVER_LONE_CLIENT_H
-#define KV_TESTS_SERVER_LONE_CLIENT_H
-
-#define STORY(name) cmocka_unit_test_setup_teardown(name, clients_begin, clients_end)
+/* tests/lib/node_peer_fixture_client.c - messages as text; clients and leaders. */
+#include "tests/lib/node_peer_fixture_client.h"
 
 #include <msgpack.h>
-#include <stdlib.h>
 
-#include "rpc/pack.h"
-#include "server/apply/txn_message.h"
-#include "server/request/conn.h"
-#include "server/request/router.h"
-#include "tests/server/lone.h"
+struct clients clients;
 
-enum {
-    CLIENTS = 8,
-    FORWARDS = 256,
-};
-
-static struct clients {
-    uint32_t msgid;
-    uint64_t unread[CLIENTS]; /* By conn. */
-    int send_error;
-    bool is_quiet; /* Answers are not said. */
-    uint64_t bytes_out;
-    struct buf reply;       /* Of a leader, as a whole response. */
-    uint64_t last[FAR + 1]; /* The last forward of a group's part; 0: of a whole one. */
-    uint64_t links[FORWARDS]; /* By forward. */
-} clients;
-
-/* ---- text ---- */
-
-static inline void say_bytes(const char *data, uint32_t len)
+static void say_bytes(const char *data, uint32_t len)
 {
     bool is_text = true;
 
@@ -55,7 +22,7 @@ static inline void say_bytes(const char *data, uint32_t len)
     say("%s", len == 0 ? "''" : "");
 }
 
-static inline void say_object(const msgpack_object *o)
+static void say_object(const msgpack_object *o)
 {
     if (o->type == MSGPACK_OBJECT_ARRAY) {
         say("[");
@@ -86,7 +53,7 @@ static inline void say_object(const msgpack_object *o)
     }
 }
 
-static inline const char *key_of(uint32_t group)
+const char *key_of(uint32_t group)
 {
     static char key[16];
 
@@ -98,8 +65,8 @@ static inline const char *key_of(uint32_t group)
     }
 }
 
-/* Packs what stands before the next closing bracket. Returns how many items. */
-static inline uint32_t items_pack(struct buf *b, const char **io_text)
+/* Packs the items before the next closing bracket. Returns their count. */
+static uint32_t items_pack(struct buf *b, const char **io_text)
 {
     uint32_t count = 0;
 
@@ -136,8 +103,7 @@ static inline uint32_t items_pack(struct buf *b, const char **io_text)
     }
 }
 
-/* "kv.get [a]" */
-static inline void request_pack(struct buf *b, const char *text)
+void request_pack(struct buf *b, const char *text)
 {
     pack_array(b, 4);
     pack_uint(b, RPC_REQUEST);
@@ -145,9 +111,7 @@ static inline void request_pack(struct buf *b, const char *text)
     assert_int_equal(items_pack(b, &text), 2);
 }
 
-/* ---- what the node does ---- */
-
-static inline int clients_send(struct env *e, uint64_t conn, struct kv_bytes messages)
+static int clients_send(struct env *e, uint64_t conn, struct kv_bytes messages)
 {
     msgpack_unpacked u;
     size_t at = 0;
@@ -177,27 +141,27 @@ static inline int clients_send(struct env *e, uint64_t conn, struct kv_bytes mes
     return clients.send_error;
 }
 
-static inline uint64_t clients_queued(struct env *e, uint64_t conn)
+static uint64_t clients_queued(struct env *e, uint64_t conn)
 {
     (void)e;
     return clients.unread[conn];
 }
 
-static inline void clients_close(struct env *e, uint64_t conn, bool now)
+static void clients_close(struct env *e, uint64_t conn, bool now)
 {
     (void)e;
     say_when();
     say("conn %llu closed%s\n", LLU(conn), now ? " at once" : "");
 }
 
-static inline void clients_read(struct env *e, uint64_t conn, bool on)
+static void clients_read(struct env *e, uint64_t conn, bool on)
 {
     (void)e;
     say_when();
     say("conn %llu %s\n", LLU(conn), on ? "is read" : "is not read");
 }
 
-static inline void say_part(struct kv_bytes bytes)
+static void say_part(struct kv_bytes bytes)
 {
     struct part p;
 
@@ -212,8 +176,8 @@ static inline void say_part(struct kv_bytes bytes)
     }
 }
 
-static inline void clients_forward(const struct peer_frame *f,
-                                   const struct peer_forward *forward)
+static void clients_forward(const struct peer_frame *f,
+                            const struct peer_forward *forward)
 {
     struct rpc_request q;
     struct rpc_error error;
@@ -223,8 +187,7 @@ static inline void clients_forward(const struct peer_frame *f,
 
     clients.last[f->head.flags & ~FLAG(PART)] = forward->id;
     clients.links[forward->id % FORWARDS] = f->head.to == 1 ? 101 : 1;
-    assert_int_equal(rpc_request_decode(&lone.decoder, forward->request, &q, &error),
-                     0);
+    assert_int_equal(rpc_request_decode(&fx.decoder, forward->request, &q, &error), 0);
     msgpack_unpacked_init(&u);
     assert_int_equal(msgpack_unpack_next(&u, (const char *)forward->request.data,
                                          forward->request.len, &at),
@@ -245,9 +208,7 @@ static inline void clients_forward(const struct peer_frame *f,
     msgpack_unpacked_destroy(&u);
 }
 
-/* ---- clients ---- */
-
-static inline void ask_on(uint64_t conn, const char *text)
+void ask_on(uint64_t conn, const char *text)
 {
     struct buf b;
 
@@ -257,57 +218,52 @@ static inline void ask_on(uint64_t conn, const char *text)
     buf_close(&b);
 }
 
-static inline void ask(const char *text)
+void ask(const char *text)
 {
     ask_on(1, text);
-    turn();
+    run_loop();
 }
 
-/* Node 3 passes a request on; part_of: the group of which it is a part, or 0. */
-static inline void passed_on(group_id part_of, uint32_t left_ms, const char *text)
+void receive_forward(group_id part_of, uint32_t left_ms, const char *text)
 {
     struct buf b;
 
     buf_init(&b, 4096);
     request_pack(&b, text);
-    peer_forward_encode(&lone.body,
+    peer_forward_encode(&fx.body,
                         &(struct peer_forward){clients.msgid, left_ms, buf_bytes(&b)});
     buf_close(&b);
-    frame(1, PEER_FORWARD, (uint16_t)(part_of != 0 ? FLAG(PART) | part_of : 0));
+    receive_frame(1, PEER_FORWARD, (uint16_t)(part_of != 0 ? FLAG(PART) | part_of : 0));
 }
 
-/* ---- leaders ---- */
-
-/* Where node 1 answered; each group has revisions of its own. */
-static inline struct rpc_at at_of(group_id group)
+struct rpc_at at_of(group_id group)
 {
     return (struct rpc_at){
         .group = group, .node = 1, .rev = 100 * (uint64_t)group + 11, .term = 7};
 }
 
-/* clients.reply is the answer to this forward. */
-static inline void replied(uint64_t forward)
+void leader_replies(uint64_t forward)
 {
     struct peer_forward_reply reply = {.id = forward};
     uint32_t msgid;
 
     assert_int_equal(rpc_response_split(buf_bytes(&clients.reply), &msgid, &reply.tail),
                      0);
-    peer_forward_reply_encode(&lone.body, &reply);
+    peer_forward_reply_encode(&fx.body, &reply);
     buf_reset(&clients.reply);
-    frame(clients.links[forward % FORWARDS], PEER_FORWARD_REPLY, 0);
+    receive_frame(clients.links[forward % FORWARDS], PEER_FORWARD_REPLY, 0);
 }
 
-static inline void fails(group_id part_of, int code, const char *text)
+void leader_fails(group_id part_of, int code, const char *text)
 {
     struct rpc_error error;
 
     (void)rpc_error_set(&error, code, "%s", text);
     rpc_reply_error(&clients.reply, 0, &error);
-    replied(clients.last[part_of]);
+    leader_replies(clients.last[part_of]);
 }
 
-static inline void say_router(void)
+void say_router(void)
 {
     struct router_stats s;
 
@@ -317,88 +273,79 @@ static inline void say_router(void)
         LLU(s.forwards_unknown), LLU(s.forwards_stale));
 }
 
-/* ---- life ---- */
-
-/* Time passes, and the other nodes are heard meanwhile. */
-static inline void later(uint64_t ms)
+void advance_linked(uint64_t ms)
 {
     while (ms > 0) {
         uint64_t step = KV_MIN(ms, 1000u);
 
-        pass(step);
+        advance(step);
         ms -= step;
         for (uint64_t link = 1; link <= 101; link += 100) {
-            peer_state_encode(&lone.body, NULL, 0);
-            frame(link, PEER_STATE, 0);
+            peer_state_encode(&fx.body, NULL, 0);
+            receive_frame(link, PEER_STATE, 0);
         }
     }
     node_check(self, false);
 }
 
-/* The node has client 1, and leads FAR if that is here; no other leader is known. */
-static inline void serving(void)
+void start_serving(void)
 {
-    linked();
-    later(1000);
+    start_linked();
+    advance_linked(1000);
     assert_true(node_conn_open(self, 1, NULL));
-    from_now();
+    trace_restart();
 }
 
-/* Node 1 leads all groups that are not here alone. */
-static inline void led(void)
+void start_led(void)
 {
-    serving();
-    for (uint32_t i = 0; i < lone.map.groups_count; i++) {
-        if (!node_leads(self, lone.map.groups[i].id)) {
-            state_comes(101, lone.map.groups[i].id, 1, 7);
+    start_serving();
+    for (uint32_t i = 0; i < fx.map.groups_count; i++) {
+        if (!node_leads(self, fx.map.groups[i].id)) {
+            receive_state(101, fx.map.groups[i].id, 1, 7);
         }
     }
 }
 
-/* The same, and this node has no replica of any. */
-static inline void led_elsewhere(void)
+void start_led_remotely(void)
 {
-    lone.map.groups[0] = lone.map.groups[2] = lone.map.groups[1];
-    lone.map.groups[0].id = 1;
-    lone.map.groups[2].id = FAR;
-    led();
+    fx.map.groups[0] = fx.map.groups[2] = fx.map.groups[1];
+    fx.map.groups[0].id = 1;
+    fx.map.groups[2].id = FAR;
+    start_led();
 }
 
-/* It is formed and has client 1, but no map. */
-static inline void without_a_map(void)
+void start_without_map(void)
 {
-    lone.config.election_timeout_ms = 50000;
-    disk_is_formed(false);
-    assert_int_equal(start(), 0);
-    hello(incoming(), .from = 3, .flags = USUAL);
-    pass(0);
+    fx.config.election_timeout_ms = 50000;
+    store_identity(false);
+    assert_int_equal(start_node(), 0);
+    hello(accept_link(), .from = 3, .flags = USUAL);
+    advance(0);
     assert_true(node_conn_open(self, 1, NULL));
-    from_now();
+    trace_restart();
 }
 
-static inline int clients_begin(void **state)
+int clients_setup(void **state)
 {
-    int rc = lone_begin(state);
+    int rc = peer_setup(state);
 
     memset(&clients, 0, sizeof clients);
     buf_init(&clients.reply, KV_RESPONSE_BYTES_MAX);
-    lone_ops.conn_send = clients_send;
-    lone_ops.conn_queued = clients_queued;
-    lone_ops.conn_close = clients_close;
-    lone_ops.conn_read = clients_read;
-    lone.on_forward = clients_forward;
-    lone.shown &= ~KIND(HELLO);
-    lone.config.counts_from_one = true;
+    fx.ops.conn_send = clients_send;
+    fx.ops.conn_queued = clients_queued;
+    fx.ops.conn_close = clients_close;
+    fx.ops.conn_read = clients_read;
+    fx.on_forward = clients_forward;
+    fx.shown &= ~KIND(HELLO);
+    fx.config.counts_from_one = true;
     return rc;
 }
 
-static inline int clients_end(void **state)
+int clients_teardown(void **state)
 {
     if (self != NULL) {
         node_check(self, false);
     }
     buf_close(&clients.reply);
-    return lone_end(state);
+    return peer_teardown(state);
 }
-
-#endif

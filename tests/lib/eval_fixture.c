@@ -1,52 +1,7 @@
-/* tests/server/fake_eval.h - a world for runs: sorted rows that only effects change.
- *
- * It asserts what holds of every result: the effects are valid and make the rows that
- * the run says it has changed, and there is one answer per unit. Needs no cmocka.
- */
-#ifndef KV_TESTS_SERVER_FAKE_EVAL_H
-#define KV_TESTS_SERVER_FAKE_EVAL_H
+/* tests/lib/eval_fixture.c - the row store and the evaluation loop. */
+#include "tests/lib/eval_fixture.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-#include <stdlib.h>
-
-#include "common/base/err.h"
-#include "server/apply/effect.h"
-#include "server/redis/eval/eval.h"
-
-enum {
-    FAKE_RUN_NOW_MS = 1000 * 1000 * 1000,
-    FAKE_RUN_BYTES_MAX = 64 * 1024 * 1024,
-};
-
-#define FAKE_RUN_WALL_AHEAD_MS 1999000000000 /* It begins at 2,000,000,000 s. */
-
-struct fake_row {
-    uint8_t kind;
-    struct kv_bytes key;
-    struct eval_row row;
-    uint8_t *memory; /* Of key and value. */
-};
-
-struct fake_run {
-    struct eval_world world;
-    struct eval_head head;
-    struct eval *run;
-    struct eval_result result; /* The last one. */
-    struct fake_row *rows;
-    size_t count;
-    struct buf body, text;
-    struct arena arena;
-    uint64_t slow_ms;  /* Passes whenever the wall clock is read, */
-    uint64_t spent_ms; /* and has so far. */
-    int error;         /* Of every read. */
-};
-
-/* ---- rows ---- */
-
-/* The first row that is not below this one. */
-static inline size_t fake_run_place(const struct fake_run *f, uint8_t kind,
-                                    struct kv_bytes key)
+size_t fake_eval_seek(const struct fake_eval *f, uint8_t kind, struct kv_bytes key)
 {
     size_t begin = 0, end = f->count;
 
@@ -63,10 +18,10 @@ static inline size_t fake_run_place(const struct fake_run *f, uint8_t kind,
     return begin;
 }
 
-static inline struct fake_row *fake_run_find(const struct fake_run *f, uint8_t kind,
-                                             struct kv_bytes key)
+struct fake_row *fake_eval_find(const struct fake_eval *f, uint8_t kind,
+                                struct kv_bytes key)
 {
-    size_t i = fake_run_place(f, kind, key);
+    size_t i = fake_eval_seek(f, kind, key);
 
     return i < f->count && f->rows[i].kind == kind &&
                    kv_bytes_equal(f->rows[i].key, key)
@@ -74,19 +29,18 @@ static inline struct fake_row *fake_run_find(const struct fake_run *f, uint8_t k
                : NULL;
 }
 
-static inline size_t fake_run_rows(const struct fake_run *f, uint8_t kind)
+size_t fake_eval_rows(const struct fake_eval *f, uint8_t kind)
 {
-    return fake_run_place(f, (uint8_t)(kind + 1), kv_bytes(NULL, 0)) -
-           fake_run_place(f, kind, kv_bytes(NULL, 0));
+    return fake_eval_seek(f, (uint8_t)(kind + 1), kv_bytes(NULL, 0)) -
+           fake_eval_seek(f, kind, kv_bytes(NULL, 0));
 }
 
-/* A PUT or DEL. */
-static inline void fake_run_write(struct fake_run *f, const struct effect *e)
+void fake_eval_write(struct fake_eval *f, const struct effect *e)
 {
-    size_t i = fake_run_place(f, e->kind, e->key);
+    size_t i = fake_eval_seek(f, e->kind, e->key);
     uint8_t *memory;
 
-    if (fake_run_find(f, e->kind, e->key) != NULL) {
+    if (fake_eval_find(f, e->kind, e->key) != NULL) {
         free(f->rows[i].memory);
         memmove(f->rows + i, f->rows + i + 1, (--f->count - i) * sizeof *f->rows);
     }
@@ -108,13 +62,11 @@ static inline void fake_run_write(struct fake_run *f, const struct effect *e)
         memory};
 }
 
-/* ---- the world ---- */
-
-static inline int fake_run_get(void *ctx, uint8_t kind, struct kv_bytes key,
-                               struct arena *arena, struct eval_row *out)
+int fake_eval_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
+                  struct eval_row *out)
 {
-    const struct fake_run *f = ctx;
-    const struct fake_row *row = fake_run_find(f, kind, key);
+    const struct fake_eval *f = ctx;
+    const struct fake_row *row = fake_eval_find(f, kind, key);
 
     if (f->error != 0 || row == NULL) {
         return f->error != 0 ? f->error : KV_ENOTFOUND;
@@ -123,11 +75,11 @@ static inline int fake_run_get(void *ctx, uint8_t kind, struct kv_bytes key,
     return arena_copy(arena, row->row.value, &out->value);
 }
 
-static inline int fake_run_range(void *ctx, struct eval_range *io, struct arena *arena)
+int fake_eval_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
-    const struct fake_run *f = ctx;
-    size_t first = fake_run_place(f, io->kind, io->begin);
-    size_t end = fake_run_place(f, (uint8_t)(io->kind + (io->end.len == 0)), io->end);
+    const struct fake_eval *f = ctx;
+    size_t first = fake_eval_seek(f, io->kind, io->begin);
+    size_t end = fake_eval_seek(f, (uint8_t)(io->kind + (io->end.len == 0)), io->end);
     size_t all = KV_MAX(first, end) - first;
 
     io->count = (uint32_t)KV_MIN(all, (size_t)io->rows_max);
@@ -142,55 +94,54 @@ static inline int fake_run_range(void *ctx, struct eval_range *io, struct arena 
     return io->rows == NULL ? KV_ENOMEM : f->error;
 }
 
-static inline uint32_t fake_run_listeners(void *ctx, struct kv_bytes channel,
-                                          uint64_t *io_work)
+static uint32_t fake_eval_listeners(void *ctx, struct kv_bytes channel,
+                                    uint64_t *io_work)
 {
     (void)ctx;
     *io_work += channel.len;
     return (uint32_t)channel.len;
 }
 
-static inline uint64_t fake_run_wall_ms(void *ctx)
+static uint64_t fake_eval_wall_ms(void *ctx)
 {
-    struct fake_run *f = ctx;
+    struct fake_eval *f = ctx;
 
     f->spent_ms += f->slow_ms;
-    return FAKE_RUN_WALL_AHEAD_MS + f->world.now_ms + f->spent_ms;
+    return FAKE_EVAL_WALL_AHEAD_MS + f->world.now_ms + f->spent_ms;
 }
 
-static inline uint64_t fake_run_cpu_us(void *ctx)
+static uint64_t fake_eval_cpu_us(void *ctx)
 {
-    return ((const struct fake_run *)ctx)->spent_ms * 1000;
+    return ((const struct fake_eval *)ctx)->spent_ms * 1000;
 }
 
-static inline void fake_run_pass(struct fake_run *f, uint64_t ms)
+void fake_eval_advance(struct fake_eval *f, uint64_t ms)
 {
     f->world.now_ms += ms;
     f->world.gone_ms = f->world.now_ms;
 }
 
-/* Database 1, in RESP2. */
-static inline void fake_run_open(struct fake_run *f)
+void fake_eval_open(struct fake_eval *f)
 {
-    *f = (struct fake_run){.world = {.get = fake_run_get,
-                                     .range = fake_run_range,
-                                     .listeners = fake_run_listeners,
-                                     .wall_ms = fake_run_wall_ms,
-                                     .cpu_us = fake_run_cpu_us,
-                                     .ctx = f,
-                                     .may_write = true,
-                                     .rev = 1,
-                                     .seed = 1,
-                                     .retention_ms = KV_RETENTION_MS},
-                           .head = {.db = 1}};
-    fake_run_pass(f, FAKE_RUN_NOW_MS);
-    buf_init(&f->body, FAKE_RUN_BYTES_MAX);
-    buf_init(&f->text, FAKE_RUN_BYTES_MAX);
+    *f = (struct fake_eval){.world = {.get = fake_eval_get,
+                                      .range = fake_eval_range,
+                                      .listeners = fake_eval_listeners,
+                                      .wall_ms = fake_eval_wall_ms,
+                                      .cpu_us = fake_eval_cpu_us,
+                                      .ctx = f,
+                                      .may_write = true,
+                                      .rev = 1,
+                                      .seed = 1,
+                                      .retention_ms = KV_RETENTION_MS},
+                            .head = {.db = 1}};
+    fake_eval_advance(f, FAKE_EVAL_NOW_MS);
+    buf_init(&f->body, FAKE_EVAL_BYTES_MAX);
+    buf_init(&f->text, FAKE_EVAL_BYTES_MAX);
     arena_init(&f->arena, 4096, 0);
     KV_ASSERT(eval_new(&f->run) == 0);
 }
 
-static inline void fake_run_close(struct fake_run *f)
+void fake_eval_close(struct fake_eval *f)
 {
     for (size_t i = 0; i < f->count; i++) {
         free(f->rows[i].memory);
@@ -202,9 +153,7 @@ static inline void fake_run_close(struct fake_run *f)
     eval_free(f->run);
 }
 
-/* ---- runs ---- */
-
-static inline void fake_run_apply(struct fake_run *f)
+static void fake_eval_apply(struct fake_eval *f)
 {
     struct kv_bytes rest = f->result.effects;
     struct effect e;
@@ -213,7 +162,7 @@ static inline void fake_run_apply(struct fake_run *f)
     for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         KV_ASSERT(effect_next(&rest, &e) && kv_bytes_equal(e.key, k->named.name));
         if (e.verb == EFFECT_PATCH) {
-            const struct fake_row *old = fake_run_find(f, e.kind, e.key);
+            const struct fake_row *old = fake_eval_find(f, e.kind, e.key);
 
             KV_ASSERT(effect_patch(e.value,
                                    old != NULL ? old->row.value : kv_bytes(NULL, 0),
@@ -221,15 +170,14 @@ static inline void fake_run_apply(struct fake_run *f)
         }
         KV_ASSERT(k->exists == (e.verb != EFFECT_DEL));
         KV_ASSERT(kv_bytes_equal(e.value, k->row.value));
-        fake_run_write(f, &e);
+        fake_eval_write(f, &e);
         arena_reset(&f->arena);
     }
     KV_ASSERT(rest.len == 0);
     f->world.rev += f->result.effects.len > 0;
 }
 
-/* Evaluates one body and applies what comes of it. */
-static inline int fake_run_body(struct fake_run *f, struct kv_bytes body)
+int fake_eval_body(struct fake_eval *f, struct kv_bytes body)
 {
     int rc = eval_evaluate(f->run, &f->world, body, &f->result);
     struct kv_bytes rest = f->result.answers;
@@ -239,14 +187,12 @@ static inline int fake_run_body(struct fake_run *f, struct kv_bytes body)
             KV_ASSERT(resp_skip(&rest));
         }
         KV_ASSERT(f->result.count > 0 && rest.len == 0);
-        fake_run_apply(f);
+        fake_eval_apply(f);
     }
     return rc;
 }
 
-/* Adds a command to the next run: words as people type them. */
-static inline KV_PRINTF(2, 3) void fake_run_add(struct fake_run *f, const char *format,
-                                                ...)
+void fake_eval_add(struct fake_eval *f, const char *format, ...)
 {
     char line[2048];
     va_list args;
@@ -260,17 +206,14 @@ static inline KV_PRINTF(2, 3) void fake_run_add(struct fake_run *f, const char *
     KV_ASSERT(resp_line_convert(kv_bytes_str(line), &f->body));
 }
 
-/* The same with one more argument of any bytes. */
-static inline void fake_run_add_with(struct fake_run *f, const char *line,
-                                     struct kv_bytes last)
+void fake_eval_add_with(struct fake_eval *f, const char *line, struct kv_bytes last)
 {
-    fake_run_add(f, "%s ''", line);
+    fake_eval_add(f, "%s ''", line);
     buf_rewind(&f->body, f->body.len - strlen("$0\r\n\r\n"));
     resp_bulk((struct resp_out){.buf = &f->body}, last);
 }
 
-/* Answers as words: a bulk string is its bytes, others begin with their type. */
-static inline void fake_run_print(struct buf *text, struct kv_bytes answers)
+void fake_eval_print(struct buf *text, struct kv_bytes answers)
 {
     struct resp_item item;
 
@@ -281,15 +224,13 @@ static inline void fake_run_print(struct buf *text, struct kv_bytes answers)
     }
 }
 
-/* Carries out all that was added, in as many runs as it takes. Returns the answers as
- * words, or the name of an error; valid until the next call. */
-static inline const char *fake_run_go(struct fake_run *f)
+const char *fake_eval_run(struct fake_eval *f)
 {
     buf_reset(&f->text);
     while (f->body.len > EVAL_HEAD_BYTES) {
         uint8_t *first = f->body.data + EVAL_HEAD_BYTES;
         struct kv_bytes rest = kv_bytes(first, f->body.len - EVAL_HEAD_BYTES);
-        int rc = fake_run_body(f, buf_bytes(&f->body));
+        int rc = fake_eval_body(f, buf_bytes(&f->body));
         struct resp_args a;
 
         if (rc != 0) {
@@ -298,7 +239,7 @@ static inline const char *fake_run_go(struct fake_run *f)
                    : rc == KV_EPROTO ? "EPROTO"
                                      : "ERROR";
         }
-        fake_run_print(&f->text, f->result.answers);
+        fake_eval_print(&f->text, f->result.answers);
         for (uint32_t i = 0; i < f->result.count && rest.len > 0; i++) {
             KV_ASSERT(resp_split(&rest, &f->arena, &a) == 0);
             rest.len = resp_is(a.v[0], "kvd.exec") ? 0 : rest.len;
@@ -312,5 +253,3 @@ static inline const char *fake_run_go(struct fake_run *f)
     KV_ASSERT(f->text.error == 0);
     return (const char *)f->text.data;
 }
-
-#endif

@@ -1,36 +1,7 @@
-/* tests/server/nodes_test.h - a cluster with keys, and an operator who changes it.
- *
- * Threads:  one.
- */
-#ifndef KV_TESTS_SERVER_NODES_TEST_H
-#define KV_TESTS_SERVER_NODES_TEST_H
+/* tests/lib/node_admin_fixture.c - membership requests and convergence checks. */
+#include "tests/lib/node_admin_fixture.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdio.h>
-#include <string.h>
-
-#include <cmocka.h>
-
-#include "common/base/err.h"
-#include "raft/quorum.h"
-#include "server/cluster/reconcile.h"
-#include "server/peer/peers.h"
-#include "server/node_parts.h"
-#include "tests/lib/node_net.h"
-
-enum {
-    GROUPS = 6,
-    KEYS = 40,
-    SECRET = 0x1f0c9a77,
-};
-
-/* ---- a cluster of some of the net's nodes ---- */
-
-/* `founders` nodes that run, of `nodes` that there can be. */
-static inline struct net *make(uint32_t nodes, uint32_t bootstrap_nodes,
-                               uint32_t replicas)
+struct net *cluster_new(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t replicas)
 {
     struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = replicas};
     struct net *net = net_new(&o);
@@ -51,8 +22,7 @@ static inline struct net *make(uint32_t nodes, uint32_t bootstrap_nodes,
     return net;
 }
 
-/* Every key is there, whichever running node is asked. */
-static inline void assert_keys(struct net *net)
+void assert_keys(struct net *net)
 {
     for (uint32_t i = 0; i < KEYS; i++) {
         uint32_t id = 1 + i % net->nodes_count;
@@ -69,9 +39,7 @@ static inline void assert_keys(struct net *net)
     }
 }
 
-/* A request about a node, or with a number. */
-static inline struct rpc_request asking(enum rpc_method method, uint32_t node,
-                                        uint32_t count)
+struct rpc_request admin_request(enum rpc_method method, uint32_t node, uint32_t count)
 {
     static const char *const addresses[] = {
         "node0:1000", "node1:1001", "node2:1002", "node3:1003", "node4:1004",
@@ -88,9 +56,7 @@ static inline struct rpc_request asking(enum rpc_method method, uint32_t node,
     return q;
 }
 
-/* At the first node that runs. */
-static inline int ask_with(struct net *net, struct rpc_request q,
-                           struct net_answer *out)
+int admin_send(struct net *net, struct rpc_request q, struct net_answer *out)
 {
     uint32_t at = 1;
 
@@ -100,38 +66,33 @@ static inline int ask_with(struct net *net, struct rpc_request q,
     return net_call_once(net, at, &q, out);
 }
 
-static inline int ask(struct net *net, enum rpc_method method, uint32_t node,
-                      uint32_t count, struct net_answer *out)
+int admin_call(struct net *net, enum rpc_method method, uint32_t node, uint32_t count,
+               struct net_answer *out)
 {
-    return ask_with(net, asking(method, node, count), out);
+    return admin_send(net, admin_request(method, node, count), out);
 }
 
-/* The answer has these words, and is this error or 0. */
-static inline void answered(struct net *net, struct rpc_request q, int error,
-                            const char *words)
+void assert_reply(struct net *net, struct rpc_request q, int error, const char *words)
 {
     struct net_answer a;
 
-    if (ask_with(net, q, &a) != error || strstr(a.text, words) == NULL) {
+    if (admin_send(net, q, &a) != error || strstr(a.text, words) == NULL) {
         fail_msg("wanted: %s, got: %s", words, a.text);
     }
 }
 
-static inline void refused(struct net *net, enum rpc_method method, uint32_t node,
-                           uint32_t count, const char *why)
+void assert_refused(struct net *net, enum rpc_method method, uint32_t node,
+                    uint32_t count, const char *why)
 {
-    answered(net, asking(method, node, count), KV_EBADREQUEST, why);
+    assert_reply(net, admin_request(method, node, count), KV_EBADREQUEST, why);
 }
 
-static inline void done(struct net *net, enum rpc_method method, uint32_t node,
-                        uint32_t count)
+void assert_done(struct net *net, enum rpc_method method, uint32_t node, uint32_t count)
 {
-    answered(net, asking(method, node, count), 0, "");
+    assert_reply(net, admin_request(method, node, count), 0, "");
 }
 
-/* The empty node is started with what `node add` printed: its secret, and members. */
-static inline void start_joining(struct net *net, uint32_t id, uint64_t secret,
-                                 uint32_t members)
+void start_joining(struct net *net, uint32_t id, uint64_t secret, uint32_t members)
 {
     struct node_config *c = &net->nodes[id].config;
     struct node_address *self = &c->nodes[members];
@@ -145,9 +106,7 @@ static inline void start_joining(struct net *net, uint32_t id, uint64_t secret,
     assert_int_equal(net_start(net, id), 0);
 }
 
-/* All running nodes have one map, without nodes that come or go, and each group has the
- * replicas that it wants, open where they shall be and nowhere else. */
-static inline bool is_settled(struct net *net, void *ctx)
+bool is_settled(struct net *net, void *ctx)
 {
     const struct map *map = NULL;
 
@@ -174,7 +133,7 @@ static inline bool is_settled(struct net *net, void *ctx)
 
             if (wanted && mg != NULL && node_group(n, g) != NULL &&
                 group_map_epoch(node_group(n, g)) < mg->since) {
-                return false; /* Its log does not name what it goes by. */
+                return false; /* Its log references an older map. */
             }
             if (leader == 0 || (node_group(n, g) != NULL) != wanted ||
                 !reconcile_follow(net->nodes[leader].node, g) ||
@@ -187,8 +146,7 @@ static inline bool is_settled(struct net *net, void *ctx)
     return true;
 }
 
-/* The first moment without the node in the map: nobody may need it then. */
-static inline bool is_forgotten(struct net *net, void *ctx)
+bool is_forgotten(struct net *net, void *ctx)
 {
     const uint32_t *node = ctx;
     uint32_t leader = net_leader(net, NODE_META_GROUP);
@@ -196,7 +154,7 @@ static inline bool is_forgotten(struct net *net, void *ctx)
     return leader != 0 && map_node_find(&net->nodes[leader].node->map, *node) == NULL;
 }
 
-static inline void assert_followed(struct net *net)
+void assert_followed(struct net *net)
 {
     for (group_id g = 1; g <= GROUPS; g++) {
         uint32_t leader = net_leader(net, g);
@@ -206,14 +164,14 @@ static inline void assert_followed(struct net *net)
     }
 }
 
-static inline void settle(struct net *net)
+void settle(struct net *net)
 {
     if (!net_run_until(net, is_settled, NULL, 60000)) {
-        fail_msg("the cluster does not become what the map wants");
+        fail_msg("the cluster did not converge to its map");
     }
 }
 
-static inline uint32_t replicas_on(const struct net *net, uint32_t at, uint32_t node)
+uint32_t replicas_on(const struct net *net, uint32_t at, uint32_t node)
 {
     const struct map *map = &net->nodes[at].node->map;
     uint32_t count = 0;
@@ -223,5 +181,3 @@ static inline uint32_t replicas_on(const struct net *net, uint32_t at, uint32_t 
     }
     return count;
 }
-
-#endif
