@@ -478,5 +478,5 @@ int main(void)
         TEST(what_cannot_be_is_refused),
     };
 
-    return cmocka_run_group_tests_name("server/moment", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/backup_barrier", tests, NULL, NULL);
 }

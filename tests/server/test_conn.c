@@ -322,21 +322,6 @@ static void closes_who_sends_half_a_message_and_waits(void **state)
     buf_close(&b);
 }
 
-static void refuses_connections_above_the_limit(void **state)
-{
-    struct net *net = *state;
-    uint32_t i;
-
-    for (i = 0; i < 50; i++) {
-        assert_non_null(net_connect(net, 1));
-    }
-    assert_null(net_connect(net, 1));
-    assert_int_equal(stats(net).refused, 1);
-    net_disconnect(net, &net->clients[3]);
-    net_run_ms(net, 10);
-    assert_non_null(net_connect(net, 1));
-}
-
 static void says_busy_when_input_memory_is_used_up(void **state)
 {
     struct net *net = *state;
@@ -750,7 +735,6 @@ int main(int argc, char **argv)
         T(answers_a_bad_request_and_goes_on),
         T(passes_over_notifications),
         T(closes_who_sends_half_a_message_and_waits),
-        T(refuses_connections_above_the_limit),
         T(says_busy_when_input_memory_is_used_up),
         T(a_pause_needs_no_room_of_others),
         T(stops_reading_from_who_does_not_read),

@@ -407,5 +407,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/redis/eval", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/eval", tests, NULL, NULL);
 }

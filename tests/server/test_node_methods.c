@@ -434,5 +434,5 @@ static const struct CMUnitTest tests[] = {
 
 int main(void)
 {
-    return cmocka_run_group_tests_name("server/methods", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/node_methods", tests, NULL, NULL);
 }

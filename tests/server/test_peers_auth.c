@@ -167,5 +167,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/peers_door", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/peers_auth", tests, NULL, NULL);
 }

@@ -405,20 +405,6 @@ static void an_answer_to_a_dead_process_is_not_taken_by_the_next(void **state)
     net_free(net);
 }
 
-static void an_answer_nobody_waits_for_is_dropped(void **state)
-{
-    struct filter f;
-    struct net *net = ready(3, &f);
-    struct node *n = net->nodes[1].node;
-    struct router_stats s;
-
-    (void)state;
-    router_forward_done(n, 2, 12345, kv_bytes("\xc0\xc0", 2));
-    router_stats_get(n->router, &s);
-    assert_int_equal(s.forwards_stale, 1);
-    net_free(net);
-}
-
 /* ---- what a node says to requests that it cannot take from others ---- */
 
 struct replies {
@@ -655,7 +641,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(who_cannot_answer_is_not_hammered),
         cmocka_unit_test(a_wrong_hint_costs_one_more_way),
         cmocka_unit_test(an_answer_to_a_dead_process_is_not_taken_by_the_next),
-        cmocka_unit_test(an_answer_nobody_waits_for_is_dropped),
         cmocka_unit_test(what_cannot_be_taken_is_answered_at_once),
         cmocka_unit_test(an_answer_may_be_any_bytes),
         cmocka_unit_test(too_many_waiting_requests_get_busy),

@@ -1,4 +1,4 @@
-/* tests/server/test_subrequest_steps.c - work that precedes routing: ReadIndex for
+/* tests/server/test_request_submit.c - work that precedes routing: ReadIndex for
  * follower reads (index_read.c), lock lookups for fenced requests (lock_view.c) and
  * command batch encoding (eval_request.c).
  *
@@ -536,5 +536,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/ask_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/request_submit", tests, NULL, NULL);
 }

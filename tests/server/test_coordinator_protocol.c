@@ -1,4 +1,4 @@
-/* tests/server/test_coordinator_steps.c - two-phase commit at the coordinator, with
+/* tests/server/test_coordinator_protocol.c - two-phase commit at the coordinator, with
  * scripted participants: every message and its timing. */
 #include "server/request/coordinator.h"
 #include "tests/lib/fault_malloc.h"
@@ -588,5 +588,6 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/cross_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/coordinator_protocol", tests, NULL,
+                                       NULL);
 }

@@ -1,4 +1,4 @@
-/* tests/server/test_conn_steps.c - the limits of client connections, exact to the byte
+/* tests/server/test_conn_limits.c - the limits of client connections, exact to the byte
  * and millisecond, with their log lines and counters. */
 #include "server/request/request.h"
 #include "tests/lib/node_peer_fixture.h"
@@ -330,5 +330,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/conn_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/conn_limits", tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* tests/server/test_range_steps.c - scatter-gather requests with scripted group
+/* tests/server/test_fanout.c - scatter-gather requests with scripted group
  * leaders: the subrequests and the merging of their replies. */
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
@@ -511,5 +511,5 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/range_steps", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("server/fanout", tests, NULL, NULL);
 }
