@@ -1,4 +1,4 @@
-/* tests/lib/node_admin_fixture.h - a node_net cluster with keys, and membership changes.
+/* tests/lib/node_admin_fixture.h - a cluster with keys, and membership changes.
  *
  * Threads:  one.
  */

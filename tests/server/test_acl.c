@@ -74,14 +74,14 @@ static void each_method_needs_its_permissions_and_no_more(void **state)
     struct net *net = *state;
 
     for (int method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {
-        struct net_client *stranger = connect_tls(net, 1, NULL);
+        struct net_client *anonymous = connect_tls(net, 1, NULL);
         struct rpc_request q;
         char prefix[64];
 
         net_request_of(&q, (enum rpc_method)method);
-        assert_int_equal(call(net, stranger, &q).error,
+        assert_int_equal(call(net, anonymous, &q).error,
                          method == RPC_HELLO ? 0 : KV_EDENIED);
-        net_disconnect(net, stranger);
+        net_disconnect(net, anonymous);
         if (net_is_for_nodes(q.method)) {
             assert_int_equal(call(net, connect_tls(net, 1, "root"), &q).error,
                              net_error_of(q.method));
@@ -187,7 +187,7 @@ static struct outcome over(struct net *net, struct net_client *c,
     return call(net, c, &q);
 }
 
-static void a_range_is_his_whole_or_refused(void **state)
+static void a_range_needs_permission_for_all_of_its_keys(void **state)
 {
     static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_COUNT,
                                               RPC_KV_DELRANGE, RPC_KV_WATCH};
@@ -226,7 +226,7 @@ static void refusals_say_what_to_do(void **state)
                "user allow shop admin");
 }
 
-static void a_lock_that_is_named_as_held_needs_its_right_too(void **state)
+static void a_lock_declared_as_held_needs_permission(void **state)
 {
     struct net *net = *state;
     uint8_t under[128], *end = under;
@@ -244,7 +244,7 @@ static void a_lock_that_is_named_as_held_needs_its_right_too(void **state)
                "ann may not lock other.");
 }
 
-static void nobody_signs_for_another(void **state)
+static void a_client_cannot_act_as_another_user(void **state)
 {
     struct net *net = *state;
     struct rpc_request q;
@@ -282,8 +282,8 @@ static void a_request_without_a_principal_may_do_nothing(void **state)
 REDIS_TESTS_MAIN(AUTH_TEST(each_method_needs_its_permissions_and_no_more),
                  AUTH_TEST(options_need_more),
                  AUTH_TEST(each_item_of_a_transaction_needs_what_its_method_does),
-                 AUTH_TEST(a_range_is_his_whole_or_refused),
+                 AUTH_TEST(a_range_needs_permission_for_all_of_its_keys),
                  AUTH_TEST(refusals_say_what_to_do),
-                 AUTH_TEST(a_lock_that_is_named_as_held_needs_its_right_too),
-                 AUTH_TEST(nobody_signs_for_another),
+                 AUTH_TEST(a_lock_declared_as_held_needs_permission),
+                 AUTH_TEST(a_client_cannot_act_as_another_user),
                  AUTH_TEST(a_request_without_a_principal_may_do_nothing))

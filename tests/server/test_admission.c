@@ -254,7 +254,7 @@ static void a_release_passes_a_full_queue_of_writes(void **state)
     assert_in_range(h.all - h.busy, 0, ROOM / 2);
 }
 
-static void a_release_stays_behind_writes_with_its_token(void **state)
+static void a_release_waits_for_writes_with_its_token(void **state)
 {
     struct fixture *f = make(state, 3, small_queue);
     uint64_t token = acquire(f, "l", "me");
@@ -404,7 +404,7 @@ int main(int argc, char **argv)
         T(bulk_gives_way_first),
         T(a_flood_of_keepalives_is_bounded),
         T(a_release_passes_a_full_queue_of_writes),
-        T(a_release_stays_behind_writes_with_its_token),
+        T(a_release_waits_for_writes_with_its_token),
         T(a_keepalive_does_not_wait_for_other_reads),
         T(a_keepalive_finds_room_to_wait_for_a_leader),
         T(a_keepalive_is_passed_on_over_a_full_link),

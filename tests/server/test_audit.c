@@ -589,7 +589,7 @@ static void a_flood_of_lines_takes_only_its_own_oldest_files(void **state)
     assert_sealed(net, AUDIT_ADMIN);
 }
 
-static void the_chain_goes_on_behind_a_torn_line(void **state)
+static void the_chain_continues_after_a_torn_line(void **state)
 {
     static const char half[] = "{\"n\":99,\"t\":\"20";
     struct net *net = *state;
@@ -671,7 +671,7 @@ static void a_file_that_was_cut_stays_as_it_is(void **state)
     assert_string_equal(checked(net, AUDIT_USE).finding, "1.jsonl: is missing");
 }
 
-static void an_open_cluster_writes_nothing(void **state)
+static void nothing_is_audited_without_authentication(void **state)
 {
     struct net *net = *state;
 
@@ -748,10 +748,10 @@ REDIS_TESTS_MAIN(AUTH_TEST(each_node_says_what_has_changed_of_a_user),
                  AUTH_TEST(redis_lock_commands_are_logged_as_the_native_methods),
                  AUTH_TEST(a_del_over_slots_is_noted_once_and_only_if_it_is_done),
                  SMALL_TEST(a_flood_of_lines_takes_only_its_own_oldest_files),
-                 SMALL_TEST(the_chain_goes_on_behind_a_torn_line),
+                 SMALL_TEST(the_chain_continues_after_a_torn_line),
                  SMALL_TEST(a_full_disk_loses_lines_and_stops_nothing),
                  AUTH_TEST(a_disk_that_lags_loses_what_the_queue_cannot_hold),
                  AUTH_TEST(a_file_that_was_cut_stays_as_it_is),
-                 REDIS_TEST(an_open_cluster_writes_nothing),
+                 REDIS_TEST(nothing_is_audited_without_authentication),
                  AUTH_TEST(a_clean_stop_writes_what_was_counted_and_seals),
                  SMALL_TEST(only_what_is_new_is_sealed_and_the_last_ones_are_kept))

@@ -6,7 +6,7 @@
 #include "tests/lib/mem_store_parts.h"
 #include "tests/lib/node_transcript.h"
 
-struct desk {
+struct fixture {
     struct mem_store *store;
     struct audit_writer w;
     struct buf text;
@@ -20,7 +20,7 @@ static bool malloc_fails(void)
 }
 
 /* Resets the writer as a process start does. */
-static void writer_begin(struct desk *d, uint64_t file_bytes)
+static void writer_begin(struct fixture *d, uint64_t file_bytes)
 {
     d->w = (struct audit_writer){
         .node = 7, .directory = 0xabc, .file_bytes = file_bytes, .wall_ms = 9000};
@@ -31,7 +31,7 @@ static void writer_begin(struct desk *d, uint64_t file_bytes)
 
 static int setup(void **state)
 {
-    static struct desk d;
+    static struct fixture d;
 
     assert_int_equal(mem_store_new(1, &d.store), 0);
     buf_init(&d.text, STEP_BYTES_MAX);
@@ -42,14 +42,14 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
 
     buf_close(&d->text);
     mem_store_free(d->store);
     return 0;
 }
 
-static void add(struct desk *d, enum audit_chain chain, const char *did,
+static void add(struct fixture *d, enum audit_chain chain, const char *did,
                 struct audit_record r)
 {
     struct buf *batch = &d->w.pens[chain].batch;
@@ -62,12 +62,12 @@ static void add(struct desk *d, enum audit_chain chain, const char *did,
     buf_append_bytes(batch, buf_bytes(&d->text));
 }
 
-static void use(struct desk *d, const char *did)
+static void use(struct fixture *d, const char *did)
 {
     add(d, AUDIT_USE, did, (struct audit_record){0});
 }
 
-static void assert_writes(struct desk *d, uint64_t written, uint64_t lost, int error)
+static void assert_writes(struct fixture *d, uint64_t written, uint64_t lost, int error)
 {
     audit_write(&d->w, &d->store->base);
     assert_int_equal(d->w.error, error);
@@ -75,7 +75,7 @@ static void assert_writes(struct desk *d, uint64_t written, uint64_t lost, int e
     assert_int_equal(d->w.lost, lost);
 }
 
-static struct mem_audit_file *file_of(const struct desk *d, const char *name)
+static struct mem_audit_file *file_of(const struct fixture *d, const char *name)
 {
     struct mem_audit_file *f = d->store->audit;
 
@@ -86,7 +86,7 @@ static struct mem_audit_file *file_of(const struct desk *d, const char *name)
 }
 
 /* Returns the file's lines, each followed by '|', without quotes, hashes and dates. */
-static const char *lines_of(struct desk *d, const char *name)
+static const char *lines_of(struct fixture *d, const char *name)
 {
     static const struct {
         const char *begin;
@@ -117,7 +117,7 @@ static const char *lines_of(struct desk *d, const char *name)
     return (const char *)d->text.data;
 }
 
-static void append(struct desk *d, const char *name, const char *text)
+static void append(struct fixture *d, const char *name, const char *text)
 {
     const struct mem_audit_file *f = file_of(d, name);
     struct store *s = &d->store->base;
@@ -130,7 +130,7 @@ static void append(struct desk *d, const char *name, const char *text)
 
 static void each_chain_numbers_its_lines_over_jobs_and_starts(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
 
     assert_writes(d, 0, 0, 0);
     assert_null(d->store->audit);
@@ -152,7 +152,7 @@ static void each_chain_numbers_its_lines_over_jobs_and_starts(void **state)
 
 static void a_change_that_is_replayed_is_written_only_if_it_is_new(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
 
     add(d, AUDIT_ADMIN, "a", (struct audit_record){.users_rev = 5});
     assert_writes(d, 1, 0, 0);
@@ -181,7 +181,7 @@ static void a_change_that_is_replayed_is_written_only_if_it_is_new(void **state)
 
 static void a_file_that_has_its_bytes_gets_no_more(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
     size_t bytes;
 
     use(d, "a");
@@ -206,7 +206,7 @@ static void a_file_that_has_its_bytes_gets_no_more(void **state)
 
 static void the_oldest_file_goes_when_a_new_one_is_there(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
 
     writer_begin(d, 1);
     for (int i = 0; i < 4; i++) {
@@ -231,7 +231,7 @@ static void the_oldest_file_goes_when_a_new_one_is_there(void **state)
 
 static void what_is_torn_is_cut_and_what_is_foreign_stays(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
 
     use(d, "a");
     assert_writes(d, 1, 0, 0);
@@ -255,7 +255,7 @@ static void what_is_torn_is_cut_and_what_is_foreign_stays(void **state)
 static void a_batch_of_any_size_is_written_and_found_again(void **state)
 {
     static char did[AUDIT_LINE_BYTES_MAX - 512];
-    struct desk *d = *state;
+    struct fixture *d = *state;
 
     memset(did, 'x', sizeof did - 1);
     for (int i = 0; i < 9; i++) {
@@ -271,7 +271,7 @@ static void a_batch_of_any_size_is_written_and_found_again(void **state)
 
 static void without_memory_lines_are_counted_and_leave_no_gap(void **state)
 {
-    struct desk *d = *state;
+    struct fixture *d = *state;
     bool has_failed = true;
 
     for (uint32_t nth = 1; has_failed; nth++) {
@@ -296,18 +296,18 @@ static void without_memory_lines_are_counted_and_leave_no_gap(void **state)
     }
 }
 
-#define DESK_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define WRITER_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        DESK_TEST(each_chain_numbers_its_lines_over_jobs_and_starts),
-        DESK_TEST(a_change_that_is_replayed_is_written_only_if_it_is_new),
-        DESK_TEST(a_file_that_has_its_bytes_gets_no_more),
-        DESK_TEST(the_oldest_file_goes_when_a_new_one_is_there),
-        DESK_TEST(what_is_torn_is_cut_and_what_is_foreign_stays),
-        DESK_TEST(a_batch_of_any_size_is_written_and_found_again),
-        DESK_TEST(without_memory_lines_are_counted_and_leave_no_gap),
+        WRITER_TEST(each_chain_numbers_its_lines_over_jobs_and_starts),
+        WRITER_TEST(a_change_that_is_replayed_is_written_only_if_it_is_new),
+        WRITER_TEST(a_file_that_has_its_bytes_gets_no_more),
+        WRITER_TEST(the_oldest_file_goes_when_a_new_one_is_there),
+        WRITER_TEST(what_is_torn_is_cut_and_what_is_foreign_stays),
+        WRITER_TEST(a_batch_of_any_size_is_written_and_found_again),
+        WRITER_TEST(without_memory_lines_are_counted_and_leave_no_gap),
     };
 
     if (argc > 1) {

@@ -130,7 +130,7 @@ static void the_largest_table_reaches_all_nodes(void **state)
                 USERS_BYTES_MAX - USER_ROW_BYTES_MAX);
 }
 
-static void a_node_that_may_be_behind_does_not_judge(void **state)
+static void a_node_with_stale_users_does_not_authorize(void **state)
 {
     struct net *net = *state;
     uint32_t node = beside_meta(net);
@@ -207,7 +207,7 @@ static void a_node_without_a_place_in_meta_has_the_users(void **state)
     net_free(net);
 }
 
-static void a_dir_with_users_wants_its_auth(void **state)
+static void a_data_dir_with_users_requires_authentication(void **state)
 {
     struct net *net = *state;
 
@@ -240,7 +240,7 @@ static void users_wait_for_their_level(void **state)
     net_free(net);
 }
 
-static void an_open_cluster_has_no_auth_and_no_users(void **state)
+static void without_authentication_there_are_no_users(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -257,9 +257,9 @@ REDIS_TESTS_MAIN(AUTH_TEST(a_change_that_makes_no_sense_is_refused),
                  AUTH_TEST(hashes_stay_inside_and_are_kept_by_their_salt),
                  AUTH_TEST(of_two_changes_of_one_revision_one_is_made),
                  AUTH_TEST(the_largest_table_reaches_all_nodes),
-                 AUTH_TEST(a_node_that_may_be_behind_does_not_judge),
+                 AUTH_TEST(a_node_with_stale_users_does_not_authorize),
                  AUTH_TEST(without_a_leader_all_go_on_until_they_hear_of_more),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
-                 AUTH_TEST(a_dir_with_users_wants_its_auth),
+                 AUTH_TEST(a_data_dir_with_users_requires_authentication),
                  cmocka_unit_test(users_wait_for_their_level),
-                 REDIS_TEST(an_open_cluster_has_no_auth_and_no_users))
+                 REDIS_TEST(without_authentication_there_are_no_users))

@@ -269,7 +269,7 @@ static void the_table_is_asked_for_each_second_and_sooner_without_an_answer(
     }
 }
 
-static void a_auth_that_finds_no_memory_leaves_nothing(void **state)
+static void auth_setup_without_memory_leaks_nothing(void **state)
 {
     struct net *net = *state;
     struct node *n = node_of(net);
@@ -327,7 +327,7 @@ static void hashes_are_listed_only_when_asked_for(void **state)
 
 /* ---- principals ---- */
 
-static void secrets_and_certificates_end_at_their_time(void **state)
+static void secrets_and_certificates_expire_on_time(void **state)
 {
     struct net *net = *state;
     struct node *n = node_of(net);
@@ -366,7 +366,7 @@ static void secrets_and_certificates_end_at_their_time(void **state)
     }
 }
 
-static void a_stay_ends_with_what_was_to_end_already_at_the_login(void **state)
+static void a_login_expires_with_its_credential(void **state)
 {
     struct net *net = *state;
     struct user u = with_secret(SECRET);
@@ -387,7 +387,7 @@ static void a_stay_ends_with_what_was_to_end_already_at_the_login(void **state)
     assert_int_equal(stats_of(net).thrown_out, 2);
 }
 
-static void a_stranger_has_his_10_s_from_when_he_became_one(void **state)
+static void the_login_timeout_starts_when_a_client_loses_its_user(void **state)
 {
     struct net *net = *state;
     struct net_client *c;
@@ -403,7 +403,7 @@ static void a_stranger_has_his_10_s_from_when_he_became_one(void **state)
     assert_false(c->open);
 }
 
-static void a_full_node_says_whom_it_keeps_room_for(void **state)
+static void a_full_node_reports_its_reserved_connections(void **state)
 {
     struct net *net = *state;
     struct net_client *c[6], *late;
@@ -423,7 +423,7 @@ static void a_full_node_says_whom_it_keeps_room_for(void **state)
     assert_int_equal(login(net, late, "ann", SECRET).error, 0);
 }
 
-static const char *strangers_of(struct net *net, struct net_client *root)
+static const char *anonymous_clients(struct net *net, struct net_client *root)
 {
     static struct rpc_auth auth;
     struct rpc_decoder d;
@@ -438,7 +438,7 @@ static const char *strangers_of(struct net *net, struct net_client *root)
     return auth.strangers;
 }
 
-static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
+static void recent_anonymous_clients_are_listed_up_to_a_limit(void **state)
 {
     static const uint32_t order[] = {1, 2, 3, 4, 5, 6, 7, 8, 9, 5, 2};
     struct net *net = *state;
@@ -454,7 +454,7 @@ static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
         net_disconnect(net, c);
         net_run_ms(net, 1010);
     }
-    assert_string_equal(strangers_of(net, root),
+    assert_string_equal(anonymous_clients(net, root),
                         "::2 1 s ago,::5 2 s ago,::9 3 s ago,::8 4 s ago,::7 5 s ago,"
                         "::6 6 s ago,::4 8 s ago,::3 9 s ago");
     /* Twelve take 504 bytes with commas; one of 6 is too long, one of 5 is not. */
@@ -466,10 +466,10 @@ static void the_last_passers_by_are_named_as_far_as_they_fit(void **state)
                        i);
         assert_asks(net_connect_from(net, 1, &from), "ping", "+PONG");
     }
-    assert_string_equal(strangers_of(net, root) + 12 * 42 - 7, "888821,::123");
+    assert_string_equal(anonymous_clients(net, root) + 12 * 42 - 7, "888821,::123");
 }
 
-static void a_run_has_room_for_the_permissions_that_go_with_it(void **state)
+static void the_batch_limit_includes_the_permissions(void **state)
 {
     struct net *net = *state;
     char words[30 * 400] = "rw:";
@@ -653,7 +653,7 @@ static void logins_beyond_the_tally_are_counted_each_minute(void **state)
     assert_int_equal(noted(net, "times"), 2);
 }
 
-static void a_blank_in_a_prefix_does_not_read_as_its_end(void **state)
+static void a_space_does_not_terminate_a_prefix(void **state)
 {
     struct net *net = *state;
     struct rpc_request q;
@@ -802,20 +802,20 @@ REDIS_TESTS_MAIN(
     AUTH_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
     AUTH_TEST(a_change_reaches_all_nodes_at_once),
     AUTH_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
-    AUTH_ALONE_TEST(a_auth_that_finds_no_memory_leaves_nothing),
+    AUTH_ALONE_TEST(auth_setup_without_memory_leaks_nothing),
     AUTH_ALONE_TEST(the_log_says_when_it_is_due_and_holds_a_stop_for_2_s),
     AUTH_ALONE_TEST(hashes_are_listed_only_when_asked_for),
-    AUTH_ALONE_TEST(secrets_and_certificates_end_at_their_time),
-    AUTH_ALONE_TEST(a_stay_ends_with_what_was_to_end_already_at_the_login),
-    AUTH_ALONE_TEST(a_stranger_has_his_10_s_from_when_he_became_one),
-    AUTH_ALONE_TEST(a_full_node_says_whom_it_keeps_room_for),
-    OPTIONAL_AUTH_TEST(the_last_passers_by_are_named_as_far_as_they_fit),
-    AUTH_ALONE_TEST(a_run_has_room_for_the_permissions_that_go_with_it),
+    AUTH_ALONE_TEST(secrets_and_certificates_expire_on_time),
+    AUTH_ALONE_TEST(a_login_expires_with_its_credential),
+    AUTH_ALONE_TEST(the_login_timeout_starts_when_a_client_loses_its_user),
+    AUTH_ALONE_TEST(a_full_node_reports_its_reserved_connections),
+    OPTIONAL_AUTH_TEST(recent_anonymous_clients_are_listed_up_to_a_limit),
+    AUTH_ALONE_TEST(the_batch_limit_includes_the_permissions),
     AUTH_ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
     AUTH_ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
     AUTH_ALONE_TEST(a_login_that_waits_too_long_is_refused),
     AUTH_ALONE_TEST(lines_are_written_every_100_ms_and_tried_again_after_5_s),
     AUTH_ALONE_TEST(logins_beyond_the_tally_are_counted_each_minute),
-    AUTH_ALONE_TEST(a_blank_in_a_prefix_does_not_read_as_its_end),
+    AUTH_ALONE_TEST(a_space_does_not_terminate_a_prefix),
     AUTH_TEST(a_seal_that_fails_is_tried_again_and_keeps_no_node_up),
     AUTH_ALONE_TEST(without_memory_a_line_is_written_or_counted_as_lost))

@@ -239,7 +239,7 @@ static void locks_and_reads_do_not_wait(void **state)
     assert_true(end(f, 1, ticket));
 }
 
-static void no_key_ends_during_a_hold(void **state)
+static void no_key_expires_during_a_hold(void **state)
 {
     struct fixture *f = *state;
     struct rpc_request q = request_of(f, RPC_KV_PUT, 1);
@@ -366,7 +366,7 @@ static void nothing_is_decided_during_a_hold(void **state)
 
 /* ---- all groups ---- */
 
-static void a_moment_has_what_was_acknowledged_and_nothing_later(void **state)
+static void a_barrier_covers_exactly_the_acknowledged_writes(void **state)
 {
     struct fixture *f = *state;
     uint64_t before = answer(f, put(f, 2), RPC_KV_PUT).rev, rev;
@@ -396,7 +396,7 @@ static void no_group_goes_on_before_all_are_read(void **state)
     assert_int_equal(answer(f, writer, RPC_KV_PUT).error, 0);
 }
 
-static void a_moment_that_fails_lets_the_others_go_at_once(void **state)
+static void a_failed_barrier_releases_all_groups_at_once(void **state)
 {
     struct fixture *f = *state;
     uint64_t ticket = hold(f, 2);
@@ -422,7 +422,7 @@ static void a_group_that_does_not_answer_is_named_and_holds_nobody(void **state)
     assert_memory_equal(r.error_detail.data, "group ", 6);
 }
 
-static void a_node_may_end_amid_a_moment(void **state)
+static void a_node_may_exit_during_a_barrier(void **state)
 {
     struct fixture *f = *state;
     uint32_t node = net_leader(f->net, 1);
@@ -463,18 +463,18 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(writes_wait_for_the_end_and_keep_their_order),
         TEST(locks_and_reads_do_not_wait),
-        TEST(no_key_ends_during_a_hold),
+        TEST(no_key_expires_during_a_hold),
         TEST(a_hold_ends_by_itself_and_the_group_rests_as_long),
         TEST(a_write_that_waits_has_its_deadline_and_a_bound),
         TEST(a_hold_ends_with_the_leadership),
         TEST(a_hold_waits_for_what_is_in_the_log),
         TEST(a_hold_waits_until_its_decisions_are_carried_out),
         TEST(nothing_is_decided_during_a_hold),
-        TEST(a_moment_has_what_was_acknowledged_and_nothing_later),
+        TEST(a_barrier_covers_exactly_the_acknowledged_writes),
         TEST(no_group_goes_on_before_all_are_read),
-        TEST(a_moment_that_fails_lets_the_others_go_at_once),
+        TEST(a_failed_barrier_releases_all_groups_at_once),
         TEST(a_group_that_does_not_answer_is_named_and_holds_nobody),
-        TEST(a_node_may_end_amid_a_moment),
+        TEST(a_node_may_exit_during_a_barrier),
         TEST(what_cannot_be_is_refused),
     };
 

@@ -16,7 +16,7 @@ static void empty(void)
 
 /* ---- initial nodes ---- */
 
-static void all_are_stored_and_confirm_before_it_is_formed(void **state)
+static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
 {
     (void)state;
     empty();
@@ -54,7 +54,7 @@ static void all_are_stored_and_confirm_before_it_is_formed(void **state)
     said("0 ms, link 102 dials h1:101\n");
 }
 
-static void it_says_every_ten_seconds_who_is_missing(void **state)
+static void missing_nodes_are_logged_every_ten_seconds(void **state)
 {
     (void)state;
     empty();
@@ -78,7 +78,7 @@ static void it_says_every_ten_seconds_who_is_missing(void **state)
         "refused +1\n");
 }
 
-static void nothing_is_taken_before_it_is_formed(void **state)
+static void frames_are_ignored_before_bootstrap(void **state)
 {
     (void)state;
     empty();
@@ -107,7 +107,7 @@ static void nothing_is_taken_before_it_is_formed(void **state)
     assert_true(bootstrap_told(self, 3, 0xd3, 5) && bootstrap_is_ours(self, 5));
 }
 
-static void a_full_disk_is_tried_again_and_a_broken_one_ends_it(void **state)
+static void a_full_disk_is_retried_and_an_io_error_halts(void **state)
 {
     (void)state;
     empty();
@@ -126,7 +126,7 @@ static void a_full_disk_is_tried_again_and_a_broken_one_ends_it(void **state)
          "disk or socket\n");
 }
 
-static void who_is_late_forms_without_a_node_that_was_removed(void **state)
+static void a_late_node_bootstraps_without_a_removed_peer(void **state)
 {
     (void)state;
     empty();
@@ -205,7 +205,7 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
          "refused +1\n");
 }
 
-static void a_copy_from_before_the_bootstrap_ends(void **state)
+static void a_copy_from_before_the_bootstrap_halts(void **state)
 {
     (void)state;
     empty();
@@ -271,7 +271,7 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
          "disk or socket\n");
 }
 
-static void a_note_of_another_form_is_not_guessed_at(void **state)
+static void a_replica_note_of_unknown_format_is_refused(void **state)
 {
     uint8_t note[13] = {2, 24};
 
@@ -290,15 +290,15 @@ static void a_note_of_another_form_is_not_guessed_at(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        PEER_TEST(all_are_stored_and_confirm_before_it_is_formed),
-        PEER_TEST(it_says_every_ten_seconds_who_is_missing),
-        PEER_TEST(nothing_is_taken_before_it_is_formed),
-        PEER_TEST(a_full_disk_is_tried_again_and_a_broken_one_ends_it),
-        PEER_TEST(who_is_late_forms_without_a_node_that_was_removed),
+        PEER_TEST(bootstrap_waits_until_all_nodes_store_and_confirm),
+        PEER_TEST(missing_nodes_are_logged_every_ten_seconds),
+        PEER_TEST(frames_are_ignored_before_bootstrap),
+        PEER_TEST(a_full_disk_is_retried_and_an_io_error_halts),
+        PEER_TEST(a_late_node_bootstraps_without_a_removed_peer),
         PEER_TEST(an_empty_dir_waits_until_a_map_lets_it_in),
-        PEER_TEST(a_copy_from_before_the_bootstrap_ends),
+        PEER_TEST(a_copy_from_before_the_bootstrap_halts),
         PEER_TEST(a_node_that_joins_asks_its_contacts_in_turn),
-        PEER_TEST(a_note_of_another_form_is_not_guessed_at),
+        PEER_TEST(a_replica_note_of_unknown_format_is_refused),
     };
 
     if (argc > 1) {

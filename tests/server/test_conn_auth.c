@@ -27,7 +27,7 @@ static void sends(uint64_t conn, const void *data, size_t len)
 
 static const struct env_from by_tls = {.address = "127.0.0.1", .is_tls = true};
 
-static void locked(void)
+static void start_with_auth(void)
 {
     fx.config.auth = RPC_AUTH_REQUIRED;
     fx.config.election_timeout_ms = 500000;
@@ -36,12 +36,12 @@ static void locked(void)
     trace_restart();
 }
 
-static void a_stranger_is_told_nothing_of_the_node(void **state)
+static void a_client_without_login_learns_nothing_of_the_node(void **state)
 {
     struct env_from root = by_tls;
 
     (void)state;
-    locked();
+    start_with_auth();
     root.name = (struct tls_name){.kind = TLS_ROOT, .until_ms = UINT64_MAX};
     assert_true(node_conn_open(self, 2, &root));
     assert_true(node_conn_open(self, 3, NULL));
@@ -67,12 +67,12 @@ static void a_stranger_is_told_nothing_of_the_node(void **state)
          "conn 3 closed\n");
 }
 
-static void a_stranger_may_send_only_so_much(void **state)
+static void input_before_login_is_limited(void **state)
 {
     static const char head[] = "\x94\x00\x07\xa6kv.put\x92\xa1k\xc6\x00\x10\x00\x00";
 
     (void)state;
-    locked();
+    start_with_auth();
     assert_true(node_conn_open(self, 2, &by_tls));
     sends(2, head, sizeof head - 1);
     sends(2, filler, PRINCIPAL_INPUT_BYTES_MAX - (sizeof head - 1));
@@ -97,7 +97,7 @@ static void a_stranger_may_send_only_so_much(void **state)
 static void a_connection_without_memory_is_refused(void **state)
 {
     (void)state;
-    locked();
+    start_with_auth();
     for (uint32_t nth = 1; nth <= 2; nth++) {
         fails_in = nth;
         assert_false(node_conn_open(self, 1 + nth, &by_tls));
@@ -418,7 +418,7 @@ static void a_node_that_stops_takes_nothing_of_keys(void **state)
          "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
-static void a_node_that_is_not_formed_cannot_judge_a_token(void **state)
+static void tokens_cannot_be_validated_before_bootstrap(void **state)
 {
     (void)state;
     assert_int_equal(start_node(), 0);
@@ -517,8 +517,8 @@ static void a_large_answer_without_memory_becomes_a_small_one(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CLIENT_TEST(a_stranger_is_told_nothing_of_the_node),
-        CLIENT_TEST(a_stranger_may_send_only_so_much),
+        CLIENT_TEST(a_client_without_login_learns_nothing_of_the_node),
+        CLIENT_TEST(input_before_login_is_limited),
         CLIENT_TEST(a_connection_without_memory_is_refused),
         CLIENT_TEST(nodes_tell_each_other_of_a_newer_table),
         CLIENT_TEST(half_a_message_waits_as_long_as_it_is_not_read),
@@ -528,7 +528,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(input_that_cannot_be_kept_is_not_lost_in_silence),
         CLIENT_TEST(all_that_is_in_flight_ends_with_the_node),
         CLIENT_TEST(a_node_that_stops_takes_nothing_of_keys),
-        CLIENT_TEST(a_node_that_is_not_formed_cannot_judge_a_token),
+        CLIENT_TEST(tokens_cannot_be_validated_before_bootstrap),
         CLIENT_TEST(a_write_whose_answer_has_no_room_is_unknown),
         CLIENT_TEST(another_node_hears_the_outcome_without_any_memory),
         CLIENT_TEST(a_large_answer_without_memory_becomes_a_small_one),

@@ -51,7 +51,7 @@ static void leaves_unread(uint64_t conn, uint64_t bytes)
     clients.is_quiet = false;
 }
 
-static void one_too_many_is_refused(void **state)
+static void connections_above_the_limit_are_refused(void **state)
 {
     (void)state;
     fx.config.max_connections = 2;
@@ -121,7 +121,7 @@ static void half_a_message_has_thirty_seconds(void **state)
     assert_int_equal(conns_deadline_ms(self->conns), UINT64_MAX);
 }
 
-static void who_does_not_read_is_not_read(void **state)
+static void unread_output_pauses_input(void **state)
 {
     (void)state;
     begin(1);
@@ -149,7 +149,7 @@ static void who_does_not_read_is_not_read(void **state)
          "open=1 paused=0 accepted=1 refused=0 protocol=0 slow=0 busy=0 unread=0\n");
 }
 
-static void who_sends_on_while_he_is_not_read_is_closed(void **state)
+static void excess_input_while_paused_closes_the_connection(void **state)
 {
     (void)state;
     begin(1);
@@ -198,7 +198,7 @@ static bool has_room(uint64_t conn, enum lane lane, enum rpc_method method)
         self, &(struct request){.conn = conn, .lane = lane, .rpc.method = method});
 }
 
-static void room_for_answers_depends_on_what_is_unread(void **state)
+static void reply_capacity_depends_on_unread_output(void **state)
 {
     bool is_tight;
 
@@ -240,7 +240,7 @@ static void room_for_answers_depends_on_what_is_unread(void **state)
     run_loop();
 }
 
-static void a_client_may_go_while_answers_wait_for_it(void **state)
+static void a_client_may_disconnect_with_replies_pending(void **state)
 {
     (void)state;
     begin(3);
@@ -315,14 +315,14 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CLIENT_TEST(one_too_many_is_refused),
+        CLIENT_TEST(connections_above_the_limit_are_refused),
         CLIENT_TEST(garbage_is_warned_of_once_a_minute),
         CLIENT_TEST(half_a_message_has_thirty_seconds),
-        CLIENT_TEST(who_does_not_read_is_not_read),
-        CLIENT_TEST(who_sends_on_while_he_is_not_read_is_closed),
+        CLIENT_TEST(unread_output_pauses_input),
+        CLIENT_TEST(excess_input_while_paused_closes_the_connection),
         CLIENT_TEST(the_slowest_reader_is_closed_when_all_hold_too_much),
-        CLIENT_TEST(room_for_answers_depends_on_what_is_unread),
-        CLIENT_TEST(a_client_may_go_while_answers_wait_for_it),
+        CLIENT_TEST(reply_capacity_depends_on_unread_output),
+        CLIENT_TEST(a_client_may_disconnect_with_replies_pending),
         CLIENT_TEST(with_all_requests_open_only_urgent_ones_are_taken),
         CLIENT_TEST(input_that_finds_no_memory_is_answered_busy),
     };

@@ -150,7 +150,7 @@ static void a_silent_group_ties_up_no_other(void **state)
     assert_int_equal(adds_done(2), 0);
 }
 
-static void a_deadline_behind_the_decision_does_not_stop_it(void **state)
+static void a_deadline_after_the_decision_does_not_abort(void **state)
 {
     struct net_client *c = stop_at(hold_ends, within(200, txn(ADD)));
 
@@ -284,7 +284,7 @@ static void a_read_that_is_disturbed_takes_locks_at_last(void **state)
     assert_int_equal(last.reply.tries, 4);
 }
 
-static void a_read_compares_and_reads_at_one_moment(void **state)
+static void a_read_compares_and_reads_atomically(void **state)
 {
     struct net_client *c = stop_at(hold_votes, txn("if A1 = 100 if B1 = 50 then get B1 "
                                                    "else get A1"));
@@ -323,7 +323,7 @@ static void a_node_that_stops_ends_what_it_has_begun(void **state)
     }
 }
 
-static void memory_may_lack_anywhere(void **state)
+static void any_allocation_may_fail(void **state)
 {
     struct net *net = *state;
     unsigned long count = 0;
@@ -363,13 +363,13 @@ REDIS_TESTS_MAIN(CROSS_TEST(the_younger_steps_back_and_holds_nothing),
                  CROSS_TEST(all_get_through_on_the_same_keys),
                  CROSS_TEST(single_writes_starve_no_transaction),
                  CROSS_TEST(a_silent_group_ties_up_no_other),
-                 CROSS_TEST(a_deadline_behind_the_decision_does_not_stop_it),
+                 CROSS_TEST(a_deadline_after_the_decision_does_not_abort),
                  CROSS_TEST(w_counts_in_every_group),
                  CROSS_TEST(no_decision_waits_for_w),
                  CROSS_TEST(a_copy_is_answered_when_all_parts_have_ended),
                  CROSS_TEST(a_copy_of_what_failed_fails_too),
                  CROSS_TEST(a_copy_is_not_fenced), CROSS_TEST(a_trace_goes_along),
                  CROSS_TEST(a_read_that_is_disturbed_takes_locks_at_last),
-                 CROSS_TEST(a_read_compares_and_reads_at_one_moment),
+                 CROSS_TEST(a_read_compares_and_reads_atomically),
                  CROSS_TEST(a_node_that_stops_ends_what_it_has_begun),
-                 CROSS_TEST(memory_may_lack_anywhere))
+                 CROSS_TEST(any_allocation_may_fail))

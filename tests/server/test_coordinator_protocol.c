@@ -59,7 +59,7 @@ static bool is_open(uint64_t number)
                                &(struct try_id){FAR, 1, self->boot_nonce + number});
 }
 
-static void all_vote_and_then_all_are_told(void **state)
+static void all_groups_vote_and_then_get_the_decision(void **state)
 {
     (void)state;
     begin();
@@ -112,7 +112,7 @@ static void names_of_one_byte_count_like_any(void **state)
          "keys must share one slot, give them the same {tag}\n");
 }
 
-static void a_lock_makes_it_step_back_and_begin_there(void **state)
+static void a_conflict_retries_with_the_locked_group_first(void **state)
 {
     (void)state;
     begin();
@@ -153,7 +153,7 @@ static void a_lock_makes_it_step_back_and_begin_there(void **state)
          "{found true, rev 33, value two}]}\n");
 }
 
-static void patience_doubles_up_to_a_bound(void **state)
+static void the_prepare_timeout_doubles_up_to_a_limit(void **state)
 {
     begin();
     ask(WRITE_THREE " {deadline_ms 9000}]");
@@ -173,7 +173,7 @@ static void patience_doubles_up_to_a_bound(void **state)
     }
 }
 
-static void a_refusal_ends_it_and_drops_all_parts(void **state)
+static void a_refusal_aborts_all_participants(void **state)
 {
     (void)state;
     begin();
@@ -211,7 +211,7 @@ static void a_refusal_ends_it_and_drops_all_parts(void **state)
                    "transaction's keys; nothing was changed, try again\n"));
 }
 
-static void what_other_groups_found_decides(void **state)
+static void the_votes_determine_the_outcome(void **state)
 {
     (void)state;
     begin();
@@ -244,7 +244,7 @@ static void what_other_groups_found_decides(void **state)
          "#3 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n");
 }
 
-static void a_decision_is_told_until_it_is_heard(void **state)
+static void a_decision_is_resent_until_acknowledged(void **state)
 {
     (void)state;
     begin();
@@ -273,7 +273,7 @@ static void a_decision_is_told_until_it_is_heard(void **state)
     said("");
 }
 
-static void results_that_do_not_come_are_called_lost(void **state)
+static void missing_results_are_reported_as_lost(void **state)
 {
     (void)state;
     begin();
@@ -293,7 +293,7 @@ static void results_that_do_not_come_are_called_lost(void **state)
          "read the keys\n");
 }
 
-static void a_read_looks_twice_and_takes_locks_at_last(void **state)
+static void a_read_validates_and_falls_back_to_locks(void **state)
 {
     (void)state;
     begin();
@@ -348,7 +348,7 @@ static void a_read_looks_twice_and_takes_locks_at_last(void **state)
          "items, or replaces more than 16777216 bytes; nothing was changed\n");
 }
 
-static void a_decision_that_was_found_is_told_to_who_has_work(void **state)
+static void a_recovered_decision_goes_to_groups_with_work(void **state)
 {
     uint8_t members[2 * PART_MEMBER_BYTES];
     struct part decision = {.list = RPC_TXN_ELSE,
@@ -532,7 +532,7 @@ static void own_request(char *name, const char *text)
     run_loop();
 }
 
-static void at_the_nodes_end_only_a_decided_write_is_unknown(void **state)
+static void at_shutdown_only_a_decided_write_is_unknown(void **state)
 {
     static char names[][16] = {"decided", "voting", "reading"};
 
@@ -566,22 +566,22 @@ static void numbered_keys_wait_for_their_level(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CLIENT_TEST(all_vote_and_then_all_are_told),
+        CLIENT_TEST(all_groups_vote_and_then_get_the_decision),
         CLIENT_TEST(names_of_one_byte_count_like_any),
-        CLIENT_TEST(a_lock_makes_it_step_back_and_begin_there),
-        CLIENT_TEST(patience_doubles_up_to_a_bound),
-        CLIENT_TEST(a_refusal_ends_it_and_drops_all_parts),
-        CLIENT_TEST(what_other_groups_found_decides),
-        CLIENT_TEST(a_decision_is_told_until_it_is_heard),
-        CLIENT_TEST(results_that_do_not_come_are_called_lost),
-        CLIENT_TEST(a_read_looks_twice_and_takes_locks_at_last),
-        CLIENT_TEST(a_decision_that_was_found_is_told_to_who_has_work),
+        CLIENT_TEST(a_conflict_retries_with_the_locked_group_first),
+        CLIENT_TEST(the_prepare_timeout_doubles_up_to_a_limit),
+        CLIENT_TEST(a_refusal_aborts_all_participants),
+        CLIENT_TEST(the_votes_determine_the_outcome),
+        CLIENT_TEST(a_decision_is_resent_until_acknowledged),
+        CLIENT_TEST(missing_results_are_reported_as_lost),
+        CLIENT_TEST(a_read_validates_and_falls_back_to_locks),
+        CLIENT_TEST(a_recovered_decision_goes_to_groups_with_work),
         CLIENT_TEST(tries_of_older_terms_are_known),
         CLIENT_TEST(only_a_plain_read_goes_without_an_entry),
         CLIENT_TEST(a_repeated_transaction_drops_its_parts),
         CLIENT_TEST(a_group_that_does_not_count_its_replicas_has_one),
         CLIENT_TEST(results_of_another_group_are_whole_or_called_lost),
-        CLIENT_TEST(at_the_nodes_end_only_a_decided_write_is_unknown),
+        CLIENT_TEST(at_shutdown_only_a_decided_write_is_unknown),
         CLIENT_TEST(numbered_keys_wait_for_their_level),
     };
 

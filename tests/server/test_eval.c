@@ -27,7 +27,7 @@ static void a_multi_does_nothing_if_a_watched_key_has_changed(void **state)
     assert_eval(f, "get a -> 2");
 }
 
-static void a_unit_that_fails_leaves_its_neighbours_alone(void **state)
+static void a_failed_command_does_not_affect_its_batch(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -92,7 +92,7 @@ static void commands_in_one_body_do_the_same_as_one_by_one(void **state)
     fake_eval_close(&single);
 }
 
-static void a_run_ends_early_and_the_next_goes_on(void **state)
+static void a_batch_ends_early_and_the_next_continues(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -106,7 +106,7 @@ static void a_run_ends_early_and_the_next_goes_on(void **state)
     assert_eval(f, "get a; strlen b; strlen c -> +OK +OK 3000 :900000 :900000");
 }
 
-static void an_error_of_the_world_ends_the_run(void **state)
+static void a_read_error_fails_the_batch(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -116,7 +116,7 @@ static void an_error_of_the_world_ends_the_run(void **state)
     assert_eval(f, "dbsize -> ERROR");
 }
 
-static void a_run_that_reads_or_is_fenced_changes_nothing(void **state)
+static void a_read_only_or_fenced_batch_changes_nothing(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -127,7 +127,7 @@ static void a_run_that_reads_or_is_fenced_changes_nothing(void **state)
     assert_int_equal(f->count, 0);
 }
 
-static void database_0_keeps_to_the_slot_of_the_run(void **state)
+static void database_0_keeps_to_the_slot_of_the_batch(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -199,7 +199,7 @@ static void a_field_of_a_large_hash_takes_few_bytes_of_the_log(void **state)
     }
 }
 
-static void a_key_past_its_time_is_gone_though_its_row_is_there(void **state)
+static void an_expired_key_is_absent_before_its_row_is_deleted(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -383,17 +383,17 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         EVAL_TEST(a_multi_has_all_of_its_effects_or_none),
         EVAL_TEST(a_multi_does_nothing_if_a_watched_key_has_changed),
-        EVAL_TEST(a_unit_that_fails_leaves_its_neighbours_alone),
+        EVAL_TEST(a_failed_command_does_not_affect_its_batch),
         EVAL_TEST(commands_in_one_body_do_the_same_as_one_by_one),
-        EVAL_TEST(a_run_ends_early_and_the_next_goes_on),
-        EVAL_TEST(an_error_of_the_world_ends_the_run),
-        EVAL_TEST(a_run_that_reads_or_is_fenced_changes_nothing),
-        EVAL_TEST(database_0_keeps_to_the_slot_of_the_run),
+        EVAL_TEST(a_batch_ends_early_and_the_next_continues),
+        EVAL_TEST(a_read_error_fails_the_batch),
+        EVAL_TEST(a_read_only_or_fenced_batch_changes_nothing),
+        EVAL_TEST(database_0_keeps_to_the_slot_of_the_batch),
         EVAL_TEST(the_greatest_key_and_value_are_taken_and_no_more),
         EVAL_TEST(a_refusal_that_finds_the_answers_full_fails_the_unit),
         EVAL_TEST(extreme_counts_are_refused),
         EVAL_TEST(a_field_of_a_large_hash_takes_few_bytes_of_the_log),
-        EVAL_TEST(a_key_past_its_time_is_gone_though_its_row_is_there),
+        EVAL_TEST(an_expired_key_is_absent_before_its_row_is_deleted),
         EVAL_TEST(a_unit_changes_fewer_keys_than_an_entry_has_effects),
         EVAL_TEST(a_unit_has_96_mib),
         EVAL_TEST(a_body_has_a_database_a_slot_and_a_command),

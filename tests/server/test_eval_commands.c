@@ -160,7 +160,7 @@ static bool is_in_a_transcript(const char *name)
     return false;
 }
 
-static void each_command_is_in_a_transcript_or_refused_in_a_run(void **state)
+static void each_command_is_in_a_transcript_or_refused(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -355,7 +355,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         EVAL_TEST(commands_answer_as_the_transcripts_say),
-        EVAL_TEST(each_command_is_in_a_transcript_or_refused_in_a_run),
+        EVAL_TEST(each_command_is_in_a_transcript_or_refused),
         EVAL_TEST(every_command_reports_the_keys_that_it_accesses),
         EVAL_TEST(the_table_is_ascending_and_each_name_is_found),
         EVAL_TEST(resp3_has_its_own_types),

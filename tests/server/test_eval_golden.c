@@ -250,7 +250,7 @@ static void step(void *ctx, const char *line, struct buf *out)
     buf_close(&commands);
 }
 
-static void chapter(void **state)
+static void run_file(void **state)
 {
     struct reader x = {.faults_max = 24};
 
@@ -267,25 +267,25 @@ static void chapter(void **state)
     fake_eval_close(&x.f);
 }
 
-#define CHAPTER(name, file)                  \
-    {                                        \
-#name, chapter, NULL, NULL, (char[]) \
-        {                                    \
-            "eval/" file                     \
-        }                                    \
+#define GOLDEN(name, file)                    \
+    {                                         \
+#name, run_file, NULL, NULL, (char[]) \
+        {                                     \
+            "eval/" file                      \
+        }                                     \
     }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CHAPTER(strings_answer_as_in_redis, "strings"),
-        CHAPTER(keys_and_their_times_answer_as_in_redis, "keys"),
-        CHAPTER(hashes_and_sets_answer_as_in_redis, "members"),
-        CHAPTER(sorted_sets_answer_as_in_redis, "sorted"),
-        CHAPTER(filters_grow_and_tell_of_themselves, "filters"),
-        CHAPTER(units_have_permissions_receipts_and_bounds, "units"),
-        CHAPTER(scripts_have_their_libraries, "scripts"),
-        CHAPTER(work_is_counted_by_what_is_done, "work"),
+        GOLDEN(strings_answer_as_in_redis, "strings"),
+        GOLDEN(keys_and_ttls_answer_as_in_redis, "keys"),
+        GOLDEN(hashes_and_sets_answer_as_in_redis, "members"),
+        GOLDEN(sorted_sets_answer_as_in_redis, "sorted"),
+        GOLDEN(bloom_filters_grow_and_report_their_size, "filters"),
+        GOLDEN(transactions_permissions_and_deduplication, "transactions"),
+        GOLDEN(scripts_have_their_libraries, "scripts"),
+        GOLDEN(work_is_counted_by_what_is_done, "work"),
     };
 
     if (argc > 1) {

@@ -233,7 +233,7 @@ static void all_but(group_id no)
     says(FAR, no != FAR, kv_bytes_str(""));
 }
 
-static void a_moment_takes_four_rounds(void **state)
+static void a_backup_barrier_takes_four_rounds(void **state)
 {
     (void)state;
     start_led_remotely();
@@ -499,7 +499,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(ranges_share_their_memory),
         CLIENT_TEST(a_count_goes_on_where_each_group_stopped),
         CLIENT_TEST(a_range_delete_adds_up_what_groups_did),
-        CLIENT_TEST(a_moment_takes_four_rounds),
+        CLIENT_TEST(a_backup_barrier_takes_four_rounds),
         CLIENT_TEST(the_list_of_waits_is_cut_between_locks),
         CLIENT_TEST(a_request_without_memory_is_answered_all_the_same),
         CLIENT_TEST(deleted_keys_are_never_denied_for_lack_of_memory),

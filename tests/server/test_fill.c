@@ -159,7 +159,7 @@ static void waits_and_tokens_end_in_their_time(void **state)
     assert_int_not_equal(token_of(net, KEY), 0);
 }
 
-static void a_key_that_ends_soon_is_refreshed_by_one(void **state)
+static void one_client_refreshes_a_key_that_expires_soon(void **state)
 {
     struct net *net = *state;
     struct rpc_request put = request_of(RPC_KV_PUT, KEY),
@@ -374,7 +374,7 @@ static void wrong_options_and_a_low_level_are_refused(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(one_computes_and_the_others_wait_for_it),
                  REDIS_TEST(waits_and_tokens_end_in_their_time),
-                 REDIS_TEST(a_key_that_ends_soon_is_refreshed_by_one),
+                 REDIS_TEST(one_client_refreshes_a_key_that_expires_soon),
                  REDIS_TEST(a_miss_of_any_level_asks_the_leader),
                  REDIS_TEST(each_write_of_its_key_ends_a_token),
                  REDIS_TEST(so_do_transactions_and_numbered_keys),

@@ -264,7 +264,7 @@ static void remove_node(struct net *net, uint32_t at, uint32_t id)
 
 /* ---- more nodes than replicas of meta ---- */
 
-static void twenty_nodes_found_a_cluster(void **state)
+static void twenty_nodes_bootstrap_a_cluster(void **state)
 {
     struct net *net = make(20, 20);
     struct rpc_group_status status;
@@ -799,7 +799,7 @@ static void one_that_joins_restarts_before_it_has_a_map(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(twenty_nodes_found_a_cluster),
+        cmocka_unit_test(twenty_nodes_bootstrap_a_cluster),
         cmocka_unit_test(the_sixteenth_bootstrap_node_gives_its_place_up),
         cmocka_unit_test(a_bootstrap_node_is_down_at_the_first_map),
         cmocka_unit_test(sixty_four_nodes_are_all_that_fit),

@@ -7,7 +7,7 @@
 
 /* ---- the map ---- */
 
-static void a_formed_node_starts_with_its_noted_map(void **state)
+static void a_member_starts_with_its_stored_map(void **state)
 {
     (void)state;
     fx.map.nodes[0].client_port = 900; /* The flags take precedence. */
@@ -30,7 +30,7 @@ static void a_formed_node_starts_with_its_noted_map(void **state)
     assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
 }
 
-static void the_map_of_a_closed_cluster_is_noted(void **state)
+static void the_map_of_a_closed_cluster_is_stored(void **state)
 {
     (void)state;
     start_linked();
@@ -67,7 +67,7 @@ static void the_map_of_a_closed_cluster_is_noted(void **state)
          "disk or socket\n");
 }
 
-static void a_node_that_a_map_lacks_ends(void **state)
+static void a_node_missing_from_the_map_halts(void **state)
 {
     (void)state;
     start_linked();
@@ -109,7 +109,7 @@ static void starts_of_others_are_known_after_a_restart(void **state)
 }
 
 /* Loops over all groups of a node must include the highest id. */
-static void the_group_with_the_greatest_id_is_one_like_any(void **state)
+static void the_highest_group_id_is_not_skipped(void **state)
 {
     static const char *const paths[] = {"/metrics", "/readyz", "/livez"};
     const group_id last = KV_GROUPS_MAX - 1;
@@ -144,7 +144,7 @@ static void the_group_with_the_greatest_id_is_one_like_any(void **state)
     node_check(self, false);
 }
 
-static void a_dir_that_is_told_to_be_older_doubts(void **state)
+static void an_older_data_dir_suspects_a_rollback(void **state)
 {
     (void)state;
     fx.config.election_timeout_ms = 50000;
@@ -188,7 +188,7 @@ static void a_dir_that_is_told_to_be_older_doubts(void **state)
                  rollback_detect_would_suspect(mem_store_base(fx.store)));
 }
 
-static void the_note_of_the_dir_waits_for_space(void **state)
+static void the_data_dir_note_is_retried_on_a_full_disk(void **state)
 {
     (void)state;
     fx.config.election_timeout_ms = 50000;
@@ -208,7 +208,7 @@ static void the_note_of_the_dir_waits_for_space(void **state)
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
 }
 
-static void starts_of_replaced_disks_make_room(void **state)
+static void starts_of_replaced_disks_are_evicted(void **state)
 {
     const uint64_t first = (uint64_t)5 << 40;
 
@@ -225,14 +225,14 @@ static void starts_of_replaced_disks_make_room(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        PEER_TEST(a_formed_node_starts_with_its_noted_map),
-        PEER_TEST(the_map_of_a_closed_cluster_is_noted),
-        PEER_TEST(a_node_that_a_map_lacks_ends),
+        PEER_TEST(a_member_starts_with_its_stored_map),
+        PEER_TEST(the_map_of_a_closed_cluster_is_stored),
+        PEER_TEST(a_node_missing_from_the_map_halts),
         PEER_TEST(starts_of_others_are_known_after_a_restart),
-        PEER_TEST(the_group_with_the_greatest_id_is_one_like_any),
-        PEER_TEST(a_dir_that_is_told_to_be_older_doubts),
-        PEER_TEST(the_note_of_the_dir_waits_for_space),
-        PEER_TEST(starts_of_replaced_disks_make_room),
+        PEER_TEST(the_highest_group_id_is_not_skipped),
+        PEER_TEST(an_older_data_dir_suspects_a_rollback),
+        PEER_TEST(the_data_dir_note_is_retried_on_a_full_disk),
+        PEER_TEST(starts_of_replaced_disks_are_evicted),
     };
 
     if (argc > 1) {

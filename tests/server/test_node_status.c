@@ -54,7 +54,7 @@ static void the_status_is_what_this_node_knows(void **state)
          "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
-static void voters_are_told_as_nodes_in_their_order(void **state)
+static void voters_are_reported_as_sorted_node_ids(void **state)
 {
     struct peer_status_group g = {.w = 3, .voters_count = 4, .voters = {2, 3, 9, 21}};
     struct rpc_group_status s;
@@ -86,7 +86,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CLIENT_TEST(the_status_is_what_this_node_knows),
-        CLIENT_TEST(voters_are_told_as_nodes_in_their_order),
+        CLIENT_TEST(voters_are_reported_as_sorted_node_ids),
     };
 
     if (argc > 1) {

@@ -149,7 +149,7 @@ static void what_was_done_is_not_done_to_another_node(void **state)
     net_free(net);
 }
 
-static void a_node_is_removed_and_ends(void **state)
+static void a_removed_node_exits(void **state)
 {
     struct net *net = cluster_new(4, 4, 3);
 
@@ -183,7 +183,7 @@ static bool is_removed(struct net *net, void *ctx)
 }
 
 /* No peer dials a removed node, so that node must dial, whatever its id. */
-static void one_that_was_removed_while_it_was_down_ends(void **state)
+static void a_node_removed_while_down_exits(void **state)
 {
     struct net *net = cluster_new(5, 5, 3);
 
@@ -651,8 +651,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(bootstrap_nodes_and_newcomers_replace_each_other),
         cmocka_unit_test(an_empty_bootstrap_node_forms_no_second_cluster),
         cmocka_unit_test(what_was_done_is_not_done_to_another_node),
-        cmocka_unit_test(a_node_is_removed_and_ends),
-        cmocka_unit_test(one_that_was_removed_while_it_was_down_ends),
+        cmocka_unit_test(a_removed_node_exits),
+        cmocka_unit_test(a_node_removed_while_down_exits),
         cmocka_unit_test(groups_get_more_and_fewer_replicas),
         cmocka_unit_test(fewer_replicas_while_a_node_is_down),
         cmocka_unit_test(what_cannot_be_is_refused),

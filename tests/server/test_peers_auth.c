@@ -13,7 +13,7 @@
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 
-static struct net *locked(void)
+static struct net *cluster_with_auth(void)
 {
     return auth_net((struct net_options){.nodes = 3, .groups = 2, .replicas = 3},
                     RPC_AUTH_REQUIRED);
@@ -53,7 +53,7 @@ static enum peers_refusal hello_with(struct net *net, struct env_from from)
 
 static void a_hello_must_be_of_the_certificates_node(void **state)
 {
-    struct net *net = locked();
+    struct net *net = cluster_with_auth();
 
     (void)state;
     assert_int_equal(hello_with(net, node_from(2, 0)), REFUSAL_CERTIFICATE);
@@ -63,7 +63,7 @@ static void a_hello_must_be_of_the_certificates_node(void **state)
 
 static void the_dialled_node_must_be_the_certificates(void **state)
 {
-    struct net *net = locked();
+    struct net *net = cluster_with_auth();
     struct node *n = net->nodes[3].node;
     struct peer *p = peers_find(n->peers, 1);
     struct env_from from = node_from(2, 0);
@@ -80,7 +80,7 @@ static void the_dialled_node_must_be_the_certificates(void **state)
 
 static void a_cut_certificate_loses_its_link_and_gets_no_other(void **state)
 {
-    struct net *net = locked();
+    struct net *net = cluster_with_auth();
     struct peers *ps = net->nodes[1].node->peers;
     uint64_t cut_ms = wall_of(net), links[2];
 
@@ -112,9 +112,9 @@ static bool readyz_has(struct net *net, const char *words)
     return has;
 }
 
-static void each_node_knows_whose_auth_is_open(void **state)
+static void each_node_knows_where_authentication_is_optional(void **state)
 {
-    struct net *net = locked();
+    struct net *net = cluster_with_auth();
 
     (void)state;
     assert_false(readyz_has(net, "door"));
@@ -160,7 +160,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_hello_must_be_of_the_certificates_node),
         cmocka_unit_test(the_dialled_node_must_be_the_certificates),
         cmocka_unit_test(a_cut_certificate_loses_its_link_and_gets_no_other),
-        cmocka_unit_test(each_node_knows_whose_auth_is_open),
+        cmocka_unit_test(each_node_knows_where_authentication_is_optional),
         cmocka_unit_test(expiry_is_reported_in_the_warning_period),
     };
 

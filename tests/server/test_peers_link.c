@@ -13,7 +13,7 @@ static bool malloc_fails(void)
 
 /* ---- dialling ---- */
 
-static void dials_come_later_each_time(void **state)
+static void dials_back_off(void **state)
 {
     start_formed();
     for (int i = 0; i < 6; i++) {
@@ -371,7 +371,7 @@ static void a_certificate_names_the_only_sender(void **state)
 
 /* ---- maps ---- */
 
-static void a_newer_map_is_waited_for_and_then_all_begins_anew(void **state)
+static void a_newer_map_is_awaited_and_the_handshake_restarts(void **state)
 {
     (void)state;
     start_formed();
@@ -472,7 +472,7 @@ static void each_second_all_hear_the_state_and_one_is_asked(void **state)
          "1011 ms, link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
 }
 
-static void a_state_tells_leaders_and_the_auth(void **state)
+static void a_state_frame_has_leaders_and_the_auth_mode(void **state)
 {
     static const uint16_t flags[] = {[RPC_AUTH_OFF] = 0,
                                      [RPC_AUTH_OPTIONAL] = FLAG(TLS),
@@ -550,7 +550,7 @@ static void frames_are_counted_in_whatever_pieces(void **state)
     buf_close(&b);
 }
 
-static void one_stranger_too_many_is_closed(void **state)
+static void unidentified_links_above_the_limit_are_closed(void **state)
 {
     (void)state;
     start_formed();
@@ -621,7 +621,7 @@ static void a_link_that_is_not_up_ends_with_its_node(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        PEER_TEST(dials_come_later_each_time),
+        PEER_TEST(dials_back_off),
         PEER_TEST(each_state_of_a_link_has_its_time),
         PEER_TEST(a_slow_cluster_dials_for_longer),
         PEER_TEST(a_link_that_is_silent_ends),
@@ -634,12 +634,12 @@ int main(int argc, char **argv)
         PEER_TEST(a_node_that_joins_says_its_secret),
         PEER_TEST(refusals_by_others_are_logged),
         PEER_TEST(a_certificate_names_the_only_sender),
-        PEER_TEST(a_newer_map_is_waited_for_and_then_all_begins_anew),
+        PEER_TEST(a_newer_map_is_awaited_and_the_handshake_restarts),
         PEER_TEST(a_map_ends_links_to_who_is_gone),
         PEER_TEST(each_second_all_hear_the_state_and_one_is_asked),
-        PEER_TEST(a_state_tells_leaders_and_the_auth),
+        PEER_TEST(a_state_frame_has_leaders_and_the_auth_mode),
         PEER_TEST(frames_are_counted_in_whatever_pieces),
-        PEER_TEST(one_stranger_too_many_is_closed),
+        PEER_TEST(unidentified_links_above_the_limit_are_closed),
         PEER_TEST(a_link_without_memory_is_closed),
         PEER_TEST(a_link_that_is_not_up_ends_with_its_node),
     };

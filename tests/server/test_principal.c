@@ -5,7 +5,7 @@
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 
-static void a_stranger_is_told_nothing(void **state)
+static void a_client_without_login_learns_nothing(void **state)
 {
     struct net *net = *state;
     struct net_client *c = connect_tls(net, 1, NULL);
@@ -34,7 +34,7 @@ static void a_stranger_is_told_nothing(void **state)
     buf_close(&page);
 }
 
-static void a_plain_client_hears_one_sentence(void **state)
+static void a_plaintext_client_gets_one_error(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1), *redis = net_connect(net, 1);
@@ -46,7 +46,7 @@ static void a_plain_client_hears_one_sentence(void **state)
     assert_false(c->open || redis->open);
 }
 
-static void a_stranger_has_bounds(void **state)
+static void a_client_without_login_has_limits(void **state)
 {
     static const uint8_t begun[PRINCIPAL_INPUT_BYTES_MAX + 1] = {0x94, 0, 1,
                                                                  0xc6, 0, 1};
@@ -69,7 +69,7 @@ static void a_stranger_has_bounds(void **state)
     assert_true(!slow->open && root->open);
 }
 
-static void room_is_kept_for_logins_and_administrators(void **state)
+static void connections_are_reserved_for_logins_and_admins(void **state)
 {
     struct net *net = *state;
     uint32_t all = net->nodes[1].config.max_connections;
@@ -138,7 +138,7 @@ static void limits_count_per_user_and_node(void **state)
     rpc_decoder_close(&decoder);
 }
 
-static void a_connection_ends_with_what_it_came_by(void **state)
+static void a_connection_closes_with_its_credential(void **state)
 {
     struct net *net = *state;
     struct user u = with_secret(SECRET);
@@ -171,7 +171,7 @@ static void a_connection_ends_with_what_it_came_by(void **state)
         "the certificate of ann is older than kvctl user add or user cut, or the");
 }
 
-static void roots_certificate_ends_and_is_cut(void **state)
+static void roots_certificate_expires_and_can_be_revoked(void **state)
 {
     struct net *net = *state;
     struct env_from brief = from_of(net, "root"), stolen = brief;
@@ -221,7 +221,7 @@ static const char *events_of(struct net_client *c, struct buf *pos)
     return types;
 }
 
-static void a_watch_ends_with_its_right_and_goes_on_without_a_gap(void **state)
+static void a_watch_ends_with_its_permission_and_resumes_without_a_gap(void **state)
 {
     struct net *net = *state;
     struct net_client *root = connect_tls(net, 1, "root"), *c;
@@ -256,7 +256,7 @@ static void a_watch_ends_with_its_right_and_goes_on_without_a_gap(void **state)
     buf_close(&pos);
 }
 
-static void a_moving_auth_serves_strangers_but_not_behind_a_wrong_login(void **state)
+static void optional_auth_serves_anonymous_clients_until_a_login_fails(void **state)
 {
     struct net *net = *state;
     struct net_client *plain = net_connect(net, 1), *c = connect_tls(net, 1, NULL);
@@ -289,11 +289,12 @@ static void a_moving_auth_serves_strangers_but_not_behind_a_wrong_login(void **s
 }
 
 REDIS_TESTS_MAIN(
-    AUTH_TEST(a_stranger_is_told_nothing), AUTH_TEST(a_plain_client_hears_one_sentence),
-    AUTH_TEST(a_stranger_has_bounds),
-    AUTH_TEST(room_is_kept_for_logins_and_administrators),
+    AUTH_TEST(a_client_without_login_learns_nothing),
+    AUTH_TEST(a_plaintext_client_gets_one_error),
+    AUTH_TEST(a_client_without_login_has_limits),
+    AUTH_TEST(connections_are_reserved_for_logins_and_admins),
     AUTH_TEST(limits_count_per_user_and_node),
-    AUTH_TEST(a_connection_ends_with_what_it_came_by),
-    AUTH_TEST(roots_certificate_ends_and_is_cut),
-    AUTH_TEST(a_watch_ends_with_its_right_and_goes_on_without_a_gap),
-    OPTIONAL_AUTH_TEST(a_moving_auth_serves_strangers_but_not_behind_a_wrong_login))
+    AUTH_TEST(a_connection_closes_with_its_credential),
+    AUTH_TEST(roots_certificate_expires_and_can_be_revoked),
+    AUTH_TEST(a_watch_ends_with_its_permission_and_resumes_without_a_gap),
+    OPTIONAL_AUTH_TEST(optional_auth_serves_anonymous_clients_until_a_login_fails))

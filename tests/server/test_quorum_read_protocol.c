@@ -123,7 +123,7 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
     said("link 1 to 3: ANSWER 1034 r70 replica=2 ok=1 found=1\n");
 }
 
-static void only_so_many_quorum_reads_are_in_flight(void **state)
+static void quorum_reads_in_flight_are_limited(void **state)
 {
     start_serving();
     fx.shown = 0;
@@ -162,7 +162,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(a_quorum_read_asks_few_and_then_all),
         CLIENT_TEST(a_quorum_read_waits_for_a_pending_write),
         CLIENT_TEST(a_replica_answers_when_it_has_the_goal_or_after_a_while),
-        CLIENT_TEST(only_so_many_quorum_reads_are_in_flight),
+        CLIENT_TEST(quorum_reads_in_flight_are_limited),
         CLIENT_TEST(a_replica_without_a_state_is_not_asked_again_at_once),
     };
 

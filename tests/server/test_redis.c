@@ -9,7 +9,7 @@ static uint64_t runs_of(struct net *net, uint32_t node, enum rpc_method method)
     return request_stats_count(net->nodes[node].node->request_stats, method, 0);
 }
 
-static void nodes_that_nobody_asks_by_resp_have_no_auth(void **state)
+static void the_front_end_is_created_on_first_use(void **state)
 {
     struct net *net = *state;
     uint32_t leader = leader_of(net, "k"), other = follower_of(net, "k");
@@ -202,18 +202,18 @@ static void answers_that_are_put_together_have_a_bound_together(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
-    struct redis *auth;
+    struct redis *redis;
 
     say_large(net, c, "set", "a", KV_VALUE_BYTES_MAX);
     (void)hear(net, c, 1);
-    auth = net->nodes[1].node->redis;
-    auth->gathered_bytes += 2 * auth->bytes_max + 1; /* Of others. */
+    redis = net->nodes[1].node->redis;
+    redis->gathered_bytes += 2 * redis->bytes_max + 1; /* Of others. */
     assert_has(ask(net, c, "mget b a c\nmget b c"), "for answers is used up *2 _ _");
-    auth->gathered_bytes -= 2 * auth->bytes_max + 1;
+    redis->gathered_bytes -= 2 * redis->bytes_max + 1;
     say(net, c, "mget b a c\nmget b a a a a a a a a a a a a a a a a\n");
     assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
     assert_has(hear(net, c, 1), "-ERR the answer has more than 16 MiB");
-    assert_int_equal(auth->gathered_bytes, 0);
+    assert_int_equal(redis->gathered_bytes, 0);
 }
 
 static void input_is_read_on_up_to_its_bound(void **state)
@@ -257,7 +257,7 @@ static void what_is_too_large_is_refused_and_the_connection_lives(void **state)
     assert_asks(c, "discard\nget k", "+OK v");
 }
 
-static void broken_input_closes_behind_the_answers_before_it(void **state)
+static void broken_input_closes_after_the_earlier_replies(void **state)
 {
     static const char *const rows[][2] = {
         {"*1\r\n:1\r\n", "expected '$'"},
@@ -434,7 +434,7 @@ static void once_and_fence_and_stale_reads(void **state)
     assert_has(ask(net, c, "get n"), "-CLUSTERDOWN");
 }
 
-static void the_face_leaves_silent_nodes_out_and_says_when_it_is_alone(void **state)
+static void cluster_commands_omit_silent_nodes_and_report_isolation(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -558,7 +558,7 @@ static void the_manual_lists_the_table(void **state)
     buf_close(&table);
 }
 
-REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_auth),
+REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(any_node_answers_any_key_in_the_order_asked),
                  REDIS_TEST(hello_and_select_count_from_their_place),
                  REDIS_TEST(neighbours_of_one_slot_travel_together),
@@ -569,7 +569,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_auth),
                  REDIS_TEST(answers_that_are_put_together_have_a_bound_together),
                  REDIS_TEST(input_is_read_on_up_to_its_bound),
                  REDIS_TEST(what_is_too_large_is_refused_and_the_connection_lives),
-                 REDIS_TEST(broken_input_closes_behind_the_answers_before_it),
+                 REDIS_TEST(broken_input_closes_after_the_earlier_replies),
                  REDIS_TEST(a_browser_cannot_send_commands),
                  REDIS_TEST(what_a_client_has_sent_before_it_went_is_done),
                  REDIS_TEST(multi_is_all_or_nothing),
@@ -577,7 +577,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(nodes_that_nobody_asks_by_resp_have_no_auth),
                  REDIS_TEST(a_loaded_script_is_known_at_all_nodes),
                  REDIS_TEST(a_script_without_keys_goes_where_its_first_one_is),
                  REDIS_TEST(once_and_fence_and_stale_reads),
-                 REDIS_TEST(the_face_leaves_silent_nodes_out_and_says_when_it_is_alone),
+                 REDIS_TEST(cluster_commands_omit_silent_nodes_and_report_isolation),
                  cmocka_unit_test(an_old_cluster_says_what_to_run),
                  cmocka_unit_test(a_full_disk_refuses_what_adds_and_takes_what_deletes),
                  REDIS_TEST(every_command_answers_once),

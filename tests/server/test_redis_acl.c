@@ -150,7 +150,7 @@ static void a_refused_unit_leaves_nothing(void **state)
                "+OK -ERR");
 }
 
-static void walks_see_and_delete_what_is_his(void **state)
+static void scans_and_flushes_cover_only_permitted_keys(void **state)
 {
     struct net *net = *state;
     struct net_client *root = connect_tls(net, 1, "root"), *c;
@@ -220,6 +220,6 @@ REDIS_TESTS_MAIN(AUTH_TEST(logins_count_from_their_place_in_a_pipeline),
                  AUTH_TEST(no_command_reaches_another_users_keys),
                  AUTH_TEST(commands_need_what_they_do),
                  AUTH_TEST(a_refused_unit_leaves_nothing),
-                 AUTH_TEST(walks_see_and_delete_what_is_his),
+                 AUTH_TEST(scans_and_flushes_cover_only_permitted_keys),
                  AUTH_TEST(subscribers_hear_what_they_may_watch),
                  AUTH_TEST(the_rest_is_for_administrators))

@@ -49,7 +49,7 @@ static void counts_follow_nodes_that_go_and_come(void **state)
     }
 }
 
-static void a_run_publishes_only_if_it_is_done(void **state)
+static void a_batch_publishes_only_if_it_is_applied(void **state)
 {
     struct net *net = *state;
     struct net_client *sub = net_connect(net, follower_of(net, "k")),
@@ -180,7 +180,7 @@ static void frames_that_no_node_writes_are_refused(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_message_reaches_the_subscribers_of_all_nodes),
                  REDIS_TEST(counts_follow_nodes_that_go_and_come),
-                 REDIS_TEST(a_run_publishes_only_if_it_is_done),
+                 REDIS_TEST(a_batch_publishes_only_if_it_is_applied),
                  REDIS_TEST(a_subscriber_that_does_not_read_is_closed),
                  REDIS_TEST(changes_of_keys_are_told_to_who_names_them),
                  REDIS_TEST(patterns_of_keys_are_few_and_others_cost_keys_nothing),

@@ -10,7 +10,7 @@ enum {
     LARGE = 100 * 1000,
 };
 
-static struct redis *auth_of(struct net *net)
+static struct redis *redis_of(struct net *net)
 {
     return net->nodes[1].node->redis;
 }
@@ -89,7 +89,7 @@ static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
 }
 
 /* 1 MiB of replies ends a batch: first with one command left, then with two. */
-static void the_last_commands_of_a_run_go_again_alone(void **state)
+static void the_remainder_of_a_batch_is_resubmitted(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -118,7 +118,7 @@ static void input_add(struct net *net, const char *step, uint32_t times)
     step_expand(&expanded, step);
     (void)step_encode(&b, (const char *)expanded.data);
     while (times-- > 0) {
-        assert_true(redis_protocol.execute(auth_of(net)->sessions, buf_bytes(&b)));
+        assert_true(redis_protocol.execute(redis_of(net)->sessions, buf_bytes(&b)));
     }
     buf_close(&expanded);
     buf_close(&b);
@@ -129,21 +129,21 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
     const struct redis_session *s;
-    struct redis *auth;
+    struct redis *redis;
 
     /* With its frames and its record each of these takes 64 KiB, or a byte less. */
     for (int less = 1; less >= 0; less--) {
         assert_no_errors(net, c, send_step(net, c, "ping"));
-        auth = auth_of(net);
-        s = auth->sessions;
+        redis = redis_of(net);
+        s = redis->sessions;
         input_add(net, less ? "select <65504*x>" : "select <65505*x>", 1);
-        assert_int_equal(auth->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
+        assert_int_equal(redis->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
         assert_int_equal(redis_protocol.has_room(s), less);
-        auth->bytes_max = auth->in_bytes + 1;
+        redis->bytes_max = redis->in_bytes + 1;
         assert_false(redis_protocol.is_full(s));
-        auth->bytes_max--;
+        redis->bytes_max--;
         assert_int_equal(redis_protocol.is_full(s), !less);
-        auth->bytes_max = 2 * (size_t)REDIS_INPUT_BYTES_MAX;
+        redis->bytes_max = 2 * (size_t)REDIS_INPUT_BYTES_MAX;
         input_add(net, "select <65505*x>", 255);
         assert_int_equal(redis_protocol.is_full(s), !less);
         for (int i = 0; i < 256; i++) {
@@ -154,10 +154,10 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
 
 static uint64_t commands_of_a_pass(struct net *net)
 {
-    uint64_t before = auth_of(net)->commands;
+    uint64_t before = redis_of(net)->commands;
 
     redis_flush(net->nodes[1].node);
-    return auth_of(net)->commands - before;
+    return redis_of(net)->commands - before;
 }
 
 static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
@@ -187,7 +187,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     input_add(net, "script load --<30000*x>", 1);
     input_add(net, "ping", 1);
     assert_int_equal(commands_of_a_pass(net), 0);
-    assert_in_range(auth_of(net)->turn_work, 66 * 30000, 67 * 30000);
+    assert_in_range(redis_of(net)->turn_work, 66 * 30000, 67 * 30000);
     assert_no_errors(net, c, 2);
     step_size_set(0);
 }
@@ -200,11 +200,11 @@ static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **st
     for (size_t less = 0; less <= 1; less++) {
         assert_no_errors(net, c, send_step(net, c, "multi ; echo <70000*x>"));
         /* What is queued, and the next command with its record. */
-        auth_of(net)->bytes_max = (70024 + 5 + 21) / 2 - less;
+        redis_of(net)->bytes_max = (70024 + 5 + 21) / 2 - less;
         assert_int_equal(hear(net, c, send_step(net, c, "ping x"))[0],
                          less ? '-' : '+');
         assert_asks(c, "discard", "+OK");
-        auth_of(net)->bytes_max = REDIS_INPUT_BYTES_MAX;
+        redis_of(net)->bytes_max = REDIS_INPUT_BYTES_MAX;
     }
 }
 
@@ -221,12 +221,12 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
         say(net, c, "setrange k%d %d x\n", i, LARGE - 1);
     }
     assert_no_errors(net, c, 6);
-    auth_of(net)->bytes_max = LARGE / 4;
+    redis_of(net)->bytes_max = LARGE / 4;
     for (int round = 0; round < 2; round++) {
         net_hang(net, 1, true);
         (void)send_step(net, c, "incr n ; <6*get k# ; >echo last");
         net_run_ms(net, 50);
-        assert_in_range(auth_of(net)->held_bytes, 0, LARGE + 100);
+        assert_in_range(redis_of(net)->held_bytes, 0, LARGE + 100);
         net_hang(net, 1, false);
         assert_formatted(hear(net, c, 1), ":%d", round + 1);
         for (int i = 0; i < 6; i++) {
@@ -242,7 +242,7 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     net_run_ms(net, 5);
     (void)send_step(net, c, "<6*getset k# small ; >ping");
     net_run_ms(net, 50);
-    assert_in_range(auth_of(net)->held_bytes, LARGE, 3 * LARGE);
+    assert_in_range(redis_of(net)->held_bytes, LARGE, 3 * LARGE);
     net_stall(c, false);
     net_run_ms(net, 2000);
     while (has_answer(net, c)) {
@@ -261,15 +261,15 @@ static void keys_that_find_no_room_say_why(void **state)
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
     char step[500];
-    struct redis *auth;
+    struct redis *redis;
 
     (void)snprintf(step, sizeof step, "select 1 ; mset <200*#%0400d v >", 0);
     assert_no_errors(net, c, send_step(net, c, step));
-    auth = auth_of(net);
+    redis = redis_of(net);
     for (size_t more = 0; more <= 1; more++) {
-        size_t others = 2 * auth->bytes_max - 100 * 1000 + more * 100001;
+        size_t others = 2 * redis->bytes_max - 100 * 1000 + more * 100001;
 
-        auth->gathered_bytes += others;
+        redis->gathered_bytes += others;
         say(net, c, "keys 1?0*\nscan 0 count 1000\n");
         assert_int_equal(hear_raw(net, c).data[0], '*');
         if (more) {
@@ -278,10 +278,10 @@ static void keys_that_find_no_room_say_why(void **state)
         } else {
             assert_int_equal(hear_raw(net, c).data[0], '*');
         }
-        auth->gathered_bytes -= others;
+        redis->gathered_bytes -= others;
         net_run_ms(net, 10);
     }
-    assert_int_equal(auth->gathered_bytes, 0);
+    assert_int_equal(redis->gathered_bytes, 0);
 }
 
 static void messages_of_a_turn_have_a_bound_together(void **state)
@@ -296,7 +296,7 @@ static void messages_of_a_turn_have_a_bound_together(void **state)
         subs[i] = net_connect(net, 1);
         (void)ask(net, subs[i], "subscribe c");
     }
-    auth_of(net)->bytes_max = note; /* Four times as much may go. */
+    redis_of(net)->bytes_max = note; /* Four times as much may go. */
     assert_asks(c, "publish c m", ":5");
     net_run_ms(net, 10);
     assert_asks(c, "publish c m", ":4");
@@ -329,7 +329,7 @@ static void many_subscriptions_in_one_turn_reach_the_others(void **state)
 
 /* ---- CLUSTER INFO ---- */
 
-static void nodes_count_for_the_face_by_their_state(void **state)
+static void cluster_info_counts_nodes_by_their_state(void **state)
 {
     static const struct {
         uint8_t second, third;
@@ -368,7 +368,7 @@ static void nodes_count_for_the_face_by_their_state(void **state)
 
 REDIS_TESTS_MAIN(
     REDIS_TEST(a_pipeline_in_any_pieces_does_what_one_map_does),
-    ALONE_TEST(the_last_commands_of_a_run_go_again_alone),
+    ALONE_TEST(the_remainder_of_a_batch_is_resubmitted),
     ALONE_TEST(reading_stops_and_goes_on_at_the_bounds_of_input),
     ALONE_TEST(a_pass_takes_so_many_commands_and_a_turn_so_much_work),
     ALONE_TEST(a_transaction_waits_for_memory_only_when_all_have_too_much),
@@ -376,4 +376,4 @@ REDIS_TESTS_MAIN(
     ALONE_TEST(keys_that_find_no_room_say_why),
     ALONE_TEST(messages_of_a_turn_have_a_bound_together),
     REDIS_TEST(many_subscriptions_in_one_turn_reach_the_others),
-    REDIS_TEST(nodes_count_for_the_face_by_their_state))
+    REDIS_TEST(cluster_info_counts_nodes_by_their_state))

@@ -131,8 +131,8 @@ static void counts_show(struct reader *x, struct buf *out)
     auth_stats_get(x->net->nodes[1].node, now);
     out_printf(out, "  counts");
     count_show(out, "users", old.users, now->users);
-    count_show(out, "guests", old.principals, now->principals);
-    count_show(out, "strangers", old.strangers, now->strangers);
+    count_show(out, "principals", old.principals, now->principals);
+    count_show(out, "anonymous", old.strangers, now->strangers);
     count_show(out, "logins", old.logins, now->logins);
     count_show(out, "refused", old.logins_refused, now->logins_refused);
     count_show(out, "hashes", old.hashes, now->hashes);
@@ -306,7 +306,7 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
     if (said.error == 0 && method == RPC_CLUSTER_DOOR) {
         rpc_reply_auth_get(&said.reply, &auth);
         assert_int_equal(auth.users_rev, x->stats.users_rev);
-        out_printf(out, " state=%d strangers=%s", (int)auth.state, auth.strangers);
+        out_printf(out, " state=%d anonymous=%s", (int)auth.state, auth.strangers);
     }
     out_printf(out, "\n");
 }
@@ -367,12 +367,12 @@ static void direct(struct reader *x, const char *line, struct buf *out)
     struct env_from from;
 
     step_split(line, &w);
-    if (is_word(w.v[0], ":come")) {
+    if (is_word(w.v[0], ":connect")) {
         from = from_named(net, w.v[3], w.v[4]);
         x->is_redis[w.v[1][0] - 'a'] = false;
         x->clients[w.v[1][0] - 'a'] =
             net_connect_from(net, (uint32_t)to_number(w.v[2]), &from);
-    } else if (is_word(w.v[0], ":go")) {
+    } else if (is_word(w.v[0], ":disconnect")) {
         net_disconnect(net, x->clients[w.v[1][0] - 'a']);
         x->clients[w.v[1][0] - 'a'] = NULL;
     } else if (is_word(w.v[0], ":wait")) {
@@ -422,36 +422,36 @@ static void step(void *ctx, const char *line, struct buf *out)
     }
 }
 
-static void chapter(void **state)
+static void run_file(void **state)
 {
     const char *name = *state;
     struct reader x = {0};
     void *net = NULL;
 
-    (void)(strncmp(name, "auth/", 5) != 0 ? setup(&net)
-           : is_word(name, "auth/moving") ? setup_auth_optional(&net)
-                                          : setup_auth_required(&net));
+    (void)(strncmp(name, "auth/", 5) != 0   ? setup(&net)
+           : is_word(name, "auth/optional") ? setup_auth_optional(&net)
+                                            : setup_auth_required(&net));
     x.net = net;
     transcript_run(name, step, &x);
     net_free(x.net);
 }
 
-#define CHAPTER(name, file)                  \
-    {                                        \
-#name, chapter, NULL, NULL, (char[]) \
-        {                                    \
-            file                             \
-        }                                    \
+#define GOLDEN(name, file)                    \
+    {                                         \
+#name, run_file, NULL, NULL, (char[]) \
+        {                                     \
+            file                              \
+        }                                     \
     }
 
-REDIS_TESTS_MAIN(CHAPTER(a_client_tells_of_itself, "redis/client"),
-                 CHAPTER(the_server_tells_of_itself, "redis/server"),
-                 CHAPTER(the_cluster_shows_its_face, "redis/cluster"),
-                 CHAPTER(transactions_and_scripts_keep_to_a_slot, "redis/units"),
-                 CHAPTER(subscribers_hear_what_they_have_named, "redis/channels"),
-                 CHAPTER(walks_keep_to_their_keys, "redis/walks"),
-                 CHAPTER(principals_come_and_are_shown_out, "auth/principals"),
-                 CHAPTER(refusals_say_what_is_lacking, "auth/permissions"),
-                 CHAPTER(redis_clients_are_judged_and_noted, "auth/redis"),
-                 CHAPTER(requests_and_changes_of_users_are_noted, "auth/audit"),
-                 CHAPTER(a_moving_auth_names_its_strangers, "auth/moving"))
+REDIS_TESTS_MAIN(GOLDEN(client_commands, "redis/client"),
+                 GOLDEN(server_commands, "redis/server"),
+                 GOLDEN(cluster_and_sentinel_commands, "redis/cluster"),
+                 GOLDEN(transactions_and_scripts_keep_to_a_slot, "redis/transactions"),
+                 GOLDEN(subscribers_receive_their_channels, "redis/channels"),
+                 GOLDEN(scans_and_flushes_cover_their_keys, "redis/scans"),
+                 GOLDEN(logins_and_credential_expiry, "auth/principals"),
+                 GOLDEN(refusals_say_what_is_lacking, "auth/permissions"),
+                 GOLDEN(redis_clients_are_authorized_and_audited, "auth/redis"),
+                 GOLDEN(requests_and_user_changes_are_audited, "auth/audit"),
+                 GOLDEN(optional_auth_lists_anonymous_clients, "auth/optional"))

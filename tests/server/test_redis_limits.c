@@ -256,7 +256,7 @@ static uint64_t runs_of(struct net *net, enum rpc_method method)
     return request_stats_count(net->nodes[1].node->request_stats, method, 0);
 }
 
-static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
+static void commands_of_a_slot_and_a_kind_form_one_batch(void **state)
 {
     static const struct {
         const char *step;
@@ -306,7 +306,7 @@ static void commands_of_a_slot_and_a_kind_make_one_run(void **state)
     step_size_set(0);
 }
 
-static void a_session_has_so_many_runs_in_flight(void **state)
+static void a_session_has_a_limit_of_batches_in_flight(void **state)
 {
     static const struct {
         const char *step;
@@ -345,7 +345,7 @@ static void a_session_has_so_many_runs_in_flight(void **state)
 
 /* A batch ends after 1 MiB of replies. The remaining commands are resubmitted
  * unchanged. */
-static void the_rest_of_a_run_keeps_its_order_and_its_protocol(void **state)
+static void the_rest_of_a_batch_keeps_its_order_and_protocol(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -434,7 +434,7 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
     struct net_client *c = net_connect(net, 1);
     /* Less WATCH's key and revision, and the frames of two commands. */
     const size_t last = KV_RESP_COMMAND_BYTES_MAX - 1000000 - 14 - 32 - 31;
-    struct redis *auth;
+    struct redis *redis;
     char step[128];
 
     for (size_t more = 0; more <= 1; more++) {
@@ -447,15 +447,15 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
                       : "-ERR a transaction has 1.5 MiB at most. For bulk loads: "
                         "pipeline(transaction=False)");
     }
-    auth = net->nodes[1].node->redis;
-    auth->bytes_max = 10000;
+    redis = net->nodes[1].node->redis;
+    redis->bytes_max = 10000;
     assert_string_equal(
         hear(net, c,
              send_step(net, c,
                        "multi ; set k <60000*x> ; set k <6000*x> ; ping ; exec")),
         "+OK +QUEUED -TRYAGAIN the node's memory for input is used up +QUEUED "
         "-EXECABORT Transaction discarded because of previous errors.");
-    assert_int_equal(auth->in_bytes, 0);
+    assert_int_equal(redis->in_bytes, 0);
 }
 
 static void a_node_has_so_many_patterns_and_subscriptions(void **state)
@@ -546,11 +546,11 @@ static void counts_come_whole_behind_a_full_link_and_a_restart(void **state)
     assert_asks(b, "pubsub numpat\npubsub channels", ":0 *0");
 }
 
-static void memory_goes_back_behind_large_commands(void **state)
+static void memory_is_released_after_large_commands(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1), *sub = net_connect(net, 1);
-    const struct redis *auth;
+    const struct redis *redis;
 
     (void)ask(net, sub, "subscribe c");
     assert_no_errors(
@@ -559,14 +559,14 @@ static void memory_goes_back_behind_large_commands(void **state)
                   "set a <90000*x> ; mget a b ; publish c <90000*x> ; watch a ; "
                   "multi ; set a <90000*x> ; exec ; script load --<90000*x> ; "
                   "echo <90000*x>"));
-    auth = net->nodes[1].node->redis;
-    assert_true(auth->text.cap + auth->note.cap + auth->news.cap <=
+    redis = net->nodes[1].node->redis;
+    assert_true(redis->text.cap + redis->note.cap + redis->news.cap <=
                 3 * (size_t)REDIS_SPARE_BYTES_MAX);
-    for (const struct redis_session *s = auth->sessions; s != NULL; s = s->next) {
+    for (const struct redis_session *s = redis->sessions; s != NULL; s = s->next) {
         assert_true(s->in.cap + s->joined.cap + s->multi.cap + s->fetched.cap <=
                     4 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
-    for (const struct redis_part *p = auth->spare; p != NULL; p = p->next) {
+    for (const struct redis_part *p = redis->spare; p != NULL; p = p->next) {
         assert_true(p->body.cap + p->answer.cap <= 2 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
 }
@@ -731,9 +731,9 @@ REDIS_TESTS_MAIN(ALONE_TEST(info_has_the_counts_of_the_node),
                  ALONE_TEST(command_lists_the_table_and_time_is_the_walls),
                  cmocka_unit_test(errors_get_the_words_that_clients_act_on),
                  cmocka_unit_test(a_node_without_a_map_says_so),
-                 ALONE_TEST(commands_of_a_slot_and_a_kind_make_one_run),
-                 ALONE_TEST(a_session_has_so_many_runs_in_flight),
-                 ALONE_TEST(the_rest_of_a_run_keeps_its_order_and_its_protocol),
+                 ALONE_TEST(commands_of_a_slot_and_a_kind_form_one_batch),
+                 ALONE_TEST(a_session_has_a_limit_of_batches_in_flight),
+                 ALONE_TEST(the_rest_of_a_batch_keeps_its_order_and_protocol),
                  ALONE_TEST(a_fence_goes_around_kvd_once_and_no_neighbour),
                  ALONE_TEST(what_a_client_has_left_behind_may_wait_for_the_cluster),
                  ALONE_TEST(the_cache_keeps_the_newest_scripts),
@@ -742,7 +742,7 @@ REDIS_TESTS_MAIN(ALONE_TEST(info_has_the_counts_of_the_node),
                  ALONE_TEST(a_node_has_so_many_patterns_and_subscriptions),
                  REDIS_TEST(frames_have_the_bounds_of_commands),
                  REDIS_TEST(counts_come_whole_behind_a_full_link_and_a_restart),
-                 ALONE_TEST(memory_goes_back_behind_large_commands),
+                 ALONE_TEST(memory_is_released_after_large_commands),
                  ALONE_TEST(scans_keep_their_places_and_may_change_their_patterns),
                  ALONE_TEST(randomkey_takes_any_key),
                  cmocka_unit_test(a_flush_that_has_begun_is_not_said_to_be_undone),

@@ -202,7 +202,7 @@ static void reads(group_id group)
     assert_int_equal(req->phase, REQ_WAITING);
 }
 
-static void each_group_is_asked_once_a_turn(void **state)
+static void each_group_gets_one_read_index_per_iteration(void **state)
 {
     (void)state;
     reads(3);
@@ -324,7 +324,7 @@ static void info(uint32_t ask, uint64_t rev, uint32_t count)
     buf_close(&b);
 }
 
-static void a_question_ends_before_the_first_of_its_requests(void **state)
+static void a_lookup_times_out_before_its_earliest_request(void **state)
 {
     (void)state;
     fenced("a", 5000);
@@ -419,7 +419,7 @@ static struct request *filter(enum rpc_method method)
     return req;
 }
 
-static void a_call_of_a_filter_becomes_its_command(void **state)
+static void a_bloom_filter_call_becomes_a_redis_command(void **state)
 {
     static const struct {
         enum rpc_method method;
@@ -495,7 +495,7 @@ static void commands_of_another_node_stay_as_they_are(void **state)
     buf_close(&b);
 }
 
-static void an_error_behind_other_answers_leaves_the_outcome_open(void **state)
+static void an_error_after_other_replies_is_unknown(void **state)
 {
     static const char *const answers[] = {
         ":1\r\n",      "-ERR no room\r\n",   "-WRONGTYPE a list\r\n",    "-ERR x\r\n",
@@ -522,15 +522,15 @@ static void an_error_behind_other_answers_leaves_the_outcome_open(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STUB_TEST(each_group_is_asked_once_a_turn),
+        STUB_TEST(each_group_gets_one_read_index_per_iteration),
         STUB_TEST(reads_go_to_the_leader_when_their_replica_is_of_no_use),
         STUB_TEST(only_plain_reads_with_time_to_spare_stay),
-        STUB_TEST(a_question_ends_before_the_first_of_its_requests),
+        STUB_TEST(a_lookup_times_out_before_its_earliest_request),
         STUB_TEST(a_lock_is_never_taken_for_the_one_that_displaced_it),
         STUB_TEST(no_request_is_left_without_memory_or_at_the_end),
-        STUB_TEST(a_call_of_a_filter_becomes_its_command),
+        STUB_TEST(a_bloom_filter_call_becomes_a_redis_command),
         STUB_TEST(commands_of_another_node_stay_as_they_are),
-        STUB_TEST(an_error_behind_other_answers_leaves_the_outcome_open),
+        STUB_TEST(an_error_after_other_replies_is_unknown),
     };
 
     if (argc > 1) {

@@ -252,7 +252,7 @@ static void without_memory_no_log_is_touched(void **state)
     }
 }
 
-static void a_replica_that_was_given_away_begins_anew_behind_its_log(void **state)
+static void a_replica_that_was_given_away_restarts_after_its_log(void **state)
 {
     struct state_meta meta = {.config = {.voters_count = 3, .voters = {1, 2, 3}},
                               .config_index = 1};
@@ -360,7 +360,7 @@ int main(int argc, char **argv)
         RESCUE_TEST(logs_go_on_once_even_on_a_full_disk),
         RESCUE_TEST(a_write_that_fails_is_made_up_for),
         RESCUE_TEST(without_memory_no_log_is_touched),
-        RESCUE_TEST(a_replica_that_was_given_away_begins_anew_behind_its_log),
+        RESCUE_TEST(a_replica_that_was_given_away_restarts_after_its_log),
         RESCUE_TEST(a_log_that_is_not_as_reported_is_refused),
         RESCUE_TEST(a_plan_for_another_dir_or_time_is_refused),
         RESCUE_TEST(a_dir_without_meta_takes_the_map_too),

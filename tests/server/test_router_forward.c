@@ -13,7 +13,7 @@ static void done(void)
 
 /* ---- forwarding ---- */
 
-static void the_leader_gets_a_little_less_time(void **state)
+static void a_forwarded_request_has_a_shorter_deadline(void **state)
 {
     (void)state;
     start_led();
@@ -40,7 +40,7 @@ static void the_leader_gets_a_little_less_time(void **state)
          "waiting=0 forwarded=1 forwards=4 retries=0 unknown=1 stale=2\n");
 }
 
-static void tries_come_later_each_time(void **state)
+static void retries_back_off_exponentially(void **state)
 {
     start_led();
     ask("kv.put [@2 v]");
@@ -77,7 +77,7 @@ static void tries_come_later_each_time(void **state)
          "its nodes up? see kvctl status\n");
 }
 
-static void what_never_left_is_sent_again(void **state)
+static void an_unsent_request_is_retried(void **state)
 {
     (void)state;
     start_led();
@@ -109,7 +109,7 @@ static void what_never_left_is_sent_again(void **state)
     said("link 1 to 3: FORWARD 7 flags=0 left=4950 kv.put [k7 third]\n");
 }
 
-static void what_went_to_a_node_that_is_removed_is_unknown(void **state)
+static void a_write_sent_to_a_removed_node_is_unknown(void **state)
 {
     start_led();
     ask("kv.put [@2 v]");
@@ -340,7 +340,7 @@ static void a_closed_cluster_serves_its_restore_only(void **state)
          "link 1 to 3: REPLY 5 ok\n");
 }
 
-static void only_so_many_wait_for_a_leader(void **state)
+static void requests_waiting_for_a_leader_are_limited(void **state)
 {
     (void)state;
     fx.config.waiting_max = 2;
@@ -354,7 +354,7 @@ static void only_so_many_wait_for_a_leader(void **state)
          "waiting=3 forwarded=0 forwards=0 retries=0 unknown=0 stale=0\n");
 }
 
-static void what_a_lower_level_lacks_is_named(void **state)
+static void errors_name_the_missing_feature_level(void **state)
 {
     (void)state;
     fx.map.level = LEVEL_INITIAL_REV;
@@ -456,10 +456,10 @@ static void reads_get_the_level_of_their_connection(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CLIENT_TEST(the_leader_gets_a_little_less_time),
-        CLIENT_TEST(tries_come_later_each_time),
-        CLIENT_TEST(what_never_left_is_sent_again),
-        CLIENT_TEST(what_went_to_a_node_that_is_removed_is_unknown),
+        CLIENT_TEST(a_forwarded_request_has_a_shorter_deadline),
+        CLIENT_TEST(retries_back_off_exponentially),
+        CLIENT_TEST(an_unsent_request_is_retried),
+        CLIENT_TEST(a_write_sent_to_a_removed_node_is_unknown),
         CLIENT_TEST(a_full_link_is_tried_again),
         CLIENT_TEST(an_acquire_that_may_be_held_is_never_called_undone),
         CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
@@ -468,8 +468,8 @@ int main(int argc, char **argv)
         CLIENT_TEST(who_wants_no_forwarding_is_told_where_to_go),
         CLIENT_TEST(without_a_map_each_says_what_it_waits_for),
         CLIENT_TEST(a_closed_cluster_serves_its_restore_only),
-        CLIENT_TEST(only_so_many_wait_for_a_leader),
-        CLIENT_TEST(what_a_lower_level_lacks_is_named),
+        CLIENT_TEST(requests_waiting_for_a_leader_are_limited),
+        CLIENT_TEST(errors_name_the_missing_feature_level),
         CLIENT_TEST(options_that_contradict_each_other_are_refused),
         CLIENT_TEST(reads_get_the_level_of_their_connection),
     };

@@ -174,7 +174,7 @@ static void counted_work_ends_a_script_and_undoes_it(void **state)
     assert_int_equal(f->count, 0);
 }
 
-static void processor_time_ends_what_nobody_counts(void **state)
+static void the_cpu_time_limit_stops_unmetered_work(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -417,7 +417,7 @@ int main(int argc, char **argv)
         EVAL_TEST(a_script_gets_no_function_without_its_meter),
         EVAL_TEST(the_shebang_line_is_checked_and_no_writes_is_enforced),
         EVAL_TEST(counted_work_ends_a_script_and_undoes_it),
-        EVAL_TEST(processor_time_ends_what_nobody_counts),
+        EVAL_TEST(the_cpu_time_limit_stops_unmetered_work),
         EVAL_TEST(loops_in_c_check_the_cpu_time),
         EVAL_TEST(scripts_of_a_multi_share_the_cpu_time),
         EVAL_TEST(the_buffer_of_cjson_counts_as_memory),

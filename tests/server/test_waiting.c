@@ -64,7 +64,7 @@ static const char *seen_by(struct net *net, struct net_client *c)
     return text;
 }
 
-static void a_user_sees_only_the_locks_that_he_may_take(void **state)
+static void a_user_sees_only_permitted_locks(void **state)
 {
     struct net *net = *state;
 
@@ -79,7 +79,7 @@ static void a_user_sees_only_the_locks_that_he_may_take(void **state)
     assert_string_equal(seen_by(net, connect_as(net, 3, "bob")), "");
 }
 
-static void under_needs_the_right_to_its_locks(void **state)
+static void under_needs_permission_for_its_locks(void **state)
 {
     struct net *net = *state;
     struct rpc_request q = acquire_of("a1", "ann", "z");
@@ -137,6 +137,6 @@ static void a_waiter_that_loses_its_leader_is_told_unknown(void **state)
 }
 
 REDIS_TESTS_MAIN(AUTH_TEST(a_waiter_that_loses_its_leader_is_told_unknown),
-                 AUTH_TEST(a_user_sees_only_the_locks_that_he_may_take),
-                 AUTH_TEST(under_needs_the_right_to_its_locks),
+                 AUTH_TEST(a_user_sees_only_permitted_locks),
+                 AUTH_TEST(under_needs_permission_for_its_locks),
                  AUTH_TEST(below_the_level_they_are_refused_with_the_command))

@@ -704,7 +704,7 @@ static void a_snapshot_ends_those_who_would_miss_something(void **state)
     stats_are(1, 0, 1, 0);
 }
 
-static void who_has_lost_his_permissions_loses_all_his_watches(void **state)
+static void losing_permissions_ends_all_watches_of_a_user(void **state)
 {
 #define DENIED                                                                      \
     "end =DENIED you may not watch these keys any more; once you may again, go on " \
@@ -724,7 +724,7 @@ static void who_has_lost_his_permissions_loses_all_his_watches(void **state)
     said("1/1: " DENIED " | 1:100\n1/2: " DENIED " | 3:300\n2/3: put a=@101 | 1:101\n");
 }
 
-static void a_replica_without_news_ends_its_watches(void **state)
+static void a_stale_replica_ends_its_watches(void **state)
 {
     struct group *g = &world.groups[FAR];
 
@@ -787,7 +787,7 @@ static void a_position_that_found_no_room_is_told_with_the_next_round(void **sta
     said("1/1: progress @0 | 1:116 3:301 70:7001\n");
 }
 
-static void a_round_of_positions_takes_turns_and_is_not_begun_anew(void **state)
+static void a_progress_round_spans_iterations_without_restarting(void **state)
 {
     (void)state;
     world.is_mute = true;
@@ -808,7 +808,7 @@ static void a_round_of_positions_takes_turns_and_is_not_begun_anew(void **state)
     }
 }
 
-static void histories_keep_more_until_ten_minutes_behind_the_last_watch(void **state)
+static void histories_keep_more_for_ten_minutes_after_the_last_watch(void **state)
 {
     const struct history *h = &world.groups[FAR].history;
 
@@ -853,11 +853,11 @@ int main(int argc, char **argv)
         T(what_found_no_room_is_told_whole_at_the_next_look),
         T(the_end_of_a_slow_watch_waits_for_room_too),
         T(a_snapshot_ends_those_who_would_miss_something),
-        T(who_has_lost_his_permissions_loses_all_his_watches),
-        T(a_replica_without_news_ends_its_watches),
+        T(losing_permissions_ends_all_watches_of_a_user),
+        T(a_stale_replica_ends_its_watches),
         T(a_position_that_found_no_room_is_told_with_the_next_round),
-        T(a_round_of_positions_takes_turns_and_is_not_begun_anew),
-        T(histories_keep_more_until_ten_minutes_behind_the_last_watch),
+        T(a_progress_round_spans_iterations_without_restarting),
+        T(histories_keep_more_for_ten_minutes_after_the_last_watch),
     };
 
     if (argc > 1) {
