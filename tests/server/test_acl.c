@@ -215,11 +215,12 @@ static void refusals_say_what_to_do(void **state)
     c = connect_as(net, 1, "shop");
     assert_string_equal(
         call_on_key(net, c, RPC_KV_PUT, "pay/7").text,
-        "shop may not write pay/7. An administrator can allow it: kvctl "
-        "user allow shop write:pay/");
-    assert_string_equal(over(net, c, RPC_KV_RANGE, "", "").text,
-                        "shop may read only a part of this range: rates/ shop/. Try: "
-                        "kvctl range --prefix shop/");
+        "user shop lacks the write permission on pay/7; grant it with: kvctl user "
+        "allow shop write:pay/");
+    assert_string_equal(
+        over(net, c, RPC_KV_RANGE, "", "").text,
+        "user shop may read only part of this range: rates/ shop/; try: kvctl range "
+        "--prefix shop/");
     assert_has(call_on_key(net, c, RPC_KV_GET, "$(reboot)/a").text,
                "allow shop read:PREFIX");
     assert_has(call_on_key(net, c, RPC_USER_LIST, "shop").text,

@@ -414,9 +414,10 @@ static void a_full_node_reports_its_reserved_connections(void **state)
         c[i] = connect_as(net, 1, "ann");
     }
     late = connect_tls(net, 1, NULL);
-    assert_string_equal(login(net, late, "ann", SECRET).text,
-                        "node 1 has 6 clients, and keeps the rest of --max-connections "
-                        "for logins and administrators");
+    assert_string_equal(
+        login(net, late, "ann", SECRET).text,
+        "node 1 has 6 clients and reserves the rest of --max-connections for logins "
+        "and administrators");
     assert_int_equal(login(net, c[0], "ann", SECRET).error, 0);
     net_disconnect(net, c[0]);
     net_run_ms(net, 5);
@@ -490,10 +491,12 @@ static void the_batch_limit_includes_the_permissions(void **state)
         say_large(net, c, "set", "k", 1000000);
         say_large(net, c, "set", "k", last + more);
         assert_string_equal(hear(net, c, 3), "+OK +QUEUED +QUEUED");
-        assert_asks(c, "exec",
-                    more == 0 ? "*2 +OK +OK"
-                              : "-ERR together with the 10004 bytes of your rights it "
-                                "has more than 1571840; send less at a time");
+        assert_asks(
+            c, "exec",
+            more == 0
+                ? "*2 +OK +OK"
+                : "-ERR the request and the 10004 bytes of your permissions exceed "
+                  "1571840 bytes; send less at a time");
     }
 }
 
@@ -528,8 +531,7 @@ static void a_minute_begins_with_the_first_wrong_password(void **state)
         assert_int_equal(http_try(net, 1, "guess"), KV_EDENIED);
     }
     assert_asks(net_connect_from(net, 1, &from), "auth ann \"" PASSWORD "\"",
-                "-WRONGPASS too many wrong passwords have come from this address; wait "
-                "a minute");
+                "-WRONGPASS too many wrong passwords from this address; wait a minute");
     assert_int_equal(http_try(net, 11, PASSWORD), 0);
     for (uint64_t late = 0; late <= 1; late++) {
         run_to(net, begin_ms + PASSWORD_MINUTE_MS - 1 + late);
@@ -575,7 +577,7 @@ static void a_login_that_waits_too_long_is_refused(void **state)
     hello.options.deadline_ms = 300;
     hello.options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     said = call(net, c, &hello);
-    assert_string_equal(said.text, "too many passwords wait to be checked; try again");
+    assert_string_equal(said.text, "too many password checks are pending; try again");
     assert_in_range(net->now_us - begin_us, 299 * 1000, 360 * 1000);
     assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, KV_EBUSY);
     net->disk_us = 300;

@@ -24,7 +24,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
     said("0 ms, link 101 dials h1:101\n"
          "0 ms, notes folder\n"
          "0 ms, stores node=2 formed=0\n"
-         "waits: to form the cluster: node 1 (h1:101) node 3 (h3:301); start them "
+         "waits: to bootstrap the cluster: node 1 (h1:101) node 3 (h3:301); start them "
          "with the same --initial-cluster\n");
     hello(complete_dial(), .from = 1, .flags = FLAG(OWN_ID));
     said("link 101 to 1: HELLO epoch=0 ask\n"
@@ -38,7 +38,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
          "link 1 to 3: HELLO epoch=0\n"
          "stores node=2 formed=0 1:d1 3:d3\n"
          "link 1 to 3: HELLO epoch=0 stored\n"
-         "waits: to form the cluster: node 3 (h3:301); start them with the same "
+         "waits: to bootstrap the cluster: node 3 (h3:301); start them with the same "
          "--initial-cluster\n");
     assert_int_equal(bootstrap_cluster_told(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
@@ -47,7 +47,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
          "info: node=2 cluster=9b3daa10d8344e9f formed=yes nodes=3\n"
          "link 101 to 1: HELLO epoch=0 stored formed\n"
          "link 1 to 3: HELLO epoch=0 stored formed\n"
-         "waits: the first cluster map: a majority of the nodes must be up\n");
+         "waits: for the first cluster map; a majority of the nodes must be up\n");
     assert_int_not_equal(bootstrap_cluster_told(self),
                          bootstrap_initial_id(&fx.config));
     assert_int_equal(start_node(), 0); /* Without a warning. */
@@ -61,21 +61,22 @@ static void missing_nodes_are_logged_every_ten_seconds(void **state)
     hello(accept_link(), .from = 3, .cluster = 5);
     trace_restart();
     advance(20000);
-    said("1000 ms, link 1 closed\n"
-         "10000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
-         "node 3 (h3:301); it belongs to another cluster: compare "
-         "--initial-cluster, --groups and --replicas\"\n"
-         "20000 ms, info: node=2 waiting=\"to form the cluster: node 1 (h1:101) "
-         "node 3 (h3:301); it belongs to another cluster: compare "
-         "--initial-cluster, --groups and --replicas\"\n");
+    said(
+        "1000 ms, link 1 closed\n"
+        "10000 ms, info: node=2 waiting=\"to bootstrap the cluster: node 1 (h1:101) "
+        "node 3 (h3:301); the clusters differ; compare --initial-cluster, --groups and "
+        "--replicas\"\n"
+        "20000 ms, info: node=2 waiting=\"to bootstrap the cluster: node 1 (h1:101) "
+        "node 3 (h3:301); the clusters differ; compare --initial-cluster, --groups and "
+        "--replicas\"\n");
     hello(accept_link(), .from = 3, .flags = FLAG(JOIN), .epoch = 77);
     hello(accept_link(), .from = 9);
-    said(
-        "link 2 to 3: HELLO epoch=0 refused why=1\n"
-        "refused +1\n"
-        "link 3 to 9: HELLO epoch=0 refused why=3\n"
-        "warn: link=3 node=2 peer=9 refused=yes why=\"it is no node of this cluster\"\n"
-        "refused +1\n");
+    said("link 2 to 3: HELLO epoch=0 refused why=1\n"
+         "refused +1\n"
+         "link 3 to 9: HELLO epoch=0 refused why=3\n"
+         "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
+         "member of the cluster\"\n"
+         "refused +1\n");
 }
 
 static void frames_are_ignored_before_bootstrap(void **state)
@@ -152,11 +153,11 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
     hello(complete_dial(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
     said("link 101 to 1: HELLO epoch=0 ask\n"
-         "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or "
-         "replaced\"\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's data directory "
+         "was lost or replaced\"\n"
          "link 101 closed\n"
-         "info: node=2 waiting=\"this data directory is empty, and the cluster "
-         "knows node 2 with another one. Is its disk mounted? If it is lost: kvctl "
+         "info: node=2 waiting=\"this data directory is empty, but the cluster knows "
+         "node 2 with a different one; mount its disk or, if it is lost, run: kvctl "
          "node replace 2\"\n");
     assert_true(bootstrap_is_blank(self));
     hello(accept_link(), .from = 3, .cluster = CLUSTER,
@@ -196,12 +197,12 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
     hello(accept_link(), .from = 1, .cluster = 5, .disk = 0xe1); /* An initial node. */
     hello(accept_link(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
     said("link 4 to 1: HELLO epoch=0 refused formed why=4\n"
-         "warn: peer=1 node=2 refused=yes why=\"its data directory was lost or "
-         "replaced\"\n"
+         "warn: peer=1 node=2 refused=yes why=\"the rejected node's data directory was "
+         "lost or replaced\"\n"
          "refused +1\n"
          "link 5 to 1: HELLO epoch=0 refused formed why=1\n"
-         "warn: peer=1 node=2 refused=yes why=\"it belongs to another cluster: "
-         "compare --initial-cluster, --groups and --replicas\"\n"
+         "warn: peer=1 node=2 refused=yes why=\"the clusters differ; compare "
+         "--initial-cluster, --groups and --replicas\"\n"
          "refused +1\n");
 }
 
@@ -211,11 +212,12 @@ static void a_copy_from_before_the_bootstrap_halts(void **state)
     empty();
     trace_restart();
     hello(accept_link(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
-    said("halt KV_ELOST: node 3 knows this node with another data directory: that "
-         "of node 2 was lost or replaced, and with it votes and acknowledged "
-         "writes. Bring it back in place of this one, which is new; if it is gone, "
-         "the others go on without this node: kvctl export from them, and kvctl "
-         "import into a new cluster (docs/recovery.md)\n");
+    said("halt KV_ELOST: node 3 knows this node with a different data directory: the "
+         "directory of node 2 was lost or replaced, along with its votes and "
+         "acknowledged writes. Put the original directory back in place of this new "
+         "one. If it is gone, the other nodes continue without this node; run kvctl "
+         "export against them and kvctl import into a new cluster (see "
+         "docs/recovery.md)\n");
 }
 
 static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
@@ -237,8 +239,8 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
          "0 ms, stores node=2 formed=0\n"
          "1000 ms, link 102 dials h3:301\n"
          "2000 ms, link 103 dials h1:101\n"
-         "waits: to join the cluster: no node of --join has answered. Are they up, "
-         "and are those their peer ports?\n");
+         "waits: to join the cluster: no node in --join has responded; check that they "
+         "are running and that --join lists their peer ports\n");
     fx.map.nodes[1].state = MAP_JOINING;
     fx.map.nodes[1].incarnation = 77;
     fx.map.nodes[1].meta = 24;
@@ -250,8 +252,8 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     said("link 103 to 0: HELLO epoch=77 ask join\n"
          "info: node=2 peer=1 is=new host=h1 port=101\n"
          "info: node=2 peer=3 is=new host=h3 port=301\n"
-         "info: node=2 waiting=\"the cluster has not let node 2 in yet. If that "
-         "stays so, this --join is of a node that was removed or is there already: "
+         "info: node=2 waiting=\"the cluster has not admitted node 2 yet; if this "
+         "persists, --join names a node that was removed or has already joined; run: "
          "kvctl node add\"\n"
          "2000 ms, link 104 dials h1:101\n");
     assert_true(bootstrap_is_awaited(self));

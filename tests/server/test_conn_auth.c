@@ -50,20 +50,21 @@ static void a_client_without_login_learns_nothing_of_the_node(void **state)
     ask("hello [{user ann, secret wrong}]");
     ask_on(2, "hello []");
     run_loop();
-    said("#1 {at [0 0 0 0 linearizable 0], server kvd, version , proto 1, node 0, "
-         "cluster 0000000000000000, features [], time 0, clock 0}\n"
+    said("#1 {at [0 0 0 0 linearizable 0], server kvd, version , "
+         "proto 1, node 0, cluster 0000000000000000, features [], "
+         "time 0, clock 0}\n"
          "#2 DENIED log in first: kvctl login kvds://USER@h2:200\n"
-         "#3 NO_LEADER node 2 has not heard who the users are now; ask another "
-         "node, or see kvctl status as root\n"
-         "conn 2, #4 {at [0 0 0 2 linearizable 0], user root, server kvd, version "
-         "" KV_VERSION_STRING
+         "#3 NO_LEADER node 2 does not have the current user table; "
+         "try another node, or run kvctl status as root\n"
+         "conn 2, #4 {at [0 0 0 2 linearizable 0], user root, server "
+         "kvd, version " KV_VERSION_STRING
          ", proto 1, node 2, cluster 00000000000000c1, features [], time "
          "1700000100000, clock 1700000100000}\n");
     ask_on(3, "kv.get [a]"); /* A plaintext client gets one reply. */
     ask_on(3, "kv.get [a]");
     run_loop();
-    said("conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200. What you sent "
-         "could be read on the way\n"
+    said("conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200 instead. The request "
+         "was sent unencrypted\n"
          "conn 3 closed\n");
 }
 
@@ -84,13 +85,13 @@ static void input_before_login_is_limited(void **state)
     said("");
     sends(2, filler, 1);
     ask("hello []");
-    said("warn: client=closed node=2 why=\"too much input before a login\" "
+    said("warn: client=closed node=2 why=\"too much input before authentication\" "
          "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=2 node=2 closed=protocol why=\"too much input before a "
-         "login\"\n"
+         "debug: conn=2 node=2 closed=protocol why=\"too much input before "
+         "authentication\"\n"
          "conn 2 closed\n"
-         "debug: conn=1 node=2 closed=protocol why=\"too much input before a "
-         "login\"\n"
+         "debug: conn=1 node=2 closed=protocol why=\"too much input before "
+         "authentication\"\n"
          "conn 1 closed\n");
 }
 
@@ -155,8 +156,8 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
          "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n"
          "#1 NOT_LEADER h3:300\n");
     receive_state(1, KV_GROUPS_MAX, 3, 8);
-    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
-         "that no node sends\"\n"
+    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
+         "frame type or body\"\n"
          "link 1 closed\n"
          "info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"
@@ -315,22 +316,22 @@ static void each_lack_of_memory_is_named(void **state)
     }
     said_forget();
     say("%s", all);
-    said("cluster.status: KV_EBUSY no memory for the reply\n"
-         "cluster.moves: KV_EBUSY no memory for the reply\n"
-         "cluster.map: KV_EBUSY no memory for the reply\n"
-         "session.open: KV_EBUSY no memory for the reply\n"
-         "hello: KV_EBUSY no memory for the reply\n"
-         "cluster.waits: KV_EBUSY no memory for the waits; try again\n"
-         "cluster.moment: KV_EBUSY no memory for the moment; try again\n"
-         "lock.acquire: KV_EBUSY no memory to decode the request\n"
-         "bf.add: KV_EBUSY no memory for the request; try again\n"
-         "kv.get: KV_EBUSY 10 ms: too many quorum reads are under way; try again\n"
-         "kv.count: KV_EBUSY no memory for the parts of the range; try again\n"
-         "kv.range: KV_EBUSY 20 ms: the node's memory for ranges is used up; try "
-         "again later, or with a lower limit\n"
-         "kv.delrange: KV_EBUSY no memory for the parts of the range; try again\n"
-         "kv.txn: KV_EBUSY no memory for the transaction\n"
-         "kv.txn: KV_EBUSY no memory for the transaction\n");
+    said("cluster.status: KV_EBUSY out of memory for the reply\n"
+         "cluster.moves: KV_EBUSY out of memory for the reply\n"
+         "cluster.map: KV_EBUSY out of memory for the reply\n"
+         "session.open: KV_EBUSY out of memory for the reply\n"
+         "hello: KV_EBUSY out of memory for the reply\n"
+         "cluster.waits: KV_EBUSY no memory for the list of lock waits; try again\n"
+         "cluster.moment: KV_EBUSY no memory for the backup barrier; try again\n"
+         "lock.acquire: KV_EBUSY out of memory while decoding the request\n"
+         "bf.add: KV_EBUSY out of memory for the request; try again\n"
+         "kv.get: KV_EBUSY 10 ms: too many quorum reads are in flight; try again\n"
+         "kv.count: KV_EBUSY out of memory for the parts of the range; try again\n"
+         "kv.range: KV_EBUSY 20 ms: the node's memory for ranges is used up; try again "
+         "later, or with a lower limit\n"
+         "kv.delrange: KV_EBUSY out of memory for the parts of the range; try again\n"
+         "kv.txn: KV_EBUSY out of memory for the transaction\n"
+         "kv.txn: KV_EBUSY out of memory for the transaction\n");
 }
 
 static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
@@ -350,10 +351,10 @@ static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
     trace_restart();
     fails_in = 1;
     sends(1, filler, 100);
-    said("warn: client=closed node=2 why=\"more input than was asked for\" "
-         "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=1 node=2 closed=protocol why=\"more input than was asked "
-         "for\"\n"
+    said("warn: client=closed node=2 why=\"too much input while the connection was "
+         "paused\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+         "debug: conn=1 node=2 closed=protocol why=\"too much input while the "
+         "connection was paused\"\n"
          "conn 1 closed\n");
 }
 
@@ -410,11 +411,11 @@ static void a_node_that_stops_takes_nothing_of_keys(void **state)
     self->phase = NODE_RUNNING;
     run_loop();
     said("link 101 to 1: FORWARD 1 flags=0 left=4950 cluster.set_w [2 2]\n"
-         "#1 NO_LEADER node 2 is stopping; ask another node\n"
-         "#2 NO_LEADER node 2 is stopping; ask another node\n"
-         "#3 NO_LEADER node 2 is stopping; ask another node\n"
-         "#4 NO_LEADER node 2 is stopping; ask another node\n"
-         "#5 NO_LEADER node 2 is stopping; ask another node\n"
+         "#1 NO_LEADER node 2 is stopping; try another node\n"
+         "#2 NO_LEADER node 2 is stopping; try another node\n"
+         "#3 NO_LEADER node 2 is stopping; try another node\n"
+         "#4 NO_LEADER node 2 is stopping; try another node\n"
+         "#5 NO_LEADER node 2 is stopping; try another node\n"
          "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
@@ -425,7 +426,7 @@ static void tokens_cannot_be_validated_before_bootstrap(void **state)
     assert_true(node_conn_open(self, 1, NULL));
     trace_restart();
     ask("kv.get [a {token abcdefghijklmn}]");
-    said("#1 NO_LEADER the cluster has no map yet; waiting: to form the cluster: "
+    said("#1 NO_LEADER the cluster has no map yet; waiting: to bootstrap the cluster: "
          "node 1 (h1:101) node 3 (h3:301); start them with the same "
          "--initial-cluster\n");
 }
@@ -448,8 +449,8 @@ static void a_write_whose_answer_has_no_room_is_unknown(void **state)
     leader_replies(1);
     rpc_reply_get(&clients.reply, 0, &at, &large);
     leader_replies(2);
-    said("#1 UNKNOWN no memory for the reply; read the key to see what is there\n"
-         "#2 BUSY no memory for the reply; read the key to see what is there\n");
+    said("#1 UNKNOWN no memory for the reply; read the key to see its current value\n"
+         "#2 BUSY no memory for the reply; read the key to see its current value\n");
 }
 
 static void another_node_hears_the_outcome_without_any_memory(void **state)
@@ -496,10 +497,11 @@ static void a_large_answer_without_memory_becomes_a_small_one(void **state)
         peers_forward_reply(self, &to, kv_bytes(filler, sizeof filler), to.id == 2);
         run_loop();
     }
-    said("link 1 to 3: REPLY 1 KV_EBUSY no memory for the answer; read the key to "
-         "see what is there\n"
-         "link 1 to 3: REPLY 2 KV_EUNKNOWN no memory for the answer; read the key "
-         "to see what is there\n");
+    said(
+        "link 1 to 3: REPLY 1 KV_EBUSY out of memory for the response; read the key to "
+        "check its state\n"
+        "link 1 to 3: REPLY 2 KV_EUNKNOWN out of memory for the response; read the key "
+        "to check its state\n");
     fails_in = 1;
     assert_false(peers_channels(self, 3, kv_bytes(filler, sizeof filler)));
     fails_in = 1;

@@ -86,11 +86,12 @@ static void garbage_is_warned_of_once_a_minute(void **state)
          "conn 2, #7 BAD_REQUEST byte c1 is not MessagePack\n"
          "conn 2 closed\n"
          "warn: client=closed node=2 why=\"not a MessagePack-RPC message\" "
-         "speaks=\"TLS\" next=\"turn it off: kvd has none\"\n"
+         "speaks=\"TLS\" next=\"disable TLS in the client, or start kvd with --tls\"\n"
          "debug: conn=3 node=2 closed=protocol why=\"not a MessagePack-RPC message\"\n"
          "conn 3 closed\n"
-         "debug: conn=4 node=2 closed=protocol why=\"longer than a message may be\"\n"
-         "conn 4, #8 TOO_LARGE longer than a message may be\n"
+         "debug: conn=4 node=2 closed=protocol why=\"the message exceeds the size "
+         "limit\"\n"
+         "conn 4, #8 TOO_LARGE the message exceeds the size limit\n"
          "conn 4 closed\n"
          "open=0 paused=0 accepted=4 refused=0 protocol=4 slow=0 busy=0 unread=0\n");
 }
@@ -159,9 +160,10 @@ static void excess_input_while_paused_closes_the_connection(void **state)
     sends(1, zeroes, 1);
     said("");
     sends(1, zeroes, 1);
-    said("warn: client=closed node=2 why=\"more input than was asked for\" "
-         "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=1 node=2 closed=protocol why=\"more input than was asked for\"\n"
+    said("warn: client=closed node=2 why=\"too much input while the connection was "
+         "paused\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+         "debug: conn=1 node=2 closed=protocol why=\"too much input while the "
+         "connection was paused\"\n"
          "conn 1 closed\n");
 }
 
@@ -281,7 +283,7 @@ static void with_all_requests_open_only_urgent_ones_are_taken(void **state)
          "conn 1 is not read\n");
     advance_linked(50);
     said("50 ms, conn 1 is read\n"
-         "50 ms, #1 TIMEOUT group 2: no answer from node 1 before the deadline\n"
+         "50 ms, #1 TIMEOUT group 2: no reply from node 1 before the deadline\n"
          "50 ms, #2178 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n");
 }
 

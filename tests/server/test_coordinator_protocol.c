@@ -102,14 +102,14 @@ static void names_of_one_byte_count_like_any(void **state)
     ask("kv.txn [[[lock k = 4] [lock l = 5]] nil nil]");
     ask("kv.txn [nil [[put a x] [put b x]] nil {one_slot true}]");
     ask("kv.txn [[[exists a = true]] nil [[get b]] {one_slot true}]");
-    said("#1 BAD_REQUEST kv.txn: the lock \"l\" must have the slot of the first "
-         "compare; put it first. Nothing was changed\n"
-         "#2 BAD_REQUEST kv.txn: the lock \"l\" must have the slot of the first "
-         "compare; put it first. Nothing was changed\n"
-         "#3 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300); all "
-         "keys must share one slot, give them the same {tag}\n"
-         "#4 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300); all "
-         "keys must share one slot, give them the same {tag}\n");
+    said("#1 BAD_REQUEST kv.txn: the lock \"l\" must be in the slot of the first "
+         "compare; put the lock first. Nothing was changed\n"
+         "#2 BAD_REQUEST kv.txn: the lock \"l\" must be in the slot of the first "
+         "compare; put the lock first. Nothing was changed\n"
+         "#3 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300) are in "
+         "different slots; give all keys the same {tag}\n"
+         "#4 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300) are in "
+         "different slots; give all keys the same {tag}\n");
 }
 
 static void a_conflict_retries_with_the_locked_group_first(void **state)
@@ -199,16 +199,17 @@ static void a_refusal_aborts_all_participants(void **state)
     advance_linked(100);
     said("65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 "
          "rev=0 try=70.1.3\n"
-         "65 ms, #3 TIMEOUT group 2 did not answer for its keys in time; nothing "
-         "was changed, see kvctl status\n");
+         "65 ms, #3 TIMEOUT group 2 did not reply for its keys before the deadline; "
+         "nothing was changed; see kvctl status\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     trace_restart();
     fx.now_ms += 30;
     votes(2, VOTE_LOCKED);
     advance(0);
     assert_non_null(strstr(
-        said_text, "#4 TIMEOUT group 70: the deadline passed while others used the "
-                   "transaction's keys; nothing was changed, try again\n"));
+        said_text,
+        "#4 TIMEOUT group 70: the deadline passed while other transactions held the "
+        "keys; nothing was changed; try again\n"));
 }
 
 static void the_votes_determine_the_outcome(void **state)
@@ -230,18 +231,19 @@ static void the_votes_determine_the_outcome(void **state)
     goes_on();
     said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 "
          "rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 "
-         "rev=212 try=70.1.2\n"
-         "#2 FENCED group 70: token 5 of the lock is not the newest that was seen "
-         "or is not held any more; take the lock again\n");
+         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
+         "try=70.1.2\n"
+         "#2 FENCED group 70: token 5 of the lock has been superseded or is no longer "
+         "held; acquire the lock again\n");
     ask(WRITE_TWO "]");
     votes(2, VOTE_DONE, .sum = {.code = KV_EOVERFLOW});
     goes_on();
     said("link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
          "rev=0 try=70.1.3 items=0,1,0\n"
-         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 "
-         "rev=212 try=70.1.3\n"
-         "#3 OVERFLOW the sum does not fit into 64 bits; nothing was changed\n");
+         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
+         "try=70.1.3\n"
+         "#3 OVERFLOW the result would overflow a 64-bit integer; nothing was "
+         "changed\n");
 }
 
 static void a_decision_is_resent_until_acknowledged(void **state)
@@ -256,12 +258,13 @@ static void a_decision_is_resent_until_acknowledged(void **state)
     advance_linked(25);
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(15);
-    said("10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 "
-         "rev=212 try=70.1.1\n"
-         "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
-         "list=1 rev=212 try=70.1.1\n"
-         "35 ms, #1 UNKNOWN the transaction is decided, and group 2 has not carried "
-         "out its part yet; it will, see kvctl status\n");
+    said(
+        "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 "
+        "rev=212 try=70.1.1\n"
+        "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 list=1 "
+        "rev=212 try=70.1.1\n"
+        "35 ms, #1 UNKNOWN the transaction is decided, but group 2 has not applied its "
+        "part yet and will do so later; see kvctl status\n");
     rpc_reply_txn(&clients.reply, 0, &(struct rpc_at){.group = 2, .node = 1}, true, 5,
                   NULL, 0);
     leader_replies(clients.last[2]); /* Without a vote. */
@@ -283,14 +286,14 @@ static void missing_results_are_reported_as_lost(void **state)
     goes_on();
     trace_restart();
     votes(2, VOTE_DONE);
-    said("#1 BUSY what the transaction read is lost; try again\n");
+    said("#1 BUSY the transaction's results are lost; try again\n");
     ask(WRITE_TWO "]");
     votes(2, VOTE_DONE);
     goes_on();
     trace_restart();
     votes(2, VOTE_GONE);
-    said("#2 UNKNOWN the transaction was carried out, but what it read is lost; "
-         "read the keys\n");
+    said("#2 UNKNOWN the transaction was applied, but its results are lost; read the "
+         "keys\n");
 }
 
 static void a_read_validates_and_falls_back_to_locks(void **state)
@@ -557,10 +560,10 @@ static void numbered_keys_wait_for_their_level(void **state)
     start_led();
     ask("kv.add [% v]");
     receive_forward(0, 100, "kv.add [% v]");
-    said("#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; "
-         "run: kvctl cluster upgrade\n"
-         "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not heard of the "
-         "cluster's feature level yet\n");
+    said("#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; run: "
+         "kvctl cluster upgrade\n"
+         "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not learned the cluster's "
+         "feature level yet\n");
 }
 
 int main(int argc, char **argv)

@@ -240,8 +240,8 @@ static void a_unit_has_96_mib(void **state)
     }
     assert_replies(
         f, "large keys",
-        "-ERR it needs more than 96 MiB; nothing was changed, do it in smaller "
-        "steps");
+        "-ERR the command, MULTI or script needs more than 96 MiB of memory; nothing "
+        "was changed; split it into smaller steps");
 }
 
 /* ---- bodies ---- */

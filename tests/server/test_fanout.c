@@ -211,7 +211,7 @@ static void a_range_delete_adds_up_what_groups_did(void **state)
     leader_fails(1, KV_EBUSY, "a longer text");
     leader_fails(2, KV_EUNKNOWN, "first");
     leader_fails(FAR, KV_EUNKNOWN, "second");
-    said("#5 UNKNOWN 0 keys were deleted, and perhaps others: first\n");
+    said("#5 UNKNOWN 0 keys were deleted, and possibly more: first\n");
 }
 
 /* ---- backup barriers ---- */
@@ -484,10 +484,11 @@ static void without_a_map_no_group_is_asked(void **state)
         char wanted[160];
 
         ask(requests[i]);
-        (void)snprintf(wanted, sizeof wanted,
-                       "#%zu NO_LEADER the cluster has no map yet; waiting: the first "
-                       "cluster map: a majority of the nodes must be up\n",
-                       i + 1);
+        (void)snprintf(
+            wanted, sizeof wanted,
+            "#%zu NO_LEADER the cluster has no map yet; waiting: for the first cluster "
+            "map; a majority of the nodes must be up\n",
+            i + 1);
         said(wanted);
     }
 }

@@ -23,8 +23,10 @@ static void a_silent_node_is_replaced_elsewhere_and_comes_back(void **state)
     struct net *net = cluster_new(4, 4, 3);
 
     (void)state;
-    assert_reply(net, admin_request(RPC_CLUSTER_SET_HEAL, 0, HEAL_MS), 0,
-                 "the replicas of a node that is silent for 20 s are made elsewhere");
+    assert_reply(
+        net, admin_request(RPC_CLUSTER_SET_HEAL, 0, HEAL_MS), 0,
+        "the replicas of a node that is unreachable for 20 s are rebuilt on other "
+        "nodes");
     for (uint32_t round = 0; round < 2; round++) {
         net_kill(net, 4);
         net_run_ms(net, HEAL_MS - 1000);

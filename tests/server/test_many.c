@@ -347,7 +347,7 @@ static void sixty_four_nodes_are_all_that_fit(void **state)
     join(net, 64, 0, 40);
     settle(net);
     assert_int_equal(ask(net, 64, RPC_CLUSTER_ADD, 65, &a), KV_EBADREQUEST);
-    assert_non_null(strstr(a.text, "a cluster has 64 nodes at most"));
+    assert_non_null(strstr(a.text, "a cluster can have at most 64 nodes"));
     assert_meta(net, 5, 10);
     assert_keys(net);
     net_free(net);

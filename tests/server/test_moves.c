@@ -110,12 +110,12 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
         look(net, at, &seen);
         assert_int_equal(seen.count, lacks);
         assert_int_equal(seen.by_state[MOVE_STUCK], lacks);
-        assert_string_equal(seen.last.why, "node 4 is down. Start it");
+        assert_string_equal(seen.last.why, "node 4 is down; start it");
         assert_true(seen.last.told.from_count == 1 && seen.last.told.from[0] == 3);
         assert_true(seen.last.told.to_count == 1 && seen.last.told.to[0] == 4);
         assert_true(seen.last.told.bytes > 0 && seen.last.told.copied == 0);
     }
-    assert_true(page_has(net, "/readyz", " is stuck: node 4 is down. Start it\n"));
+    assert_true(page_has(net, "/readyz", " is stuck: node 4 is down; start it\n"));
     while (seen.count > 0) {
         for (uint32_t again = 0; again < 2; again++) {
             assert_reply(net,
@@ -150,8 +150,8 @@ static void what_cannot_be_called_off(void **state)
     lose_disk(net, 2);
     assert_reply(
         net, admin_request(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
-        "meta and groups 1 to 6 have 1 of 3 voters: 3 is not copied yet. Start 2 with "
-        "its old disk; if it is lost: kvctl rescue");
+        "meta and groups 1 to 6 have only 1 of 3 voters (node 3 is catching up); start "
+        "node 2 with its old disk or, if it is lost, see: kvctl help rescue");
     net_run_ms(net, MOVES_STUCK_MS);
     look(net, 1, &seen);
     assert_int_equal(seen.by_state[MOVE_STUCK], GROUPS + 1);
@@ -224,8 +224,8 @@ static void a_w_set_by_hand_is_not_guessed(void **state)
     set_w(net, 3);
     assert_reply(
         net, q, KV_EBADREQUEST,
-        "W is 3 of 3 in groups 1 to 6, set by hand. Say what it shall be of 5: --w "
-        "majority | 3 | 4 | 5");
+        "W is explicitly set to 3 of 3 in groups 1 to 6; choose W for 5 replicas with "
+        "--w majority | 3 | 4 | 5");
     q.w = 2;
     assert_reply(net, q, KV_EBADREQUEST, "W cannot be 2 of 5");
     q.w = 4;

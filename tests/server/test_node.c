@@ -420,12 +420,12 @@ static void each_setting_has_its_least_and_greatest(void **state)
     c->id = 4;
     starts_with(net, "initial-cluster does not name this node's id");
     c->nodes[1].id = 1;
-    starts_with(net, "initial-cluster: ids must be different and ascend");
+    starts_with(net, "initial-cluster: ids must be unique and ascending");
     c->nodes[1].host[0] = '\0';
-    starts_with(net, "initial-cluster: every node needs an id from 1 on and a host");
+    starts_with(net, "initial-cluster: every node needs a positive id and a host");
     c->nodes[0].id = 0;
     c->nodes_count = 1;
-    starts_with(net, "initial-cluster: every node needs an id from 1 on and a host");
+    starts_with(net, "initial-cluster: every node needs a positive id and a host");
     c->nodes_count = KV_NODES_MAX + 1;
     starts_with(net, "initial-cluster must name 1 to 64 nodes");
     net_free(net);

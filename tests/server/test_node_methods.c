@@ -178,7 +178,7 @@ static void no_deadline_is_later_than_the_latest(void **state)
 static void a_stopping_node_answers_only_for_itself(void **state)
 {
     struct net *net = net_ready(3, 2);
-    static const char want[] = "NO_LEADER node 1 is stopping; ask another node";
+    static const char want[] = "NO_LEADER node 1 is stopping; try another node";
 
     (void)state;
     node_stop(net->nodes[1].node);
@@ -299,9 +299,10 @@ static void writes_that_cannot_be_done_say_why(void **state)
         assert_true(a.repeated);
         q.value = kv_bytes_str("2"); /* Another request with the same id. */
         assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
-        assert_non_null(
-            strstr(a.text, is_idem ? "this idem key was used for another request"
-                                   : "this seq of the session was used for another"));
+        assert_non_null(strstr(
+            a.text, is_idem
+                        ? "this idem key was used for another request"
+                        : "this sequence number of the session was used for another"));
         q.options.stamp += KV_STAMP_AHEAD_MS_MAX + 1000;
         q.options.seq = 2;
         q.options.idem = kv_bytes_str("other");

@@ -78,8 +78,8 @@ static void a_node_missing_from_the_map_halts(void **state)
     fx.map.groups_count = 1;
     receive_map(1);
     said("info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
-         "halt KV_ECLOSED: node 2 was removed: the cluster does without it, and its "
-         "data directory may be deleted\n");
+         "halt KV_ECLOSED: node 2 was removed from the cluster; its data directory can "
+         "be deleted\n");
 }
 
 /* ---- rollback detection ---- */
@@ -132,8 +132,9 @@ static void the_highest_group_id_is_not_skipped(void **state)
         receive_state(1, 2, 0, 0);
         advance(2100);
     }
-    said("10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the "
-         "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
+    said(
+        "10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the nodes "
+        "that are down; if a node is permanently lost, see docs/recovery.md\"\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
         const char *type;
 
@@ -157,9 +158,9 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     assert_int_equal(rollback_detect_deadline_ms(self), fx.now_ms + 100);
     advance(100);
-    said("warn: node=2 data=older text=\"the other nodes know a later start of this "
-         "one: its data folder was put back; it votes again once it has heard them "
-         "all\"\n"
+    said("warn: node=2 data=older text=\"the data directory was rolled back: other "
+         "nodes have seen a later start of this node; it cannot vote until it has "
+         "reached all other nodes\"\n"
          "100 ms, notes folder\n"
          "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback\n");
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
@@ -169,12 +170,14 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
         receive_state(1, 2, 0, 0);
         advance(2100);
     }
-    said("10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the "
-         "nodes that are down; if one is lost for good: docs/recovery.md\"\n");
+    said(
+        "10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the nodes "
+        "that are down; if a node is permanently lost, see docs/recovery.md\"\n");
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
     assert_int_equal(start_node(), 0);
-    said("warn: node=2 data=copied text=\"the data folder was copied, or put back "
-         "out of a backup: this node votes again once it has heard all others\"\n"
+    said("warn: node=2 data=copied text=\"suspected rollback: the data directory was "
+         "copied or restored from a backup; this node cannot vote until it has reached "
+         "all other nodes\"\n"
          "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
          "0 ms, link 102 dials h1:101\n");
     assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));

@@ -36,15 +36,15 @@ static void the_status_is_what_this_node_knows(void **state)
          "voters [1 3]}]}\n");
     ask("cluster.moves []");
     ask("cluster.map []");
-    said("#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes "
-         "900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is "
-         "down. Start it}]}\n"
-         "#3 {at [0 0 0 2 linearizable 0], node 2, v 1, cluster 00000000000000c1, "
-         "epoch 20, vnodes 8, nodes [{id 1, host h1, client 100, peer 101, http "
-         "107, zone } {id 2, host h2, client 200, peer 201, http 205, zone } {id 3, "
-         "host h3, client 300, peer 301, http 307, zone }], groups [{id 1, w 0, "
-         "replicas [[1 1] [2 2] [3 3]]} {id 2, w 2, replicas [[1 1] [3 3]]}], "
-         "leaders [1 1]}\n");
+    said(
+        "#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes "
+        "900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is "
+        "down; start it}]}\n"
+        "#3 {at [0 0 0 2 linearizable 0], node 2, v 1, cluster 00000000000000c1, epoch "
+        "20, vnodes 8, nodes [{id 1, host h1, client 100, peer 101, http 107, zone } "
+        "{id 2, host h2, client 200, peer 201, http 205, zone } {id 3, host h3, client "
+        "300, peer 301, http 307, zone }], groups [{id 1, w 0, replicas [[1 1] [2 2] "
+        "[3 3]]} {id 2, w 2, replicas [[1 1] [3 3]]}], leaders [1 1]}\n");
     ask("session.open []");
     ask("session.keepalive [5]");
     ask("session.close [5]");

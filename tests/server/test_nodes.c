@@ -141,11 +141,11 @@ static void what_was_done_is_not_done_to_another_node(void **state)
     assert_int_equal(net_lines(net, "is=state_lost"), 0);
     assert_reply(net, add, 0, "5.1f0c9a7c");
     assert_reply(net, admin_request(RPC_CLUSTER_REMOVE, 4, 0), 0,
-                 "node 4: not in the cluster any more");
+                 "node 4: already removed");
     add.value = kv_bytes_str("node1:2000");
     assert_reply(net, add, KV_EBADREQUEST, "node 1 has this port, or the next one");
     add.value = kv_bytes_str("0.0.0.0:7410");
-    assert_reply(net, add, KV_EBADREQUEST, "nobody can connect to this host");
+    assert_reply(net, add, KV_EBADREQUEST, "a wildcard host is not reachable");
     net_free(net);
 }
 
@@ -246,14 +246,16 @@ static void what_cannot_be_is_refused(void **state)
     assert_refused(net, RPC_CLUSTER_REMOVE, 9, 0, "there is no node 9");
     assert_refused(
         net, RPC_CLUSTER_REMOVE, 2, 0,
-        "3 nodes for 3 replicas: nobody can take those of node 2. Add one: kvctl "
-        "node add   or keep fewer: kvctl cluster set-replicas 1");
-    assert_refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 5,
-                   "5 replicas need 5 nodes, and there are 3. First: kvctl node add");
+        "3 nodes for 3 replicas: no other node can take the replicas of node 2; first "
+        "run kvctl node add, or: kvctl cluster set-replicas 1");
+    assert_refused(
+        net, RPC_CLUSTER_SET_REPLICAS, 0, 5,
+        "5 replicas require 5 nodes, but the cluster has 3; add nodes with: kvctl node "
+        "add");
     assert_refused(net, RPC_CLUSTER_SET_REPLICAS, 0, 0, "1 to 7 replicas, not 0");
     /* A node that was added but never started is removed at once. */
     assert_done(net, RPC_CLUSTER_ADD, 4, 0);
-    assert_refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 has not come yet");
+    assert_refused(net, RPC_CLUSTER_REPLACE, 4, 0, "node 4 has not joined yet");
     assert_done(net, RPC_CLUSTER_REMOVE, 4, 0);
     settle(net);
     assert_null(map_node_find(&net->nodes[1].node->map, 4));
@@ -406,7 +408,7 @@ static void a_second_process_does_not_move_a_running_node(void **state)
     net_raw_send(net, net_raw_open(net, 1), buf_bytes(&b));
     buf_close(&b);
     net_run_ms(net, 3000);
-    assert_int_equal(net_lines(net, "two processes run with the same id"), 1);
+    assert_int_equal(net_lines(net, "two processes are running with the same --id"), 1);
     assert_string_equal(map_node_find(&n->map, 3)->host, "node3");
     assert_int_equal(n->map.epoch, epoch);
     net_free(net);

@@ -120,8 +120,8 @@ static void each_node_knows_where_authentication_is_optional(void **state)
     assert_false(readyz_has(net, "door"));
     net->nodes[2].node->config.auth = RPC_AUTH_OPTIONAL;
     net_run_ms(net, 2 * PEERS_STATE_MS);
-    assert_true(readyz_has(net, "[-]door open at node 2: "));
-    assert_false(readyz_has(net, "door open at node 3"));
+    assert_true(readyz_has(net, "[-]authentication is not required at node 2: "));
+    assert_false(readyz_has(net, "authentication is not required at node 3"));
     net_free(net);
 }
 
@@ -151,7 +151,7 @@ static void expiry_is_reported_in_the_warning_period(void **state)
     expiry_judge(&tls, 93 * day, &e);
     assert_string_equal(
         e.words,
-        "intermediate CA 7 days left: put its renewed certificate into tls.crt");
+        "intermediate CA 7 days left: put the renewed certificate into tls.crt");
 }
 
 int main(int argc, char **argv)

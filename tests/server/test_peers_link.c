@@ -187,36 +187,36 @@ static void each_refusal_says_why(void **state)
     hello(accept_link(), .from = 3, .flags = USUAL,
           .cluster = 5); /* It is logged once. */
     said("link 1 to 3: HELLO epoch=20 refused formed why=1\n"
-         "warn: peer=3 node=2 refused=yes why=\"it belongs to another cluster: "
-         "compare --initial-cluster, --groups and --replicas\"\n"
+         "warn: peer=3 node=2 refused=yes why=\"the clusters differ; compare "
+         "--initial-cluster, --groups and --replicas\"\n"
          "refused +1\n"
          "link 2 to 3: HELLO epoch=20 refused formed why=1\n"
          "refused +1\n");
     hello(complete_dial(), .from = 3, .flags = USUAL);
     said("link 101 to 1: HELLO epoch=20 ask formed\n"
          "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
-         "warn: peer=1 node=2 refused=yes why=\"another node answers at its "
-         "address: compare --initial-cluster and --id\"\n"
+         "warn: peer=1 node=2 refused=yes why=\"another node answers at the address; "
+         "compare --initial-cluster and --id\"\n"
          "refused +1\n");
     hello(accept_link(), .from = 9, .flags = USUAL, .epoch = EPOCH - 1);
-    said(
-        "link 3 to 9: MAP 20\n"
-        "link 3 to 9: HELLO epoch=20 refused formed why=3\n"
-        "warn: link=3 node=2 peer=9 refused=yes why=\"it is no node of this cluster\"\n"
-        "refused +1\n");
+    said("link 3 to 9: MAP 20\n"
+         "link 3 to 9: HELLO epoch=20 refused formed why=3\n"
+         "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
+         "member of the cluster\"\n"
+         "refused +1\n");
     hello(accept_link(), .from = 3, .flags = USUAL, .level_max = 8);
     hello(accept_link(), .from = 3, .flags = USUAL, .level_min = LEVEL_NEWEST + 1,
           .level_max = LEVEL_NEWEST + 1);
     said("link 4 to 3: HELLO epoch=20 refused formed why=6\n"
-         "warn: peer=3 node=2 refused=yes why=\"its kvd is too old for this "
-         "cluster: start a newer one\"\n"
+         "warn: peer=3 node=2 refused=yes why=\"the rejected node's kvd is too old for "
+         "the cluster; upgrade it\"\n"
          "refused +1\n"
          "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
          "refused +1\n");
     say("%s\n%s\n", peers_trouble(self, 3), peers_trouble(self, SELF));
     receive_frame(fx.links, PEER_RAFT, 0); /* A refused link's frames are ignored. */
     hello(accept_link(), .from = 3, .flags = USUAL, .level_min = 9);
-    said("its kvd is too old for this cluster: start a newer one\n"
+    said("the rejected node's kvd is too old for the cluster; upgrade it\n"
          "\n"
          "info: peer=3 node=2 link=up host=h3 port=301\n"
          "link 6 to 3: HELLO epoch=20 stored formed\n");
@@ -229,9 +229,11 @@ static void a_second_process_is_refused_while_the_first_is_heard(void **state)
     start_linked();
     fx.now_ms += PEERS_TWIN_MS_MAX - 1;
     hello(accept_link(), .from = 3, .flags = USUAL, .start = 6);
-    said("link 2 to 3: HELLO epoch=20 refused formed why=5\n"
-         "warn: peer=3 node=2 refused=yes why=\"two processes run with the same id\"\n"
-         "refused +1\n");
+    said(
+        "link 2 to 3: HELLO epoch=20 refused formed why=5\n"
+        "warn: peer=3 node=2 refused=yes why=\"two processes are running with the same "
+        "--id\"\n"
+        "refused +1\n");
     hello(accept_link(), .from = 3, .disk = 0xe3, .start = 1, .no_map = true);
     said("link 3 to 3: HELLO epoch=20 refused formed why=5\n"
          "refused +1\n");
@@ -256,8 +258,8 @@ static void an_empty_disk_is_noted_for_a_while(void **state)
     hello(accept_link(), .from = 3, .flags = USUAL, .disk = 0xe3);
     assert_int_equal(peers_blank(self, 3), 0);
     said("link 1 to 3: HELLO epoch=20 refused formed why=4\n"
-         "warn: peer=3 node=2 refused=yes why=\"its data directory was lost or "
-         "replaced\"\n"
+         "warn: peer=3 node=2 refused=yes why=\"the rejected node's data directory was "
+         "lost or replaced\"\n"
          "refused +1\n");
     hello(accept_link(), .from = 3, .disk = 0xe3, .no_map = true, .level_max = 12);
     said("link 2 to 3: MAP 20\n"
@@ -296,8 +298,8 @@ static void a_node_that_joins_says_its_secret(void **state)
     hello(accept_link(), .from = 4, .cluster = 5, .flags = FLAG(JOIN), .epoch = 78);
     said("link 5 to 4: MAP 20\n"
          "link 5 to 4: HELLO epoch=20 refused formed why=4\n"
-         "warn: peer=4 node=2 refused=yes why=\"its data directory was lost or "
-         "replaced\"\n"
+         "warn: peer=4 node=2 refused=yes why=\"the rejected node's data directory was "
+         "lost or replaced\"\n"
          "refused +1\n");
     advance(PEERS_REFUSED_MS - 1);
     trace_restart();
@@ -312,15 +314,15 @@ static void refusals_by_others_are_logged(void **state)
     hello(complete_dial(), .from = 1, .flags = FLAG(REFUSED) | REFUSAL_LEVEL << 8);
     advance(400);
     said("link 101 to 1: HELLO epoch=20 ask formed\n"
-         "warn: peer=1 node=2 refuses_us=yes why=\"its kvd is too old for this "
-         "cluster: start a newer one\"\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's kvd is too old "
+         "for the cluster; upgrade it\"\n"
          "link 101 closed\n"
          "144 ms, link 102 dials h1:101\n");
     hello(accept_link(), .from = 3, .flags = FLAG(REFUSED));
     hello(accept_link(), .from = 3, .flags = FLAG(REFUSED) | REFUSALS_COUNT << 8);
     hello(accept_link(), .from = 9, .flags = FLAG(REFUSED));
-    said("warn: peer=3 node=2 refuses_us=yes why=\"this node is no member of its "
-         "cluster; see: kvctl node add\"\n"
+    said("warn: peer=3 node=2 refuses_us=yes why=\"this node is not a member of the "
+         "peer's cluster; see: kvctl node add\"\n"
          "link 1 closed\n"
          "warn: peer=3 node=2 refuses_us=yes why=\"it is refused\"\n"
          "link 2 closed\n"
@@ -328,15 +330,16 @@ static void refusals_by_others_are_logged(void **state)
     hello(complete_dial(), .from = 3,
           .flags = FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
     said("link 102 to 1: HELLO epoch=20 ask formed\n"
-         "warn: peer=1 node=2 refuses_us=yes why=\"its data directory was lost or "
-         "replaced\"\n"
+         "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's data directory "
+         "was lost or replaced\"\n"
          "link 102 closed\n");
     hello(accept_link(), .from = 3, .flags = FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said("halt KV_ELOST: node 3 knows this node with another data directory: that "
-         "of node 2 was lost or replaced, and with it votes and acknowledged "
-         "writes. Bring it back in place of this one, which is new; if it is gone, "
-         "the others go on without this node: kvctl export from them, and kvctl "
-         "import into a new cluster (docs/recovery.md)\n");
+    said("halt KV_ELOST: node 3 knows this node with a different data directory: the "
+         "directory of node 2 was lost or replaced, along with its votes and "
+         "acknowledged writes. Put the original directory back in place of this new "
+         "one. If it is gone, the other nodes continue without this node; run kvctl "
+         "export against them and kvctl import into a new cluster (see "
+         "docs/recovery.md)\n");
 }
 
 static void a_certificate_names_the_only_sender(void **state)
@@ -348,21 +351,21 @@ static void a_certificate_names_the_only_sender(void **state)
     node_link_open(self, 101, true, &from);
     run_loop();
     said("link 101 to 3: HELLO epoch=20 refused formed why=2\n"
-         "warn: peer=1 node=2 refused=yes why=\"another node answers at its "
-         "address: compare --initial-cluster and --id\"\n"
+         "warn: peer=1 node=2 refused=yes why=\"another node answers at the address; "
+         "compare --initial-cluster and --id\"\n"
          "refused +1\n");
     node_link_open(self, 1, false, &from);
     hello(1, .from = 1, .flags = USUAL);
     said("link 1 to 3: HELLO epoch=20 refused formed why=7\n"
-         "warn: peer=3 node=2 refused=yes why=\"its certificate is that of another "
-         "node\"\n"
+         "warn: peer=3 node=2 refused=yes why=\"the rejected node uses the certificate "
+         "of another node\"\n"
          "refused +1\n");
     node_link_open(self, 2, false, &from);
     hello(2, .from = 3, .flags = USUAL);
     trace_restart();
     hello(2, .from = 1, .flags = USUAL);
-    said("warn: link=2 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"the "
-         "sender differs from its certificate\"\n"
+    said("warn: link=2 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"the sender "
+         "does not match its certificate\"\n"
          "link 2 closed\n"
          "info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"
@@ -393,8 +396,8 @@ static void a_newer_map_is_awaited_and_the_handshake_restarts(void **state)
     said("info: peer=4 node=2 link=up host=h4 port=401\n"
          "link 2 to 4: HELLO epoch=21 stored formed\n");
     receive_map(accept_link());
-    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_EPROTO why=\"a frame "
-         "before HELLO\"\n"
+    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_EPROTO why=\"frame "
+         "received before HELLO\"\n"
          "link 3 closed\n"
          "closed_protocol +1\n");
 }
@@ -434,8 +437,8 @@ static void a_map_ends_links_to_who_is_gone(void **state)
     fx.map.nodes[1].incarnation++;
     receive_map(101);
     said("info: map epoch=23 nodes=4 groups=3 adopted=yes\n"
-         "halt KV_ELOST: node 2 was replaced: the cluster goes on with another data "
-         "directory in place of this one, which is not needed any more\n");
+         "halt KV_ELOST: node 2 was replaced: the cluster uses another data directory "
+         "for it, and this one is not needed\n");
 }
 
 static void each_second_all_hear_the_state_and_one_is_asked(void **state)
@@ -496,8 +499,8 @@ static void a_state_frame_has_leaders_and_the_auth_mode(void **state)
     receive_state(1, KV_GROUPS_MAX - 1, 3, 7);
     said("");
     receive_state(1, KV_GROUPS_MAX, 3, 7);
-    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
-         "that no node sends\"\n"
+    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
+         "frame type or body\"\n"
          "link 1 closed\n"
          "info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"
@@ -538,8 +541,8 @@ static void frames_are_counted_in_whatever_pieces(void **state)
     b.data[0]++;
     link_input(1, b.data, b.len);
     run_loop();
-    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"a "
-         "stranger's frame is too large\"\n"
+    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"frame "
+         "too large for an unidentified peer\"\n"
          "link 3 closed\n"
          "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"not a "
          "frame\"\n"
@@ -585,7 +588,7 @@ static void a_link_without_memory_is_closed(void **state)
     run_loop();
     advance(20);
     said("link 9 closed\n"
-         "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"no "
+         "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"out of "
          "memory for a frame\"\n"
          "link 101 closed\n"
          "info: peer=1 node=2 link=down\n"

@@ -195,8 +195,8 @@ static void a_node_speaks_for_its_own_replicas_only(void **state)
     assert_int_equal(group_leader_node(node_group(self, 1)), 3);
     buf_append(&fx.body, "\xc1", 1);
     receive_frame(1, PEER_RAFT, 0);
-    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"a frame "
-         "that no node sends\"\n"
+    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
+         "frame type or body\"\n"
          "link 1 closed\n"
          "info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"
@@ -313,11 +313,11 @@ static void large_answers_to_reads_give_way(void **state)
     said("link 1 to 3: REPLY 1 KV_EBUSY\n"
          "link 1 to 3: REPLY 2 KV_EBUSY\n"
          "link 1 to 3: REPLY 3 KV_EBUSY\n"
-         "link 1 to 3: REPLY 4 KV_EBUSY 163 ms: the link to the node that was asked "
-         "is full; try again\n"
+         "link 1 to 3: REPLY 4 KV_EBUSY 163 ms: the link to the forwarding node is "
+         "congested; try again\n"
          "link 1 to 3: REPLY 5 KV_EBUSY\n"
-         "link 1 to 3: REPLY 6 KV_EBUSY 163 ms: the link to the node that was asked "
-         "is full; try again\n");
+         "link 1 to 3: REPLY 6 KV_EBUSY 163 ms: the link to the forwarding node is "
+         "congested; try again\n");
     assert_int_equal(request_pool_refusals(self->requests)[LANE_URGENT], 1);
     assert_int_equal(request_pool_refusals(self->requests)[LANE_ORDINARY], 1);
 }

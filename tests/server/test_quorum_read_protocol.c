@@ -34,13 +34,14 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
     start_serving();
     ask("kv.get [@2 {level quorum, deadline_ms 100}]");
     advance_linked(100);
-    said("link 1 to 3: ASK 1 r2 k7 goal=0\n"
-         "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
-         "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
-         "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
-         "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
-         "100 ms, #1 TIMEOUT group 2: 0 of 2 replicas answered before the deadline, "
-         "which is not enough; are most of its nodes up? see kvctl status\n");
+    said(
+        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+        "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+        "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "100 ms, #1 TIMEOUT group 2: only 0 of 2 replicas replied before the deadline; "
+        "check that a majority of its nodes is up: kvctl status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 0, "v");
     said("link 101 to 1: ASK 2 r2 k7 goal=0\n"
@@ -55,7 +56,8 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
          "#3 {at [2 1041 7 1 quorum 0], found true, rev 941, value newer}\n"
          "link 101 to 1: ASK 4 r2 k7 goal=0\n"
          "link 1 to 3: ASK 4 r2 k7 goal=0\n"
-         "#4 BAD_QUORUM group 2: r is 3; it can be 1 to 2, so that W and R overlap\n");
+         "#4 BAD_QUORUM group 2: r is 3; it must be 1 to 2 so that the read and write "
+         "quorums overlap\n");
     advance(PEERS_QUIET_MS_MAX);
     receive_state(101, 2, 0, 0);
     trace_restart();
@@ -80,8 +82,9 @@ static void a_quorum_read_waits_for_a_pending_write(void **state)
          "55 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
          "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
          "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
-         "120 ms, #1 TIMEOUT group 2: a write of the key was not decided before the "
-         "deadline; 1 of 2 replicas answered, has the group a leader?\n");
+         "120 ms, #1 TIMEOUT group 2: a write of the key was still pending at the "
+         "deadline; 1 of 2 replicas replied; check that the group has a leader: kvctl "
+         "status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 42, "old");
     tells(1, 2, 41, 45, "longer");
@@ -135,7 +138,7 @@ static void quorum_reads_in_flight_are_limited(void **state)
         ask_on(conn, "kv.get [@2 {level quorum}]");
     }
     ask("kv.get [@2 {level quorum}]");
-    said("#4097 BUSY 81 ms: too many quorum reads are under way; try again\n");
+    said("#4097 BUSY 81 ms: too many quorum reads are in flight; try again\n");
 }
 
 static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)

@@ -249,7 +249,8 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
         unknown += kv_bytes_equal(
             hear_raw(net, c),
             kv_bytes_str(
-                "-UNKNOWN it was done, but there is no room for its answer\r\n"));
+                "-UNKNOWN the command was executed, but the node has no memory for "
+                "its reply\r\n"));
     }
     assert_in_range(unknown, 2, 5);
     assert_asks(c, "get k5", "small");
@@ -274,7 +275,7 @@ static void keys_that_find_no_room_say_why(void **state)
         assert_int_equal(hear_raw(net, c).data[0], '*');
         if (more) {
             assert_string_equal(hear(net, c, 1),
-                                "-TRYAGAIN the node's memory for answers is used up");
+                                "-TRYAGAIN the node's memory for replies is used up");
         } else {
             assert_int_equal(hear_raw(net, c).data[0], '*');
         }

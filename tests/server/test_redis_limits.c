@@ -443,9 +443,10 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
                        last + more);
         assert_formatted(
             hear(net, c, send_step(net, c, step)), "+OK +OK +QUEUED %s +OK",
-            more == 0 ? "+QUEUED"
-                      : "-ERR a transaction has 1.5 MiB at most. For bulk loads: "
-                        "pipeline(transaction=False)");
+            more == 0
+                ? "+QUEUED"
+                : "-ERR a transaction must not exceed 1.5 MiB. For bulk loads, use "
+                  "pipeline(transaction=False)");
     }
     redis = net->nodes[1].node->redis;
     redis->bytes_max = 10000;
@@ -461,8 +462,8 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
 static void a_node_has_so_many_patterns_and_subscriptions(void **state)
 {
     static const char full[] =
-        "-ERR a node has 131072 subscriptions at most, and 64 patterns of keys; a "
-        "cluster has 4096 patterns, of 131072 bytes together";
+        "-ERR subscription limit reached: 131072 subscriptions and 64 keyspace "
+        "patterns per node, 4096 patterns with a total of 131072 bytes per cluster";
     struct net *net = *state;
     struct net_client *a = net_connect(net, 1), *b = net_connect(net, 1);
     struct net_client *c = net_connect(net, 1);
@@ -476,8 +477,10 @@ static void a_node_has_so_many_patterns_and_subscriptions(void **state)
     assert_asks(b, "subscribe last", "*3 subscribe last :2");
     assert_asks(b, "subscribe last", "*3 subscribe last :2");
     assert_asks(b, "subscribe 7", full);
-    assert_string_equal(hear(net, c, send_step(net, c, "pubsub channels <500*x>")),
-                        "-ERR the pattern is too long for so many channels");
+    assert_string_equal(
+        hear(net, c, send_step(net, c, "pubsub channels <500*x>")),
+        "-ERR the pattern is too long to match against this many channels; use a "
+        "shorter pattern");
     assert_asks(c, "pubsub channels las?", "*1 last");
 }
 

@@ -401,9 +401,11 @@ static void no_request_is_left_without_memory_or_at_the_end(void **state)
     fenced("c", 5000);
     lock_views_free(self);
     info(0, 40, 1);
-    said("#1 KV_EBUSY no memory for a question; try again\n"
+    said("#1 KV_EBUSY no memory to verify the fencing token; try again\n"
          "ask 0, key a: lock.info for 4900 ms\n"
-         "#4 hears nothing\n#3 hears nothing\n#2 hears nothing\n");
+         "#4 hears nothing\n"
+         "#3 hears nothing\n"
+         "#2 hears nothing\n");
 }
 
 /* ---- command batches ---- */
@@ -486,12 +488,15 @@ static void commands_of_another_node_stay_as_they_are(void **state)
         eval_request_submit(self, req);
     }
     eval_request_submit(self, req);
-    said("#1 KV_EBADREQUEST redis.write is for nodes; speak RESP to this port\n"
-         "#1 routed, tries=0\n"
-         "#2 KV_EBADREQUEST bf.exists is served at the levels linearizable and stale\n"
-         "#2 KV_EBUSY no memory for the request; try again\n"
-         "#2 KV_EBUSY no memory for the request; try again\n"
-         "#2 routed, tries=0\n");
+    said(
+        "#1 KV_EBADREQUEST redis.write is reserved for nodes; connect a Redis client "
+        "to this port instead\n"
+        "#1 routed, tries=0\n"
+        "#2 KV_EBADREQUEST bf.exists supports only the consistency levels linearizable "
+        "and stale\n"
+        "#2 KV_EBUSY out of memory for the request; try again\n"
+        "#2 KV_EBUSY out of memory for the request; try again\n"
+        "#2 routed, tries=0\n");
     buf_close(&b);
 }
 

@@ -227,8 +227,8 @@ static void a_write_that_fails_is_made_up_for(void **state)
     carry_out();
     said("KV_EIO: \n"
          "KV_EIO: \n"
-         "done: node 2 is ready, 3 of its logs go on. Start it once all nodes that "
-         "are left have carried out the plan\n");
+         "done: node 2 is ready; 3 of its logs were continued. Start it once the plan "
+         "is applied on all surviving nodes\n");
     each_kind_is_continued();
 }
 
@@ -303,17 +303,20 @@ static void a_log_that_is_not_as_reported_is_refused(void **state)
         if (i == 4) {
             log_begins(1);
         }
-        is_refused_with("group 1 has changed since its report. Stop all nodes, and "
-                        "make reports and plan anew");
+        is_refused_with(
+            "group 1 has changed since its report; stop all nodes, then create new "
+            "reports and a new plan");
     }
 }
 
 static void a_plan_for_another_dir_or_time_is_refused(void **state)
 {
-    static const char other[] = "the plan was made without this folder's report. Make "
-                                "one with it: kvctl rescue plan";
-    static const char changed[] = "the cluster has changed since the reports. Stop all "
-                                  "nodes, and make reports and plan anew";
+    static const char other[] =
+        "the plan does not include this data directory's report; create a plan that "
+        "does with: kvctl rescue plan";
+    static const char changed[] =
+        "the cluster has changed since the reports; stop all nodes, then create new "
+        "reports and a new plan";
 
     (void)state;
     plan->cluster++;
@@ -325,13 +328,13 @@ static void a_plan_for_another_dir_or_time_is_refused(void **state)
     is_refused_with(other);
     plan->left[1] = (struct store_peer){SELF, 0xd2};
     assert_restarted(9);
-    is_refused_with("the plan contradicts itself; make it anew");
+    is_refused_with("the plan is inconsistent; create a new plan");
     meta_gets_map(EPOCH, EPOCH + 1);
     is_refused_with(changed);
     meta_gets_map(EPOCH + 1, EPOCH + RESCUE_STEP - 1);
     is_refused_with(changed);
     meta_gets_map(EPOCH + RESCUE_STEP - 1, EPOCH + RESCUE_STEP);
-    is_refused_with("this plan, or a later one, was carried out before");
+    is_refused_with("this plan or a later one has already been applied");
 }
 
 static void a_dir_without_meta_takes_the_map_too(void **state)
@@ -349,9 +352,10 @@ static void a_copied_dir_is_told_how_to_start(void **state)
     (void)state;
     store_note("folder", kv_bytes_str("of another place"));
     carry_out();
-    said("done: node 2 is ready, 0 of its logs go on. Start it with --trust-data, as "
-         "this folder is a copy, once all nodes that are left have carried out the "
-         "plan\n");
+    said(
+        "done: node 2 is ready; 0 of its logs were continued. Start it with "
+        "--trust-data, because this data directory is a copy, once the plan is applied "
+        "on all surviving nodes\n");
 }
 
 int main(int argc, char **argv)

@@ -364,13 +364,13 @@ static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
             group_lists(1, 0, "ac");
             due_in(0);
         }
-        said(has_auth ? "deadlocks=1: the youngest wait of each is given up\n"
-                        "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", "
-                        "who waits, over 1 more lock, for c, which you hold\n"
-                      : "deadlocks=1: the youngest wait of each is given up\n"
-                        "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", "
-                        "who waits for a, held by \"a\", who waits for c, which you "
-                        "hold\n");
+        said(has_auth
+                 ? "deadlocks=1: canceling the newest wait in each cycle\n"
+                   "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", who "
+                   "waits, through 1 more lock, for c, which you hold\n"
+                 : "deadlocks=1: canceling the newest wait in each cycle\n"
+                   "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", who "
+                   "waits for a, held by \"a\", who waits for c, which you hold\n");
         group_lists(FAR, 0, "");
         due_in(300);
         said("group 1: l\ngroup 70: l\n");
@@ -528,7 +528,7 @@ static void a_peer_hears_of_this_node_alone_and_at_once(void **state)
         world.is_full = i == 0;
         world.report_error = i == 0 ? 0 : KV_ENOMEM;
         diag_collect_request(self, req);
-        said("0: BUSY no room for the report; try again\n");
+        said("0: BUSY out of memory for the diagnostics report; try again\n");
     }
 }
 
@@ -547,9 +547,13 @@ static void so_many_wait_and_hear_when_the_node_stops(void **state)
     for (uint32_t i = 0; i <= DIAG_COLLECT_WAITING_MAX; i++) {
         client_asks(i, 5000);
     }
-    said("0: BUSY behind 256, too many wait for the nodes' facts; try again\n"
-         "ask 1 #1\nask 3 #2\nask 4 #3\n"
-         "256: BUSY behind 256, too many wait for the nodes' facts; try again\n");
+    said("0: BUSY behind 256, too many requests are waiting for diagnostics; try "
+         "again\n"
+         "ask 1 #1\n"
+         "ask 3 #2\n"
+         "ask 4 #3\n"
+         "256: BUSY behind 256, too many requests are waiting for diagnostics; try "
+         "again\n");
     diag_collect_free(self);
     for (uint32_t i = 0; i < DIAG_COLLECT_WAITING_MAX; i++) {
         len += (size_t)snprintf(want + len, sizeof want - len,

@@ -35,8 +35,8 @@ static void a_forwarded_request_has_a_shorter_deadline(void **state)
     done();
     advance_linked(100);
     say_router();
-    said("50 ms, #3 TIMEOUT group 2: no answer from node 1 before the deadline\n"
-         "100 ms, #2 UNKNOWN group 2: no answer from node 1 before the deadline\n"
+    said("50 ms, #3 TIMEOUT group 2: no reply from node 1 before the deadline\n"
+         "100 ms, #2 UNKNOWN group 2: no reply from node 1 before the deadline\n"
          "waiting=0 forwarded=1 forwards=4 retries=0 unknown=1 stale=2\n");
 }
 
@@ -71,10 +71,10 @@ static void retries_back_off_exponentially(void **state)
     said("link 1 to 3: FORWARD 10 flags=0 left=3930 kv.put [k7 v]\n");
     leader_fails(0, KV_ENOLEADER, "none");
     advance_linked(5000);
-    said("5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER "
-         "ms=5000 queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
-         "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; are most of "
-         "its nodes up? see kvctl status\n");
+    said("5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER ms=5000 "
+         "queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
+         "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; check that a "
+         "majority of its nodes is up: kvctl status\n");
 }
 
 static void an_unsent_request_is_retried(void **state)
@@ -99,11 +99,11 @@ static void an_unsent_request_is_retried(void **state)
     said("info: peer=1 node=2 link=down\n"
          "link 102 dials h1:101\n"
          "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
-         "read the key to see whether it was done\n"
+         "read the key to see whether the write was applied\n"
          "#2 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
-         "read the key to see whether it was done\n"
+         "read the key to see whether the write was applied\n"
          "#3 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
-         "read the key to see whether it was done\n"
+         "read the key to see whether the write was applied\n"
          "waiting=1 forwarded=0 forwards=6 retries=3 unknown=3 stale=0\n");
     receive_state(1, 2, 3, 8);
     said("link 1 to 3: FORWARD 7 flags=0 left=4950 kv.put [k7 third]\n");
@@ -128,7 +128,7 @@ static void a_write_sent_to_a_removed_node_is_unknown(void **state)
          "link 101 to 1: MAP 21\n"
          "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
          "#1 UNKNOWN group 2: the link to node 1 was lost after the write was sent; "
-         "read the key to see whether it was done\n");
+         "read the key to see whether the write was applied\n");
 }
 
 static void a_full_link_is_tried_again(void **state)
@@ -138,8 +138,8 @@ static void a_full_link_is_tried_again(void **state)
     fx.queued = 1u << 30;
     ask("kv.put [@2 v {deadline_ms 95}]");
     advance_linked(100);
-    said("100 ms, #1 TIMEOUT group 2: the deadline passed before it was sent; are "
-         "most of its nodes up? see kvctl status\n");
+    said("100 ms, #1 TIMEOUT group 2: the deadline passed before the request was sent; "
+         "check that a majority of its nodes is up: kvctl status\n");
     ask("kv.put [@2 v]");
     advance_linked(40);
     fx.queued = 0;
@@ -166,9 +166,10 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
          "deadline_ms 300}]\n");
     leader_fails(0, KV_ENOLEADER, "none");
     advance_linked(300);
-    said("140 ms, #3 TIMEOUT group 1: no answer from node 1 before the deadline\n"
-         "280 ms, #1 UNKNOWN group 2: no answer in time, and the lock may be held; "
-         "ask again as the same owner, or release it\n");
+    said(
+        "140 ms, #3 TIMEOUT group 1: no reply from node 1 before the deadline\n"
+        "280 ms, #1 UNKNOWN group 2: no reply before the deadline, and the lock may be "
+        "held; retry as the same owner, or release the lock\n");
     receive_state(1, 2, 3, 9);
     ask("lock.acquire [@2 {owner me}]");
     trace_restart();
@@ -180,8 +181,8 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
     said("info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"
          "info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
-         "#4 UNKNOWN group 2: no answer in time, and the lock may be held; ask "
-         "again as the same owner, or release it\n"
+         "#4 UNKNOWN group 2: no reply before the deadline, and the lock may be held; "
+         "retry as the same owner, or release the lock\n"
          "waiting=0 forwarded=1 forwards=6 retries=4 unknown=0 stale=0\n");
 }
 
@@ -201,11 +202,11 @@ static void every_refusal_of_a_repeated_acquire_is_unknown(void **state)
         advance_linked(20);
         trace_restart();
         leader_fails(0, codes[i], "refused");
-        (void)snprintf(want, sizeof want,
-                       "#%zu UNKNOWN an earlier attempt may have acquired the lock; "
-                       "ask again as the same owner, or release it. The last attempt: "
-                       "%s refused\n",
-                       i + 1, kv_err_word(codes[i]));
+        (void)snprintf(
+            want, sizeof want,
+            "#%zu UNKNOWN an earlier attempt may have acquired the lock; retry as the "
+            "same owner, or release the lock. The last attempt: %s refused\n",
+            i + 1, kv_err_word(codes[i]));
         said(want);
     }
 }
@@ -228,8 +229,8 @@ static void a_read_of_any_replica_tries_them_in_turn(void **state)
     trace_restart();
     ask("kv.get [@2 {level session, forward false}]");
     receive_forward(0, 100, "kv.get [@2 {level stale}]");
-    said("#2 NO_LEADER group 2: no leader is known here; try again\n"
-         "link 1 to 3: REPLY 3 KV_ENOLEADER group 2: no leader is known here; try "
+    said("#2 NO_LEADER group 2: this node knows no leader; try again\n"
+         "link 1 to 3: REPLY 3 KV_ENOLEADER group 2: this node knows no leader; try "
          "again\n");
     advance(PEERS_QUIET_MS_MAX);
     trace_restart();
@@ -267,8 +268,8 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
     ask("kv.put [@2 v {forward false}]");
     receive_forward(0, 100, "kv.put [@2 v]");
     receive_forward(0, 100, "kv.put [@70 v]");
-    said("#1 NO_LEADER group 2: no leader is known here; try again\n"
-         "link 1 to 3: REPLY 2 KV_ENOLEADER group 2: no leader is known here; try "
+    said("#1 NO_LEADER group 2: this node knows no leader; try again\n"
+         "link 1 to 3: REPLY 2 KV_ENOLEADER group 2: this node knows no leader; try "
          "again\n"
          "#3 NOT_LEADER h1:100\n"
          "link 1 to 3: REPLY 4 KV_ENOTLEADER h1:100\n"
@@ -281,9 +282,9 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
     receive_forward(0, 100, "txn.ask [x]");
     receive_forward(0, 100, "redis.read [x]");
     said("#6 BAD_REQUEST there is no group 9\n"
-         "#7 BAD_REQUEST cluster.set_w: parameters must be a group, 0 to 1023, and "
-         "W, 0 to 16\n"
-         "link 1 to 3: REPLY 8 KV_ENOLEADER group 9 is not known here\n"
+         "#7 BAD_REQUEST cluster.set_w: the parameters must be a group (0 to 1023) and "
+         "W (0 to 16)\n"
+         "link 1 to 3: REPLY 8 KV_ENOLEADER group 9 is not known to this node\n"
          "link 1 to 3: REPLY 9 ok\n"
          "link 1 to 3: REPLY 10 KV_EBADREQUEST kv.get has no parts\n"
          "link 1 to 3: REPLY 11 KV_EBADREQUEST txn.ask names no group\n"
@@ -299,20 +300,20 @@ static void without_a_map_each_says_what_it_waits_for(void **state)
     ask("cluster.cancel [1 {forward false}]");
     receive_forward(0, 100, "kv.get [a]");
     receive_forward(1, 100, "kv.count [a b]");
-    said("#1 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
+    said("#1 NO_LEADER the cluster has no map yet; waiting: for the first cluster map; "
          "a majority of the nodes must be up\n"
-         "#2 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
+         "#2 NO_LEADER the cluster has no map yet; waiting: for the first cluster map; "
          "a majority of the nodes must be up\n"
-         "#3 NO_LEADER the cluster has no map yet; waiting: the first cluster map: "
+         "#3 NO_LEADER the cluster has no map yet; waiting: for the first cluster map; "
          "a majority of the nodes must be up\n"
-         "link 1 to 3: REPLY 4 KV_ENOLEADER the cluster has no map yet; waiting: "
-         "the first cluster map: a majority of the nodes must be up\n"
-         "link 1 to 3: REPLY 5 KV_ENOLEADER group 1 is not known here\n");
+         "link 1 to 3: REPLY 4 KV_ENOLEADER the cluster has no map yet; waiting: for "
+         "the first cluster map; a majority of the nodes must be up\n"
+         "link 1 to 3: REPLY 5 KV_ENOLEADER group 1 is not known to this node\n");
     ask("kv.get [a {deadline_ms 25}]");
     ask("kv.get [a {deadline_ms 500}]");
     advance(30);
-    said("30 ms, #6 NO_LEADER the cluster has no map yet; waiting: the first "
-         "cluster map: a majority of the nodes must be up\n");
+    said("30 ms, #6 NO_LEADER the cluster has no map yet; waiting: for the first "
+         "cluster map; a majority of the nodes must be up\n");
     receive_map(1);
     receive_state(1, 1, 3, 7);
     receive_state(1, 2, 3, 7);
@@ -332,9 +333,10 @@ static void a_closed_cluster_serves_its_restore_only(void **state)
     ask("kv.put [@2 v {restore 5}]");
     ask("cluster.set_w [2 2]");
     receive_forward(FAR, 100, "kv.count [a b]");
-    said("#1 NO_LEADER the cluster is being restored, and opens when it is whole; "
-         "if kvctl restore has ended, run it again\n"
-         "#2 NO_LEADER node 2 does not know the cluster to be closed for this restore\n"
+    said("#1 NO_LEADER the cluster is being restored and accepts requests when the "
+         "restore completes; if kvctl restore has exited, run it again\n"
+         "#2 NO_LEADER node 2 has no record that the cluster is closed for this "
+         "restore\n"
          "link 101 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {restore 5}]\n"
          "link 101 to 1: FORWARD 2 flags=0 left=4950 cluster.set_w [2 2]\n"
          "link 1 to 3: REPLY 5 ok\n");
@@ -350,7 +352,7 @@ static void requests_waiting_for_a_leader_are_limited(void **state)
     }
     ask("lock.keepalive [@2 5]");
     say_router();
-    said("#3 BUSY 10 ms: too many requests wait for a leader; try again later\n"
+    said("#3 BUSY 10 ms: too many requests are waiting for a leader; try again later\n"
          "waiting=3 forwarded=0 forwards=0 retries=0 unknown=0 stale=0\n");
 }
 
@@ -365,26 +367,26 @@ static void errors_name_the_missing_feature_level(void **state)
     ask("lock.acquire [a {owner me, under [[b 5]]}]");
     ask("cluster.waits []");
     ask("cluster.moment [5]");
-    said("#1 BAD_REQUEST Redis commands and filters need feature level 5, the "
-         "cluster has 4; run: kvctl cluster upgrade\n"
-         "#2 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all keys "
-         "must share one slot, give them the same {tag}, or run: kvctl cluster "
-         "upgrade\n"
-         "#3 BAD_REQUEST option after needs feature level 8, the cluster has 4; "
-         "run: kvctl cluster upgrade\n"
-         "#4 BAD_REQUEST option under needs feature level 8, the cluster has 4; "
-         "run: kvctl cluster upgrade\n"
-         "#5 BAD_REQUEST cluster.waits needs feature level 8, the cluster has 4; "
-         "run: kvctl cluster upgrade\n"
-         "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; "
-         "run: kvctl cluster upgrade\n");
+    said(
+        "#1 BAD_REQUEST Redis commands and Bloom filters need feature level 5, the "
+        "cluster has 4; run: kvctl cluster upgrade\n"
+        "#2 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452) are in "
+        "different slots; give all keys the same {tag}, or run: kvctl cluster upgrade\n"
+        "#3 BAD_REQUEST option after needs feature level 8, the cluster has 4; run: "
+        "kvctl cluster upgrade\n"
+        "#4 BAD_REQUEST option under needs feature level 8, the cluster has 4; run: "
+        "kvctl cluster upgrade\n"
+        "#5 BAD_REQUEST cluster.waits needs feature level 8, the cluster has 4; run: "
+        "kvctl cluster upgrade\n"
+        "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; run: "
+        "kvctl cluster upgrade\n");
     receive_forward(0, 100, "bf.info [@2]");
     receive_forward(0, 100, "kv.txn [nil [[get @1] [get @2]] nil]");
     receive_forward(0, 100, "lock.info [@2 {after 5}]");
-    said("link 1 to 3: REPLY 7 KV_ENOLEADER this node has not heard of the new "
-         "level yet\n"
-         "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not heard of the "
-         "cluster's feature level yet\n"
+    said("link 1 to 3: REPLY 7 KV_ENOLEADER this node has not learned the cluster's "
+         "feature level yet\n"
+         "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not learned the cluster's "
+         "feature level yet\n"
          "link 1 to 3: REPLY 9 KV_ENOTLEADER h1:100\n");
 }
 
@@ -403,20 +405,22 @@ static void options_that_contradict_each_other_are_refused(void **state)
     ask("cluster.moment [2001]");
     ask("kv.txn [nil [[get @1] [get @2]] nil {one_slot true}]");
     ask("kv.txn [[[exists @1 = true] [lock @2 = 5]] nil nil]");
-    said("#1 BAD_REQUEST option fence needs the level linearizable\n"
-         "#2 BAD_REQUEST option r needs the level quorum\n"
-         "#3 BAD_REQUEST option token is none of this cluster's, or was changed\n"
-         "#4 BAD_REQUEST option pos is none of this cluster's, or was changed\n"
-         "#5 BAD_REQUEST kv.count is not served at level quorum; linearizable is "
-         "the same promise\n"
-         "#6 BAD_REQUEST bf.info is served at the levels linearizable and stale\n"
-         "#7 BAD_REQUEST redis.read is for nodes; speak RESP to this port\n"
-         "#8 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
-         "#9 BAD_REQUEST cluster.moment: writes wait for 1 to 2000 ms\n"
-         "#10 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452); all "
-         "keys must share one slot, give them the same {tag}\n"
-         "#11 BAD_REQUEST kv.txn: the lock \"k7\" must have the slot of the first "
-         "compare; put it first. Nothing was changed\n");
+    said("#1 BAD_REQUEST option fence requires consistency level linearizable\n"
+         "#2 BAD_REQUEST option r requires consistency level quorum\n"
+         "#3 BAD_REQUEST option token belongs to another cluster or is corrupted\n"
+         "#4 BAD_REQUEST option pos belongs to another cluster or is corrupted\n"
+         "#5 BAD_REQUEST kv.count does not support consistency level quorum; use "
+         "linearizable, which gives the same guarantee\n"
+         "#6 BAD_REQUEST bf.info supports only the consistency levels linearizable and "
+         "stale\n"
+         "#7 BAD_REQUEST redis.read is reserved for nodes; connect a Redis client to "
+         "this port instead\n"
+         "#8 BAD_REQUEST cluster.moment: the write pause must be 1 to 2000 ms\n"
+         "#9 BAD_REQUEST cluster.moment: the write pause must be 1 to 2000 ms\n"
+         "#10 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452) are in "
+         "different slots; give all keys the same {tag}\n"
+         "#11 BAD_REQUEST kv.txn: the lock \"k7\" must be in the slot of the first "
+         "compare; put the lock first. Nothing was changed\n");
     ask("kv.get [@2 []]"); /* Some languages encode an empty map as an empty list. */
     said("link 101 to 1: FORWARD 1 flags=0 left=4950 kv.get [k7 {}]\n");
 }

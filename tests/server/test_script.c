@@ -92,7 +92,7 @@ static void a_script_reaches_nothing_outside(void **state)
         assert_replies(f, names[i],
                        "-ERR user_script:1: Script attempted to access...");
     }
-    gives(f, "\\x1bLua", "-ERR Error compiling script: it is no text");
+    gives(f, "\\x1bLua", "-ERR Error compiling script: Lua bytecode is not accepted");
     gives(f, "return (", "-ERR Error compiling script...");
     gives(f, "left = 1 string.len = nil", "_");
     gives(f, "return {rawget(_G, 'left') == nil, string.len('a')}", "*2 :1 :1");

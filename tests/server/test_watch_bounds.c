@@ -224,7 +224,7 @@ static void watches_have_their_share_of_the_memory(void **state)
     assert_int_equal(bytes, sizeof(struct watch) + sizeof(struct watch_part) + 5);
     n->watches->bytes_max = 2 * bytes - 1;
     is_refused(watch_of("ab", "cde"), KV_EBUSY,
-               "node 2 has as many watches as it can take (1)");
+               "node 2 has no capacity for more watches (1 are open)");
     n->watches->bytes_max++;
     assert_int_equal(call(watch_of("ab", "cde")), 0);
     assert_int_equal(reply.watch, 2);
@@ -244,13 +244,13 @@ static void a_node_says_why_it_cannot_serve_a_watch(void **state)
     connect_to(outsider);
     is_refused(
         watch_of("k", "*"), KV_EBADREQUEST,
-        "node %u has no replica of group 1, and a watch over several groups needs "
-        "one of each; watch group by group (option group), single keys, or keys of "
-        "one {tag}",
+        "node %u has no replica of group 1, and a watch over several groups needs a "
+        "replica of each; watch each group separately (option group), single keys, or "
+        "the keys of one {tag}",
         outsider);
     q.options.group = 2;
     q.options.has = RPC_OPT_BIT(RPC_OPT_group);
-    is_refused(q, KV_EBADREQUEST, "group 2 is none, or owns none of these keys");
+    is_refused(q, KV_EBADREQUEST, "group 2 does not exist or owns none of these keys");
     owner = &n->map.slots[slot_of(q.key)];
     was = *owner;
     *owner = UINT16_MAX;
@@ -286,10 +286,11 @@ static void who_comes_too_late_is_told_the_oldest_position_that_is_kept(void **s
     }
     q.options.has = RPC_OPT_BIT(RPC_OPT_pos);
     q.options.pos = kv_bytes(token, token_make(cluster, 1, floor - 1, token));
-    is_refused(q, KV_ECOMPACTED,
-               "node 2 keeps what group 1 changed behind revision %llu, position %s; "
-               "another node may keep more, else read the keys and watch from there",
-               (unsigned long long)floor, hex);
+    is_refused(
+        q, KV_ECOMPACTED,
+        "node 2 retains changes of group 1 only after revision %llu, position %s; try "
+        "another node, or read the keys and start a new watch",
+        (unsigned long long)floor, hex);
     q.options.pos = kv_bytes(token, token_make(cluster, 1, floor, token));
     assert_int_equal(call(q), 0);
     assert_int_equal(reply.at.rev, floor);
@@ -367,10 +368,11 @@ static void a_node_that_is_cut_off_ends_its_watches_after_ten_seconds(void **sta
     net_run_ms(net, 9500);
     assert_string_equal(heard(), "");
     net_run_ms(net, 600 + WATCH_PROGRESS_MS);
-    snprintf(want, sizeof want,
-             "NO_LEADER node 3 heard of no leader of a group for long (its revision "
-             "there: %llu); go on from pos at another node ",
-             (unsigned long long)group_rev(node_group(n, 1)));
+    snprintf(
+        want, sizeof want,
+        "NO_LEADER node 3 has lost contact with the leader of a group (local revision "
+        "%llu); resume from pos on another node ",
+        (unsigned long long)group_rev(node_group(n, 1)));
     assert_string_equal(heard(), want);
     assert_int_equal(stats().open + stats().overflows, 0);
 }

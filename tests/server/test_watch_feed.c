@@ -437,7 +437,8 @@ static void a_watch_begins_where_it_is_told_or_where_the_group_is(void **state)
 
 static void a_replica_that_cannot_serve_names_one_that_can(void **state)
 {
-    static const char not_ready[] = "NO_LEADER group 3 is not ready here; try again\n";
+    static const char not_ready[] =
+        "NO_LEADER group 3 is not ready on this node; try again\n";
     static const struct {
         bool is_unwanted, is_prefix;
         uint32_t group, leader;
@@ -509,7 +510,8 @@ static void a_watch_that_finds_no_room_leaves_nothing_behind(void **state)
     WATCH(1, "a", .ttl = false);
     fails_in = 2;
     WATCH(1, "a", .ttl = false);
-    said("BUSY node 2 has as many watches as it can take (0)\nno answer\n");
+    said("BUSY node 2 has no capacity for more watches (0 are open)\n"
+         "no answer\n");
     watches_check(self->watches, true);
     world.is_mute = true;
     for (uint64_t conn = 1; conn <= CONNS + 1; conn++) {
@@ -672,8 +674,8 @@ static void the_end_of_a_slow_watch_waits_for_room_too(void **state)
     stats_are(1, 1, 0, 0);
     buffer_takes(MIB);
     after(LOOK_MS);
-    said("1/1: end =OVERFLOW node 2 keeps changes behind revision 102 only, and this "
-         "watch was slower; go on from pos, where a node still keeps it@0 | 1:101\n");
+    said("1/1: end =OVERFLOW the watch fell behind: node 2 retains only changes after "
+         "revision 102; resume from pos on a node that retains more@0 | 1:101\n");
     stats_are(0, 0, 0, 1);
 }
 
@@ -692,15 +694,15 @@ static void a_snapshot_ends_those_who_would_miss_something(void **state)
     snapshot(3, 350);
     snapshot(FAR, 7050);
     flush();
-    said("1/1: end =COMPACTED node 2 took over a snapshot at revision 350; go on from "
-         "pos at another node@0 | 1:100 3:301 70:7000\n");
+    said("1/1: end =COMPACTED node 2 installed a snapshot at revision 350; resume from "
+         "pos on another node@0 | 1:100 3:301 70:7000\n");
     snapshot(FAR, 7060);
     put(1, "b");
     put(1, "a");
     snapshot(1, 102);
     flush();
-    said("3/3: end =COMPACTED node 2 took over a snapshot at revision 102; go on from "
-         "pos at another node@0 | 1:101\n");
+    said("3/3: end =COMPACTED node 2 installed a snapshot at revision 102; resume from "
+         "pos on another node@0 | 1:101\n");
     stats_are(1, 0, 1, 0);
 }
 
@@ -745,11 +747,12 @@ static void a_stale_replica_ends_its_watches(void **state)
         self->start_ms = self->now_ms + WATCH_PROGRESS_MS - 10000;
         after(WATCH_PROGRESS_MS);
         flush();
-        (void)snprintf(want, sizeof want,
-                       "1/%d: end =NO_LEADER node 2 heard of no leader of a group for "
-                       "long (its revision there: 7000); go on from pos at another "
-                       "node@0 | 1:100 3:300 70:7000\n",
-                       why + 1);
+        (void)snprintf(
+            want, sizeof want,
+            "1/%d: end =NO_LEADER node 2 has lost contact with the leader of a group "
+            "(local revision 7000); resume from pos on another node@0 | 1:100 3:300 "
+            "70:7000\n",
+            why + 1);
         said(want);
     }
 }
