@@ -138,7 +138,7 @@ struct user_secret secret_of(const char *text, uint8_t salt)
     return s;
 }
 
-void row_encode(struct buf *out, struct user u, const char *words)
+void user_row_encode(struct buf *out, struct user u, const char *words)
 {
     static const char letters[] = "rwdlnAU";
     struct buf permissions;
@@ -175,7 +175,7 @@ struct outcome user_set_call(struct net *net, struct net_client *c, const char *
     struct buf row;
 
     buf_init(&row, 2 * (size_t)USER_ROW_BYTES_MAX);
-    row_encode(&row, u, words != NULL ? words : "");
+    user_row_encode(&row, u, words != NULL ? words : "");
     rpc_request_init(&q, RPC_USER_SET, 0);
     q.key = kv_bytes_str(name);
     q.has_replacement = words != NULL;

@@ -60,7 +60,7 @@ struct outcome call_on_key(struct net *net, struct net_client *c,
 struct user_secret secret_of(const char *text, uint8_t salt);
 struct user with_secret(const char *text);
 /* Encodes the user with the permissions in `words`. */
-void row_encode(struct buf *out, struct user u, const char *words);
+void user_row_encode(struct buf *out, struct user u, const char *words);
 /* Sets the user, or deletes it if `words` is NULL. Does not wait for other nodes. */
 struct outcome user_set_call(struct net *net, struct net_client *c, const char *name,
                              struct user u, const char *words);

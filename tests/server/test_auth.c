@@ -86,7 +86,7 @@ static void of_two_changes_of_one_revision_one_is_made(void **state)
     int made = 0, answers = 0;
 
     buf_init(&row, USER_ROW_BYTES_MAX);
-    row_encode(&row, (struct user){0}, "r:");
+    user_row_encode(&row, (struct user){0}, "r:");
     net_request_of(&q, RPC_USER_SET);
     q.replacement = buf_bytes(&row);
     q.options.has = RPC_OPT_BIT(RPC_OPT_if_rev);

@@ -83,7 +83,7 @@ static void table_add(struct buf *table, const char *name, struct user u,
     struct buf row;
 
     buf_init(&row, USER_ROW_BYTES_MAX);
-    row_encode(&row, u, words);
+    user_row_encode(&row, u, words);
     user_item_append(table,
                      &(struct user_item){kv_bytes_str(name), buf_bytes(&row), 1});
     buf_close(&row);

@@ -187,7 +187,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     input_add(net, "script load --<30000*x>", 1);
     input_add(net, "ping", 1);
     assert_int_equal(commands_of_a_pass(net), 0);
-    assert_in_range(redis_of(net)->turn_work, 66 * 30000, 67 * 30000);
+    assert_in_range(redis_of(net)->loop_work, 66 * 30000, 67 * 30000);
     assert_no_errors(net, c, 2);
     step_size_set(0);
 }

@@ -292,7 +292,7 @@ static void request_send(struct reader *x, struct net_client *c, const char *lin
         txn_take(&w, &packed);
         q.txn_packed = buf_bytes(&packed);
     } else if (method == RPC_USER_SET) {
-        row_encode(&packed, (struct user){0}, "r:");
+        user_row_encode(&packed, (struct user){0}, "r:");
         q.replacement = buf_bytes(&packed);
     }
     said = call(x->net, c, &q);

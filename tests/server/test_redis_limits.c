@@ -563,7 +563,7 @@ static void memory_is_released_after_large_commands(void **state)
                   "multi ; set a <90000*x> ; exec ; script load --<90000*x> ; "
                   "echo <90000*x>"));
     redis = net->nodes[1].node->redis;
-    assert_true(redis->text.cap + redis->note.cap + redis->news.cap <=
+    assert_true(redis->text.cap + redis->push.cap + redis->broadcast.cap <=
                 3 * (size_t)REDIS_SPARE_BYTES_MAX);
     for (const struct redis_session *s = redis->sessions; s != NULL; s = s->next) {
         assert_true(s->in.cap + s->joined.cap + s->multi.cap + s->fetched.cap <=
