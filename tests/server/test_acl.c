@@ -242,7 +242,7 @@ static void a_lock_declared_as_held_needs_permission(void **state)
     q.options.under = kv_bytes(under, (size_t)(end - under));
     q.options.has |= RPC_OPT_BIT(RPC_OPT_under);
     assert_has(call(net, connect_as(net, 1, "ann"), &q).text,
-               "ann may not lock other.");
+               "ann lacks the lock permission on other;");
 }
 
 static void a_client_cannot_act_as_another_user(void **state)
@@ -256,7 +256,7 @@ static void a_client_cannot_act_as_another_user(void **state)
     q.options.by = kv_bytes_str("\4root");
     q.options.has = RPC_OPT_BIT(RPC_OPT_by);
     assert_string_equal(call(net, connect_as(net, 1, "ann"), &q).text,
-                        "option by is for nodes");
+                        "option by is reserved for nodes");
 }
 
 static void note_error(struct node *n, void *owner, const struct rpc_reply *reply)

@@ -19,25 +19,29 @@ static void a_change_that_makes_no_sense_is_refused(void **state)
     user_put(net, "role", "r:");
     user_put(net, "ann", "like:role");
     boss = connect_as(net, beside_meta(net), "boss");
-    assert_has(user_set_call(net, boss, "Ann", none, "").text, "is no name of a user");
-    assert_has(user_set_call(net, boss, "", none, "").text, "is no name of a user");
+    assert_has(user_set_call(net, boss, "Ann", none, "").text,
+               "is not a valid user name");
+    assert_has(user_set_call(net, boss, "", none, "").text, "is not a valid user name");
     assert_has(user_set_call(net, boss, "root", none, "").text,
                "only root may change root");
     assert_has(user_set_call(net, boss, "node/3", none, NULL).text, "only root may");
     assert_has(user_set_call(net, root, "node/3", none, "r:").text,
-               "he can only be cut");
+               "only kvctl user cut applies");
     assert_has(user_set_call(net, root, "root", cut, "").text,
                "s ahead of the clock of node");
     cut.certificates_from_ms = USER_NEVER;
-    assert_has(user_set_call(net, root, "root", cut, "").text, "he can only be cut");
+    assert_has(user_set_call(net, root, "root", cut, "").text,
+               "only kvctl user cut applies");
     assert_has(user_set_call(net, boss, "bob", none, "like:eve").text,
                "does not exist");
     assert_has(user_set_call(net, boss, "bob", none, "like:ann").text,
-               "like somebody himself");
-    assert_has(user_set_call(net, boss, "role", none, NULL).text, "ann is like role");
+               "roles cannot be nested");
+    assert_has(user_set_call(net, boss, "role", none, NULL).text,
+               "ann has the role role");
     assert_has(user_set_call(net, boss, "role", none, "like:boss").text,
-               "ann is like role");
-    assert_has(user_set_call(net, boss, "bob", none, "A:x").text, "no row of a user");
+               "ann has the role role");
+    assert_has(user_set_call(net, boss, "bob", none, "A:x").text,
+               "the user record is invalid");
     assert_true(user_set_call(net, boss, "bob", cut, "like:role").reply.swapped);
 }
 
@@ -62,7 +66,7 @@ static void hashes_stay_inside_and_are_kept_by_their_salt(void **state)
     assert_int_equal(call_on_key(net, connect_as(net, 1, "ann"), RPC_KV_PUT, "a").error,
                      0);
     assert_has(user_set_call(net, root, "eve", row, "").text,
-               "no secret with this salt");
+               "no stored secret with this salt");
 
     rpc_request_init(&q, RPC_USER_SET, 0);
     q.key = kv_bytes_str("ann");
@@ -155,7 +159,7 @@ static void a_node_with_stale_users_does_not_authorize(void **state)
         assert_int_equal(call(net, holder, &stale).error, KV_ENOLEADER);
         assert_int_equal(call(net, root, &stale).error, 0);
         assert_has(call_on_key(net, root, RPC_KV_PUT, "a").text,
-                   "only serves the level stale");
+                   "serves only stale reads");
         net_isolate(net, node, false);
         assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
         net_run_ms(net, 2000);
@@ -216,7 +220,7 @@ static void a_data_dir_with_users_requires_authentication(void **state)
     net_kill(net, 1);
     net->nodes[1].config.auth = RPC_AUTH_OFF;
     assert_int_equal(net_start(net, 1), KV_EDENIED);
-    assert_has(net->nodes[1].error_text, "has users, and without --tls");
+    assert_has(net->nodes[1].error_text, "has users, but without --tls");
     net->nodes[1].config.is_insecure = true;
     assert_int_equal(net_start(net, 1), 0);
 }
@@ -248,9 +252,9 @@ static void without_authentication_there_are_no_users(void **state)
     assert_null(net->nodes[1].node->auth);
     assert_string_equal(login(net, c, "ann", SECRET).text, "");
     assert_has(user_set_call(net, c, "ann", (struct user){0}, "").text,
-               "users need TLS");
+               "users require TLS");
     assert_has(call_on_key(net, c, RPC_USER_FETCH, "a").text,
-               "user.fetch is for nodes");
+               "user.fetch is reserved for nodes");
 }
 
 REDIS_TESTS_MAIN(AUTH_TEST(a_change_that_makes_no_sense_is_refused),

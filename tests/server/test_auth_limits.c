@@ -199,7 +199,7 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
         assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         run_to(net, begin_ms + BEHIND_MS);
         assert_has(call_on_key(net, c, RPC_CLUSTER_MAP, "a").text,
-                   " has not heard who the users are now; ask another node, or see "
+                   " does not have the current user table; try another node, or run "
                    "kvctl status as root");
         assert_int_equal(auth_http(n, &holder, none, none), KV_ENOLEADER);
         assert_int_equal(
@@ -622,7 +622,7 @@ static void lines_are_written_every_100_ms_and_tried_again_after_5_s(void **stat
         assert_int_equal(noted(net, "\"audit.lost\",\"lines\":1,"), round - 1);
         run_to(net, begin_ms + WRITE_MS + AGAIN_MS + 3);
         assert_int_equal(noted(net, "\"audit.lost\",\"lines\":1,"), round);
-        assert_int_equal(net_lines(net, "audit lines=lost error=KV_ENOSPACE (look"),
+        assert_int_equal(net_lines(net, "audit lines=lost error=KV_ENOSPACE (check"),
                          round);
         assert_int_equal(net_lines(net, "audit lines=written"), round);
     }

@@ -142,7 +142,8 @@ static void old_cluster_keeps_its_factor_and_id(void **state)
         assert_int_equal(net_start(net, id), 0);
         assert_factor(net, 3);
     }
-    assert_reply(net, admin_request(RPC_CLUSTER_UPGRADE, 0, 0), 0, "is at level");
+    assert_reply(net, admin_request(RPC_CLUSTER_UPGRADE, 0, 0), 0,
+                 "is at feature level");
     assert_factor(net, 3);
     assert_int_equal(net->nodes[1].node->map.level, LEVEL_NEWEST);
     net_kill(net, 2);
@@ -155,7 +156,7 @@ static void old_cluster_keeps_its_factor_and_id(void **state)
     net_kill(net, 2);
     assert_int_equal(net_start(net, 2), 0);
     assert_factor(net, 3);
-    assert_int_equal(net_lines(net, "another cluster"), 0);
+    assert_int_equal(net_lines(net, "the clusters differ"), 0);
     assert_int_equal(net_lines(net, "formed with another"), 0);
     assert_keys(net);
     net_free(net);
@@ -203,7 +204,7 @@ static void set_replicas_fixes_the_factor_across_restarts(void **state)
 
     (void)state;
     assert_reply(net, admin_request(RPC_CLUSTER_SET_REPLICAS, 0, 3), 0,
-                 "no longer follows");
+                 "stops following");
     for (uint32_t id = 1; id <= 4; id++) {
         net_kill(net, id);
     }

@@ -130,10 +130,10 @@ static void nodes_of_another_configuration_never_join(void **state)
 
     assert_int_equal(net->nodes[1].node->phase, NODE_FORMING);
     assert_int_equal(net->nodes[3].node->phase, NODE_FORMING);
-    assert_non_null(strstr(net->nodes[3].node->waiting_for, "another cluster"));
+    assert_non_null(strstr(net->nodes[3].node->waiting_for, "the clusters differ"));
     assert_string_not_equal(peers_trouble(net->nodes[1].node, 3), "");
     /* Said once by each side of each pair, not at each try. */
-    warned = net_lines(net, "why=\"it belongs to another cluster");
+    warned = net_lines(net, "why=\"the clusters differ");
     assert_true(warned >= 2 && warned <= 4);
 
     net_kill(net, 3);

@@ -123,8 +123,7 @@ static void a_full_disk_is_retried_and_an_io_error_halts(void **state)
     fx.store_error = KV_EIO;
     advance(500);
     said("1500 ms, stores node=2 formed=0 3:d3\n"
-         "halt KV_EIO: disk job identity failed: an operating system call failed on "
-         "disk or socket\n");
+         "halt KV_EIO: disk job identity failed: disk or socket I/O error\n");
 }
 
 static void a_late_node_bootstraps_without_a_removed_peer(void **state)
@@ -269,8 +268,7 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     said("link 1 to 3: HELLO epoch=77 join\n"
          "link 1 closed\n"
          "notes replica\n"
-         "halt KV_EIO: disk job note failed: an operating system call failed on "
-         "disk or socket\n");
+         "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
 }
 
 static void a_replica_note_of_unknown_format_is_refused(void **state)

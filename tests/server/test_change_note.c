@@ -48,7 +48,7 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
     (void)state;
     for (uint64_t id = 7; id <= 8; id++) {
         assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed");
-        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed already");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "already closed");
         assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST,
                      "another backup");
         assert_reply(net, with(RPC_CLUSTER_OPEN, "", 9), KV_EBADREQUEST,
@@ -64,7 +64,7 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
         }
 
         assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open");
-        assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open already");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "already open");
         net_run_ms(net, 500);
         assert_int_equal(call_as(net, 2, RPC_KV_PUT, id, &a),
                          KV_ENOLEADER); /* A late one. */
@@ -133,12 +133,15 @@ static void each_node_knows_the_latest_note(void **state)
     struct net *net = cluster_new(4, 4, 3);
 
     (void)state;
-    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 2000), 0, "the backup is noted");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 2000), 0,
+                 "the backup is recorded");
     assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 1999), 0, "or a later one");
-    assert_reply(net, with(RPC_CLUSTER_NOTE, "drill", 3000), 0, "the drill is noted");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "drill", 3000), 0,
+                 "the drill is recorded");
     assert_reply(net, with(RPC_CLUSTER_NOTE, "restore", 4000), 0,
-                 "the restore is noted");
-    assert_reply(net, with(RPC_CLUSTER_NOTE, "back", 1), KV_EBADREQUEST, "no note");
+                 "the restore is recorded");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "back", 1), KV_EBADREQUEST,
+                 "unknown note");
     assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", UINT64_MAX), KV_EBADREQUEST,
                  "ahead of the clock");
     net_run_ms(net, 500);

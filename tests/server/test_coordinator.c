@@ -142,7 +142,7 @@ static void a_silent_group_ties_up_no_other(void **state)
 
     assert_string_equal(run(3, within(200, on(RPC_KV_GET, "C1", ""))), "0");
     (void)snprintf(want, sizeof want,
-                   "TIMEOUT group %u did not answer for its keys in time; "
+                   "TIMEOUT group %u did not reply for its keys before the deadline; "
                    "nothing was changed",
                    group_named("B"));
     assert_has(end(c), want);
@@ -154,8 +154,8 @@ static void a_deadline_after_the_decision_does_not_abort(void **state)
 {
     struct net_client *c = stop_at(hold_ends, within(200, txn(ADD)));
 
-    assert_has(end(c), "UNKNOWN the transaction is decided, and group ");
-    assert_has(last.words, "has not carried out its part yet; it will");
+    assert_has(end(c), "UNKNOWN the transaction is decided, but group ");
+    assert_has(last.words, "has not applied its part yet and will do so later");
     the_net->hold = NULL; /* Frames that are already held stay held. */
     net_run_ms(*state, 1100);
     assert_int_equal(adds_done(2), 1);
@@ -214,7 +214,7 @@ static void a_copy_is_answered_when_all_parts_have_ended(void **state)
     assert_ends(copy, "then repeated");
     assert_int_equal(last.reply.rev, rev);
     assert_has(run(2, once("x", txn("incr A1 1 incr B1 2 incr C1 1"))),
-               "used for another request");
+               "used for a different request");
     assert_int_equal(adds_done(2), 1);
 }
 

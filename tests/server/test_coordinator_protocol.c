@@ -506,8 +506,9 @@ static void results_of_another_group_are_whole_or_called_lost(void **state)
             has_results(4096);
         }
         if (strstr(said_text, "value <4096 bytes>}]}\n") == NULL) {
-            assert_non_null(strstr(said_text, " UNKNOWN the transaction was carried "
-                                              "out, but what it read is lost"));
+            assert_non_null(strstr(
+                said_text,
+                " UNKNOWN the transaction was applied, but its results are lost"));
             lost++;
         }
     }

@@ -95,7 +95,7 @@ static void one_slot_refuses_several(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
         q = txn(texts[i]);
         OPTION(q, one_slot, true);
-        assert_has(run(2, q), "all keys must share one slot, give them the same {tag}");
+        assert_has(run(2, q), "are in different slots; give all keys the same {tag}");
         assert_int_equal(last.reply.error, KV_ECROSSSLOT);
         assert_has(last.words, key("A1"));
         assert_null(strstr(last.words, "upgrade"));
@@ -128,7 +128,8 @@ static void a_compared_lock_is_of_the_first_slot(void **state)
 
     (void)state;
     (void)snprintf(text, sizeof text, "if A1 = 100 if Bl lock %llu then del C1", token);
-    assert_has(run(1, txn(text)), "must have the slot of the first compare; put it");
+    assert_has(run(1, txn(text)),
+               "must be in the slot of the first compare; put the lock");
     assert_int_equal(last.reply.error, KV_EBADREQUEST);
     (void)snprintf(text, sizeof text, "if Bl lock %llu then incr C1 1", token);
     assert_txn(1, text, "then 1");
@@ -141,9 +142,12 @@ static void a_failure_in_any_group_changes_none(void **state)
 {
     (void)state;
     assert_txn(1, "put A2 x put B2 x", "then ok ok");
-    assert_has(run(3, txn("del A1 del B1 incr B2 1")), "BAD_REQUEST an incr of the");
-    assert_has(run(3, txn("del A1 del B1 incr A2 1")), "BAD_REQUEST an incr of the");
-    assert_has(run(3, txn("del A1 incr A2 1")), "BAD_REQUEST an incr of the");
+    assert_has(run(3, txn("del A1 del B1 incr B2 1")),
+               "BAD_REQUEST a value that the transaction increments");
+    assert_has(run(3, txn("del A1 del B1 incr A2 1")),
+               "BAD_REQUEST a value that the transaction increments");
+    assert_has(run(3, txn("del A1 incr A2 1")),
+               "BAD_REQUEST a value that the transaction increments");
     assert_has(run(3, txn("del A1 incr B1 9223372036854775807")), "OVERFLOW");
     assert_txn(3, "get A1 get B1 else incr B2 1", "then 100 50");
 }
@@ -172,7 +176,7 @@ static void the_largest_one_goes_through(void **state)
     (void)state;
     (void)snprintf(text, sizeof text, "put A2 *%d put B2 *%d", KV_VALUE_BYTES_MAX,
                    second);
-    assert_has(run(3, txn(text)), "are allowed over several slots; use several");
+    assert_has(run(3, txn(text)), "for a transaction over several slots; split it");
     for (int i = 0; i < 2; i++) {
         (void)snprintf(text, sizeof text, "del %s9 put B2 *%d put B3 *%d del C9",
                        i == 0 ? "A" : "B", KV_VALUE_BYTES_MAX, second - 100);

@@ -154,8 +154,8 @@ static void the_greatest_key_and_value_are_taken_and_no_more(void **state)
     assert_eval(f, "strlen a -> -ERR string exceeds maximum allowed size "
                    "(proto-max-bulk-len) :1048576");
     fake_eval_add_with(f, "hset h f", many_bytes(KV_VALUE_BYTES_MAX - 14));
-    assert_eval(f, "hset h '' '' -> :1 -ERR a hash, set or sorted set holds...");
-    assert_eval(f, "hlen h; mget a a a -> :1 -ERR the answer has more than...");
+    assert_eval(f, "hset h '' '' -> :1 -ERR a hash, set or sorted set may hold...");
+    assert_eval(f, "hlen h; mget a a a -> :1 -ERR the reply exceeds...");
     assert_eval(f,
                 "kvd.exec 2; copy a b; copy a c -> -ERR a command, MULTI or script...");
     assert_eval(f, "exists b c -> :0");
@@ -168,7 +168,7 @@ static void a_refusal_that_finds_the_answers_full_fails_the_unit(void **state)
     fake_eval_add_with(f, "set a", many_bytes(KV_VALUE_BYTES_MAX - 20));
     assert_eval(f, "ping -> +OK +PONG");
     assert_eval(f, "kvd.exec 2; mget a a a; eval \"redis.pcall('nope')\" 0 -> "
-                   "-ERR the answer has more than...");
+                   "-ERR the reply exceeds...");
 }
 
 static void extreme_counts_are_refused(void **state)
@@ -178,7 +178,7 @@ static void extreme_counts_are_refused(void **state)
     assert_eval(f, "zadd z 0.12345678901234567 a -> :1");
     assert_eval(f, "zrandmember z -9223372036854775808 -> -ERR value is out of range");
     assert_eval(
-        f, "zrandmember z -1000000 withscores -> -ERR the command or MULTI takes...");
+        f, "zrandmember z -1000000 withscores -> -ERR the command or MULTI exceeds...");
     assert_eval(f, "zrange z -9223372036854775808 9223372036854775807 -> *1 a");
     assert_eval(f, "setrange a 9223372036854775807 x -> -ERR string exceeds...");
 }
@@ -224,7 +224,7 @@ static void a_unit_changes_fewer_keys_than_an_entry_has_effects(void **state)
         }
         assert_replies(f, "many keys",
                        count == EFFECTS_MAX
-                           ? "-ERR a command, MULTI or script changes..."
+                           ? "-ERR a command, MULTI or script may change..."
                            : "*9999 +OK...");
     }
 }
@@ -358,7 +358,7 @@ static void a_long_answer_is_not_kept_but_that_it_was_done(void **state)
     assert_eval(f, "ping -> +OK +PONG");
     lane_is_at(f, 1);
     assert_eval(f, "getset a 1 -> xxx...");
-    assert_eval(f, "getset a 1 -> -UNKNOWN it was done...");
+    assert_eval(f, "getset a 1 -> -UNKNOWN the command was executed...");
 }
 
 static void kvd_once_does_a_command_once_for_a_day(void **state)
@@ -367,8 +367,7 @@ static void kvd_once_does_a_command_once_for_a_day(void **state)
 
     assert_eval(f,
                 "kvd once n incr a; kvd once n INCR a; kvd once m incr a -> :1 :1 :2");
-    assert_eval(f,
-                "kvd once n incr b -> -ERR this name was used for another command...");
+    assert_eval(f, "kvd once n incr b -> -ERR this KVD ONCE name was used with a...");
     assert_eval(f, "kvd once o hlen a -> -WRONGTYPE...");
     assert_eval(f, "kvd once o incr a -> :3");
     assert_eval(f, "kvd once p kvd rev a -> -ERR KVD ONCE takes...");

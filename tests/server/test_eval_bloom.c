@@ -128,7 +128,7 @@ static void a_head_without_its_rows_is_no_filter(void **state)
                                         .kind = ROW_KV,
                                         .key = kv_bytes_str("{db1}g"),
                                         .value = f->rows[0].row.value});
-    assert_eval(f, "bf.exists g a -> -ERR this key is only the head of a filter...");
+    assert_eval(f, "bf.exists g a -> -ERR the key holds a Bloom filter header...");
 }
 
 /* Returns the bf.dump reply that starts at part `from`, or NULL data for nil. Valid
@@ -179,7 +179,7 @@ static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
                                         .key = kv_bytes_str("{db1}f"),
                                         .value = buf_bytes(&head)});
     fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data, PART - 1));
-    assert_replies(f, "a cut row", "-ERR the key holds no filter...");
+    assert_replies(f, "a cut row", "-ERR the key does not hold a Bloom filter...");
     for (size_t at = 0; at < parts.len; at += PART) {
         fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data + at, PART));
         assert_replies(f, "bf.load", "+OK");
@@ -190,7 +190,7 @@ static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
 
     kv_put_u32be(parts.data, 31u << 16);
     fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data, PART));
-    assert_replies(f, "another layer", "-ERR the key holds no filter...");
+    assert_replies(f, "another layer", "-ERR the key does not hold a Bloom filter...");
     head.data[OBJECT_HEAD_BYTES] ^= 1; /* No filter has this id. */
     assert_null(dump(f, buf_bytes(&head), 0).data);
     buf_close(&head);

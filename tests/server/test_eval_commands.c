@@ -116,7 +116,7 @@ static const char *const sorted_sets[] = {
 
 static const char *const filters[] = {
     "bf.exists f a; bf.add f a; bf.add f a; type f -> :0 :1 :0 +MBbloom--",
-    "bf.dump f x; bf.load none '' -> _ -ERR the key holds no filter...",
+    "bf.dump f x; bf.load none '' -> _ -ERR the key does not hold a Bloom filter...",
     "bf.madd f a b; bf.mexists f b c; bf.info f items -> *2 :0 :1 *2 :1 :0 *1 :2",
     "bf.reserve f 0.1 5; copy f g -> -ERR item exists -ERR a Bloom filter cannot be "
     "copied",

@@ -206,7 +206,7 @@ static void start_again(uint32_t id)
 enum disk_fault {
     MISREAD, /* An intact row or entry reads as damaged. */
     FULL,
-    BROKEN,   /* The write fails and is lost. */
+    BROKEN,    /* The write fails and is lost. */
     AMBIGUOUS, /* The write fails but takes effect. */
     DISK_FAULTS,
 };
@@ -216,7 +216,8 @@ static void disk_fail(struct mem_store *m, enum disk_fault fault, uint32_t nth)
     if (fault == MISREAD) {
         mem_store_misread(m, nth);
     } else {
-        mem_store_fail(m, nth, fault == FULL ? KV_ENOSPACE : KV_EIO, fault == AMBIGUOUS);
+        mem_store_fail(m, nth, fault == FULL ? KV_ENOSPACE : KV_EIO,
+                       fault == AMBIGUOUS);
     }
 }
 

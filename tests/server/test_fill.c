@@ -363,10 +363,10 @@ static void wrong_options_and_a_low_level_are_refused(void **state)
     struct node *n = net->nodes[follower_of(net, KEY)].node;
 
     q.options.has |= BIT(if_rev);
-    assert_has(call(net, q).text, "fill or if_rev, not both");
+    assert_has(call(net, q).text, "fill and if_rev cannot be combined");
     assert_has(call(net, with_token(request_of(RPC_KV_GET, KEY), 1)).text,
                "need fill_ms");
-    assert_has(call(net, get_of(KEY, 0, 0)).text, "0 only with fill");
+    assert_has(call(net, get_of(KEY, 0, 0)).text, "0 only with option fill");
     n->map.level = LEVEL_PATTERNS - 1;
     assert_has(call(net, get_of(KEY, FILL_MS, 0)).text, "kvctl cluster upgrade");
     n->map.level = LEVEL_NEWEST;

@@ -94,7 +94,7 @@ static void not_while_it_is_off_or_two_are_down(void **state)
     assert_int_equal(net_start(net, 4), 0);
     assert_stays(net, 1);
     assert_refused(net, RPC_CLUSTER_SET_HEAL, 0, KV_HEAL_MS_MIN - 1,
-                   "999 ms are too short");
+                   "999 ms is too short");
     assert_done(net, RPC_CLUSTER_SET_HEAL, 0, KV_HEAL_MS_MIN);
     net_run_ms(net, 3000);
     assert_int_equal(state_of(net, 1, 5), MAP_AWAY);

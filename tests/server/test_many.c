@@ -749,7 +749,8 @@ static void a_node_that_was_met_stays_where_it_is(void **state)
 
 static bool is_told_no(struct net *net, void *ctx)
 {
-    return strstr(node_of(net, *(uint32_t *)ctx)->waiting_for, "has not let") != NULL;
+    return strstr(node_of(net, *(uint32_t *)ctx)->waiting_for, "has not admitted") !=
+           NULL;
 }
 
 static void one_that_was_not_added_hears_so(void **state)
@@ -759,7 +760,7 @@ static void one_that_was_not_added_hears_so(void **state)
 
     (void)state;
     join(net, id, 0, 2);
-    assert_non_null(strstr(node_of(net, id)->waiting_for, "no node of --join"));
+    assert_non_null(strstr(node_of(net, id)->waiting_for, "no node in --join"));
     assert_true(net_run_until(net, is_told_no, &id, WAIT_MS));
     assert_int_equal(node_of(net, id)->phase, NODE_FORMING);
     net_free(net);

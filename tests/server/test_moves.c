@@ -139,13 +139,14 @@ static void what_cannot_be_called_off(void **state)
     struct seen seen;
 
     (void)state;
-    assert_refused(net, RPC_CLUSTER_CANCEL, 0, 0, "r0 follows the nodes");
-    assert_refused(net, RPC_CLUSTER_CANCEL, GROUPS + 1, 0, "there is no group 7");
+    assert_refused(net, RPC_CLUSTER_CANCEL, 0, 0,
+                   "r0 cannot be canceled, because meta follows");
+    assert_refused(net, RPC_CLUSTER_CANCEL, GROUPS + 1, 0, "group 7 does not exist");
     lose_disk(net, 3);
     assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
     net_kill(net, 3);
     assert_refused(net, RPC_CLUSTER_CANCEL, 1, 0,
-                   "r1 replaces a disk that is refused for good");
+                   "r1 cannot be canceled, because it replaces a lost disk");
     /* The next disk is lost before the first is copied. */
     lose_disk(net, 2);
     assert_reply(
@@ -171,22 +172,23 @@ static void nodes_leave_together_and_it_is_told_before(void **state)
     q.options.has = RPC_OPT_BIT(RPC_OPT_others) | RPC_OPT_BIT(RPC_OPT_dry_run);
     q.options.dry_run = true;
     q.options.others = kv_bytes_str("4,3");
-    assert_reply(net, q, KV_EBADREQUEST,
-                 "5 nodes for 3 replicas: nobody can take those of nodes 3 4 5");
+    assert_reply(
+        net, q, KV_EBADREQUEST,
+        "5 nodes for 3 replicas: no other node can take the replicas of nodes 3 4 5");
     q.options.others = kv_bytes_str("4,3,2,1");
-    assert_reply(net, q, KV_EBADREQUEST, "nobody is left");
+    assert_reply(net, q, KV_EBADREQUEST, "would leave no voting node");
     q.options.others = kv_bytes_str("4,9");
-    assert_reply(net, q, KV_EBADREQUEST, "there is no node 9");
+    assert_reply(net, q, KV_EBADREQUEST, "node 9 does not exist");
     q.options.others = kv_bytes_str("4;3");
-    assert_reply(net, q, KV_EBADREQUEST, "like 3,4");
+    assert_reply(net, q, KV_EBADREQUEST, "such as 3,4");
     q.options.others = kv_bytes_str("4,5,4");
     (void)snprintf(words, sizeof words, "moves %u of 18 replicas (%u %%, ", held,
                    100 * held / 18);
     assert_reply(net, q, 0, words);
     assert_int_equal(net->nodes[1].node->map.epoch, 1);
     q.options.dry_run = false;
-    assert_reply(net, q, 0, " over; then nodes 4 5 may be stopped");
-    assert_reply(net, q, 0, "nodes 4 5: leaving already");
+    assert_reply(net, q, 0, "; then nodes 4 5 may be stopped");
+    assert_reply(net, q, 0, "nodes 4 5: already being removed");
     settle(net);
     assert_false(net->nodes[4].up || net->nodes[5].up);
     assert_keys(net);
@@ -227,14 +229,14 @@ static void a_w_set_by_hand_is_not_guessed(void **state)
         "W is explicitly set to 3 of 3 in groups 1 to 6; choose W for 5 replicas with "
         "--w majority | 3 | 4 | 5");
     q.w = 2;
-    assert_reply(net, q, KV_EBADREQUEST, "W cannot be 2 of 5");
+    assert_reply(net, q, KV_EBADREQUEST, "W cannot be 2 with 5 replicas");
     q.w = 4;
-    assert_reply(net, q, 0, "each group gets 5 replicas; 12 (");
+    assert_reply(net, q, 0, "each group gets 5 replicas; 12 new replicas (");
     settle(net);
     assert_w(net, 4, 5);
     q.count = 3;
     q.w = 2;
-    assert_reply(net, q, 0, "each group gets 3 replicas; 0 (0 B)");
+    assert_reply(net, q, 0, "each group gets 3 replicas; 0 new replicas (0 B)");
     settle(net);
     assert_w(net, 2, 3);
     assert_keys(net);
@@ -414,13 +416,13 @@ static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
     net_run_ms(net, 3000);
     assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 4);
     assert_reply(net, admin_request(RPC_CLUSTER_CANCEL, group, 0), 0,
-                 "to go on: kvctl cluster set-replicas 4");
+                 "to resume, run: kvctl cluster set-replicas 4");
     assert_int_equal(net_start(net, 4), 0);
     settle(net);
     net_run_ms(net, 1500);
     assert_int_equal(moves_replicas_missing(net->nodes[1].node), 1);
     assert_reply(net, admin_request(RPC_CLUSTER_SET_REPLICAS, 0, 4), 0,
-                 "each group gets 4 replicas; 1 (");
+                 "each group gets 4 replicas; 1 new replicas (");
     settle(net);
     assert_w(net, 3, 4);
     net_free(net);
@@ -460,7 +462,7 @@ static void a_reader_learns_all_and_never_votes(void **state)
     assert_string_equal(a.value, "k1");
 
     assert_reply(net, admin_request(RPC_CLUSTER_REMOVE, 4, 0), 0,
-                 "nothing is to be moved");
+                 "no replicas need to move");
     settle(net);
     assert_false(net->nodes[4].up);
     assert_keys(net);

@@ -227,7 +227,8 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
                 net_error_of(q.method) == KV_EDENIED) {
                 assert_int_equal(a.error, net_error_of(q.method));
             } else if (net_is_for_nodes(q.method)) {
-                assert_non_null(strstr(a.text, "is for nodes; speak RESP"));
+                assert_non_null(
+                    strstr(a.text, "is reserved for nodes; connect a Redis"));
             } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE &&
                         q.method != RPC_LOCK_LIST) ||
                        (kind == RPC_KIND_RUN &&
@@ -273,7 +274,7 @@ static void writes_that_cannot_be_done_say_why(void **state)
     q.key = kv_bytes_str("n");
     q.delta = 1;
     assert_int_equal(net_call_once(net, 1, &q, &a), KV_EOVERFLOW);
-    assert_non_null(strstr(a.text, "does not fit into 64 bits; nothing was changed"));
+    assert_non_null(strstr(a.text, "overflow a 64-bit integer; nothing was changed"));
     assert_int_equal(net_get(net, 1, "n", &found, value), 0);
     assert_string_equal(value, "9223372036854775807");
 
@@ -300,14 +301,14 @@ static void writes_that_cannot_be_done_say_why(void **state)
         q.value = kv_bytes_str("2"); /* Another request with the same id. */
         assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
         assert_non_null(strstr(
-            a.text, is_idem
-                        ? "this idem key was used for another request"
-                        : "this sequence number of the session was used for another"));
+            a.text,
+            is_idem ? "this idempotency key was used for a different request"
+                    : "this sequence number of the session was used for a different"));
         q.options.stamp += KV_STAMP_AHEAD_MS_MAX + 1000;
         q.options.seq = 2;
         q.options.idem = kv_bytes_str("other");
         assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBUSY);
-        assert_non_null(strstr(a.text, "is a node's clock wrong?"));
+        assert_non_null(strstr(a.text, "check the clocks of the nodes"));
         assert_int_equal(net_get(net, 1, "n", &found, value), 0);
         assert_string_equal(value, "1");
     }
@@ -376,7 +377,7 @@ static void filters_take_the_smallest_and_the_greatest(void **state)
         q.one_in = UINT32_MAX;
         q.capacity = UINT32_MAX;
         assert_int_equal(net_call_once(net, node, &q, &a), KV_EBADREQUEST);
-        assert_non_null(strstr(a.text, "at this error rate the capacity is"));
+        assert_non_null(strstr(a.text, "at this error rate the capacity must be"));
         q.capacity = node == 1 ? 1 : node == 2 ? 1000 : 10 * 1000 * 1000;
         assert_int_equal(net_call_once(net, node, &q, &a), 0);
         assert_int_equal(net_call_once(net, node, &q, &a), KV_EBADREQUEST);

@@ -63,8 +63,7 @@ static void the_map_of_a_closed_cluster_is_stored(void **state)
     advance(0);
     said("info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
          "4500 ms, notes map\n"
-         "halt KV_EIO: disk job note failed: an operating system call failed on "
-         "disk or socket\n");
+         "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
 }
 
 static void a_node_missing_from_the_map_halts(void **state)
@@ -205,8 +204,7 @@ static void the_data_dir_note_is_retried_on_a_full_disk(void **state)
     advance(10000);
     said("10000 ms, notes folder\n"
          "20000 ms, notes folder\n"
-         "halt KV_EIO: disk job note failed: an operating system call failed on "
-         "disk or socket\n");
+         "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
     store_note("folder", kv_bytes_str("\1"));
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
 }

@@ -143,7 +143,8 @@ static void what_was_done_is_not_done_to_another_node(void **state)
     assert_reply(net, admin_request(RPC_CLUSTER_REMOVE, 4, 0), 0,
                  "node 4: already removed");
     add.value = kv_bytes_str("node1:2000");
-    assert_reply(net, add, KV_EBADREQUEST, "node 1 has this port, or the next one");
+    assert_reply(net, add, KV_EBADREQUEST,
+                 "node 1 already uses this port or the peer port");
     add.value = kv_bytes_str("0.0.0.0:7410");
     assert_reply(net, add, KV_EBADREQUEST, "a wildcard host is not reachable");
     net_free(net);
@@ -242,8 +243,8 @@ static void what_cannot_be_is_refused(void **state)
 
     (void)state;
     again.value = kv_bytes_str("node9:1000");
-    assert_reply(net, again, KV_EBADREQUEST, "there is a node 2");
-    assert_refused(net, RPC_CLUSTER_REMOVE, 9, 0, "there is no node 9");
+    assert_reply(net, again, KV_EBADREQUEST, "node 2 already exists");
+    assert_refused(net, RPC_CLUSTER_REMOVE, 9, 0, "node 9 does not exist");
     assert_refused(
         net, RPC_CLUSTER_REMOVE, 2, 0,
         "3 nodes for 3 replicas: no other node can take the replicas of node 2; first "

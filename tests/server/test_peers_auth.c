@@ -138,8 +138,9 @@ static void expiry_is_reported_in_the_warning_period(void **state)
     assert_string_equal(e.words, "");
     tls.public_until_ms = 69 * day;
     expiry_judge(&tls, 69 * day, &e);
-    assert_string_equal(e.words, "node 31 days left: kvctl cert renew prod; public has "
-                                 "ended: replace public.crt and public.key");
+    assert_string_equal(
+        e.words, "node certificate expires in 31 days: kvctl cert renew prod; "
+                 "public certificate has expired: replace public.crt and public.key");
     assert_true(e.has_ended && !e.bars_client);
     expiry_judge(&tls, 100 * day, &e);
     assert_true(e.bars_client);
@@ -149,9 +150,8 @@ static void expiry_is_reported_in_the_warning_period(void **state)
     expiry_judge(&tls, 93 * day - 1, &e);
     assert_string_equal(e.words, "");
     expiry_judge(&tls, 93 * day, &e);
-    assert_string_equal(
-        e.words,
-        "intermediate CA 7 days left: put the renewed certificate into tls.crt");
+    assert_string_equal(e.words, "intermediate CA certificate expires in 7 days: "
+                                 "put the renewed certificate into tls.crt");
 }
 
 int main(int argc, char **argv)

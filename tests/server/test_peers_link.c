@@ -324,7 +324,7 @@ static void refusals_by_others_are_logged(void **state)
     said("warn: peer=3 node=2 refuses_us=yes why=\"this node is not a member of the "
          "peer's cluster; see: kvctl node add\"\n"
          "link 1 closed\n"
-         "warn: peer=3 node=2 refuses_us=yes why=\"it is refused\"\n"
+         "warn: peer=3 node=2 refuses_us=yes why=\"rejected for an unknown reason\"\n"
          "link 2 closed\n"
          "link 3 closed\n");
     hello(complete_dial(), .from = 3,
@@ -544,8 +544,8 @@ static void frames_are_counted_in_whatever_pieces(void **state)
     said("debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"frame "
          "too large for an unidentified peer\"\n"
          "link 3 closed\n"
-         "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"not a "
-         "frame\"\n"
+         "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO "
+         "why=\"malformed frame\"\n"
          "link 1 closed\n"
          "info: peer=3 node=2 link=down\n"
          "link 102 dials h3:301\n"

@@ -338,12 +338,12 @@ static void forwards_are_known_again_within_a_process(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
         forward_comes(1, ids[i], "\x94");
     }
-    said("link 1 to 3: REPLY 100 KV_EBADREQUEST not a request\n"
-         "link 1 to 3: REPLY 37 KV_EBADREQUEST not a request\n"
-         "link 1 to 3: REPLY 163 KV_EBADREQUEST not a request\n"
-         "link 1 to 3: REPLY 101 KV_EBADREQUEST not a request\n"
-         "link 1 to 3: REPLY 227 KV_EBADREQUEST not a request\n"
-         "link 1 to 3: REPLY 164 KV_EBADREQUEST not a request\n");
+    said("link 1 to 3: REPLY 100 KV_EBADREQUEST the forwarded request is malformed\n"
+         "link 1 to 3: REPLY 37 KV_EBADREQUEST the forwarded request is malformed\n"
+         "link 1 to 3: REPLY 163 KV_EBADREQUEST the forwarded request is malformed\n"
+         "link 1 to 3: REPLY 101 KV_EBADREQUEST the forwarded request is malformed\n"
+         "link 1 to 3: REPLY 227 KV_EBADREQUEST the forwarded request is malformed\n"
+         "link 1 to 3: REPLY 164 KV_EBADREQUEST the forwarded request is malformed\n");
     close_link(1, false);
     hello(accept_link(), .from = 3, .flags = USUAL);
     trace_restart();
@@ -355,7 +355,7 @@ static void forwards_are_known_again_within_a_process(void **state)
     forward_comes(3, 1, "\x94");
     self->phase = NODE_STOPPING;
     forward_comes(3, 2, "\x94");
-    said("link 3 to 3: REPLY 1 KV_EBADREQUEST not a request\n"
+    said("link 3 to 3: REPLY 1 KV_EBADREQUEST the forwarded request is malformed\n"
          "link 3 to 3: REPLY 2 KV_ENOLEADER the node is starting or stopping\n");
 }
 

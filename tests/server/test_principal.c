@@ -41,7 +41,7 @@ static void a_plaintext_client_gets_one_error(void **state)
 
     user_put(net, "ann", "r:");
     assert_has(login(net, c, "ann", SECRET).text, "wants TLS; write kvds://");
-    assert_has(ask(net, redis, "auth ann " SECRET), "-DENIED this port wants TLS");
+    assert_has(ask(net, redis, "auth ann " SECRET), "-DENIED this port requires TLS");
     net_run_ms(net, 5);
     assert_false(c->open || redis->open);
 }
@@ -115,7 +115,8 @@ static void limits_count_per_user_and_node(void **state)
         assert_int_equal(call_on_key(net, c[0], RPC_KV_GET, "a").error, 0);
         user_put(net, "bob", "");
         assert_int_equal(call_on_key(net, c[0], RPC_KV_GET, "a").error, KV_EBUSY);
-        assert_has(ask(net, c[1], "get a"), "-TRYAGAIN ann has had his 3 requests");
+        assert_has(ask(net, c[1], "get a"),
+                   "-TRYAGAIN user ann has reached the limit of 3 requests");
         for (int i = 0; i < 4;
              /* Leases are counted separately; the user may not take this lock. */
              i++) {
@@ -166,9 +167,8 @@ static void a_connection_closes_with_its_credential(void **state)
     assert_int_equal(call_on_key(net, holder, RPC_KV_GET, "a").error, 0);
     user_store(net, "ann", u, NULL);
     assert_true(!fresh->open && !holder->open);
-    assert_has(
-        call_on_key(net, connect_tls(net, 2, "ann"), RPC_KV_GET, "a").text,
-        "the certificate of ann is older than kvctl user add or user cut, or the");
+    assert_has(call_on_key(net, connect_tls(net, 2, "ann"), RPC_KV_GET, "a").text,
+               "the certificate of ann predates kvctl user add or user cut, or the");
 }
 
 static void roots_certificate_expires_and_can_be_revoked(void **state)
@@ -281,11 +281,12 @@ static void optional_auth_serves_anonymous_clients_until_a_login_fails(void **st
         plain = net_connect(net, 1);
     }
 
-    assert_has(login(net, plain, "ann", SECRET).text, "a login needs TLS");
+    assert_has(login(net, plain, "ann", SECRET).text, "a login requires TLS");
     assert_int_equal(login(net, c, "ann", "kvd_other").error, KV_EDENIED);
     assert_int_equal(call_on_key(net, c, RPC_KV_PUT, "a").error, KV_EDENIED);
     assert_int_equal(login(net, c, "ann", SECRET).error, 0);
-    assert_has(call_on_key(net, c, RPC_KV_PUT, "a").text, "ann may not write a");
+    assert_has(call_on_key(net, c, RPC_KV_PUT, "a").text,
+               "ann lacks the write permission on a");
 }
 
 REDIS_TESTS_MAIN(

@@ -192,10 +192,10 @@ static void a_minority_gives_a_clear_error(void **state)
     net_isolate(net, 2, true);
     read_at(net, 2, 0, 400, &a);
     assert_int_equal(a.error, KV_ETIMEOUT);
-    assert_non_null(strstr(a.text, "1 of 3 replicas answered"));
+    assert_non_null(strstr(a.text, "1 of 3 replicas replied"));
     read_at(net, 2, 1, 400, &a);
     assert_int_equal(a.error, KV_EBADQUORUM);
-    assert_non_null(strstr(a.text, "it can be 2 to 3"));
+    assert_non_null(strstr(a.text, "it must be 2 to 3"));
     net_isolate(net, 2, false);
     read_at(net, 2, 3, 4000, &a);
     assert_int_equal(a.error, 0);

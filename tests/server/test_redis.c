@@ -208,11 +208,11 @@ static void answers_that_are_put_together_have_a_bound_together(void **state)
     (void)hear(net, c, 1);
     redis = net->nodes[1].node->redis;
     redis->gathered_bytes += 2 * redis->bytes_max + 1; /* Of others. */
-    assert_has(ask(net, c, "mget b a c\nmget b c"), "for answers is used up *2 _ _");
+    assert_has(ask(net, c, "mget b a c\nmget b c"), "for replies is used up *2 _ _");
     redis->gathered_bytes -= 2 * redis->bytes_max + 1;
     say(net, c, "mget b a c\nmget b a a a a a a a a a a a a a a a a\n");
     assert_true(hear_raw(net, c).len > KV_VALUE_BYTES_MAX);
-    assert_has(hear(net, c, 1), "-ERR the answer has more than 16 MiB");
+    assert_has(hear(net, c, 1), "-ERR the reply exceeds 16 MiB");
     assert_int_equal(redis->gathered_bytes, 0);
 }
 
@@ -253,7 +253,7 @@ static void what_is_too_large_is_refused_and_the_connection_lives(void **state)
     say(net, c, "multi\n");
     say_large(net, c, "set", "k", KV_VALUE_BYTES_MAX);
     say_large(net, c, "set", "k", KV_VALUE_BYTES_MAX);
-    assert_has(hear(net, c, 3), "+QUEUED -ERR a transaction has 1.5 MiB at most");
+    assert_has(hear(net, c, 3), "+QUEUED -ERR a transaction must not exceed 1.5 MiB");
     assert_asks(c, "discard\nget k", "+OK v");
 }
 

@@ -17,7 +17,7 @@ static void logins_count_from_their_place_in_a_pipeline(void **state)
     assert_has(ask(net, c, "hello 3"), "-NOAUTH HELLO");
     assert_asks(c, "auth ann " SECRET "\nset a 1\nauth " SECRET "\nset b 2\nacl whoami",
                 "+OK +OK +OK +OK default");
-    assert_has(ask(net, c, "get a"), "-NOPERM default may not read");
+    assert_has(ask(net, c, "get a"), "-NOPERM user default lacks the read permission");
     assert_has(ask(net, c, "hello 3 auth ann " SECRET "\nget a"), "*0 1");
     assert_asks(c, "reset\nget a", "+RESET " NOAUTH);
     c = connect_tls(net, 1, "ann");
@@ -116,7 +116,7 @@ static void commands_need_what_they_do(void **state)
             (void)snprintf(words, sizeof words, "rwdln: w:other");
             *strchr(words, *lacking) = 'U';
             user_put(net, "ann", words);
-            assert_has(ask(net, c, rows[i].line), "-NOPERM ann may not");
+            assert_has(ask(net, c, rows[i].line), "-NOPERM user ann lacks the");
         }
         (void)snprintf(words, sizeof words, "%s:%sk", rows[i].needs,
                        has_two ? "{db1}" : "");
@@ -141,7 +141,8 @@ static void a_refused_unit_leaves_nothing(void **state)
         "-NOPERM");
     assert_has(ask(net, c, "sadd a2 x\nsmove a2 b x"), ":1 -NOPERM");
     assert_asks(c, "mget a b\nscard a2\nkvd once n incr a", "*2 _ _ :1 :1");
-    assert_has(ask(net, c, "kvd fence l 1 incr a"), "-NOPERM ann may not lock l");
+    assert_has(ask(net, c, "kvd fence l 1 incr a"),
+               "-NOPERM user ann lacks the lock permission on l");
     user_put(net, "eve", "*:e");
     assert_has(ask(net, connect_tls(net, 1, "eve"), "set e 1\ndel e z\nget e"),
                "+OK -NOPERM");
@@ -176,7 +177,7 @@ static void subscribers_hear_what_they_may_watch(void **state)
     user_put(net, "ann", "n:my");
     c = connect_tls(net, 2, "ann");
     assert_has(ask(net, c, "subscribe other"),
-               "-NOPERM ann may not watch this channel");
+               "-NOPERM user ann lacks the watch permission on this channel");
     assert_has(ask(net, c, "psubscribe o*"), "-NOPERM");
     assert_has(ask(net, connect_tls(net, 2, "root"), "subscribe other"),
                "subscribe other");
@@ -205,7 +206,7 @@ static void the_rest_is_for_administrators(void **state)
                 "*2 ann boss *2 user ann read,write:a/ user boss like:ann admin _");
     assert_asks(boss, "acl getuser ann", "*4 flags *1 on rights read,write:a/");
     assert_has(ask(net, boss, "acl setuser eve"), "kvctl user");
-    assert_has(ask(net, c, "acl users"), "-NOPERM ann may not administer");
+    assert_has(ask(net, c, "acl users"), "-NOPERM user ann lacks the admin permission");
     assert_has(ask(net, c, "script flush"), "-NOPERM");
     assert_null(strstr(ask(net, c, "client list"), "user=boss"));
     assert_has(ask(net, boss, "client list"), "user=ann");

@@ -115,7 +115,7 @@ static void patterns_of_keys_are_few_and_others_cost_keys_nothing(void **state)
             say(net, a, "psubscribe __keyspace@0__:k%d other%d*\n", i, i);
         }
         assert_null(strchr(hear(net, a, 2 * REDIS_KEY_PATTERNS_MAX), '-'));
-        assert_has(ask(net, b, "psubscribe __key*"), "64 patterns of keys");
+        assert_has(ask(net, b, "psubscribe __key*"), "64 keyspace patterns");
         assert_has(ask(net, b, "psubscribe __keyspace@0__:k63"), ":1");
         assert_asks(a, "reset", "+RESET");
         assert_int_equal(net->nodes[1].node->redis->key_patterns_count, 1);
@@ -139,7 +139,7 @@ static void what_patterns_cost_a_message_has_a_bound(void **state)
         assert_has(hear(net, a, 1), "*3 psubscribe");
     }
     net_run_ms(net, 100);
-    assert_has(ask(net, b, "psubscribe one-more"), "131072 bytes together");
+    assert_has(ask(net, b, "psubscribe one-more"), "a total of 131072 bytes");
 
     say(net, b, "eval \"for i = 1, 100 do redis.call('publish', '%0*d', 'm') end\" 0\n",
         EVAL_CHANNEL_BYTES_MAX, 7);

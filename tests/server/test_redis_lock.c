@@ -305,10 +305,11 @@ static void lock_commands_need_the_lock_permission(void **state)
     assert_has(with_token(net, connect_tls(net, 1, NULL), "unlock", token, ""),
                "-NOAUTH");
     c = connect_tls(net, 2, "bob");
-    assert_has(ask(net, c, "kvd lock l a 60000"), "-NOPERM bob may not lock l");
+    assert_has(ask(net, c, "kvd lock l a 60000"),
+               "-NOPERM user bob lacks the lock permission on l");
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(verbs); i++) {
         assert_has(with_token(net, c, verbs[i / 2][0], token + i % 2, verbs[i / 2][1]),
-                   "-NOPERM bob may not lock l");
+                   "-NOPERM user bob lacks the lock permission on l");
     }
 }
 

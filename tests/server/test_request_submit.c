@@ -494,8 +494,8 @@ static void commands_of_another_node_stay_as_they_are(void **state)
         "#1 routed, tries=0\n"
         "#2 KV_EBADREQUEST bf.exists supports only the consistency levels linearizable "
         "and stale\n"
-        "#2 KV_EBUSY out of memory for the request; try again\n"
-        "#2 KV_EBUSY out of memory for the request; try again\n"
+        "#2 KV_EBUSY no memory for the request; try again\n"
+        "#2 KV_EBUSY no memory for the request; try again\n"
         "#2 routed, tries=0\n");
     buf_close(&b);
 }

@@ -173,9 +173,9 @@ static uint64_t noted_epoch(void)
     return fx.told.epoch;
 }
 
-#define READY(count)                                                                \
-    "done: node 2 is ready, " #count " of its logs go on. Start it once all nodes " \
-    "that are left have carried out the plan\n"
+#define READY(count)                                                               \
+    "done: node 2 is ready; " #count " of its logs were continued. Start it once " \
+    "the plan is applied on all surviving nodes\n"
 
 static void plan_has_each_kind(void)
 {

@@ -286,9 +286,10 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
          "W (0 to 16)\n"
          "link 1 to 3: REPLY 8 KV_ENOLEADER group 9 is not known to this node\n"
          "link 1 to 3: REPLY 9 ok\n"
-         "link 1 to 3: REPLY 10 KV_EBADREQUEST kv.get has no parts\n"
-         "link 1 to 3: REPLY 11 KV_EBADREQUEST txn.ask names no group\n"
-         "link 1 to 3: REPLY 12 KV_EBADREQUEST these are no commands\n");
+         "link 1 to 3: REPLY 10 KV_EBADREQUEST kv.get cannot be addressed to a single "
+         "group\n"
+         "link 1 to 3: REPLY 11 KV_EBADREQUEST txn.ask must be addressed to a group\n"
+         "link 1 to 3: REPLY 12 KV_EBADREQUEST the command batch is malformed\n");
 }
 
 static void without_a_map_each_says_what_it_waits_for(void **state)

@@ -8,7 +8,7 @@
 
 #include "tests/lib/eval_fixture.h"
 
-#define TOO_LONG "-ERR the script takes more than..."
+#define TOO_LONG "-ERR the script exceeds..."
 
 static void gives(struct fake_eval *f, const char *script, const char *want)
 {
@@ -250,12 +250,12 @@ static void memory_and_depth_have_bounds(void **state)
           "-ERR user_script:1: stack overflow");
     gives(f, "local function f() ('a'):gsub('.', f) end f()", "-ERR C stack overflow");
     gives(f, "local t = {} t[1] = t return t",
-          "-ERR the script's answer is too large...");
+          "-ERR the script's reply is too large...");
     gives(f, "local t = {} t[1] = t cjson.encode(t)",
           "-ERR user_script:1: Cannot seri...");
     gives(f, "cjson.decode(('['):rep(1e4))", "-ERR Expected fewer nested...");
     gives(f, "local s = ('x'):rep(1e6) return {s, s, s, s}",
-          "-ERR the answer has more...");
+          "-ERR the reply exceeds...");
     gives(f, "unpack({}, -2^31, 2^31 - 1)", "-ERR user_script:1: too many results...");
     gives(f, "unpack({}, 0, 2^31 - 1)", "-ERR user_script:1: too many results...");
 }

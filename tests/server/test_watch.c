@@ -119,9 +119,11 @@ static void hear_end(struct watcher *w, struct kv_bytes text)
         int code;
         const char *form;
     } rows[] = {
-        {KV_ENOLEADER, "NO_LEADER node %u heard of no leader%*[^:]: %llu"},
-        {KV_EOVERFLOW, "OVERFLOW node %u keeps changes behind revision %llu"},
-        {KV_ECOMPACTED, "COMPACTED node %u took over a snapshot at revision %llu"},
+        {KV_ENOLEADER, "NO_LEADER node %u has lost contact with the leader of a "
+                       "group (local revision %llu"},
+        {KV_EOVERFLOW, "OVERFLOW the watch fell behind: node %u retains only "
+                       "changes after revision %llu"},
+        {KV_ECOMPACTED, "COMPACTED node %u installed a snapshot at revision %llu"},
     };
     unsigned long long rev = 0;
     char copy[256];

@@ -708,9 +708,9 @@ static void a_snapshot_ends_those_who_would_miss_something(void **state)
 
 static void losing_permissions_ends_all_watches_of_a_user(void **state)
 {
-#define DENIED                                                                      \
-    "end =DENIED you may not watch these keys any more; once you may again, go on " \
-    "from pos@0"
+#define DENIED                                                                  \
+    "end =DENIED the user has lost the permission to watch these keys; resume " \
+    "from pos after it is granted again@0"
     (void)state;
     WATCH(1, "a", .ttl = false);
     WATCH(1, "t", .prefix = true, .group = 3);
