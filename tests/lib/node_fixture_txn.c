@@ -10,7 +10,7 @@ struct net *the_net;
 struct txn_reply last;
 
 static const char tag_names[] = "ABCa";
-static char tags[4][8];
+char tags[4][8];
 static enum rpc_method asked[NET_CLIENTS_MAX];
 
 const char *key(const char *name)

@@ -30,6 +30,7 @@ struct txn_reply {
 };
 
 extern struct net *the_net;
+extern char tags[4][8];       /* The hash tags of A, B, C and a. */
 extern struct txn_reply last; /* Set by end(). */
 
 /* ---- setup ---- */

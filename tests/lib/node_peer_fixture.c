@@ -4,14 +4,14 @@
 struct peer_fixture fx;
 struct node *self;
 
-void say_when(void)
+void trace_when(void)
 {
     if (fx.is_waiting) {
-        say("%llu ms, ", LLU(fx.now_ms - fx.zero_ms));
+        trace("%llu ms, ", LLU(fx.now_ms - fx.zero_ms));
     }
 }
 
-static void say_hello(const struct peer_frame *f)
+static void trace_hello(const struct peer_frame *f)
 {
     static const char *const flags[] = {"stored", "refused", "ask",   "join",
                                         "formed", NULL,      "older", "rollback"};
@@ -23,18 +23,18 @@ static void say_hello(const struct peer_frame *f)
     assert_true(h.client_port == 200 && h.peer_port == 201 && h.http_port == 205);
     assert_true(h.level_min == LEVEL_FIRST && h.level_max == fx.config.level_max);
     assert_true((f->head.flags & FLAG(OWN_ID)) != 0);
-    say("HELLO epoch=%llu", LLU(h.epoch));
+    trace("HELLO epoch=%llu", LLU(h.epoch));
     for (uint32_t i = 0; i < 8; i++) {
         if (flags[i] != NULL && (f->head.flags >> i & 1) != 0) {
-            say(" %s", flags[i]);
+            trace(" %s", flags[i]);
         }
     }
     if (f->head.flags >> 8 != 0) {
-        say(" why=%d", f->head.flags >> 8);
+        trace(" why=%d", f->head.flags >> 8);
     }
 }
 
-static void say_forward(const struct peer_frame *f)
+static void trace_forward(const struct peer_frame *f)
 {
     struct peer_forward forward;
     struct peer_forward_reply reply;
@@ -42,40 +42,40 @@ static void say_forward(const struct peer_frame *f)
 
     if (f->head.kind == PEER_FORWARD) {
         assert_int_equal(peer_forward_decode(&fx.decoder, f->body, &forward), 0);
-        say("FORWARD %llu flags=%x left=%u", LLU(forward.id), f->head.flags,
-            forward.deadline_ms);
+        trace("FORWARD %llu flags=%x left=%u", LLU(forward.id), f->head.flags,
+              forward.deadline_ms);
         if (fx.on_forward != NULL) {
             fx.on_forward(f, &forward);
         }
         return;
     }
     assert_int_equal(peer_forward_reply_decode(&fx.decoder, f->body, &reply), 0);
-    say("REPLY %llu ", LLU(reply.id));
+    trace("REPLY %llu ", LLU(reply.id));
     if (rpc_tail_error(reply.tail, &text) == 0) {
-        say("ok");
+        trace("ok");
     } else {
-        say("%s%s%.*s", kv_err_name(rpc_tail_error(reply.tail, &text)),
-            text.len > 0 ? " " : "", TEXT(text));
+        trace("%s%s%.*s", kv_err_name(rpc_tail_error(reply.tail, &text)),
+              text.len > 0 ? " " : "", TEXT(text));
     }
 }
 
-static void say_quorum(const struct peer_frame *f)
+static void trace_quorum(const struct peer_frame *f)
 {
     struct peer_quorum_ask ask;
     struct peer_quorum_answer a;
 
     if (f->head.kind == PEER_QUORUM_ASK) {
         assert_int_equal(peer_quorum_ask_decode(&fx.decoder, f->body, &ask), 0);
-        say("ASK %llu r%u %.*s goal=%llu", LLU(ask.id), ask.group, TEXT(ask.key),
-            LLU(ask.goal));
+        trace("ASK %llu r%u %.*s goal=%llu", LLU(ask.id), ask.group, TEXT(ask.key),
+              LLU(ask.goal));
         return;
     }
     assert_int_equal(peer_quorum_answer_decode(&fx.decoder, f->body, &a), 0);
-    say("ANSWER %llu r%u replica=%u ok=%d found=%d", LLU(a.id), a.group, a.replica,
-        a.ok, a.found);
+    trace("ANSWER %llu r%u replica=%u ok=%d found=%d", LLU(a.id), a.group, a.replica,
+          a.ok, a.found);
 }
 
-static void say_frame(const struct peer_frame *f)
+static void trace_frame(const struct peer_frame *f)
 {
     struct rpc_decoder *d = &fx.decoder;
     struct peer_state *states;
@@ -86,48 +86,48 @@ static void say_frame(const struct peer_frame *f)
 
     switch (f->head.kind) {
     case PEER_HELLO:
-        say_hello(f);
+        trace_hello(f);
         break;
     case PEER_MAP:
         assert_int_equal(peer_map_decode(d, f->body, &map), 0);
         assert_int_equal(map_decode(map, &fx.arena, &fx.told), 0);
-        say("MAP %llu", LLU(fx.told.epoch));
+        trace("MAP %llu", LLU(fx.told.epoch));
         break;
     case PEER_STATE:
         assert_int_equal(peer_state_decode(d, f->body, &fx.arena, &states, &count), 0);
-        say("STATE flags=%x", f->head.flags);
+        trace("STATE flags=%x", f->head.flags);
         for (uint32_t i = 0; i < count; i++) {
-            say(" r%u:leader=%u,term=%llu", states[i].group, states[i].leader,
-                LLU(states[i].term));
+            trace(" r%u:leader=%u,term=%llu", states[i].group, states[i].leader,
+                  LLU(states[i].term));
         }
         break;
     case PEER_RAFT:
         assert_int_equal(peer_raft_decode(d, f->body, &fx.arena, &msgs, &count), 0);
-        say("RAFT %u, first of r%u with %u entries", count, msgs->group,
-            msgs->msg.entries_count);
+        trace("RAFT %u, first of r%u with %u entries", count, msgs->group,
+              msgs->msg.entries_count);
         break;
     case PEER_FORWARD:
     case PEER_FORWARD_REPLY:
-        say_forward(f);
+        trace_forward(f);
         break;
     case PEER_FETCH_ENTRY:
         assert_int_equal(peer_fetch_decode(d, f->body, &fetch), 0);
-        say("FETCH %llu r%u index=%llu hash=%llu", LLU(fetch.id), fetch.group,
-            LLU(fetch.index), LLU(fetch.hash));
+        trace("FETCH %llu r%u index=%llu hash=%llu", LLU(fetch.id), fetch.group,
+              LLU(fetch.index), LLU(fetch.hash));
         break;
     case PEER_FETCH_ENTRY_REPLY:
         assert_int_equal(peer_fetch_reply_decode(d, f->body, &fetch), 0);
-        say("FETCHED %llu r%u index=%llu found=%d", LLU(fetch.id), fetch.group,
-            LLU(fetch.index), fetch.found);
+        trace("FETCHED %llu r%u index=%llu found=%d", LLU(fetch.id), fetch.group,
+              LLU(fetch.index), fetch.found);
         break;
     case PEER_QUORUM_ASK:
     case PEER_QUORUM_ANSWER:
-        say_quorum(f);
+        trace_quorum(f);
         break;
     default:
-        say("%s", f->head.kind == PEER_STATUS     ? "STATUS"
-                  : f->head.kind == PEER_CHANNELS ? "CHANNELS"
-                                                  : "HASHES");
+        trace("%s", f->head.kind == PEER_STATUS     ? "STATUS"
+                    : f->head.kind == PEER_CHANNELS ? "CHANNELS"
+                                                    : "HASHES");
     }
     arena_reset(&fx.arena);
 }
@@ -151,10 +151,10 @@ static int fake_link_send(struct env *e, uint64_t link, struct kv_bytes frames)
                     f.head.cluster == bootstrap_cluster(self));
         fx.seen.frames_out++;
         if ((fx.shown >> f.head.kind & 1) != 0) {
-            say_when();
-            say("link %llu to %u: ", LLU(link), f.head.to);
-            say_frame(&f);
-            say("\n");
+            trace_when();
+            trace("link %llu to %u: ", LLU(link), f.head.to);
+            trace_frame(&f);
+            trace("\n");
         }
         frames = kv_bytes(frames.data + f.frame_bytes, frames.len - f.frame_bytes);
     }
@@ -164,16 +164,16 @@ static int fake_link_send(struct env *e, uint64_t link, struct kv_bytes frames)
 static uint64_t fake_link_dial(struct env *e, const char *host, uint16_t port)
 {
     (void)e;
-    say_when();
-    say("link %llu dials %s:%u\n", LLU(++fx.dials), host, port);
+    trace_when();
+    trace("link %llu dials %s:%u\n", LLU(++fx.dials), host, port);
     return fx.dials;
 }
 
 static void fake_link_close(struct env *e, uint64_t link)
 {
     (void)e;
-    say_when();
-    say("link %llu closed\n", LLU(link));
+    trace_when();
+    trace("link %llu closed\n", LLU(link));
 }
 
 static uint64_t fake_link_queued(struct env *e, uint64_t link)
@@ -217,15 +217,15 @@ static void fake_log(struct env *e, enum log_level level, const char *line)
 {
     (void)e;
     if (strncmp(line, "group=", 6) != 0) {
-        say_when();
-        say_log(level, line);
+        trace_when();
+        trace_log(level, line);
     }
 }
 
 static void fake_halt(struct env *e, int code, const char *why)
 {
     (void)e;
-    say("halt %s: %s\n", kv_err_name(code), why);
+    trace("halt %s: %s\n", kv_err_name(code), why);
 }
 
 static const struct env_ops peer_ops = {
@@ -245,25 +245,25 @@ static const struct env_ops peer_ops = {
 
 static void job_run(struct disk_job *job)
 {
-    bool is_said = job->kind == DISK_IDENTITY ||
-                   (job->kind == DISK_NOTE &&
-                    strstr("folder map replica", job->u.note.name) != NULL);
+    bool is_traced = job->kind == DISK_IDENTITY ||
+                     (job->kind == DISK_NOTE &&
+                      strstr("folder map replica", job->u.note.name) != NULL);
 
-    if (is_said) {
-        say_when();
+    if (is_traced) {
+        trace_when();
     }
     if (job->kind == DISK_IDENTITY) {
         const struct store_identity *id = &job->u.identity;
 
-        say("stores node=%u formed=%d", id->node, id->cluster != 0);
+        trace("stores node=%u formed=%d", id->node, id->cluster != 0);
         for (uint32_t i = 0; i < id->peers_count; i++) {
-            say(" %u:%llx", id->peers[i].node, LLU(id->peers[i].incarnation));
+            trace(" %u:%llx", id->peers[i].node, LLU(id->peers[i].incarnation));
         }
-        say("\n");
-    } else if (is_said) {
-        say("notes %s\n", job->u.note.name);
+        trace("\n");
+    } else if (is_traced) {
+        trace("notes %s\n", job->u.note.name);
     }
-    if (is_said && fx.store_error != 0) {
+    if (is_traced && fx.store_error != 0) {
         job->result = fx.store_error;
     } else {
         disk_job_run(job);
@@ -272,10 +272,10 @@ static void job_run(struct disk_job *job)
     node_disk_done(self, job);
 }
 
-void say_count(const char *name, uint64_t *io_seen, uint64_t now)
+void trace_count(const char *name, uint64_t *io_seen, uint64_t now)
 {
     if (now != *io_seen) {
-        say("%s +%llu\n", name, LLU(now - *io_seen));
+        trace("%s +%llu\n", name, LLU(now - *io_seen));
     }
     *io_seen = now;
 }
@@ -297,10 +297,10 @@ void run_loop(void)
     assert_int_equal(s.bytes_out, fx.seen.bytes_out);
     assert_true(fx.has_lost || self->phase == NODE_HALTED ||
                 s.frames_out == fx.seen.frames_out);
-    say_count("refused", &fx.seen.refused, s.refused);
-    say_count("closed_protocol", &fx.seen.closed_protocol, s.closed_protocol);
-    say_count("messages_strange", &fx.seen.messages_strange, s.messages_strange);
-    say_count("messages_in", &fx.seen.messages_in, s.messages_in);
+    trace_count("refused", &fx.seen.refused, s.refused);
+    trace_count("closed_protocol", &fx.seen.closed_protocol, s.closed_protocol);
+    trace_count("messages_strange", &fx.seen.messages_strange, s.messages_strange);
+    trace_count("messages_in", &fx.seen.messages_in, s.messages_in);
     if (self->phase != NODE_HALTED) {
         peers_check(self->peers);
     }
@@ -324,7 +324,7 @@ void advance(uint64_t ms)
 
 void trace_restart(void)
 {
-    said_forget();
+    trace_clear();
     fx.zero_ms = fx.now_ms;
 }
 
@@ -512,7 +512,7 @@ int peer_setup(void **state)
 
     (void)state;
     memset(&fx, 0, sizeof fx);
-    said_forget();
+    trace_clear();
     fx.ops = peer_ops;
     fx.env.ops = &fx.ops;
     fx.now_ms = 100000;

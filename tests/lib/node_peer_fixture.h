@@ -92,9 +92,9 @@ void advance(uint64_t ms);
 /* Clears the trace. Its timestamps count from now. */
 void trace_restart(void);
 /* Traces the time if a timer caused the current event. */
-void say_when(void);
+void trace_when(void);
 /* Traces by how much a counter has grown, if at all. */
-void say_count(const char *name, uint64_t *io_seen, uint64_t now);
+void trace_count(const char *name, uint64_t *io_seen, uint64_t now);
 
 /* ---- peers ---- */
 

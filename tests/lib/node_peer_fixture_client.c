@@ -5,7 +5,7 @@
 
 struct clients clients;
 
-static void say_bytes(const char *data, uint32_t len)
+static void trace_bytes(const char *data, uint32_t len)
 {
     bool is_text = true;
 
@@ -13,43 +13,43 @@ static void say_bytes(const char *data, uint32_t len)
         is_text = is_text && (data[i] == '\0' || (data[i] >= ' ' && data[i] <= '~'));
     }
     if (!is_text || len > 200) {
-        say("<%u bytes>", len);
+        trace("<%u bytes>", len);
         return;
     }
     for (uint32_t i = 0; i < len; i++) {
-        say("%c", data[i] == '\0' ? '~' : data[i]);
+        trace("%c", data[i] == '\0' ? '~' : data[i]);
     }
-    say("%s", len == 0 ? "''" : "");
+    trace("%s", len == 0 ? "''" : "");
 }
 
-static void say_object(const msgpack_object *o)
+static void trace_object(const msgpack_object *o)
 {
     if (o->type == MSGPACK_OBJECT_ARRAY) {
-        say("[");
+        trace("[");
         for (uint32_t i = 0; i < o->via.array.size; i++) {
-            say("%s", i > 0 ? " " : "");
-            say_object(&o->via.array.ptr[i]);
+            trace("%s", i > 0 ? " " : "");
+            trace_object(&o->via.array.ptr[i]);
         }
-        say("]");
+        trace("]");
     } else if (o->type == MSGPACK_OBJECT_MAP) {
-        say("{");
+        trace("{");
         for (uint32_t i = 0; i < o->via.map.size; i++) {
-            say("%s", i > 0 ? ", " : "");
-            say_object(&o->via.map.ptr[i].key);
-            say(" ");
-            say_object(&o->via.map.ptr[i].val);
+            trace("%s", i > 0 ? ", " : "");
+            trace_object(&o->via.map.ptr[i].key);
+            trace(" ");
+            trace_object(&o->via.map.ptr[i].val);
         }
-        say("}");
+        trace("}");
     } else if (o->type == MSGPACK_OBJECT_STR) {
-        say("%.*s", (int)o->via.str.size, o->via.str.size > 0 ? o->via.str.ptr : "");
+        trace("%.*s", (int)o->via.str.size, o->via.str.size > 0 ? o->via.str.ptr : "");
     } else if (o->type == MSGPACK_OBJECT_BIN) {
-        say_bytes(o->via.bin.ptr, o->via.bin.size);
+        trace_bytes(o->via.bin.ptr, o->via.bin.size);
     } else if (o->type == MSGPACK_OBJECT_BOOLEAN) {
-        say("%s", o->via.boolean ? "true" : "false");
+        trace("%s", o->via.boolean ? "true" : "false");
     } else if (o->type == MSGPACK_OBJECT_NIL) {
-        say("nil");
+        trace("nil");
     } else {
-        say("%lld", (long long)o->via.i64);
+        trace("%lld", (long long)o->via.i64);
     }
 }
 
@@ -126,16 +126,16 @@ static int clients_send(struct env *e, uint64_t conn, struct kv_bytes messages)
             msgpack_unpack_next(&u, (const char *)messages.data, messages.len, &at),
             MSGPACK_UNPACK_SUCCESS);
         o = u.data.via.array.ptr;
-        say_when();
+        trace_when();
         if (conn != 1) {
-            say("conn %llu, ", LLU(conn));
+            trace("conn %llu, ", LLU(conn));
         }
-        say("#");
-        say_object(&o[1]);
-        say(" ");
-        say_object(
+        trace("#");
+        trace_object(&o[1]);
+        trace(" ");
+        trace_object(
             &o[u.data.via.array.size == 4 && o[2].type == MSGPACK_OBJECT_NIL ? 3 : 2]);
-        say("\n");
+        trace("\n");
     }
     msgpack_unpacked_destroy(&u);
     return clients.send_error;
@@ -150,29 +150,29 @@ static uint64_t clients_queued(struct env *e, uint64_t conn)
 static void clients_close(struct env *e, uint64_t conn, bool now)
 {
     (void)e;
-    say_when();
-    say("conn %llu closed%s\n", LLU(conn), now ? " at once" : "");
+    trace_when();
+    trace("conn %llu closed%s\n", LLU(conn), now ? " at once" : "");
 }
 
 static void clients_read(struct env *e, uint64_t conn, bool on)
 {
     (void)e;
-    say_when();
-    say("conn %llu %s\n", LLU(conn), on ? "is read" : "is not read");
+    trace_when();
+    trace("conn %llu %s\n", LLU(conn), on ? "is read" : "is not read");
 }
 
-static void say_part(struct kv_bytes bytes)
+static void trace_part(struct kv_bytes bytes)
 {
     struct part p;
 
     assert_true(part_decode(bytes, &p));
-    say(" flags=%u list=%d rev=%llu", p.flags, (int)p.list, LLU(p.rev));
+    trace(" flags=%u list=%d rev=%llu", p.flags, (int)p.list, LLU(p.rev));
     if (p.id.number != 0) {
-        say(" try=%u.%llu.%llu", p.id.group, LLU(p.id.term),
-            LLU(p.id.number - self->boot_nonce));
+        trace(" try=%u.%llu.%llu", p.id.group, LLU(p.id.term),
+              LLU(p.id.number - self->boot_nonce));
     }
     if (p.txn.len > 0) {
-        say(" items=%u,%u,%u", p.txn.data[0], p.txn.data[1], p.txn.data[2]);
+        trace(" items=%u,%u,%u", p.txn.data[0], p.txn.data[1], p.txn.data[2]);
     }
 }
 
@@ -193,17 +193,17 @@ static void clients_forward(const struct peer_frame *f,
                                          forward->request.len, &at),
                      MSGPACK_UNPACK_SUCCESS);
     o = &u.data.via.array.ptr[3];
-    say(" %s", rpc_method_name(q.method));
+    trace(" %s", rpc_method_name(q.method));
     if (rpc_method_kind(q.method) == RPC_KIND_PART) {
-        say_part(q.value);
+        trace_part(q.value);
         o = o->via.array.size > 1 ? &o->via.array.ptr[1] : NULL;
     }
     if (q.method == RPC_MOMENT_HOLD) {
-        say(" round=%u ticket=%llu", q.value.data[0],
-            LLU(kv_get_u64le(q.value.data + 1)));
+        trace(" round=%u ticket=%llu", q.value.data[0],
+              LLU(kv_get_u64le(q.value.data + 1)));
     } else if (o != NULL) {
-        say(" ");
-        say_object(o);
+        trace(" ");
+        trace_object(o);
     }
     msgpack_unpacked_destroy(&u);
 }
@@ -263,12 +263,13 @@ void leader_fails(group_id part_of, int code, const char *text)
     leader_replies(clients.last[part_of]);
 }
 
-void say_router(void)
+void trace_router(void)
 {
     struct router_stats s;
 
     router_stats_get(self->router, &s);
-    say("waiting=%u forwarded=%u forwards=%llu retries=%llu unknown=%llu stale=%llu\n",
+    trace(
+        "waiting=%u forwarded=%u forwards=%llu retries=%llu unknown=%llu stale=%llu\n",
         s.waiting, s.forwarded, LLU(s.forwards), LLU(s.retries),
         LLU(s.forwards_unknown), LLU(s.forwards_stale));
 }

@@ -76,6 +76,6 @@ void leader_replies(uint64_t forward);
 /* Replies to clients.last[part_of] with an error. */
 void leader_fails(group_id part_of, int code, const char *text);
 /* Traces the router's counters. */
-void say_router(void);
+void trace_router(void);
 
 #endif

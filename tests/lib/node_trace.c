@@ -1,35 +1,35 @@
 /* tests/lib/node_trace.c - the trace buffer. */
 #include "tests/lib/node_trace.h"
 
-char said_text[32 * 1024];
+char trace_buf[32 * 1024];
 
-void say(const char *format, ...)
+void trace(const char *format, ...)
 {
-    size_t used = strlen(said_text);
+    size_t used = strlen(trace_buf);
     va_list args;
 
     va_start(args, format);
-    (void)vsnprintf(said_text + used, sizeof said_text - used, format, args);
+    (void)vsnprintf(trace_buf + used, sizeof trace_buf - used, format, args);
     va_end(args);
 }
 
-void say_list(const char *name, const uint32_t *numbers, uint32_t count)
+void trace_list(const char *name, const uint32_t *numbers, uint32_t count)
 {
-    say(" %s=[", name);
+    trace(" %s=[", name);
     for (uint32_t i = 0; i < count; i++) {
-        say(i == 0 ? "%u" : " %u", numbers[i]);
+        trace(i == 0 ? "%u" : " %u", numbers[i]);
     }
-    say("]");
+    trace("]");
 }
 
-void say_log(enum log_level level, const char *line)
+void trace_log(enum log_level level, const char *line)
 {
     static const char *const names[] = {"error", "warn", "info", "debug"};
 
-    say("%s: %s\n", names[level], line);
+    trace("%s: %s\n", names[level], line);
 }
 
-void said_forget(void)
+void trace_clear(void)
 {
-    said_text[0] = '\0';
+    trace_buf[0] = '\0';
 }

@@ -1,10 +1,9 @@
 /* tests/lib/node_trace.h - a text trace of everything that the code under test does.
  *
- * Stubs append their calls with say(). said() compares the whole trace and clears it,
- * so a test also fails on calls that it did not expect.
+ * Stubs append their calls with trace(). assert_trace() compares the whole trace and
+ * clears it, so a test also fails on calls that it did not expect.
  *
- * Threads:  one.
- */
+ * Threads:  one. */
 #ifndef KV_TESTS_LIB_NODE_TRACE_H
 #define KV_TESTS_LIB_NODE_TRACE_H
 
@@ -25,15 +24,15 @@
 #define LLU(number) ((unsigned long long)(number))
 #define TEXT(bytes) (int)(bytes).len, (bytes).len > 0 ? (const char *)(bytes).data : ""
 
-extern char said_text[32 * 1024];
+extern char trace_buf[32 * 1024];
 
 KV_PRINTF(1, 2)
-void say(const char *format, ...);
+void trace(const char *format, ...);
 /* Appends " name=[1 2 3]". */
-void say_list(const char *name, const uint32_t *numbers, uint32_t count);
-void say_log(enum log_level level, const char *line);
-void said_forget(void);
+void trace_list(const char *name, const uint32_t *numbers, uint32_t count);
+void trace_log(enum log_level level, const char *line);
+void trace_clear(void);
 
-#define said(text) (assert_string_equal(said_text, text), said_forget())
+#define assert_trace(text) (assert_string_equal(trace_buf, text), trace_clear())
 
 #endif

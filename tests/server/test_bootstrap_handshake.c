@@ -2,9 +2,9 @@
  * scripted peers: every frame, disk write and log line, in order. */
 #include "tests/lib/node_peer_fixture.h"
 
-static void say_waiting(void)
+static void trace_waiting(void)
 {
-    say("waits: %s\n", self->waiting_for);
+    trace("waits: %s\n", self->waiting_for);
 }
 
 /* Starts with an empty data directory and a long dial timeout. */
@@ -20,38 +20,41 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
 {
     (void)state;
     empty();
-    say_waiting();
-    said("0 ms, link 101 dials h1:101\n"
-         "0 ms, notes folder\n"
-         "0 ms, stores node=2 formed=0\n"
-         "waits: to bootstrap the cluster: node 1 (h1:101) node 3 (h3:301); start them "
-         "with the same --initial-cluster\n");
+    trace_waiting();
+    assert_trace(
+        "0 ms, link 101 dials h1:101\n"
+        "0 ms, notes folder\n"
+        "0 ms, stores node=2 formed=0\n"
+        "waits: to bootstrap the cluster: node 1 (h1:101) node 3 (h3:301); start them "
+        "with the same --initial-cluster\n");
     hello(complete_dial(), .from = 1, .flags = FLAG(OWN_ID));
-    said("link 101 to 1: HELLO epoch=0 ask\n"
-         "info: peer=1 node=2 link=up host=h1 port=101\n"
-         "stores node=2 formed=0 1:d1\n"
-         "link 101 to 1: HELLO epoch=0 stored\n");
+    assert_trace("link 101 to 1: HELLO epoch=0 ask\n"
+                 "info: peer=1 node=2 link=up host=h1 port=101\n"
+                 "stores node=2 formed=0 1:d1\n"
+                 "link 101 to 1: HELLO epoch=0 stored\n");
     hello(101, .from = 1, .flags = FLAG(OWN_ID) | FLAG(STORED));
     hello(accept_link(), .from = 3, .flags = FLAG(OWN_ID) | FLAG(ASK));
-    say_waiting();
-    said("info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 1 to 3: HELLO epoch=0\n"
-         "stores node=2 formed=0 1:d1 3:d3\n"
-         "link 1 to 3: HELLO epoch=0 stored\n"
-         "waits: to bootstrap the cluster: node 3 (h3:301); start them with the same "
-         "--initial-cluster\n");
+    trace_waiting();
+    assert_trace(
+        "info: peer=3 node=2 link=up host=h3 port=301\n"
+        "link 1 to 3: HELLO epoch=0\n"
+        "stores node=2 formed=0 1:d1 3:d3\n"
+        "link 1 to 3: HELLO epoch=0 stored\n"
+        "waits: to bootstrap the cluster: node 3 (h3:301); start them with the same "
+        "--initial-cluster\n");
     assert_int_equal(bootstrap_cluster_told(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
-    say_waiting();
-    said("stores node=2 formed=1 1:d1 3:d3\n"
-         "info: node=2 cluster=9b3daa10d8344e9f formed=yes nodes=3\n"
-         "link 101 to 1: HELLO epoch=0 stored formed\n"
-         "link 1 to 3: HELLO epoch=0 stored formed\n"
-         "waits: for the first cluster map; a majority of the nodes must be up\n");
+    trace_waiting();
+    assert_trace(
+        "stores node=2 formed=1 1:d1 3:d3\n"
+        "info: node=2 cluster=9b3daa10d8344e9f formed=yes nodes=3\n"
+        "link 101 to 1: HELLO epoch=0 stored formed\n"
+        "link 1 to 3: HELLO epoch=0 stored formed\n"
+        "waits: for the first cluster map; a majority of the nodes must be up\n");
     assert_int_not_equal(bootstrap_cluster_told(self),
                          bootstrap_initial_id(&fx.config));
     assert_int_equal(start_node(), 0); /* Without a warning. */
-    said("0 ms, link 102 dials h1:101\n");
+    assert_trace("0 ms, link 102 dials h1:101\n");
 }
 
 static void missing_nodes_are_logged_every_ten_seconds(void **state)
@@ -61,7 +64,7 @@ static void missing_nodes_are_logged_every_ten_seconds(void **state)
     hello(accept_link(), .from = 3, .cluster = 5);
     trace_restart();
     advance(20000);
-    said(
+    assert_trace(
         "1000 ms, link 1 closed\n"
         "10000 ms, info: node=2 waiting=\"to bootstrap the cluster: node 1 (h1:101) "
         "node 3 (h3:301); the clusters differ; compare --initial-cluster, --groups and "
@@ -71,12 +74,13 @@ static void missing_nodes_are_logged_every_ten_seconds(void **state)
         "--replicas\"\n");
     hello(accept_link(), .from = 3, .flags = FLAG(JOIN), .epoch = 77);
     hello(accept_link(), .from = 9);
-    said("link 2 to 3: HELLO epoch=0 refused why=1\n"
-         "refused +1\n"
-         "link 3 to 9: HELLO epoch=0 refused why=3\n"
-         "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
-         "member of the cluster\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 2 to 3: HELLO epoch=0 refused why=1\n"
+        "refused +1\n"
+        "link 3 to 9: HELLO epoch=0 refused why=3\n"
+        "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
+        "member of the cluster\"\n"
+        "refused +1\n");
 }
 
 static void frames_are_ignored_before_bootstrap(void **state)
@@ -92,7 +96,7 @@ static void frames_are_ignored_before_bootstrap(void **state)
     peer_quorum_ask_encode(&fx.body,
                            &(struct peer_quorum_ask){4, 1, kv_bytes_str("k"), 0});
     receive_frame(1, PEER_QUORUM_ASK, 0);
-    said("");
+    assert_trace("");
     fx.is_disk_held = true;
     assert_int_equal(bootstrap_met(self, 1, 0xd1), BOOTSTRAP_STORING);
     assert_int_equal(bootstrap_met(self, 1, 0xd1), BOOTSTRAP_STORING);
@@ -116,14 +120,14 @@ static void a_full_disk_is_retried_and_an_io_error_halts(void **state)
     fx.store_error = KV_ENOSPACE;
     hello(accept_link(), .from = 3, .flags = FLAG(STORED));
     advance(1000);
-    said("info: peer=3 node=2 link=up host=h3 port=301\n"
-         "stores node=2 formed=0 3:d3\n"
-         "500 ms, stores node=2 formed=0 3:d3\n"
-         "1000 ms, stores node=2 formed=0 3:d3\n");
+    assert_trace("info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "stores node=2 formed=0 3:d3\n"
+                 "500 ms, stores node=2 formed=0 3:d3\n"
+                 "1000 ms, stores node=2 formed=0 3:d3\n");
     fx.store_error = KV_EIO;
     advance(500);
-    said("1500 ms, stores node=2 formed=0 3:d3\n"
-         "halt KV_EIO: disk job identity failed: disk or socket I/O error\n");
+    assert_trace("1500 ms, stores node=2 formed=0 3:d3\n"
+                 "halt KV_EIO: disk job identity failed: disk or socket I/O error\n");
 }
 
 static void a_late_node_bootstraps_without_a_removed_peer(void **state)
@@ -137,9 +141,9 @@ static void a_late_node_bootstraps_without_a_removed_peer(void **state)
     fx.map.groups_count = 1;
     fx.map.groups[0].replicas_count = 2;
     receive_map(101);
-    said("stores node=2 formed=1 1:d1\n"
-         "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n"
-         "link 101 to 1: HELLO epoch=0 stored formed\n");
+    assert_trace("stores node=2 formed=1 1:d1\n"
+                 "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n"
+                 "link 101 to 1: HELLO epoch=0 stored formed\n");
 }
 
 /* ---- an empty data directory in a running cluster ---- */
@@ -151,36 +155,37 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
     trace_restart();
     hello(complete_dial(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said("link 101 to 1: HELLO epoch=0 ask\n"
-         "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's data directory "
-         "was lost or replaced\"\n"
-         "link 101 closed\n"
-         "info: node=2 waiting=\"this data directory is empty, but the cluster knows "
-         "node 2 with a different one; mount its disk or, if it is lost, run: kvctl "
-         "node replace 2\"\n");
+    assert_trace(
+        "link 101 to 1: HELLO epoch=0 ask\n"
+        "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's data directory "
+        "was lost or replaced\"\n"
+        "link 101 closed\n"
+        "info: node=2 waiting=\"this data directory is empty, but the cluster knows "
+        "node 2 with a different one; mount its disk or, if it is lost, run: kvctl "
+        "node replace 2\"\n");
     assert_true(bootstrap_is_blank(self));
     hello(accept_link(), .from = 3, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(ASK));
     fx.map.nodes[1].incarnation = 0xaa;
     receive_map(1);
-    said("link 1 to 3: HELLO epoch=0\n");
+    assert_trace("link 1 to 3: HELLO epoch=0\n");
     fx.map.nodes[1].incarnation = 0xd2;
     fx.map.nodes[1].meta = fx.map.groups[0].replicas[1].replica = 24;
     fx.map.groups_count = 2;
     fx.store_error = KV_ENOSPACE;
     receive_map(1);
-    said("link 1 closed\n"
-         "notes replica\n");
+    assert_trace("link 1 closed\n"
+                 "notes replica\n");
     assert_true(bootstrap_is_blank(self));
     fx.store_error = 0;
     hello(accept_link(), .from = 3, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(ASK));
     receive_map(2);
-    said("link 2 to 3: HELLO epoch=0\n"
-         "link 2 closed\n"
-         "notes replica\n"
-         "stores node=2 formed=1 1:d1 3:d3\n"
-         "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n");
+    assert_trace("link 2 to 3: HELLO epoch=0\n"
+                 "link 2 closed\n"
+                 "notes replica\n"
+                 "stores node=2 formed=1 1:d1 3:d3\n"
+                 "info: node=2 cluster=00000000000000c1 formed=yes nodes=3\n");
     assert_int_equal(start_node(), 0);
     assert_int_equal(bootstrap_replica(self), 24);
     assert_int_equal(bootstrap_epoch(self), EPOCH);
@@ -190,19 +195,20 @@ static void an_empty_dir_waits_until_a_map_lets_it_in(void **state)
     receive_map(3);
     trace_restart();
     advance(PEERS_LOOK_MS); /* The node polls until it has a map. */
-    said("0 ms, notes folder\n"
-         "100 ms, link 3 to 3: HELLO epoch=0 ask formed\n");
+    assert_trace("0 ms, notes folder\n"
+                 "100 ms, link 3 to 3: HELLO epoch=0 ask formed\n");
     assert_false(self->map_known);
     hello(accept_link(), .from = 1, .cluster = 5, .disk = 0xe1); /* An initial node. */
     hello(accept_link(), .from = 1, .cluster = 5, .disk = 0xe1, .host = "other");
-    said("link 4 to 1: HELLO epoch=0 refused formed why=4\n"
-         "warn: peer=1 node=2 refused=yes why=\"the rejected node's data directory was "
-         "lost or replaced\"\n"
-         "refused +1\n"
-         "link 5 to 1: HELLO epoch=0 refused formed why=1\n"
-         "warn: peer=1 node=2 refused=yes why=\"the clusters differ; compare "
-         "--initial-cluster, --groups and --replicas\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 4 to 1: HELLO epoch=0 refused formed why=4\n"
+        "warn: peer=1 node=2 refused=yes why=\"the rejected node's data directory was "
+        "lost or replaced\"\n"
+        "refused +1\n"
+        "link 5 to 1: HELLO epoch=0 refused formed why=1\n"
+        "warn: peer=1 node=2 refused=yes why=\"the clusters differ; compare "
+        "--initial-cluster, --groups and --replicas\"\n"
+        "refused +1\n");
 }
 
 static void a_copy_from_before_the_bootstrap_halts(void **state)
@@ -211,12 +217,13 @@ static void a_copy_from_before_the_bootstrap_halts(void **state)
     empty();
     trace_restart();
     hello(accept_link(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
-    said("halt KV_ELOST: node 3 knows this node with a different data directory: the "
-         "directory of node 2 was lost or replaced, along with its votes and "
-         "acknowledged writes. Put the original directory back in place of this new "
-         "one. If it is gone, the other nodes continue without this node; run kvctl "
-         "export against them and kvctl import into a new cluster (see "
-         "docs/recovery.md)\n");
+    assert_trace(
+        "halt KV_ELOST: node 3 knows this node with a different data directory: the "
+        "directory of node 2 was lost or replaced, along with its votes and "
+        "acknowledged writes. Put the original directory back in place of this new "
+        "one. If it is gone, the other nodes continue without this node; run kvctl "
+        "export against them and kvctl import into a new cluster (see "
+        "docs/recovery.md)\n");
 }
 
 static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
@@ -232,14 +239,15 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     c->nodes_count = 1;
     empty();
     advance(2000);
-    say_waiting();
-    said("0 ms, link 101 dials h1:101\n"
-         "0 ms, notes folder\n"
-         "0 ms, stores node=2 formed=0\n"
-         "1000 ms, link 102 dials h3:301\n"
-         "2000 ms, link 103 dials h1:101\n"
-         "waits: to join the cluster: no node in --join has responded; check that they "
-         "are running and that --join lists their peer ports\n");
+    trace_waiting();
+    assert_trace(
+        "0 ms, link 101 dials h1:101\n"
+        "0 ms, notes folder\n"
+        "0 ms, stores node=2 formed=0\n"
+        "1000 ms, link 102 dials h3:301\n"
+        "2000 ms, link 103 dials h1:101\n"
+        "waits: to join the cluster: no node in --join has responded; check that they "
+        "are running and that --join lists their peer ports\n");
     fx.map.nodes[1].state = MAP_JOINING;
     fx.map.nodes[1].incarnation = 77;
     fx.map.nodes[1].meta = 24;
@@ -248,27 +256,28 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
     assert_false(bootstrap_is_awaited(self));
     receive_map(complete_dial());
     advance(0);
-    said("link 103 to 0: HELLO epoch=77 ask join\n"
-         "info: node=2 peer=1 is=new host=h1 port=101\n"
-         "info: node=2 peer=3 is=new host=h3 port=301\n"
-         "info: node=2 waiting=\"the cluster has not admitted node 2 yet; if this "
-         "persists, --join names a node that was removed or has already joined; run: "
-         "kvctl node add\"\n"
-         "2000 ms, link 104 dials h1:101\n");
+    assert_trace(
+        "link 103 to 0: HELLO epoch=77 ask join\n"
+        "info: node=2 peer=1 is=new host=h1 port=101\n"
+        "info: node=2 peer=3 is=new host=h3 port=301\n"
+        "info: node=2 waiting=\"the cluster has not admitted node 2 yet; if this "
+        "persists, --join names a node that was removed or has already joined; run: "
+        "kvctl node add\"\n"
+        "2000 ms, link 104 dials h1:101\n");
     assert_true(bootstrap_is_awaited(self));
     hello(complete_dial(), .from = 1, .cluster = CLUSTER,
           .flags = FLAG(FORMED) | FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said("link 104 to 1: HELLO epoch=77 ask join\n"
-         "link 104 closed\n");
+    assert_trace("link 104 to 1: HELLO epoch=77 ask join\n"
+                 "link 104 closed\n");
     fx.map.nodes[1].state = MAP_HERE;
     fx.map.nodes[1].incarnation = 0xd2;
     hello(accept_link(), .from = 3, .cluster = CLUSTER, .flags = USUAL);
     fx.store_error = KV_EIO;
     receive_map(1);
-    said("link 1 to 3: HELLO epoch=77 join\n"
-         "link 1 closed\n"
-         "notes replica\n"
-         "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
+    assert_trace("link 1 to 3: HELLO epoch=77 join\n"
+                 "link 1 closed\n"
+                 "notes replica\n"
+                 "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
 }
 
 static void a_replica_note_of_unknown_format_is_refused(void **state)

@@ -50,22 +50,23 @@ static void a_client_without_login_learns_nothing_of_the_node(void **state)
     ask("hello [{user ann, secret wrong}]");
     ask_on(2, "hello []");
     run_loop();
-    said("#1 {at [0 0 0 0 linearizable 0], server kvd, version , "
-         "proto 1, node 0, cluster 0000000000000000, features [], "
-         "time 0, clock 0}\n"
-         "#2 DENIED log in first: kvctl login kvds://USER@h2:200\n"
-         "#3 NO_LEADER node 2 does not have the current user table; "
-         "try another node, or run kvctl status as root\n"
-         "conn 2, #4 {at [0 0 0 2 linearizable 0], user root, server "
-         "kvd, version " KV_VERSION_STRING
-         ", proto 1, node 2, cluster 00000000000000c1, features [], time "
-         "1700000100000, clock 1700000100000}\n");
+    assert_trace("#1 {at [0 0 0 0 linearizable 0], server kvd, version , "
+                 "proto 1, node 0, cluster 0000000000000000, features [], "
+                 "time 0, clock 0}\n"
+                 "#2 DENIED log in first: kvctl login kvds://USER@h2:200\n"
+                 "#3 NO_LEADER node 2 does not have the current user table; "
+                 "try another node, or run kvctl status as root\n"
+                 "conn 2, #4 {at [0 0 0 2 linearizable 0], user root, server "
+                 "kvd, version " KV_VERSION_STRING
+                 ", proto 1, node 2, cluster 00000000000000c1, features [], time "
+                 "1700000100000, clock 1700000100000}\n");
     ask_on(3, "kv.get [a]"); /* A plaintext client gets one reply. */
     ask_on(3, "kv.get [a]");
     run_loop();
-    said("conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200 instead. The request "
-         "was sent unencrypted\n"
-         "conn 3 closed\n");
+    assert_trace(
+        "conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200 instead. The request "
+        "was sent unencrypted\n"
+        "conn 3 closed\n");
 }
 
 static void input_before_login_is_limited(void **state)
@@ -82,17 +83,18 @@ static void input_before_login_is_limited(void **state)
         ask("hello []");
     }
     clients.is_quiet = false;
-    said("");
+    assert_trace("");
     sends(2, filler, 1);
     ask("hello []");
-    said("warn: client=closed node=2 why=\"too much input before authentication\" "
-         "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=2 node=2 closed=protocol why=\"too much input before "
-         "authentication\"\n"
-         "conn 2 closed\n"
-         "debug: conn=1 node=2 closed=protocol why=\"too much input before "
-         "authentication\"\n"
-         "conn 1 closed\n");
+    assert_trace(
+        "warn: client=closed node=2 why=\"too much input before authentication\" "
+        "speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+        "debug: conn=2 node=2 closed=protocol why=\"too much input before "
+        "authentication\"\n"
+        "conn 2 closed\n"
+        "debug: conn=1 node=2 closed=protocol why=\"too much input before "
+        "authentication\"\n"
+        "conn 1 closed\n");
 }
 
 static void a_connection_without_memory_is_refused(void **state)
@@ -105,9 +107,9 @@ static void a_connection_without_memory_is_refused(void **state)
     }
     fails_in = 1;
     sends(1, "PING\r\n", 6);
-    said("warn: conn=2 node=2 refused=too_many open=1\n"
-         "warn: conn=3 node=2 refused=too_many open=1\n"
-         "conn 1 closed\n");
+    assert_trace("warn: conn=2 node=2 refused=too_many open=1\n"
+                 "warn: conn=3 node=2 refused=too_many open=1\n"
+                 "conn 1 closed\n");
 }
 
 /* ---- user table ---- */
@@ -134,34 +136,37 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
     fx.shown |= KIND(STATE);
     users_are(44);
     advance(0);
-    said("link 101 to 1: FORWARD 1 flags=8000 left=950 user.fetch [{if_rev 0}]\n"
-         "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
-         "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8000 left=950 user.fetch [{if_rev 0}]\n"
+        "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
+        "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n");
     for (; states[1].applied <= 45; states[1].applied++) {
         peer_state_encode(&fx.body, states, 2);
         receive_frame(1, PEER_STATE, FLAG(USERS));
         advance(0);
-        say("told of %llu\n", LLU(states[1].applied));
+        trace("told of %llu\n", LLU(states[1].applied));
     }
     users_are(45);
     advance(0);
     peer_state_encode(&fx.body, NULL, 0);
     receive_frame(1, PEER_STATE, FLAG(USERS));
     ask("kv.put [@2 v {forward false}]");
-    said("told of 44\n"
-         "0 ms, link 101 to 1: FORWARD 2 flags=8000 left=1950 user.fetch [{if_rev "
-         "44}]\n"
-         "told of 45\n"
-         "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
-         "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n"
-         "#1 NOT_LEADER h3:300\n");
+    assert_trace(
+        "told of 44\n"
+        "0 ms, link 101 to 1: FORWARD 2 flags=8000 left=1950 user.fetch [{if_rev "
+        "44}]\n"
+        "told of 45\n"
+        "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
+        "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n"
+        "#1 NOT_LEADER h3:300\n");
     receive_state(1, KV_GROUPS_MAX, 3, 8);
-    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
-         "frame type or body\"\n"
-         "link 1 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "closed_protocol +1\n");
+    assert_trace(
+        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
+        "frame type or body\"\n"
+        "link 1 closed\n"
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "closed_protocol +1\n");
 }
 
 /* ---- pausing within a message ---- */
@@ -179,11 +184,11 @@ static void half_a_message_waits_as_long_as_it_is_not_read(void **state)
     sends(1, "session", 7);
     clients.unread[1] = 0;
     advance_linked(CONN_PARTIAL_MS_MAX + 100);
-    said("#1 {at [0 0 0 2 linearizable 0], closed true}\n"
-         "conn 1 is not read\n"
-         "35020 ms, conn 1 is read\n"
-         "65020 ms, info: conn=1 node=2 closed=slow_sender bytes=11\n"
-         "65020 ms, conn 1 closed at once\n");
+    assert_trace("#1 {at [0 0 0 2 linearizable 0], closed true}\n"
+                 "conn 1 is not read\n"
+                 "35020 ms, conn 1 is read\n"
+                 "65020 ms, info: conn=1 node=2 closed=slow_sender bytes=11\n"
+                 "65020 ms, conn 1 closed at once\n");
 }
 
 /* ---- watches ---- */
@@ -210,9 +215,9 @@ static void watches_end_with_their_connection(void **state)
     ask("kv.put [@70 v]");
     receive_state(101, 2, 1, 7);
     advance_linked(200);
-    assert_non_null(strstr(said_text, "conn 4, "));
-    assert_null(strstr(said_text, "conn 2, "));
-    assert_null(strstr(said_text, "conn 3, "));
+    assert_non_null(strstr(trace_buf, "conn 4, "));
+    assert_null(strstr(trace_buf, "conn 2, "));
+    assert_null(strstr(trace_buf, "conn 3, "));
 }
 
 /* ---- rows that are not in memory ---- */
@@ -229,11 +234,11 @@ static void a_quorum_read_waits_for_the_disk(void **state)
         &fx.body, &(struct peer_quorum_ask){9, FAR, kv_bytes_str(key_of(FAR)), 0});
     receive_frame(1, PEER_QUORUM_ASK, 0);
     advance(2 * QUORUM_AGAIN_MS);
-    said("");
+    assert_trace("");
     fx.is_disk_held = false;
     run_loop();
-    said("#1 {at [70 2 1 2 quorum 0], found false, rev 0, value nil}\n"
-         "link 1 to 3: ANSWER 9 r70 replica=2 ok=1 found=0\n");
+    assert_trace("#1 {at [70 2 1 2 quorum 0], found false, rev 0, value nil}\n"
+                 "link 1 to 3: ANSWER 9 r70 replica=2 ok=1 found=0\n");
     assert_true(mem_store_warmed(fx.store) > 0);
     mem_store_cool(fx.store, 0);
 }
@@ -314,24 +319,25 @@ static void each_lack_of_memory_is_named(void **state)
             assert_true(nth < 100);
         }
     }
-    said_forget();
-    say("%s", all);
-    said("cluster.status: KV_EBUSY out of memory for the reply\n"
-         "cluster.moves: KV_EBUSY out of memory for the reply\n"
-         "cluster.map: KV_EBUSY out of memory for the reply\n"
-         "session.open: KV_EBUSY no memory for the reply\n"
-         "hello: KV_EBUSY no memory for the reply\n"
-         "cluster.waits: KV_EBUSY no memory for the list of lock waits; try again\n"
-         "cluster.moment: KV_EBUSY no memory for the backup barrier; try again\n"
-         "lock.acquire: KV_EBUSY out of memory while decoding the request\n"
-         "bf.add: KV_EBUSY no memory for the request; try again\n"
-         "kv.get: KV_EBUSY 10 ms: too many quorum reads are in flight; try again\n"
-         "kv.count: KV_EBUSY no memory for the parts of the range; try again\n"
-         "kv.range: KV_EBUSY 20 ms: the node's memory for ranges is used up; try again "
-         "later, or with a lower limit\n"
-         "kv.delrange: KV_EBUSY no memory for the parts of the range; try again\n"
-         "kv.txn: KV_EBUSY out of memory for the transaction\n"
-         "kv.txn: KV_EBUSY out of memory for the transaction\n");
+    trace_clear();
+    trace("%s", all);
+    assert_trace(
+        "cluster.status: KV_EBUSY out of memory for the reply\n"
+        "cluster.moves: KV_EBUSY out of memory for the reply\n"
+        "cluster.map: KV_EBUSY out of memory for the reply\n"
+        "session.open: KV_EBUSY no memory for the reply\n"
+        "hello: KV_EBUSY no memory for the reply\n"
+        "cluster.waits: KV_EBUSY no memory for the list of lock waits; try again\n"
+        "cluster.moment: KV_EBUSY no memory for the backup barrier; try again\n"
+        "lock.acquire: KV_EBUSY out of memory while decoding the request\n"
+        "bf.add: KV_EBUSY no memory for the request; try again\n"
+        "kv.get: KV_EBUSY 10 ms: too many quorum reads are in flight; try again\n"
+        "kv.count: KV_EBUSY no memory for the parts of the range; try again\n"
+        "kv.range: KV_EBUSY 20 ms: the node's memory for ranges is used up; try again "
+        "later, or with a lower limit\n"
+        "kv.delrange: KV_EBUSY no memory for the parts of the range; try again\n"
+        "kv.txn: KV_EBUSY out of memory for the transaction\n"
+        "kv.txn: KV_EBUSY out of memory for the transaction\n");
 }
 
 static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
@@ -344,27 +350,29 @@ static void input_that_cannot_be_kept_is_not_lost_in_silence(void **state)
     fails_in = 1;
     sends(1, filler, 0xffff);
     ask("session.close [5]");
-    said("#7 BUSY 10 ms: the node's memory for input is used up; try again later\n"
-         "#2 {at [0 0 0 2 linearizable 0], closed true}\n");
+    assert_trace(
+        "#7 BUSY 10 ms: the node's memory for input is used up; try again later\n"
+        "#2 {at [0 0 0 2 linearizable 0], closed true}\n");
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES + 1;
     ask("session.close [5]");
     trace_restart();
     fails_in = 1;
     sends(1, filler, 100);
-    said("warn: client=closed node=2 why=\"too much input while the connection was "
-         "paused\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=1 node=2 closed=protocol why=\"too much input while the "
-         "connection was paused\"\n"
-         "conn 1 closed\n");
+    assert_trace(
+        "warn: client=closed node=2 why=\"too much input while the connection was "
+        "paused\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+        "debug: conn=1 node=2 closed=protocol why=\"too much input while the "
+        "connection was paused\"\n"
+        "conn 1 closed\n");
 }
 
 /* ---- shutdown ---- */
 
-static void say_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
+static void trace_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     (void)n;
-    say("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
-        TEXT(reply->error_detail));
+    trace("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
+          TEXT(reply->error_detail));
 }
 
 static void all_that_is_in_flight_ends_with_the_node(void **state)
@@ -381,17 +389,17 @@ static void all_that_is_in_flight_ends_with_the_node(void **state)
         assert_int_equal(request_new(self->requests, buf_bytes(&fx.body), &req), 0);
         buf_reset(&fx.body);
         req->origin = REQ_FROM_INTERNAL;
-        req->on_done = say_outcome;
+        req->on_done = trace_outcome;
         req->owner = requests[i];
         node_request(self, req);
     }
     run_loop();
     trace_restart();
     stop_node();
-    said("kv.put [@1 v]: KV_ENOLEADER the node has stopped\n"
-         "kv.put [@2 v]: KV_EUNKNOWN the node has stopped\n"
-         "kv.get [@2]: KV_ENOLEADER the node has stopped\n"
-         "kv.get [@2 {level quorum}]: KV_ENOLEADER the node has stopped\n");
+    assert_trace("kv.put [@1 v]: KV_ENOLEADER the node has stopped\n"
+                 "kv.put [@2 v]: KV_EUNKNOWN the node has stopped\n"
+                 "kv.get [@2]: KV_ENOLEADER the node has stopped\n"
+                 "kv.get [@2 {level quorum}]: KV_ENOLEADER the node has stopped\n");
 }
 
 static void a_node_that_stops_takes_nothing_of_keys(void **state)
@@ -410,13 +418,13 @@ static void a_node_that_stops_takes_nothing_of_keys(void **state)
     }
     self->phase = NODE_RUNNING;
     run_loop();
-    said("link 101 to 1: FORWARD 1 flags=0 left=4950 cluster.set_w [2 2]\n"
-         "#1 NO_LEADER node 2 is stopping; try another node\n"
-         "#2 NO_LEADER node 2 is stopping; try another node\n"
-         "#3 NO_LEADER node 2 is stopping; try another node\n"
-         "#4 NO_LEADER node 2 is stopping; try another node\n"
-         "#5 NO_LEADER node 2 is stopping; try another node\n"
-         "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
+    assert_trace("link 101 to 1: FORWARD 1 flags=0 left=4950 cluster.set_w [2 2]\n"
+                 "#1 NO_LEADER node 2 is stopping; try another node\n"
+                 "#2 NO_LEADER node 2 is stopping; try another node\n"
+                 "#3 NO_LEADER node 2 is stopping; try another node\n"
+                 "#4 NO_LEADER node 2 is stopping; try another node\n"
+                 "#5 NO_LEADER node 2 is stopping; try another node\n"
+                 "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
 static void tokens_cannot_be_validated_before_bootstrap(void **state)
@@ -426,9 +434,10 @@ static void tokens_cannot_be_validated_before_bootstrap(void **state)
     assert_true(node_conn_open(self, 1, NULL));
     trace_restart();
     ask("kv.get [a {token abcdefghijklmn}]");
-    said("#1 NO_LEADER the cluster has no map yet; waiting: to bootstrap the cluster: "
-         "node 1 (h1:101) node 3 (h3:301); start them with the same "
-         "--initial-cluster\n");
+    assert_trace(
+        "#1 NO_LEADER the cluster has no map yet; waiting: to bootstrap the cluster: "
+        "node 1 (h1:101) node 3 (h3:301); start them with the same "
+        "--initial-cluster\n");
 }
 
 /* ---- replies that exceed the output limit ---- */
@@ -449,8 +458,9 @@ static void a_write_whose_answer_has_no_room_is_unknown(void **state)
     leader_replies(1);
     rpc_reply_get(&clients.reply, 0, &at, &large);
     leader_replies(2);
-    said("#1 UNKNOWN no memory for the reply; read the key to see its current value\n"
-         "#2 BUSY no memory for the reply; read the key to see its current value\n");
+    assert_trace(
+        "#1 UNKNOWN no memory for the reply; read the key to see its current value\n"
+        "#2 BUSY no memory for the reply; read the key to see its current value\n");
 }
 
 static void another_node_hears_the_outcome_without_any_memory(void **state)
@@ -477,12 +487,12 @@ static void another_node_hears_the_outcome_without_any_memory(void **state)
         all_fail = false;
         run_loop();
     }
-    said("link 1 to 3: REPLY 1 KV_EBUSY\n"
-         "link 1 to 3: REPLY 2 KV_EBUSY\n"
-         "link 1 to 3: REPLY 3 KV_EBUSY\n"
-         "link 1 to 3: REPLY 4 KV_EUNKNOWN\n"
-         "link 1 to 3: REPLY 5 KV_EUNKNOWN\n"
-         "link 1 to 3: REPLY 6 KV_EBUSY\n");
+    assert_trace("link 1 to 3: REPLY 1 KV_EBUSY\n"
+                 "link 1 to 3: REPLY 2 KV_EBUSY\n"
+                 "link 1 to 3: REPLY 3 KV_EBUSY\n"
+                 "link 1 to 3: REPLY 4 KV_EUNKNOWN\n"
+                 "link 1 to 3: REPLY 5 KV_EUNKNOWN\n"
+                 "link 1 to 3: REPLY 6 KV_EBUSY\n");
 }
 
 static void a_large_answer_without_memory_becomes_a_small_one(void **state)
@@ -497,7 +507,7 @@ static void a_large_answer_without_memory_becomes_a_small_one(void **state)
         peers_forward_reply(self, &to, kv_bytes(filler, sizeof filler), to.id == 2);
         run_loop();
     }
-    said(
+    assert_trace(
         "link 1 to 3: REPLY 1 KV_EBUSY out of memory for the response; read the key to "
         "check its state\n"
         "link 1 to 3: REPLY 2 KV_EUNKNOWN out of memory for the response; read the key "
@@ -513,7 +523,7 @@ static void a_large_answer_without_memory_becomes_a_small_one(void **state)
                                               .request = {filler, sizeof filler}}),
         KV_EBUSY);
     run_loop();
-    said("");
+    assert_trace("");
 }
 
 int main(int argc, char **argv)

@@ -12,15 +12,15 @@ enum {
 
 static uint8_t zeroes[2 * MIB];
 
-static void say_conns(void)
+static void trace_conns(void)
 {
     struct conns_stats s;
 
     conns_stats_get(self->conns, &s);
-    say("open=%u paused=%u accepted=%llu refused=%llu protocol=%llu slow=%llu "
-        "busy=%llu unread=%zu\n",
-        s.open, s.paused, LLU(s.accepted), LLU(s.refused), LLU(s.closed_protocol),
-        LLU(s.closed_slow), LLU(s.busy), s.output_bytes);
+    trace("open=%u paused=%u accepted=%llu refused=%llu protocol=%llu slow=%llu "
+          "busy=%llu unread=%zu\n",
+          s.open, s.paused, LLU(s.accepted), LLU(s.refused), LLU(s.closed_protocol),
+          LLU(s.closed_slow), LLU(s.busy), s.output_bytes);
     assert_int_equal(s.bytes_out, clients.bytes_out);
     node_check(self, false);
 }
@@ -61,9 +61,10 @@ static void connections_above_the_limit_are_refused(void **state)
     node_conn_closed(self, 1);
     sends(1, "\xc1", 1);
     assert_true(node_conn_open(self, 4, NULL));
-    say_conns();
-    said("warn: conn=3 node=2 refused=too_many open=2\n"
-         "open=2 paused=0 accepted=3 refused=1 protocol=0 slow=0 busy=0 unread=0\n");
+    trace_conns();
+    assert_trace(
+        "warn: conn=3 node=2 refused=too_many open=2\n"
+        "open=2 paused=0 accepted=3 refused=1 protocol=0 slow=0 busy=0 unread=0\n");
 }
 
 static void garbage_is_warned_of_once_a_minute(void **state)
@@ -72,28 +73,29 @@ static void garbage_is_warned_of_once_a_minute(void **state)
     begin(4);
     node_conn_data(self, 1, (const uint8_t *)"\x94\x01\x05\xc0\xc0", 5);
     ask("session.close [5]"); /* Ignored after the garbage. */
-    said("warn: client=closed node=2 why=\"not a request\" speaks=\"no "
-         "MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=1 node=2 closed=protocol why=\"not a request\"\n"
-         "conn 1 closed\n");
+    assert_trace("warn: client=closed node=2 why=\"not a request\" speaks=\"no "
+                 "MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+                 "debug: conn=1 node=2 closed=protocol why=\"not a request\"\n"
+                 "conn 1 closed\n");
     advance_linked(59999);
     sends(2, "\x94\x00\x07\xc1", 4);
     advance_linked(1);
     sends(3, "\x16\x03\x01", 3);
     sends(4, "\x94\x00\x08\xdb\xff\xff\xff\xff", 8);
-    say_conns();
-    said("debug: conn=2 node=2 closed=protocol why=\"byte c1 is not MessagePack\"\n"
-         "conn 2, #7 BAD_REQUEST byte c1 is not MessagePack\n"
-         "conn 2 closed\n"
-         "warn: client=closed node=2 why=\"not a MessagePack-RPC message\" "
-         "speaks=\"TLS\" next=\"disable TLS in the client, or start kvd with --tls\"\n"
-         "debug: conn=3 node=2 closed=protocol why=\"not a MessagePack-RPC message\"\n"
-         "conn 3 closed\n"
-         "debug: conn=4 node=2 closed=protocol why=\"the message exceeds the size "
-         "limit\"\n"
-         "conn 4, #8 TOO_LARGE the message exceeds the size limit\n"
-         "conn 4 closed\n"
-         "open=0 paused=0 accepted=4 refused=0 protocol=4 slow=0 busy=0 unread=0\n");
+    trace_conns();
+    assert_trace(
+        "debug: conn=2 node=2 closed=protocol why=\"byte c1 is not MessagePack\"\n"
+        "conn 2, #7 BAD_REQUEST byte c1 is not MessagePack\n"
+        "conn 2 closed\n"
+        "warn: client=closed node=2 why=\"not a MessagePack-RPC message\" "
+        "speaks=\"TLS\" next=\"disable TLS in the client, or start kvd with --tls\"\n"
+        "debug: conn=3 node=2 closed=protocol why=\"not a MessagePack-RPC message\"\n"
+        "conn 3 closed\n"
+        "debug: conn=4 node=2 closed=protocol why=\"the message exceeds the size "
+        "limit\"\n"
+        "conn 4, #8 TOO_LARGE the message exceeds the size limit\n"
+        "conn 4 closed\n"
+        "open=0 paused=0 accepted=4 refused=0 protocol=4 slow=0 busy=0 unread=0\n");
 }
 
 static void half_a_message_has_thirty_seconds(void **state)
@@ -110,13 +112,14 @@ static void half_a_message_has_thirty_seconds(void **state)
     node_conn_closed(self, 2);
     sends(4, "session.close\x91\x05", 15);
     advance_linked(CONN_PARTIAL_MS_MAX);
-    say_conns();
-    said("conn 4, #7 {at [0 0 0 2 linearizable 0], closed true}\n"
-         "30000 ms, info: conn=1 node=2 closed=slow_sender bytes=2\n"
-         "30000 ms, conn 1 closed at once\n"
-         "30020 ms, info: conn=3 node=2 closed=slow_sender bytes=3\n"
-         "30020 ms, conn 3 closed at once\n"
-         "open=1 paused=0 accepted=4 refused=0 protocol=0 slow=2 busy=0 unread=0\n");
+    trace_conns();
+    assert_trace(
+        "conn 4, #7 {at [0 0 0 2 linearizable 0], closed true}\n"
+        "30000 ms, info: conn=1 node=2 closed=slow_sender bytes=2\n"
+        "30000 ms, conn 1 closed at once\n"
+        "30020 ms, info: conn=3 node=2 closed=slow_sender bytes=3\n"
+        "30020 ms, conn 3 closed at once\n"
+        "open=1 paused=0 accepted=4 refused=0 protocol=0 slow=2 busy=0 unread=0\n");
     conns_stats_get(self->conns, &s);
     assert_int_equal(s.bytes_in, 1 + 2 + 3 + 4 + 1 + 15);
     assert_int_equal(conns_deadline_ms(self->conns), UINT64_MAX);
@@ -128,26 +131,27 @@ static void unread_output_pauses_input(void **state)
     begin(1);
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES);
     advance_linked(1);
-    said("");
+    assert_trace("");
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES + 1);
-    said("conn 1 is not read\n");
+    assert_trace("conn 1 is not read\n");
     assert_int_equal(conns_deadline_ms(self->conns), fx.now_ms + 1);
     ask("session.close [5]");
     ask("session.close [5]");
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES / 2 + 1;
     advance_linked(30);
-    say_conns();
-    said("open=1 paused=1 accepted=1 refused=0 protocol=0 slow=0 busy=0 "
-         "unread=524289\n");
+    trace_conns();
+    assert_trace("open=1 paused=1 accepted=1 refused=0 protocol=0 slow=0 busy=0 "
+                 "unread=524289\n");
     clients.unread[1]--;
     advance_linked(30);
     clients.unread[1] = 0;
     advance_linked(30);
-    say_conns();
-    said("42 ms, conn 1 is read\n"
-         "42 ms, #3 {at [0 0 0 2 linearizable 0], closed true}\n"
-         "42 ms, #4 {at [0 0 0 2 linearizable 0], closed true}\n"
-         "open=1 paused=0 accepted=1 refused=0 protocol=0 slow=0 busy=0 unread=0\n");
+    trace_conns();
+    assert_trace(
+        "42 ms, conn 1 is read\n"
+        "42 ms, #3 {at [0 0 0 2 linearizable 0], closed true}\n"
+        "42 ms, #4 {at [0 0 0 2 linearizable 0], closed true}\n"
+        "open=1 paused=0 accepted=1 refused=0 protocol=0 slow=0 busy=0 unread=0\n");
 }
 
 static void excess_input_while_paused_closes_the_connection(void **state)
@@ -158,13 +162,14 @@ static void excess_input_while_paused_closes_the_connection(void **state)
     trace_restart();
     sends(1, zeroes, sizeof zeroes - 1);
     sends(1, zeroes, 1);
-    said("");
+    assert_trace("");
     sends(1, zeroes, 1);
-    said("warn: client=closed node=2 why=\"too much input while the connection was "
-         "paused\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
-         "debug: conn=1 node=2 closed=protocol why=\"too much input while the "
-         "connection was paused\"\n"
-         "conn 1 closed\n");
+    assert_trace(
+        "warn: client=closed node=2 why=\"too much input while the connection was "
+        "paused\" speaks=\"no MessagePack-RPC\" next=\"see docs/protocol.md\"\n"
+        "debug: conn=1 node=2 closed=protocol why=\"too much input while the "
+        "connection was paused\"\n"
+        "conn 1 closed\n");
 }
 
 static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
@@ -176,22 +181,23 @@ static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
     leaves_unread(3, 2 * MIB);
     trace_restart();
     advance_linked(5);
-    said("");
+    assert_trace("");
     clients.unread[3]++;
     advance_linked(40);
-    said("20 ms, warn: conn=2 node=2 closed=slow_reader queued=4194304 all=8388609\n"
-         "20 ms, conn 2 closed at once\n");
+    assert_trace(
+        "20 ms, warn: conn=2 node=2 closed=slow_reader queued=4194304 all=8388609\n"
+        "20 ms, conn 2 closed at once\n");
     leaves_unread(4, CONN_OUTPUT_BYTES_MAX + 1);
     assert_true(node_conn_open(self, 5, NULL));
     clients.send_error = KV_EBUSY;
     leaves_unread(5, 0);
-    say_conns();
-    said("warn: conn=4 node=2 closed=slow_reader queued=33554468\n"
-         "conn 4 closed at once\n"
-         "warn: conn=5 node=2 closed=slow_reader queued=35\n"
-         "conn 5 closed at once\n"
-         "open=2 paused=2 accepted=5 refused=0 protocol=0 slow=3 busy=0 "
-         "unread=4194305\n");
+    trace_conns();
+    assert_trace("warn: conn=4 node=2 closed=slow_reader queued=33554468\n"
+                 "conn 4 closed at once\n"
+                 "warn: conn=5 node=2 closed=slow_reader queued=35\n"
+                 "conn 5 closed at once\n"
+                 "open=2 paused=2 accepted=5 refused=0 protocol=0 slow=3 busy=0 "
+                 "unread=4194305\n");
 }
 
 static bool has_room(uint64_t conn, enum lane lane, enum rpc_method method)
@@ -254,10 +260,10 @@ static void a_client_may_disconnect_with_replies_pending(void **state)
     conn_finish(self, 3, true);
     assert_null(conn_notify_begin(self, 2));
     run_loop();
-    said("warn: conn=3 node=2 closed=slow_reader queued=55\n"
-         "conn 3 closed at once\n"
-         "conn 2, #2 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n"
-         "conn 2 closed\n");
+    assert_trace("warn: conn=3 node=2 closed=slow_reader queued=55\n"
+                 "conn 3 closed at once\n"
+                 "conn 2, #2 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n"
+                 "conn 2 closed\n");
 }
 
 static void with_all_requests_open_only_urgent_ones_are_taken(void **state)
@@ -276,15 +282,15 @@ static void with_all_requests_open_only_urgent_ones_are_taken(void **state)
     }
     ask_on(2, "lock.keepalive [@2 5]");
     run_loop();
-    said("");
+    assert_trace("");
     ask_on(2, "lock.keepalive [@2 5]");
     ask("kv.get []");
-    said("conn 2 is not read\n"
-         "conn 1 is not read\n");
+    assert_trace("conn 2 is not read\n"
+                 "conn 1 is not read\n");
     advance_linked(50);
-    said("50 ms, conn 1 is read\n"
-         "50 ms, #1 TIMEOUT group 2: no reply from node 1 before the deadline\n"
-         "50 ms, #2178 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n");
+    assert_trace("50 ms, conn 1 is read\n"
+                 "50 ms, #1 TIMEOUT group 2: no reply from node 1 before the deadline\n"
+                 "50 ms, #2178 BAD_REQUEST kv.get: 0 parameters, expected 1 to 2\n");
 }
 
 static void input_that_finds_no_memory_is_answered_busy(void **state)
@@ -305,13 +311,14 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
     sends(4, zeroes, 1);
     sends(4, "\x94\x00\x08\xad", 4);
     sends(4, "session.close\x91\x05", 15);
-    say_conns();
-    said("conn 3, #7 BUSY 40 ms: the node's memory for input is used up; try again "
-         "later\n"
-         "conn 4, #7 BUSY 40 ms: the node's memory for input is used up; try again "
-         "later\n"
-         "conn 4, #8 {at [0 0 0 2 linearizable 0], closed true}\n"
-         "open=4 paused=0 accepted=4 refused=0 protocol=0 slow=0 busy=2 unread=0\n");
+    trace_conns();
+    assert_trace(
+        "conn 3, #7 BUSY 40 ms: the node's memory for input is used up; try again "
+        "later\n"
+        "conn 4, #7 BUSY 40 ms: the node's memory for input is used up; try again "
+        "later\n"
+        "conn 4, #8 {at [0 0 0 2 linearizable 0], closed true}\n"
+        "open=4 paused=0 accepted=4 refused=0 protocol=0 slow=0 busy=2 unread=0\n");
 }
 
 int main(int argc, char **argv)

@@ -64,34 +64,36 @@ static void all_groups_vote_and_then_get_the_decision(void **state)
     (void)state;
     begin();
     ask(WRITE_THREE " {w 1}]");
-    said("link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 "
-         "rev=0 try=70.1.1 items=0,1,0\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 "
-         "rev=0 try=70.1.1 items=0,1,0\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 "
+        "rev=0 try=70.1.1 items=0,1,0\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 "
+        "rev=0 try=70.1.1 items=0,1,0\n");
     assert_true(is_open(1) && !is_open(2));
     votes(2, VOTE_DONE);
-    said("");
+    assert_trace("");
     votes(1, VOTE_DONE);
     goes_on();
-    said("link 101 to 1: FORWARD 3 flags=8001 left=4950 txn.end flags=0 list=1 "
-         "rev=112 try=70.1.1\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=4950 txn.end flags=0 list=1 "
-         "rev=212 try=70.1.1\n");
+    assert_trace("link 101 to 1: FORWARD 3 flags=8001 left=4950 txn.end flags=0 list=1 "
+                 "rev=112 try=70.1.1\n"
+                 "link 101 to 1: FORWARD 4 flags=8002 left=4950 txn.end flags=0 list=1 "
+                 "rev=212 try=70.1.1\n");
     assert_false(is_open(1));
     votes(2, VOTE_DONE, .value = "two");
     votes(1, VOTE_DONE, .value = "one");
     goes_on();
-    said("link 101 to 1: FORWARD 5 flags=8001 left=4948 txn.end flags=0 list=0 "
-         "rev=0 try=70.1.1 {w 1}\n"
-         "link 101 to 1: FORWARD 6 flags=8002 left=4948 txn.end flags=0 list=0 "
-         "rev=0 try=70.1.1 {w 1}\n");
+    assert_trace("link 101 to 1: FORWARD 5 flags=8001 left=4948 txn.end flags=0 list=0 "
+                 "rev=0 try=70.1.1 {w 1}\n"
+                 "link 101 to 1: FORWARD 6 flags=8002 left=4948 txn.end flags=0 list=0 "
+                 "rev=0 try=70.1.1 {w 1}\n");
     votes(1, VOTE_GONE, .replicas = 3);
     votes(2, VOTE_GONE, .replicas = 2);
     goes_on();
-    said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
-         "0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, "
-         "waited_ms 0, succeeded true, rev 3, results [{rev 3} {found true, rev 33, "
-         "value one} {found true, rev 33, value two}]}\n");
+    assert_trace(
+        "#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
+        "0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, "
+        "waited_ms 0, succeeded true, rev 3, results [{rev 3} {found true, rev 33, "
+        "value one} {found true, rev 33, value two}]}\n");
 }
 
 static void names_of_one_byte_count_like_any(void **state)
@@ -102,14 +104,15 @@ static void names_of_one_byte_count_like_any(void **state)
     ask("kv.txn [[[lock k = 4] [lock l = 5]] nil nil]");
     ask("kv.txn [nil [[put a x] [put b x]] nil {one_slot true}]");
     ask("kv.txn [[[exists a = true]] nil [[get b]] {one_slot true}]");
-    said("#1 BAD_REQUEST kv.txn: the lock \"l\" must be in the slot of the first "
-         "compare; put the lock first. Nothing was changed\n"
-         "#2 BAD_REQUEST kv.txn: the lock \"l\" must be in the slot of the first "
-         "compare; put the lock first. Nothing was changed\n"
-         "#3 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300) are in "
-         "different slots; give all keys the same {tag}\n"
-         "#4 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300) are in "
-         "different slots; give all keys the same {tag}\n");
+    assert_trace(
+        "#1 BAD_REQUEST kv.txn: the lock \"l\" must be in the slot of the first "
+        "compare; put the lock first. Nothing was changed\n"
+        "#2 BAD_REQUEST kv.txn: the lock \"l\" must be in the slot of the first "
+        "compare; put the lock first. Nothing was changed\n"
+        "#3 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300) are in "
+        "different slots; give all keys the same {tag}\n"
+        "#4 CROSS_SLOT kv.txn: \"a\" (slot 15495) and \"b\" (slot 3300) are in "
+        "different slots; give all keys the same {tag}\n");
 }
 
 static void a_conflict_retries_with_the_locked_group_first(void **state)
@@ -121,36 +124,40 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
     advance_linked(7);
     votes(1, VOTE_DONE);
     votes(2, VOTE_LOCKED);
-    said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
-         "rev=112 try=70.1.1\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 "
-         "rev=0 try=70.1.2 items=0,1,0\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
+        "rev=112 try=70.1.1\n"
+        "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 "
+        "rev=0 try=70.1.2 items=0,1,0\n");
     votes(2, VOTE_DONE);
-    said("link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
-         "rev=0 try=70.1.2 items=0,1,0\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
+        "rev=0 try=70.1.2 items=0,1,0\n");
     votes(1, VOTE_VOID);
     advance_linked(10);
-    said("link 101 to 1: FORWARD 6 flags=8001 left=75 txn.end flags=0 list=0 "
-         "rev=112 try=70.1.2\n"
-         "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
-         "rev=212 try=70.1.2\n"
-         "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 "
-         "list=0 rev=0 try=70.1.3 items=0,1,0\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 6 flags=8001 left=75 txn.end flags=0 list=0 "
+        "rev=112 try=70.1.2\n"
+        "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
+        "rev=212 try=70.1.2\n"
+        "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 "
+        "list=0 rev=0 try=70.1.3 items=0,1,0\n");
     votes(1, VOTE_DONE);
     votes(2, VOTE_DONE);
     goes_on();
     votes(1, VOTE_DONE, .value = "one");
     votes(2, VOTE_DONE, .value = "two");
-    said("link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 "
-         "rev=0 try=70.1.3 items=0,1,0\n"
-         "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 "
-         "rev=112 try=70.1.3\n"
-         "link 101 to 1: FORWARD 11 flags=8002 left=4933 txn.end flags=0 list=1 "
-         "rev=212 try=70.1.3\n"
-         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [1 111 7 "
-         "1 linearizable 0] [2 211 7 1 linearizable 0]], tries 3, waited_ms 17, "
-         "succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} "
-         "{found true, rev 33, value two}]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 "
+        "rev=0 try=70.1.3 items=0,1,0\n"
+        "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 "
+        "rev=112 try=70.1.3\n"
+        "link 101 to 1: FORWARD 11 flags=8002 left=4933 txn.end flags=0 list=1 "
+        "rev=212 try=70.1.3\n"
+        "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [1 111 7 "
+        "1 linearizable 0] [2 211 7 1 linearizable 0]], tries 3, waited_ms 17, "
+        "succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} "
+        "{found true, rev 33, value two}]}\n");
 }
 
 static void the_prepare_timeout_doubles_up_to_a_limit(void **state)
@@ -165,9 +172,9 @@ static void the_prepare_timeout_doubles_up_to_a_limit(void **state)
         (void)state;
         leader_fails(slow, KV_ETIMEOUT, "slow");
         advance_linked(10);
-        said_forget();
+        trace_clear();
         votes(slow, VOTE_DONE);
-        last = strstr(said_text, "left=");
+        last = strstr(trace_buf, "left=");
         assert_non_null(last);
         assert_int_equal(strtoul(last + 5, NULL, 10), KV_MIN(200 << i, 1600) - 50);
     }
@@ -181,33 +188,36 @@ static void a_refusal_aborts_all_participants(void **state)
     trace_restart();
     leader_fails(1, KV_ETIMEOUT, "slow");
     leader_fails(2, KV_EBUSY, "full");
-    said("link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=0 "
-         "try=70.1.1\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
-         "try=70.1.1\n"
-         "#1 BUSY full\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 rev=0 "
+        "try=70.1.1\n"
+        "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
+        "try=70.1.1\n"
+        "#1 BUSY full\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     trace_restart();
     advance_linked(25);
     leader_fails(2, KV_ETIMEOUT, "slow");
     advance_linked(10);
-    said("link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
-         "try=70.1.2\n"
-         "35 ms, #2 TIMEOUT slow\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=0 "
+        "try=70.1.2\n"
+        "35 ms, #2 TIMEOUT slow\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     trace_restart();
     advance_linked(100);
-    said("65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 "
-         "rev=0 try=70.1.3\n"
-         "65 ms, #3 TIMEOUT group 2 did not reply for its keys before the deadline; "
-         "nothing was changed; see kvctl status\n");
+    assert_trace(
+        "65 ms, link 101 to 1: FORWARD 8 flags=8002 left=75 txn.end flags=0 list=0 "
+        "rev=0 try=70.1.3\n"
+        "65 ms, #3 TIMEOUT group 2 did not reply for its keys before the deadline; "
+        "nothing was changed; see kvctl status\n");
     ask(WRITE_TWO " {deadline_ms 30}]");
     trace_restart();
     fx.now_ms += 30;
     votes(2, VOTE_LOCKED);
     advance(0);
     assert_non_null(strstr(
-        said_text,
+        trace_buf,
         "#4 TIMEOUT group 70: the deadline passed while other transactions held the "
         "keys; nothing was changed; try again\n"));
 }
@@ -219,31 +229,34 @@ static void the_votes_determine_the_outcome(void **state)
     ask("kv.txn [[[exists @70 = false] [exists @2 = true]] [[put @2 a]] [[get @70]]]");
     votes(2, VOTE_DONE, .is_false = true);
     goes_on();
-    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 "
-         "rev=0 try=70.1.1 items=1,1,0\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 "
-         "rev=212 try=70.1.1\n"
-         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
-         "1 linearizable 0]], tries 1, waited_ms 0, succeeded false, rev 3, results "
-         "[{found false, rev 0, value nil}]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+        "rev=0 try=70.1.1 items=1,1,0\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 "
+        "rev=212 try=70.1.1\n"
+        "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
+        "1 linearizable 0]], tries 1, waited_ms 0, succeeded false, rev 3, results "
+        "[{found false, rev 0, value nil}]}\n");
     ask(WRITE_TWO " {fence [@70 5]}]");
     votes(2, VOTE_FENCED);
     goes_on();
-    said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 "
-         "rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
-         "try=70.1.2\n"
-         "#2 FENCED group 70: token 5 of the lock has been superseded or is no longer "
-         "held; acquire the lock again\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+        "rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
+        "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
+        "try=70.1.2\n"
+        "#2 FENCED group 70: token 5 of the lock has been superseded or is no longer "
+        "held; acquire the lock again\n");
     ask(WRITE_TWO "]");
     votes(2, VOTE_DONE, .sum = {.code = KV_EOVERFLOW});
     goes_on();
-    said("link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
-         "rev=0 try=70.1.3 items=0,1,0\n"
-         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
-         "try=70.1.3\n"
-         "#3 OVERFLOW the result would overflow a 64-bit integer; nothing was "
-         "changed\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+        "rev=0 try=70.1.3 items=0,1,0\n"
+        "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
+        "try=70.1.3\n"
+        "#3 OVERFLOW the result would overflow a 64-bit integer; nothing was "
+        "changed\n");
 }
 
 static void a_decision_is_resent_until_acknowledged(void **state)
@@ -258,7 +271,7 @@ static void a_decision_is_resent_until_acknowledged(void **state)
     advance_linked(25);
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(15);
-    said(
+    assert_trace(
         "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=14 txn.end flags=0 list=1 "
         "rev=212 try=70.1.1\n"
         "35 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 list=1 "
@@ -269,11 +282,11 @@ static void a_decision_is_resent_until_acknowledged(void **state)
                   NULL, 0);
     leader_replies(clients.last[2]); /* Without a vote. */
     advance_linked(10);
-    said("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 "
-         "list=1 rev=212 try=70.1.1\n");
+    assert_trace("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 "
+                 "list=1 rev=212 try=70.1.1\n");
     votes(2, VOTE_DONE);
     advance_linked(2000);
-    said("");
+    assert_trace("");
 }
 
 static void missing_results_are_reported_as_lost(void **state)
@@ -286,14 +299,15 @@ static void missing_results_are_reported_as_lost(void **state)
     goes_on();
     trace_restart();
     votes(2, VOTE_DONE);
-    said("#1 BUSY the transaction's results are lost; try again\n");
+    assert_trace("#1 BUSY the transaction's results are lost; try again\n");
     ask(WRITE_TWO "]");
     votes(2, VOTE_DONE);
     goes_on();
     trace_restart();
     votes(2, VOTE_GONE);
-    said("#2 UNKNOWN the transaction was applied, but its results are lost; read the "
-         "keys\n");
+    assert_trace(
+        "#2 UNKNOWN the transaction was applied, but its results are lost; read the "
+        "keys\n");
 }
 
 static void a_read_validates_and_falls_back_to_locks(void **state)
@@ -305,13 +319,14 @@ static void a_read_validates_and_falls_back_to_locks(void **state)
     votes(2, VOTE_DONE);
     goes_on();
     votes(2, VOTE_DONE, .value = "two");
-    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.read flags=0 list=0 "
-         "rev=0 items=1,1,0\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=4948 txn.read flags=0 list=1 "
-         "rev=211 items=1,1,0\n"
-         "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
-         "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
-         "[{found true, rev 33, value two}]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.read flags=0 list=0 "
+        "rev=0 items=1,1,0\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=4948 txn.read flags=0 list=1 "
+        "rev=211 items=1,1,0\n"
+        "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
+        "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
+        "[{found true, rev 33, value two}]}\n");
     ask(READ_TWO "]");
     for (int i = 0; i < 3; i++) {
         goes_on();
@@ -319,36 +334,38 @@ static void a_read_validates_and_falls_back_to_locks(void **state)
         goes_on();
         votes(2, VOTE_CHANGED);
     }
-    said("link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.read flags=0 list=0 "
-         "rev=0 items=1,1,0\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=4948 txn.read flags=0 list=2 "
-         "rev=211 items=1,1,0\n"
-         "link 101 to 1: FORWARD 5 flags=8002 left=4946 txn.read flags=0 list=0 "
-         "rev=0 items=1,1,0\n"
-         "link 101 to 1: FORWARD 6 flags=8002 left=4944 txn.read flags=0 list=2 "
-         "rev=211 items=1,1,0\n"
-         "link 101 to 1: FORWARD 7 flags=8002 left=4942 txn.read flags=0 list=0 "
-         "rev=0 items=1,1,0\n"
-         "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
-         "rev=211 items=1,1,0\n"
-         "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
-         "rev=0 try=70.1.5 items=1,1,0\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.read flags=0 list=0 "
+        "rev=0 items=1,1,0\n"
+        "link 101 to 1: FORWARD 4 flags=8002 left=4948 txn.read flags=0 list=2 "
+        "rev=211 items=1,1,0\n"
+        "link 101 to 1: FORWARD 5 flags=8002 left=4946 txn.read flags=0 list=0 "
+        "rev=0 items=1,1,0\n"
+        "link 101 to 1: FORWARD 6 flags=8002 left=4944 txn.read flags=0 list=2 "
+        "rev=211 items=1,1,0\n"
+        "link 101 to 1: FORWARD 7 flags=8002 left=4942 txn.read flags=0 list=0 "
+        "rev=0 items=1,1,0\n"
+        "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
+        "rev=211 items=1,1,0\n"
+        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
+        "rev=0 try=70.1.5 items=1,1,0\n");
     votes(2, VOTE_DONE);
     goes_on();
     votes(2, VOTE_DONE, .value = "two");
-    said("link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 "
-         "rev=212 try=70.1.5\n"
-         "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
-         "1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results "
-         "[{found true, rev 33, value two}]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 "
+        "rev=212 try=70.1.5\n"
+        "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
+        "1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results "
+        "[{found true, rev 33, value two}]}\n");
     ask(READ_TWO "]");
     goes_on();
     votes(2, VOTE_DONE);
     goes_on();
     trace_restart();
     votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
-    said("#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
-         "items, or replaces more than 16777216 bytes; nothing was changed\n");
+    assert_trace("#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
+                 "items, or replaces more than 16777216 bytes; nothing was changed\n");
 }
 
 static void a_recovered_decision_goes_to_groups_with_work(void **state)
@@ -367,8 +384,8 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
     assert_int_equal(coordinator_resume(self, &decision), 0);
     assert_int_equal(coordinator_deadline_ms(self), self->now_ms);
     run_loop();
-    said("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
-         "rev=42 try=70.1.9\n");
+    assert_trace("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
+                 "rev=42 try=70.1.9\n");
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(4);
     decision.id.number++;
@@ -376,16 +393,16 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
     run_loop();
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(10); /* Each decision has its own backoff. */
-    said("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
-         "rev=42 try=70.1.10\n"
-         "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
-         "list=2 rev=42 try=70.1.9\n"
-         "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
-         "list=2 rev=42 try=70.1.10\n");
+    assert_trace("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
+                 "rev=42 try=70.1.10\n"
+                 "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
+                 "list=2 rev=42 try=70.1.9\n"
+                 "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
+                 "list=2 rev=42 try=70.1.10\n");
     decision.id.group = 2; /* That group's next leader resumes it. */
     assert_int_equal(coordinator_resume(self, &decision), 0);
     run_loop();
-    said("");
+    assert_trace("");
 }
 
 static void tries_of_older_terms_are_known(void **state)
@@ -411,8 +428,8 @@ static void only_a_plain_read_goes_without_an_entry(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(options); i++) {
         (void)snprintf(text, sizeof text, READ_TWO " %s]", options[i]);
         ask(text);
-        assert_non_null(strstr(said_text, i == 0 ? " txn.read " : " txn.prepare "));
-        said_forget();
+        assert_non_null(strstr(trace_buf, i == 0 ? " txn.read " : " txn.prepare "));
+        trace_clear();
     }
 }
 
@@ -427,10 +444,10 @@ static void a_repeated_transaction_drops_its_parts(void **state)
         goes_on();
         votes(2, VOTE_DONE, .value = "two");
     }
-    assert_non_null(strstr(said_text, "txn.end flags=0 list=0 rev=212 try=70.1.2\n"));
-    assert_null(strstr(said_text, "list=1"));
-    assert_non_null(strstr(said_text, ", repeated true, "));
-    assert_non_null(strstr(said_text, "succeeded true, rev 3, results []}\n"));
+    assert_non_null(strstr(trace_buf, "txn.end flags=0 list=0 rev=212 try=70.1.2\n"));
+    assert_null(strstr(trace_buf, "list=1"));
+    assert_non_null(strstr(trace_buf, ", repeated true, "));
+    assert_non_null(strstr(trace_buf, "succeeded true, rev 3, results []}\n"));
 }
 
 static void a_group_that_does_not_count_its_replicas_has_one(void **state)
@@ -444,9 +461,10 @@ static void a_group_that_does_not_count_its_replicas_has_one(void **state)
     goes_on();
     trace_restart();
     leader_fails(2, KV_EBUSY, "later");
-    said("#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
-         "0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev "
-         "3, results [{rev 3} {found true, rev 33, value two}]}\n");
+    assert_trace(
+        "#1 {at [70 3 1 2 linearizable 0], replicas 1, ats [[70 3 1 2 linearizable "
+        "0] [2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev "
+        "3, results [{rev 3} {found true, rev 33, value two}]}\n");
 }
 
 static uint32_t fails_in; /* Counts allocations during frame input. */
@@ -494,20 +512,21 @@ static void results_of_another_group_are_whole_or_called_lost(void **state)
         has_failed = fails_in == 0;
         fails_in = 0;
         if (nth == 0) {
-            said("#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] "
-                 "[2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded "
-                 "true, rev 3, results [{found false, rev 0, value nil} {deleted "
-                 "true, rev 31} {found false, rev 0, value nil} {value -8, rev 32} "
-                 "{found true, rev 33, value vv}]}\n");
+            assert_trace(
+                "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] "
+                "[2 211 7 1 linearizable 0]], tries 1, waited_ms 0, succeeded "
+                "true, rev 3, results [{found false, rev 0, value nil} {deleted "
+                "true, rev 31} {found false, rev 0, value nil} {value -8, rev 32} "
+                "{found true, rev 33, value vv}]}\n");
             continue;
         }
         advance_linked(10);
-        if (strstr(said_text, "txn.end") != NULL) { /* The reply was dropped. */
+        if (strstr(trace_buf, "txn.end") != NULL) { /* The reply was dropped. */
             has_results(4096);
         }
-        if (strstr(said_text, "value <4096 bytes>}]}\n") == NULL) {
+        if (strstr(trace_buf, "value <4096 bytes>}]}\n") == NULL) {
             assert_non_null(strstr(
-                said_text,
+                trace_buf,
                 " UNKNOWN the transaction was applied, but its results are lost"));
             lost++;
         }
@@ -515,11 +534,11 @@ static void results_of_another_group_are_whole_or_called_lost(void **state)
     assert_true(lost > 0);
 }
 
-static void say_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
+static void trace_outcome(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     (void)n;
-    say("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
-        TEXT(reply->error_detail));
+    trace("%s: %s %.*s\n", (const char *)owner, kv_err_name(reply->error),
+          TEXT(reply->error_detail));
 }
 
 static void own_request(char *name, const char *text)
@@ -530,7 +549,7 @@ static void own_request(char *name, const char *text)
     assert_int_equal(request_new(self->requests, buf_bytes(&fx.body), &req), 0);
     buf_reset(&fx.body);
     req->origin = REQ_FROM_INTERNAL;
-    req->on_done = say_outcome;
+    req->on_done = trace_outcome;
     req->owner = name;
     node_request(self, req);
     run_loop();
@@ -549,9 +568,9 @@ static void at_shutdown_only_a_decided_write_is_unknown(void **state)
     own_request(names[2], READ_TWO "]");
     trace_restart();
     stop_node();
-    said("reading: KV_ENOLEADER the node has stopped\n"
-         "voting: KV_ENOLEADER the node has stopped\n"
-         "decided: KV_EUNKNOWN the node has stopped\n");
+    assert_trace("reading: KV_ENOLEADER the node has stopped\n"
+                 "voting: KV_ENOLEADER the node has stopped\n"
+                 "decided: KV_EUNKNOWN the node has stopped\n");
 }
 
 static void numbered_keys_wait_for_their_level(void **state)
@@ -561,10 +580,11 @@ static void numbered_keys_wait_for_their_level(void **state)
     start_led();
     ask("kv.add [% v]");
     receive_forward(0, 100, "kv.add [% v]");
-    said("#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; run: "
-         "kvctl cluster upgrade\n"
-         "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not learned the cluster's "
-         "feature level yet\n");
+    assert_trace(
+        "#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; run: "
+        "kvctl cluster upgrade\n"
+        "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not learned the cluster's "
+        "feature level yet\n");
 }
 
 int main(int argc, char **argv)

@@ -46,44 +46,49 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     step_size_set(UINT32_MAX); /* This test checks the page sizes. */
     start_led_remotely();
     ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
-    said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl "
-         "true}]\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.range [a y {limit 76, ttl "
-         "true}]\n"
-         "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.range [a y {limit 76, ttl "
-         "true}]\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 76, ttl "
+        "true}]\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.range [a y {limit 76, ttl "
+        "true}]\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.range [a y {limit 76, ttl "
+        "true}]\n");
     lists(1, "ad", true);
     lists(2, "be", false);
     lists(FAR, "cf", true);
-    said("link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl "
-         "true}]\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl "
+        "true}]\n");
     lists(1, "adg", false);
     lists(FAR, "cf", false);
-    said("link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl "
-         "true}]\n"
-         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
-         "1 linearizable 0]], more false, next nil, items [[a v 1] [b v 2] [c v 70] "
-         "[d v 1] [e v 2] [f v 70] [g v 1]]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl "
+        "true}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+        "1 linearizable 0]], more false, next nil, items [[a v 1] [b v 2] [c v 70] "
+        "[d v 1] [e v 2] [f v 70] [g v 1]]}\n");
     ask("kv.range [a y {limit 3}]");
     lists(FAR, "abc", true);
     lists(2, "", false);
     lists(1, "d", false);
-    said("link 101 to 1: FORWARD 6 flags=8001 left=4950 kv.range [a y {limit 3}]\n"
-         "link 101 to 1: FORWARD 7 flags=8002 left=4950 kv.range [a y {limit 3}]\n"
-         "link 101 to 1: FORWARD 8 flags=8046 left=4950 kv.range [a y {limit 3}]\n"
-         "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
-         "1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v "
-         "70]]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 6 flags=8001 left=4950 kv.range [a y {limit 3}]\n"
+        "link 101 to 1: FORWARD 7 flags=8002 left=4950 kv.range [a y {limit 3}]\n"
+        "link 101 to 1: FORWARD 8 flags=8046 left=4950 kv.range [a y {limit 3}]\n"
+        "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+        "1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v "
+        "70]]}\n");
     ask("kv.range [a y]");
     leader_fails(2, KV_EBUSY, "first");
     leader_fails(1, KV_EFENCED, "second");
     assert_int_equal(ranges_count(self->ranges), 1);
     lists(FAR, "a", true);
     assert_int_equal(ranges_count(self->ranges), 0);
-    said("link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 682}]\n"
-         "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 682}]\n"
-         "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 682}]\n"
-         "#3 BUSY first\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 682}]\n"
+        "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 682}]\n"
+        "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 682}]\n"
+        "#3 BUSY first\n");
     step_size_set(0);
 }
 
@@ -92,15 +97,15 @@ static void ranges_share_their_memory(void **state)
     (void)state;
     fx.config.memory_bytes_max = (size_t)16 * 1024 * 1024;
     start_led_remotely();
-    while (said_text[0] == '\0' || strstr(said_text, "BUSY") == NULL) {
-        said_forget();
+    while (trace_buf[0] == '\0' || strstr(trace_buf, "BUSY") == NULL) {
+        trace_clear();
         ask("kv.range [a y {limit 10000}]");
     }
-    assert_non_null(strstr(said_text, "the node's memory for ranges is used up"));
+    assert_non_null(strstr(trace_buf, "the node's memory for ranges is used up"));
     assert_in_range(ranges_count(self->ranges), 4, 5);
-    said_forget();
+    trace_clear();
     lists(1, "a", false); /* A range without any items yet is refused. */
-    assert_non_null(strstr(said_text, "the node's memory for ranges is used up"));
+    assert_non_null(strstr(trace_buf, "the node's memory for ranges is used up"));
 }
 
 /* ---- counts ---- */
@@ -127,23 +132,24 @@ static void a_count_goes_on_where_each_group_stopped(void **state)
     counts(1, 70, "");
     counts(2, 300, "");
     counts(FAR, 4000, "");
-    said("link 101 to 1: FORWARD 1 flags=8001 left=950 kv.count [a y {level stale, "
-         "max_age_ms 700}]\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.count [a y {level stale, "
-         "max_age_ms 700}]\n"
-         "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.count [a y {level stale, "
-         "max_age_ms 700}]\n"
-         "link 101 to 1: FORWARD 4 flags=8002 left=950 kv.count [m y {level stale, "
-         "max_age_ms 700}]\n"
-         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
-         "1 linearizable 0]], more false, next nil, count 4375}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.count [a y {level stale, "
+        "max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.count [a y {level stale, "
+        "max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.count [a y {level stale, "
+        "max_age_ms 700}]\n"
+        "link 101 to 1: FORWARD 4 flags=8002 left=950 kv.count [m y {level stale, "
+        "max_age_ms 700}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+        "1 linearizable 0]], more false, next nil, count 4375}\n");
     ask("kv.count [a y]");
     trace_restart();
     leader_fails(2, KV_EBUSY, "x");
     counts(1, 70, "m"); /* No further subrequest follows. */
-    said("");
+    assert_trace("");
     leader_fails(FAR, KV_EFENCED, "second");
-    said("#2 BUSY x\n");
+    assert_trace("#2 BUSY x\n");
 }
 
 /* ---- range deletes ---- */
@@ -172,46 +178,49 @@ static void a_range_delete_adds_up_what_groups_did(void **state)
     deletes(1, 5, "p", 3);
     deletes(2, 70, "m", 2);
     deletes(FAR, 300, "", 4);
-    said("link 101 to 1: FORWARD 1 flags=8001 left=4950 kv.delrange [a y {w 2, "
-         "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y {w 2, "
-         "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
-         "link 101 to 1: FORWARD 3 flags=8046 left=4950 kv.delrange [a y {w 2, "
-         "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
-         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
-         "1 linearizable 0]], replicas 2, repeated true, deleted 375, more true, "
-         "next m}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8001 left=4950 kv.delrange [a y {w 2, "
+        "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y {w 2, "
+        "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=4950 kv.delrange [a y {w 2, "
+        "session 4, seq 6, ack 5, stamp 8, fence [l 3], limit 9}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+        "1 linearizable 0]], replicas 2, repeated true, deleted 375, more true, "
+        "next m}\n");
     ask("kv.delrange ['' y {idem i, idem_ttl_ms 5000, stamp 8}]");
     leader_fails(1, KV_EBUSY, "later");
     deletes(2, 0, "", 0);
     deletes(FAR, 1, "", 0);
-    said("link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.delrange ['' y {idem i, "
-         "idem_ttl_ms 5000, stamp 8}]\n"
-         "link 101 to 1: FORWARD 5 flags=8002 left=4950 kv.delrange ['' y {idem i, "
-         "idem_ttl_ms 5000, stamp 8}]\n"
-         "link 101 to 1: FORWARD 6 flags=8046 left=4950 kv.delrange ['' y {idem i, "
-         "idem_ttl_ms 5000, stamp 8}]\n"
-         "#2 {at [[2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
-         "1, more true, next ~}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.delrange ['' y {idem i, "
+        "idem_ttl_ms 5000, stamp 8}]\n"
+        "link 101 to 1: FORWARD 5 flags=8002 left=4950 kv.delrange ['' y {idem i, "
+        "idem_ttl_ms 5000, stamp 8}]\n"
+        "link 101 to 1: FORWARD 6 flags=8046 left=4950 kv.delrange ['' y {idem i, "
+        "idem_ttl_ms 5000, stamp 8}]\n"
+        "#2 {at [[2 211 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
+        "1, more true, next ~}\n");
     ask("kv.delrange [b y]");
     trace_restart();
     deletes(1, 1, "m", 0);
     leader_fails(2, KV_EBUSY, "later");
     deletes(FAR, 0, "", 0);
-    said("#3 {at [[1 111 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
-         "1, more true, next b}\n");
+    assert_trace(
+        "#3 {at [[1 111 7 1 linearizable 0] [70 7011 7 1 linearizable 0]], deleted "
+        "1, more true, next b}\n");
     ask("kv.delrange [b y]");
     trace_restart();
     leader_fails(1, KV_EFENCED, "x");
     leader_fails(2, KV_EBUSY, "later");
     deletes(FAR, 0, "", 0);
-    said("#4 FENCED x\n");
+    assert_trace("#4 FENCED x\n");
     ask("kv.delrange [b y]");
     trace_restart();
     leader_fails(1, KV_EBUSY, "a longer text");
     leader_fails(2, KV_EUNKNOWN, "first");
     leader_fails(FAR, KV_EUNKNOWN, "second");
-    said("#5 UNKNOWN 0 keys were deleted, and possibly more: first\n");
+    assert_trace("#5 UNKNOWN 0 keys were deleted, and possibly more: first\n");
 }
 
 /* ---- backup barriers ---- */
@@ -241,25 +250,26 @@ static void a_backup_barrier_takes_four_rounds(void **state)
     for (int round = 0; round < 4; round++) {
         all_but(0);
     }
-    said("link 101 to 1: FORWARD 1 flags=8001 left=4950 moment.hold round=0 ticket=0\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=4950 moment.hold round=0 ticket=0\n"
-         "link 101 to 1: FORWARD 3 flags=8046 left=4950 moment.hold round=0 ticket=0\n"
-         "link 101 to 1: FORWARD 4 flags=8001 left=1950 moment.hold round=1 ticket=0\n"
-         "link 101 to 1: FORWARD 5 flags=8002 left=1950 moment.hold round=1 ticket=0\n"
-         "link 101 to 1: FORWARD 6 flags=8046 left=1950 moment.hold round=1 ticket=0\n"
-         "link 101 to 1: FORWARD 7 flags=8001 left=1950 moment.hold round=2 "
-         "ticket=5001\n"
-         "link 101 to 1: FORWARD 8 flags=8002 left=1950 moment.hold round=2 "
-         "ticket=5002\n"
-         "link 101 to 1: FORWARD 9 flags=8046 left=1950 moment.hold round=2 "
-         "ticket=5070\n"
-         "link 101 to 1: FORWARD 10 flags=8001 left=1950 moment.hold round=3 "
-         "ticket=5001\n"
-         "link 101 to 1: FORWARD 11 flags=8002 left=1950 moment.hold round=3 "
-         "ticket=5002\n"
-         "link 101 to 1: FORWARD 12 flags=8046 left=1950 moment.hold round=3 "
-         "ticket=5070\n"
-         "#1 {at [0 0 0 2 linearizable 0], found true, rev 0, value <17 bytes>}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8001 left=4950 moment.hold round=0 ticket=0\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=4950 moment.hold round=0 ticket=0\n"
+        "link 101 to 1: FORWARD 3 flags=8046 left=4950 moment.hold round=0 ticket=0\n"
+        "link 101 to 1: FORWARD 4 flags=8001 left=1950 moment.hold round=1 ticket=0\n"
+        "link 101 to 1: FORWARD 5 flags=8002 left=1950 moment.hold round=1 ticket=0\n"
+        "link 101 to 1: FORWARD 6 flags=8046 left=1950 moment.hold round=1 ticket=0\n"
+        "link 101 to 1: FORWARD 7 flags=8001 left=1950 moment.hold round=2 "
+        "ticket=5001\n"
+        "link 101 to 1: FORWARD 8 flags=8002 left=1950 moment.hold round=2 "
+        "ticket=5002\n"
+        "link 101 to 1: FORWARD 9 flags=8046 left=1950 moment.hold round=2 "
+        "ticket=5070\n"
+        "link 101 to 1: FORWARD 10 flags=8001 left=1950 moment.hold round=3 "
+        "ticket=5001\n"
+        "link 101 to 1: FORWARD 11 flags=8002 left=1950 moment.hold round=3 "
+        "ticket=5002\n"
+        "link 101 to 1: FORWARD 12 flags=8046 left=1950 moment.hold round=3 "
+        "ticket=5070\n"
+        "#1 {at [0 0 0 2 linearizable 0], found true, rev 0, value <17 bytes>}\n");
     ask("cluster.moment [1]");
     all_but(0);
     trace_restart();
@@ -267,14 +277,15 @@ static void a_backup_barrier_takes_four_rounds(void **state)
     leader_fails(1, KV_EBUSY, "later");
     says(FAR, true, kv_bytes_str(""));
     says(FAR, true, kv_bytes_str(""));
-    said("link 101 to 1: FORWARD 19 flags=8046 left=1 moment.hold round=3 ticket=5070\n"
-         "#2 {at [2 0 0 2 linearizable 0], found false, rev 0, value nil}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 19 flags=8046 left=1 moment.hold round=3 ticket=5070\n"
+        "#2 {at [2 0 0 2 linearizable 0], found false, rev 0, value nil}\n");
     ask("cluster.moment [100]");
     trace_restart();
     leader_fails(2, KV_EBUSY, "first");
     leader_fails(1, KV_EFENCED, "second");
     says(FAR, true, kv_bytes_str(""));
-    said("#3 BUSY first\n");
+    assert_trace("#3 BUSY first\n");
 }
 
 /* ---- lock waits ---- */
@@ -309,15 +320,15 @@ static void the_list_of_waits_is_cut_between_locks(void **state)
     (void)state;
     start_led_remotely();
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        size_t before = strlen(said_text);
+        size_t before = strlen(trace_buf);
 
         ask("cluster.waits []");
-        said_text[before] = '\0';
+        trace_buf[before] = '\0';
         waits(1, rows[i][0], rows[i][2] != 0);
         waits(2, 0, false);
         waits(FAR, rows[i][1], false);
     }
-    said(
+    assert_trace(
         "#1 {at [0 0 0 2 linearizable 0], found false, rev 0, value nil}\n"
         "#2 {at [0 0 0 2 linearizable 0], found true, rev 0, value <192 bytes>}\n"
         "#3 {at [0 0 0 2 linearizable 0], found true, rev 0, value <212 bytes>}\n"
@@ -327,10 +338,10 @@ static void the_list_of_waits_is_cut_between_locks(void **state)
     leader_fails(2, KV_EBUSY, "first");
     leader_fails(1, KV_EFENCED, "second");
     waits(FAR, 1, false);
-    said("link 101 to 1: FORWARD 16 flags=8001 left=4950 lock.waits [a]\n"
-         "link 101 to 1: FORWARD 17 flags=8002 left=4950 lock.waits [a]\n"
-         "link 101 to 1: FORWARD 18 flags=8046 left=4950 lock.waits [a]\n"
-         "#6 BUSY first\n");
+    assert_trace("link 101 to 1: FORWARD 16 flags=8001 left=4950 lock.waits [a]\n"
+                 "link 101 to 1: FORWARD 17 flags=8002 left=4950 lock.waits [a]\n"
+                 "link 101 to 1: FORWARD 18 flags=8046 left=4950 lock.waits [a]\n"
+                 "#6 BUSY first\n");
 }
 
 /* ---- memory ---- */
@@ -413,13 +424,13 @@ static void deleted_keys_are_never_denied_for_lack_of_memory(void **state)
             answers(kind, FAR);
             has_failed = reading_fails_in == 0;
             reading_fails_in = 0;
-            if (strstr(said_text, whole[kind]) == NULL) {
+            if (strstr(trace_buf, whole[kind]) == NULL) {
                 assert_true(has_failed);
-                assert_non_null(strstr(said_text, kind == 2 ? " UNKNOWN " : " BUSY "));
-                assert_non_null(strstr(said_text, "no memory "));
+                assert_non_null(strstr(trace_buf, kind == 2 ? " UNKNOWN " : " BUSY "));
+                assert_non_null(strstr(trace_buf, "no memory "));
                 refusals++;
             } else {
-                assert_non_null(strstr(said_text, "token <"));
+                assert_non_null(strstr(trace_buf, "token <"));
             }
             node_check(self, false);
             assert_int_equal(request_pool_count(self->requests), 0);
@@ -439,19 +450,21 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
     lists(FAR, "e", false);
     lists(1, "b", true);
     lists(1, "bc", true);
-    said("link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.range [a y {limit 10}]\n"
-         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
-         "1 linearizable 0]], more true, next c~, items [[a v 2] [b v 1] [c v 1]]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.range [a y {limit 10}]\n"
+        "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+        "1 linearizable 0]], more true, next c~, items [[a v 2] [b v 1] [c v 1]]}\n");
     ask("kv.range [a y {limit 10000}]");
     trace_restart();
     lists(2, "", false);
     lists(FAR, "", false);
     lists(1, "b", true);
     lists(1, "b", false);
-    said("link 101 to 1: FORWARD 8 flags=8001 left=4950 kv.range [a y {limit "
-         "10000}]\n"
-         "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
-         "1 linearizable 0]], more false, next nil, items [[b v 1]]}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 8 flags=8001 left=4950 kv.range [a y {limit "
+        "10000}]\n"
+        "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
+        "1 linearizable 0]], more false, next nil, items [[b v 1]]}\n");
     step_size_set(0);
 }
 
@@ -465,10 +478,11 @@ static void the_only_group_answers_a_range_itself(void **state)
     lists(2, "b", true);
     ask("kv.delrange [a y]");
     deletes(2, 7, "", 0);
-    said("link 101 to 1: FORWARD 1 flags=8002 left=4950 kv.range [a y]\n"
-         "#1 {at [[2 211 7 1 linearizable 0]], more true, next z, items [[b v 2]]}\n"
-         "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y]\n"
-         "#2 {at [[2 211 7 1 linearizable 0]], deleted 7, more false, next nil}\n");
+    assert_trace(
+        "link 101 to 1: FORWARD 1 flags=8002 left=4950 kv.range [a y]\n"
+        "#1 {at [[2 211 7 1 linearizable 0]], more true, next z, items [[b v 2]]}\n"
+        "link 101 to 1: FORWARD 2 flags=8002 left=4950 kv.delrange [a y]\n"
+        "#2 {at [[2 211 7 1 linearizable 0]], deleted 7, more false, next nil}\n");
 }
 
 static void without_a_map_no_group_is_asked(void **state)
@@ -489,7 +503,7 @@ static void without_a_map_no_group_is_asked(void **state)
             "#%zu NO_LEADER the cluster has no map yet; waiting: for the first cluster "
             "map; a majority of the nodes must be up\n",
             i + 1);
-        said(wanted);
+        assert_trace(wanted);
     }
 }
 

@@ -54,7 +54,7 @@ void node_log(struct node *n, enum log_level level, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    say_log(level, line);
+    trace_log(level, line);
 }
 
 uint32_t node_position(const struct node *n, uint32_t node)
@@ -72,19 +72,19 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
 {
     (void)n;
     world.options = *o;
-    say("open %u as %u w=%u", o->id, o->self, o->initial.w);
-    say_list("voters", o->initial.voters, o->initial.voters_count);
+    trace("open %u as %u w=%u", o->id, o->self, o->initial.w);
+    trace_list("voters", o->initial.voters, o->initial.voters_count);
     if (o->initial.learners_count > 0) {
-        say_list("learners", o->initial.learners, o->initial.learners_count);
+        trace_list("learners", o->initial.learners, o->initial.learners_count);
     }
-    say("\n");
+    trace("\n");
     *out = &groups[o->id];
     return groups[o->id].open_error;
 }
 
 static void does(const struct group *g, const char *what)
 {
-    say("%s %u\n", what, g->id);
+    trace("%s %u\n", what, g->id);
     self->phase = g->halts ? NODE_HALTED : self->phase;
 }
 
@@ -164,31 +164,31 @@ void group_raft_status(const struct group *g, struct raft_status *out)
 void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_term term)
 {
     (void)n;
-    say("seen %u leader=%u term=%llu, ", group, leader, LLU(term));
+    trace("seen %u leader=%u term=%llu, ", group, leader, LLU(term));
 }
 
 void balance_note(struct node *n, group_id group, bool leads)
 {
     (void)n;
-    say("balance %u leads=%d, ", group, leads);
+    trace("balance %u leads=%d, ", group, leads);
 }
 
 void reconcile_leading(struct node *n, group_id group)
 {
     (void)n;
-    say("members %u, ", group);
+    trace("members %u, ", group);
 }
 
 void peers_state_changed(struct node *n, group_id group)
 {
     (void)n;
-    say("peers %u, ", group);
+    trace("peers %u, ", group);
 }
 
 void router_wake(struct node *n, group_id group)
 {
     (void)n;
-    say("router %u\n", group);
+    trace("router %u\n", group);
 }
 
 bool reconcile_have_followed(const struct node *n, group_id group)
@@ -292,7 +292,7 @@ static int setup(void **state)
 
     (void)state;
     memset(&world, 0, sizeof world);
-    said_forget();
+    trace_clear();
     world.store.ops = &ops;
     timers_init(&world.timers, KV_GROUPS_MAX);
     for (group_id id = 0; id < KV_GROUPS_MAX; id++) {
@@ -315,7 +315,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    said("");
+    assert_trace("");
     return 0;
 }
 
@@ -340,15 +340,15 @@ static void replicas_and_nodes_find_each_other_at_each_level(void **state)
         self->map_known = rows[i].level != 0;
         self->map.level = self->map_known ? rows[i].level : LEVEL_NEWEST;
         world.joined_as = rows[i].joined_as;
-        say("on %u %u %u, %u %u %u; ", node_replica_on(self, 0, 2),
-            node_replica_on(self, 0, 3), node_replica_on(self, 0, 4),
-            node_replica_on(self, 5, 2), node_replica_on(self, 5, 3),
-            node_replica_on(self, 6, 3));
-        say("of %u %u, %u %u; own %u %u", node_of_replica(self, 0, 3),
-            node_of_replica(self, 0, 13), node_of_replica(self, 5, 12),
-            node_of_replica(self, 5, 13), node_own_replica(self, 0),
-            node_own_replica(self, 5));
-        said(rows[i].want);
+        trace("on %u %u %u, %u %u %u; ", node_replica_on(self, 0, 2),
+              node_replica_on(self, 0, 3), node_replica_on(self, 0, 4),
+              node_replica_on(self, 5, 2), node_replica_on(self, 5, 3),
+              node_replica_on(self, 6, 3));
+        trace("of %u %u, %u %u; own %u %u", node_of_replica(self, 0, 3),
+              node_of_replica(self, 0, 13), node_of_replica(self, 5, 12),
+              node_of_replica(self, 5, 13), node_own_replica(self, 0),
+              node_own_replica(self, 5));
+        assert_trace(rows[i].want);
         assert_int_equal(node_replica_on(self, 65536 + 5, 3), 0);
     }
 }
@@ -411,7 +411,7 @@ static void meta_begins_with_its_bootstrap_nodes_and_others_need_a_log(void **st
         self->groups[0] = NULL;
         assert_int_equal(node_groups_open(self, true), 0);
         assert_int_equal(node_meta_open(self), 0);
-        said(rows[i].want);
+        assert_trace(rows[i].want);
     }
 }
 
@@ -445,17 +445,18 @@ static void a_group_gets_the_settings_of_its_node(void **state)
         self->groups[FAR] = NULL;
         self->map.level = LEVEL_FIRST + i;
         assert_int_equal(node_group_open(self, FAR), 0);
-        said(i == 0 ? "open 70 as 12 w=2 voters=[11 12 13]\n"
-                    : "open 70 as 12 w=2 voters=[12 14]\n");
+        assert_trace(i == 0 ? "open 70 as 12 w=2 voters=[11 12 13]\n"
+                            : "open 70 as 12 w=2 voters=[12 14]\n");
         assert_int_equal(o->tail_bytes_max, tails[i][2]);
     }
-    say("%u %u %u %llu %zu %u", o->election_timeout_ms, o->heartbeat_ms, o->log_window,
-        LLU(o->log_bytes_max), o->delta_bytes_max, o->checkpoint_ms_max);
-    said("21 22 23 24 25 26");
+    trace("%u %u %u %llu %zu %u", o->election_timeout_ms, o->heartbeat_ms,
+          o->log_window, LLU(o->log_bytes_max), o->delta_bytes_max,
+          o->checkpoint_ms_max);
+    assert_trace("21 22 23 24 25 26");
     assert_memory_equal(&o->limits, &c->limits, sizeof c->limits);
     assert_int_equal(self->groups_end, FAR + 1);
     turn();
-    said("flush 70\n");
+    assert_trace("flush 70\n");
 }
 
 static void replicas_are_opened_that_the_map_wants_or_a_group_may_need(void **state)
@@ -474,14 +475,14 @@ static void replicas_are_opened_that_the_map_wants_or_a_group_may_need(void **st
     groups[7].log_error = groups[8].state_error = KV_EDAMAGED;
     self->map.level = LEVEL_MEMBERS;
     assert_int_equal(node_groups_open(self, false), 0);
-    said("open 0 as 12 w=0 voters=[]\nopen 1 as 12 w=0 voters=[]\n");
+    assert_trace("open 0 as 12 w=0 voters=[]\nopen 1 as 12 w=0 voters=[]\n");
     self->map.level = LEVEL_NODES;
     assert_int_equal(node_groups_open(self, true), 0);
-    said("announce 1\nopen 4 as 12 w=2 voters=[11 12]\nannounce 4\n"
-         "open 5 as 12 w=0 voters=[]\nannounce 5\n");
+    assert_trace("announce 1\nopen 4 as 12 w=2 voters=[11 12]\nannounce 4\n"
+                 "open 5 as 12 w=0 voters=[]\nannounce 5\n");
     holds(LAST);
     node_groups_close(self);
-    said("close 1023\nclose 5\nclose 4\nclose 1\nclose 0\n");
+    assert_trace("close 1023\nclose 5\nclose 4\nclose 1\nclose 0\n");
 }
 
 static void opening_ends_at_the_first_group_that_fails(void **state)
@@ -491,13 +492,13 @@ static void opening_ends_at_the_first_group_that_fails(void **state)
     map_has(4, "2", "2");
     groups[0].open_error = KV_ENOMEM;
     assert_int_equal(node_groups_open(self, true), KV_ENOMEM);
-    said("open 0 as 12 w=0 voters=[]\n"
-         "error: group=0 node=2 open=failed error=KV_ENOMEM\n");
+    assert_trace("open 0 as 12 w=0 voters=[]\n"
+                 "error: group=0 node=2 open=failed error=KV_ENOMEM\n");
     holds(0);
     groups[3].open_error = KV_ECORRUPT;
     assert_int_equal(node_groups_open(self, true), KV_ECORRUPT);
-    said("open 3 as 12 w=2 voters=[12]\n"
-         "error: group=3 node=2 open=failed error=KV_ECORRUPT\n");
+    assert_trace("open 3 as 12 w=2 voters=[12]\n"
+                 "error: group=3 node=2 open=failed error=KV_ECORRUPT\n");
     assert_null(node_group(self, 3));
 }
 
@@ -518,7 +519,7 @@ static void a_replica_leaves_when_idle_and_its_deadlines_with_it(void **state)
     assert_int_equal(timers_first_ms(self->timers), 1500);
     assert_true(node_group_leave(self, FAR));
     turn();
-    said("flush 70\nbalance 70 leads=0, leave 70\n");
+    assert_trace("flush 70\nbalance 70 leads=0, leave 70\n");
     assert_int_equal(timers_first_ms(self->timers), TIMERS_NEVER);
     assert_int_equal(self->waiting[1], 0);
 }
@@ -542,7 +543,7 @@ static void all_who_care_hear_of_a_new_role(void **state)
 
     (void)state;
     turn();
-    said("flush 5\n");
+    assert_trace("flush 5\n");
     assert_false(node_leads(self, 6));
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         bool leads = rows[i].role == RAFT_LEADER;
@@ -558,7 +559,7 @@ static void all_who_care_hear_of_a_new_role(void **state)
                        "router 5\nflush 5\n",
                        rows[i].level, rows[i].name, g->leader, g->leader, leads,
                        leads ? "members 5, " : "");
-        said(want);
+        assert_trace(want);
         assert_int_equal(node_leads(self, 5), leads);
     }
 }
@@ -573,13 +574,13 @@ static void a_turn_goes_once_around_from_its_first_group(void **state)
     self->flush_first = 64;
     assert_true(node_groups_flush(self));
     assert_false(node_groups_flush(self));
-    said("flush 64\nflush 70\nflush 1023\nflush 0\nflush 63\n");
+    assert_trace("flush 64\nflush 70\nflush 1023\nflush 0\nflush 63\n");
     holds(0), holds(63), holds(FAR);
     self->flush_first = 1;
     groups[FAR].is_clean = true;
     groups[FAR].deadline_ms = 1700;
     turn();
-    said("flush 63\nflush 0\n");
+    assert_trace("flush 63\nflush 0\n");
     groups[FAR].deadline_ms = 1800; /* Read only after an event. */
     turn();
     assert_int_equal(timers_first_ms(self->timers), 1700);
@@ -587,7 +588,7 @@ static void a_turn_goes_once_around_from_its_first_group(void **state)
     holds(63);
     self->flush_first = 0;
     turn();
-    said("flush 0\n");
+    assert_trace("flush 0\n");
 }
 
 static void groups_tick_when_due_and_requests_expire_every_20_ms(void **state)
@@ -597,27 +598,27 @@ static void groups_tick_when_due_and_requests_expire_every_20_ms(void **state)
     holds(2)->deadline_ms = 1011;
     holds(FAR)->requests = holds(FAR + 1)->requests = holds(3)->requests = 1;
     turn();
-    said_forget();
+    trace_clear();
     timers_set(self->timers, 9, 1005); /* A timer of a closed group. */
     self->now_ms = 1010;
     node_groups_tick(self);
-    said("tick 0\ntick 1\nexpire 3\nexpire 70\nexpire 71\n");
+    assert_trace("tick 0\ntick 1\nexpire 3\nexpire 70\nexpire 71\n");
     groups[0].deadline_ms = groups[1].deadline_ms = TIMERS_NEVER;
     groups[FAR].requests = 0;
     turn();
-    said("flush 0\nflush 1\nflush 3\nflush 70\nflush 71\n");
+    assert_trace("flush 0\nflush 1\nflush 3\nflush 70\nflush 71\n");
     assert_int_equal(timers_first_ms(self->timers), 1011);
     self->now_ms = 1029;
     node_groups_tick(self);
-    said("tick 2\n");
+    assert_trace("tick 2\n");
     self->now_ms = 1030;
     node_groups_tick(self);
-    said("tick 2\nexpire 3\nexpire 71\n");
+    assert_trace("tick 2\nexpire 3\nexpire 71\n");
     timers_set(self->timers, 3, 1030);
     groups[2].halts = true;
     self->now_ms = 1050;
     node_groups_tick(self);
-    said("tick 2\n");
+    assert_trace("tick 2\n");
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

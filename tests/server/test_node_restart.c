@@ -15,17 +15,17 @@ static void a_member_starts_with_its_stored_map(void **state)
     fx.map.nodes[1].http_port = 906;
     store_identity(true);
     assert_int_equal(start_node(), 0);
-    say("waits: %s\n", self->waiting_for);
+    trace("waits: %s\n", self->waiting_for);
     for (const struct map_node *m = self->map.nodes; m < self->map.nodes + 3; m++) {
-        say("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
+        trace("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
     }
-    said("info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-         "0 ms, link 101 dials h1:101\n"
-         "0 ms, notes folder\n"
-         "waits: \n"
-         "h1:100,101,905\n"
-         "h2:200,201,205\n"
-         "h3:300,301,305\n");
+    assert_trace("info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+                 "0 ms, link 101 dials h1:101\n"
+                 "0 ms, notes folder\n"
+                 "waits: \n"
+                 "h1:100,101,905\n"
+                 "h2:200,201,205\n"
+                 "h3:300,301,305\n");
     assert_int_equal(cluster_map_level_max(self), 0);
     assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
 }
@@ -42,10 +42,10 @@ static void the_map_of_a_closed_cluster_is_stored(void **state)
     advance(2000);
     fx.store_error = 0;
     advance(2500);
-    said("info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
-         "0 ms, notes map\n"
-         "2000 ms, notes map\n"
-         "4000 ms, notes map\n");
+    assert_trace("info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
+                 "0 ms, notes map\n"
+                 "2000 ms, notes map\n"
+                 "4000 ms, notes map\n");
     fx.map.epoch++;
     fx.map.closed = 0; /* The map that reopens the cluster is stored too. */
     receive_map(1);
@@ -53,17 +53,17 @@ static void the_map_of_a_closed_cluster_is_stored(void **state)
     fx.map.epoch++;
     receive_map(1);
     advance(0);
-    said("info: map epoch=22 nodes=3 groups=3 adopted=yes\n"
-         "4500 ms, notes map\n"
-         "info: map epoch=23 nodes=3 groups=3 adopted=yes\n");
+    assert_trace("info: map epoch=22 nodes=3 groups=3 adopted=yes\n"
+                 "4500 ms, notes map\n"
+                 "info: map epoch=23 nodes=3 groups=3 adopted=yes\n");
     fx.map.epoch++;
     fx.map.closed = 6;
     fx.store_error = KV_EIO;
     receive_map(1);
     advance(0);
-    said("info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
-         "4500 ms, notes map\n"
-         "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
+    assert_trace("info: map epoch=24 nodes=3 groups=3 adopted=yes\n"
+                 "4500 ms, notes map\n"
+                 "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
 }
 
 static void a_node_missing_from_the_map_halts(void **state)
@@ -76,9 +76,10 @@ static void a_node_missing_from_the_map_halts(void **state)
     fx.map.groups[0] = fx.map.groups[1];
     fx.map.groups_count = 1;
     receive_map(1);
-    said("info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
-         "halt KV_ECLOSED: node 2 was removed from the cluster; its data directory can "
-         "be deleted\n");
+    assert_trace(
+        "info: map epoch=21 nodes=2 groups=1 adopted=yes\n"
+        "halt KV_ECLOSED: node 2 was removed from the cluster; its data directory can "
+        "be deleted\n");
 }
 
 /* ---- rollback detection ---- */
@@ -93,16 +94,16 @@ static void starts_of_others_are_known_after_a_restart(void **state)
     assert_true(rollback_detect_start_seen(self, 1, (uint64_t)5 << 40 | 1));
     hello(accept_link(), .from = 3, .flags = USUAL, .start = 4);
     advance(0);
-    said("info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 2 to 3: HELLO epoch=20 formed older\n"
-         "link 2 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "link 2 to 3: HELLO epoch=20 formed older\n"
+                 "link 2 to 3: HELLO epoch=20 stored formed\n");
     hello(2, .from = 3, .flags = USUAL | FLAG(ROLLBACK), .start = 4);
     advance(0);
-    said("0 ms, notes folder\n");
+    assert_trace("0 ms, notes folder\n");
     hello(2, .from = 3, .flags = USUAL | FLAG(ROLLBACK), .start = 4);
     hello(2, .from = 3, .flags = USUAL, .start = 4);
     advance(0);
-    said("");
+    assert_trace("");
     assert_int_equal(rollback_detect_nonce(self, (uint64_t)0xabcdef0122 << 24),
                      0x2abcdef0123);
 }
@@ -131,7 +132,7 @@ static void the_highest_group_id_is_not_skipped(void **state)
         receive_state(1, 2, 0, 0);
         advance(2100);
     }
-    said(
+    assert_trace(
         "10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the nodes "
         "that are down; if a node is permanently lost, see docs/recovery.md\"\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
@@ -157,35 +158,37 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
     assert_int_equal(rollback_detect_deadline_ms(self), fx.now_ms + 100);
     advance(100);
-    said("warn: node=2 data=older text=\"the data directory was rolled back: other "
-         "nodes have seen a later start of this node; it cannot vote until it has "
-         "reached all other nodes\"\n"
-         "100 ms, notes folder\n"
-         "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback\n");
+    assert_trace(
+        "warn: node=2 data=older text=\"the data directory was rolled back: other "
+        "nodes have seen a later start of this node; it cannot vote until it has "
+        "reached all other nodes\"\n"
+        "100 ms, notes folder\n"
+        "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback\n");
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
-    said("link 1 to 3: HELLO epoch=20 stored formed rollback\n");
+    assert_trace("link 1 to 3: HELLO epoch=20 stored formed rollback\n");
     fx.shown = 0;
     for (int i = 0; i < 5; i++) {
         receive_state(1, 2, 0, 0);
         advance(2100);
     }
-    said(
+    assert_trace(
         "10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the nodes "
         "that are down; if a node is permanently lost, see docs/recovery.md\"\n");
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
     assert_int_equal(start_node(), 0);
-    said("warn: node=2 data=copied text=\"suspected rollback: the data directory was "
-         "copied or restored from a backup; this node cannot vote until it has reached "
-         "all other nodes\"\n"
-         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-         "0 ms, link 102 dials h1:101\n");
+    assert_trace(
+        "warn: node=2 data=copied text=\"suspected rollback: the data directory was "
+        "copied or restored from a backup; this node cannot vote until it has reached "
+        "all other nodes\"\n"
+        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+        "0 ms, link 102 dials h1:101\n");
     assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));
     fx.config.trust_data = true;
     assert_int_equal(start_node(), 0);
-    said("warn: node=2 data=trusted why=\"--trust-data\"\n"
-         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-         "0 ms, link 103 dials h1:101\n"
-         "0 ms, notes folder\n");
+    assert_trace("warn: node=2 data=trusted why=\"--trust-data\"\n"
+                 "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+                 "0 ms, link 103 dials h1:101\n"
+                 "0 ms, notes folder\n");
     assert_false(rollback_detect_is_suspected(self) ||
                  rollback_detect_would_suspect(mem_store_base(fx.store)));
 }
@@ -202,9 +205,9 @@ static void the_data_dir_note_is_retried_on_a_full_disk(void **state)
     advance(10000);
     fx.store_error = KV_EIO;
     advance(10000);
-    said("10000 ms, notes folder\n"
-         "20000 ms, notes folder\n"
-         "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
+    assert_trace("10000 ms, notes folder\n"
+                 "20000 ms, notes folder\n"
+                 "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
     store_note("folder", kv_bytes_str("\1"));
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
 }

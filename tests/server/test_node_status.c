@@ -26,17 +26,18 @@ static void the_status_is_what_this_node_knows(void **state)
     receive_frame(101, PEER_STATUS, 0);
     advance(1);
     ask("cluster.status []");
-    said("#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch "
-         "20, level 11, level_max 11, differing 0, moving 0, joining [], leaving [], "
-         "away [], readers [], silent [3], silent_s [3], heal_ms 0, nodes [{id 1, "
-         "host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client "
-         "200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, "
-         "http 307, zone }], groups [{id 1, leader 1, term 0, commit 0, applied 0, "
-         "w 2, voters [1 2 3]} {id 2, leader 1, term 0, commit 0, applied 0, w 2, "
-         "voters [1 3]}]}\n");
+    assert_trace(
+        "#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch "
+        "20, level 11, level_max 11, differing 0, moving 0, joining [], leaving [], "
+        "away [], readers [], silent [3], silent_s [3], heal_ms 0, nodes [{id 1, "
+        "host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client "
+        "200, peer 201, http 205, zone } {id 3, host h3, client 300, peer 301, "
+        "http 307, zone }], groups [{id 1, leader 1, term 0, commit 0, applied 0, "
+        "w 2, voters [1 2 3]} {id 2, leader 1, term 0, commit 0, applied 0, w 2, "
+        "voters [1 3]}]}\n");
     ask("cluster.moves []");
     ask("cluster.map []");
-    said(
+    assert_trace(
         "#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes "
         "900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is "
         "down; start it}]}\n"
@@ -48,10 +49,11 @@ static void the_status_is_what_this_node_knows(void **state)
     ask("session.open []");
     ask("session.keepalive [5]");
     ask("session.close [5]");
-    said("#4 {at [0 0 0 2 linearizable 0], session 1000004, ttl_ms 300000, time "
-         "1700000104000}\n"
-         "#5 {at [0 0 0 2 linearizable 0], ttl_ms 300000, time 1700000104000}\n"
-         "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
+    assert_trace(
+        "#4 {at [0 0 0 2 linearizable 0], session 1000004, ttl_ms 300000, time "
+        "1700000104000}\n"
+        "#5 {at [0 0 0 2 linearizable 0], ttl_ms 300000, time 1700000104000}\n"
+        "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
 static void voters_are_reported_as_sorted_node_ids(void **state)
@@ -72,14 +74,14 @@ static void voters_are_reported_as_sorted_node_ids(void **state)
             &(struct peer_status){.epoch = EPOCH, .groups_count = 1, .groups = &g});
         frame_input(101, PEER_STATUS, 0);
         node_group_status(self, NODE_META_GROUP, &s);
-        say("w=%u", s.w);
-        say_list("voters", s.voters, s.voters_count);
-        say("\n");
+        trace("w=%u", s.w);
+        trace_list("voters", s.voters, s.voters_count);
+        trace("\n");
     }
     self->groups[NODE_META_GROUP] = meta;
     run_loop();
-    said("w=3 voters=[1 2 3]\n"
-         "w=4 voters=[1 2 3]\n");
+    assert_trace("w=3 voters=[1 2 3]\n"
+                 "w=4 voters=[1 2 3]\n");
 }
 
 int main(int argc, char **argv)

@@ -25,25 +25,25 @@ static void dials_back_off(void **state)
             advance(1);
         }
     }
-    said("14 ms, link 102 dials h1:101\n"
-         "47 ms, link 103 dials h1:101\n"
-         "145 ms, link 104 dials h1:101\n"
-         "257 ms, link 105 dials h1:101\n"
-         "401 ms, link 106 dials h1:101\n"
-         "545 ms, link 107 dials h1:101\n");
+    assert_trace("14 ms, link 102 dials h1:101\n"
+                 "47 ms, link 103 dials h1:101\n"
+                 "145 ms, link 104 dials h1:101\n"
+                 "257 ms, link 105 dials h1:101\n"
+                 "401 ms, link 106 dials h1:101\n"
+                 "545 ms, link 107 dials h1:101\n");
     hello(complete_dial(), .from = 1, .flags = USUAL);
-    said("link 107 to 1: HELLO epoch=20 ask formed\n"
-         "info: peer=1 node=2 link=up host=h1 port=101\n"
-         "link 107 to 1: HELLO epoch=20 stored formed\n");
+    assert_trace("link 107 to 1: HELLO epoch=20 ask formed\n"
+                 "info: peer=1 node=2 link=up host=h1 port=101\n"
+                 "link 107 to 1: HELLO epoch=20 stored formed\n");
     assert_int_equal(peers_up_since_ms(self, 1), fx.now_ms);
     trace_restart();
     close_link(fx.dials, false); /* Redials at once, then restarts the backoff. */
     close_link(fx.dials, false);
     advance(40);
-    said("info: peer=1 node=2 link=down\n"
-         "link 108 dials h1:101\n"
-         "0 ms, notes folder\n"
-         "14 ms, link 109 dials h1:101\n");
+    assert_trace("info: peer=1 node=2 link=down\n"
+                 "link 108 dials h1:101\n"
+                 "0 ms, notes folder\n"
+                 "14 ms, link 109 dials h1:101\n");
 }
 
 static void each_state_of_a_link_has_its_time(void **state)
@@ -51,8 +51,8 @@ static void each_state_of_a_link_has_its_time(void **state)
     (void)state;
     start_formed();
     advance(600);
-    said("500 ms, link 101 closed\n"
-         "514 ms, link 102 dials h1:101\n");
+    assert_trace("500 ms, link 101 closed\n"
+                 "514 ms, link 102 dials h1:101\n");
     (void)complete_dial();
     hello(accept_link(), .from = 3, .flags = USUAL);
     (void)accept_link();
@@ -60,10 +60,10 @@ static void each_state_of_a_link_has_its_time(void **state)
     trace_restart();
     fx.shown = 0;
     advance(2010);
-    said("0 ms, notes folder\n"
-         "1000 ms, link 3 closed\n"
-         "2000 ms, link 2 closed\n"
-         "2000 ms, link 102 closed\n");
+    assert_trace("0 ms, notes folder\n"
+                 "1000 ms, link 3 closed\n"
+                 "2000 ms, link 2 closed\n"
+                 "2000 ms, link 102 closed\n");
     assert_int_equal(peers_silent_ms(self, 3), 2010);
     assert_int_equal(peers_silent_ms(self, 1), 2610);
     assert_int_equal(peers_silent_ms(self, SELF), 0);
@@ -75,7 +75,7 @@ static void a_slow_cluster_dials_for_longer(void **state)
     fx.config.election_timeout_ms = 400;
     start_formed();
     advance(800);
-    said("800 ms, link 101 closed\n");
+    assert_trace("800 ms, link 101 closed\n");
 }
 
 static void a_link_that_is_silent_ends(void **state)
@@ -93,12 +93,12 @@ static void a_link_that_is_silent_ends(void **state)
     assert_int_equal(peers_first_replica(self, 1), 1);
     assert_int_equal(peers_first_replica(self, FAR), 0);
     advance(PEERS_SILENT_MS_MAX - PEERS_QUIET_MS_MAX);
-    said("5000 ms, link 1 closed\n"
-         "5000 ms, info: peer=3 node=2 link=down\n"
-         "5000 ms, link 102 dials h3:301\n");
+    assert_trace("5000 ms, link 1 closed\n"
+                 "5000 ms, info: peer=3 node=2 link=down\n"
+                 "5000 ms, link 102 dials h3:301\n");
     (void)complete_dial(); /* That dial only probed for a listener. */
     advance(500);
-    said("link 102 closed\n");
+    assert_trace("link 102 closed\n");
     assert_int_equal(peers_silent_ms(self, 3), PEERS_SILENT_MS_MAX + 500);
 }
 
@@ -108,11 +108,11 @@ static void who_is_alone_dials_higher_ids_too(void **state)
     fx.config.election_timeout_ms = 5000;
     start_formed();
     advance(PEERS_ALONE_MS + 500);
-    said("2000 ms, link 102 dials h3:301\n");
+    assert_trace("2000 ms, link 102 dials h3:301\n");
     hello(complete_dial(), .from = 3, .flags = USUAL);
-    said("link 102 to 3: HELLO epoch=20 ask formed\n"
-         "info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 102 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("link 102 to 3: HELLO epoch=20 ask formed\n"
+                 "info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "link 102 to 3: HELLO epoch=20 stored formed\n");
 }
 
 static void a_refused_dial_soon_after_a_loss_is_a_death(void **state)
@@ -123,21 +123,21 @@ static void a_refused_dial_soon_after_a_loss_is_a_death(void **state)
     fx.shown = 0;
     close_link(1, false);
     close_link(102, true);
-    said("info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "info: peer=3 node=2 process=gone\n");
+    assert_trace("info: peer=3 node=2 link=down\n"
+                 "link 102 dials h3:301\n"
+                 "info: peer=3 node=2 process=gone\n");
     close_link(101, false);
     advance(PEERS_RECONNECT_MS - 1);
     trace_restart();
     fx.now_ms++;
     close_link(103, true);
-    said("info: peer=1 node=2 process=gone\n");
+    assert_trace("info: peer=1 node=2 process=gone\n");
     hello(accept_link(), .from = 1, .flags = USUAL);
     close_link(fx.links, false);
     trace_restart();
     fx.now_ms += PEERS_RECONNECT_MS + 1;
     close_link(fx.dials, true);
-    said("");
+    assert_trace("");
 }
 
 /* ---- HELLO ---- */
@@ -154,29 +154,29 @@ static void a_hello_is_answered_if_there_is_something_to_say(void **state)
     assert_int_equal(peers_level(self, 3), 0);
     link = accept_link();
     hello(link, .from = 3, .flags = FLAG(FORMED) | FLAG(OWN_ID), .level_max = 11);
-    said("info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 1 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "link 1 to 3: HELLO epoch=20 stored formed\n");
     assert_true(peers_was_met(self, 3) && !peers_is_confirmed(self, 3));
     assert_int_equal(peers_level(self, 3), 11);
     assert_int_equal(map_node_find(&self->map, 3)->http_port, 307);
     advance(2 * PEERS_LOOK_MS);
-    said("0 ms, notes folder\n"
-         "100 ms, link 1 to 3: HELLO epoch=20 ask formed\n"
-         "200 ms, link 1 to 3: HELLO epoch=20 ask formed\n");
+    assert_trace("0 ms, notes folder\n"
+                 "100 ms, link 1 to 3: HELLO epoch=20 ask formed\n"
+                 "200 ms, link 1 to 3: HELLO epoch=20 ask formed\n");
     hello(link, .from = 3, .flags = USUAL);
     advance(PEERS_LOOK_MS);
-    said("");
+    assert_trace("");
     hello(link, .from = 3, .flags = USUAL | FLAG(ASK), .epoch = EPOCH - 1);
-    said("link 1 to 3: MAP 20\n"
-         "link 1 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("link 1 to 3: MAP 20\n"
+                 "link 1 to 3: HELLO epoch=20 stored formed\n");
     hello(link, .from = 3, .flags = USUAL, .epoch = EPOCH - 1, .level_max = 8);
-    said("");
+    assert_trace("");
     buf_append(&fx.body, "\xc1", 1);
     receive_frame(link, PEER_HELLO, 0);
-    said("link 1 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "closed_protocol +1\n");
+    assert_trace("link 1 closed\n"
+                 "info: peer=3 node=2 link=down\n"
+                 "link 102 dials h3:301\n"
+                 "closed_protocol +1\n");
 }
 
 static void each_refusal_says_why(void **state)
@@ -186,40 +186,43 @@ static void each_refusal_says_why(void **state)
     hello(accept_link(), .from = 3, .flags = USUAL, .cluster = 5);
     hello(accept_link(), .from = 3, .flags = USUAL,
           .cluster = 5); /* It is logged once. */
-    said("link 1 to 3: HELLO epoch=20 refused formed why=1\n"
-         "warn: peer=3 node=2 refused=yes why=\"the clusters differ; compare "
-         "--initial-cluster, --groups and --replicas\"\n"
-         "refused +1\n"
-         "link 2 to 3: HELLO epoch=20 refused formed why=1\n"
-         "refused +1\n");
+    assert_trace("link 1 to 3: HELLO epoch=20 refused formed why=1\n"
+                 "warn: peer=3 node=2 refused=yes why=\"the clusters differ; compare "
+                 "--initial-cluster, --groups and --replicas\"\n"
+                 "refused +1\n"
+                 "link 2 to 3: HELLO epoch=20 refused formed why=1\n"
+                 "refused +1\n");
     hello(complete_dial(), .from = 3, .flags = USUAL);
-    said("link 101 to 1: HELLO epoch=20 ask formed\n"
-         "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
-         "warn: peer=1 node=2 refused=yes why=\"another node answers at the address; "
-         "compare --initial-cluster and --id\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 101 to 1: HELLO epoch=20 ask formed\n"
+        "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
+        "warn: peer=1 node=2 refused=yes why=\"another node answers at the address; "
+        "compare --initial-cluster and --id\"\n"
+        "refused +1\n");
     hello(accept_link(), .from = 9, .flags = USUAL, .epoch = EPOCH - 1);
-    said("link 3 to 9: MAP 20\n"
-         "link 3 to 9: HELLO epoch=20 refused formed why=3\n"
-         "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
-         "member of the cluster\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 3 to 9: MAP 20\n"
+        "link 3 to 9: HELLO epoch=20 refused formed why=3\n"
+        "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
+        "member of the cluster\"\n"
+        "refused +1\n");
     hello(accept_link(), .from = 3, .flags = USUAL, .level_max = 8);
     hello(accept_link(), .from = 3, .flags = USUAL, .level_min = LEVEL_NEWEST + 1,
           .level_max = LEVEL_NEWEST + 1);
-    said("link 4 to 3: HELLO epoch=20 refused formed why=6\n"
-         "warn: peer=3 node=2 refused=yes why=\"the rejected node's kvd is too old for "
-         "the cluster; upgrade it\"\n"
-         "refused +1\n"
-         "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
-         "refused +1\n");
-    say("%s\n%s\n", peers_trouble(self, 3), peers_trouble(self, SELF));
+    assert_trace(
+        "link 4 to 3: HELLO epoch=20 refused formed why=6\n"
+        "warn: peer=3 node=2 refused=yes why=\"the rejected node's kvd is too old for "
+        "the cluster; upgrade it\"\n"
+        "refused +1\n"
+        "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
+        "refused +1\n");
+    trace("%s\n%s\n", peers_trouble(self, 3), peers_trouble(self, SELF));
     receive_frame(fx.links, PEER_RAFT, 0); /* A refused link's frames are ignored. */
     hello(accept_link(), .from = 3, .flags = USUAL, .level_min = 9);
-    said("the rejected node's kvd is too old for the cluster; upgrade it\n"
-         "\n"
-         "info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 6 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("the rejected node's kvd is too old for the cluster; upgrade it\n"
+                 "\n"
+                 "info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "link 6 to 3: HELLO epoch=20 stored formed\n");
     assert_string_equal(peers_trouble(self, 3), "");
 }
 
@@ -229,26 +232,26 @@ static void a_second_process_is_refused_while_the_first_is_heard(void **state)
     start_linked();
     fx.now_ms += PEERS_TWIN_MS_MAX - 1;
     hello(accept_link(), .from = 3, .flags = USUAL, .start = 6);
-    said(
+    assert_trace(
         "link 2 to 3: HELLO epoch=20 refused formed why=5\n"
         "warn: peer=3 node=2 refused=yes why=\"two processes are running with the same "
         "--id\"\n"
         "refused +1\n");
     hello(accept_link(), .from = 3, .disk = 0xe3, .start = 1, .no_map = true);
-    said("link 3 to 3: HELLO epoch=20 refused formed why=5\n"
-         "refused +1\n");
+    assert_trace("link 3 to 3: HELLO epoch=20 refused formed why=5\n"
+                 "refused +1\n");
     fx.now_ms++;
     hello(accept_link(), .from = 3, .flags = FLAG(FORMED) | FLAG(OWN_ID), .start = 6);
-    said("link 1 closed\n"
-         "info: peer=3 node=2 process=gone\n"
-         "info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 4 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("link 1 closed\n"
+                 "info: peer=3 node=2 process=gone\n"
+                 "info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "link 4 to 3: HELLO epoch=20 stored formed\n");
     assert_false(peers_is_confirmed(self, 3));
     hello(accept_link(), .from = 3, .flags = USUAL,
           .start = 6); /* The same one again. */
-    said("link 4 closed\n"
-         "info: peer=3 node=2 link=up host=h3 port=301\n"
-         "link 5 to 3: HELLO epoch=20 stored formed\n");
+    assert_trace("link 4 closed\n"
+                 "info: peer=3 node=2 link=up host=h3 port=301\n"
+                 "link 5 to 3: HELLO epoch=20 stored formed\n");
 }
 
 static void an_empty_disk_is_noted_for_a_while(void **state)
@@ -257,14 +260,15 @@ static void an_empty_disk_is_noted_for_a_while(void **state)
     start_formed();
     hello(accept_link(), .from = 3, .flags = USUAL, .disk = 0xe3);
     assert_int_equal(peers_blank(self, 3), 0);
-    said("link 1 to 3: HELLO epoch=20 refused formed why=4\n"
-         "warn: peer=3 node=2 refused=yes why=\"the rejected node's data directory was "
-         "lost or replaced\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 1 to 3: HELLO epoch=20 refused formed why=4\n"
+        "warn: peer=3 node=2 refused=yes why=\"the rejected node's data directory was "
+        "lost or replaced\"\n"
+        "refused +1\n");
     hello(accept_link(), .from = 3, .disk = 0xe3, .no_map = true, .level_max = 12);
-    said("link 2 to 3: MAP 20\n"
-         "link 2 to 3: HELLO epoch=20 refused formed why=4\n"
-         "refused +1\n");
+    assert_trace("link 2 to 3: MAP 20\n"
+                 "link 2 to 3: HELLO epoch=20 refused formed why=4\n"
+                 "refused +1\n");
     self->now_ms = fx.now_ms += PEERS_BLANK_MS - 1;
     assert_int_equal(peers_blank(self, 3), 0xe3);
     assert_int_equal(peers_level(self, 3), 12);
@@ -287,24 +291,25 @@ static void a_node_that_joins_says_its_secret(void **state)
           .flags = FLAG(JOIN), .epoch = 77);
     hello(accept_link(), .from = 4, .to_nobody = true, .cluster = 5);
     hello(accept_link(), .from = 4, .to_nobody = true);
-    said("link 1 to 4: MAP 20\n"
-         "link 3 to 4: MAP 20\n");
+    assert_trace("link 1 to 4: MAP 20\n"
+                 "link 3 to 4: MAP 20\n");
     hello(accept_link(), .from = 4, .cluster = 5, .flags = FLAG(JOIN), .epoch = 77);
-    said("link 4 to 4: MAP 20\n"
-         "link 4 to 4: HELLO epoch=20 refused formed why=4\n"
-         "refused +1\n");
+    assert_trace("link 4 to 4: MAP 20\n"
+                 "link 4 to 4: HELLO epoch=20 refused formed why=4\n"
+                 "refused +1\n");
     assert_int_equal(peers_joining(self, 4, 77)->http_port, 407);
     assert_null(peers_joining(self, 4, 78));
     hello(accept_link(), .from = 4, .cluster = 5, .flags = FLAG(JOIN), .epoch = 78);
-    said("link 5 to 4: MAP 20\n"
-         "link 5 to 4: HELLO epoch=20 refused formed why=4\n"
-         "warn: peer=4 node=2 refused=yes why=\"the rejected node's data directory was "
-         "lost or replaced\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 5 to 4: MAP 20\n"
+        "link 5 to 4: HELLO epoch=20 refused formed why=4\n"
+        "warn: peer=4 node=2 refused=yes why=\"the rejected node's data directory was "
+        "lost or replaced\"\n"
+        "refused +1\n");
     advance(PEERS_REFUSED_MS - 1);
     trace_restart();
     advance(1);
-    assert_non_null(strstr(said_text, "link 1 closed"));
+    assert_non_null(strstr(trace_buf, "link 1 closed"));
 }
 
 static void refusals_by_others_are_logged(void **state)
@@ -313,33 +318,37 @@ static void refusals_by_others_are_logged(void **state)
     start_formed();
     hello(complete_dial(), .from = 1, .flags = FLAG(REFUSED) | REFUSAL_LEVEL << 8);
     advance(400);
-    said("link 101 to 1: HELLO epoch=20 ask formed\n"
-         "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's kvd is too old "
-         "for the cluster; upgrade it\"\n"
-         "link 101 closed\n"
-         "144 ms, link 102 dials h1:101\n");
+    assert_trace(
+        "link 101 to 1: HELLO epoch=20 ask formed\n"
+        "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's kvd is too old "
+        "for the cluster; upgrade it\"\n"
+        "link 101 closed\n"
+        "144 ms, link 102 dials h1:101\n");
     hello(accept_link(), .from = 3, .flags = FLAG(REFUSED));
     hello(accept_link(), .from = 3, .flags = FLAG(REFUSED) | REFUSALS_COUNT << 8);
     hello(accept_link(), .from = 9, .flags = FLAG(REFUSED));
-    said("warn: peer=3 node=2 refuses_us=yes why=\"this node is not a member of the "
-         "peer's cluster; see: kvctl node add\"\n"
-         "link 1 closed\n"
-         "warn: peer=3 node=2 refuses_us=yes why=\"rejected for an unknown reason\"\n"
-         "link 2 closed\n"
-         "link 3 closed\n");
+    assert_trace(
+        "warn: peer=3 node=2 refuses_us=yes why=\"this node is not a member of the "
+        "peer's cluster; see: kvctl node add\"\n"
+        "link 1 closed\n"
+        "warn: peer=3 node=2 refuses_us=yes why=\"rejected for an unknown reason\"\n"
+        "link 2 closed\n"
+        "link 3 closed\n");
     hello(complete_dial(), .from = 3,
           .flags = FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said("link 102 to 1: HELLO epoch=20 ask formed\n"
-         "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's data directory "
-         "was lost or replaced\"\n"
-         "link 102 closed\n");
+    assert_trace(
+        "link 102 to 1: HELLO epoch=20 ask formed\n"
+        "warn: peer=1 node=2 refuses_us=yes why=\"the rejected node's data directory "
+        "was lost or replaced\"\n"
+        "link 102 closed\n");
     hello(accept_link(), .from = 3, .flags = FLAG(REFUSED) | REFUSAL_INCARNATION << 8);
-    said("halt KV_ELOST: node 3 knows this node with a different data directory: the "
-         "directory of node 2 was lost or replaced, along with its votes and "
-         "acknowledged writes. Put the original directory back in place of this new "
-         "one. If it is gone, the other nodes continue without this node; run kvctl "
-         "export against them and kvctl import into a new cluster (see "
-         "docs/recovery.md)\n");
+    assert_trace(
+        "halt KV_ELOST: node 3 knows this node with a different data directory: the "
+        "directory of node 2 was lost or replaced, along with its votes and "
+        "acknowledged writes. Put the original directory back in place of this new "
+        "one. If it is gone, the other nodes continue without this node; run kvctl "
+        "export against them and kvctl import into a new cluster (see "
+        "docs/recovery.md)\n");
 }
 
 static void a_certificate_names_the_only_sender(void **state)
@@ -350,26 +359,29 @@ static void a_certificate_names_the_only_sender(void **state)
     start_formed();
     node_link_open(self, 101, true, &from);
     run_loop();
-    said("link 101 to 3: HELLO epoch=20 refused formed why=2\n"
-         "warn: peer=1 node=2 refused=yes why=\"another node answers at the address; "
-         "compare --initial-cluster and --id\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 101 to 3: HELLO epoch=20 refused formed why=2\n"
+        "warn: peer=1 node=2 refused=yes why=\"another node answers at the address; "
+        "compare --initial-cluster and --id\"\n"
+        "refused +1\n");
     node_link_open(self, 1, false, &from);
     hello(1, .from = 1, .flags = USUAL);
-    said("link 1 to 3: HELLO epoch=20 refused formed why=7\n"
-         "warn: peer=3 node=2 refused=yes why=\"the rejected node uses the certificate "
-         "of another node\"\n"
-         "refused +1\n");
+    assert_trace(
+        "link 1 to 3: HELLO epoch=20 refused formed why=7\n"
+        "warn: peer=3 node=2 refused=yes why=\"the rejected node uses the certificate "
+        "of another node\"\n"
+        "refused +1\n");
     node_link_open(self, 2, false, &from);
     hello(2, .from = 3, .flags = USUAL);
     trace_restart();
     hello(2, .from = 1, .flags = USUAL);
-    said("warn: link=2 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"the sender "
-         "does not match its certificate\"\n"
-         "link 2 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "closed_protocol +1\n");
+    assert_trace(
+        "warn: link=2 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"the sender "
+        "does not match its certificate\"\n"
+        "link 2 closed\n"
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "closed_protocol +1\n");
 }
 
 /* ---- maps ---- */
@@ -385,21 +397,22 @@ static void a_newer_map_is_awaited_and_the_handshake_restarts(void **state)
     fx.map.epoch++;
     fx.map.cluster++;
     receive_map(1);
-    said("link 1 to 4: HELLO epoch=20 formed\n");
+    assert_trace("link 1 to 4: HELLO epoch=20 formed\n");
     fx.map.cluster--;
     (void)map_add_node(4);
     receive_map(1);
-    said("link 1 closed\n"
-         "info: node=2 peer=4 is=new host=h4 port=401\n"
-         "info: map epoch=21 nodes=4 groups=3 adopted=yes\n");
+    assert_trace("link 1 closed\n"
+                 "info: node=2 peer=4 is=new host=h4 port=401\n"
+                 "info: map epoch=21 nodes=4 groups=3 adopted=yes\n");
     hello(accept_link(), .from = 4, .flags = USUAL);
-    said("info: peer=4 node=2 link=up host=h4 port=401\n"
-         "link 2 to 4: HELLO epoch=21 stored formed\n");
+    assert_trace("info: peer=4 node=2 link=up host=h4 port=401\n"
+                 "link 2 to 4: HELLO epoch=21 stored formed\n");
     receive_map(accept_link());
-    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_EPROTO why=\"frame "
-         "received before HELLO\"\n"
-         "link 3 closed\n"
-         "closed_protocol +1\n");
+    assert_trace(
+        "debug: link=3 node=2 peer=0 closed=protocol error=KV_EPROTO why=\"frame "
+        "received before HELLO\"\n"
+        "link 3 closed\n"
+        "closed_protocol +1\n");
 }
 
 static void a_map_ends_links_to_who_is_gone(void **state)
@@ -413,32 +426,33 @@ static void a_map_ends_links_to_who_is_gone(void **state)
     fx.map.nodes_count--;
     fx.map.nodes[2].incarnation++;
     receive_map(101);
-    said("info: node=2 peer=4 is=gone\n"
-         "link 2 to 4: MAP 21\n"
-         "info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
-         "link 1 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n");
+    assert_trace("info: node=2 peer=4 is=gone\n"
+                 "link 2 to 4: MAP 21\n"
+                 "info: map epoch=21 nodes=3 groups=3 adopted=yes\n"
+                 "link 1 closed\n"
+                 "info: peer=3 node=2 link=down\n"
+                 "link 102 dials h3:301\n");
     (void)complete_dial();
     advance(PEERS_REFUSED_MS);
-    said("link 102 closed\n"
-         "0 ms, notes folder\n"
-         "600 ms, link 101 to 1: HELLO epoch=21 stored formed\n"
-         "1000 ms, link 2 closed\n");
+    assert_trace("link 102 closed\n"
+                 "0 ms, notes folder\n"
+                 "600 ms, link 101 to 1: HELLO epoch=21 stored formed\n"
+                 "1000 ms, link 2 closed\n");
     fx.map.epoch++;
     (void)map_add_node(5);
     receive_map(101);
     hello(accept_link(), .from = 5, .flags = USUAL);
-    said("info: node=2 peer=5 is=new host=h5 port=501\n"
-         "info: map epoch=22 nodes=4 groups=3 adopted=yes\n"
-         "info: peer=5 node=2 link=up host=h5 port=501\n"
-         "link 3 to 5: HELLO epoch=22 stored formed\n");
+    assert_trace("info: node=2 peer=5 is=new host=h5 port=501\n"
+                 "info: map epoch=22 nodes=4 groups=3 adopted=yes\n"
+                 "info: peer=5 node=2 link=up host=h5 port=501\n"
+                 "link 3 to 5: HELLO epoch=22 stored formed\n");
     fx.map.epoch++;
     fx.map.nodes[1].incarnation++;
     receive_map(101);
-    said("info: map epoch=23 nodes=4 groups=3 adopted=yes\n"
-         "halt KV_ELOST: node 2 was replaced: the cluster uses another data directory "
-         "for it, and this one is not needed\n");
+    assert_trace(
+        "info: map epoch=23 nodes=4 groups=3 adopted=yes\n"
+        "halt KV_ELOST: node 2 was replaced: the cluster uses another data directory "
+        "for it, and this one is not needed\n");
 }
 
 static void each_second_all_hear_the_state_and_one_is_asked(void **state)
@@ -451,11 +465,11 @@ static void each_second_all_hear_the_state_and_one_is_asked(void **state)
     trace_restart();
     fx.shown |= KIND(STATE) | KIND(STATUS);
     advance(1001);
-    said("601 ms, link 101 to 1: HELLO epoch=20 stored formed\n"
-         "601 ms, link 101 to 1: STATE flags=0 r70:leader=2,term=1\n"
-         "601 ms, link 101 to 1: STATUS\n"
-         "601 ms, link 1 to 3: STATE flags=0 r70:leader=2,term=1\n"
-         "601 ms, link 1 to 3: STATUS\n");
+    assert_trace("601 ms, link 101 to 1: HELLO epoch=20 stored formed\n"
+                 "601 ms, link 101 to 1: STATE flags=0 r70:leader=2,term=1\n"
+                 "601 ms, link 101 to 1: STATUS\n"
+                 "601 ms, link 1 to 3: STATE flags=0 r70:leader=2,term=1\n"
+                 "601 ms, link 1 to 3: STATUS\n");
     fx.shown = KIND(STATE);
     self->config.auth = RPC_AUTH_OPTIONAL;
     peers_state_changed(self, 1);
@@ -464,15 +478,15 @@ static void each_second_all_hear_the_state_and_one_is_asked(void **state)
     peers_state_changed(self, FAR);
     run_loop();
     run_loop();
-    said("link 101 to 1: STATE flags=2 r1:leader=0,term=0\n"
-         "link 1 to 3: STATE flags=2 r1:leader=0,term=0\n"
-         "link 101 to 1: STATE flags=6 r70:leader=2,term=1\n"
-         "link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
+    assert_trace("link 101 to 1: STATE flags=2 r1:leader=0,term=0\n"
+                 "link 1 to 3: STATE flags=2 r1:leader=0,term=0\n"
+                 "link 101 to 1: STATE flags=6 r70:leader=2,term=1\n"
+                 "link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
     advance(10);
     peers_tell_state(self);
     advance(0);
-    said("1011 ms, link 101 to 1: STATE flags=6 r70:leader=2,term=1\n"
-         "1011 ms, link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
+    assert_trace("1011 ms, link 101 to 1: STATE flags=6 r70:leader=2,term=1\n"
+                 "1011 ms, link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
 }
 
 static void a_state_frame_has_leaders_and_the_auth_mode(void **state)
@@ -497,14 +511,15 @@ static void a_state_frame_has_leaders_and_the_auth_mode(void **state)
     assert_int_equal(leader_cache_find(self, 6), 0);
     assert_true(peers_auth(self, SELF, &auth) && !peers_auth(self, 9, &auth));
     receive_state(1, KV_GROUPS_MAX - 1, 3, 7);
-    said("");
+    assert_trace("");
     receive_state(1, KV_GROUPS_MAX, 3, 7);
-    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
-         "frame type or body\"\n"
-         "link 1 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "closed_protocol +1\n");
+    assert_trace(
+        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
+        "frame type or body\"\n"
+        "link 1 closed\n"
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "closed_protocol +1\n");
 }
 
 /* ---- bytes ---- */
@@ -532,24 +547,25 @@ static void frames_are_counted_in_whatever_pieces(void **state)
         run_loop();
         assert_int_equal(self->peers->stats.frames_in - before, 3);
     }
-    said("");
+    assert_trace("");
     kv_put_u32le(b.data + 8, PEERS_HELLO_BYTES_MAX - PEER_HEAD_BYTES);
     link_input(accept_link(), b.data, PEER_HEAD_BYTES);
-    said("");
+    assert_trace("");
     b.data[8]++;
     link_input(accept_link(), b.data, PEER_HEAD_BYTES);
     b.data[0]++;
     link_input(1, b.data, b.len);
     run_loop();
-    said("debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"frame "
-         "too large for an unidentified peer\"\n"
-         "link 3 closed\n"
-         "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO "
-         "why=\"malformed frame\"\n"
-         "link 1 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "closed_protocol +2\n");
+    assert_trace(
+        "debug: link=3 node=2 peer=0 closed=protocol error=KV_ETOOLARGE why=\"frame "
+        "too large for an unidentified peer\"\n"
+        "link 3 closed\n"
+        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO "
+        "why=\"malformed frame\"\n"
+        "link 1 closed\n"
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "closed_protocol +2\n");
     buf_close(&b);
 }
 
@@ -560,13 +576,13 @@ static void unidentified_links_above_the_limit_are_closed(void **state)
     for (int i = 0; i < PEERS_STRANGERS_MAX; i++) {
         (void)accept_link();
     }
-    said("");
+    assert_trace("");
     (void)accept_link();
-    said("link 65 closed\n"
-         "refused +1\n");
+    assert_trace("link 65 closed\n"
+                 "refused +1\n");
     close_link(1, false);
     (void)accept_link();
-    said("");
+    assert_trace("");
 }
 
 static void a_link_without_memory_is_closed(void **state)
@@ -587,16 +603,17 @@ static void a_link_without_memory_is_closed(void **state)
     has_no_memory = false;
     run_loop();
     advance(20);
-    said("link 9 closed\n"
-         "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"out of "
-         "memory for a frame\"\n"
-         "link 101 closed\n"
-         "info: peer=1 node=2 link=down\n"
-         "link 102 dials h1:101\n"
-         "link 102 closed\n"
-         "refused +1\n"
-         "closed_protocol +1\n"
-         "14 ms, link 103 dials h1:101\n");
+    assert_trace(
+        "link 9 closed\n"
+        "warn: link=101 node=2 peer=1 closed=protocol error=KV_ENOMEM why=\"out of "
+        "memory for a frame\"\n"
+        "link 101 closed\n"
+        "info: peer=1 node=2 link=down\n"
+        "link 102 dials h1:101\n"
+        "link 102 closed\n"
+        "refused +1\n"
+        "closed_protocol +1\n"
+        "14 ms, link 103 dials h1:101\n");
     buf_close(&b);
 }
 
@@ -615,10 +632,10 @@ static void a_link_that_is_not_up_ends_with_its_node(void **state)
     receive_map(1);
     node_link_open(self, 101, true, NULL); /* The dial was in flight. */
     advance(500);
-    said("info: node=2 peer=1 is=gone\n"
-         "link 101 closed\n"
-         "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
-         "0 ms, notes folder\n");
+    assert_trace("info: node=2 peer=1 is=gone\n"
+                 "link 101 closed\n"
+                 "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
+                 "0 ms, notes folder\n");
 }
 
 int main(int argc, char **argv)

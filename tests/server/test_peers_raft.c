@@ -25,9 +25,9 @@ static void sent(void)
 {
     fx.shown |= KIND(RAFT);
     run_loop();
-    say_count("messages_out", &fx.seen.messages_out, self->peers->stats.messages_out);
-    say_count("messages_dropped", &fx.seen.messages_dropped,
-              self->peers->stats.messages_dropped);
+    trace_count("messages_out", &fx.seen.messages_out, self->peers->stats.messages_out);
+    trace_count("messages_dropped", &fx.seen.messages_dropped,
+                self->peers->stats.messages_dropped);
 }
 
 static void send(raft_id to, struct raft_msg msg)
@@ -52,11 +52,11 @@ static void messages_share_frames_up_to_a_bound(void **state)
     send(1, entry);
     send(9, beat);
     sent();
-    said("link 101 to 1: RAFT 1, first of r70 with 1 entries\n"
-         "link 1 to 3: RAFT 2048, first of r70 with 0 entries\n"
-         "link 1 to 3: RAFT 2, first of r70 with 0 entries\n"
-         "messages_out +2051\n"
-         "messages_dropped +1\n");
+    assert_trace("link 101 to 1: RAFT 1, first of r70 with 1 entries\n"
+                 "link 1 to 3: RAFT 2048, first of r70 with 0 entries\n"
+                 "link 1 to 3: RAFT 2, first of r70 with 0 entries\n"
+                 "messages_out +2051\n"
+                 "messages_dropped +1\n");
     send(3, (struct raft_msg){
                 .type = RAFT_MSG_APPEND, .prev = {900, 1}, .entries_count = 1});
     send(3, (struct raft_msg){.type = RAFT_MSG_SNAPSHOT,
@@ -64,12 +64,12 @@ static void messages_share_frames_up_to_a_bound(void **state)
     send(3, (struct raft_msg){.type = RAFT_MSG_SNAPSHOT,
                               .chunk = {.snapshot_id = 9, .len = 10}});
     sent();
-    said("messages_dropped +3\n");
+    assert_trace("messages_dropped +3\n");
     close_link(101, false);
     trace_restart();
     send(1, beat);
     sent();
-    said("messages_dropped +1\n");
+    assert_trace("messages_dropped +1\n");
 }
 
 /* Adds an entry to the log. Returns the size of its record. */
@@ -116,18 +116,18 @@ static void a_message_has_entries_for_half_a_frame_at_most(void **state)
     sent();
     send_entries(first + 1, 8); /* One byte more. */
     sent();
-    said("link 1 to 3: RAFT 1, first of r70 with 8 entries\n"
-         "messages_out +1\n"
-         "link 1 to 3: RAFT 1, first of r70 with 7 entries\n"
-         "messages_out +1\n");
+    assert_trace("link 1 to 3: RAFT 1, first of r70 with 8 entries\n"
+                 "messages_out +1\n"
+                 "link 1 to 3: RAFT 1, first of r70 with 7 entries\n"
+                 "messages_out +1\n");
     send_entries(first, 8);
     send_entries(first, 7);
     send_entries(first, 2); /* Does not fit into the frame. */
     send(3, beat);
     sent();
-    said("link 1 to 3: RAFT 2, first of r70 with 8 entries\n"
-         "link 1 to 3: RAFT 2, first of r70 with 2 entries\n"
-         "messages_out +4\n");
+    assert_trace("link 1 to 3: RAFT 2, first of r70 with 8 entries\n"
+                 "link 1 to 3: RAFT 2, first of r70 with 2 entries\n"
+                 "messages_out +4\n");
     fx.is_disk_held = false;
     run_loop();
 }
@@ -165,9 +165,9 @@ static void entries_wait_when_a_link_is_full(void **state)
     send(3, (struct raft_msg){.type = RAFT_MSG_APPEND, .round = 1});
     send(3, beat);
     sent();
-    said("link 1 to 3: RAFT 3, first of r70 with 1 entries\n"
-         "messages_out +3\n"
-         "messages_dropped +1\n");
+    assert_trace("link 1 to 3: RAFT 3, first of r70 with 1 entries\n"
+                 "messages_out +3\n"
+                 "messages_dropped +1\n");
 }
 
 static void raft_comes(uint32_t group, raft_id from, raft_id to)
@@ -190,17 +190,18 @@ static void a_node_speaks_for_its_own_replicas_only(void **state)
     raft_comes(1, 3, 1);
     raft_comes(1, 3, SELF);
     receive_frame(1, PEER_RAFT, 0);
-    said("messages_strange +3\n"
-         "messages_in +1\n");
+    assert_trace("messages_strange +3\n"
+                 "messages_in +1\n");
     assert_int_equal(group_leader_node(node_group(self, 1)), 3);
     buf_append(&fx.body, "\xc1", 1);
     receive_frame(1, PEER_RAFT, 0);
-    said("warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
-         "frame type or body\"\n"
-         "link 1 closed\n"
-         "info: peer=3 node=2 link=down\n"
-         "link 102 dials h3:301\n"
-         "closed_protocol +1\n");
+    assert_trace(
+        "warn: link=1 node=2 peer=3 closed=protocol error=KV_EPROTO why=\"invalid "
+        "frame type or body\"\n"
+        "link 1 closed\n"
+        "info: peer=3 node=2 link=down\n"
+        "link 102 dials h3:301\n"
+        "closed_protocol +1\n");
 }
 
 static void fetch_comes(uint32_t group, raft_index index, uint64_t hash)
@@ -225,22 +226,22 @@ static void an_entry_is_given_if_it_is_that_very_one(void **state)
     fetch_comes(FAR, 1, first.hash + 1);
     fetch_comes(FAR, 900, 0);
     fetch_comes(2, 1, 0);
-    said("link 1 to 3: FETCHED 44 r70 index=1 found=1\n"
-         "link 1 to 3: FETCHED 44 r70 index=1 found=1\n"
-         "link 1 to 3: FETCHED 44 r70 index=1 found=0\n"
-         "link 1 to 3: FETCHED 44 r70 index=900 found=0\n"
-         "link 1 to 3: FETCHED 44 r2 index=1 found=0\n");
+    assert_trace("link 1 to 3: FETCHED 44 r70 index=1 found=1\n"
+                 "link 1 to 3: FETCHED 44 r70 index=1 found=1\n"
+                 "link 1 to 3: FETCHED 44 r70 index=1 found=0\n"
+                 "link 1 to 3: FETCHED 44 r70 index=900 found=0\n"
+                 "link 1 to 3: FETCHED 44 r2 index=1 found=0\n");
     peers_fetch_entry(self, node_group(self, 1), 7, 55);
     peers_fetch_entry(self, g, 7, 55); /* No other node has the entry. */
     run_loop();
     close_link(101, false);
     peers_fetch_entry(self, node_group(self, 1), 8, 0);
     run_loop();
-    said("link 101 to 1: FETCH 1 r1 index=7 hash=55\n"
-         "link 1 to 3: FETCH 2 r1 index=7 hash=55\n"
-         "info: peer=1 node=2 link=down\n"
-         "link 102 dials h1:101\n"
-         "link 1 to 3: FETCH 3 r1 index=8 hash=0\n");
+    assert_trace("link 101 to 1: FETCH 1 r1 index=7 hash=55\n"
+                 "link 1 to 3: FETCH 2 r1 index=7 hash=55\n"
+                 "info: peer=1 node=2 link=down\n"
+                 "link 102 dials h1:101\n"
+                 "link 1 to 3: FETCH 3 r1 index=8 hash=0\n");
 }
 
 /* ---- requests ---- */
@@ -269,15 +270,15 @@ static void each_lane_has_its_room_on_a_link(void **state)
         assert_int_equal(forward(3, lane, 0), KV_EBUSY);
         run_loop();
     }
-    said("link 1 to 3: FORWARD 44 flags=0 left=250\n"
-         "link 1 to 3: FORWARD 44 flags=0 left=250\n"
-         "link 1 to 3: FORWARD 44 flags=8046 left=250\n");
+    assert_trace("link 1 to 3: FORWARD 44 flags=0 left=250\n"
+                 "link 1 to 3: FORWARD 44 flags=0 left=250\n"
+                 "link 1 to 3: FORWARD 44 flags=8046 left=250\n");
     fx.queued = VALUES_BYTES;
     assert_true(peers_channels(self, 3, kv_bytes_str("x")));
     assert_false(peers_channels(self, 3, kv_bytes_str("x")));
     assert_false(peers_channels(self, 9, kv_bytes_str("x")));
     run_loop();
-    said("link 1 to 3: CHANNELS\n");
+    assert_trace("link 1 to 3: CHANNELS\n");
     close_link(101, false); /* It is being dialled. */
     assert_int_equal(forward(1, LANE_ORDINARY, 0), KV_ECLOSED);
     assert_false(peers_channels(self, 1, kv_bytes_str("x")));
@@ -310,14 +311,15 @@ static void large_answers_to_reads_give_way(void **state)
     reply(5, 1025, false, true);
     fx.queued++;
     reply(6, 1025, false, true);
-    said("link 1 to 3: REPLY 1 KV_EBUSY\n"
-         "link 1 to 3: REPLY 2 KV_EBUSY\n"
-         "link 1 to 3: REPLY 3 KV_EBUSY\n"
-         "link 1 to 3: REPLY 4 KV_EBUSY 163 ms: the link to the forwarding node is "
-         "congested; try again\n"
-         "link 1 to 3: REPLY 5 KV_EBUSY\n"
-         "link 1 to 3: REPLY 6 KV_EBUSY 163 ms: the link to the forwarding node is "
-         "congested; try again\n");
+    assert_trace(
+        "link 1 to 3: REPLY 1 KV_EBUSY\n"
+        "link 1 to 3: REPLY 2 KV_EBUSY\n"
+        "link 1 to 3: REPLY 3 KV_EBUSY\n"
+        "link 1 to 3: REPLY 4 KV_EBUSY 163 ms: the link to the forwarding node is "
+        "congested; try again\n"
+        "link 1 to 3: REPLY 5 KV_EBUSY\n"
+        "link 1 to 3: REPLY 6 KV_EBUSY 163 ms: the link to the forwarding node is "
+        "congested; try again\n");
     assert_int_equal(request_pool_refusals(self->requests)[LANE_URGENT], 1);
     assert_int_equal(request_pool_refusals(self->requests)[LANE_ORDINARY], 1);
 }
@@ -338,25 +340,27 @@ static void forwards_are_known_again_within_a_process(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(ids); i++) {
         forward_comes(1, ids[i], "\x94");
     }
-    said("link 1 to 3: REPLY 100 KV_EBADREQUEST the forwarded request is malformed\n"
-         "link 1 to 3: REPLY 37 KV_EBADREQUEST the forwarded request is malformed\n"
-         "link 1 to 3: REPLY 163 KV_EBADREQUEST the forwarded request is malformed\n"
-         "link 1 to 3: REPLY 101 KV_EBADREQUEST the forwarded request is malformed\n"
-         "link 1 to 3: REPLY 227 KV_EBADREQUEST the forwarded request is malformed\n"
-         "link 1 to 3: REPLY 164 KV_EBADREQUEST the forwarded request is malformed\n");
+    assert_trace(
+        "link 1 to 3: REPLY 100 KV_EBADREQUEST the forwarded request is malformed\n"
+        "link 1 to 3: REPLY 37 KV_EBADREQUEST the forwarded request is malformed\n"
+        "link 1 to 3: REPLY 163 KV_EBADREQUEST the forwarded request is malformed\n"
+        "link 1 to 3: REPLY 101 KV_EBADREQUEST the forwarded request is malformed\n"
+        "link 1 to 3: REPLY 227 KV_EBADREQUEST the forwarded request is malformed\n"
+        "link 1 to 3: REPLY 164 KV_EBADREQUEST the forwarded request is malformed\n");
     close_link(1, false);
     hello(accept_link(), .from = 3, .flags = USUAL);
     trace_restart();
     forward_comes(2, 227, "\x94");
-    said("");
+    assert_trace("");
     close_link(2, false);
     hello(accept_link(), .from = 3, .flags = USUAL, .start = 6);
     trace_restart();
     forward_comes(3, 1, "\x94");
     self->phase = NODE_STOPPING;
     forward_comes(3, 2, "\x94");
-    said("link 3 to 3: REPLY 1 KV_EBADREQUEST the forwarded request is malformed\n"
-         "link 3 to 3: REPLY 2 KV_ENOLEADER the node is starting or stopping\n");
+    assert_trace(
+        "link 3 to 3: REPLY 1 KV_EBADREQUEST the forwarded request is malformed\n"
+        "link 3 to 3: REPLY 2 KV_ENOLEADER the node is starting or stopping\n");
 }
 
 static void quorum_frames_need_room_and_the_process_that_asked(void **state)
@@ -370,13 +374,13 @@ static void quorum_frames_need_room_and_the_process_that_asked(void **state)
     peers_quorum_answer(self, 3, fx.heads[1].boot_nonce, &answer);
     peers_quorum_answer(self, 1, fx.heads[1].boot_nonce, &answer);
     run_loop();
-    said("link 101 to 1: ASK 4 r1 k goal=0\n"
-         "link 1 to 3: ANSWER 4 r1 replica=2 ok=0 found=0\n");
+    assert_trace("link 101 to 1: ASK 4 r1 k goal=0\n"
+                 "link 1 to 3: ANSWER 4 r1 replica=2 ok=0 found=0\n");
     fx.queued = FORWARD_BYTES;
     peers_quorum_ask(self, 1, &ask);
     peers_quorum_answer(self, 3, fx.heads[1].boot_nonce, &answer);
     run_loop();
-    said("");
+    assert_trace("");
 }
 
 int main(int argc, char **argv)

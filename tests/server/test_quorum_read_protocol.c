@@ -34,7 +34,7 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
     start_serving();
     ask("kv.get [@2 {level quorum, deadline_ms 100}]");
     advance_linked(100);
-    said(
+    assert_trace(
         "link 1 to 3: ASK 1 r2 k7 goal=0\n"
         "15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
         "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
@@ -44,27 +44,28 @@ static void a_quorum_read_asks_few_and_then_all(void **state)
         "check that a majority of its nodes is up: kvctl status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 0, "v");
-    said("link 101 to 1: ASK 2 r2 k7 goal=0\n"
-         "#2 {at [2 1040 7 1 quorum 0], found true, rev 940, value v}\n");
+    assert_trace("link 101 to 1: ASK 2 r2 k7 goal=0\n"
+                 "#2 {at [2 1040 7 1 quorum 0], found true, rev 940, value v}\n");
     ask("kv.get [@2 {level quorum, r 2}]");
     tells(1, 3, 41, 0, "newer");
     tells(3, 3, 40, 0, "older");
     ask("kv.get [@2 {level quorum, r 3}]");
     tells(1, 4, 41, 0, "v");
-    said("link 101 to 1: ASK 3 r2 k7 goal=0\n"
-         "link 1 to 3: ASK 3 r2 k7 goal=0\n"
-         "#3 {at [2 1041 7 1 quorum 0], found true, rev 941, value newer}\n"
-         "link 101 to 1: ASK 4 r2 k7 goal=0\n"
-         "link 1 to 3: ASK 4 r2 k7 goal=0\n"
-         "#4 BAD_QUORUM group 2: r is 3; it must be 1 to 2 so that the read and write "
-         "quorums overlap\n");
+    assert_trace(
+        "link 101 to 1: ASK 3 r2 k7 goal=0\n"
+        "link 1 to 3: ASK 3 r2 k7 goal=0\n"
+        "#3 {at [2 1041 7 1 quorum 0], found true, rev 941, value newer}\n"
+        "link 101 to 1: ASK 4 r2 k7 goal=0\n"
+        "link 1 to 3: ASK 4 r2 k7 goal=0\n"
+        "#4 BAD_QUORUM group 2: r is 3; it must be 1 to 2 so that the read and write "
+        "quorums overlap\n");
     advance(PEERS_QUIET_MS_MAX);
     receive_state(101, 2, 0, 0);
     trace_restart();
     ask("kv.get [@2 {level quorum}]"); /* Responsive replicas are preferred. */
     ask("kv.get [@2 {level quorum}]");
-    said("link 101 to 1: ASK 5 r2 k7 goal=0\n"
-         "link 101 to 1: ASK 6 r2 k7 goal=0\n");
+    assert_trace("link 101 to 1: ASK 5 r2 k7 goal=0\n"
+                 "link 101 to 1: ASK 6 r2 k7 goal=0\n");
 }
 
 static void a_quorum_read_waits_for_a_pending_write(void **state)
@@ -75,24 +76,25 @@ static void a_quorum_read_waits_for_a_pending_write(void **state)
     advance_linked(5);
     tells(3, 1, 40, 42, "old");
     advance_linked(115);
-    said("link 1 to 3: ASK 1 r2 k7 goal=0\n"
-         "link 101 to 1: ASK 1 r2 k7 goal=42\n"
-         "link 1 to 3: ASK 1 r2 k7 goal=42\n"
-         "55 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
-         "55 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
-         "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
-         "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
-         "120 ms, #1 TIMEOUT group 2: a write of the key was still pending at the "
-         "deadline; 1 of 2 replicas replied; check that the group has a leader: kvctl "
-         "status\n");
+    assert_trace(
+        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "link 101 to 1: ASK 1 r2 k7 goal=42\n"
+        "link 1 to 3: ASK 1 r2 k7 goal=42\n"
+        "55 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
+        "55 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
+        "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
+        "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
+        "120 ms, #1 TIMEOUT group 2: a write of the key was still pending at the "
+        "deadline; 1 of 2 replicas replied; check that the group has a leader: kvctl "
+        "status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 42, "old");
     tells(1, 2, 41, 45, "longer");
     tells(1, 2, 42, 45, "new");
-    said("link 101 to 1: ASK 2 r2 k7 goal=0\n"
-         "link 101 to 1: ASK 2 r2 k7 goal=42\n"
-         "link 1 to 3: ASK 2 r2 k7 goal=42\n"
-         "#2 {at [2 1042 7 1 quorum 0], found true, rev 942, value new}\n");
+    assert_trace("link 101 to 1: ASK 2 r2 k7 goal=0\n"
+                 "link 101 to 1: ASK 2 r2 k7 goal=42\n"
+                 "link 1 to 3: ASK 2 r2 k7 goal=42\n"
+                 "#2 {at [2 1042 7 1 quorum 0], found true, rev 942, value new}\n");
 }
 
 static void quorum_ask_comes(uint64_t id, group_id group, raft_index goal)
@@ -113,17 +115,17 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
     quorum_ask_comes(2, 2, 0);
     quorum_ask_comes(3, FAR, applied + 1);
     quorum_ask_comes(4, FAR, applied + 90);
-    said("link 1 to 3: ANSWER 1 r70 replica=2 ok=1 found=0\n"
-         "link 1 to 3: ANSWER 2 r2 replica=2 ok=0 found=0\n");
+    assert_trace("link 1 to 3: ANSWER 1 r70 replica=2 ok=1 found=0\n"
+                 "link 1 to 3: ANSWER 2 r2 replica=2 ok=0 found=0\n");
     clients.is_quiet = true;
     ask("kv.put [@70 v]");
     advance_linked(QUORUM_AGAIN_MS);
-    said("link 1 to 3: ANSWER 3 r70 replica=2 ok=1 found=1\n"
-         "50 ms, link 1 to 3: ANSWER 4 r70 replica=2 ok=1 found=1\n");
+    assert_trace("link 1 to 3: ANSWER 3 r70 replica=2 ok=1 found=1\n"
+                 "50 ms, link 1 to 3: ANSWER 4 r70 replica=2 ok=1 found=1\n");
     for (uint64_t i = 0; i <= QUORUM_PARKED_MAX; i++) {
         quorum_ask_comes(10 + i, FAR, applied + 90);
     }
-    said("link 1 to 3: ANSWER 1034 r70 replica=2 ok=1 found=1\n");
+    assert_trace("link 1 to 3: ANSWER 1034 r70 replica=2 ok=1 found=1\n");
 }
 
 static void quorum_reads_in_flight_are_limited(void **state)
@@ -138,7 +140,7 @@ static void quorum_reads_in_flight_are_limited(void **state)
         ask_on(conn, "kv.get [@2 {level quorum}]");
     }
     ask("kv.get [@2 {level quorum}]");
-    said("#4097 BUSY 81 ms: too many quorum reads are in flight; try again\n");
+    assert_trace("#4097 BUSY 81 ms: too many quorum reads are in flight; try again\n");
 }
 
 static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)
@@ -146,17 +148,17 @@ static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)
     (void)state;
     start_serving();
     ask("kv.get [@2 {level quorum}]");
-    said("link 1 to 3: ASK 1 r2 k7 goal=0\n");
+    assert_trace("link 1 to 3: ASK 1 r2 k7 goal=0\n");
     tells(3, 1, 0, 0, NULL);
-    said("link 101 to 1: ASK 1 r2 k7 goal=0\n");
+    assert_trace("link 101 to 1: ASK 1 r2 k7 goal=0\n");
     tells(1, 1, 0, 0, NULL);
     advance_linked(QUORUM_HEDGE_MS - 1);
-    said("");
+    assert_trace("");
     advance_linked(1);
     tells(1, 1, 40, 0, "v");
-    said("15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
-         "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
-         "#1 {at [2 1040 7 1 quorum 0], found true, rev 940, value v}\n");
+    assert_trace("15 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
+                 "15 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
+                 "#1 {at [2 1040 7 1 quorum 0], found true, rev 940, value v}\n");
 }
 
 int main(int argc, char **argv)

@@ -54,8 +54,8 @@ static bool malloc_fails(void)
 static void asked(const struct rpc_request *q, uint64_t deadline_ms, request_done *done,
                   void *owner)
 {
-    say(": %s for %lld ms\n", rpc_method_name(q->method),
-        (long long)(deadline_ms - self->now_ms));
+    trace(": %s for %lld ms\n", rpc_method_name(q->method),
+          (long long)(deadline_ms - self->now_ms));
     assert_int_equal(q->options.level, RPC_LINEARIZABLE);
     w.asks[w.asks_count].done = done;
     w.asks[w.asks_count++].owner = owner;
@@ -66,7 +66,7 @@ void subrequest_group(struct node *n, group_id group, const struct rpc_request *
 {
     (void)n;
     assert_true(q->begin.len > 0 && kv_bytes_equal(q->begin, q->end)); /* No keys. */
-    say("ask %u, group %u", w.asks_count, group);
+    trace("ask %u, group %u", w.asks_count, group);
     asked(q, deadline_ms, done, owner);
 }
 
@@ -74,7 +74,7 @@ void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadli
                     request_done *done, void *owner)
 {
     (void)n;
-    say("ask %u, key %.*s", w.asks_count, TEXT(q->key));
+    trace("ask %u, key %.*s", w.asks_count, TEXT(q->key));
     asked(q, deadline_ms, done, owner);
 }
 
@@ -82,7 +82,7 @@ void router_submit(struct node *n, struct request *req)
 {
     (void)n;
     assert_true(req->prev == NULL && req->next == NULL);
-    say("#%u routed, tries=%u\n", req->rpc.msgid, req->tries);
+    trace("#%u routed, tries=%u\n", req->rpc.msgid, req->tries);
 }
 
 bool group_can_show(const struct group *g)
@@ -94,24 +94,24 @@ bool group_submit_at(struct group *g, struct request *req, uint64_t rev)
 {
     assert_ptr_equal(g, &w.groups[req->group]);
     if (!g->is_hidden) {
-        say("#%u read here at %llu\n", req->rpc.msgid, LLU(rev));
+        trace("#%u read here at %llu\n", req->rpc.msgid, LLU(rev));
     }
     return !g->is_hidden;
 }
 
-static void say_view(const struct lock_view *v)
+static void trace_view(const struct lock_view *v)
 {
-    say("rev=%llu newest=%llu oldest=%llu\n", LLU(v->rev), LLU(v->newest),
-        LLU(v->oldest));
+    trace("rev=%llu newest=%llu oldest=%llu\n", LLU(v->rev), LLU(v->newest),
+          LLU(v->oldest));
 }
 
 void group_fence_heard(struct node *n, struct request *req,
                        const struct lock_view *view)
 {
     (void)n;
-    say("#%u hears %s", req->rpc.msgid, view == NULL ? "nothing\n" : "");
+    trace("#%u hears %s", req->rpc.msgid, view == NULL ? "nothing\n" : "");
     if (view != NULL) {
-        say_view(view);
+        trace_view(view);
     }
 }
 
@@ -123,7 +123,7 @@ void reply_error(struct request *req, int code, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    say("#%u %s %s\n", req->rpc.msgid, kv_err_name(code), text);
+    trace("#%u %s %s\n", req->rpc.msgid, kv_err_name(code), text);
 }
 
 static uint64_t now_us(struct env *e)
@@ -138,7 +138,7 @@ static int begin(void **state)
 
     (void)state;
     memset(&w, 0, sizeof w);
-    said_forget();
+    trace_clear();
     w.env.ops = &ops;
     self->env = &w.env;
     self->now_ms = NOW_MS;
@@ -158,7 +158,7 @@ static int end(void **state)
     for (uint32_t i = 0; i < w.requests_count; i++) {
         arena_close(&w.requests[i].arena);
     }
-    said("");
+    assert_trace("");
     return 0;
 }
 
@@ -186,7 +186,7 @@ static void answer(uint32_t ask, int error, uint64_t rev)
                      &(struct rpc_reply){.error = error, .at.rev = rev});
     for (; cursor < 64; cursor++) {
         if ((self->touched[0] >> cursor & 1) != 0) {
-            say("touched %u\n", cursor);
+            trace("touched %u\n", cursor);
         }
     }
     self->touched[0] = 0;
@@ -209,21 +209,21 @@ static void each_group_gets_one_read_index_per_iteration(void **state)
     reads(5);
     self->now_ms += 7;
     reads(3);
-    said("");
+    assert_trace("");
     index_reads_flush(self);
     index_reads_flush(self);
     /* The ReadIndex in flight may predate a write that this client has seen. */
     reads(3);
     index_reads_flush(self);
-    said("ask 0, group 5: kv.range for 93 ms\n"
-         "ask 1, group 3: kv.range for 93 ms\n"
-         "ask 2, group 3: kv.range for 100 ms\n");
+    assert_trace("ask 0, group 5: kv.range for 93 ms\n"
+                 "ask 1, group 3: kv.range for 93 ms\n"
+                 "ask 2, group 3: kv.range for 100 ms\n");
     answer(1, 0, 44);
     answer(2, 0, 1);
     answer(0, KV_ETIMEOUT, 55);
-    said("#1 read here at 44\n#3 read here at 44\ntouched 3\n"
-         "#4 read here at 1\ntouched 3\n"
-         "#2 routed, tries=1\ntouched 5\n");
+    assert_trace("#1 read here at 44\n#3 read here at 44\ntouched 3\n"
+                 "#4 read here at 1\ntouched 3\n"
+                 "#2 routed, tries=1\ntouched 5\n");
 }
 
 static void reads_go_to_the_leader_when_their_replica_is_of_no_use(void **state)
@@ -232,19 +232,19 @@ static void reads_go_to_the_leader_when_their_replica_is_of_no_use(void **state)
     reads(3);
     reads(5);
     index_reads_flush(self);
-    said_forget();
+    trace_clear();
     w.groups[5].is_hidden = true;
     w.open[3] = NULL;
     answer(0, 0, 44);
     answer(1, 0, 44);
-    said("#2 routed, tries=1\ntouched 5\n#1 routed, tries=1\n");
+    assert_trace("#2 routed, tries=1\ntouched 5\n#1 routed, tries=1\n");
     w.groups[5].is_hidden = false;
     w.open[3] = &w.groups[3];
     reads(3);
     reads(5);
     index_reads_free(self);
     assert_null(self->index_reads);
-    said("#4 routed, tries=1\n#3 routed, tries=1\n");
+    assert_trace("#4 routed, tries=1\n#3 routed, tries=1\n");
 }
 
 static void only_plain_reads_with_time_to_spare_stay(void **state)
@@ -280,9 +280,9 @@ static void only_plain_reads_with_time_to_spare_stay(void **state)
     }
     index_reads_flush(self);
     answer(0, 0, 9);
-    said("ask 0, group 3: kv.range for 100 ms\n"
-         "#12 read here at 9\n#13 read here at 9\n#14 read here at 9\n"
-         "#15 read here at 9\n#16 read here at 9\ntouched 3\n");
+    assert_trace("ask 0, group 3: kv.range for 100 ms\n"
+                 "#12 read here at 9\n#13 read here at 9\n#14 read here at 9\n"
+                 "#15 read here at 9\n#16 read here at 9\ntouched 3\n");
 }
 
 /* ---- lock views ---- */
@@ -301,7 +301,7 @@ static void view_of(const char *lock)
 {
     struct lock_view v = lock_view_find(self, kv_bytes_str(lock));
 
-    say_view(&v);
+    trace_view(&v);
 }
 
 /* Replies that the lock has `count` holders with tokens from 31 on, and that the last
@@ -335,27 +335,27 @@ static void a_lookup_times_out_before_its_earliest_request(void **state)
     lock_views_flush(self);
     fenced("a", 399);
     lock_views_flush(self);
-    said("ask 0, key c: lock.info for -5 ms\n"
-         "ask 1, key b: lock.info for 150 ms\n"
-         "ask 2, key a: lock.info for 4900 ms\n"
-         "ask 3, key a: lock.info for 300 ms\n");
+    assert_trace("ask 0, key c: lock.info for -5 ms\n"
+                 "ask 1, key b: lock.info for 150 ms\n"
+                 "ask 2, key a: lock.info for 4900 ms\n"
+                 "ask 3, key a: lock.info for 300 ms\n");
     answer(0, KV_ETIMEOUT, 70);
     info(1, 40, 2);
     info(3, 50, 0);
     info(2, 45, 1); /* Older than the cached view. */
-    said("#5 hears nothing\n"
-         "#2 hears rev=40 newest=38 oldest=31\n"
-         "#3 hears rev=40 newest=38 oldest=31\n"
-         "#4 hears rev=40 newest=38 oldest=31\n"
-         "#6 hears rev=50 newest=50 oldest=50\n"
-         "#1 hears rev=45 newest=38 oldest=31\n");
+    assert_trace("#5 hears nothing\n"
+                 "#2 hears rev=40 newest=38 oldest=31\n"
+                 "#3 hears rev=40 newest=38 oldest=31\n"
+                 "#4 hears rev=40 newest=38 oldest=31\n"
+                 "#6 hears rev=50 newest=50 oldest=50\n"
+                 "#1 hears rev=45 newest=38 oldest=31\n");
     lock_view_note(self, kv_bytes_str("b"), &(struct lock_view){40, 39, 39});
     view_of("a");
     view_of("b");
     view_of("c");
-    said("rev=50 newest=50 oldest=50\n"
-         "rev=40 newest=38 oldest=31\n"
-         "rev=0 newest=0 oldest=0\n");
+    assert_trace("rev=50 newest=50 oldest=50\n"
+                 "rev=40 newest=38 oldest=31\n"
+                 "rev=0 newest=0 oldest=0\n");
 }
 
 static void a_lock_is_never_taken_for_the_one_that_displaced_it(void **state)
@@ -373,14 +373,15 @@ static void a_lock_is_never_taken_for_the_one_that_displaced_it(void **state)
     } while (lock_view_find(self, kv_bytes_str("a")).rev == 9);
     view_of("a");
     view_of(name);
-    said("rev=0 newest=0 oldest=0\nrev=4 newest=3 oldest=2\n");
+    assert_trace("rev=0 newest=0 oldest=0\nrev=4 newest=3 oldest=2\n");
     fenced("a", 5000);
     fenced(name, 5000);
     lock_views_flush(self);
-    said_forget();
+    trace_clear();
     info(1, 40, 0);
     info(0, 50, 0);
-    said("#1 hears rev=40 newest=40 oldest=40\n#2 hears rev=50 newest=50 oldest=50\n");
+    assert_trace(
+        "#1 hears rev=40 newest=40 oldest=40\n#2 hears rev=50 newest=50 oldest=50\n");
 }
 
 static void no_request_is_left_without_memory_or_at_the_end(void **state)
@@ -401,11 +402,11 @@ static void no_request_is_left_without_memory_or_at_the_end(void **state)
     fenced("c", 5000);
     lock_views_free(self);
     info(0, 40, 1);
-    said("#1 KV_EBUSY no memory to verify the fencing token; try again\n"
-         "ask 0, key a: lock.info for 4900 ms\n"
-         "#4 hears nothing\n"
-         "#3 hears nothing\n"
-         "#2 hears nothing\n");
+    assert_trace("#1 KV_EBUSY no memory to verify the fencing token; try again\n"
+                 "ask 0, key a: lock.info for 4900 ms\n"
+                 "#4 hears nothing\n"
+                 "#3 hears nothing\n"
+                 "#2 hears nothing\n");
 }
 
 /* ---- command batches ---- */
@@ -455,8 +456,8 @@ static void a_bloom_filter_call_becomes_a_redis_command(void **state)
         assert_int_equal(req->run.body.len, b.len);
         assert_memory_equal(req->run.body.data, b.data, b.len);
         assert_true(req->slot == slot && !req->run.frees);
-        assert_non_null(strstr(said_text, "routed, tries=0\n"));
-        said_forget();
+        assert_non_null(strstr(trace_buf, "routed, tries=0\n"));
+        trace_clear();
     }
     buf_close(&b);
 }
@@ -488,7 +489,7 @@ static void commands_of_another_node_stay_as_they_are(void **state)
         eval_request_submit(self, req);
     }
     eval_request_submit(self, req);
-    said(
+    assert_trace(
         "#1 KV_EBADREQUEST redis.write is reserved for nodes; connect a Redis client "
         "to this port instead\n"
         "#1 routed, tries=0\n"
@@ -512,14 +513,14 @@ static void an_error_after_other_replies_is_unknown(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(answers); i++) {
         req->run.answers = kv_bytes_str(answers[i]);
         if (eval_request_failed(req, &error)) {
-            say("%zu %s %s\n", i, kv_err_name(error.code), error.text);
+            trace("%zu %s %s\n", i, kv_err_name(error.code), error.text);
         }
     }
-    said("1 KV_EBADREQUEST bf.madd: no room\n"
-         "2 KV_EBADREQUEST bf.madd: WRONGTYPE a list\n"
-         "3 KV_EBADREQUEST bf.madd: x\n"
-         "4 KV_EBADREQUEST bf.madd: ERRS x\n"
-         "6 KV_EUNKNOWN bf.madd: full\n");
+    assert_trace("1 KV_EBADREQUEST bf.madd: no room\n"
+                 "2 KV_EBADREQUEST bf.madd: WRONGTYPE a list\n"
+                 "3 KV_EBADREQUEST bf.madd: x\n"
+                 "4 KV_EBADREQUEST bf.madd: ERRS x\n"
+                 "6 KV_EUNKNOWN bf.madd: full\n");
     req->rpc.method = RPC_REDIS_READ; /* Errors of Redis commands are replies. */
     assert_false(eval_request_failed(req, &error));
 }

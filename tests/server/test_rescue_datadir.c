@@ -107,7 +107,7 @@ static int end(void **state)
     return peer_teardown(state);
 }
 
-static void say_entry(struct kv_bytes record, uint64_t *io_hash)
+static void trace_entry(struct kv_bytes record, uint64_t *io_hash)
 {
     struct raft_config config;
     struct raft_entry e;
@@ -119,28 +119,28 @@ static void say_entry(struct kv_bytes record, uint64_t *io_hash)
     if (e.pos.term == 3) {
         return;
     }
-    say("  %llu of term %llu at %llu:", LLU(e.pos.index), LLU(e.pos.term),
-        LLU(e.time_ms));
+    trace("  %llu of term %llu at %llu:", LLU(e.pos.index), LLU(e.pos.term),
+          LLU(e.time_ms));
     if (e.type == RAFT_ENTRY_CONFIG) {
         assert_int_equal(raft_config_decode(e.payload, &config), 0);
-        say_list("voters", config.voters, config.voters_count);
+        trace_list("voters", config.voters, config.voters_count);
     } else {
         assert_int_equal(command_decode(e.payload, &c), 0);
         assert_int_equal(c.kind, COMMAND_RESCUE);
         assert_int_equal(c.rev_least, initial_rev_at(wall_ms));
-        say(" REFOUND");
+        trace(" REFOUND");
     }
-    say("\n");
+    trace("\n");
 }
 
 /* Traces the entries after those of log_gets(). */
-static void say_raft_log(group_id group)
+static void trace_raft_log(group_id group)
 {
     struct log_state log;
     uint64_t hash = 0;
 
     assert_int_equal(store->ops->log_load(store, group, &log), 0);
-    say("group %u term=%llu vote=%u\n", group, LLU(log.term), log.vote);
+    trace("group %u term=%llu vote=%u\n", group, LLU(log.term), log.vote);
     for (raft_index i = 1; i <= log.last.pos.index; i++) {
         struct kv_bytes *records;
         uint32_t count;
@@ -148,7 +148,7 @@ static void say_raft_log(group_id group)
         assert_int_equal(store->ops->log_read(store, group, i, i + 1, 4096, &fx.arena,
                                               &records, &count),
                          0);
-        say_entry(records[0], &hash);
+        trace_entry(records[0], &hash);
     }
 }
 
@@ -157,7 +157,7 @@ static void carry_out(void)
     char text[RESCUE_TEXT_BYTES] = "untouched";
     int rc = rescue_carry_out(store, plan, wall_ms, text);
 
-    say("%s: %s\n", rc == 0 ? "done" : kv_err_name(rc), text);
+    trace("%s: %s\n", rc == 0 ? "done" : kv_err_name(rc), text);
 }
 
 static uint64_t noted_epoch(void)
@@ -187,19 +187,19 @@ static void plan_has_each_kind(void)
 
 static void each_kind_is_continued(void)
 {
-    said_forget();
-    say_raft_log(NODE_META_GROUP);
-    say_raft_log(1);
-    say_raft_log(2);
-    say_raft_log(FAR);
-    said("group 0 term=6 vote=2\n"
-         "  3 of term 6 at 900: voters=[2 3]\n"
-         "group 1 term=6 vote=2\n"
-         "  2 of term 6 at 900: voters=[2 3]\n"
-         "  3 of term 6 at 900: REFOUND\n"
-         "group 2 term=0 vote=0\n"
-         "group 70 term=1 vote=2\n"
-         "  1 of term 1 at 1800000000000: voters=[2]\n");
+    trace_clear();
+    trace_raft_log(NODE_META_GROUP);
+    trace_raft_log(1);
+    trace_raft_log(2);
+    trace_raft_log(FAR);
+    assert_trace("group 0 term=6 vote=2\n"
+                 "  3 of term 6 at 900: voters=[2 3]\n"
+                 "group 1 term=6 vote=2\n"
+                 "  2 of term 6 at 900: voters=[2 3]\n"
+                 "  3 of term 6 at 900: REFOUND\n"
+                 "group 2 term=0 vote=0\n"
+                 "group 70 term=1 vote=2\n"
+                 "  1 of term 1 at 1800000000000: voters=[2]\n");
     assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP);
     assert_int_equal(fx.told.next, 30 + RESCUE_STEP + 1);
 }
@@ -211,7 +211,7 @@ static void logs_go_on_once_even_on_a_full_disk(void **state)
     mem_store_full(fx.store, true);
     carry_out();
     carry_out();
-    said(READY(3) READY(0));
+    assert_trace(READY(3) READY(0));
     each_kind_is_continued();
 }
 
@@ -225,10 +225,11 @@ static void a_write_that_fails_is_made_up_for(void **state)
     }
     assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP); /* The map comes first. */
     carry_out();
-    said("KV_EIO: \n"
-         "KV_EIO: \n"
-         "done: node 2 is ready; 3 of its logs were continued. Start it once the plan "
-         "is applied on all surviving nodes\n");
+    assert_trace(
+        "KV_EIO: \n"
+        "KV_EIO: \n"
+        "done: node 2 is ready; 3 of its logs were continued. Start it once the plan "
+        "is applied on all surviving nodes\n");
     each_kind_is_continued();
 }
 
@@ -247,8 +248,8 @@ static void without_memory_no_log_is_touched(void **state)
         assert_int_equal(fails_in, 0);
         assert_int_equal(rc, KV_ENOMEM);
         assert_string_equal(text, "");
-        say_raft_log(1);
-        said("group 1 term=5 vote=1\n");
+        trace_raft_log(1);
+        assert_trace("group 1 term=5 vote=1\n");
     }
 }
 
@@ -266,14 +267,14 @@ static void a_replica_that_was_given_away_restarts_after_its_log(void **state)
     assert_int_equal(store->ops->state_drop(store, 1), 0);
     assert_restarted(1);
     carry_out();
-    say_raft_log(1);
+    trace_raft_log(1);
     assert_int_equal(store->ops->state_load(store, 1, &meta), 0);
-    say("state at %llu, configuration at %llu", LLU(meta.applied.pos.index),
-        LLU(meta.config_index));
-    say_list("voters", meta.config.voters, meta.config.voters_count);
-    said(READY(1) "group 1 term=6 vote=2\n"
-                  "  3 of term 6 at 1800000000000: voters=[2]\n"
-                  "state at 2, configuration at 2 voters=[2]");
+    trace("state at %llu, configuration at %llu", LLU(meta.applied.pos.index),
+          LLU(meta.config_index));
+    trace_list("voters", meta.config.voters, meta.config.voters_count);
+    assert_trace(READY(1) "group 1 term=6 vote=2\n"
+                          "  3 of term 6 at 1800000000000: voters=[2]\n"
+                          "state at 2, configuration at 2 voters=[2]");
 }
 
 static void is_refused_with(const char *why)
@@ -283,8 +284,8 @@ static void is_refused_with(const char *why)
     assert_int_equal(rescue_carry_out(store, plan, wall_ms, text), KV_EINVAL);
     assert_string_equal(text, why);
     assert_int_equal(noted_epoch(), 0);
-    say_raft_log(NODE_META_GROUP);
-    said("group 0 term=5 vote=1\n");
+    trace_raft_log(NODE_META_GROUP);
+    assert_trace("group 0 term=5 vote=1\n");
 }
 
 static void a_log_that_is_not_as_reported_is_refused(void **state)
@@ -343,7 +344,7 @@ static void a_dir_without_meta_takes_the_map_too(void **state)
     mem_store_wipe(fx.store, 0xd2);
     store_identity(false);
     carry_out();
-    said(READY(0));
+    assert_trace(READY(0));
     assert_int_equal(noted_epoch(), EPOCH + RESCUE_STEP);
 }
 
@@ -352,7 +353,7 @@ static void a_copied_dir_is_told_how_to_start(void **state)
     (void)state;
     store_note("folder", kv_bytes_str("of another place"));
     carry_out();
-    said(
+    assert_trace(
         "done: node 2 is ready; 0 of its logs were continued. Start it with "
         "--trust-data, because this data directory is a copy, once the plan is applied "
         "on all surviving nodes\n");

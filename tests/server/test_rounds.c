@@ -62,7 +62,7 @@ static bool malloc_fails(void)
         va_start(args, format);                           \
         (void)vsnprintf(line, sizeof line, format, args); \
         va_end(args);                                     \
-        say("%s\n", line);                                \
+        trace("%s\n", line);                              \
     } while (0)
 
 void node_log(struct node *n, enum log_level level, const char *format, ...)
@@ -74,13 +74,13 @@ void node_log(struct node *n, enum log_level level, const char *format, ...)
 
 void reply_error(struct request *req, int code, const char *format, ...)
 {
-    say("%d: %s ", (int)(req - world.requests), kv_err_word(code));
+    trace("%d: %s ", (int)(req - world.requests), kv_err_word(code));
     SAY_LINE(format);
 }
 
 void admission_reply(struct request *req, uint64_t length, const char *format, ...)
 {
-    say("%d: BUSY behind %llu, ", (int)(req - world.requests), LLU(length));
+    trace("%d: BUSY behind %llu, ", (int)(req - world.requests), LLU(length));
     SAY_LINE(format);
 }
 
@@ -111,11 +111,11 @@ void subrequest_group(struct node *n, group_id group, const struct rpc_request *
 {
     assert_int_equal(q->method, RPC_LOCK_WAITS);
     assert_int_equal(deadline_ms, n->now_ms + 1000);
-    say("group %u: ", group);
+    trace("group %u: ", group);
     for (size_t i = 0; i < q->value.len; i++) {
-        say(q->value.data[i] < ' ' ? "<%d>" : "%c", q->value.data[i]);
+        trace(q->value.data[i] < ' ' ? "<%d>" : "%c", q->value.data[i]);
     }
-    say("\n");
+    trace("\n");
     world.done = done;
     world.owner = owner;
 }
@@ -144,7 +144,7 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
     (void)n;
     assert_non_null(memmem(message.data, message.len, "cluster.facts", 13));
     assert_int_equal(deadline_ms, DIAG_COLLECT_ROUND_MS);
-    say("ask %u #%llu\n", node, LLU(++world.questions));
+    trace("ask %u #%llu\n", node, LLU(++world.questions));
     return world.questions;
 }
 
@@ -162,16 +162,16 @@ int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
     return world.report_error;
 }
 
-static void say_report(const struct diag_report *r)
+static void trace_report(const struct diag_report *r)
 {
     for (const struct diag_node *n = r->nodes; n < r->nodes + r->nodes_count; n++) {
-        say(" %llu%s", LLU(n->id), n->answer == DIAG_NO_MORE ? "(old)" : "");
+        trace(" %llu%s", LLU(n->id), n->answer == DIAG_NO_MORE ? "(old)" : "");
         if (n->answer == DIAG_GIVEN) {
-            say("(reads=%llu trip=%llu clock=%lld)", LLU(n->diag.reads),
-                LLU(n->trip_ms), (long long)n->clock_ms);
+            trace("(reads=%llu trip=%llu clock=%lld)", LLU(n->diag.reads),
+                  LLU(n->trip_ms), (long long)n->clock_ms);
         }
     }
-    say("\n");
+    trace("\n");
 }
 
 void reply_encoded(struct request *req, struct buf *b)
@@ -185,8 +185,8 @@ void reply_encoded(struct request *req, struct buf *b)
         rpc_reply_decode(&self->decoder, buf_bytes(b), RPC_CLUSTER_FACTS, &reply), 0);
     assert_true(reply.at.node == 2 && reply.at.level == RPC_LINEARIZABLE);
     assert_int_equal(diag_decode(reply.value, &arena, &report), 0);
-    say("%d:", (int)(req - world.requests));
-    say_report(&report);
+    trace("%d:", (int)(req - world.requests));
+    trace_report(&report);
     arena_close(&arena);
 }
 
@@ -261,7 +261,7 @@ static void due_in(uint64_t ms)
     if (ms > 0) {
         after(ms - 1);
     }
-    said("");
+    assert_trace("");
     after(ms > 0);
 }
 
@@ -272,7 +272,7 @@ static int setup(void **state)
 
     (void)state;
     memset(&world, 0, sizeof world);
-    said_forget();
+    trace_clear();
     world.env.ops = &ops;
     world.meta.leads = true;
     world.open[0] = &world.meta;
@@ -294,7 +294,7 @@ static int teardown(void **state)
 {
     (void)state;
     rpc_decoder_close(&self->decoder);
-    said("");
+    assert_trace("");
     assert_true(self->deadlock == NULL && self->gather == NULL);
     assert_int_equal(deadlock_deadline_ms(self) & diag_collect_deadline_ms(self),
                      UINT64_MAX);
@@ -339,7 +339,7 @@ static void meta_is_told_where_the_cluster_knows_of_waits(void **state)
 {
     (void)state;
     deadlock_tell(self, 0x0203);
-    said("group 0: t<3><2>\n");
+    assert_trace("group 0: t<3><2>\n");
     group_answers(0, KV_ENOLEADER, kv_bytes_str(""));
     self->map.level--;
     deadlock_tell(self, 3);
@@ -358,22 +358,23 @@ static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
         deadlock_told(self, 1);
         for (uint64_t round = 0; round < 2; round++) {
             due_in(300 * round);
-            said("group 1: l\ngroup 70: l\n");
+            assert_trace("group 1: l\ngroup 70: l\n");
             group_lists(FAR, 0, "b");
             after(40);
             group_lists(1, 0, "ac");
             due_in(0);
         }
-        said(has_auth
-                 ? "deadlocks=1: canceling the newest wait in each cycle\n"
-                   "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", who "
-                   "waits, through 1 more lock, for c, which you hold\n"
-                 : "deadlocks=1: canceling the newest wait in each cycle\n"
-                   "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", who "
-                   "waits for a, held by \"a\", who waits for c, which you hold\n");
+        assert_trace(
+            has_auth
+                ? "deadlocks=1: canceling the newest wait in each cycle\n"
+                  "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", who "
+                  "waits, through 1 more lock, for c, which you hold\n"
+                : "deadlocks=1: canceling the newest wait in each cycle\n"
+                  "group 70: e<9><8><0><0><0><0><0><0><1><0>bb is held by \"b\", who "
+                  "waits for a, held by \"a\", who waits for c, which you hold\n");
         group_lists(FAR, 0, "");
         due_in(300);
-        said("group 1: l\ngroup 70: l\n");
+        assert_trace("group 1: l\ngroup 70: l\n");
         group_lists(FAR, 0, "");
         group_lists(1, KV_ENOLEADER, "abc");
         due_in(0);
@@ -390,7 +391,7 @@ static void a_round_forgets_what_those_before_the_last_have_shown(void **state)
     deadlock_told(self, KV_GROUPS_MAX - 1);
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
         due_in(i == 0 ? 0 : 300);
-        said("group 1023: l\n");
+        assert_trace("group 1023: l\n");
         group_lists(KV_GROUPS_MAX - 1, 0, lists[i]);
         due_in(0);
     }
@@ -411,13 +412,13 @@ static void a_list_that_does_not_fit_is_left_out_alone(void **state)
     deadlock_told(self, 3);
     for (uint64_t round = 0; round < 2; round++) {
         due_in(300 * round);
-        said("group 1: l\ngroup 3: l\n");
+        assert_trace("group 1: l\ngroup 3: l\n");
         group_answers(1, 0, kv_bytes(large, sizeof large));
         group_lists(3, 0, "abc");
         due_in(0);
     }
-    assert_non_null(strstr(said_text, "deadlocks=1"));
-    said_forget();
+    assert_non_null(strstr(trace_buf, "deadlocks=1"));
+    trace_clear();
     deadlock_free(self);
 }
 
@@ -466,7 +467,7 @@ static void a_report_has_each_answer_with_its_trip_and_clock(void **state)
     (void)state;
     assert_false(node_answers(1, 1, 1, 0));
     client_asks(0, 5000);
-    said("ask 1 #1\nask 3 #2\nask 4 #3\n");
+    assert_trace("ask 1 #1\nask 3 #2\nask 4 #3\n");
     after(20);
     client_asks(1, 5000);
     assert_false(node_answers(1, 2, 1, 0));
@@ -476,41 +477,42 @@ static void a_report_has_each_answer_with_its_trip_and_clock(void **state)
     after(9);
     world.more_us = 1;
     assert_true(node_answers(4, 3, 4, 0));
-    said("0: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n"
-         "1: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n");
+    assert_trace(
+        "0: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n"
+        "1: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n");
 }
 
 static void what_is_no_answer_to_the_question_counts_as_none(void **state)
 {
     (void)state;
     client_asks(0, 5000);
-    said_forget();
+    trace_clear();
     assert_true(node_answers(1, 1, 3, 0));
     assert_true(node_answers(3, 2, 3, KV_EBUSY));
     self->map.nodes_count = 3; /* The fourth has left. */
     assert_true(diag_collect_heard(self, 4, 3, kv_bytes_str("\xc1")));
-    said("0: 1 2 3\n");
+    assert_trace("0: 1 2 3\n");
     self->map.nodes_count = 4;
     world.peers[1].is_old = world.peers[3].is_old = world.peers[3].is_silent = true;
     world.peers[4].is_down = true;
     client_asks(0, 5000);
-    said("0: 1(old) 2 3 4\n");
+    assert_trace("0: 1(old) 2 3 4\n");
 }
 
 static void who_has_little_time_is_answered_after_three_quarters_of_it(void **state)
 {
     (void)state;
     client_asks(0, 5000);
-    said_forget();
+    trace_clear();
     client_asks(1, 200);
     client_asks(2, 40);
     due_in(30);
-    said("2: 1 2 3 4\n");
+    assert_trace("2: 1 2 3 4\n");
     assert_true(node_answers(3, 2, 3, KV_EBADREQUEST));
     due_in(120);
-    said("1: 1 2 3(old) 4\n");
+    assert_trace("1: 1 2 3(old) 4\n");
     due_in(150);
-    said("0: 1 2 3(old) 4\n");
+    assert_trace("0: 1 2 3(old) 4\n");
 }
 
 static void a_peer_hears_of_this_node_alone_and_at_once(void **state)
@@ -523,18 +525,18 @@ static void a_peer_hears_of_this_node_alone_and_at_once(void **state)
     diag_collect_request(self, req);
     *req = (struct request){.node = self, .origin = REQ_FROM_CONN};
     diag_collect_request(self, req);
-    said("0: 2\n0: 1 2 3 4\n");
+    assert_trace("0: 2\n0: 1 2 3 4\n");
     for (int i = 0; i < 2; i++) {
         world.is_full = i == 0;
         world.report_error = i == 0 ? 0 : KV_ENOMEM;
         diag_collect_request(self, req);
-        said("0: BUSY out of memory for the diagnostics report; try again\n");
+        assert_trace("0: BUSY out of memory for the diagnostics report; try again\n");
     }
 }
 
 static void so_many_wait_and_hear_when_the_node_stops(void **state)
 {
-    static char want[sizeof said_text];
+    static char want[sizeof trace_buf];
     uint64_t age_ms = 7;
     size_t len = 0;
 
@@ -547,19 +549,20 @@ static void so_many_wait_and_hear_when_the_node_stops(void **state)
     for (uint32_t i = 0; i <= DIAG_COLLECT_WAITING_MAX; i++) {
         client_asks(i, 5000);
     }
-    said("0: BUSY behind 256, too many requests are waiting for diagnostics; try "
-         "again\n"
-         "ask 1 #1\n"
-         "ask 3 #2\n"
-         "ask 4 #3\n"
-         "256: BUSY behind 256, too many requests are waiting for diagnostics; try "
-         "again\n");
+    assert_trace(
+        "0: BUSY behind 256, too many requests are waiting for diagnostics; try "
+        "again\n"
+        "ask 1 #1\n"
+        "ask 3 #2\n"
+        "ask 4 #3\n"
+        "256: BUSY behind 256, too many requests are waiting for diagnostics; try "
+        "again\n");
     diag_collect_free(self);
     for (uint32_t i = 0; i < DIAG_COLLECT_WAITING_MAX; i++) {
         len += (size_t)snprintf(want + len, sizeof want - len,
                                 "%u: NO_LEADER the node has stopped\n", i);
     }
-    said(want);
+    assert_trace(want);
 }
 
 static void the_newest_report_is_renewed_while_somebody_looks(void **state)
@@ -570,23 +573,23 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
     world.peers[1].is_down = world.peers[4].is_down = true;
     assert_null(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
     due_in(0);
-    said("ask 3 #1\n");
+    assert_trace("ask 3 #1\n");
     after(8);
     assert_true(node_answers(3, 1, 3, 0));
     due_in(992);
-    said("ask 3 #2\n");
+    assert_trace("ask 3 #2\n");
     world.report_error = KV_ENOMEM; /* The previous report is kept. */
     due_in(DIAG_COLLECT_ROUND_MS);
     world.report_error = 0;
     world.more_us = 2000;
-    say_report(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
-    said(" 1 2 3(reads=33 trip=8 clock=-996) 4\n");
+    trace_report(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
+    assert_trace(" 1 2 3(reads=33 trip=8 clock=-996) 4\n");
     assert_int_equal(age_ms, 1294);
     world.more_us = 0;
     world.peers[3].is_down = true;
     due_in(700);
-    say_report(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
-    said(" 1 2 3 4\n");
+    trace_report(diag_collect_newest(self, DIAG_COLLECT_PAGE, &age_ms));
+    assert_trace(" 1 2 3 4\n");
     for (int i = 0; i < 4; i++) {
         due_in(1000);
     }

@@ -117,7 +117,7 @@ uint32_t leader_cache_find(const struct node *n, group_id group)
 void peers_tell_state(struct node *n)
 {
     (void)n;
-    say("tell peers\n");
+    trace("tell peers\n");
 }
 
 bool principal_permissions(const struct principal *g, struct kv_bytes *out_permissions)
@@ -140,7 +140,7 @@ struct buf *conn_notify_begin(struct node *n, uint64_t conn)
 void router_send_to(struct node *n, struct request *req, uint32_t leader)
 {
     (void)n;
-    say("group %u is at %u\n", req->group, leader);
+    trace("group %u is at %u\n", req->group, leader);
 }
 
 void reply_error(struct request *req, int code, const char *format, ...)
@@ -152,19 +152,19 @@ void reply_error(struct request *req, int code, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    say("%s %s\n", kv_err_word(code), text);
+    trace("%s %s\n", kv_err_word(code), text);
 }
 
-static void say_pos(struct kv_bytes pos)
+static void trace_pos(struct kv_bytes pos)
 {
     assert_true(token_is_valid(pos, CLUSTER));
-    say(" |");
+    trace(" |");
     for (group_id id = 0; id <= FAR; id++) {
         if (token_rev(pos, id) != 0) {
-            say(" %u:%llu", id, LLU(token_rev(pos, id)));
+            trace(" %u:%llu", id, LLU(token_rev(pos, id)));
         }
     }
-    say("\n");
+    trace("\n");
 }
 
 void reply_encoded(struct request *req, struct buf *b)
@@ -172,47 +172,47 @@ void reply_encoded(struct request *req, struct buf *b)
     struct rpc_reply r;
 
     if (b->error != 0) {
-        say("no answer\n");
+        trace("no answer\n");
         return;
     }
     assert_int_equal(
         rpc_reply_decode(&world.decoder, buf_bytes(b), req->rpc.method, &r), 0);
     assert_int_equal(r.at.node, 2);
     if (req->rpc.method == RPC_KV_UNWATCH) {
-        say("ended=%d\n", r.ended);
+        trace("ended=%d\n", r.ended);
     } else if (!world.is_mute) {
-        say("watch %llu r%u@%llu age=%llu", LLU(r.watch), r.at.group, LLU(r.at.rev),
-            LLU(r.at.age_ms));
-        say_pos(r.pos);
+        trace("watch %llu r%u@%llu age=%llu", LLU(r.watch), r.at.group, LLU(r.at.rev),
+              LLU(r.at.age_ms));
+        trace_pos(r.pos);
     }
 }
 
 /* ---- helpers ---- */
 
-static void say_note(uint32_t conn, struct kv_bytes message)
+static void trace_note(uint32_t conn, struct kv_bytes message)
 {
     struct rpc_events events;
     struct rpc_event e;
     uint32_t prevs = 0;
 
     assert_int_equal(rpc_events_decode(&world.decoder, message, &events), 0);
-    say("%u/%llu:", conn, LLU(events.watch));
+    trace("%u/%llu:", conn, LLU(events.watch));
     for (uint32_t i = 0; i < events.events.count; i++) {
         rpc_event_get(&events, i, &e);
         prevs += e.has_prev;
         if (!world.is_brief) {
-            say(" %s %.*s%s%.*s@%llu%s%.*s", rpc_event_name(e.type), TEXT(e.key),
-                e.has_value ? "=" : "", TEXT(e.value), LLU(e.rev),
-                e.has_prev ? " was " : "", TEXT(e.prev));
+            trace(" %s %.*s%s%.*s@%llu%s%.*s", rpc_event_name(e.type), TEXT(e.key),
+                  e.has_value ? "=" : "", TEXT(e.value), LLU(e.rev),
+                  e.has_prev ? " was " : "", TEXT(e.prev));
         }
         if (e.ttl_ms != 0) {
-            say(" ttl=%u", (unsigned)e.ttl_ms);
+            trace(" ttl=%u", (unsigned)e.ttl_ms);
         }
     }
     if (world.is_brief) {
-        say(" %u events, %u before", events.events.count, prevs);
+        trace(" %u events, %u before", events.events.count, prevs);
     }
-    say_pos(events.pos);
+    trace_pos(events.pos);
 }
 
 /* Ends an event loop iteration. The buffers then hold only whole notifications. */
@@ -232,7 +232,7 @@ static void flush(void)
             msgpack_unpacked_destroy(&one);
             world.notes++;
             if (!world.is_mute) {
-                say_note(conn, kv_bytes(b->data + at, end - at));
+                trace_note(conn, kv_bytes(b->data + at, end - at));
             }
         }
         buf_reset(b);
@@ -329,7 +329,7 @@ static void snapshot(group_id id, uint64_t rev)
     world.groups[id].rev = rev;
     history_reset(&world.groups[id].history, rev);
     watches_on_reset(self, &world.groups[id]);
-    said("");
+    assert_trace("");
 }
 
 static void stats_are(uint32_t open, uint32_t behind, uint64_t events, uint64_t over)
@@ -347,7 +347,7 @@ static int setup(void **state)
 {
     (void)state;
     memset(&world, 0, sizeof world);
-    said_forget();
+    trace_clear();
     step_size_set(UINT32_MAX);
     world.room = UINT32_MAX;
     self->config.id = 2;
@@ -392,7 +392,7 @@ static int teardown(void **state)
         buf_close(&world.conns[i]);
     }
     rpc_decoder_close(&world.decoder);
-    said("");
+    assert_trace("");
     return 0;
 }
 
@@ -410,13 +410,14 @@ static void a_watch_begins_where_it_is_told_or_where_the_group_is(void **state)
     WATCH(2, "", .prefix = true, .group = FAR);
     WATCH(2, "t", .pos = pos_of(3, 301));
     WATCH(3, "t", .pos = pos_of(3, 304));
-    said("watch 1 r1@100 age=7 | 1:100\nwatch 2 r0@0 age=9 | 1:100 3:302 70:7000\n"
-         "watch 3 r70@7000 age=0 | 70:7000\nwatch 4 r3@301 age=9 | 3:301\n"
-         "watch 5 r3@304 age=9 | 3:304\n");
+    assert_trace(
+        "watch 1 r1@100 age=7 | 1:100\nwatch 2 r0@0 age=9 | 1:100 3:302 70:7000\n"
+        "watch 3 r70@7000 age=0 | 70:7000\nwatch 4 r3@301 age=9 | 3:301\n"
+        "watch 5 r3@304 age=9 | 3:304\n");
     stats_are(5, 1, 0, 0);
     assert_int_equal(due_in_ms(), 0);
     flush();
-    said("2/4: put t=@302 | 3:302\n");
+    assert_trace("2/4: put t=@302 | 3:302\n");
     unwatch(2, 4);
     put(3, "t");
     put(3, "t");
@@ -424,15 +425,15 @@ static void a_watch_begins_where_it_is_told_or_where_the_group_is(void **state)
     stats_are(4, 2, 1, 0);
     put(3, "t");
     flush();
-    said("ended=1\n"
-         "1/2: put t=@303 put t=@304 put t=@305 | 1:100 3:305 70:7000\n"
-         "1/2: put f=@7001 | 1:100 3:305 70:7001\n"
-         "2/3: put f=@7001 | 70:7001\n3/5: put t=@305 | 3:305\n");
+    assert_trace("ended=1\n"
+                 "1/2: put t=@303 put t=@304 put t=@305 | 1:100 3:305 70:7000\n"
+                 "1/2: put f=@7001 | 1:100 3:305 70:7001\n"
+                 "2/3: put f=@7001 | 70:7001\n3/5: put t=@305 | 3:305\n");
     stats_are(4, 0, 7, 0);
     world.groups[1].rev = 0;
     history_reset(&world.groups[1].history, 0);
     WATCH(1, "a", .ttl = false);
-    said("watch 6 r1@1 age=7 | 1:1\n");
+    assert_trace("watch 6 r1@1 age=7 | 1:1\n");
 }
 
 static void a_replica_that_cannot_serve_names_one_that_can(void **state)
@@ -459,14 +460,14 @@ static void a_replica_that_cannot_serve_names_one_that_can(void **state)
         world.groups[3].is_hidden = !rows[i].is_unwanted;
         world.leader = rows[i].leader;
         WATCH(1, "t", .prefix = rows[i].is_prefix, .group = rows[i].group);
-        said(rows[i].answer);
+        assert_trace(rows[i].answer);
     }
     self->map.groups[1].replicas_count = 0;
     WATCH(1, "t", .ttl = false);
-    said("group 3 is at 0\n");
+    assert_trace("group 3 is at 0\n");
     self->map_known = false;
     WATCH(1, "a", .ttl = false);
-    said("NO_LEADER the cluster has no map yet; try again\n");
+    assert_trace("NO_LEADER the cluster has no map yet; try again\n");
     stats_are(0, 0, 0, 0);
 }
 
@@ -485,11 +486,11 @@ static void only_its_own_connection_ends_a_watch(void **state)
         unwatch(2, order[i]);
         unwatch(1, order[i]);
         unwatch(1, order[i]);
-        said("ended=0\nended=1\nended=0\n");
+        assert_trace("ended=0\nended=1\nended=0\n");
     }
     unwatch(1, 0);
     flush();
-    said("ended=0\n");
+    assert_trace("ended=0\n");
     assert_int_equal(world.notes, 3);
     watches_conn_closed(self, 1);
     stats_are(1, 0, 3, 0);
@@ -510,14 +511,14 @@ static void a_watch_that_finds_no_room_leaves_nothing_behind(void **state)
     WATCH(1, "a", .ttl = false);
     fails_in = 2;
     WATCH(1, "a", .ttl = false);
-    said("BUSY node 2 has no capacity for more watches (0 are open)\n"
-         "no answer\n");
+    assert_trace("BUSY node 2 has no capacity for more watches (0 are open)\n"
+                 "no answer\n");
     watches_check(self->watches, true);
     world.is_mute = true;
     for (uint64_t conn = 1; conn <= CONNS + 1; conn++) {
         WATCH(conn, "a", .ttl = false);
     }
-    said("BUSY too many watches\n");
+    assert_trace("BUSY too many watches\n");
     stats_are(CONNS, 0, 0, 0);
 }
 
@@ -535,7 +536,7 @@ static void options_choose_the_events_and_what_they_carry(void **state)
     WATCH(1, "a", .only = RPC_ONLY_PUT);
     WATCH(1, "a", .only = RPC_ONLY_PUT, .ttl = true, .prev = true);
     WATCH(1, "a", .only = RPC_ONLY_DEL, .ttl = true);
-    said("tell peers\n");
+    assert_trace("tell peers\n");
     world.is_mute = false;
     for (uint64_t id = 1; id <= 5; id++) { /* The order in which they are served. */
         watch_move(self->watches, idmap_find(&self->watches->table, id), WATCH_READY);
@@ -549,13 +550,14 @@ static void options_choose_the_events_and_what_they_carry(void **state)
         entry_end(1);
     }
     flush();
-    said("1/1: put a=n@101 was o del a@103 was o expire a@104 was o delrange a@105 was "
-         "o | 1:105\n"
-         "1/2: put a=n@101 ttl=44 put a=n@102 ttl=44 del a@103 expire a@104 delrange "
-         "a@105 | 1:105\n"
-         "1/3: put a=n@101 | 1:105\n"
-         "1/4: put a=n@101 was o ttl=44 put a=n@102 was o ttl=44 | 1:105\n"
-         "1/5: del a@103 expire a@104 delrange a@105 | 1:105\n");
+    assert_trace(
+        "1/1: put a=n@101 was o del a@103 was o expire a@104 was o delrange a@105 was "
+        "o | 1:105\n"
+        "1/2: put a=n@101 ttl=44 put a=n@102 ttl=44 del a@103 expire a@104 delrange "
+        "a@105 | 1:105\n"
+        "1/3: put a=n@101 | 1:105\n"
+        "1/4: put a=n@101 was o ttl=44 put a=n@102 was o ttl=44 | 1:105\n"
+        "1/5: del a@103 expire a@104 delrange a@105 | 1:105\n");
     stats_are(5, 0, 15, 0);
 }
 
@@ -576,7 +578,7 @@ static void a_notification_ends_between_entries_when_it_is_large(void **state)
 {
     (void)state;
     WATCH(1, "k", .prefix = true, .group = 1);
-    said_forget();
+    trace_clear();
     world.is_brief = true;
     put_many(4000);
     put_many(96);
@@ -584,24 +586,25 @@ static void a_notification_ends_between_entries_when_it_is_large(void **state)
     put_many(4096);
     put_many(5000);
     flush();
-    said("1/1: 4096 events, 0 before | 1:102\n1/1: 1 events, 0 before | 1:103\n"
-         "1/1: 4096 events, 0 before | 1:104\n1/1: 5000 events, 0 before | 1:105\n");
+    assert_trace(
+        "1/1: 4096 events, 0 before | 1:102\n1/1: 1 events, 0 before | 1:103\n"
+        "1/1: 4096 events, 0 before | 1:104\n1/1: 5000 events, 0 before | 1:105\n");
     put_bytes(1, "k", WATCH_NOTE_BYTES / 2);
     put_bytes(1, "k", WATCH_NOTE_BYTES / 2 - 100);
     put_bytes(1, "k", 100);
     world.room = 2;
     flush();
-    said("1/1: 2 events, 0 before | 1:107\n");
+    assert_trace("1/1: 2 events, 0 before | 1:107\n");
     world.room = 2;
     after(LOOK_MS);
-    said("1/1: 1 events, 0 before | 1:108\n");
+    assert_trace("1/1: 1 events, 0 before | 1:108\n");
 }
 
 static void values_before_are_left_out_where_they_do_not_fit(void **state)
 {
     (void)state;
     WATCH(1, "k", .prefix = true, .group = 1, .prev = true);
-    said_forget();
+    trace_clear();
     world.is_brief = true;
     for (size_t more = 0; more <= 1; more++) {
         struct history *h = entry_begin(1, HISTORY_PUT);
@@ -613,7 +616,7 @@ static void values_before_are_left_out_where_they_do_not_fit(void **state)
         entry_end(1);
         flush();
     }
-    said("1/1: 2 events, 2 before | 1:101\n1/1: 2 events, 0 before | 1:102\n");
+    assert_trace("1/1: 2 events, 2 before | 1:101\n1/1: 2 events, 0 before | 1:102\n");
 }
 
 static void a_turn_looks_at_eight_mebibytes(void **state)
@@ -635,7 +638,7 @@ static void what_found_no_room_is_told_whole_at_the_next_look(void **state)
 {
     (void)state;
     WATCH(1, "a", .ttl = false);
-    said_forget();
+    trace_clear();
     for (int i = 0; i < 3; i++) {
         char want[64];
 
@@ -648,12 +651,12 @@ static void what_found_no_room_is_told_whole_at_the_next_look(void **state)
         put(1, "a");
         assert_int_equal(due_in_ms(), LOOK_MS);
         after(LOOK_MS - 1);
-        said("");
+        assert_trace("");
         stats_are(1, 1, 2 * (uint64_t)i, 0);
         after(1);
         (void)snprintf(want, sizeof want, "1/1: put a=@%d put a=@%d | 1:%d\n",
                        101 + 2 * i, 102 + 2 * i, 102 + 2 * i);
-        said(want);
+        assert_trace(want);
     }
 }
 
@@ -663,7 +666,7 @@ static void the_end_of_a_slow_watch_waits_for_room_too(void **state)
 {
     (void)state;
     WATCH(1, "a", .ttl = false);
-    said_forget();
+    trace_clear();
     put(1, "b");
     put(1, "a");
     put(1, "a");
@@ -674,8 +677,9 @@ static void the_end_of_a_slow_watch_waits_for_room_too(void **state)
     stats_are(1, 1, 0, 0);
     buffer_takes(MIB);
     after(LOOK_MS);
-    said("1/1: end =OVERFLOW the watch fell behind: node 2 retains only changes after "
-         "revision 102; resume from pos on a node that retains more@0 | 1:101\n");
+    assert_trace(
+        "1/1: end =OVERFLOW the watch fell behind: node 2 retains only changes after "
+        "revision 102; resume from pos on a node that retains more@0 | 1:101\n");
     stats_are(0, 0, 0, 1);
 }
 
@@ -685,24 +689,26 @@ static void a_snapshot_ends_those_who_would_miss_something(void **state)
     WATCH(1, "", .prefix = true);
     WATCH(2, "t", .pos = pos_of(3, 350));
     WATCH(3, "a", .ttl = false);
-    said_forget();
+    trace_clear();
     snapshot(FAR, 7000);
     flush();
     put(3, "t");
     flush();
-    said("1/1: put t=@301 | 1:100 3:301 70:7000\n");
+    assert_trace("1/1: put t=@301 | 1:100 3:301 70:7000\n");
     snapshot(3, 350);
     snapshot(FAR, 7050);
     flush();
-    said("1/1: end =COMPACTED node 2 installed a snapshot at revision 350; resume from "
-         "pos on another node@0 | 1:100 3:301 70:7000\n");
+    assert_trace(
+        "1/1: end =COMPACTED node 2 installed a snapshot at revision 350; resume from "
+        "pos on another node@0 | 1:100 3:301 70:7000\n");
     snapshot(FAR, 7060);
     put(1, "b");
     put(1, "a");
     snapshot(1, 102);
     flush();
-    said("3/3: end =COMPACTED node 2 installed a snapshot at revision 102; resume from "
-         "pos on another node@0 | 1:101\n");
+    assert_trace(
+        "3/3: end =COMPACTED node 2 installed a snapshot at revision 102; resume from "
+        "pos on another node@0 | 1:101\n");
     stats_are(1, 0, 1, 0);
 }
 
@@ -715,7 +721,7 @@ static void losing_permissions_ends_all_watches_of_a_user(void **state)
     WATCH(1, "a", .ttl = false);
     WATCH(1, "t", .prefix = true, .group = 3);
     WATCH(2, "a", .ttl = false);
-    said_forget();
+    trace_clear();
     watches_reauthorize(self, 1, NULL);
     stats_are(3, 0, 0, 0);
     world.has_permissions = true;
@@ -723,7 +729,8 @@ static void losing_permissions_ends_all_watches_of_a_user(void **state)
     watches_reauthorize(self, 1, NULL);
     put(1, "a");
     flush();
-    said("1/1: " DENIED " | 1:100\n1/2: " DENIED " | 3:300\n2/3: put a=@101 | 1:101\n");
+    assert_trace("1/1: " DENIED " | 1:100\n1/2: " DENIED
+                 " | 3:300\n2/3: put a=@101 | 1:101\n");
 }
 
 static void a_stale_replica_ends_its_watches(void **state)
@@ -736,7 +743,7 @@ static void a_stale_replica_ends_its_watches(void **state)
 
         *g = (struct group){FAR, g->history, g->rev, 10000, false, false};
         WATCH(1, "", .prefix = true);
-        said_forget();
+        trace_clear();
         after(WATCH_PROGRESS_MS);
         g->age_ms += why == 0;
         g->is_hidden = why == 1;
@@ -753,7 +760,7 @@ static void a_stale_replica_ends_its_watches(void **state)
             "(local revision 7000); resume from pos on another node@0 | 1:100 3:300 "
             "70:7000\n",
             why + 1);
-        said(want);
+        assert_trace(want);
     }
 }
 
@@ -764,7 +771,7 @@ static void a_position_that_found_no_room_is_told_with_the_next_round(void **sta
     (void)state;
     WATCH(1, "k", .prefix = true);
     WATCH(2, "f", .ttl = false);
-    said_forget();
+    trace_clear();
     put(3, "t");
     world.room = 0;
     after(WATCH_PROGRESS_MS);
@@ -774,20 +781,21 @@ static void a_position_that_found_no_room_is_told_with_the_next_round(void **sta
     buffer_takes(MIB);
     assert_int_equal(due_in_ms(), WATCH_PROGRESS_MS);
     after(WATCH_PROGRESS_MS - 1);
-    said("");
+    assert_trace("");
     put(FAR, "g");
     after(1);
-    said("1/1: progress @0 | 1:100 3:301 70:7001\n2/2: progress @7001 | 70:7001\n");
+    assert_trace(
+        "1/1: progress @0 | 1:100 3:301 70:7001\n2/2: progress @7001 | 70:7001\n");
     after(WATCH_PROGRESS_MS);
-    said("");
+    assert_trace("");
     /* Also when a quarter of the history was written. */
     for (int i = 0; i < WIDE / 4 / MIB; i++) {
         after(0);
         put_bytes(1, "a", MIB);
     }
-    said("");
+    assert_trace("");
     after(0);
-    said("1/1: progress @0 | 1:116 3:301 70:7001\n");
+    assert_trace("1/1: progress @0 | 1:116 3:301 70:7001\n");
 }
 
 static void a_progress_round_spans_iterations_without_restarting(void **state)
@@ -823,7 +831,7 @@ static void histories_keep_more_for_ten_minutes_after_the_last_watch(void **stat
         assert_true(history_keeps_prev(h) && watches_want_prev(self));
         after(2 * (uint64_t)WATCH_KEEP_MS);
         unwatch(1, id);
-        said_forget();
+        trace_clear();
         after(WATCH_KEEP_MS - (id == 1 ? 1 : WATCH_PROGRESS_MS));
         assert_true(history_keeps_prev(h));
         assert_int_equal(h->bytes_max, WIDE);
