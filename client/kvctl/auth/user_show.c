@@ -186,7 +186,7 @@ json_t *user_json(const char *name, const struct user *u, uint64_t rev)
 
 static int table_print(struct ctl *ctl, struct kv_bytes table)
 {
-    static const char *const heads[] = {"USER", "LOGIN", "LIMITS", "RIGHTS"};
+    static const char *const heads[] = {"USER", "LOGIN", "LIMITS", "PERMISSIONS"};
     struct ctl_table t;
 
     ctl_table_begin(&t, ctl, USERS_MAX, heads, 4);

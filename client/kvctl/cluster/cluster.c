@@ -341,7 +341,7 @@ static int status_verdict(struct ctl *ctl, const struct status *s)
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         if (!s->views[i].is_up && !s->views[i].is_relayed &&
             s->views[i].code == KV_ERR_DENIED) {
-            return ctl_fail(CTL_NO, "node %u is running but denies access to kvctl: %s",
+            return ctl_fail(CTL_NO, "node %u is running but rejects kvctl: %s",
                             s->views[i].node->id, s->views[i].error);
         }
     }
