@@ -3,9 +3,8 @@
 
 #define REFUSED(word, why) \
     "all: " word " \"kv_atomic: " word ": " why "; nothing was written\""
-#define COLLIDED       \
-    REFUSED("TIMEOUT", \
-            "others changed what the body had read, in each run until the deadline")
+#define COLLIDED \
+    REFUSED("TIMEOUT", "every run conflicted with another write until the deadline")
 #define READS  "1< kv.get ann\n1< kv.get bob\n"
 #define CHECK  "1< kv.txn if ann rev = 4; if bob rev = 0;"
 #define COMMIT CHECK " put bob 100; del ann;\n"
@@ -48,7 +47,7 @@ static void answer(void)
         send_txn(script[-1] == 'y');
         break;
     case 'e':
-        fx_reply_error(1, KV_EDENIED, "no right");
+        fx_reply_error(1, KV_EDENIED, "denied");
         break;
     case 'd':
         dropped_seq = fx.nodes[1].last_seq;
@@ -116,11 +115,12 @@ static void sends_the_expected_requests_for_each_outcome(void **state)
                       "all: OK rev=8 succeeded=1 runs=3\n"},
         {"e", 7,
          "1< kv.get ann\n"
-         "all: DENIED \"kv.get \"ann\": DENIED: no right (" NODE1 ")\" runs=1\n"},
+         "all: DENIED \"kv.get \"ann\": DENIED: denied (" NODE1 ")\" runs=1\n"},
         {"ve", 0,
-         READS "all: DENIED \"kv.get \"bob\": DENIED: no right (" NODE1 ")\" runs=1\n"},
+         READS "all: DENIED \"kv.get \"bob\": DENIED: denied (" NODE1 ")\" runs=1\n"},
         {"v-e", 7,
-         READS CHECK "\nall: DENIED \"kv.txn \"ann\": DENIED: no right (" NODE1
+         READS CHECK "\n"
+                     "all: DENIED \"kv.txn \"ann\": DENIED: denied (" NODE1
                      ")\" runs=1\n"},
         /* Inconsistent reads may have caused the nil put. */
         {"--n--e", 0,
@@ -143,7 +143,7 @@ static void sends_the_expected_requests_for_each_outcome(void **state)
     }
     run("", NULL, NULL);
     EXPECT(
-        REFUSED("INVALID", "it needs a body, and a client with a private loop") "\n");
+        REFUSED("INVALID", "the body is NULL, or the client has no private loop") "\n");
 }
 
 /* ---- time ---- */
@@ -280,7 +280,9 @@ static void limits_a_run_to_64_mib(void **state)
            "all: OK rev=8 succeeded=1 runs=2\n");
     more = 1;
     run("", body_fills, &more);
-    EXPECT(REFUSED("TOO_LARGE", "the body gets and puts more than 64 MiB") " runs=1\n");
+    EXPECT(
+        REFUSED("TOO_LARGE",
+                "the values that the body reads and writes exceed 64 MiB") " runs=1\n");
 }
 
 /* ctx: "reads" or "writes". */

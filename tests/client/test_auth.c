@@ -60,12 +60,14 @@ static void option_errors_do_not_leak_the_secret(void **state)
     static const struct {
         const char *url, *user, *secret, *dir, *why;
     } rows[] = {
-        {"127.0.0.1:1", "shop", "hush", NULL, "a login needs TLS"},
-        {"kvd://127.0.0.1:1", NULL, "hush", NULL, "a login needs TLS"},
-        {"kvd://shop:hush@127.0.0.1:1", NULL, NULL, NULL, "over TLS only"},
-        {"kvd://127.0.0.1:1", NULL, NULL, "dir", "kvd:// is without TLS"},
-        {"kvds://127.0.0.1:1", NULL, "hush", NULL, "no user"},
-        {"kvds://127.0.0.1:1", "Hush hush", NULL, NULL, "user's name"},
+        {"127.0.0.1:1", "shop", "hush", NULL, "logging in requires TLS, to protect"},
+        {"kvd://127.0.0.1:1", NULL, "hush", NULL,
+         "logging in requires TLS, to protect"},
+        {"kvd://shop:hush@127.0.0.1:1", NULL, NULL, NULL,
+         "has a user, but logging in requires TLS"},
+        {"kvd://127.0.0.1:1", NULL, NULL, "dir", "kvd:// does not use TLS"},
+        {"kvds://127.0.0.1:1", NULL, "hush", NULL, "without a user"},
+        {"kvds://127.0.0.1:1", "Hush hush", NULL, NULL, "user name"},
         {"kvds://shop:hush", NULL, NULL, NULL, "host 1 of the URL has no port"},
         {"kvds://127.0.0.1:1/?ca=no-such-file", NULL, NULL, NULL, "no-such-file"},
     };
@@ -160,7 +162,7 @@ static void unauthenticated_client_gets_a_login_hint(void **state)
     options = locked_options(l, "", 1, NULL);
     options.tls_dir = locked_path(l, "prod/node2");
     rig_client(&l->rig, &options);
-    locked_assert_fails(l, KV_ERR_DENIED, "kvd://prod/node/2 logs nobody in");
+    locked_assert_fails(l, KV_ERR_DENIED, "kvd://prod/node/2 cannot be used to log in");
 }
 
 static void plaintext_client_learns_that_tls_is_required(void **state)
@@ -238,7 +240,7 @@ static void node_of_another_ca_gets_no_secret(void **state)
     locked_lock(l, 0, "other", LOCKED_SECRET);
     locked_client(l, SHOP, 1);
 
-    locked_assert_fails(l, KV_ERR_DENIED, "authority");
+    locked_assert_fails(l, KV_ERR_DENIED, "is not signed by");
     assert_int_equal(hellos(l, 0), 0);
 }
 
@@ -270,7 +272,7 @@ static void nodes_from_the_map_need_the_same_ca(void **state)
     options.routing = KV_ROUTE_LEADER;
     rig_client(&l->rig, &options);
 
-    while (strstr(l->log, "authority") == NULL) {
+    while (strstr(l->log, "is not signed by a CA") == NULL) {
         assert_put_works(l);
         assert_true(uv_hrtime() / 1000000 - begin < PROBE_WAIT_MS);
     }
@@ -302,7 +304,7 @@ static void pinned_hash_selects_the_ca_certificate(void **state)
     hash_of(l, "other", hash);
     options = locked_options(l, SHOP, 1, hash);
     rig_client(&l->rig, &options);
-    locked_assert_fails(l, KV_ERR_DENIED, "authority");
+    locked_assert_fails(l, KV_ERR_DENIED, "is not signed by");
     assert_string_equal(kv_authority_pem(l->rig.client), "");
 
     hash_of(l, "prod", hash);
@@ -339,7 +341,7 @@ static void neighbouring_clients_keep_separate_cas(void **state)
     assert_int_equal(kv_new(&options, &l->rig.neighbour), 0);
     options = locked_options(l, SHOP, 1, locked_path(l, "other/ca.crt"));
     rig_client(&l->rig, &options);
-    locked_assert_fails(l, KV_ERR_DENIED, "authority");
+    locked_assert_fails(l, KV_ERR_DENIED, "is not signed by");
 
     locked_client(l, SHOP, 1);
     kv_free(l->rig.neighbour);

@@ -11,7 +11,7 @@
 #define SHOP "shop:kvd_hush@"
 #define FAILED(word, why) \
     "get: " word " \"kv.get \"k\": " word ": " why " (" NODE1 ")\"\n"
-#define RELOADED "info: certificates were read anew\n"
+#define RELOADED "info: reloaded the certificates\n"
 
 enum {
     PATH_BYTES = 256,
@@ -102,10 +102,10 @@ static void expect_works(void)
 
 /* ---- options ---- */
 
-#define NEEDS_TLS                                                             \
-    "warn: a login needs TLS, as a secret goes out over nothing else; write " \
+#define NEEDS_TLS                                                \
+    "warn: logging in requires TLS, to protect the secret; use " \
     "kvds://HOST:PORT\n"
-#define NO_NAME "warn: the user's name is not 1 to 64 of a-z0-9._@-\n"
+#define NO_NAME "warn: the user name must be 1 to 64 characters from a-z0-9._@-\n"
 
 static void reports_each_invalid_login_option(void **state)
 {
@@ -118,19 +118,19 @@ static void reports_each_invalid_login_option(void **state)
         {NODE1, "s", NULL, NULL, NEEDS_TLS},
         {NODE1, NULL, "h", NULL, NEEDS_TLS},
         {"kvd://" NODE1, NULL, NULL, "d",
-         "warn: kvd:// is without TLS, and there is a folder of certificates; write "
+         "warn: a certificate directory is set, but kvd:// does not use TLS; use "
          "kvds://HOST:PORT\n"},
         {NODE1, "S", NULL, dir, NO_NAME},
         {NODE1, end - 65, NULL, dir, NO_NAME},
         {NODE1, end - 64, end - 256, dir, ""},
         {NODE1, "root", "h", dir, ""},
-        {NODE1, "s", end - 257, dir, "warn: the secret has more than 256 bytes\n"},
+        {NODE1, "s", end - 257, dir, "warn: the secret is longer than 256 bytes\n"},
         {NODE1, "", "h", dir,
-         "warn: there is a secret but no user; write kvds://USER@HOST:PORT\n"},
+         "warn: a secret is set without a user; use kvds://USER@HOST:PORT\n"},
         {NODE1, NULL, NULL, end - 4096,
-         "warn: the folder of certificates has a name of more than 4095 bytes\n"},
+         "warn: the path of the certificate directory is longer than 4095 bytes\n"},
         {NODE1, "s", end - 257, end - 4095,
-         "warn: the secret has more than 256 bytes\n"},
+         "warn: the secret is longer than 256 bytes\n"},
     };
 
     (void)state;
@@ -183,9 +183,9 @@ static void handshake_and_login_have_separate_timeouts(void **state)
         uint32_t ms;
         const char *lines;
     } rows[] = {
-        {SHOP, 700, FAILED("CONNECT", "no answer to hello within 700 ms")},
-        {"", 700, FAILED("CONNECT", "no answer to hello within 700 ms")},
-        {"shop:p@", 5000, FAILED("CONNECT", "no answer to hello within 5000 ms")},
+        {SHOP, 700, FAILED("CONNECT", "no response to hello within 700 ms")},
+        {"", 700, FAILED("CONNECT", "no response to hello within 700 ms")},
+        {"shop:p@", 5000, FAILED("CONNECT", "no response to hello within 5000 ms")},
     };
 
     (void)state;
@@ -206,9 +206,10 @@ static void handshake_and_login_have_separate_timeouts(void **state)
     fx_advance(1000);
     get();
     fx_disconnect(1);
-    EXPECT(FAILED("CONNECT",
-                  "the server closed the connection in the TLS handshake; it "
-                  "is too busy, or runs without --tls"));
+    EXPECT(
+        FAILED("CONNECT",
+               "the server closed the connection during the TLS handshake; the node is "
+               "overloaded or runs without --tls"));
     fx_advance(1000);
     node->connect_result = FX_HANGS;
     get();
@@ -259,19 +260,21 @@ static void explains_why_the_client_is_unauthenticated(void **state)
     } rows[] = {
         {"", NULL, FAILED("DENIED", "log in first: kvctl login kvds://USER@" NODE1)},
         {"s@", NULL,
-         FAILED("DENIED", "log in first, with a secret: kvctl login kvds://s@" NODE1)},
+         FAILED("DENIED", "log in first with a secret: kvctl login kvds://s@" NODE1)},
         {"", "node2",
-         FAILED("DENIED",
-                "the certificate of kvd://prod/node/2 logs nobody in: it is a "
-                "node's. Take a user's, or root's")},
+         FAILED(
+             "DENIED",
+             "the certificate of kvd://prod/node/2 cannot be used to log in: it is a "
+             "node certificate; use a user or root certificate")},
         {"", "root",
-         FAILED("DENIED", "the certificate of kvd://prod/root logs nobody in: it was "
-                          "cut. Make a new one: kvctl cert root")},
+         FAILED("DENIED",
+                "the certificate of kvd://prod/root cannot be used to log in: it was "
+                "revoked; create a new one with: kvctl cert root")},
         {"", "ann",
          FAILED(
              "DENIED",
-             "the certificate of ann is older than kvctl user add or user cut, or the "
-             "user does not exist. Once it does, run: kvctl cert user prod ann")},
+             "the certificate of ann predates kvctl user add or user cut, or the user "
+             "does not exist; for a new one, run: kvctl cert user prod ann")},
     };
 
     (void)state;

@@ -265,7 +265,7 @@ static void a_lock_without_an_answer_may_be_held(void **state)
     assert_true(p.sendings > 1);
     assert_int_equal(p.error, KV_ERR_UNKNOWN);
     assert_int_equal(p.outcome, KV_UNKNOWN);
-    assert_non_null(strstr(p.text, "it may be held now"));
+    assert_non_null(strstr(p.text, "the lock may have been acquired"));
 }
 
 static void a_lock_that_was_refused_is_not_held(void **state)

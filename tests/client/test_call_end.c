@@ -94,7 +94,7 @@ static void a_client_has_at_most_8192_calls(void **state)
     }
     assert_int_equal(kv_start(rig->client, put_request(), probe_on_done, &ended),
                      KV_ERR_BUSY);
-    assert_string_equal(kv_last_error(rig->client), "BUSY: too many calls under way");
+    assert_string_equal(kv_last_error(rig->client), "BUSY: too many calls in flight");
     assert_int_equal(kv_calls_count(rig->client), 8192);
 }
 
@@ -163,9 +163,10 @@ static void error_text_has_request_node_cause_and_remedy(void **state)
     }
     fake_server_script(rig->server,
                        (struct fake_step){.action = FAKE_ERROR, .code = KV_EBUSY});
-    expect_text(rig, get,
-                "kv.get \"k\": BUSY: too much is under way, on the server or in this "
-                "client (%s)");
+    expect_text(
+        rig, get,
+        "kv.get \"k\": BUSY: too many requests are in flight on the server or in this "
+        "client (%s)");
     fake_server_script(rig->server, (struct fake_step){.action = FAKE_DROP});
     expect_text(
         rig, put,
@@ -174,18 +175,18 @@ static void error_text_has_request_node_cause_and_remedy(void **state)
     fake_server_script(rig->server, (struct fake_step){.action = FAKE_DROP});
     expect_text(
         rig, lock,
-        "lock.acquire \"l\": UNKNOWN: the server closed the connection (%s); it "
-        "may be held now, for one lease at most");
+        "lock.acquire \"l\": UNKNOWN: the server closed the connection (%s); the lock "
+        "may have been acquired, and then expires with its lease");
     assert_int_equal(rig_call(rig, get).error, 0); /* It is connected again. */
     fake_server_script(rig->server,
                        (struct fake_step){.action = FAKE_SILENT, .times = 2});
     put.deadline_ms = get.deadline_ms = 40;
     expect_text(
         rig, put,
-        "kv.put \"k\": UNKNOWN: no answer within the deadline of 40 ms (%s); it "
-        "may or may not have been applied: read before you write again");
+        "kv.put \"k\": UNKNOWN: no response within the deadline of 40 ms (%s); it may "
+        "or may not have been applied: read before you write again");
     expect_text(rig, get,
-                "kv.get \"k\": TIMEOUT: no answer within the deadline of 40 ms (%s)");
+                "kv.get \"k\": TIMEOUT: no response within the deadline of 40 ms (%s)");
     fake_server_script(rig->server, (struct fake_step){.method = RPC_HELLO,
                                                        .action = FAKE_SILENT,
                                                        .times = FAKE_FOREVER});
@@ -197,9 +198,10 @@ static void error_text_has_request_node_cause_and_remedy(void **state)
     options.connect_ms = 30;
     rig_client(rig, &options);
     put.deadline_ms = 0;
-    expect_text(rig, put,
-                "kv.put \"k\": CONNECT: no answer to hello within 30 ms (%s); is the "
-                "cluster up, are the endpoints right?");
+    expect_text(
+        rig, put,
+        "kv.put \"k\": CONNECT: no response to hello within 30 ms (%s); check that the "
+        "cluster is running and the endpoints are correct");
 }
 
 /* An outcome reported by a node takes precedence over a later timeout. */

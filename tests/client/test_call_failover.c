@@ -4,8 +4,8 @@
 
 #define TWO NODE1 "," NODE2
 #define ALL NODE1 "," NODE2 "," NODE3
-#define SILENT(ms, at)                                                            \
-    "get: TIMEOUT \"kv.get \"k\": TIMEOUT: no answer within the deadline of " #ms \
+#define SILENT(ms, at)                                                              \
+    "get: TIMEOUT \"kv.get \"k\": TIMEOUT: no response within the deadline of " #ms \
     " ms (" at ")\"\n"
 #define GET(node) #node "< kv.get k\n"
 #define PUT(node) #node "< kv.put k v\n"
@@ -84,7 +84,7 @@ static void only_silence_until_the_deadline_closes_a_connection(void **state)
     (void)kv_endpoints(fx.client, &e, 1);
     assert_true(e.calls == 1 && e.failures == 1 && e.since_ms == 7 && e.node == 1);
     assert_int_equal(e.state, KV_ENDPOINT_FAILING);
-    assert_string_equal(e.why, "no answer in time");
+    assert_string_equal(e.why, "no response in time");
     fx.traces_sockets = false;
     client_make(NODE1, 300);
     fx.nodes[1].connect_result = FX_HANGS;
@@ -167,9 +167,11 @@ static void live_node_keeps_reads_but_not_writes(void **state)
     EXPECT("");
     fx_reply_get(1, NULL, 0);
     EXPECT("get: OK\n");
-    AFTER(1, "put: UNKNOWN unknown \"kv.put \"k\": UNKNOWN: no answer within the "
-             "deadline of 9002 ms (" NODE1 "); it may or may not have been applied: "
-             "read before you write again\"\n");
+    AFTER(
+        1,
+        "put: UNKNOWN unknown \"kv.put \"k\": UNKNOWN: no response within the deadline "
+        "of 9002 ms (" NODE1 "); it may or may not have been applied: "
+        "read before you write again\"\n");
 }
 
 static void reconnects_to_the_only_node_after_an_idle_second(void **state)
@@ -377,11 +379,13 @@ static void an_address_of_the_map_must_lead_to_its_node(void **state)
     get();
     fx_reply_get(1, NULL, 0); /* Meanwhile another node forwards. */
     send_hello_as(2, 2, 0xd2);
-    expect_why(1,
-               "this node belongs to another cluster (00000000000000d2) than the one "
-               "that this client began with (00000000000000c1)");
+    expect_why(
+        1, "this node belongs to another cluster (00000000000000d2) than the one this "
+           "client first connected to (00000000000000c1)");
     send_hello_as(2, 3, FX_CLUSTER);
-    expect_why(1, "node 3 answers there, the cluster has another one there");
+    expect_why(
+        1,
+        "node 3 responded, but the cluster map has a different node at this address");
     send_hello_as(2, 2, FX_CLUSTER);
     expect_why(1, "");
 }
@@ -500,7 +504,7 @@ static void a_node_that_fails_is_avoided_until_a_probe_succeeds(void **state)
     assert_true(e.calls == 5 && e.failures == 5 && e.since_ms == 500);
     fx_advance(2009); /* The reply may be unread at the probe's deadline. */
     fx_reply_get(1, NULL, 0);
-    EXPECT("info: " NODE1 " serves again\n");
+    EXPECT("info: " NODE1 " is serving again\n");
     reads(1, 0);
 }
 

@@ -291,7 +291,7 @@ static void names_what_is_no_kvd(void **state)
     p = rig_call(rig, put_request());
     assert_int_equal(p.error, KV_ERR_CONNECT);
     assert_int_equal(p.outcome, KV_NOT_DONE);
-    assert_non_null(strstr(p.text, "is it the client port?"));
+    assert_non_null(strstr(p.text, "check that this is the client port"));
 }
 
 static void an_error_is_a_greeting_too(void **state)

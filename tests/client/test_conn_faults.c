@@ -105,7 +105,7 @@ static void connect_and_hello_share_one_timeout(void **state)
     node->has_manual_hello = true;
     EXPECT(DIALLED "1< hello\n");
     AFTER(400,
-          "1 closed\n" FAILED(NODE1, "CONNECT", "no answer to hello within 700 ms"));
+          "1 closed\n" FAILED(NODE1, "CONNECT", "no response to hello within 700 ms"));
     node->has_manual_hello = false;
     expect_works();
     fx_advance(60000);
@@ -276,8 +276,10 @@ static void slow_lookup_is_reused_or_discarded(void **state)
     get();
     fx_free_client();
     resolve(0, 1); /* Too late to cancel. */
-    EXPECT(LOOKUP "get: CLOSED \"kv.get \"k\": CLOSED: the client was freed while the "
-                  "call was under way (" NAME ")\"\nlookup cancelled\n");
+    EXPECT(
+        LOOKUP
+        "get: CLOSED \"kv.get \"k\": CLOSED: the client was freed while the call was "
+        "in flight (" NAME ")\"\nlookup cancelled\n");
 }
 
 /* ---- writing ---- */
@@ -414,18 +416,22 @@ static void reports_each_malformed_reply(void **state)
         const char *greeting, *open;
     } rows[] = {
         {BYTES("\x94\x00\x01\xa1x\x90\x94\x01"),
-         "the server sent what is not a response",
-         MALFORMED("the server sent what is not a response")},
-        {BYTES("\x93\x07\x01\x01\x94\x01"), "the server sent what is not a response",
-         MALFORMED("the server sent what is not a response")},
-        {BYTES("\x93\x02\xa8kv.event\x90\x94\x01"), "its answer to hello is malformed",
-         MALFORMED("a notification is malformed, or too large")},
+         "the server sent a message that is not a response",
+         MALFORMED("the server sent a message that is not a response")},
+        {BYTES("\x93\x07\x01\x01\x94\x01"),
+         "the server sent a message that is not a response",
+         MALFORMED("the server sent a message that is not a response")},
+        {BYTES("\x93\x02\xa8kv.event\x90\x94\x01"),
+         "the response to hello is malformed",
+         MALFORMED("a notification is malformed or too large")},
         {BYTES("\x94\x01\xce\xff\xff\xff\xfe\xc0\x07\x94\x01"),
-         "its answer to hello is malformed", NULL},
+         "the response to hello is malformed", NULL},
         {BYTES("\x94\x01\x07\xa4"
                "BUSY\xc0\x94\x01"),
-         "its answer to hello is malformed", NULL},
-        {BYTES("\x94\x01\xc1"), "what answers there is no kvd; is it the client port?",
+         "the response to hello is malformed", NULL},
+        {BYTES("\x94\x01\xc1"),
+         "the server does not speak the kvd protocol; check that this is the client "
+         "port",
          NULL},
     };
     char text[256];

@@ -11,13 +11,13 @@
 #define PUT     "1< kv.put k new fill=77 ttl_ms=65000\n"
 #define STORED  ": OK found=1 swapped=1 value=new rev=6 ttl_ms=65000\n"
 #define THERE   ": OK found=1 value=there rev=4\n"
-#define DENIED  ": DENIED \"kv.get \"k\": DENIED: no right (" NODE1 ")\"\n"
-#define TOO_LATE                                                                  \
-    ": TIMEOUT \"TIMEOUT: somebody else still computes the value; ask again, or " \
-    "with a longer wait_ms\"\n"
+#define DENIED  ": DENIED \"kv.get \"k\": DENIED: denied (" NODE1 ")\"\n"
+#define TOO_LATE                                                                    \
+    ": TIMEOUT \"TIMEOUT: another client is still computing the value; try again, " \
+    "or raise wait_ms\"\n"
 #define CLOSED \
-    ": CLOSED \"CLOSED: the client was closed while the value was computed\"\n"
-#define NO_MEMORY ": NO_MEMORY \"NO_MEMORY: no memory for the computed value\"\n"
+    ": CLOSED \"CLOSED: the client was closed while the value was being computed\"\n"
+#define NO_MEMORY ": NO_MEMORY \"NO_MEMORY: out of memory for the computed value\"\n"
 
 enum {
     TOKEN = 77,
@@ -120,10 +120,13 @@ static void expect_refused(const struct kv_fill_options *o, int error, const cha
 
 static void each_option_has_its_bounds(void **state)
 {
-    static const char key[] = "INVALID: a key has 1 to 480 bytes",
-                      ttl[] =
-                          "INVALID: stale_ms needs ttl_ms; together 30 days at most",
-                      ms[] = "INVALID: fill_ms is 100 ms to 7 days, beta not negative";
+    static const char
+        key[] = "INVALID: the key must be 1 to 480 bytes long",
+        ttl[] =
+            "INVALID: stale_ms requires ttl_ms, and their sum must not exceed 30 days",
+        ms[] =
+            "INVALID: fill_ms must be between 100 ms and 7 days, and beta must not be "
+            "negative";
     static const struct {
         size_t key;
         uint32_t ttl_ms, stale_ms, fill_ms;
@@ -133,7 +136,7 @@ static void each_option_has_its_bounds(void **state)
         {1, 0, 0, 100, 0, NULL},
         {0, 0, 0, 100, 0, key},
         {480, 1, 1, KV_OPTION_MS_MAX, 0.5, NULL},
-        {481, 0, 0, 100, 0, "TOO_LARGE: a key has 1 to 480 bytes"},
+        {481, 0, 0, 100, 0, "TOO_LARGE: the key must be 1 to 480 bytes long"},
         {2, 0, 1, 100, 0, ttl},
         {2, KV_TTL_MS_MAX - 7, 7, 100, 0, NULL},
         {2, KV_TTL_MS_MAX - 7, 8, 100, 0, ttl},
@@ -168,7 +171,8 @@ static void each_option_has_its_bounds(void **state)
 static void reports_missing_options(void **state)
 {
     static const char init[] =
-        "INVALID: a fill needs kv_fill_options_init(), and compute";
+        "INVALID: the options must come from kv_fill_options_init() and have a compute "
+        "function";
     struct kv_fill_options o[5];
 
     (void)state;
@@ -181,9 +185,10 @@ static void reports_missing_options(void **state)
     o[3].key = (struct kv_view){.len = 3};
     expect_refused(NULL, KV_ERR_INVALID, init);
     expect_refused(&o[2], KV_ERR_INVALID,
-                   "INVALID: kv_fill() needs a callback, and your own loop");
+                   "INVALID: kv_fill() needs a callback and a client on your own loop");
     expect_refused(&o[0], KV_ERR_INVALID, init);
-    expect_refused(&o[3], KV_ERR_INVALID, "INVALID: a key has 1 to 480 bytes");
+    expect_refused(&o[3], KV_ERR_INVALID,
+                   "INVALID: the key must be 1 to 480 bytes long");
     expect_refused(&o[1], KV_ERR_INVALID, init);
     fx_start("get", kv_get(kv_str("k")));
     kv_close(fx.client, NULL, NULL);
@@ -202,8 +207,8 @@ static void a_client_has_8192_fills_in_flight(void **state)
         for (int i = 0; i < 8192; i++) {
             fill("ann");
         }
-        expect_refused(&o, KV_ERR_BUSY, "BUSY: too many fills under way");
-        fx_reply_error(1, KV_EDENIED, "no right");
+        expect_refused(&o, KV_ERR_BUSY, "BUSY: too many kv_fill() calls in flight");
+        fx_reply_error(1, KV_EDENIED, "denied");
     }
 }
 
@@ -273,8 +278,9 @@ static void unstored_value_goes_only_to_the_original_callers(void **state)
     fill("cy");
     kv_fill_done(filling, kv_str("new"));
     EXPECT("bob computes k\n" PUT);
-    fx_reply_error(1, KV_EDENIED, "no right");
-    EXPECT("warn: a value may not be kept: kv.put \"k\": DENIED: no right (" NODE1 ")\n"
+    fx_reply_error(1, KV_EDENIED, "denied");
+    EXPECT("warn: the computed value may not have been stored: kv.put \"k\": DENIED: "
+           "denied (" NODE1 ")\n"
            "bob: OK found=1 value=new\n" GET);
     fx_reply_get(1, NULL, TOKEN);
     fill("dee");
@@ -289,7 +295,7 @@ static void error_reaches_all_callers(void **state)
     (void)state;
     fill("ann");
     fill("bob");
-    fx_reply_error(1, KV_EDENIED, "no right");
+    fx_reply_error(1, KV_EDENIED, "denied");
     EXPECT(GET "ann" DENIED "bob" DENIED);
 }
 
@@ -544,7 +550,7 @@ static void failed_allocation_in_a_call_leaks_nothing(void **state)
         }
         assert_int_equal(rc, KV_ERR_NO_MEMORY);
         assert_string_equal(kv_last_error(fx.client),
-                            "NO_MEMORY: out of memory, or an arena's cap is reached");
+                            "NO_MEMORY: out of memory, or at a memory limit");
         fill("bob");
         fx_reply_get(1, "there", 0);
         EXPECT(GET "bob" THERE);
@@ -596,7 +602,7 @@ static void answer(void)
         send_stored(script[-1] == 's');
         break;
     case 'e':
-        fx_reply_error(1, KV_EDENIED, "no right");
+        fx_reply_error(1, KV_EDENIED, "denied");
         break;
     default:
         fail_msg("one request too many: %s", fx.trace.text);
@@ -633,7 +639,8 @@ static void a_blocking_call_takes_the_same_steps(void **state)
         {"wwv", "new", 3001,
          GET "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1501\n"
              "1< kv.get k fill_ms=900 early_ms=5000 wait_ms=1\nann" THERE},
-        {"", "new", 0, "ann: INVALID \"INVALID: a key has 1 to 480 bytes\"\n"},
+        {"", "new", 0,
+         "ann: INVALID \"INVALID: the key must be 1 to 480 bytes long\"\n"},
     };
     struct kv_options options = fx_options(NODE1);
 

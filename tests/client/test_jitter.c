@@ -51,7 +51,7 @@ static void the_servers_time_is_read_and_spread(void **state)
     (void)state;
     assert_int_equal(kv_jitter_asked_ms("40 ms: too many requests"), 40);
     assert_int_equal(kv_jitter_asked_ms("99999999999999999999999 ms: x"), 60000);
-    assert_int_equal(kv_jitter_asked_ms("128 writes are under way"), 0);
+    assert_int_equal(kv_jitter_asked_ms("128 writes are in flight"), 0);
     assert_int_equal(kv_jitter_asked_ms("-4 ms: x"), 0);
     assert_int_equal(kv_jitter_asked_ms(""), 0);
     prng_init(&prng, 1);

@@ -54,9 +54,9 @@ static void status_reaches_a_node_as_its_user_does(void **state)
     map->nodes[1].client_port = 1;
     fake_server_set_map(box->server, map, leaders);
     assert_int_equal(run(box, "status"), 1);
-    assert_message(box, "1 of 2 nodes do not answer");
+    assert_message(box, "1 of 2 nodes do not respond");
     assert_non_null(strstr(box->out, "127.0.0.1:1  up"));
-    assert_non_null(strstr(box->out, "not reached (connection refused)"));
+    assert_non_null(strstr(box->out, "unreachable from here (connection refused)"));
     kv_mem_free(map);
 }
 
@@ -92,7 +92,7 @@ static void an_unknown_outcome_exits_5(void **state)
     fake_server_script(
         box->server, (struct fake_step){.action = FAKE_SILENT, .times = FAKE_FOREVER});
     assert_int_equal(run(box, "incr n --timeout=0.2s"), 5);
-    assert_message(box, "no answer within the deadline of ");
+    assert_message(box, "no response within the deadline of ");
     assert_message(box, "Try: kvctl get n");
     assert_int_equal(fake_server_requests(box->server, RPC_KV_INCR), 1);
 }
@@ -149,7 +149,7 @@ static void a_token_is_kept_in_a_file(void **state)
     box->in_len = 4;
     memcpy(box->in, "none", 4);
     assert_int_equal(run(box, "get k --token in"), 7); /* The file that is stdin. */
-    assert_message(box, "in holds no token");
+    assert_message(box, "in does not contain a session token");
     assert_int_equal(unlink("seen"), 0);
 }
 
@@ -214,7 +214,7 @@ static void runs_side_by_side_keep_what_both_saw(void **state)
 
     token_write("seen", map->cluster + 1, 1, 9); /* Another cluster's. */
     assert_int_equal(run(box, "put k w --token seen"), 7);
-    assert_message(box, "seen holds no token of this cluster");
+    assert_message(box, "seen does not contain a session token of this cluster");
     assert_int_equal(token_read("seen", 1), 9);
     assert_int_equal(truncate("seen", 0), 0); /* As mktemp makes it. */
     assert_int_equal(run(box, "put k w --token seen"), 0);
@@ -236,10 +236,10 @@ static void reads_have_levels(void **state)
     assert_int_equal(o.level, RPC_QUORUM);
     assert_int_equal(o.r, 2);
     assert_int_equal(run(box, "get k --r 2"), 2);
-    assert_message(box, "r needs the level quorum");
+    assert_message(box, "r requires the consistency level quorum");
     assert_int_equal(run(box, "get k --level quorum --r 0"), 2);
     assert_int_equal(run(box, "get k --level best"), 2);
-    assert_message(box, "--level \"best\" is no level");
+    assert_message(box, "--level \"best\" is not a consistency level");
     assert_int_equal(run(box, "range --level stale --max-age 1s -o json"), 0);
     assert_true(fake_server_options(box->server, RPC_KV_RANGE, &o));
     assert_int_equal(o.level, RPC_STALE);
@@ -274,7 +274,7 @@ static void reads_have_levels(void **state)
     assert_non_null(strstr(box->err, "may be missing"));
     assert_int_equal(setenv("KVCTL_LEVEL", "fresh", 1), 0);
     assert_int_equal(run(box, "get k"), 2);
-    assert_message(box, "KVCTL_LEVEL \"fresh\" is no level");
+    assert_message(box, "KVCTL_LEVEL \"fresh\" is not a consistency level");
 }
 
 static void the_timeout_is_for_the_whole_command(void **state)
@@ -338,7 +338,7 @@ static void a_signal_ends_an_import_that_waits_for_room(void **state)
     box->signal_at = RPC_KV_PUT;
     box->signal_after = 63; /* Their keys take some bytes, too. */
     assert_int_equal(run(box, "import - --flight 1024 --timeout 1m"), -SIGTERM);
-    assert_string_equal(box->err, "kvctl: 0 lines imported; go on with: --skip 0\n");
+    assert_string_equal(box->err, "kvctl: 0 lines imported; resume with: --skip 0\n");
     assert_int_equal(fake_server_requests(box->server, RPC_KV_PUT), 63);
     (void)unlink("lines");
 }

@@ -149,7 +149,7 @@ static void detects_truncation_at_any_byte(void **state)
 {
     (void)state;
     for (size_t len = 0; len < text.len - 1; len++) {
-        assert_refused(kv_mem(text.data, len), "not whole");
+        assert_refused(kv_mem(text.data, len), "incomplete");
     }
     assert_true(is_whole(text.data, text.len - 1, lines)); /* Only a newline. */
 }
@@ -212,7 +212,7 @@ static void identifies_other_file_formats(void **state)
     assert_refused((struct kv_view)V("\xff\xfe{\0\"\0"), "UTF-16");
     assert_refused((struct kv_view)V("\x28\xb5\x2f\xfd\n"), "zstd -dc");
     assert_refused((struct kv_view)V("{\"key\":\"a\",\"value\":\"b\"}\n"), "import");
-    assert_refused((struct kv_view)V("{\n  \"kvd\": \"backup\""), "no backup");
+    assert_refused((struct kv_view)V("{\n  \"kvd\": \"backup\""), "not a backup");
     newer.level++;
     text_make(&newer, lines, 0);
     assert_refused(kv_mem(text.data, text.len), "newer kvctl");

@@ -104,7 +104,7 @@ static void more_is_passed_on_and_the_token_goes_back(void **state)
         assert_int_equal(run(box, words), 0);
         assert_string_equal(
             box->err,
-            "kvctl: the output has more than 1 MiB and is not kept; compress it\n");
+            "kvctl: the output exceeds 1 MiB and was not cached; compress it\n");
         assert_int_equal(out_bytes(), sizes[i]);
         while (fake_server_options_at(box->server, RPC_KV_GET, before++, &o)) {
             returns += o.fill == TOKEN && o.fill_ms == 0;

@@ -202,9 +202,9 @@ static void a_transaction_has_up_to_128_of_each(void **state)
     assert_int_equal(run_txn(box, "else get a", 128), 6);
     assert_int_equal(run_txn(box, "if rev a = 1", 128), 6);
     assert_int_equal(run_txn(box, "if rev a = 1", 129), 2);
-    assert_message(box, "txn: more than 128 compares");
+    assert_message(box, "txn: more than 128 comparisons");
     assert_int_equal(run_txn(box, "x", 1024), 2);
-    assert_message(box, "txn: \"x\" stands where");
+    assert_message(box, "txn: expected if, then or else, but found \"x\"");
     assert_int_equal(run_txn(box, "x", 1025), 2);
     assert_message(box, "too many arguments; see: kvctl help txn");
 }

@@ -8,18 +8,19 @@ static void create_writes_a_ca_its_dirs_and_a_context(void **state)
     struct box *box = *state;
 
     says(box, "cert create prod/ 10.0.0.1+db1.example localhost",
-         "| prod/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+         "| prod/ca.key    signs all certificates: keep it off the nodes, and keep a "
+         "copy\n"
          "| prod/node1/    for 10.0.0.1+db1.example, until 2035-03-17\n"
          "| prod/node2/    for this machine, until 2035-03-17\n"
-         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root prod\n"
+         "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root prod\n"
          "| Next, for each node:\n"
          "|   scp -rp prod/node1 10.0.0.1:/etc/kvd/tls\n"
          "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
          "1=10.0.0.1:7410:7411,2=localhost:7410:7411\n"
          "|   kvd --id 2 --data-dir data2 --tls prod/node2 --initial-cluster "
          "1=10.0.0.1:7410:7411,2=localhost:7410:7411\n"
-         "| kvctl uses the context \"prod\" from now on, as root\n"
+         "| kvctl now uses the context \"prod\", as root\n"
          "+ config 700 /\n"
          "+ config/kvctl 700 /\n"
          "+ config/kvctl/.current 644 prod\\n\n"
@@ -49,43 +50,48 @@ static void create_writes_a_ca_its_dirs_and_a_context(void **state)
          "+ prod/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n");
     says(
         box, "cert create prod 10.0.0.1",
-        "! kvctl: prod/ has an authority, and no key is written over another. One more "
-        "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
+        "! kvctl: prod/ already has a CA, and kvctl does not overwrite its key. To add "
+        "a node: kvctl cert node prod NODE HOST. For another cluster, use another "
+        "directory\n"
         "= 2\n");
     tree_remove("prod/ca.crt");
     says(
         box, "cert create prod 10.0.0.1",
-        "! kvctl: prod/ has an authority, and no key is written over another. One more "
-        "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
+        "! kvctl: prod/ already has a CA, and kvctl does not overwrite its key. To add "
+        "a node: kvctl cert node prod NODE HOST. For another cluster, use another "
+        "directory\n"
         "= 2\n");
     assert_int_equal(rename("prod/ca.key", "prod/ca.crt"), 0);
     transcript_has_files = false;
     says(
         box, "cert create prod 10.0.0.1",
-        "! kvctl: prod/ has an authority, and no key is written over another. One more "
-        "node: kvctl cert node prod NODE HOST. Another cluster: another folder\n"
+        "! kvctl: prod/ already has a CA, and kvctl does not overwrite its key. To add "
+        "a node: kvctl cert node prod NODE HOST. For another cluster, use another "
+        "directory\n"
         "= 2\n");
     says(box, "cert create test 10.0.0.1 --context prod",
-         "! kvctl: the context prod exists; name another, or: kvctl context del prod\n"
+         "! kvctl: context prod already exists; choose another name, or delete it: "
+         "kvctl context del prod\n"
          "= 2\n");
     says(box, "cert create test 10.0.0.1 --context .hidden",
-         "! kvctl: \".hidden\" cannot be the name of a context; see: kvctl context\n"
+         "! kvctl: \".hidden\" is not a valid context name; see: kvctl context\n"
          "= 2\n");
     assert_int_equal(access("test", F_OK), -1);
     variable_set("KVCTL_CONTEXT", "prod");
     says(box, "cert create test 127.0.0.9 --context 'my test'",
-         "| test/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+         "| test/ca.key    signs all certificates: keep it off the nodes, and keep a "
+         "copy\n"
          "| test/node1/    for 127.0.0.9, until 2035-03-17\n"
-         "| test/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root test\n"
+         "| test/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root test\n"
          "| Next, for each node:\n"
          "|   kvd --id 1 --data-dir data1 --tls test/node1 --initial-cluster "
          "1=127.0.0.9:7410:7411\n"
-         "| kvctl uses the context \"my test\" from now on, as root\n"
-         "! kvctl: here KVCTL_CONTEXT goes before the current context\n");
+         "| kvctl now uses the context \"my test\", as root\n"
+         "! kvctl: KVCTL_CONTEXT takes precedence over the current context\n");
     says(box, "cert create third 127.0.0.9 --context 'my test'",
-         "! kvctl: the context my test exists; name another, or: kvctl context del 'my "
-         "test'\n"
+         "! kvctl: context my test already exists; choose another name, or delete it: "
+         "kvctl context del 'my test'\n"
          "= 2\n");
 }
 
@@ -98,46 +104,52 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
     says(box,
          "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 "
          "--context none",
-         "! kvctl: cannot make the folder a b/one: No such file or directory\n"
+         "! kvctl: cannot create the directory a b/one: No such file or directory\n"
          "= 7\n");
     assert_int_equal(mkdir("a b", 0700), 0);
-    says(
-        box,
-        "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 "
-        "--context none",
-        "| a b/one/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
-        "| a b/one/node1/    for db+x, until 2035-03-17\n"
-        "| a b/one/node2/    for db, until 2035-03-17\n"
-        "| a b/one/node3/    for db+y, until 2035-03-17\n"
-        "| a b/one/node4/    for fd00::1, until 2035-03-17\n"
-        "| a b/one/node5/    for this machine, until 2035-03-17\n"
-        "| a b/one/node6/    for e, until 2035-03-17\n"
-        "| a b/one/root/     for you: every right, until 2030-03-24; again with: kvctl "
-        "cert root 'a b/one'\n"
-        "| Next, for each node:\n"
-        "|   scp -rp 'a b/one'/node1 db:/etc/kvd/tls\n"
-        "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
-        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
-        "5=[::1]:7410:7411,6=e:1:65535'\n"
-        "|   scp -rp 'a b/one'/node2 db:/etc/kvd/tls\n"
-        "|   kvd --id 2 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
-        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
-        "5=[::1]:7410:7411,6=e:1:65535'\n"
-        "|   scp -rp 'a b/one'/node3 db:/etc/kvd/tls\n"
-        "|   kvd --id 3 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
-        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
-        "5=[::1]:7410:7411,6=e:1:65535'\n"
-        "|   scp -rp 'a b/one'/node4 [fd00::1]:/etc/kvd/tls\n"
-        "|   kvd --id 4 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
-        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
-        "5=[::1]:7410:7411,6=e:1:65535'\n"
-        "|   kvd --id 5 --data-dir data5 --tls 'a b/one'/node5 --initial-cluster "
-        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
-        "5=[::1]:7410:7411,6=e:1:65535'\n"
-        "|   scp -rp 'a b/one'/node6 e:/etc/kvd/tls\n"
-        "|   kvd --id 6 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
-        "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
-        "5=[::1]:7410:7411,6=e:1:65535'\n");
+    says(box,
+         "cert create 'a b/one' db+x db:81 db+y [fd00::1]:65534 ::1 e:1:65535 "
+         "--context none",
+         "| a b/one/ca.key    signs all certificates: keep it off the nodes, "
+         "and keep a copy\n"
+         "| a b/one/node1/    for db+x, until 2035-03-17\n"
+         "| a b/one/node2/    for db, until 2035-03-17\n"
+         "| a b/one/node3/    for db+y, until 2035-03-17\n"
+         "| a b/one/node4/    for fd00::1, until 2035-03-17\n"
+         "| a b/one/node5/    for this machine, until 2035-03-17\n"
+         "| a b/one/node6/    for e, until 2035-03-17\n"
+         "| a b/one/root/     for you: all permissions, until 2030-03-24; "
+         "reissue with: kvctl cert root 'a b/one'\n"
+         "| Next, for each node:\n"
+         "|   scp -rp 'a b/one'/node1 db:/etc/kvd/tls\n"
+         "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+         "--initial-cluster "
+         "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+         "5=[::1]:7410:7411,6=e:1:65535'\n"
+         "|   scp -rp 'a b/one'/node2 db:/etc/kvd/tls\n"
+         "|   kvd --id 2 --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+         "--initial-cluster "
+         "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+         "5=[::1]:7410:7411,6=e:1:65535'\n"
+         "|   scp -rp 'a b/one'/node3 db:/etc/kvd/tls\n"
+         "|   kvd --id 3 --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+         "--initial-cluster "
+         "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+         "5=[::1]:7410:7411,6=e:1:65535'\n"
+         "|   scp -rp 'a b/one'/node4 [fd00::1]:/etc/kvd/tls\n"
+         "|   kvd --id 4 --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+         "--initial-cluster "
+         "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+         "5=[::1]:7410:7411,6=e:1:65535'\n"
+         "|   kvd --id 5 --data-dir data5 --tls 'a b/one'/node5 "
+         "--initial-cluster "
+         "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+         "5=[::1]:7410:7411,6=e:1:65535'\n"
+         "|   scp -rp 'a b/one'/node6 e:/etc/kvd/tls\n"
+         "|   kvd --id 6 --data-dir /var/lib/kvd --tls /etc/kvd/tls "
+         "--initial-cluster "
+         "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
+         "5=[::1]:7410:7411,6=e:1:65535'\n");
     (void)slurp("a b/one/url", url);
     assert_string_equal(
         url, "kvds://db:7410,db:81,db:7430,[fd00::1]:65534,[::1]:7410,e:1\n");
@@ -148,14 +160,16 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
          "{\"path\":\"two/node2\",\"uri\":\"kvd://two/node/2\","
          "\"until_ms\":2057766400000},{\"path\":\"two/root\","
          "\"uri\":\"kvd://two/root\",\"until_ms\":1900604800000}],"
-         "\"lines\":[\"two/ca.key    signs everything: keep it off the nodes, and "
-         "keep a copy\",\"two/node1/    for a+b+c, until 2035-03-17\",\"two/node2/    "
-         "for this machine, until 2035-03-17\",\"two/root/     for you: every right, "
-         "until 2030-03-24; again with: kvctl cert root two\",\"Next, for each "
-         "node:\",\"  scp -rp two/node1 a:/etc/kvd/tls\",\"  kvd --id 1 --data-dir "
-         "/var/lib/kvd --tls /etc/kvd/tls --initial-cluster '1=a:5:9,"
-         "2=[::1]:7410:7411'\",\"  kvd --id 2 --data-dir data2 --tls two/node2 "
-         "--initial-cluster '1=a:5:9,2=[::1]:7410:7411'\"]}\n");
+         "\"lines\":[\"two/ca.key "
+         "   signs all certificates: keep it off the nodes, and keep a "
+         "copy\",\"two/node1/    for a+b+c, until 2035-03-17\",\"two/node2/    "
+         "for this machine, until 2035-03-17\",\"two/root/     for you: all "
+         "permissions, until 2030-03-24; reissue with: kvctl cert root "
+         "two\",\"Next, for each node:\",\"  scp -rp two/node1 "
+         "a:/etc/kvd/tls\",\"  kvd --id 1 --data-dir /var/lib/kvd --tls "
+         "/etc/kvd/tls --initial-cluster '1=a:5:9,2=[::1]:7410:7411'\",\"  kvd "
+         "--id 2 --data-dir data2 --tls two/node2 --initial-cluster "
+         "'1=a:5:9,2=[::1]:7410:7411'\"]}\n");
 }
 
 static void rejects_invalid_hosts(void **state)
@@ -172,16 +186,18 @@ static void rejects_invalid_hosts(void **state)
 
         assert_string_equal(
             all,
-            textf("! kvctl: \"%s\" is no host; write one word per node, like 10.0.0.1, "
-                  "10.0.0.1+db1.example or 10.0.0.1:7410:7411\n= 2\n",
-                  hosts[i]));
+            textf(
+                "! kvctl: \"%s\" is not a valid host; give one argument per node, such "
+                "as 10.0.0.1, 10.0.0.1+db1.example or 10.0.0.1:7410:7411\n"
+                "= 2\n",
+                hosts[i]));
     }
     for (int i = 0; i < 40; i++) { /* 5 + 40 * 51 = 2045 bytes */
         names = textf("%s+%s%02d", names, repeated('h', 48), i);
     }
     memcpy(box->in, names, strlen(names) + 1);
     says(box, textf("cert create prod %s+ab --context none", box->in),
-         "! kvctl: the names of first have more than 2047 bytes\n"
+         "! kvctl: the host names of first exceed 2047 bytes in total\n"
          "= 2\n");
     run_ok(box, textf("cert create prod %s+a --context none", box->in));
 }
@@ -202,7 +218,7 @@ static void a_cluster_has_64_nodes_and_its_url_names_32(void **state)
         }
     }
     says(box, textf("%s h65", words.bytes),
-         "! kvctl: a cluster has 64 nodes at most\n"
+         "! kvctl: a cluster can have at most 64 nodes\n"
          "= 2\n");
     run_ok(box, words.bytes);
     (void)slurp("prod/root/url", got);
@@ -218,16 +234,19 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
     file_create("full/a", "");
     file_create("file", "");
     says(box, "cert create full a",
-         "! kvctl: full/ has other files; name a folder that is new or empty\n"
+         "! kvctl: full/ is not empty; name a new or empty directory\n"
          "= 2\n");
     says(box, "cert create .hidden a",
-         "! kvctl: \".hidden\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 "
-         ". _ @ -; for example: kvctl cert create prod HOST...\n"
+         "! kvctl: \".hidden\": the directory's name becomes the cluster's name and "
+         "must have 1 to 64 characters of a-z 0-9 . _ @ -; for example: kvctl cert "
+         "create prod HOST...\n"
          "= 2\n");
-    says(box, "cert create / a",
-         "! kvctl: \"/\": the folder's name is the cluster's, 1 to 64 of a-z 0-9 . _ @ "
-         "-; for example: kvctl cert create prod HOST...\n"
-         "= 2\n");
+    says(
+        box, "cert create / a",
+        "! kvctl: \"/\": the directory's name becomes the cluster's name and must have "
+        "1 to 64 characters of a-z 0-9 . _ @ -; for example: kvctl cert create prod "
+        "HOST...\n"
+        "= 2\n");
     says(box, "cert create file a --context none",
          "! kvctl: cannot write file/.gitignore: Not a directory\n"
          "= 7\n");
@@ -237,10 +256,11 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
     transcript_has_files = false;
     assert_int_equal(mkdir("1.2", 0755), 0);
     says(box, "cert create 1.2// a --context none",
-         "| 1.2/ca.key    signs everything: keep it off the nodes, and keep a copy\n"
+         "| 1.2/ca.key    signs all certificates: keep it off the nodes, and keep a "
+         "copy\n"
          "| 1.2/node1/    for a, until 2035-03-17\n"
-         "| 1.2/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root 1.2\n"
+         "| 1.2/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root 1.2\n"
          "| Next, for each node:\n"
          "|   scp -rp 1.2/node1 a:/etc/kvd/tls\n"
          "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
@@ -250,19 +270,19 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
     assert_int_equal(mkdir("home", 0700), 0);
     says(
         box, "cert create ~/root a --context none",
-        "| BOX/home/root/ca.key    signs everything: keep it off the nodes, and keep a "
-        "copy\n"
+        "| BOX/home/root/ca.key    signs all certificates: keep it off the nodes, and "
+        "keep a copy\n"
         "| BOX/home/root/node1/    for a, until 2035-03-17\n"
-        "| BOX/home/root/root/     for you: every right, until 2030-03-24; again with: "
-        "kvctl cert root BOX/home/root\n"
+        "| BOX/home/root/root/     for you: all permissions, until 2030-03-24; reissue "
+        "with: kvctl cert root BOX/home/root\n"
         "| Next, for each node:\n"
         "|   scp -rp BOX/home/root/node1 a:/etc/kvd/tls\n"
         "|   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster "
         "1=a:7410:7411\n");
     variable_set("XDG_CONFIG_HOME", textf("%s/file/below", box->directory));
     says(box, "cert create prod a",
-         "! kvctl: cannot make the folder BOX/file/below: Not a directory. "
-         "XDG_CONFIG_HOME names another place for contexts\n"
+         "! kvctl: cannot create the directory BOX/file/below: Not a directory; set "
+         "XDG_CONFIG_HOME to store contexts elsewhere\n"
          "= 7\n");
     assert_int_equal(access("prod", F_OK), -1);
 }
@@ -284,7 +304,7 @@ static void a_node_gets_a_dir_or_other_names(void **state)
     says(
         box, "cert node prod 4",
         "| prod/node4/    for fd00::4+db4, until 2035-03-17\n"
-        "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
+        "| Next (kvd reloads the files after 10 s, or on SIGHUP):\n"
         "|   scp -p prod/node4/* [fd00::4]:/etc/kvd/tls/\n"
         "+ prod/node4/tls.crt 644 #4 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + 1826 d\n"
         "+ prod/node4/tls.key 600 key 5\n"
@@ -295,8 +315,8 @@ static void a_node_gets_a_dir_or_other_names(void **state)
         "+ prod/old/node4.1/tls.key 600 key 4\n");
     says(box, "cert node prod 4 localhost",
          "| prod/node4/    for this machine, until 2035-03-17\n"
-         "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
-         "|   cp -p prod/node4/* DIR/    unless it runs with --tls prod/node4\n"
+         "| Next (kvd reloads the files after 10 s, or on SIGHUP):\n"
+         "|   cp -p prod/node4/* DIR/    unless the node runs with --tls prod/node4\n"
          "+ prod/node4/tls.crt 644 #5 by 1 kvd://prod/node/4, 5 s + 1826 d\n"
          "+ prod/node4/tls.key 600 key 6\n"
          "+ prod/old/node4.2 700 /\n"
@@ -311,19 +331,20 @@ static void a_node_gets_a_dir_or_other_names(void **state)
          "127.0.0.5, 5 s + 1826 d\n"
          "+ prod/node4294967295/tls.key 600 key 7\n");
     says(box, "cert node prod 5",
-         "! kvctl: where is node 5? kvctl cert node prod 5 HOST\n"
+         "! kvctl: the host of node 5 is missing; use: kvctl cert node prod 5 HOST\n"
          "= 2\n");
     says(box, "cert node prod 0 a",
-         "! kvctl: \"0\" is not the number of a node; write it like: kvctl cert node "
-         "prod 4 10.0.0.4\n"
+         "! kvctl: \"0\" is not a node ID; for example: kvctl cert node prod 4 "
+         "10.0.0.4\n"
          "= 2\n");
-    says(box, "cert node prod 4294967296 a",
-         "! kvctl: \"4294967296\" is not the number of a node; write it like: kvctl "
-         "cert node prod 4 10.0.0.4\n"
-         "= 2\n");
+    says(
+        box, "cert node prod 4294967296 a",
+        "! kvctl: \"4294967296\" is not a node ID; for example: kvctl cert node prod 4 "
+        "10.0.0.4\n"
+        "= 2\n");
     says(box, "cert node prod 1 a,b",
-         "! kvctl: \"a,b\" is no host; write one word per node, like 10.0.0.1, "
-         "10.0.0.1+db1.example or 10.0.0.1:7410:7411\n"
+         "! kvctl: \"a,b\" is not a valid host; give one argument per node, such as "
+         "10.0.0.1, 10.0.0.1+db1.example or 10.0.0.1:7410:7411\n"
          "= 2\n");
     says(box, "cert node prod 1 a b",
          "! kvctl: too many arguments; usage: kvctl cert node DIR NODE "
@@ -346,31 +367,32 @@ static void users_and_root_get_dirs_with_the_url(void **state)
     fake_clock.elapsed_ms += 7000;
     says(box, "cert user prod shop",
          "| prod/user-shop/ for shop, until 2031-03-17\n"
-         "| It counts if kvctl user add shop came before it. Try: kvctl --context "
-         "prod/user-shop status\n"
+         "| The certificate is valid only if kvctl user add shop was run first. Try: "
+         "kvctl --context prod/user-shop status\n"
          "+ prod/user-shop 700 /\n"
          "+ prod/user-shop/ca.crt 644 authority 1\n"
          "+ prod/user-shop/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
          "+ prod/user-shop/tls.key 600 key 4\n"
          "+ prod/user-shop/url 644 kvds://10.0.0.1:7410\\n\n");
-    file_create("prod/user-shop/url", "kvds://his:1\n");
-    says(
-        box, "cert user prod shop --ttl 1s -o json",
-        "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"prod/user-shop\","
-        "\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1900000008000}],"
-        "\"lines\":[\"prod/user-shop/ for shop, until 2030-03-17 17:46 UTC\",\"It "
-        "counts if kvctl user add shop came before it. Try: kvctl --context "
-        "prod/user-shop status\"]}\n"
-        "+ prod/old 700 /\n"
-        "+ prod/old/user-shop.1 700 /\n"
-        "+ prod/old/user-shop.1/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
-        "+ prod/old/user-shop.1/tls.key 600 key 4\n"
-        "+ prod/user-shop/tls.crt 644 #4 by 1 kvd://prod/user/shop, 7 s + 1.157407e-05 "
-        "d\n"
-        "+ prod/user-shop/tls.key 600 key 5\n");
+    file_create("prod/user-shop/url", "kvds://own:1\n");
+    says(box, "cert user prod shop --ttl 1s -o json",
+         "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"prod/user-shop\","
+         "\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1900000008000}],"
+         "\"lines\":[\"prod/user-shop/ "
+         "for shop, until 2030-03-17 17:46 UTC\",\"The certificate is valid only "
+         "if kvctl user add shop was run first. Try: kvctl --context "
+         "prod/user-shop status\"]}\n"
+         "+ prod/old 700 /\n"
+         "+ prod/old/user-shop.1 700 /\n"
+         "+ prod/old/user-shop.1/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + "
+         "365 d\n"
+         "+ prod/old/user-shop.1/tls.key 600 key 4\n"
+         "+ prod/user-shop/tls.crt 644 #4 by 1 kvd://prod/user/shop, 7 s + "
+         "1.157407e-05 d\n"
+         "+ prod/user-shop/tls.key 600 key 5\n");
     says(box, "cert root prod --for ann --ttl 31d",
-         "| prod/root/     for ann: every right, until 2030-04-17; again with: kvctl "
-         "cert root prod\n"
+         "| prod/root/     for ann: all permissions, until 2030-04-17; reissue with: "
+         "kvctl cert root prod\n"
          "+ config/kvctl/prod/tls.crt 644 #5 by 1 kvd://prod/root, 7 s + 31 d\n"
          "+ config/kvctl/prod/tls.key 600 key 6\n"
          "+ prod/old/root.1 700 /\n"
@@ -382,8 +404,8 @@ static void users_and_root_get_dirs_with_the_url(void **state)
     tree_remove("prod/root/url");
     tree_remove("prod/root/tls.crt");
     says(box, "cert root prod",
-         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root prod\n"
+         "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root prod\n"
          "+ config/kvctl/prod/tls.crt 644 #6 by 1 kvd://prod/root, 7 s + 7 d\n"
          "+ config/kvctl/prod/tls.key 600 key 7\n"
          "+ prod/old/root.2 700 /\n"
@@ -392,12 +414,12 @@ static void users_and_root_get_dirs_with_the_url(void **state)
          "+ prod/root/tls.key 600 key 7\n");
     transcript_has_files = false;
     says(box, "cert root prod --for root --ttl 90",
-         "| prod/root/     for root: every right, until 2030-03-17 17:48 UTC; again "
-         "with: kvctl cert root prod\n");
+         "| prod/root/     for root: all permissions, until 2030-03-17 17:48 UTC; "
+         "reissue with: kvctl cert root prod\n");
     says(box, "cert user prod ann --ttl 7305d",
          "| prod/user-ann/ for ann, until 2050-03-17\n"
-         "| It counts if kvctl user add ann came before it. Try: kvctl --context "
-         "prod/user-ann status\n");
+         "| The certificate is valid only if kvctl user add ann was run first. Try: "
+         "kvctl --context prod/user-ann status\n");
 }
 
 static void rejects_invalid_names_and_durations(void **state)
@@ -406,27 +428,33 @@ static void rejects_invalid_names_and_durations(void **state)
 
     run_ok(box, "cert create prod 10.0.0.1 --context none");
     says(box, "cert user prod root",
-         "! kvctl: root's is made by: kvctl cert root prod\n"
-         "= 2\n");
-    says(box, "cert user prod Shop -o json",
-         "! kvctl: \"Shop\" is no name of a user: 1 to 64 of a-z 0-9 . _ @ -\n"
-         "= 2\n");
-    says(box, "cert user prod shop --ttl 999ms",
-         "! kvctl: \"999ms\" is not a time from 1s to 7305d; write it like: --ttl 24h\n"
-         "= 2\n");
-    says(box, "cert user prod shop --ttl 631152001s",
-         "! kvctl: \"631152001s\" is not a time from 1s to 7305d; write it like: --ttl "
-         "24h\n"
-         "= 2\n");
-    says(box, "cert user prod shop --ttl soon",
-         "! kvctl: \"soon\" is not a time from 1s to 7305d; write it like: --ttl 24h\n"
+         "! kvctl: root is not a user; issue its certificate with: kvctl cert root "
+         "prod\n"
          "= 2\n");
     says(
-        box, "cert root prod --ttl 2678401s",
-        "! kvctl: \"2678401s\" is not a time from 1s to 31d; write it like: --ttl 24h\n"
+        box, "cert user prod Shop -o json",
+        "! kvctl: \"Shop\" is not a valid user name; use 1 to 64 characters of a-z 0-9 "
+        ". _ @ -\n"
         "= 2\n");
+    says(box, "cert user prod shop --ttl 999ms",
+         "! kvctl: \"999ms\" is not a duration from 1s to 7305d; for example: --ttl "
+         "24h\n"
+         "= 2\n");
+    says(box, "cert user prod shop --ttl 631152001s",
+         "! kvctl: \"631152001s\" is not a duration from 1s to 7305d; for example: "
+         "--ttl 24h\n"
+         "= 2\n");
+    says(
+        box, "cert user prod shop --ttl soon",
+        "! kvctl: \"soon\" is not a duration from 1s to 7305d; for example: --ttl 24h\n"
+        "= 2\n");
+    says(box, "cert root prod --ttl 2678401s",
+         "! kvctl: \"2678401s\" is not a duration from 1s to 31d; for example: --ttl "
+         "24h\n"
+         "= 2\n");
     says(box, "cert root prod --for 'Ann B'",
-         "! kvctl: --for \"Ann B\" is no name of a person: 1 to 64 of a-z 0-9 . _ @ -\n"
+         "! kvctl: --for \"Ann B\" is not a valid name; use 1 to 64 characters of a-z "
+         "0-9 . _ @ -\n"
          "= 2\n");
     says(box, "cert root prod ann",
          "! kvctl: too many arguments; usage: kvctl cert root DIR [--for PERSON]\n"
@@ -447,21 +475,21 @@ static void rejects_invalid_names_and_durations(void **state)
          "! kvctl: too many arguments; usage: kvctl cert rotate DIR\n"
          "= 2\n");
     says(box, "cert root 'no such'",
-         "! kvctl: there is no no such/ca.crt. Name the folder that kvctl cert create "
-         "has made, or make one: kvctl cert create 'no such' HOST...\n"
+         "! kvctl: no such/ca.crt does not exist. Name the directory that kvctl cert "
+         "create wrote, or create one: kvctl cert create 'no such' HOST...\n"
          "= 2\n");
     file_create("prod/old", "");
     says(box, "cert root prod",
-         "! kvctl: cannot make the folder prod/old/root.1: Not a directory\n"
+         "! kvctl: cannot create the directory prod/old/root.1: Not a directory\n"
          "= 7\n");
     file_create("prod/ca.key", "no key");
     says(box, "cert root prod",
-         "! kvctl: prod/ca.key holds no complete key in PEM format; copy it again\n"
+         "! kvctl: prod/ca.key contains no complete key in PEM format; copy it again\n"
          "= 7\n");
     tree_remove("prod/ca.key");
     says(box, "cert root prod",
-         "! kvctl: there is no prod/ca.key. Put your copy there; if it is gone for "
-         "good: kvctl cert rotate prod --new\n"
+         "! kvctl: prod/ca.key does not exist. Restore it from your copy; if it is "
+         "permanently lost: kvctl cert rotate prod --new\n"
          "= 7\n");
 }
 
@@ -473,14 +501,15 @@ static void cluster_name_comes_from_the_ca(void **state)
     assert_int_equal(rename("prod", "My Copy"), 0);
     transcript_has_files = false;
     says(box, "cert user 'My Copy' shop -o json",
-         "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"My Copy/user-shop\","
-         "\"uri\":\"kvd://prod/user/shop\",\"until_ms\":1931536000000}],"
-         "\"lines\":[\"My Copy/user-shop/ for shop, until 2031-03-17\",\"It counts if "
-         "kvctl user add shop came before it. Try: kvctl --context 'My "
-         "Copy'/user-shop status\"]}\n");
+         "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"My "
+         "Copy/user-shop\",\"uri\":\"kvd://prod/user/shop\","
+         "\"until_ms\":1931536000000}],\"lines\":[\"My "
+         "Copy/user-shop/ for shop, until 2031-03-17\",\"The certificate is "
+         "valid only if kvctl user add shop was run first. Try: kvctl --context "
+         "'My Copy'/user-shop status\"]}\n");
     says(box, "cert renew 'My Copy' node1",
          "| My Copy/node1/    for 10.0.0.1, until 2035-03-17\n"
-         "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
+         "| Next (kvd reloads the files after 10 s, or on SIGHUP):\n"
          "|   scp -p 'My Copy'/node1/* 10.0.0.1:/etc/kvd/tls/\n");
 }
 
@@ -493,55 +522,57 @@ static void renew_keeps_the_lifetime_of_users_but_not_of_nodes(void **state)
     run_ok(box, "cert user prod shop --ttl 12h");
     file_create("prod/notes/a", "");
     fake_clock.elapsed_ms += 60000;
-    says(
-        box, "cert renew prod",
-        "| prod/node1/    for 10.0.0.1+db1, until 2035-03-17\n"
-        "| prod/node10/   for this machine, until 2035-03-17\n"
-        "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
-        "cert root prod\n"
-        "| prod/user-shop/ for shop, until 2030-03-18 05:47 UTC\n"
-        "| Next, for each node (kvd takes it after 10 s, or at SIGHUP):\n"
-        "|   scp -p prod/node1/* 10.0.0.1:/etc/kvd/tls/\n"
-        "|   cp -p prod/node10/* DIR/    unless it runs with --tls prod/node10\n"
-        "+ prod/node1/tls.crt 644 #5 by 1 kvd://prod/node/1 10.0.0.1+db1, 60 s + 1826 "
-        "d\n"
-        "+ prod/node1/tls.key 600 key 6\n"
-        "+ prod/node10/tls.crt 644 #6 by 1 kvd://prod/node/10, 60 s + 1826 d\n"
-        "+ prod/node10/tls.key 600 key 7\n"
-        "+ prod/old 700 /\n"
-        "+ prod/old/node1.1 700 /\n"
-        "+ prod/old/node1.1/tls.crt 644 #1 by 1 kvd://prod/node/1 10.0.0.1+db1, 0 s + "
-        "1826 d\n"
-        "+ prod/old/node1.1/tls.key 600 key 2\n"
-        "+ prod/old/node10.1 700 /\n"
-        "+ prod/old/node10.1/tls.crt 644 #2 by 1 kvd://prod/node/10, 0 s + 0.04166667 "
-        "d\n"
-        "+ prod/old/node10.1/tls.key 600 key 3\n"
-        "+ prod/old/root.1 700 /\n"
-        "+ prod/old/root.1/tls.crt 644 #3 by 1 kvd://prod/root, 0 s + 7 d\n"
-        "+ prod/old/root.1/tls.key 600 key 4\n"
-        "+ prod/old/user-shop.1 700 /\n"
-        "+ prod/old/user-shop.1/tls.crt 644 #4 by 1 kvd://prod/user/shop, 0 s + 0.5 d\n"
-        "+ prod/old/user-shop.1/tls.key 600 key 5\n"
-        "+ prod/root/tls.crt 644 #7 by 1 kvd://prod/root, 60 s + 7 d\n"
-        "+ prod/root/tls.key 600 key 8\n"
-        "+ prod/user-shop/tls.crt 644 #8 by 1 kvd://prod/user/shop, 60 s + 0.5 d\n"
-        "+ prod/user-shop/tls.key 600 key 9\n");
+    says(box, "cert renew prod",
+         "| prod/node1/    for 10.0.0.1+db1, until 2035-03-17\n"
+         "| prod/node10/   for this machine, until 2035-03-17\n"
+         "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root prod\n"
+         "| prod/user-shop/ for shop, until 2030-03-18 05:47 UTC\n"
+         "| Next, for each node (kvd reloads the files after 10 s, or on SIGHUP):\n"
+         "|   scp -p prod/node1/* 10.0.0.1:/etc/kvd/tls/\n"
+         "|   cp -p prod/node10/* DIR/    unless the node runs with --tls "
+         "prod/node10\n"
+         "+ prod/node1/tls.crt 644 #5 by 1 kvd://prod/node/1 10.0.0.1+db1, 60 s + "
+         "1826 d\n"
+         "+ prod/node1/tls.key 600 key 6\n"
+         "+ prod/node10/tls.crt 644 #6 by 1 kvd://prod/node/10, 60 s + 1826 d\n"
+         "+ prod/node10/tls.key 600 key 7\n"
+         "+ prod/old 700 /\n"
+         "+ prod/old/node1.1 700 /\n"
+         "+ prod/old/node1.1/tls.crt 644 #1 by 1 kvd://prod/node/1 10.0.0.1+db1, 0 s "
+         "+ 1826 d\n"
+         "+ prod/old/node1.1/tls.key 600 key 2\n"
+         "+ prod/old/node10.1 700 /\n"
+         "+ prod/old/node10.1/tls.crt 644 #2 by 1 kvd://prod/node/10, 0 s + "
+         "0.04166667 d\n"
+         "+ prod/old/node10.1/tls.key 600 key 3\n"
+         "+ prod/old/root.1 700 /\n"
+         "+ prod/old/root.1/tls.crt 644 #3 by 1 kvd://prod/root, 0 s + 7 d\n"
+         "+ prod/old/root.1/tls.key 600 key 4\n"
+         "+ prod/old/user-shop.1 700 /\n"
+         "+ prod/old/user-shop.1/tls.crt 644 #4 by 1 kvd://prod/user/shop, 0 s + 0.5 "
+         "d\n"
+         "+ prod/old/user-shop.1/tls.key 600 key 5\n"
+         "+ prod/root/tls.crt 644 #7 by 1 kvd://prod/root, 60 s + 7 d\n"
+         "+ prod/root/tls.key 600 key 8\n"
+         "+ prod/user-shop/tls.crt 644 #8 by 1 kvd://prod/user/shop, 60 s + 0.5 d\n"
+         "+ prod/user-shop/tls.key 600 key 9\n");
     transcript_has_files = false;
     says(box, "cert renew prod root",
-         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root prod\n");
+         "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root prod\n");
     says(box, "cert renew prod node10 root",
          "| prod/node10/   for this machine, until 2035-03-17\n"
-         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root prod\n"
-         "| Next (kvd takes it after 10 s, or at SIGHUP):\n"
-         "|   cp -p prod/node10/* DIR/    unless it runs with --tls prod/node10\n");
+         "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root prod\n"
+         "| Next (kvd reloads the files after 10 s, or on SIGHUP):\n"
+         "|   cp -p prod/node10/* DIR/    unless the node runs with --tls "
+         "prod/node10\n");
     tree_remove("prod/node1");
     tree_remove("prod/node10");
     says(box, "cert renew prod",
-         "| prod/root/     for you: every right, until 2030-03-24; again with: kvctl "
-         "cert root prod\n"
+         "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+         "kvctl cert root prod\n"
          "| prod/user-shop/ for shop, until 2030-03-18 05:47 UTC\n");
 }
 

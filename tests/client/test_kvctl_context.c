@@ -70,7 +70,7 @@ static void create_takes_no_other_clusters_context(void **state)
 
     assert_non_null(strstr(box->out, "'1=127.0.0.1:1:2,2=[::1]:2:5'"));
     assert_int_equal(run(box, "cert create prod 127.0.0.1"), CTL_USAGE);
-    assert_message(box, "no key is written over another");
+    assert_message(box, "kvctl does not overwrite its key");
     assert_int_equal(run(box, "cert create other 127.0.0.1 --context prod"), CTL_USAGE);
     assert_int_equal(access("other", F_OK), -1);
     assert_int_equal(rename("prod", "first"), 0);
@@ -113,7 +113,9 @@ static void reports_an_expired_certificate(void **state)
     assert_int_equal(tls_make_dir("prod", &o, "config/kvctl/prod", why), 0);
     assert_int_equal(run(box, "status"), CTL_AUTH);
     assert_message(
-        box, "context prod has ended, 1970-01-08. A new one: kvctl cert root prod");
+        box,
+        "context prod expired on 1970-01-08; issue a new one with: kvctl cert root "
+        "prod");
 }
 
 static void the_first_that_is_named_counts(void **state)
@@ -123,20 +125,20 @@ static void the_first_that_is_named_counts(void **state)
 
     plain_make(box, "config/kvctl/fake");
     assert_int_equal(run(box, "put a 1"), CTL_CONNECT);
-    assert_message(box, "of the context prod: ");
+    assert_message(box, "of context prod: ");
     assert_int_equal(setenv("KVCTL_CONTEXT", "fake\r", 1), 0);
     assert_int_equal(run(box, "put a 1"), 0);
     assert_int_equal(run(box, "put a 1 --context prod"), CTL_CONNECT);
     box->without_endpoints = false;
     assert_int_equal(run(box, "put a 1 --context prod"), 0);
-    assert_message(box, "--context prod is not used: --endpoints goes before it");
+    assert_message(box, "ignoring --context prod: --endpoints takes precedence");
     box->without_endpoints = true;
     assert_int_equal(unsetenv("KVCTL_CONTEXT"), 0);
     plain_make(box, "cluster");
     assert_int_equal(rename("cluster/url", "cluster/endpoints"), 0);
     assert_int_equal(run(box, "put a 1"), 0);
     assert_int_equal(run(box, "context prod"), 0);
-    assert_message(box, "cluster/endpoints goes before the current context");
+    assert_message(box, "cluster/endpoints takes precedence over the current context");
     (void)close(closed);
 }
 
@@ -150,7 +152,7 @@ static void a_deleted_context_is_gone(void **state)
     assert_int_equal(access("config/kvctl/prod", F_OK), -1);
     assert_int_equal(run(box, "context prod"), CTL_NO);
     assert_int_equal(run(box, "status"), CTL_CONNECT);
-    assert_message(box, "it is not known which nodes to ask");
+    assert_message(box, "no endpoints are configured");
 }
 
 /* Types at the prompt. Returns how the asker has ended; *out_shown: all that the

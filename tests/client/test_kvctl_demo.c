@@ -265,21 +265,21 @@ static void reports_a_lost_write(void **state)
         "| {\"acknowledged\":2,\"lost\":1,\"unread\":0,\"longest_wait_ms\":900,"
         "\"folder\":\"kept\",\"kept\":true}\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
-        "127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints "
+        "127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: the first lost write: the key demo/00001 was gone. Did another "
+        "! kvctl: first lost write: key demo/00001 was missing; did another "
         "program delete it?\n"
         "= 1\n");
     assert_string_equal(
         closing(box, READS_ANOTHER, STEPS(WRITES, {.puts = 34, .signal = SIGINT}), ""),
         "| q: read back 2 acknowledged writes, 1 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
-        "127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints "
+        "127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: the first lost write: the key demo/00001 held another value. Did "
-        "another program change it?\n"
+        "! kvctl: first lost write: key demo/00001 had another value; did another "
+        "program change it?\n"
         "= 1\n");
 }
 
@@ -291,11 +291,12 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
         closing(box, READS_FAIL, STEPS(TO_THE_END, {.gets = 12, .ms = 90000}), ""),
         "| q: read back 1 of 2 acknowledged writes, 0 lost. Kept kept\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
-        "127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints "
+        "127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: not all was read back within 90 s: kv.get \"demo/00001\": DENIED: no "
-        "(127.0.0.1:XXXXX). To see the nodes' logs: kvctl demo --keep DIR\n"
+        "! kvctl: could not read back all writes within 90 s: kv.get \"demo/00001\": "
+        "DENIED: no (127.0.0.1:XXXXX); to keep the nodes' logs, use: kvctl demo --keep "
+        "DIR\n"
         "= 5\n");
     assert_int_equal(step->ms, 0);
     assert_string_equal(
@@ -305,11 +306,11 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
         "| {\"acknowledged\":2,\"lost\":0,\"unread\":2,\"longest_wait_ms\":900,"
         "\"folder\":\"kept\",\"kept\":true}\n"
         "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
-        "127.0.0.1:21030 status\n"
+        "! other terminals: kvctl --endpoints "
+        "127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
         "! page: http://127.0.0.1:21012\n"
-        "! kvctl: not all was read back within 90 s: too slow. To see the nodes' logs: "
-        "kvctl demo --keep DIR\n"
+        "! kvctl: could not read back all writes within 90 s: the reads were "
+        "too slow; to keep the nodes' logs, use: kvctl demo --keep DIR\n"
         "= 5\n");
     assert_int_equal(step->ms, 0);
 }
@@ -388,29 +389,28 @@ static void what_cannot_be_started_ends_it(void **state)
 {
     struct box *box = *state;
 
-    assert_string_equal(
-        played(box, STEPS({.turns = 1, .ms = 1, .action = dir_spoil}), run_hooked,
-               "--nodes 3 --keep kept --script 'k2 1ms q'"),
-        "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
-        "! kvd demo: 3 nodes in kept\n"
-        "! other terminals: kvctl --endpoints 127.0.0.1:21010,127.0.0.1:21020,"
-        "127.0.0.1:21030 status\n"
-        "! page: http://127.0.0.1:21012\n"
-        "!    0.0 s  node 2 killed; 0 acknowledged, 0 lost\n"
-        "! kvctl: cannot start a node again: Not a directory\n"
-        "= 7\n");
+    assert_string_equal(played(box, STEPS({.turns = 1, .ms = 1, .action = dir_spoil}),
+                               run_hooked, "--nodes 3 --keep kept --script 'k2 1ms q'"),
+                        "| q: read back 0 acknowledged writes, 0 lost. Kept kept\n"
+                        "! kvd demo: 3 nodes in kept\n"
+                        "! other terminals: kvctl --endpoints "
+                        "127.0.0.1:21010,127.0.0.1:21020,127.0.0.1:21030 status\n"
+                        "! page: http://127.0.0.1:21012\n"
+                        "!    0.0 s  node 2 killed; 0 acknowledged, 0 lost\n"
+                        "! kvctl: cannot restart a node: Not a directory\n"
+                        "= 7\n");
     ports.from = ports.to = 21011;
     ports.error = EACCES;
     assert_string_equal(
         played(box, STEPS({0}), run_hooked, "--nodes 3 --keep kept --script q"),
-        "! kvctl: no ports of 127.0.0.1 from 21000 to 21099: Permission denied. See: "
-        "ip address show lo\n"
+        "! kvctl: cannot bind ports of 127.0.0.1 from 21000 to 21099: Permission "
+        "denied. See: ip address show lo\n"
         "= 7\n");
     ports.bound_count = 0;
     ports.after = 12;
     assert_string_equal(
         played(box, STEPS({0}), run_hooked, "--nodes 3 --keep kept --script q"),
-        "! kvctl: cannot listen on port 21011: permission denied. Try again\n"
+        "! kvctl: cannot listen on port 21011: permission denied; try again\n"
         "= 7\n");
 }
 
@@ -420,34 +420,31 @@ static void rejects_invalid_options(void **state)
 
     variable_set("PATH", "");
     says(box, "demo --nodes 4 --script q",
-         "! kvctl: --nodes 4: a demo has 5 nodes, or 3\n"
+         "! kvctl: --nodes 4: the demo runs 3 or 5 nodes\n"
          "= 2\n");
     says(box, "demo --context a --script q",
-         "! kvctl: demo starts nodes of its own, and touches no others; leave out "
-         "--endpoints and --context\n"
+         "! kvctl: demo starts its own cluster; omit --endpoints and --context\n"
          "= 2\n");
     says(box,
          textf("demo --endpoints %s --script q", fake_server_endpoint(box->server)),
-         "! kvctl: demo starts nodes of its own, and touches no others; leave out "
-         "--endpoints and --context\n"
+         "! kvctl: demo starts its own cluster; omit --endpoints and --context\n"
          "= 2\n");
     says(box, "demo --nodes 3 --script 'k3 k4'",
-         "! kvctl: --script: \"k4\" names no node of this demo; write it like: 'k2 3s "
-         "b2 p1 500ms c3 a q'\n"
+         "! kvctl: --script: \"k4\" refers to a node that does not exist; for example: "
+         "'k2 3s b2 p1 500ms c3 a q'\n"
          "= 2\n");
-    says(
-        box, textf("demo --script %s", repeated('w', 65)),
-        "! kvctl: --script: \"wwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwww"
-        "wwwwwww\" is neither a key nor a time; write it like: 'k2 3s b2 p1 500ms c3 a "
-        "q'\n"
-        "= 2\n");
+    says(box, textf("demo --script %s", repeated('w', 65)),
+         "! kvctl: --script: "
+         "\"wwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwwww\" is "
+         "neither a key nor a duration; for example: 'k2 3s b2 p1 500ms c3 a q'\n"
+         "= 2\n");
     says(box, "demo",
-         "! kvctl: demo needs a terminal for its screen and keys; without one: kvctl "
-         "demo --script 'k2 3s b2 p1 3s a q'\n"
+         "! kvctl: demo needs a terminal or a script; for example: kvctl demo --script "
+         "'k2 3s b2 p1 3s a q'\n"
          "= 2\n");
     says(box, "demo --script q",
-         "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the "
-         "package kvd, or build it: make\n"
+         "! kvctl: cannot find kvd next to kvctl or in PATH; install the kvd package, "
+         "or build it with: make\n"
          "= 2\n");
 }
 
@@ -505,7 +502,7 @@ static void keys_choose_nodes_and_break_them(void **state)
                      {.shown = "> node 3   killed, 0 s", .keys = "\033[Ac"},
                      {.shown = "> node 2   cut off, 0 s", .keys = "1b"},
                      {.shown = "No majority: 2 of 3", .keys = "a"},
-                     {.shown = "node 3   starts", .keys = "q"}),
+                     {.shown = "node 3   starting", .keys = "q"}),
                on_screen, "--nodes 3 --keep kept"),
         "! kvd demo: 3 nodes in kept\n");
     assert_null(step->keys);

@@ -52,15 +52,15 @@ static void a_frame_is_this_text(void **state)
         "other terminals: kvctl --endpoints 127.0.0.1:21020 status\n"
         "page: http://127.0.0.1:21022\n"
         "\n"
-        "   node 1   killed, 4 s         "
-        "writes  _________________.=_##   2,310 a second\n"
+        "   node 1   killed, 4 s         writes  _________________.=_##   2,310 a "
+        "second\n"
         "   node 2   leads 3             longest time without a write: 0.21 s\n"
         " > node 3   leads 4\n"
         "   node 4   leads 1             48,212 acknowledged\n"
         "   node 5   cut off, 3 min           0 lost\n"
         "\n"
-        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   "
-        "q quit");
+        " 1-5 select   k kill   p pause   c cut off   b bring back   a all back   q "
+        "quit");
 }
 
 static void it_fits_every_screen(void **state)
@@ -96,8 +96,8 @@ static void reports_quorum_loss(void **state)
     assert_null(strstr(usual(&v), "No majority"));
     assert_non_null(strstr(usual(&v), "disk full"));
     v.nodes[4] = (struct demo_node_view){.state = DEMO_ENDED, .ended = 137};
-    assert_non_null(strstr(usual(&v), "No majority: 3 of 5 nodes are out"));
-    assert_non_null(strstr(usual(&v), "node 4   ended, status 137"));
+    assert_non_null(strstr(usual(&v), "No majority: 3 of 5 nodes are unavailable"));
+    assert_non_null(strstr(usual(&v), "node 4   exited, status 137"));
     v.nodes_count = 3;
     assert_null(strstr(usual(&v), "No majority"));
     assert_null(strstr(usual(&v), "node 4"));
@@ -144,15 +144,15 @@ static void each_state_has_its_words_and_its_colour(void **state)
         "kvctl --endpoints 127.0.0.1:21 status\n"
         "page: http://127.0.0.1:22\n"
         "\n"
-        "   node 1   \033[33mno answer, 119 s\033[m    writes  ▁▂▂▂▃▃▃▄▄▄▅▅▅▆▆▆▇▇▇▇▇▇  "
+        "   node 1   \033[33mno reply, 119 s\033[m     writes  ▁▂▂▂▃▃▃▄▄▄▅▅▅▆▆▆▇▇▇▇▇▇  "
         "    41 a second\n"
-        "   node 2   \033[33mstarts, 2 min\033[m       longest time without a write: "
+        "   node 2   \033[33mstarting, 2 min\033[m     longest time without a write: "
         "0.21 s\n"
-        "\033[1m > node 3   \033[m\033[33mstarts, 119 min\033[m\n"
+        "\033[1m > node 3   \033[m\033[33mstarting, 119 min\033[m\n"
         "   node 4   \033[1;31mcut off, 2 h\033[m        48,212 acknowledged\n"
-        "   node 5   \033[1;31mended, status 9\033[m     \033[1;32m     0 lost\033[m\n"
+        "   node 5   \033[1;31mexited, status 9\033[m    \033[1;32m     0 lost\033[m\n"
         "\n"
-        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        " 1-5 select   k kill   p pause   c cut off   b bring back   a all back   q "
         "quit\n"
         "\n"
         "\033[33mthe\033[m \033[33mdisk\033[m \033[33mis\033[m \033[33mfull\033[m");
@@ -169,16 +169,16 @@ static void each_state_has_its_words_and_its_colour(void **state)
         "   node 1   paused, 9 h         writes  _...:::---===+++######      41 a "
         "second\n"
         "   node 2   killed, 2 min       longest time without a write: 0.21 s\n"
-        " > node 3   starts, 119 min\n"
+        " > node 3   starting, 119 min\n"
         "   node 4   cut off, 2 h        48,212 acknowledged\n"
         "   node 5   leads 6                 12 lost\n"
         "\n"
-        " 1-5 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        " 1-5 select   k kill   p pause   c cut off   b bring back   a all back   q "
         "quit\n"
         "\n"
-        "No majority: 3 of 5 nodes are out. Reads and writes wait until 3 work "
-        "together\n"
-        "again.");
+        "No majority: 3 of 5 nodes are unavailable. Reads and writes wait until 3 "
+        "can\n"
+        "communicate.");
 }
 
 static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
@@ -202,7 +202,7 @@ static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
         " 48,212 acknowledged\n"
         "      0 lost\n"
         "\n"
-        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back\n"
+        " 1-3 select   k kill   p pause   c cut off   b bring back   a all back\n"
         "q quit");
     assert_string_equal(drawn(&v, (struct demo_screen){41, 24, false, false}),
                         "kvd demo: 3 nodes in /tmp/kvd-demo.x81f\n"
@@ -219,7 +219,7 @@ static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
                         " 48,212 acknowledged\n"
                         "      0 lost\n"
                         "\n"
-                        " 1-3 choose   k kill   p pause\n"
+                        " 1-3 select   k kill   p pause\n"
                         "c cut off   b bring back   a all back\n"
                         "q quit");
     assert_non_null(strstr(drawn(&v, (struct demo_screen){42, 24, false, false}),
@@ -244,7 +244,7 @@ static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
         "                                48,212 acknowledged\n"
         "                                     0 lost\n"
         "\n"
-        "All nodes are brought back. Keys still to read: 1,234. Ctrl-C ends at once.");
+        "Bringing all nodes back. Keys left to read: 1,234. Ctrl-C exits immediately.");
 }
 
 static void a_low_screen_keeps_what_matters_most(void **state)
@@ -264,7 +264,7 @@ static void a_low_screen_keeps_what_matters_most(void **state)
         " > node 3   leads 4\n"
         "                                48,212 acknowledged\n"
         "                                     0 lost\n"
-        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        " 1-3 select   k kill   p pause   c cut off   b bring back   a all back   q "
         "quit\n"
         "why");
     assert_string_equal(
@@ -274,7 +274,7 @@ static void a_low_screen_keeps_what_matters_most(void **state)
         "   node 2   leads 3             longest time without a write: 0.21 s\n"
         " > node 3   leads 4\n"
         "                                     0 lost\n"
-        " 1-3 choose   k kill   p pause   c cut off   b bring back   a all back   q "
+        " 1-3 select   k kill   p pause   c cut off   b bring back   a all back   q "
         "quit\n"
         "why");
     assert_string_equal(drawn(&v, (struct demo_screen){60, 8, false, false}),
@@ -283,7 +283,7 @@ static void a_low_screen_keeps_what_matters_most(void **state)
                         " > node 3   leads 4\n"
                         " writes  _________________.=_##   2,310 a second\n"
                         "      0 lost\n"
-                        " 1-3 choose   k kill   p pause   c cut off   b bring back\n"
+                        " 1-3 select   k kill   p pause   c cut off   b bring back\n"
                         "a all back   q quit\n"
                         "why");
     assert_string_equal(drawn(&v, (struct demo_screen){60, 5, false, false}),
@@ -291,7 +291,7 @@ static void a_low_screen_keeps_what_matters_most(void **state)
                         "   node 2   leads 3\n"
                         " > node 3   leads 4\n"
                         "      0 lost\n"
-                        " 1-3 choose   k kill   p pause   c cut off   b bring back");
+                        " 1-3 select   k kill   p pause   c cut off   b bring back");
     assert_string_equal(drawn(&v, (struct demo_screen){60, 2, false, false}),
                         "   node 1   killed, 4 s\n"
                         "      0 lost");

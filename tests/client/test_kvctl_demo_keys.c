@@ -35,16 +35,16 @@ static void words_are_steps(void **state)
 static void reports_an_invalid_step(void **state)
 {
     static const char *const rows[][3] = {
-        {"k1 k4", "k4", "no node"},
-        {"k0", "k0", "no node"},
-        {"10", "10", "its unit"},
+        {"k1 k4", "k4", "does not exist"},
+        {"k0", "k0", "does not exist"},
+        {"10", "10", "with a unit"},
         {"a1", "a1", "neither"},
         {"k2s", "k2s", "neither"},
         {"kill 2", "kill", "neither"},
         {"-1s", "-1s", "neither"},
         {"k1,k2", "k1,k2", "neither"},
-        {"q 1s", "1s", "behind q"},
-        {"k4294967297", "k4294967297", "no node"},
+        {"q 1s", "1s", "after q"},
+        {"k4294967297", "k4294967297", "does not exist"},
         {"k000000000000000000000001", "k000000000000000000000001", "neither"}};
 
     (void)state;

@@ -15,7 +15,7 @@ static void nobody_to_connect_to_exits_3(void **state)
         assert_non_null(strstr(box->err, "127.0.0.1:11 (connection refused)"));
     }
     assert_int_equal(run(box, "get greeting"), 3);
-    assert_message(box, "Name them with: --endpoints");
+    assert_message(box, "specify them with: --endpoints");
     assert_int_equal(run(box, "status --endpoints 127.0.0.1:1"), 3);
 }
 
@@ -47,7 +47,9 @@ static void reports_a_mistyped_variable(void **state)
     assert_int_equal(run(box, "put a b"), 0); /* --endpoints says where to go. */
     box->without_endpoints = true;
     assert_int_equal(run(box, "get a"), 2);
-    assert_message(box, "KVCTL_ENDPOINT is not read; did you mean KVCTL_ENDPOINTS?");
+    assert_message(
+        box,
+        "unknown environment variable KVCTL_ENDPOINT; did you mean KVCTL_ENDPOINTS?");
     assert_int_equal(unsetenv("KVCTL_ENDPOINT"), 0);
 }
 
@@ -139,11 +141,11 @@ static void finds_the_endpoints_beside_its_build_dir(void **state)
     assert_message(box, "127.0.0.1:2 (connection refused)");
     assert_int_equal(unlink("cluster/endpoints"), 0);
     assert_int_equal(run(box, "get greeting"), 3);
-    (void)snprintf(hint, sizeof hint,
-                   "it is not known which nodes to ask. Start a cluster with: make -C "
-                   "'%s/top' up, or name them with: --endpoints HOST:PORT,... (or "
-                   "KVCTL_ENDPOINTS)\n",
-                   box->directory);
+    (void)snprintf(
+        hint, sizeof hint,
+        "no endpoints are configured; start a cluster with: make -C '%s/top' up, or "
+        "specify endpoints with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n",
+        box->directory);
     assert_message(box, hint);
 
     (void)unlink("top/scripts/cluster.sh");
@@ -161,13 +163,13 @@ static void endpoints_that_cannot_be_read_are_named(void **state)
     assert_int_equal(mkdir("cluster", 0700), 0);
     assert_int_equal(symlink("endpoints", "cluster/endpoints"), 0); /* A circle. */
     assert_int_equal(run(box, "get greeting"), 3);
-    assert_message(box, "cannot read which nodes to ask from ./cluster/endpoints: Too "
-                        "many levels of symbolic links. Name them with: --endpoints "
-                        "HOST:PORT,...");
+    assert_message(
+        box, "cannot read the endpoints from ./cluster/endpoints: Too many levels of "
+             "symbolic links; specify them with: --endpoints HOST:PORT,...");
     (void)unlink("cluster/endpoints");
     endpoints_write("cluster/endpoints", " \n"); /* Says nothing. */
     assert_int_equal(run(box, "get greeting"), 3);
-    assert_message(box, "it is not known which nodes to ask. Name them with");
+    assert_message(box, "no endpoints are configured; specify them with");
 }
 
 static const struct CMUnitTest tests[] = {

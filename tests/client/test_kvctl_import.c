@@ -169,24 +169,24 @@ static void errors_include_the_line_number(void **state)
 {
     (void)state;
     assert_reads(A "\n{\"key\":\"b\",\"value\":\"2\",\"ttl\":\"2s\"}\n",
-                 "a=1 2: there is no field \"ttl\"; did you mean: \"ttl_ms\":2000");
+                 "a=1 2: unknown field \"ttl\"; did you mean: \"ttl_ms\":2000");
     assert_reads("{\"key\":\"b\",\"vlaue\":\"2\"}",
-                 "1: there is no field \"vlaue\"; did you mean: \"value\":\"ann\"");
-    assert_reads("{\"KEY\":\"b\"}", "1: there is no field \"KEY\"; did you mean...");
+                 "1: unknown field \"vlaue\"; did you mean: \"value\":\"ann\"");
+    assert_reads("{\"KEY\":\"b\"}", "1: unknown field \"KEY\"; did you mean...");
     assert_reads("key;value\nb;2\n",
-                 "1: \"key;value\" is no JSON object; is it text...");
-    assert_reads("{\"key\":\"K\xf6ln\"}", "1: it is not encoded as UTF-8. If it is...");
+                 "1: \"key;value\" is not a JSON object; is the file plain text...");
+    assert_reads("{\"key\":\"K\xf6ln\"}", "1: invalid UTF-8. If the file is...");
     /* A line that lacks its end does not take the next ones with it. */
     assert_reads("{\"key\":\"b\",\"value\":\"2\"\n" A "\n" B,
-                 "1: it is no JSON: '}' expected near '{' in line 2...");
+                 "1: invalid JSON: '}' expected near '{' in line 2...");
     assert_reads("{\"key\":\"b\",\"value\":\"2}\n" A,
-                 "1: it is no JSON: unexpected new...");
-    assert_reads(A "\n{\"key\":\"b\",\"va", "a=1 2: it ends in the middle...");
-    assert_reads("\n[" A ",", "a=1 2: the list that begins here does not end...");
+                 "1: invalid JSON: unexpected new...");
+    assert_reads(A "\n{\"key\":\"b\",\"va", "a=1 2: the JSON object is incomplete...");
+    assert_reads("\n[" A ",", "a=1 2: the array that begins here is not closed...");
     assert_reads("{\"key\":\"b\",\"value\":2}", "1: \"value\" must be a string...");
     assert_reads("{\"key\":\"b\",\"value_b64\":\"AAE=\\u0000\"}",
-                 "1: \"value_b64\" is no base64");
-    assert_reads("{\"key\":\"b\",\"key\":\"c\"}", "1: it is no JSON: duplicate...");
+                 "1: \"value_b64\" is not valid base64");
+    assert_reads("{\"key\":\"b\",\"key\":\"c\"}", "1: invalid JSON: duplicate...");
 }
 
 /* Strings in dumps of other stores are base64; those that were decoded since, as by jq
@@ -218,7 +218,7 @@ static void dumps_of_consul_and_etcd_are_decoded(void **state)
                  "{\"key\":\"b\",\"flags\":0,\"value\":\"true\"}\n",
                  "a=hello b=true ");
     assert_reads("{\"key\":\"b\",\"flags\":0,\"value\":\"true\"}\n",
-                 "1: \"value\" can be text or the base64 of bytes...");
+                 "1: \"value\" could be plain text or base64...");
     assert_reads("{\"key\":\"Zm9v\",\"value\":\"YmFy\"}", "Zm9v=YmFy ");
 
     s = read_file(leased, strlen(leased), 1000, 0);
@@ -234,9 +234,9 @@ static void a_list_can_be_read_from_its_middle(void **state)
     struct seen s = read_file(pretty, strlen(pretty) - strlen(B "\n]\n"), 1000, 0);
 
     (void)state;
-    assert_string_equal(s.text,
-                        "a=1 1: the list that begins here does not end; is all of the "
-                        "file there?");
+    assert_string_equal(
+        s.text,
+        "a=1 1: the array that begins here is not closed; is the file truncated?");
     assert_int_equal(s.lines, 5);
     s = read_file(pretty, strlen(pretty), 30, s.lines);
     assert_string_equal(s.text, "b=2 (5) ");
@@ -297,7 +297,7 @@ static void base64_is_read_strictly(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         char line[128];
-        char wanted[128] = "1: \"value_b64\" is no base64";
+        char wanted[128] = "1: \"value_b64\" is not valid base64";
 
         (void)snprintf(line, sizeof line, "{\"key\":\"a\",\"value_b64\":\"%s\"}",
                        rows[i].text);
@@ -397,11 +397,11 @@ static void counts_only_meaningful_dropped_fields(void **state)
         assert_int_equal(s.lost, rows[i].lost);
     }
     assert_reads("{\"key\":\"a\",\"value\":\"b\",\"owner\":1}",
-                 "1: there is no field \"owner\". A line looks like: "
+                 "1: unknown field \"owner\". A line looks like: "
                  "{\"key\":\"user/1\",\"value\":\"ann\"}");
     assert_reads("{\"key\":\"\",\"value\":\"b\"}", "1: the key is empty");
     assert_reads("{\"key\":\"a\",\"key_b64\":\"YQ==\",\"value\":\"b\"}",
-                 "1: it must have one of \"key\" and \"key_b64\"...");
+                 "1: the object must have exactly one of \"key\" and \"key_b64\"...");
 }
 
 /* Errors show the start of a line that is not an object; objects have a size limit. */
@@ -412,13 +412,14 @@ static void long_lines_are_cut(void **state)
 
     (void)state;
     memset(text, 'x', sizeof text - 1);
-    assert_reads(text,
-                 "1: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\""
-                 " is no JSON object...");
+    assert_reads(
+        text,
+        "1: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\" is not a "
+        "JSON object...");
     memcpy(text, "{\"key\":\"", 8);
     s = read_file(text, strlen(text), 1000, 0);
     assert_string_equal(s.text,
-                        "1: it is longer than 8 MiB; a value has at most 1 MiB");
+                        "1: the JSON object exceeds 8 MiB; a value has at most 1 MiB");
 }
 
 static void identifies_other_formats_by_their_first_bytes(void **state)

@@ -74,27 +74,27 @@ static void kvd_is_the_first_program_of_that_name_in_path(void **state)
 
     options_reset(1);
     file_create("plain/kvd", "");
-    file_create("folder/kvd/a", "");
+    file_create("dir/kvd/a", "");
     kvd_write("kvd", "");
     kvd_write("last/kvd", "");
-    variable_set("PATH", "plain::folder:none:bin:last");
+    variable_set("PATH", "plain::dir:none:bin:last");
     part_says(box, opens, "status",
               "| bin/kvd in kept\n"
               "| 127.0.0.1:15010\n"
               "| 1=127.0.0.1:15010:15011\n"
               "| bound 1:15010 1:15011 1:15012\n");
     options_reset(1);
-    variable_set("PATH", "plain:folder:");
+    variable_set("PATH", "plain:dir:");
     part_says(
         box, opens, "status",
-        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the "
-        "package kvd, or build it: make\n"
+        "! kvctl: cannot find kvd next to kvctl or in PATH; install the kvd package, "
+        "or build it with: make\n"
         "= 2\n");
     variable_set("PATH", NULL);
     part_says(
         box, opens, "status",
-        "! kvctl: the program kvd is neither beside kvctl nor in PATH. Install the "
-        "package kvd, or build it: make\n"
+        "! kvctl: cannot find kvd next to kvctl or in PATH; install the kvd package, "
+        "or build it with: make\n"
         "= 2\n");
     assert_string_equal(ports.bound.bytes, "");
 }
@@ -126,14 +126,14 @@ static void ports_are_taken_all_or_none_and_else_100_further(void **state)
     ports.to = 19910;
     part_says(
         box, opens, "status",
-        "! kvctl: no ports of 127.0.0.1 from 15000 to 19999: Address already in use. "
-        "See: ss -tanp\n"
+        "! kvctl: cannot bind ports of 127.0.0.1 from 15000 to 19999: Address already "
+        "in use. See: ss -tanp\n"
         "= 7\n");
     ports.error = EADDRNOTAVAIL;
     part_says(
         box, opens, "status",
-        "! kvctl: no ports of 127.0.0.1 from 15000 to 15099: Cannot assign requested "
-        "address. See: ip address show lo\n"
+        "! kvctl: cannot bind ports of 127.0.0.1 from 15000 to 15099: Cannot assign "
+        "requested address. See: ip address show lo\n"
         "= 7\n");
     assert_int_equal(access("kept", F_OK), -1);
 }
@@ -199,20 +199,20 @@ static void reports_an_exited_node_with_its_last_output(void **state)
 
     kvd_ends("echo first; echo last words >&2; echo; exit 3");
     part_says(box, runs, "status",
-              "! kvctl: node 2 has ended with status 3: last words\n"
+              "! kvctl: node 2 exited with status 3: last words\n"
               "= 7\n");
     kvd_ends("printf x; kill -KILL $$");
     part_says(box, runs, "status",
-              "! kvctl: node 2 has ended with status 137: x\n"
+              "! kvctl: node 2 exited with status 137: x\n"
               "= 7\n");
     kvd_ends("echo; cat");
     stdin_set(box, "not for a node\n");
     part_says(box, runs, "status",
-              "! kvctl: node 2 has ended with status 0: it says nothing\n"
+              "! kvctl: node 2 exited with status 0: its log is empty\n"
               "= 7\n");
     kvd_ends("printf '%02000d\\n%s' 0 end");
     part_says(box, runs, "status",
-              "! kvctl: node 2 has ended with status 0: end\n"
+              "! kvctl: node 2 exited with status 0: end\n"
               "= 7\n");
     kvd_ends("printf '1%01023d' 0");
     assert_int_equal(run_part(box, "status", runs), CTL_DATA);
@@ -222,8 +222,8 @@ static void reports_an_exited_node_with_its_last_output(void **state)
     file_create("bin/kvd", "#!/no/such/shell\n");
     part_says(
         box, runs, "status",
-        "! kvctl: node 1 has ended with status 127: cannot run bin/kvd: No such file "
-        "or directory\n"
+        "! kvctl: node 1 exited with status 127: cannot run bin/kvd: No such file or "
+        "directory\n"
         "= 7\n");
 }
 
@@ -250,7 +250,7 @@ static void waiting_ends_after_two_minutes_or_at_a_signal(void **state)
     ports.connect_error = ECONNREFUSED;
     loop_hooks.on_wait = log_await;
     part_says(box, runs, "status",
-              "! kvctl: node 1 does not serve after 120 s: still busy\n"
+              "! kvctl: node 1 is not ready after 120 s: still busy\n"
               "= 3\n");
     assert_int_equal(fake_clock.elapsed_ms, 120050);
     options_reset(1);
@@ -405,24 +405,26 @@ static void a_dir_that_is_not_kept_is_in_tmpdir_and_goes(void **state)
     variable_set("TMPDIR", "missing");
     part_says(
         box, temporary, "status",
-        "! kvctl: cannot make a folder in missing: No such file or directory. Name "
-        "another place: TMPDIR=DIR\n"
+        "! kvctl: cannot create a directory in missing: No such file or directory; set "
+        "TMPDIR to use another location\n"
         "= 7\n");
     variable_set("TMPDIR", before);
     options.keep = "bin";
     part_says(
         box, opens, "status",
-        "! kvctl: --keep bin: it is in use, or not empty. Name a new or empty folder\n"
+        "! kvctl: --keep bin: the directory is in use or not empty; specify a new or "
+        "empty directory\n"
         "= 2\n");
     options.keep = "bin/kvd";
-    part_says(box, opens, "status",
-              "! kvctl: --keep bin/kvd: Not a directory. Name a new or empty folder\n"
-              "= 2\n");
-    options.keep = "a/b";
     part_says(
         box, opens, "status",
-        "! kvctl: --keep a/b: No such file or directory. Name a new or empty folder\n"
+        "! kvctl: --keep bin/kvd: Not a directory; specify a new or empty directory\n"
         "= 2\n");
+    options.keep = "a/b";
+    part_says(box, opens, "status",
+              "! kvctl: --keep a/b: No such file or directory; specify a new or empty "
+              "directory\n"
+              "= 2\n");
 }
 
 static const struct CMUnitTest tests[] = {

@@ -29,7 +29,7 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
     auth_lock(box);
     assert_string_equal(
         transcript(box, login(box, "prod/ca.crt", ""), NULL)->bytes,
-        "| kvctl uses the context \"shop@127.0.0.1:PORT1\" from now on, as shop\n"
+        "| kvctl now uses the context \"shop@127.0.0.1:PORT1\", as shop\n"
         "+ config 700 /\n"
         "+ config/kvctl 700 /\n"
         "+ config/kvctl/.current 644 shop@127.0.0.1:PORT1\\n\n"
@@ -59,11 +59,12 @@ static void a_login_that_works_is_kept_as_a_context(void **state)
         "= 6\n");
     assert_string_equal(
         transcript(box, login(box, "prod/ca.crt", "--context prod/root"), NULL)->bytes,
-        "! kvctl: the context prod/root has a key; name another: --context NAME\n"
+        "! kvctl: context prod/root already holds a certificate key; choose another "
+        "name with --context NAME\n"
         "= 2\n");
     assert_string_equal(
         transcript(box, login(box, "prod/ca.crt", "--context none"), NULL)->bytes,
-        "! kvctl: \"none\" cannot be the name of a context; see: kvctl context\n"
+        "! kvctl: \"none\" is not a valid context name; see: kvctl context\n"
         "= 2\n");
     says(box, "context del two",
          "+ config/kvctl/.current 644 none\\n\n"
@@ -85,23 +86,24 @@ static void stores_the_certificate_of_a_pinned_ca(void **state)
         (void)snprintf(hex + 2 * i, 3, "%02x", signers.all[0].hash[i]);
     }
     variable_set("KVCTL_CONTEXT", "other");
-    assert_string_equal(transcript(box, login(box, hex, "--context shop"), NULL)->bytes,
-                        "| kvctl uses the context \"shop\" from now on, as shop\n"
-                        "! kvctl: here KVCTL_CONTEXT goes before the current context\n"
-                        "+ config 700 /\n"
-                        "+ config/kvctl 700 /\n"
-                        "+ config/kvctl/.current 644 shop\\n\n"
-                        "+ config/kvctl/shop 700 /\n"
-                        "+ config/kvctl/shop/ca.crt 644 authority 1\n"
-                        "+ config/kvctl/shop/secret 600 open sesame\\n\n"
-                        "+ config/kvctl/shop/url 644 kvds://shop@127.0.0.1:PORT1\\n\n");
+    assert_string_equal(
+        transcript(box, login(box, hex, "--context shop"), NULL)->bytes,
+        "| kvctl now uses the context \"shop\", as shop\n"
+        "! kvctl: KVCTL_CONTEXT takes precedence over the current context\n"
+        "+ config 700 /\n"
+        "+ config/kvctl 700 /\n"
+        "+ config/kvctl/.current 644 shop\\n\n"
+        "+ config/kvctl/shop 700 /\n"
+        "+ config/kvctl/shop/ca.crt 644 authority 1\n"
+        "+ config/kvctl/shop/secret 600 open sesame\\n\n"
+        "+ config/kvctl/shop/url 644 kvds://shop@127.0.0.1:PORT1\\n\n");
     variable_set("KVCTL_CONTEXT", NULL);
     /* One that the system trusts needs no file, and an old one must not stay. */
     variable_set("SSL_CERT_FILE", "prod/ca.crt");
     says(box,
          textf("login kvds://shop@%s --secret-file word --context shop",
                fake_server_endpoint(box->server)),
-         "| kvctl uses the context \"shop\" from now on, as shop\n"
+         "| kvctl now uses the context \"shop\", as shop\n"
          "- config/kvctl/shop/ca.crt\n");
     variable_set("SSL_CERT_FILE", NULL);
 }
@@ -122,8 +124,8 @@ static void no_secret_stays_beside_a_url_that_could_not_be_written(void **state)
     variable_set("XDG_CONFIG_HOME", textf("%s/word/below", box->directory));
     assert_string_equal(
         transcript(box, login(box, "prod/ca.crt", "--context shop"), NULL)->bytes,
-        "! kvctl: cannot make the folder BOX/word/below: Not a directory. "
-        "XDG_CONFIG_HOME names another place for contexts\n"
+        "! kvctl: cannot create the directory BOX/word/below: Not a directory; set "
+        "XDG_CONFIG_HOME to store contexts elsewhere\n"
         "= 7\n");
 }
 
@@ -147,7 +149,7 @@ static void the_other_nodes_are_kept_if_the_one_that_was_named_is_in_the_map(
         textf(
             "login kvds://shop@%s,%s/?ca=prod/ca.crt --secret-file word --context shop",
             first, first),
-        "| kvctl uses the context \"shop\" from now on, as shop\n"
+        "| kvctl now uses the context \"shop\", as shop\n"
         "+ config/kvctl/shop/url 644 kvds://shop@127.0.0.1:PORT1,127.0.0.1:PORT1\\n\n");
     fake_server_stop(nodes[1]);
     kv_mem_free(map);
@@ -181,16 +183,17 @@ static void a_secret_is_one_line_of_1_to_256_bytes(void **state)
     part_says(box, secret_print, "get -",
               "| 256 bytes: 'aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa'\n");
     stdin_set(box, repeated('a', 257));
-    part_says(box, secret_print, "get -",
-              "! kvctl: stdin has more than 256 bytes; it must be the secret alone\n"
-              "= 2\n");
+    part_says(
+        box, secret_print, "get -",
+        "! kvctl: stdin has more than 256 bytes; it must contain only the secret\n"
+        "= 2\n");
     file_create("empty", "\n\n");
     part_says(box, secret_print, "get empty",
-              "! kvctl: empty is empty; it must be the secret alone\n"
+              "! kvctl: empty is empty; it must contain only the secret\n"
               "= 2\n");
     file_create("two", "\nb");
     part_says(box, secret_print, "get two",
-              "! kvctl: two has more than one line; it must be the secret alone\n"
+              "! kvctl: two has more than one line; it must contain only the secret\n"
               "= 2\n");
     part_says(
         box, secret_print, "get missing",
@@ -255,7 +258,7 @@ static void a_secret_is_asked_for_at_a_terminal_only(void **state)
     int slave = open(name, O_RDWR | O_NOCTTY | O_CLOEXEC);
 
     part_says(box, secret_ask, "status",
-              "! kvctl: cannot ask at the terminal: Inappropriate ioctl for device\n"
+              "! kvctl: cannot prompt on the terminal: Inappropriate ioctl for device\n"
               "= 7\n");
     auth_lock(box);
     box->runs_here = false;
@@ -265,13 +268,13 @@ static void a_secret_is_asked_for_at_a_terminal_only(void **state)
          textf("login shop@%s/?ca=prod/ca.crt --context c",
                fake_server_endpoint(box->server)),
          "! secret of shop: \n"
-         "! kvctl: what was typed is empty; it must be the secret alone\n"
+         "! kvctl: the input is empty; it must contain only the secret\n"
          "= 2\n");
     assert_int_equal(write(master, "open sesame\n", 12), 12);
     says(box,
          textf("login shop@%s/?ca=prod/ca.crt --context c",
                fake_server_endpoint(box->server)),
-         "| kvctl uses the context \"c\" from now on, as shop\n"
+         "| kvctl now uses the context \"c\", as shop\n"
          "! secret of shop: \n"
          "+ config 700 /\n"
          "+ config/kvctl 700 /\n"
@@ -296,16 +299,16 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
     file_create("config/kvctl/plain/url", "d:4");
     says(box, "context",
          "|    CONTEXT  USER  NODES\n"
-         "|    bad            (its file url cannot be read)\n"
+         "|    bad            (cannot read its url file)\n"
          "|    c9       ann   c:3\n"
          "| *  c10      root  a:7410,b:7410\n"
          "|    plain          d:4\n");
     says(box, "context c9",
-         "| kvctl uses the context \"c9\" from now on, as ann\n"
+         "| kvctl now uses the context \"c9\", as ann\n"
          "+ config/kvctl/.current 644 c9\\n\n");
     says(box, "context -o json",
-         "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(its file url cannot be "
-         "read)\",\"current\":false}\n"
+         "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(cannot read "
+         "its url file)\",\"current\":false}\n"
          "| {\"context\":\"c9\",\"user\":\"ann\",\"endpoints\":\"c:3\","
          "\"current\":true}\n"
          "| {\"context\":\"c10\",\"user\":\"root\",\"endpoints\":\"a:7410,b:7410\","
@@ -313,14 +316,14 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
          "| {\"context\":\"plain\",\"user\":\"\",\"endpoints\":\"d:4\","
          "\"current\":false}\n");
     says(box, "context plain",
-         "| kvctl uses the context \"plain\" from now on\n"
+         "| kvctl now uses the context \"plain\"\n"
          "+ config/kvctl/.current 644 plain\\n\n");
     says(box, "context prod/user-shop -o json",
          "| {\"context\":\"prod/user-shop\",\"user\":\"shop\"}\n"
          "+ config/kvctl/.current 644 BOX/prod/user-shop\\n\n");
     says(box, "context -o json",
-         "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(its file url cannot be "
-         "read)\",\"current\":false}\n"
+         "| {\"context\":\"bad\",\"user\":\"\",\"endpoints\":\"(cannot read "
+         "its url file)\",\"current\":false}\n"
          "| {\"context\":\"c9\",\"user\":\"ann\",\"endpoints\":\"c:3\","
          "\"current\":false}\n"
          "| {\"context\":\"c10\",\"user\":\"root\",\"endpoints\":\"a:7410,b:7410\","
@@ -338,15 +341,15 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
          "kvctl context\n"
          "= 1\n");
     says(box, "context kvds://a:b@c",
-         "! kvctl: a secret on the command line can be read by everybody on this "
-         "machine; use kvctl login, or KVCTL_ENDPOINTS\n"
+         "! kvctl: a secret on the command line is visible to all users of this "
+         "machine; use kvctl login or KVCTL_ENDPOINTS\n"
          "= 2\n");
     says(box, "context none",
-         "| kvctl uses no context from now on\n"
+         "| kvctl now uses no context\n"
          "+ config/kvctl/.current 644 none\\n\n");
     says(box, "context none -o json", "| {\"context\":null,\"user\":\"\"}\n");
     says(box, "context c10",
-         "| kvctl uses the context \"c10\" from now on, as root\n"
+         "| kvctl now uses the context \"c10\", as root\n"
          "+ config/kvctl/.current 644 c10\\n\n");
     says(box, "context del plain",
          "- config/kvctl/plain\n"
@@ -359,8 +362,8 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
          "- config/kvctl/c9/url\n"
          "= 7\n");
     says(box, "context del prod/root",
-         "! kvctl: prod/root is a folder of yours; to stop using it: kvctl context "
-         "none\n"
+         "! kvctl: prod/root is a path, and kvctl deletes only its own contexts; to "
+         "stop using it: kvctl context none\n"
          "= 2\n");
     says(box, "context drop c10",
          "! kvctl: too many arguments; usage: kvctl context [NAME | del NAME]\n"
@@ -368,10 +371,10 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
     variable_set("KVCTL_ENDPOINTS", "e:5");
     says(box, "context",
          "|    CONTEXT  USER  NODES\n"
-         "|    bad            (its file url cannot be read)\n"
-         "|    c9             (its file url cannot be read)\n"
+         "|    bad            (cannot read its url file)\n"
+         "|    c9             (cannot read its url file)\n"
          "| *  c10      root  a:7410,b:7410\n"
-         "! kvctl: here KVCTL_ENDPOINTS goes before the current context\n");
+         "! kvctl: KVCTL_ENDPOINTS takes precedence over the current context\n");
     says(box, "context del c10",
          "+ config/kvctl/.current 644 none\\n\n"
          "- config/kvctl/c10\n"
@@ -381,9 +384,9 @@ static void contexts_are_listed_chosen_and_deleted(void **state)
          "- config/kvctl/c10/url\n");
     says(box, "context",
          "|   CONTEXT  USER  NODES\n"
-         "|   bad            (its file url cannot be read)\n"
-         "|   c9             (its file url cannot be read)\n");
-    says(box, "context none", "| kvctl uses no context from now on\n");
+         "|   bad            (cannot read its url file)\n"
+         "|   c9             (cannot read its url file)\n");
+    says(box, "context none", "| kvctl now uses no context\n");
 }
 
 static void a_dir_that_is_the_only_context_is_listed(void **state)
@@ -392,7 +395,7 @@ static void a_dir_that_is_the_only_context_is_listed(void **state)
 
     file_create("home/mine/url", "a:1");
     says(box, "context ~/mine",
-         "| kvctl uses the context \"~/mine\" from now on\n"
+         "| kvctl now uses the context \"~/mine\"\n"
          "+ config 700 /\n"
          "+ config/kvctl 700 /\n"
          "+ config/kvctl/.current 644 BOX/home/mine\\n\n");
@@ -401,7 +404,8 @@ static void a_dir_that_is_the_only_context_is_listed(void **state)
          "\"current\":true}\n");
     file_create("config/kvctl/.current", "\n");
     says(box, "context",
-         "! kvctl: there is no context; kvctl login or kvctl cert create makes one\n");
+         "! kvctl: there are no contexts; create one with kvctl login or kvctl cert "
+         "create\n");
 }
 
 static int dir_print(struct ctl *ctl)
@@ -429,16 +433,16 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
     part_says(box, dir_print, "get a", "| BOX/config/kvctl/a, free: a-3\n");
     part_says(box, name_print, "get none", "| none-2\n");
     part_says(box, dir_print, "get none",
-              "! kvctl: \"none\" cannot be the name of a context; see: kvctl context\n"
+              "! kvctl: \"none\" is not a valid context name; see: kvctl context\n"
               "= 2\n");
     part_says(box, dir_print, "get ''",
-              "! kvctl: \"\" cannot be the name of a context; see: kvctl context\n"
+              "! kvctl: \"\" is not a valid context name; see: kvctl context\n"
               "= 2\n");
     part_says(box, dir_print, "get .a",
-              "! kvctl: \".a\" cannot be the name of a context; see: kvctl context\n"
+              "! kvctl: \".a\" is not a valid context name; see: kvctl context\n"
               "= 2\n");
     part_says(box, dir_print, "get 'a\nb'",
-              "! kvctl: \"a\\nb\" cannot be the name of a context; see: kvctl context\n"
+              "! kvctl: \"a\\nb\" is not a valid context name; see: kvctl context\n"
               "= 2\n");
     assert_int_equal(run_part(box, textf("get %s", repeated('n', 200)), dir_print),
                      CTL_OK);
@@ -450,21 +454,24 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
     variable_set("XDG_CONFIG_HOME", "relative");
     part_says(box, dir_print, "get a", "| BOX/home/.config/kvctl/a, free: a\n");
     says(box, "context none",
-         "| kvctl uses no context from now on\n"
+         "| kvctl now uses no context\n"
          "+ home 700 /\n"
          "+ home/.config 700 /\n"
          "+ home/.config/kvctl 700 /\n"
          "+ home/.config/kvctl/.current 644 none\\n\n");
     variable_set("HOME", "");
     part_says(box, dir_print, "get a",
-              "! kvctl: there is no folder for contexts; set HOME or XDG_CONFIG_HOME\n"
+              "! kvctl: cannot locate the directory for contexts; set HOME or "
+              "XDG_CONFIG_HOME\n"
               "= 7\n");
     part_says(box, name_print, "get a", "| a\n");
     says(box, "context none",
-         "! kvctl: there is no folder for contexts; set HOME or XDG_CONFIG_HOME\n"
+         "! kvctl: cannot locate the directory for contexts; set HOME or "
+         "XDG_CONFIG_HOME\n"
          "= 7\n");
     says(box, "context",
-         "! kvctl: there is no context; kvctl login or kvctl cert create makes one\n");
+         "! kvctl: there are no contexts; create one with kvctl login or kvctl cert "
+         "create\n");
 }
 
 static int length_print(struct ctl *ctl)

@@ -54,7 +54,7 @@ static void rejection_shows_the_servers_message(void **state)
 
         if (error == KV_EUNKNOWN) {
             assert_int_equal(status, CTL_UNKNOWN);
-            assert_message(box, "try again, that does no harm");
+            assert_message(box, "it is safe to try again");
         } else if (error == KV_EDENIED || error == KV_EDAMAGED) {
             assert_int_equal(status, error == KV_EDENIED ? CTL_AUTH : CTL_DATA);
             assert_message(box, kv_err_word(error));
@@ -87,7 +87,7 @@ static void without_a_server_nothing_is_refused(void **state)
     fake_server_script(box->server, (struct fake_step){.method = RPC_CLUSTER_REPLACE,
                                                        .action = FAKE_DROP});
     assert_int_equal(run(box, "node replace 3"), CTL_UNKNOWN);
-    assert_message(box, "try again, that does no harm");
+    assert_message(box, "it is safe to try again");
 }
 
 static const struct CMUnitTest tests[] = {

@@ -53,7 +53,7 @@ static void a_prefix_stands_once_and_goes_with_its_last_action(void **state)
     assert_true(take("write,lock:a/") && take("like:web") && take("audit:"));
     assert_string_equal(permissions_text(&ctl, &user), "read watch a/; admin");
     assert_true(take("all:a/") && take("admin"));
-    assert_string_equal(permissions_text(&ctl, &user), "no rights");
+    assert_string_equal(permissions_text(&ctl, &user), "no permissions");
 }
 
 static void a_prefix_may_have_any_bytes(void **state)
@@ -99,7 +99,7 @@ static void invalid_words_grant_nothing(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         assert_int_equal(give(wrong[i]), CTL_USAGE);
     }
-    assert_string_equal(permissions_text(&ctl, &user), "no rights");
+    assert_string_equal(permissions_text(&ctl, &user), "no permissions");
 }
 
 static void a_row_has_bounds(void **state)

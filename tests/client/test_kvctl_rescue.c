@@ -232,10 +232,10 @@ static void one_node_of_three_is_enough(void **state)
 
         report(net, 1);
         plan = plan_of(box, "--lost 2,3 n1.json");
-        assert_non_null(strstr(box->err, "groups meta 1 2 3: go on with what node 1 "
-                                         "has"));
-        assert_non_null(strstr(box->err, "Acknowledged writes that only lost nodes had "
-                                         "are gone"));
+        assert_non_null(
+            strstr(box->err, "groups meta 1 2 3: continue from the log of node 1,"));
+        assert_non_null(strstr(
+            box->err, "Acknowledged writes that only the lost nodes stored are lost"));
         rescued(net, 1, plan);
         net->nodes[1].config.level_max = LEVEL_NEWEST;
         assert_int_equal(net_start(net, 1), 0);
@@ -337,7 +337,7 @@ static void a_rescue_can_be_done_again(void **state)
 
         /* It has gone on since: once is enough. */
         assert_int_equal(carry_out(net, 1, plan, text), KV_EINVAL);
-        assert_non_null(strstr(text, "was carried out before"));
+        assert_non_null(strstr(text, "has already been applied"));
         kv_mem_free(plan);
         net_free(net);
         files_drop();
@@ -367,7 +367,7 @@ static void a_plan_fits_what_was_reported_only(void **state)
         rescue_report_map_read(mem_store_base(net->nodes[1].store), true, map), 0);
     assert_int_equal(map->epoch, 1);
     assert_int_equal(carry_out(net, 2, plan, text), KV_EINVAL);
-    assert_non_null(strstr(text, "without this folder's report"));
+    assert_non_null(strstr(text, "does not include this data directory's report"));
     assert_int_equal(net_start(net, 1), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
     keys_are(net, 1, "new");
@@ -442,7 +442,7 @@ static void groups_with_a_majority_go_on_as_they_are(void **state)
         }
     }
     plan = plan_of(box, words);
-    assert_non_null(strstr(box->err, "nothing that was acknowledged is missing"));
+    assert_non_null(strstr(box->err, "no acknowledged write is lost"));
     for (uint32_t node = 1; node <= 5; node++) {
         if (node != lost[0] && node != lost[1]) {
             rescued(net, node, plan);
@@ -497,7 +497,7 @@ static void writes_that_needed_a_lost_disk_go_on(void **state)
             net_kill(net, node);
         }
         plan = plan_of(box, words);
-        assert_null(strstr(box->err, "are gone"));
+        assert_null(strstr(box->err, "are lost"));
         for (uint32_t node = 1; node < nodes; node++) {
             rescued(net, node, plan);
         }
@@ -598,7 +598,7 @@ static void replicas_that_were_given_away_are_no_copies(void **state)
     plan = plan_of(box, lost == 1   ? "--lost 1 n2.json n3.json"
                         : lost == 2 ? "--lost 2 n1.json n3.json"
                                     : "--lost 3 n1.json n2.json");
-    if (strstr(box->err, "all their keys are gone; they begin empty") == NULL) {
+    if (strstr(box->err, "all their keys are lost; they restart empty") == NULL) {
         fail_msg("%s", box->err);
     }
     for (uint32_t node = 1; node <= 3; node++) {
@@ -640,7 +640,7 @@ static void a_group_of_which_nothing_is_left_begins_empty(void **state)
         }
     }
     plan = plan_of(box, words);
-    assert_non_null(strstr(box->err, "all their keys are gone; they begin empty"));
+    assert_non_null(strstr(box->err, "all their keys are lost; they restart empty"));
     for (uint32_t node = 1; node <= 5; node++) {
         if (map_replica_on_node(&g, node) == 0) {
             rescued(net, node, plan);

@@ -141,7 +141,7 @@ static void a_majority_is_left_alone(void **state)
     assert_int_equal(row(w)->way, RESCUE_LEAVE);
     assert_int_equal(w->plan.groups[0].way, RESCUE_GO_ON);
     assert_false(decide(w, 3));
-    assert_non_null(strstr(w->why, "each group can write"));
+    assert_non_null(strstr(w->why, "every group still has a write quorum"));
 }
 
 static void both_halves_of_a_change_need_a_majority(void **state)
@@ -295,7 +295,7 @@ static void group_without_a_log_starts_empty(void **state)
     assert_int_equal(row(w)->node, 2);
     w->reports[0].logs_count = w->reports[1].logs_count = 0;
     assert_false(decide(w, 2));
-    assert_non_null(strstr(w->why, "whole copy of group 0"));
+    assert_non_null(strstr(w->why, "intact copy of group 0"));
 }
 
 /* The longer log has a gap that only other nodes can repair. */
@@ -311,10 +311,10 @@ static void a_damaged_log_only_follows(void **state)
     assert_voters(row(w), "11 12");
     w->logs[1][GROUP].is_damaged = true;
     assert_false(decide(w, 2));
-    assert_non_null(strstr(w->why, "whole copy of group 1"));
+    assert_non_null(strstr(w->why, "intact copy of group 1"));
     w->logs[2][GROUP].is_damaged = true; /* A majority can repair each other's logs. */
     assert_false(decide(w, 3));
-    assert_non_null(strstr(w->why, "each group can write"));
+    assert_non_null(strstr(w->why, "every group still has a write quorum"));
 }
 
 /* ---- refusals ---- */
@@ -336,16 +336,18 @@ static void reports_must_fit_together(void **state)
     assert_false(rescue_decide(w->reports, 1, &lost[1], 1, &w->plan, w->why));
     assert_non_null(strstr(w->why, "node 2 has no report"));
     assert_false(rescue_decide(w->reports, 1, lost, 1, &w->plan, w->why));
-    assert_non_null(strstr(w->why, "node 1 is not lost: n1 is its report"));
+    assert_non_null(
+        strstr(w->why, "--lost names node 1, but n1 is a report of that node"));
     assert_false(rescue_decide(w->reports, 1, &lost[2], 1, &w->plan, w->why));
-    assert_non_null(strstr(w->why, "there is no node 9"));
+    assert_non_null(strstr(w->why, "names node 9, which is not in the cluster"));
 
     w->reports[1].self.incarnation = 4711;
-    assert_refused(w, 2, "n2: the cluster goes on without this folder of node 2");
+    assert_refused(w, 2,
+                   "n2 is from a data directory of node 2 that has been replaced");
     w->reports[1].self = w->reports[0].self;
-    assert_refused(w, 2, "n1 and n2 are both of node 1");
+    assert_refused(w, 2, "n1 and n2 are both reports of node 1");
     w->reports[1].cluster = 8;
-    assert_refused(w, 2, "n1 and n2 are of two clusters");
+    assert_refused(w, 2, "n1 and n2 are from different clusters");
 }
 
 int main(int argc, char **argv)

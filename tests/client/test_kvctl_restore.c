@@ -187,7 +187,7 @@ static void an_import_gives_keys_the_time_that_they_had_left(void **state)
     }
     assert_int_equal(fake_server_requests(box->server, RPC_KV_DEL), 0);
     assert_int_equal(run(box, "import b dd"), CTL_OK);
-    assert_message(box, "0 keys imported: none in the backup begins with \"dd\"");
+    assert_message(box, "0 keys imported: no key in the backup begins with \"dd\"");
 }
 
 static void resuming_puts_only_missing_keys(void **state)

@@ -192,10 +192,10 @@ static void failures_are_reported_once_and_retried_soon(void **state)
         "> 1300: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
         "> 1400: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
         "> 1900: kv.del {svc/web}/a ttl=0 within=950 if_rev=16\n"
-        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": "
+        "! kvctl: {svc/web}/a may not be registered; retrying: kv.put \"{svc/web}/a\": "
         "NO_SPACE: no (127.0.0.1:PORT1)\n"
-        "! kvctl: {svc/web}/a may be missing; trying again: kv.touch \"{svc/web}/a\": "
-        "NO_SPACE: no (127.0.0.1:PORT1)\n"
+        "! kvctl: {svc/web}/a may not be registered; retrying: kv.touch "
+        "\"{svc/web}/a\": NO_SPACE: no (127.0.0.1:PORT1)\n"
         "= signal 2\n");
     assert_string_equal(
         joined(box, JOIN_SCRIPT(".nfu", 2900, SIGINT, false, NULL), "web a --ttl 3s"),
@@ -205,7 +205,7 @@ static void failures_are_reported_once_and_retried_soon(void **state)
         "> 1100: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950 if_rev=0\n"
         "> 2200: kv.put {svc/web}/a 1900000000000 ttl=3000 within=950\n"
         "> 2900: kv.del {svc/web}/a ttl=0 within=950 if_rev=15\n"
-        "! kvctl: {svc/web}/a may be missing; trying again: kv.put \"{svc/web}/a\": "
+        "! kvctl: {svc/web}/a may not be registered; retrying: kv.put \"{svc/web}/a\": "
         "NO_SPACE: no (127.0.0.1:PORT1)\n"
         "= signal 2\n");
 }
@@ -307,10 +307,11 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
         "> 10000: kv.del {svc/web}/a ttl=0 within=950 if_rev=17\n"
         "> 12000: kv.put {svc/web}/a 1900000012000 ttl=3000 within=950 if_rev=0\n"
         "> 12500: kv.del {svc/web}/a ttl=0 within=950 if_rev=19\n"
-        "! kvctl: {svc/web}/a is not listed yet: its check has failed three times\n"
-        "! kvctl: {svc/web}/a joins: its check succeeds\n"
-        "! kvctl: {svc/web}/a leaves: its check has failed three times\n"
-        "! kvctl: {svc/web}/a joins: its check succeeds\n"
+        "! kvctl: {svc/web}/a is not registered yet: its health check has failed three "
+        "times\n"
+        "! kvctl: registering {svc/web}/a: its health check succeeded\n"
+        "! kvctl: deregistering {svc/web}/a: its health check has failed three times\n"
+        "! kvctl: registering {svc/web}/a: its health check succeeded\n"
         "= signal 2\n");
     file_create("check", "echo >> runs2; [ $(wc -l < runs2) = 1 ]");
     assert_string_equal(
@@ -321,8 +322,8 @@ static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
         "> 2000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=12\n"
         "> 3000: kv.touch {svc/web}/a ttl=3000 within=950 if_rev=13\n"
         "> 3000: kv.del {svc/web}/a ttl=0 within=950 if_rev=14\n"
-        "! kvctl: {svc/web}/a joins: its check succeeds\n"
-        "! kvctl: {svc/web}/a leaves: its check has failed three times\n"
+        "! kvctl: registering {svc/web}/a: its health check succeeded\n"
+        "! kvctl: deregistering {svc/web}/a: its health check has failed three times\n"
         "= signal 2\n");
 }
 
@@ -336,7 +337,8 @@ static void a_check_that_takes_too_long_has_failed_and_is_ended(void **state)
     assert_string_equal(
         joined(box, JOIN_SCRIPT("", 3001, SIGINT, false, NULL),
                "web a --ttl 3s --check 'exec sleep 300'"),
-        "! kvctl: {svc/web}/a is not listed yet: its check has failed three times\n"
+        "! kvctl: {svc/web}/a is not registered yet: its health check has failed three "
+        "times\n"
         "= signal 2\n");
     assert_false(child_await());
 }
@@ -350,41 +352,43 @@ static void rejects_invalid_arguments(void **state)
          "! kvctl: an argument is missing; usage: kvctl service join NAME ADDRESS [-- "
          "COMMAND...]\n"
          "= 2\n");
-    says(
-        box, "service join web a b",
-        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl "
-        "help service\n"
-        "= 2\n");
-    says(
-        box, "service join web a --",
-        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl "
-        "help service\n"
-        "= 2\n");
-    says(
-        box, "service join web -- a",
-        "! kvctl: service join takes NAME ADDRESS, then perhaps -- COMMAND; see: kvctl "
-        "help service\n"
-        "= 2\n");
-    says(box, "service join '' a",
-         "! kvctl: \"\" is no name of a service: 1 to 128 bytes, without { and }\n"
+    says(box, "service join web a b",
+         "! kvctl: service join takes NAME ADDRESS, optionally followed by -- COMMAND; "
+         "see: kvctl help service\n"
          "= 2\n");
-    says(box, "service join a{b a",
-         "! kvctl: \"a{b\" is no name of a service: 1 to 128 bytes, without { and }\n"
+    says(box, "service join web a --",
+         "! kvctl: service join takes NAME ADDRESS, optionally followed by -- COMMAND; "
+         "see: kvctl help service\n"
          "= 2\n");
-    says(box, "service list a}b",
-         "! kvctl: \"a}b\" is no name of a service: 1 to 128 bytes, without { and }\n"
-         "= 2\n");
-    says(box, "service join web ''",
-         "! kvctl: \"\" is no address: 1 to 300 printable ASCII characters without a "
-         "blank, like 10.0.0.7:80\n"
+    says(box, "service join web -- a",
+         "! kvctl: service join takes NAME ADDRESS, optionally followed by -- COMMAND; "
+         "see: kvctl help service\n"
          "= 2\n");
     says(
-        box, "service join web 'a b'",
-        "! kvctl: \"a b\" is no address: 1 to 300 printable ASCII characters without a "
-        "blank, like 10.0.0.7:80\n"
+        box, "service join '' a",
+        "! kvctl: \"\" is not a valid service name; use 1 to 128 bytes without { or }\n"
         "= 2\n");
+    says(
+        box, "service join a{b a",
+        "! kvctl: \"a{b\" is not a valid service name; use 1 to 128 bytes without { or "
+        "}\n"
+        "= 2\n");
+    says(
+        box, "service list a}b",
+        "! kvctl: \"a}b\" is not a valid service name; use 1 to 128 bytes without { or "
+        "}\n"
+        "= 2\n");
+    says(
+        box, "service join web ''",
+        "! kvctl: \"\" is not a valid address; use 1 to 300 printable ASCII characters "
+        "without spaces, such as 10.0.0.7:80\n"
+        "= 2\n");
+    says(box, "service join web 'a b'",
+         "! kvctl: \"a b\" is not a valid address; use 1 to 300 printable ASCII "
+         "characters without spaces, such as 10.0.0.7:80\n"
+         "= 2\n");
     says(box, "service join web a --ttl 299ms",
-         "! kvctl: --ttl is a time from 300ms to 30d; write it like: --ttl 15s\n"
+         "! kvctl: --ttl takes a duration from 300ms to 30d; for example: --ttl 15s\n"
          "= 2\n");
     says(box, "service join web a --count 1",
          "! kvctl: service join has no option --count; see: kvctl help service\n"
@@ -399,18 +403,18 @@ static void rejects_invalid_arguments(void **state)
          "! kvctl: service list has no option --ttl; see: kvctl help service\n"
          "= 2\n");
     says(box, "service follow web more",
-         "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help "
-         "service\n"
+         "! kvctl: service follow takes NAME, optionally followed by -- COMMAND; see: "
+         "kvctl help service\n"
          "= 2\n");
     says(box, "service follow web --",
-         "! kvctl: service follow takes NAME, then perhaps -- COMMAND; see: kvctl help "
-         "service\n"
+         "! kvctl: service follow takes NAME, optionally followed by -- COMMAND; see: "
+         "kvctl help service\n"
          "= 2\n");
     says(box, "service follow web --count 0",
-         "! kvctl: --count takes a number of lists\n"
+         "! kvctl: --count takes a number of lists, at least 1\n"
          "= 2\n");
     says(box, "service follow web --count x",
-         "! kvctl: --count takes a number of lists\n"
+         "! kvctl: --count takes a number of lists, at least 1\n"
          "= 2\n");
     assert_int_equal(run(box, textf("service list %s", repeated('n', 129))), CTL_USAGE);
     assert_int_equal(run(box, textf("service join web %s", repeated('a', 301))),
@@ -590,9 +594,9 @@ static void the_last_list_stands_while_none_can_be_read(void **state)
         "| a\n"
         "| b\n"
         "|\n"
-        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": "
+        "! kvctl: the last list may be out of date; retrying: kv.range \"{svc/web}/\": "
         "BAD_REQUEST: no (127.0.0.1:PORT1)\n"
-        "! kvctl: the last list stands; trying again: kv.range \"{svc/web}/\": "
+        "! kvctl: the last list may be out of date; retrying: kv.range \"{svc/web}/\": "
         "BAD_REQUEST: no (127.0.0.1:PORT1)\n"
         "asked at 0 200 400 600 800 1000\n");
 }

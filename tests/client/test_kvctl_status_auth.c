@@ -64,9 +64,10 @@ static void shows_disabled_authentication_if_any_node_has_tls(void **state)
     views[2].auth.state = KV_DOOR_MOVING;
     part_says(box, lines, "status",
               "|\n"
-              "| door open at node 5; without a login come: 10.0.0.7,10.0.0.8\n"
-              "| door open at node 8; all that come log in\n"
-              "| door open at node 9: it runs without --tls\n");
+              "| authentication is not required at node 5; unauthenticated clients: "
+              "10.0.0.7,10.0.0.8\n"
+              "| authentication is not required at node 8; all clients log in\n"
+              "| authentication is not required at node 9: it runs without --tls\n");
     views[2].auth.state = KV_DOOR_LOCKED;
     part_says(
         box, objects, "status",
@@ -95,7 +96,7 @@ static void warns_of_expiry_60_days_ahead(void **state)
                                           first,          2, .strangers = ""};
     part_says(box, lines, "status",
               "|\n"
-              "| the authority ends 2030-05-06: kvctl cert rotate DIR\n");
+              "| the CA certificate expires 2030-05-06: kvctl cert rotate DIR\n");
     views[1].auth =
         (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60), second, 1, .strangers = ""};
     views[2].auth =
@@ -105,11 +106,12 @@ static void warns_of_expiry_60_days_ahead(void **state)
     part_says(
         box, lines, "status --context prod/root",
         "|\n"
-        "| the certificate of node 5 ends 2030-05-16: kvctl cert renew prod\n"
-        "| the certificate of node 8 ends 2030-03-17 17:46 UTC: kvctl cert renew prod\n"
-        "| the certificate of node 9 has ended, 2030-03-17 17:46 UTC: kvctl cert renew "
+        "| the certificate of node 5 expires 2030-05-16: kvctl cert renew prod\n"
+        "| the certificate of node 8 expires 2030-03-17 17:46 UTC: kvctl cert renew "
         "prod\n"
-        "| the authority ends 2030-04-16: kvctl cert rotate prod\n");
+        "| the certificate of node 9 expired 2030-03-17 17:46 UTC: kvctl cert renew "
+        "prod\n"
+        "| the CA certificate expires 2030-04-16: kvctl cert rotate prod\n");
 
     for (size_t i = 0; i < 4; i++) { /* Nodes that report their warning periods. */
         views[i].auth.warn_ms = views[i].auth.authority_warn_ms = 1000;
@@ -119,8 +121,8 @@ static void warns_of_expiry_60_days_ahead(void **state)
     part_says(
         box, lines, "status",
         "|\n"
-        "| an intermediate CA certificate of node 9 has ended, 2030-03-17 17:46 UTC: "
-        "put its renewal into tls.crt\n");
+        "| an intermediate CA certificate of node 9 expired 2030-03-17 17:46 UTC: put "
+        "the renewed CA certificate into tls.crt\n");
 }
 
 static void reports_a_node_unreachable_from_half_of_the_nodes(void **state)
@@ -137,8 +139,8 @@ static void reports_a_node_unreachable_from_half_of_the_nodes(void **state)
     part_says(
         box, lines, "status",
         "|\n"
-        "| the others do not hear node 8: its certificate may be cut or of another "
-        "authority; see their logs\n");
+        "| the other nodes receive nothing from node 8: its certificate may be revoked "
+        "or signed by another CA; check their logs\n");
 }
 
 static int head(struct ctl *ctl)

@@ -7,7 +7,9 @@
 
 #define OPEN  "\033[?1049h\033[?7l\033[?25l"
 #define CLOSE "\033[?25h\033[?7h\033[?1049l"
-#define HEAD  "\033[H\033[Jcluster 00000000000000c1, asked node 1      q quits\n\n"
+#define HEAD       \
+    "\033[H\033[J" \
+    "cluster 00000000000000c1, reported by node 1      q quits\n\n"
 #define HEADS                                             \
     "NODE  READS/s  WRITES/s  GET p50/p99  PUT p50/p99  " \
     "DISK SYNC  LEADS  BEHIND  FREE\n"
@@ -131,7 +133,7 @@ static void shows_as_many_nodes_as_fit(void **state)
     }
 }
 
-static void it_names_the_worst_and_goes_on_while_nobody_answers(void **state)
+static void shows_the_worst_finding_and_outlasts_an_outage(void **state)
 {
     struct termios raw;
     struct screen s;
@@ -143,10 +145,11 @@ static void it_names_the_worst_and_goes_on_while_nobody_answers(void **state)
     s = screen_begin(*state, 24);
     screen_begins_with(&s, OPEN);
     assert_int_equal(write(s.master, "x", 1), 1);
-    screen_begins_with(&s, OPEN HEAD HEADS ROW("1") ROW("2") ROW("3") WELL
-                       "\n!  node 2 has found 2 damaged records since its start   "
-                       "(all: kvctl check)" HEAD
-                       "!! no node answers; kvctl keeps asking\n");
+    screen_begins_with(
+        &s, OPEN HEAD HEADS ROW("1") ROW("2") ROW("3") WELL
+        "\n"
+        "!  node 2 has found 2 damaged records since startup   (all: kvctl check)" HEAD
+        "!! no node responds; retrying\n");
     assert_int_equal(tcgetattr(s.master, &raw), 0);
     assert_int_equal(raw.c_lflag, s.before.c_lflag & ~(tcflag_t)(ICANON | ECHO));
     assert_int_equal(raw.c_cc[VMIN], 0);
@@ -161,7 +164,7 @@ static void it_names_the_worst_and_goes_on_while_nobody_answers(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_BOX(shows_as_many_nodes_as_fit),
-    WITH_BOX(it_names_the_worst_and_goes_on_while_nobody_answers),
+    WITH_BOX(shows_the_worst_finding_and_outlasts_an_outage),
 };
 
 BOX_MAIN("client/kvctl_top_screen", tests)

@@ -116,7 +116,7 @@ static void each_operation_has_its_method_and_needs(void **state)
         assert_string_equal(rpc_method_name(sent_request(q).method), rows[i].method);
     }
     expect_refused(request_of(KV_OP_LOCK_REVOKE + 1, "k", "v"), KV_EINVAL,
-                   "INVALID: not a request that this library knows");
+                   "INVALID: the request has an unknown operation");
 }
 
 static void cluster_changes_send_all_their_options(void **state)
@@ -155,14 +155,14 @@ static void a_user_has_a_name_and_a_row_of_limited_length(void **state)
 {
     static const char name[] =
         "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
-    static const char no_name[] = "INVALID: a user's name has 1 to 64 bytes";
+    static const char no_name[] = "INVALID: the user name must be 1 to 64 bytes long";
     struct kv_request list = kv_user_list(kv_str(name + 1));
     struct rpc_request got;
 
     (void)state;
     expect_refused(kv_user_set(kv_str(name), kv_nil()), KV_EINVAL, no_name);
     expect_refused(kv_user_set(kv_str("u"), kv_mem(big, sizeof big)), KV_ETOOLARGE,
-                   "TOO_LARGE: a user's row has more than 16 KiB");
+                   "TOO_LARGE: the user record is larger than 16 KiB");
     expect_refused(kv_user_set(kv_str(""), kv_nil()), KV_EINVAL, no_name);
     expect_refused(kv_user_list(kv_str(name)), KV_EINVAL, no_name);
     got = sent_request(kv_user_set(kv_str(name + 1), kv_mem(big, sizeof big - 1)));
@@ -182,7 +182,8 @@ static void a_lock_names_up_to_16_that_stay_held(void **state)
     const struct kv_held wrong[] = {
         {kv_str(""), 1}, {{NULL, 1}, 1}, {kv_mem(big, 257), 1}, {kv_str("a"), 0}};
     static const char why[] =
-        "INVALID: under takes 16 locks of up to 256 bytes, with their tokens";
+        "INVALID: kv_under() and kv_outer_fences() take up to 16 locks, each with a "
+        "name of 1 to 256 bytes and a token";
     struct kv_held held[17];
     struct rpc_under one;
 
@@ -288,8 +289,10 @@ static void a_traceparent_holds_until_it_is_taken_back_or_wrong(void **state)
         assert_text(sent_request(rows[i]).options.trace_parent, "");
         assert_int_equal(sent_request(rows[i]).options.trace, i < 3);
     }
-    assert_string_equal(kv_last_error(fx.client),
-                        "INVALID: a traceparent is 00-(32 hex digits)-(16)-(2)");
+    assert_string_equal(
+        kv_last_error(fx.client),
+        "INVALID: a traceparent must have the form 00-(32 hex digits)-(16 hex "
+        "digits)-(2 hex digits)");
 }
 
 /* Runs the operation and returns the restore id that a later get carries. */
@@ -326,7 +329,7 @@ static void error_text_includes_the_remedy(void **state)
 {
 #define AGAIN   "; it was not applied: try again"
 #define READ    "; it may or may not have been applied: read before you write again"
-#define NO_HARM "; it may or may not have been done: try again, that does no harm"
+#define NO_HARM "; it may or may not have been applied: it is safe to try again"
 #define FORTY   "0123456789012345678901234567890123456789"
     const struct kv_view k = kv_str("k");
     const struct {
@@ -366,8 +369,9 @@ static void error_text_includes_the_remedy(void **state)
     assert_string_equal(kv_strerror(KV_EIO), "a system call failed");
     assert_string_equal(kv_strerror(KV_ECLOSED),
                         "the connection broke or the client was closed");
-    assert_string_equal(kv_strerror(KV_EBUSY),
-                        "too much is under way, on the server or in this client");
+    assert_string_equal(
+        kv_strerror(KV_EBUSY),
+        "too many requests are in flight on the server or in this client");
 }
 
 /* ---- the client ---- */
@@ -375,8 +379,8 @@ static void error_text_includes_the_remedy(void **state)
 static void logs_invalid_endpoints_without_secrets(void **state)
 {
     static const char *const rows[][2] = {
-        {"u@" NODE1, "warn: the URL has a user but no TLS, and a secret goes out over "
-                     "TLS only; write kvds://USER@HOST:PORT\n"},
+        {"u@" NODE1, "warn: the URL has a user, but logging in requires TLS; write "
+                     "kvds://USER@HOST:PORT\n"},
         {NODE1 ",hush", "warn: hush: "},
         {"kvds://" NODE1 ",hush", "warn: host 2 of the URL "},
     };

@@ -14,12 +14,12 @@ struct pauses {
 
 static void on_log(void *ctx, enum kv_log_level level, const char *line)
 {
-    const char *at = strstr(line, " again in ");
+    const char *at = strstr(line, " retrying in ");
     struct pauses *p = ctx;
 
     (void)level;
     if (at != NULL && p->count < PAUSES_MAX) {
-        p->ms[p->count++] = strtoul(at + strlen(" again in "), NULL, 10);
+        p->ms[p->count++] = strtoul(at + strlen(" retrying in "), NULL, 10);
     }
 }
 

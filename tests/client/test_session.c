@@ -450,7 +450,7 @@ static void who_waits_for_a_number_ends_by_its_deadline(void **state)
     assert_int_equal(probes[129].outcome, KV_NOT_DONE);
     assert_int_equal(probes[129].error, KV_ERR_BUSY);
     assert_non_null(
-        strstr(probes[129].text, "128 writes of this client are under way"));
+        strstr(probes[129].text, "this client already has 128 writes in flight"));
     assert_int_equal(probes[129].sendings, 0);
     kv_mem_free(probes);
 }

@@ -45,19 +45,25 @@ static void numbers_have_a_greatest_value(void **state)
         uint32_t least, most; /* 0 is always allowed. */
         const char *why;
     } rows[] = {
-        {kv_get(k), NUMBER(deadline_ms), 1, KV_OPTION_MS_MAX, "a time is longer than"},
-        {kv_get(k), NUMBER(max_age_ms), 1, KV_OPTION_MS_MAX, "a time is longer than"},
+        {kv_get(k), NUMBER(deadline_ms), 1, KV_OPTION_MS_MAX,
+         "deadline_ms or max_age_ms exceeds"},
+        {kv_get(k), NUMBER(max_age_ms), 1, KV_OPTION_MS_MAX,
+         "deadline_ms or max_age_ms exceeds"},
         {kv_range(k, k), NUMBER(limit), 1, 10000, "the limit is greater"},
-        {kv_del(k), NUMBER(w), 1, 16, "w or r is greater than 16"},
-        {quorum, NUMBER(r), 1, 16, "w or r is greater than 16"},
-        {kv_set_w(0, 0), NUMBER(group), 1, 1023, "w or r is greater than 16, or group"},
-        {named, NUMBER(idem_ttl_ms), 1, 24 * 3600 * 1000, "idem has more than 255"},
-        {kv_lock(k, k), NUMBER(permits), 1, 512, "the owner is longer than 128"},
-        {kv_lock(k, k), NUMBER(ttl_ms), 100, KV_OPTION_MS_MAX, "a lease has 100 ms"},
-        {kv_lock(k, k), NUMBER(wait_ms), 1, KV_OPTION_MS_MAX, "a lease has 100 ms"},
-        {kv_put(k, k), NUMBER(ttl_ms), 1, KV_TTL_MS_MAX, "ttl_ms is for put"},
-        {kv_getset(k, k), NUMBER(ttl_ms), 1, KV_TTL_MS_MAX, "ttl_ms is for put"},
-        {kv_del(k), NUMBER(ttl_ms), 1, 0, "ttl_ms is for put"},
+        {kv_del(k), NUMBER(w), 1, 16, "w and r must not exceed 16"},
+        {quorum, NUMBER(r), 1, 16, "w and r must not exceed 16"},
+        {kv_set_w(0, 0), NUMBER(group), 1, 1023,
+         "w and r must not exceed 16, and group"},
+        {named, NUMBER(idem_ttl_ms), 1, 24 * 3600 * 1000, "idem must not exceed 255"},
+        {kv_lock(k, k), NUMBER(permits), 1, 512, "a lock allows an owner of up to 128"},
+        {kv_lock(k, k), NUMBER(ttl_ms), 100, KV_OPTION_MS_MAX,
+         "a lease must be between 100 ms"},
+        {kv_lock(k, k), NUMBER(wait_ms), 1, KV_OPTION_MS_MAX,
+         "a lease must be between 100 ms"},
+        {kv_put(k, k), NUMBER(ttl_ms), 1, KV_TTL_MS_MAX, "ttl_ms applies only to put"},
+        {kv_getset(k, k), NUMBER(ttl_ms), 1, KV_TTL_MS_MAX,
+         "ttl_ms applies only to put"},
+        {kv_del(k), NUMBER(ttl_ms), 1, 0, "ttl_ms applies only to put"},
     };
     struct rig *rig = *state;
 
@@ -99,14 +105,14 @@ static void bytes_have_a_greatest_length(void **state)
         {kv_put(k, k), NUMBER(value), 1024 * 1024, KV_ERR_TOO_LARGE, "the value"},
         {kv_cas(k, k, kv_nil()), NUMBER(expected), 1024 * 1024, KV_ERR_TOO_LARGE,
          "the value"},
-        {kv_del(k), NUMBER(idem), 255, KV_ERR_INVALID, "idem has more than 255"},
-        {kv_lock(k, k), NUMBER(key), 256, KV_ERR_TOO_LARGE, "the lock's name"},
-        {kv_lock_info(k), NUMBER(key), 256, KV_ERR_TOO_LARGE, "the lock's name"},
-        {kv_lock(k, k), NUMBER(owner), 128, KV_ERR_INVALID, "the owner is longer"},
+        {kv_del(k), NUMBER(idem), 255, KV_ERR_INVALID, "idem must not exceed 255"},
+        {kv_lock(k, k), NUMBER(key), 256, KV_ERR_TOO_LARGE, "the lock name"},
+        {kv_lock_info(k), NUMBER(key), 256, KV_ERR_TOO_LARGE, "the lock name"},
+        {kv_lock(k, k), NUMBER(owner), 128, KV_ERR_INVALID, "a lock allows an owner"},
         {kv_lock_release(k, 0), NUMBER(owner), 128, KV_ERR_INVALID,
-         "the owner is longer"},
-        {kv_lock(k, k), NUMBER(value), 512, KV_ERR_INVALID, "the owner is longer"},
-        {fenced, NUMBER(fence_lock), 256, KV_ERR_INVALID, "a fence is a lock"},
+         "a lock allows an owner"},
+        {kv_lock(k, k), NUMBER(value), 512, KV_ERR_INVALID, "a lock allows an owner"},
+        {fenced, NUMBER(fence_lock), 256, KV_ERR_INVALID, "a fence needs a lock name"},
     };
     struct rig *rig = *state;
 
@@ -122,9 +128,9 @@ static void bytes_have_a_greatest_length(void **state)
     expect_start(rig,
                  kv_cas(k, kv_mem(big, 1024 * 1024), kv_mem(big, 512 * 1024 - 4096)), 0,
                  "");
-    expect_start(rig,
-                 kv_cas(k, kv_mem(big, 1024 * 1024), kv_mem(big, 512 * 1024 - 4095)),
-                 KV_ERR_TOO_LARGE, "the value is longer than 1 MiB, or a cas has");
+    expect_start(
+        rig, kv_cas(k, kv_mem(big, 1024 * 1024), kv_mem(big, 512 * 1024 - 4095)),
+        KV_ERR_TOO_LARGE, "the value is longer than 1 MiB, or the two values of a cas");
 }
 
 /* What an operation needs, and what it does not take. */
@@ -165,7 +171,7 @@ static void each_operation_needs_what_it_has_to_know(void **state)
         expect_start(rig, q, 0, "");
         q.idem = k;
         expect_start(rig, q, (rows[i].diag & HAS_IDEM) != 0 ? 0 : KV_ERR_INVALID,
-                     "idem is for writes of keys");
+                     "idem applies only to writes of keys");
         q = rows[i].q;
         q.key = kv_str("");
         expect_start(rig, q, (rows[i].diag & NEEDS_KEY) != 0 ? KV_ERR_INVALID : 0,
@@ -182,21 +188,21 @@ static void refuses_what_does_not_fit_together(void **state)
     const struct kv_view k = kv_str("k"), no_bytes = {NULL, 5};
     struct kv_request rows[16];
     static const char *const whys[] = {
-        "not a request that this",
-        "not a request that this",
-        "no such level",
-        "r needs the level quorum",
-        "a length without bytes",
-        "a length without bytes",
-        "a length without bytes",
-        "a length without bytes",
-        "idem has more than 255",
+        "the request has an unknown operation",
+        "the request has an unknown operation",
+        "unknown consistency level",
+        "r requires the consistency level quorum",
+        "a view has a length but its data is NULL",
+        "a view has a length but its data is NULL",
+        "a view has a length but its data is NULL",
+        "a view has a length but its data is NULL",
+        "idem must not exceed 255",
         "a lock needs an owner",
-        "a keepalive needs the token",
+        "a keepalive needs the lock's token",
         "a release needs the token or the owner",
-        "a fence is a lock",
-        "a fence is a lock",
-        "a fence is a lock",
+        "a fence needs a lock name",
+        "a fence needs a lock name",
+        "a fence needs a lock name",
     };
     struct rig *rig = *state;
 
@@ -228,7 +234,7 @@ static void refuses_what_does_not_fit_together(void **state)
     rows[14].fence_oldest = 5;
     expect_start(rig, rows[14], 0, "");
     assert_int_equal(kv_start(rig->client, get_request(), NULL, NULL), KV_ERR_INVALID);
-    assert_string_equal(kv_last_error(rig->client), "INVALID: no callback");
+    assert_string_equal(kv_last_error(rig->client), "INVALID: the callback is NULL");
     assert_int_equal(kv_calls_count(rig->client), 1);
 }
 

@@ -49,7 +49,7 @@ static void expect_rows(struct rig *rig, const struct row *rows, size_t count)
 
 static void compares_are_checked(void **state)
 {
-    static const char no_compare[] = "a compare that there is not";
+    static const char no_compare[] = "a comparison has an invalid target or operator";
     const struct kv_view k = kv_str("k");
     const struct kv_compare c[] = {
         {.what = KV_WHAT_EXISTS, .key = kv_str("")},
@@ -71,21 +71,21 @@ static void compares_are_checked(void **state)
         {.what = KV_WHAT_VALUE, .key = k, .value = kv_mem(big, sizeof big - 1)},
     };
     const struct row rows[] = {
-        {COMPARE(&c[0]), KV_ERR_INVALID, "a key of the transaction is empty"},
-        {COMPARE(&c[1]), KV_ERR_INVALID, "a key of the transaction is empty"},
+        {COMPARE(&c[0]), KV_ERR_INVALID, "a key in the transaction is empty"},
+        {COMPARE(&c[1]), KV_ERR_INVALID, "a key in the transaction is empty"},
         {COMPARE(&c[2]), KV_ERR_TOO_LARGE,
-         "a key of the transaction is longer than 480 bytes"},
+         "a key in the transaction is longer than 480 bytes"},
         {COMPARE(&c[3]), KV_ERR_INVALID, no_compare},
         {COMPARE(&c[4]), KV_ERR_INVALID, no_compare},
         {COMPARE(&c[5]), KV_ERR_INVALID, no_compare},
         {COMPARE(&c[6]), KV_ERR_INVALID, no_compare},
         {COMPARE(&c[7]), KV_ERR_INVALID,
-         "a lock has up to 256 bytes, and its token is not 0"},
+         "a lock comparison needs a name of up to 256 bytes and a nonzero token"},
         {COMPARE(&c[8]), KV_ERR_INVALID,
-         "a lock has up to 256 bytes, and its token is not 0"},
-        {COMPARE(&c[9]), KV_ERR_INVALID, "a value of the transaction is nil"},
+         "a lock comparison needs a name of up to 256 bytes and a nonzero token"},
+        {COMPARE(&c[9]), KV_ERR_INVALID, "a value in the transaction is nil"},
         {COMPARE(&c[10]), KV_ERR_TOO_LARGE,
-         "a value of the transaction is longer than 1 MiB"},
+         "a value in the transaction is longer than 1 MiB"},
         {COMPARE(&c[11]), 0, ""},
         {COMPARE(&c[12]), 0, ""},
         {COMPARE(&c[13]), 0, ""},
@@ -93,7 +93,7 @@ static void compares_are_checked(void **state)
         {COMPARE(&c[15]), 0, ""},
         {{.compares = c, .compares_count = 16},
          KV_ERR_INVALID,
-         "a key of the transaction is empty"},
+         "a key in the transaction is empty"},
     };
 
     expect_rows(*state, rows, KV_ARRAY_COUNT(rows));
@@ -119,12 +119,13 @@ static void operations_are_checked(void **state)
         int error;
         const char *why;
     } wrongs[] = {
-        {KV_ERR_INVALID, "a transaction holds get, put, del, incr, range and add only"},
-        {KV_ERR_TOO_LARGE, "a key of the transaction is longer than 480 bytes"},
-        {KV_ERR_INVALID, "a value of the transaction is nil"},
-        {KV_ERR_TOO_LARGE, "a value of the transaction is longer than 1 MiB"},
-        {KV_ERR_INVALID, "a ttl_ms is more than 30 days"},
-        {KV_ERR_INVALID, "a value of the transaction is nil"},
+        {KV_ERR_INVALID,
+         "a transaction supports only get, put, del, incr, range and add"},
+        {KV_ERR_TOO_LARGE, "a key in the transaction is longer than 480 bytes"},
+        {KV_ERR_INVALID, "a value in the transaction is nil"},
+        {KV_ERR_TOO_LARGE, "a value in the transaction is longer than 1 MiB"},
+        {KV_ERR_INVALID, "a ttl_ms in the transaction exceeds 30 days"},
+        {KV_ERR_INVALID, "a value in the transaction is nil"},
         {KV_ERR_INVALID, "the limit is greater than 10000"},
         {0, ""},
         {0, ""},
@@ -156,8 +157,8 @@ static void lists_have_a_greatest_size(void **state)
     };
     const struct kv_compare value = {.key = kv_str("k"),
                                      .value = kv_mem(big, 1024 * 1024)};
-    static const char many[] = "a list of the transaction has more than 128 items";
-    static const char large[] = "the transaction is longer than 1.5 MiB";
+    static const char many[] = "a list in the transaction has more than 128 items";
+    static const char large[] = "the transaction is larger than 1.5 MiB";
     const struct row rows[] = {
         {{0}, KV_ERR_INVALID, "the transaction is empty"},
         {{.then = gets, .then_count = 128}, 0, ""},
@@ -190,7 +191,7 @@ static void lists_have_a_greatest_size(void **state)
     expect_rows(rig, rows, KV_ARRAY_COUNT(rows));
     assert_int_equal(kv_start(rig->client, kv_transact(NULL), probe_on_done, NULL),
                      KV_ERR_INVALID);
-    assert_string_equal(kv_last_error(rig->client), "INVALID: no transaction is given");
+    assert_string_equal(kv_last_error(rig->client), "INVALID: the transaction is NULL");
 }
 
 /* Older nodes do not know the option, so it goes only where it refuses something. */

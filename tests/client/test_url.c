@@ -91,23 +91,23 @@ static void reports_errors_and_wipes_the_result(void **state)
     static const struct {
         const char *text, *why;
     } rows[] = {
-        {"kvd://u:hush@a:1", "over TLS only"},
-        {"u:hush@a:1", "over TLS only"},
-        {"kvd://a:1/?ca=f", "no TLS"},
-        {"a:1,kvds://b:2", "in its middle"},
+        {"kvd://u:hush@a:1", "logging in requires TLS"},
+        {"u:hush@a:1", "logging in requires TLS"},
+        {"kvd://a:1/?ca=f", "require TLS"},
+        {"a:1,kvds://b:2", "in the middle"},
         {"kvds://a:1,kvds://b:2", "once"},
         {"kvds://", "no host"},
         {"kvds://u:hush@/", "no host"},
-        {"kvds://:hush@a:1", "user's name"},
-        {"kvds://Ann:hush@a:1", "user's name"},
+        {"kvds://:hush@a:1", "user name"},
+        {"kvds://Ann:hush@a:1", "user name"},
         {"kvds://u:hush%@a:1", "%25"},
         {"kvds://u:hush%4@a:1", "%25"},
         {"kvds://u:hush%4g@a:1", "%25"},
-        {"kvds://u:hush%00@a:1", "zero byte"},
+        {"kvds://u:hush%00@a:1", "NUL byte"},
         {"kvds://u:hu/sh@a:1", "%2f"},
-        {"kvds://u:hush@a:1/0", "behind its hosts"},
-        {"kvds://u:hush@a:1/?ca=f&x=1", "behind its hosts"},
-        {"kvds://u:hush@a:1/?ca=", "nothing behind ca="},
+        {"kvds://u:hush@a:1/0", "after the hosts"},
+        {"kvds://u:hush@a:1/?ca=f&x=1", "after the hosts"},
+        {"kvds://u:hush@a:1/?ca=", "nothing after ca="},
     };
     static const struct url wiped;
 
@@ -205,15 +205,16 @@ static void only_the_given_bytes_are_read(void **state)
         size_t len;
         const char *why;
     } rows[] = {
-        {"rediss:/", 8, "is one for Redis clients; write kvds://USER@HOST:PORT"},
+        {"rediss:/", 8, "is for Redis clients; write kvds://USER@HOST:PORT"},
         {"kvds://h?ca=%41", 14,
          "has a % without two hex digits; write a % itself as %25"},
         {"kvds://u:%g1@h", 14,
          "has a % without two hex digits; write a % itself as %25"},
-        {"kvds://u:\0@h", 12, "has a zero byte"},
-        {"kvds://@h", 9, "has no user's name before the @: 1 to 64 of a-z0-9._@-"},
+        {"kvds://u:\0@h", 12, "contains a NUL byte"},
+        {"kvds://@h", 9,
+         "has no valid user name before the @; use 1 to 64 characters from a-z0-9._@-"},
         {"kvds://kvds://", 14,
-         "has kvds:// in its middle; write it once, in front of all hosts"},
+         "has kvds:// in the middle; write it once, before all hosts"},
         {"kvds://h", 7, "has no host; write kvds://HOST:PORT"},
     };
     struct url url;

@@ -271,7 +271,8 @@ static void reports_why_it_is_stalled(void **state)
         }
         drop(c);
         watch_until(c, &c->waiting, i);
-        assert_string_equal(c->text, "trying again until it can go on: nobody leads");
+        assert_string_equal(c->text,
+                            "retrying until the watch can resume: nobody leads");
         for (uint32_t n = 0; n < NODES; n++) {
             fake_server_forget_script(c->servers[n]);
         }

@@ -5,13 +5,13 @@
 
 #define ALL    NODE1 "," NODE2 "," NODE3
 #define CLOSED "CLOSED \"CLOSED: the client was closed\""
-#define COMPACTED                                                                 \
-    "COMPACTED \"COMPACTED: no node keeps what came behind the position of this " \
-    "watch; read the keys and watch from there\""
-#define WAITING(names)                                                               \
-    "OK \"waiting for " names ": no other node keeps what came behind the position " \
-    "of this watch\""
-#define TRYING "OK \"trying again until it can go on: later\""
+#define COMPACTED                                                           \
+    "COMPACTED \"COMPACTED: no node retains the events after this watch's " \
+    "position; read the keys again and watch from there\""
+#define WAITING(names)                                                         \
+    "OK \"waiting for " names ": no other node retains the events after this " \
+    "watch's position\""
+#define TRYING "OK \"retrying until the watch can resume: later\""
 
 static char big[KV_TOKEN_BYTES_MAX + 1];
 static struct kv_watch *watch; /* The last one that was started. */
@@ -174,8 +174,9 @@ static void expect_refused(const struct kv_watch_options *o, int error,
 
 static void reports_each_invalid_option(void **state)
 {
-    static const char init[] = "INVALID: options without kv_watch_options_init(), or "
-                               "without a callback";
+    static const char init[] =
+        "INVALID: the options must come from kv_watch_options_init() and have a "
+        "callback";
     struct kv_options blocking = fx_options(NODE1);
     struct kv_watch_options o[6];
 
@@ -199,14 +200,12 @@ static void reports_each_invalid_option(void **state)
     kv_watch_stop(NULL);
     fx_start("get", kv_get(kv_str("k")));
     kv_close(fx.client, NULL, NULL);
-    expect_refused(
-        &o[5], KV_ERR_CLOSED,
-        "CLOSED: a watch needs a client on your own loop that is not closed");
+    expect_refused(&o[5], KV_ERR_CLOSED,
+                   "CLOSED: a watch needs an open client on your own loop");
     blocking.loop = NULL;
     fx_new_client(&blocking);
-    expect_refused(
-        &o[5], KV_ERR_INVALID,
-        "INVALID: a watch needs a client on your own loop that is not closed");
+    expect_refused(&o[5], KV_ERR_INVALID,
+                   "INVALID: a watch needs an open client on your own loop");
 }
 
 static void permanent_errors_fail_the_watch(void **state)
@@ -236,7 +235,8 @@ static void permanent_errors_fail_the_watch(void **state)
     EXPECT("1< kv.watch k\n");
     buf_append(&fx.out, "\x94\x00\x01\xa1x\x90", 6);
     fx_send(1);
-    EXPECT("w: PROTOCOL \"PROTOCOL: the server sent what is not a response\"\n");
+    EXPECT(
+        "w: PROTOCOL \"PROTOCOL: the server sent a message that is not a response\"\n");
 }
 
 /* ---- resuming ---- */
@@ -660,7 +660,7 @@ static void without_a_map_it_asks_as_a_whole_again(void **state)
     EXPECT("w: " CLOSED " @1:5\n");
     joint_ask(kv_bytes_str("junk"));
     fx_reply_map(1, 2, "1 2");
-    EXPECT("w: BAD_REQUEST \"BAD_REQUEST: the position is none\" @junk\n");
+    EXPECT("w: BAD_REQUEST \"BAD_REQUEST: the watch position is invalid\" @junk\n");
     joint_ask(pos_of(5, 0));
     fx_reply_map(1, 2, "2");
     EXPECT("w: OK @1:5\n" PART(1) " @1:5\n");
@@ -682,7 +682,7 @@ static void failed_allocation_at_start_leaks_nothing(void **state)
     for (uint32_t n = 1; n <= 2 && FX_HAS_FAULTS; n++) {
         fx.fail_alloc_in = n;
         expect_refused(&o, KV_ERR_NO_MEMORY,
-                       "NO_MEMORY: out of memory, or an arena's cap is reached");
+                       "NO_MEMORY: out of memory, or at a memory limit");
         EXPECT("");
     }
 }
@@ -701,7 +701,9 @@ static void joint_watch_without_memory_continues_or_reports_failure(void **state
             break;
         }
         if (has_happened("NO_MEMORY")) {
-            EXPECT("w: NO_MEMORY \"NO_MEMORY: for the parts of a watch\" @1:5,2:7\n");
+            EXPECT(
+                "w: NO_MEMORY \"NO_MEMORY: out of memory for the per-group watches\" "
+                "@1:5,2:7\n");
             ends++;
         } else if (!has_happened(WHOLE " @1:5,2:7\n")) {
             assert_true(has_happened(PART(1) " @1:5,2:7\n"));
@@ -723,7 +725,8 @@ static void a_joint_position_without_memory_ends_all_parts(void **state)
         send_event(1, 11, put_at(6, 0), pos_of(6, 0));
         fx.fail_alloc_in = 0;
         if (has_happened("NO_MEMORY")) {
-            EXPECT("w: NO_MEMORY \"NO_MEMORY: for the position of a watch\" @1:5,2:7\n"
+            EXPECT("w: NO_MEMORY \"NO_MEMORY: out of memory for the watch position\" "
+                   "@1:5,2:7\n"
                    "1< kv.unwatch watch=22\n");
             ends++;
         }
@@ -762,7 +765,9 @@ static void a_lack_of_memory_leaves_no_gap(void **state)
         fx_advance(100);
         fx.fail_alloc_in = 0;
         assert_false(has_happened("1< kv.watch k\n"));
-        assert_false(has_happened("watch\"\n")); /* An end without a position. */
+        /* The watch must not end without a position. */
+        assert_false(has_happened("position\"\n"));
+        assert_false(has_happened("watches\"\n"));
     }
 }
 
