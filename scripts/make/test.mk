@@ -65,7 +65,8 @@ UNIT_SRC := $(filter-out $(IS_SCENARIO),$(T_SRC))
 ifeq ($(MODE)$(T),tsan)
   UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) \
     $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
-    $(filter-out %/test_linear_search.c %/test_append.c %_steps.c,$(UNIT_SRC)))
+    $(filter-out %/test_linear_search.c %/test_append.c \
+      $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
 endif
 # `make test` runs UNITS=quick. UNITS=slow adds what that lacks: the tests that start real
 # nodes, and the storage sweeps in full.
@@ -146,6 +147,8 @@ $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS) $(LI
 	$$(call link,-fsanitize=fuzzer $(PRODUCT_LIBS) -lm)
 endef
 $(foreach f,$(FUZZ_SRC),$(eval $(call fuzz_rule,$(f))))
+$(O)/tests/fuzz/fuzz_eval: $(call obj,tests/lib/eval_fixture.c)
+$(O)/tests/fuzz/fuzz_http: $(call obj,tests/lib/uv_fixture_node.c)
 .PHONY: fuzz fuzzers
 ifeq ($(MODE),fuzz)
 fuzzers: $(FUZZ_BIN)

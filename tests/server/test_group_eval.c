@@ -1,7 +1,7 @@
 /* tests/server/test_group_eval.c - Redis command batches during leader changes and
  * concurrent writes. */
 #include "server/group/group_internal.h"
-#include "tests/server/redis_test.h"
+#include "tests/lib/node_fixture.h"
 
 static struct group *leading(struct net *net, const char *key)
 {

@@ -1,5 +1,5 @@
 /* tests/server/test_group_lock.c - leases, waiting and fences through whole nodes. */
-#include "tests/server/lock_test.h"
+#include "tests/lib/node_lock_fixture.h"
 
 /* Starts an acquire on a connection of its own. */
 static struct net_client *acquire_begin(struct fixture *f, uint32_t node,

@@ -1,6 +1,7 @@
 /* tests/server/test_group_txn.c - cross-group transactions stay atomic and release
  * their locks when nodes fail. */
-#include "tests/server/cross_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_txn.h"
 
 #define MOVE  "incr A1 -30 incr B1 20 incr C1 10"
 #define PAIR  "incr A1 -30 incr B1 30"

@@ -1,6 +1,7 @@
 /* tests/server/test_group_txn_wait.c - requests that conflict with the locks of a
  * cross-group transaction, through whole nodes. */
-#include "tests/server/cross_test.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_txn.h"
 
 #include "rpc/event.h"
 
