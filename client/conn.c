@@ -569,7 +569,7 @@ static void conn_log_in(struct kv_conn *conn, struct rpc_request *hello)
 {
     struct kv_bytes secret = kv_bytes_str(conn->client->auth.secret);
 
-    if (secret.len > 0 && !secret_is_made(secret)) {
+    if (secret.len > 0 && !secret_is_generated(secret)) {
         conn->waits_ms = KV_MAX(conn->waits_ms, PASSWORD_MS);
     }
     if (kv_conn_tls_hello(conn, hello) != 0) {
@@ -625,7 +625,7 @@ void kv_conn_take(struct kv_conn *conn, struct kv_call *call)
     if (conn->state == CONN_IDLE && !conn->is_failing) {
         conn_connect(conn);
     } else if (conn->state == CONN_OPEN) {
-        tls_fetch(conn->tls);
+        tls_prefetch(conn->tls);
         kv_io_write_soon(conn->client);
     }
 }

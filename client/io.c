@@ -201,10 +201,10 @@ static void conn_fetch(const struct kv_conn *conn)
     kv_prefetch(c->route.leaders, FEW_GROUPS * sizeof c->route.leaders[0]);
     kv_prefetch(c->route.terms, FEW_GROUPS * sizeof c->route.terms[0]);
     kv_prefetch(&c->seen, offsetof(struct kv_seen, revs[FEW_GROUPS + 1]));
-    kv_prefetch(&conn->scan, FETCH_LINE_BYTES);
+    kv_prefetch(&conn->scan, PREFETCH_LINE_BYTES);
     kv_prefetch(&conn->health, offsetof(struct kv_health, latency));
-    kv_prefetch(conn->slots, FETCH_LINE_BYTES);
-    tls_fetch(conn->tls);
+    kv_prefetch(conn->slots, PREFETCH_LINE_BYTES);
+    tls_prefetch(conn->tls);
 }
 
 /* ---- turns ---- */

@@ -91,7 +91,7 @@ const char *user_action_word(uint32_t actions)
     return "";
 }
 
-bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out)
+bool user_permission_next(struct kv_bytes *io_permissions, struct user_permission *out)
 {
     const uint8_t *head = take(io_permissions, 4);
 
@@ -104,7 +104,7 @@ bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out)
     return out->prefix.data != NULL && out->prefix.len <= KV_KEY_BYTES_MAX;
 }
 
-void user_right_append(struct buf *b, struct user_right right)
+void user_permission_append(struct buf *b, struct user_permission right)
 {
     KV_ASSERT(right.prefix.len <= KV_KEY_BYTES_MAX);
     append_number(b, right.actions, 2);
@@ -114,10 +114,10 @@ void user_right_append(struct buf *b, struct user_right right)
 
 static bool permissions_are_valid(struct kv_bytes permissions)
 {
-    struct user_right right;
+    struct user_permission right;
 
     for (uint32_t count = 0; permissions.len > 0; count++) {
-        if (count == USER_PERMISSIONS_MAX || !user_right_next(&permissions, &right) ||
+        if (count == USER_PERMISSIONS_MAX || !user_permission_next(&permissions, &right) ||
             right.actions == 0 || right.actions > USER_ACTIONS ||
             ((right.actions & USER_ADMIN) != 0 && right.prefix.len > 0)) {
             return false;
@@ -137,7 +137,7 @@ static bool take_secret(struct kv_bytes *io, struct user_secret *out)
     out->until_ms = kv_get_u64le(at + 1);
     memcpy(out->salt, at + 9, USER_SALT_BYTES);
     memcpy(out->hash, at + 9 + USER_SALT_BYTES, USER_HASH_BYTES);
-    return out->kind == USER_SECRET_MADE || out->kind == USER_SECRET_PASSWORD;
+    return out->kind == USER_SECRET_GENERATED || out->kind == USER_SECRET_PASSWORD;
 }
 
 bool user_decode(struct kv_bytes row, struct user *out)
@@ -158,11 +158,11 @@ bool user_decode(struct kv_bytes row, struct user *out)
         }
     }
     at = take(&row, 1);
-    if (at == NULL || *at > USER_LIKES_MAX) {
+    if (at == NULL || *at > USER_ROLES_MAX) {
         return false;
     }
-    out->likes_count = *at;
-    for (uint32_t i = 0; i < out->likes_count; i++) {
+    out->roles_count = *at;
+    for (uint32_t i = 0; i < out->roles_count; i++) {
         if (!take_name(&row, &out->likes[i]) || !user_name_is_valid(out->likes[i])) {
             return false;
         }
@@ -173,7 +173,7 @@ bool user_decode(struct kv_bytes row, struct user *out)
 
 void user_encode(struct buf *b, const struct user *u)
 {
-    KV_ASSERT(u->secrets_count <= USER_SECRETS_MAX && u->likes_count <= USER_LIKES_MAX);
+    KV_ASSERT(u->secrets_count <= USER_SECRETS_MAX && u->roles_count <= USER_ROLES_MAX);
     append_number(b, USER_FORMAT, 1);
     append_number(b, u->certificates_from_ms, 8);
     append_number(b, u->connections_max, 4);
@@ -185,8 +185,8 @@ void user_encode(struct buf *b, const struct user *u)
         buf_append(b, u->secrets[i].salt, USER_SALT_BYTES);
         buf_append(b, u->secrets[i].hash, USER_HASH_BYTES);
     }
-    append_number(b, u->likes_count, 1);
-    for (uint32_t i = 0; i < u->likes_count; i++) {
+    append_number(b, u->roles_count, 1);
+    for (uint32_t i = 0; i < u->roles_count; i++) {
         KV_ASSERT(u->likes[i].len <= USER_NAME_BYTES_MAX);
         append_number(b, u->likes[i].len, 1);
         buf_append_bytes(b, u->likes[i]);
@@ -219,23 +219,23 @@ void user_item_append(struct buf *b, const struct user_item *item)
 
 uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
 {
-    struct user_right right;
+    struct user_permission right;
     uint32_t actions = 0;
 
-    while (user_right_next(&permissions, &right)) {
+    while (user_permission_next(&permissions, &right)) {
         actions |= begins_with(key, right.prefix) ? right.actions : 0;
     }
     return actions;
 }
 
-bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
+bool user_span_find(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
                   uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
 {
     struct kv_bytes next = {0};
-    struct user_right right;
+    struct user_permission right;
     size_t len = SIZE_MAX;
 
-    while (user_right_next(&permissions, &right)) {
+    while (user_permission_next(&permissions, &right)) {
         if ((right.actions & action) == 0) {
             continue;
         }
@@ -266,7 +266,7 @@ static bool covers(struct kv_bytes permissions, struct kv_bytes at, struct kv_by
 {
     uint8_t scratch[KV_KEY_BYTES_MAX];
 
-    while (user_stretch(permissions, action, at, scratch, &at)) {
+    while (user_span_find(permissions, action, at, scratch, &at)) {
         if (at.len == 0 || (end.len > 0 && kv_bytes_compare(at, end) >= 0)) {
             return true;
         }
@@ -290,10 +290,10 @@ uint32_t user_actions_over(struct kv_bytes permissions, struct kv_bytes begin,
 uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
                              struct kv_bytes end)
 {
-    struct user_right right;
+    struct user_permission right;
     uint32_t actions = 0;
 
-    while (user_right_next(&permissions, &right)) {
+    while (user_permission_next(&permissions, &right)) {
         if (begins_with(begin, right.prefix) ||
             (kv_bytes_compare(begin, right.prefix) < 0 &&
              (end.len == 0 || kv_bytes_compare(right.prefix, end) < 0))) {

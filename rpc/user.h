@@ -28,7 +28,7 @@ enum {
     USER_SECRET_BYTES_MAX = 256, /* Limit on the secret in a login request. */
     USER_PASSWORD_CHARS_MIN = 12,
     USER_SECRETS_MAX = 4,
-    USER_LIKES_MAX = 8,
+    USER_ROLES_MAX = 8,
     USER_PERMISSIONS_MAX = 256,
     USER_ROW_BYTES_MAX = 16 * 1024,
     USER_SALT_BYTES = 16,
@@ -36,7 +36,7 @@ enum {
     USERS_MAX = 10000,
     USERS_BYTES_MAX = 3 * 1024 * 1024, /* The whole table must fit in one reply. */
     /* Option `by`: u8 length, name and, for a Redis command batch, the permissions. */
-    USER_BY_BYTES_MAX = (USER_LIKES_MAX + 2) * USER_ROW_BYTES_MAX,
+    USER_BY_BYTES_MAX = (USER_ROLES_MAX + 2) * USER_ROW_BYTES_MAX,
 };
 
 /* X(name, bit, word) */
@@ -60,7 +60,7 @@ enum user_action {
 };
 
 enum user_secret_kind {
-    USER_SECRET_MADE = 1,     /* secret_hash() of common/tls/secret.h */
+    USER_SECRET_GENERATED = 1,     /* secret_hash() of common/tls/secret.h */
     USER_SECRET_PASSWORD = 2, /* secret_hash_password() */
 };
 
@@ -77,13 +77,13 @@ struct user_secret {
 struct user {
     uint64_t certificates_from_ms;       /* Certificates issued earlier are rejected. */
     uint32_t connections_max, per_s_max; /* Per node; 0 for no limit. */
-    uint32_t secrets_count, likes_count;
+    uint32_t secrets_count, roles_count;
     struct user_secret secrets[USER_SECRETS_MAX];
-    struct kv_bytes likes[USER_LIKES_MAX]; /* Roles. Inheritance is not transitive. */
+    struct kv_bytes likes[USER_ROLES_MAX]; /* Roles. Inheritance is not transitive. */
     struct kv_bytes permissions;
 };
 
-struct user_right {
+struct user_permission {
     uint16_t actions;
     struct kv_bytes prefix; /* Empty for all keys. */
 };
@@ -106,9 +106,9 @@ bool user_decode(struct kv_bytes row, struct user *out);
 void user_encode(struct buf *b, const struct user *u);
 
 /* These remove the first element. They return false if no complete element is left. */
-bool user_right_next(struct kv_bytes *io_permissions, struct user_right *out);
+bool user_permission_next(struct kv_bytes *io_permissions, struct user_permission *out);
 bool user_item_next(struct kv_bytes *io_table, struct user_item *out);
-void user_right_append(struct buf *b, struct user_right right);
+void user_permission_append(struct buf *b, struct user_permission right);
 void user_item_append(struct buf *b, const struct user_item *item);
 
 /* Splits option `by` into the name and the permissions. `out_permissions` may be
@@ -132,7 +132,7 @@ uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
  * after the shortest such prefix. Otherwise *out_until is the next prefix that allows
  * `action`. It points into `scratch` or `permissions`, and is empty if there is no such
  * key. */
-bool user_stretch(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
+bool user_span_find(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
                   uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
 
 /* ---- authentication status, the reply to cluster.door ---- */

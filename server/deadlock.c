@@ -43,9 +43,9 @@ static void notify_done(struct node *n, void *owner, const struct rpc_reply *rep
     (void)reply;
 }
 
-void deadlock_tell(struct node *n, group_id group)
+void deadlock_notify(struct node *n, group_id group)
 {
-    uint8_t body[3] = {DEADLOCK_TELL};
+    uint8_t body[3] = {DEADLOCK_NOTIFY};
 
     if (n->map.level >= LEVEL_PATTERNS) {
         (void)fields_put_u16(body + 1, group);
@@ -54,7 +54,7 @@ void deadlock_tell(struct node *n, group_id group)
     }
 }
 
-void deadlock_told(struct node *n, group_id group)
+void deadlock_on_notify(struct node *n, group_id group)
 {
     struct deadlock *d = n->deadlock;
 
@@ -86,7 +86,7 @@ static void on_reply(struct node *n, void *owner, const struct rpc_reply *reply)
     KV_ASSERT(d->in_flight > 0);
     d->in_flight--;
     if (reply->error == 0 && reply->value.len > 0) {
-        deadlock_told(n, reply->at.group);
+        deadlock_on_notify(n, reply->at.group);
         buf_append_bytes(&d->now, reply->value);
         if (d->now.error != 0) {
             buf_rewind(&d->now, mark);
@@ -118,7 +118,7 @@ static void round_begin(struct node *n, struct deadlock *d)
 static void victim_cancel(struct node *n, struct deadlock *d,
                           const struct wait_graph_victim *v)
 {
-    uint8_t body[11 + KV_LOCK_NAME_BYTES_MAX + WAITS_TEXT_BYTES] = {DEADLOCK_END};
+    uint8_t body[11 + KV_LOCK_NAME_BYTES_MAX + WAITS_TEXT_BYTES] = {DEADLOCK_CANCEL};
     uint8_t *p = fields_put_u16(fields_put_u64(body + 1, v->id), v->lock.len);
 
     p = fields_put_bytes(fields_put_bytes(p, v->lock), kv_bytes_str(v->why));

@@ -1,10 +1,10 @@
 /* server/deadlock.h - detects deadlocks between locks, at the leader of meta.
  *
  *   1. While a wait with `under` is older than DEADLOCK_OLD_MS, its group's leader
- *      sends DEADLOCK_TELL to meta once a second.
+ *      sends DEADLOCK_NOTIFY to meta once a second.
  *   2. Meta polls those groups with DEADLOCK_LIST, and passes the results of two
  *      rounds to server/wait_graph.h.
- *   3. Meta sends DEADLOCK_END to each victim's group, whose leader proposes to
+ *   3. Meta sends DEADLOCK_CANCEL to each victim's group, whose leader proposes to
  *      cancel the wait.
  *
  * All three messages use `lock.waits`, a linearizable read. The detector's state is not
@@ -25,16 +25,16 @@ enum {
 
 /* The first byte of the parameter of `lock.waits`. Arguments follow, little-endian. */
 enum deadlock_verb {
-    DEADLOCK_TELL = 't', /* u16 group */
+    DEADLOCK_NOTIFY = 't', /* u16 group */
     DEADLOCK_LIST = 'l', /* Returns the waits with `under` (rpc/waits.h). */
     DEADLOCK_ALL = 'a',  /* Returns all waits. */
-    DEADLOCK_END = 'e',  /* u64 claim id, u16 name length, name, reason */
+    DEADLOCK_CANCEL = 'e',  /* u64 claim id, u16 name length, name, reason */
 };
 
 /* Notifies meta that `group`, which this node leads, has an old wait with `under`. */
-void deadlock_tell(struct node *n, group_id group);
+void deadlock_notify(struct node *n, group_id group);
 /* Handles such a notification at the leader of meta. */
-void deadlock_told(struct node *n, group_id group);
+void deadlock_on_notify(struct node *n, group_id group);
 
 void deadlock_tick(struct node *n);
 uint64_t deadlock_deadline_ms(const struct node *n);

@@ -409,7 +409,7 @@ static int kvd_rescue(struct kvd *k)
         status = kvd_store_open_old(k);
     }
     if (status == 0) {
-        rc = rescue_carry_out(k->store, plan, k->env.env.ops->wall_ms(&k->env.env),
+        rc = rescue_apply(k->store, plan, k->env.env.ops->wall_ms(&k->env.env),
                               text);
         fprintf(stderr, "kvd: %s%s\n", rc == KV_EINVAL ? "refused: " : "",
                 rc == 0 || rc == KV_EINVAL ? text : kv_err_text(rc));
@@ -587,7 +587,7 @@ static int kvd_check(struct kvd *k)
     if (status != 0) {
         return status;
     }
-    preflight_look(&k->config, &p);
+    preflight_probe(&k->config, &p);
     uv_machine_diag(p.dir, &p.machine);
     p.files_short = k->files_short;
     status = p.is_in_use ? 0 : kvd_listen(k);

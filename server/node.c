@@ -147,7 +147,7 @@ static const struct node_hooks hooks = {
     .subscribers_count = redis_listeners,
     .publish = redis_publish_all,
     .peer_channels = redis_channels_take,
-    .peer_reply = diag_collect_heard,
+    .peer_reply = diag_collect_on_reply,
     .peer_lost = redis_link_lost,
 };
 
@@ -191,14 +191,14 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : watches_new(n, memory / 8, &n->watches);
     rc = rc != 0 ? rc : leader_cache_new(n, n->config.max_connections, &n->leaders);
     rc = rc != 0 ? rc : balance_new(&n->balance);
-    rc = rc != 0 ? rc : reconcile_new(&n->members);
+    rc = rc != 0 ? rc : reconcile_new(&n->reconcile);
     rc = rc != 0 ? rc : moves_new(&n->moves);
-    rc = rc != 0 ? rc : status_broadcast_new(&n->news);
+    rc = rc != 0 ? rc : status_broadcast_new(&n->status_broadcast);
     rc = rc != 0 ? rc : node_lifecycle_new(&n->node_lifecycle);
-    rc = rc != 0 ? rc : replica_gc_new(&n->unwanted);
-    rc = rc != 0 ? rc : hash_check_new(&n->agree);
+    rc = rc != 0 ? rc : replica_gc_new(&n->replica_gc);
+    rc = rc != 0 ? rc : hash_check_new(&n->hash_check);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
-    rc = rc != 0 ? rc : rollback_detect_new(n, &n->directory);
+    rc = rc != 0 ? rc : rollback_detect_new(n, &n->rollback_detect);
     rc = rc != 0 ? rc : times_new(n, &n->times);
     rc = rc != 0 ? rc : bootstrap_new(n, &n->bootstrap);
     rc = rc != 0 ? rc : cluster_map_new(n, bootstrap_cluster(n), &n->cluster_map);
@@ -298,16 +298,16 @@ void node_free(struct node *n)
     ranges_free(n->ranges);
     cluster_map_free(n->cluster_map);
     bootstrap_free(n->bootstrap);
-    rollback_detect_free(n->directory);
+    rollback_detect_free(n->rollback_detect);
     upkeep_free(n->upkeep);
     times_free(n->times);
     balance_free(n->balance);
-    reconcile_free(n->members);
+    reconcile_free(n->reconcile);
     moves_free(n->moves);
-    status_broadcast_free(n->news);
+    status_broadcast_free(n->status_broadcast);
     node_lifecycle_free(n->node_lifecycle);
-    replica_gc_free(n->unwanted);
-    hash_check_free(n->agree);
+    replica_gc_free(n->replica_gc);
+    hash_check_free(n->hash_check);
     peers_free(n->peers);
     conns_free(n->conns);
     redis_free(n->redis);
@@ -546,7 +546,7 @@ void node_turn_end(struct node *n)
         times_flush(n);
         warm_flush(n);
         (void)KV_FAILPOINT(turn_peers);
-        redis_tell_peers(n);
+        redis_flush_peers(n);
         peers_flush(n);
         (void)KV_FAILPOINT(turn_clients);
         watches_flush(n);

@@ -242,7 +242,7 @@ static bool may_be_needed(const struct node *n, const struct map_group *g)
     struct log_state log;
     struct state_meta state;
 
-    return n->map.level >= LEVEL_NODES && !reconcile_have_followed(n, g->id) &&
+    return n->map.level >= LEVEL_NODES && !reconcile_is_confirmed(n, g->id) &&
            n->store->ops->log_load(n->store, g->id, &log) == 0 &&
            (log.last.pos.index > 0 ||
             members_list_has(g->bootstrap_nodes, g->bootstrap_nodes_count,
@@ -262,7 +262,7 @@ int node_groups_open(struct node *n, bool is_start)
         const struct map_group *g = &n->map.groups[i];
 
         if (g->id != NODE_META_GROUP && n->groups[g->id] == NULL &&
-            !replica_gc_is_going(n, g->id) &&
+            !replica_gc_is_deleting(n, g->id) &&
             (map_replica_wanted(&n->map, g, n->config.id) != 0 ||
              may_be_needed(n, g))) {
             rc = node_group_open(n, g->id);

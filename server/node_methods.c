@@ -70,7 +70,7 @@ static void request_hello(struct node *n, struct request *req)
         at = node_at(n);
         hello.version = kv_bytes_str(KV_VERSION_STRING);
         hello.node = n->config.id;
-        hello.cluster = bootstrap_cluster_told(n);
+        hello.cluster = bootstrap_cluster_for_clients(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
         hello.user = principal_name(req->principal);

@@ -56,7 +56,7 @@ static int request_defaults(struct request *req)
     if (d == NULL || d->has == 0 || !rpc_method_reads_keys(method) ||
         (o->has & (RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_fence))) != 0 ||
         (rpc_method_kind(method) == RPC_KIND_RANGE && d->level == RPC_QUORUM) ||
-        request_is_run(req)) {
+        request_is_redis_batch(req)) {
         return 0;
     }
     o->level = d->level;
@@ -310,7 +310,7 @@ void node_request(struct node *n, struct request *req)
         return;
     }
     if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
-        !request_is_run(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
+        !request_is_redis_batch(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
         reply_error(req, KV_EBADREQUEST, "%s cannot be addressed to a single group",
                     rpc_method_name(req->rpc.method));
         return;
@@ -332,7 +332,7 @@ void node_request(struct node *n, struct request *req)
         return;
     }
     req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
-                         (!req->is_part || request_is_run(req));
+                         (!req->is_part || request_is_redis_batch(req));
     if (!router_refuses_closed(n, req) && !request_refuse_level(n, req)) {
         request_route(n, req);
     }

@@ -54,7 +54,7 @@ bool node_stopped(const struct node *n)
         return true;
     }
     if (n->phase != NODE_STOPPING || request_pool_count(n->requests) > 0 ||
-        !times_are_noted(n) || !audit_is_through(n)) {
+        !times_are_saved(n) || !audit_is_drained(n)) {
         return false;
     }
     for (i = 0; i < n->groups_cap; i++) {

@@ -134,14 +134,14 @@ uint64_t times_latest_ms(const struct node *n)
     return time_ms != 0 ? time_ms : n->env->ops->wall_ms(n->env);
 }
 
-struct clock times_noted(const struct node *n, group_id group, raft_term term)
+struct clock times_saved(const struct node *n, group_id group, raft_term term)
 {
     const struct saved *at = &n->times->saved[group];
 
     return at->term == term ? at->clock : (struct clock){0};
 }
 
-void times_look(struct node *n, group_id group, raft_term term,
+void times_check(struct node *n, group_id group, raft_term term,
                 const struct clock *clock)
 {
     struct times *t = n->times;
@@ -178,7 +178,7 @@ uint64_t times_deadline_ms(const struct node *n)
     return t->is_due && !t->is_writing ? t->next_ms : UINT64_MAX;
 }
 
-bool times_are_noted(const struct node *n)
+bool times_are_saved(const struct node *n)
 {
     const struct times *t = n->times;
 

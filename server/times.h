@@ -31,16 +31,16 @@ uint64_t times_latest_ms(const struct node *n);
 /* Returns the saved clock of a group whose last entry has `term`; time_ms is 0 if there
  * is none. A clock from another term is ignored, because a later leader's time may be
  * behind it. */
-struct clock times_noted(const struct node *n, group_id group, raft_term term);
+struct clock times_saved(const struct node *n, group_id group, raft_term term);
 /* Schedules a write if the saved clock differs too much from `clock`. Called for groups
  * that have keys with a TTL. */
-void times_look(struct node *n, group_id group, raft_term term,
+void times_check(struct node *n, group_id group, raft_term term,
                 const struct clock *clock);
 
 /* Starts a write if one is due. Called at the end of an event loop iteration. */
 void times_flush(struct node *n);
 uint64_t times_deadline_ms(const struct node *n);
 /* Returns true if no write is pending, or if the disk is full. */
-bool times_are_noted(const struct node *n);
+bool times_are_saved(const struct node *n);
 
 #endif

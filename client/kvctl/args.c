@@ -156,11 +156,11 @@ int ctl_command_unknown(const char *word)
 /* `name` has len bytes, without the dashes. */
 static int unknown_option(const char *name, size_t len)
 {
-    char word[WORDS_BYTES_MAX + 1] = "";
+    char word[SUGGEST_BYTES_MAX + 1] = "";
     const char *meant = NULL;
     int best = INT_MAX;
 
-    (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, WORDS_BYTES_MAX), name);
+    (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, SUGGEST_BYTES_MAX), name);
     for (size_t i = 0; i < KV_ARRAY_COUNT(option_others); i++) {
         if (suggest_one_of(word, option_others[i].names)) {
             return ctl_fail(CTL_USAGE, "unknown option --%s; use: --%s", word,

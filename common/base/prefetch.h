@@ -13,7 +13,7 @@
 #include "common/base/check.h"
 
 enum {
-    FETCH_LINE_BYTES = 64,
+    PREFETCH_LINE_BYTES = 64,
     PREFETCH_BYTES_MAX = 1280, /* The hardware prefetcher handles longer objects. */
 };
 
@@ -23,7 +23,7 @@ static inline void kv_prefetch(const void *object, size_t bytes)
     uintptr_t at = (uintptr_t)object,
               end = at + KV_MIN(bytes, (size_t)PREFETCH_BYTES_MAX);
 
-    for (; object != NULL && at < end; at = (at | (FETCH_LINE_BYTES - 1)) + 1) {
+    for (; object != NULL && at < end; at = (at | (PREFETCH_LINE_BYTES - 1)) + 1) {
         __builtin_prefetch((const void *)at); /* NOLINT(performance-no-int-to-ptr) */
     }
 }

@@ -14,7 +14,7 @@
 enum {
     READS_MAX = 32, /* Per stream and event loop iteration. */
     /* Between pieces, so that they use different sets of the CPU cache. */
-    PIECE_GAP_BYTES = 7 * FETCH_LINE_BYTES,
+    PIECE_GAP_BYTES = 7 * PREFETCH_LINE_BYTES,
 };
 
 /* ---- sets ---- */

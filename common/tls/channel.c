@@ -381,7 +381,7 @@ int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
     return rc;
 }
 
-void tls_fetch(const struct tls *t)
+void tls_prefetch(const struct tls *t)
 {
     kv_prefetch(t, offsetof(struct tls, handshake_bytes));
 }
@@ -442,7 +442,7 @@ int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t capacity
     return len > 0 ? 0 : t->error;
 }
 
-void tls_goodbye(struct tls *t, struct buf *out)
+void tls_shutdown(struct tls *t, struct buf *out)
 {
     if (t->error != 0 && t->error != KV_ECLOSED) {
         return;

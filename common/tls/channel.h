@@ -51,9 +51,9 @@ KV_MUST_CHECK int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out
  * rejected. */
 KV_MUST_CHECK int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to,
                            size_t capacity, size_t *out_len, struct buf *out);
-void tls_goodbye(struct tls *t, struct buf *out);
+void tls_shutdown(struct tls *t, struct buf *out);
 /* Prefetches the channel's hot fields. `t` may be NULL. */
-void tls_fetch(const struct tls *t);
+void tls_prefetch(const struct tls *t);
 
 /* Returns the alert that a plaintext port sends in reply to TLS_FIRST_BYTE. */
 struct kv_bytes tls_refusal(void);

@@ -266,7 +266,7 @@ static bool host_is_own(const char *host)
     return is_own;
 }
 
-static void order_take(struct tls_order *o, const GENERAL_NAME *name)
+static void order_take(struct tls_cert_params *o, const GENERAL_NAME *name)
 {
     char host[HOST_BYTES] = "";
     size_t used = strlen(o->hosts);
@@ -293,14 +293,14 @@ static void order_take(struct tls_order *o, const GENERAL_NAME *name)
     }
 }
 
-int tls_order_read(const char *dir, struct tls_order *out, char why[TLS_WHY_BYTES])
+int tls_cert_params_read(const char *dir, struct tls_cert_params *out, char why[TLS_WHY_BYTES])
 {
     struct bundle b = {0};
     int rc = bundle_read(dir, "tls.crt", NULL, &b, why);
     GENERAL_NAMES *names =
         rc == 0 ? X509_get_ext_d2i(b.all[0], NID_subject_alt_name, NULL, NULL) : NULL;
 
-    *out = (struct tls_order){0};
+    *out = (struct tls_cert_params){0};
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         order_take(out, sk_GENERAL_NAME_value(names, i));
     }
@@ -459,7 +459,7 @@ static bool authority_fill(X509 *x, EVP_PKEY *key, const char *cluster, uint64_t
            X509_sign(x, key, EVP_sha256()) > 0;
 }
 
-static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_order *order,
+static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *order,
                       const struct bundle *authority)
 {
     struct tls_name name = order->name;
@@ -535,7 +535,7 @@ static int hosts_check(const char *hosts, char *why)
     return 0;
 }
 
-int tls_make_dir(const char *authority_dir, const struct tls_order *order,
+int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
                  const char *dir, char why[TLS_WHY_BYTES])
 {
     bool keeps_key = !order->wants_new_key && exists(dir, "tls.key");
@@ -570,7 +570,7 @@ int tls_make_dir(const char *authority_dir, const struct tls_order *order,
 int tls_make_cluster(const char *dir, const char *cluster, const char *const *hosts,
                      uint32_t count, uint64_t now_ms, char why[TLS_WHY_BYTES])
 {
-    struct tls_order order = {.name = {.kind = TLS_NODE, .from_ms = now_ms}};
+    struct tls_cert_params order = {.name = {.kind = TLS_NODE, .from_ms = now_ms}};
     char path[PATH_MAX + 1], name[32];
     int rc = 0;
 
@@ -587,11 +587,11 @@ int tls_make_cluster(const char *dir, const char *cluster, const char *const *ho
         (void)snprintf(name, sizeof name, "node%u", i + 1);
         rc = tls_make_dir(dir, &order, path_of(dir, name, path), why);
     }
-    order = (struct tls_order){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
+    order = (struct tls_cert_params){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
     return rc != 0 ? rc : tls_make_dir(dir, &order, path_of(dir, "root", path), why);
 }
 
-int tls_make_sole(const char *dir, char why[TLS_WHY_BYTES])
+int tls_drop_other_cas(const char *dir, char why[TLS_WHY_BYTES])
 {
     struct bundle b = {0};
     int rc = bundle_read(dir, "ca.crt", TLS_CA_KEY, &b, why);

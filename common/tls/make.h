@@ -25,7 +25,7 @@ enum {
 };
 
 /* The parameters of a certificate. */
-struct tls_order {
+struct tls_cert_params {
     /* Times are rounded down to seconds. An until_ms of 0 selects the default lifetime
      * above; an empty cluster selects the CA's cluster. */
     struct tls_name name;
@@ -46,7 +46,7 @@ struct tls_signers {
 /* ---- creating ---- */
 
 /* Creates a CA and the directories node1 to nodeN and root, valid from now_ms. `hosts`
- * has `count` lists in the format of tls_order.hosts, or is NULL for a local
+ * has `count` lists in the format of tls_cert_params.hosts, or is NULL for a local
  * cluster. */
 KV_MUST_CHECK int tls_make_cluster(const char *dir, const char *cluster,
                                    const char *const *hosts, uint32_t count,
@@ -59,11 +59,11 @@ KV_MUST_CHECK int tls_make_authority(const char *dir, const char *key_file,
 
 /* Issues a certificate signed by authority_dir/ca.key and writes it into `dir`. Does
  * not check that kvd would accept the certificate. */
-KV_MUST_CHECK int tls_make_dir(const char *authority_dir, const struct tls_order *order,
+KV_MUST_CHECK int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
                                const char *dir, char why[TLS_WHY_BYTES]);
 
 /* Removes from dir/ca.crt every CA except that of dir/ca.key. */
-KV_MUST_CHECK int tls_make_sole(const char *dir, char why[TLS_WHY_BYTES]);
+KV_MUST_CHECK int tls_drop_other_cas(const char *dir, char why[TLS_WHY_BYTES]);
 
 /* Writes dir/name atomically. Creates `dir`, but not its parents. */
 KV_MUST_CHECK int tls_make_file(const char *dir, const char *name,
@@ -76,7 +76,7 @@ KV_MUST_CHECK int tls_make_file(const char *dir, const char *name,
 bool tls_host_is_valid(const char *host);
 
 /* Recovers the parameters of dir/tls.crt. */
-KV_MUST_CHECK int tls_order_read(const char *dir, struct tls_order *out,
+KV_MUST_CHECK int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
                                  char why[TLS_WHY_BYTES]);
 
 /* Reads dir/ca.crt. `key_file` names a CA key in `dir`, or is NULL. */

@@ -43,7 +43,7 @@ bool secret_make(char out[SECRET_TEXT_BYTES])
     return true;
 }
 
-bool secret_is_made(struct kv_bytes text)
+bool secret_is_generated(struct kv_bytes text)
 {
     return text.len >= strlen(SECRET_PREFIX) &&
            memcmp(text.data, SECRET_PREFIX, strlen(SECRET_PREFIX)) == 0;

@@ -22,7 +22,7 @@ enum {
 KV_MUST_CHECK bool secret_random(uint8_t *out, size_t len);
 KV_MUST_CHECK bool secret_make(char out[SECRET_TEXT_BYTES]);
 /* Returns true if `text` starts with SECRET_PREFIX, and so is not a password. */
-bool secret_is_made(struct kv_bytes text);
+bool secret_is_generated(struct kv_bytes text);
 
 /* Computes the SHA-256 of `first` followed by `second`, such as a salt and a secret. */
 void secret_hash(struct kv_bytes first, struct kv_bytes second,

@@ -23,11 +23,11 @@ bool suggest_one_of(const char *word, const char *words)
 
 int suggest_distance(const char *a, const char *b)
 {
-    int d[WORDS_BYTES_MAX + 1][WORDS_BYTES_MAX + 1];
-    int la = (int)strnlen(a, WORDS_BYTES_MAX + 1);
-    int lb = (int)strnlen(b, WORDS_BYTES_MAX + 1);
+    int d[SUGGEST_BYTES_MAX + 1][SUGGEST_BYTES_MAX + 1];
+    int la = (int)strnlen(a, SUGGEST_BYTES_MAX + 1);
+    int lb = (int)strnlen(b, SUGGEST_BYTES_MAX + 1);
 
-    if (la > WORDS_BYTES_MAX || lb > WORDS_BYTES_MAX) {
+    if (la > SUGGEST_BYTES_MAX || lb > SUGGEST_BYTES_MAX) {
         return INT_MAX;
     }
     for (int i = 0; i <= la; i++) {

@@ -7,14 +7,14 @@
 #include <stdbool.h>
 
 enum {
-    WORDS_BYTES_MAX = 32,
+    SUGGEST_BYTES_MAX = 32,
 };
 
 /* Searches `words`, such as " get put ", for `word`. Ignores case. */
 bool suggest_one_of(const char *word, const char *words);
 
 /* Returns the edit distance, counting insertions, deletions, substitutions and adjacent
- * transpositions; INT_MAX if a word is longer than WORDS_BYTES_MAX. */
+ * transpositions; INT_MAX if a word is longer than SUGGEST_BYTES_MAX. */
 int suggest_distance(const char *a, const char *b);
 
 #endif

@@ -139,15 +139,15 @@ static void row_make(const struct auth_user *user, const char *const *prefixes,
 
     /* Derive the salt from the secret, so that rewriting the record does not close the
      * user's connections. */
-    secret->kind = USER_SECRET_MADE;
+    secret->kind = USER_SECRET_GENERATED;
     secret_hash(kv_bytes_str(user->secret), kv_bytes_str(user->name), secret->hash);
     memcpy(secret->salt, secret->hash, sizeof secret->salt);
     secret_hash(kv_bytes(secret->salt, sizeof secret->salt), kv_bytes_str(user->secret),
                 secret->hash);
     buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (; *prefixes != NULL; prefixes++) {
-        user_right_append(&permissions,
-                          (struct user_right){USER_ALL, kv_bytes_str(*prefixes)});
+        user_permission_append(&permissions,
+                          (struct user_permission){USER_ALL, kv_bytes_str(*prefixes)});
     }
     row.permissions = buf_bytes(&permissions);
     user_encode(out, &row);
@@ -220,7 +220,7 @@ static const char *node_dir(const struct cluster *c, uint32_t node,
  * certificate that the node has loaded. */
 static bool node_make(struct cluster *c, uint32_t node)
 {
-    struct tls_order order = {
+    struct tls_cert_params order = {
         .name = {.kind = TLS_NODE, .node = node, .from_ms = begin_ms()},
         .wants_new_key = true};
     char path[AUTH_PATH_BYTES];
@@ -238,7 +238,7 @@ static bool node_make(struct cluster *c, uint32_t node)
 
 static bool root_make(struct cluster *c)
 {
-    const struct tls_order order = {.name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
+    const struct tls_cert_params order = {.name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
     char why[TLS_WHY_BYTES];
 
     return tls_make_dir(c->auth.dir, &order, c->auth.root_dir, why) == 0 ||
@@ -300,7 +300,7 @@ bool auth_rotate(struct cluster *c)
         rc = rename(from, to);
         snprintf(why, sizeof why, "%.200s: %s", from, strerror(errno));
     } else {
-        rc = tls_make_sole(auth->dir, why);
+        rc = tls_drop_other_cas(auth->dir, why);
     }
     if (rc != 0) {
         return failed(c, why);

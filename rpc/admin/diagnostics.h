@@ -160,8 +160,8 @@ struct diag {
 
 enum diag_answer {
     DIAG_NONE,    /* The node did not answer in time, or was not queried. */
-    DIAG_NO_MORE, /* The node answered, but is too old to support diagnostics. */
-    DIAG_GIVEN,
+    DIAG_UNSUPPORTED, /* The node answered, but is too old to support diagnostics. */
+    DIAG_RECEIVED,
 };
 
 /* A node of the map. */
@@ -175,7 +175,7 @@ struct diag_node {
     /* Clock offset from the queried node, accurate to +- trip_ms / 2. */
     int64_t clock_ms;
     uint64_t trip_ms;
-    struct diag diag; /* Zeroed unless `answer` is DIAG_GIVEN. */
+    struct diag diag; /* Zeroed unless `answer` is DIAG_RECEIVED. */
 };
 
 /* A group of the map, or `meta` (0). Its replicas report the current voters. */

@@ -29,7 +29,7 @@ struct domains {
 
 static const struct diag_replica *replica_on(const struct diag_node *n, uint64_t group)
 {
-    return n != NULL && n->answer == DIAG_GIVEN ? diag_replica_find(&n->diag, group)
+    return n != NULL && n->answer == DIAG_RECEIVED ? diag_replica_find(&n->diag, group)
                                                 : NULL;
 }
 
@@ -77,7 +77,7 @@ uint64_t fault_tolerance_leader(const struct diag_report *r, uint64_t group)
             continue;
         }
         named = diag_node_find(r, x->leader);
-        if (named == n || (named != NULL && named->answer != DIAG_GIVEN &&
+        if (named == n || (named != NULL && named->answer != DIAG_RECEIVED &&
                            reports_link_up(n, x->leader))) {
             leader = x->leader;
             term = x->term;
@@ -255,7 +255,7 @@ static int32_t tolerance_if_healthy(struct diag_ids voters, uint64_t w)
 static bool is_too_old(const struct diag_report *r, const struct diag_replica *view)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        if (r->nodes[i].answer == DIAG_NO_MORE &&
+        if (r->nodes[i].answer == DIAG_UNSUPPORTED &&
             (view->voters.count == 0 || fault_tolerance_votes(view, r->nodes[i].id))) {
             return true;
         }

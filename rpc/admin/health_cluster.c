@@ -90,7 +90,7 @@ static void of_nodes(struct checker *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
 
-        if (n->answer != DIAG_GIVEN && n->answer != DIAG_NO_MORE) {
+        if (n->answer != DIAG_RECEIVED && n->answer != DIAG_UNSUPPORTED) {
             of_silent_node(j, n);
             continue;
         }
@@ -166,7 +166,7 @@ static bool is_hidden(const struct checker *j, const struct diag_group *g)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
 
-        if (n->answer == DIAG_NO_MORE &&
+        if (n->answer == DIAG_UNSUPPORTED &&
             (g->wanted.count == 0 || diag_ids_have(g->wanted, n->id))) {
             return true;
         }
@@ -320,7 +320,7 @@ void health_of_cluster(struct checker *j)
     of_links(j);
     of_leaders(j);
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        if (j->r->nodes[i].answer == DIAG_GIVEN) {
+        if (j->r->nodes[i].answer == DIAG_RECEIVED) {
             of_replicas(j, &j->r->nodes[i]);
         }
     }

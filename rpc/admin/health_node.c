@@ -19,7 +19,7 @@ static struct health_list nodes_that(const struct checker *j,
     struct health_list l = {0};
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
-        if (j->r->nodes[i].answer == DIAG_GIVEN && matches(&j->r->nodes[i].diag)) {
+        if (j->r->nodes[i].answer == DIAG_RECEIVED && matches(&j->r->nodes[i].diag)) {
             health_list_add(&l, j->r->nodes[i].id);
         }
     }
@@ -241,7 +241,7 @@ static void of_clocks(struct checker *j)
         const struct diag_node *n = &j->r->nodes[i];
         double ms = (double)n->clock_ms, error_ms = (double)n->trip_ms / 2;
 
-        if (n->answer != DIAG_GIVEN) {
+        if (n->answer != DIAG_RECEIVED) {
             continue;
         }
         low = first == NULL || ms - error_ms < low ? ms - error_ms : low;
@@ -401,7 +401,7 @@ void health_of_machines(struct checker *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
 
-        if (n->answer == DIAG_GIVEN) {
+        if (n->answer == DIAG_RECEIVED) {
             uint32_t usage = of_disk_space(j, n);
 
             given++;

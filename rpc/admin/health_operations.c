@@ -69,12 +69,12 @@ static void of_note(struct checker *j, const char *name, uint64_t days,
 
 static const char *version_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_NO_MORE ? "an older kvd" : text_or_empty(n->diag.version);
+    return n->answer == DIAG_UNSUPPORTED ? "an older kvd" : text_or_empty(n->diag.version);
 }
 
 static uint64_t uptime_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_NO_MORE ? UINT64_MAX : n->diag.uptime_ms;
+    return n->answer == DIAG_UNSUPPORTED ? UINT64_MAX : n->diag.uptime_ms;
 }
 
 /* Two nodes have run different versions for at least the shorter of their uptimes. */
@@ -87,8 +87,8 @@ static void of_versions(struct checker *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *x = &j->r->nodes[i];
 
-        any = x->answer == DIAG_GIVEN ? x : any;
-        if (x->answer == DIAG_NO_MORE) {
+        any = x->answer == DIAG_RECEIVED ? x : any;
+        if (x->answer == DIAG_UNSUPPORTED) {
             health_list_add(&old, x->id);
         }
         for (uint32_t k = 0; k < i && x->answer != DIAG_NONE; k++) {
@@ -159,7 +159,7 @@ static void of_balance(struct checker *j)
         has_preferred |=
             n->diag.wants_to_lead && !n->is_reader && n->diag.replicas_count > 0;
         voters += n->answer != DIAG_NONE && !n->is_reader &&
-                  (n->answer == DIAG_NO_MORE || n->diag.replicas_count > 0);
+                  (n->answer == DIAG_UNSUPPORTED || n->diag.replicas_count > 0);
     }
     if (voters < 2 || j->r->groups_count == 0) {
         return;
@@ -177,7 +177,7 @@ static void of_balance(struct checker *j)
         for (uint32_t k = 0; k < j->r->nodes_count; k++) {
             const struct diag_node *other = &j->r->nodes[k];
 
-            if (other->answer == DIAG_GIVEN &&
+            if (other->answer == DIAG_RECEIVED &&
                 uptime_of(other) < 10 * HEALTH_MINUTE_MS) {
                 leads = 0;
             }

@@ -110,7 +110,7 @@ static bool expiry_get(const struct node *n, struct expiry *out)
     if (n->env->ops->tls == NULL || !n->env->ops->tls(n->env, &tls)) {
         return false;
     }
-    expiry_judge(&tls, n->env->ops->wall_ms(n->env), out);
+    expiry_check(&tls, n->env->ops->wall_ms(n->env), out);
     if (tls.is_stale) {
         size_t len = strlen(out->words);
 
@@ -149,7 +149,7 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     struct admin_check checks[ADMIN_CHECKS];
     struct expiry expiry = {0};
     bool has_tls = expiry_get(n, &expiry);
-    bool ready = admin_checks(n, checks) && !expiry.bars_client;
+    bool ready = admin_checks(n, checks) && !expiry.is_rejected_by_clients;
     bool verbose = query != NULL && strstr(query, "verbose") != NULL;
     bool tells = verbose || (!ready && (query == NULL || strcmp(query, "brief") != 0));
     group_id group = 0;

@@ -394,7 +394,7 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
     struct diag_node *own;
 
     with_map = with_map && n->map_known;
-    *out = (struct diag_report){.cluster = bootstrap_cluster_told(n),
+    *out = (struct diag_report){.cluster = bootstrap_cluster_for_clients(n),
                                 .epoch = n->map.epoch,
                                 .level = n->map.level,
                                 .asked = n->config.id,
@@ -405,7 +405,7 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
         return KV_ENOMEM;
     }
     own = diag_node_find(out, n->config.id);
-    own->answer = DIAG_GIVEN;
+    own->answer = DIAG_RECEIVED;
     own_fill(&m, &own->diag);
     if (with_map) {
         groups_fill(&m, out);

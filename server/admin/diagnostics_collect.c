@@ -16,7 +16,7 @@ enum {
 
 static const struct {
     uint32_t every_ms, for_ms;
-} consumers[DIAG_COLLECT_LOOKERS] = {
+} consumers[DIAG_COLLECT_CONSUMERS] = {
 #define CONSUMER_ROW(name, every_ms, for_ms) [name] = {(every_ms), (for_ms)},
     DIAG_COLLECT_CONSUMER_MAP(CONSUMER_ROW)
 #undef CONSUMER_ROW
@@ -29,7 +29,7 @@ struct query {
     enum diag_answer answer;
     int64_t clock_ms;
     uint64_t trip_ms;
-    const struct diag *diag; /* Set if `answer` is DIAG_GIVEN. */
+    const struct diag *diag; /* Set if `answer` is DIAG_RECEIVED. */
 };
 
 /* Requests wait only while a round is in progress. */
@@ -44,7 +44,7 @@ struct diag_collect {
     struct arena replies; /* Holds the decoded replies. */
     struct request_list waiting;
 
-    uint64_t active_until_ms[DIAG_COLLECT_LOOKERS];
+    uint64_t active_until_ms[DIAG_COLLECT_CONSUMERS];
     bool has_newest;
     uint64_t newest_ms;
     struct diag_report newest;
@@ -56,19 +56,19 @@ struct diag_collect {
 /* Creates the collector on first use. Returns NULL if out of memory. */
 static struct diag_collect *collector_get(struct node *n)
 {
-    if (n->gather == NULL) {
-        n->gather = kv_mem_zalloc(sizeof *n->gather);
-        if (n->gather != NULL) {
-            arena_init(&n->gather->replies, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
-            arena_init(&n->gather->newest_arena, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
+    if (n->diag_collect == NULL) {
+        n->diag_collect = kv_mem_zalloc(sizeof *n->diag_collect);
+        if (n->diag_collect != NULL) {
+            arena_init(&n->diag_collect->replies, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
+            arena_init(&n->diag_collect->newest_arena, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
         }
     }
-    return n->gather;
+    return n->diag_collect;
 }
 
 void diag_collect_free(struct node *n)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
 
     if (g == NULL) {
         return;
@@ -80,7 +80,7 @@ void diag_collect_free(struct node *n)
     arena_close(&g->replies);
     arena_close(&g->newest_arena);
     kv_mem_free(g);
-    n->gather = NULL;
+    n->diag_collect = NULL;
 }
 
 /* Returns when the next periodic round is due, or UINT64_MAX if no consumer is
@@ -89,7 +89,7 @@ static uint64_t next_round_ms(const struct diag_collect *g, uint64_t now_ms)
 {
     uint64_t first = UINT64_MAX;
 
-    for (uint32_t i = 0; i < DIAG_COLLECT_LOOKERS; i++) {
+    for (uint32_t i = 0; i < DIAG_COLLECT_CONSUMERS; i++) {
         if (now_ms < g->active_until_ms[i]) {
             first = KV_MIN(first,
                            g->begin_ms == 0 ? 0 : g->begin_ms + consumers[i].every_ms);
@@ -153,10 +153,10 @@ static void report_send_all(struct request_list *l, const struct buf *report)
 
 /* ---- rounds ---- */
 
-/* May free n->gather. */
+/* May free n->diag_collect. */
 static void round_end(struct node *n)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
     struct buf report;
 
     report_make(n, g, true, &report);
@@ -177,7 +177,7 @@ static void round_end(struct node *n)
 
 static void round_begin(struct node *n)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
     struct rpc_request q;
     struct buf b;
 
@@ -198,7 +198,7 @@ static void round_begin(struct node *n)
         if (peers_level(n, query.node) >= LEVEL_USERS) {
             query.id = router_ask(n, query.node, buf_bytes(&b), DIAG_COLLECT_ROUND_MS);
         } else if (peers_is_responsive(n, query.node)) {
-            query.answer = DIAG_NO_MORE; /* Its version would reject the request. */
+            query.answer = DIAG_UNSUPPORTED; /* Its version would reject the request. */
         }
         g->awaited += query.id != 0;
         g->queries[g->queries_count++] = query;
@@ -208,7 +208,7 @@ static void round_begin(struct node *n)
 
 static void query_complete(struct node *n, struct query *query, struct kv_bytes tail)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
     uint64_t wall_ms = n->env->ops->wall_ms(n->env);
     const struct diag_node *node;
     struct diag_report report;
@@ -218,14 +218,14 @@ static void query_complete(struct node *n, struct query *query, struct kv_bytes 
         return;
     }
     if (reply.error == KV_EBADREQUEST) {
-        query->answer = DIAG_NO_MORE;
+        query->answer = DIAG_UNSUPPORTED;
     }
     if (reply.error != 0 || diag_decode(reply.value, &g->replies, &report) != 0) {
         return;
     }
     node = diag_node_find(&report, query->node);
-    if (node != NULL && node->answer == DIAG_GIVEN) {
-        query->answer = DIAG_GIVEN;
+    if (node != NULL && node->answer == DIAG_RECEIVED) {
+        query->answer = DIAG_RECEIVED;
         query->diag = &node->diag;
         query->trip_ms = (node_clock_us(n) - g->begin_us + 999) / 1000;
         query->clock_ms =
@@ -233,10 +233,10 @@ static void query_complete(struct node *n, struct query *query, struct kv_bytes 
     }
 }
 
-bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id,
+bool diag_collect_on_reply(struct node *n, uint32_t node, uint64_t id,
                         struct kv_bytes tail)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
 
     for (uint32_t i = 0; g != NULL && id != 0 && i < g->queries_count; i++) {
         if (g->queries[i].node == node && g->queries[i].id == id) {
@@ -285,7 +285,7 @@ void diag_collect_request(struct node *n, struct request *req)
 }
 
 const struct diag_report *diag_collect_newest(struct node *n,
-                                              enum diag_collect_looker who,
+                                              enum diag_collect_consumer who,
                                               uint64_t *out_age_ms)
 {
     uint64_t now_ms = KV_MAX(n->now_ms, n->env->ops->now_ms(n->env));
@@ -308,7 +308,7 @@ const struct diag_report *diag_collect_newest(struct node *n,
 /* Sends a partial report to the requests whose deadline has been reached. */
 static void waiting_expire(struct node *n)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
     struct request_list late;
     struct buf report;
 
@@ -321,7 +321,7 @@ static void waiting_expire(struct node *n)
 
 void diag_collect_tick(struct node *n)
 {
-    struct diag_collect *g = n->gather;
+    struct diag_collect *g = n->diag_collect;
 
     if (g == NULL || n->now_ms < diag_collect_deadline_ms(n)) {
         return;
@@ -342,7 +342,7 @@ void diag_collect_tick(struct node *n)
 
 uint64_t diag_collect_deadline_ms(const struct node *n)
 {
-    const struct diag_collect *g = n->gather;
+    const struct diag_collect *g = n->diag_collect;
     uint64_t due_ms;
 
     if (g == NULL || g->in_round) {

@@ -3,7 +3,7 @@
  *
  * A round queries every connected node. It produces a report when all of them have
  * replied, or after DIAG_COLLECT_ROUND_MS. Only one round runs at a time, and requests
- * that arrive during it share its report. Without consumers, n->gather is NULL and the
+ * that arrive during it share its report. Without consumers, n->diag_collect is NULL and the
  * module uses no memory or network.
  *
  * Threads:  loop thread. */
@@ -23,11 +23,11 @@ enum {
     X(DIAG_COLLECT_PAGE, 1000, 5 * 1000) \
     X(DIAG_COLLECT_METRICS, 15 * 1000, 5 * 60 * 1000)
 
-enum diag_collect_looker {
+enum diag_collect_consumer {
 #define DIAG_COLLECT_CONSUMER_ENUM(name, every_ms, for_ms) name,
     DIAG_COLLECT_CONSUMER_MAP(DIAG_COLLECT_CONSUMER_ENUM)
 #undef DIAG_COLLECT_CONSUMER_ENUM
-    DIAG_COLLECT_LOOKERS,
+    DIAG_COLLECT_CONSUMERS,
 };
 
 /* Returns the newest cluster report, valid until the node's next event, and sets
@@ -35,7 +35,7 @@ enum diag_collect_looker {
  * the next tick, which may be due immediately. Returns NULL if there is no report yet;
  * one follows within DIAG_COLLECT_ROUND_MS of that tick. */
 const struct diag_report *diag_collect_newest(struct node *n,
-                                              enum diag_collect_looker who,
+                                              enum diag_collect_consumer who,
                                               uint64_t *out_age_ms);
 
 /* Completes a cluster.facts request, immediately or when the round ends. */
@@ -44,7 +44,7 @@ void diag_collect_request(struct node *n, struct request *req);
 /* ---- events ---- */
 
 /* Handles a peer's reply. Returns false if no query with this id is awaited. */
-bool diag_collect_heard(struct node *n, uint32_t node, uint64_t id,
+bool diag_collect_on_reply(struct node *n, uint32_t node, uint64_t id,
                         struct kv_bytes tail);
 void diag_collect_tick(struct node *n);
 uint64_t diag_collect_deadline_ms(const struct node *n);

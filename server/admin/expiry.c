@@ -30,18 +30,18 @@ static bool warning_add(struct expiry *out, const char *which, uint64_t until_ms
     return has_ended;
 }
 
-void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out)
+void expiry_check(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out)
 {
     const struct tls_warnings *warn = &tls->warnings;
 
     *out = (struct expiry){0};
-    out->bars_client |=
+    out->is_rejected_by_clients |=
         warn->is_intermediate_first
             ? warning_add(out, "intermediate CA", tls->own.until_ms, warn->own_ms,
                           wall_ms, "put the renewed certificate into tls.crt", "")
             : warning_add(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
                           "kvctl cert renew ", tls->own.cluster);
-    out->bars_client |=
+    out->is_rejected_by_clients |=
         warning_add(out, "CA", tls->authority_until_ms, warn->authority_ms, wall_ms,
                     "kvctl cert rotate ", tls->own.cluster);
     if (tls->public_until_ms != 0) {

@@ -8,10 +8,10 @@
 
 struct expiry {
     bool has_ended;   /* At least one certificate has expired. */
-    bool bars_client; /* Clients reject the node: its certificate or CA expired. */
+    bool is_rejected_by_clients; /* Clients reject the node: its certificate or CA expired. */
     char words[400];  /* The warnings with their remedies; "" if there are none. */
 };
 
-void expiry_judge(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out);
+void expiry_check(const struct env_tls *tls, uint64_t wall_ms, struct expiry *out);
 
 #endif

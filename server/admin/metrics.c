@@ -530,7 +530,7 @@ static void write_spare(struct buf *b, const struct diag_report *r, bool is_gath
     family(b, "clock_offset_seconds", "gauge",
            "The labeled node's clock minus this node's clock.");
     for (uint32_t i = 0; is_gathered && i < r->nodes_count; i++) {
-        if (r->nodes[i].answer == DIAG_GIVEN) {
+        if (r->nodes[i].answer == DIAG_RECEIVED) {
             line(b, "kvd_clock_offset_seconds{" CLUSTER ",node=\"%" PRIu64 "\"} %.3f",
                  r->cluster, r->nodes[i].id, (double)r->nodes[i].clock_ms / 1e3);
         }

@@ -80,8 +80,8 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
         [MAP_AWAY] = "away",
     };
     const char *state = n->state < MAP_STATES_COUNT ? states[n->state] : "";
-    const char *answer = n->answer == DIAG_GIVEN     ? "given"
-                         : n->answer == DIAG_NO_MORE ? "old"
+    const char *answer = n->answer == DIAG_RECEIVED     ? "given"
+                         : n->answer == DIAG_UNSUPPORTED ? "old"
                                                      : "none";
     json_t *o = json_object();
 
@@ -94,7 +94,7 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
     tojson_set(&o, "reader", json_boolean(n->is_reader));
     tojson_set(&o, "heard", json_boolean(is_heard(r, n->id)));
     tojson_set(&o, "answer", tojson_text(answer));
-    if (n->answer == DIAG_GIVEN) {
+    if (n->answer == DIAG_RECEIVED) {
         tojson_set(&o, "clock_ms", json_integer(n->clock_ms));
         tojson_set(&o, "facts", diag_json(&n->diag));
     }

@@ -90,7 +90,7 @@ static int syncs_time(const char *dir, uint32_t *out_us)
     return error;
 }
 
-void preflight_look(const struct config *c, struct preflight *out)
+void preflight_probe(const struct config *c, struct preflight *out)
 {
     static const char *const parts[] = {"log", "state", "state/data.mdb", "LOCK"};
     char path[PATH_BYTES];

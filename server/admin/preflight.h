@@ -4,7 +4,7 @@
  * The check leaves no files, takes no lock and does not open the store, so it may run
  * while the node is running. It does not detect damage inside the data directory.
  *
- * Threads:  any; preflight_look() blocks. */
+ * Threads:  any; preflight_probe() blocks. */
 #ifndef KV_SERVER_ADMIN_PREFLIGHT_H
 #define KV_SERVER_ADMIN_PREFLIGHT_H
 
@@ -26,7 +26,7 @@ struct preflight {
 };
 
 /* Probes the data directory, and initializes all of *out. */
-void preflight_look(const struct config *c, struct preflight *out);
+void preflight_probe(const struct config *c, struct preflight *out);
 
 /* Prints one line per check, then the verdict. Each check's line begins with "ok", "!"
  * (a warning) or "NO" (the node cannot start). Returns false if the data directory is

@@ -24,14 +24,14 @@ enum {
     INITIAL_REV_YEARS_S = 20 * 365 * 24 * 3600,
 };
 
-static const uint64_t founding_begin_ms = 1767225600000; /* 2026-01-01, UTC */
+static const uint64_t initial_rev_epoch_ms = 1767225600000; /* 2026-01-01, UTC */
 
 /* Returns the initial revision of a group created at Unix time `time_ms`. A time before
  * INITIAL_REV_DAY_S, or 20 years or more after it, comes from a wrong clock and is
  * replaced by that day. */
 static inline uint64_t initial_rev_at(uint64_t time_ms)
 {
-    uint64_t s = (KV_MAX(time_ms, founding_begin_ms) - founding_begin_ms) / 1000;
+    uint64_t s = (KV_MAX(time_ms, initial_rev_epoch_ms) - initial_rev_epoch_ms) / 1000;
 
     return (s >= INITIAL_REV_DAY_S && s - INITIAL_REV_DAY_S < INITIAL_REV_YEARS_S
                 ? s
@@ -42,7 +42,7 @@ static inline uint64_t initial_rev_at(uint64_t time_ms)
 /* The inverse of initial_rev_at(), to the second. */
 static inline uint64_t initial_rev_ms(uint64_t rev)
 {
-    return founding_begin_ms + (rev >> INITIAL_REV_SHIFT) * 1000;
+    return initial_rev_epoch_ms + (rev >> INITIAL_REV_SHIFT) * 1000;
 }
 
 #endif

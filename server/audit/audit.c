@@ -348,7 +348,7 @@ uint64_t audit_deadline_ms(const struct audit *a)
     return KV_MAX(first, a->node->now_ms);
 }
 
-bool audit_is_through(const struct node *n)
+bool audit_is_drained(const struct node *n)
 {
     const struct audit *a = n->auth != NULL ? n->auth->audit : NULL;
 

@@ -30,7 +30,7 @@ void audit_on_job(struct node *n);
 /* Returns true once a stopping node may exit: all lines are written and, if meta was
  * reachable, sealed, or the time limit has passed. Always true without
  * authentication. */
-bool audit_is_through(const struct node *n);
+bool audit_is_drained(const struct node *n);
 
 /* ---- events ---- */
 

@@ -53,9 +53,9 @@ static bool is_audited(struct kv_bytes permissions, struct kv_bytes key)
 /* Returns true if any audited key can begin with `prefix`. */
 static bool has_audited(struct kv_bytes permissions, struct kv_bytes prefix)
 {
-    struct user_right permission;
+    struct user_permission permission;
 
-    while (user_right_next(&permissions, &permission)) {
+    while (user_permission_next(&permissions, &permission)) {
         size_t len = KV_MIN(prefix.len, permission.prefix.len);
 
         if ((permission.actions & USER_AUDIT) != 0 &&

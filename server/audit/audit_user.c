@@ -71,10 +71,10 @@ static void permission_put(struct printer *t, uint32_t actions, struct kv_bytes 
 
 static uint32_t actions_at(struct kv_bytes permissions, struct kv_bytes prefix)
 {
-    struct user_right permission;
+    struct user_permission permission;
     uint32_t actions = 0;
 
-    while (user_right_next(&permissions, &permission)) {
+    while (user_permission_next(&permissions, &permission)) {
         actions |= kv_bytes_equal(permission.prefix, prefix) ? permission.actions : 0;
     }
     return actions;
@@ -82,7 +82,7 @@ static uint32_t actions_at(struct kv_bytes permissions, struct kv_bytes prefix)
 
 static bool has_role(const struct user *u, struct kv_bytes name)
 {
-    for (uint32_t i = 0; i < u->likes_count; i++) {
+    for (uint32_t i = 0; i < u->roles_count; i++) {
         if (kv_bytes_equal(u->likes[i], name)) {
             return true;
         }
@@ -95,9 +95,9 @@ static void difference_put(struct printer *t, const struct user *one,
                            const struct user *other)
 {
     struct kv_bytes rest = one->permissions;
-    struct user_right permission;
+    struct user_permission permission;
 
-    while (user_right_next(&rest, &permission)) {
+    while (user_permission_next(&rest, &permission)) {
         uint32_t actions =
             permission.actions & ~actions_at(other->permissions, permission.prefix);
 
@@ -105,7 +105,7 @@ static void difference_put(struct printer *t, const struct user *one,
             permission_put(t, actions, permission.prefix);
         }
     }
-    for (uint32_t i = 0; i < one->likes_count; i++) {
+    for (uint32_t i = 0; i < one->roles_count; i++) {
         if (!has_role(other, one->likes[i])) {
             word_begin(t);
             put(t, "like:");
@@ -135,7 +135,7 @@ static void secrets_put(struct printer *t, const struct user *old,
         const struct user_secret *s = &now->secrets[i], *was = secret_find(old, s);
 
         if (was == NULL) {
-            verb_put(t, s->kind == USER_SECRET_MADE ? "secret" : "secret --password");
+            verb_put(t, s->kind == USER_SECRET_GENERATED ? "secret" : "secret --password");
         } else if (was->until_ms != s->until_ms) {
             verb_put(t, s->until_ms != 0 &&
                                 (was->until_ms == 0 || s->until_ms < was->until_ms)

@@ -72,9 +72,9 @@ static bool part_next(const struct acl_check *a, uint32_t action, struct kv_byte
                       struct kv_bytes end, struct kv_bytes *io_last)
 {
     struct kv_bytes rest = a->permissions, least = {0};
-    struct user_right permission;
+    struct user_permission permission;
 
-    for (struct kv_bytes one = rest; user_right_next(&rest, &permission); one = rest) {
+    for (struct kv_bytes one = rest; user_permission_next(&rest, &permission); one = rest) {
         one.len -= rest.len;
         if (kv_bytes_compare(permission.prefix, *io_last) > 0 &&
             (least.len == 0 || kv_bytes_compare(permission.prefix, least) < 0) &&
@@ -288,7 +288,7 @@ static int root_check(struct auth *d, struct request *req, struct rpc_error *err
 {
     const struct rpc_request *q = &req->rpc;
 
-    if (!auth_is_behind(d) || rpc_method_kind(q->method) == RPC_KIND_NODE ||
+    if (!auth_table_is_stale(d) || rpc_method_kind(q->method) == RPC_KIND_NODE ||
         (rpc_method_reads_keys(q->method) && q->options.level == RPC_STALE)) {
         return 0;
     }
@@ -335,7 +335,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     if (rc == 0 && (q->method == RPC_USER_SET ||
                     (req->origin == REQ_FROM_REDIS && !req->run.is_own))) {
         rc =
-            by_attach(req, &a, request_is_run(req) ? a.permissions : kv_bytes(NULL, 0));
+            by_attach(req, &a, request_is_redis_batch(req) ? a.permissions : kv_bytes(NULL, 0));
     }
     return rc;
 }

@@ -106,7 +106,7 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
         return;
     }
     if (!has_none && reply->found && table_take(d, reply->value, reply->rev) != 0) {
-        auth_heard(n, KV_MAX(reply->rev, rev + 1));
+        auth_users_rev_seen(n, KV_MAX(reply->rev, rev + 1));
         return;
     }
     d->has_heard = true;
@@ -139,7 +139,7 @@ static void fetch(struct auth *d)
                      fetch_done, d);
 }
 
-void auth_heard(struct node *n, uint64_t users_rev)
+void auth_users_rev_seen(struct node *n, uint64_t users_rev)
 {
     struct auth *d = n->auth;
 
@@ -150,7 +150,7 @@ void auth_heard(struct node *n, uint64_t users_rev)
     }
 }
 
-bool auth_is_behind(const struct auth *d)
+bool auth_table_is_stale(const struct auth *d)
 {
     return (!d->has_heard && !KV_BUG(d->node->config, K133)) ||
            (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + AUTH_STALE_MS);
@@ -232,7 +232,7 @@ static enum password_verdict generated_check(const struct user *row,
         uint8_t hash[SECRET_HASH_BYTES];
 
         secret_hash(kv_bytes(s->salt, sizeof s->salt), secret, hash);
-        if (secret_equal(hash, s->hash) && s->kind == USER_SECRET_MADE) {
+        if (secret_equal(hash, s->hash) && s->kind == USER_SECRET_GENERATED) {
             verdict = PASSWORD_RIGHT;
             *out_place = i;
         }
@@ -251,11 +251,11 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     enum password_verdict verdict = PASSWORD_WRONG;
     uint32_t place = 0;
 
-    if (auth_is_behind(d)) {
+    if (auth_table_is_stale(d)) {
         return auth_refuse_stale(d, &out_error->rpc);
     }
     if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
-        verdict = secret_is_made(secret)
+        verdict = secret_is_generated(secret)
                       ? generated_check(&row, secret, &place)
                       : password_check(d->passwords, &attempt, &place);
     }
@@ -330,7 +330,7 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
     if (n->config.auth == RPC_AUTH_OPTIONAL) {
         return 0;
     }
-    if (from->name.kind == TLS_USER && auth_is_behind(d)) {
+    if (from->name.kind == TLS_USER && auth_table_is_stale(d)) {
         return KV_ENOLEADER;
     }
     return auth_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
@@ -455,6 +455,6 @@ void auth_stats_get(const struct node *n, struct auth_stats *out)
         out->users = d->users.count;
         out->strangers = d->principals[PRINCIPALS_OUTSIDE].count;
         out->principals = out->strangers + d->principals[PRINCIPALS_INSIDE].count;
-        out->is_behind = auth_is_behind(d);
+        out->is_behind = auth_table_is_stale(d);
     }
 }

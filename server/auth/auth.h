@@ -26,7 +26,7 @@ KV_MUST_CHECK int auth_start(struct node *n);
 /* ---- events ---- */
 
 /* Reports that another node has this revision of the user table. */
-void auth_heard(struct node *n, uint64_t users_rev);
+void auth_users_rev_seen(struct node *n, uint64_t users_rev);
 /* Completes a DISK_HASH job. */
 void auth_on_job(struct node *n, struct disk_job *job);
 void auth_tick(struct node *n);

@@ -91,7 +91,7 @@ static inline uint64_t auth_wall_ms(const struct auth *d)
 /* ---- auth.c ---- */
 
 /* Returns true if the user table may be outdated, and so must not authorize users. */
-bool auth_is_behind(const struct auth *d);
+bool auth_table_is_stale(const struct auth *d);
 int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error);
 /* Verifies a secret. Returns 0 and the user's matching secret, KV_EAGAIN while a
  * password is being hashed, or the error in *out_error. */

@@ -407,7 +407,7 @@ bool principal_is_outside(const struct principal *g)
              g->auth->node->config.auth == RPC_AUTH_REQUIRED));
 }
 
-void principal_fetch(const struct principal *g)
+void principal_prefetch(const struct principal *g)
 {
     kv_prefetch(g, offsetof(struct principal, from.name));
 }
@@ -454,7 +454,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
             n->config.id);
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER &&
-        auth_is_behind(g->auth)) {
+        auth_table_is_stale(g->auth)) {
         return auth_refuse_stale(g->auth, out_error);
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_ROOT) {
@@ -486,7 +486,7 @@ static int admit(struct principal *g, bool (*spend)(struct account *a, uint64_t 
     if (g == NULL || g->account == NULL) {
         return 0;
     }
-    if (auth_is_behind(g->auth)) {
+    if (auth_table_is_stale(g->auth)) {
         return auth_refuse_stale(g->auth, out_error);
     }
     if (spend != NULL && !spend(g->account, g->auth->node->now_ms)) {

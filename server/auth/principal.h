@@ -78,7 +78,7 @@ bool principal_is_outside(const struct principal *g);
  * requests may start until then. */
 bool principal_waits(const struct principal *g);
 /* Prefetches the fields that every request reads (common/base/prefetch.h). */
-void principal_fetch(const struct principal *g);
+void principal_prefetch(const struct principal *g);
 /* Returns an empty name if the client has not logged in. */
 struct kv_bytes principal_name(const struct principal *g);
 bool principal_is_root(const struct principal *g);

@@ -34,11 +34,11 @@ static void account_fill(const struct users *u, struct account *a,
     a->permissions = row.permissions;
     a->connections_max = row.connections_max;
     a->per_s_max = row.per_s_max;
-    for (uint32_t i = 0; i < row.likes_count; i++) {
+    for (uint32_t i = 0; i < row.roles_count; i++) {
         const struct account *like = users_find(u, row.likes[i]);
 
         if (like != NULL) {
-            a->likes[a->likes_count++] = (uint16_t)(like - u->accounts);
+            a->likes[a->roles_count++] = (uint16_t)(like - u->accounts);
         }
     }
     if (old != NULL) {
@@ -109,11 +109,11 @@ struct kv_bytes users_permissions(const struct users *u, const struct account *a
 {
     size_t len = a->permissions.len;
 
-    if (a->likes_count == 0) {
+    if (a->roles_count == 0) {
         return a->permissions;
     }
     memcpy(scratch, a->permissions.data, len);
-    for (uint32_t i = 0; i < a->likes_count; i++) {
+    for (uint32_t i = 0; i < a->roles_count; i++) {
         struct kv_bytes more = u->accounts[a->likes[i]].permissions;
 
         memcpy(scratch + len, more.data, more.len);

@@ -135,7 +135,7 @@ uint64_t bootstrap_initial_id(const struct node_config *c)
     return hash | 1; /* 0 means "no cluster id yet". */
 }
 
-uint64_t bootstrap_cluster_told(const struct node *n)
+uint64_t bootstrap_cluster_for_clients(const struct node *n)
 {
     return n->identity.cluster;
 }
@@ -166,7 +166,7 @@ static uint64_t cluster_id_derive(const struct node *n, const struct store_ident
 
 /* ---- membership ---- */
 
-bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
+bool bootstrap_cluster_reported(struct node *n, uint32_t node, uint64_t incarnation,
                     uint64_t cluster)
 {
     const struct store_peer *p = peer_in(&n->identity, node);

@@ -32,7 +32,7 @@ KV_MUST_CHECK int bootstrap_start(struct node *n);
 /* Returns the stored cluster id, or the initial id during bootstrap. */
 uint64_t bootstrap_cluster(const struct node *n);
 /* Returns the cluster id to report to clients, which is 0 during bootstrap. */
-uint64_t bootstrap_cluster_told(const struct node *n);
+uint64_t bootstrap_cluster_for_clients(const struct node *n);
 /* Returns the initial id, by which nodes recognize each other during bootstrap: a hash
  * of the configured node ids, addresses, groups and replicas. It is not unique to a
  * cluster. */
@@ -41,7 +41,7 @@ uint64_t bootstrap_initial_id(const struct node_config *c);
 bool bootstrap_is_ours(const struct node *n, uint64_t cluster);
 /* Records the cluster id reported by a node that has completed its bootstrap. Returns
  * false, and ignores the id, unless that incarnation of the node is stored here. */
-bool bootstrap_told(struct node *n, uint32_t node, uint64_t incarnation,
+bool bootstrap_cluster_reported(struct node *n, uint32_t node, uint64_t incarnation,
                     uint64_t cluster);
 
 enum bootstrap_verdict {

@@ -67,7 +67,7 @@ static enum answer upgrade(const struct asked *a)
     }
     change_level(a->m, KV_MAX(level, a->m->level), &a->n->identity);
     a->out->told.level = a->m->level;
-    return change_tell(a, answer, "the cluster %s at feature level %u",
+    return change_describe(a, answer, "the cluster %s at feature level %u",
                        a->req->rpc.options.dry_run ? "would be" : "is", a->m->level);
 }
 
@@ -79,7 +79,7 @@ static bool w_check(const struct asked *a, uint32_t copies, uint32_t w)
 {
     char groups[CHANGE_NAMES_BYTES], choices[CHANGE_LIST_BYTES] = "majority";
     uint32_t voters = 0;
-    uint32_t explicit_w = change_w_by_hand(a->n, 0, &voters, groups);
+    uint32_t explicit_w = change_explicit_w(a->n, 0, &voters, groups);
 
     for (uint32_t i = copies / 2 + 1; i <= copies; i++) {
         change_list_add(choices, " | ", i);
@@ -132,7 +132,7 @@ static enum answer set_replicas(const struct asked *a)
     }
     a->m->copies_min = 0;
     if (is_unchanged) {
-        return change_tell(a, was_automatic ? CHANGED : NOTHING,
+        return change_describe(a, was_automatic ? CHANGED : NOTHING,
                            "the replication factor is already %u%s%s", q->count,
                            !was_automatic ? ""
                            : q->options.dry_run
@@ -142,7 +142,7 @@ static enum answer set_replicas(const struct asked *a)
     }
     (void)change_copies(a->m, q->count, q->w, change_down(a));
     cost = change_cost(a);
-    return change_tell(
+    return change_describe(
         a, CHANGED,
         "each group %s %u replicas; %u new replicas (%s) %s created; see: kvctl moves",
         q->options.dry_run ? "would get" : "gets", q->count, cost.replicas,
@@ -167,10 +167,10 @@ static enum answer set_heal(const struct asked *a)
     }
     a->m->heal_ms = ms;
     if (ms == 0) {
-        return change_tell(a, answer,
+        return change_describe(a, answer,
                            "the replicas of an unreachable node %s left in place", is);
     }
-    return change_tell(
+    return change_describe(
         a, answer,
         "the replicas of a node that is unreachable for %s %s rebuilt on other nodes%s",
         text_span(ms, span), is,
@@ -230,7 +230,7 @@ static enum answer cancel(const struct asked *a)
                        "set-replicas %u",
                        a->m->copies, a->m->copies);
     }
-    return change_tell(a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
+    return change_describe(a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
                        is_same ? "no move in progress: " : "", id,
                        a->req->rpc.options.dry_run ? "would stay" : "stays", nodes,
                        rest);
@@ -264,7 +264,7 @@ static enum answer change_by_method(const struct asked *a)
     }
 }
 
-bool change_is_hopeless(struct node *n, struct request *req)
+bool change_fail_without_quorum(struct node *n, struct request *req)
 {
     return !change_has_majorities(&(struct asked){.n = n, .req = req}, 0);
 }

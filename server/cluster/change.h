@@ -26,7 +26,7 @@ KV_MUST_CHECK bool change_request(struct node *n, struct request *req);
 
 /* For any node that found no leader in time. If `meta` appears to have lost its quorum,
  * completes the request with that error and returns true. */
-KV_MUST_CHECK bool change_is_hopeless(struct node *n, struct request *req);
+KV_MUST_CHECK bool change_fail_without_quorum(struct node *n, struct request *req);
 
 /* Returns true if this node's map is the one applied by its replica of `meta`, and not
  * a newer one received from a peer. Only then may the leader derive the next map. */

@@ -24,7 +24,7 @@ enum answer change_refuse(const struct asked *a, const char *format, ...)
     return REFUSED;
 }
 
-enum answer change_tell(const struct asked *a, enum answer answer, const char *format,
+enum answer change_describe(const struct asked *a, enum answer answer, const char *format,
                         ...)
 {
     va_list args;
@@ -231,7 +231,7 @@ bool change_has_majorities(const struct asked *a, uint32_t without)
     return false;
 }
 
-uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_voters,
+uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_voters,
                           char *out_names)
 {
     uint64_t groups[NODE_GROUP_WORDS] = {0};

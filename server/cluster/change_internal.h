@@ -52,10 +52,10 @@ enum answer change_ask_closed(const struct asked *a);
 /* ---- change_checks.c ---- */
 
 /* change_refuse() completes the request with KV_EBADREQUEST and returns REFUSED.
- * change_tell() sets the message for the operator and returns `answer`. */
+ * change_describe() sets the message for the operator and returns `answer`. */
 enum answer change_refuse(const struct asked *a, const char *format, ...)
     KV_PRINTF(2, 3);
-enum answer change_tell(const struct asked *a, enum answer answer, const char *format,
+enum answer change_describe(const struct asked *a, enum answer answer, const char *format,
                         ...) KV_PRINTF(3, 4);
 
 /* Appends to a list of CHANGE_LIST_BYTES bytes. A full list ends with "...". */
@@ -77,7 +77,7 @@ bool change_has_majorities(const struct asked *a, uint32_t without);
 /* Finds the groups whose W exceeds the majority; if `node` is not 0, only those whose
  * writes need that node. Names them in `out_names`, as in "groups 1 to 8". Returns the
  * first group's W and number of voters, or 0 if there is no such group. */
-uint32_t change_w_by_hand(const struct node *n, uint32_t node, uint32_t *out_voters,
+uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_voters,
                           char *out_names);
 
 /* Also stores the replica count and the bytes in the response. */

@@ -25,7 +25,7 @@ static bool quorum_check(const struct asked *a, uint32_t node)
 {
     char groups[CHANGE_NAMES_BYTES];
     uint32_t voters = 0;
-    uint32_t w = change_w_by_hand(a->n, node, &voters, groups);
+    uint32_t w = change_explicit_w(a->n, node, &voters, groups);
 
     if (!change_has_majorities(a, node)) {
         return false;
@@ -159,8 +159,8 @@ static enum answer secret_describe(const struct asked *a, enum answer answer,
                                    const struct map_node *node)
 {
     return answer == NOTHING && node->state != MAP_JOINING
-               ? change_tell(a, answer, "%u", node->id)
-               : change_tell(a, answer, "%u.%08x", node->id,
+               ? change_describe(a, answer, "%u", node->id)
+               : change_describe(a, answer, "%u.%08x", node->id,
                              (uint32_t)node->incarnation);
 }
 
@@ -251,7 +251,7 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
     }
     if (blank == now->incarnation ||
         (blank == 0 && now->meta > now->id && change_is_here(a->n, node))) {
-        return change_tell(
+        return change_describe(
             a, NOTHING, "node %u: its new disk is already admitted; see: kvctl moves",
             node);
     }
@@ -270,7 +270,7 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
     }
     (void)change_replace(a->m, node, blank);
     bytes = replaced(a);
-    return change_tell(
+    return change_describe(
         a, CHANGED,
         "node %u: %s; %u replicas (%s) %s copied to it, %d at a time, in about %s; "
         "see: kvctl moves",
@@ -315,7 +315,7 @@ static void note_factor(const struct asked *a)
     if (copies <= m->copies) {
         (void)snprintf(note, sizeof a->out->note, "The replication factor stays %u",
                        m->copies);
-    } else if (m->copies_min == 0 || change_w_by_hand(a->n, 0, &voters, groups) != 0) {
+    } else if (m->copies_min == 0 || change_explicit_w(a->n, 0, &voters, groups) != 0) {
         (void)snprintf(note, sizeof a->out->note,
                        "The replication factor stays %u; to raise it once all nodes "
                        "are up: kvctl cluster set-replicas %u",
@@ -439,10 +439,10 @@ static enum answer removed(const struct asked *a, const char *who)
                        a->m->copies < 3 ? ", which tolerates no node failure" : "");
     }
     if (cost.replicas == 0) {
-        return change_tell(a, CHANGED, "%sno replicas need to move; %s may be stopped",
+        return change_describe(a, CHANGED, "%sno replicas need to move; %s may be stopped",
                            factor, who);
     }
-    return change_tell(
+    return change_describe(
         a, CHANGED,
         "%smoves %u of %u replicas (%u %%, %s) to node%s %s and transfers %u leader%s; "
         "then %s may be stopped",
@@ -468,7 +468,7 @@ static bool factor_fit(const struct asked *a, uint32_t here, uint32_t going,
             here, a->m->copies, who, here - going >= 3 ? 3 : 1);
         return false;
     }
-    w = copies < a->m->copies ? change_w_by_hand(a->n, 0, &voters, groups) : 0;
+    w = copies < a->m->copies ? change_explicit_w(a->n, 0, &voters, groups) : 0;
     if (w != 0) {
         (void)change_refuse(
             a,
@@ -509,7 +509,7 @@ enum answer change_ask_remove(const struct asked *a)
     if (staying == 0) { /* A repeated request. */
         return count == 0
                    ? REFUSED
-                   : change_tell(a, NOTHING, "%s: %s", who,
+                   : change_describe(a, NOTHING, "%s: %s", who,
                                  left == 0 ? "already removed"
                                            : "already being removed; see: kvctl moves");
     }

@@ -41,11 +41,11 @@ enum answer change_ask_note(const struct asked *a)
             a->n->config.id);
     }
     if (q->token <= a->m->notes_ms[note]) {
-        return change_tell(a, NOTHING, "this %s or a later one is recorded",
+        return change_describe(a, NOTHING, "this %s or a later one is recorded",
                            map_note_name(note));
     }
     a->m->notes_ms[note] = q->token;
-    return change_tell(a, CHANGED, "the %s is recorded", map_note_name(note));
+    return change_describe(a, CHANGED, "the %s is recorded", map_note_name(note));
 }
 
 enum answer change_ask_closed(const struct asked *a)
@@ -67,9 +67,9 @@ enum answer change_ask_closed(const struct asked *a)
             (unsigned long long)a->m->closed);
     }
     if (a->m->closed == closed) {
-        return change_tell(a, NOTHING, "the cluster is already %s",
+        return change_describe(a, NOTHING, "the cluster is already %s",
                            closed != 0 ? "closed" : "open");
     }
     a->m->closed = closed;
-    return change_tell(a, CHANGED, "%s", closed != 0 ? "closed" : "open");
+    return change_describe(a, CHANGED, "%s", closed != 0 ? "closed" : "open");
 }

@@ -24,7 +24,7 @@ static uint32_t votes_for(const uint64_t *hashes, uint32_t count, uint64_t hash)
     return votes;
 }
 
-enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count)
+enum hash_check_verdict hash_check_compare(const uint64_t *hashes, uint32_t count)
 {
     uint32_t ours = votes_for(hashes, count, hashes[0]);
     enum hash_check_verdict verdict = HASH_CHECK_SAME;
@@ -35,7 +35,7 @@ enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count)
         }
         verdict = HASH_CHECK_DIFFER;
         if (votes_for(hashes, count, hashes[i]) > KV_MAX(ours, 1u)) {
-            return HASH_CHECK_MISTAKE;
+            return HASH_CHECK_OUTVOTED;
         }
     }
     return verdict;
@@ -78,14 +78,14 @@ uint32_t hash_check_disputed(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; id < n->groups_end; id++) {
-        count += n->agree->groups[id] != NULL && n->agree->groups[id]->is_disputed;
+        count += n->hash_check->groups[id] != NULL && n->hash_check->groups[id]->is_disputed;
     }
     return count;
 }
 
 void hash_check_forget(struct node *n, group_id group)
 {
-    struct hash_group *a = n->agree->groups[group];
+    struct hash_group *a = n->hash_check->groups[group];
 
     if (a != NULL) {
         memset(a->samples[node_position(n, n->config.id)], 0, sizeof a->samples[0]);
@@ -95,7 +95,7 @@ void hash_check_forget(struct node *n, group_id group)
 void hash_check_node_new(struct node *n, uint32_t position)
 {
     for (group_id id = 0; id < n->groups_end; id++) {
-        struct hash_group *a = n->agree->groups[id];
+        struct hash_group *a = n->hash_check->groups[id];
 
         if (a != NULL) {
             memset(a->samples[position], 0, sizeof a->samples[position]);
@@ -117,7 +117,7 @@ static uint64_t hash_at(const struct hash_group *a, uint32_t position, raft_inde
 static void samples_compare(struct node *n, struct group *g, raft_index index)
 {
     group_id id = group_id_get(g);
-    struct hash_group *a = n->agree->groups[id];
+    struct hash_group *a = n->hash_check->groups[id];
     uint32_t own = node_position(n, n->config.id);
     uint64_t hashes[KV_NODES_MAX] = {0};
     uint32_t count = n->nodes_end;
@@ -126,8 +126,8 @@ static void samples_compare(struct node *n, struct group *g, raft_index index)
     for (uint32_t i = 0; i < count; i++) {
         hashes[i] = hash_at(a, (own + i) % count, index);
     }
-    verdict = hash_check_judge(hashes, count);
-    if (verdict == HASH_CHECK_MISTAKE && group_can_show(g)) {
+    verdict = hash_check_compare(hashes, count);
+    if (verdict == HASH_CHECK_OUTVOTED && group_can_show(g)) {
         struct store_damage damage = {.group = id, .in_state = true, .index = index};
 
         node_log(
@@ -153,7 +153,7 @@ static void samples_compare(struct node *n, struct group *g, raft_index index)
 static bool sample_add(struct node *n, uint32_t position, group_id group,
                        struct hash_sample fresh)
 {
-    struct hash_group **a = &n->agree->groups[group];
+    struct hash_group **a = &n->hash_check->groups[group];
     struct hash_sample *samples;
 
     *a = *a != NULL ? *a : kv_mem_zalloc(sizeof **a);
@@ -177,7 +177,7 @@ void hash_check_applied(struct node *n, struct group *g, raft_index index)
         !sample_add(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }
-    n->agree->groups[group_id_get(g)]->sampled_ms = n->now_ms;
+    n->hash_check->groups[group_id_get(g)]->sampled_ms = n->now_ms;
     samples_compare(n, g, index);
 }
 
@@ -215,7 +215,7 @@ void hash_check_frame(struct node *n, struct peer *p)
             ? NULL
             : arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
     for (group_id id = 0; hashes != NULL && id < n->groups_end; id++) {
-        const struct hash_group *a = n->agree->groups[id];
+        const struct hash_group *a = n->hash_check->groups[id];
 
         if (a != NULL && a->samples[own][0].index != 0 &&
             n->now_ms < a->sampled_ms + SAMPLE_SEND_MS) {

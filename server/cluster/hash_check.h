@@ -7,7 +7,7 @@
  *   differs from a larger set that agrees ──► repair with a snapshot, as after damage
  *   differs, and no set is larger ──► log an error and raise a gauge until they agree
  *
- * Threads:  loop thread; any thread for hash_check_judge(). */
+ * Threads:  loop thread; any thread for hash_check_compare(). */
 #ifndef KV_SERVER_CLUSTER_HASH_CHECK_H
 #define KV_SERVER_CLUSTER_HASH_CHECK_H
 
@@ -23,11 +23,11 @@ enum {
 enum hash_check_verdict {
     HASH_CHECK_SAME,    /* No known hash differs from ours. */
     HASH_CHECK_DIFFER,  /* Some differ, but ours is not outvoted. */
-    HASH_CHECK_MISTAKE, /* More replicas agree on another hash than on ours. */
+    HASH_CHECK_OUTVOTED, /* More replicas agree on another hash than on ours. */
 };
 
 /* Compares the replicas' hashes at one index. hashes[0] is ours; 0 means unknown. */
-enum hash_check_verdict hash_check_judge(const uint64_t *hashes, uint32_t count);
+enum hash_check_verdict hash_check_compare(const uint64_t *hashes, uint32_t count);
 
 /* ---- node integration ---- */
 

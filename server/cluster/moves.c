@@ -167,7 +167,7 @@ static uint64_t learners_measure(const struct node *n,
     return mark;
 }
 
-bool moves_look(struct node *n, group_id group, const struct desired_config *desired)
+bool moves_update(struct node *n, group_id group, const struct desired_config *desired)
 {
     struct progress *p = &n->moves->groups[group];
     uint32_t flags = p->flags;
@@ -293,7 +293,7 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
 
         /* The local replica may be more recent than the broadcast. */
         if (move_of(map, &g, &desired, &out->told) &&
-            (node_group(n, g.group) == NULL || !reconcile_follow(n, g.group))) {
+            (node_group(n, g.group) == NULL || !reconcile_matches_map(n, g.group))) {
             out->why[0] = '\0';
             out->state =
                 state_of(n, &g, is_led || map->level < LEVEL_NODES, &desired, out);

@@ -63,10 +63,10 @@ static bool is_waiting(const struct node *n)
 /* Returns true if all groups match the map, and so do not need the leaving nodes. */
 static bool all_have_followed(const struct node *n)
 {
-    bool all = reconcile_have_followed(n, NODE_META_GROUP);
+    bool all = reconcile_is_confirmed(n, NODE_META_GROUP);
 
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        all = all && reconcile_have_followed(n, n->map.groups[i].id);
+        all = all && reconcile_is_confirmed(n, n->map.groups[i].id);
     }
     return all;
 }

@@ -170,12 +170,12 @@ void reconcile_free(struct reconcile *m)
 
 void reconcile_map_changed(struct node *n)
 {
-    memset(n->members->pending, 0xff, sizeof n->members->pending);
+    memset(n->reconcile->pending, 0xff, sizeof n->reconcile->pending);
 }
 
 void reconcile_leading(struct node *n, group_id group)
 {
-    n->members->pending[group / 64] |= (uint64_t)1 << (group % 64);
+    n->reconcile->pending[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
 static bool desired_here(const struct node *n, group_id group,
@@ -190,7 +190,7 @@ static bool desired_here(const struct node *n, group_id group,
  * last poll in this term. Returns false if the leader does not know that index yet. */
 static bool fit_collect(struct node *n, group_id group, struct desired_config *desired)
 {
-    struct reconcile *m = n->members;
+    struct reconcile *m = n->reconcile;
     struct raft_status status;
     raft_index commit;
     bool knows;
@@ -223,7 +223,7 @@ static bool fit_collect(struct node *n, group_id group, struct desired_config *d
  * configuration. Otherwise proposes the current map to the group. */
 static bool map_log_ensure(struct node *n, group_id group)
 {
-    struct reconcile *m = n->members;
+    struct reconcile *m = n->reconcile;
     const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
     uint64_t epoch = group_map_epoch(n->groups[group]);
     struct command c = {
@@ -250,7 +250,7 @@ static bool map_log_ensure(struct node *n, group_id group)
     return false;
 }
 
-bool reconcile_follow(const struct node *n, group_id group)
+bool reconcile_matches_map(const struct node *n, group_id group)
 {
     struct raft_config next;
     struct desired_config desired;
@@ -260,9 +260,9 @@ bool reconcile_follow(const struct node *n, group_id group)
                RECONCILE_DONE;
 }
 
-bool reconcile_are_changing(const struct node *n, group_id group)
+bool reconcile_is_changing(const struct node *n, group_id group)
 {
-    return n->map_known && !reconcile_follow(n, group);
+    return n->map_known && !reconcile_matches_map(n, group);
 }
 
 uint32_t reconcile_moving(const struct node *n)
@@ -270,7 +270,7 @@ uint32_t reconcile_moving(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; n->map_known && id < n->groups_end; id++) {
-        count += n->groups[id] != NULL && !reconcile_follow(n, id);
+        count += n->groups[id] != NULL && !reconcile_matches_map(n, id);
     }
     return count;
 }
@@ -319,7 +319,7 @@ static bool group_reconcile(struct node *n, group_id group)
     }
     node_group_touch(n, group);
     lost_disks_report(n, group);
-    is_scheduled = moves_look(n, group, &desired);
+    is_scheduled = moves_update(n, group, &desired);
     if (!fit_collect(n, group, &desired) || !is_scheduled) {
         return false;
     }
@@ -330,26 +330,26 @@ static bool group_reconcile(struct node *n, group_id group)
     if (step == RECONCILE_CHANGE) {
         propose(n, group, &next, &desired);
     } else if (config_is_committed(n->groups[group])) {
-        n->members->followed[group] = n->map.epoch;
+        n->reconcile->followed[group] = n->map.epoch;
         peers_tell_state(n);
         return true;
     }
     return false;
 }
 
-bool reconcile_have_followed(const struct node *n, group_id group)
+bool reconcile_is_confirmed(const struct node *n, group_id group)
 {
-    return n->members->followed[group] == n->map.epoch;
+    return n->reconcile->followed[group] == n->map.epoch;
 }
 
-void reconcile_heard(struct node *n, group_id group, uint64_t epoch)
+void reconcile_reported(struct node *n, group_id group, uint64_t epoch)
 {
-    n->members->followed[group] = KV_MAX(n->members->followed[group], epoch);
+    n->reconcile->followed[group] = KV_MAX(n->reconcile->followed[group], epoch);
 }
 
 void reconcile_tick(struct node *n)
 {
-    struct reconcile *m = n->members;
+    struct reconcile *m = n->reconcile;
     uint32_t cursor = 0;
     group_id group;
 
@@ -357,7 +357,7 @@ void reconcile_tick(struct node *n)
         n->now_ms < m->poll_ms) {
         return;
     }
-    m->poll_ms = n->now_ms + RECONCILE_LOOK_MS;
+    m->poll_ms = n->now_ms + RECONCILE_POLL_MS;
     while (node_bits_next(m->pending, &cursor, &group)) {
         if (group_reconcile(n, group)) {
             m->pending[group / 64] &= ~((uint64_t)1 << (group % 64));
@@ -367,7 +367,7 @@ void reconcile_tick(struct node *n)
 
 uint64_t reconcile_deadline_ms(const struct node *n)
 {
-    const struct reconcile *m = n->members;
+    const struct reconcile *m = n->reconcile;
     uint32_t cursor = 0;
     group_id group;
 

@@ -25,7 +25,7 @@
 #include "server/node.h"
 
 enum {
-    RECONCILE_LOOK_MS = 200,  /* Poll interval for groups that differ from the map. */
+    RECONCILE_POLL_MS = 200,  /* Poll interval for groups that differ from the map. */
     RECONCILE_LIVE_MS = 1000, /* A peer is live if it responded within this time. */
 };
 
@@ -47,10 +47,10 @@ KV_MUST_CHECK int reconcile_new(struct reconcile **out);
 void reconcile_free(struct reconcile *m);
 
 /* Returns true if the local replica's configuration matches the map. */
-bool reconcile_follow(const struct node *n, group_id group);
+bool reconcile_matches_map(const struct node *n, group_id group);
 /* Returns true if the map is known and the local replica's configuration differs from
  * it. */
-bool reconcile_are_changing(const struct node *n, group_id group);
+bool reconcile_is_changing(const struct node *n, group_id group);
 /* Counts the local replicas whose configuration differs from the map. */
 uint32_t reconcile_moving(const struct node *n);
 /* Schedule a check: of all groups after a new map, or of a group that this node has
@@ -59,9 +59,9 @@ void reconcile_map_changed(struct node *n);
 void reconcile_leading(struct node *n, group_id group);
 void reconcile_tick(struct node *n);
 /* Returns true if the group's leader has confirmed that it matches this node's map. */
-bool reconcile_have_followed(const struct node *n, group_id group);
+bool reconcile_is_confirmed(const struct node *n, group_id group);
 /* Records a leader's report that the group matches the map of `epoch`. */
-void reconcile_heard(struct node *n, group_id group, uint64_t epoch);
+void reconcile_reported(struct node *n, group_id group, uint64_t epoch);
 uint64_t reconcile_deadline_ms(const struct node *n);
 
 #endif

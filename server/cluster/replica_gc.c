@@ -34,8 +34,8 @@ void replica_gc_free(struct replica_gc *u)
 
 void replica_gc_map_changed(struct node *n)
 {
-    n->unwanted->any = true;
-    n->unwanted->poll_ms = n->now_ms;
+    n->replica_gc->any = true;
+    n->replica_gc->poll_ms = n->now_ms;
 }
 
 static bool bit_get(const uint64_t *bits, group_id id)
@@ -50,15 +50,15 @@ static void bit_set(uint64_t *bits, group_id id, bool on)
     bits[id / 64] = on ? bits[id / 64] | bit : bits[id / 64] & ~bit;
 }
 
-bool replica_gc_is_going(const struct node *n, group_id group)
+bool replica_gc_is_deleting(const struct node *n, group_id group)
 {
-    return bit_get(n->unwanted->deleting, group);
+    return bit_get(n->replica_gc->deleting, group);
 }
 
 /* The first call compacts the replica's log; later calls try to close it. */
 static void replica_close(struct node *n, group_id id)
 {
-    struct replica_gc *u = n->unwanted;
+    struct replica_gc *u = n->replica_gc;
 
     if (!bit_get(u->compacted, id)) {
         bit_set(u->compacted, id, true);
@@ -75,7 +75,7 @@ static void replica_close(struct node *n, group_id id)
 
 static void drop_next(struct node *n)
 {
-    struct replica_gc *u = n->unwanted;
+    struct replica_gc *u = n->replica_gc;
     uint32_t cursor = 0;
     group_id id;
 
@@ -88,7 +88,7 @@ static void drop_next(struct node *n)
 
 void replica_gc_tick(struct node *n)
 {
-    struct replica_gc *u = n->unwanted;
+    struct replica_gc *u = n->replica_gc;
 
     if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES ||
         n->now_ms < u->poll_ms) {
@@ -97,7 +97,7 @@ void replica_gc_tick(struct node *n)
     u->poll_ms = n->now_ms + REPLICA_GC_POLL_MS;
     for (group_id id = 0; u->any && id < n->groups_end; id++) {
         if (node_group_is_unwanted(n, id) &&
-            (reconcile_have_followed(n, id) || KV_BUG(n->config, K92))) {
+            (reconcile_is_confirmed(n, id) || KV_BUG(n->config, K92))) {
             replica_close(n, id);
         }
     }
@@ -110,7 +110,7 @@ void replica_gc_tick(struct node *n)
 
 uint64_t replica_gc_deadline_ms(const struct node *n)
 {
-    const struct replica_gc *u = n->unwanted;
+    const struct replica_gc *u = n->replica_gc;
     uint32_t cursor = 0;
     group_id id;
 
@@ -123,7 +123,7 @@ uint64_t replica_gc_deadline_ms(const struct node *n)
 
 void replica_gc_on_job(struct node *n, struct disk_job *job)
 {
-    struct replica_gc *u = n->unwanted;
+    struct replica_gc *u = n->replica_gc;
     int rc;
 
     u->is_dropping = false;

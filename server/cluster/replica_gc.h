@@ -24,6 +24,6 @@ uint64_t replica_gc_deadline_ms(const struct node *n);
 void replica_gc_on_job(struct node *n, struct disk_job *job);
 
 /* Returns true while the group's rows are being deleted; it must not be opened then. */
-bool replica_gc_is_going(const struct node *n, group_id group);
+bool replica_gc_is_deleting(const struct node *n, group_id group);
 
 #endif

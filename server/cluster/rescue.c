@@ -510,7 +510,7 @@ static int dir_check(struct store *s, const struct rescue_order *plan,
     return rc;
 }
 
-int rescue_carry_out(struct store *s, const struct rescue_order *plan, uint64_t wall_ms,
+int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall_ms,
                      char *text)
 {
     struct map *next = kv_mem_zalloc(sizeof *next);

@@ -42,7 +42,7 @@ struct rollback_detect {
 
 static void note_done(struct node *n, struct disk_job *job)
 {
-    struct rollback_detect *f = n->directory;
+    struct rollback_detect *f = n->rollback_detect;
 
     f->saving = false;
     f->rollback_stored = job->result == 0 && f->note[1] != 0;
@@ -60,7 +60,7 @@ static void note_done(struct node *n, struct disk_job *job)
 
 static void note_write(struct node *n)
 {
-    struct rollback_detect *f = n->directory;
+    struct rollback_detect *f = n->rollback_detect;
 
     f->dirty = false;
     f->saving = true;
@@ -155,7 +155,7 @@ uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits)
 static struct dir_start *start_of(struct node *n, uint32_t node)
 {
     raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
-    struct rollback_detect *f = n->directory;
+    struct rollback_detect *f = n->rollback_detect;
 
     for (uint32_t i = 0; i < f->starts_count; i++) {
         if (f->starts[i].replica == replica) {
@@ -188,7 +188,7 @@ bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce)
         return false;
     }
     s->nonce = nonce;
-    n->directory->dirty = true;
+    n->rollback_detect->dirty = true;
     return true;
 }
 
@@ -196,13 +196,13 @@ void rollback_detect_start_known(struct node *n, uint32_t node, uint64_t nonce)
 {
     struct dir_start *s = start_of(n, node);
 
-    n->directory->dirty = n->directory->dirty || s->nonce != nonce;
+    n->rollback_detect->dirty = n->rollback_detect->dirty || s->nonce != nonce;
     s->nonce = nonce;
 }
 
 void rollback_detect_is_older(struct node *n)
 {
-    struct rollback_detect *f = n->directory;
+    struct rollback_detect *f = n->rollback_detect;
 
     if (n->config.trust_data || f->rollback_stored) {
         peers_rollback_stored(n);
@@ -222,14 +222,14 @@ void rollback_detect_is_older(struct node *n)
     for (group_id id = 0; id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
             node_group_touch(n, id);
-            group_rollback(n->groups[id]);
+            group_suspect_rollback(n->groups[id]);
         }
     }
 }
 
 bool rollback_detect_is_stored(const struct node *n)
 {
-    return n->directory->rollback_stored || n->config.trust_data;
+    return n->rollback_detect->rollback_stored || n->config.trust_data;
 }
 
 /* ---- ending the suspicion ---- */
@@ -274,7 +274,7 @@ static void waiting_log(struct node *n, uint32_t groups)
 
 void rollback_detect_tick(struct node *n)
 {
-    struct rollback_detect *f = n->directory;
+    struct rollback_detect *f = n->rollback_detect;
     uint32_t groups;
 
     if (f->is_suspected && n->map_known) {
@@ -301,12 +301,12 @@ void rollback_detect_tick(struct node *n)
 
 bool rollback_detect_is_suspected(const struct node *n)
 {
-    return n->directory->is_suspected;
+    return n->rollback_detect->is_suspected;
 }
 
 uint64_t rollback_detect_deadline_ms(const struct node *n)
 {
-    const struct rollback_detect *f = n->directory;
+    const struct rollback_detect *f = n->rollback_detect;
 
     if (f->is_suspected) {
         return n->now_ms + ROLLBACK_POLL_MS;

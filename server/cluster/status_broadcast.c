@@ -54,26 +54,26 @@ uint64_t status_broadcast_age_ms(const struct node *n, group_id group)
 {
     return node_leads(n, group)
                ? 0
-               : n->now_ms - KV_MAX(n->news->heard_ms[group], n->start_ms);
+               : n->now_ms - KV_MAX(n->status_broadcast->heard_ms[group], n->start_ms);
 }
 
 bool status_broadcast_of_group(const struct node *n, group_id group,
                                struct peer_status_group *out)
 {
     const struct group *here = node_group(n, group);
-    bool is_fresh = n->news->heard_ms[group] != 0 &&
+    bool is_fresh = n->status_broadcast->heard_ms[group] != 0 &&
                     status_broadcast_age_ms(n, group) < STATUS_BROADCAST_FRESH_MS;
 
     if (node_leads(n, group)) {
         of_replica(n, group, out);
-        out->flags |= reconcile_have_followed(n, group) ? PEER_STATUS_FOLLOWS : 0;
+        out->flags |= reconcile_is_confirmed(n, group) ? PEER_STATUS_FOLLOWS : 0;
         moves_status_fill(n, group, out);
         return true;
     }
     if (!is_fresh && here != NULL && group_config(here)->voters_count > 0) {
         of_replica(n, group, out);
     } else {
-        *out = n->news->groups[group];
+        *out = n->status_broadcast->groups[group];
         out->group = group;
     }
     return is_fresh;
@@ -85,9 +85,9 @@ static struct status_node of_node(const struct node *n, uint32_t node)
 {
     uint32_t at = node_position(n, node);
 
-    if (at != UINT32_MAX && n->news->nodes[at].id == node &&
-        n->now_ms < n->news->nodes[at].heard_ms + STATUS_BROADCAST_FRESH_MS) {
-        return n->news->nodes[at];
+    if (at != UINT32_MAX && n->status_broadcast->nodes[at].id == node &&
+        n->now_ms < n->status_broadcast->nodes[at].heard_ms + STATUS_BROADCAST_FRESH_MS) {
+        return n->status_broadcast->nodes[at];
     }
     return (struct status_node){0};
 }
@@ -121,8 +121,8 @@ void status_broadcast_frame(struct node *n, struct peer *p)
         if (node_leads(n, id)) {
             (void)status_broadcast_of_group(n, id,
                                             &status.groups[status.groups_count++]);
-            n->news->groups[id] = status.groups[status.groups_count - 1];
-            n->news->heard_ms[id] = n->now_ms;
+            n->status_broadcast->groups[id] = status.groups[status.groups_count - 1];
+            n->status_broadcast->heard_ms[id] = n->now_ms;
         }
     }
     mark = peer_frame_begin(&p->out, &head);
@@ -139,15 +139,15 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
     if (rc != 0) {
         return rc;
     }
-    n->news->nodes[node_position(n, from)] =
+    n->status_broadcast->nodes[node_position(n, from)] =
         (struct status_node){from, status.missed, status.is_full, n->now_ms};
     for (uint32_t i = 0; i < status.groups_count; i++) {
         const struct peer_status_group *g = &status.groups[i];
 
-        n->news->groups[g->group] = *g;
-        n->news->heard_ms[g->group] = n->now_ms;
+        n->status_broadcast->groups[g->group] = *g;
+        n->status_broadcast->heard_ms[g->group] = n->now_ms;
         if ((g->flags & PEER_STATUS_FOLLOWS) != 0) {
-            reconcile_heard(n, g->group, status.epoch);
+            reconcile_reported(n, g->group, status.epoch);
         }
     }
     return 0;

@@ -375,7 +375,7 @@ void group_on_peer_down(struct group *g, uint32_t node)
     }
 }
 
-void group_rollback(struct group *g)
+void group_suspect_rollback(struct group *g)
 {
     (void)group_feed_kind(g, RAFT_EV_ROLLBACK_SUSPECTED);
 }

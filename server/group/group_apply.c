@@ -390,12 +390,12 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     if (out->result.is_founded) { /* No position from before leads on from here. */
         history_reset(&g->history, group_rev(g));
         g->node->hooks->history_reset(g->node, g);
-        group_write_founded(g);
+        group_write_bootstrapped(g);
     }
     g->cross.may_go_on |= out->result.is_unlocked;
     group_lock_applied(g, &entry, &out->result, &out->req);
     if (out->result.is_users) {
-        auth_heard(g->node, out->result.rev);
+        auth_users_rev_seen(g->node, out->result.rev);
         audit_user_changed(g->node, index, &out->result);
     }
     if (out->result.is_map) {

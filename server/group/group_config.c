@@ -73,7 +73,7 @@ static bool set_w_propose(struct group *g)
     struct raft_config c = *group_config(g);
     int rc;
 
-    if (c.voters_old_count > 0 || reconcile_are_changing(g->node, g->id)) {
+    if (c.voters_old_count > 0 || reconcile_is_changing(g->node, g->id)) {
         return true; /* With W = all a disk that is being replaced would be needed. */
     }
     c.w = req->rpc.w;

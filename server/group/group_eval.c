@@ -177,16 +177,16 @@ static struct eval_world world_of(struct view *s)
 }
 
 /* Evaluates the batch. The replies in req->run are valid until the caller calls
- * eval_rest(). */
+ * eval_result_release(). */
 static int evaluate(struct group *g, struct request *req, struct eval_world *w,
                     struct eval_result *out)
 {
     struct node *n = g->node;
     int rc;
 
-    w->is_judged = req->rpc.options.by.len > 0 &&
+    w->has_user = req->rpc.options.by.len > 0 &&
                    !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
-    if (w->is_judged) {
+    if (w->has_user) {
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
     rc = eval_evaluate(n->run, w, req->run.body, out);
@@ -280,7 +280,7 @@ void group_eval_serve(struct group *g, struct request *req, struct reply_result 
         reply_result(req, reply);
     }
     if (n->run != NULL) {
-        eval_rest(n->run);
+        eval_result_release(n->run);
     }
 }
 
@@ -377,7 +377,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     if (rc == 0) {
         rc = evaluate(g, req, &w, &result);
         rc = rc != 0 ? rc : keep(g, req, &result, before + 1, out);
-        eval_rest(n->run);
+        eval_result_release(n->run);
     }
     if (rc == KV_EAGAIN) {
         g->runs.wait_for = before;

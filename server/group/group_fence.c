@@ -167,7 +167,7 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
         req->rpc.options.fence_oldest = fence.oldest;
         return false;
     }
-    lock_view_ask(n, req);
+    lock_view_query(n, req);
     return true;
 }
 

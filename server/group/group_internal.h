@@ -425,7 +425,7 @@ void group_reroute_list(struct group *g, struct request_list *l, bool later);
 void group_reroute_flush(struct group *g);
 void group_write_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 /* The group was founded: refuses what was first sent before that. */
-void group_write_founded(struct group *g);
+void group_write_bootstrapped(struct group *g);
 /* Ends all requests: the group is closed or halted. */
 void group_write_end_all(struct group *g, const char *why);
 

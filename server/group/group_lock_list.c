@@ -46,7 +46,7 @@ static int page_append_permitted(struct group *g, struct request *req,
     for (uint32_t i = 0; rc == 0 && !is_last && !page->more; i++) {
         struct kv_bytes until;
         bool is_permitted =
-            user_stretch(permissions, USER_LOCK, begin, rooms[i % 2], &until);
+            user_span_find(permissions, USER_LOCK, begin, rooms[i % 2], &until);
 
         is_last = until.len == 0 || (end.len > 0 && kv_bytes_compare(until, end) >= 0);
         if (is_permitted &&

@@ -355,7 +355,7 @@ void group_read_answer(struct group *g, struct request *req)
         group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->txn.len > 0 || req->rpc.method == RPC_TXN_ASK) {
         group_cross_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
-    } else if (request_is_run(req)) {
+    } else if (request_is_redis_batch(req)) {
         group_eval_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else {
         KV_ASSERT(rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK);

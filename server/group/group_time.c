@@ -29,7 +29,7 @@ void group_time_open(struct group *g)
     struct raft_base last = raft_last(g->raft);
 
     g->heard = last.pos;
-    g->clock = times_noted(g->node, g->id, last.pos.term);
+    g->clock = times_saved(g->node, g->id, last.pos.term);
     if (clock_at(&g->clock, g->now_ms) < last.time_ms) {
         g->clock = (struct clock){last.time_ms, g->now_ms};
     }
@@ -67,7 +67,7 @@ void group_time_flush(struct group *g)
     uint64_t latest_ms;
 
     if (g->apply.has_ttls) {
-        times_look(g->node, g->id, g->heard.term, &g->clock);
+        times_check(g->node, g->id, g->heard.term, &g->clock);
     }
     if (g->time_term == g->term || !group_leads(g) ||
         group_applied(g) < g->last.index || !g->apply.is_idem_known ||

@@ -239,7 +239,7 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
         /* Time spent waiting for locks counts, since the attempt may have been aborted
      * meanwhile. */
     } else if (held != NULL) {
-        held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_PATIENCE_MS;
+        held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_LOCK_WAIT_MS;
         (void)KV_FAILPOINT(txn_voted);
     }
     return false;
@@ -262,13 +262,13 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
     bool has_reply = reply->error == 0 && vote_decode(reply->value, &vote);
 
     if (has_reply) {
-        coordinator_term_heard(n, q->id.group, reply->at.term);
+        coordinator_term_observe(n, q->id.group, reply->at.term);
     }
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
         p->is_unheard = !has_reply;
         p->is_void = has_reply ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
-        p->ask_ms = n->now_ms + (p->is_void ? 0 : COORDINATOR_PATIENCE_MS);
+        p->ask_ms = n->now_ms + (p->is_void ? 0 : COORDINATOR_LOCK_WAIT_MS);
         node_group_touch(n, q->group);
         group_wake(g);
     }
@@ -325,7 +325,7 @@ static void parts_recover(struct group *g)
         if (p->is_asking || p->ask_ms > g->now_ms) {
             continue;
         }
-        p->ask_ms = g->now_ms + COORDINATOR_PATIENCE_MS;
+        p->ask_ms = g->now_ms + COORDINATOR_LOCK_WAIT_MS;
         if (p->is_void) { /* The abort is proposed again if it is rejected or lost. */
             (void)(group_propose(
                        g, &(struct command){.kind = COMMAND_TXN_END,

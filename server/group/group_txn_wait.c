@@ -24,7 +24,7 @@ enum {
     PARK_RESERVE_MS = 5,
     PARK_POLL_MS = 25,     /* Polling interval, since reservations lapse with time. */
     PARK_FOLLOWER_MS = 50, /* Then a read moves to the leader, to reserve its keys. */
-    PARK_OVERDUE_MS = 2 * COORDINATOR_PATIENCE_MS,
+    PARK_OVERDUE_MS = 2 * COORDINATOR_LOCK_WAIT_MS,
 };
 
 /* The wait state of a request, allocated in its arena. */
@@ -58,7 +58,7 @@ static bool holds_locks(const struct request *req)
 static struct parked *parked_of(struct request *req)
 {
     if (req->parked == NULL) {
-        req->parked = arena_zalloc(&req->arena, request_is_run(req)
+        req->parked = arena_zalloc(&req->arena, request_is_redis_batch(req)
                                                     ? sizeof(struct parked)
                                                     : offsetof(struct parked, bounds));
     }
@@ -277,7 +277,7 @@ bool group_park_read(struct group *g, struct request *req)
     bool is_new = req->parked == NULL;
     struct parked *p;
 
-    if (!respects_locks(g, req) || request_is_run(req)) {
+    if (!respects_locks(g, req) || request_is_redis_batch(req)) {
         return false;
     }
     p = parked_of(req);
@@ -432,7 +432,7 @@ void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         if (req->deadline_ms <= now_ms) {
             request_list_remove(&g->cross.parked, req);
             reply_timeout(g, req);
-        } else if (holds_locks(req) && waited_ms >= COORDINATOR_PATIENCE_MS) {
+        } else if (holds_locks(req) && waited_ms >= COORDINATOR_LOCK_WAIT_MS) {
             request_list_remove(&g->cross.parked, req);
             reply_locked(g, req);
         } else if (!group_is_leader(g) &&

@@ -184,10 +184,10 @@ static int request_check(struct user_change *s)
             &s->error, KV_EBADREQUEST,
             "user.set: the user record is invalid, or has more than %d secrets, %d "
             "roles or %d permissions",
-            USER_SECRETS_MAX, USER_LIKES_MAX, USER_PERMISSIONS_MAX);
+            USER_SECRETS_MAX, USER_ROLES_MAX, USER_PERMISSIONS_MAX);
     }
     if (is_reserved &&
-        (s->row.secrets_count + s->row.likes_count + s->row.permissions.len > 0 ||
+        (s->row.secrets_count + s->row.roles_count + s->row.permissions.len > 0 ||
          s->row.certificates_from_ms == USER_NEVER)) {
         return rpc_error_set(
             &s->error, KV_EBADREQUEST,
@@ -217,7 +217,7 @@ static int revocation_time_check(struct user_change *s)
 
 static int roles_check(struct user_change *s)
 {
-    for (uint32_t i = 0; i < s->row.likes_count; i++) {
+    for (uint32_t i = 0; i < s->row.roles_count; i++) {
         struct kv_bytes name = s->row.likes[i];
         struct user like;
         uint64_t rev;
@@ -226,7 +226,7 @@ static int roles_check(struct user_change *s)
         if (rc != 0) {
             return rc;
         }
-        if (rev == 0 || like.likes_count > 0 || kv_bytes_equal(name, s->req->rpc.key)) {
+        if (rev == 0 || like.roles_count > 0 || kv_bytes_equal(name, s->req->rpc.key)) {
             return rpc_error_set(
                 &s->error, KV_EBADREQUEST,
                 "user %s cannot have the role %.*s, %s; see kvctl user list", s->name,
@@ -247,13 +247,13 @@ static int role_in_use_check(struct user_change *s)
     uint64_t rev;
     int rc;
 
-    if (s->old_rev == 0 || s->old.likes_count > 0 ||
-        (q->has_replacement && s->row.likes_count == 0)) {
+    if (s->old_rev == 0 || s->old.roles_count > 0 ||
+        (q->has_replacement && s->row.roles_count == 0)) {
         return 0;
     }
     rc = group_users_read(s->g, 0, &s->req->arena, &table, &rev);
     while (rc == 0 && user_item_next(&table, &item) && user_decode(item.row, &other)) {
-        for (uint32_t i = 0; i < other.likes_count; i++) {
+        for (uint32_t i = 0; i < other.roles_count; i++) {
             if (kv_bytes_equal(other.likes[i], q->key)) {
                 return rpc_error_set(
                     &s->error, KV_EBADREQUEST,

@@ -44,7 +44,7 @@ void group_waits_flush(struct group *g)
     } else {
         t->tell_ms = g->now_ms + DEADLOCK_OLD_MS;
         if (!KV_BUG(g->node->config, K158) || g->id % 2 == 0) {
-            deadlock_tell(g->node, g->id);
+            deadlock_notify(g->node, g->id);
         }
     }
 }
@@ -163,9 +163,9 @@ void group_waits_serve(struct group *g, struct request *req, struct reply_result
     int rc = 0;
 
     buf_init(&list, (size_t)2 * WAITS_LIST_BYTES_MAX);
-    if (verb == DEADLOCK_TELL && g->id == NODE_META_GROUP) {
-        deadlock_told(g->node, fields_u16(&f));
-    } else if (verb == DEADLOCK_END) {
+    if (verb == DEADLOCK_NOTIFY && g->id == NODE_META_GROUP) {
+        deadlock_on_notify(g->node, fields_u16(&f));
+    } else if (verb == DEADLOCK_CANCEL) {
         victim_cancel(g, &f);
     } else if (verb == DEADLOCK_LIST || verb == DEADLOCK_ALL) {
         rc = waits_list(g, verb == DEADLOCK_ALL, &list);

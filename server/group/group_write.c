@@ -88,7 +88,7 @@ static void refuse_from_before(struct group *g, struct request *req)
         (unsigned long long)group_time_ms(g));
 }
 
-void group_write_founded(struct group *g)
+void group_write_bootstrapped(struct group *g)
 {
     struct request *req = g->queued.head;
 
@@ -204,7 +204,7 @@ void group_submit(struct group *g, struct request *req)
             write_refuse(g, req, rc, why);
             return;
         }
-        if (request_is_run(req)) {
+        if (request_is_redis_batch(req)) {
             group_eval_prefetch(g, req);
         }
         request_list_push_write(&g->queued, req);
@@ -423,7 +423,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
     arena_reset(&g->batch);
     for (struct request *req = g->queued.head; req != NULL && b->count < max;
          req = next) {
-        bool is_run = request_is_run(req);
+        bool is_run = request_is_redis_batch(req);
         struct command c;
         int rc = 0;
 

@@ -71,7 +71,7 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
         n->hooks->peer_wants_prev_values(n);
     }
     if ((f->head.flags & PEERS_FLAG_USERS) != 0 && count > 0) {
-        auth_heard(n, states[--count].applied);
+        auth_users_rev_seen(n, states[--count].applied);
     }
     for (i = 0; i < count; i++) {
         const struct peer_state *s = &states[i];

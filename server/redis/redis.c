@@ -373,7 +373,7 @@ void redis_refuse_subcommand(struct redis_call *c)
 
 static bool is_keyed(const struct eval_command *command)
 {
-    return frontend_commands[command - run_commands] == redis_cmd_keyed;
+    return frontend_commands[command - eval_commands] == redis_cmd_keyed;
 }
 
 /* Removes the `count` words that precede the wrapped command. */
@@ -468,7 +468,7 @@ static void call(struct redis_call *c)
         if (s->principal != NULL && !s->has_fetched) {
             audit_walk(s->principal, c->command, s->db);
         }
-        frontend_commands[c->command - run_commands](c);
+        frontend_commands[c->command - eval_commands](c);
     }
 }
 

@@ -27,7 +27,7 @@ extern const struct conn_protocol redis_protocol;
 /* Starts the queued commands that can start. */
 void redis_flush(struct node *n);
 /* Sends Pub/Sub messages and subscriber counts. Call once before peers_flush(). */
-void redis_tell_peers(struct node *n);
+void redis_flush_peers(struct node *n);
 /* Returns 0 if work is pending, otherwise UINT64_MAX. */
 uint64_t redis_deadline_ms(const struct node *n);
 /* Part of node_check(). */

@@ -132,13 +132,13 @@ struct kv_bytes redis_user(const struct redis_session *s)
 static void permissions_print(struct buf *b, const struct user *row)
 {
     struct kv_bytes rest = row->permissions;
-    struct user_right right;
+    struct user_permission right;
 
-    for (uint32_t i = 0; i < row->likes_count; i++) {
+    for (uint32_t i = 0; i < row->roles_count; i++) {
         redis_print(b, "%slike:", b->len > 0 ? " " : "");
         buf_append_bytes(b, row->likes[i]);
     }
-    while (user_right_next(&rest, &right)) {
+    while (user_permission_next(&rest, &right)) {
         const char *between = b->len > 0 ? " " : "";
 
         for (uint32_t left = right.actions; left != 0; left &= left - 1) {

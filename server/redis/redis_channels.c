@@ -174,7 +174,7 @@ static bool counts_send(struct redis *frontend, uint32_t node)
     return ok;
 }
 
-void redis_tell_peers(struct node *n)
+void redis_flush_peers(struct node *n)
 {
     struct redis *frontend = n->redis;
 
@@ -472,7 +472,7 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
                           struct kv_bytes name)
 {
     struct kv_bytes permissions, head = eval_glob_head(name, name.len);
-    struct user_right right;
+    struct user_permission right;
 
     if (!principal_permissions(s->principal, &permissions)) {
         return true;
@@ -481,7 +481,7 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
         return (user_actions_on(permissions, name) & USER_WATCH) != 0;
     }
     head.len = redis_is_keyspace_name(name) ? 0 : head.len;
-    while (user_right_next(&permissions, &right)) {
+    while (user_permission_next(&permissions, &right)) {
         if ((right.actions & USER_WATCH) != 0 &&
             memcmp(right.prefix.data, head.data, KV_MIN(right.prefix.len, head.len)) ==
                 0) {

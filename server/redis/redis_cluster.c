@@ -28,7 +28,7 @@ struct topology {
 void redis_node_name(const struct node *n, uint32_t node, char out[41])
 {
     (void)snprintf(out, 41, "%08x%032llx", node,
-                   (unsigned long long)bootstrap_cluster_told(n));
+                   (unsigned long long)bootstrap_cluster_for_clients(n));
 }
 
 const struct map_node *redis_own_address(const struct node *n, struct map_node *space)

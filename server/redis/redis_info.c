@@ -275,8 +275,8 @@ static void command_all(struct redis_call *c)
     bool counts = redis_sub_is(c, "count", 2);
     size_t count = 0;
 
-    for (const struct eval_command *at = run_commands;
-         at < run_commands + run_commands_count; at++) {
+    for (const struct eval_command *at = eval_commands;
+         at < eval_commands + eval_commands_count; at++) {
         count += is_shown(at);
         if (is_shown(at) && redis_sub_is(c, "list", 2)) {
             resp_str(c->out, at->name);

@@ -45,7 +45,7 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
         frontend->spare = p->next;
         frontend->spare_count--;
         kv_prefetch(frontend->spare, sizeof *p);
-        kv_prefetch(p->body.data, FETCH_LINE_BYTES);
+        kv_prefetch(p->body.data, PREFETCH_LINE_BYTES);
     } else {
         p = kv_mem_zalloc(sizeof *p);
         if (p == NULL) {

@@ -135,7 +135,7 @@ static bool span_is_permitted(struct redis_walk *w)
         return true;
     }
     is_permitted =
-        user_stretch(permissions, w->needs, bytes_of(&w->from), space, &until);
+        user_span_find(permissions, w->needs, bytes_of(&w->from), space, &until);
     bound_lower(&w->to, until);
     return is_permitted;
 }

@@ -265,7 +265,7 @@ static void conn_blame(struct node *n, const struct conn *c, const char *why)
     if (n->now_ms >= n->conns->broken_ms) { /* Rarely: there may be many. */
         n->conns->broken_ms = n->now_ms + CONN_BROKEN_MS;
         node_log(n, LOG_WARN, "client=closed node=%u why=\"%s\" speaks=\"%s\"",
-                 n->config.id, why, conn_rpc_looks(&c->rpc));
+                 n->config.id, why, conn_rpc_guess_protocol(&c->rpc));
     }
     n->conns->stats.closed_protocol++;
     node_log(n, LOG_DEBUG, "conn=%llu node=%u closed=protocol why=\"%s\"",
@@ -651,7 +651,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
         return;
     }
     KV_ASSERT(c->magic == CONN_MAGIC);
-    principal_fetch(c->principal);
+    principal_prefetch(c->principal);
     kv_prefetch(c->session, c->protocol->prefetch_bytes);
     cs->stats.bytes_in += len;
     if (!c->has_spoken && len > 0 && resp_begins(data[0])) {

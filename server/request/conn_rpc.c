@@ -71,7 +71,7 @@ void conn_rpc_refuse(const struct conn_rpc *r, int code, const char *text,
     }
 }
 
-const char *conn_rpc_looks(const struct conn_rpc *r)
+const char *conn_rpc_guess_protocol(const struct conn_rpc *r)
 {
     static const struct {
         const char *begin, *text;

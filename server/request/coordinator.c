@@ -251,7 +251,7 @@ static void share_drop(struct share *s)
         s->is_sent = false;
         rpc_request_init(&q, RPC_TXN_END, 0);
         q.value = part_encode(&p, bytes);
-        subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_PATIENCE_MS,
+        subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_LOCK_WAIT_MS,
                          reply_ignore, NULL);
     }
 }
@@ -664,7 +664,7 @@ void coordinator_submit(struct node *n, struct request *req)
     x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
              random_bits >> (64 - CROSS_AGE_SHIFT);
     x->begin_ms = n->now_ms;
-    x->prepare_timeout_ms = COORDINATOR_PATIENCE_MS;
+    x->prepare_timeout_ms = COORDINATOR_LOCK_WAIT_MS;
     cross_add(n, x);
 }
 
@@ -714,7 +714,7 @@ int coordinator_resume(struct node *n, const struct part *decision)
     return 0;
 }
 
-void coordinator_term_heard(struct node *n, group_id group, raft_term term)
+void coordinator_term_observe(struct node *n, group_id group, raft_term term)
 {
     if (crosses_of(n) != NULL) {
         n->crosses->terms[group] = KV_MAX(n->crosses->terms[group], term);

@@ -31,7 +31,7 @@
 enum {
     /* How long a transaction that holds locks waits for other locks, and how long a
      * prepared part waits before it requests the outcome. */
-    COORDINATOR_PATIENCE_MS = 100,
+    COORDINATOR_LOCK_WAIT_MS = 100,
 };
 
 /* ---- requests ---- */
@@ -52,7 +52,7 @@ bool coordinator_is_open(const struct node *n, const struct try_id *id);
  * or KV_ENOMEM. */
 KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision);
 /* Records a group's term. Attempts from its older terms get no locks. */
-void coordinator_term_heard(struct node *n, group_id group, raft_term term);
+void coordinator_term_observe(struct node *n, group_id group, raft_term term);
 bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
 
 /* ---- event loop ---- */

@@ -68,7 +68,7 @@ static struct kv_bytes name_of(const struct lock_query *q)
     return group_fence_unverified_lock(q->waiting.head);
 }
 
-void lock_view_ask(struct node *n, struct request *req)
+void lock_view_query(struct node *n, struct request *req)
 {
     struct kv_bytes name = group_fence_unverified_lock(req);
     struct lock_bucket *p = bucket_of(n, name);

@@ -34,7 +34,7 @@ struct lock_view lock_view_find(const struct node *n, struct kv_bytes name);
 void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view *view);
 /* Queries the lock that fences `req`, which must be in REQ_WAITING, and then passes
  * `req` to group_fence_heard(). Completes `req` with BUSY if memory runs out. */
-void lock_view_ask(struct node *n, struct request *req);
+void lock_view_query(struct node *n, struct request *req);
 
 /* Sends the unsent queries; called at the end of an event loop iteration. */
 void lock_views_flush(struct node *n);

@@ -148,7 +148,7 @@ struct request {
     struct arena arena;          /* Everything of this request; freed at its end. */
 };
 
-static inline bool request_is_run(const struct request *req)
+static inline bool request_is_redis_batch(const struct request *req)
 {
     return rpc_method_kind(req->rpc.method) == RPC_KIND_RUN;
 }

@@ -148,7 +148,7 @@ static void back_off(struct node *n, struct request *req)
 
 static void answer_may_be_held(struct request *req)
 {
-    if (request_is_run(req)) {
+    if (request_is_redis_batch(req)) {
         reply_error(
             req, KV_EUNKNOWN,
             "group %u: no reply before the deadline; read the key to see whether the "
@@ -213,7 +213,7 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
     } else if (list == ROUTER_NO_GROUP) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);
-    } else if (rpc_method_changes_map(req->rpc.method) && change_is_hopeless(n, req)) {
+    } else if (rpc_method_changes_map(req->rpc.method) && change_fail_without_quorum(n, req)) {
         return;
     } else if (leader_cache_find(n, list) == 0) {
         reply_error(

@@ -77,7 +77,7 @@ static void subrequest_send(struct node *n, const group_id *group,
     req->deadline_ms = deadline_ms;
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "no memory to decode the request");
-    } else if (request_is_run(req)) {
+    } else if (request_is_redis_batch(req)) {
         eval_request_submit(n, req);
     } else if (group_fence_take_outer(n, req)) {
         router_submit(n, req);

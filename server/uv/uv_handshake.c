@@ -13,9 +13,9 @@ enum {
     PORTS_COUNT,
 };
 
-_Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_HANDSHAKE_PLACES,
+_Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_HANDSHAKE_SLOTS,
                "every outgoing link has a handshake slot");
-_Static_assert((int)UV_HANDSHAKE_PEER_PLACES < (int)UV_NET_LINKS_IN_MAX,
+_Static_assert((int)UV_HANDSHAKE_PEER_SLOTS < (int)UV_NET_LINKS_IN_MAX,
                "pending handshakes leave sockets for established links");
 
 static void log_refusal(const struct uv_sock *s, const char *why)
@@ -28,22 +28,22 @@ static void log_refusal(const struct uv_sock *s, const char *why)
 
 static struct uv_handshake *slots_of(const struct uv_handshakes *all, uint32_t kind)
 {
-    return &all->places[(size_t)kind * UV_HANDSHAKE_PLACES];
+    return &all->places[(size_t)kind * UV_HANDSHAKE_SLOTS];
 }
 
 static void slot_acquire(struct uv_handshakes *all, struct uv_sock *s)
 {
     struct uv_handshake *slot = slots_of(all, s->kind);
 
-    KV_ASSERT(all->counts[s->kind] < UV_HANDSHAKE_PLACES);
+    KV_ASSERT(all->counts[s->kind] < UV_HANDSHAKE_SLOTS);
     while (slot->sock != NULL) {
         slot++;
     }
     *slot = (struct uv_handshake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
     buf_init(&slot->in, UV_ENV_READ_BYTES);
     if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
-        all->patient_ms =
-            slot->silent_ms + UV_HANDSHAKE_PATIENT_MS; /* A burst may be starting. */
+        all->grace_until_ms =
+            slot->silent_ms + UV_HANDSHAKE_GRACE_MS; /* A burst may be starting. */
     }
     s->handshake = slot;
 }
@@ -94,8 +94,8 @@ static uint64_t stall_limit_ms(const struct uv_net *net, enum uv_sock_kind kind)
     uv_os_fd_t fd;
 
     if (kind == UV_SOCK_CLIENT &&
-        uv_env_now_ms(net->e) < net->e->handshakes.patient_ms) {
-        return UV_HANDSHAKE_PATIENT_MS;
+        uv_env_now_ms(net->e) < net->e->handshakes.grace_until_ms) {
+        return UV_HANDSHAKE_GRACE_MS;
     }
     /* For a listening socket, tcpi_unacked is the length of the accept backlog and
      * tcpi_sacked is its limit. */
@@ -103,8 +103,8 @@ static uint64_t stall_limit_ms(const struct uv_net *net, enum uv_sock_kind kind)
                    uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
                    getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
                    info.tcpi_unacked < info.tcpi_sacked / 8 * 7
-               ? UV_HANDSHAKE_PATIENT_MS
-               : UV_HANDSHAKE_DAWDLE_MS;
+               ? UV_HANDSHAKE_GRACE_MS
+               : UV_HANDSHAKE_STALL_MS;
 }
 
 static uint64_t waited_ms(const struct uv_handshake *slot, uint64_t now_ms)
@@ -143,7 +143,7 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
                              uint32_t max)
 {
     uint32_t slots_count =
-        kind == UV_SOCK_CLIENT ? UV_HANDSHAKE_PLACES : UV_HANDSHAKE_PEER_PLACES;
+        kind == UV_SOCK_CLIENT ? UV_HANDSHAKE_SLOTS : UV_HANDSHAKE_PEER_SLOTS;
     bool has_socket = all->e->net.counts[kind] < max;
     uint64_t now_ms = uv_env_now_ms(all->e);
     struct uv_sock *oldest = NULL;
@@ -154,7 +154,7 @@ bool uv_handshakes_make_room(struct uv_handshakes *all, enum uv_sock_kind kind,
         return true;
     }
     most_ms = stall_limit_ms(&all->e->net, kind);
-    for (uint32_t i = 0; i < UV_HANDSHAKE_PLACES; i++) {
+    for (uint32_t i = 0; i < UV_HANDSHAKE_SLOTS; i++) {
         const struct uv_handshake *slot = &slots_of(all, kind)[i];
 
         if (slot->sock != NULL && is_stalled(slot, now_ms, most_ms) &&
@@ -231,8 +231,8 @@ static void grace_extend(struct uv_handshakes *all)
 {
     uint64_t now_ms = uv_env_now_ms(all->e);
 
-    all->patient_ms = KV_MIN(KV_MAX(all->patient_ms, now_ms) + UV_HANDSHAKE_DAWDLE_MS,
-                             now_ms + UV_HANDSHAKE_PATIENT_MS);
+    all->grace_until_ms = KV_MIN(KV_MAX(all->grace_until_ms, now_ms) + UV_HANDSHAKE_STALL_MS,
+                             now_ms + UV_HANDSHAKE_GRACE_MS);
 }
 
 static void step_finish(struct uv_step *step)
@@ -272,7 +272,7 @@ static bool step_newest(struct uv_handshakes *all, uint32_t kind, struct uv_step
 {
     struct uv_handshake *places = slots_of(all, kind), *newest = places;
 
-    for (uint32_t i = 1; i < UV_HANDSHAKE_PLACES && all->counts[kind] > 0; i++) {
+    for (uint32_t i = 1; i < UV_HANDSHAKE_SLOTS && all->counts[kind] > 0; i++) {
         newest = places[i].ticket > newest->ticket ? &places[i] : newest;
     }
     if (newest->ticket == 0) {
@@ -403,7 +403,7 @@ void uv_handshake_received(struct uv_sock *s, struct kv_bytes bytes)
 int uv_handshakes_start(struct uv_handshakes *all, struct uv_env *e)
 {
     *all = (struct uv_handshakes){.e = e};
-    all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_HANDSHAKE_PLACES *
+    all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_HANDSHAKE_SLOTS *
                                 sizeof *all->places);
     if (all->places == NULL) {
         return KV_ENOMEM;

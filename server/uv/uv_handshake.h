@@ -20,16 +20,16 @@
 struct uv_env;
 
 enum {
-    UV_HANDSHAKE_PLACES = 256,
-    UV_HANDSHAKE_PEER_PLACES = 128, /* Established links need the other sockets. */
+    UV_HANDSHAKE_SLOTS = 256,
+    UV_HANDSHAKE_PEER_SLOTS = 128, /* Established links need the other sockets. */
     UV_HANDSHAKE_MS = 5000,         /* Limit on the total wait for the other side. */
     /* A handshake is stalled after waiting this long in total for the other side, or
      * after UV_HANDSHAKE_STALL_STEPS steps. */
-    UV_HANDSHAKE_DAWDLE_MS = 100,
+    UV_HANDSHAKE_STALL_MS = 100,
     /* The longer limit for clients while the backlog is not nearly full, or other
      * handshakes are completing. A program that opens a thousand connections at once is
      * slow on each. */
-    UV_HANDSHAKE_PATIENT_MS = 2000,
+    UV_HANDSHAKE_GRACE_MS = 2000,
     UV_HANDSHAKE_STALL_STEPS = 8,
     /* Delay before a listener retries after finding no slot. */
     UV_HANDSHAKE_RETRY_MS = 20,
@@ -49,10 +49,10 @@ struct uv_handshake {
 struct uv_handshakes {
     struct uv_env *e;
     struct uv_handshake
-        *places; /* UV_HANDSHAKE_PLACES per socket kind; NULL without --tls. */
+        *places; /* UV_HANDSHAKE_SLOTS per socket kind; NULL without --tls. */
     uint32_t counts[UV_SOCK_KINDS_COUNT];
     /* Until this time, a full backlog does not count as a flood. */
-    uint64_t patient_ms;
+    uint64_t grace_until_ms;
     uint64_t tickets;
     uint32_t port; /* The port served last: a socket kind, or HTTP after the kinds. */
     struct uv_handshake_worker steps;

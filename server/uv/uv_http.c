@@ -110,7 +110,7 @@ void uv_http_conn_flush(struct uv_http_conn *c)
         return;
     }
     if (c->ending && c->tls != NULL) {
-        tls_goodbye(c->tls, &c->out);
+        tls_shutdown(c->tls, &c->out);
     }
     if (c->out.len > 0) {
         bytes = uv_buf_init((char *)c->out.data, (unsigned)c->out.len);
@@ -319,7 +319,7 @@ static void request_serve(struct uv_http_conn *c)
     if (strcmp(path, "/") == 0 && c->html_bytes == strlen(HTML)) {
         path = PAGE_PATH;
     }
-    rc = c->is_admitted ? 0 : uv_http_judge(c, path, &query);
+    rc = c->is_admitted ? 0 : uv_http_authorize(c, path, &query);
     if (rc == KV_EAGAIN) {
         request_put_off(c);
         return;

@@ -170,6 +170,6 @@ void uv_http_put(struct uv_http_conn *c, struct kv_bytes bytes);
 bool uv_http_is_health_route(const char *path);
 /* As auth_http(); or KV_EPROTO: the request needs TLS; or KV_EINVAL: it comes from a
  * loopback address but is not local. A stranger's query may be replaced. */
-int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query);
+int uv_http_authorize(struct uv_http_conn *c, const char *path, const char **io_query);
 
 #endif

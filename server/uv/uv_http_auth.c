@@ -222,7 +222,7 @@ bool uv_http_is_health_route(const char *path)
            strcmp(path, "/health") == 0;
 }
 
-int uv_http_judge(struct uv_http_conn *c, const char *path, const char **io_query)
+int uv_http_authorize(struct uv_http_conn *c, const char *path, const char **io_query)
 {
     enum rpc_auth_state auth = c->http->e->tls.auth;
     struct env_from from;

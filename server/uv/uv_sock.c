@@ -297,7 +297,7 @@ static void on_readable(struct stream *stream)
 {
     const struct uv_sock *s = stream->data;
 
-    tls_fetch(s->tls);
+    tls_prefetch(s->tls);
 }
 
 static void on_read(struct stream *stream, const uint8_t *data, ssize_t count)
@@ -600,7 +600,7 @@ void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now)
         size_t mark = s->out.len;
 
         if (s->tls != NULL) {
-            tls_goodbye(s->tls, &s->out);
+            tls_shutdown(s->tls, &s->out);
             queued_add(s, s->out.len - mark);
         }
         uv_sock_move(s, UV_SOCK_FLUSHING);

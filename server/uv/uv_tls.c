@@ -268,7 +268,7 @@ static void expiry_warn(struct uv_tls *t, uint64_t now_ms)
     if (now_ms < t->warn_ms || !uv_tls_state(t, &state)) {
         return;
     }
-    expiry_judge(&state, env->ops->wall_ms(env), &expiry);
+    expiry_check(&state, env->ops->wall_ms(env), &expiry);
     if (expiry.words[0] != '\0') {
         t->warn_ms = now_ms + WARN_MS;
         uv_env_log(t->e, expiry.has_ended ? LOG_ERROR : LOG_WARN,
@@ -284,7 +284,7 @@ void uv_tls_sweep(struct uv_tls *t, uint64_t now_ms)
     if (t->context == NULL || now_ms < t->look_ms) {
         return;
     }
-    t->look_ms = now_ms + UV_TLS_LOOK_MS;
+    t->look_ms = now_ms + UV_TLS_POLL_MS;
     t->recent_refusals = 0;
     stamp = stamp_take(t->source.dir);
     if (stamp != t->stamp) {
@@ -307,7 +307,7 @@ int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
     *t = (struct uv_tls){.e = e,
                          .auth = auth,
                          .source = {.dir = dir, .node = node},
-                         .rest_ms = UV_TLS_REST_MS,
+                         .rest_ms = UV_TLS_SETTLE_MS,
                          .plain = kv_mem_zalloc(UV_TLS_PLAIN_BYTES)};
     if (t->plain == NULL || uv_handshakes_start(&e->handshakes, e) != 0) {
         (void)snprintf(why, TLS_WHY_BYTES, "out of memory");

@@ -2,7 +2,7 @@
  * expiry.
  *
  * The directory is reloaded on SIGHUP, and when changed files have been stable for
- * UV_TLS_REST_MS. A reload is atomic: it takes all new files or none. Connections
+ * UV_TLS_SETTLE_MS. A reload is atomic: it takes all new files or none. Connections
  * survive it, with two exceptions. Connections that were authenticated by a removed CA
  * are closed. If the node's own certificate is from a different CA, its peer links are
  * reconnected, so that no link depends on the old CA.
@@ -20,8 +20,8 @@
 struct uv_env;
 
 enum {
-    UV_TLS_LOOK_MS = 1000,  /* Interval between polls of the files. */
-    UV_TLS_REST_MS = 10000, /* Changed files must be stable this long. */
+    UV_TLS_POLL_MS = 1000,  /* Interval between polls of the files. */
+    UV_TLS_SETTLE_MS = 10000, /* Changed files must be stable this long. */
     UV_TLS_LINES_MAX = 4,   /* Rejections logged per poll interval. */
     /* The plaintext of one read: its bytes, plus the record that they complete. */
     UV_TLS_PLAIN_BYTES = (64 + 16) * 1024,

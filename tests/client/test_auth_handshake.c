@@ -32,7 +32,7 @@ static const char *path_of(const char *name)
 
 static int certificates_make(void **state)
 {
-    struct tls_order order = {.name = {.kind = TLS_USER, .user = "ann"}};
+    struct tls_cert_params order = {.name = {.kind = TLS_USER, .user = "ann"}};
     char why[TLS_WHY_BYTES];
     struct timespec now;
 

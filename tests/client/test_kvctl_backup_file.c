@@ -109,7 +109,7 @@ static void assert_refused(struct kv_view file, const char *why)
 static void all_is_read_as_it_was_written(void **state)
 {
     (void)state;
-    assert_true(backup_is_one(kv_mem(text.data, 32)));
+    assert_true(backup_has_magic(kv_mem(text.data, 32)));
     assert_true(is_whole(text.data, text.len, lines));
     assert_true(r.head.id == 7 && r.head.cluster == UINT64_MAX);
     assert_true(r.head.began_ms == head.began_ms && r.head.level == LEVEL_NEWEST);
@@ -199,7 +199,7 @@ static void an_editor_does_no_harm(void **state)
         buf_append(&other, "\r\n\r", text.data[i] == '\n' ? 3 : 0);
         buf_append(&other, text.data + i, 1);
     }
-    assert_true(backup_is_one(kv_mem(other.data, 32)));
+    assert_true(backup_has_magic(kv_mem(other.data, 32)));
     assert_true(is_whole(other.data, other.len, lines));
     buf_close(&other);
 }

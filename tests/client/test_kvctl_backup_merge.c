@@ -26,7 +26,7 @@ static void told(uint64_t first, uint64_t second)
     const struct token_at ats[] = {{1, first}, {2, second}};
     uint8_t token[TOKEN_HEAD_BYTES + 2 * TOKEN_GROUP_BYTES_MAX];
 
-    backup_merge_told(&m, kv_bytes(token, token_build(77, ats, 2, token)));
+    backup_merge_position(&m, kv_bytes(token, token_build(77, ats, 2, token)));
 }
 
 /* An empty value deletes. */
@@ -59,7 +59,7 @@ static int setup(void **state)
     (void)state;
     kept[0] = '\0';
     backup_merge_init(&m, 1024, on_keep, NULL);
-    backup_merge_told(&m, kv_bytes(NULL, 0));
+    backup_merge_position(&m, kv_bytes(NULL, 0));
     assert_int_equal(m.phase, BACKUP_UNPLACED);
     told(10, 20);
     return 0;
@@ -109,7 +109,7 @@ static void completes_at_the_barrier_of_each_group(void **state)
     page_end("");
     change("z", "2", (struct token_at){1, 12});
     told(12, 20);
-    assert_true(backup_merge_moment(&m, moment, 2));
+    assert_true(backup_merge_barrier(&m, moment, 2));
     change("y", "3", (struct token_at){2, 21});
     told(12, 21);
     assert_int_equal(m.phase, BACKUP_LAST);
@@ -127,7 +127,7 @@ static void fails_if_a_group_is_not_watched(void **state)
     (void)state;
     page_begin("", 10, 20);
     page_end("");
-    assert_false(backup_merge_moment(&m, moment, 3));
+    assert_false(backup_merge_barrier(&m, moment, 3));
 }
 
 static void never_completes_after_dropping_a_change(void **state)
@@ -140,7 +140,7 @@ static void never_completes_after_dropping_a_change(void **state)
         change("a", "1", (struct token_at){1, 10});
     }
     page_end("");
-    assert_true(backup_merge_moment(&m, moment, 2));
+    assert_true(backup_merge_barrier(&m, moment, 2));
     told(10, 20);
     assert_int_not_equal(m.held.error, 0);
     assert_int_equal(m.phase, BACKUP_LAST);

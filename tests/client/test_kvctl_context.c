@@ -88,7 +88,7 @@ static void renew_keeps_names_and_the_old_keys(void **state)
 {
     struct box *box = *state;
     char why[TLS_WHY_BYTES];
-    struct tls_order o;
+    struct tls_cert_params o;
 
     assert_int_equal(run(box, "cert root prod --for ann --ttl 1h"), 0);
     assert_int_equal(link("prod/node2/tls.key", "before"), 0);
@@ -96,9 +96,9 @@ static void renew_keeps_names_and_the_old_keys(void **state)
     assert_non_null(strstr(box->out, "\"uri\":\"kvd://prod/node/2\""));
     assert_false(are_same("before", "prod/node2/tls.key"));
     assert_true(are_same("before", "prod/old/node2.1/tls.key"));
-    assert_int_equal(tls_order_read("prod/node2", &o, why), 0);
+    assert_int_equal(tls_cert_params_read("prod/node2", &o, why), 0);
     assert_string_equal(o.hosts, "db2");
-    assert_int_equal(tls_order_read("config/kvctl/prod", &o, why), 0);
+    assert_int_equal(tls_cert_params_read("config/kvctl/prod", &o, why), 0);
     assert_string_equal(o.name.user, "ann");
     assert_int_equal(o.name.until_ms - o.name.from_ms, 3600 * 1000);
     assert_int_equal(run(box, "cert root prod --ttl 32d"), CTL_USAGE);
@@ -106,7 +106,7 @@ static void renew_keeps_names_and_the_old_keys(void **state)
 
 static void reports_an_expired_certificate(void **state)
 {
-    const struct tls_order o = {.name = {.kind = TLS_ROOT, .from_ms = 1000}};
+    const struct tls_cert_params o = {.name = {.kind = TLS_ROOT, .from_ms = 1000}};
     struct box *box = *state;
     char why[TLS_WHY_BYTES];
 

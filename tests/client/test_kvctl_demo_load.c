@@ -75,7 +75,7 @@ static void settle(void)
 static void turn_after(uint64_t ms)
 {
     fake_clock.elapsed_ms += ms;
-    demo_load_turn(&load);
+    demo_load_tick(&load);
     settle();
 }
 
@@ -128,9 +128,9 @@ static void at_most_32_write_and_8_read_at_a_time(void **state)
     (void)state;
     turn_after(100);
     fake_clock.elapsed_ms += 100;
-    demo_load_turn(&load);
+    demo_load_tick(&load);
     assert_int_equal(load.client->calls_count, 40);
-    demo_load_turn(&load);
+    demo_load_tick(&load);
     assert_int_equal(load.client->calls_count, 40);
     fake_clock.elapsed_ms += 700;
     settle();
@@ -201,7 +201,7 @@ static void a_key_that_has_changed_is_read_and_its_writer_waits_on(void **state)
     assert_int_equal(view().acknowledged, 0);
     puts_get = DONE;
     fake_clock.elapsed_ms += 30;
-    demo_load_turn(&load);
+    demo_load_tick(&load);
     fake_clock.elapsed_ms += 4;
     settle();
     assert_int_equal(view().gap_ms, 34);
@@ -219,7 +219,7 @@ static void at_the_end_all_read_each_key_once(void **state)
     assert_true(view().is_closing);
     assert_int_equal(view().unread, 200);
     fake_clock.elapsed_ms += 50;
-    demo_load_turn(&load);
+    demo_load_tick(&load);
     assert_int_equal(load.client->calls_count, DEMO_WORKERS);
     settle();
     turn_after(50);
@@ -232,7 +232,7 @@ static void ignores_calls_cancelled_by_closing(void **state)
 {
     (void)state;
     fake_clock.elapsed_ms += 1;
-    demo_load_turn(&load);
+    demo_load_tick(&load);
     demo_load_close(&load);
     assert_string_equal(load.trouble, "");
 }

@@ -37,7 +37,7 @@ static void only_numbered_keys_are_jobs(void **state)
     assert_string_equal(id, "00000000000031f20f");
     job_id_next(id, other);
     assert_string_equal(other, "00000000000031f210");
-    job_id_behind(id, id);
+    job_id_after(id, id);
     assert_true(strcmp(id, "00000000000031f20f") > 0 && strcmp(id, other) < 0);
 }
 

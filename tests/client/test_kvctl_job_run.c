@@ -97,7 +97,7 @@ static int begin(void **state)
     (void)job_key("m", 't', "1", j->lease.proof_key);
     (void)job_key("m", 'w', "1", j->lease.key);
     j->lease.value = "work";
-    assert_int_equal(job_proof_draw(j, 1, &chance), CTL_OK);
+    assert_int_equal(job_proof_generate(j, 1, &chance), CTL_OK);
     return 0;
 }
 
@@ -127,7 +127,7 @@ static bool take(const char *letters)
 static void settle(void)
 {
     while (j->lease.is_asking) {
-        job_turn(j, 50);
+        job_poll(j, 50);
     }
 }
 
@@ -137,7 +137,7 @@ static bool keep_at(uint64_t at_ms, uint64_t ms)
     uint32_t before = asked();
 
     fake_clock.elapsed_ms = at_ms;
-    assert_int_equal(job_keep(j), ms);
+    assert_int_equal(job_lease_renew(j), ms);
     settle();
     return asked() > before;
 }
@@ -197,9 +197,9 @@ static void one_renewal_is_in_flight_and_ends_before_the_next_take(void **state)
     (void)state;
     assert_true(take("yn"));
     fake_clock.elapsed_ms += THIRD_MS;
-    assert_int_equal(job_keep(j), PAUSE_MS);
+    assert_int_equal(job_lease_renew(j), PAUSE_MS);
     fake_clock.elapsed_ms += PAUSE_MS;
-    assert_int_equal(job_keep(j), PAUSE_MS);
+    assert_int_equal(job_lease_renew(j), PAUSE_MS);
     assert_true(take("y"));
     assert_int_equal(asked(), 3);
     assert_false(j->lease.is_asking);
@@ -231,7 +231,7 @@ static void idle_worker_rescans_all_jobs(void **state)
     assert_int_equal(job_wait(j, 0, 0), CTL_OK);
     assert_string_equal(j->from, "g");
     j->is_woken = true;
-    assert_int_equal(job_wait(j, 0, JOB_LOOK_MS), CTL_OK);
+    assert_int_equal(job_wait(j, 0, JOB_POLL_MS), CTL_OK);
     assert_string_equal(j->from, "g");
     fake_clock.step_ms = 1;
     assert_int_equal(job_wait(j, 0, 20), CTL_OK);
@@ -247,7 +247,7 @@ static void a_pause_lasts_until_its_end_or_a_signal(void **state)
     assert_true(fake_clock.elapsed_ms >= 10);
     fake_clock.step_ms = 0;
     assert_int_equal(raise(SIGTERM), 0);
-    job_pause(j, JOB_LOOK_MS);
+    job_pause(j, JOB_POLL_MS);
     assert_int_equal(j->signal, SIGTERM);
     assert_int_equal(j->signals_count, 1);
 }

@@ -25,7 +25,7 @@ static int end(void **state)
 
 static int give(const char *word)
 {
-    struct user_right right;
+    struct user_permission right;
     int status = permissions_parse(&ctl, word, &right);
 
     return status != CTL_OK ? status : permissions_allow(&ctl, &user, right);
@@ -33,7 +33,7 @@ static int give(const char *word)
 
 static bool take(const char *word)
 {
-    struct user_right right;
+    struct user_permission right;
     bool had = false;
 
     assert_int_equal(permissions_parse(&ctl, word, &right), CTL_OK);
@@ -105,9 +105,9 @@ static void invalid_words_grant_nothing(void **state)
 static void a_row_has_bounds(void **state)
 {
     (void)state;
-    for (int i = 0; i <= USER_LIKES_MAX; i++) {
+    for (int i = 0; i <= USER_ROLES_MAX; i++) {
         assert_int_equal(give(ctl_text(&ctl, "like:r%d", i)),
-                         i < USER_LIKES_MAX ? CTL_OK : CTL_USAGE);
+                         i < USER_ROLES_MAX ? CTL_OK : CTL_USAGE);
     }
     for (int i = 0; i <= USER_PERMISSIONS_MAX; i++) {
         assert_int_equal(give(ctl_text(&ctl, "read:%d", i)),

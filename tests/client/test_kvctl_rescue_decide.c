@@ -124,7 +124,7 @@ static void most_up_to_date_log_is_chosen(void **state)
     w->logs[0][GROUP].term = 9;
     w->logs[1][GROUP].end_index = 51;
     assert_true(decide(w, 2));
-    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
     assert_int_equal(row(w)->node, 2);
     assert_ptr_equal(row(w)->log, &w->logs[1][GROUP]);
     assert_int_equal(row(w)->term, 10);
@@ -138,8 +138,8 @@ static void a_majority_is_left_alone(void **state)
 
     (void)state;
     assert_true(decide(w, 2)); /* But `meta` has lost its own. */
-    assert_int_equal(row(w)->way, RESCUE_LEAVE);
-    assert_int_equal(w->plan.groups[0].way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_KEEP);
+    assert_int_equal(w->plan.groups[0].way, RESCUE_CONTINUE);
     assert_false(decide(w, 3));
     assert_non_null(strstr(w->why, "every group still has a write quorum"));
 }
@@ -153,7 +153,7 @@ static void both_halves_of_a_change_need_a_majority(void **state)
         w->logs[i][GROUP].voters_old = (struct rescue_voters){3, {11, 14, 15}};
     }
     assert_true(decide(w, 2));
-    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
     assert_voters(row(w), "11 12");
 }
 
@@ -166,7 +166,7 @@ static void a_change_that_was_begun_may_hide_writes(void **state)
     w->logs[0][GROUP].voters_old = w->logs[0][GROUP].voters;
     w->logs[0][GROUP].voters = (struct rescue_voters){1, {11}};
     assert_true(decide(w, 1));
-    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
     assert_false(row(w)->is_whole);
 }
 
@@ -181,7 +181,7 @@ static void a_group_that_cannot_write_is_rescued(void **state)
         w->logs[i][GROUP].w = 3;
     }
     assert_true(decide(w, 2));
-    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
     assert_true(row(w)->is_whole);
     assert_voters(row(w), "11 12");
 }
@@ -222,7 +222,7 @@ static void only_replicas_of_the_newest_map_count(void **state)
     w->reports[0].epoch = 4;
     assert_true(decide(w, 2));
     assert_ptr_equal(w->plan.newest, &w->reports[0]);
-    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
     assert_int_equal(row(w)->node, 1);
     assert_voters(row(w), "11");
 }
@@ -242,7 +242,7 @@ static void a_log_counts_where_no_replica_shall_be(void **state)
     w->nodes[1] = (struct rescue_node){4, 103};
     w->nodes[3] = (struct rescue_node){2, 101};
     assert_true(rescue_decide(w->reports, 2, (uint32_t[]){2, 3}, 2, &w->plan, w->why));
-    assert_int_equal(row(w)->way, RESCUE_GO_ON);
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
     assert_int_equal(row(w)->node, 1);
     /* What was given away is no copy. */
     w->logs[0][GROUP].is_dropped = true;
@@ -273,7 +273,7 @@ static void group_starts_after_the_longest_removed_log(void **state)
     w->logs[0][GROUP].is_dropped = w->logs[1][GROUP].is_dropped = true;
     w->logs[1][GROUP].end_index = 51;
     assert_true(decide(w, 2));
-    assert_int_equal(row(w)->way, RESCUE_BEGIN);
+    assert_int_equal(row(w)->way, RESCUE_RECREATE);
     assert_int_equal(row(w)->node, 2);
 }
 
@@ -288,7 +288,7 @@ static void group_without_a_log_starts_empty(void **state)
     w->replicas[7].node = 3;
     w->reports[0].logs_count = w->reports[1].logs_count = 1;
     assert_true(decide(w, 2));
-    assert_int_equal(row(w)->way, RESCUE_BEGIN);
+    assert_int_equal(row(w)->way, RESCUE_RECREATE);
     assert_int_equal(row(w)->node, 1);
     w->replicas[7].node = 2; /* or one that has not got anything yet. */
     assert_true(decide(w, 2));

@@ -194,7 +194,7 @@ static void the_node_that_lacks_files_is_named_first(void **state)
     struct fake_server *nodes[] = {box->server, fake_server_start(2, 0)};
     struct map *map = fake_server_map(nodes, 2, 1, 6);
     char why[TLS_WHY_BYTES], dir[320];
-    const struct tls_order o = {
+    const struct tls_cert_params o = {
         .name = {.kind = TLS_NODE, .node = 2, .from_ms = TRANSCRIPT_DATE_MS}};
 
     cluster_make(box);

@@ -27,7 +27,7 @@ struct made {
     EVP_PKEY *key;
 };
 
-struct wish {
+struct cert_spec {
     const char *names;       /* In OpenSSL's syntax: "URI:kvd://...,DNS:db1" */
     struct kv_bytes raw_uri; /* The only name, in place of `names`. */
     const char *common_name;
@@ -61,37 +61,37 @@ static inline void made_name_raw(X509 *cert, struct kv_bytes uri)
 }
 
 /* Creates a certificate signed by `by`, or self-signed if `by` is NULL. */
-static inline struct made made_new(const struct made *by, struct wish wish)
+static inline struct made made_new(const struct made *by, struct cert_spec cert_spec)
 {
     struct made m = {X509_new(), EVP_EC_gen("P-256")};
     X509 *issuer = by != NULL ? by->cert : m.cert;
-    const char *common_name = wish.common_name != NULL ? wish.common_name
-                              : wish.is_authority      ? "authority"
+    const char *common_name = cert_spec.common_name != NULL ? cert_spec.common_name
+                              : cert_spec.is_authority      ? "authority"
                                                        : "holder";
     struct timespec now;
 
     (void)clock_gettime(CLOCK_REALTIME, &now);
     X509_set_version(m.cert, 2);
     ASN1_INTEGER_set(X509_get_serialNumber(m.cert), 1);
-    X509_time_adj(X509_getm_notBefore(m.cert), wish.from_s, &now.tv_sec);
+    X509_time_adj(X509_getm_notBefore(m.cert), cert_spec.from_s, &now.tv_sec);
     X509_time_adj(X509_getm_notAfter(m.cert),
-                  wish.until_s != 0 ? wish.until_s : 7 * DAY_S, &now.tv_sec);
+                  cert_spec.until_s != 0 ? cert_spec.until_s : 7 * DAY_S, &now.tv_sec);
     X509_NAME_add_entry_by_txt(X509_get_subject_name(m.cert), "CN", MBSTRING_UTF8,
                                (const uint8_t *)common_name, -1, -1, 0);
     X509_set_issuer_name(m.cert, X509_get_subject_name(issuer));
     X509_set_pubkey(m.cert, m.key);
     made_extend(m.cert, issuer, NID_subject_key_identifier, "hash");
     made_extend(m.cert, issuer, NID_authority_key_identifier, "keyid:always");
-    if (wish.is_authority) {
+    if (cert_spec.is_authority) {
         made_extend(m.cert, issuer, NID_basic_constraints, "critical,CA:TRUE");
     } else {
         made_extend(m.cert, issuer, NID_ext_key_usage,
-                    wish.usage != NULL ? wish.usage : "serverAuth,clientAuth");
+                    cert_spec.usage != NULL ? cert_spec.usage : "serverAuth,clientAuth");
     }
-    if (wish.raw_uri.len > 0) {
-        made_name_raw(m.cert, wish.raw_uri);
-    } else if (wish.names != NULL) {
-        made_extend(m.cert, issuer, NID_subject_alt_name, wish.names);
+    if (cert_spec.raw_uri.len > 0) {
+        made_name_raw(m.cert, cert_spec.raw_uri);
+    } else if (cert_spec.names != NULL) {
+        made_extend(m.cert, issuer, NID_subject_alt_name, cert_spec.names);
     }
     KV_ASSERT(X509_sign(m.cert, by != NULL ? by->key : m.key, EVP_sha256()) > 0);
     return m;
@@ -99,7 +99,7 @@ static inline struct made made_new(const struct made *by, struct wish wish)
 
 static inline struct made made_authority(void)
 {
-    return made_new(NULL, (struct wish){.is_authority = true, .until_s = 900 * DAY_S});
+    return made_new(NULL, (struct cert_spec){.is_authority = true, .until_s = 900 * DAY_S});
 }
 
 /* Returns a copy of a CA certificate with the same key and different dates. */
@@ -152,9 +152,9 @@ static inline void made_write_key(const char *dir, const char *name, struct made
 
 /* Writes a directory that trusts `believed` and has a new certificate from `by`. */
 static inline void made_dir(const char *dir, struct made believed, struct made by,
-                            struct wish wish)
+                            struct cert_spec cert_spec)
 {
-    struct made m = made_new(&by, wish);
+    struct made m = made_new(&by, cert_spec);
 
     made_write_cert(dir, "ca.crt", "w", believed);
     made_write_cert(dir, "tls.crt", "w", m);

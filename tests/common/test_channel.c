@@ -24,7 +24,7 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_authority();
-    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1});
     node = made_context((struct tls_source){.dir = "n", .node = 1});
     client = server = (struct end){0};
     return 0;
@@ -73,9 +73,9 @@ static bool dial(struct tls_source source, const char *host)
 }
 
 /* Connects with a certificate, even one that tls_context_new() would reject. */
-static bool come(struct made by, struct wish wish, enum tls_role role)
+static bool come(struct made by, struct cert_spec cert_spec, enum tls_role role)
 {
-    struct made m = made_new(&by, wish);
+    struct made m = made_new(&by, cert_spec);
 
     begin(with_file, "localhost", role);
     assert_int_equal(SSL_use_cert_and_key(client.tls->ssl, m.cert, m.key, NULL, 1), 1);
@@ -143,7 +143,7 @@ static void keeps_data_that_follows_the_handshake(void **state)
     assert_int_equal(tls_seal(client.tls, kv_bytes(big, sizeof big), &client.out), 0);
     assert_in_range(client.out.len - mark, sizeof big + 10000,
                     tls_sealed_bytes(sizeof big));
-    tls_goodbye(client.tls, &client.out);
+    tls_shutdown(client.tls, &client.out);
     end_step(&server, &client, SIZE_MAX);
     assert_int_equal(server.rc, 0);
     assert_int_equal(end_open(&server, &client, &plain), KV_ECLOSED);
@@ -190,7 +190,7 @@ static void garbage_and_endless_handshakes_are_refused(void **state)
 static void a_client_verifies_ca_host_and_node_uri(void **state)
 {
     struct made user =
-        made_new(&ca, (struct wish){.names = "URI:kvd://prod/user/a,DNS:localhost"});
+        made_new(&ca, (struct cert_spec){.names = "URI:kvd://prod/user/a,DNS:localhost"});
 
     (void)state;
     assert_false(dial(with_file, "10.0.0.9"));
@@ -216,7 +216,7 @@ static void a_client_verifies_ca_host_and_node_uri(void **state)
 
 static void a_client_pins_the_ca_by_hash(void **state)
 {
-    struct made forged = made_new(&foreign, (struct wish){.names = NODE_1});
+    struct made forged = made_new(&foreign, (struct cert_spec){.names = NODE_1});
     STACK_OF(X509) *chain = sk_X509_new_null();
     uint8_t hash[TLS_HASH_BYTES];
     struct buf pem;
@@ -249,7 +249,7 @@ static void rejects_invalid_client_certificates(void **state)
 {
     const char *root = "URI:kvd://prod/root";
     const struct {
-        struct wish wish;
+        struct cert_spec cert_spec;
         const char *why;
     } rows[] = {
         {{.names = root, .from_s = -900, .until_s = -60}, "expired on"},
@@ -264,14 +264,14 @@ static void rejects_invalid_client_certificates(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        assert_false(come(ca, rows[i].wish, TLS_SERVES_CLIENTS));
+        assert_false(come(ca, rows[i].cert_spec, TLS_SERVES_CLIENTS));
         says(&server, rows[i].why);
     }
-    assert_false(come(foreign, (struct wish){.names = root}, TLS_SERVES_HTTP));
+    assert_false(come(foreign, (struct cert_spec){.names = root}, TLS_SERVES_HTTP));
     says(&client, "does not trust the CA of our certificate");
 
     assert_true(come(ca,
-                     (struct wish){.names = "URI:https://x,URI:kvd://prod/root",
+                     (struct cert_spec){.names = "URI:https://x,URI:kvd://prod/root",
                                    .common_name = "Ann B",
                                    .from_s = 240,
                                    .until_s = 240 + 31 * DAY_S},
@@ -284,13 +284,13 @@ static void nodes_verify_the_uri_but_not_the_dates(void **state)
 {
     (void)state;
     assert_false(
-        come(ca, (struct wish){.names = "URI:kvd://prod/root"}, TLS_SERVES_NODES));
+        come(ca, (struct cert_spec){.names = "URI:kvd://prod/root"}, TLS_SERVES_NODES));
     says(&server, "not a node");
 
     made_dir("n", ca, ca,
-             (struct wish){.names = NODE_1, .from_s = -900, .until_s = -60});
+             (struct cert_spec){.names = NODE_1, .from_s = -900, .until_s = -60});
     made_dir("m", ca, ca,
-             (struct wish){.names = "URI:kvd://prod/node/2", .from_s = DAY_S});
+             (struct cert_spec){.names = "URI:kvd://prod/node/2", .from_s = DAY_S});
     node_read_again();
     assert_true(dial((struct tls_source){.dir = "m", .node = 2}, NULL));
     assert_int_equal(tls_peer(server.tls)->node, 2);
@@ -300,7 +300,7 @@ static void nodes_verify_the_uri_but_not_the_dates(void **state)
 
 static void presents_public_crt_to_clients_without_the_ca(void **state)
 {
-    struct made face = made_new(&foreign, (struct wish){.names = "DNS:localhost"});
+    struct made face = made_new(&foreign, (struct cert_spec){.names = "DNS:localhost"});
 
     (void)state;
     made_write_cert("n", "public.crt", "w", face);
@@ -318,20 +318,20 @@ static void presents_public_crt_to_clients_without_the_ca(void **state)
 static void a_ca_file_selects_the_certificate_that_it_can_verify(void **state)
 {
     struct made company =
-        made_new(NULL, (struct wish){.is_authority = true, .common_name = "company"});
+        made_new(NULL, (struct cert_spec){.is_authority = true, .common_name = "company"});
     struct made mid =
-        made_new(&ca, (struct wish){.is_authority = true, .common_name = "mid"});
-    struct made face = made_new(&company, (struct wish){.names = "DNS:localhost"});
+        made_new(&ca, (struct cert_spec){.is_authority = true, .common_name = "mid"});
+    struct made face = made_new(&company, (struct cert_spec){.names = "DNS:localhost"});
     const struct tls_source file = {.ca_file = "c/ca.crt"}, login = {.dir = "c"};
 
     (void)state;
-    made_dir("n", ca, mid, (struct wish){.names = NODE_1});
+    made_dir("n", ca, mid, (struct cert_spec){.names = NODE_1});
     made_write_cert("n", "tls.crt", "a", mid);
     made_write_cert("n", "public.crt", "w", face);
     made_write_key("n", "public.key", face);
     node_read_again();
 
-    made_dir("c", company, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("c", company, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     assert_true(dial(file, "localhost"));
     assert_int_equal(tls_peer(client.tls)->kind, TLS_NOBODY);
     assert_true(dial(login, "localhost"));
@@ -358,12 +358,12 @@ static void a_login_expires_with_its_intermediate_ca(void **state)
     (void)state;
     for (int has_expired = 0; has_expired < 2; has_expired++) {
         struct made mid =
-            made_new(&ca, (struct wish){.is_authority = true,
+            made_new(&ca, (struct cert_spec){.is_authority = true,
                                         .common_name = "mid",
                                         .from_s = -9 * DAY_S,
                                         .until_s = has_expired ? -DAY_S : DAY_S});
 
-        made_dir("c", ca, mid, (struct wish){.names = "URI:kvd://prod/root"});
+        made_dir("c", ca, mid, (struct cert_spec){.names = "URI:kvd://prod/root"});
         made_write_cert("c", "tls.crt", "a", mid);
         assert_int_equal(dial((struct tls_source){.dir = "c"}, "localhost"),
                          !has_expired);
@@ -386,7 +386,7 @@ static void cert_pair_write(const char *dir, const char *name, const char *mode,
 /* The predecessor has expired or soon will, and comes first or last in each file. */
 static void uses_the_renewal_of_a_ca_certificate(void **state)
 {
-    struct made mid = made_new(&ca, (struct wish){.is_authority = true,
+    struct made mid = made_new(&ca, (struct cert_spec){.is_authority = true,
                                                   .common_name = "mid",
                                                   .until_s = 800 * DAY_S});
     char why[TLS_WHY_BYTES];
@@ -399,8 +399,8 @@ static void uses_the_renewal_of_a_ca_certificate(void **state)
         struct made old_mid = made_redated(mid, ca, -9 * DAY_S, until_s);
         const struct tls_authority *authority;
 
-        made_dir("n", ca, mid, (struct wish){.names = NODE_1});
-        made_dir("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+        made_dir("n", ca, mid, (struct cert_spec){.names = NODE_1});
+        made_dir("c", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
         cert_pair_write("n", "tls.crt", "a", old_mid, mid, i % 2 == 0);
         cert_pair_write("n", "ca.crt", "w", old, ca, i % 2 == 0);
         cert_pair_write("c", "ca.crt", "w", old, ca, i % 2 == 0);
@@ -419,7 +419,7 @@ static void uses_the_renewal_of_a_ca_certificate(void **state)
         assert_int_equal(tls_signers_read("c", "ca.key", &signers, why), 0);
         assert_int_equal(signers.count, 1);
         assert_true(signers.all[0].signs_own);
-        assert_int_equal(tls_make_sole("c", why), 0);
+        assert_int_equal(tls_drop_other_cas("c", why), 0);
         assert_int_equal(tls_signers_read("c", NULL, &signers, why), 0);
         assert_int_equal(signers.all[0].until_ms, cert_until_ms(ca.cert));
         made_free(old);
@@ -433,7 +433,7 @@ static void refuses_an_expired_ca_certificate_without_a_renewal(void **state)
     struct made old = made_redated(ca, ca, -9 * DAY_S, -DAY_S);
 
     (void)state;
-    made_dir("c", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("c", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     made_write_cert("n", "ca.crt", "w", old);
     node_read_again();
     assert_false(dial(with_file, "localhost"));

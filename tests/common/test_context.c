@@ -24,7 +24,7 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_authority();
-    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1});
     return 0;
 }
 
@@ -112,17 +112,17 @@ static void explains_mismatched_files(void **state)
     refused("tls.key does not match tls.crt");
     assert_int_equal(unlink("n/tls.key"), 0);
     refused("tls.key is missing");
-    made_dir("n", ca, foreign, (struct wish){.names = NODE_1});
+    made_dir("n", ca, foreign, (struct cert_spec){.names = NODE_1});
     refused("tls.crt needs the certificate of its issuer, /CN=authority.");
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/2"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/node/2"});
     refused("tls.crt identifies node 2, but --id is 1; copy the directory of node 1");
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     refused("identifies kvd://prod/root, not a node");
-    made_dir("n", ca, ca, (struct wish){.names = "DNS:db1"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "DNS:db1"});
     refused("tls.crt has no URI");
-    made_dir("n", ca, ca, (struct wish){.names = NODE_1, .usage = "serverAuth"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1, .usage = "serverAuth"});
     refused("both server and client use");
-    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1});
     made_write_cert("n", "public.crt", "w", foreign);
     refused("only one of public.crt and public.key");
     assert_int_equal(rename("n/tls.crt", "n/ca.crt"), 0);
@@ -144,11 +144,11 @@ static void rejects_too_many_cas(void **state)
 static void loads_intermediate_cas_and_expired_certificates(void **state)
 {
     struct made below =
-        made_new(&ca, (struct wish){.is_authority = true, .common_name = "below"});
+        made_new(&ca, (struct cert_spec){.is_authority = true, .common_name = "below"});
 
     (void)state;
     made_dir("n", below, below,
-             (struct wish){.names = NODE_1, .from_s = -9, .until_s = -5});
+             (struct cert_spec){.names = NODE_1, .from_s = -9, .until_s = -5});
     assert_true(diag_read().authorities[0].signs_own);
     made_free(below);
 }
@@ -156,10 +156,10 @@ static void loads_intermediate_cas_and_expired_certificates(void **state)
 static void names_a_missing_intermediate(void **state)
 {
     struct made mid =
-        made_new(&ca, (struct wish){.is_authority = true, .common_name = "mid"});
+        made_new(&ca, (struct cert_spec){.is_authority = true, .common_name = "mid"});
 
     (void)state;
-    made_dir("n", ca, mid, (struct wish){.names = NODE_1});
+    made_dir("n", ca, mid, (struct cert_spec){.names = NODE_1});
     refused("issuer, /CN=mid. If that is an intermediate CA, append it");
     made_write_cert("n", "tls.crt", "a", mid);
     assert_true(diag_read().authorities[0].signs_own);
@@ -184,12 +184,12 @@ static void expiry_covers_intermediates_and_follows_the_lifetime(void **state)
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct made mid =
-            made_new(&ca, (struct wish){.is_authority = true,
+            made_new(&ca, (struct cert_spec){.is_authority = true,
                                         .common_name = "mid",
                                         .from_s = rows[i].mid_from * DAY_S,
                                         .until_s = rows[i].mid_until * DAY_S});
         struct made leaf =
-            made_new(&mid, (struct wish){.names = NODE_1,
+            made_new(&mid, (struct cert_spec){.names = NODE_1,
                                          .until_s = rows[i].leaf_until * DAY_S});
         long until_s = now_s + rows[i].until * DAY_S;
         long warn_at_s = now_s + rows[i].warn_at * DAY_S;
@@ -263,7 +263,7 @@ static void readers_refuse(const char *name, const char *words)
     char wanted[TLS_WHY_BYTES], why[4][TLS_WHY_BYTES];
     struct tls_signers signers;
     struct tls_context *c;
-    struct tls_order order;
+    struct tls_cert_params order;
     size_t count = 0;
     int rc = 0;
 
@@ -281,7 +281,7 @@ static void readers_refuse(const char *name, const char *words)
         rc += tls_signers_read("n", "ca.key", &signers, why[count++]);
     }
     if (strcmp(name, "tls.crt") == 0) {
-        rc += tls_order_read("n", &order, why[count++]);
+        rc += tls_cert_params_read("n", &order, why[count++]);
     }
     assert_int_equal(rc, (int)count * KV_EINVAL);
     (void)snprintf(wanted, sizeof wanted, "%s %s", name, words);
@@ -316,7 +316,7 @@ static void names_the_format_of_each_file_and_its_conversion(void **state)
         {keys, PEM_KEY_ENCRYPTED, "has a passphrase; remove it with: openssl pkey"},
         {keys, PEM_CERT, "is a certificate"},
     };
-    struct made m = made_new(&ca, (struct wish){.names = NODE_1});
+    struct made m = made_new(&ca, (struct cert_spec){.names = NODE_1});
     PKCS7 *p7 = PKCS7_sign(NULL, NULL, NULL, NULL, PKCS7_PARTIAL);
     PKCS12 *p12 = PKCS12_create("open", NULL, m.key, m.cert, NULL, 0, 0, 0, 0, 0);
     X509_REQ *request = X509_to_X509_REQ(m.cert, m.key, EVP_sha256());

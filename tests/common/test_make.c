@@ -93,21 +93,21 @@ static void a_cluster_is_complete_and_not_backdated(void **state)
 
 static void reads_back_certificate_parameters(void **state)
 {
-    struct tls_order o = {.name = {.kind = TLS_ROOT, .user = "ann", .from_ms = now_ms}};
+    struct tls_cert_params o = {.name = {.kind = TLS_ROOT, .user = "ann", .from_ms = now_ms}};
 
     (void)state;
     assert_int_equal(tls_make_dir("dir", &o, "ann", why), 0);
     assert_string_equal(diag_of("ann", 0).own.user, "ann");
-    assert_int_equal(tls_order_read("ann", &o, why), 0);
+    assert_int_equal(tls_cert_params_read("ann", &o, why), 0);
     assert_string_equal(o.name.user, "ann");
-    assert_int_equal(tls_order_read("dir/node1", &o, why), 0);
+    assert_int_equal(tls_cert_params_read("dir/node1", &o, why), 0);
     assert_string_equal(o.hosts, "10.0.0.1+db1.example+fe80::1");
     assert_int_equal(o.name.node, 1);
 }
 
 static void a_key_stays_unless_a_new_one_is_wanted(void **state)
 {
-    struct tls_order o = {.name = {.kind = TLS_NODE, .node = 1, .from_ms = now_ms}};
+    struct tls_cert_params o = {.name = {.kind = TLS_NODE, .node = 1, .from_ms = now_ms}};
     ino_t before = stat_of("dir/node1/tls.key").st_ino;
 
     (void)state;
@@ -124,18 +124,18 @@ static void a_key_stays_unless_a_new_one_is_wanted(void **state)
 static void adds_a_second_ca_and_removes_the_first(void **state)
 {
     struct tls_signers both, sole;
-    struct tls_order o;
+    struct tls_cert_params o;
 
     (void)state;
     assert_int_equal(tls_make_authority("dir", "next.key", "prod", now_ms, why), 0);
     assert_int_equal(rename("dir/next.key", "dir/ca.key"), 0);
     assert_int_equal(tls_signers_read("dir", TLS_CA_KEY, &both, why), 0);
     assert_true(both.count == 2 && !both.all[0].signs_own && both.all[1].signs_own);
-    assert_int_equal(tls_order_read("dir/node1", &o, why), 0);
+    assert_int_equal(tls_cert_params_read("dir/node1", &o, why), 0);
     assert_memory_equal(o.signer, both.all[0].hash, TLS_HASH_BYTES);
     assert_int_equal(tls_make_dir("dir", &o, "dir/node1", why), 0);
     assert_true(diag_of("dir/node1", 1).authorities[1].signs_own);
-    assert_int_equal(tls_make_sole("dir", why), 0);
+    assert_int_equal(tls_drop_other_cas("dir", why), 0);
     assert_int_equal(tls_signers_read("dir", NULL, &sole, why), 0);
     assert_int_equal(sole.count, 1);
     assert_memory_equal(sole.all[0].hash, both.all[1].hash, TLS_HASH_BYTES);
@@ -145,7 +145,7 @@ static void wrong_files_and_hosts_are_named(void **state)
 {
     const char *const wrong[] = {"",     "a b", "a,DNS:b", "10.0.0.256",
                                  "a..b", "-a",  "h:1"};
-    struct tls_order o = {.name = {.kind = TLS_USER, .user = "shop"}};
+    struct tls_cert_params o = {.name = {.kind = TLS_USER, .user = "shop"}};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
@@ -163,7 +163,7 @@ static void wrong_files_and_hosts_are_named(void **state)
             "dir/ca.key contains no complete key");
     assert_int_equal(
         truncate("dir/node1/tls.crt", stat_of("dir/node1/tls.crt").st_size - 99), 0);
-    refused(tls_order_read("dir/node1", &o, why), "is truncated");
+    refused(tls_cert_params_read("dir/node1", &o, why), "is truncated");
 }
 
 #define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)

@@ -79,7 +79,7 @@ static int offers_try(const char *policy, const struct offer *offers, size_t cou
                   policy);
     KV_ASSERT(fclose(file) == 0 && setenv("OPENSSL_CONF", "openssl.cnf", 1) == 0);
     ca = made_authority();
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1,DNS:db"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/node/1,DNS:db"});
     made_free(ca);
     for (size_t i = 0; i < count; i++) {
         for (enum tls_role role = TLS_SERVES_CLIENTS; role <= TLS_IS_CLIENT; role++) {

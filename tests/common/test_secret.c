@@ -18,14 +18,14 @@ static void generated_secrets_use_the_whole_alphabet(void **state)
     for (int i = 0; i < 200; i++) {
         assert_true(secret_make(text));
         assert_int_equal(strlen(text), SECRET_TEXT_BYTES - 1);
-        assert_true(secret_is_made(kv_bytes_str(text)));
+        assert_true(secret_is_generated(kv_bytes_str(text)));
         for (const char *at = text + strlen(SECRET_PREFIX); *at != '\0'; at++) {
             letters += !is_seen[(uint8_t)*at];
             is_seen[(uint8_t)*at] = true;
         }
     }
     assert_int_equal(letters, 62);
-    assert_false(secret_is_made(kv_bytes_str("kvd")));
+    assert_false(secret_is_generated(kv_bytes_str("kvd")));
 }
 
 /* The values are those of Python's hashlib. */

@@ -32,22 +32,22 @@ static void words_are_as_far_apart_as_edits(void **state)
 /* Checks both argument orders, up to the maximum length. */
 static void a_distance_is_at_most_the_longer_word(void **state)
 {
-    char a[WORDS_BYTES_MAX + 2] = "";
-    char b[WORDS_BYTES_MAX + 2] = "";
+    char a[SUGGEST_BYTES_MAX + 2] = "";
+    char b[SUGGEST_BYTES_MAX + 2] = "";
 
     (void)state;
-    for (int i = 0; i <= WORDS_BYTES_MAX + 1; i++) {
-        for (int j = 0; j <= WORDS_BYTES_MAX + 1; j++) {
+    for (int i = 0; i <= SUGGEST_BYTES_MAX + 1; i++) {
+        for (int j = 0; j <= SUGGEST_BYTES_MAX + 1; j++) {
             int longer = i > j ? i : j;
 
             memset(a, 'a', sizeof a);
             memset(b, 'b', sizeof b);
             a[i] = b[j] = '\0';
             assert_int_equal(suggest_distance(a, b),
-                             longer > WORDS_BYTES_MAX ? INT_MAX : longer);
+                             longer > SUGGEST_BYTES_MAX ? INT_MAX : longer);
             memset(b, 'a', (size_t)j);
             assert_int_equal(suggest_distance(a, b),
-                             longer > WORDS_BYTES_MAX ? INT_MAX : abs(i - j));
+                             longer > SUGGEST_BYTES_MAX ? INT_MAX : abs(i - j));
         }
     }
 }

@@ -30,7 +30,7 @@ static int setup(void **state)
     (void)state;
     made_enter();
     ca = made_authority();
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1,DNS:db"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/node/1,DNS:db"});
     node = made_context((struct tls_source){.dir = "n", .node = 1});
     caller = made_context((struct tls_source){.ca_file = "n/ca.crt"});
     made_free(ca);
@@ -147,8 +147,8 @@ static void talk(struct pair *p)
     assert_int_equal(SSL_shutdown(p->ssl), 0);
     carry(p);
     assert_int_equal(end_open(&p->ours, &p->theirs, &plain), KV_ECLOSED);
-    tls_goodbye(p->ours.tls, &p->ours.out);
-    tls_goodbye(p->ours.tls, &p->ours.out);
+    tls_shutdown(p->ours.tls, &p->ours.out);
+    tls_shutdown(p->ours.tls, &p->ours.out);
     assert_int_equal(p->ours.out.len, RECORD_ADDS_BYTES + 2);
     carry(p);
     assert_int_equal(SSL_get_error(p->ssl, SSL_read(p->ssl, &none, 1)),

@@ -90,7 +90,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     size_t text_len;
 
     arena_init(&ctl.arena, INPUT_MAX, 0);
-    if (backup_is_one(kv_mem(in.data, in.len))) {
+    if (backup_has_magic(kv_mem(in.data, in.len))) {
         backup_take(kv_mem(in.data, in.len));
     } else if (len > 0 && utf_detect(&ctl, in, "import") == NULL) {
         uint64_t whole;

@@ -41,13 +41,13 @@ static uint64_t as_root(struct net *net, enum rpc_method method, const char *key
     return r.rev;
 }
 
-static void user_make(struct net *net, const char *name, struct user_right right)
+static void user_make(struct net *net, const char *name, struct user_permission right)
 {
     struct buf row;
 
     buf_init(&row, USER_ROW_BYTES_MAX);
     user_encode(&row, &(struct user){0});
-    user_right_append(&row, right);
+    user_permission_append(&row, right);
     (void)as_root(net, RPC_USER_SET, name, buf_bytes(&row));
     buf_close(&row);
 }
@@ -61,8 +61,8 @@ static struct net *net_make(uint64_t *out_rev)
     KV_ASSERT(net_run_until(net, net_is_ready, NULL, 5000));
     net_run_ms(net, 500);
     *out_rev = as_root(net, RPC_KV_PUT, "hidden", kv_bytes_str(HIDDEN));
-    user_make(net, "ann", (struct user_right){USER_ALL, kv_bytes_str("a")});
-    user_make(net, "boss", (struct user_right){.actions = USER_ADMIN});
+    user_make(net, "ann", (struct user_permission){USER_ALL, kv_bytes_str("a")});
+    user_make(net, "boss", (struct user_permission){.actions = USER_ADMIN});
     net_run_ms(net, 100);
     return net;
 }

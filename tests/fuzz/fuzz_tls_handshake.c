@@ -10,13 +10,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 static struct tls_context *node_make(void)
 {
     struct made ca = made_authority();
-    struct made face = made_new(&ca, (struct wish){.names = "DNS:db.example"});
+    struct made face = made_new(&ca, (struct cert_spec){.names = "DNS:db.example"});
     struct tls_context *c;
     char home[PATH_MAX];
 
     KV_ASSERT(getcwd(home, sizeof home) != NULL);
     made_enter();
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://prod/node/1"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/node/1"});
     made_write_cert("n", "public.crt", "w", face);
     made_write_key("n", "public.key", face);
     c = made_context((struct tls_source){.dir = "n", .node = 1});

@@ -120,7 +120,7 @@ int coordinator_resume(struct node *n, const struct part *decision)
     return stubs.resume_code;
 }
 
-void coordinator_term_heard(struct node *n, group_id group, raft_term term)
+void coordinator_term_observe(struct node *n, group_id group, raft_term term)
 {
     if (trace_line(n)) {
         trace_add("group %u is in term %llu", group, (ull)term);
@@ -134,14 +134,14 @@ uint32_t leader_cache_find(const struct node *n, group_id group)
     return stubs.leader;
 }
 
-void deadlock_tell(struct node *n, group_id group)
+void deadlock_notify(struct node *n, group_id group)
 {
     if (trace_line(n)) {
         trace_add("reports waits of group %u", group);
     }
 }
 
-void deadlock_told(struct node *n, group_id group)
+void deadlock_on_notify(struct node *n, group_id group)
 {
     (void)n;
     (void)group;
@@ -169,7 +169,7 @@ void audit_user_changed(struct node *n, raft_index index, const struct apply_res
     (void)r;
 }
 
-void auth_heard(struct node *n, uint64_t users_rev)
+void auth_users_rev_seen(struct node *n, uint64_t users_rev)
 {
     (void)n;
     (void)users_rev;
@@ -194,13 +194,13 @@ uint64_t times_latest_ms(const struct node *n)
     return stubs.latest_ms != 0 ? stubs.latest_ms : n->env->ops->wall_ms(n->env);
 }
 
-struct clock times_noted(const struct node *n, group_id group, raft_term term)
+struct clock times_saved(const struct node *n, group_id group, raft_term term)
 {
     (void)n;
     return group == FAKE_GROUP && term == 2 ? stubs.noted : (struct clock){0};
 }
 
-void times_look(struct node *n, group_id group, raft_term term,
+void times_check(struct node *n, group_id group, raft_term term,
                 const struct clock *clock)
 {
     if (me != NULL && n == me->node && group == FAKE_GROUP) {
@@ -318,7 +318,7 @@ void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64
     }
 }
 
-bool reconcile_are_changing(const struct node *n, group_id group)
+bool reconcile_is_changing(const struct node *n, group_id group)
 {
     (void)n;
     (void)group;

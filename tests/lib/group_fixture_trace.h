@@ -54,8 +54,8 @@ struct group_stubs {
     int job_code[DISK_KINDS_COUNT]; /* Result of the next job of each kind. */
     raft_index old_upto;            /* log_is_old() holds up to this index. */
     uint64_t latest_ms;             /* times_latest_ms(); 0: the wall clock. */
-    struct clock noted;             /* times_noted() for term 2. */
-    raft_term seen_term;            /* Last passed to times_look() by `me`. */
+    struct clock noted;             /* times_saved() for term 2. */
+    raft_term seen_term;            /* Last passed to times_check() by `me`. */
     struct clock seen;
 };
 

@@ -75,7 +75,7 @@ void diag_change(char *rest)
         } else if (strcmp(name, "unheard") == 0) {
             world_mute(node, DIAG_NONE);
         } else if (strcmp(name, "old") == 0) {
-            world_mute(node, DIAG_NO_MORE);
+            world_mute(node, DIAG_UNSUPPORTED);
         } else if (strcmp(name, "zone") == 0) {
             world.nodes[node - 1].zone = zones[number_next(&rest) % 3];
         } else if (strcmp(name, "clock") == 0) {

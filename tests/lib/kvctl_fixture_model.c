@@ -143,7 +143,7 @@ static void emit_row(struct buf *out, struct kv_bytes row)
         const struct user_secret *s = &u.secrets[i];
 
         emit(out, " %s%s", has_hash(s) ? "" : "kept-",
-             s->kind == USER_SECRET_MADE ? "secret" : "password");
+             s->kind == USER_SECRET_GENERATED ? "secret" : "password");
         EMIT_IF(s->until_ms != 0, out, ":%" PRId64,
                 (int64_t)(s->until_ms - MODEL_DATE_MS));
     }
@@ -305,7 +305,7 @@ struct kv_bytes row_parse(char *rest)
     for (char *w = word_next(&rest); w != NULL; w = word_next(&rest)) {
         const char *colon = strchr(w, ':');
         uint64_t number = number_of(colon == NULL ? NULL : colon + 1);
-        struct user_right right;
+        struct user_permission right;
 
         if (is_word(w, "junk")) {
             return kv_bytes_str("junk");
@@ -315,7 +315,7 @@ struct kv_bytes row_parse(char *rest)
         } else if (strncmp(w, "secret", 6) == 0 || strncmp(w, "password", 8) == 0) {
             struct user_secret *s = &u.secrets[u.secrets_count++];
 
-            s->kind = w[0] == 's' ? USER_SECRET_MADE : USER_SECRET_PASSWORD;
+            s->kind = w[0] == 's' ? USER_SECRET_GENERATED : USER_SECRET_PASSWORD;
             s->until_ms = colon == NULL ? 0 : MODEL_DATE_MS + number;
             memset(s->salt, (int)u.secrets_count, sizeof s->salt);
             memset(s->hash, 7, sizeof s->hash);

@@ -131,10 +131,10 @@ static const char *pem_describe(const char *dir, const char *name)
     char why[TLS_WHY_BYTES], uri[TLS_URI_BYTES];
     const char *label = "authority";
     struct tls_signers signers;
-    struct tls_order o;
+    struct tls_cert_params o;
 
     if (strcmp(name, "tls.crt") == 0) {
-        assert_int_equal(tls_order_read(dir, &o, why), 0);
+        assert_int_equal(tls_cert_params_read(dir, &o, why), 0);
         tls_name_print(&o.name, uri);
         return textf("#%u by %u %s%s%.40s, %lld s + %.7g d", ++pems.certificates,
                      ca_number(o.signer), uri, o.hosts[0] != '\0' ? " " : "", o.hosts,

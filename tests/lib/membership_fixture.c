@@ -545,10 +545,10 @@ int membership_setup(void **state)
     nodes_are(4);
     arena_init(&fixture.links.arena, 4096, 0);
     arena_init(&fixture.links.arena_out, 4096, 0);
-    return rpc_decoder_init(&fixture.links.decoder) | hash_check_new(&self->agree) |
-           balance_new(&self->balance) | reconcile_new(&self->members) |
-           moves_new(&self->moves) | status_broadcast_new(&self->news) |
-           node_lifecycle_new(&self->node_lifecycle) | replica_gc_new(&self->unwanted);
+    return rpc_decoder_init(&fixture.links.decoder) | hash_check_new(&self->hash_check) |
+           balance_new(&self->balance) | reconcile_new(&self->reconcile) |
+           moves_new(&self->moves) | status_broadcast_new(&self->status_broadcast) |
+           node_lifecycle_new(&self->node_lifecycle) | replica_gc_new(&self->replica_gc);
 }
 
 int membership_teardown(void **state)
@@ -557,13 +557,13 @@ int membership_teardown(void **state)
     rpc_decoder_close(&fixture.links.decoder);
     arena_close(&fixture.links.arena);
     arena_close(&fixture.links.arena_out);
-    hash_check_free(self->agree);
+    hash_check_free(self->hash_check);
     balance_free(self->balance);
-    reconcile_free(self->members);
+    reconcile_free(self->reconcile);
     moves_free(self->moves);
-    status_broadcast_free(self->news);
+    status_broadcast_free(self->status_broadcast);
     node_lifecycle_free(self->node_lifecycle);
-    replica_gc_free(self->unwanted);
+    replica_gc_free(self->replica_gc);
     expect("");
     return 0;
 }

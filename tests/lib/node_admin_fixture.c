@@ -136,7 +136,7 @@ bool is_settled(struct net *net, void *ctx)
                 return false; /* Its log references an older map. */
             }
             if (leader == 0 || (node_group(n, g) != NULL) != wanted ||
-                !reconcile_follow(net->nodes[leader].node, g) ||
+                !reconcile_matches_map(net->nodes[leader].node, g) ||
                 group_config(node_group(net->nodes[leader].node, g))->voters_old_count >
                     0) {
                 return false;
@@ -160,7 +160,7 @@ void assert_followed(struct net *net)
         uint32_t leader = net_leader(net, g);
 
         assert_int_not_equal(leader, 0);
-        assert_true(reconcile_follow(net->nodes[leader].node, g));
+        assert_true(reconcile_matches_map(net->nodes[leader].node, g));
     }
 }
 

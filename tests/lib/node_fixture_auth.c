@@ -8,7 +8,7 @@ bool all_have_users(struct net *net, void *ctx)
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
         const struct auth *d = net->nodes[id].up ? net->nodes[id].node->auth : NULL;
 
-        if (d != NULL && (auth_is_behind(d) || (rev != NULL && d->users.rev < *rev))) {
+        if (d != NULL && (auth_table_is_stale(d) || (rev != NULL && d->users.rev < *rev))) {
             return false;
         }
     }
@@ -127,9 +127,9 @@ struct outcome call_on_key(struct net *net, struct net_client *c,
 
 struct user_secret secret_of(const char *text, uint8_t salt)
 {
-    struct user_secret s = {.kind = USER_SECRET_MADE, .salt = {salt}};
+    struct user_secret s = {.kind = USER_SECRET_GENERATED, .salt = {salt}};
 
-    if (secret_is_made(kv_bytes_str(text))) {
+    if (secret_is_generated(kv_bytes_str(text))) {
         secret_hash(kv_bytes(s.salt, sizeof s.salt), kv_bytes_str(text), s.hash);
     } else {
         s.kind = USER_SECRET_PASSWORD;
@@ -146,12 +146,12 @@ void user_row_encode(struct buf *out, struct user u, const char *words)
     buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (size_t len; *words != '\0'; words += len + (words[len] == ' ')) {
         size_t head = strcspn(words, ": ");
-        struct user_right right = {0};
+        struct user_permission right = {0};
 
         len = strcspn(words, " ");
         right.prefix = kv_bytes(words + head + 1, len - KV_MIN(len, head + 1));
         if (strncmp(words, "like:", 5) == 0) {
-            u.likes[u.likes_count++] = right.prefix;
+            u.likes[u.roles_count++] = right.prefix;
             continue;
         }
         for (size_t i = 0; i < head; i++) {
@@ -160,7 +160,7 @@ void user_row_encode(struct buf *out, struct user u, const char *words)
                                ? USER_ALL
                                : 1 << (strchr(letters, words[i]) - letters));
         }
-        user_right_append(&permissions, right);
+        user_permission_append(&permissions, right);
     }
     u.permissions = buf_bytes(&permissions);
     user_encode(out, &u);

@@ -50,7 +50,7 @@ static inline void world_node_make(uint32_t id, uint32_t nodes)
     world.nodes[id - 1] = (struct diag_node){
         .id = id,
         .host = world.hosts[id - 1],
-        .answer = DIAG_GIVEN,
+        .answer = DIAG_RECEIVED,
         .trip_ms = 2,
         .diag = {.id = id,
                  .version = "0.2.0",
@@ -162,7 +162,7 @@ static inline void world_kill(uint32_t node, uint64_t ms)
 
             for (uint32_t k = 0; x->leader == node && k < x->voters.count; k++) {
                 if (x->voters.ids[k] != 0 &&
-                    world.nodes[x->voters.ids[k] - 1].answer == DIAG_GIVEN) {
+                    world.nodes[x->voters.ids[k] - 1].answer == DIAG_RECEIVED) {
                     x->leader = x->voters.ids[k];
                 }
             }

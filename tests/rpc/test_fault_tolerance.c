@@ -66,9 +66,9 @@ static void is_not_known_while_a_voter_is_too_old(void **state)
 {
     (void)state;
     world_make(4, 1, 3);
-    world_mute(4, DIAG_NO_MORE);
+    world_mute(4, DIAG_UNSUPPORTED);
     assert_int_equal(spare_now(), 1);
-    world_mute(3, DIAG_NO_MORE);
+    world_mute(3, DIAG_UNSUPPORTED);
     assert_false(fault_tolerance_find(&world.r, 0).is_known);
     assert_false(fault_tolerance_find(&(struct diag_report){0}, 0).is_known);
 }

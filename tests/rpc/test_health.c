@@ -228,7 +228,7 @@ static void versions_differ(void **state)
     world_diag(2)->uptime_ms++;
     FINDS("warn versions");
     SAYS("mixed versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
-    world_mute(2, DIAG_NO_MORE);
+    world_mute(2, DIAG_UNSUPPORTED);
     FINDS("warn versions, note says-no-more");
     assert_string_equal(health.verdict, "");
 }
@@ -498,7 +498,7 @@ static void a_node_may_stop_only_in_a_healthy_cluster(void **state)
     assert_string_equal(found_without(2), "warn behind");
     world_mute(4, DIAG_NONE);
     assert_string_equal(found_without(2), "warn no-answer");
-    world_mute(4, DIAG_NO_MORE);
+    world_mute(4, DIAG_UNSUPPORTED);
     assert_string_equal(found_without(2), "warn needed");
 }
 

@@ -107,9 +107,9 @@ static void omits_checks_that_lack_data(void **state)
     FINDS("link-down", "ok 0 all running nodes are connected\n");
     FINDS("clocks", "ok 0 clocks within 2 ms\n");
     FINDS("leaders-uneven", "ok 0 leaders are balanced\n");
-    world_mute(2, DIAG_NO_MORE);
+    world_mute(2, DIAG_UNSUPPORTED);
     FINDS("link-down", "");
-    world_mute(1, DIAG_NO_MORE);
+    world_mute(1, DIAG_UNSUPPORTED);
     world.r.keeps_notes = false;
     world.r.level = 0;
     FINDS(NULL, "says-no-more: note 0 nodes 1 2: up, but this kvd version is "
@@ -204,12 +204,12 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
     FINDS("no-leader", "bad 0 group 1 has no leader and cannot accept writes -> "
                        "start the nodes that are down; on permanent quorum loss: "
                        "kvctl help rescue\n");
-    world_mute(3, DIAG_NO_MORE);
+    world_mute(3, DIAG_UNSUPPORTED);
     world_mute(1, DIAG_NONE); /* `meta` may be anywhere. */
     FINDS("no-leader", "bad 0 group 1 has no leader and cannot accept writes -> "
                        "start the nodes that are down; on permanent quorum loss: "
                        "kvctl help rescue\n");
-    world_mute(2, DIAG_NO_MORE);
+    world_mute(2, DIAG_UNSUPPORTED);
     FINDS("no-leader", "");
 }
 
@@ -285,7 +285,7 @@ static void a_stop_waits_for_each_replica(void **state)
                         "needed: warn 3 group 2 would lose quorum without node 3 -> "
                         "kvctl status\n");
     world_make(3, 3, 3);
-    world_mute(1, DIAG_NO_MORE);
+    world_mute(1, DIAG_UNSUPPORTED);
     assert_string_equal(found_without(3),
                         "needed: warn 3 cannot determine whether all groups stay "
                         "available without node 3 -> kvctl status\n");
@@ -635,7 +635,7 @@ static void the_pair_that_has_differed_longest_is_named(void **state)
           "note 0 mixed versions for 5 s: node 1 runs 0.2.0, node 2 0.3.0" RESTART);
     world_mute(1, DIAG_NONE);
     FINDS("versions", "ok 0 version 0.3.0\n");
-    world_mute(3, DIAG_NO_MORE);
+    world_mute(3, DIAG_UNSUPPORTED);
     FINDS("versions", "note 0 mixed versions for 7 s: node 2 runs 0.3.0, node 3 an "
                       "older kvd" RESTART);
     FINDS("says-no-more", "note 3 node 3: up, but this kvd version is too old to "
@@ -676,7 +676,7 @@ static void only_nodes_that_could_lead_make_the_mean(void **state)
     FINDS("leaders-uneven", uneven);
     world_diag(3)->replicas_count = 0;
     FINDS("leaders-uneven", SPREAD);
-    world_mute(3, DIAG_NO_MORE);
+    world_mute(3, DIAG_UNSUPPORTED);
     FINDS("leaders-uneven", uneven);
     world_mute(3, DIAG_NONE);
     FINDS("leaders-uneven", SPREAD);

@@ -64,7 +64,7 @@ static void a_range_has_what_each_of_its_keys_has(void **state)
 
         buf_reset(&permissions);
         for (uint64_t left = prng_below(&prng, 12); left > 0; left--) {
-            user_right_append(&permissions, (struct user_right){
+            user_permission_append(&permissions, (struct user_permission){
                                                 (uint16_t)(1 + prng_below(&prng, 7)),
                                                 word(prng_below(&prng, 21), rooms[0])});
         }
@@ -83,13 +83,13 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
                      .connections_max = 3,
                      .per_s_max = UINT32_MAX,
                      .secrets_count = USER_SECRETS_MAX,
-                     .likes_count = USER_LIKES_MAX};
+                     .roles_count = USER_ROLES_MAX};
     struct buf row, again;
     struct user back;
     size_t head;
 
     (void)state;
-    for (uint8_t i = 0; i < (uint8_t)USER_LIKES_MAX; i++) {
+    for (uint8_t i = 0; i < (uint8_t)USER_ROLES_MAX; i++) {
         u.secrets[i % USER_SECRETS_MAX] =
             (struct user_secret){(uint8_t)(1 + i % 2), i, {[15] = i}, {[31] = i}};
         u.likes[i] = kv_bytes_str("a.b@c-d_0");
@@ -99,7 +99,7 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     user_encode(&row, &u);
     head = row.len;
     for (int i = 0; i < USER_PERMISSIONS_MAX; i++) {
-        user_right_append(&row, (struct user_right){USER_AUDIT, kv_bytes_str("p")});
+        user_permission_append(&row, (struct user_permission){USER_AUDIT, kv_bytes_str("p")});
     }
     for (size_t len = 0; len <= row.len; len++) {
         assert_int_equal(user_decode(kv_bytes(row.data, len), &back),
@@ -108,7 +108,7 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     user_encode(&again, &back);
     assert_true(kv_bytes_equal(buf_bytes(&again), buf_bytes(&row)));
     assert_true(back.per_s_max == UINT32_MAX && back.secrets[3].hash[31] == 7);
-    user_right_append(&row, (struct user_right){USER_READ, kv_bytes_str("p")});
+    user_permission_append(&row, (struct user_permission){USER_READ, kv_bytes_str("p")});
     assert_false(user_decode(buf_bytes(&row), &back));
     buf_close(&row);
     buf_close(&again);
@@ -166,7 +166,7 @@ static void a_row_has_the_form_that_the_header_shows(void **state)
     assert_int_equal(u.secrets[0].until_ms, 0x6568746c69746e75);
     assert_memory_equal(u.secrets[0].salt, SALT, USER_SALT_BYTES);
     assert_memory_equal(u.secrets[0].hash, HASH, USER_HASH_BYTES);
-    assert_int_equal(u.likes_count, 2);
+    assert_int_equal(u.roles_count, 2);
     assert_bytes(u.likes[0], LITERAL("x"));
     assert_bytes(u.likes[1], LITERAL("yz"));
     assert_int_equal(user_actions_on(u.permissions, LITERAL("p/")),
@@ -222,8 +222,8 @@ static void rows_and_prefixes_have_a_greatest_length(void **state)
         while (b.len < USER_ROW_BYTES_MAX) {
             size_t len = KV_MIN(USER_ROW_BYTES_MAX + more - b.len - 4, sizeof zeroes);
 
-            user_right_append(&b,
-                              (struct user_right){USER_READ, kv_bytes(zeroes, len)});
+            user_permission_append(&b,
+                              (struct user_permission){USER_READ, kv_bytes(zeroes, len)});
         }
         assert_int_equal(b.len, USER_ROW_BYTES_MAX + more);
         assert_int_equal(user_decode(buf_bytes(&b), &u), more == 0);
@@ -313,18 +313,18 @@ static void a_span_ends_after_its_widest_prefix_or_at_the_next(void **state)
 
     (void)state;
     buf_init(&b, 1024);
-    user_right_append(&b, (struct user_right){USER_WRITE, LITERAL("e")});
+    user_permission_append(&b, (struct user_permission){USER_WRITE, LITERAL("e")});
     for (size_t i = 0; i < KV_ARRAY_COUNT(prefixes); i++) {
-        user_right_append(&b,
-                          (struct user_right){USER_READ, kv_bytes_str(prefixes[i])});
+        user_permission_append(&b,
+                          (struct user_permission){USER_READ, kv_bytes_str(prefixes[i])});
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        assert_int_equal(user_stretch(buf_bytes(&b), USER_READ,
+        assert_int_equal(user_span_find(buf_bytes(&b), USER_READ,
                                       kv_bytes_str(rows[i].from), room, &until),
                          rows[i].is_allowed);
         assert_bytes(until, kv_bytes_str(rows[i].until));
     }
-    assert_false(user_stretch(buf_bytes(&b), USER_WRITE, LITERAL("f"), room, &until));
+    assert_false(user_span_find(buf_bytes(&b), USER_WRITE, LITERAL("f"), room, &until));
     assert_int_equal(until.len, 0);
     buf_close(&b);
 }

@@ -54,7 +54,7 @@ static struct {
     uint32_t moves_count;
     const struct diag_report *gathered;
     uint64_t gathered_age_ms, disk_bytes, disk_free_bytes;
-    enum diag_collect_looker looker;
+    enum diag_collect_consumer looker;
 } parts;
 
 /* clang-format off */
@@ -108,7 +108,7 @@ RETURNS(uint32_t,
 RETURNS(uint32_t, ignored_find(const struct node *n,
                                struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
-RETURNS(uint64_t, bootstrap_cluster_told(const struct node *n), 0xc2)
+RETURNS(uint64_t, bootstrap_cluster_for_clients(const struct node *n), 0xc2)
 RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
         parts.is_rollback_suspected)
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
@@ -120,7 +120,7 @@ RETURNS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 RETURNS(const char *, moves_state_word(enum move_state state),
         MOVE_STATE_MAP(PARTS_WORD) "")
 RETURNS(const struct diag_report *,
-        diag_collect_newest(struct node *n, enum diag_collect_looker who,
+        diag_collect_newest(struct node *n, enum diag_collect_consumer who,
                             uint64_t *out_age_ms),
         (parts.looker = who, *out_age_ms = parts.gathered_age_ms, parts.gathered))
 

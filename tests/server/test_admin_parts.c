@@ -440,7 +440,7 @@ static void cluster_metrics_come_from_the_report(void **state)
                         "\"backup\"} 1600000000\n\"drill\"} 1650000000\n");
     assert_string_equal(lines("kvd_clock_offset"), "");
     assert_int_equal(diag_own_report(n, true, &arena, &r), 0);
-    r.nodes[0].answer = DIAG_GIVEN;
+    r.nodes[0].answer = DIAG_RECEIVED;
     r.nodes[0].clock_ms = -1234;
     parts.gathered = &r;
     parts.disk_bytes = 9000;

@@ -188,13 +188,13 @@ static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
         uint64_t begin_ms;
 
         net_isolate(net, id, true);
-        auth_heard(n, n->auth->users.rev);
+        auth_users_rev_seen(n, n->auth->users.rev);
         net_run_ms(net, 1000);
         assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         begin_ms = n->now_ms;
-        auth_heard(n, n->auth->users.rev + 1);
+        auth_users_rev_seen(n, n->auth->users.rev + 1);
         net_run_ms(net, 1000);
-        auth_heard(n, n->auth->users.rev + 2);
+        auth_users_rev_seen(n, n->auth->users.rev + 2);
         run_to(net, begin_ms + BEHIND_MS - 2);
         assert_int_equal(call_on_key(net, c, RPC_CLUSTER_MAP, "a").error, 0);
         run_to(net, begin_ms + BEHIND_MS);
@@ -663,8 +663,8 @@ static void a_space_does_not_terminate_a_prefix(void **state)
 
     buf_init(&permissions, 100);
     buf_init(&row, 200);
-    user_right_append(&permissions,
-                      (struct user_right){USER_READ, kv_bytes_str("a b\"")});
+    user_permission_append(&permissions,
+                      (struct user_permission){USER_READ, kv_bytes_str("a b\"")});
     user_encode(&row, &(struct user){.permissions = buf_bytes(&permissions)});
     net_request_of(&q, RPC_USER_SET);
     q.key = kv_bytes_str("ann");
@@ -744,9 +744,9 @@ static void the_log_says_when_it_is_due_and_holds_a_stop_for_2_s(void **state)
     node_stop(n);
     begin_ms = net->now_us / 1000;
     run_to(net, begin_ms + 1990);
-    assert_false(audit_is_through(n));
+    assert_false(audit_is_drained(n));
     net_run_ms(net, 1200);
-    assert_true(audit_is_through(n));
+    assert_true(audit_is_drained(n));
     net->disk_us = 300;
     net_kill(net, 1);
 }

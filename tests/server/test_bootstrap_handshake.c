@@ -42,7 +42,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
         "link 1 to 3: HELLO epoch=0 stored\n"
         "waits: to bootstrap the cluster: node 3 (h3:301); start them with the same "
         "--initial-cluster\n");
-    assert_int_equal(bootstrap_cluster_told(self), 0);
+    assert_int_equal(bootstrap_cluster_for_clients(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
     trace_waiting();
     assert_trace(
@@ -51,7 +51,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
         "link 101 to 1: HELLO epoch=0 stored formed\n"
         "link 1 to 3: HELLO epoch=0 stored formed\n"
         "waits: for the first cluster map; a majority of the nodes must be up\n");
-    assert_int_not_equal(bootstrap_cluster_told(self),
+    assert_int_not_equal(bootstrap_cluster_for_clients(self),
                          bootstrap_initial_id(&fx.config));
     assert_int_equal(start_node(), 0); /* Without a warning. */
     assert_trace("0 ms, link 102 dials h1:101\n");
@@ -107,9 +107,9 @@ static void frames_are_ignored_before_bootstrap(void **state)
     assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
     assert_true(bootstrap_was_met(self, 3, 0xd3));
     assert_false(bootstrap_was_met(self, 3, 0xe3) || bootstrap_was_met(self, 1, 0xd1));
-    assert_false(bootstrap_told(self, 3, 0xe3, 5) || bootstrap_told(self, 1, 0xd1, 5));
+    assert_false(bootstrap_cluster_reported(self, 3, 0xe3, 5) || bootstrap_cluster_reported(self, 1, 0xd1, 5));
     assert_false(bootstrap_is_ours(self, 5) || bootstrap_is_ours(self, 0));
-    assert_true(bootstrap_told(self, 3, 0xd3, 5) && bootstrap_is_ours(self, 5));
+    assert_true(bootstrap_cluster_reported(self, 3, 0xd3, 5) && bootstrap_is_ours(self, 5));
 }
 
 static void a_full_disk_is_retried_and_an_io_error_halts(void **state)

@@ -231,7 +231,7 @@ static void groups_with_a_w_by_hand_are_named(void **state)
         for (group_id id = 1; id <= 6; id++) {
             group_is(id, "123", strchr(sets[i], (int)('0' + id)) != NULL ? 3 : 2);
         }
-        assert_int_equal(change_w_by_hand(self, 0, &voters, names), 3);
+        assert_int_equal(change_explicit_w(self, 0, &voters, names), 3);
         trace_add("%s\n", names);
     }
     expect("group 2\n"
@@ -607,7 +607,7 @@ static void is_hopeless(bool wanted)
 {
     struct request req = {0};
 
-    assert_int_equal(change_is_hopeless(self, &req), wanted);
+    assert_int_equal(change_fail_without_quorum(self, &req), wanted);
 }
 
 static void a_change_is_hopeless_when_meta_has_no_majority(void **state)

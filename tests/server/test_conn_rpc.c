@@ -131,7 +131,7 @@ static void names_what_else_speaks(void **state)
         assert_int_equal(conn_rpc_feed(&r, (const uint8_t *)rows[i].bytes,
                                        strlen(rows[i].bytes), &part),
                          KV_EPROTO);
-        assert_non_null(strstr(conn_rpc_looks(&r), rows[i].word));
+        assert_non_null(strstr(conn_rpc_guess_protocol(&r), rows[i].word));
         assert_true(conn_rpc_why(&r)[0] != '\0');
         assert_int_equal(refused(&r), 0);
     }

@@ -410,8 +410,8 @@ static void tries_of_older_terms_are_known(void **state)
     (void)state;
     begin();
     assert_false(coordinator_is_outdated(self, &(struct try_id){2, 1, 1}));
-    coordinator_term_heard(self, 2, 5);
-    coordinator_term_heard(self, 2, 3);
+    coordinator_term_observe(self, 2, 5);
+    coordinator_term_observe(self, 2, 3);
     assert_true(coordinator_is_outdated(self, &(struct try_id){2, 4, 1}));
     assert_false(coordinator_is_outdated(self, &(struct try_id){2, 5, 1}));
     assert_false(coordinator_is_outdated(self, &(struct try_id){1, 4, 1}));

@@ -111,7 +111,7 @@ static void each_node_reports_its_own_state(void **state)
     }
     assert_in_range(f->r.nodes[0].clock_ms + 1, 0, 2);
     assert_in_range(f->r.nodes[2].clock_ms + 701, 0, 2);
-    assert_null(f->net->nodes[2].node->gather);
+    assert_null(f->net->nodes[2].node->diag_collect);
     router_stats_get(f->net->nodes[2].node->router, &router);
     assert_int_equal(router.forwards_stale, 0);
 }
@@ -222,7 +222,7 @@ static void before_bootstrap_a_node_reports_its_own_state(void **state)
 /* ---- the newest report ---- */
 
 static const struct diag_report *newest_report(struct net *net,
-                                               enum diag_collect_looker who,
+                                               enum diag_collect_consumer who,
                                                uint64_t *out_age_ms)
 {
     return diag_collect_newest(net->nodes[1].node, who, out_age_ms);
@@ -247,7 +247,7 @@ static void a_polling_page_gets_a_new_report_each_second(void **state)
     assert_int_equal(questions, 2 * 10);
 
     net_run_ms(f->net, 6000);
-    assert_null(f->net->nodes[1].node->gather);
+    assert_null(f->net->nodes[1].node->diag_collect);
     questions = 0;
     net_run_ms(f->net, 3000);
     assert_int_equal(questions, 0);

@@ -165,8 +165,8 @@ static void each_command_is_in_a_transcript_or_refused(void **state)
 {
     struct fake_eval *f = *state;
 
-    for (uint32_t i = 0; i < run_commands_count; i++) {
-        const struct eval_command *c = &run_commands[i];
+    for (uint32_t i = 0; i < eval_commands_count; i++) {
+        const struct eval_command *c = &eval_commands[i];
 
         if (c->carry_out == NULL) {
             fake_eval_add(f, "%s%.*s", c->name, 2 * (abs(c->arity) - 1), " 1 1 1 1");
@@ -282,16 +282,16 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
     struct buf permissions;
 
     buf_init(&permissions, 64);
-    user_right_append(&permissions,
-                      (struct user_right){.actions = USER_ALL | USER_AUDIT,
+    user_permission_append(&permissions,
+                      (struct user_permission){.actions = USER_ALL | USER_AUDIT,
                                           .prefix = kv_bytes_str("{db")});
-    user_right_append(&permissions, (struct user_right){.actions = USER_WRITE,
+    user_permission_append(&permissions, (struct user_permission){.actions = USER_WRITE,
                                                         .prefix = kv_bytes_str("abc")});
     for (size_t w = 0; w < KV_ARRAY_COUNT(wrappers); w++) {
         fake_eval_close(f);
         fake_eval_open(f);
         f->world.get = recording_get;
-        f->world.is_judged = true;
+        f->world.has_user = true;
         f->world.permissions = buf_bytes(&permissions);
         for (size_t i = 0; i < KV_ARRAY_COUNT(transcripts); i++) {
             f->head.db = (uint8_t)(1 + i);
@@ -314,11 +314,11 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
 static void the_table_is_ascending_and_each_name_is_found(void **state)
 {
     (void)state;
-    for (uint32_t i = 0; i < run_commands_count; i++) {
+    for (uint32_t i = 0; i < eval_commands_count; i++) {
         assert_true(i == 0 ||
-                    strcmp(run_commands[i - 1].name, run_commands[i].name) < 0);
-        assert_ptr_equal(eval_command_find(kv_bytes_str(run_commands[i].name)),
-                         &run_commands[i]);
+                    strcmp(eval_commands[i - 1].name, eval_commands[i].name) < 0);
+        assert_ptr_equal(eval_command_find(kv_bytes_str(eval_commands[i].name)),
+                         &eval_commands[i]);
     }
     assert_null(eval_command_find(kv_bytes_str("")));
     assert_null(eval_command_find(kv_bytes("get", 4)));

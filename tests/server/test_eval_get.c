@@ -31,7 +31,7 @@ static void evaluate(struct fake_eval *f, struct kv_bytes commands,
         assert_null(result.changed);
         buf_append_bytes(&out->answers, result.answers);
     }
-    eval_rest(f->run);
+    eval_result_release(f->run);
     buf_close(&body);
 }
 
@@ -118,10 +118,10 @@ static void permissions_fences_and_errors_count(void **state)
 
     assert_eval(f, "set a secret -> +OK");
     f->world.may_write = false;
-    f->world.is_judged = true; /* A user without permissions. */
+    f->world.has_user = true; /* A user without permissions. */
     f->world.user = kv_bytes_str("ann");
     assert_false(agree(f, key));
-    f->world.is_judged = false;
+    f->world.has_user = false;
     f->world.is_fenced = true;
     assert_false(agree(f, key));
     f->world.is_fenced = false;

@@ -175,14 +175,14 @@ static void user_set(struct reader *x, const struct step_words *w)
 {
     buf_reset(&x->permissions);
     for (uint32_t i = 1; i < w->count; i += 2) {
-        struct user_right right = {.prefix = kv_bytes_str(w->v[i + 1])};
+        struct user_permission right = {.prefix = kv_bytes_str(w->v[i + 1])};
 
         right.actions = (uint16_t)((strchr(w->v[i], 'r') != NULL ? USER_READ : 0) |
                                    (strchr(w->v[i], 'w') != NULL ? USER_WRITE : 0) |
                                    (strchr(w->v[i], 'd') != NULL ? USER_DELETE : 0));
-        user_right_append(&x->permissions, right);
+        user_permission_append(&x->permissions, right);
     }
-    x->f.world.is_judged = is_word(w->v[0], ":user");
+    x->f.world.has_user = is_word(w->v[0], ":user");
     x->f.world.user = kv_bytes_str("ann");
     x->f.world.permissions = buf_bytes(&x->permissions);
 }

@@ -497,7 +497,7 @@ static struct request *victim(uint64_t id, const char *why)
 {
     struct request *req = waits("");
     uint8_t *space = alloc_in(req, 64);
-    uint8_t *at = fields_put_u64(fields_put_u8(space, DEADLOCK_END), id);
+    uint8_t *at = fields_put_u64(fields_put_u8(space, DEADLOCK_CANCEL), id);
 
     at = fields_put_bytes(fields_put_u16(at, 1), kv_bytes_str("L"));
     at = fields_put_bytes(at, kv_bytes_str(why));

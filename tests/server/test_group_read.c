@@ -579,7 +579,7 @@ static void a_rolled_back_replica_abstains_from_quorum_reads(void **state)
 {
     (void)state;
     stubs.net_paused = true;
-    group_rollback(me->group);
+    group_suspect_rollback(me->group);
     assert_false(quorum_answer("a").ok);
 }
 

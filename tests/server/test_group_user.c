@@ -34,7 +34,7 @@ static struct request *set_plain(const char *name)
 static struct request *set_like(const char *name, const char *first, const char *second)
 {
     return set(name,
-               &(struct user){.likes_count = 2,
+               &(struct user){.roles_count = 2,
                               .likes = {kv_bytes_str(first), kv_bytes_str(second)}});
 }
 
@@ -203,17 +203,17 @@ static void a_change_may_name_the_revision_that_it_replaces(void **state)
 static void a_secret_without_a_hash_is_the_stored_one(void **state)
 {
     struct user row = {.secrets_count = 2,
-                       .secrets = {{USER_SECRET_MADE, 0, {1}, {5}},
+                       .secrets = {{USER_SECRET_GENERATED, 0, {1}, {5}},
                                    {USER_SECRET_PASSWORD, 0, {2}, {6}}}};
     struct user stored;
     struct row found;
 
     (void)state;
     submit(set("ann", &row));
-    row.secrets[0] = (struct user_secret){USER_SECRET_MADE, 0, {3}, {7}};
-    row.secrets[1] = (struct user_secret){USER_SECRET_MADE, 0, {2}, {0}};
+    row.secrets[0] = (struct user_secret){USER_SECRET_GENERATED, 0, {3}, {7}};
+    row.secrets[1] = (struct user_secret){USER_SECRET_GENERATED, 0, {2}, {0}};
     submit(set("ann", &row));
-    row.secrets[0] = (struct user_secret){USER_SECRET_MADE, 0, {1}, {0}};
+    row.secrets[0] = (struct user_secret){USER_SECRET_GENERATED, 0, {1}, {0}};
     submit(set("ann", &row));
     expect("1004 USER_SET ann root\n"
            "#1 at 1004 swapped\n"
@@ -285,10 +285,10 @@ static void one_like_is_enough_to_be_no_role(void **state)
     (void)state;
     submit(set_plain("one"));
     submit(
-        set("two", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("one")}}));
+        set("two", &(struct user){.roles_count = 1, .likes = {kv_bytes_str("one")}}));
     trace_clear();
     submit(
-        set("tri", &(struct user){.likes_count = 1, .likes = {kv_bytes_str("two")}}));
+        set("tri", &(struct user){.roles_count = 1, .likes = {kv_bytes_str("two")}}));
     submit(set("one", NULL));
     expect("#3 BAD_REQUEST user tri cannot have the role two, because roles cannot be "
            "nested; see kvctl user list\n"

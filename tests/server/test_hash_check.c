@@ -21,13 +21,13 @@ static void more_of_the_others_are_right(void **state)
         {{0, 8, 8, 9, 0}, HASH_CHECK_SAME}, /* This replica lags. */
         {{7, 8, 0, 0, 0}, HASH_CHECK_DIFFER},  {{7, 8, 9, 0, 0}, HASH_CHECK_DIFFER},
         {{7, 7, 8, 0, 0}, HASH_CHECK_DIFFER}, /* The other replica detects it. */
-        {{7, 8, 8, 0, 0}, HASH_CHECK_MISTAKE}, {{7, 7, 8, 8, 0}, HASH_CHECK_DIFFER},
-        {{7, 7, 8, 8, 8}, HASH_CHECK_MISTAKE}, {{7, 7, 7, 8, 8}, HASH_CHECK_DIFFER},
+        {{7, 8, 8, 0, 0}, HASH_CHECK_OUTVOTED}, {{7, 7, 8, 8, 0}, HASH_CHECK_DIFFER},
+        {{7, 7, 8, 8, 8}, HASH_CHECK_OUTVOTED}, {{7, 7, 7, 8, 8}, HASH_CHECK_DIFFER},
     };
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        assert_int_equal(hash_check_judge(rows[i].hashes, 5), rows[i].verdict);
+        assert_int_equal(hash_check_compare(rows[i].hashes, 5), rows[i].verdict);
     }
 }
 

@@ -21,7 +21,7 @@ static const uint64_t day_ms = 24 * 3600 * 1000ull;
 
 static void later_bootstraps_start_at_higher_revisions(void **state)
 {
-    uint64_t first = founding_begin_ms + 354 * day_ms;
+    uint64_t first = initial_rev_epoch_ms + 354 * day_ms;
 
     (void)state;
     assert_true(initial_rev_at(first + 1000) == initial_rev_at(first) + (1 << 20));
@@ -32,12 +32,12 @@ static void later_bootstraps_start_at_higher_revisions(void **state)
 
 static void a_wrong_clock_counts_as_the_first_day(void **state)
 {
-    uint64_t first = initial_rev_at(founding_begin_ms + 354 * day_ms);
+    uint64_t first = initial_rev_at(initial_rev_epoch_ms + 354 * day_ms);
 
     (void)state;
     assert_true(initial_rev_at(0) == first);
-    assert_true(initial_rev_at(founding_begin_ms + 353 * day_ms) == first);
-    assert_true(initial_rev_at(founding_begin_ms + (354 + 20 * 365) * day_ms) == first);
+    assert_true(initial_rev_at(initial_rev_epoch_ms + 353 * day_ms) == first);
+    assert_true(initial_rev_at(initial_rev_epoch_ms + (354 + 20 * 365) * day_ms) == first);
     assert_true(initial_rev_at(UINT64_MAX) == first);
 }
 
@@ -95,7 +95,7 @@ static void a_group_without_revisions_bootstraps_normally(void **state)
     assert_false(rescue(m, (uint64_t)9 << 20).is_founded);
     assert_true(machine_own_all(m, (uint64_t)10 << 20).is_founded);
     assert_true(m->apply.founded == (uint64_t)10 << 20);
-    assert_true(m->apply.created_ms == founding_begin_ms + 10000);
+    assert_true(m->apply.created_ms == initial_rev_epoch_ms + 10000);
     machine_free(m);
 }
 
@@ -113,7 +113,7 @@ static struct net *cluster(uint64_t later_ms, uint32_t level)
 
     for (uint32_t i = 1; i <= 3; i++) {
         net->nodes[i].wall_off_ms =
-            (int64_t)(founding_begin_ms + 400 * day_ms + later_ms - 1700000000000);
+            (int64_t)(initial_rev_epoch_ms + 400 * day_ms + later_ms - 1700000000000);
         net->nodes[i].config.level_max = level;
     }
     net_start_all(net);
@@ -179,7 +179,7 @@ static void positions_from_before_are_refused(void **state)
 static void a_numbered_write_from_before_is_not_done_again(void **state)
 {
     struct net *net = cluster(0, LEVEL_NEWEST);
-    uint64_t founded = founding_begin_ms + 400 * day_ms;
+    uint64_t founded = initial_rev_epoch_ms + 400 * day_ms;
     struct net_answer a;
 
     (void)state;

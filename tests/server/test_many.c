@@ -56,7 +56,7 @@ static bool node_is_settled(struct net *net, const struct node *n, uint64_t epoc
         bool wanted = g == NODE_META_GROUP ? node_is_in_meta(n, n->config.id)
                                            : node_replica_on(n, g, n->config.id) != 0;
 
-        is = (node_group(n, g) != NULL) == wanted && reconcile_have_followed(n, g) &&
+        is = (node_group(n, g) != NULL) == wanted && reconcile_is_confirmed(n, g) &&
              leader_cache_find(n, g) != 0 &&
              leader_cache_find(n, g) == net_leader(net, g);
     }

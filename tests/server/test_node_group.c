@@ -191,13 +191,13 @@ void router_wake(struct node *n, group_id group)
     trace("router %u\n", group);
 }
 
-bool reconcile_have_followed(const struct node *n, group_id group)
+bool reconcile_is_confirmed(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].has_followed;
 }
 
-bool replica_gc_is_going(const struct node *n, group_id group)
+bool replica_gc_is_deleting(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].is_going;

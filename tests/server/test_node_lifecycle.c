@@ -82,7 +82,7 @@ static void a_node_is_forgotten_when_all_groups_do_without_it(void **state)
         expect("");
     }
     has_followed(FAR);
-    reconcile_heard(self, FAR, EPOCH); /* A stale status changes nothing. */
+    reconcile_reported(self, FAR, EPOCH); /* A stale status changes nothing. */
     after(LOOK_MS, node_lifecycle_tick);
     expect("group 0 proposes for 23: map 24 nodes=3\n"
            "info: map epoch=24 nodes=3 proposed=yes\n"
@@ -287,9 +287,9 @@ static void a_replica_is_closed_and_then_dropped(void **state)
            "leave 70\n"
            "info: group=70 node=2 replica=closed\n"
            "drop 70\n");
-    assert_true(replica_gc_is_going(self, FAR));
-    assert_false(replica_gc_is_going(self, 1) ||
-                 replica_gc_is_going(self, NODE_META_GROUP));
+    assert_true(replica_gc_is_deleting(self, FAR));
+    assert_false(replica_gc_is_deleting(self, 1) ||
+                 replica_gc_is_deleting(self, NODE_META_GROUP));
     fixture.groups[1].is_busy = false;
     after(LOOK_MS, replica_gc_tick);
     expect("leave 1\n"
@@ -300,7 +300,7 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     assert_int_equal(replica_gc_deadline_ms(self), self->now_ms + LOOK_MS);
     after(LOOK_MS, replica_gc_tick);
     job_ends(0);
-    assert_false(replica_gc_is_going(self, 1));
+    assert_false(replica_gc_is_deleting(self, 1));
     after(LOOK_MS, replica_gc_tick);
     fixture.result = KV_EIO;
     job_ends(0);

@@ -81,13 +81,13 @@ uint32_t request_pool_count(const struct request_pool *p)
     return world.requests;
 }
 
-bool times_are_noted(const struct node *n)
+bool times_are_saved(const struct node *n)
 {
     (void)n;
     return !world.has_times;
 }
 
-bool audit_is_through(const struct node *n)
+bool audit_is_drained(const struct node *n)
 {
     (void)n;
     return !world.has_audit;

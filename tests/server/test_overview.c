@@ -63,7 +63,7 @@ static void texts_come_back_as_they_were(void **state)
         .id = 1,
         .host = NASTY,
         .zone = NASTY,
-        .answer = DIAG_GIVEN,
+        .answer = DIAG_RECEIVED,
         .diag = {.version = NASTY, .fs = NASTY, .slow = &slow, .slow_count = 1}};
     struct diag_move move = {.state = NASTY, .why = NASTY};
     struct diag_note note = {.name = NASTY};
@@ -144,7 +144,7 @@ static void *allocate_or_fail(size_t bytes)
 static void a_failed_allocation_gives_an_error_or_the_whole_document(void **state)
 {
     struct diag_slow slow = {0};
-    struct diag_node node = {.answer = DIAG_GIVEN,
+    struct diag_node node = {.answer = DIAG_RECEIVED,
                              .diag = {.slow = &slow, .slow_count = 1}};
     struct diag_report r = {.nodes = &node, .nodes_count = 1};
     struct buf whole, b;
@@ -193,17 +193,17 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
     const struct diag_peer peers[] = {{.id = 3, .is_heard = true}, {.id = 4}};
     struct diag_node nodes[] = {
         {.id = 1,
-         .answer = DIAG_GIVEN,
+         .answer = DIAG_RECEIVED,
          .diag = {.id = 1, .replicas = replicas, .replicas_count = 1}},
         {.id = 2,
-         .answer = DIAG_GIVEN,
+         .answer = DIAG_RECEIVED,
          .clock_ms = -3,
          .diag = {.id = 2,
                   .replicas = replicas + 1,
                   .replicas_count = 1,
                   .peers = peers,
                   .peers_count = 2}},
-        {.id = 3, .answer = DIAG_NO_MORE},
+        {.id = 3, .answer = DIAG_UNSUPPORTED},
         {.id = 4, .host = "d", .client_port = 7410, .state = MAP_AWAY},
     };
     const struct diag_group groups[] = {{.id = 7, .slots = 5},
@@ -248,7 +248,7 @@ static void each_field_has_its_name_and_position(void **state)
                              .http_port = 12,
                              .state = MAP_LEAVING,
                              .is_reader = true,
-                             .answer = DIAG_GIVEN,
+                             .answer = DIAG_RECEIVED,
                              .clock_ms = 13,
                              .diag = {.version = "v",
                                       .uptime_ms = 14,

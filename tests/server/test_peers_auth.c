@@ -134,22 +134,22 @@ static void expiry_is_reported_in_the_warning_period(void **state)
     struct expiry e;
 
     (void)state;
-    expiry_judge(&tls, 40 * day - 1, &e);
+    expiry_check(&tls, 40 * day - 1, &e);
     assert_string_equal(e.words, "");
     tls.public_until_ms = 69 * day;
-    expiry_judge(&tls, 69 * day, &e);
+    expiry_check(&tls, 69 * day, &e);
     assert_string_equal(
         e.words, "node certificate expires in 31 days: kvctl cert renew prod; "
                  "public certificate has expired: replace public.crt and public.key");
-    assert_true(e.has_ended && !e.bars_client);
-    expiry_judge(&tls, 100 * day, &e);
-    assert_true(e.bars_client);
+    assert_true(e.has_ended && !e.is_rejected_by_clients);
+    expiry_check(&tls, 100 * day, &e);
+    assert_true(e.is_rejected_by_clients);
 
     tls.public_until_ms = 0;
     tls.warnings = (struct tls_warnings){7 * day, day, day, true};
-    expiry_judge(&tls, 93 * day - 1, &e);
+    expiry_check(&tls, 93 * day - 1, &e);
     assert_string_equal(e.words, "");
-    expiry_judge(&tls, 93 * day, &e);
+    expiry_check(&tls, 93 * day, &e);
     assert_string_equal(e.words, "intermediate CA certificate expires in 7 days: "
                                  "put the renewed certificate into tls.crt");
 }

@@ -232,7 +232,7 @@ static struct preflight probe(const char *name)
     memset(&p, 1, sizeof p);
     snprintf(c.data_dir, sizeof c.data_dir, "%s", inside(name));
     disk.syncs = 0;
-    preflight_look(&c, &p);
+    preflight_probe(&c, &p);
     return p;
 }
 

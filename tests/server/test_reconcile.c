@@ -287,7 +287,7 @@ static void trace_moves(void)
 
 static void reconcile_once(void)
 {
-    after(RECONCILE_LOOK_MS, reconcile_tick);
+    after(RECONCILE_POLL_MS, reconcile_tick);
 }
 
 /* Starts moving the group from node 1 to node 4, and runs the leader's first check. */
@@ -314,8 +314,8 @@ static void a_group_follows_the_map_in_steps(void **state)
     reconcile_map_changed(self);
     reconcile_once(); /* It learns what is committed. */
     expect("touched 70\n");
-    assert_int_equal(reconcile_deadline_ms(self), self->now_ms + RECONCILE_LOOK_MS);
-    after(RECONCILE_LOOK_MS - 1, reconcile_tick);
+    assert_int_equal(reconcile_deadline_ms(self), self->now_ms + RECONCILE_POLL_MS);
+    after(RECONCILE_POLL_MS - 1, reconcile_tick);
     expect("");
     after(1, reconcile_tick);
     expect("group 70 proposes for 17: map 20\n"
@@ -328,7 +328,7 @@ static void a_group_follows_the_map_in_steps(void **state)
            "info: group=70 node=2 voters=3 learners=1 members=follow_map\n"
            "touched 70\n");
     (void)leads(FAR, "123", "4");
-    assert_true(reconcile_are_changing(self, FAR));
+    assert_true(reconcile_is_changing(self, FAR));
     assert_int_equal(reconcile_moving(self), 1);
     reconcile_once();
     expect("broadcast\n"
@@ -339,13 +339,13 @@ static void a_group_follows_the_map_in_steps(void **state)
     g->config_index = 101;
     reconcile_once();
     expect("touched 70\n");
-    assert_false(reconcile_have_followed(self, FAR));
+    assert_false(reconcile_is_confirmed(self, FAR));
     g->config_index = 100;
     reconcile_once();
     expect("broadcast\n"
            "touched 70\n");
-    assert_true(reconcile_have_followed(self, FAR));
-    assert_false(reconcile_are_changing(self, FAR));
+    assert_true(reconcile_is_confirmed(self, FAR));
+    assert_false(reconcile_is_changing(self, FAR));
     assert_int_equal(reconcile_moving(self), 0);
     assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
     trace_group_status(FAR, true);
@@ -420,7 +420,7 @@ static bool gets_vote(struct raft_peer_status peer, uint64_t quiet_ms)
 
     peer.id = 14;
     peer.active_ms =
-        quiet_ms == UINT64_MAX ? 0 : self->now_ms + RECONCILE_LOOK_MS - quiet_ms;
+        quiet_ms == UINT64_MAX ? 0 : self->now_ms + RECONCILE_POLL_MS - quiet_ms;
     g->status.peers[2] = peer;
     reconcile_once();
     gets = strstr(trace_text, "voters=[12 13 14] learners=[]") != NULL;
@@ -476,7 +476,7 @@ static void nothing_is_done_before_there_is_a_map_of_members(void **state)
         reconcile_once();
         assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
         assert_int_equal(reconcile_moving(self), i == 0);
-        assert_int_equal(reconcile_are_changing(self, FAR), i == 0);
+        assert_int_equal(reconcile_is_changing(self, FAR), i == 0);
     }
     expect("");
     self->map.level = LEVEL_MEMBERS;
@@ -552,7 +552,7 @@ static bool waits_for(const char *voters, struct peer_status_group other)
 
     receive_group_status(voters, other);
     assert_true(desired_config_of(&self->map, FAR, NULL, 0, &desired));
-    is_turn = moves_look(self, FAR, &desired);
+    is_turn = moves_update(self, FAR, &desired);
     trace_clear();
     return !is_turn;
 }

@@ -507,8 +507,8 @@ static void every_command_answers_once(void **state)
 {
     struct net *net = *state;
 
-    for (const struct eval_command *c = run_commands;
-         c < run_commands + run_commands_count; c++) {
+    for (const struct eval_command *c = eval_commands;
+         c < eval_commands + eval_commands_count; c++) {
         struct net_client *client = net_connect(net, 1);
 
         for (int count = 0; count < 6 && (c->flags & CMD_LISTENS) == 0; count++) {
@@ -538,8 +538,8 @@ static void the_manual_lists_the_table(void **state)
     buf_init(&table, sizeof page);
     for (size_t i = 0; i < KV_ARRAY_COUNT(families); i++) {
         redis_print(&table, "| %s |", families[i]);
-        for (const struct eval_command *c = run_commands;
-             c < run_commands + run_commands_count; c++) {
+        for (const struct eval_command *c = eval_commands;
+             c < eval_commands + eval_commands_count; c++) {
             bool is_here = strcmp(c->family, families[i]) == 0;
 
             listed += is_here;
@@ -550,7 +550,7 @@ static void the_manual_lists_the_table(void **state)
         redis_print(&table, " |\n");
     }
     buf_append(&table, "", 1);
-    assert_int_equal(listed, run_commands_count);
+    assert_int_equal(listed, eval_commands_count);
     if (strstr(page, (const char *)table.data) == NULL) {
         (void)fputs((const char *)table.data, stderr);
         fail_msg("put these rows into docs/redis.md");

@@ -42,12 +42,12 @@ static void no_command_reaches_another_users_keys(void **state)
     c = connect_tls(net, 2, "ann");
     assert_asks(root, "select 1", "+OK");
     assert_asks(c, "select 1", "+OK");
-    for (size_t i = 0; i < KV_ARRAY_COUNT(makes) * run_commands_count; i++) {
-        const struct eval_command *command = &run_commands[i % run_commands_count];
+    for (size_t i = 0; i < KV_ARRAY_COUNT(makes) * eval_commands_count; i++) {
+        const struct eval_command *command = &eval_commands[i % eval_commands_count];
         bool is_refused = false;
 
-        if (command == run_commands) {
-            say(net, root, "del k\n%s\n", makes[i / run_commands_count]);
+        if (command == eval_commands) {
+            say(net, root, "del k\n%s\n", makes[i / eval_commands_count]);
             (void)hear(net, root, 2);
             (void)snprintf(rev, sizeof rev, "%s", ask(net, root, "kvd rev k"));
         }

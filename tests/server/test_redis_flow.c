@@ -177,7 +177,7 @@ static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
     /* Each costs 256, its answer, and a quarter of its bytes: 4 MiB are 15769. */
     assert_int_equal(commands_of_a_pass(net), 15769 - 7 * 2048);
     assert_int_equal(commands_of_a_pass(net), 0);
-    redis_tell_peers(n);
+    redis_flush_peers(n);
     assert_int_equal(commands_of_a_pass(net), 2048);
     assert_no_errors(net, c, 20000);
 

@@ -63,7 +63,7 @@ static void heard_show(struct reader *x, struct buf *out)
         }
     }
     (void)snprintf(cluster, sizeof cluster, "%032llx",
-                   (unsigned long long)bootstrap_cluster_told(x->net->nodes[1].node));
+                   (unsigned long long)bootstrap_cluster_for_clients(x->net->nodes[1].node));
     rename_all(out, mark, cluster, "<cluster>");
 }
 

@@ -170,8 +170,8 @@ static void command_lists_the_table_and_time_is_the_walls(void **state)
 
     buf_init(&names, STEP_BYTES_MAX);
     buf_init(&all, STEP_BYTES_MAX);
-    for (const struct eval_command *at = run_commands;
-         at < run_commands + run_commands_count; at++) {
+    for (const struct eval_command *at = eval_commands;
+         at < eval_commands + eval_commands_count; at++) {
         if ((at->flags & (CMD_OURS | CMD_REFUSED)) == 0) {
             count++;
             out_printf(&names, " %s", at->name);

@@ -294,7 +294,7 @@ static void fenced(const char *lock, int64_t left_ms)
     req->phase = REQ_WAITING;
     req->rpc.options.fence_lock = kv_bytes_str(lock);
     req->deadline_ms = self->now_ms + (uint64_t)left_ms;
-    lock_view_ask(self, req);
+    lock_view_query(self, req);
 }
 
 static void view_of(const char *lock)

@@ -155,7 +155,7 @@ static void trace_raft_log(group_id group)
 static void carry_out(void)
 {
     char text[RESCUE_TEXT_BYTES] = "untouched";
-    int rc = rescue_carry_out(store, plan, wall_ms, text);
+    int rc = rescue_apply(store, plan, wall_ms, text);
 
     trace("%s: %s\n", rc == 0 ? "done" : kv_err_name(rc), text);
 }
@@ -244,7 +244,7 @@ static void without_memory_no_log_is_touched(void **state)
         int rc;
 
         fails_in = nth;
-        rc = rescue_carry_out(store, plan, wall_ms, text);
+        rc = rescue_apply(store, plan, wall_ms, text);
         assert_int_equal(fails_in, 0);
         assert_int_equal(rc, KV_ENOMEM);
         assert_string_equal(text, "");
@@ -281,7 +281,7 @@ static void is_refused_with(const char *why)
 {
     char text[RESCUE_TEXT_BYTES];
 
-    assert_int_equal(rescue_carry_out(store, plan, wall_ms, text), KV_EINVAL);
+    assert_int_equal(rescue_apply(store, plan, wall_ms, text), KV_EINVAL);
     assert_string_equal(text, why);
     assert_int_equal(noted_epoch(), 0);
     trace_raft_log(NODE_META_GROUP);

@@ -165,8 +165,8 @@ int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
 static void trace_report(const struct diag_report *r)
 {
     for (const struct diag_node *n = r->nodes; n < r->nodes + r->nodes_count; n++) {
-        trace(" %llu%s", LLU(n->id), n->answer == DIAG_NO_MORE ? "(old)" : "");
-        if (n->answer == DIAG_GIVEN) {
+        trace(" %llu%s", LLU(n->id), n->answer == DIAG_UNSUPPORTED ? "(old)" : "");
+        if (n->answer == DIAG_RECEIVED) {
             trace("(reads=%llu trip=%llu clock=%lld)", LLU(n->diag.reads),
                   LLU(n->trip_ms), (long long)n->clock_ms);
         }
@@ -295,7 +295,7 @@ static int teardown(void **state)
     (void)state;
     rpc_decoder_close(&self->decoder);
     assert_trace("");
-    assert_true(self->deadlock == NULL && self->gather == NULL);
+    assert_true(self->deadlock == NULL && self->diag_collect == NULL);
     assert_int_equal(deadlock_deadline_ms(self) & diag_collect_deadline_ms(self),
                      UINT64_MAX);
     return 0;
@@ -338,15 +338,15 @@ static void group_lists(group_id group, int error, const char *locks)
 static void meta_is_told_where_the_cluster_knows_of_waits(void **state)
 {
     (void)state;
-    deadlock_tell(self, 0x0203);
+    deadlock_notify(self, 0x0203);
     assert_trace("group 0: t<3><2>\n");
     group_answers(0, KV_ENOLEADER, kv_bytes_str(""));
     self->map.level--;
-    deadlock_tell(self, 3);
-    deadlock_told(self, NODE_META_GROUP);
-    deadlock_told(self, KV_GROUPS_MAX);
+    deadlock_notify(self, 3);
+    deadlock_on_notify(self, NODE_META_GROUP);
+    deadlock_on_notify(self, KV_GROUPS_MAX);
     fails_in = 1;
-    deadlock_told(self, 3);
+    deadlock_on_notify(self, 3);
 }
 
 static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
@@ -354,8 +354,8 @@ static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
     (void)state;
     for (int has_auth = 0; has_auth <= 1; has_auth++) {
         self->auth = has_auth ? (struct auth *)(void *)&world : NULL;
-        deadlock_told(self, FAR);
-        deadlock_told(self, 1);
+        deadlock_on_notify(self, FAR);
+        deadlock_on_notify(self, 1);
         for (uint64_t round = 0; round < 2; round++) {
             due_in(300 * round);
             assert_trace("group 1: l\ngroup 70: l\n");
@@ -388,7 +388,7 @@ static void a_round_forgets_what_those_before_the_last_have_shown(void **state)
     static const char *const lists[] = {"abc", "a", "abc", "a"};
 
     (void)state;
-    deadlock_told(self, KV_GROUPS_MAX - 1);
+    deadlock_on_notify(self, KV_GROUPS_MAX - 1);
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
         due_in(i == 0 ? 0 : 300);
         assert_trace("group 1023: l\n");
@@ -398,7 +398,7 @@ static void a_round_forgets_what_those_before_the_last_have_shown(void **state)
     world.meta.leads = false;
     due_in(300);
     assert_null(self->deadlock);
-    deadlock_told(self, 3);
+    deadlock_on_notify(self, 3);
     world.open[0] = NULL;
     due_in(0);
 }
@@ -408,8 +408,8 @@ static void a_list_that_does_not_fit_is_left_out_alone(void **state)
     static const uint8_t large[ROUND_BYTES + 1];
 
     (void)state;
-    deadlock_told(self, 1);
-    deadlock_told(self, 3);
+    deadlock_on_notify(self, 1);
+    deadlock_on_notify(self, 3);
     for (uint64_t round = 0; round < 2; round++) {
         due_in(300 * round);
         assert_trace("group 1: l\ngroup 3: l\n");
@@ -438,7 +438,7 @@ static void client_asks(uint32_t number, uint64_t left_ms)
  * error. */
 static bool node_answers(uint32_t node, uint64_t id, uint32_t of, int error)
 {
-    struct diag_node one = {.id = of, .host = "h", .zone = "", .answer = DIAG_GIVEN};
+    struct diag_node one = {.id = of, .host = "h", .zone = "", .answer = DIAG_RECEIVED};
     struct buf diag, b;
     struct kv_bytes tail;
     uint32_t msgid;
@@ -456,7 +456,7 @@ static bool node_answers(uint32_t node, uint64_t id, uint32_t of, int error)
                       &(struct rpc_item){.value = buf_bytes(&diag)});
     }
     assert_int_equal(rpc_response_split(buf_bytes(&b), &msgid, &tail), 0);
-    is_heard = diag_collect_heard(self, node, id, tail);
+    is_heard = diag_collect_on_reply(self, node, id, tail);
     buf_close(&diag);
     buf_close(&b);
     return is_heard;
@@ -490,7 +490,7 @@ static void what_is_no_answer_to_the_question_counts_as_none(void **state)
     assert_true(node_answers(1, 1, 3, 0));
     assert_true(node_answers(3, 2, 3, KV_EBUSY));
     self->map.nodes_count = 3; /* The fourth has left. */
-    assert_true(diag_collect_heard(self, 4, 3, kv_bytes_str("\xc1")));
+    assert_true(diag_collect_on_reply(self, 4, 3, kv_bytes_str("\xc1")));
     assert_trace("0: 1 2 3\n");
     self->map.nodes_count = 4;
     world.peers[1].is_old = world.peers[3].is_old = world.peers[3].is_silent = true;
@@ -594,7 +594,7 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
         due_in(1000);
     }
     after(999);
-    assert_non_null(self->gather);
+    assert_non_null(self->diag_collect);
     self->now_ms++;
     due_in(0);
 }

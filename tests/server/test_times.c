@@ -101,17 +101,17 @@ static void a_note_is_written_when_it_is_wrong(void **state)
     (void)state;
     (void)group_clock(node_group(n, 1), &term);
     /* No key's expiry depends on it. */
-    assert_int_equal(times_noted(n, 1, term).time_ms, 0);
+    assert_int_equal(times_saved(n, 1, term).time_ms, 0);
     put_for(net, 1, "a", HOUR_MS);
     net_run_ms(net, 100);
-    first = times_noted(n, 1, term);
+    first = times_saved(n, 1, term);
     assert_true(first.time_ms != 0);
     for (int i = 0; i < 20; i++) {
         put_for(net, 1, "a", HOUR_MS);
         net_run_ms(net, 10 * 1000);
     }
-    assert_int_equal(times_noted(n, 1, term).steady_ms, first.steady_ms);
-    assert_int_equal(times_noted(n, 1, term + 1).time_ms, 0);
+    assert_int_equal(times_saved(n, 1, term).steady_ms, first.steady_ms);
+    assert_int_equal(times_saved(n, 1, term + 1).time_ms, 0);
     net_free(net);
 }
 
@@ -133,7 +133,7 @@ static void a_note_is_retried_after_a_full_disk(void **state)
         (void)group_clock(node_group(net->nodes[1].node, 1), &term);
         net_kill(net, 1);
         assert_int_equal(net_start(net, 1), 0);
-        assert_true(times_noted(net->nodes[1].node, 1, term).time_ms != 0);
+        assert_true(times_saved(net->nodes[1].node, 1, term).time_ms != 0);
         net_free(net);
     }
 }
@@ -230,7 +230,7 @@ static void a_stamp_of_any_node_serves_for_each_group(void **state)
 static bool is_noted(struct net *net, void *ctx)
 {
     (void)ctx;
-    return times_are_noted(net->nodes[1].node);
+    return times_are_saved(net->nodes[1].node);
 }
 
 /* Reports group 1's clock as `off_ms` from the note, `later` terms later. */
@@ -240,9 +240,9 @@ static void clock_report(struct node *n, int64_t off_ms, raft_term later)
     raft_term term;
 
     (void)group_clock(node_group(n, 1), &term);
-    clock = times_noted(n, 1, term);
+    clock = times_saved(n, 1, term);
     clock.time_ms += (uint64_t)off_ms;
-    times_look(n, 1, term + later, &clock);
+    times_check(n, 1, term + later, &clock);
 }
 
 static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **state)
@@ -257,7 +257,7 @@ static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **
     for (size_t i = 0; i < KV_ARRAY_COUNT(wrong); i++) {
         uint64_t due_ms;
 
-        assert_false(times_are_noted(n));
+        assert_false(times_are_saved(n));
         assert_true(net_run_until(net, is_noted, NULL, 100));
         due_ms = n->now_ms + 1000;
         clock_report(n, 500, 0);
@@ -265,7 +265,7 @@ static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **
         assert_int_equal(times_deadline_ms(n), UINT64_MAX);
         clock_report(n, wrong[i][0], (raft_term)wrong[i][1]);
         clock_report(n, 0, 0);
-        assert_false(times_are_noted(n));
+        assert_false(times_are_saved(n));
         assert_int_equal(times_deadline_ms(n), due_ms);
         assert_true(net_run_until(net, is_noting, NULL, 2000));
         assert_int_equal(n->now_ms, due_ms);

@@ -15,8 +15,8 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_authority();
-    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
-    made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1});
+    made_dir("root", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
     edge_open(&edge, 1000, 30000, -1);
     return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
@@ -107,7 +107,7 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
         remote_init(&g[i], i == 0 ? node : root,
                     i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
-        ids[i] = all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES : i - 1]
+        ids[i] = all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS : i - 1]
                      .sock->id;
     }
     all->steps.is_open = true;
@@ -145,11 +145,11 @@ static void a_link_in_its_step_closes_when_the_ca_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_handshake *place =
-        &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_PLACES];
+        &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS];
     struct remote g;
 
     (void)state;
-    made_dir("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_dir("n", foreign, foreign, (struct cert_spec){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
     remote_init(&g, node, edge.peer_port);
     EDGE_UNTIL(&edge, place->is_stepping);
@@ -185,7 +185,7 @@ static void only_the_time_that_we_wait_counts(void **state)
 static void a_flood_evicts_the_oldest_handshake(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
-    int fds[UV_HANDSHAKE_PEER_PLACES + 20];
+    int fds[UV_HANDSHAKE_PEER_SLOTS + 20];
     struct remote g;
 
     (void)state;
@@ -196,7 +196,7 @@ static void a_flood_evicts_the_oldest_handshake(void **state)
     EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.links_open == 1);
     assert_int_equal(stub.from.name.node, 1);
     assert_true(fd_is_closed(fds[0]));
-    assert_true(edge.e.handshakes.counts[UV_SOCK_LINK_IN] < UV_HANDSHAKE_PEER_PLACES);
+    assert_true(edge.e.handshakes.counts[UV_SOCK_LINK_IN] < UV_HANDSHAKE_PEER_SLOTS);
     assert_int_equal(edge.e.net.stats.turned_away, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);
@@ -209,31 +209,31 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
 {
     struct uv_handshakes *all = &edge.e.handshakes;
     struct uv_handshake *places =
-        &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_PLACES];
-    int fds[UV_HANDSHAKE_PLACES];
+        &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_SLOTS];
+    int fds[UV_HANDSHAKE_SLOTS];
     uv_os_fd_t listener;
     struct remote g;
 
     (void)state;
     remote_handshake(&g, root, edge.client_port);
-    assert_true(all->patient_ms >=
-                UV_HANDSHAKE_PATIENT_MS); /* The first one has earned it, */
-    all->patient_ms = 0;
+    assert_true(all->grace_until_ms >=
+                UV_HANDSHAKE_GRACE_MS); /* The first one has earned it, */
+    all->grace_until_ms = 0;
     EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.conns_open == 1);
-    assert_true(all->patient_ms > 0); /* and each who is through. */
+    assert_true(all->grace_until_ms > 0); /* and each who is through. */
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         fds[i] = fd_dial(edge.client_port);
     }
-    EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_HANDSHAKE_PLACES);
+    EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_HANDSHAKE_SLOTS);
     assert_int_equal(uv_fileno((uv_handle_t *)&edge.e.net.clients.tcp, &listener), 0);
     assert_int_equal(listen(listener, 0), 0); /* Its backlog is full. */
     for (uint32_t is_flood = 0; is_flood < 2; is_flood++) {
-        for (size_t i = 0; i < UV_HANDSHAKE_PLACES; i++) {
-            places[i].waited_ms = UV_HANDSHAKE_DAWDLE_MS;
+        for (size_t i = 0; i < UV_HANDSHAKE_SLOTS; i++) {
+            places[i].waited_ms = UV_HANDSHAKE_STALL_MS;
             places[i].silent_ms = UINT64_MAX;
         }
-        all->patient_ms = is_flood ? 0 : UINT64_MAX;
+        all->grace_until_ms = is_flood ? 0 : UINT64_MAX;
         assert_int_equal(uv_handshakes_make_room(all, UV_SOCK_CLIENT, UINT32_MAX),
                          is_flood);
     }
@@ -279,7 +279,7 @@ static void removing_a_ca_closes_only_its_connections(void **state)
     struct remote stays, goes, late;
 
     (void)state;
-    made_dir("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    made_dir("old", ca, foreign, (struct cert_spec){.names = "URI:kvd://prod/user/a"});
     old = made_context((struct tls_source){.dir = "old"});
     made_write_cert("n", "ca.crt", "a", foreign);
     edge.e.tls.rest_ms = 0;
@@ -301,7 +301,7 @@ static void removing_a_ca_closes_only_its_connections(void **state)
     EDGE_UNTIL(&edge, remote_has(&stays, "still here"));
     assert_true(stub.conns_open == 2 && stub.conns_closed == 1);
 
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://test/node/1"});
     uv_tls_reload(&edge.e.tls);
     assert_int_equal(edge.e.tls.reloads_failed, 1);
     remote_close(&stays);
@@ -319,12 +319,12 @@ static void links_reconnect_only_when_the_ca_changes(void **state)
     remote_handshake(&g, node, edge.peer_port);
     remote_send(&g);
     EDGE_UNTIL(&edge, stub.links_open == 1);
-    made_dir("n", ca, ca, (struct wish){.names = NODE_1});
+    made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1});
     uv_tls_reload(&edge.e.tls);
     remote_write(&g, "ping");
     EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.link_bytes == 4);
 
-    made_dir("n", foreign, foreign, (struct wish){.names = NODE_1});
+    made_dir("n", foreign, foreign, (struct cert_spec){.names = NODE_1});
     made_write_cert("n", "ca.crt", "a", ca);
     uv_tls_reload(&edge.e.tls);
     EDGE_UNTIL(&edge, stub.links_closed == 1);

@@ -49,9 +49,9 @@ static void secure(void)
 
     made_enter();
     made_dir("n", ca, ca,
-             (struct wish){.names = "URI:kvd://prod/node/1,DNS:localhost",
+             (struct cert_spec){.names = "URI:kvd://prod/node/1,DNS:localhost",
                            .until_s = 99 * DAY_S});
-    made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("root", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     made_free(ca);
     root = made_context((struct tls_source){.dir = "root"});
     assert_int_equal(uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why), 0);

@@ -15,7 +15,7 @@ static uint64_t begin_ms; /* On the wall clock, when the certificates were made.
 
 static void node_dir(struct made by)
 {
-    made_dir("n", by, by, (struct wish){.names = NODE_1, .until_s = 99 * DAY_S});
+    made_dir("n", by, by, (struct cert_spec){.names = NODE_1, .until_s = 99 * DAY_S});
 }
 
 static int setup(void **state)
@@ -29,11 +29,11 @@ static int setup(void **state)
     begin_ms = sys.wall_ms = ((uint64_t)now.tv_sec - 60) * 1000;
     made_enter();
     ca = made_authority();
-    foreign = made_new(NULL, (struct wish){.is_authority = true,
+    foreign = made_new(NULL, (struct cert_spec){.is_authority = true,
                                            .until_s = 800 * DAY_S,
                                            .common_name = "other"});
     node_dir(ca);
-    made_dir("root", ca, ca, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("root", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
     return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
 }
@@ -80,22 +80,22 @@ static void enter(struct remote *g, struct tls_context *c, uint16_t port)
 static void changed_files_are_read_when_they_have_rested(void **state)
 {
     (void)state;
-    sweep_after(UV_TLS_REST_MS);
-    sweep_after(UV_TLS_REST_MS);
+    sweep_after(UV_TLS_SETTLE_MS);
+    sweep_after(UV_TLS_SETTLE_MS);
     for (uint64_t i = 0; i < 2; i++) {
         node_dir(ca);
         made_write_cert("n", "ca.crt", "a", foreign);
-        sweep_after(UV_TLS_LOOK_MS); /* Seen, */
+        sweep_after(UV_TLS_POLL_MS); /* Seen, */
         made_write_cert("n", "ca.crt", "w", ca);
-        sweep_after(UV_TLS_LOOK_MS - 1);
+        sweep_after(UV_TLS_POLL_MS - 1);
         sweep_after(1); /* and seen to change again. */
-        sweep_after(i == 0 ? UV_TLS_REST_MS - 1 : UV_TLS_REST_MS - UV_TLS_LOOK_MS);
+        sweep_after(i == 0 ? UV_TLS_SETTLE_MS - 1 : UV_TLS_SETTLE_MS - UV_TLS_POLL_MS);
         counts_are(0, 0, i, 0);
-        sweep_after(UV_TLS_LOOK_MS);
+        sweep_after(UV_TLS_POLL_MS);
         assert_string_equal(logged(),
                             "<6>tls=reloaded authorities=1 connections_ended=0\n");
-        sweep_after(UV_TLS_REST_MS);
-        sweep_after(UV_TLS_REST_MS);
+        sweep_after(UV_TLS_SETTLE_MS);
+        sweep_after(UV_TLS_SETTLE_MS);
         counts_are(0, 0, i + 1, 0);
     }
 }
@@ -110,8 +110,8 @@ static void each_file_of_the_dir_is_watched(void **state)
         FILE *file = made_open("n", names[i], "a");
 
         assert_true(fputs("\n", file) >= 0 && fclose(file) == 0);
-        sweep_after(UV_TLS_LOOK_MS);
-        sweep_after(UV_TLS_REST_MS);
+        sweep_after(UV_TLS_POLL_MS);
+        sweep_after(UV_TLS_SETTLE_MS);
         assert_int_equal(tls->reloads + tls->reloads_failed, KV_MIN(i + 1, (size_t)5));
     }
 }
@@ -122,7 +122,7 @@ static void files_that_are_refused_leave_the_old_ones_in_force(void **state)
     struct remote g;
 
     (void)state;
-    made_dir("n", ca, ca, (struct wish){.names = "URI:kvd://test/node/1"});
+    made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://test/node/1"});
     uv_tls_reload(tls);
     assert_string_equal(
         logged(),
@@ -151,18 +151,18 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
 {
     (void)state;
     sys.wall_ms = begin_ms + 99 * DAY_MS - told().warnings.own_ms - 1;
-    sweep_after(UV_TLS_LOOK_MS);
+    sweep_after(UV_TLS_POLL_MS);
     assert_string_equal(logged(), "");
     sys.wall_ms++;
-    sweep_after(UV_TLS_LOOK_MS);
+    sweep_after(UV_TLS_POLL_MS);
     assert_string_equal(
         logged(),
         "<4>certificates=ending why=\"node certificate expires in 25 days: kvctl "
         "cert renew prod\"\n");
     sys.wall_ms = begin_ms + 99 * DAY_MS;
-    sweep_after(DAY_MS - UV_TLS_LOOK_MS);
+    sweep_after(DAY_MS - UV_TLS_POLL_MS);
     assert_string_equal(logged(), "");
-    sweep_after(UV_TLS_LOOK_MS);
+    sweep_after(UV_TLS_POLL_MS);
     assert_string_equal(
         logged(),
         "<3>certificates=ended why=\"node certificate has expired: kvctl cert "
@@ -170,10 +170,10 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
     /* New files are validated at once. */
     sys.wall_ms = begin_ms;
     made_dir("n", ca, ca,
-             (struct wish){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
+             (struct cert_spec){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
     uv_tls_reload(tls);
     (void)logged();
-    sweep_after(UV_TLS_LOOK_MS);
+    sweep_after(UV_TLS_POLL_MS);
     assert_string_equal(
         logged(),
         "<4>certificates=ending why=\"node certificate expires in 1 day: kvctl "
@@ -187,7 +187,7 @@ static void cas_are_reported_with_expiry_and_connections(void **state)
     struct remote g[6];
 
     (void)state;
-    made_dir("old", ca, foreign, (struct wish){.names = "URI:kvd://prod/user/a"});
+    made_dir("old", ca, foreign, (struct cert_spec){.names = "URI:kvd://prod/user/a"});
     old = made_context((struct tls_source){.dir = "old"});
     made_write_cert("n", "ca.crt", "w", foreign);
     made_write_cert("n", "ca.crt", "a", ca);
@@ -266,7 +266,7 @@ static void refusals_are_all_counted_and_a_few_are_logged(void **state)
                   "--insecure until all nodes use TLS\"\n");
         counts_are(0, i + 1, 0, 0);
         if (is_last) {
-            sweep_after(UV_TLS_LOOK_MS);
+            sweep_after(UV_TLS_POLL_MS);
         }
     }
 }
@@ -279,7 +279,7 @@ static void an_untrusted_client_gets_an_alert_and_causes_no_event(void **state)
     const char *text;
 
     (void)state;
-    made_dir("s", ca, foreign, (struct wish){.names = "URI:kvd://prod/root"});
+    made_dir("s", ca, foreign, (struct cert_spec){.names = "URI:kvd://prod/root"});
     untrusted = made_context((struct tls_source){.dir = "s"});
     remote_handshake(&g, untrusted, edge.client_port);
     EDGE_UNTIL(&edge, remote_pump(&g)->has_ended);
@@ -367,8 +367,8 @@ static void the_oldest_stalled_handshake_is_evicted_when_full(void **state)
         fds[i] = fd_dial(edge.client_port);
         EDGE_UNTIL(&edge, pool->counts[UV_SOCK_CLIENT] == i + 1);
     }
-    assert_int_equal(pool->patient_ms, sys.now_ms + UV_HANDSHAKE_PATIENT_MS);
-    sys.now_ms += UV_HANDSHAKE_PATIENT_MS - 1;
+    assert_int_equal(pool->grace_until_ms, sys.now_ms + UV_HANDSHAKE_GRACE_MS);
+    sys.now_ms += UV_HANDSHAKE_GRACE_MS - 1;
     fds[3] = fd_dial(edge.client_port);
     EDGE_UNTIL(&edge, edge.e.net.clients.blocked);
     assert_int_equal(sys.timer_ms, UV_HANDSHAKE_RETRY_MS);
@@ -391,7 +391,7 @@ static void a_peer_counts_as_stalled_sooner_than_a_client(void **state)
     (void)state;
     EDGE_UNTIL(&edge, pool->counts[UV_SOCK_LINK_IN] == 1);
     sys.timer = &pool->retry;
-    sys.now_ms += UV_HANDSHAKE_DAWDLE_MS - 1;
+    sys.now_ms += UV_HANDSHAKE_STALL_MS - 1;
     assert_true(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 2));
     assert_false(uv_handshakes_make_room(pool, UV_SOCK_LINK_IN, 1));
     assert_int_equal(pool->counts[UV_SOCK_LINK_IN], 1);
@@ -409,13 +409,13 @@ static void each_completed_handshake_adds_bounded_wait_time(void **state)
 
     (void)state;
     enter(&g[0], root, edge.client_port);
-    assert_int_equal(pool->patient_ms, sys.now_ms + UV_HANDSHAKE_PATIENT_MS);
+    assert_int_equal(pool->grace_until_ms, sys.now_ms + UV_HANDSHAKE_GRACE_MS);
     remote_handshake(&g[1], root, edge.client_port);
     rounds();
-    sys.now_ms += UV_HANDSHAKE_PATIENT_MS + 500;
+    sys.now_ms += UV_HANDSHAKE_GRACE_MS + 500;
     remote_send(&g[1]);
     EDGE_UNTIL(&edge, stub.conns_open == 2);
-    assert_int_equal(pool->patient_ms, sys.now_ms + UV_HANDSHAKE_DAWDLE_MS);
+    assert_int_equal(pool->grace_until_ms, sys.now_ms + UV_HANDSHAKE_STALL_MS);
     rounds();
     assert_null(pool->steps.given);
     remote_close(&g[0]);

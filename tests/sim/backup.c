@@ -408,7 +408,7 @@ static void pos_take(struct sim *s, struct sim_client *c, struct kv_bytes pos)
         is_placed = is_placed && v->told[g] > 0;
     }
     if (is_placed) {
-        backup_merge_told(&v->merge, pos_of(v, room));
+        backup_merge_position(&v->merge, pos_of(v, room));
         backup_check(s, c);
     }
 }
@@ -484,7 +484,7 @@ static void revisions_answer(struct sim *s, struct sim_client *c,
         ats[count++] = (struct token_at){g, token_rev(r->value, g)};
     }
     memcpy(v->least, c->least, sizeof v->least);
-    v->must_restart |= !backup_merge_moment(&v->merge, ats, count);
+    v->must_restart |= !backup_merge_barrier(&v->merge, ats, count);
     backup_check(s, c);
 }
 

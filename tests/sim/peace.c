@@ -389,7 +389,7 @@ static bool members_are_right(const struct sim *s, struct peace *p, uint32_t gro
             return true;
         }
     }
-    if (leader == 0 || reconcile_follow(s->nodes[leader].node, group)) {
+    if (leader == 0 || reconcile_matches_map(s->nodes[leader].node, group)) {
         return true;
     }
     snprintf(p->why, sizeof p->why, "group %u does not have the members of the map",

@@ -187,7 +187,7 @@ static bool group_is_whole(const struct sim *s, uint32_t group)
     const struct node *at = s->nodes[leader].node;
     const struct state_meta *wanted;
 
-    if (leader == 0 || (!s->swarm.lmdb && !reconcile_follow(at, group))) {
+    if (leader == 0 || (!s->swarm.lmdb && !reconcile_matches_map(at, group))) {
         return false;
     }
     wanted = group_state_meta(node_group(at, group));

@@ -171,7 +171,7 @@ static void group_add(struct rescue_order *p, const struct rescue_group *g)
     struct rescue_order_group *r = &p->groups[p->groups_count++];
 
     *r = (struct rescue_order_group){
-        .id = g->id, .node = g->node, .is_new = g->way == RESCUE_BEGIN};
+        .id = g->id, .node = g->node, .is_new = g->way == RESCUE_RECREATE};
     if (!r->is_new) {
         r->end = (struct raft_pos){g->log->end_index, g->log->end_term};
         r->hash = g->log->hash;
@@ -185,7 +185,7 @@ static void group_add(struct rescue_order *p, const struct rescue_group *g)
  * log. That node could not host the group again (README.md, Limitations). */
 static bool is_contradicted(const struct planner *d, const struct rescue_group *g)
 {
-    for (uint32_t i = 0; g->way == RESCUE_GO_ON && i < d->count; i++) {
+    for (uint32_t i = 0; g->way == RESCUE_CONTINUE && i < d->count; i++) {
         for (uint32_t k = 0; k < d->reports[i].logs_count; k++) {
             const struct rescue_log *log = &d->reports[i].logs[k];
 
@@ -229,10 +229,10 @@ static bool plan_make(struct sim *s, struct planner *d, const bool *left,
             return false;
         }
         out_whole[g->id] = g->is_whole;
-        s->counts.rescue_left_alone += g->way == RESCUE_LEAVE;
-        s->counts.rescue_went_on += g->way == RESCUE_GO_ON;
-        s->counts.rescue_began += g->way == RESCUE_BEGIN;
-        if (g->way != RESCUE_LEAVE) {
+        s->counts.rescue_left_alone += g->way == RESCUE_KEEP;
+        s->counts.rescue_went_on += g->way == RESCUE_CONTINUE;
+        s->counts.rescue_began += g->way == RESCUE_RECREATE;
+        if (g->way != RESCUE_KEEP) {
             group_add(p, g);
         }
     }
@@ -251,7 +251,7 @@ static int plan_job_run(struct store *store, void *ctx)
 {
     struct plan_job *e = ctx;
 
-    return rescue_carry_out(store, e->plan, e->wall_ms, e->text);
+    return rescue_apply(store, e->plan, e->wall_ms, e->text);
 }
 
 bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole)

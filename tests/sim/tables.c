@@ -119,7 +119,7 @@ const struct tables_draft *tables_newest(const struct sim *s, uint32_t name)
 static struct user_secret secret_stored(struct tables_secret secret, bool is_kept)
 {
     struct user_secret out = {.kind = secret.is_password ? USER_SECRET_PASSWORD
-                                                         : USER_SECRET_MADE,
+                                                         : USER_SECRET_GENERATED,
                               .until_ms = secret.has_ended};
     char text[TABLES_TEXT_BYTES];
 
@@ -147,18 +147,18 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
         }
     }
     if (d->like != 0) {
-        u.likes[u.likes_count++] = kv_bytes_str(tables_name(d->like - 1));
+        u.likes[u.roles_count++] = kv_bytes_str(tables_name(d->like - 1));
     }
     buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {
         if (d->actions[i] != 0) {
-            user_right_append(
+            user_permission_append(
                 &permissions,
-                (struct user_right){d->actions[i], kv_bytes_str(prefixes[i])});
+                (struct user_permission){d->actions[i], kv_bytes_str(prefixes[i])});
         }
     }
     if (d->is_admin) {
-        user_right_append(&permissions, (struct user_right){.actions = USER_ADMIN});
+        user_permission_append(&permissions, (struct user_permission){.actions = USER_ADMIN});
     }
     u.permissions = buf_bytes(&permissions);
     user_encode(out, &u);

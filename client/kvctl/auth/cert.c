@@ -143,10 +143,10 @@ int cert_dir_done(struct cert *c, const char *name)
     const char *path = cert_path(c, name);
     char why[TLS_WHY_BYTES], uri[TLS_URI_BYTES];
     const char *whom, *until;
-    struct tls_order o;
+    struct tls_cert_params o;
     json_t *one;
 
-    if (tls_order_read(path, &o, why) != 0) {
+    if (tls_cert_params_read(path, &o, why) != 0) {
         return ctl_fail(CTL_DATA, "%s", why);
     }
     until = ctl_date(ctl, o.name.until_ms);
@@ -210,7 +210,7 @@ int cert_key_retire(const struct cert *c, const char *name)
 
 /* Always generates a new key. A node shows its certificate to every client, so a thief
  * of the old key could use any new certificate for that key. */
-int cert_dir_make(struct cert *c, const char *name, struct tls_order *order)
+int cert_dir_make(struct cert *c, const char *name, struct tls_cert_params *order)
 {
     const char *path = cert_path(c, name);
     char why[TLS_WHY_BYTES];
@@ -234,10 +234,10 @@ int cert_dir_make(struct cert *c, const char *name, struct tls_order *order)
 int cert_reissue(struct cert *c, const char *name)
 {
     char why[TLS_WHY_BYTES];
-    struct tls_order o;
+    struct tls_cert_params o;
     uint64_t span_ms;
 
-    if (tls_order_read(cert_path(c, name), &o, why) != 0) {
+    if (tls_cert_params_read(cert_path(c, name), &o, why) != 0) {
         return ctl_fail(CTL_DATA, "%s", why);
     }
     span_ms = o.name.until_ms - KV_MIN(o.name.from_ms, o.name.until_ms);
@@ -263,7 +263,7 @@ static int context_refresh(struct cert *c, const char *directory)
 {
     char why[TLS_WHY_BYTES];
     struct tls_signers theirs;
-    struct tls_order o;
+    struct tls_cert_params o;
     const char *from;
     int status;
 
@@ -272,7 +272,7 @@ static int context_refresh(struct cert *c, const char *directory)
         return CTL_OK;
     }
     status = file_copy(c->ctl, c->dir, directory, "ca.crt");
-    if (status != CTL_OK || tls_order_read(directory, &o, why) != 0) {
+    if (status != CTL_OK || tls_cert_params_read(directory, &o, why) != 0) {
         return status;
     }
     from = cert_path(c, o.name.kind == TLS_ROOT
@@ -311,9 +311,9 @@ const char *cert_host_text(struct ctl *ctl, const char *host)
 void cert_copy_print(struct cert *c, const char *name, const char *files)
 {
     char why[TLS_WHY_BYTES];
-    struct tls_order o;
+    struct tls_cert_params o;
 
-    if (tls_order_read(cert_path(c, name), &o, why) != 0 || o.name.kind != TLS_NODE) {
+    if (tls_cert_params_read(cert_path(c, name), &o, why) != 0 || o.name.kind != TLS_NODE) {
         return;
     }
     o.hosts[strcspn(o.hosts, "+")] = '\0';

@@ -44,7 +44,7 @@ const char *const *cert_dirs(const struct cert *c);
 /* cert_dir_make() issues a new key and certificate into a subdirectory, then calls
  * cert_dir_done(). That prints a summary and adds the nodes' URL to a client's
  * subdirectory. */
-int cert_dir_make(struct cert *c, const char *name, struct tls_order *order);
+int cert_dir_make(struct cert *c, const char *name, struct tls_cert_params *order);
 int cert_dir_done(struct cert *c, const char *name);
 /* Replaces the key and certificate in an existing subdirectory. */
 int cert_reissue(struct cert *c, const char *name);

@@ -254,7 +254,7 @@ static int create(struct ctl *ctl)
 
 /* ---- node, user, root, renew ---- */
 
-static int issue(struct cert *c, const char *name, struct tls_order *o)
+static int issue(struct cert *c, const char *name, struct tls_cert_params *o)
 {
     const char *ttl = c->ctl->values[CTL_OPT_TTL];
     uint64_t days = o->name.kind == TLS_ROOT ? TLS_ROOT_DAYS_MAX : TLS_AUTHORITY_DAYS;
@@ -278,7 +278,7 @@ static int issue(struct cert *c, const char *name, struct tls_order *o)
 static int node_issue(struct cert *c)
 {
     struct ctl *ctl = c->ctl;
-    struct tls_order o = {0};
+    struct tls_cert_params o = {0};
     struct place place = {0};
     char why[TLS_WHY_BYTES];
     const char *name;
@@ -293,7 +293,7 @@ static int node_issue(struct cert *c)
             ctl->words[2], c->typed);
     }
     name = ctl_text(ctl, "node%u", (unsigned)id);
-    is_known = tls_order_read(cert_path(c, name), &o, why) == 0;
+    is_known = tls_cert_params_read(cert_path(c, name), &o, why) == 0;
     if (ctl->words_count < 4 && !is_known) {
         return ctl_fail(
             CTL_USAGE,
@@ -321,7 +321,7 @@ static int user_issue(struct cert *c)
 {
     const char *user = c->ctl->words[2];
     const char *name = ctl_text(c->ctl, "user-%s", user);
-    struct tls_order o = {.name = {.kind = TLS_USER}};
+    struct tls_cert_params o = {.name = {.kind = TLS_USER}};
     int status;
 
     if (strcmp(user, USER_ROOT) == 0) {
@@ -349,7 +349,7 @@ static int user_issue(struct cert *c)
 static int root_issue(struct cert *c)
 {
     const char *person = c->ctl->values[CTL_OPT_FOR];
-    struct tls_order o = {.name = {.kind = TLS_ROOT}};
+    struct tls_cert_params o = {.name = {.kind = TLS_ROOT}};
     int status;
 
     if (person != NULL && !cert_word_is_valid(person)) {

@@ -159,7 +159,7 @@ static bool context_read(struct ctl *ctl, const char *directory, const char **ou
 {
     const char *text = file_text(ctl, ctl_text(ctl, "%s/url", directory));
     char why[TLS_WHY_BYTES];
-    struct tls_order o;
+    struct tls_cert_params o;
     struct url url;
 
     if (text == NULL || url_parse(kv_bytes_str(text), &url) != NULL) {
@@ -167,7 +167,7 @@ static bool context_read(struct ctl *ctl, const char *directory, const char **ou
     }
     *out_hosts = ctl_escape(ctl, kv_mem(url.hosts.data, url.hosts.len));
     *out_user = ctl_text(ctl, "%s", url.user);
-    if (url.user[0] == '\0' && tls_order_read(directory, &o, why) == 0) {
+    if (url.user[0] == '\0' && tls_cert_params_read(directory, &o, why) == 0) {
         *out_user =
             o.name.kind == TLS_ROOT ? USER_ROOT : ctl_text(ctl, "%s", o.name.user);
     }

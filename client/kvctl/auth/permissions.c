@@ -47,14 +47,14 @@ static int word_wrong(struct ctl *ctl, const char *word)
         word);
 }
 
-int permissions_parse(struct ctl *ctl, const char *word, struct user_right *out)
+int permissions_parse(struct ctl *ctl, const char *word, struct user_permission *out)
 {
     size_t head = strcspn(word, ":");
     const char *prefix = word + head + (word[head] == ':');
     size_t len = strlen(prefix);
     uint8_t *bytes = arena_alloc(&ctl->arena, len + 1);
 
-    *out = (struct user_right){(uint16_t)permissions_actions_parse(word, head),
+    *out = (struct user_permission){(uint16_t)permissions_actions_parse(word, head),
                                kv_bytes_str(prefix)};
     if (strncmp(word, "like:", 5) == 0 && user_name_is_valid(out->prefix)) {
         return CTL_OK;
@@ -91,18 +91,18 @@ static uint32_t like_find(const struct user *u, struct kv_bytes name)
 {
     uint32_t i = 0;
 
-    while (i < u->likes_count && !kv_bytes_equal(u->likes[i], name)) {
+    while (i < u->roles_count && !kv_bytes_equal(u->likes[i], name)) {
         i++;
     }
     return i;
 }
 
 /* Grants or revokes actions on a prefix. *out_before receives its previous actions. */
-static int prefix_change(struct ctl *ctl, struct user *u, struct user_right change,
+static int prefix_change(struct ctl *ctl, struct user *u, struct user_permission change,
                          bool gives, uint32_t *out_before)
 {
     struct kv_bytes rest = u->permissions;
-    struct user_right grant;
+    struct user_permission grant;
     uint32_t count = 0;
     bool is_given = !gives;
     struct buf b;
@@ -110,7 +110,7 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
 
     *out_before = 0;
     buf_init(&b, (size_t)2 * USER_ROW_BYTES_MAX);
-    while (user_right_next(&rest, &grant)) {
+    while (user_permission_next(&rest, &grant)) {
         if (kv_bytes_equal(grant.prefix, change.prefix)) {
             *out_before |= grant.actions;
             grant.actions = (uint16_t)(gives ? grant.actions | change.actions
@@ -118,12 +118,12 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
             is_given = true;
         }
         if (grant.actions != 0) {
-            user_right_append(&b, grant);
+            user_permission_append(&b, grant);
             count++;
         }
     }
     if (!is_given) {
-        user_right_append(&b, change);
+        user_permission_append(&b, change);
         count++;
     }
     u->permissions = kv_bytes("", 0);
@@ -141,25 +141,25 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_right chan
     return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
 }
 
-int permissions_allow(struct ctl *ctl, struct user *u, struct user_right grant)
+int permissions_allow(struct ctl *ctl, struct user *u, struct user_permission grant)
 {
     uint32_t before;
 
     if (grant.actions != 0) {
         return prefix_change(ctl, u, grant, true, &before);
     }
-    if (like_find(u, grant.prefix) < u->likes_count) {
+    if (like_find(u, grant.prefix) < u->roles_count) {
         return CTL_OK;
     }
-    if (u->likes_count == USER_LIKES_MAX) {
+    if (u->roles_count == USER_ROLES_MAX) {
         return ctl_fail(CTL_USAGE, "a user can inherit from at most %d users or roles",
-                        USER_LIKES_MAX);
+                        USER_ROLES_MAX);
     }
-    u->likes[u->likes_count++] = grant.prefix;
+    u->likes[u->roles_count++] = grant.prefix;
     return CTL_OK;
 }
 
-int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right grant,
+int permissions_revoke(struct ctl *ctl, struct user *u, struct user_permission grant,
                        bool *out_had)
 {
     uint32_t before, at;
@@ -171,11 +171,11 @@ int permissions_revoke(struct ctl *ctl, struct user *u, struct user_right grant,
         return status;
     }
     at = like_find(u, grant.prefix);
-    *out_had = at < u->likes_count;
+    *out_had = at < u->roles_count;
     if (*out_had) {
-        u->likes_count--;
+        u->roles_count--;
         memmove(u->likes + at, u->likes + at + 1,
-                (u->likes_count - at) * sizeof *u->likes);
+                (u->roles_count - at) * sizeof *u->likes);
     }
     return CTL_OK;
 }
@@ -187,7 +187,7 @@ static const char *bytes_text(struct ctl *ctl, struct kv_bytes bytes)
     return ctl_escape(ctl, kv_mem(bytes.data, bytes.len));
 }
 
-const char *permissions_one_text(struct ctl *ctl, struct user_right grant)
+const char *permissions_one_text(struct ctl *ctl, struct user_permission grant)
 {
     uint32_t on_keys = grant.actions & ~(uint32_t)USER_ADMIN;
     const char *text = on_keys == grant.actions ? ""
@@ -211,13 +211,13 @@ const char *permissions_one_text(struct ctl *ctl, struct user_right grant)
 const char *permissions_text(struct ctl *ctl, const struct user *u)
 {
     struct kv_bytes rest = u->permissions;
-    struct user_right grant;
+    struct user_permission grant;
     const char *text;
     struct buf b;
 
     buf_init(&b, (size_t)16 * USER_ROW_BYTES_MAX);
-    for (uint32_t i = 0; i < u->likes_count || user_right_next(&rest, &grant); i++) {
-        grant = i < u->likes_count ? (struct user_right){0, u->likes[i]} : grant;
+    for (uint32_t i = 0; i < u->roles_count || user_permission_next(&rest, &grant); i++) {
+        grant = i < u->roles_count ? (struct user_permission){0, u->likes[i]} : grant;
         buf_append(&b, "; ", i > 0 ? 2 : 0);
         buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, grant)));
     }
@@ -231,13 +231,13 @@ void permissions_json_add(const struct user *u, json_t *out)
 {
     json_t *likes = json_array(), *permissions = json_array();
     struct kv_bytes rest = u->permissions;
-    struct user_right grant;
+    struct user_permission grant;
 
-    for (uint32_t i = 0; i < u->likes_count; i++) {
+    for (uint32_t i = 0; i < u->roles_count; i++) {
         (void)json_array_append_new(
             likes, json_stringn((const char *)u->likes[i].data, u->likes[i].len));
     }
-    while (user_right_next(&rest, &grant)) {
+    while (user_permission_next(&rest, &grant)) {
         json_t *one = json_object(), *actions = json_array();
 
         for (uint32_t bits = grant.actions; bits != 0; bits &= bits - 1) {

@@ -70,7 +70,7 @@ static int password_check(const char *password)
     for (const char *at = password; *at != '\0'; at++) {
         chars += ((uint8_t)*at & 0xc0) != 0x80;
     }
-    if (secret_is_made(kv_bytes_str(password))) {
+    if (secret_is_generated(kv_bytes_str(password))) {
         return ctl_fail(CTL_USAGE, "a password must not begin with " SECRET_PREFIX
                                    ", which marks generated secrets; choose another");
     }
@@ -123,7 +123,7 @@ static int secret_new(struct change *c)
         secret_hash(kv_bytes(c->secret.salt, sizeof c->secret.salt),
                     kv_bytes_str(c->text), c->secret.hash);
     }
-    c->secret.kind = is_password ? USER_SECRET_PASSWORD : USER_SECRET_MADE;
+    c->secret.kind = is_password ? USER_SECRET_PASSWORD : USER_SECRET_GENERATED;
     c->secret.until_ms = c->for_ms == 0 ? 0 : ctl_clock_ms() + c->for_ms;
     return status;
 }

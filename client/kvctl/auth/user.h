@@ -31,7 +31,7 @@ struct change {
     int (*edit)(struct change *c);
     bool adds, deletes;
     /* From the command line: */
-    struct user_right permissions[CTL_WORDS_MAX];
+    struct user_permission permissions[CTL_WORDS_MAX];
     int permissions_count;
     uint32_t per_s_max, connections_max;
     uint64_t for_ms;              /* Lifetime of the new secret; 0: unlimited. */
@@ -66,7 +66,7 @@ int user_name_check(const char *name, bool also_reserved);
 
 /* Sets *out to the permission that allows one of the wanted actions on the key, such as
  * "read pay/, like web", or to NULL if there is none. */
-int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
+int user_reason(struct ctl *ctl, const struct user *u, struct user_permission wanted,
                 const char **out);
 
 /* Returns a string such as "shop: read rates/; at each node 1000 requests/s". */

@@ -75,11 +75,11 @@ static int like_read(struct ctl *ctl, struct kv_bytes name, struct user_found *o
 }
 
 static const char *own_reason(struct ctl *ctl, struct kv_bytes permissions,
-                              struct user_right wanted)
+                              struct user_permission wanted)
 {
-    struct user_right grant;
+    struct user_permission grant;
 
-    while (user_right_next(&permissions, &grant)) {
+    while (user_permission_next(&permissions, &grant)) {
         grant.actions &= wanted.actions;
         if (grant.actions != 0 && grant.prefix.len <= wanted.prefix.len &&
             kv_bytes_equal(grant.prefix,
@@ -90,11 +90,11 @@ static const char *own_reason(struct ctl *ctl, struct kv_bytes permissions,
     return NULL;
 }
 
-int user_reason(struct ctl *ctl, const struct user *u, struct user_right wanted,
+int user_reason(struct ctl *ctl, const struct user *u, struct user_permission wanted,
                 const char **out)
 {
     *out = own_reason(ctl, u->permissions, wanted);
-    for (uint32_t i = 0; *out == NULL && i < u->likes_count; i++) {
+    for (uint32_t i = 0; *out == NULL && i < u->roles_count; i++) {
         struct user_found like;
         int status = like_read(ctl, u->likes[i], &like);
 
@@ -248,7 +248,7 @@ static int can_all(struct ctl *ctl, const struct user_found *found)
         } else {
             printf("%s: %s\n", f.name, permissions_text(ctl, &f.user));
         }
-        if (i == found->user.likes_count) {
+        if (i == found->user.roles_count) {
             break;
         }
         status = like_read(ctl, found->user.likes[i], &f);
@@ -257,7 +257,7 @@ static int can_all(struct ctl *ctl, const struct user_found *found)
 }
 
 static int can_one(struct ctl *ctl, const struct user_found *f,
-                   struct user_right wanted)
+                   struct user_permission wanted)
 {
     const char *reasons = "", *reason = "";
     uint32_t rest = wanted.actions;
@@ -295,7 +295,7 @@ static int can_one(struct ctl *ctl, const struct user_found *f,
 int user_can(struct ctl *ctl)
 {
     const char *action = ctl->words[2];
-    struct user_right wanted = {0};
+    struct user_permission wanted = {0};
     struct user_found f;
     int status = user_name_check(ctl->words[1], false);
 

@@ -157,7 +157,7 @@ int backup_barrier_take(struct backup *b)
             b->end.rev = KV_MAX(b->end.rev, revs[group]);
         }
     }
-    if (count == 0 || !backup_merge_moment(&b->merge, ats, count)) {
+    if (count == 0 || !backup_merge_barrier(&b->merge, ats, count)) {
         (void)snprintf(b->watch_why, sizeof b->watch_why, "the groups have changed");
         return BACKUP_RESTART;
     }

@@ -265,7 +265,7 @@ static struct kv_view without_bom(struct kv_view text)
     return begins(text, BOM) ? kv_mem((const char *)text.data + 3, text.len - 3) : text;
 }
 
-bool backup_is_one(struct kv_view first)
+bool backup_has_magic(struct kv_view first)
 {
     return begins(without_bom(first), FIRST_BYTES);
 }

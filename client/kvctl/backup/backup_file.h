@@ -130,7 +130,7 @@ struct backup_reader {
 
 /* True if a file begins like a backup. Pass its first 32 bytes, or all if it is
  * shorter. */
-bool backup_is_one(struct kv_view first);
+bool backup_has_magic(struct kv_view first);
 
 /* Reads from the current position of `fd`, which the caller still owns. `first` holds
  * the bytes already read from it, at most 1 MiB. On failure returns false and sets

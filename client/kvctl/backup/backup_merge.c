@@ -87,7 +87,7 @@ static void done_check(struct backup_merge *m)
     }
 }
 
-void backup_merge_told(struct backup_merge *m, struct kv_bytes pos)
+void backup_merge_position(struct backup_merge *m, struct kv_bytes pos)
 {
     uint32_t end;
 
@@ -131,7 +131,7 @@ void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes ne
     release(m);
 }
 
-bool backup_merge_moment(struct backup_merge *m, const struct token_at *ats,
+bool backup_merge_barrier(struct backup_merge *m, const struct token_at *ats,
                          uint32_t count)
 {
     KV_ASSERT(m->phase == BACKUP_MOMENT);

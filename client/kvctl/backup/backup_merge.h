@@ -65,7 +65,7 @@ void backup_merge_close(struct backup_merge *m);
 
 /* For each watch batch, pass its changes and then its position, a valid token. */
 void backup_merge_change(struct backup_merge *m, const struct backup_change *change);
-void backup_merge_told(struct backup_merge *m, struct kv_bytes pos);
+void backup_merge_position(struct backup_merge *m, struct kv_bytes pos);
 
 /* Call in BETWEEN, or in PAGE to retry. Returns the page's first key. Read the page at
  * consistency level session with *out_token. Both are valid until
@@ -79,7 +79,7 @@ void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes ne
 /* Call in MOMENT with the revisions of all groups, from a cluster.moment or a
  * linearizable read that began in this phase. Returns false if the watch does not cover
  * one of the groups; the backup must then restart. */
-KV_MUST_CHECK bool backup_merge_moment(struct backup_merge *m,
+KV_MUST_CHECK bool backup_merge_barrier(struct backup_merge *m,
                                        const struct token_at *ats, uint32_t count);
 
 #endif

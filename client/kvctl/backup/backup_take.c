@@ -72,7 +72,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     /* A multi-group watch that is still starting may have the position of only some
      * groups. */
     if (batch->text[0] == '\0' && token_is_valid(pos, 0)) {
-        backup_merge_told(&b->merge, pos);
+        backup_merge_position(&b->merge, pos);
     }
 }
 

@@ -280,7 +280,7 @@ static bool input_begin(struct import *im)
 
     while (im->raw_len < UTF_HEAD && raw_read(im)) {
     }
-    if (!im->is_ended && backup_is_one(kv_mem(im->raw, im->raw_len))) {
+    if (!im->is_ended && backup_has_magic(kv_mem(im->raw, im->raw_len))) {
         im->is_backup = true;
         im->is_ended = true;
         return false;

@@ -199,7 +199,7 @@ int ctl_export(struct ctl *ctl)
         ctl_say_ttls_capped();
     }
     if (status != CTL_OK && e.progress.count > 0) {
-        ctl_go_on(ctl, &e.progress, "exported", kv_mem(e.begin, e.begin_len));
+        ctl_resume_print(ctl, &e.progress, "exported", kv_mem(e.begin, e.begin_len));
     }
     return status;
 }

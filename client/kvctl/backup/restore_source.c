@@ -15,7 +15,7 @@
 
 enum {
     SOURCE_BUFFER_BYTES = 64 * 1024,
-    SOURCE_HEAD_BYTES = 32, /* What backup_is_one() needs. */
+    SOURCE_HEAD_BYTES = 32, /* What backup_has_magic() needs. */
     SOURCE_SHOW_LINES = 4096,
 };
 
@@ -128,7 +128,7 @@ static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_vi
         status = read_some(s, fd, head + out->len, SOURCE_HEAD_BYTES - out->len, &len);
         out->len += len;
     }
-    if (status != CTL_OK || backup_is_one(*out)) {
+    if (status != CTL_OK || backup_has_magic(*out)) {
         return status;
     }
     what = utf_detect(s->ctl, kv_bytes(head, out->len), command);

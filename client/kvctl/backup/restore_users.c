@@ -23,7 +23,7 @@ static enum pass pass_of(const struct user_item *item)
         return kv_bytes_equal(item->name, kv_bytes_str(USER_ROOT)) ? PASS_ROOT
                                                                    : PASS_NEVER;
     }
-    return user_decode(item->row, &user) && user.likes_count > 0 ? PASS_LIKE
+    return user_decode(item->row, &user) && user.roles_count > 0 ? PASS_LIKE
                                                                  : PASS_PLAIN;
 }
 

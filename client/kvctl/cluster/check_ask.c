@@ -81,7 +81,7 @@ static void report_of_map(struct ctl *ctl, const struct status *s,
             .id = s->map->nodes[i].id,
             .host = s->map->nodes[i].host,
             .zone = s->map->nodes[i].zone,
-            .answer = s->views[i].is_up ? DIAG_NO_MORE : DIAG_NONE,
+            .answer = s->views[i].is_up ? DIAG_UNSUPPORTED : DIAG_NONE,
         };
     }
 }
@@ -118,7 +118,7 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
         n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - between);
         n->trip_ms = now.ended - now.began + first.ended - first.began + 2;
     } else if (r != NULL && check_is_too_old(r)) {
-        n->answer = DIAG_NO_MORE;
+        n->answer = DIAG_UNSUPPORTED;
     }
     kv_result_free(r);
     return own != NULL || !has_report;

@@ -400,7 +400,7 @@ int ctl_status(struct ctl *ctl)
         const struct diag_node *n = diag_node_find(&report, s.views[i].node->id);
 
         s.views[i].is_relayed =
-            !s.views[i].is_up && n != NULL && n->answer == DIAG_GIVEN;
+            !s.views[i].is_up && n != NULL && n->answer == DIAG_RECEIVED;
     }
     tolerance = fault_tolerance_find(&report, 0);
     if (ctl->format == CTL_JSON) {

@@ -129,7 +129,7 @@ int ctl_moves_wait(struct ctl *ctl)
     uint32_t wait_ms;
     int status = wait_take(ctl, &wait_ms);
 
-    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, LOOK_ALL);
+    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, VIEW_AWAIT_ALL);
 }
 
 int ctl_move_cancel(struct ctl *ctl)

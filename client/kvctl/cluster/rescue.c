@@ -259,9 +259,9 @@ static void plan_write(struct buf *b, const struct rescue_plan *p,
     for (uint32_t i = 0; i < p->groups_count; i++) {
         const struct rescue_group *g = &p->groups[i];
 
-        if (g->way == RESCUE_BEGIN) {
+        if (g->way == RESCUE_RECREATE) {
             plan_printf(b, "new %u %u\n", g->id, g->node);
-        } else if (g->way == RESCUE_GO_ON) {
+        } else if (g->way == RESCUE_CONTINUE) {
             plan_printf(b, "log %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 " %" PRIu64,
                         g->id, g->node, g->log->end_index, g->log->end_term,
                         g->log->hash, g->term);
@@ -302,7 +302,7 @@ static uint32_t groups_list(const struct rescue_plan *p,
 
 static void groups_explain(const struct rescue_plan *p, uint32_t node)
 {
-    struct rescue_group like = {.way = RESCUE_GO_ON, .node = node};
+    struct rescue_group like = {.way = RESCUE_CONTINUE, .node = node};
     char date[32] = "";
     uint64_t time_ms;
 
@@ -319,7 +319,7 @@ static void groups_explain(const struct rescue_plan *p, uint32_t node)
             "writes that only the lost nodes stored are lost\n",
             node, date);
     }
-    like.way = RESCUE_BEGIN;
+    like.way = RESCUE_RECREATE;
     if (groups_list(p, &like, &time_ms) > 0) {
         fprintf(stderr, ": all their keys are lost; they restart empty on node %u\n",
                 node);
@@ -330,8 +330,8 @@ static void plan_explain(const struct rescue_plan *p,
                          const struct rescue_report *reports, uint32_t count)
 {
     static const struct rescue_group whole[] = {
-        {.way = RESCUE_GO_ON, .is_whole = true},
-        {.way = RESCUE_LEAVE, .is_whole = true},
+        {.way = RESCUE_CONTINUE, .is_whole = true},
+        {.way = RESCUE_KEEP, .is_whole = true},
     };
     uint64_t time_ms;
 

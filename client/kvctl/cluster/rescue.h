@@ -69,9 +69,9 @@ struct rescue_report {
 };
 
 enum rescue_action {
-    RESCUE_LEAVE, /* The group still has a write quorum. */
-    RESCUE_GO_ON, /* The group continues from one node's log. */
-    RESCUE_BEGIN, /* No node has data of the group, so it restarts empty. */
+    RESCUE_KEEP, /* The group still has a write quorum. */
+    RESCUE_CONTINUE, /* The group continues from one node's log. */
+    RESCUE_RECREATE, /* No node has data of the group, so it restarts empty. */
 };
 
 /* The decision for a group. A group has one row for each log that continues. */
@@ -80,7 +80,7 @@ struct rescue_group {
     enum rescue_action way;
     bool is_whole;                /* No acknowledged write is missing. */
     uint32_t node;                /* The node that continues or recreates the group. */
-    const struct rescue_log *log; /* For RESCUE_GO_ON: that node's log, */
+    const struct rescue_log *log; /* For RESCUE_CONTINUE: that node's log, */
     uint64_t term;                /* a term above all reported terms, */
     struct rescue_voters voters;  /* and the surviving voters. */
 };

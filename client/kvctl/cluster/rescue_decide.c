@@ -311,7 +311,7 @@ static uint32_t candidates_find(const struct decision *d, uint32_t group,
 /* Appends one row for the group, or one for each log that continues. */
 static void group_decide(const struct decision *d, uint32_t id, struct rescue_plan *io)
 {
-    struct rescue_group g = {.id = id, .way = RESCUE_BEGIN};
+    struct rescue_group g = {.id = id, .way = RESCUE_RECREATE};
     struct candidate all[KV_NODES_MAX];
     uint32_t count = candidates_find(d, id, all);
     const struct rescue_log *best = count == 0 ? NULL : all[count - 1].log;
@@ -333,22 +333,22 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
     voters = count_left(&best->voters, &g.voters);
     g.way = can_write(&best->voters, best->w, &g.voters) &&
                     can_write(&best->voters_old, best->w_old, &g.voters)
-                ? RESCUE_LEAVE
-                : RESCUE_GO_ON;
-    if (g.way == RESCUE_GO_ON && best->is_damaged) { /* No log can continue. */
-        io->groups[io->groups_count++] = (struct rescue_group){id, .way = RESCUE_BEGIN};
+                ? RESCUE_KEEP
+                : RESCUE_CONTINUE;
+    if (g.way == RESCUE_CONTINUE && best->is_damaged) { /* No log can continue. */
+        io->groups[io->groups_count++] = (struct rescue_group){id, .way = RESCUE_RECREATE};
         return;
     }
     g.is_whole =
         meets_all(&best->voters, &g.voters) && meets_all(&best->voters_old, &g.voters);
     /* With more survivors than a bare majority, some of them could elect a leader
      * without the best log. */
-    all_continue = g.way == RESCUE_GO_ON && voters > best->voters.count / 2 + 1;
+    all_continue = g.way == RESCUE_CONTINUE && voters > best->voters.count / 2 + 1;
     for (uint32_t i = all_continue ? 0 : count - 1; i < count; i++) {
         g.node = all[i].node;
         g.log = all[i].log;
         g.term++;
-        if (!g.log->is_damaged || g.way == RESCUE_LEAVE) {
+        if (!g.log->is_damaged || g.way == RESCUE_KEEP) {
             io->groups[io->groups_count++] = g;
         }
     }
@@ -374,7 +374,7 @@ bool rescue_decide(const struct rescue_report *reports, uint32_t count,
             continue;
         }
         group_decide(&d, id, io);
-        if (g->way == RESCUE_BEGIN && (id == 0 || g->node == 0)) {
+        if (g->way == RESCUE_RECREATE && (id == 0 || g->node == 0)) {
             return refuse(
                 why,
                 "no surviving node has an intact copy of group %u. Save the remaining "
@@ -382,7 +382,7 @@ bool rescue_decide(const struct rescue_report *reports, uint32_t count,
                 "cluster",
                 id);
         }
-        rescued += g->way != RESCUE_LEAVE;
+        rescued += g->way != RESCUE_KEEP;
     }
     return rescued > 0 ||
            refuse(why,

@@ -53,7 +53,7 @@ struct top_row top_row_of(const struct diag_report *now,
             row.behind = KV_MAX(row.behind, fault_tolerance_behind(view, x));
         }
     }
-    row.has_rates = n->answer == DIAG_GIVEN && was != NULL && was->answer == DIAG_GIVEN;
+    row.has_rates = n->answer == DIAG_RECEIVED && was != NULL && was->answer == DIAG_RECEIVED;
     old = f->uptime_ms < old->uptime_ms ? &at_start : old;
     if (row.has_rates) {
         uint64_t ms = KV_MAX(f->uptime_ms - old->uptime_ms, 1);
@@ -71,8 +71,8 @@ struct top_row top_row_of(const struct diag_report *now,
 
 static const char *state_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_GIVEN     ? "up"
-           : n->answer == DIAG_NO_MORE ? "says no more"
+    return n->answer == DIAG_RECEIVED     ? "up"
+           : n->answer == DIAG_UNSUPPORTED ? "says no more"
                                        : "no answer";
 }
 
@@ -98,7 +98,7 @@ static json_t *json_node(const struct diag_node *n, const struct top_row *row)
         number_set(out, "put_p99_us", row->put_us[1]);
         number_set(out, "sync_p50_us", row->sync_us);
     }
-    if (n->answer == DIAG_GIVEN) {
+    if (n->answer == DIAG_RECEIVED) {
         number_set(out, "leads", row->leads);
         number_set(out, "behind", row->behind);
         number_set(out, "free_bytes", row->free_bytes);
@@ -159,7 +159,7 @@ static void row_add(struct ctl_table *t, const struct diag_node *n,
     const char *id = ctl_text(ctl, "%" PRIu64, n->id);
     char size[TEXT_AMOUNT_BYTES];
 
-    if (n->answer != DIAG_GIVEN) {
+    if (n->answer != DIAG_RECEIVED) {
         ctl_table_row(
             t, (const char *[]){id, "-", "-", state_of(n), "-", "-", "-", "-", "-"});
         return;

@@ -42,7 +42,7 @@ static int group_take(struct follow *f)
     int status = job_call(j, kv_get(is_free.key), &r);
 
     if (status == CTL_OK && !r->found) {
-        status = job_proof_draw(j, (uint64_t)getpid(), &jitter);
+        status = job_proof_generate(j, (uint64_t)getpid(), &jitter);
         put = job_renewal(j);
         if (status == CTL_OK) {
             status = job_take(j,
@@ -55,7 +55,7 @@ static int group_take(struct follow *f)
     }
     kv_result_free(r);
     f->is_stale = true;
-    return status == CTL_OK && j->lease.is_lost ? job_wait(j, 'l', JOB_LOOK_MS)
+    return status == CTL_OK && j->lease.is_lost ? job_wait(j, 'l', JOB_POLL_MS)
                                                 : status;
 }
 
@@ -76,7 +76,7 @@ static int offset_read(struct follow *f)
     f->offset[0] = '\0';
     f->from[0] = '\0';
     if (status == CTL_OK && r->found && job_id_read(r->value, 0, f->offset)) {
-        job_id_behind(f->offset, f->from);
+        job_id_after(f->offset, f->from);
     } else if (status == CTL_OK && r->found) {
         status = ctl_fail(
             CTL_DATA,
@@ -163,7 +163,7 @@ static int follow_one(struct follow *f, const struct job *job)
     if (ended != 0) {
         return follow_fail(f, job, ended, ctl_text(j->ctl, "exit status %d", ended));
     }
-    job_id_behind(job->id, f->from);
+    job_id_after(job->id, f->from);
     return f->group != NULL ? offset_move(f, job) : CTL_OK;
 }
 
@@ -178,7 +178,7 @@ static int follow_loop(struct follow *f)
     int status = CTL_OK;
 
     while (should_continue(j, status)) {
-        uint64_t ms = f->group != NULL ? job_keep(j) : JOB_LOOK_MS;
+        uint64_t ms = f->group != NULL ? job_lease_renew(j) : JOB_POLL_MS;
 
         if (j->lease.is_lost) {
             status = group_take(f);
@@ -226,7 +226,7 @@ static int options_read(const struct ctl *ctl, struct follow *f)
                 "--from takes a job ID of 18 hex digits and cannot be used with "
                 "--group; to move a group's offset, set the key {NAME}o/GROUP");
         }
-        job_id_behind(f->from, f->from);
+        job_id_after(f->from, f->from);
     }
     return f->group != NULL ? job_name_check(f->group) : CTL_OK;
 }

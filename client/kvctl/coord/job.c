@@ -145,7 +145,7 @@ int job_close(struct jobs *j, int status)
     return status;
 }
 
-void job_turn(struct jobs *j, uint64_t ms)
+void job_poll(struct jobs *j, uint64_t ms)
 {
     int signal;
 
@@ -162,7 +162,7 @@ void job_pause(struct jobs *j, uint64_t ms)
     uint64_t until = job_now_ms() + ms;
 
     while (j->signal == 0 && job_now_ms() < until) {
-        job_turn(j, until - KV_MIN(until, job_now_ms()));
+        job_poll(j, until - KV_MIN(until, job_now_ms()));
     }
 }
 
@@ -189,7 +189,7 @@ static int call_once(struct jobs *j, struct kv_request request)
         return ctl_fail(CTL_USAGE, "%s", kv_last_error(j->ctl->client));
     }
     while (j->result == NULL) {
-        job_turn(j, JOB_LOOK_MS);
+        job_poll(j, JOB_POLL_MS);
     }
     return CTL_OK;
 }
@@ -362,7 +362,7 @@ int job_wait(struct jobs *j, char kind, uint64_t ms)
 
     status = status == CTL_OK ? watch_start(j, &j->watches[1], kind) : status;
     while (status == CTL_OK && !j->is_woken && j->signal == 0 && job_now_ms() < until) {
-        job_turn(j, until - KV_MIN(until, job_now_ms()));
+        job_poll(j, until - KV_MIN(until, job_now_ms()));
     }
     if (!j->is_woken && ms > 0) {
         j->from[0] = '\0';

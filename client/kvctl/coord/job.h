@@ -20,7 +20,7 @@ enum {
     JOB_WATCHES = 2,
     JOB_PROOF_BYTES = 64,
     JOB_OWN_OPS_MAX = 5,     /* Operations that kvctl adds to `txn --at-end`. */
-    JOB_LOOK_MS = 30 * 1000, /* Rescan interval if no watch event arrives. */
+    JOB_POLL_MS = 30 * 1000, /* Rescan interval if no watch event arrives. */
 };
 
 struct job_watch {
@@ -98,7 +98,7 @@ int job_open(struct ctl *ctl, const char *name, int words, struct jobs **out);
 int job_close(struct jobs *j, int status);
 
 /* Runs one event loop iteration, waiting at most `ms`, and records any signal. */
-void job_turn(struct jobs *j, uint64_t ms);
+void job_poll(struct jobs *j, uint64_t ms);
 /* Runs the event loop for `ms`, or until a signal arrives. */
 void job_pause(struct jobs *j, uint64_t ms);
 
@@ -125,7 +125,7 @@ int job_wait(struct jobs *j, char kind, uint64_t ms);
 /* ---- job_run.c ---- */
 
 /* Generates a new proof that begins with `number`, and a random number for jitter. */
-int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_jitter);
+int job_proof_generate(struct jobs *j, uint64_t number, uint32_t *out_jitter);
 /* Return the comparison that verifies the lease, and the put that renews it. */
 struct kv_compare job_proof(const struct jobs *j);
 struct kv_txn_op job_renewal(const struct jobs *j);
@@ -134,7 +134,7 @@ struct kv_txn_op job_renewal(const struct jobs *j);
 int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken);
 /* Renews the lease if that is due, or marks it as lost. Returns the ms until the next
  * call. */
-uint64_t job_keep(struct jobs *j);
+uint64_t job_lease_renew(struct jobs *j);
 
 /* Runs the command for a job while renewing the lease, and stops the command if the
  * lease is lost. *out_status is the command's exit status, and never 0 for a stopped

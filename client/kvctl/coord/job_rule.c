@@ -32,7 +32,7 @@ bool job_id_read(struct kv_view key, size_t skip, char out[JOB_ID_BYTES])
     return strspn(out, "0123456789abcdef") == JOB_ID_DIGITS;
 }
 
-void job_id_behind(const char *id, char out[JOB_ID_BYTES])
+void job_id_after(const char *id, char out[JOB_ID_BYTES])
 {
     memmove(out, id, JOB_ID_DIGITS);
     out[JOB_ID_DIGITS] = '0';

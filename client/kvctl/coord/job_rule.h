@@ -19,7 +19,7 @@
 
 enum {
     JOB_ID_DIGITS = 18,
-    JOB_ID_BYTES = JOB_ID_DIGITS + 2, /* Plus job_id_behind()'s digit and a NUL. */
+    JOB_ID_BYTES = JOB_ID_DIGITS + 2, /* Plus job_id_after()'s digit and a NUL. */
     JOB_NAME_BYTES_MAX = 200,         /* For queues and consumer groups. */
     JOB_KEY_BYTES = 2 * JOB_NAME_BYTES_MAX + 5,
     JOB_BACKOFF_MS_MAX = 3600 * 1000,
@@ -36,7 +36,7 @@ struct kv_view job_key(const char *name, char kind, const char *rest,
 bool job_id_read(struct kv_view key, size_t skip, char out[JOB_ID_BYTES]);
 
 /* Writes a bound that sorts after `id` and before all higher IDs. */
-void job_id_behind(const char *id, char out[JOB_ID_BYTES]);
+void job_id_after(const char *id, char out[JOB_ID_BYTES]);
 
 /* Writes the ID of the next key that the same transaction added. */
 void job_id_next(const char *id, char out[JOB_ID_BYTES]);

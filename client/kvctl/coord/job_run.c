@@ -27,7 +27,7 @@ enum {
 
 /* ---- the lease ---- */
 
-int job_proof_draw(struct jobs *j, uint64_t number, uint32_t *out_jitter)
+int job_proof_generate(struct jobs *j, uint64_t number, uint32_t *out_jitter)
 {
     unsigned long long drawn[3];
 
@@ -64,7 +64,7 @@ int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken)
     int status;
 
     while (j->lease.is_asking) { /* Let a renewal of the previous lease complete. */
-        job_turn(j, JOB_LOOK_MS);
+        job_poll(j, JOB_POLL_MS);
     }
     status = job_transact(j, txn, out_taken);
     /* Verify by renewing: a slowly granted lease may have expired, and a failed
@@ -92,7 +92,7 @@ static void on_renewed(struct kv_client *client, const struct kv_result *r, void
     }
 }
 
-uint64_t job_keep(struct jobs *j)
+uint64_t job_lease_renew(struct jobs *j)
 {
     struct job_lease *l = &j->lease;
     uint64_t now = job_now_ms();
@@ -189,7 +189,7 @@ static void command_wait(struct jobs *j, const struct job *job, struct ctl_child
 
     do {
         uint64_t left_ms = lease_left_ms(j);
-        uint64_t renew_ms = job_keep(j);
+        uint64_t renew_ms = job_lease_renew(j);
 
         if (!is_stopping && (j->lease.is_lost || j->signals_count > 1)) {
             ctl_say("%s: job %s: %s; stopping its command", j->name, job->id,
@@ -202,7 +202,7 @@ static void command_wait(struct jobs *j, const struct job *job, struct ctl_child
                     j->name, job->id);
             has_reported = true;
         }
-        job_turn(j, j->lease.is_lost ? JOB_LOOK_MS : KV_MIN(left_ms, renew_ms));
+        job_poll(j, j->lease.is_lost ? JOB_POLL_MS : KV_MIN(left_ms, renew_ms));
     } while (!ctl_child_poll(child, false));
 }
 

@@ -131,7 +131,7 @@ static int waits_count(struct jobs *j, struct job_page *page, struct queue_count
                                KV_MIN(page->count - i, (uint32_t)KV_TXN_OPS_MAX), io);
         }
         if (page->count > 0) {
-            job_id_behind(page->jobs[page->count - 1].id, from);
+            job_id_after(page->jobs[page->count - 1].id, from);
         }
     } while (status == CTL_OK && page->count > 0 && page->result->more);
     return status;
@@ -238,7 +238,7 @@ static int dead_walk(struct jobs *j, struct job_page *page, uint64_t *io_count)
             } else {
                 job_print(j->ctl, &page->jobs[i]);
             }
-            job_id_behind(page->jobs[i].id, from);
+            job_id_after(page->jobs[i].id, from);
         }
     } while (status == CTL_OK && j->signal == 0 && page->count > 0 &&
              page->result->more);

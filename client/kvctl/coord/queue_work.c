@@ -171,7 +171,7 @@ static int work_try(struct work *w, const struct job *job)
     tries = job_number_read(r->value) + 1;
     rev = r->rev;
     kv_result_free(r);
-    status = job_proof_draw(j, tries, &w->jitter);
+    status = job_proof_generate(j, tries, &w->jitter);
     status = status == CTL_OK ? work_take(w, &k, job, rev, &is_taken) : status;
     w->is_contended = !is_taken;
     return status == CTL_OK && is_taken ? work_run(w, &k, job, tries) : status;
@@ -197,7 +197,7 @@ static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
         if (at == waits->count || strcmp(waits->jobs[at].id, job.id) != 0) {
             w->page.jobs[ready++] = job;
         }
-        job_id_behind(job.id, next);
+        job_id_after(job.id, next);
     }
     w->page.count = ready;
 }
@@ -261,7 +261,7 @@ static int work_loop(struct work *w)
                 break;
             }
         }
-        status = job_wait(j, 'w', JOB_LOOK_MS);
+        status = job_wait(j, 'w', JOB_POLL_MS);
     }
     return status;
 }

@@ -537,7 +537,7 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
     *out = pending_epoch(ctl, &s, epoch);
     newest = view_newest(&s);
     for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
-        if (awaited == LOOK_ALL || awaited == newest->joining[i]) {
+        if (awaited == VIEW_AWAIT_ALL || awaited == newest->joining[i]) {
             *out = ctl_text(ctl, "node %u has not joined yet", newest->joining[i]);
         }
     }

@@ -84,11 +84,11 @@ const char *view_address(struct ctl *ctl, const struct kv_node *node);
 /* Returns the view with the newest map. Its counts are 0 if no node responded. */
 const struct node_view *view_newest(const struct status *s);
 
-#define LOOK_ALL UINT32_MAX
+#define VIEW_AWAIT_ALL UINT32_MAX
 
 /* Sets *out to the first thing that keeps the cluster from matching the map of `epoch`
  * or a later map, such as "group 3 is being copied to node 4", or to "" if it matches.
- * `awaited` is a node that must have joined, 0 for none, or LOOK_ALL for all added
+ * `awaited` is a node that must have joined, 0 for none, or VIEW_AWAIT_ALL for all added
  * nodes. */
 int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out);
 

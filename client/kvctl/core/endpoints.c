@@ -230,10 +230,10 @@ static int certificate_check(struct ctl *ctl)
 {
     const char *up = make_up(ctl, ctl->cluster_dir);
     char why[TLS_WHY_BYTES];
-    struct tls_order o;
+    struct tls_cert_params o;
 
     if (ctl->tls_dir == NULL || !file_exists(ctl, ctl->tls_dir, "tls.crt") ||
-        tls_order_read(ctl->tls_dir, &o, why) != 0 ||
+        tls_cert_params_read(ctl->tls_dir, &o, why) != 0 ||
         o.name.until_ms >= ctl_clock_ms()) {
         return CTL_OK;
     }

@@ -59,7 +59,7 @@ size_t ctl_prefix_end(const char *prefix, uint8_t *out)
     return len;
 }
 
-void ctl_go_on(struct ctl *ctl, const struct ctl_progress *p, const char *done,
+void ctl_resume_print(struct ctl *ctl, const struct ctl_progress *p, const char *done,
                struct kv_view from)
 {
     fprintf(stderr, "kvctl: %llu keys were %s; resume with: --from '",

@@ -37,7 +37,7 @@ int ctl_secret_refuse(const char *word)
 static int secret_keep(char *text, const char *from, char *out)
 {
     struct kv_bytes bare = parse_bare(kv_bytes_str(text));
-    struct kv_bytes secret = secret_is_made(bare) ? bare : kv_bytes_str(text);
+    struct kv_bytes secret = secret_is_generated(bare) ? bare : kv_bytes_str(text);
     const char *wrong = secret.len == 0                      ? "is empty"
                         : secret.len > USER_SECRET_BYTES_MAX ? "has more than 256 bytes"
                         : memchr(secret.data, '\n', secret.len)
@@ -60,7 +60,7 @@ int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
     const char *from = strcmp(path, "-") == 0 ? "stdin" : path;
 
     if (text == NULL) {
-        return secret_is_made(kv_bytes_str(path)) &&
+        return secret_is_generated(kv_bytes_str(path)) &&
                        strlen(path) == SECRET_TEXT_BYTES - 1
                    ? argument_refuse()
                    : ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from,

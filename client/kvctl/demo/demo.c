@@ -225,7 +225,7 @@ static void demo_tick(struct demo *d)
     if (d->is_over) {
         return;
     }
-    demo_load_turn(&d->load);
+    demo_load_tick(&d->load);
     if (now(d) >= d->ask_at) {
         d->ask_at = now(d) + ASK_MS;
         demo_nodes_ask(&d->nodes);

@@ -135,7 +135,7 @@ static uint64_t wait_longest_ms(const struct demo_load *l)
     return most;
 }
 
-void demo_load_turn(struct demo_load *l)
+void demo_load_tick(struct demo_load *l)
 {
     uint64_t now = demo_load_now(l);
     uint64_t passed = now - l->ticked_at;

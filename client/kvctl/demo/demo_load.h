@@ -52,7 +52,7 @@ int demo_client(struct ctl *ctl, const char *endpoints, enum kv_routing routing,
 int demo_load_open(struct demo_load *l, struct ctl *ctl, const char *endpoints);
 
 /* Starts the requests that are due. Call it about 50 times per second. */
-void demo_load_turn(struct demo_load *l);
+void demo_load_tick(struct demo_load *l);
 
 /* Stops writing and starts reading back all keys, until ledger.unread is 0. Returns 0
  * or a libkv error. */

@@ -69,7 +69,7 @@ static void results_discard(struct eval *r)
     arena_reset(&r->arena);
 }
 
-void eval_rest(struct eval *r)
+void eval_result_release(struct eval *r)
 {
     results_discard(r);
     buffer_reset(&r->audit.report);

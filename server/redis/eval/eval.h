@@ -93,8 +93,8 @@ struct eval_world {
     uint64_t rev;     /* The revision that the batch's entry will have. */
     uint64_t seed;
 
-    /* The user and permissions (rpc/user.h). Without is_judged, all is allowed. */
-    bool is_judged;
+    /* The user and permissions (rpc/user.h). Without has_user, all is allowed. */
+    bool has_user;
     struct kv_bytes user, permissions;
 
     /* Deduplication of retries. A session has at most one batch in flight, so one
@@ -163,7 +163,7 @@ void eval_free(struct eval *r);
 KV_MUST_CHECK int eval_evaluate(struct eval *r, const struct eval_world *w,
                                 struct kv_bytes body, struct eval_result *out);
 /* Invalidates the result and frees large buffers. */
-void eval_rest(struct eval *r);
+void eval_result_release(struct eval *r);
 
 /* ---- audit reports (eval_audit.c) ---- */
 

@@ -66,9 +66,9 @@ void eval_audit_begin(struct eval *r)
     r->audit.command = NULL;
     r->audit.top_level_mark = 0;
     r->audit.has_audited_keys =
-        w->is_judged &&
+        w->has_user &&
         (user_actions_within(w->permissions, all, all) & USER_AUDIT) != 0;
-    if (!w->is_judged) {
+    if (!w->has_user) {
         return;
     }
     header = buf_reserve(&r->audit.report, HEADER_BYTES);
@@ -144,7 +144,7 @@ void eval_audit_walk(struct eval *r, const struct eval_command *c)
 
 void eval_audit_command_begin(struct eval *r, struct resp_args a)
 {
-    const struct eval_command *c = r->world->is_judged ? eval_command_unwrap(&a) : NULL;
+    const struct eval_command *c = r->world->has_user ? eval_command_unwrap(&a) : NULL;
     uint8_t key[KV_KEY_BYTES_MAX];
     struct eval_keys keys;
     size_t prefix;

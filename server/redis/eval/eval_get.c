@@ -50,7 +50,7 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
         key = kv_bytes(space, prefix + key.len);
     }
     if (!eval_may(r, USER_READ, key) ||
-        (w->is_judged && eval_may(r, USER_AUDIT, key))) {
+        (w->has_user && eval_may(r, USER_AUDIT, key))) {
         return false;
     }
     rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);

@@ -124,7 +124,7 @@ static uint64_t hash_of(const struct eval *r, struct resp_args a)
     uint64_t hash = (uint64_t)r->head.db << 1 | r->out.is_3;
     const struct eval_command *c = eval_command_find(a.v[0]);
 
-    if (r->world->is_judged) { /* A user must not get another user's reply. */
+    if (r->world->has_user) { /* A user must not get another user's reply. */
         hash = kv_hash64_seed(r->world->user.data, r->world->user.len, hash);
     }
     for (uint32_t i = 0; i < a.count; i++) {
@@ -153,7 +153,7 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
                    KV_IDEM_BYTES_MAX);
         return;
     }
-    if (r->world->is_judged &&
+    if (r->world->has_user &&
         (user_actions_within(r->world->permissions, kv_bytes(NULL, 0),
                              kv_bytes(NULL, 0)) &
          (USER_WRITE | USER_DELETE)) == 0) {

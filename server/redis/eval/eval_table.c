@@ -12,7 +12,7 @@ enum {
 
 #define eval_cmd_none NULL
 
-const struct eval_command run_commands[] = {
+const struct eval_command eval_commands[] = {
 #define COMMAND_ROW(name, arity, flags, first, last, step, family, in_eval, \
                     in_frontend)                                            \
     {name, family, arity, first, last, step, flags, eval_cmd_##in_eval},
@@ -20,7 +20,7 @@ const struct eval_command run_commands[] = {
 #undef COMMAND_ROW
 };
 
-const uint32_t run_commands_count = KV_ARRAY_COUNT(run_commands);
+const uint32_t eval_commands_count = KV_ARRAY_COUNT(eval_commands);
 
 /* Compares a name, ignoring its case, with a name in the table. */
 static int name_compare(struct kv_bytes name, const char *ours)
@@ -38,14 +38,14 @@ static int name_compare(struct kv_bytes name, const char *ours)
 
 const struct eval_command *eval_command_find(struct kv_bytes name)
 {
-    uint32_t begin = 0, end = name.len > NAME_BYTES_MAX ? 0 : run_commands_count;
+    uint32_t begin = 0, end = name.len > NAME_BYTES_MAX ? 0 : eval_commands_count;
 
     while (begin < end) {
         uint32_t middle = (begin + end) / 2;
-        int order = name_compare(name, run_commands[middle].name);
+        int order = name_compare(name, eval_commands[middle].name);
 
         if (order == 0) {
-            return &run_commands[middle];
+            return &eval_commands[middle];
         }
         begin = order > 0 ? middle + 1 : begin;
         end = order < 0 ? middle : end;

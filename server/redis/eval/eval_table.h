@@ -219,8 +219,8 @@ struct eval_command {
     void (*carry_out)(struct eval *r, struct resp_args a); /* NULL: front end only. */
 };
 
-extern const struct eval_command run_commands[];
-extern const uint32_t run_commands_count;
+extern const struct eval_command eval_commands[];
+extern const uint32_t eval_commands_count;
 
 /* Ignores case. Returns NULL for an unknown name. */
 const struct eval_command *eval_command_find(struct kv_bytes name);

@@ -31,7 +31,7 @@ bool eval_may(struct eval *r, uint32_t actions, struct kv_bytes key)
     const struct eval_world *w = r->world;
 
     r->work += w->permissions.len / 8;
-    return !w->is_judged || (user_actions_on(w->permissions, key) & actions) == actions;
+    return !w->has_user || (user_actions_on(w->permissions, key) & actions) == actions;
 }
 
 bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key)
@@ -195,7 +195,7 @@ void eval_key_changed(struct eval *r, struct eval_key *k)
 
     KV_ASSERT(r->may_write);
     r->changes++;
-    if (r->world->is_judged && k->named.kind == ROW_KV) {
+    if (r->world->has_user && k->named.kind == ROW_KV) {
         (void)eval_needs(r,
                          (k->exists ? USER_WRITE : 0) |
                              (!k->exists || has_new_expiry ? USER_DELETE : 0),
