@@ -117,8 +117,9 @@ static bool permissions_are_valid(struct kv_bytes permissions)
     struct user_permission right;
 
     for (uint32_t count = 0; permissions.len > 0; count++) {
-        if (count == USER_PERMISSIONS_MAX || !user_permission_next(&permissions, &right) ||
-            right.actions == 0 || right.actions > USER_ACTIONS ||
+        if (count == USER_PERMISSIONS_MAX ||
+            !user_permission_next(&permissions, &right) || right.actions == 0 ||
+            right.actions > USER_ACTIONS ||
             ((right.actions & USER_ADMIN) != 0 && right.prefix.len > 0)) {
             return false;
         }
@@ -229,7 +230,7 @@ uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
 }
 
 bool user_span_find(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
-                  uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
+                    uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until)
 {
     struct kv_bytes next = {0};
     struct user_permission right;

@@ -60,8 +60,8 @@ enum user_action {
 };
 
 enum user_secret_kind {
-    USER_SECRET_GENERATED = 1,     /* secret_hash() of common/tls/secret.h */
-    USER_SECRET_PASSWORD = 2, /* secret_hash_password() */
+    USER_SECRET_GENERATED = 1, /* secret_hash() of common/tls/secret.h */
+    USER_SECRET_PASSWORD = 2,  /* secret_hash_password() */
 };
 
 /* user.list returns zeroed hashes. In user.set, a zeroed hash keeps the existing secret
@@ -133,7 +133,7 @@ uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
  * `action`. It points into `scratch` or `permissions`, and is empty if there is no such
  * key. */
 bool user_span_find(struct kv_bytes permissions, uint32_t action, struct kv_bytes from,
-                  uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
+                    uint8_t scratch[KV_KEY_BYTES_MAX], struct kv_bytes *out_until);
 
 /* ---- authentication status, the reply to cluster.door ---- */
 

@@ -22,7 +22,7 @@ This page lists the settings of kvd, as `kvd --help` prints them. Give a setting
 line of the file that `--config` names (`data-dir = DIR`); flags take precedence. In the file, a flag without an
 argument is `true` or `false`, and `#` and `;` begin comments. Sizes may be written as `64M` or `1GiB`, and times as
 `500ms` or `10m`. Settings are read at startup, and [some](membership.md#bootstrap-settings) only at bootstrap.
-[Installation](install.md) has an example file and advice on sizing."""
+[Installation](install.md) has an example file and explains sizing."""
 
 KVCTL = """# kvctl reference
 

@@ -26,9 +26,9 @@ enum {
 /* The first byte of the parameter of `lock.waits`. Arguments follow, little-endian. */
 enum deadlock_verb {
     DEADLOCK_NOTIFY = 't', /* u16 group */
-    DEADLOCK_LIST = 'l', /* Returns the waits with `under` (rpc/waits.h). */
-    DEADLOCK_ALL = 'a',  /* Returns all waits. */
-    DEADLOCK_CANCEL = 'e',  /* u64 claim id, u16 name length, name, reason */
+    DEADLOCK_LIST = 'l',   /* Returns the waits with `under` (rpc/waits.h). */
+    DEADLOCK_ALL = 'a',    /* Returns all waits. */
+    DEADLOCK_CANCEL = 'e', /* u64 claim id, u16 name length, name, reason */
 };
 
 /* Notifies meta that `group`, which this node leads, has an old wait with `under`. */

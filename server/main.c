@@ -409,8 +409,7 @@ static int kvd_rescue(struct kvd *k)
         status = kvd_store_open_old(k);
     }
     if (status == 0) {
-        rc = rescue_apply(k->store, plan, k->env.env.ops->wall_ms(&k->env.env),
-                              text);
+        rc = rescue_apply(k->store, plan, k->env.env.ops->wall_ms(&k->env.env), text);
         fprintf(stderr, "kvd: %s%s\n", rc == KV_EINVAL ? "refused: " : "",
                 rc == 0 || rc == KV_EINVAL ? text : kv_err_text(rc));
         status = rc == 0 ? 0 : UV_ENV_EXIT_DATA;

@@ -230,15 +230,15 @@ struct node {
     struct conns *conns;         /* server/request/conn.c */
     struct bootstrap *bootstrap; /* cluster/bootstrap.c */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
-    struct rollback_detect *rollback_detect;     /* cluster/rollback_detect.c */
-    struct balance *balance;               /* server/cluster/balance.c */
-    struct hash_check *hash_check;              /* cluster/hash_check.c */
+    struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
+    struct balance *balance;                 /* server/cluster/balance.c */
+    struct hash_check *hash_check;           /* cluster/hash_check.c */
     struct reconcile *reconcile;             /* server/cluster/reconcile.c: who votes */
-    struct moves *moves;                   /* cluster/moves.c: replicas on their way */
-    struct status_broadcast *status_broadcast;         /* cluster/status_broadcast.c */
-    struct node_lifecycle *node_lifecycle; /* cluster/node_lifecycle.c */
-    struct replica_gc *replica_gc;           /* cluster/replica_gc.c */
-    struct diag_collect *diag_collect;  /* admin/diagnostics_collect.c; may be NULL */
+    struct moves *moves; /* cluster/moves.c: replicas on their way */
+    struct status_broadcast *status_broadcast; /* cluster/status_broadcast.c */
+    struct node_lifecycle *node_lifecycle;     /* cluster/node_lifecycle.c */
+    struct replica_gc *replica_gc;             /* cluster/replica_gc.c */
+    struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */
     struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */

@@ -310,7 +310,8 @@ void node_request(struct node *n, struct request *req)
         return;
     }
     if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
-        !request_is_redis_batch(req) && rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
+        !request_is_redis_batch(req) &&
+        rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
         reply_error(req, KV_EBADREQUEST, "%s cannot be addressed to a single group",
                     rpc_method_name(req->rpc.method));
         return;

@@ -142,7 +142,7 @@ struct clock times_saved(const struct node *n, group_id group, raft_term term)
 }
 
 void times_check(struct node *n, group_id group, raft_term term,
-                const struct clock *clock)
+                 const struct clock *clock)
 {
     struct times *t = n->times;
     const struct saved *at = &t->saved[group];

@@ -35,7 +35,7 @@ struct clock times_saved(const struct node *n, group_id group, raft_term term);
 /* Schedules a write if the saved clock differs too much from `clock`. Called for groups
  * that have keys with a TTL. */
 void times_check(struct node *n, group_id group, raft_term term,
-                const struct clock *clock);
+                 const struct clock *clock);
 
 /* Starts a write if one is due. Called at the end of an event loop iteration. */
 void times_flush(struct node *n);

@@ -160,7 +160,8 @@ static int unknown_option(const char *name, size_t len)
     const char *meant = NULL;
     int best = INT_MAX;
 
-    (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, SUGGEST_BYTES_MAX), name);
+    (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, SUGGEST_BYTES_MAX),
+                   name);
     for (size_t i = 0; i < KV_ARRAY_COUNT(option_others); i++) {
         if (suggest_one_of(word, option_others[i].names)) {
             return ctl_fail(CTL_USAGE, "unknown option --%s; use: --%s", word,

@@ -293,7 +293,8 @@ static void order_take(struct tls_cert_params *o, const GENERAL_NAME *name)
     }
 }
 
-int tls_cert_params_read(const char *dir, struct tls_cert_params *out, char why[TLS_WHY_BYTES])
+int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
+                         char why[TLS_WHY_BYTES])
 {
     struct bundle b = {0};
     int rc = bundle_read(dir, "tls.crt", NULL, &b, why);

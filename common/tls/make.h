@@ -59,8 +59,9 @@ KV_MUST_CHECK int tls_make_authority(const char *dir, const char *key_file,
 
 /* Issues a certificate signed by authority_dir/ca.key and writes it into `dir`. Does
  * not check that kvd would accept the certificate. */
-KV_MUST_CHECK int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
-                               const char *dir, char why[TLS_WHY_BYTES]);
+KV_MUST_CHECK int tls_make_dir(const char *authority_dir,
+                               const struct tls_cert_params *order, const char *dir,
+                               char why[TLS_WHY_BYTES]);
 
 /* Removes from dir/ca.crt every CA except that of dir/ca.key. */
 KV_MUST_CHECK int tls_drop_other_cas(const char *dir, char why[TLS_WHY_BYTES]);
@@ -77,7 +78,7 @@ bool tls_host_is_valid(const char *host);
 
 /* Recovers the parameters of dir/tls.crt. */
 KV_MUST_CHECK int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
-                                 char why[TLS_WHY_BYTES]);
+                                       char why[TLS_WHY_BYTES]);
 
 /* Reads dir/ca.crt. `key_file` names a CA key in `dir`, or is NULL. */
 KV_MUST_CHECK int tls_signers_read(const char *dir, const char *key_file,

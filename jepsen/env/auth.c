@@ -146,8 +146,8 @@ static void row_make(const struct auth_user *user, const char *const *prefixes,
                 secret->hash);
     buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (; *prefixes != NULL; prefixes++) {
-        user_permission_append(&permissions,
-                          (struct user_permission){USER_ALL, kv_bytes_str(*prefixes)});
+        user_permission_append(
+            &permissions, (struct user_permission){USER_ALL, kv_bytes_str(*prefixes)});
     }
     row.permissions = buf_bytes(&permissions);
     user_encode(out, &row);
@@ -238,7 +238,8 @@ static bool node_make(struct cluster *c, uint32_t node)
 
 static bool root_make(struct cluster *c)
 {
-    const struct tls_cert_params order = {.name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
+    const struct tls_cert_params order = {
+        .name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
     char why[TLS_WHY_BYTES];
 
     return tls_make_dir(c->auth.dir, &order, c->auth.root_dir, why) == 0 ||

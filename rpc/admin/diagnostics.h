@@ -159,7 +159,7 @@ struct diag {
 };
 
 enum diag_answer {
-    DIAG_NONE,    /* The node did not answer in time, or was not queried. */
+    DIAG_NONE,        /* The node did not answer in time, or was not queried. */
     DIAG_UNSUPPORTED, /* The node answered, but is too old to support diagnostics. */
     DIAG_RECEIVED,
 };

@@ -30,7 +30,7 @@ struct domains {
 static const struct diag_replica *replica_on(const struct diag_node *n, uint64_t group)
 {
     return n != NULL && n->answer == DIAG_RECEIVED ? diag_replica_find(&n->diag, group)
-                                                : NULL;
+                                                   : NULL;
 }
 
 const struct diag_replica *fault_tolerance_view(const struct diag_report *r,

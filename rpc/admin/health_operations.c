@@ -69,7 +69,8 @@ static void of_note(struct checker *j, const char *name, uint64_t days,
 
 static const char *version_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_UNSUPPORTED ? "an older kvd" : text_or_empty(n->diag.version);
+    return n->answer == DIAG_UNSUPPORTED ? "an older kvd"
+                                         : text_or_empty(n->diag.version);
 }
 
 static uint64_t uptime_of(const struct diag_node *n)

@@ -59,8 +59,10 @@ static struct diag_collect *collector_get(struct node *n)
     if (n->diag_collect == NULL) {
         n->diag_collect = kv_mem_zalloc(sizeof *n->diag_collect);
         if (n->diag_collect != NULL) {
-            arena_init(&n->diag_collect->replies, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
-            arena_init(&n->diag_collect->newest_arena, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
+            arena_init(&n->diag_collect->replies, COLLECT_BLOCK_BYTES,
+                       DIAG_ARENA_BYTES);
+            arena_init(&n->diag_collect->newest_arena, COLLECT_BLOCK_BYTES,
+                       DIAG_ARENA_BYTES);
         }
     }
     return n->diag_collect;
@@ -234,7 +236,7 @@ static void query_complete(struct node *n, struct query *query, struct kv_bytes 
 }
 
 bool diag_collect_on_reply(struct node *n, uint32_t node, uint64_t id,
-                        struct kv_bytes tail)
+                           struct kv_bytes tail)
 {
     struct diag_collect *g = n->diag_collect;
 

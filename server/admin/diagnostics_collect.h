@@ -3,8 +3,8 @@
  *
  * A round queries every connected node. It produces a report when all of them have
  * replied, or after DIAG_COLLECT_ROUND_MS. Only one round runs at a time, and requests
- * that arrive during it share its report. Without consumers, n->diag_collect is NULL and the
- * module uses no memory or network.
+ * that arrive during it share its report. Without consumers, n->diag_collect is NULL
+ * and the module uses no memory or network.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_DIAGNOSTICS_COLLECT_H
@@ -45,7 +45,7 @@ void diag_collect_request(struct node *n, struct request *req);
 
 /* Handles a peer's reply. Returns false if no query with this id is awaited. */
 bool diag_collect_on_reply(struct node *n, uint32_t node, uint64_t id,
-                        struct kv_bytes tail);
+                           struct kv_bytes tail);
 void diag_collect_tick(struct node *n);
 uint64_t diag_collect_deadline_ms(const struct node *n);
 /* Fails the waiting requests and frees the collector. */

@@ -80,9 +80,9 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
         [MAP_AWAY] = "away",
     };
     const char *state = n->state < MAP_STATES_COUNT ? states[n->state] : "";
-    const char *answer = n->answer == DIAG_RECEIVED     ? "given"
+    const char *answer = n->answer == DIAG_RECEIVED      ? "given"
                          : n->answer == DIAG_UNSUPPORTED ? "old"
-                                                     : "none";
+                                                         : "none";
     json_t *o = json_object();
 
     tojson_set(&o, "id", tojson_uint(n->id));

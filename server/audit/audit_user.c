@@ -135,7 +135,8 @@ static void secrets_put(struct printer *t, const struct user *old,
         const struct user_secret *s = &now->secrets[i], *was = secret_find(old, s);
 
         if (was == NULL) {
-            verb_put(t, s->kind == USER_SECRET_GENERATED ? "secret" : "secret --password");
+            verb_put(t,
+                     s->kind == USER_SECRET_GENERATED ? "secret" : "secret --password");
         } else if (was->until_ms != s->until_ms) {
             verb_put(t, s->until_ms != 0 &&
                                 (was->until_ms == 0 || s->until_ms < was->until_ms)

@@ -74,7 +74,8 @@ static bool part_next(const struct acl_check *a, uint32_t action, struct kv_byte
     struct kv_bytes rest = a->permissions, least = {0};
     struct user_permission permission;
 
-    for (struct kv_bytes one = rest; user_permission_next(&rest, &permission); one = rest) {
+    for (struct kv_bytes one = rest; user_permission_next(&rest, &permission);
+         one = rest) {
         one.len -= rest.len;
         if (kv_bytes_compare(permission.prefix, *io_last) > 0 &&
             (least.len == 0 || kv_bytes_compare(permission.prefix, least) < 0) &&
@@ -334,8 +335,8 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     }
     if (rc == 0 && (q->method == RPC_USER_SET ||
                     (req->origin == REQ_FROM_REDIS && !req->run.is_own))) {
-        rc =
-            by_attach(req, &a, request_is_redis_batch(req) ? a.permissions : kv_bytes(NULL, 0));
+        rc = by_attach(req, &a,
+                       request_is_redis_batch(req) ? a.permissions : kv_bytes(NULL, 0));
     }
     return rc;
 }

@@ -167,7 +167,7 @@ static uint64_t cluster_id_derive(const struct node *n, const struct store_ident
 /* ---- membership ---- */
 
 bool bootstrap_cluster_reported(struct node *n, uint32_t node, uint64_t incarnation,
-                    uint64_t cluster)
+                                uint64_t cluster)
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 

@@ -42,7 +42,7 @@ bool bootstrap_is_ours(const struct node *n, uint64_t cluster);
 /* Records the cluster id reported by a node that has completed its bootstrap. Returns
  * false, and ignores the id, unless that incarnation of the node is stored here. */
 bool bootstrap_cluster_reported(struct node *n, uint32_t node, uint64_t incarnation,
-                    uint64_t cluster);
+                                uint64_t cluster);
 
 enum bootstrap_verdict {
     BOOTSTRAP_KNOWN,    /* This incarnation of the node is stored durably. */

@@ -68,7 +68,8 @@ static enum answer upgrade(const struct asked *a)
     change_level(a->m, KV_MAX(level, a->m->level), &a->n->identity);
     a->out->told.level = a->m->level;
     return change_describe(a, answer, "the cluster %s at feature level %u",
-                       a->req->rpc.options.dry_run ? "would be" : "is", a->m->level);
+                           a->req->rpc.options.dry_run ? "would be" : "is",
+                           a->m->level);
 }
 
 /* ---- cluster.set_replicas ---- */
@@ -132,13 +133,13 @@ static enum answer set_replicas(const struct asked *a)
     }
     a->m->copies_min = 0;
     if (is_unchanged) {
-        return change_describe(a, was_automatic ? CHANGED : NOTHING,
-                           "the replication factor is already %u%s%s", q->count,
-                           !was_automatic ? ""
-                           : q->options.dry_run
-                               ? "; it would stop following the cluster's size"
-                               : "; it stops following the cluster's size",
-                           q->w != 0 ? "; to change W, run: kvctl cluster set-w" : "");
+        return change_describe(
+            a, was_automatic ? CHANGED : NOTHING,
+            "the replication factor is already %u%s%s", q->count,
+            !was_automatic       ? ""
+            : q->options.dry_run ? "; it would stop following the cluster's size"
+                                 : "; it stops following the cluster's size",
+            q->w != 0 ? "; to change W, run: kvctl cluster set-w" : "");
     }
     (void)change_copies(a->m, q->count, q->w, change_down(a));
     cost = change_cost(a);
@@ -167,8 +168,8 @@ static enum answer set_heal(const struct asked *a)
     }
     a->m->heal_ms = ms;
     if (ms == 0) {
-        return change_describe(a, answer,
-                           "the replicas of an unreachable node %s left in place", is);
+        return change_describe(
+            a, answer, "the replicas of an unreachable node %s left in place", is);
     }
     return change_describe(
         a, answer,
@@ -230,10 +231,10 @@ static enum answer cancel(const struct asked *a)
                        "set-replicas %u",
                        a->m->copies, a->m->copies);
     }
-    return change_describe(a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
-                       is_same ? "no move in progress: " : "", id,
-                       a->req->rpc.options.dry_run ? "would stay" : "stays", nodes,
-                       rest);
+    return change_describe(
+        a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
+        is_same ? "no move in progress: " : "", id,
+        a->req->rpc.options.dry_run ? "would stay" : "stays", nodes, rest);
 }
 
 /* ---- dispatch ---- */

@@ -24,8 +24,8 @@ enum answer change_refuse(const struct asked *a, const char *format, ...)
     return REFUSED;
 }
 
-enum answer change_describe(const struct asked *a, enum answer answer, const char *format,
-                        ...)
+enum answer change_describe(const struct asked *a, enum answer answer,
+                            const char *format, ...)
 {
     va_list args;
 
@@ -232,7 +232,7 @@ bool change_has_majorities(const struct asked *a, uint32_t without)
 }
 
 uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_voters,
-                          char *out_names)
+                           char *out_names)
 {
     uint64_t groups[NODE_GROUP_WORDS] = {0};
     struct peer_status_group g;

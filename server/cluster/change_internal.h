@@ -55,8 +55,8 @@ enum answer change_ask_closed(const struct asked *a);
  * change_describe() sets the message for the operator and returns `answer`. */
 enum answer change_refuse(const struct asked *a, const char *format, ...)
     KV_PRINTF(2, 3);
-enum answer change_describe(const struct asked *a, enum answer answer, const char *format,
-                        ...) KV_PRINTF(3, 4);
+enum answer change_describe(const struct asked *a, enum answer answer,
+                            const char *format, ...) KV_PRINTF(3, 4);
 
 /* Appends to a list of CHANGE_LIST_BYTES bytes. A full list ends with "...". */
 void change_list_add(char *list, const char *between, uint32_t number);
@@ -78,7 +78,7 @@ bool change_has_majorities(const struct asked *a, uint32_t without);
  * writes need that node. Names them in `out_names`, as in "groups 1 to 8". Returns the
  * first group's W and number of voters, or 0 if there is no such group. */
 uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_voters,
-                          char *out_names);
+                           char *out_names);
 
 /* Also stores the replica count and the bytes in the response. */
 struct cost change_cost(const struct asked *a);

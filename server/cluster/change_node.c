@@ -161,7 +161,7 @@ static enum answer secret_describe(const struct asked *a, enum answer answer,
     return answer == NOTHING && node->state != MAP_JOINING
                ? change_describe(a, answer, "%u", node->id)
                : change_describe(a, answer, "%u.%08x", node->id,
-                             (uint32_t)node->incarnation);
+                                 (uint32_t)node->incarnation);
 }
 
 static enum answer refuse_address(const struct asked *a, const struct map_node *there)
@@ -439,8 +439,8 @@ static enum answer removed(const struct asked *a, const char *who)
                        a->m->copies < 3 ? ", which tolerates no node failure" : "");
     }
     if (cost.replicas == 0) {
-        return change_describe(a, CHANGED, "%sno replicas need to move; %s may be stopped",
-                           factor, who);
+        return change_describe(
+            a, CHANGED, "%sno replicas need to move; %s may be stopped", factor, who);
     }
     return change_describe(
         a, CHANGED,
@@ -510,8 +510,9 @@ enum answer change_ask_remove(const struct asked *a)
         return count == 0
                    ? REFUSED
                    : change_describe(a, NOTHING, "%s: %s", who,
-                                 left == 0 ? "already removed"
-                                           : "already being removed; see: kvctl moves");
+                                     left == 0
+                                         ? "already removed"
+                                         : "already being removed; see: kvctl moves");
     }
     if (going == here) {
         return change_refuse(

@@ -42,7 +42,7 @@ enum answer change_ask_note(const struct asked *a)
     }
     if (q->token <= a->m->notes_ms[note]) {
         return change_describe(a, NOTHING, "this %s or a later one is recorded",
-                           map_note_name(note));
+                               map_note_name(note));
     }
     a->m->notes_ms[note] = q->token;
     return change_describe(a, CHANGED, "the %s is recorded", map_note_name(note));
@@ -68,7 +68,7 @@ enum answer change_ask_closed(const struct asked *a)
     }
     if (a->m->closed == closed) {
         return change_describe(a, NOTHING, "the cluster is already %s",
-                           closed != 0 ? "closed" : "open");
+                               closed != 0 ? "closed" : "open");
     }
     a->m->closed = closed;
     return change_describe(a, CHANGED, "%s", closed != 0 ? "closed" : "open");

@@ -78,7 +78,8 @@ uint32_t hash_check_disputed(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; id < n->groups_end; id++) {
-        count += n->hash_check->groups[id] != NULL && n->hash_check->groups[id]->is_disputed;
+        count +=
+            n->hash_check->groups[id] != NULL && n->hash_check->groups[id]->is_disputed;
     }
     return count;
 }

@@ -21,8 +21,8 @@ enum {
 /* ---- decision ---- */
 
 enum hash_check_verdict {
-    HASH_CHECK_SAME,    /* No known hash differs from ours. */
-    HASH_CHECK_DIFFER,  /* Some differ, but ours is not outvoted. */
+    HASH_CHECK_SAME,     /* No known hash differs from ours. */
+    HASH_CHECK_DIFFER,   /* Some differ, but ours is not outvoted. */
     HASH_CHECK_OUTVOTED, /* More replicas agree on another hash than on ours. */
 };
 

@@ -54,7 +54,7 @@ void moves_free(struct moves *m);
 /* Updates the progress of the group's move. Returns false if the move must wait for
  * other copies. */
 KV_MUST_CHECK bool moves_update(struct node *n, group_id group,
-                              const struct desired_config *desired);
+                                const struct desired_config *desired);
 /* Adds the progress to the group's status. */
 void moves_status_fill(const struct node *n, group_id group,
                        struct peer_status_group *out);

@@ -511,7 +511,7 @@ static int dir_check(struct store *s, const struct rescue_order *plan,
 }
 
 int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall_ms,
-                     char *text)
+                 char *text)
 {
     struct map *next = kv_mem_zalloc(sizeof *next);
     struct rescue_job job = {0};

@@ -79,7 +79,7 @@ KV_MUST_CHECK int rescue_map(const struct rescue_order *plan,
  * for a refusal. Returns 0, KV_EINVAL if the plan was refused and nothing changed, or
  * an error of the store. */
 KV_MUST_CHECK int rescue_apply(struct store *s, const struct rescue_order *plan,
-                                   uint64_t wall_ms, char *text);
+                               uint64_t wall_ms, char *text);
 
 /* Reads the map note into `arena`. Returns 0, KV_ENOTFOUND or another error. */
 KV_MUST_CHECK int rescue_note_read(struct store *s, struct arena *arena,

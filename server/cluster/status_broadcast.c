@@ -86,7 +86,8 @@ static struct status_node of_node(const struct node *n, uint32_t node)
     uint32_t at = node_position(n, node);
 
     if (at != UINT32_MAX && n->status_broadcast->nodes[at].id == node &&
-        n->now_ms < n->status_broadcast->nodes[at].heard_ms + STATUS_BROADCAST_FRESH_MS) {
+        n->now_ms <
+            n->status_broadcast->nodes[at].heard_ms + STATUS_BROADCAST_FRESH_MS) {
         return n->status_broadcast->nodes[at];
     }
     return (struct status_node){0};

@@ -185,7 +185,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
     int rc;
 
     w->has_user = req->rpc.options.by.len > 0 &&
-                   !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
+                  !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
     if (w->has_user) {
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }

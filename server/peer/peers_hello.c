@@ -646,7 +646,8 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         return true;
     }
     if (n->identity.cluster == 0 && (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
-        !bootstrap_cluster_reported(n, f->head.from, f->head.incarnation, f->head.cluster) &&
+        !bootstrap_cluster_reported(n, f->head.from, f->head.incarnation,
+                                    f->head.cluster) &&
         is_news(n, &f->head) && is_new) {
         if ((f->head.flags & PEERS_FLAG_STORED) != 0 && f->head.to == n->config.id &&
             !bootstrap_is_awaited(n)) {

@@ -46,7 +46,8 @@ void conn_rpc_refuse(const struct conn_rpc *r, int code, const char *text,
 /* Guesses the client's protocol and a remedy, for the log: a client of another protocol
  * cannot decode an error reply. */
 const char *conn_rpc_guess_protocol(const struct conn_rpc *r);
-/* Saves the first bytes of a stream that is not scanned here, for conn_rpc_guess_protocol(). */
+/* Saves the first bytes of a stream that is not scanned here, for
+ * conn_rpc_guess_protocol(). */
 void conn_rpc_keep_head(struct conn_rpc *r, struct kv_bytes first);
 
 #endif

@@ -213,7 +213,8 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
     } else if (list == ROUTER_NO_GROUP) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);
-    } else if (rpc_method_changes_map(req->rpc.method) && change_fail_without_quorum(n, req)) {
+    } else if (rpc_method_changes_map(req->rpc.method) &&
+               change_fail_without_quorum(n, req)) {
         return;
     } else if (leader_cache_find(n, list) == 0) {
         reply_error(

@@ -231,8 +231,9 @@ static void grace_extend(struct uv_handshakes *all)
 {
     uint64_t now_ms = uv_env_now_ms(all->e);
 
-    all->grace_until_ms = KV_MIN(KV_MAX(all->grace_until_ms, now_ms) + UV_HANDSHAKE_STALL_MS,
-                             now_ms + UV_HANDSHAKE_GRACE_MS);
+    all->grace_until_ms =
+        KV_MIN(KV_MAX(all->grace_until_ms, now_ms) + UV_HANDSHAKE_STALL_MS,
+               now_ms + UV_HANDSHAKE_GRACE_MS);
 }
 
 static void step_finish(struct uv_step *step)

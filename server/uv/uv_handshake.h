@@ -22,7 +22,7 @@ struct uv_env;
 enum {
     UV_HANDSHAKE_SLOTS = 256,
     UV_HANDSHAKE_PEER_SLOTS = 128, /* Established links need the other sockets. */
-    UV_HANDSHAKE_MS = 5000,         /* Limit on the total wait for the other side. */
+    UV_HANDSHAKE_MS = 5000,        /* Limit on the total wait for the other side. */
     /* A handshake is stalled after waiting this long in total for the other side, or
      * after UV_HANDSHAKE_STALL_STEPS steps. */
     UV_HANDSHAKE_STALL_MS = 100,

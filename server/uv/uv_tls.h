@@ -20,9 +20,9 @@
 struct uv_env;
 
 enum {
-    UV_TLS_POLL_MS = 1000,  /* Interval between polls of the files. */
+    UV_TLS_POLL_MS = 1000,    /* Interval between polls of the files. */
     UV_TLS_SETTLE_MS = 10000, /* Changed files must be stable this long. */
-    UV_TLS_LINES_MAX = 4,   /* Rejections logged per poll interval. */
+    UV_TLS_LINES_MAX = 4,     /* Rejections logged per poll interval. */
     /* The plaintext of one read: its bytes, plus the record that they complete. */
     UV_TLS_PLAIN_BYTES = (64 + 16) * 1024,
 };

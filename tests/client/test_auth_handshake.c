@@ -274,7 +274,8 @@ static void explains_why_the_client_is_unauthenticated(void **state)
          FAILED(
              "DENIED",
              "the certificate of ann predates kvctl user add or user cut, or the user "
-             "does not exist; for a new one, run: kvctl cert user prod ann")},
+             "is a role or does not exist; for a new one, run: "
+             "kvctl cert user prod ann")},
     };
 
     (void)state;

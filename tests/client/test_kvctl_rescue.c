@@ -61,8 +61,7 @@ static int carry_out(struct net *net, uint32_t node, const struct rescue_order *
                      char *text)
 {
     assert_int_equal(mem_store_reopen(net->nodes[node].store), 0);
-    return rescue_apply(mem_store_base(net->nodes[node].store), plan, wall_ms,
-                            text);
+    return rescue_apply(mem_store_base(net->nodes[node].store), plan, wall_ms, text);
 }
 
 static void rescued(struct net *net, uint32_t node, const struct rescue_order *plan)
@@ -310,14 +309,14 @@ static void a_rescue_can_be_done_again(void **state)
         plan = plan_of(box, "--lost 2,3 n1.json");
         mem_store_hold(disk, true);
         if (lose < 3) { /* Nothing; the logs' commit; and that of the map. */
-            assert_int_equal(
-                rescue_apply(mem_store_base(disk), plan, wall_ms, text), 0);
+            assert_int_equal(rescue_apply(mem_store_base(disk), plan, wall_ms, text),
+                             0);
             assert_int_equal(mem_store_pending(disk, MEM_STATE), 1);
             mem_store_crash(disk, lose >= 1, lose >= 2);
         } else {
             mem_store_fail(disk, lose - 2, KV_EIO, false);
-            assert_int_equal(
-                rescue_apply(mem_store_base(disk), plan, wall_ms, text), KV_EIO);
+            assert_int_equal(rescue_apply(mem_store_base(disk), plan, wall_ms, text),
+                             KV_EIO);
         }
         mem_store_hold(disk, false);
         if (lose == 1) { /* Even started in between it only waits. */

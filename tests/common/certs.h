@@ -67,7 +67,7 @@ static inline struct made made_new(const struct made *by, struct cert_spec cert_
     X509 *issuer = by != NULL ? by->cert : m.cert;
     const char *common_name = cert_spec.common_name != NULL ? cert_spec.common_name
                               : cert_spec.is_authority      ? "authority"
-                                                       : "holder";
+                                                            : "holder";
     struct timespec now;
 
     (void)clock_gettime(CLOCK_REALTIME, &now);
@@ -86,7 +86,8 @@ static inline struct made made_new(const struct made *by, struct cert_spec cert_
         made_extend(m.cert, issuer, NID_basic_constraints, "critical,CA:TRUE");
     } else {
         made_extend(m.cert, issuer, NID_ext_key_usage,
-                    cert_spec.usage != NULL ? cert_spec.usage : "serverAuth,clientAuth");
+                    cert_spec.usage != NULL ? cert_spec.usage
+                                            : "serverAuth,clientAuth");
     }
     if (cert_spec.raw_uri.len > 0) {
         made_name_raw(m.cert, cert_spec.raw_uri);
@@ -99,7 +100,8 @@ static inline struct made made_new(const struct made *by, struct cert_spec cert_
 
 static inline struct made made_authority(void)
 {
-    return made_new(NULL, (struct cert_spec){.is_authority = true, .until_s = 900 * DAY_S});
+    return made_new(NULL,
+                    (struct cert_spec){.is_authority = true, .until_s = 900 * DAY_S});
 }
 
 /* Returns a copy of a CA certificate with the same key and different dates. */

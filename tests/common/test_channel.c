@@ -189,8 +189,8 @@ static void garbage_and_endless_handshakes_are_refused(void **state)
 
 static void a_client_verifies_ca_host_and_node_uri(void **state)
 {
-    struct made user =
-        made_new(&ca, (struct cert_spec){.names = "URI:kvd://prod/user/a,DNS:localhost"});
+    struct made user = made_new(
+        &ca, (struct cert_spec){.names = "URI:kvd://prod/user/a,DNS:localhost"});
 
     (void)state;
     assert_false(dial(with_file, "10.0.0.9"));
@@ -272,9 +272,9 @@ static void rejects_invalid_client_certificates(void **state)
 
     assert_true(come(ca,
                      (struct cert_spec){.names = "URI:https://x,URI:kvd://prod/root",
-                                   .common_name = "Ann B",
-                                   .from_s = 240,
-                                   .until_s = 240 + 31 * DAY_S},
+                                        .common_name = "Ann B",
+                                        .from_s = 240,
+                                        .until_s = 240 + 31 * DAY_S},
                      TLS_SERVES_CLIENTS));
     assert_int_equal(tls_peer(server.tls)->kind, TLS_ROOT);
     assert_string_equal(tls_peer(server.tls)->user, "ann_b");
@@ -317,8 +317,8 @@ static void presents_public_crt_to_clients_without_the_ca(void **state)
 
 static void a_ca_file_selects_the_certificate_that_it_can_verify(void **state)
 {
-    struct made company =
-        made_new(NULL, (struct cert_spec){.is_authority = true, .common_name = "company"});
+    struct made company = made_new(
+        NULL, (struct cert_spec){.is_authority = true, .common_name = "company"});
     struct made mid =
         made_new(&ca, (struct cert_spec){.is_authority = true, .common_name = "mid"});
     struct made face = made_new(&company, (struct cert_spec){.names = "DNS:localhost"});
@@ -359,9 +359,9 @@ static void a_login_expires_with_its_intermediate_ca(void **state)
     for (int has_expired = 0; has_expired < 2; has_expired++) {
         struct made mid =
             made_new(&ca, (struct cert_spec){.is_authority = true,
-                                        .common_name = "mid",
-                                        .from_s = -9 * DAY_S,
-                                        .until_s = has_expired ? -DAY_S : DAY_S});
+                                             .common_name = "mid",
+                                             .from_s = -9 * DAY_S,
+                                             .until_s = has_expired ? -DAY_S : DAY_S});
 
         made_dir("c", ca, mid, (struct cert_spec){.names = "URI:kvd://prod/root"});
         made_write_cert("c", "tls.crt", "a", mid);
@@ -387,8 +387,8 @@ static void cert_pair_write(const char *dir, const char *name, const char *mode,
 static void uses_the_renewal_of_a_ca_certificate(void **state)
 {
     struct made mid = made_new(&ca, (struct cert_spec){.is_authority = true,
-                                                  .common_name = "mid",
-                                                  .until_s = 800 * DAY_S});
+                                                       .common_name = "mid",
+                                                       .until_s = 800 * DAY_S});
     char why[TLS_WHY_BYTES];
     struct tls_signers signers;
 

@@ -185,12 +185,12 @@ static void expiry_covers_intermediates_and_follows_the_lifetime(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct made mid =
             made_new(&ca, (struct cert_spec){.is_authority = true,
-                                        .common_name = "mid",
-                                        .from_s = rows[i].mid_from * DAY_S,
-                                        .until_s = rows[i].mid_until * DAY_S});
+                                             .common_name = "mid",
+                                             .from_s = rows[i].mid_from * DAY_S,
+                                             .until_s = rows[i].mid_until * DAY_S});
         struct made leaf =
             made_new(&mid, (struct cert_spec){.names = NODE_1,
-                                         .until_s = rows[i].leaf_until * DAY_S});
+                                              .until_s = rows[i].leaf_until * DAY_S});
         long until_s = now_s + rows[i].until * DAY_S;
         long warn_at_s = now_s + rows[i].warn_at * DAY_S;
         struct tls_info f;

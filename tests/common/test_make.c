@@ -93,7 +93,8 @@ static void a_cluster_is_complete_and_not_backdated(void **state)
 
 static void reads_back_certificate_parameters(void **state)
 {
-    struct tls_cert_params o = {.name = {.kind = TLS_ROOT, .user = "ann", .from_ms = now_ms}};
+    struct tls_cert_params o = {
+        .name = {.kind = TLS_ROOT, .user = "ann", .from_ms = now_ms}};
 
     (void)state;
     assert_int_equal(tls_make_dir("dir", &o, "ann", why), 0);
@@ -107,7 +108,8 @@ static void reads_back_certificate_parameters(void **state)
 
 static void a_key_stays_unless_a_new_one_is_wanted(void **state)
 {
-    struct tls_cert_params o = {.name = {.kind = TLS_NODE, .node = 1, .from_ms = now_ms}};
+    struct tls_cert_params o = {
+        .name = {.kind = TLS_NODE, .node = 1, .from_ms = now_ms}};
     ino_t before = stat_of("dir/node1/tls.key").st_ino;
 
     (void)state;

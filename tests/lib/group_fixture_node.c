@@ -201,7 +201,7 @@ struct clock times_saved(const struct node *n, group_id group, raft_term term)
 }
 
 void times_check(struct node *n, group_id group, raft_term term,
-                const struct clock *clock)
+                 const struct clock *clock)
 {
     if (me != NULL && n == me->node && group == FAKE_GROUP) {
         stubs.seen_term = term;

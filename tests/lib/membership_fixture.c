@@ -545,10 +545,12 @@ int membership_setup(void **state)
     nodes_are(4);
     arena_init(&fixture.links.arena, 4096, 0);
     arena_init(&fixture.links.arena_out, 4096, 0);
-    return rpc_decoder_init(&fixture.links.decoder) | hash_check_new(&self->hash_check) |
-           balance_new(&self->balance) | reconcile_new(&self->reconcile) |
-           moves_new(&self->moves) | status_broadcast_new(&self->status_broadcast) |
-           node_lifecycle_new(&self->node_lifecycle) | replica_gc_new(&self->replica_gc);
+    return rpc_decoder_init(&fixture.links.decoder) |
+           hash_check_new(&self->hash_check) | balance_new(&self->balance) |
+           reconcile_new(&self->reconcile) | moves_new(&self->moves) |
+           status_broadcast_new(&self->status_broadcast) |
+           node_lifecycle_new(&self->node_lifecycle) |
+           replica_gc_new(&self->replica_gc);
 }
 
 int membership_teardown(void **state)

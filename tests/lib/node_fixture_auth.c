@@ -8,7 +8,8 @@ bool all_have_users(struct net *net, void *ctx)
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
         const struct auth *d = net->nodes[id].up ? net->nodes[id].node->auth : NULL;
 
-        if (d != NULL && (auth_table_is_stale(d) || (rev != NULL && d->users.rev < *rev))) {
+        if (d != NULL &&
+            (auth_table_is_stale(d) || (rev != NULL && d->users.rev < *rev))) {
             return false;
         }
     }

@@ -64,9 +64,10 @@ static void a_range_has_what_each_of_its_keys_has(void **state)
 
         buf_reset(&permissions);
         for (uint64_t left = prng_below(&prng, 12); left > 0; left--) {
-            user_permission_append(&permissions, (struct user_permission){
-                                                (uint16_t)(1 + prng_below(&prng, 7)),
-                                                word(prng_below(&prng, 21), rooms[0])});
+            user_permission_append(
+                &permissions,
+                (struct user_permission){(uint16_t)(1 + prng_below(&prng, 7)),
+                                         word(prng_below(&prng, 21), rooms[0])});
         }
         begin = word(prng_below(&prng, 85), rooms[0]);
         end = word(round % 4 == 0 ? 0 : prng_below(&prng, 85), rooms[1]);
@@ -99,7 +100,8 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     user_encode(&row, &u);
     head = row.len;
     for (int i = 0; i < USER_PERMISSIONS_MAX; i++) {
-        user_permission_append(&row, (struct user_permission){USER_AUDIT, kv_bytes_str("p")});
+        user_permission_append(&row,
+                               (struct user_permission){USER_AUDIT, kv_bytes_str("p")});
     }
     for (size_t len = 0; len <= row.len; len++) {
         assert_int_equal(user_decode(kv_bytes(row.data, len), &back),
@@ -108,7 +110,8 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     user_encode(&again, &back);
     assert_true(kv_bytes_equal(buf_bytes(&again), buf_bytes(&row)));
     assert_true(back.per_s_max == UINT32_MAX && back.secrets[3].hash[31] == 7);
-    user_permission_append(&row, (struct user_permission){USER_READ, kv_bytes_str("p")});
+    user_permission_append(&row,
+                           (struct user_permission){USER_READ, kv_bytes_str("p")});
     assert_false(user_decode(buf_bytes(&row), &back));
     buf_close(&row);
     buf_close(&again);
@@ -222,8 +225,8 @@ static void rows_and_prefixes_have_a_greatest_length(void **state)
         while (b.len < USER_ROW_BYTES_MAX) {
             size_t len = KV_MIN(USER_ROW_BYTES_MAX + more - b.len - 4, sizeof zeroes);
 
-            user_permission_append(&b,
-                              (struct user_permission){USER_READ, kv_bytes(zeroes, len)});
+            user_permission_append(
+                &b, (struct user_permission){USER_READ, kv_bytes(zeroes, len)});
         }
         assert_int_equal(b.len, USER_ROW_BYTES_MAX + more);
         assert_int_equal(user_decode(buf_bytes(&b), &u), more == 0);
@@ -315,12 +318,12 @@ static void a_span_ends_after_its_widest_prefix_or_at_the_next(void **state)
     buf_init(&b, 1024);
     user_permission_append(&b, (struct user_permission){USER_WRITE, LITERAL("e")});
     for (size_t i = 0; i < KV_ARRAY_COUNT(prefixes); i++) {
-        user_permission_append(&b,
-                          (struct user_permission){USER_READ, kv_bytes_str(prefixes[i])});
+        user_permission_append(
+            &b, (struct user_permission){USER_READ, kv_bytes_str(prefixes[i])});
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_int_equal(user_span_find(buf_bytes(&b), USER_READ,
-                                      kv_bytes_str(rows[i].from), room, &until),
+                                        kv_bytes_str(rows[i].from), room, &until),
                          rows[i].is_allowed);
         assert_bytes(until, kv_bytes_str(rows[i].until));
     }

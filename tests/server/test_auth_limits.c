@@ -664,7 +664,7 @@ static void a_space_does_not_terminate_a_prefix(void **state)
     buf_init(&permissions, 100);
     buf_init(&row, 200);
     user_permission_append(&permissions,
-                      (struct user_permission){USER_READ, kv_bytes_str("a b\"")});
+                           (struct user_permission){USER_READ, kv_bytes_str("a b\"")});
     user_encode(&row, &(struct user){.permissions = buf_bytes(&permissions)});
     net_request_of(&q, RPC_USER_SET);
     q.key = kv_bytes_str("ann");

@@ -107,9 +107,11 @@ static void frames_are_ignored_before_bootstrap(void **state)
     assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
     assert_true(bootstrap_was_met(self, 3, 0xd3));
     assert_false(bootstrap_was_met(self, 3, 0xe3) || bootstrap_was_met(self, 1, 0xd1));
-    assert_false(bootstrap_cluster_reported(self, 3, 0xe3, 5) || bootstrap_cluster_reported(self, 1, 0xd1, 5));
+    assert_false(bootstrap_cluster_reported(self, 3, 0xe3, 5) ||
+                 bootstrap_cluster_reported(self, 1, 0xd1, 5));
     assert_false(bootstrap_is_ours(self, 5) || bootstrap_is_ours(self, 0));
-    assert_true(bootstrap_cluster_reported(self, 3, 0xd3, 5) && bootstrap_is_ours(self, 5));
+    assert_true(bootstrap_cluster_reported(self, 3, 0xd3, 5) &&
+                bootstrap_is_ours(self, 5));
 }
 
 static void a_full_disk_is_retried_and_an_io_error_halts(void **state)

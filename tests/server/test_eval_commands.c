@@ -283,10 +283,11 @@ static void every_command_reports_the_keys_that_it_accesses(void **state)
 
     buf_init(&permissions, 64);
     user_permission_append(&permissions,
-                      (struct user_permission){.actions = USER_ALL | USER_AUDIT,
-                                          .prefix = kv_bytes_str("{db")});
-    user_permission_append(&permissions, (struct user_permission){.actions = USER_WRITE,
-                                                        .prefix = kv_bytes_str("abc")});
+                           (struct user_permission){.actions = USER_ALL | USER_AUDIT,
+                                                    .prefix = kv_bytes_str("{db")});
+    user_permission_append(
+        &permissions,
+        (struct user_permission){.actions = USER_WRITE, .prefix = kv_bytes_str("abc")});
     for (size_t w = 0; w < KV_ARRAY_COUNT(wrappers); w++) {
         fake_eval_close(f);
         fake_eval_open(f);

@@ -17,9 +17,9 @@ static void more_of_the_others_are_right(void **state)
         uint64_t hashes[5];
         enum hash_check_verdict verdict;
     } rows[] = {
-        {{7, 7, 7, 7, 7}, HASH_CHECK_SAME},    {{7, 0, 0, 0, 0}, HASH_CHECK_SAME},
+        {{7, 7, 7, 7, 7}, HASH_CHECK_SAME},     {{7, 0, 0, 0, 0}, HASH_CHECK_SAME},
         {{0, 8, 8, 9, 0}, HASH_CHECK_SAME}, /* This replica lags. */
-        {{7, 8, 0, 0, 0}, HASH_CHECK_DIFFER},  {{7, 8, 9, 0, 0}, HASH_CHECK_DIFFER},
+        {{7, 8, 0, 0, 0}, HASH_CHECK_DIFFER},   {{7, 8, 9, 0, 0}, HASH_CHECK_DIFFER},
         {{7, 7, 8, 0, 0}, HASH_CHECK_DIFFER}, /* The other replica detects it. */
         {{7, 8, 8, 0, 0}, HASH_CHECK_OUTVOTED}, {{7, 7, 8, 8, 0}, HASH_CHECK_DIFFER},
         {{7, 7, 8, 8, 8}, HASH_CHECK_OUTVOTED}, {{7, 7, 7, 8, 8}, HASH_CHECK_DIFFER},

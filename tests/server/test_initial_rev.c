@@ -37,7 +37,8 @@ static void a_wrong_clock_counts_as_the_first_day(void **state)
     (void)state;
     assert_true(initial_rev_at(0) == first);
     assert_true(initial_rev_at(initial_rev_epoch_ms + 353 * day_ms) == first);
-    assert_true(initial_rev_at(initial_rev_epoch_ms + (354 + 20 * 365) * day_ms) == first);
+    assert_true(initial_rev_at(initial_rev_epoch_ms + (354 + 20 * 365) * day_ms) ==
+                first);
     assert_true(initial_rev_at(UINT64_MAX) == first);
 }
 

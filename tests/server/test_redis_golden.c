@@ -62,8 +62,9 @@ static void heard_show(struct reader *x, struct buf *out)
             x->clients[i] = NULL;
         }
     }
-    (void)snprintf(cluster, sizeof cluster, "%032llx",
-                   (unsigned long long)bootstrap_cluster_for_clients(x->net->nodes[1].node));
+    (void)snprintf(
+        cluster, sizeof cluster, "%032llx",
+        (unsigned long long)bootstrap_cluster_for_clients(x->net->nodes[1].node));
     rename_all(out, mark, cluster, "<cluster>");
 }
 

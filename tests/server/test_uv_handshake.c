@@ -107,8 +107,8 @@ static void the_newest_is_first_and_ports_take_turns(void **state)
         remote_init(&g[i], i == 0 ? node : root,
                     i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
-        ids[i] = all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS : i - 1]
-                     .sock->id;
+        ids[i] =
+            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS : i - 1].sock->id;
     }
     all->steps.is_open = true;
     uv_handshake_worker_wake(&all->steps);

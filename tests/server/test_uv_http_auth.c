@@ -50,7 +50,7 @@ static void secure(void)
     made_enter();
     made_dir("n", ca, ca,
              (struct cert_spec){.names = "URI:kvd://prod/node/1,DNS:localhost",
-                           .until_s = 99 * DAY_S});
+                                .until_s = 99 * DAY_S});
     made_dir("root", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     made_free(ca);
     root = made_context((struct tls_source){.dir = "root"});

@@ -30,8 +30,8 @@ static int setup(void **state)
     made_enter();
     ca = made_authority();
     foreign = made_new(NULL, (struct cert_spec){.is_authority = true,
-                                           .until_s = 800 * DAY_S,
-                                           .common_name = "other"});
+                                                .until_s = 800 * DAY_S,
+                                                .common_name = "other"});
     node_dir(ca);
     made_dir("root", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
@@ -169,8 +169,9 @@ static void certificate_expiry_is_logged_once_a_day(void **state)
         "renew prod\"\n");
     /* New files are validated at once. */
     sys.wall_ms = begin_ms;
-    made_dir("n", ca, ca,
-             (struct cert_spec){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
+    made_dir(
+        "n", ca, ca,
+        (struct cert_spec){.names = NODE_1, .from_s = -9 * DAY_S, .until_s = DAY_S});
     uv_tls_reload(tls);
     (void)logged();
     sweep_after(UV_TLS_POLL_MS);

@@ -158,7 +158,8 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
         }
     }
     if (d->is_admin) {
-        user_permission_append(&permissions, (struct user_permission){.actions = USER_ADMIN});
+        user_permission_append(&permissions,
+                               (struct user_permission){.actions = USER_ADMIN});
     }
     u.permissions = buf_bytes(&permissions);
     user_encode(out, &u);

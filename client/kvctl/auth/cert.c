@@ -313,7 +313,8 @@ void cert_copy_print(struct cert *c, const char *name, const char *files)
     char why[TLS_WHY_BYTES];
     struct tls_cert_params o;
 
-    if (tls_cert_params_read(cert_path(c, name), &o, why) != 0 || o.name.kind != TLS_NODE) {
+    if (tls_cert_params_read(cert_path(c, name), &o, why) != 0 ||
+        o.name.kind != TLS_NODE) {
         return;
     }
     o.hosts[strcspn(o.hosts, "+")] = '\0';

@@ -55,7 +55,7 @@ int permissions_parse(struct ctl *ctl, const char *word, struct user_permission 
     uint8_t *bytes = arena_alloc(&ctl->arena, len + 1);
 
     *out = (struct user_permission){(uint16_t)permissions_actions_parse(word, head),
-                               kv_bytes_str(prefix)};
+                                    kv_bytes_str(prefix)};
     if (strncmp(word, "like:", 5) == 0 && user_name_is_valid(out->prefix)) {
         return CTL_OK;
     }
@@ -216,7 +216,8 @@ const char *permissions_text(struct ctl *ctl, const struct user *u)
     struct buf b;
 
     buf_init(&b, (size_t)16 * USER_ROW_BYTES_MAX);
-    for (uint32_t i = 0; i < u->roles_count || user_permission_next(&rest, &grant); i++) {
+    for (uint32_t i = 0; i < u->roles_count || user_permission_next(&rest, &grant);
+         i++) {
         grant = i < u->roles_count ? (struct user_permission){0, u->likes[i]} : grant;
         buf_append(&b, "; ", i > 0 ? 2 : 0);
         buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, grant)));

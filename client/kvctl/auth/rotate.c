@@ -274,7 +274,8 @@ static int step_drop(struct cert *c, const uint8_t *hash)
     char why[TLS_WHY_BYTES];
     int status = nodes_check(c, hash, 3);
 
-    status = status != CTL_OK ? status : cert_status(tls_drop_other_cas(c->dir, why), why);
+    status =
+        status != CTL_OK ? status : cert_status(tls_drop_other_cas(c->dir, why), why);
     status = status != CTL_OK ? status : dirs_refresh(c, NULL);
     if (status == CTL_OK) {
         cert_print(c, "step 3 of 3: %s/ca.crt contains only the new CA", c->dir);
@@ -291,7 +292,8 @@ static int all_at_once(struct cert *c)
     int status = ca_add(c);
 
     status = status != CTL_OK ? status : key_promote(c);
-    status = status != CTL_OK ? status : cert_status(tls_drop_other_cas(c->dir, why), why);
+    status =
+        status != CTL_OK ? status : cert_status(tls_drop_other_cas(c->dir, why), why);
     status = status != CTL_OK ? status : newest_read(c, hash);
     if (status == CTL_OK) {
         cert_print(c, "%s/ca.key is the key of the new and only CA; keep a copy of it",

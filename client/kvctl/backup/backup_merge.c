@@ -132,7 +132,7 @@ void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes ne
 }
 
 bool backup_merge_barrier(struct backup_merge *m, const struct token_at *ats,
-                         uint32_t count)
+                          uint32_t count)
 {
     KV_ASSERT(m->phase == BACKUP_MOMENT);
     for (uint32_t i = 0; i < count; i++) {

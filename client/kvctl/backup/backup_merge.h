@@ -80,6 +80,6 @@ void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes ne
  * linearizable read that began in this phase. Returns false if the watch does not cover
  * one of the groups; the backup must then restart. */
 KV_MUST_CHECK bool backup_merge_barrier(struct backup_merge *m,
-                                       const struct token_at *ats, uint32_t count);
+                                        const struct token_at *ats, uint32_t count);
 
 #endif

@@ -322,7 +322,8 @@ int backup_take(struct backup *b)
         return ctl_fail(
             CTL_REFUSED,
             "the backup failed %d times because the groups changed or the nodes "
-            "discarded changes before kvctl received them. Run it closer to a node, or with --fast",
+            "discarded changes before kvctl received them. Run it closer to a node, "
+            "or with --fast",
             TAKE_TRIES);
     }
     if (status == CTL_OK && b->has_capped_ttl) {

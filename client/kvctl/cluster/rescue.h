@@ -69,7 +69,7 @@ struct rescue_report {
 };
 
 enum rescue_action {
-    RESCUE_KEEP, /* The group still has a write quorum. */
+    RESCUE_KEEP,     /* The group still has a write quorum. */
     RESCUE_CONTINUE, /* The group continues from one node's log. */
     RESCUE_RECREATE, /* No node has data of the group, so it restarts empty. */
 };

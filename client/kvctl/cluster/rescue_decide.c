@@ -336,7 +336,8 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
                 ? RESCUE_KEEP
                 : RESCUE_CONTINUE;
     if (g.way == RESCUE_CONTINUE && best->is_damaged) { /* No log can continue. */
-        io->groups[io->groups_count++] = (struct rescue_group){id, .way = RESCUE_RECREATE};
+        io->groups[io->groups_count++] =
+            (struct rescue_group){id, .way = RESCUE_RECREATE};
         return;
     }
     g.is_whole =

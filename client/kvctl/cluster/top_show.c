@@ -53,7 +53,8 @@ struct top_row top_row_of(const struct diag_report *now,
             row.behind = KV_MAX(row.behind, fault_tolerance_behind(view, x));
         }
     }
-    row.has_rates = n->answer == DIAG_RECEIVED && was != NULL && was->answer == DIAG_RECEIVED;
+    row.has_rates =
+        n->answer == DIAG_RECEIVED && was != NULL && was->answer == DIAG_RECEIVED;
     old = f->uptime_ms < old->uptime_ms ? &at_start : old;
     if (row.has_rates) {
         uint64_t ms = KV_MAX(f->uptime_ms - old->uptime_ms, 1);
@@ -71,9 +72,9 @@ struct top_row top_row_of(const struct diag_report *now,
 
 static const char *state_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_RECEIVED     ? "up"
+    return n->answer == DIAG_RECEIVED      ? "up"
            : n->answer == DIAG_UNSUPPORTED ? "says no more"
-                                       : "no answer";
+                                           : "no answer";
 }
 
 /* ---- JSON ---- */

@@ -88,8 +88,8 @@ const struct node_view *view_newest(const struct status *s);
 
 /* Sets *out to the first thing that keeps the cluster from matching the map of `epoch`
  * or a later map, such as "group 3 is being copied to node 4", or to "" if it matches.
- * `awaited` is a node that must have joined, 0 for none, or VIEW_AWAIT_ALL for all added
- * nodes. */
+ * `awaited` is a node that must have joined, 0 for none, or VIEW_AWAIT_ALL for all
+ * added nodes. */
 int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out);
 
 #endif

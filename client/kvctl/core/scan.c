@@ -60,7 +60,7 @@ size_t ctl_prefix_end(const char *prefix, uint8_t *out)
 }
 
 void ctl_resume_print(struct ctl *ctl, const struct ctl_progress *p, const char *done,
-               struct kv_view from)
+                      struct kv_view from)
 {
     fprintf(stderr, "kvctl: %llu keys were %s; resume with: --from '",
             (unsigned long long)p->count, done);

@@ -23,7 +23,7 @@ void ctl_progress_end(const struct ctl_progress *p);
 /* Prints to stderr how many keys are `done`, and the --from option that resumes at key
  * `from`. The key is quoted for a shell and escaped for ctl_unescape(). */
 void ctl_resume_print(struct ctl *ctl, const struct ctl_progress *p, const char *done,
-               struct kv_view from);
+                      struct kv_view from);
 
 /* Writes the exclusive upper bound of the keys with this prefix, at most strlen(prefix)
  * bytes. Returns the bound's length; 0 means that the range is unbounded. */

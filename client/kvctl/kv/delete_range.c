@@ -132,7 +132,8 @@ int ctl_del_range(struct ctl *ctl)
     ctl_progress_end(&d.progress);
     del_print(ctl, &d, status == CTL_OK);
     if (status != CTL_OK) {
-        ctl_resume_print(ctl, &d.progress, "confirmed deleted", kv_mem(d.begin, d.begin_len));
+        ctl_resume_print(ctl, &d.progress, "confirmed deleted",
+                         kv_mem(d.begin, d.begin_len));
         return status;
     }
     return d.progress.count > 0 ? CTL_OK : CTL_NO;

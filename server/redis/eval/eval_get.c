@@ -49,8 +49,7 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
         (void)fields_put_bytes(space + prefix, key);
         key = kv_bytes(space, prefix + key.len);
     }
-    if (!eval_may(r, USER_READ, key) ||
-        (w->has_user && eval_may(r, USER_AUDIT, key))) {
+    if (!eval_may(r, USER_READ, key) || (w->has_user && eval_may(r, USER_AUDIT, key))) {
         return false;
     }
     rc = w->get(w->ctx, ROW_KV, key, &r->arena, &row);
