@@ -219,8 +219,7 @@ static void unauthenticated_describe(const struct kv_conn *conn, char *why)
         (void)snprintf(
             why, CLIENT_CAUSE_MAX,
             "the certificate of %s predates kvctl user add or user cut, or the user "
-            "is a role or does not exist; for a new one, run: "
-            "kvctl cert user %s %s",
+            "is unknown or a role; for a new one: kvctl cert user %s %s",
             own->user, own->cluster, own->user);
         return;
     }

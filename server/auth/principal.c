@@ -469,8 +469,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
         return rpc_error_set(
             out_error, KV_EDENIED,
             "the certificate of %s predates kvctl user add or user cut, or the user "
-            "is a role or does not exist; for a new one, run: "
-            "kvctl cert user",
+            "is unknown or a role; for a new one: kvctl cert user",
             name->user);
     }
     return rpc_error_set(out_error, KV_EDENIED,

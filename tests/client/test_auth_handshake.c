@@ -274,8 +274,7 @@ static void explains_why_the_client_is_unauthenticated(void **state)
          FAILED(
              "DENIED",
              "the certificate of ann predates kvctl user add or user cut, or the user "
-             "is a role or does not exist; for a new one, run: "
-             "kvctl cert user prod ann")},
+             "is unknown or a role; for a new one: kvctl cert user prod ann")},
     };
 
     (void)state;
