@@ -33,7 +33,7 @@ start_with() { KVD_ARGS="--reserve-bytes 1M $*" up 1; }
 refused_without_journal() {
   cp -r "$data" "$work/copy" && rm "$work"/copy/log/*.journal || return 1
   ! "$BIN/kvd" --data-dir "$work/copy" --report 2> "$work/refusal" &&
-    grep 'newest commits is missing' "$work/refusal"
+    grep 'the journal with the newest commits is missing' "$work/refusal"
 }
 
 ok "a node starts" start_with --journal-bytes 16M

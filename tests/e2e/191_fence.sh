@@ -34,7 +34,7 @@ former=$(kvctl lock outer -- sh -c 'echo "$KVCTL_FENCE"')
 ok "a newer holder reads all groups, below another lock" kvctl lock outer -- kvctl lock inner -- kvctl count
 before=$(state)
 
-refusal='take the lock again'
+refusal='acquire the lock again'
 # is_refused WORDS...: below the former holder's lock alone, and below two more locks.
 is_refused() {
   KVCTL_FENCE=$former here kvctl "$@" 2>&1 | grep "$refusal" &&

@@ -7,7 +7,7 @@ ok "three nodes start" up 3
 set_all() { ctl cluster set-w 3 > "$work/set.out" 2> "$work/set.err"; }
 ok "W of all groups is 3" set_all
 ok "which says so" grep "group 1: W 3 of 3" "$work/set.out"
-ok "and warns" grep "one node that is down stops" "$work/set.err"
+ok "and warns" grep "one failed node blocks the group's writes" "$work/set.err"
 shows() { ctl status | grep -q "3 of 3"; }
 ok "kvctl status shows it" shows
 ok "a write is taken" ctl put k 1
@@ -23,6 +23,6 @@ ok "W goes down again" ctl --timeout 10s cluster set-w majority
 ok "a write can ask for all three" ctl --timeout 10s put --w 3 k 3
 cluster kill "$other"
 exits "which it does not get with a node down" 5 ctl --timeout 2s put --w 3 k 4
-ok "and is told how many hold it" grep "done, but of the 3 replicas asked for only 2" "$work/exits.out"
+ok "and is told how many hold it" grep "the write was applied, but --w requires 3 replicas and only 2 confirmed it" "$work/exits.out"
 is "but it is applied, and others go on" 4 ctl --timeout 10s get k
 done_testing

@@ -18,9 +18,9 @@ is "and sets all the same" x ctl get new
 exits "what is no revision is refused" 2 ctl put --if-rev x k 1
 is "with a key of its own it prints it once" 4 ctl getset k 5 --idem j1
 exits "and says so when it is asked again" 7 ctl getset k 5 --idem j1
-ok "in words" grep "the value before that is not kept" "$work/exits.out"
+ok "in words" grep "the previous value is not available" "$work/exits.out"
 exits "a cas, too" 1 ctl cas k a b --idem j2
 ctl put k 6
 again() { ctl cas k a b --idem j2 2>&1; [ $? -eq 1 ]; }
-is "does not take the key for gone" "kvctl: not swapped: k held another value" again
+is "does not take the key for gone" "kvctl: not swapped: k had another value" again
 done_testing

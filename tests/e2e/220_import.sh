@@ -117,8 +117,8 @@ exits "nor is what stands behind one" 7 ctl import "$work/nul.jsonl"
 
 { head -20 "$work/in.jsonl"; echo '{"key":"x"}'; tail -3 "$work/in.jsonl"; } > "$work/bad.jsonl"
 exits "a line without a value ends it" 7 ctl import "$work/bad.jsonl"
-ok "and is named" grep "line 21: it must have one of" "$work/exits.out"
-ok "with where to go on" grep -e "go on with: --skip 20" "$work/exits.out"
+ok "and is named" grep "line 21: the object must have exactly one of" "$work/exits.out"
+ok "with where to go on" grep -e "resume with: --skip 20" "$work/exits.out"
 ok "behind which the rest is taken" ctl import --skip 21 "$work/bad.jsonl"
 
 # What other programs make of a file, and what they dump themselves.
@@ -134,7 +134,7 @@ is "with its values decoded" 5 ctl get c/1
 echo '{"header":{"revision":2},"kvs":[{"key":"Zm9v","mod_revision":2,"lease":7,"value":"YmFy"}],"count":1}' > "$work/etcd.json"
 exits "that of etcd, too" 0 ctl import "$work/etcd.json" --leased
 is "keys as well" bar ctl get foo
-ok "what cannot be kept is said" grep "a lease, .*: 1, from line 1 on" "$work/exits.out"
+ok "what cannot be kept is said" grep "a lease (.*): 1, the first in line 1" "$work/exits.out"
 gzip -c "$work/one.jsonl" > "$work/one.gz"
 exits "a compressed file is refused" 7 ctl import "$work/one.gz"
 ok "in one line" grep -cx "kvctl: $work/one.gz is compressed by gzip; .*" "$work/exits.out"

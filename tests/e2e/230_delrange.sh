@@ -34,7 +34,7 @@ no_quorum() { # What a leader had in its log before it was alone may still be do
   case $? in 4 | 5) ;; *) return 1 ;; esac
 }
 ok "with two dead it is refused, or unknown" no_quorum
-ok "it says how many, and where to go on" grep "0 keys are certainly deleted; go on with: --from 'user/'" "$work/del.err"
+ok "it says how many, and where to go on" grep "0 keys were confirmed deleted; resume with: --from 'user/'" "$work/del.err"
 ok "the nodes come back" up 3
 ctl --timeout 20s del --prefix user/ --from user/ > "$work/rest.out" 2>&1
 is "and it goes on there" 0 count user/

@@ -53,7 +53,7 @@ echo "127.0.0.1:$(client_port 7)" > "$work/tree/cluster/endpoints"
 finds() {
   "$work/tree/build/kvctl" --timeout 100ms get k 2>&1 | grep ":$(client_port 7)" &&
     env -u BIN -u BUILD bash -c '. "$0"; "$BIN/kvctl" get k' "$work/tree/tests/e2e/lib.sh" 2>&1 |
-    grep 'cannot read which nodes to ask from .*/no-kvd.conf'
+    grep 'cannot read the endpoints from .*/no-kvd.conf'
 }
 ok "kvctl finds the cluster of its checkout, but not in a script" finds
 done_testing

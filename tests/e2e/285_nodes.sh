@@ -21,7 +21,7 @@ ok "keys are written" ctl import "$work/users.jsonl"
 # By hand, as an operator does it.
 ok "what would be done is only told" says "node 4 could be added" ctl node add --listen "127.0.0.1:$((PORT_BASE + 40))" --dry-run
 line=$(ctl node add --listen "127.0.0.1:$((PORT_BASE + 40))" --zone b | sed -n 's/^start there:  kvd //p')
-ok "a node that is to come is seen" within 15 status_says "added, not there yet"
+ok "a node that is to come is seen" within 15 status_says "added, not joined yet"
 read -r -a words <<< "${line/DIR/$work/n4}"
 "$BIN/kvd" "${words[@]}" 2> "$work/n4.log" &
 four=$!
@@ -29,7 +29,7 @@ ok "the line that was printed starts it, and it gets its share" within 30 status
 is "all keys are there" 300 keys
 ok "it leaves again, and all is whole without it" ctl node remove 4 --wait 1m
 ok "its process ends by itself" wait $four
-ok "and says why" grep -q "node 4 was removed: the cluster does without it" "$work/n4.log"
+ok "and says why" grep -q "node 4 was removed from the cluster" "$work/n4.log"
 is "all keys are there still" 300 keys
 
 # On one machine make does it.

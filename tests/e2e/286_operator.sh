@@ -26,29 +26,29 @@ seq 300 | sed 's/.*/{"key":"user\/&","value":"&"}/' > "$work/users.jsonl"
 ok "keys are written" ctl import "$work/users.jsonl"
 
 ok "a node that is well is not replaced" within 15 prints 4 \
-  "refused: node 3 is up and its disk is whole \(heard $span ago\)\. To empty it first: kvctl node remove 3" \
+  "refused: node 3 is up with its data intact \(last contact $span ago\); to move its replicas away, run: kvctl node remove 3" \
   ctl node replace 3
 ok "nor removed, if nobody can take its replicas" prints 4 \
-  "refused: 3 nodes for 3 replicas: nobody can take those of node 2\. Add one: kvctl node add   or keep fewer: kvctl cluster set-replicas 1" \
+  "refused: 3 nodes for 3 replicas: no other node can take the replicas of node 2; first run kvctl node add, or: kvctl cluster set-replicas 1" \
   ctl node remove 2
 lose 3
 ok "status shows an empty disk" within 30 prints 1 \
   "3 +$(address 30) +empty disk \(mounted\?\): kvctl node replace 3 .*" ctl status
 ok "one command lets it in" within 30 prints 0 \
-  "node 3: new disk admitted; 9 replicas \($size\) are copied to it, 2 at a time, about $span\. Look: kvctl moves" \
+  "node 3: new disk admitted; 9 replicas \($size\) are copied to it, 2 at a time, in about $span; see: kvctl moves" \
   ctl node replace 3 --timeout 30s
 ok "the moves end" prints 0 "done" ctl moves --wait 2m
-ok "and none is left" within 15 prints 0 "nothing moves" ctl moves
+ok "and none is left" within 15 prints 0 "no replica moves in progress" ctl moves
 
 # Two more nodes, and each write on all replicas.
 ok "the cluster grows to five" env NODES=5 REPLICAS=3 scripts/cluster.sh up
 ok "until all is in its place" ctl moves --wait 2m
 ok "what a removal takes is told" prints 0 \
-  "moves [4-7] of 24 replicas \([0-9]+ %, $size\) to nodes? [1345 ]+, hands [0-9] leaders? over; then node 2 may be stopped" \
+  "moves [4-7] of 24 replicas \([0-9]+ %, $size\) to nodes? [1345 ]+ and transfers [0-9] leaders?; then node 2 may be stopped" \
   ctl node remove 2 --dry-run
 ok "W is set by hand" ctl cluster set-w 3 --timeout 30s
 ok "and not guessed for five" within 15 prints 4 \
-  "refused: W is 3 of 3 in groups 1 to 8, set by hand\. Say what it shall be of 5: --w majority \| 3 \| 4 \| 5" \
+  "refused: W is explicitly set to 3 of 3 in groups 1 to 8; choose W for 5 replicas with --w majority \| 3 \| 4 \| 5" \
   ctl cluster set-replicas 5 --dry-run
 lose 3
 ok "a disk that writes need is not given up unasked" within 30 prints 4 \
@@ -64,7 +64,7 @@ ok "another machine takes over the id" within 30 prints 0 \
 line=$(ctl node replace 3 --with "$(address 70)")
 is "asked again, the line is the same" "$line" cat "$work/said"
 ok "a move that is stuck says why" within 60 prints 1 \
-  "r[1-8] +replica of group [1-8] +- +n3 +- +- +STUCK for $span: node 3 has not come yet\. Start it" ctl moves
+  "r[1-8] +replica of group [1-8] +- +n3 +- +- +STUCK for $span: node 3 has not joined yet; start it" ctl moves
 read -r -a words <<< "${line#*kvd }"
 "$BIN/kvd" "${words[@]/DIR/$work/n3}" 2> "$work/n3.log" &
 three=$!
@@ -72,14 +72,14 @@ ok "it comes, and gets everything" ctl moves --wait 2m
 ok "status has its new address" within 15 prints 0 "3 +$(address 70) +up .*" ctl status
 
 # It fails there, and nobody comes to help.
-ok "healing is set" prints 0 "the replicas of a node that is silent for 30 min are made elsewhere" \
+ok "healing is set" prints 0 "the replicas of a node that is unreachable for 30 min are rebuilt on other nodes" \
   ctl cluster set-heal 30m --timeout 30s
 kill -9 $three
 wait $three 2> /dev/null
 ok "status says when" within 30 prints 1 \
-  "3 +$(address 70) +down for $span, heals in 29 min \(set-heal 30 min\) .*" ctl status
+  "3 +$(address 70) +down for $span, healing starts in 29 min \(set-heal 30 min\) .*" ctl status
 ok "sooner" ctl cluster set-heal 2s --timeout 30s
-ok "its replicas are made elsewhere" within 60 prints 1 "3 +$(address 70) +away: .*" ctl status
+ok "its replicas are made elsewhere" within 60 prints 1 "3 +$(address 70) +down, replicas moved to other nodes; .*" ctl status
 ok "until all are whole" ctl moves --wait 2m
 ok "off" ctl cluster set-heal off --timeout 30s
 ok "it is forgotten" ctl node remove 3 --wait 2m --timeout 30s
@@ -87,7 +87,7 @@ is "all keys are there" 300 keys
 
 for node in 2 4 5; do cluster stop $node; done
 ok "without a majority the refusal names the last resort" within 60 prints 4 \
-  "refused: meta and groups .* have 1 of 4 voters\. Start 2 or 4 or 5 with its old disk; if all are lost: kvctl rescue" \
+  "refused: meta and groups .* have only 1 of 4 voters; start node 2 or 4 or 5 with its old disk or, if all are lost, see: kvctl help rescue" \
   ctl node replace 2 --timeout 2s
 ok "metrics count moves" prints 0 'kvd_moves\{state="stuck"\} 0' curl -fsS "http://$(address 12)/metrics"
 done_testing

@@ -28,7 +28,7 @@ ok "three nodes grow to five" says "the replication factor is 5" up 5
 ok "and two may die at once" survives 1 2
 ok "each group has five voters" within 60 groups_have "3 of 5"
 ok "node remove lowers the factor" says "factor drops from 5 to 3" remove 5
-ok "down to the single node that the cluster began with" says "drops from 3 to 1, so no node may fail" remove 2 3 4
+ok "down to the single node that the cluster began with" says "drops from 3 to 1, which tolerates no node failure" remove 2 3 4
 ok "which has all keys" every_group_serves
 cluster wipe > /dev/null
 
@@ -58,7 +58,7 @@ cluster wipe > /dev/null
 
 ok "three nodes start" up 3
 ok "set-replicas fixes the factor that they have" \
-  says "no longer follows the nodes" ctl --timeout 60s cluster set-replicas 3
+  says "stops following the cluster's size" ctl --timeout 60s cluster set-replicas 3
 ok "they grow to five" says "the replication factor is 3" up 5
 ok "each group has three voters" groups_have "2 of 3"
 cluster wipe > /dev/null

@@ -105,7 +105,7 @@ ok "node 3, too" replace 3 "$BIN"
 ok "the last old one restarts, and leads no more" replace 2 "$old"
 if [ "$new_level" -gt "$old_level" ]; then
   ok "the level stays while it runs" within 30 refuses \
-    "refused: node 2 runs $release (level $old_level). Restart it with the new kvd, then again; if it is dead: --without 2"
+    "refused: node 2 runs $release (feature level $old_level); restart it with the new kvd and try again, or if it is permanently down, add --without 2"
 else
   ok "the mixed cluster is at level $old_level" level "$old_level"
 fi

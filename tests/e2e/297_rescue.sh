@@ -38,7 +38,7 @@ cp "$work/exits.out" "$work/said"
 ok "the error shows how to make the report" grep -q 'kvd --data-dir DIR --report > n3.json' "$work/said"
 ok "a plan is made" told "kvctl rescue plan"
 cp "$work/ok.out" "$work/said"
-ok "kvctl warns about lost writes" grep -q 'Acknowledged writes that only lost nodes had are gone' "$work/said"
+ok "kvctl warns about lost writes" grep -q 'Acknowledged writes that only the lost nodes stored are lost' "$work/said"
 ok "the plan is applied" told "kvd --data-dir DIR --rescue"
 ok "applying it again succeeds" told "kvd --data-dir DIR --rescue"
 

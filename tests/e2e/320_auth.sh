@@ -30,9 +30,9 @@ all_up() { root --timeout 2s count && root status; }
 # ---- one command makes all, and says what to start ----
 
 says "cert create says what it made, and what comes next" 0 \
-  "far/ca.key    signs everything: keep it off the nodes, and keep a copy
+  "far/ca.key    signs all certificates: keep it off the nodes, and keep a copy
 far/node1/    for 10.0.0.1, until 20*
-far/root/     for you: every right, until 20*; again with: kvctl cert root far
+far/root/     for you: all permissions, until 20*; reissue with: kvctl cert root far
 Next, for each node:
   scp -rp far/node1 10.0.0.1:/etc/kvd/tls
   kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster 1=10.0.0.1:7410:7411,2=10.0.0.2:7410:7411,3=10.0.0.3:7410:7411
@@ -55,19 +55,19 @@ secret, shown only now: kvd_*    On shop's machine: kvctl login 'kvds://shop@127
 secret_of added > secret
 secret=$(cat secret)
 url=$(grep -o "kvds://[^']*" added)
-says "a second add changes nothing" 1 "kvctl: the user shop exists; *" kvctl user add shop admin
+says "a second add changes nothing" 1 "kvctl: user shop already exists; *" kvctl user add shop admin
 echo kvd_wrong > wrong
 says "a wrong secret" 6 "kvctl: DENIED wrong user or secret" kvctl login "$url" --secret-file wrong
 printf '\xef\xbb\xbf%s\r\n' "$secret" > saved
-says "login takes a file as Windows saves it" 0 'kvctl uses the context "shop" from now on, as shop' \
+says "login takes a file as Windows saves it" 0 'kvctl now uses the context "shop", as shop' \
   kvctl login "$url" --secret-file saved --context shop
 is "only he can read his secret" "700 600" sh -c 'stat -c %a config/kvctl/shop config/kvctl/shop/secret | xargs'
 ok "he writes under his prefix" kvctl put shop/a 1
 says "and not elsewhere" 6 \
-  "kvctl: DENIED shop may not write pay/7. An administrator can allow it: kvctl user allow shop write:pay/" \
+  "kvctl: DENIED user shop lacks the write permission on pay/7; grant it with: kvctl user allow shop write:pay/" \
   kvctl put pay/7 x
 says "a range is refused, not filtered" 6 \
-  "kvctl: DENIED shop may read only a part of this range: rates/ shop/. Try: kvctl range --prefix shop/" kvctl range
+  "kvctl: DENIED user shop may read only part of this range: rates/ shop/; try: kvctl range --prefix shop/" kvctl range
 says "so is a watch" 6 "kvctl: *DENIED*shop may not * pay/7*" kvctl watch pay/7
 exits "a benchmark" 6 kvctl bench --clients 1 --count 5 --warmup 0
 echo '{"key":"pay/7","value":"x"}' > lines
@@ -77,10 +77,10 @@ root put pay/7 paid
 root user allow shop read:pay/ > /dev/null
 is "an allowed right counts at once" paid kvctl get pay/7
 says "user can says by what" 0 "yes: read pay/" root user can shop read pay/7
-says "or what he has" 1 "no, not write. shop: *; read pay/" root user can shop write pay/7
+says "or what he has" 1 "no: write is denied. shop: *; read pay/" root user can shop write pay/7
 root user revoke shop read:pay/ > /dev/null
 exits "a revoked one is gone at once" 6 kvctl get pay/7
-says "a mistyped revoke is noticed" 1 "kvctl: shop has no right written as read:pya/; *" root user revoke shop read:pya/
+says "a mistyped revoke is noticed" 1 "kvctl: user shop has no permission that exactly matches read:pya/; *" root user revoke shop read:pya/
 
 root user add web all:web/ --no-login > /dev/null
 echo 'a password, with : and @' > password
@@ -91,7 +91,7 @@ ann() { kvctl --endpoints "${url/shop@/ann@}" --secret-file password "$@"; }
 ok "she has the rights of her role" ann put web/a 1
 says "and administers" 0 "shop: *; at each node 1000 requests/s, 50 connections" \
   ann user limit shop --limit 1000/s --connections 50
-says "what remains after a revoke is said" 0 "*ann still has read:web/x, by: read web/, like web" \
+says "what remains after a revoke is said" 0 "*ann still has read:web/x through: read web/, like web" \
   root user revoke ann read:web/x
 says "a role has no secret" 1 "kvctl: web is a role*" root user secret web
 says "nor goes while others are like it" 4 "refused: *" root user del web
@@ -109,17 +109,17 @@ ok "so has that of a watch" within 30 heard || kill $watcher
 wait $watcher
 ps_clean() { ann lock web/l -- sh -c '! cat /proc/$PPID/cmdline /proc/$$/cmdline | grep -aFf password'; }
 ok "and no command line has it" ps_clean
-says "a context's login goes to no other address" 6 "kvctl: --context shop is not used: *wants TLS*" \
+says "a context's login goes to no other address" 6 "kvctl: ignoring --context shop: *wants TLS*" \
   kvctl --context shop --endpoints "kvd://$one" get shop/a
 
 # ---- refusals ----
 
 says "no login" 6 "kvctl: DENIED log in first: kvctl login kvds://USER@$one" \
   kvctl --endpoints "kvds://$one/?ca=prod/ca.crt" get a
-says "no TLS" 6 "kvctl: $one wants TLS; write kvds://$one. What you sent could be read on the way" \
+says "no TLS" 6 "kvctl: $one wants TLS; write kvds://$one instead. The request was sent unencrypted" \
   kvctl --endpoints "$one" get a
 says "a secret on the command line" 2 \
-  "kvctl: a secret on the command line can be read by everybody on this machine; use kvctl login, or KVCTL_ENDPOINTS" \
+  "kvctl: a secret on the command line is visible to all users of this machine; use kvctl login or KVCTL_ENDPOINTS" \
   kvctl --endpoints "kvds://shop:kvd_wrong@$one" get a
 as_shop() { KVCTL_ENDPOINTS="kvds://shop:$1@$one/?ca=prod/ca.crt" kvctl get shop/a; }
 is "in the environment it is taken" 1 as_shop "$secret"
@@ -130,13 +130,13 @@ kvd --id 1 --data-dir lone --tls prod/node1 --http "127.0.0.1:$(http_port 4)" \
 lone=$!
 within 30 curl -fs "http://127.0.0.1:$(http_port 4)/livez"
 says "a name that the certificate lacks" 6 \
-  "kvctl: the certificate of 127.0.0.9 is for 127.0.0.2 *. Make one that names it: kvctl cert node prod 1 127.0.0.2+127.0.0.9" \
+  "kvctl: the certificate of 127.0.0.9 is valid for 127.0.0.2 *; add this host with: kvctl cert node prod 1 127.0.0.2+127.0.0.9" \
   kvctl --endpoints "kvds://127.0.0.9:$(client_port 4)/?ca=prod/ca.crt" get a
 kill $lone
 says "kvd without --tls, not on loopback" 2 \
-  "kvd: --listen 10.0.0.1:7410: is no loopback address, so anybody could read and write all data. Add --tls DIR (kvctl cert create makes it), or --insecure in a network that you trust*" \
+  "kvd: --listen 10.0.0.1:7410: not a loopback address, so anyone who can connect could read and write all data; add --tls DIR (from kvctl cert create), or --insecure on a trusted network*" \
   timeout 20 kvd --id 1 --data-dir none --listen 10.0.0.1:7410
-says "kvd with another node's folder" 2 "kvd: --tls prod/node2: tls.crt is that of node 2, and --id says 1; copy the folder of node 1*" \
+says "kvd with another node's folder" 2 "kvd: --tls prod/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1*" \
   timeout 20 kvd --id 1 --data-dir none --tls prod/node2 --listen "127.0.0.1:$(client_port 5)"
 
 # ---- others' clients ----
@@ -187,13 +187,13 @@ is "one that is made right after it counts" 1 kvctl --context prod/user-shop get
 root user del shop > /dev/null
 exits "until he is deleted" 6 kvctl --context prod/user-shop get shop/a
 root user add shop all:shop/ > /dev/null
-says "nor does it count for the next of his name" 6 "*is older than kvctl user add*" kvctl --context prod/user-shop get shop/a
+says "nor does it count for the next of his name" 6 "*predates kvctl user add*" kvctl --context prod/user-shop get shop/a
 root user cut node/3 > /dev/null 2>&1
-is_out() { root status | grep 'the others do not hear node 3: its certificate may be cut'; }
+is_out() { root status | grep 'the other nodes receive nothing from node 3: its certificate may be revoked'; }
 ok "a node that is cut is out, and status says so" within 60 is_out
 says "cert renew says what to copy, for the named node only" 0 "prod/node3/*
-Next (kvd takes it after 10 s, or at SIGHUP):
-  cp -p prod/node3/? DIR/    unless it runs with --tls prod/node3" kvctl cert renew prod node3
+Next (kvd reloads the files after 10 s, or on SIGHUP):
+  cp -p prod/node3/? DIR/    unless the node runs with --tls prod/node3" kvctl cert renew prod node3
 kill -HUP "${pids[2]}"
 is_in() { ! is_out && all_up; }
 ok "with a new certificate it is in again" within 60 is_in
@@ -202,7 +202,7 @@ exits "and is out" 6 root status
 kvctl cert root prod --for ann > /dev/null
 ok "until cert root, which renews his context" root user list
 kvctl cert node prod 2 --ttl 30d > /dev/null
-warned() { root status > warnings && grep 'the authority ends 20.*: kvctl cert rotate prod' warnings && ! grep 'of node 2 ends' warnings; }
+warned() { root status > warnings && grep 'the CA certificate expires 20.*: kvctl cert rotate prod' warnings && ! grep 'of node 2 expires' warnings; }
 if command -v openssl > /dev/null; then
   openssl x509 -in prod/ca.crt -signkey prod/ca.key -days 5 -out prod/node2/ca.crt
   kill -HUP "${pids[1]}"
@@ -215,7 +215,7 @@ wait "${pids[2]}"
 read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created | sed -n 3p)
 "${line[@]}" --insecure --http "127.0.0.1:$(http_port 3)" < /dev/null >> log3 2>&1 &
 pids[2]=$!
-told() { root status 2>&1 | grep '^kvctl: node 3 runs, but .* does not speak TLS'; }
+told() { root status 2>&1 | grep '^kvctl: node 3 is running but .* does not speak TLS'; }
 ok "status does not call for starting a node that runs without TLS" within 30 told
 says "node add says how the node gets its certificate" 0 \
   "*kvctl cert node prod 4 127.0.0.5*kvd --data-dir DIR --listen 127.0.0.5:$port --tls /etc/kvd/tls --join 4.*" \
@@ -225,7 +225,7 @@ kill "${pids[@]}"
 wait "${pids[@]}"
 read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created)
 says "kvd without --tls, on data that has users" 7 \
-  "*kvd: --data-dir * has users, and without --tls everybody passes them by. Add --tls DIR, or --insecure*" \
+  "*kvd: --data-dir * has users, but without --tls clients are not authenticated; add --tls DIR, or --insecure*" \
   timeout 20 "${line[@]}" --http "127.0.0.1:$(http_port 1)"
 secret_of again | cat - secret password > secrets
 exits "no log, and no file of a node, has a secret" 1 grep -rlaFf secrets log? data?

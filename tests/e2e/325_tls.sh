@@ -30,7 +30,7 @@ serial() { shake "$(client_port 1)" 2> /dev/null | openssl x509 -noout -serial; 
 (cd "$work" && "$BIN/kvctl" cert create prod 127.0.0.1 127.0.0.1 127.0.0.1 &&
   "$BIN/kvctl" cert create other 127.0.0.1 --context none) > "$work/create.out" 2>&1 || cat "$work/create.out"
 
-ok "another node's folder is refused" says "^kvd: --tls $certs/node2: tls.crt is that of node 2, and --id says 1; copy the folder of node 1$" \
+ok "another node's folder is refused" says "^kvd: --tls $certs/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1$" \
   "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$certs/node2"
 exits "so is a folder that is not there, as a wrong setting" 2 "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$work/nowhere"
 ok "no data folder was made for those" test ! -e "$work/none"
@@ -42,7 +42,7 @@ start 3 --tls "$certs/node3" --insecure
 ok "a node that moves dials those without TLS plainly" within 60 all_ready
 ok "an open node answers TLS with an alert" says "alert handshake failure" shake "$(client_port 1)"
 ok "and so does its HTTP port" says "handshake failure" secure 1 /livez
-ok "every node names the open doors" within 30 says "door open at node 3" plain 1 '/readyz?verbose'
+ok "every node names the open doors" within 30 says "authentication is not required at node 3" plain 1 '/readyz?verbose'
 stop 2
 start 2 --tls "$certs/node2" --insecure
 has_links() { [ "$(metric 2 tls_handshakes_total)" -ge 1 ] && all_ready; }
@@ -55,8 +55,8 @@ stop 1
 start 1 --tls "$certs/node1"
 start 2 --tls "$certs/node2"
 ok "three locked nodes are ready" within 60 all_ready
-ok "no door is open any more" within 30 lacks "door open" plain 3 '/readyz?verbose'
-ok "the banner says whose certificate it is" grep -q "^  tls  *$certs/node1: kvd://prod/node/1, until 20" "$work/log1"
+ok "no door is open any more" within 30 lacks "authentication is not required" plain 3 '/readyz?verbose'
+ok "the banner says whose certificate it is" grep -q "^  tls  *$certs/node1: kvd://prod/node/1, expires 20" "$work/log1"
 
 # ---- openssl s_client ----
 port=$(client_port 1)
@@ -83,7 +83,7 @@ ok "and TLS 1.3" says "alert protocol version" shake "$(peer_port 1)" -tls1_2 -c
 # ---- curl ----
 is "/livez needs no login" ok secure 1 /livez
 is "nor does /readyz" ok secure 1 /readyz
-ok "/metrics does" says "^401 Unauthorized: log in first" secure 1 /metrics
+ok "/metrics does" says "^401 Unauthorized: authentication required" secure 1 /metrics
 ok "a wrong secret is refused" within 30 says "^401 Unauthorized: wrong user or secret" secure 1 /metrics --user 'ann:a chosen password'
 ok "a certificate logs in" says '^kvd_certificate_seconds\{file="tls.crt"\} [0-9]{9}$' secure 1 /metrics "${root[@]}"
 ok "/readyz?verbose checks the certificates" says '^\[\+\]certificates ok$' secure 1 '/readyz?verbose' "${root[@]}"
@@ -115,17 +115,17 @@ cp -a "$certs/node1" "$work/good"
 refused() { kill -HUP "${pids[1]}" && within 30 grep -q "tls=not_reloaded.*$1" "$work/log1" && [ "$(serial)" = "$before" ]; }
 { cat "$work/good/ca.crt"; head -c 300 "$work/good/ca.crt"; } > "$certs/node1/ca.crt"
 ok "half a copy is not taken" refused "ca.crt is truncated"
-ok "and /readyz says so" says 'certificates.*the new files were refused' plain 1 '/readyz?verbose'
+ok "and /readyz says so" says 'certificates.*the new certificate files were rejected' plain 1 '/readyz?verbose'
 cp "$work/good/ca.crt" "$certs/node1/"
 cp "$certs/node2/tls.key" "$certs/node1/"
-ok "nor a key that does not fit" refused "tls.key is not the key of tls.crt"
+ok "nor a key that does not fit" refused "tls.key does not match tls.crt"
 ok "both are counted" test "$(metric 1 tls_reloads_failed_total)" -ge 2
 cp "$work/good/tls.key" "$certs/node1/"
 "$BIN/kvctl" cert node "$certs" 1 127.0.0.1 > "$work/node.out" 2>&1 || cat "$work/node.out"
 openssl x509 -in "$certs/ca.crt" -signkey "$certs/ca.key" -days 31 -out "$certs/node1/ca.crt"
 is_new() { [ "$(serial)" != "$before" ]; }
 ok "files that have rested are taken without a signal" within 60 is_new
-ok "an end that is near is told" says "certificates ok, authority 31 days left: kvctl cert rotate prod" plain 1 '/readyz?verbose'
+ok "an end that is near is told" says "certificates ok, CA certificate expires in 31 days: kvctl cert rotate prod" plain 1 '/readyz?verbose'
 ok "also in the log" within 30 grep -q 'certificates=ending' "$work/log1"
 touch "$work/enough"
 wait $writer

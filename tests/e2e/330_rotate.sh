@@ -36,7 +36,7 @@ NGROUPS=2 up 3 > /dev/null
 bench_begin plain --endpoints "$(endpoints)"
 ok "SECURE=1 moves a cluster that runs" secure
 is "its door stays open for a program without a login" "moving moving moving" doors
-named() { ctl status | grep 'door open at node .; without a login come: 127.0.0.1'; }
+named() { ctl status | grep 'authentication is not required at node .; unauthenticated clients: 127.0.0.1'; }
 ok "which status names" named
 ok "and which goes on" goes_on
 ok "no request of it has failed" bench_end plain
@@ -86,15 +86,15 @@ cp "$prod/ca.crt" "$tls/ca.crt"
 shop rotated
 bench_begin old --context "$prod/user-shop"
 copy ca.crt 1 2
-ok "step 2 waits for the last node" step "not step 2 yet: node 3 does not know the new authority" --yes
+ok "step 2 waits for the last node" step "not ready for step 2: node 3 does not trust the new CA" --yes
 copy ca.crt 3
-ok "and for a word on the clients" step "not step 2 yet: clients without"
+ok "and for a word on the clients" step "not ready for step 2: clients without"
 ok "then all is signed anew" step "^step 2 of 3" --yes
 copy '*' 1 3
-ok "step 3 waits for the last node" step "not step 3 yet: node 2 has its old certificate"
+ok "step 3 waits for the last node" step "not ready for step 3: node 2 still has its old certificate"
 copy '*' 2
 ok "writes go on" goes_on "$prod/root"
-ok "and it waits for who comes by the old authority" step "not step 3 yet: at node . the old authority vouches"
+ok "and it waits for who comes by the old authority" step "not ready for step 3: node . still has .* connections with certificates of the old CA"
 ok "none of whose requests has failed" bench_end old
 ok "then the old authority goes" within 30 step "^step 3 of 3"
 ok "from each node" copy ca.crt 1 2 3
@@ -111,7 +111,7 @@ ok "--new begins with another" step "^step 1 of 3" --new
 copy ca.crt 1 2 3
 ok "which goes on as usual" step "^step 2 of 3" --yes
 cp -a "$prod/root" "$work/thief"
-ok "--now does all at once" step "the only authority" --now
+ok "--now does all at once" step "the new and only CA" --now
 copy '*' 1 2 3
 ok "the cluster comes back with it" within 60 kvctl --context "$prod/root" put a 1
 cp "$prod/ca.crt" "$work/thief/"

@@ -77,8 +77,8 @@ is_sealed() {
   lines=$(wc -l < "$data/audit/1.jsonl")
   admin=$(wc -l < "$data/audit/admin-1.jsonl")
   ctl audit check "$data" | diff - <(
-    echo "node 1, N.jsonl: n=1 to n=$lines are right; sealed up to n=$lines"
-    echo "node 1, admin-N.jsonl: n=1 to n=$admin are right; sealed up to n=$admin"
+    echo "node 1, N.jsonl: n=1 to n=$lines are intact; sealed up to n=$lines"
+    echo "node 1, admin-N.jsonl: n=1 to n=$admin are intact; sealed up to n=$admin"
   ) && return
   cluster start 1 && cluster wait && cluster stop 1
   return 1
@@ -90,14 +90,14 @@ ok "sha256sum comes to the same hashes" has_its_hashes "$data/audit/1.jsonl"
 # ---- what the check finds ----
 
 finds "a changed line" "admin-1.jsonl line 3: was changed" sed -i '3s/"who":"root"/"who":"ann"/' admin-1.jsonl
-finds "a removed line" "/1.jsonl line 2: before it 1 line was removed" sed -i 2d 1.jsonl
+finds "a removed line" "/1.jsonl line 2: 1 line was removed before it" sed -i 2d 1.jsonl
 finds "an added line" "/1.jsonl line 3: was added" sed -i '2a{"n":3}' 1.jsonl
 finds "an end that is cut off" "/1.jsonl line $lines: was removed" sed -i "${lines}d" 1.jsonl
 finds "a missing file" "admin-1.jsonl: is missing" rm admin-1.jsonl
 finds "all files missing" "has no audit files" rm 1.jsonl admin-1.jsonl
-finds "a changed line with all hashes made anew" "does not fit its seal" forge admin-1.jsonl s/read:pay/read:web/
-finds "files that pose as those of another folder" "of another data folder" forge_folder
-finds "files without their first lines" "line 1 of each file" sed -i 1d 1.jsonl admin-1.jsonl
+finds "a changed line with all hashes made anew" "does not match its seal" forge admin-1.jsonl s/read:pay/read:web/
+finds "files that pose as those of another folder" "belong to another data directory" forge_folder
+finds "files without their first lines" "line 1 of every file" sed -i 1d 1.jsonl admin-1.jsonl
 exits "a folder that is not there is a wrong argument" 2 ctl audit check "$work/none"
 is "as JSON" '"ok":true' bash -c "grep -o '\"ok\":[a-z]*' | sort -u" < <(ctl audit check "$data" -o json)
 

@@ -61,8 +61,8 @@ kill $writers
 wait $writers
 ok "it has all that was acknowledged before its moment, and nothing that began after it" \
   py judge "$work/moving" "$work/acked"
-ok "which it has said on stderr" grep -E '^[0-9]+ keys, [0-9]+ changes meanwhile, ' "$work/moving.err"
-says "a pipe is verified" 0 'whole: * keys, * changes meanwhile, *' verify - < "$work/moving"
+ok "which it has said on stderr" grep -E '^[0-9]+ keys, [0-9]+ changes during the backup, ' "$work/moving.err"
+says "a pipe is verified" 0 'verified: * keys, * changes during the backup, *' verify - < "$work/moving"
 cluster wipe > /dev/null
 
 # ---- all kinds of keys ----
@@ -117,20 +117,20 @@ is "and is right" "$(py sum "$work/export")" py sum "$work/again"
 says "a file replaces the old one" 0 '5??? keys, ?.? MB in *' slow backup "$file" --fast
 ok "and is whole" verify "$file"
 ok "also after Windows" verify - < <(printf '\xef\xbb\xbf' && sed 's/$/\r/' "$file")
-says "a cut one is not" 7 'kvctl: stdin: not whole: it stops behind line 812' verify - < <(head -n 812 "$file")
-says "nor one with another byte" 7 'kvctl: stdin: damaged: lines 1 to * are not as they were written' \
+says "a cut one is not" 7 'kvctl: stdin: incomplete: the file ends after line 812' verify - < <(head -n 812 "$file")
+says "nor one with another byte" 7 'kvctl: stdin: damaged: lines 1 to * do not match their checksum' \
   verify - < <(sed '100s/vv/vw/' "$file")
-says "a packed one is known" 7 '*it is packed*gzip -dc' verify - < <(gzip -1 < "$file")
+says "a packed one is known" 7 '*it is compressed*gzip -dc' verify - < <(gzip -1 < "$file")
 says "and an export" 7 '*kvctl import' verify "$work/export"
-says "no cluster is needed" 0 'whole: *' ctl_to "127.0.0.1:$(client_port 7)" backup verify "$file"
+says "no cluster is needed" 0 'verified: *' ctl_to "127.0.0.1:$(client_port 7)" backup verify "$file"
 
 # ---- what fails leaves the old file alone ----
 
 before=$(sha256sum "$file"*)
 limited() { (ulimit -f 500 && slow backup "$file"); }
-says "a file that cannot grow" 7 "kvctl: cannot write $file.part: File too large. No backup was made*" limited
+says "a file that cannot grow" 7 "kvctl: cannot write $file.part: File too large. No backup was written*" limited
 says "a full disk" 7 'kvctl: cannot write /dev/full: No space left on device*' slow backup /dev/full
-says "a folder that is not there" 7 'kvctl: cannot make *: No such file*' slow backup "$work/no/kvd.jsonl"
+says "a folder that is not there" 7 'kvctl: cannot create *: No such file*' slow backup "$work/no/kvd.jsonl"
 says "a cluster that is not there" 3 'kvctl: cannot reach *' ctl_to "127.0.0.1:$(client_port 7)" backup "$file"
 left() { slow backup - > >(head -c 1 > /dev/null); }
 says "a pipe whose reader has left" 7 'kvctl: cannot write to stdout: Broken pipe*' left
@@ -163,12 +163,12 @@ first=$(echo "$work"/all/*)
 touch "$work/all/notes.txt" "$work/all/kvd-20200101T000000.000Z-0123456789abcdef.jsonl"
 slow backup "$work/all" --keep 2 > /dev/null
 ok "--keep 2 keeps two" test -f "$first"
-says "and deletes the third" 0 '*, 1 older one deleted' slow backup "$work/all/" --keep 2
+says "and deletes the third" 0 '*, 1 older backup deleted' slow backup "$work/all/" --keep 2
 ok "which is the oldest" test ! -f "$first"
 is "other files stay, and the backups of other clusters" 4 sh -c 'ls "$1" | wc -l' - "$work/all"
-says "--keep needs a folder" 2 'kvctl: --keep is *' slow backup "$file" --keep 2
-says "and keeps one at least" 2 'kvctl: --keep is *' slow backup "$work/all/" --keep 0
-says "verify needs a file" 2 'kvctl: backup verify takes a file*' slow backup verify
+says "--keep needs a folder" 2 'kvctl: --keep must be *' slow backup "$file" --keep 2
+says "and keeps one at least" 2 'kvctl: --keep must be *' slow backup "$work/all/" --keep 0
+says "verify needs a file" 2 'kvctl: backup verify takes one file*' slow backup verify
 cluster wipe > /dev/null
 
 # ---- a secured cluster ----
@@ -181,11 +181,11 @@ saver() {
   KVCTL_ENDPOINTS="kvds://saver:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" \
     "$BIN/kvctl" --timeout 1m backup "$work/saved"
 }
-says "who may not read all is refused" 6 'kvctl: DENIED a backup needs all keys, *kvctl user allow saver read,watch: admin' saver
+says "who may not read all is refused" 6 'kvctl: DENIED a backup needs permission to read all keys, *kvctl user allow saver read,watch: admin' saver
 slow user allow saver read: > /dev/null
-says "and who may not see the users" 6 'kvctl: DENIED a backup needs the users, *' saver
+says "and who may not see the users" 6 'kvctl: DENIED a backup needs permission to read the users, *' saver
 slow user allow saver admin > /dev/null
-says "and who may not watch" 6 'kvctl: DENIED a backup needs a watch *' saver
+says "and who may not watch" 6 'kvctl: DENIED a backup needs permission to watch *' saver
 ok "he gets no file" test ! -e "$work/saved" -a ! -e "$work/saved.part"
 slow user allow saver read,watch: admin > /dev/null
 says "the rights that were named are enough" 0 '1 key, 1 user, *' saver

@@ -113,12 +113,12 @@ sum=$(sum_of < "$file")
 keys=$(sed -E ':a; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; ta' <<< "${sum% *}")
 head -n 8000 "$file" > "$work/cut"
 sed 's|"user/12345","value":"ann"|"user/12345","value":"anm"|' "$file" > "$work/flipped"
-says "a part of it is not" 7 "*not whole: it stops behind line 8*000" ctl backup verify - < "$work/cut"
+says "a part of it is not" 7 "*incomplete: the file ends after line 8*000" ctl backup verify - < "$work/cut"
 
 # ---- the drill ----
 
 says "a drill restores it here, and compares" 0 \
-  "restored into a node in $TMPDIR/kvd-drill.*: $keys keys in * s, read back, equal. Deleted" ctl backup drill "$file"
+  "restored into a temporary node in $TMPDIR/kvd-drill.*: $keys keys in * s, read back and verified. The node was deleted." ctl backup drill "$file"
 is "nothing is left of it" "" ls -A "$TMPDIR"
 noted() { ctl check --all | grep -i 'last drill' | grep '^ok'; }
 ok "the cluster knows of it" within 30 noted
@@ -127,13 +127,13 @@ says "a changed byte fails a drill" 7 "kvctl: */flipped: *" ctl backup drill "$w
 # ---- somebody has deleted keys ----
 
 says "a cluster with keys is not restored" 4 \
-  "refused: this cluster has keys, the first is \"*\". Restore into an empty one. To add to this one: kvctl import $file" slow restore "$file"
+  "refused: this cluster already has keys, starting with \"*\". Restore into an empty cluster, or add the keys to this one: kvctl import $file" slow restore "$file"
 ok "and stays open" slow put user/00003 newer
 slow del --prefix user/1 > /dev/null
 slow del seen > /dev/null
 says "a damaged backup is not imported" 7 "kvctl: */flipped: *" slow import "$work/flipped"
 is "not a key of it" 0 slow count --prefix user/1
-says "a prefix is put back where it is missing" 0 "kvctl: 10,000 keys imported; 9,999 there already" \
+says "a prefix is put back where it is missing" 0 "kvctl: 10,000 keys imported; 9,999 already present" \
   slow import "$file" user/ --missing
 is "what was written since stays" newer slow get user/00003
 exits "what was gone at the moment is not put" 1 slow get user/00001
@@ -149,8 +149,8 @@ slow backup "$work/other" --fast > /dev/null 2>&1
 
 ok "the cluster is wiped" nodes_end
 NGROUPS=16 ok "five nodes with 16 groups start" up 5
-says "a cut file is not restored" 7 "kvctl: */cut: not whole: *" slow restore "$work/cut"
-says "nor an export" 7 "kvctl: stdin is no backup: * kvctl import -" slow restore - <<< '{"key":"a","value":"1"}'
+says "a cut file is not restored" 7 "kvctl: */cut: incomplete: *" slow restore "$work/cut"
+says "nor an export" 7 "kvctl: stdin is not a backup: * kvctl import -" slow restore - <<< '{"key":"a","value":"1"}'
 says "nor what is compressed" 7 "kvctl: stdin is compressed by gzip; try: zcat FILE | kvctl restore -" \
   slow restore - < <(gzip -c "$work/cut")
 is "which leaves the cluster open and empty" 0 slow count
@@ -169,9 +169,9 @@ says "nobody reads" 4 "*being restored*" ctl --timeout 1s get paid
 says "not even what is stale" 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
 with_redis says "nor does a Redis client" 0 "*being restored*" redis_at 4 set intruder 1
 exits "another backup is refused" 4 slow restore "$work/other"
-says "the same one goes on, also from a pipe" 0 "kvctl: this backup is being restored here: going on
-restored $keys keys in * s, as of 20* UTC; read back, equal
-W was 2 of 3; *
+says "the same one goes on, also from a pipe" 0 "kvctl: resuming an interrupted restore of this backup
+restored $keys keys in * s, as of 20* UTC; read back and verified
+The write quorum (2 of 3) is not restored; *
 The cluster is open. *" ctl restore - < <(cat "$file")
 exported() { slow export | sum_of; }
 is "number and sum are the backup's" "$sum" exported
@@ -186,7 +186,7 @@ with_redis is "Bloom filters know their items" $'1001\n0\n1' filters
 # ---- what old clients still hold ----
 
 says "an old token is refused" '[247]' "*token*" slow get --level session --token "$work/token" seen
-says "an old position, too" 2 "*pos is none of this cluster*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
+says "an old position, too" 2 "*pos belongs to another cluster*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
 says "a write that is sent again" 0 "SESSION_EXPIRED*" numbered
 is "is not done twice" 5 slow get paid
 exits "an old revision does not fit" 1 slow put --if-rev "$rev" seen 2
@@ -204,18 +204,18 @@ slow put web/a 1 > /dev/null
 ok "its backup is taken" slow backup "$work/users"
 nodes_end
 next_second
-says "a drill needs no cluster" 0 "restored into a node in *: 1 key in * s, read back, equal. Deleted" \
+says "a drill needs no cluster" 0 "restored into a temporary node in *: 1 key in * s, read back and verified. The node was deleted." \
   "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port 1)" backup drill - < <(cat "$work/users")
 up 1 > /dev/null
 says "users are not dropped for a cluster without TLS" 4 "*the backup has 3 users, *" slow restore "$work/users"
 slow put newer 1 > /dev/null
-says "import leaves them out, and says so" 0 "kvctl: 1 key imported; 3 users left out: *" slow import "$work/users"
+says "import leaves them out, and says so" 0 "kvctl: 1 key imported; 3 users skipped: *" slow import "$work/users"
 nodes_end
 SECURE=1 ok "another secured node starts" up 1
 slow user add ops read:ops/ > /dev/null
 says "restore names the users" 0 "restored 1 key in *
-users, as they were then: web, ann. *
-users who stay as this cluster has them: ops
+restored users: web, ann. *
+users left unchanged in this cluster: ops
 *" ctl restore "$work/users"
 as_ann() {
   "$BIN/kvctl" --endpoints "kvds://ann@$(endpoints)/?ca=$CLUSTER_DIR/tls/ca.crt" --secret-file "$work/secret" --timeout 1m "$@"

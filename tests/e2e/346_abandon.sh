@@ -33,26 +33,26 @@ slow put --ttl 1h b old > /dev/null
 slow put c old > /dev/null
 ok "a backup is taken" slow backup "$file"
 id=$(sed -n '1s/.*"id":"\([0-9a-f]*\)".*/\1/p' "$file")
-says "an open cluster has nothing to give up" "0 *no restore is under way." slow restore --abandon
+says "an open cluster has nothing to give up" "0 *no restore is in progress." slow restore --abandon
 
 slow del a > /dev/null
 slow del c > /dev/null
 slow put --ttl 1h b mine > /dev/null
 ok "a key is locked in" close
-says "the restore does not go on over it" "4 refused: \"b\" was written before *: kvctl restore --abandon $id" slow restore "$file"
+says "the restore does not go on over it" "4 refused: key \"b\" was written before *: kvctl restore --abandon $id" slow restore "$file"
 says "without an id, --abandon names it" "4 refused: * kvctl restore --abandon $id" slow restore --abandon
 says "a wrong one is refused" "4 refused: * kvctl restore --abandon $id" slow restore --abandon 0000000000000002
 says "the cluster is still closed" "4 *being restored*" ctl --timeout 1s get b
-says "with the id it opens" "0 The cluster is open, as it is; *" slow restore --abandon "$id"
-says "which may be said twice" "0 *no restore is under way." slow restore --abandon "$id"
+says "with the id it opens" "0 The cluster is open with its current data; *" slow restore --abandon "$id"
+says "which may be said twice" "0 *no restore is in progress." slow restore --abandon "$id"
 is "the key is as it was" mine slow get b
 is "and alone" 1 slow count
-says "import adds the rest" "0 kvctl: 2 keys imported; 1 there already" slow import "$file" --missing
+says "import adds the rest" "0 kvctl: 2 keys imported; 1 already present" slow import "$file" --missing
 
 slow del c > /dev/null
 slow del b > /dev/null
 close
-says "over the backup's own keys a restore goes on" "0 *going on*restored 3 keys *" slow restore "$file"
+says "over the backup's own keys a restore goes on" "0 *resuming*restored 3 keys *" slow restore "$file"
 cluster down > /dev/null
 says "without a cluster it says so" "3 kvctl: cannot reach any endpoint: *HOST:PORT,..." ctl restore "$file"
 done_testing

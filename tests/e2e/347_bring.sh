@@ -45,20 +45,20 @@ if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
   etcd_start "$work/etcd"
   ok "etcd takes keys" etcd_fill
   is "they are imported, and what is left out is counted" \
-    "kvctl: 3,002 keys imported; 17 left out: they had a lease in etcd and would never end here (--leased takes them); 2 left out: a key has at most 480 bytes here, a value 1 MiB" from_etcd
+    "kvctl: 3,002 keys imported; 17 skipped: they had an etcd lease and would never expire in kvd (--leased imports them); 2 skipped: the key exceeds 480 bytes or the value exceeds 1 MiB" from_etcd
   is "byte for byte" "3002 True" same_as_etcd
   is "none had a lease" 0 ctl count --prefix leased/
   from_etcd leased/ --leased > /dev/null
   is "--leased takes those" 17 ctl count --prefix leased/
   etcdctl snapshot save "$work/snapshot.db" > /dev/null 2>&1
   exits "a snapshot is not read" 7 ctl import "$work/snapshot.db"
-  ok "but known" grep -x "kvctl: .* is a snapshot of etcd, .* etcdctl snapshot restore FILE .*" "$work/exits.out"
+  ok "but known" grep -x "kvctl: .* is an etcd snapshot, .* etcdctl snapshot restore FILE .*" "$work/exits.out"
   kill "$etcd_pid" && wait "$etcd_pid" 2> /dev/null
   ctl del --prefix e/1 > /dev/null
   etcdctl snapshot restore "$work/snapshot.db" --data-dir "$work/old" > /dev/null 2>&1
   etcd_start "$work/old"
   from_etcd e/ --missing > "$work/missing.out"
-  ok "the way that kvctl names leads to its keys" grep "1,000 keys imported; 2,002 there already" "$work/missing.out"
+  ok "the way that kvctl names leads to its keys" grep "1,000 keys imported; 2,002 already present" "$work/missing.out"
   kill "$etcd_pid" && wait "$etcd_pid" 2> /dev/null
 else
   skip_all 8 etcd "etcd or etcdctl is not there; run: make deps"
@@ -128,12 +128,12 @@ is "in one line" 1 wc -l < "$work/exits.out"
 # ---- Consul, which Debian lacks ----
 
 printf '[\n\t{\n\t\t"key": "c/",\n\t\t"flags": 0,\n\t\t"value": ""\n\t},\n\t{\n\t\t"key": "c/1",\n\t\t"flags": 42,\n\t\t"value": "YW5u"\n\t}\n]\n' > "$work/consul.json"
-is "Consul's export is imported" "kvctl: keys that had flags, which kvd does not keep: 1, from line 7 on
+is "Consul's export is imported" "kvctl: keys with flags (kvd does not store them): 1, the first in line 7
 kvctl: 2 keys imported" said ctl import - < "$work/consul.json"
 is "with its values" ann ctl get c/1
 (cd "$work" && echo '{}' > meta.json && tar czf consul.snap meta.json)
 exits "its snapshot is not read" 7 ctl import "$work/consul.snap"
-unpacked() { zcat "$work/consul.snap" | ctl import - 2>&1 | grep "stdin is a snapshot of Consul"; }
+unpacked() { zcat "$work/consul.snap" | ctl import - 2>&1 | grep "stdin is a Consul snapshot"; }
 ok "but known behind the zcat that kvctl names" unpacked
 
 # ---- people's own JSON: the line that kvctl names makes it fit ----

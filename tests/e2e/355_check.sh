@@ -32,10 +32,10 @@ SECURE=1 NGROUPS=2 up 5 > "$work/up.out" 2>&1 || cat "$work/up.out"
 ok "a new cluster needs nothing" within 60 prints 0 \
   "*ok * more: clocks within * ms, disks * % full, certificates * days, ...   (all: kvctl check --all)
 This cluster can lose 2 more nodes." ctl check
-ok "--all names what is in order" within 60 prints 0 "*ok 5 nodes up*ok doors are locked*" ctl check --all
+ok "--all names what is in order" within 60 prints 0 "*ok 5 nodes up*ok authentication is required*" ctl check --all
 ok "status ends with the same number" within 60 prints 0 "*
 This cluster can lose 2 more nodes." ctl status
-ok "a node may be stopped" within 60 prints 0 "The cluster is whole, and goes on without node 2." \
+ok "a node may be stopped" within 60 prints 0 "The cluster is healthy and stays available without node 2." \
   ctl check --without 2
 ok "the missing backup is a note" within 60 prints 0 "*-  there has been no backup yet * kvctl backup FILE*" ctl check
 within 60 ctl backup "$work/kvd.jsonl"
@@ -75,7 +75,7 @@ ok "one stands still: it falls again at once" spare_at_most 0
 ok "check names both, and what is at stake" within 60 prints 1 \
   "!  node 1 is down for *kvctl node replace 1
 !  node 4 is down for *
-!  no other node may fail: group meta would stop *
+!  no fault tolerance left: one more failure can stop group meta *
 This cluster cannot lose another node." ctl check
 ok "the cluster still writes" within 60 ctl put key 1
 ok "top goes on without them" within 60 prints 0 "*
@@ -83,7 +83,7 @@ ok "top goes on without them" within 60 prints 0 "*
 4  *no answer*" ctl top
 cluster kill 5
 ok "without a majority check still answers" within 60 prints 1 \
-  "!! groups meta 1 2 have no leader, and cannot be written*This cluster has too few healthy nodes." ctl check
+  "!! groups meta 1 2 have no leader and cannot accept writes*This cluster has too few healthy nodes." ctl check
 ok "and indeed no write is acknowledged" fails ctl put --timeout 500ms key 2
 ok "programs get the same" within 60 prints 0 "(False, 'bad', -1, 2, 'no-leader')" json \
   'j["ok"], j["worst"], j["spare"]["nodes"], j["spare"]["nodes_whole"], j["findings"][0]["id"]' ctl check
@@ -94,16 +94,16 @@ ok "with the nodes the findings go" within 60 prints 0 "*can lose 2 more nodes."
 
 within 60 ctl cluster set-w 5
 ok "where each write needs all nodes, none may fail" within 60 prints 0 \
-  "*-  no node may fail: *This cluster cannot lose another node." ctl check
-ok "nor be stopped" within 60 prints 1 "!  group 1 would stop without node 3*" ctl check --without 3
+  "*-  no fault tolerance: *This cluster cannot lose another node." ctl check
+ok "nor be stopped" within 60 prints 1 "!  group 1 would lose quorum without node 3*" ctl check --without 3
 within 60 ctl cluster set-w majority
 cluster stop 3 > /dev/null
 rm -rf "$CLUSTER_DIR/n3/data"
 cluster start 3 > /dev/null
 ok "a node with an empty disk does not count" within 60 prints 1 \
-  "*node 3 runs with an empty data folder*kvctl node replace 3*can lose 1 more node." ctl check
+  "*node 3 is running with an empty data directory*kvctl node replace 3*can lose 1 more node." ctl check
 ok "until it is replaced" within 60 ctl node replace 3 --wait 1m
-ok "and has everything" within 60 prints 0 "The cluster is whole*" ctl check --without 2
+ok "and has everything" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
 nodes_end || test_failed=1
 unset KVD_ARGS
 
@@ -121,7 +121,7 @@ if ! why=$(released_missing 0.1.0); then
   cluster stop 3 > /dev/null
   up 3 > /dev/null
   ok "a new one among them is found and asked" within 60 prints 0 \
-    "*nodes 1 2: up, but *several versions*kvctl check --all)" ctl check
+    "*nodes 1 2: up, but *mixed versions*kvctl check --all)" ctl check
   ok "also by top" within 60 prints 0 "*1  *says no more*3  *B" ctl top
   is "status names no number then" False json '"spare" in j' ctl status
   cluster wipe > /dev/null

@@ -13,9 +13,9 @@ traced() {
   shift 2
   ctl_at "$asked" --timeout 30s "$1" --trace "${@:2}" > "$work/out" 2> "$work/err" || return 1
   cat "$work/err"
-  grep -qxE "node $asked asked, $ms ms in all; node $node: queue $ms  disk $ms  peers $ms  apply $ms  answer $ms ms" \
+  grep -qxE "sent to node $asked, $ms ms total; node $node: queue $ms  disk $ms  peers $ms  apply $ms  answer $ms ms" \
     "$work/err" &&
-    awk '/ asked, / { sum = $11 + $13 + $15 + $17 + $19; exit !(sum > 0 && sum <= $4 + 0.1) }' "$work/err"
+    awk '/^sent to / { sum = $11 + $13 + $15 + $17 + $19; exit !(sum > 0 && sum <= $5 + 0.1) }' "$work/err"
 }
 # Through a node that does not lead, whoever leads just now.
 passed_on() {
@@ -51,7 +51,7 @@ ok "so have the other writes" others
 is "without --trace nothing is said" hello ctl_at 1 get secret-key
 ok "on stderr either" test ! -s "$work/is.err"
 TRACEPARENT=$'00-x\nforged=1' ok "a TRACEPARENT that is none is left out" traced 1 '[123]' put a 1
-ok "and kvctl says so" grep -q '^kvctl: TRACEPARENT is left out' "$work/err"
+ok "and kvctl says so" grep -q '^kvctl: ignoring TRACEPARENT' "$work/err"
 
 # ---- facts ----
 

@@ -39,7 +39,7 @@ states_are() { [[ $(states) =~ ^$1$ ]]; }
 # ---- by script ----
 
 exits "without a terminal and a script it does not start" 2 demo
-ok "and says what to do" grep "without one: kvctl demo --script" "$work/exits.out"
+ok "and says what to do" grep "for example: kvctl demo --script" "$work/exits.out"
 exits "a script is checked first" 2 demo --script 'k2 k6'
 exits "so is the number of nodes" 2 demo --nodes 4 --script q
 mkdir "$work/alone"
@@ -95,10 +95,10 @@ behind_its_back() {
 behind_its_back del
 is "keys that are deleted behind its back make the status 1" 1 echo $status
 ok "they are counted" grep -E ' ([1-9]|10) lost' "$work/out"
-ok "and the first is named" grep 'the key demo/0010. was gone' "$work/err"
+ok "and the first is named" grep 'key demo/0010. was missing' "$work/err"
 behind_its_back put other
 is "so do keys that are changed" 1 echo $status
-ok "and it says that" grep 'the key demo/0010. held another value' "$work/err"
+ok "and it says that" grep 'key demo/0010. had another value' "$work/err"
 
 # ---- kill -9 ----
 

@@ -92,9 +92,9 @@ ok "--check: a new node can start" says 0 '^This node can start' --data-dir "$wo
 is "and nothing was made" "" ls -A "$work/place"
 ok "wrong settings are status 2" says 2 'heartbeat-ms 150' --data-dir "$work/place" --heartbeat-ms 150
 ok "so are certificates that are missing" says 2 'tls.*/none' --data-dir "$work/place" --tls "$work/none"
-ok "a folder that cannot be made is 7" says 7 '^NO data: .* cannot make' --data-dir "$work/none/data"
+ok "a folder that cannot be made is 7" says 7 '^NO data: .* cannot create' --data-dir "$work/none/data"
 ok "as is a file in its place" says 7 '^NO data: .*Not a directory' --data-dir "$work/lines"
-ok "it does not go with --report" says 2 'leave one of them out' --data-dir "$work/place" --report
+ok "it does not go with --report" says 2 'omit one of them' --data-dir "$work/place" --report
 few_files() (
   [ "$(id -u)" -ne 0 ] || as=(setpriv --bounding-set -sys_resource) # Root would raise the limit.
   ulimit -n 900
@@ -108,7 +108,7 @@ else
 fi
 KVD_ARGS="--first-rev 4000000000000000" up 1 > /dev/null
 ok "a port that is taken is 3" says 3 '^NO ports' --data-dir "$work/place"
-ok "but not by the node of this very folder" says 0 '^A node runs on this' --data-dir "$CLUSTER_DIR/n1/data"
+ok "but not by the node of this very folder" says 0 '^A node is running on this' --data-dir "$CLUSTER_DIR/n1/data"
 
 # ---- kvctl finds the node of kvd.conf ----
 

@@ -29,7 +29,7 @@ added() { "$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port 2)" kv.add '{n}q
 ok "so does kv.add" added
 is "keys are in the order of their commits" a,b,c values '{n}q/'
 exits "a prefix without a tag is refused" 4 kvctl txn then add q/ a
-ok "with advice" says 'CROSS_SLOT.*give it a \{tag\}'
+ok "with advice" says 'CROSS_SLOT.*add a \{tag\}'
 first=$(kvctl queue push n once --idem order-1)
 is "a push that is repeated is the same job" "$first" kvctl queue push n once --idem order-1
 kvctl queue push n brief --ttl 100ms > /dev/null
@@ -63,7 +63,7 @@ exits "nor does a folder" 2 run kvctl queue work mail --count 1 -- "$work"
 exits "nor an empty word" 2 run kvctl queue work mail --count 1 -- ''
 is "a job that fails is tried again" $'1\n2\n3' run kvctl queue work mail --drain --tries 3 --backoff 10ms -- \
   sh -c 'kvctl txn --at-end then incr {mail}n 1; echo $KVCTL_TRY; exit 9'
-ok "and its worker says why" grep "job $id, try 3: status 9; it is dead" "$work/is.err"
+ok "and its worker says why" grep "job $id, attempt 3: exit status 9; marked as dead" "$work/is.err"
 exits "what it has noted is not done" 1 kvctl get '{mail}n'
 is "then it is dead" "$id"$'\tbad' kvctl queue dead mail
 is "until somebody retries it" 1 kvctl queue retry mail "$id"
@@ -74,7 +74,7 @@ is "hides no other" good run kvctl queue work mail --count 1 -- cat
 kvctl del --prefix '{mail}w/' > /dev/null
 exits "what cannot be done at the end fails the try" 0 run kvctl queue work mail --drain --tries 2 -- \
   kvctl txn --at-end then put half 1 then incr order/0 1
-ok "and says so" says "try 2: its txn --at-end was refused; it is dead"
+ok "and says so" says "attempt 2: its txn --at-end was rejected; marked as dead"
 exits "no part of it is done" 1 kvctl get half
 is "the dead can be dropped" $'1\n0' sh -c 'kvctl queue drop mail --all; kvctl count --prefix {mail}'
 exits "--at-end is for jobs" 2 kvctl txn --at-end then put a 1
@@ -98,7 +98,7 @@ kvctl queue push idle wake > /dev/null
 ok "and is woken" within 20 grep wake "$OUTSIDE/began"
 is "its job is at work" "ready 0  at work 1  later 0  dead 0" counts idle
 kill -TERM $worker
-within 30 grep 'ending behind job' "$work/idle.err"
+within 30 grep 'exiting after job' "$work/idle.err"
 touch "$OUTSIDE/go"
 wait $worker 2> /dev/null
 is "a signal lets it finish" "143 0" echo "$? $(kvctl count --prefix '{idle}')"
@@ -107,7 +107,7 @@ kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; sleep 100' 2> "$work/idl
 worker=$!
 within 30 grep long "$OUTSIDE/began"
 kill -TERM $worker
-within 30 grep 'ending behind job' "$work/idle.err"
+within 30 grep 'exiting after job' "$work/idle.err"
 kill -TERM $worker
 wait $worker 2> /dev/null
 is "a second one gives the job back, with its try" 1 run kvctl queue work idle --drain -- sh -c 'echo $KVCTL_TRY'
@@ -166,7 +166,7 @@ kvctl del --prefix '{kill}w/' > /dev/null
 run kvctl queue work kill --drain -- "$work/job.sh"
 kill -CONT $worker
 wait $worker
-ok "a worker that wakes up late ends nothing" grep 'another worker has taken it' "$work/late.err"
+ok "a worker that wakes up late ends nothing" grep 'another worker has taken over the job' "$work/late.err"
 
 # The end lies in the socket of a node that stands still when its worker dies.
 kvctl queue push kill unanswered > /dev/null
@@ -193,9 +193,9 @@ is "follow prints all in order" o1,o2,o3 sh -c 'kvctl follow orders --drain | cu
 exits "-- without a command moves no offset" 2 run kvctl follow orders --group odd --drain --
 exits "a false compare of --at-end ends a follower" 1 run kvctl follow orders --group odd --count 2 -- \
   kvctl txn --at-end if exists order/0 = false then put half 1
-ok "which names the job" says "job [0-9a-f]{18}: a compare of its txn --at-end was false; group odd goes on"
+ok "which names the job" says "job [0-9a-f]{18}: a comparison in its txn --at-end was false; group odd will resume"
 exits "so does what is refused" 4 run kvctl follow orders --group odd --drain -- kvctl txn --at-end then incr order/0 1
-ok "and names it" says "job [0-9a-f]{18}: its txn --at-end was refused"
+ok "and names it" says "job [0-9a-f]{18}: its txn --at-end was rejected"
 is "one whose offset is set meanwhile goes on from there" o1 run kvctl follow orders --group odd --drain -- \
   sh -c 'cat; kvctl put {orders}o/odd "$0" > /dev/null' "$last"
 project='v=$(cat); echo "$KVCTL_JOB" >> "$OUTSIDE/$0"; kvctl txn --at-end then add "{$0}q/" "$v"'

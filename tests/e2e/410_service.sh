@@ -40,7 +40,7 @@ ok "list says since when" grep -E '^10.0.0.7:80  since [0-9]' <(ctl service list
 ctl put $'{svc/web}/x\nevil' 1
 "${kvctl[@]}" service join web 10.0.0.8:80 --ttl 3s --check "test -e '$work/well'" 2> "$work/second.err" &
 second=$!
-ok "one whose check has never succeeded says so" within 20 grep 'is not listed yet' "$work/second.err"
+ok "one whose check has never succeeded says so" within 20 grep 'is not registered yet' "$work/second.err"
 ok "one whose check fails is not listed, nor a key that is no address" listed web 10.0.0.7:80
 touch "$work/well"
 ok "it is once that succeeds" within 20 heard '[10.0.0.7:80 10.0.0.8:80]'

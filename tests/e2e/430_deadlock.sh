@@ -47,7 +47,7 @@ victim() {
 }
 table() { ctl waits | plain; }
 
-is "nobody waits" "nobody waits" ctl waits
+is "nobody waits" "no clients are waiting" ctl waits
 
 party one 'lock b' 'lock a'
 party two 'lock a' 'lock b'
@@ -57,7 +57,7 @@ is "kvctl waits shows it" "WHO WAITS FOR HELD BY SINCE HOLDS
 HOST:PID lock, place 1 a HOST:PID 1.2 s b" table
 go two
 is "of two that wait for each other, one gives up and says why" '0 1
-kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, which you hold; gave up the place' victim one two
+kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, which you hold; stopped waiting' victim one two
 
 party x 'lock x' 'lock y'
 party y 'lock y' 'lock z'
@@ -69,7 +69,7 @@ within 60 waiting 2 && within 60 aged
 go z
 go behind
 is "a ring of three has one victim, who hears all of it" '0 0 1
-kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, held by "HOST:PID", who waits for L3, which you hold; gave up the place' victim x y z
+kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, held by "HOST:PID", who waits for L3, which you hold; stopped waiting' victim x y z
 is "who queues behind it stays" 0 ends behind
 
 party s1 'sem s 2' 'lock m'
@@ -83,7 +83,7 @@ go s2
 is "it is one when all its holders wait" "0 0 1" statuses s1 s2 m
 
 self() { ctl lock "$1" -- "$kvctl" lock "$1" --wait 100s -- true 2>&1; }
-is "a lock within itself; its name stays text" 'kvctl: lock a,1:\x1b[0m: deadlock: a,1:?[0m is held by you; gave up the place' self $'a,1:\e[0m'
+is "a lock within itself; its name stays text" 'kvctl: lock a,1:\x1b[0m: deadlock: a,1:?[0m is held by you; stopped waiting' self $'a,1:\e[0m'
 exits "KVCTL_UNDER that is none is passed over" 0 env KVCTL_UNDER='7:zz,,:' "$kvctl" lock a -- true
 
 # ---- while nodes die ----

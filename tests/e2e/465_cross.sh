@@ -41,7 +41,7 @@ says "JSON has the groups behind the old fields" 0 \
   '{"succeeded":true,"rev":*,"at":{*},"results":?{*},{*}?,"ats":?{"group":*},{"group":*}?,"tries":*,"waited_ms":*}' \
   txn -o json then get ann then get bob
 twice() { for _ in 1 2; do txn --idem pay-1 --token "$work/seen" then incr ann -5 then incr bob 5 || return; done; }
-says "with --idem it is done once" 0 '*done before*' twice
+says "with --idem it is done once" 0 '*has already applied*' twice
 seen() { for key in ann bob; do ctl_at 5 --timeout 60s get --level session --token "$work/seen" "$key"; done; }
 is "and its token stands for both groups" $'65\n85' seen
 
@@ -145,6 +145,6 @@ ok "a secured node starts" secure
 secret=$(ctl --timeout 60s user add shop all:ann read:bob | grep -o 'kvd_[A-Za-z0-9]*')
 shop() { KVCTL_ENDPOINTS="kvds://shop:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" "$BIN/kvctl" --timeout 60s txn "$@"; }
 ok "a user writes one key and compares another" within 30 shop if exists bob = false then put ann 1
-says "he is refused if he may not write one" 6 '*DENIED shop may not write bob*' shop then put ann 2 then put bob 2
+says "he is refused if he may not write one" 6 '*DENIED user shop lacks the write permission on bob*' shop then put ann 2 then put bob 2
 is "and nothing is written" $'1\n(not found)' txn then get ann then get bob
 done_testing

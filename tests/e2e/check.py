@@ -54,7 +54,7 @@ def balanced(bin_folder, cluster):
             (["status", "-o", "json"], lambda out, reached=reached: reached == sum(
                 n["reachable"] for n in json.loads(out)["nodes"])),
             (["check", "--all"], lambda out: "ok 3 nodes up" in out),
-            (["check", "--without", "1"], lambda out: "goes on without node 1" in out),
+            (["check", "--without", "1"], lambda out: "stays available without node 1" in out),
             (["moves", "--wait", "10s"], lambda out: "done" in out),
         )
         for words, is_right in rows:
@@ -97,9 +97,9 @@ def link(bin_folder, folder):
         cluster.proxy.cuts = {frozenset((1, 3))}
         for nodes in (1, 2, 3), (2,), (1,):
             until(f"a broken link is named, and no node may fail: asked {nodes}", nodes, 0,
-                  ["node 1 does not hear node 3, which runs"])
+                  ["node 1 cannot reach node 3, which is running"])
         run = ctl((1, 2, 3), "check", "--without", "2")
-        report(run.returncode == 1 and "would stop without node 2" in run.stdout,
+        report(run.returncode == 1 and "would lose quorum without node 2" in run.stdout,
                "the node between them may not be stopped", run.stdout)
         cluster.proxy.cuts = set()
         until("the finding goes with its cause", (3,), 1, [])

@@ -122,14 +122,14 @@ def stopped(*scripts):
 
 
 def endless_scripts():
-    stopped((b"while true do end", b"takes more than"),
-            (b"while true do pcall(function() while true do end end) end", b"takes more than"),
-            (b"while true do redis.pcall('get', KEYS[1]) end", b"takes more than"),
+    stopped((b"while true do end", b"exceeds"),
+            (b"while true do pcall(function() while true do end end) end", b"exceeds"),
+            (b"while true do redis.pcall('get', KEYS[1]) end", b"exceeds"),
             (b"local s = 'x' while true do s = s .. s end", b""))
 
 
 def a_pattern_of_lua():
-    stopped((b"string.find(string.rep('a', 200), string.rep('a*', 30) .. 'b')", b"takes more than"))
+    stopped((b"string.find(string.rep('a', 200), string.rep('a*', 30) .. 'b')", b"exceeds"))
 
 
 def a_pattern_of_keys_and_channels():

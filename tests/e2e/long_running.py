@@ -51,7 +51,7 @@ COMMANDS = {
 }
 FIRST_OUTPUT = {
     "election-follow": "leader", "follow": "first", "service-follow": "a:80",
-    "top": "asked node", "ping-follow": "serving", "node-wait": "start there",
+    "top": "reported by node", "ping-follow": "serving", "node-wait": "start there",
 }
 HOLDERS = ["lock", "sem", "election"]
 WORKERS = ["queue-work", "follow-group"]
@@ -358,7 +358,7 @@ def restore(site):
             site.check_servers_gone(name)
         else:
             site.await_exit(name, 3)
-            assert "start this command again" in site.read(f"{name}.err")
+            assert "restart this command" in site.read(f"{name}.err")
             site.check_servers_gone(name)
 
     return check
@@ -401,7 +401,7 @@ def signaled(site, number):
     def check(name):
         site.processes[name].send_signal(number)
         if number == signal.SIGTERM and name in WORKERS:
-            site.await_output(name, "another signal ends it now", ".err")
+            site.await_output(name, "a second signal stops the job now", ".err")
             site.check_continues(name)
             site.processes[name].send_signal(number)
         site.await_exit(name, -number)

@@ -116,7 +116,7 @@ async function large(browser) {
     tab.send('Fetch.fulfillRequest', {requestId, responseCode: 200, body: body.toString('base64')}).catch(() => {}));
   await tab.send('Fetch.enable', {patterns: [{urlPattern: '*/v1/cluster'}]});
   await tab.send('Page.navigate', {url});
-  await tab.sees('#gridnote', /^5 of 256 groups have trouble/);
+  await tab.sees('#gridnote', /^5 of 256 groups have problems/);
   await tab.sees('#grid', /^Nodeg70g1g44/);
   await tab.sees('#moves', /stuck: <img/);
   assert.strictEqual(await tab.run(() => document.images.length), 0);
@@ -151,18 +151,18 @@ async function failing(tab) {
   await test('that looks right, too', () => looksRight(tab, 'down'));
   await test('node 2 is killed: no group can write', async () => {
     cluster('kill', '2');
-    await tab.sees('#verdict.bad', /9 of 9 groups cannot write/);
+    await tab.sees('#verdict.bad', /9 of 9 groups cannot accept writes/);
     await tab.sees('#place', /without a leader/);
   });
   await test('nobody answers: it says so, and how old the rest is', async () => {
     cluster('kill', '1');
-    await tab.sees('#verdict.bad', /Node 1 does not answer/);
-    await tab.sees('#others:not([hidden])', /said at .*Ask another: node 2, node 3$/);
+    await tab.sees('#verdict.bad', /Node 1 is not responding/);
+    await tab.sees('#others:not([hidden])', /last report, from .*Try another node: node 2, node 3$/);
   });
   await test('and that looks right', () => looksRight(tab, 'silent'));
   await test('the node is back: the page goes on by itself', async () => {
     cluster('start', '1');
-    await tab.sees('#verdict', /cannot write/);
+    await tab.sees('#verdict', /cannot accept writes/);
     await tab.sees('#others[hidden]', /./);
   });
 }
