@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/035_pause_leader.sh - the busiest node stands still for 3 s while clients write.
+# tests/e2e/035_pause_leader.sh - SIGSTOP pauses the busiest node for 3 s while clients write.
 #
 # Unlike a killed process it keeps its connections, and believes for a moment after
 # waking that it still leads: what it answers then must be true.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/040_all_killed.sh - all nodes killed at once while clients write; nothing lost.
+# tests/e2e/040_all_killed.sh - no write is lost when all nodes are killed at once under load.
 . "$(dirname "$0")/lib.sh"
 plan 12
 

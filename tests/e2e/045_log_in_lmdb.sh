@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/045_log_in_lmdb.sh - the Raft log is in LMDB when a node is quiet or stopped,
-# and always with --journal-bytes 0.
+# tests/e2e/045_log_in_lmdb.sh - the Raft log is in LMDB when a node is idle or stopped, or has no journal.
 . "$(dirname "$0")/lib.sh"
 plan 22
 
@@ -38,7 +37,7 @@ refused_without_journal() {
 
 ok "a node starts" start_with --journal-bytes 16M
 ok "it takes writes" puts key-a
-ok "once it is quiet, the last entry is in LMDB" within 60 lmdb_has_value value-key-a50
+ok "once the node is idle, the last entry is in LMDB" within 60 lmdb_has_value value-key-a50
 ok "so are term and vote of all three groups" lmdb_has heads 4 # One row is LMDB's mark.
 
 ok "it takes more writes" puts key-b

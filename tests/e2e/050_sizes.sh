@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/050_sizes.sh - five nodes survive the loss of any two; another size is refused;
-# down keeps data, wipe does not.
+# tests/e2e/050_sizes.sh - five nodes tolerate any two failures; make down keeps data, make wipe deletes it.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/replicas.sh"
 plan 29

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/055_full.sh - the quota is full: writes are refused, the rest goes on, it heals.
+# tests/e2e/055_full.sh - a full quota rejects writes but not reads or deletes, and the cluster recovers.
 . "$(dirname "$0")/lib.sh"
 plan 11
 

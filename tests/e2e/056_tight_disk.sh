@@ -1,6 +1,6 @@
 #!/bin/bash
-# tests/e2e/056_tight_disk.sh - every way of deleting frees space on a full disk, and puts
-# work again afterwards. Needs a mount namespace for its file systems.
+# tests/e2e/056_tight_disk.sh - every kind of delete frees space on a full disk, so that puts succeed again.
+# Needs a mount namespace for its file systems.
 . "$(dirname "$0")/lib.sh"
 
 if ! unshare -rm mount -t tmpfs none "$work" 2> /dev/null; then

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/060_packages.sh - without root: the sudo line and exit 2; nothing missing: silence.
+# tests/e2e/060_packages.sh - without root, the package check prints a sudo command and exits 2 if a package is missing.
 . "$(dirname "$0")/lib.sh"
 plan 9
 

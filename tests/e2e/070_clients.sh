@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/070_clients.sh - MessagePack-RPC clients that others wrote.
+# tests/e2e/070_clients.sh - third-party MessagePack-RPC clients work with kvd.
 . "$(dirname "$0")/lib.sh"
 plan 17
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/080_hostile.sh - hostile input on client, peer and HTTP ports.
+# tests/e2e/080_hostile.sh - nodes survive malformed input on the client, peer and HTTP ports.
 . "$(dirname "$0")/lib.sh"
 plan 22
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/100_snapshot.sh - a node away for longer than the log window comes back by snapshot.
+# tests/e2e/100_snapshot.sh - a node that falls behind the log window catches up from a snapshot.
 . "$(dirname "$0")/lib.sh"
 plan 8
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/120_start_stop.sh - banner, refusals at start, clean shutdown.
+# tests/e2e/120_start_stop.sh - the startup banner, startup errors and clean shutdown.
 . "$(dirname "$0")/lib.sh"
 plan 26
 

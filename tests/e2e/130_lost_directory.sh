@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/130_lost_directory.sh - a disk is lost: one command lets an empty one in, while the others serve.
+# tests/e2e/130_lost_directory.sh - kvctl node replace admits an empty disk in place of a lost one while the cluster serves.
 . "$(dirname "$0")/lib.sh"
 plan 15
 

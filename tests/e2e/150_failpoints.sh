@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/150_failpoints.sh - a node ends at each named point of a test build, and comes back.
+# tests/e2e/150_failpoints.sh - a node crashes at each failpoint of a test build and recovers.
 #
 #   150_failpoints.sh [PATTERN]    only points whose names match: 'log_*'
 #

@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/160_jepsen.sh - kvjepsen: verdicts and exit codes, what it leaves behind, the
-# page in a browser.
+# tests/e2e/160_jepsen.sh - kvjepsen's verdicts, exit statuses, cleanup and HTML report.
 . "$(dirname "$0")/lib.sh"
 plan 18
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/170_bench_tools.sh - the measuring tools' own arithmetic, on given rows.
+# tests/e2e/170_bench_tools.sh - the benchmark tools compute correct results from fixed input.
 . "$(dirname "$0")/lib.sh"
 plan 13
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/180_txn.sh - transactions on one slot: kvctl txn, and a bank whose leaders die.
+# tests/e2e/180_txn.sh - single-slot transactions: kvctl txn, and bank transfers while leaders are killed.
 # shellcheck disable=SC2046  # printf makes the words of a transaction
 . "$(dirname "$0")/lib.sh"
 plan 24

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/190_lock.sh - kvctl lock, sem, election, and fences.
+# tests/e2e/190_lock.sh - kvctl lock, sem and election, and fencing tokens.
 . "$(dirname "$0")/lib.sh"
 plan 36
 

@@ -31,11 +31,11 @@ echo 'until kvctl service list web; do sleep 0.1; done' > "$work/listed.sh"
 kvctl backup "$work/backup.jsonl" --fast > /dev/null 2>&1
 
 former=$(kvctl lock outer -- sh -c 'echo "$KVCTL_FENCE"')
-ok "a newer holder reads all groups, below another lock" kvctl lock outer -- kvctl lock inner -- kvctl count
+ok "a newer holder reads all groups under a nested lock" kvctl lock outer -- kvctl lock inner -- kvctl count
 before=$(state)
 
 refusal='acquire the lock again'
-# is_refused WORDS...: below the former holder's lock alone, and below two more locks.
+# is_refused WORDS...: the command is rejected under the former holder's lock, with and without two nested locks.
 is_refused() {
   KVCTL_FENCE=$former here kvctl "$@" 2>&1 | grep "$refusal" &&
     KVCTL_FENCE=$former here kvctl lock middle -- kvctl sem inner 2 -- kvctl "$@" 2>&1 | grep "$refusal" &&
@@ -49,19 +49,19 @@ for words in "${writes[@]}"; do
   read -r -a argv <<< "$words"
   ok "a former holder is refused: $words" is_refused "${argv[@]}"
 done
-exits "so is its read below another lock" 4 env KVCTL_FENCE="$former" kvctl lock inner -- kvctl get a
-exits "and its write with --fence of another lock" 4 env KVCTL_FENCE="$former" kvctl lock inner -- \
+exits "a former holder's read under a nested lock is rejected" 4 env KVCTL_FENCE="$former" kvctl lock inner -- kvctl get a
+exits "a former holder's write with --fence of a nested lock is rejected" 4 env KVCTL_FENCE="$former" kvctl lock inner -- \
   sh -c 'inner=$KVCTL_FENCE; KVCTL_FENCE=$0 KVCTL_OUTER_FENCES= kvctl put a new --fence "$inner"' "$former"
 ok "an empty KVCTL_FENCE turns all fences off" env KVCTL_FENCE="$former" kvctl lock inner -- env KVCTL_FENCE= kvctl put e 1
 exits "a malformed list of outer fences is refused" 2 kvctl lock inner -- env KVCTL_OUTER_FENCES=x kvctl put a new
 for words in "${writes[@]}"; do
   read -r -a argv <<< "$words"
-  ok "the holder of three locks is not: $words" is_applied "${argv[@]}"
+  ok "the holder of three locks succeeds: $words" is_applied "${argv[@]}"
 done
 
 former=$(kvctl lock outer -- sh -c 'echo "$KVCTL_FENCE"')
 kvctl lock outer -- kvctl lock inner -- kvctl txn then put a 1 then put x 2 then put y 3 then put z 4 > /dev/null
 all_refused() { for key in a x y z; do ! kvctl put "$key" old --fence "$former" || return 1; done; }
-ok "a write below an inner lock shuts out the outer lock's former holder" all_refused
-is "whose writes changed nothing" $'1\n2\n3\n4' kvctl txn then get a then get x then get y then get z
+ok "a write under an inner lock fences the outer lock's former holder" all_refused
+is "the fenced writes changed nothing" $'1\n2\n3\n4' kvctl txn then get a then get x then get y then get z
 done_testing

@@ -26,7 +26,7 @@ for owner in b"ann", b"bob":
 is "more locks than one page holds are listed in order" "$(seq -f 'many/%03g' 0 299)" field many/ 'l["name"]'
 row_fits() { ctl locks cpu | tee /dev/stderr | grep -E '^cpu +bob +[0-9]+ +[0-9]+ m.* +2/3 +0$'; }
 ok "a semaphore has a row for each holder" row_fits
-is "the lease is what remains of it" True field many/299 '0 < l["holders"][0]["left_ms"] < 600000'
+is "the list shows the remaining lease" True field many/299 '0 < l["holders"][0]["left_ms"] < 600000'
 exits "releasing one of several holders needs the token" 2 ctl locks release cpu
 ok "with the token it is released" ctl locks release cpu "$(field cpu 'l["holders"][0]["token"]')"
 is "and the other holder stays" "['bob']" field cpu '[h["owner"] for h in l["holders"]]'
@@ -50,7 +50,7 @@ is_fenced() {
 }
 ok "the old token is refused in every group" is_fenced
 has_ended() { ! kill -0 "$1"; }
-ok "the old holder's kvctl ends" within 30 has_ended $stuck
+ok "the old holder's kvctl exits" within 30 has_ended $stuck
 exits "the old token does not release the next holder" 1 ctl locks release deploy "$old"
 is "which still holds the lock" True field deploy "l['holders'][0]['token'] > $old"
 kill $next

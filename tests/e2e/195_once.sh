@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/195_once.sh - every acknowledged increment counts once, while leaders are
-# killed and clients send again what got no answer.
+# tests/e2e/195_once.sh - retried increments are applied exactly once while leaders are killed.
 . "$(dirname "$0")/lib.sh"
 plan 12
 

@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/196_tokens.sh - levels of reads, and tokens that one client gives another:
-# what was written is read from a replica that has stood still meanwhile.
+# tests/e2e/196_tokens.sh - read consistency levels, and session tokens passed between clients while a replica lags.
 . "$(dirname "$0")/lib.sh"
 plan 14
 

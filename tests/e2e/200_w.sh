@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/200_w.sh - how many replicas hold a write: cluster set-w, and option w.
+# tests/e2e/200_w.sh - write quorums: kvctl cluster set-w and the option w.
 . "$(dirname "$0")/lib.sh"
 plan 16
 

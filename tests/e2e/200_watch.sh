@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/200_watch.sh - watches: kvctl watch while leaders die, restart, and from positions.
+# tests/e2e/200_watch.sh - kvctl watch survives leader failures and restarts, and resumes from a position.
 . "$(dirname "$0")/lib.sh"
 plan 17
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/205_watch_ring.sh - watches over groups of which no node has all: five nodes, three replicas.
+# tests/e2e/205_watch_ring.sh - watches over all groups when no node has every group (five nodes, three replicas).
 . "$(dirname "$0")/lib.sh"
 plan 9
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/220_import.sh - kvctl export and import: JSON lines there and back, resumed.
+# tests/e2e/220_import.sh - kvctl export and import round-trip JSON lines and resume after an error.
 . "$(dirname "$0")/lib.sh"
 plan 48
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/230_delrange.sh - kvctl del --range and --prefix: steps, and where to go on.
+# tests/e2e/230_delrange.sh - kvctl del --range and --prefix delete in batches and report where to resume.
 . "$(dirname "$0")/lib.sh"
 plan 20
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/240_ttl.sh - keys that end: kvctl put --ttl, txn, watch, another leader.
+# tests/e2e/240_ttl.sh - key expiration with kvctl put --ttl, transactions, watches and a leader change.
 . "$(dirname "$0")/lib.sh"
 plan 23
 

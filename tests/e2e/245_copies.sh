@@ -1,19 +1,19 @@
 #!/bin/bash
-# tests/e2e/245_copies.sh - data folders that were copied: moved to other disks, put back from a backup.
+# tests/e2e/245_copies.sh - nodes start from data directories that were copied to another disk or rolled back.
 . "$(dirname "$0")/lib.sh"
 plan 16
 
 keys=20
-write() { # PREFIX: keys of it, each of them acknowledged.
+write() { # PREFIX: writes keys with this prefix and waits for each acknowledgment.
   local i
   for ((i = 1; i <= keys; i++)); do
     within 60 ctl put "$1/$i" x || return 1
   done
 }
 count() { ctl range --prefix "$1/" --keys-only | wc -l; }
-# put_back FROM I: node I's folder is a copy of FROM, which stays.
+# put_back FROM I: replaces node I's data directory with a copy of FROM.
 put_back() { rm -rf "$CLUSTER_DIR/n$2/data" && cp -a "$1" "$CLUSTER_DIR/n$2/data"; }
-# whole I...: these nodes have found out that their copy lacks nothing any more.
+# whole I...: these nodes have logged that they caught up after a suspected rollback.
 whole() {
   local i
   for i; do
@@ -29,9 +29,9 @@ for i in 1 2 3; do
   put_back "$work/disk$i" $i
   rm -rf "$work/disk$i"
 done
-ok "all three start from copies of their folders" up 3
+ok "all three start from copies of their data directories" up 3
 is "everything is there" $keys count moved
-ok "they trust their folders" within 60 whole 1 2 3
+ok "all three clear the suspected rollback" within 60 whole 1 2 3
 
 # The same command with another --data-dir.
 mapfile -d '' -t command < "/proc/$(cat "$CLUSTER_DIR/n2/pid")/cmdline"
@@ -40,17 +40,17 @@ mv "$CLUSTER_DIR/n2/data" "$work/old2"
 cp -a "$work/old2" "$work/disk2"
 "${command[@]/#$CLUSTER_DIR\/n2\/data/$work/disk2}" > "$CLUSTER_DIR/n2/log" 2>&1 &
 moved=$!
-ok "a node goes on from another disk" within 60 whole 2
+ok "a node continues from another disk" within 60 whole 2
 cluster stop 1
 ok "and its vote and its disk count: two nodes take writes" write disk
 kill $moved
 wait $moved
 put_back "$work/disk2" 2
-ok "its folder moves back" up 3
+ok "its data directory moves back" up 3
 is "everything is there" $keys count disk
-ok "it trusts its folder again" within 60 whole 2
+ok "it clears the suspected rollback again" within 60 whole 2
 
-# Node 3 forgets what only node 1 knows as well.
+# Node 3 is rolled back and loses writes that only node 1 also has.
 cluster stop 3
 cp -a "$CLUSTER_DIR/n3/data" "$work/backup"
 ok "node 3 has a backup" up 3
@@ -61,7 +61,7 @@ cluster stop 1
 put_back "$work/backup" 3
 cluster start 3
 cluster start 2
-# No node has to answer while node 1 is away, but an answer has to be complete.
+# Reads may fail while node 1 is down, but a result must be complete.
 missing() {
   local i got
   for i in $(seq 6); do
@@ -69,7 +69,7 @@ missing() {
     [ "$(grep -c . <<< "$got")" -eq "$keys" ] || { echo "missing"; return; }
   done
 }
-is "node 3 from the backup, beside one that was away: nothing is missing" "" missing
+is "a rolled-back node and a lagging node never serve an incomplete result" "" missing
 ok "all three are back" up 3
 is "everything is there" $keys count acked
 ok "and the cluster takes writes" write after

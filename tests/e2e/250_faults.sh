@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/250_faults.sh - what is unavailable when: "Under faults" of docs/guarantees.md holds.
+# tests/e2e/250_faults.sh - each request's outcome under each fault matches "Under faults" in docs/guarantees.md.
 #
 # REPEAT=5 (1) asks each question that often and prints the times of the answers.
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/260_kvctl_faults.sh - what kvctl says, and when, while nodes are paused or dead.
+# tests/e2e/260_kvctl_faults.sh - kvctl's errors and response times while nodes are paused or down.
 . "$(dirname "$0")/lib.sh"
 plan 10
 

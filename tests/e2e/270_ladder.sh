@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/270_ladder.sh - the test runner: hangs, slow tests, Ctrl-C, the user's settings.
+# tests/e2e/270_ladder.sh - the test runner handles hung and slow tests and Ctrl-C, and ignores the user's settings.
 # shellcheck disable=SC2016  # scripts for other shells
 . "$(dirname "$0")/lib.sh"
 plan 11

@@ -1,8 +1,8 @@
 #!/bin/bash
-# tests/e2e/280_kubernetes.sh - the command of docs/kubernetes.md, in hosts of their own.
+# tests/e2e/280_kubernetes.sh - the pod command of docs/kubernetes.md bootstraps a cluster and adds a node.
 #
-# Each pod is a network namespace behind one bridge, all in a namespace of this script, with
-# a hosts file that has the names which the headless service would give.
+# Each pod is a network namespace on one bridge, all inside a namespace of this script.
+# A hosts file has the names that the headless service would provide.
 . "$(dirname "$0")/lib.sh"
 
 if [ -z "${KVD_PODS:-}" ]; then
@@ -16,7 +16,7 @@ if [ -z "${KVD_PODS:-}" ]; then
   exit
 fi
 
-# The lines behind "- |", without their indentation.
+# The lines after "- |", without their indentation.
 awk '/^ *- \|$/ { on = 1; next } on && !/^          / { exit } on { sub(/^ +/, ""); print }' \
   docs/kubernetes.md > "$work/command"
 domain=kvd.default.svc.cluster.local
@@ -47,12 +47,12 @@ lives() { curl -fsS --max-time 2 "http://kvd-$1.$domain:7412/livez"; }
 export KVCTL_ENDPOINTS=kvd-0.$domain:7410,kvd-1.$domain:7410,kvd-2.$domain:7410
 
 pod 0
-ok "the first pod lives" within 20 lives 0
-exits "and is not ready alone, as it would have to be without Parallel" 22 ready 0
+ok "the first pod is live" within 20 lives 0
+exits "it is not ready alone, which is why the pods must start in Parallel" 22 ready 0
 pod 1
 pod 2
 all_ready() { ready 0 && ready 1 && ready 2; }
-ok "all are ready once all have met" within 30 all_ready
+ok "all pods become ready once they are connected" within 30 all_ready
 ok "clients write by the pods' names" "$BIN/kvctl" put greeting hello
 is "and read" hello "$BIN/kvctl" get greeting
 mkdir -p "$work/pod3/join"

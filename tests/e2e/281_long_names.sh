@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/281_long_names.sh - nodes with names of 253 characters, from a hosts file of its own.
+# tests/e2e/281_long_names.sh - nodes work with host names of 253 characters.
 . "$(dirname "$0")/lib.sh"
 
 if [ -z "${KVD_HOSTS:-}" ]; then
@@ -31,7 +31,7 @@ for i in 1 2; do
     --initial-cluster "1=$(address 1):$((PORT_BASE + 11)),2=$(address 2):$((PORT_BASE + 21))"
 done
 ok "two nodes form a cluster" within 30 "$BIN/kvctl" put greeting hello
-ok "clients are told the names" within 30 status_has 2
+ok "status shows the full names" within 30 status_has 2
 line=$("$BIN/kvctl" node add --timeout 30s --listen "$(address 3)" | sed -n 's/^start there:  kvd --data-dir DIR //p')
 read -r -a words <<< "$line"
 start 3 "${words[@]}"

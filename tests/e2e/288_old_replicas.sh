@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/288_old_replicas.sh - clusters that kvd 0.2.0 formed without --replicas keep their
-# replication factor and their id.
+# tests/e2e/288_old_replicas.sh - clusters bootstrapped by kvd 0.2.0 without --replicas keep their replication factor and id.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/released.sh"
 . "$e2e/replicas.sh"

@@ -1,14 +1,14 @@
 #!/bin/bash
-# tests/e2e/290_old_data.sh - the data folder of kvd 0.1.0 is taken over, and handed back.
+# tests/e2e/290_old_data.sh - a data directory of kvd 0.1.0 is migrated, and converted back with --back-to-0.1.
 #
-# OLD_KVD=FILE, a kvd 0.1.0, is asked whether it can read what it gets back.
+# If OLD_KVD names a kvd 0.1.0, that program must start on the converted directory.
 . "$(dirname "$0")/lib.sh"
 plan 10
 
 node=("--id" 1 "--data-dir" "$work/d" "--initial-cluster"
   "1=127.0.0.1:$((PORT_BASE + 10)):$((PORT_BASE + 11))" "--http" "127.0.0.1:$((PORT_BASE + 12))" "--groups" 3)
 one() { "$BIN/kvctl" --endpoints "127.0.0.1:$((PORT_BASE + 10))" "$@"; }
-# start KVD: a node on that folder.
+# start KVD: starts a node on that data directory.
 start() {
   "$1" "${node[@]}" > "$work/log" 2>&1 &
   pid=$!
@@ -19,15 +19,15 @@ same() { one export | grep -v '^{"key":"greeting"' | diff - "$work/keys.jsonl"; 
 segments() { find "$work/d/log" -name '*.log' | wc -l; }
 
 tar xzf tests/data/0.1.0/one.tar.gz -C "$work" --no-same-owner
-ok "a node starts on the folder" start "$BIN/kvd"
+ok "a node starts on the old data directory" start "$BIN/kvd"
 ok "every key is there" same
 is "the old log is gone" 0 segments
 ok "it stops" stop
-ok "the folder is handed back" "$BIN/kvd" "${node[@]}" --back-to-0.1
+ok "the data directory is converted back" "$BIN/kvd" "${node[@]}" --back-to-0.1
 is "the old log is there again" 1 segments
 ok "the old version starts on it" start "${OLD_KVD:-$BIN/kvd}"
 ok "every key is there" same
 ok "it stops" stop
-ok "the folder is taken over once more" start "$BIN/kvd"
+ok "the data directory is migrated again" start "$BIN/kvd"
 stop
 done_testing

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/292_old_cluster.sh - three nodes go on with the folders of a cluster of kvd 0.1.0.
+# tests/e2e/292_old_cluster.sh - three nodes start on the data directories of a kvd 0.1.0 cluster.
 . "$(dirname "$0")/lib.sh"
 plan 15
 
@@ -10,25 +10,25 @@ for i in 1 2 3; do
 done
 echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
 
-# The cluster's time goes on from its last entry. So results of writes are still kept.
+# Cluster time resumes at the last log entry, so the receipts of writes have not expired.
 requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$work/requests.jsonl"; }
 gone() { ! ctl range --keys-only | grep "ends soon"; }
-# Keys for a month say what is left of it.
+# Keys with a long TTL are skipped, because their remaining time varies.
 same_at() { ctl_at "$1" export --level stale | grep -v '"ttl_ms"' | diff - "$work/keys.jsonl"; }
 
-ok "three nodes start on the folders" up 3
-ok "clients get the answers that they must get" requests
-ok "keys whose time is over end" within 60 gone
+ok "three nodes start on the old data directories" up 3
+ok "recorded requests get the expected responses" requests
+ok "keys with a short TTL expire" within 60 gone
 for i in 1 2 3; do
   ok "every key is in the copy of node $i" within 20 same_at $i
 done
 ok "a key is written" ctl put greeting hello
 two_slots() { ctl txn 'then' put foo 1 'then' put bar 2; }
-exits "keys of two slots are refused at the old level" 4 two_slots
+exits "a cross-slot transaction is rejected at the old feature level" 4 two_slots
 cp "$work/exits.out" "$work/refusal"
-ok "with what helps" grep 'CROSS_SLOT.*{tag}.*kvctl cluster upgrade' "$work/refusal"
-ok "the level is raised" within 30 ctl cluster upgrade
-ok "and they are taken" within 30 two_slots
+ok "the error names the remedies" grep 'CROSS_SLOT.*{tag}.*kvctl cluster upgrade' "$work/refusal"
+ok "the feature level is raised" within 30 ctl cluster upgrade
+ok "the cross-slot transaction succeeds" within 30 two_slots
 ok "the nodes stop" cluster down
 ok "and start again" up 3
 is "with what was written" hello ctl get greeting

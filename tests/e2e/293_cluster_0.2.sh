@@ -1,7 +1,7 @@
 #!/bin/bash
-# tests/e2e/293_cluster_0.2.sh - the data directories and the backup of kvd 0.2.0 are read whole.
+# tests/e2e/293_cluster_0.2.sh - the data directories and the backup of kvd 0.2.0 are read without loss.
 #
-# tests/data/README.md describes the data. Certificates are created anew for each cluster.
+# tests/data/README.md describes the data. Each cluster gets new certificates.
 . "$(dirname "$0")/lib.sh"
 plan 37
 

@@ -25,7 +25,7 @@ all_run() {
 }
 level() { "$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port 1)" cluster.status | grep -E "\"level\": $1[,}]"; }
 # example NAME ARG...: builds the release's example program with the release's kv.h and
-# libkv.so, and runs it with today's libkv.so.
+# libkv.so, and runs it with the current libkv.so.
 example() {
   local program=$work/example-$1 sanitize=()
   [ "${BIN##*/}" != asan ] || sanitize=('-fsanitize=address,undefined')
@@ -35,7 +35,7 @@ example() {
     LD_LIBRARY_PATH=$BIN ldd "$program" | grep -qF "=> $BIN/libkv.so" &&
     LD_LIBRARY_PATH=$BIN "$program" "$nodes" "${@:2}"
 }
-# Counts until the test says stop: "acknowledged other".
+# Increments until $work/stop exists, then records the numbers of successes and failures.
 count_up() { # KVCTL COUNTER
   local acked=0 other=0
   until [ -e "$work/stop" ]; do
@@ -47,7 +47,7 @@ count_up() { # KVCTL COUNTER
   done
   echo "$acked $other" > "$work/$2"
 }
-# nested_writes KVCTL ENDPOINTS: writes to several groups below two locks.
+# nested_writes KVCTL ENDPOINTS: writes to several groups under two locks.
 nested_writes() {
   KVCTL_ENDPOINTS=$2 "$1" lock outer --wait 30s -- "$1" lock inner --wait 30s -- sh -ec '
     for key in a b c d e f; do
@@ -71,7 +71,7 @@ works() ( # KVCTL: a client of one version, with nodes of the other.
     ctl del --prefix talk &&
     ctl status | grep "127.0.0.1:$(client_port 3)"
 )
-# A node stops and starts with another kvd, and the writers go on.
+# Restarts a node with another kvd, and waits for more writes.
 replace() { # NODE BIN
   cluster stop "$1" || return 1
   if [ "$2" = "$old" ] && [ "$release" = 0.1.0 ]; then
@@ -82,57 +82,57 @@ replace() { # NODE BIN
 
 start_old() { BIN=$old up 3; }
 ok "three nodes of kvd $release start" start_old
-nodes=$(endpoints) # The file is written anew while a node is started.
-ok "today's kvctl works with them" works "$BIN/kvctl"
+nodes=$(endpoints) # The file is rewritten whenever a node starts.
+ok "the current kvctl works with them" works "$BIN/kvctl"
 load_begin --writers 4
 count_up "$BIN/kvctl" by_new &
 count_up "$old/kvctl" by_old &
 for i in 1 2 3; do
-  ok "node $i goes on with today's kvd" replace $i "$BIN"
+  ok "node $i restarts with the current kvd" replace $i "$BIN"
 done
-ok "all nodes are of today" all_run "$BIN"
+ok "all nodes run the current kvd" all_run "$BIN"
 ok "kvctl $release works with them" works "$old/kvctl"
 for i in 1 2 3; do
   ok "node $i goes back to kvd $release" replace $i "$old"
 done
-ok "all nodes are of kvd $release" all_run "$old"
+ok "all nodes run kvd $release" all_run "$old"
 
-# Forth again, and for good. An old node that leads `meta` does not know the word.
+# Upgrade permanently. An old node cannot serve `cluster upgrade` as the leader of meta.
 refuses() { [[ $(ctl cluster upgrade 2>&1) = "$1" ]]; }
-ok "node 1 is of today again" replace 1 "$BIN"
+ok "node 1 is upgraded again" replace 1 "$BIN"
 ok "nested locks work in the mixed cluster" nested_writes "$BIN/kvctl" "127.0.0.1:$(client_port 1)"
-ok "node 3, too" replace 3 "$BIN"
-ok "the last old one restarts, and leads no more" replace 2 "$old"
+ok "node 3 is upgraded again" replace 3 "$BIN"
+ok "the last old node restarts and loses its leaderships" replace 2 "$old"
 if [ "$new_level" -gt "$old_level" ]; then
-  ok "the level stays while it runs" within 30 refuses \
+  ok "the feature level cannot be raised while an old node runs" within 30 refuses \
     "refused: node 2 runs $release (feature level $old_level); restart it with the new kvd and try again, or if it is permanently down, add --without 2"
 else
   ok "the mixed cluster is at level $old_level" level "$old_level"
 fi
-ok "it is of today" replace 2 "$BIN"
+ok "node 2 is upgraded again" replace 2 "$BIN"
 two_slots() { "$old/kvctl" --endpoints "$nodes" --timeout 30s txn 'then' put foo 1 'then' put bar 2; }
 if [ "$release" = 0.1.0 ]; then
-  exits "keys of two slots wait for the level" 4 two_slots
+  exits "a cross-slot transaction needs the new feature level" 4 two_slots
 else
-  ok "keys of two slots need no upgrade" within 30 two_slots
+  ok "a cross-slot transaction needs no upgrade" within 30 two_slots
 fi
 upgrade() { ctl cluster upgrade && level "$new_level"; }
 ok "the cluster is upgraded to level $new_level" within 30 upgrade
 ok "kvctl $release still works" works "$old/kvctl"
-ok "also with keys of two slots" within 30 two_slots
+ok "its cross-slot transaction succeeds" within 30 two_slots
 example_prints() { example "${@:2}" | grep "^$1"; }
-ok "a blocking program built for libkv $release runs with today's libkv.so" within 30 example_prints hello sync
+ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
 ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
 [ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
 cluster stop 2
 rm -rf "$CLUSTER_DIR/n2/data"
 cluster start 2
-ok "a lost disk is replaced from then on" within 30 ctl node replace 2 --wait 2m
-ok "and the writers go on" load_goes_on 500
+ok "a lost disk can be replaced" within 30 ctl node replace 2 --wait 2m
+ok "writes continue" load_goes_on 500
 
 touch "$work/stop"
 load_end
-ok "the writers went on" test $? -eq 0
+ok "the writers report no error" test $? -eq 0
 ok "every acknowledged write is there" load verify
 for counter in by_new by_old; do
   within 60 test -s "$work/$counter"

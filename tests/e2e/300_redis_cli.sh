@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/300_redis_cli.sh - redis-cli, redis-benchmark, and what is no Redis client.
+# tests/e2e/300_redis_cli.sh - redis-cli and redis-benchmark work; HTTP requests and malformed input do no harm.
 . "$(dirname "$0")/lib.sh"
 if ! command -v redis-cli > /dev/null; then
   plan 1
@@ -8,7 +8,7 @@ if ! command -v redis-cli > /dev/null; then
 fi
 plan 49
 
-# A busy machine reaches neither of them.
+# Long enough for a loaded machine.
 export KVD_ARGS="--redis-deadline-ms 60000 --election-timeout-ms 2000"
 ok "three nodes start" up 3
 
@@ -35,7 +35,7 @@ ok "in database 0 it does not" says CROSSSLOT typed 1 multi "set a one" "incr b"
 is "and has done nothing" 0 redis_at 2 exists a b
 
 is "kvctl reads database 0" hello ctl get greeting
-is "and database 1 behind {db1}" one ctl get '{db1}a'
+is "kvctl reads database 1 under the prefix {db1}" one ctl get '{db1}a'
 ctl put '{db1}c' three > /dev/null
 is "redis-cli reads what kvctl wrote" three redis_at 3 -n 1 get c
 is "--scan shows database 1 without the prefix" "a b c" \
@@ -57,7 +57,7 @@ ok "--stat shows keys, memory, clients and requests" \
 kill $stat_pid
 wait $stat_pid
 
-# Keys of all groups take turns with one counter, which is inline.
+# Keys of all groups alternate with inline commands for one counter.
 pipe() {
   awk 'BEGIN {
     for (i = 0; i < 50000; i++) printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$1\r\nv\r\nINCR piped\r\n", i }' |
@@ -68,7 +68,7 @@ is "each INCR counted once" 50000 redis_at 2 get piped
 scanned() { redis_at 3 --scan --pattern 'pipe:*' | sort -u | wc -l; }
 is "--scan finds each key" 50000 scanned
 
-# It ends at the first error of the server. Prints the number of finished tests.
+# redis-benchmark exits at the first server error. Prints the number of finished tests.
 bench() {
   redis-benchmark -h 127.0.0.1 -p "$(client_port 1)" -n 200 -c 10 --csv "$@" > "$work/bench" 2>&1 ||
     cat "$work/bench"
@@ -119,8 +119,8 @@ manual() {
 ok "the manual's fenced writes give the results that it shows" manual "Locks and fenced writes"
 is "and leave the second holder's value" 2 ctl get total
 
-# curl's status: 52 is no answer, 56 a reset. A node carries out what it has read before
-# it closes, so a write through it to the same key comes behind that.
+# curl exits 52 for an empty reply and 56 for a reset. A node executes what it has read
+# before it closes, so a later write to the same key through that node is ordered after it.
 browser() {
   curl -s --noproxy '*' --http0.9 -m 60 -X "$1" --data-binary $'\r\nSET '"$1"$' done\r\n' \
     "http://127.0.0.1:$(client_port 1)/"

@@ -1,9 +1,9 @@
 #!/bin/bash
-# tests/e2e/305_redis_clients.sh - Redis libraries do what their users do.
+# tests/e2e/305_redis_clients.sh - common usage patterns work with four Redis client libraries.
 . "$(dirname "$0")/lib.sh"
 plan 52
 
-export KVD_ARGS="--redis-deadline-ms 60000" # A busy machine does not reach it.
+export KVD_ARGS="--redis-deadline-ms 60000" # Long enough for a loaded machine.
 ok "three nodes start" up 3
 
 # library NAME TESTS

@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/310_redis_failover.sh - kill -9 of the leader while Redis libraries write.
 #
-# Each client talks to one node that stays. In round I it sends SET LIBRARY:I I and INCR
+# Each client uses a node that is not killed. In round I it sends SET LIBRARY:I I and INCR
 # {count}LIBRARY, and prints "set I", "incr SUM" or "error TEXT" for each answer. The
 # counters' leader is killed; the other keys lie in all groups.
 . "$(dirname "$0")/lib.sh"
@@ -12,7 +12,7 @@ if ! command -v redis-cli > /dev/null; then
 fi
 plan 19
 
-export KVD_ARGS="--redis-deadline-ms 60000" # A busy machine does not reach it.
+export KVD_ARGS="--redis-deadline-ms 60000" # Long enough for a loaded machine.
 ok "three nodes start" up 3
 
 # Sets $victim to the node that leads the counters' group.
@@ -23,13 +23,13 @@ find_leader() {
   victim=$("$python" "$e2e/rpc.py" leaders "$(endpoints)" | awk -v g="$group" '$1 == g { print $2 }')
   [ "${victim:-0}" -gt 0 ]
 }
-# Until each node leads its share, leaders are handed over.
+# Leadership transfers continue until each node leads its share.
 is_settled() {
   "$python" "$e2e/rpc.py" leaders "$(endpoints)" |
     awk '$1 > 0 { n[$2]++ } END { exit !(n[1] >= 2 && n[2] >= 2 && n[3] >= 2 && !n[0]) }' &&
     find_leader
 }
-ok "leaders are spread" within 60 is_settled
+ok "leaders are balanced" within 60 is_settled
 victim=${victim:-1}
 stays=$((victim % 3 + 1))
 
@@ -52,12 +52,12 @@ all_go_on() {
 }
 ok "the clients write through node $stays" all_go_on
 ok "node $victim leads the counters and is killed" cluster kill "$victim"
-ok "the clients go on" all_go_on
+ok "the clients keep writing" all_go_on
 ok "the node comes back" up 3
-ok "and they go on" all_go_on
+ok "the clients still write" all_go_on
 touch "$work/stop"
 
-# The node that was asked sends a numbered write again, so no outcome is unknown.
+# The receiving node retries writes with deduplication, so no outcome is unknown.
 has_no_error() { ! grep -vE '^(set|incr) [0-9]+$' "$1" && [ "$2" -eq 0 ]; }
 counted_once() {
   local acked

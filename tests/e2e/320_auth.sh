@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/320_auth.sh - a secured cluster as its users see it: what they type, and each refusal.
+# tests/e2e/320_auth.sh - certificates, logins, permissions and their error messages in a secured cluster.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan 66
@@ -27,9 +27,9 @@ root() { kvctl --context prod "$@"; }
 secret_of() { grep -o 'kvd_[A-Za-z0-9]*' "$1"; }
 all_up() { root --timeout 2s count && root status; }
 
-# ---- one command makes all, and says what to start ----
+# ---- cert create ----
 
-says "cert create says what it made, and what comes next" 0 \
+says "cert create lists its files and the next steps" 0 \
   "far/ca.key    signs all certificates: keep it off the nodes, and keep a copy
 far/node1/    for 10.0.0.1, until 20*
 far/root/     for you: all permissions, until 20*; reissue with: kvctl cert root far
@@ -44,12 +44,12 @@ while read -r -a line; do
   pids+=($!)
 done < <(grep '^  kvd ' created)
 ok "the commands that it prints start a cluster" within 60 all_up
-says "kvctl uses its context from now on" 0 "context prod, as root until 20*" sh -c 'kvctl status | head -n 1'
+says "kvctl uses the new context" 0 "context prod, as root until 20*" sh -c 'kvctl status | head -n 1'
 
 # ---- users ----
 
 kvctl user add shop all:shop/ read:rates/ > added
-says "user add shows the rights, the secret and the login" 0 \
+says "user add shows the permissions, the secret and the login command" 0 \
   "shop: read write delete lock watch shop/; read rates/
 secret, shown only now: kvd_*    On shop's machine: kvctl login 'kvds://shop@127.0.0.?:*/?ca=*'" cat added
 secret_of added > secret
@@ -61,25 +61,25 @@ says "a wrong secret" 6 "kvctl: DENIED wrong user or secret" kvctl login "$url" 
 printf '\xef\xbb\xbf%s\r\n' "$secret" > saved
 says "login takes a file as Windows saves it" 0 'kvctl now uses the context "shop", as shop' \
   kvctl login "$url" --secret-file saved --context shop
-is "only he can read his secret" "700 600" sh -c 'stat -c %a config/kvctl/shop config/kvctl/shop/secret | xargs'
-ok "he writes under his prefix" kvctl put shop/a 1
-says "and not elsewhere" 6 \
+is "only the owner can read the stored secret" "700 600" sh -c 'stat -c %a config/kvctl/shop config/kvctl/shop/secret | xargs'
+ok "the user writes under the permitted prefix" kvctl put shop/a 1
+says "a write outside the prefix is denied" 6 \
   "kvctl: DENIED user shop lacks the write permission on pay/7; grant it with: kvctl user allow shop write:pay/" \
   kvctl put pay/7 x
 says "a range is refused, not filtered" 6 \
   "kvctl: DENIED user shop may read only part of this range: rates/ shop/; try: kvctl range --prefix shop/" kvctl range
 says "so is a watch" 6 "kvctl: *DENIED*shop may not * pay/7*" kvctl watch pay/7
-exits "a benchmark" 6 kvctl bench --clients 1 --count 5 --warmup 0
+exits "a benchmark is denied" 6 kvctl bench --clients 1 --count 5 --warmup 0
 echo '{"key":"pay/7","value":"x"}' > lines
-exits "an import" 6 kvctl import lines
-exits "and a change of users" 6 kvctl user allow shop admin
+exits "an import is denied" 6 kvctl import lines
+exits "a change of users is denied" 6 kvctl user allow shop admin
 root put pay/7 paid
 root user allow shop read:pay/ > /dev/null
-is "an allowed right counts at once" paid kvctl get pay/7
-says "user can says by what" 0 "yes: read pay/" root user can shop read pay/7
-says "or what he has" 1 "no: write is denied. shop: *; read pay/" root user can shop write pay/7
+is "a granted permission applies immediately" paid kvctl get pay/7
+says "user can names the permission that applies" 0 "yes: read pay/" root user can shop read pay/7
+says "user can lists the permissions after a denial" 1 "no: write is denied. shop: *; read pay/" root user can shop write pay/7
 root user revoke shop read:pay/ > /dev/null
-exits "a revoked one is gone at once" 6 kvctl get pay/7
+exits "a revocation applies immediately" 6 kvctl get pay/7
 says "a mistyped revoke is noticed" 1 "kvctl: user shop has no permission that exactly matches read:pya/; *" root user revoke shop read:pya/
 
 root user add web all:web/ --no-login > /dev/null
@@ -88,28 +88,28 @@ input=password says "a password comes from stdin, and is not shown" 0 \
   "ann: like web; admin; read web/x
 On ann's machine: kvctl login '*'" root user add ann like:web admin read:web/x --password
 ann() { kvctl --endpoints "${url/shop@/ann@}" --secret-file password "$@"; }
-ok "she has the rights of her role" ann put web/a 1
-says "and administers" 0 "shop: *; at each node 1000 requests/s, 50 connections" \
+ok "a user has the permissions of the role" ann put web/a 1
+says "an administrator sets limits" 0 "shop: *; at each node 1000 requests/s, 50 connections" \
   ann user limit shop --limit 1000/s --connections 50
-says "what remains after a revoke is said" 0 "*ann still has read:web/x through: read web/, like web" \
+says "user revoke reports access that remains" 0 "*ann still has read:web/x through: read web/, like web" \
   root user revoke ann read:web/x
 says "a role has no secret" 1 "kvctl: web is a role*" root user secret web
-says "nor goes while others are like it" 4 "refused: *" root user del web
+says "a role cannot be deleted while a user has it" 4 "refused: *" root user del web
 says "user list as JSON" 0 '{"user":"ann",*"like":?"web"?,*"kind":"password"*"limit_per_s":1000,"connections":50}*{"user":"web",*}' \
   root user list -o json
 
-# ---- what lock and watch run ----
+# ---- commands run by lock and watch ----
 
 is "a command under a lock has the context" 1 kvctl --context shop lock shop/l -- sh -c 'cd / && kvctl get shop/a'
-is "or the password that was given" 1 ann lock web/l -- sh -c 'cd / && kvctl get web/a'
+is "it also inherits a password" 1 ann lock web/l -- sh -c 'cd / && kvctl get web/a'
 ann watch web/w --count 1 -- kvctl get web/a > watched &
 watcher=$!
 heard() { root put web/w 1 && grep -x 1 watched; }
-ok "so has that of a watch" within 30 heard || kill $watcher
+ok "the command of a watch inherits the password" within 30 heard || kill $watcher
 wait $watcher
 ps_clean() { ann lock web/l -- sh -c '! cat /proc/$PPID/cmdline /proc/$$/cmdline | grep -aFf password'; }
 ok "and no command line has it" ps_clean
-says "a context's login goes to no other address" 6 "kvctl: ignoring --context shop: *wants TLS*" \
+says "a context's credentials are not sent to another address" 6 "kvctl: ignoring --context shop: *wants TLS*" \
   kvctl --context shop --endpoints "kvd://$one" get shop/a
 
 # ---- refusals ----
@@ -122,8 +122,8 @@ says "a secret on the command line" 2 \
   "kvctl: a secret on the command line is visible to all users of this machine; use kvctl login or KVCTL_ENDPOINTS" \
   kvctl --endpoints "kvds://shop:kvd_wrong@$one" get a
 as_shop() { KVCTL_ENDPOINTS="kvds://shop:$1@$one/?ca=prod/ca.crt" kvctl get shop/a; }
-is "in the environment it is taken" 1 as_shop "$secret"
-says "another cluster's authority" 6 "kvctl: the certificate of 127.0.0.2 *" \
+is "a secret in the environment is accepted" 1 as_shop "$secret"
+says "another cluster's CA" 6 "kvctl: the certificate of 127.0.0.2 *" \
   kvctl --endpoints "kvds://$one/?ca=far/ca.crt" get a
 kvd --id 1 --data-dir lone --tls prod/node1 --http "127.0.0.1:$(http_port 4)" \
   --initial-cluster "1=127.0.0.9:$(client_port 4):$(peer_port 4)" < /dev/null > log4 2>&1 &
@@ -136,16 +136,16 @@ kill $lone
 says "kvd without --tls, not on loopback" 2 \
   "kvd: --listen 10.0.0.1:7410: not a loopback address, so anyone who can connect could read and write all data; add --tls DIR (from kvctl cert create), or --insecure on a trusted network*" \
   timeout 20 kvd --id 1 --data-dir none --listen 10.0.0.1:7410
-says "kvd with another node's folder" 2 "kvd: --tls prod/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1*" \
+says "kvd with another node's certificate directory" 2 "kvd: --tls prod/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1*" \
   timeout 20 kvd --id 1 --data-dir none --tls prod/node2 --listen "127.0.0.1:$(client_port 5)"
 
-# ---- others' clients ----
+# ---- third-party clients ----
 
 redis() { redis-cli --tls --cacert prod/ca.crt -h 127.0.0.2 -p "$port" "$@"; }
 if command -v redis-cli > /dev/null; then
   input=secret says "redis-cli logs in" 0 "*1" redis --user shop --askpass get shop/a
-  input=secret says "and has his rights" 0 "*NOPERM*" redis --user shop --askpass get pay/7
-  says "without a login, none" 0 "NOAUTH Authentication required.*" redis get shop/a
+  input=secret says "redis-cli is limited to the user's permissions" 0 "*NOPERM*" redis --user shop --askpass get pay/7
+  says "redis-cli is denied without a login" 0 "NOAUTH Authentication required.*" redis get shop/a
 else
   skip_all 3 redis-cli "not installed"
 fi
@@ -172,35 +172,35 @@ basic() {
 is "curl logs in with Basic" 200 basic "$secret"
 is "not with a wrong secret" 401 basic kvd_wrong
 
-# ---- secrets and certificates end ----
+# ---- rotation and revocation ----
 
 root user secret shop > again
-is "after user secret the new one counts" 1 as_shop "$(secret_of again)"
-says "and the old one for a day" 0 "*secret until 20* UTC, secret *" root user list shop
+is "a new secret is valid immediately" 1 as_shop "$(secret_of again)"
+says "the old secret stays valid for a day" 0 "*secret until 20* UTC, secret *" root user list shop
 kvctl cert user prod shop > /dev/null
 is "a certificate logs in by itself" 1 kvctl --context prod/user-shop get shop/a
 root user cut shop > /dev/null
-exits "user cut ends it" 6 kvctl --context prod/user-shop get shop/a
-says "and all secrets" 6 "kvctl: DENIED wrong user or secret (context shop)" kvctl get shop/a
+exits "user cut revokes the certificate" 6 kvctl --context prod/user-shop get shop/a
+says "user cut revokes all secrets" 6 "kvctl: DENIED wrong user or secret (context shop)" kvctl get shop/a
 kvctl cert user prod shop > /dev/null
-is "one that is made right after it counts" 1 kvctl --context prod/user-shop get shop/a
+is "a certificate issued right after user cut is valid" 1 kvctl --context prod/user-shop get shop/a
 root user del shop > /dev/null
-exits "until he is deleted" 6 kvctl --context prod/user-shop get shop/a
+exits "deleting the user invalidates the certificate" 6 kvctl --context prod/user-shop get shop/a
 root user add shop all:shop/ > /dev/null
-says "nor does it count for the next of his name" 6 "*predates kvctl user add*" kvctl --context prod/user-shop get shop/a
+says "the certificate is invalid for a new user of the same name" 6 "*predates kvctl user add*" kvctl --context prod/user-shop get shop/a
 root user cut node/3 > /dev/null 2>&1
 is_out() { root status | grep 'the other nodes receive nothing from node 3: its certificate may be revoked'; }
-ok "a node that is cut is out, and status says so" within 60 is_out
+ok "a revoked node is excluded, and status reports it" within 60 is_out
 says "cert renew says what to copy, for the named node only" 0 "prod/node3/*
 Next (kvd reloads the files after 10 s, or on SIGHUP):
   cp -p prod/node3/? DIR/    unless the node runs with --tls prod/node3" kvctl cert renew prod node3
 kill -HUP "${pids[2]}"
 is_in() { ! is_out && all_up; }
-ok "with a new certificate it is in again" within 60 is_in
-ok "root cuts himself" root user cut root
-exits "and is out" 6 root status
+ok "the node rejoins with a new certificate" within 60 is_in
+ok "root revokes its own certificate" root user cut root
+exits "root is then denied" 6 root status
 kvctl cert root prod --for ann > /dev/null
-ok "until cert root, which renews his context" root user list
+ok "cert root renews root's context" root user list
 kvctl cert node prod 2 --ttl 30d > /dev/null
 warned() { root status > warnings && grep 'the CA certificate expires 20.*: kvctl cert rotate prod' warnings && ! grep 'of node 2 expires' warnings; }
 if command -v openssl > /dev/null; then

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/325_tls.sh - TLS as other programs see it; reloads; nodes with and without it.
+# tests/e2e/325_tls.sh - TLS with openssl, curl and Python; certificate reloads; enabling TLS node by node.
 . "$(dirname "$0")/lib.sh"
 plan 44
 
@@ -30,33 +30,33 @@ serial() { shake "$(client_port 1)" 2> /dev/null | openssl x509 -noout -serial; 
 (cd "$work" && "$BIN/kvctl" cert create prod 127.0.0.1 127.0.0.1 127.0.0.1 &&
   "$BIN/kvctl" cert create other 127.0.0.1 --context none) > "$work/create.out" 2>&1 || cat "$work/create.out"
 
-ok "another node's folder is refused" says "^kvd: --tls $certs/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1$" \
+ok "another node's certificate directory is rejected" says "^kvd: --tls $certs/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1$" \
   "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$certs/node2"
-exits "so is a folder that is not there, as a wrong setting" 2 "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$work/nowhere"
-ok "no data folder was made for those" test ! -e "$work/none"
+exits "a missing certificate directory is a configuration error" 2 "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$work/nowhere"
+ok "neither attempt created a data directory" test ! -e "$work/none"
 
-# ---- from an open cluster to a locked one ----
+# ---- from authentication off to required ----
 start 1
 start 2
 start 3 --tls "$certs/node3" --insecure
-ok "a node that moves dials those without TLS plainly" within 60 all_ready
-ok "an open node answers TLS with an alert" says "alert handshake failure" shake "$(client_port 1)"
+ok "a node with --tls --insecure connects to plaintext peers" within 60 all_ready
+ok "a node without TLS answers a handshake with an alert" says "alert handshake failure" shake "$(client_port 1)"
 ok "and so does its HTTP port" says "handshake failure" secure 1 /livez
-ok "every node names the open doors" within 30 says "authentication is not required at node 3" plain 1 '/readyz?verbose'
+ok "/readyz names the nodes that do not require authentication" within 30 says "authentication is not required at node 3" plain 1 '/readyz?verbose'
 stop 2
 start 2 --tls "$certs/node2" --insecure
 has_links() { [ "$(metric 2 tls_handshakes_total)" -ge 1 ] && all_ready; }
-ok "two that move speak TLS" within 60 has_links
+ok "two nodes with --tls --insecure use TLS between them" within 60 has_links
 stop 3
 start 3 --tls "$certs/node3"
 stop 2
-ok "a locked node takes no plain link, and says why" within 60 grep -q 'tls=refused port=peer.*without' "$work/log3"
+ok "a node that requires TLS rejects a plaintext peer and logs why" within 60 grep -q 'tls=refused port=peer.*without' "$work/log3"
 stop 1
 start 1 --tls "$certs/node1"
 start 2 --tls "$certs/node2"
-ok "three locked nodes are ready" within 60 all_ready
-ok "no door is open any more" within 30 lacks "authentication is not required" plain 3 '/readyz?verbose'
-ok "the banner says whose certificate it is" grep -q "^  tls  *$certs/node1: kvd://prod/node/1, expires 20" "$work/log1"
+ok "three nodes that require TLS are ready" within 60 all_ready
+ok "all nodes require authentication" within 30 lacks "authentication is not required" plain 3 '/readyz?verbose'
+ok "the banner shows the certificate's identity" grep -q "^  tls  *$certs/node1: kvd://prod/node/1, expires 20" "$work/log1"
 
 # ---- openssl s_client ----
 port=$(client_port 1)
@@ -70,15 +70,15 @@ ok "a browser's ALPN gets an alert" says "no application protocol" shake "$port"
 renegotiate() { s_client "$port" -tls1_2 < <(echo R; sleep 20); }
 ok "no renegotiation" says "no renegotiation" renegotiate
 talk() { printf 'PING\r\nQUIT\r\n' | s_client "$port" -ign_eof -cert "$certs/root/tls.crt" -key "$certs/root/tls.key" "$@"; }
-ok "a request is answered, and the end is said" says "^closed" talk
+ok "a request is answered, and the connection closes with close_notify" says "^closed" talk
 ok "no tickets in 1.3" lacks "Session Ticket" talk
 ok "none in 1.2" lacks "TLS session ticket" talk -tls1_2
-ok "another authority's certificate is refused" says "alert unknown ca" \
+ok "a certificate from another CA is rejected" says "alert unknown ca" \
   shake "$port" -ign_eof -cert "$work/other/root/tls.crt" -key "$work/other/root/tls.key"
-ok "the peer port wants a certificate" says "alert certificate required" shake "$(peer_port 1)" -ign_eof
-ok "a node's, not root's" says "alert bad certificate" \
+ok "the peer port requires a certificate" says "alert certificate required" shake "$(peer_port 1)" -ign_eof
+ok "the peer port rejects root's certificate" says "alert bad certificate" \
   shake "$(peer_port 1)" -ign_eof -cert "$certs/root/tls.crt" -key "$certs/root/tls.key"
-ok "and TLS 1.3" says "alert protocol version" shake "$(peer_port 1)" -tls1_2 -cert "$certs/node2/tls.crt" -key "$certs/node2/tls.key"
+ok "the peer port requires TLS 1.3" says "alert protocol version" shake "$(peer_port 1)" -tls1_2 -cert "$certs/node2/tls.crt" -key "$certs/node2/tls.key"
 
 # ---- curl ----
 is "/livez needs no login" ok secure 1 /livez
@@ -91,9 +91,9 @@ ok "/readyz?verbose checks the certificates" says '^\[\+\]certificates ok$' secu
 # ---- reloads, while one connection of Python writes and reads ----
 "$python" - "$port" "$certs/root" "$work/enough" > "$work/python.out" 2>&1 <<'PYTHON' &
 import os, socket, ssl, sys
-port, folder, enough = sys.argv[1:]
-context = ssl.create_default_context(cafile=folder + "/ca.crt")
-context.load_cert_chain(folder + "/tls.crt", folder + "/tls.key")
+port, directory, enough = sys.argv[1:]
+context = ssl.create_default_context(cafile=directory + "/ca.crt")
+context.load_cert_chain(directory + "/tls.crt", directory + "/tls.key")
 link = context.wrap_socket(socket.create_connection(("127.0.0.1", port), 60), server_hostname="localhost")
 answers, rounds = link.makefile("rb"), 0
 while rounds < 3 or not os.path.exists(enough):
@@ -114,25 +114,25 @@ before=$(serial)
 cp -a "$certs/node1" "$work/good"
 refused() { kill -HUP "${pids[1]}" && within 30 grep -q "tls=not_reloaded.*$1" "$work/log1" && [ "$(serial)" = "$before" ]; }
 { cat "$work/good/ca.crt"; head -c 300 "$work/good/ca.crt"; } > "$certs/node1/ca.crt"
-ok "half a copy is not taken" refused "ca.crt is truncated"
-ok "and /readyz says so" says 'certificates.*the new certificate files were rejected' plain 1 '/readyz?verbose'
+ok "a truncated ca.crt is not loaded" refused "ca.crt is truncated"
+ok "/readyz reports the failed reload" says 'certificates.*the new certificate files were rejected' plain 1 '/readyz?verbose'
 cp "$work/good/ca.crt" "$certs/node1/"
 cp "$certs/node2/tls.key" "$certs/node1/"
-ok "nor a key that does not fit" refused "tls.key does not match tls.crt"
+ok "a key that does not match is not loaded" refused "tls.key does not match tls.crt"
 ok "both are counted" test "$(metric 1 tls_reloads_failed_total)" -ge 2
 cp "$work/good/tls.key" "$certs/node1/"
 "$BIN/kvctl" cert node "$certs" 1 127.0.0.1 > "$work/node.out" 2>&1 || cat "$work/node.out"
 openssl x509 -in "$certs/ca.crt" -signkey "$certs/ca.key" -days 31 -out "$certs/node1/ca.crt"
 is_new() { [ "$(serial)" != "$before" ]; }
-ok "files that have rested are taken without a signal" within 60 is_new
-ok "an end that is near is told" says "certificates ok, CA certificate expires in 31 days: kvctl cert rotate prod" plain 1 '/readyz?verbose'
+ok "changed files are reloaded without a signal" within 60 is_new
+ok "/readyz reports a CA that expires soon" says "certificates ok, CA certificate expires in 31 days: kvctl cert rotate prod" plain 1 '/readyz?verbose'
 ok "also in the log" within 30 grep -q 'certificates=ending' "$work/log1"
 touch "$work/enough"
 wait $writer
 rc=$?
 grep -v round "$work/python.out" | sed 's/^/# /'
-ok "the connection has lived through it all" test $rc -eq 0
-ok "the others go on" within 60 all_ready
+ok "the connection survives all reloads" test $rc -eq 0
+ok "all nodes are still ready" within 60 all_ready
 for i in 1 2 3; do stop $i; done
 is "all stop cleanly" "3" sh -c "tail -qn 1 '$work'/log[123] | grep -c 'kvd: stopped'"
 [ $test_failed -eq 0 ] || tail -n 20 "$work"/log[123] | sed 's/^/# /'

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/330_rotate.sh - under load an open cluster is secured, and gets a new authority.
+# tests/e2e/330_rotate.sh - enabling authentication and rotating the CA under load fail no request.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan 30
@@ -25,40 +25,40 @@ bench_end() {
   kill -INT "${benches[$1]}" && wait "${benches[$1]}" && cat "$work/$1" &&
     grep -qE '"done":[1-9]' "$work/$1" && ! grep -qE '"(not_done|unknown)":[1-9]' "$work/$1"
 }
-# A write of some benchmark comes.
-goes_on() { timeout 60 "$BIN/kvctl" --context "${1:-$tls/root}" watch --prefix bench/ --count 20; }
-doors() { ctl status -o json | grep -o '"door":"[a-z]*"' | cut -d '"' -f 4 | xargs; }
+# Waits for writes of a running benchmark.
+writes_continue() { timeout 60 "$BIN/kvctl" --context "${1:-$tls/root}" watch --prefix bench/ --count 20; }
+auth_modes() { ctl status -o json | grep -o '"door":"[a-z]*"' | cut -d '"' -f 4 | xargs; }
 secure() { SECURE=1 cluster up; }
 
-# ---- from open to secured ----
+# ---- enabling authentication ----
 
 NGROUPS=2 up 3 > /dev/null
 bench_begin plain --endpoints "$(endpoints)"
-ok "SECURE=1 moves a cluster that runs" secure
-is "its door stays open for a program without a login" "moving moving moving" doors
+ok "SECURE=1 enables TLS on a running cluster" secure
+is "authentication stays optional while an unauthenticated client is connected" "moving moving moving" auth_modes
 named() { ctl status | grep 'authentication is not required at node .; unauthenticated clients: 127.0.0.1'; }
-ok "which status names" named
-ok "and which goes on" goes_on
+ok "status names that client" named
+ok "that client keeps writing" writes_continue
 ok "no request of it has failed" bench_end plain
 ctl user add shop all:bench/ -o json | grep -o 'kvd_[A-Za-z0-9]*' > "$work/secret"
 shop() { bench_begin "$1" --endpoints "kvds://shop@$(endpoints)/?ca=$tls/ca.crt" --secret-file "$work/secret"; }
 shop moved
-is_locked() { secure && [ "$(doors)" = "locked locked locked" ]; }
-ok "when all log in, the door closes" within 120 is_locked
-exits "for those who do not" 6 kvctl --endpoints "$(endpoints)" get a
-ok "the others go on" goes_on
+is_locked() { secure && [ "$(auth_modes)" = "locked locked locked" ]; }
+ok "authentication becomes required once all clients log in" within 120 is_locked
+exits "unauthenticated clients are then denied" 6 kvctl --endpoints "$(endpoints)" get a
+ok "authenticated clients keep writing" writes_continue
 ok "and no request of theirs has failed" bench_end moved
 
 touch -d '8 days ago' "$tls/root/tls.crt"
 cp "$tls/root/tls.crt" "$work/week-old"
 cluster up > /dev/null
 exits "up renews root's certificate" 1 cmp "$work/week-old" "$tls/root/tls.crt"
-SECURE=0 exits "and does not open the door again" 2 cluster up
+SECURE=0 exits "up does not turn authentication off again" 2 cluster up
 
-# ---- a new authority; its folder is not the one that the nodes read ----
+# ---- CA rotation, in a directory that the nodes do not read ----
 
 cp -a "$tls" "$prod"
-# copy FILES NODE...: as cert rotate says it; returns when they have taken it.
+# copy FILES NODE...: installs the files as cert rotate instructs, and waits for the reload.
 copy() {
   local files=$1 i before
   shift
@@ -71,7 +71,7 @@ copy() {
     within 30 reloaded || return
   done
 }
-# step PATTERN OPTIONS...: what the next run says.
+# step PATTERN OPTIONS...: runs cert rotate, whose output must match PATTERN.
 step() {
   local pattern=$1
   shift
@@ -81,40 +81,40 @@ step() {
 }
 
 kvctl cert user "$prod" shop > /dev/null
-ok "step 1 adds an authority" step "^step 1 of 3"
+ok "step 1 adds a CA" step "^step 1 of 3"
 cp "$prod/ca.crt" "$tls/ca.crt"
 shop rotated
 bench_begin old --context "$prod/user-shop"
 copy ca.crt 1 2
 ok "step 2 waits for the last node" step "not ready for step 2: node 3 does not trust the new CA" --yes
 copy ca.crt 3
-ok "and for a word on the clients" step "not ready for step 2: clients without"
-ok "then all is signed anew" step "^step 2 of 3" --yes
+ok "step 2 waits for confirmation that the clients have the new CA" step "not ready for step 2: clients without"
+ok "step 2 reissues all certificates" step "^step 2 of 3" --yes
 copy '*' 1 3
 ok "step 3 waits for the last node" step "not ready for step 3: node 2 still has its old certificate"
 copy '*' 2
-ok "writes go on" goes_on "$prod/root"
-ok "and it waits for who comes by the old authority" step "not ready for step 3: node . still has .* connections with certificates of the old CA"
-ok "none of whose requests has failed" bench_end old
-ok "then the old authority goes" within 30 step "^step 3 of 3"
-ok "from each node" copy ca.crt 1 2 3
-ok "writes still go on" goes_on "$prod/root"
+ok "writes continue" writes_continue "$prod/root"
+ok "step 3 waits for clients with certificates of the old CA" step "not ready for step 3: node . still has .* connections with certificates of the old CA"
+ok "no request of such a client has failed" bench_end old
+ok "step 3 removes the old CA" within 30 step "^step 3 of 3"
+ok "each node reloads ca.crt" copy ca.crt 1 2 3
+ok "writes still continue" writes_continue "$prod/root"
 ok "no request has failed in all three steps" bench_end rotated
 cp "$prod/ca.crt" "$tls/root/"
-exits "what the old one has signed counts no more" 6 kvctl --context "$tls/root" status
+exits "a certificate of the old CA is rejected" 6 kvctl --context "$tls/root" status
 
-# ---- a key that is gone, and one that is stolen ----
+# ---- a lost CA key, and a stolen one ----
 
 rm "$prod/ca.key"
-ok "without ca.key it says what helps" step "cert rotate .* --new"
-ok "--new begins with another" step "^step 1 of 3" --new
+ok "without ca.key the error names the remedy" step "cert rotate .* --new"
+ok "--new starts a rotation with a new key" step "^step 1 of 3" --new
 copy ca.crt 1 2 3
-ok "which goes on as usual" step "^step 2 of 3" --yes
+ok "the rotation continues with step 2" step "^step 2 of 3" --yes
 cp -a "$prod/root" "$work/thief"
 ok "--now does all at once" step "the new and only CA" --now
 copy '*' 1 2 3
 ok "the cluster comes back with it" within 60 kvctl --context "$prod/root" put a 1
 cp "$prod/ca.crt" "$work/thief/"
-exits "and who has the key before it is out" 6 kvctl --context "$work/thief" get a
+exits "a certificate signed with the previous key is rejected" 6 kvctl --context "$work/thief" get a
 
 done_testing

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/340_backup.sh - kvctl backup and verify: one moment, all kinds of keys, and outputs that fail.
+# tests/e2e/340_backup.sh - kvctl backup and verify: point-in-time consistency, all key types, and output failures.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 plan 57
@@ -24,8 +24,8 @@ verify() { ctl backup verify "$@"; }
 py() { "$python" -B "$e2e/backup.py" "$@"; }
 has_lines() { [ "$(wc -l < "$1")" -ge "$2" ]; }
 
-# stalled NAME FLAGS...: a backup, $saver, into a pipe that stands still behind its first
-# line. `flows NAME` reads the rest into that file, and has the status of kvctl.
+# stalled NAME FLAGS...: starts a backup, $saver, into a pipe that blocks after the first
+# line. `flows NAME` reads the rest into that file and returns kvctl's exit status.
 stalled() {
   mkfifo "$work/$1.fifo"
   "$BIN/kvctl" --endpoints "$(endpoints)" --timeout 1m backup - "${@:2}" > "$work/$1.fifo" 2> "$work/$1.err" &
@@ -44,24 +44,24 @@ flows() {
 NGROUPS=5 ok "five nodes start" up 5
 says "an empty cluster has a backup" 0 '0 keys, 0.? kB in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms' \
   slow backup "$file"
-is "only its owner may read it, and no part is left" "600 $file" stat -c '%a %n' "$file"*
+is "only the owner can read the backup, and no .part file remains" "600 $file" stat -c '%a %n' "$file"*
 py rows 6000 | slow import - --flight 256 2> /dev/null
 
 "$python" -B "$e2e/backup.py" write "$(endpoints)" > "$work/acked" &
 writers=$!
 within 60 has_lines "$work/acked" 50
 stalled moving
-# Node 1 is the first that kvctl asks.
+# kvctl contacts node 1 first.
 cluster kill 1 > /dev/null
 within 60 has_lines "$work/acked" $(($(wc -l < "$work/acked") + 300))
 ok "a backup waits for its pipe, and outlives a node" kill -0 $saver
 flows moving
-is "it ends well" 0 echo $?
+is "the backup succeeds" 0 echo $?
 kill $writers
 wait $writers
-ok "it has all that was acknowledged before its moment, and nothing that began after it" \
+ok "it has every write acknowledged before its barrier, and none that began after it" \
   py judge "$work/moving" "$work/acked"
-ok "which it has said on stderr" grep -E '^[0-9]+ keys, [0-9]+ changes during the backup, ' "$work/moving.err"
+ok "it prints its summary on stderr" grep -E '^[0-9]+ keys, [0-9]+ changes during the backup, ' "$work/moving.err"
 says "a pipe is verified" 0 'verified: * keys, * changes during the backup, *' verify - < "$work/moving"
 cluster wipe > /dev/null
 
@@ -76,28 +76,28 @@ slow put a-kept 1 > /dev/null
 slow put --ttl 1h a-saved 1 > /dev/null
 py redis "$port" 'hset a-hash name ada' 'sadd a-set x' 'bf.add a-filter x' 'bf.reserve a-empty 0.01 100' 'select 15' 'zadd z 1 x'
 stalled kinds --fast
-# Behind the scan: these come by the watch.
+# The scan has passed these keys, so their changes arrive through the watch.
 slow put --ttl 1h a-code 1 > /dev/null
 slow del --prefix k000 > /dev/null
 py redis "$port" 'expire a-kept 3600' 'persist a-saved' 'hset a-hash age 36' 'bf.add a-later y'
 ok "a backup of all kinds of keys" flows kinds
 slow export > "$work/export"
 is "has the keys and values of an export" "$(py sum "$work/export")" py sum "$work/kinds"
-is "knows which keys end, and when" "a-code a-kept a-session" py ending "$work/kinds" 3600
+is "it records which keys expire, and when" "a-code a-kept a-session" py ending "$work/kinds" 3600
 ok "has those of other databases" grep -F '{"key":"{db15}z"' "$work/kinds"
 is "and the bits of Bloom filters" "a-filter a-later" \
   sh -c 'sed -n "s/^{\"filter\":\"\([^\"]*\)\".*/\1/p" "$1" | sort -u | paste -sd " "' - "$work/kinds"
-ok "the drill brings all that back" slow backup drill "$work/kinds"
+ok "a drill restores all of them" slow backup drill "$work/kinds"
 
-stalled anew --fast
+stalled restarted --fast
 cluster kill 1 > /dev/null
 cluster start 1 > /dev/null 7<&-
 cluster wait > /dev/null
-ok "a backup outlives the restart of the only node" flows anew
-ok "and is whole" verify "$work/anew"
-is "and right" "$(py sum "$work/export")" py sum "$work/anew"
+ok "a backup outlives the restart of the only node" flows restarted
+ok "that backup verifies" verify "$work/restarted"
+is "it matches the export" "$(py sum "$work/export")" py sum "$work/restarted"
 
-# While kvctl stands still the node forgets what has changed.
+# While kvctl is paused, the node discards its history of changes.
 stalled again --fast
 kill -STOP $saver
 cluster kill 1 > /dev/null
@@ -107,21 +107,21 @@ slow del k00100 > /dev/null
 for i in $(seq 12); do printf '{"key":"k00101","value":"%01000000d"}\n' "$i"; done | slow import - 2> /dev/null
 slow del k00101 > /dev/null
 kill -CONT $saver
-ok "a backup whose changes are forgotten begins anew" flows again
-is "in a pipe it says that all above is void" 1 grep -c '^{"again"' "$work/again"
+ok "a backup restarts when its changes have been compacted" flows again
+is "in a pipe it marks the earlier lines as void" 1 grep -c '^{"again"' "$work/again"
 slow export > "$work/export"
-is "and is right" "$(py sum "$work/export")" py sum "$work/again"
+is "the restarted backup matches the export" "$(py sum "$work/export")" py sum "$work/again"
 
 # ---- verify ----
 
 says "a file replaces the old one" 0 '5??? keys, ?.? MB in *' slow backup "$file" --fast
-ok "and is whole" verify "$file"
-ok "also after Windows" verify - < <(printf '\xef\xbb\xbf' && sed 's/$/\r/' "$file")
-says "a cut one is not" 7 'kvctl: stdin: incomplete: the file ends after line 812' verify - < <(head -n 812 "$file")
-says "nor one with another byte" 7 'kvctl: stdin: damaged: lines 1 to * do not match their checksum' \
+ok "the new file verifies" verify "$file"
+ok "it also verifies with a BOM and CRLF line endings" verify - < <(printf '\xef\xbb\xbf' && sed 's/$/\r/' "$file")
+says "a truncated file is rejected" 7 'kvctl: stdin: incomplete: the file ends after line 812' verify - < <(head -n 812 "$file")
+says "a file with a changed byte is rejected" 7 'kvctl: stdin: damaged: lines 1 to * do not match their checksum' \
   verify - < <(sed '100s/vv/vw/' "$file")
-says "a packed one is known" 7 '*it is compressed*gzip -dc' verify - < <(gzip -1 < "$file")
-says "and an export" 7 '*kvctl import' verify "$work/export"
+says "a compressed file is recognized" 7 '*it is compressed*gzip -dc' verify - < <(gzip -1 < "$file")
+says "an export is recognized" 7 '*kvctl import' verify "$work/export"
 says "no cluster is needed" 0 'verified: *' ctl_to "127.0.0.1:$(client_port 7)" backup verify "$file"
 
 # ---- what fails leaves the old file alone ----
@@ -130,8 +130,8 @@ before=$(sha256sum "$file"*)
 limited() { (ulimit -f 500 && slow backup "$file"); }
 says "a file that cannot grow" 7 "kvctl: cannot write $file.part: File too large. No backup was written*" limited
 says "a full disk" 7 'kvctl: cannot write /dev/full: No space left on device*' slow backup /dev/full
-says "a folder that is not there" 7 'kvctl: cannot create *: No such file*' slow backup "$work/no/kvd.jsonl"
-says "a cluster that is not there" 3 'kvctl: cannot reach *' ctl_to "127.0.0.1:$(client_port 7)" backup "$file"
+says "a missing directory" 7 'kvctl: cannot create *: No such file*' slow backup "$work/no/kvd.jsonl"
+says "an unreachable cluster" 3 'kvctl: cannot reach *' ctl_to "127.0.0.1:$(client_port 7)" backup "$file"
 left() { slow backup - > >(head -c 1 > /dev/null); }
 says "a pipe whose reader has left" 7 'kvctl: cannot write to stdout: Broken pipe*' left
 
@@ -142,23 +142,23 @@ says "a second backup to the same file is refused" 4 'kvctl: another backup is w
 ok "and leaves the part of the first" test -f "$file.part"
 kill -TERM "$saver"
 kill -CONT "$saver"
-is "a signal ends a backup" -15 cat <&8
-is "after all that the old file is as it was, and alone" "$before" sh -c 'sha256sum "$1"*' - "$file"
+is "a signal terminates a backup" -15 cat <&8
+is "after these failures the old file is unchanged, and no other file remains" "$before" sh -c 'sha256sum "$1"*' - "$file"
 stalled deaf
 kill -TERM $saver
 wait $saver
-is "a signal also ends one whose pipe stands still" 143 echo $?
+is "a signal also terminates a backup that is blocked on its pipe" 143 echo $?
 exec 7<&-
 echo left over > "$file.part"
 chmod 644 "$file.part"
 ln -s "$file" "$work/link"
-ok "the part of one that was killed is no obstacle" slow backup "$work/link" --fast
-is "nor lends it its mode; a link stays one" "600 777" sh -c 'stat -c %a "$1"* "$2" | paste -sd " "' - "$file" "$work/link"
+ok "a leftover .part file does not block a backup" slow backup "$work/link" --fast
+is "its mode is not inherited, and a symbolic link is preserved" "600 777" sh -c 'stat -c %a "$1"* "$2" | paste -sd " "' - "$file" "$work/link"
 
-# ---- a folder ----
+# ---- a backup directory ----
 
 slow del --prefix k > /dev/null
-says "a folder is made" 0 "$work/all/kvd-20*Z-*.jsonl: * keys, *" slow backup "$work/all/"
+says "the directory is created" 0 "$work/all/kvd-20*Z-*.jsonl: * keys, *" slow backup "$work/all/"
 first=$(echo "$work"/all/*)
 touch "$work/all/notes.txt" "$work/all/kvd-20200101T000000.000Z-0123456789abcdef.jsonl"
 slow backup "$work/all" --keep 2 > /dev/null
@@ -166,7 +166,7 @@ ok "--keep 2 keeps two" test -f "$first"
 says "and deletes the third" 0 '*, 1 older backup deleted' slow backup "$work/all/" --keep 2
 ok "which is the oldest" test ! -f "$first"
 is "other files stay, and the backups of other clusters" 4 sh -c 'ls "$1" | wc -l' - "$work/all"
-says "--keep needs a folder" 2 'kvctl: --keep must be *' slow backup "$file" --keep 2
+says "--keep requires a directory" 2 'kvctl: --keep must be *' slow backup "$file" --keep 2
 says "and keeps one at least" 2 'kvctl: --keep must be *' slow backup "$work/all/" --keep 0
 says "verify needs a file" 2 'kvctl: backup verify takes one file*' slow backup verify
 cluster wipe > /dev/null
@@ -181,14 +181,14 @@ saver() {
   KVCTL_ENDPOINTS="kvds://saver:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" \
     "$BIN/kvctl" --timeout 1m backup "$work/saved"
 }
-says "who may not read all is refused" 6 'kvctl: DENIED a backup needs permission to read all keys, *kvctl user allow saver read,watch: admin' saver
+says "a user who cannot read all keys is denied" 6 'kvctl: DENIED a backup needs permission to read all keys, *kvctl user allow saver read,watch: admin' saver
 slow user allow saver read: > /dev/null
-says "and who may not see the users" 6 'kvctl: DENIED a backup needs permission to read the users, *' saver
+says "a user without the admin permission is denied" 6 'kvctl: DENIED a backup needs permission to read the users, *' saver
 slow user allow saver admin > /dev/null
-says "and who may not watch" 6 'kvctl: DENIED a backup needs permission to watch *' saver
-ok "he gets no file" test ! -e "$work/saved" -a ! -e "$work/saved.part"
+says "a user without the watch permission is denied" 6 'kvctl: DENIED a backup needs permission to watch *' saver
+ok "a denied backup leaves no file" test ! -e "$work/saved" -a ! -e "$work/saved.part"
 slow user allow saver read,watch: admin > /dev/null
-says "the rights that were named are enough" 0 '1 key, 1 user, *' saver
+says "the permissions that the error names are sufficient" 0 '1 key, 1 user, *' saver
 ok "users come with the hashes of their secrets" py knows "$work/saved" saver "$secret"
 
 done_testing

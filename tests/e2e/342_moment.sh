@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/342_moment.sh - backups beside transactions over groups hold them whole; a restore and a rescue leave none half.
+# tests/e2e/342_moment.sh - cross-group transactions stay atomic in backups, and after a restore or a rescue.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 plan 16
@@ -17,7 +17,7 @@ move_end() {
   kill "$movers"
   wait "$movers"
 }
-# backups NAME N: each has its moment while the next ones are waiting for theirs.
+# backups NAME N: takes N concurrent backups, whose barriers compete.
 backups() {
   local i pids=() rc=0
   for i in $(seq "$2"); do
@@ -42,7 +42,7 @@ cluster kill 1 > /dev/null
 ok "more are made as a node dies" backups dying 2
 is "and are right" 0 py money "$work"/dying*
 
-# ---- a rescue, of nodes that ended amid transactions ----
+# ---- a rescue of nodes that were killed during transactions ----
 
 ok "money still moves" within 60 has_lines "$work/moved" $(($(wc -l < "$work/moved") + 50))
 cluster kill 2 > /dev/null
@@ -62,7 +62,7 @@ rescue() {
 }
 ok "the last node is rescued" rescue
 ok "no key stays locked" within 60 money_now
-ok "no decision stays either: there is a backup" slow backup "$work/rescued"
+ok "no commit decision remains either, so a backup succeeds" slow backup "$work/rescued"
 cluster wipe > /dev/null
 
 # ---- a restore ----
@@ -70,7 +70,7 @@ cluster wipe > /dev/null
 NGROUPS=3 ok "another cluster starts" up 1
 ok "a backup is restored" slow restore "$work/round8-1"
 is "with the right sum" 0 money_now
-ok "money moves on" move_begin
+ok "transfers continue" move_begin
 move_end
 is "and the sum stays" 0 money_now
 done_testing

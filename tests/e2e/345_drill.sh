@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/345_drill.sh - the drill: a backup under load and faults, and every way back from it.
+# tests/e2e/345_drill.sh - a backup taken under load and faults is recovered by drill, import and restore.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 plan 60
@@ -39,22 +39,22 @@ for line in map(json.loads, sys.stdin):
 pairs = sorted(p for p in keys.items() if p[1] is not None)
 print(len(pairs), hashlib.sha256(repr(pairs).encode()).hexdigest())'
 }
-# Clusters that are founded within one second begin at the same revision.
+# Clusters that are bootstrapped within the same second start at the same revision.
 next_second() {
   local now
   now=$(date +%s)
   while [ "$(date +%s)" -le "$now" ]; do sleep 0.05; done
 }
 with_redis() {
-  if command -v redis-cli > /dev/null; then "$@"; else skip "$2" "redis-cli is not there"; fi
+  if command -v redis-cli > /dev/null; then "$@"; else skip "$2" "redis-cli is not installed"; fi
 }
-# How many of their items the filters know; then what is left of one's time, in hours.
+# Prints how many items the filters contain, a lookup in the empty filter, and a TTL in hours.
 filters() {
   printf '%s\n' "bf.mexists seen/large $items" "bf.mexists seen/layers $items" 'bf.exists seen/ends 1' | redis_at 2 | grep -cx 1
   redis_at 2 bf.exists seen/empty 1
   echo $((($(redis_at 2 ttl seen/ends) + 1800) / 3600))
 }
-# A numbered write, as a client sends it again that has not heard what came of it.
+# A write with a session and a sequence number, as a client would retry it.
 numbered() {
   PYTHONPATH=$e2e "$python" -B -c '
 import rpc, sys
@@ -72,7 +72,7 @@ seq -f '{"key":"user/%05g","value":"ann"}' 20000 | slow import - --flight 512 2>
 echo '{"key_b64":"/wA=","value_b64":"AAH/"}' | slow import - 2> /dev/null
 slow put --ttl 1h session 1 > /dev/null
 stamp=$(date +%s%3N)
-is "a numbered write is done" "done" numbered
+is "a write with a sequence number is applied" "done" numbered
 slow put --token "$work/token" seen 1 > /dev/null
 rev=$(slow get -o json seen | sed 's/.*"rev":\([0-9]*\).*/\1/')
 fence=$(slow lock job --wait 1m -- sh -c 'echo "$KVCTL_FENCE"')
@@ -93,27 +93,27 @@ load_begin --writers 2
 load_goes_on 100 > /dev/null
 head -n -1 "$work/acked" > "$work/before"
 
-# kvctl stands still in the middle of its scan, while keys behind it change and a node dies.
+# kvctl is paused during its scan, while keys that it has read change and a node is killed.
 "$BIN/kvctl" --endpoints "$(endpoints)" --timeout 1m backup "$file" > "$work/backup.out" 2>&1 &
 backup=$!
 until grep -qs user/00002 "$file.part" || ! kill -0 $backup 2> /dev/null; do sleep 0.01; done
 kill -STOP $backup
-ok "a backup is under way" test ! -e "$file"
+ok "a backup is in progress" test ! -e "$file"
 slow del user/00001 > /dev/null
 slow put user/00002 changed > /dev/null
 cluster kill 1 > /dev/null
 kill -CONT $backup
 ended() { wait "$backup"; }
 ok "it outlives a node" ended
-says "and says what it holds" 0 "[1-9]* keys, * in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms*" cat "$work/backup.out"
+says "it prints a summary" 0 "[1-9]* keys, * in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms*" cat "$work/backup.out"
 load_end > /dev/null
 cluster start 1 > /dev/null
-ok "it is whole" ctl backup verify "$file"
+ok "the backup verifies" ctl backup verify "$file"
 sum=$(sum_of < "$file")
 keys=$(sed -E ':a; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; ta' <<< "${sum% *}")
 head -n 8000 "$file" > "$work/cut"
 sed 's|"user/12345","value":"ann"|"user/12345","value":"anm"|' "$file" > "$work/flipped"
-says "a part of it is not" 7 "*incomplete: the file ends after line 8*000" ctl backup verify - < "$work/cut"
+says "a truncated copy does not verify" 7 "*incomplete: the file ends after line 8*000" ctl backup verify - < "$work/cut"
 
 # ---- the drill ----
 
@@ -121,10 +121,10 @@ says "a drill restores it here, and compares" 0 \
   "restored into a temporary node in $TMPDIR/kvd-drill.*: $keys keys in * s, read back and verified. The node was deleted." ctl backup drill "$file"
 is "nothing is left of it" "" ls -A "$TMPDIR"
 noted() { ctl check --all | grep -i 'last drill' | grep '^ok'; }
-ok "the cluster knows of it" within 30 noted
+ok "kvctl check shows the drill" within 30 noted
 says "a changed byte fails a drill" 7 "kvctl: */flipped: *" ctl backup drill "$work/flipped"
 
-# ---- somebody has deleted keys ----
+# ---- keys were deleted by mistake ----
 
 says "a cluster with keys is not restored" 4 \
   "refused: this cluster already has keys, starting with \"*\". Restore into an empty cluster, or add the keys to this one: kvctl import $file" slow restore "$file"
@@ -132,24 +132,24 @@ ok "and stays open" slow put user/00003 newer
 slow del --prefix user/1 > /dev/null
 slow del seen > /dev/null
 says "a damaged backup is not imported" 7 "kvctl: */flipped: *" slow import "$work/flipped"
-is "not a key of it" 0 slow count --prefix user/1
+is "none of its keys was written" 0 slow count --prefix user/1
 says "a prefix is put back where it is missing" 0 "kvctl: 10,000 keys imported; 9,999 already present" \
   slow import "$file" user/ --missing
 is "what was written since stays" newer slow get user/00003
-exits "what was gone at the moment is not put" 1 slow get user/00001
+exits "a key deleted before the backup barrier is not imported" 1 slow get user/00001
 exits "nor what has another prefix" 1 slow get seen
-says "without --missing the backup's value counts" 0 "kvctl: 1 key imported" slow import - user/00003 < <(cat "$file")
+says "without --missing the backup's value overwrites the key" 0 "kvctl: 1 key imported" slow import - user/00003 < <(cat "$file")
 is "also from a pipe" ann slow get user/00003
 slow del --prefix seen/ > /dev/null
 slow import "$file" seen/ --missing 2> /dev/null
 with_redis is "Bloom filters come back with their bits" $'1001\n0\n1' filters
 slow backup "$work/other" --fast > /dev/null 2>&1
 
-# ---- all is lost ----
+# ---- the cluster is lost ----
 
 ok "the cluster is wiped" nodes_end
 NGROUPS=16 ok "five nodes with 16 groups start" up 5
-says "a cut file is not restored" 7 "kvctl: */cut: incomplete: *" slow restore "$work/cut"
+says "a truncated file is not restored" 7 "kvctl: */cut: incomplete: *" slow restore "$work/cut"
 says "nor an export" 7 "kvctl: stdin is not a backup: * kvctl import -" slow restore - <<< '{"key":"a","value":"1"}'
 says "nor what is compressed" 7 "kvctl: stdin is compressed by gzip; try: zcat FILE | kvctl restore -" \
   slow restore - < <(gzip -c "$work/cut")
@@ -164,31 +164,31 @@ ok "a restore puts keys" within 60 has_begun
 kill -KILL $restore
 killed() { wait "$restore"; [ $? -eq 137 ]; }
 ok "and is killed half-way" killed 2> /dev/null
-says "nobody writes" 4 "*being restored*" ctl --timeout 1s put intruder 1
-says "nobody reads" 4 "*being restored*" ctl --timeout 1s get paid
-says "not even what is stale" 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
-with_redis says "nor does a Redis client" 0 "*being restored*" redis_at 4 set intruder 1
+says "writes are rejected" 4 "*being restored*" ctl --timeout 1s put intruder 1
+says "reads are rejected" 4 "*being restored*" ctl --timeout 1s get paid
+says "stale reads are rejected" 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
+with_redis says "Redis commands are rejected" 0 "*being restored*" redis_at 4 set intruder 1
 exits "another backup is refused" 4 slow restore "$work/other"
-says "the same one goes on, also from a pipe" 0 "kvctl: resuming an interrupted restore of this backup
+says "the same backup resumes, also from a pipe" 0 "kvctl: resuming an interrupted restore of this backup
 restored $keys keys in * s, as of 20* UTC; read back and verified
 The write quorum (2 of 3) is not restored; *
 The cluster is open. *" ctl restore - < <(cat "$file")
 exported() { slow export | sum_of; }
 is "number and sum are the backup's" "$sum" exported
-is "the last line of a key has counted" changed slow get user/00002
-ok "all is there that was acknowledged before the backup" \
+is "the last line for a key determines its value" changed slow get user/00002
+ok "every write acknowledged before the backup is present" \
   "$BIN/kvload" verify --endpoints "$(endpoints)" --acked "$work/before"
-says "a key has the time that it had left" 0 '*"ttl_ms":3??????[,\}]*' slow get -o json session
+says "a key keeps its remaining TTL" 0 '*"ttl_ms":3??????[,\}]*' slow get -o json session
 asked() { printf '%s\n' 'smembers tags' "evalsha $script 0" 'select 3' 'hget cart pears' 'zscore best ann' | redis_at 5 | xargs; }
 with_redis is "Redis clients find their databases, types and scripts" "a 42 OK 2 1.5" asked
 with_redis is "Bloom filters know their items" $'1001\n0\n1' filters
 
-# ---- what old clients still hold ----
+# ---- state that old clients still hold ----
 
 says "an old token is refused" '[247]' "*token*" slow get --level session --token "$work/token" seen
-says "an old position, too" 2 "*pos belongs to another cluster*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
-says "a write that is sent again" 0 "SESSION_EXPIRED*" numbered
-is "is not done twice" 5 slow get paid
+says "an old watch position is rejected" 2 "*pos belongs to another cluster*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
+says "a retried write gets SESSION_EXPIRED" 0 "SESSION_EXPIRED*" numbered
+is "it is not applied twice" 5 slow get paid
 exits "an old revision does not fit" 1 slow put --if-rev "$rev" seen 2
 slow lock job --wait 1m -- "$BIN/kvctl" put seen 3 > /dev/null
 says "an old lock token loses against a new one" 4 "*FENCED*" slow put --fence "$fence" seen 4
@@ -220,8 +220,8 @@ users left unchanged in this cluster: ops
 as_ann() {
   "$BIN/kvctl" --endpoints "kvds://ann@$(endpoints)/?ca=$CLUSTER_DIR/tls/ca.crt" --secret-file "$work/secret" --timeout 1m "$@"
 }
-is "who log in with their old secrets" 1 as_ann get web/a
-exits "and have no more than their old rights" 6 as_ann put other 1
+is "restored users log in with their old secrets" 1 as_ann get web/a
+exits "they have only their old permissions" 6 as_ann put other 1
 
 # ---- a cluster that is older than the backup's ----
 
@@ -238,5 +238,5 @@ export CLUSTER_DIR=$old_dir
 cluster up > /dev/null
 says "higher revisions than the cluster's are refused" 4 "refused: the backup has revisions up to * first-rev = *" \
   slow restore "$work/ahead"
-says "within one cluster they go on" 0 "restored 1 key in *" slow restore "$work/users"
+says "a backup of the same cluster is accepted" 0 "restored 1 key in *" slow restore "$work/users"
 done_testing

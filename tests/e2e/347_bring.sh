@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/347_bring.sh - bring your data: from a real etcd, a real Redis, Consul's export, own JSON.
+# tests/e2e/347_bring.sh - kvctl import loads data from a real etcd, a real Redis, a Consul export and custom JSON.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 plan 31
@@ -52,16 +52,16 @@ if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
   is "--leased takes those" 17 ctl count --prefix leased/
   etcdctl snapshot save "$work/snapshot.db" > /dev/null 2>&1
   exits "a snapshot is not read" 7 ctl import "$work/snapshot.db"
-  ok "but known" grep -x "kvctl: .* is an etcd snapshot, .* etcdctl snapshot restore FILE .*" "$work/exits.out"
+  ok "it is recognized" grep -x "kvctl: .* is an etcd snapshot, .* etcdctl snapshot restore FILE .*" "$work/exits.out"
   kill "$etcd_pid" && wait "$etcd_pid" 2> /dev/null
   ctl del --prefix e/1 > /dev/null
   etcdctl snapshot restore "$work/snapshot.db" --data-dir "$work/old" > /dev/null 2>&1
   etcd_start "$work/old"
   from_etcd e/ --missing > "$work/missing.out"
-  ok "the way that kvctl names leads to its keys" grep "1,000 keys imported; 2,002 already present" "$work/missing.out"
+  ok "the procedure in the error message imports its keys" grep "1,000 keys imported; 2,002 already present" "$work/missing.out"
   kill "$etcd_pid" && wait "$etcd_pid" 2> /dev/null
 else
-  skip_all 8 etcd "etcd or etcdctl is not there; run: make deps"
+  skip_all 8 etcd "etcd or etcdctl is not installed; run: make deps"
 fi
 
 # ---- Redis ----
@@ -117,12 +117,12 @@ END
   one() { REDISCLI_AUTH=word from_redis 3 | wc -l; }
   is "one database can be chosen" 1 one
   exits "dump.rdb is not read" 7 ctl import "$work/dump.rdb"
-  ok "but known" grep -x "kvctl: .* is a dump.rdb, .*from-redis.py.*" "$work/exits.out"
+  ok "it is recognized" grep -x "kvctl: .* is a dump.rdb, .*from-redis.py.*" "$work/exits.out"
 else
-  skip_all 9 Redis "redis-tools is not there"
+  skip_all 9 Redis "redis-tools is not installed"
 fi
-exits "from-redis.py tells how it is called" 2 "$python" ops/from-redis.py 6379
-exits "and that nobody answers" 1 "$python" ops/from-redis.py "127.0.0.1:$(peer_port 7)"
+exits "from-redis.py prints its usage" 2 "$python" ops/from-redis.py 6379
+exits "it reports an unreachable server" 1 "$python" ops/from-redis.py "127.0.0.1:$(peer_port 7)"
 is "in one line" 1 wc -l < "$work/exits.out"
 
 # ---- Consul, which Debian lacks ----
@@ -134,11 +134,11 @@ is "with its values" ann ctl get c/1
 (cd "$work" && echo '{}' > meta.json && tar czf consul.snap meta.json)
 exits "its snapshot is not read" 7 ctl import "$work/consul.snap"
 unpacked() { zcat "$work/consul.snap" | ctl import - 2>&1 | grep "stdin is a Consul snapshot"; }
-ok "but known behind the zcat that kvctl names" unpacked
+ok "the snapshot is recognized after the suggested zcat" unpacked
 
-# ---- people's own JSON: the line that kvctl names makes it fit ----
+# ---- custom JSON: the jq command in kvctl's error converts it ----
 
-# advised PATTERN: runs the jq of kvctl's message about own.json that begins so.
+# advised PATTERN: imports own.json through the suggested jq filter that starts with PATTERN.
 advised() {
   local filter
   filter=$(ctl import "$work/own.json" 2>&1 | grep -o "jq -c '$1[^']*'" | cut -d "'" -f 2)
@@ -147,14 +147,14 @@ advised() {
 if command -v jq > /dev/null; then
   echo '{"own/a": "text", "own/b": {"n": 1}}' > "$work/own.json"
   ok "one object of names and values" advised to_entries
-  is "arrives" '{"n":1}' ctl get own/b
+  is "its data is imported" '{"n":1}' ctl get own/b
   echo '[{"id": 7, "name": "ann"}]' > "$work/own.json"
   ok "a list of records" advised '\.\[\]'
-  is "arrives" '{"id":7,"name":"ann"}' ctl get user/7
+  is "its data is imported" '{"id":7,"name":"ann"}' ctl get user/7
   echo '{"data": [{"key": "own/c", "value": "3"}]}' > "$work/own.json"
   ok "a list in a field" advised '\.FIELD'
-  is "arrives" 3 ctl get own/c
+  is "its data is imported" 3 ctl get own/c
 else
-  skip_all 6 "own JSON" "jq is not there"
+  skip_all 6 "own JSON" "jq is not installed"
 fi
 done_testing

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 plan 9
 if ! command -v redis-cli > /dev/null; then
-  skip_all 9 "long TTLs" "redis-cli is not there"
+  skip_all 9 "long TTLs" "redis-cli is not installed"
   done_testing
 fi
 

@@ -1,7 +1,7 @@
 #!/bin/bash
-# tests/e2e/350_page.sh - the page in a real browser, while a secured cluster falls apart.
+# tests/e2e/350_page.sh - the web page in a real browser, while the nodes of a secured cluster fail.
 #
-# With PICTURES=DIR it leaves a picture of each state, width and scheme there.
+# With PICTURES=DIR, saves a screenshot of each state, width and color scheme there.
 . "$(dirname "$0")/lib.sh"
 count=17
 plan $count

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/355_check.sh - check, top, and how many nodes may fail, while nodes and links do.
+# tests/e2e/355_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan 45
@@ -14,7 +14,7 @@ prints() {
   # shellcheck disable=SC2053
   [[ $rc == "$status" && $got == $pattern ]]
 }
-# json EXPRESSION COMMAND...: Python's value of it, where j is what the command prints.
+# json EXPRESSION COMMAND...: evaluates a Python expression; j is the command's JSON output.
 json() {
   "${@:2}" -o json 2> /dev/null |
     "$python" -c 'import json, sys; j = json.load(sys.stdin); print(eval(sys.argv[1]))' "$1"
@@ -25,24 +25,24 @@ pid_of() { cat "$CLUSTER_DIR/n$1/pid"; }
 as_shop() { "$BIN/kvctl" --context "$CLUSTER_DIR/tls/user-shop" --endpoints "$(endpoints)" "$@"; }
 fails() { ! "$@"; }
 
-# ---- five nodes behind a door, each with all groups ----
+# ---- five secured nodes, each with all groups ----
 
 export KVD_ARGS="--replicas 5"
 SECURE=1 NGROUPS=2 up 5 > "$work/up.out" 2>&1 || cat "$work/up.out"
-ok "a new cluster needs nothing" within 60 prints 0 \
+ok "a new cluster has no warnings" within 60 prints 0 \
   "*ok * more: clocks within * ms, disks * % full, certificates * days, ...   (all: kvctl check --all)
 This cluster can lose 2 more nodes." ctl check
-ok "--all names what is in order" within 60 prints 0 "*ok 5 nodes up*ok authentication is required*" ctl check --all
+ok "--all lists the checks that pass" within 60 prints 0 "*ok 5 nodes up*ok authentication is required*" ctl check --all
 ok "status ends with the same number" within 60 prints 0 "*
 This cluster can lose 2 more nodes." ctl status
 ok "a node may be stopped" within 60 prints 0 "The cluster is healthy and stays available without node 2." \
   ctl check --without 2
 ok "the missing backup is a note" within 60 prints 0 "*-  there has been no backup yet * kvctl backup FILE*" ctl check
 within 60 ctl backup "$work/kvd.jsonl"
-ok "which a backup ends" within 60 prints 0 "*ok the last backup is * old*" ctl check --all
+ok "a backup clears the note" within 60 prints 0 "*ok the last backup is * old*" ctl check --all
 within 60 ctl user add shop all:shop/
 "$BIN/kvctl" cert user "$CLUSTER_DIR/tls" shop > /dev/null
-ok "any user may ask" within 60 prints 0 "*can lose 2 more nodes." as_shop check
+ok "any user can run check" within 60 prints 0 "*can lose 2 more nodes." as_shop check
 
 while [ ! -e "$work/stop" ]; do ctl put busy x && ctl get busy; done > /dev/null 2>&1 &
 busy=$!
@@ -63,39 +63,39 @@ NODE *
 run_clients "$python" -B "$e2e/check.py" screen "$BIN/kvctl" --context "$CLUSTER_DIR/tls/root" \
   --endpoints "$(endpoints)"
 
-# ---- they fail one by one: the number is never too high, and then it is right ----
+# ---- nodes fail one by one: the reported fault tolerance is never too high ----
 
 cluster kill 1
-ok "the first node dies: the number falls at once" spare_at_most 1
-ok "to 1" within 60 spare_is 1
-ok "no other may be stopped, though all would go on" prints 1 "*node 1 is down*Do not stop node 2 now." \
+ok "the first node is killed: fault tolerance drops immediately" spare_at_most 1
+ok "it settles at 1" within 60 spare_is 1
+ok "--without rejects stopping another node, although a majority would remain" prints 1 "*node 1 is down*Do not stop node 2 now." \
   ctl check --without 2
 kill -STOP "$(pid_of 4)"
-ok "one stands still: it falls again at once" spare_at_most 0
-ok "check names both, and what is at stake" within 60 prints 1 \
+ok "a second node is paused: fault tolerance drops again immediately" spare_at_most 0
+ok "check names both nodes and the group at risk" within 60 prints 1 \
   "!  node 1 is down for *kvctl node replace 1
 !  node 4 is down for *
 !  no fault tolerance left: one more failure can stop group meta *
 This cluster cannot lose another node." ctl check
 ok "the cluster still writes" within 60 ctl put key 1
-ok "top goes on without them" within 60 prints 0 "*
+ok "top works without them" within 60 prints 0 "*
 1  *no answer*
 4  *no answer*" ctl top
 cluster kill 5
 ok "without a majority check still answers" within 60 prints 1 \
   "!! groups meta 1 2 have no leader and cannot accept writes*This cluster has too few healthy nodes." ctl check
 ok "and indeed no write is acknowledged" fails ctl put --timeout 500ms key 2
-ok "programs get the same" within 60 prints 0 "(False, 'bad', -1, 2, 'no-leader')" json \
+ok "the JSON output agrees" within 60 prints 0 "(False, 'bad', -1, 2, 'no-leader')" json \
   'j["ok"], j["worst"], j["spare"]["nodes"], j["spare"]["nodes_whole"], j["findings"][0]["id"]' ctl check
 kill -CONT "$(pid_of 4)"
 cluster start 1 > /dev/null
 cluster start 5 > /dev/null
-ok "with the nodes the findings go" within 60 prints 0 "*can lose 2 more nodes." ctl check
+ok "the findings clear when the nodes return" within 60 prints 0 "*can lose 2 more nodes." ctl check
 
 within 60 ctl cluster set-w 5
 ok "where each write needs all nodes, none may fail" within 60 prints 0 \
   "*-  no fault tolerance: *This cluster cannot lose another node." ctl check
-ok "nor be stopped" within 60 prints 1 "!  group 1 would lose quorum without node 3*" ctl check --without 3
+ok "no node may be stopped either" within 60 prints 1 "!  group 1 would lose quorum without node 3*" ctl check --without 3
 within 60 ctl cluster set-w majority
 cluster stop 3 > /dev/null
 rm -rf "$CLUSTER_DIR/n3/data"
@@ -103,7 +103,7 @@ cluster start 3 > /dev/null
 ok "a node with an empty disk does not count" within 60 prints 1 \
   "*node 3 is running with an empty data directory*kvctl node replace 3*can lose 1 more node." ctl check
 ok "until it is replaced" within 60 ctl node replace 3 --wait 1m
-ok "and has everything" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
+ok "the cluster is then healthy" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
 nodes_end || test_failed=1
 unset KVD_ARGS
 
@@ -117,15 +117,15 @@ run_clients "$python" -B "$e2e/check.py" link "$BIN" "$work/link"
 if ! why=$(released_missing 0.1.0); then
   old=$(released_build 0.1.0) || exit 1
   BIN=$old NGROUPS=2 up 3 > /dev/null
-  ok "old nodes are up, and say no more" within 60 prints 0 "-  nodes 1 2 3: up, but *" ctl check
+  ok "old nodes are up but report no diagnostics" within 60 prints 0 "-  nodes 1 2 3: up, but *" ctl check
   cluster stop 3 > /dev/null
   up 3 > /dev/null
-  ok "a new one among them is found and asked" within 60 prints 0 \
+  ok "a new node among them is found and queried" within 60 prints 0 \
     "*nodes 1 2: up, but *mixed versions*kvctl check --all)" ctl check
   ok "also by top" within 60 prints 0 "*1  *says no more*3  *B" ctl top
-  is "status names no number then" False json '"spare" in j' ctl status
+  is "status then omits the fault tolerance" False json '"spare" in j' ctl status
   cluster wipe > /dev/null
 else
-  skip_all 4 "kvd 0.1.0 is asked" "$why"
+  skip_all 4 "kvd 0.1.0 is queried" "$why"
 fi
 done_testing

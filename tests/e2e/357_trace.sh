@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/357_trace.sh - --trace, slow requests and cluster.facts, as docs/troubleshooting.md tells them.
+# tests/e2e/357_trace.sh - --trace, the slow request log and cluster.facts work as docs/troubleshooting.md describes.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan 18
@@ -7,7 +7,7 @@ plan 18
 id=0123456789abcdef0123456789abcdef
 ms='[0-9]+\.[0-9]+'
 
-# traced ASKED NODE ARG...: kvctl at node ASKED says the stages of NODE, which fit into the whole.
+# traced ASKED NODE ARG...: a request to node ASKED reports NODE's stages, whose sum is within the total.
 traced() {
   local asked=$1 node=$2
   shift 2
@@ -17,12 +17,12 @@ traced() {
     "$work/err" &&
     awk '/^sent to / { sum = $11 + $13 + $15 + $17 + $19; exit !(sum > 0 && sum <= $5 + 0.1) }' "$work/err"
 }
-# Through a node that does not lead, whoever leads just now.
+# Sends the request through a node that is currently a follower.
 passed_on() {
   local leader
   leader=$(busiest) && traced $((leader % 3 + 1)) "$leader" "$@"
 }
-# facts NODE EXPRESSION: of `nodes` and `own`, the asked node's facts.
+# facts NODE EXPRESSION: evaluates it over `nodes` and `own`, the diagnostics of NODE.
 facts() {
   PYTHONPATH=$e2e "$python" -B - "$(client_port "$1")" "$2" << 'END'
 import sys, msgpack, rpc
@@ -39,7 +39,7 @@ facts_say() { # NODE EXPRESSION WANT
 }
 
 NGROUPS=1 ok "a cluster starts" up
-ok "a put that is passed on has the stages of the leader" within 60 passed_on put secret-key hello
+ok "a forwarded put reports the leader's stages" within 60 passed_on put secret-key hello
 ok "a get has them" traced 2 '[123]' get secret-key
 is "and stdout has the value alone" hello cat "$work/out"
 others() {
@@ -48,15 +48,15 @@ others() {
     ctl put a 0 && traced 3 3 del --prefix a
 }
 ok "so have the other writes" others
-is "without --trace nothing is said" hello ctl_at 1 get secret-key
-ok "on stderr either" test ! -s "$work/is.err"
-TRACEPARENT=$'00-x\nforged=1' ok "a TRACEPARENT that is none is left out" traced 1 '[123]' put a 1
-ok "and kvctl says so" grep -q '^kvctl: ignoring TRACEPARENT' "$work/err"
+is "without --trace a get prints only the value" hello ctl_at 1 get secret-key
+ok "stderr is empty" test ! -s "$work/is.err"
+TRACEPARENT=$'00-x\nforged=1' ok "an invalid TRACEPARENT is ignored" traced 1 '[123]' put a 1
+ok "kvctl warns about it" grep -q '^kvctl: ignoring TRACEPARENT' "$work/err"
 
-# ---- facts ----
+# ---- diagnostics ----
 
-ok "each node gives its facts" within 60 facts_say 1 '[n["answer"] for n in nodes]' '[2, 2, 2]'
-is "with those of its machine" True facts 2 \
+ok "each node returns diagnostics" within 60 facts_say 1 '[n["answer"] for n in nodes]' '[2, 2, 2]'
+is "they include the machine's resources" True facts 2 \
   'own["fs"] != "" and 0 < own["disk_free_bytes"] <= own["disk_bytes"] and 5 < own["files_open"] < own["files_max"]'
 
 # ---- a slow request ----
@@ -68,14 +68,14 @@ slow_put() {
   grep -E "request=slow method=kv.put group=1 outcome=[A-Z_]+ ms=[0-9]{3,} .* trace=$id$" "$CLUSTER_DIR/n1/log"
 }
 ok "a put without a majority is logged, with the id of its trace" within 60 slow_put
-is "it is among the slowest in the facts" True facts 1 "any(s['trace'] == '$id' for s in rows(own['slow']))"
-is "which are answered without the dead" '[2, 0, 0]' facts 1 '[n.get("answer", 0) for n in nodes]'
-is "neither has the key" "False 0" echo "$(facts 1 '"secret-key" in str(report)')" \
+is "the diagnostics list it among the slowest requests" True facts 1 "any(s['trace'] == '$id' for s in rows(own['slow']))"
+is "diagnostics are returned although two nodes are down" '[2, 0, 0]' facts 1 '[n.get("answer", 0) for n in nodes]'
+is "neither the diagnostics nor the log contain the key" "False 0" echo "$(facts 1 '"secret-key" in str(report)')" \
   "$(grep -cE 'secret-key|forged' "$CLUSTER_DIR/n1/log")"
 
-# ---- behind a locked door ----
+# ---- with authentication ----
 
-ok "the cluster ends" nodes_end
+ok "the cluster stops" nodes_end
 SECURE=1 NGROUPS=1 ok "a secured one starts" up
 ok "and traces as well" traced 2 '[123]' put a 1
 

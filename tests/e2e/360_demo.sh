@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/360_demo.sh - kvctl demo: faults lose nothing, losses are counted, nothing stays.
+# tests/e2e/360_demo.sh - kvctl demo loses no write under faults, detects real losses, and cleans up.
 . "$(dirname "$0")/lib.sh"
 plan 36
 
@@ -7,16 +7,16 @@ export TMPDIR=$work/tmp
 mkdir "$TMPDIR"
 demo() { "$BIN/kvctl" demo "$@" < /dev/null; }
 
-# begin SCRIPT: three nodes in the background; sets pid, all (endpoints) and folder.
+# begin SCRIPT: three nodes in the background; sets pid, all (endpoints) and directory.
 begin() {
   : > "$work/err"
   "$BIN/kvctl" demo --nodes 3 --script "$1" < /dev/null > "$work/out" 2> "$work/err" &
   pid=$!
   within 120 grep -q '^page:' "$work/err"
   all=$(sed -n 's/^other terminals: kvctl --endpoints \(.*\) status$/\1/p' "$work/err")
-  folder=$(sed -n 's/^kvd demo: 3 nodes in //p' "$work/err")
+  directory=$(sed -n 's/^kvd demo: 3 nodes in //p' "$work/err")
 }
-# Ends it as q does; sets status.
+# Stops the demo as the key q does; sets status.
 end() {
   kill -TERM "$pid"
   wait "$pid"
@@ -27,10 +27,10 @@ at() {
   shift
   ctl_to "$(cut -d, -f"$i" <<< "$all")" "$@"
 }
-# The states of the processes that use the folder: "SST".
+# The states of the processes that use the directory: "SST".
 states() {
   local file
-  grep -laF -e "$folder/n" /proc/[0-9]*/cmdline 2> /dev/null | while read -r file; do
+  grep -laF -e "$directory/n" /proc/[0-9]*/cmdline 2> /dev/null | while read -r file; do
     sed -n 's/.*(kvd) \(.\).*/\1/p' "${file%/*}/stat" 2> /dev/null
   done | sort | tr -d '\n'
 }
@@ -39,7 +39,7 @@ states_are() { [[ $(states) =~ ^$1$ ]]; }
 # ---- by script ----
 
 exits "without a terminal and a script it does not start" 2 demo
-ok "and says what to do" grep "for example: kvctl demo --script" "$work/exits.out"
+ok "the error suggests --script" grep "for example: kvctl demo --script" "$work/exits.out"
 exits "a script is checked first" 2 demo --script 'k2 k6'
 exits "so is the number of nodes" 2 demo --nodes 4 --script q
 mkdir "$work/alone"
@@ -51,24 +51,24 @@ KVCTL_ENDPOINTS=127.0.0.1:1 KVCTL_FENCE=no KVCTL_LEVEL=stale \
 is "five nodes are killed, paused and cut off" 0 echo $?
 ok "nothing is lost" grep -E '^q: read back [1-9][0-9,]* acknowledged writes, 0 lost. Deleted' "$work/out"
 is "it says when the majority is gone" 1 grep -c 'node 5 paused.*No majority' "$work/err"
-is "no folder is left" "" ls "$TMPDIR"
+is "no directory is left" "" ls "$TMPDIR"
 
-# ---- a cut ----
+# ---- a network partition ----
 
 begin 'c2 1h'
 ok "node 2 is cut off" within 60 grep -q 'node 2 cut off' "$work/err"
 ok "another kvctl writes" at 1 --timeout 60s put greeting hello
 ok "node 3 learns it" within 60 at 3 get greeting --level stale
-exits "node 2 answers, and has not" 1 at 2 --timeout 60s get greeting --level stale
-exits "nor can it ask the others" 4 at 2 --timeout 1s get greeting
+exits "node 2 serves stale reads and lacks the write" 1 at 2 --timeout 60s get greeting --level stale
+exits "node 2 cannot serve a linearizable read" 4 at 2 --timeout 1s get greeting
 
-ok "a second demo runs beside it, and keeps its folder" \
+ok "a second demo runs concurrently and keeps its directory" \
   demo --nodes 3 --keep "$work/kept" --script '500ms'
-ok "it has left the first one alone" test -d "$folder/n1"
+ok "it has left the first one alone" test -d "$directory/n1"
 end
-is "SIGTERM reads back, and ends it" "143 1" echo $status "$(grep -c 'back [0-9,]* ack.* 0 lost' "$work/out")"
+is "on SIGTERM the demo verifies the writes and exits" "143 1" echo $status "$(grep -c 'back [0-9,]* ack.* 0 lost' "$work/out")"
 
-exits "a folder that is not empty is refused" 2 demo --keep "$work/kept" --script q
+exits "a directory that is not empty is rejected" 2 demo --keep "$work/kept" --script q
 kept=()
 for i in 1 2 3; do
   # shellcheck disable=SC2046
@@ -80,10 +80,10 @@ ok "the nodes that were kept start again" within 60 \
 kill "${kept[@]}"
 wait "${kept[@]}"
 
-# ---- the counter counts ----
+# ---- lost writes are detected ----
 
-# behind_its_back COMMAND...: it is run with ten keys that were written.
-behind_its_back() {
+# tamper COMMAND...: runs the command on ten keys that a running demo has written.
+tamper() {
   local i
   begin 1h
   within 120 at 1 get demo/01000
@@ -92,13 +92,13 @@ behind_its_back() {
   done
   end
 }
-behind_its_back del
-is "keys that are deleted behind its back make the status 1" 1 echo $status
+tamper del
+is "keys deleted by another client make the exit status 1" 1 echo $status
 ok "they are counted" grep -E ' ([1-9]|10) lost' "$work/out"
 ok "and the first is named" grep 'key demo/0010. was missing' "$work/err"
-behind_its_back put other
+tamper put other
 is "so do keys that are changed" 1 echo $status
-ok "and it says that" grep 'key demo/0010. had another value' "$work/err"
+ok "the changed value is reported" grep 'key demo/0010. had another value' "$work/err"
 
 # ---- kill -9 ----
 
@@ -109,7 +109,7 @@ wait "$pid" 2> /dev/null
 ok "after kill -9 none is left" within 60 states_are ''
 mkdir "$TMPDIR/kvd-demo.mine"
 demo --nodes 3 -o json --script '' > "$work/out" 2> "$work/err"
-is "the next demo sweeps its folder, and no other" kvd-demo.mine ls "$TMPDIR"
+is "the next demo deletes the leftover directory, and no other" kvd-demo.mine ls "$TMPDIR"
 ok "the result can be JSON" grep '"lost":0,"unread":0' "$work/out"
 
 # ---- at a terminal ----

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/364_manual.sh - manual pages, completion in three shells, units, kvd --check.
+# tests/e2e/364_manual.sh - manual pages, shell completion, systemd units and kvd --check.
 . "$(dirname "$0")/lib.sh"
 plan 25
 
@@ -12,7 +12,7 @@ with() {
 "$BIN/kvd" --man-conf > "$work/kvd.conf.5"
 "$BIN/kvctl" help --man > "$work/kvctl.1"
 with mandoc "mandoc finds nothing wrong in the pages" mandoc -T lint -W warning "$work"/*.[158]
-# shows PAGE: it has each line of stdin, whatever the blanks.
+# shows PAGE: the page contains each line of stdin, ignoring repeated spaces.
 shows() {
   local line count=0
   mandoc -T ascii -O width=400 "$work/$1" | sed 's/.\x08//g' | tr -s ' ' > "$work/page"
@@ -72,7 +72,7 @@ units() {
   done
   said=$(systemd-analyze verify --man=no "$work"/units/* 2>&1) && ! grep kvd <<< "$said" || ! echo "$said"
 }
-with systemd-analyze "systemd has no word against the units" units
+with systemd-analyze "systemd-analyze verify accepts the units" units
 with systemd-analyze "and counts kvd.service as well confined" \
   systemd-analyze security --offline=true --threshold=22 ops/kvd.service
 
@@ -92,9 +92,9 @@ ok "--check: a new node can start" says 0 '^This node can start' --data-dir "$wo
 is "and nothing was made" "" ls -A "$work/place"
 ok "wrong settings are status 2" says 2 'heartbeat-ms 150' --data-dir "$work/place" --heartbeat-ms 150
 ok "so are certificates that are missing" says 2 'tls.*/none' --data-dir "$work/place" --tls "$work/none"
-ok "a folder that cannot be made is 7" says 7 '^NO data: .* cannot create' --data-dir "$work/none/data"
+ok "a directory that cannot be created is status 7" says 7 '^NO data: .* cannot create' --data-dir "$work/none/data"
 ok "as is a file in its place" says 7 '^NO data: .*Not a directory' --data-dir "$work/lines"
-ok "it does not go with --report" says 2 'omit one of them' --data-dir "$work/place" --report
+ok "--check cannot be combined with --report" says 2 'omit one of them' --data-dir "$work/place" --report
 few_files() (
   [ "$(id -u)" -ne 0 ] || as=(setpriv --bounding-set -sys_resource) # Root would raise the limit.
   ulimit -n 900
@@ -102,28 +102,28 @@ few_files() (
 )
 ok "too few open files are pointed out" few_files
 if [ "$(stat -f -c %T /dev/shm)" = tmpfs ]; then
-  ok "as is a folder in memory" says 0 '^!  data: .* is on tmpfs' --data-dir /dev/shm/kvd-check
+  ok "a directory in memory gets a warning" says 0 '^!  data: .* is on tmpfs' --data-dir /dev/shm/kvd-check
 else
-  skip "as is a folder in memory" "/dev/shm is no tmpfs"
+  skip "a directory in memory gets a warning" "/dev/shm is no tmpfs"
 fi
 KVD_ARGS="--first-rev 4000000000000000" up 1 > /dev/null
 ok "a port that is taken is 3" says 3 '^NO ports' --data-dir "$work/place"
-ok "but not by the node of this very folder" says 0 '^A node is running on this' --data-dir "$CLUSTER_DIR/n1/data"
+ok "the ports of the node that runs on this data directory are accepted" says 0 '^A node is running on this' --data-dir "$CLUSTER_DIR/n1/data"
 
 # ---- kvctl finds the node of kvd.conf ----
 
 sed "s/^id = 1/&\nlisten = 127.0.0.1:$(client_port 1)/" ops/kvd.conf > "$work/kvd.conf"
-install -D "$BIN/kvctl" "$work/shell/far/kvctl" # From any cluster/ beside its folder.
+install -D "$BIN/kvctl" "$work/shell/far/kvctl" # Away from any cluster/ next to its directory.
 found() { (cd "$work/shell" && KVD_CONF=$work/kvd.conf far/kvctl "$@"); }
 ok "kvctl finds the node of kvd.conf" found put greeting hello
 first_rev() { found get -o json greeting | grep -E '"rev": ?400000000000000[1-9]'; }
 ok "its revisions begin above first-rev" first_rev
 echo "tls = /etc/kvd/tls" >> "$work/kvd.conf"
-exits "and wants a login where it has TLS" 6 found get greeting
+exits "kvctl requires a login if kvd.conf enables TLS" 6 found get greeting
 three() {
   sed -n '/^#id/,$s/^#//p' ops/kvd.conf | sed "s/10\.0\.0\.\(.\):.*/127.0.0.\1:$(client_port 2):$(peer_port 2)/
     s,/var/lib/kvd,$work/place,; /^tls/d" > "$work/kvd.conf"
   "$BIN/kvd" --config "$work/kvd.conf" --check --replicas 3
 }
-ok "the lines for one of three are settings that kvd takes" three
+ok "kvd accepts the commented settings for a three-node cluster" three
 done_testing

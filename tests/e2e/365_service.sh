@@ -10,7 +10,7 @@ jailed=
 if ! command -v systemd-analyze > /dev/null; then
   jailed="systemd-analyze is not installed"
 elif grep -qs fsanitize "$BIN/flags"; then
-  jailed="sanitizers make calls of their own"
+  jailed="sanitizers make additional system calls"
 fi
 [ -z "$jailed" ] || export NO_JAIL=1
 chmod 755 "$work"

@@ -1,8 +1,8 @@
 #!/bin/bash
-# tests/e2e/400_queue.sh - numbered keys, queues and feeds, while workers and nodes die.
+# tests/e2e/400_queue.sh - sequential keys, queues and feeds, while workers and nodes are killed.
 #
-# Leases are long, and where a worker was killed the test ends its lease by deleting the
-# key: so nothing depends on how fast the machine is. One case lets a lease run out.
+# Leases are long, and after killing a worker the test deletes its lease key, so nothing
+# depends on the machine's speed. One case lets a lease expire.
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
 plan 77
@@ -21,20 +21,20 @@ holds() { [ "$(kvctl get "$1")" = "$2" ]; }
 says() { grep -E -- "$1" "$work/exits.out"; }
 nodes() { cat "$CLUSTER_DIR"/n*/pid; }
 
-# ---- numbered keys ----
+# ---- sequential keys ----
 
 two=$(kvctl txn then add '{n}q/' a then put '{n}x' 1 then add '{n}q/' b | paste -sd ' ')
-ok "an add answers its key: revision and place" grep -E '^\{n\}q/([0-9a-f]{16})00 OK \{n\}q/\102$' <<< "$two"
+ok "an add returns its key, made of the revision and a position" grep -E '^\{n\}q/([0-9a-f]{16})00 OK \{n\}q/\102$' <<< "$two"
 added() { "$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port 2)" kv.add '{n}q/' c | grep '"key": "{n}q/'; }
 ok "so does kv.add" added
 is "keys are in the order of their commits" a,b,c values '{n}q/'
 exits "a prefix without a tag is refused" 4 kvctl txn then add q/ a
-ok "with advice" says 'CROSS_SLOT.*add a \{tag\}'
+ok "the error suggests a tag" says 'CROSS_SLOT.*add a \{tag\}'
 first=$(kvctl queue push n once --idem order-1)
 is "a push that is repeated is the same job" "$first" kvctl queue push n once --idem order-1
 kvctl queue push n brief --ttl 100ms > /dev/null
 is_four() { [ "$(values '{n}q/')" = a,b,c,once ]; }
-ok "and one with a time to live ends" within 30 is_four
+ok "a job with a TTL expires" within 30 is_four
 
 # ---- keys of other groups ----
 
@@ -43,51 +43,51 @@ key=$(kvctl txn then put order/0 x then add '{post}q/' first | tail -n 1)
 rev=$(kvctl get -o json "$key" | sed 's/.*"rev":\([0-9]*\).*/\1/')
 ok "a job that is pushed with a key of another group is numbered before it is written" test $((16#${key:8:16})) -lt "$rev"
 kvctl queue push post second > /dev/null
-is "follow goes on behind it" second sh -c 'kvctl follow post --from "$0" --drain | cut -f 2' "${key:8}"
+is "follow resumes after that job" second sh -c 'kvctl follow post --from "$0" --drain | cut -f 2' "${key:8}"
 run kvctl queue work post --drain -- sh -c 'kvctl txn --at-end if value order/0 = x then put "mailed/$(cat)" 1 then incr mailed 1'
-is "workers end jobs together with keys anywhere" "2 1,1 0" echo "$(kvctl get mailed) $(values mailed/) $(kvctl count --prefix '{post}')"
+is "workers complete jobs atomically with writes to any group" "2 1,1 0" echo "$(kvctl get mailed) $(values mailed/) $(kvctl count --prefix '{post}')"
 
 # ---- one job after the other ----
 
 id=$(kvctl queue push mail '{"to":"ann"}')
 printf 'two\0lines\n' | kvctl queue push mail - > /dev/null
-ok "list counts, and tells the age" grep -Ex 'ready 2  at work 0  later 0  dead 0  oldest [0-9ms]+' <(kvctl queue list mail)
-is "a worker gives the command value, ID and try" "{\"to\":\"ann\"} $id 1" \
+ok "list shows the counts and the age" grep -Ex 'ready 2  at work 0  later 0  dead 0  oldest [0-9ms]+' <(kvctl queue list mail)
+is "a worker passes the value, the ID and the attempt to its command" "{\"to\":\"ann\"} $id 1" \
   run kvctl queue work mail --lease 30s --tries 5 --count 1 -- sh -c 'echo "$(cat) $KVCTL_JOB $KVCTL_TRY"'
-is "any bytes; --drain ends when none is left" 'two_lines' run kvctl queue work mail --drain -- tr '\0' _
+is "values are binary-safe, and --drain exits when the queue is empty" 'two_lines' run kvctl queue work mail --drain -- tr '\0' _
 is "and no key stays" 0 kvctl count --prefix '{mail}'
 
 id=$(kvctl queue push mail bad)
-exits "a command that is not there takes no job" 2 kvctl queue work mail -- ./no-such-thing
-exits "nor does a folder" 2 run kvctl queue work mail --count 1 -- "$work"
+exits "a missing command takes no job" 2 kvctl queue work mail -- ./no-such-thing
+exits "nor does a directory" 2 run kvctl queue work mail --count 1 -- "$work"
 exits "nor an empty word" 2 run kvctl queue work mail --count 1 -- ''
 is "a job that fails is tried again" $'1\n2\n3' run kvctl queue work mail --drain --tries 3 --backoff 10ms -- \
   sh -c 'kvctl txn --at-end then incr {mail}n 1; echo $KVCTL_TRY; exit 9'
 ok "and its worker says why" grep "job $id, attempt 3: exit status 9; marked as dead" "$work/is.err"
-exits "what it has noted is not done" 1 kvctl get '{mail}n'
+exits "its deferred transaction is not applied" 1 kvctl get '{mail}n'
 is "then it is dead" "$id"$'\tbad' kvctl queue dead mail
-is "until somebody retries it" 1 kvctl queue retry mail "$id"
+is "a dead job can be retried" 1 kvctl queue retry mail "$id"
 run kvctl queue work mail --count 1 --backoff 1h -- false 2> /dev/null
 kvctl queue push mail good > /dev/null
 is "a job for later" "ready 1  at work 0  later 1  dead 0" counts mail
 is "hides no other" good run kvctl queue work mail --count 1 -- cat
 kvctl del --prefix '{mail}w/' > /dev/null
-exits "what cannot be done at the end fails the try" 0 run kvctl queue work mail --drain --tries 2 -- \
+exits "a rejected --at-end transaction fails the attempt" 0 run kvctl queue work mail --drain --tries 2 -- \
   kvctl txn --at-end then put half 1 then incr order/0 1
 ok "and says so" says "attempt 2: its txn --at-end was rejected; marked as dead"
 exits "no part of it is done" 1 kvctl get half
-is "the dead can be dropped" $'1\n0' sh -c 'kvctl queue drop mail --all; kvctl count --prefix {mail}'
+is "dead jobs can be dropped" $'1\n0' sh -c 'kvctl queue drop mail --all; kvctl count --prefix {mail}'
 exits "--at-end is for jobs" 2 kvctl txn --at-end then put a 1
 
 for i in $(seq 40); do printf 'then add {far}q/ %s ' "$i"; done | xargs kvctl txn > /dev/null
 run kvctl queue work far --count 39 --backoff 1h -- false 2> /dev/null
-is "nor do pages of them" 40 run kvctl queue work far --count 1 -- cat
+is "several pages of delayed jobs hide no ready job" 40 run kvctl queue work far --count 1 -- cat
 
 kvctl del "$(kvctl range --prefix '{far}q/' --keys-only | sed -n 7p)" > /dev/null
 kvctl queue push far 41 > /dev/null
 is "a job that is gone during its backoff is not counted" "ready 1  at work 0  later 38  dead 0" counts far
 
-# ---- workers that wait, and are told to end ----
+# ---- idle workers and signals ----
 
 kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; until [ -e "$OUTSIDE/go" ]; do sleep 0.05; done' 2> "$work/idle.err" &
 worker=$!
@@ -110,11 +110,11 @@ kill -TERM $worker
 within 30 grep 'exiting after job' "$work/idle.err"
 kill -TERM $worker
 wait $worker 2> /dev/null
-is "a second one gives the job back, with its try" 1 run kvctl queue work idle --drain -- sh -c 'echo $KVCTL_TRY'
+is "a second signal returns the job without counting the attempt" 1 run kvctl queue work idle --drain -- sh -c 'echo $KVCTL_TRY'
 
 # ---- workers that die ----
 
-# Try N of each job kills its worker before the Nth command of its script, or behind the last.
+# Attempt N of each job kills its worker before the Nth command of its script, or after the last.
 cat > "$work/die.bash" <<'END'
 die_step() { [ $((++die_count)) -ne "$KVCTL_TRY" ] || kill -9 "${KVCTL_AT_END%%:*}" $$; }
 if [ -n "${KVCTL_TRY:-}" ]; then
@@ -124,7 +124,7 @@ if [ -n "${KVCTL_TRY:-}" ]; then
   trap die_step DEBUG
 fi
 END
-# dying NAME COMMAND...: runs the worker until it ends by itself; prints how often it died.
+# dying NAME COMMAND...: restarts the worker until it exits normally; prints how often it was killed.
 dying() {
   local deaths=0 rc
   while :; do
@@ -143,20 +143,20 @@ echo "$name" >> "$OUTSIDE/runs"
 kvctl txn --at-end then incr "done/$name" 1 then add '{post}q/' "$name"
 END
 chmod +x "$work/job.sh"
-once() { # COUNT: so many jobs are done, each once inside and at least once outside.
+once() { # COUNT: this many jobs are done, each exactly once in kvd and at least once externally.
   [ "$(kvctl range --prefix done/ | cut -f 2 | sort | uniq -c | xargs)" = "$1 1" ] &&
     [ "$(sort -u "$OUTSIDE/runs" | wc -l)" = "$1" ] && [ "$(kvctl count --prefix '{kill}')" = 0 ] &&
     [ "$(kvctl range --prefix '{post}q/' | grep -cv pushed)" = "$1" ]
 }
 
 for i in 1 2; do kvctl queue push kill "step-$i" > /dev/null; done
-is "workers are killed before and behind each step" "status 0, 8 deaths" dying kill kvctl queue work kill --drain --tries 9 -- "$work/job.sh"
-ok "each job is done once inside" once 2
-is "and more often outside" 6 grep -c step "$OUTSIDE/runs"
+is "workers are killed before and after each step" "status 0, 8 deaths" dying kill kvctl queue work kill --drain --tries 9 -- "$work/job.sh"
+ok "each job's transaction is applied once" once 2
+is "its external effects happen more often" 6 grep -c step "$OUTSIDE/runs"
 
 kvctl queue push kill lease > /dev/null
 { BASH_ENV=$work/die.bash run kvctl queue work kill --lease 1s -- "$work/job.sh"; } 2> /dev/null
-ok "a dead worker's lease runs out, which wakes the next" timeout 25 kvctl queue work kill --drain -- "$work/job.sh"
+ok "a dead worker's lease expires, which wakes the next worker" timeout 25 kvctl queue work kill --drain -- "$work/job.sh"
 
 kvctl queue push kill late > /dev/null
 kvctl queue work kill --count 1 -- sh -c '"$0"; kill -STOP "${KVCTL_AT_END%%:*}"; touch "$OUTSIDE/stopped"' "$work/job.sh" 2> "$work/late.err" &
@@ -166,40 +166,40 @@ kvctl del --prefix '{kill}w/' > /dev/null
 run kvctl queue work kill --drain -- "$work/job.sh"
 kill -CONT $worker
 wait $worker
-ok "a worker that wakes up late ends nothing" grep 'another worker has taken over the job' "$work/late.err"
+ok "a worker that resumes after losing its lease completes nothing" grep 'another worker has taken over the job' "$work/late.err"
 
-# The end lies in the socket of a node that stands still when its worker dies.
+# The job's completion waits in the socket of a paused node when its worker is killed.
 kvctl queue push kill unanswered > /dev/null
 kvctl queue work kill -- sh -c '"$0"; kill -STOP $1; touch "$OUTSIDE/frozen"' "$work/job.sh" "$(nodes)" &
 worker=$!
 within 30 test -e "$OUTSIDE/frozen"
 unread() { awk -v ports="$(printf ':%04X|' "$(client_port 1)" "$(client_port 2)" "$(client_port 3)")" '
   index(ports, substr($2, length($2) - 4)) && $4 == "01" && $5 !~ /:00000000$/ { f = 1 } END { exit !f }' /proc/net/tcp; }
-ok "a worker sends a job's end to nodes that stand still" within 30 unread
+ok "a worker sends a job's completion to paused nodes" within 30 unread
 { kill -9 $worker && wait $worker; } 2> /dev/null
 nodes | xargs kill -CONT
 kvctl --timeout 30s del --prefix '{kill}w/' > /dev/null
 run kvctl --timeout 30s queue work kill --drain -- "$work/job.sh"
-ok "and dies: all are done once" once 5
+ok "the worker is killed, and every job is still done once" once 5
 
 kvctl queue push poison x > /dev/null
 is "a job that kills its workers" "status 0, 2 deaths" dying poison kvctl queue work poison --drain --tries 2 -- sh -c 'kill -9 $PPID'
-is "is dead behind its tries" "ready 0  at work 0  later 0  dead 1" counts poison
+is "is marked as dead after its last attempt" "ready 0  at work 0  later 0  dead 1" counts poison
 
 # ---- feeds ----
 
 for i in 1 2 3; do last=$(kvctl queue push orders "o$i"); done
 is "follow prints all in order" o1,o2,o3 sh -c 'kvctl follow orders --drain | cut -f 2 | paste -sd ,'
 exits "-- without a command moves no offset" 2 run kvctl follow orders --group odd --drain --
-exits "a false compare of --at-end ends a follower" 1 run kvctl follow orders --group odd --count 2 -- \
+exits "a false comparison in --at-end makes a follower exit" 1 run kvctl follow orders --group odd --count 2 -- \
   kvctl txn --at-end if exists order/0 = false then put half 1
 ok "which names the job" says "job [0-9a-f]{18}: a comparison in its txn --at-end was false; group odd will resume"
-exits "so does what is refused" 4 run kvctl follow orders --group odd --drain -- kvctl txn --at-end then incr order/0 1
+exits "so does a rejected transaction" 4 run kvctl follow orders --group odd --drain -- kvctl txn --at-end then incr order/0 1
 ok "and names it" says "job [0-9a-f]{18}: its txn --at-end was rejected"
-is "one whose offset is set meanwhile goes on from there" o1 run kvctl follow orders --group odd --drain -- \
+is "a follower whose offset is changed resumes from the new offset" o1 run kvctl follow orders --group odd --drain -- \
   sh -c 'cat; kvctl put {orders}o/odd "$0" > /dev/null' "$last"
 project='v=$(cat); echo "$KVCTL_JOB" >> "$OUTSIDE/$0"; kvctl txn --at-end then add "{$0}q/" "$v"'
-exits "a follower ends with the status of a command that fails" 9 run kvctl follow orders --group billing -- \
+exits "a follower exits with the status of a failed command" 9 run kvctl follow orders --group billing -- \
   sh -c "$project"'; [ $v != o2 ] || exit 9' billing
 { run kvctl follow orders --group billing -- sh -c "$project"'; [ $v != o3 ] || kill -9 $PPID' billing; } 2> /dev/null
 kvctl follow orders --group billing -- sh -c "$project" billing 2> "$work/follow.err" &
@@ -207,14 +207,14 @@ follower=$!
 kvctl follow orders --group billing -- sh -c "$project" billing 2>> "$work/follow.err" &
 standby=$!
 run kvctl follow orders --group stock --drain -- sh -c "$project" stock
-is "each group goes by itself, and one waits for a dead follower's lease" "o1,o2,o3 o1,o2" echo "$(values '{stock}q/') $(values '{billing}q/')"
+is "groups are independent, and one waits for a dead follower's lease" "o1,o2,o3 o1,o2" echo "$(values '{stock}q/') $(values '{billing}q/')"
 kvctl del '{orders}l/billing' > /dev/null
-ok "then it goes on" within 20 holds '{orders}o/billing' "$last"
+ok "that group resumes once the lease is gone" within 20 holds '{orders}o/billing' "$last"
 is "with the last one again, under the same ID" "1 2 2" sh -c 'uniq -c "$OUTSIDE/billing" | awk "{ print \$1 }" | xargs'
 
 # ---- nodes that die ----
 
-# Jobs come with keys of other groups. Their ends, and plain pushes between them, make a feed.
+# Jobs are pushed with keys of other groups. Their completions and plain pushes form a feed.
 kvctl follow post > "$work/post" 2> "$work/post.err" &
 workers=($!)
 for i in 1 2 3; do
@@ -229,15 +229,15 @@ for round in 1 2 3; do
   within 60 grep "^$round-" "$OUTSIDE/runs"
   up 3 > /dev/null
 done
-ok "three workers go on while each node is killed" within 90 shows kill "ready 0  at work 0  later 0  dead 0"
+ok "three workers continue while each node is killed" within 90 shows kill "ready 0  at work 0  later 0  dead 0"
 ok "each job is done once" once 35
 is "their feed has all" 50 kvctl count --prefix '{post}q/'
 ok "and its follower has skipped none" within 90 sh -c 'kvctl follow post --drain | cmp - "$0"' "$work/post"
-ok "two followers of a group go on, too" within 90 holds '{orders}o/billing' "$last"
+ok "two followers of a group also continue" within 90 holds '{orders}o/billing' "$last"
 is "in order, each once" o1,o2,o3,r1,r2,r3 values '{billing}q/'
 kill -TERM "${workers[@]}" $follower $standby
 wait "${workers[@]}" $follower $standby 2> /dev/null
-is "a follower that ends gives its lease back" 0 kvctl count --prefix '{orders}l/'
+is "a follower releases its lease when it exits" 0 kvctl count --prefix '{orders}l/'
 
 # ---- the examples ----
 
@@ -255,24 +255,24 @@ kvctl del --prefix '{diary}' > /dev/null
 docs/examples/saga.sh start rome
 docs/examples/saga.sh start venice
 ok "its workers are killed at each step" grep -E '^status 0, [0-9]{2,} deaths' <(dying trips docs/examples/saga.sh work --tries 99)
-is "with the same end, inside and outside" "$trips rome-car rome-flight rome-hotel" \
+is "the outcome is the same, in kvd and externally" "$trips rome-car rome-flight rome-hotel" \
   echo "$(values '{diary}q/') $(find "$OUTSIDE" -name 'rome-*' -printf '%f\n' -o -name 'venice-*' -printf '%f\n' | sort | xargs)"
 
-# ---- behind a restore, with users ----
+# ---- after a restore, with users ----
 
 kvctl backup "$work/backup.jsonl" > /dev/null 2>&1
 nodes_end
 secured() { SECURE=1 up 1 && ctl restore "$work/backup.jsonl"; }
 ok "a backup is restored into a new cluster" secured
 unset KVCTL_ENDPOINTS
-# as USER ...: he has the rights of docs/recipes.md.
+# as USER ...: runs kvctl as a user with the permissions that docs/recipes.md lists.
 as() { run kvctl --endpoints "$(grep -o "kvds://[^']*" "$work/$1")" --secret-file <(grep -o 'kvd_[A-Za-z0-9]*' "$work/$1") "${@:2}"; }
 ctl user add shop 'write:{orders}' > "$work/shop"
 ctl user add clerk 'read,write,delete,watch:{orders}' > "$work/clerk"
-ok "who may write a queue may push" as shop queue push orders new
+ok "the write permission is enough to push" as shop queue push orders new
 exits "but not to another" 6 as shop queue push mail x
 exits "nor work" 6 as shop queue work orders -- true
-is "he is told of a watch once at most" "" sed -n '/watch: /{x;/./p;}' "$work/exits.out"
-is "a group goes on with what is new" new as clerk follow orders --group billing --drain -- cat
-is "which lies behind all that is old" o1o2o3r1r2r3new as clerk queue work orders --drain -- cat
+is "a denied watch is reported at most once" "" sed -n '/watch: /{x;/./p;}' "$work/exits.out"
+is "a group resumes with the new job" new as clerk follow orders --group billing --drain -- cat
+is "the new job sorts after all restored jobs" o1o2o3r1r2r3new as clerk queue work orders --drain -- cat
 done_testing

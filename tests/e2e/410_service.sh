@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/410_service.sh - kvctl service and touch, as docs/recipes.md tells them.
+# tests/e2e/410_service.sh - kvctl service and touch work as docs/recipes.md describes.
 . "$(dirname "$0")/lib.sh"
 
 listed() { [ "$(ctl service list "$1" | cut -d' ' -f1 | paste -sd' ')" = "$2" ]; }
@@ -8,7 +8,7 @@ lists() { grep -c '' "$work/heard"; }
 ends_with() { wait "$1"; [ $? -eq "$2" ]; }
 rev_of() { ctl get -o json "$1" | jq .rev; }
 is_gone() { ! ctl get "$1"; }
-has_changed() { [ "$(rev_of "$1")" -gt "$2" ]; } # A key that is not there has revision 0.
+has_changed() { [ "$(rev_of "$1")" -gt "$2" ]; } # A missing key has revision 0.
 touched() { [ "$(ctl get -o json "$1" | jq .ttl_ms)" -gt "$2" ]; }
 
 plan 32
@@ -18,20 +18,20 @@ kvctl=("$BIN/kvctl" --endpoints "$(endpoints)")
 ctl put --ttl 1h k v
 rev=$(rev_of k)
 ok "a key is touched" ctl touch k 2h
-ok "it lives longer" touched k 3600000
+ok "its TTL is extended" touched k 3600000
 is "and has its revision" "$rev" rev_of k
 exits "not with another revision" 1 ctl touch k 1s --if-rev 5
 ctl touch k 100ms
-ok "it ends by its new time" within 20 is_gone k
-exits "what is not there is not touched" 1 ctl touch k 1s
+ok "the key expires after its new TTL" within 20 is_gone k
+exits "a missing key cannot be touched" 1 ctl touch k 1s
 
 exits "a service without instances has status 1" 1 ctl service list web
 exits "a name with braces is refused" 2 ctl service list 'a}b'
-exits "and an address with a line's end" 2 ctl service join web $'a\nb'
+exits "an address with a newline is rejected" 2 ctl service join web $'a\nb'
 # shellcheck disable=SC2016
 "${kvctl[@]}" service follow web -- sh -c 'echo "[$(paste -sd" ")]" >> "$0"' "$work/heard" &
 follower=$!
-ok "a follower hears the empty list" within 20 heard '[]'
+ok "a follower receives the empty list" within 20 heard '[]'
 
 "${kvctl[@]}" service join web 10.0.0.7:80 --ttl 15s -- sleep 600 &
 first=$!
@@ -40,16 +40,16 @@ ok "list says since when" grep -E '^10.0.0.7:80  since [0-9]' <(ctl service list
 ctl put $'{svc/web}/x\nevil' 1
 "${kvctl[@]}" service join web 10.0.0.8:80 --ttl 3s --check "test -e '$work/well'" 2> "$work/second.err" &
 second=$!
-ok "one whose check has never succeeded says so" within 20 grep 'is not registered yet' "$work/second.err"
-ok "one whose check fails is not listed, nor a key that is no address" listed web 10.0.0.7:80
+ok "an instance whose health check never succeeded reports that" within 20 grep 'is not registered yet' "$work/second.err"
+ok "neither that instance nor a key with an invalid address is listed" listed web 10.0.0.7:80
 touch "$work/well"
-ok "it is once that succeeds" within 20 heard '[10.0.0.7:80 10.0.0.8:80]'
+ok "the instance is listed once its check succeeds" within 20 heard '[10.0.0.7:80 10.0.0.8:80]'
 rm "$work/well"
 ok "and leaves when it fails again" within 20 heard '[10.0.0.7:80]'
 touch "$work/well"
 ok "and comes back" within 20 heard '[10.0.0.7:80 10.0.0.8:80]'
 { kill -9 $second && wait $second; } 2> /dev/null
-ok "one that is killed goes after its time" within 20 heard '[10.0.0.7:80]'
+ok "a killed instance expires after its TTL" within 20 heard '[10.0.0.7:80]'
 
 before=$(lists)
 rev=$(rev_of '{svc/web}/10.0.0.7:80')
@@ -62,23 +62,23 @@ done
 is "each node is killed in turn: the instance was never away" "$rev" rev_of '{svc/web}/10.0.0.7:80'
 is "and the follower was not woken" "$before" lists
 ctl del '{svc/web}/10.0.0.7:80'
-ok "a key that has gone is put again" within 20 has_changed '{svc/web}/10.0.0.7:80' "$rev"
+ok "a deleted key is registered again" within 20 has_changed '{svc/web}/10.0.0.7:80' "$rev"
 
 rev=$(rev_of '{svc/web}/10.0.0.7:80')
 "${kvctl[@]}" service join web 10.0.0.7:80 &
 second=$!
 ok "another takes the address over" within 20 has_changed '{svc/web}/10.0.0.7:80' "$rev"
 kill $first
-ok "a signal ends join and its command" ends_with $first 143
+ok "a signal terminates join and its command" ends_with $first 143
 ok "the other stays" listed web 10.0.0.7:80
 kill $second
-ok "until it ends" ends_with $second 143
+ok "the other instance exits on a signal" ends_with $second 143
 ok "then it is gone at once" listed web ''
-ok "as the follower hears" within 20 heard '[]'
+ok "the follower receives the change" within 20 heard '[]'
 kill $follower
-ok "a signal ends the follower" ends_with $follower 143
+ok "a signal terminates the follower" ends_with $follower 143
 
-exits "join ends with its command's status" 9 ctl service join job here -- sh -c 'sleep 0.3; exit 9'
+exits "join exits with its command's status" 9 ctl service join job here -- sh -c 'sleep 0.3; exit 9'
 ok "and has left" listed job ''
 is "follow prints lists as JSON" '{"instances":[]}' ctl service follow job --count 1 -o json
 done_testing

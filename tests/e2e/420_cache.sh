@@ -1,14 +1,14 @@
 #!/bin/bash
-# tests/e2e/420_cache.sh - kvctl cache: of many processes one runs the command.
+# tests/e2e/420_cache.sh - kvctl cache and kv_fill() compute a value once for many concurrent callers.
 . "$(dirname "$0")/lib.sh"
 plan 29
 
-# Runs are counted where no leader can change: each change may cost another one.
+# Runs are counted on a single node, because each leader change may cause another run.
 ok "a node starts" up 1
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
 
-# job NAME OUTPUT: notes its run, and prints when $work/NAME.go is there.
+# job NAME OUTPUT: records its run, and prints OUTPUT once $work/NAME.go exists.
 cat > "$work/job" << EOF
 #!/bin/sh
 echo run >> "$work/\$1.runs"
@@ -21,7 +21,7 @@ runs() { wc -l < "$work/$1.runs"; }
 has_runs() { [ -e "$work/$1.runs" ] && [ "$(runs "$1")" -ge "$2" ]; }
 holds() { [ "$(ctl get --raw "$1")" = "$2" ]; }
 
-# crowd NAME N: so many ask in the background. crowd_end NAME: counts what they printed.
+# crowd NAME N: starts N callers in the background. crowd_end NAME: releases the job and waits for them.
 crowd() {
   pids=()
   for _ in $(seq "$2"); do
@@ -37,7 +37,7 @@ printed() { sort "$work/$1.out" | uniq -c | xargs; }
 
 crowd herd 100
 within 60 has_runs herd 1
-exits "who does not wait is told so" 1 cache herd --ttl 5m --wait 0 -- true
+exits "a caller with --wait 0 fails while the command runs" 1 cache herd --ttl 5m --wait 0 -- true
 exits "a command may take longer than its token's 5 s" 1 cache herd --ttl 5m --wait 6s -- true
 crowd_end herd
 is "100 processes print the output" "100 value" printed herd
@@ -46,7 +46,7 @@ is "the next one runs nothing" value cache herd --ttl 5m -- false
 ctl del herd > /dev/null
 is "until the key is deleted" new cache herd --ttl 5m -- echo new
 
-exits "a command's status is handed on" 7 cache bad --ttl 5m -- sh -c 'echo half; exit 7'
+exits "a command's exit status is passed through" 7 cache bad --ttl 5m -- sh -c 'echo half; exit 7'
 exits "it has stored nothing" 1 ctl get bad
 is "and the next one does not wait" good cache bad --ttl 5m --wait 0 -- echo good
 exits "a command that does not exist" 127 cache none --ttl 5m -- /no/such/command
@@ -54,7 +54,7 @@ bytes() { cache bytes --ttl 5m -- "$@" | od -An -tx1 | xargs; }
 bytes printf 'a\0\377' > /dev/null
 is "any bytes are kept" "61 00 ff" bytes false
 long() { cache long --ttl 5m -- head -c 3000000 /dev/zero 2> /dev/null | wc -c; }
-is "a long output is printed whole" 3000000 long
+is "a long output is printed in full" 3000000 long
 exits "and not kept" 1 ctl get long
 exits "without --ttl it says so" 2 cache k -- true
 
@@ -65,10 +65,10 @@ exits "and not kept" 1 ctl get race
 stale() { cache stale --ttl 100ms --stale 1h -- "$work/job" stale second; }
 is_refreshing() { [ "$(stale)" = first ] && has_runs stale 1; }
 cache stale --ttl 100ms --stale 1h -- echo first > /dev/null
-ok "a stale value is printed while its command has not ended" within 30 is_refreshing
+ok "a stale value is printed while the refresh runs" within 30 is_refreshing
 is "to others, too" first stale
 touch "$work/stale.go"
-ok "it is refreshed behind their backs" within 30 holds stale second
+ok "the value is refreshed in the background" within 30 holds stale second
 is "by one of them" 1 runs stale
 
 "$BIN/kvctl" cache killed --ttl 5m -- "$work/job" killed value > /dev/null &

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/430_deadlock.sh - deadlocks of locks end, kvctl waits, election --follow.
+# tests/e2e/430_deadlock.sh - deadlock detection for locks, kvctl waits, and kvctl election --follow.
 # shellcheck disable=SC2016 # Commands under a lock read their own variables.
 . "$(dirname "$0")/lib.sh"
 plan 23
@@ -9,7 +9,7 @@ KVCTL_ENDPOINTS=$(endpoints)
 kvctl=$BIN/kvctl
 export KVCTL_ENDPOINTS kvctl work
 
-# party NAME 'FIRST' 'SECOND': holds FIRST; when $work/NAME.go is there it asks for SECOND.
+# party NAME 'FIRST' 'SECOND': holds FIRST, and requests SECOND once $work/NAME.go exists.
 party() {
   local name=$1
   # shellcheck disable=SC2086 # Each is several words.
@@ -35,8 +35,8 @@ ends() {
 }
 statuses() { ends "$@" | tr ' ' '\n' | sort | paste -sd ' '; }
 plain() { sed -E "s/$(uname -n):[0-9]+/HOST:PID/g; s/[0-9.]+ s /1.2 s /; s/ +/ /g"; }
-# victim NAME...: all end, one as a victim; his words, with the locks numbered as they come.
-# Who it is can change with the leaders, which time each wait anew.
+# victim NAME...: prints all exit statuses and the victim's message, with the locks numbered in order.
+# The victim can vary, because a new leader restarts the timer of each wait.
 victim() {
   local name
   statuses "$@"
@@ -47,7 +47,7 @@ victim() {
 }
 table() { ctl waits | plain; }
 
-is "nobody waits" "no clients are waiting" ctl waits
+is "kvctl waits reports no waiters" "no clients are waiting" ctl waits
 
 party one 'lock b' 'lock a'
 party two 'lock a' 'lock b'
@@ -68,9 +68,9 @@ go y
 within 60 waiting 2 && within 60 aged
 go z
 go behind
-is "a ring of three has one victim, who hears all of it" '0 0 1
+is "a cycle of three has one victim, whose error lists the cycle" '0 0 1
 kvctl: lock L1: deadlock: L1 is held by "HOST:PID", who waits for L2, held by "HOST:PID", who waits for L3, which you hold; stopped waiting' victim x y z
-is "who queues behind it stays" 0 ends behind
+is "a waiter outside the cycle is not canceled" 0 ends behind
 
 party s1 'sem s 2' 'lock m'
 party s2 'sem s 2' 'lock m'
@@ -78,13 +78,13 @@ party m 'lock m' 'sem s 2'
 go m
 go s1
 within 60 waiting 2 && within 60 aged
-ok "a semaphore with a holder who can go on is no deadlock" waiting 2
+ok "a semaphore with a holder that is not waiting is no deadlock" waiting 2
 go s2
 is "it is one when all its holders wait" "0 0 1" statuses s1 s2 m
 
 self() { ctl lock "$1" -- "$kvctl" lock "$1" --wait 100s -- true 2>&1; }
-is "a lock within itself; its name stays text" 'kvctl: lock a,1:\x1b[0m: deadlock: a,1:?[0m is held by you; stopped waiting' self $'a,1:\e[0m'
-exits "KVCTL_UNDER that is none is passed over" 0 env KVCTL_UNDER='7:zz,,:' "$kvctl" lock a -- true
+is "a lock nested in itself is a deadlock, and its name is escaped" 'kvctl: lock a,1:\x1b[0m: deadlock: a,1:?[0m is held by you; stopped waiting' self $'a,1:\e[0m'
+exits "an invalid KVCTL_UNDER is ignored" 0 env KVCTL_UNDER='7:zz,,:' "$kvctl" lock a -- true
 
 # ---- while nodes die ----
 
@@ -97,7 +97,7 @@ campaign() {
 follower=$!
 within 60 lines 1
 campaign ann
-ok "a follower hears of the first leader" within 60 lines 2
+ok "a follower sees the first leader" within 60 lines 2
 campaign bob
 within 60 waiting 1
 
@@ -109,20 +109,20 @@ within 60 waiting 2 && within 60 aged
 dead=$(meta_leader)
 ok "the leader of meta is killed" cluster kill "$dead"
 go q
-is "the next one ends the deadlock" "0 1" statuses p q
+is "the next leader resolves the deadlock" "0 1" statuses p q
 
 go ann
-ok "the follower hears of the next leader" within 60 lines 3
+ok "the follower sees the next leader" within 60 lines 3
 ok "the node is back" up 3
 ok "another one is killed" cluster kill $((dead % 3 + 1))
 campaign cat
 within 60 waiting 1
 go bob
-ok "and of the third" within 60 lines 4
+ok "the follower sees the third leader" within 60 lines 4
 go cat
-ok "and that nobody leads" within 60 lines 5
-ok "--count ends it" wait "$follower"
-is "each was told once, in order" "0 ann bob cat 0" heard
+ok "the follower sees that there is no leader" within 60 lines 5
+ok "--count makes it exit" wait "$follower"
+is "each change was printed once, in order" "0 ann bob cat 0" heard
 is "as JSON" '{"token":0}' ctl election web --follow --count 1 -o json
 exits "--follow takes no command" 2 ctl election web me --follow -- true
 

@@ -1,12 +1,12 @@
 #!/bin/bash
-# tests/e2e/440_lanes.sh - a flood hears BUSY and how long to wait; leases, hello and status do not.
+# tests/e2e/440_lanes.sh - under overload, requests get BUSY with a retry delay, but leases, hello and status are served.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan 9
 
 locks=6
 
-# At one node, which has room for about 7,000 requests.
+# Floods one node, which has capacity for about 7,000 requests.
 flood() {
   "$python" -B "$e2e/flood.py" "$(client_port 1)" 2 16 "$locks" 30000 > "$work/flood"
 }
@@ -25,10 +25,10 @@ export KVD_ARGS="--memory-bytes 16M"
 ok "three nodes with little memory start" up 3
 ok "a flood runs beside lockers" flood
 ok "requests of the flood are refused" test "$(figure requests_refused)" -gt 0
-is "each refusal says how long to wait" 0 figure refused_without_time
+is "each rejection has a retry delay" 0 figure refused_without_time
 ok "keepalives are answered meanwhile" test "$(figure keepalives)" -ge $((3 * locks))
-is "no keepalive, release, hello or status hears BUSY" 0 figure urgent_refused
+is "no keepalive, release, hello or status gets BUSY" 0 figure urgent_refused
 is "each lease lasts until it is released" "$locks" figure leases_held
-ok "the node counts its refusals by lane" counted
+ok "the node counts rejections by priority class" counted
 ok "bulk work is served again afterwards" within 60 ctl count --prefix flood/
 done_testing

@@ -1,8 +1,8 @@
 #!/bin/bash
-# tests/e2e/450_ping.sh - a node that is cut off but answers is avoided, and found again.
+# tests/e2e/450_ping.sh - kvctl ping avoids a partitioned node that still responds, and detects its recovery.
 #
-# The cluster is that of kvctl demo, which can cut a node off without root; its keys come
-# through a terminal.
+# The test uses the cluster of kvctl demo, which can partition a node without root, and
+# sends it keystrokes through a terminal.
 . "$(dirname "$0")/lib.sh"
 plan 13
 
@@ -41,7 +41,7 @@ exits "a count of 0 is refused" 2 ctl_to "$all" ping --count 0
 
 "$BIN/kvctl" --endpoints "$all" --timeout 2s ping --follow > "$work/follow" 3>&- &
 follower=$!
-ok "--follow begins with what is" within 60 last_is serving
+ok "--follow starts with the current state" within 60 last_is serving
 
 printf 2c >&3
 ok "node 2 is cut off, and avoided" within 60 last_is avoided
@@ -51,14 +51,14 @@ is "the status is 4" 4 echo "$status"
 exits "though the node answers" 1 ctl_to "$second" --timeout 60s get nothing --level stale
 
 printf a >&3
-ok "it is found again" within 60 last_is serving
+ok "node 2 serves again after the partition heals" within 60 last_is serving
 
 printf 2k >&3
 ok "a dead node is down" within 60 last_is down
 exits "with only that one the status is 3" 3 ctl_to "$second" ping
 kill $follower
 wait $follower
-is "a signal ends --follow" 143 echo $?
+is "a signal terminates --follow" 143 echo $?
 sed 's/^/# /' "$work/follow"
 printf q >&3
 wait $demo

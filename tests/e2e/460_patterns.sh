@@ -1,6 +1,5 @@
 #!/bin/bash
-# tests/e2e/460_patterns.sh - each row of docs/patterns.md: its command prints what the row
-# says, and its file and its test are there.
+# tests/e2e/460_patterns.sh - each command in docs/patterns.md prints what its row shows, and the cited files exist.
 . "$(dirname "$0")/lib.sh"
 
 mapfile -t rows < <(grep -F '` → `' docs/patterns.md)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/465_cross.sh - transactions over groups, as users see them.
+# tests/e2e/465_cross.sh - cross-group transactions with kvctl, libkv and Redis clients, and under node failures.
 . "$(dirname "$0")/lib.sh"
 plan 37
 
@@ -22,22 +22,22 @@ fits() {
 
 # ---- kvctl ----
 
-# A change of leader may make an answer `repeated`, without results: then anew.
+# After a leader change a reply may be marked `repeated` and lack results, so callers retry.
 transcript() {
   txn then put ann 100 then put bob 50 &&
     fits 0 $'70\n80\n'"groups=2 decided=$(group_of ann) rev=[1-9]*,[1-9]* tries=[1-9] waited=*ms" \
       txn if value ann = 100 then incr ann -30 then incr bob 30 --explain
 }
 ok "ann and bob are of two groups" test "$(group_of ann)" != "$(group_of bob)"
-ok "money moves between them, and --explain says how" within 30 transcript
-is "both are read at one moment" $'70\n80' txn then get ann then get bob
+ok "a transfer between them succeeds, and --explain describes it" within 30 transcript
+is "both are read at one point in time" $'70\n80' txn then get ann then get bob
 exits "a false compare in the other group" 1 txn if value ann = 70 if value bob = 0 then del ann then del bob
 says "--one-slot refuses them" 4 '*CROSS_SLOT*"ann"*"bob"*{tag}*' txn --one-slot then del ann then del bob
 ok "and takes one tag" txn --one-slot then put '{t}a' x then put '{t}b' y
 says "what fails in one group is done in none" 4 '*OVERFLOW*' txn then del ann then incr bob 9223372036854775807
 says "a range needs one tag" 4 '*CROSS_SLOT*' txn then del ann then range a b
 is "none of these has left a trace" $'70\n80' txn then get ann then get bob
-says "JSON has the groups behind the old fields" 0 \
+says "JSON lists the groups after the single-slot fields" 0 \
   '{"succeeded":true,"rev":*,"at":{*},"results":?{*},{*}?,"ats":?{"group":*},{"group":*}?,"tries":*,"waited_ms":*}' \
   txn -o json then get ann then get bob
 twice() { for _ in 1 2; do txn --idem pay-1 --token "$work/seen" then incr ann -5 then incr bob 5 || return; done; }
@@ -52,8 +52,8 @@ sanitize=()
 ok "the example with kv_atomic() is built" gcc -Iclient "${sanitize[@]}" client/examples/transfer.c "$BIN/libkv.a" \
   -o "$work/transfer" -luv -lmsgpackc -lssl -lcrypto
 nodes=$(endpoints)
-ok "it gives up where there is not enough" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" ann bob 66
-ok "or no account" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" nobody bob 1
+ok "the example aborts on insufficient funds" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" ann bob 66
+ok "it aborts on a missing account" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" nobody bob 1
 # Pays from the pot to a key that is missing at first, until it is refused.
 drain() {
   local rc=0
@@ -98,9 +98,9 @@ else
   skip_all 2 "redis-cli" "redis-tools is not installed"
 fi
 cluster kill "$(busiest)"
-ok "the bank goes on when a node is killed" goes_on
+ok "transfers continue when a node is killed" goes_on
 ok "which comes back" up 5
-ok "and on" goes_on
+ok "transfers still continue" goes_on
 kill "$bank"
 ok "each sum that it saw was right" wait "$bank"
 grep -v going "$work/bank" | sed 's/^/# /'
@@ -129,22 +129,22 @@ read -r one two near far < "$work/within.out"
 lost=$(group_of ann)
 ok "three keys are set" txn then put ann 10 then put "$near" 10 then put "$far" 10
 cluster kill "$one" "$two"
-ok "without two nodes, other groups go on" txn then incr "$near" 1 then incr "$far" -1
-# At one node: who has left one that did not answer cannot know what that one will do.
+ok "without two nodes, other groups stay available" txn then incr "$near" 1 then incr "$far" -1
+# Use one node: a client that fails over from a silent node cannot know the outcome.
 living=$(seq 5 | grep -vxm 1 -e "$one" -e "$two")
 ok "a group without a majority is named, and nothing is done" within 60 fits 4 "*TIMEOUT*group ${lost}[!0-9]*" \
   ctl_at "$living" --timeout 1s txn then incr "$near" 5 then incr "$far" 5 then incr ann -10
 is "the other keys of that transaction are free" $'11\n9' txn then get "$near" then get "$far"
 ok "the nodes come back" up 5
-is "and all is whole" $'10\n11\n9' txn then get ann then get "$near" then get "$far"
+is "all three keys have the right values" $'10\n11\n9' txn then get ann then get "$near" then get "$far"
 
-# ---- rights ----
+# ---- permissions ----
 
 secure() { nodes_end && SECURE=1 KVD_ARGS='' up 1; }
 ok "a secured node starts" secure
 secret=$(ctl --timeout 60s user add shop all:ann read:bob | grep -o 'kvd_[A-Za-z0-9]*')
 shop() { KVCTL_ENDPOINTS="kvds://shop:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" "$BIN/kvctl" --timeout 60s txn "$@"; }
 ok "a user writes one key and compares another" within 30 shop if exists bob = false then put ann 1
-says "he is refused if he may not write one" 6 '*DENIED user shop lacks the write permission on bob*' shop then put ann 2 then put bob 2
+says "the transaction is denied if one key is not writable" 6 '*DENIED user shop lacks the write permission on bob*' shop then put ann 2 then put bob 2
 is "and nothing is written" $'1\n(not found)' txn then get ann then get bob
 done_testing

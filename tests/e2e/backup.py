@@ -1,14 +1,14 @@
 #!/usr/bin/python3
-"""tests/e2e/backup.py - writes beside a backup, and reads one without kvctl; for 340_backup.sh and 342_moment.sh.
+"""tests/e2e/backup.py - generates load during a backup and reads backups without kvctl; for 340 and 342.
 
     backup.py rows N                     lines for kvctl import: k00000, k00001, ...
     backup.py write ENDPOINTS            changes those keys until SIGTERM; a line for each change
-    backup.py judge BACKUP CHANGES       is the backup what those lines allow at its moment?
-    backup.py move ENDPOINTS             moves money between accounts of all groups until SIGTERM; a line for each time
+    backup.py judge BACKUP CHANGES       checks the backup against those changes at its barrier
+    backup.py move ENDPOINTS             moves money between accounts of all groups until SIGTERM; a line for each transfer
     backup.py money FILE...              the sums of the accounts in backups or exports, each one once
     backup.py sum FILE                   how many keys a backup or export holds, and their hash
-    backup.py ending BACKUP SECONDS      the keys that end, each of which must about so long after the moment
-    backup.py knows BACKUP USER SECRET   has the user's row the hash of this secret?
+    backup.py ending BACKUP SECONDS      the keys with a TTL, which must expire about SECONDS after the barrier
+    backup.py knows BACKUP USER SECRET   checks that the user's record has the hash of SECRET
     backup.py redis PORT COMMAND...      commands in RESP, whose answers have one line
     backup.py catch FILE COMMAND...      runs it, stops it once FILE is there; prints its pid, later its status
 """
@@ -28,7 +28,7 @@ import time
 from rpc import Conn, RpcError
 
 KEYS, WRITERS, FIRST = 6000, 3, "v" * 500
-MOVERS, ACCOUNTS = 8, 6  # Each has accounts of his own, so that none waits for another.
+MOVERS, ACCOUNTS = 8, 6  # Each mover has its own accounts, so movers never conflict.
 
 
 def rows(count):
@@ -98,7 +98,7 @@ def money(*paths):
 
 
 def read(path):
-    """The last line of each key that is there, and the last line of all."""
+    """Returns the last line of each key that exists, and the file's last line."""
     keys, line = {}, None
     with open(path, encoding="utf-8") as lines:
         for line in map(json.loads, lines):
@@ -120,7 +120,7 @@ def moment_of(end):
 def judge(backup, changes):
     keys, end = read(backup)
     first = moment_of(end)
-    last = first + end["took_us"] / 1e6 + 0.002  # The moment is cut to a millisecond.
+    last = first + end["took_us"] / 1e6 + 0.002  # The barrier time is truncated to a millisecond.
     may = {f"k{i:05}".encode(): {FIRST} for i in range(KEYS)}
     certain = 0
     with open(changes, encoding="utf-8") as lines:
@@ -131,7 +131,7 @@ def judge(backup, changes):
             elif began < last:
                 may[key.encode()].add(value)
     wrong = [k for k in {*may, *keys} if keys.get(k, {}).get("value") not in may.get(k, ())]
-    print(f"{certain} changes before the moment; wrong keys: {len(wrong)} {wrong[:5]}")
+    print(f"{certain} changes before the barrier; wrong keys: {len(wrong)} {wrong[:5]}")
     return 1 if wrong or certain < 100 else 0
 
 
@@ -164,7 +164,7 @@ def redis(port, *commands):
 
 
 def catch(path, *command):
-    """It runs in short steps, so that it cannot come to its end unseen."""
+    """Runs the command in short steps, so that it cannot finish unnoticed."""
     child = subprocess.Popen(command, stdout=sys.stderr)
     while child.poll() is None:
         child.send_signal(signal.SIGSTOP)

@@ -5,15 +5,15 @@ const {spawn} = require('child_process');
 const PATIENCE_MS = 60000;
 
 class Browser {
-  constructor(program, folder, flags) {
+  constructor(program, directory, flags) {
     this.child = spawn(program, ['--headless', '--no-sandbox', '--disable-gpu', '--remote-debugging-pipe',
-      '--disable-background-networking', '--no-first-run', '--hide-scrollbars', '--no-proxy-server', `--user-data-dir=${folder}`,
+      '--disable-background-networking', '--no-first-run', '--hide-scrollbars', '--no-proxy-server', `--user-data-dir=${directory}`,
       ...flags, 'about:blank'], {stdio: ['ignore', 'ignore', 'ignore', 'pipe', 'pipe']});
     this.calls = new Map();
     this.listeners = [];
     this.lastId = 0;
     this.ended = new Promise(resolve => this.child.on('exit', resolve));
-    this.ended.then(() => this.calls.forEach(call => call.reject(new Error('the browser has ended'))));
+    this.ended.then(() => this.calls.forEach(call => call.reject(new Error('the browser has exited'))));
     let rest = '';
     this.child.stdio[4].setEncoding('utf8').on('data', text => {
       const messages = (rest + text).split('\0');

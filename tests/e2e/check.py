@@ -1,7 +1,7 @@
 """tests/e2e/check.py - parts of 355_check.sh; prints "ok" or "not ok" for each test.
 
-    check.py link BIN FOLDER    three nodes: behind a load balancer, and with a broken link
-    check.py screen KVCTL ...   kvctl top on a terminal
+    check.py link BIN DIRECTORY  three nodes: behind a load balancer, and with a broken link
+    check.py screen KVCTL ...    kvctl top on a terminal
 """
 import asyncio
 import itertools
@@ -46,10 +46,10 @@ def balancer_start(cluster, nodes):
     return f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
-def balanced(bin_folder, cluster):
+def balanced(bin_dir, cluster):
     """The addresses in the cluster map lead nowhere: only the balancer reaches the nodes."""
     for name, nodes, reached in ("round-robin", (1, 2, 3), 3), ("sticky", (2,), 1):
-        kvctl = [f"{bin_folder}/kvctl", "--endpoints", balancer_start(cluster, nodes)]
+        kvctl = [f"{bin_dir}/kvctl", "--endpoints", balancer_start(cluster, nodes)]
         rows = (
             (["status", "-o", "json"], lambda out, reached=reached: reached == sum(
                 n["reachable"] for n in json.loads(out)["nodes"])),
@@ -70,16 +70,16 @@ def balanced(bin_folder, cluster):
                    run.stdout + run.stderr)
 
 
-def link(bin_folder, folder):
-    cluster = Cluster(f"{bin_folder}/kvd", folder)
+def link(bin_dir, directory):
+    cluster = Cluster(f"{bin_dir}/kvd", directory)
 
     def ctl(nodes, *words):
         ends = ",".join(f"{back(i)}:{cluster.client[i]}" for i in nodes)
-        return subprocess.run([f"{bin_folder}/kvctl", "--endpoints", ends, *words],
+        return subprocess.run([f"{bin_dir}/kvctl", "--endpoints", ends, *words],
                               capture_output=True, text=True, timeout=60, check=False)
 
     def until(sentence, nodes, spare, findings):
-        """findings: what is said of nodes and links."""
+        """findings: the expected findings about nodes and links."""
         end = time.monotonic() + 60
         while True:
             run = ctl(nodes, "check", "-o", "json")
@@ -93,7 +93,7 @@ def link(bin_folder, folder):
 
     try:
         until("with all links one node may fail", (1,), 1, [])
-        balanced(bin_folder, cluster)
+        balanced(bin_dir, cluster)
         cluster.proxy.cuts = {frozenset((1, 3))}
         for nodes in (1, 2, 3), (2,), (1,):
             until(f"a broken link is named, and no node may fail: asked {nodes}", nodes, 0,
@@ -102,7 +102,7 @@ def link(bin_folder, folder):
         report(run.returncode == 1 and "would lose quorum without node 2" in run.stdout,
                "the node between them may not be stopped", run.stdout)
         cluster.proxy.cuts = set()
-        until("the finding goes with its cause", (3,), 1, [])
+        until("the finding clears when the link recovers", (3,), 1, [])
     finally:
         cluster.stop()
 

@@ -116,7 +116,7 @@ static bool session_store(redisContext *a, redisContext *b)
            is(redisCommand(a, "PERSIST c:session"), "1");
 }
 
-/* EXPIRE NX answers 0 where INCR has kept the time. */
+/* EXPIRE NX returns 0 if INCR has kept the TTL. */
 static bool hit(redisContext *c, const char *want)
 {
     return is(redisCommand(c, "MULTI"), "OK") &&

@@ -68,7 +68,7 @@ async function connect(kind, at, db) {
 async function until(isTrue) {
   const end = performance.now() + PATIENCE_MS;
   while (!(await isTrue())) {
-    assert(performance.now() < end, `it does not come about: ${isTrue}`);
+    assert(performance.now() < end, `timed out waiting for: ${isTrue}`);
     await new Promise((go) => setTimeout(go, 20));
   }
 }

@@ -27,7 +27,7 @@ def same(got, want):
 def until(is_true):
     end = time.monotonic() + 60
     while not is_true():
-        assert time.monotonic() < end, "it does not come about"
+        assert time.monotonic() < end, "timed out"
         time.sleep(0.02)
 
 

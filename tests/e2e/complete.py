@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""tests/e2e/complete.py - types lines into a real shell, and a tab behind each.
+"""tests/e2e/complete.py - types lines into a real shell and presses Tab after each.
 
-  complete.py bash|zsh|fish FOLDER LINE...
+  complete.py bash|zsh|fish DIRECTORY LINE...
 
-FOLDER has kvctl's completion as make install names it. Prints what each line has become.
+DIRECTORY has kvctl's completion as make install names it. Prints each completed line.
 """
 import os
 import pty
@@ -11,7 +11,7 @@ import re
 import select
 import sys
 
-shell, folder, lines = sys.argv[1], sys.argv[2], sys.argv[3:]
+shell, directory, lines = sys.argv[1], sys.argv[2], sys.argv[3:]
 # Each has a kvctl that prints its words.
 start, setup = {
     "bash": (["bash", "--norc"], 'source %s/kvctl; kvctl() { echo "<""$*>"; }'),
@@ -20,7 +20,7 @@ start, setup = {
 }[shell]
 pid, terminal = pty.fork()
 if pid == 0:
-    os.execvpe(start[0], start, dict(os.environ, TERM="vt100", COLUMNS="300", HOME=folder))
+    os.execvpe(start[0], start, dict(os.environ, TERM="vt100", COLUMNS="300", HOME=directory))
 
 
 def answer(keys):
@@ -34,7 +34,7 @@ def answer(keys):
     sys.exit("%s has not answered: %r" % (shell, seen))
 
 
-answer(setup % folder + "; kvctl ready\n")
+answer(setup % directory + "; kvctl ready\n")
 for line in lines:
     print(answer("kvctl " + line + "\t\n"))
 os.close(terminal)

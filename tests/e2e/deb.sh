@@ -1,11 +1,11 @@
 #!/bin/bash
-# tests/e2e/deb.sh - make deb; the packages in a fresh Debian: install, upgrade, remove, purge.
+# tests/e2e/deb.sh - the packages of make deb install, upgrade, remove and purge in a fresh Debian root.
 #
 # For `make deb-test`; needs root. The root is made by mmdebstrap from the Debian mirror that
-# this machine's apt has. No systemd runs there: a stand-in for systemctl notes what the
+# this machine's apt has. No systemd runs there: a stand-in for systemctl records what the
 # packages start and stop. kvd runs in a network of its own. A copy of the root boots in qemu
 # meanwhile, for the checks that need a real systemd (systemd.sh).
-# Env: DEBS, a folder with packages that are built already.
+# Env: DEBS, a directory with prebuilt packages.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/debian_root.sh"
 . "$e2e/systemd.sh"
@@ -41,7 +41,7 @@ linter=$!
 waited() { wait "$1" || ! cat "$2"; }
 ok "a fresh Debian is made" waited $maker "$work/root.log" || done_testing
 
-# inside COMMAND: with the network, for apt. Its processes and mounts end with it.
+# inside COMMAND: runs with network access, for apt. No process or mount outlives it.
 inside() {
   unshare -mpf --kill-child --mount-proc="$root/proc" "${apart[@]}" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
     DEBIAN_FRONTEND=noninteractive chroot "$root" sh -ec "$1"
@@ -110,7 +110,7 @@ case " $* " in
 esac
 SH
 chmod 755 "$root/bin/systemctl"
-# asked COMMAND: what it has made systemd start and stop. Its output is in $work/said.
+# asked COMMAND: prints the units that COMMAND starts and stops. Its output is in $work/said.
 asked() {
   : > "$root/run/asked"
   alone "$1" > "$work/said" 2>&1 || cat "$work/said"

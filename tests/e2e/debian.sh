@@ -34,7 +34,7 @@ chmod 755 "$work"
 ok "an empty Debian $1 is created" root_make "${suite[$1]}" "$root" --include=git,make,ca-certificates,sudo,passwd ||
   done_testing
 
-# inside COMMAND: its processes and mounts end with it.
+# inside COMMAND: no process or mount outlives it.
 inside() {
   unshare -mpf --kill-child --mount-proc="$root/proc" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -ec '
     mount -t tmpfs tmpfs "$0/dev/shm"

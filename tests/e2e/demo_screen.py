@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""tests/e2e/demo_screen.py - kvctl demo at a terminal: keys, sizes, and how it is left.
+"""tests/e2e/demo_screen.py - kvctl demo on a terminal: keystrokes, resizing, and terminal state on exit.
 
 demo_screen.py KVCTL prints one "ok" or "not ok" line per test.
 """
@@ -104,7 +104,7 @@ def keys(d):
     termios.tcflow(d.slave, termios.TCOOFF)
     d.type(b"b")
     get = [KVCTL, "--endpoints", first, "get", "k", "--level", "stale"]
-    ok("b joins the node again: it learns what it missed, though the terminal takes no output",
+    ok("b reconnects the node, which catches up although terminal output is blocked",
        d.wait(lambda: subprocess.run(get, capture_output=True, check=False).returncode == 0))
     termios.tcflow(d.slave, termios.TCOON)
     d.type(b"k\033[Bp")
@@ -128,16 +128,16 @@ def interrupt(d):
     d.shows("acknowledged")
     d.type(b"\003")
     d.wait(lambda: b"0 lost. Deleted" in d.out)
-    ok("so does Ctrl-C, and ends by its signal", d.is_as_found() and d.end() == 130)
+    ok("so does Ctrl-C, and the demo exits by SIGINT", d.is_as_found() and d.end() == 130)
 
 
 def hang_up(d):
-    folder = d.wait(lambda: re.search(rb"nodes in (\S+)\r", d.out))[1]
+    directory = d.wait(lambda: re.search(rb"nodes in (\S+)\r", d.out))[1]
     d.shows("acknowledged")
     os.close(d.master)
     d.master = -1
     d.end()
-    ok("a closed terminal ends it, and its folder is deleted", not os.path.exists(folder))
+    ok("closing the terminal stops the demo and deletes its directory", not os.path.exists(directory))
 
 
 for test in keys, interrupt, hang_up:
@@ -146,6 +146,6 @@ for test in keys, interrupt, hang_up:
         test(demo)
     except TimeoutError as error:
         print(error)
-        ok(f"{test.__name__} comes to its end", False)
+        ok(f"{test.__name__} finishes", False)
         if demo.state() != "Z":
             os.kill(demo.pid, signal.SIGKILL)

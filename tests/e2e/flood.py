@@ -5,9 +5,9 @@
 
 Each connection of the flood keeps 1,024 puts, gets and counts open, and does not wait
 after BUSY. Each lock has a connection of its own, and a keepalive five times in TTL_MS,
-or every 200 ms. Hello and status are asked on new connections. It ends after SECONDS, but
-not before each lock was kept three times behind the first BUSY; after a minute more in
-any case. The locks are released during the flood. Prints lines "name value".
+or every 200 ms. Hello and status use new connections. The flood stops after SECONDS, but
+not before each lock was renewed three times after the first BUSY, and at most a
+minute later. The locks are released during the flood. Prints lines "name value".
 """
 import collections
 import multiprocessing

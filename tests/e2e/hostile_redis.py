@@ -13,7 +13,7 @@ import socket
 import sys
 
 CLIENT, OTHER, *HTTP = (int(a) for a in sys.argv[1:])
-chance = random.Random(7)
+prng = random.Random(7)
 
 
 class Conn:
@@ -42,7 +42,7 @@ def begins(got, want):
 
 
 def refused(data, why):
-    """What comes before is answered, then the error; what comes behind is not."""
+    """Commands before the bad input are answered, then the error; later commands are not."""
     c = Conn()
     c.sock.sendall(b"PING\r\n" + data + b"PING\r\n")
     begins(c.line(), b"+PONG")
@@ -83,10 +83,10 @@ def a_value_that_is_too_large():
 def garbage():
     whole = b"*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nvalue\r\n"
     inputs = [whole[:n] for n in range(1, len(whole))]
-    inputs += [first + chance.randbytes(chance.randrange(70000)) for first in (b"*", b"a") * 20]
+    inputs += [first + prng.randbytes(prng.randrange(70000)) for first in (b"*", b"a") * 20]
     for _ in range(300):
         data = bytearray(whole)
-        data[chance.randrange(len(data))] = chance.randrange(256)
+        data[prng.randrange(len(data))] = prng.randrange(256)
         inputs.append(data)
     for data in inputs:
         with socket.create_connection(("127.0.0.1", CLIENT), timeout=60) as s:
@@ -97,7 +97,7 @@ def garbage():
 
 
 def elections():
-    """Those that no leader has asked for."""
+    """Counts the elections that were not leadership transfers."""
     count = 0
     for port in HTTP:
         web = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
@@ -110,7 +110,7 @@ def elections():
 
 
 def stopped(*scripts):
-    """Each writes first. It lies in the witnesses' slot, so they meet at one leader."""
+    """Each script first writes a key in the witnesses' slot, so they share a leader."""
     before = elections()
     c = Conn()
     for script, why in scripts:

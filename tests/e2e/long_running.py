@@ -22,7 +22,7 @@ from pathlib import Path
 LEASE_S = 10
 LEASE = f"{LEASE_S}s"
 
-# A start script. It exits 0 at once on SIGTERM; its server needs a moment to stop.
+# A start script. It exits 0 at once on SIGTERM; its server takes 0.3 s to stop.
 SCRIPT = """
 trap 'exit 0' TERM
 sh -c 'trap "sleep 0.3; exit 0" TERM; sleep 600 & echo $$ >> "$0.pids"; wait' "$1" &
@@ -295,7 +295,7 @@ def outage(site, begin, end):
             site.check_servers_gone(name)
         elif name in WORKERS:
             wait_until(lambda: len(site.servers(name)) == 2, "the job runs again")
-            assert not is_alive(site.servers(name)[0]), "the first try still runs"
+            assert not is_alive(site.servers(name)[0]), "the first attempt still runs"
         else:
             site.check_continues(name)
 
@@ -374,7 +374,7 @@ def replaced_nodes(site):
     site.kvctl("node remove 1 --wait 2m")  # Its only endpoint is removed.
     site.await_exit("n1", 0)
     site.env["KVCTL_ENDPOINTS"] = address
-    time.sleep(LEASE_S)  # A lease that is not renewed ends meanwhile.
+    time.sleep(LEASE_S)  # A lease that is not renewed expires meanwhile.
     return site.check_continues
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""tests/e2e/old_data.py - asks a cluster what clients of an older one were answered.
+"""tests/e2e/old_data.py - replays requests recorded against an older release and compares the responses.
 
     old_data.py PORT FILE    prints each wrong answer, and "right=N wrong=N"; 1 when one is wrong
 
@@ -73,7 +73,7 @@ def has(got, want):
 
 
 def ask(conn, request):
-    """Asks again while the cluster is not ready for an answer."""
+    """Retries while the cluster is unavailable."""
     for _ in range(300):
         try:
             return rpc.text(conn.call(*request))

@@ -1,6 +1,6 @@
-// tests/e2e/page.js - looks at the page of a cluster of three nodes; run by 350_page.sh.
+// tests/e2e/page.js - checks the web page of a three-node cluster; run by 350_page.sh.
 //
-//   page.js BROWSER FOLDER URL ZONE SECRET KEY PLACE [KEY PLACE ...]
+//   page.js BROWSER DIRECTORY URL ZONE SECRET KEY PLACE [KEY PLACE ...]
 //
 // It kills nodes 3, 2 and 1, and starts 1 again. Pictures go to $PICTURES, if that is set.
 'use strict';
@@ -10,7 +10,7 @@ const fs = require('fs');
 const axe = require('axe-core');
 const {Browser} = require('./browser.js');
 
-const [program, folder, url, zone, secret, ...places] = process.argv.slice(2);
+const [program, directory, url, zone, secret, ...places] = process.argv.slice(2);
 const MARKUP = '<img src=x>';
 const requests = [], complaints = [];
 const cluster = (...words) => execFileSync('scripts/cluster.sh', words);
@@ -35,7 +35,7 @@ async function open(browser) {
   return tab;
 }
 
-// In each width and scheme: axe-core has no objection, and nothing sticks out.
+// In each width and color scheme, axe-core finds no violation and nothing overflows.
 async function looksRight(tab, name, widths = [360, 860, 1120]) {
   const wrong = [], grounds = new Set();
   await tab.run(`window.axe || (() => { ${axe.source} })(); 0`);
@@ -43,7 +43,7 @@ async function looksRight(tab, name, widths = [360, 860, 1120]) {
     for (const scheme of ['light', 'dark']) {
       await tab.shape(width, scheme);
       const violations = await tab.run(async only => {
-        // Over a table's shade axe-core would not judge the contrast.
+        // axe-core cannot check the contrast over a table's shadow.
         const plain = document.head.appendChild(document.createElement('style'));
         plain.append('.scroll { background: none }');
         const found = await axe.run({resultTypes: ['violations'], preload: false, ...only});
@@ -72,7 +72,7 @@ async function lookUp(tab, key) {
   await tab.send('Input.insertText', {text: key});
 }
 
-// A real answer, blown up to what three nodes cannot be, with markup in each text.
+// A real response, enlarged to nine nodes and 256 groups, with markup in each text.
 function enlarged(s) {
   const range = n => Array.from({length: n}, (_, i) => i + 1);
   const slow = [{ago_ms: 4000, method: MARKUP, group: 4, us: [90, 41000, 900, 20, 10], trace: '">' + MARKUP}];
@@ -91,7 +91,7 @@ async function whole(tab) {
     await tab.sees('#verdict', /can lose 1 more node/);
     await tab.sees('#grid', /^(?!.*(down|waits))(.*?leads){9}/);
   });
-  await test('it shows rates and times of requests that go on', async () => {
+  await test('it shows the rates and latencies of current requests', async () => {
     await tab.sees('#nodes', /\d [µm]?s \/ [\d>]/);
     await tab.sees('#bars', /write: [\d.]+ [µm]?s/);
     await tab.sees('#nodes tr:nth-child(2) td:nth-child(4)', /^[1-9]/);
@@ -154,13 +154,13 @@ async function failing(tab) {
     await tab.sees('#verdict.bad', /9 of 9 groups cannot accept writes/);
     await tab.sees('#place', /without a leader/);
   });
-  await test('nobody answers: it says so, and how old the rest is', async () => {
+  await test('no node responds: the page reports that and the age of its data', async () => {
     cluster('kill', '1');
     await tab.sees('#verdict.bad', /Node 1 is not responding/);
     await tab.sees('#others:not([hidden])', /last report, from .*Try another node: node 2, node 3$/);
   });
   await test('and that looks right', () => looksRight(tab, 'silent'));
-  await test('the node is back: the page goes on by itself', async () => {
+  await test('the node is back: the page resumes by itself', async () => {
     cluster('start', '1');
     await tab.sees('#verdict', /cannot accept writes/);
     await tab.sees('#others[hidden]', /./);
@@ -168,8 +168,8 @@ async function failing(tab) {
 }
 
 async function main() {
-  // The cluster's authority is not one of the browser's.
-  const browser = new Browser(program, folder, ['--ignore-certificate-errors']);
+  // The browser does not trust the cluster's CA.
+  const browser = new Browser(program, directory, ['--ignore-certificate-errors']);
   try {
     const tab = await open(browser);
     await tab.send('Page.navigate', {url});

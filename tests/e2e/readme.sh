@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/readme.sh - runs the commands of ./README.md word for word, in their order.
+# tests/e2e/readme.sh - runs the commands of ./README.md verbatim, in their order.
 #
 #   readme.sh list|run PATTERN     all commands but those that match PATTERN
 #

@@ -11,7 +11,7 @@ its umask and limit of files. As root also: another user without capabilities, a
 system that is read-only but for $NODE/state, and /proc as the unit has it. A call that the
 filter does not name kills, where systemd would answer EPERM: so none goes unnoticed.
 
-In $NODE: journal (stderr), told (what came by the socket), pid, status (at its end).
+In $NODE: journal (stderr), told (sd_notify messages), pid, status (after exit).
 $NODE/../turns gets a line "down NAME" before each stop, and "up NAME" at READY=1.
 """
 import ctypes
@@ -135,7 +135,7 @@ def append(name, text):
 
 
 def supervise(ready):
-    """Runs the node to its end; a byte to `ready` says that it has started."""
+    """Runs the node until it exits; writes a byte to `ready` once it has started."""
     name = "kvd-test-%d" % os.getpid()
     address = "\0" + name if os.environ.get("NOTIFY_ABSTRACT") else NODE + "/notify"
     notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

@@ -69,7 +69,7 @@ stops() {
 }
 
 check "installing the package starts kvd, which reports that it is ready" starts
-check "kvd serves as its own user, without capabilities, behind the system call filter" serves_in_its_sandbox
+check "kvd serves as its own user, without capabilities, under the system call filter" serves_in_its_sandbox
 check "systemctl reload keeps the process" reloads
 check "kvd is restarted after SIGKILL" restarts systemctl kill -s KILL kvd
 check "kvd-backup.service writes a backup" backs_up
