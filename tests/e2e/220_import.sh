@@ -59,7 +59,7 @@ seq -f "{\"key\":\"a'b'%05g\",\"value\":\"1\"}" 2500 | ctl import -
 quoted() {
   local hint
   "$BIN/kvctl" --endpoints "$(endpoints)" export "a'b'" 2> "$work/quoted.err" | head -c 100 > /dev/null
-  hint=$(sed -n 's/.*go on with: //p' "$work/quoted.err")
+  hint=$(sed -n 's/.*resume with: //p' "$work/quoted.err")
   [ -z "$hint" ] || [ "$(eval "ctl export \"a'b'\" $hint" | wc -l)" -ge 1500 ]
 }
 ok "an export that broke off goes on where it says" quoted
@@ -73,7 +73,7 @@ within 20 ctl get seq/500 > /dev/null
 kill -INT $importer 2> /dev/null; kill -TERM $importer
 ended() { wait "$importer"; [ $? -ge 130 ]; }
 ok "an import ends by a signal" ended
-skip=$(sed -n 's/.*go on with: --skip //p' "$work/long.err")
+skip=$(sed -n 's/.*resume with: --skip //p' "$work/long.err")
 ok "and says where to go on" test "${skip:-0}" -ge 500
 first_left() { "$BIN/kvctl" --endpoints "$(endpoints)" get "seq/$skip"; }
 is "where the last line is done" "$skip" first_left

@@ -44,7 +44,7 @@ ok "the factor is remembered" restart
 keys_find
 ok "REPLICAS=5 raises it" up_with REPLICAS=5
 ok "and two nodes may die at once" survives 4 5
-no_warning() { ! grep 'formed with another' "$CLUSTER_DIR"/n*/log; }
+no_warning() { ! grep ' ignored=' "$CLUSTER_DIR"/n*/log; }
 ok "no node restarted with other flags" no_warning
 cluster wipe > /dev/null
 

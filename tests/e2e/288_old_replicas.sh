@@ -9,7 +9,8 @@ plan 29
 
 old_cluster() { BIN=$old "$old/../scripts/cluster.sh" "$@"; }
 cluster_id() { ctl_at "$1" --timeout 60s status -o json | grep -oE '"cluster":"[0-9a-f]{16}"'; }
-no_warning() { ! grep -E 'formed with another|another cluster' "$CLUSTER_DIR"/n*/log; }
+# The first two phrases are those of kvd 0.2.0.
+no_warning() { ! grep -E 'formed with another|another cluster| ignored=|the clusters differ' "$CLUSTER_DIR"/n*/log; }
 upgrade() { cluster stop "$1" && cluster start "$1" && cluster wait && every_group_serves; }
 replace() { # NODE: restarts it with an empty directory and unchanged flags.
   cluster stop "$1" && rm -r "$CLUSTER_DIR/n$1/data" && cluster start "$1" &&

@@ -68,7 +68,7 @@ says "a write outside the prefix is denied" 6 \
   kvctl put pay/7 x
 says "a range is refused, not filtered" 6 \
   "kvctl: DENIED user shop may read only part of this range: rates/ shop/; try: kvctl range --prefix shop/" kvctl range
-says "so is a watch" 6 "kvctl: *DENIED*shop may not * pay/7*" kvctl watch pay/7
+says "so is a watch" 6 "kvctl: *DENIED*user shop lacks the * permission on pay/7*" kvctl watch pay/7
 exits "a benchmark is denied" 6 kvctl bench --clients 1 --count 5 --warmup 0
 echo '{"key":"pay/7","value":"x"}' > lines
 exits "an import is denied" 6 kvctl import lines
