@@ -155,9 +155,8 @@ static void each_failing_call_has_its_message(void **state)
         "cannot open D: Input/output error; use a writable directory\n"
         "cannot open D/LOCK: Input/output error\n"
         "cannot write to D: Input/output error\n"
-        "D: an operating system call failed on disk or socket (Input/output error)\n"
-        "D/log: an operating system call failed on disk or socket (Input/output "
-        "error)\n"
+        "D: disk or socket I/O error (Input/output error)\n"
+        "D/log: disk or socket I/O error (Input/output error)\n"
         "D/log: Input/output error\n"
         "D/state: Input/output error\n");
 }
