@@ -147,7 +147,7 @@ outlive() {
 removed() {
   tail -n 100 "$dir/n$1/log" 2> /dev/null | awk '
     /^kvd [0-9]/ { gone = 0 }
-    / was removed: the cluster does without it/ { gone = 1 }
+    / was removed( from the cluster;|: the cluster does without it)/ { gone = 1 }
     END { exit !gone }'
 }
 
