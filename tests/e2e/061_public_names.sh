@@ -47,7 +47,7 @@ options() {
   local option
   "$BIN/kvctl" completion bash
   for option in --help --version; do
-    "$BIN/kvctl" $option > /dev/null && echo $option
+    "$BIN/kvctl" "$option" > /dev/null && echo "$option"
   done
 }
 
