@@ -601,9 +601,9 @@ int traced_group_begin(void **state, group_id id)
         settle();
     }
     advance(BEGIN_MS - world->now_ms);
-    for (uint16_t slot = 0; slot < KV_SLOTS; slot++) {
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
         if (slot != slot_of(kv_bytes_str(FOREIGN))) {
-            command_slot_set(slots, slot);
+            command_slot_set(slots, (uint16_t)slot);
         }
     }
     assert_int_equal(group_propose(world->nodes[1].group, &own), 0);

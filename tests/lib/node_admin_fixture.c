@@ -9,6 +9,7 @@ struct net *cluster_new(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t repli
     for (uint32_t id = 1; id <= nodes; id++) {
         net->nodes[id].config.nodes_count = bootstrap_nodes;
     }
+    KV_ASSERT(bootstrap_nodes > 0);
     for (uint32_t id = 1; id <= bootstrap_nodes; id++) {
         assert_int_equal(net_start(net, id), 0);
     }

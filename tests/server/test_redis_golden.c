@@ -209,7 +209,9 @@ static bool number_take(const struct step_words *w, const char *name, uint32_t *
 {
     const char *value = value_of(w, name);
 
-    *out = value != NULL ? (uint32_t)to_number(value) : *out;
+    if (value != NULL) {
+        *out = (uint32_t)to_number(value);
+    }
     return value != NULL;
 }
 
