@@ -122,6 +122,7 @@ static char *text_copy(struct kv_bytes text, char *out)
 /* `room` must be two bytes longer than the line. */
 static int line_apply(struct ini *f, const struct ini_line *line, char *room)
 {
+    KV_ASSERT(room != NULL);
     if (line->kind == INI_SECTION) {
         return ini_section(f, text_copy(line->name, room));
     }

@@ -125,7 +125,13 @@ void result_print(const struct kv_result *r, struct result_text *t)
     for (size_t i = 0; i < r->results_count; i++) {
         text_txn(t, &r->results[i]);
     }
-    KV_ASSERT(r->ats_count == 0 || memcmp(&r->at, &r->ats[0], sizeof r->at) == 0);
+    if (r->ats_count > 0) {
+        const struct kv_at *first = &r->ats[0];
+
+        KV_ASSERT(r->at.group == first->group && r->at.node == first->node);
+        KV_ASSERT(r->at.rev == first->rev && r->at.term == first->term);
+        KV_ASSERT(r->at.level == first->level && r->at.age_ms == first->age_ms);
+    }
     for (size_t i = 0; i < r->ats_count; i++) {
         text_at(t, &r->ats[i]);
     }

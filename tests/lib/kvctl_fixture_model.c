@@ -61,6 +61,7 @@ static struct kv_bytes model_copy(struct kv_bytes bytes)
 {
     void *room = model_alloc(bytes.len);
 
+    KV_ASSERT(bytes.len == 0 || bytes.data != NULL);
     return kv_bytes(bytes.len > 0 ? memcpy(room, bytes.data, bytes.len) : room,
                     bytes.len);
 }
