@@ -24,13 +24,14 @@
     X(LEVEL_PATTERNS, 8, "numbered keys, kv.touch, fill tokens, lock wait lists")     \
     X(LEVEL_CROSS, 9, "cross-group transactions: the entries TXN_*, methods txn.*")   \
     X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")     \
-    X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")
+    X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")     \
+    X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_NUMBERS,
+    LEVEL_NEWEST = LEVEL_RESHARD,
 };
 
 #endif

@@ -2,7 +2,7 @@
  *
  * The group `meta` replicates it, all nodes and clients cache it by epoch. It only
  * routes: the slots and the voters of a group are decided by the group's own log. The
- * slot table is derived, never sent.
+ * slot table is derived from the ring, except during a resharding job.
  *
  * As bytes (state of `meta`, reply of cluster.map): a MessagePack map
  *   {"v": 1, "cluster": "16 hex digits", "epoch": n, "vnodes": n,
@@ -17,6 +17,9 @@
  * "backup", "drill" and "restore". From level 10 on "v" is 5, and the map has
  * "copies_min". Clients are always sent "v": 1, which all of them read, without nodes
  * that are still to come and have no replicas.
+ *
+ * From level 12 on "v" is 6, and the map has "sharding" (rpc/map_sharding.c), which is
+ * nil until the first resharding job. After that, clients get this key too.
  *
  * Threads:  one owner at a time. */
 #ifndef KV_RPC_MAP_H
@@ -35,10 +38,12 @@
 
 enum {
     MAP_FORMAT = 1,
-    MAP_FORMAT_MEMBERS = 2,       /* From LEVEL_MEMBERS on. */
-    MAP_FORMAT_NODES = 3,         /* From LEVEL_NODES on. */
-    MAP_FORMAT_NOTES = 4,         /* From LEVEL_NOTES on. */
-    MAP_FORMAT_AUTO_REPLICAS = 5, /* From LEVEL_AUTO_REPLICAS on. */
+    MAP_FORMAT_MEMBERS = 2,         /* From LEVEL_MEMBERS on. */
+    MAP_FORMAT_NODES = 3,           /* From LEVEL_NODES on. */
+    MAP_FORMAT_NOTES = 4,           /* From LEVEL_NOTES on. */
+    MAP_FORMAT_AUTO_REPLICAS = 5,   /* From LEVEL_AUTO_REPLICAS on. */
+    MAP_FORMAT_RESHARD = 6,         /* From LEVEL_RESHARD on. */
+    MAP_SLOTS_BYTES = KV_SLOTS / 8, /* A bitmap: slot s is bit s % 8 of byte s / 8. */
     MAP_GROUP_META = 0, /* The group `meta`: may be listed, never owns a slot. */
 };
 
@@ -84,6 +89,13 @@ struct map_replica {
     uint32_t node;   /* One of the map's nodes; each at most once per group. */
 };
 
+enum map_group_state {
+    MAP_GROUP_ACTIVE,
+    MAP_GROUP_JOINING, /* The current job added it. */
+    MAP_GROUP_LEAVING, /* The current job takes its slots and then retires it. */
+    MAP_GROUP_STATES_COUNT,
+};
+
 struct map_group {
     uint16_t id;
     uint8_t w; /* Write quorum; 0: the majority. */
@@ -95,9 +107,37 @@ struct map_group {
     /* The voters that the group began with. Only they may start without being told who
      * votes: what `replicas` says today was not so when the log began. */
     raft_id bootstrap_nodes[KV_REPLICAS_MAX];
+    uint8_t state;    /* enum map_group_state */
+    uint64_t version; /* The move of its latest handoff in `slots`; 0: none. */
+    /* The entry of its latest handoff that all voters had stored when the move was
+     * cleared. A log without it must not be continued by a rescue. */
+    struct raft_pos handoff;
 };
 
-/* About 120 KiB: lives in its owner's memory (kv_mem_zalloc), not on the stack. */
+enum map_job {
+    MAP_JOB_NONE,
+    MAP_JOB_RUNNING,
+    MAP_JOB_CANCELED, /* It restores the groups that the cluster had before. */
+    MAP_JOBS_COUNT,
+};
+
+enum map_move_phase {
+    MAP_MOVE_COPYING,
+    MAP_MOVE_CANCELED, /* The source aborts it, unless it has released the slots. */
+    MAP_MOVE_SWITCHED, /* `slots` names the destination; the source purges. */
+    MAP_MOVE_PHASES_COUNT,
+};
+
+/* The one move of slots that is in progress (server/apply/move_rule.h). */
+struct map_move {
+    uint64_t id; /* The epoch of the map that announced it; 0: there is no move. */
+    uint16_t from, to;
+    uint8_t phase;     /* enum map_move_phase */
+    bool is_unsettled; /* A rescue interrupted it: neither group serves clients. */
+    uint8_t slots[MAP_SLOTS_BYTES];
+};
+
+/* About 160 KiB: lives in its owner's memory (kv_mem_zalloc), not on the stack. */
 struct map {
     uint64_t cluster; /* Cluster id; 0 before the cluster exists. */
     uint64_t epoch;   /* Grows with every change; 0: empty map. */
@@ -112,12 +152,19 @@ struct map {
     /* 0: the replication factor, `copies`, is fixed. Otherwise it is automatic: it
      * follows the number of nodes, but never drops below this value. */
     uint32_t copies_min;
+    /* The highest id that a group ever had; ids are never reused. It is 0, like all
+     * that describes resharding, until the first job. */
+    uint32_t last_group;
+    uint64_t layout; /* The highest version of any group; changes with `slots`. */
+    bool has_added;  /* Some job has added a group. */
+    uint8_t job;     /* enum map_job */
+    struct map_move move;
     uint32_t vnodes;
     uint32_t nodes_count;
     uint32_t groups_count;
     struct map_node nodes[KV_NODES_MAX];    /* Ascending ids. */
     struct map_group groups[KV_GROUPS_MAX]; /* Ascending ids. */
-    uint16_t slots[KV_SLOTS];               /* Derived: group id or RING_NO_GROUP. */
+    uint16_t slots[KV_SLOTS];               /* Group id or RING_NO_GROUP. */
 };
 
 /* ---- life ---- */
@@ -130,7 +177,8 @@ void map_init(struct map *m, uint64_t cluster);
  * be NULL. */
 KV_MUST_CHECK int map_validate(const struct map *m, const char **out_why);
 
-/* Derives slots[] from groups and vnodes; call it after changing either.
+/* Derives slots[] from groups and vnodes; call it after changing either. It
+ * leaves the explicit table of a job as it is.
  * Returns 0 or KV_ENOMEM (128 KiB from scratch). */
 KV_MUST_CHECK int map_derive_slots(struct map *m, struct arena *scratch);
 
@@ -164,6 +212,45 @@ KV_MUST_CHECK int map_decode(struct kv_bytes bytes, struct arena *scratch,
 /* The same from the result of cluster.map, whose other keys are passed over. */
 KV_MUST_CHECK int map_decode_reply(struct kv_bytes result, struct arena *scratch,
                                    struct map *out);
+
+/* ---- resharding (map_sharding.c) ---- */
+
+/* What a job has left to do. */
+struct map_work {
+    uint32_t slots;                   /* Whose owner differs from their target. */
+    uint32_t moves;                   /* Pairs of owner and target among those. */
+    uint16_t owned[KV_GROUPS_MAX];    /* By group id: the slots that it owns, */
+    uint16_t outgoing[KV_GROUPS_MAX]; /* and how many of them must move. */
+    uint16_t target[KV_SLOTS]; /* The ring over the groups that are not leaving. */
+};
+
+/* Compares the slot table with its target. Returns the result in `scratch`, or NULL if
+ * memory runs out. */
+struct map_work *map_work_left(const struct map *m, struct arena *scratch);
+
+/* The highest id that any group has or had. */
+uint32_t map_last_group(const struct map *m);
+
+/* True if the group existed and was removed. It never returns. */
+bool map_group_is_retired(const struct map *m, uint32_t id);
+
+/* Encodes and decodes the value of "sharding". Decoding needs the groups. */
+struct msgpack_object;
+void map_sharding_encode(struct buf *b, const struct map *m);
+bool map_sharding_decode(const struct msgpack_object *o, struct map *m);
+/* Part of map_validate(): returns the reason why the map is invalid, or NULL. */
+const char *map_sharding_check(const struct map *m);
+
+static inline bool map_move_has_slot(const struct map_move *move, uint32_t slot)
+{
+    return (move->slots[slot / 8] >> (slot % 8) & 1) != 0;
+}
+
+/* True if the group must not serve clients until its move is settled. */
+static inline bool map_group_is_unsettled(const struct map *m, uint32_t id)
+{
+    return m->move.is_unsettled && (m->move.from == id || m->move.to == id);
+}
 
 /* ---- looking in ---- */
 

@@ -52,10 +52,11 @@ enum {
 #define OPTIONS_RUN_READ (OPTIONS_LOOK | BIT(by))
 #define OPTIONS_USER     (OPTIONS_ANY | BIT(if_rev) | BIT(by))
 #define OPTIONS_USERS    (OPTIONS_NODE | BIT(hashes))
+#define OPTIONS_MOMENT   (OPTIONS_NODE | BIT(layout))
 #define OPTIONS_LOAD     (OPTIONS_ANY | BIT(restore))
 #define OPTIONS_WATCH                                                            \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group) | \
-     BIT(ttl) | BIT(long_ttl))
+     BIT(ttl) | BIT(long_ttl) | BIT(layout))
 
 /* ---- the table ---- */
 

@@ -118,7 +118,7 @@ enum rpc_type {
     X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, P_VALUE)                      \
     X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, P_NONE)                \
     X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)                \
-    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, NODE, ADMIN, P_COUNT)             \
+    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, MOMENT, ADMIN, P_COUNT)           \
     X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, P_VALUE)                    \
     X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, P_RUN)               \
     X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, P_RUN)                    \
@@ -126,7 +126,13 @@ enum rpc_type {
     X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, P_RUN)                               \
     X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, P_RUN)                             \
     X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, P_BEGIN, P_END)              \
-    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, P_NAME, P_TOKEN)
+    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, P_NAME, P_TOKEN) \
+    X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, CHANGE, ADMIN,         \
+      P_VALUE, P_COUNT)                                                                \
+    X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, CHANGE, ADMIN,   \
+      P_NONE)                                                                          \
+    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, ANY, NODE, P_RUN)                      \
+    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, ANY, NODE, P_RUN)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -142,7 +148,8 @@ enum rpc_method {
     RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
     case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
     case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL: case RPC_CLUSTER_NOTE:     \
-    case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN
+    case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN: case RPC_CLUSTER_SET_GROUPS:    \
+    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT
 /* The same for all of RPC_KIND_RUN. */
 #define RPC_RUNS                                                                   \
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \

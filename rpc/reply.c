@@ -26,11 +26,17 @@ static void reply_pack_at(struct buf *b, const struct rpc_at *at)
     pack_uint(b, at->age_ms);
 }
 
+static void reply_pack_number(struct buf *b, const char *name, uint64_t number)
+{
+    pack_str(b, name);
+    pack_uint(b, number);
+}
+
 static uint32_t reply_extras(const struct rpc_at *at)
 {
     return (at->token.len > 0 ? 1u : 0u) + (at->ttl_ms > 0 ? 1u : 0u) +
            (at->replicas > 0 ? 1u : 0u) + (at->fill > 0 ? 1u : 0u) + at->has_swapped +
-           at->repeated + (at->audit.len > 0 ? 1u : 0u);
+           at->repeated + (at->audit.len > 0 ? 1u : 0u) + (at->version > 0 ? 1u : 0u);
 }
 
 /* The pairs that stand beside `at` where they are set. */
@@ -55,6 +61,9 @@ static void reply_pack_extras(struct buf *b, const struct rpc_at *at)
     if (at->fill > 0) {
         pack_str(b, "fill");
         pack_uint(b, at->fill);
+    }
+    if (at->version > 0) {
+        reply_pack_number(b, "group_version", at->version);
     }
     if (at->has_swapped) {
         pack_str(b, "swapped");
@@ -274,12 +283,17 @@ static void reply_pack_parts(struct buf *b, uint32_t msgid, uint32_t extra,
                              const struct rpc_at *ats, uint32_t ats_count,
                              struct kv_bytes token, bool more, struct kv_bytes next)
 {
+    bool has_version = ats_count == 1 && ats[0].version > 0;
+
     KV_ASSERT(ats_count <= KV_GROUPS_MAX);
-    reply_begin(b, msgid, extra + (token.len > 0 ? 4 : 3));
+    reply_begin(b, msgid, extra + has_version + (token.len > 0 ? 4 : 3));
     pack_str(b, "at");
     pack_array(b, ats_count);
     for (uint32_t i = 0; i < ats_count; i++) {
         reply_pack_at(b, &ats[i]);
+    }
+    if (has_version) {
+        reply_pack_number(b, "group_version", ats[0].version);
     }
     if (token.len > 0) {
         pack_str(b, "token");
@@ -547,7 +561,7 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     char hex[TEXT_HEX64_BYTES];
 
     KV_ASSERT(groups_count <= KV_GROUPS_MAX);
-    reply_begin_at(b, msgid, 17, at);
+    reply_begin_at(b, msgid, 17u + (cluster->min_client > 0), at);
     pack_str(b, "node");
     pack_uint(b, at->node);
     pack_str(b, "cluster");
@@ -558,6 +572,9 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     pack_uint(b, cluster->level);
     pack_str(b, "level_max");
     pack_uint(b, cluster->level_max);
+    if (cluster->min_client > 0) {
+        reply_pack_number(b, "min_client", cluster->min_client);
+    }
     pack_str(b, "differing");
     pack_uint(b, cluster->differing);
     pack_str(b, "moving");
@@ -579,10 +596,35 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     }
 }
 
-void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                     const struct rpc_move *moves, uint32_t moves_count)
+static void reply_pack_job(struct buf *b, const struct rpc_job *job)
 {
-    reply_begin_at(b, msgid, 2, at);
+    pack_str(b, "jobs");
+    pack_array(b, 1);
+    pack_map(b, 12);
+    reply_pack_number(b, "moves_left", job->moves_left);
+    reply_pack_number(b, "slots_left", job->slots_left);
+    reply_pack_number(b, "bytes_left", job->bytes_left);
+    reply_pack_number(b, "from", job->from);
+    reply_pack_number(b, "to", job->to);
+    reply_pack_number(b, "bytes", job->bytes);
+    reply_pack_number(b, "copied", job->copied);
+    reply_pack_number(b, "age_ms", job->age_ms);
+    reply_pack_number(b, "still_ms", job->still_ms);
+    reply_pack_number(b, "canceled", job->canceled);
+    pack_str(b, "state");
+    pack_str_bytes(b, job->state);
+    pack_str(b, "why");
+    pack_str_bytes(b, job->why);
+}
+
+void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     const struct rpc_move *moves, uint32_t moves_count,
+                     const struct rpc_job *job)
+{
+    reply_begin_at(b, msgid, 2u + (job != NULL), at);
+    if (job != NULL) {
+        reply_pack_job(b, job);
+    }
     pack_str(b, "moves");
     pack_array(b, moves_count);
     for (uint32_t i = 0; i < moves_count; i++) {
@@ -611,10 +653,14 @@ void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    const struct map *map, const uint32_t *leaders)
 {
-    reply_begin_at(b, msgid, 3 + MAP_FIELDS_COUNT, at);
+    reply_begin_at(b, msgid, 3u + MAP_FIELDS_COUNT + (map->last_group != 0), at);
     pack_str(b, "node");
     pack_uint(b, at->node);
     map_encode_fields(b, map);
+    if (map->last_group != 0) {
+        pack_str(b, "sharding");
+        map_sharding_encode(b, map);
+    }
     pack_str(b, "leaders");
     pack_array(b, leaders == NULL ? 0 : map->groups_count);
     for (uint32_t i = 0; leaders != NULL && i < map->groups_count; i++) {

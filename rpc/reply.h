@@ -30,7 +30,8 @@ struct rpc_at {
     uint64_t ttl_ms;       /* 0: none; a get: what is left of the key's time to live. */
     uint32_t replicas;     /* 0: none; a write with option w: replicas that hold it. */
     uint64_t fill;         /* 0: none; a get: the fill token that its asker holds. */
-    bool has_swapped;      /* A write with option if_rev: it was carried out; */
+    uint64_t version; /* 0: none; a group's reply to a fan-out: the group's version. */
+    bool has_swapped; /* A write with option if_rev: it was carried out; */
     bool swapped;
     bool repeated; /* A write that was applied before: this is what came of it then. */
 };
@@ -217,6 +218,8 @@ void rpc_reply_unwatch(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 struct rpc_cluster {
     uint32_t level;     /* Feature level (rpc/feature_level.h), */
     uint32_t level_max; /* and the highest that all nodes speak; 0: one is down. */
+    /* Backup and rescue need a kvctl that knows this feature level; 0: not sent. */
+    uint32_t min_client;
     uint32_t differing; /* Groups whose replicas hold different data. */
     /* Groups of the answering node, `meta` among them, whose voters do not follow the
      * map yet. */
@@ -255,8 +258,25 @@ struct rpc_move {
     uint32_t from[KV_REPLICAS_MAX]; /* Nodes that lose their vote; no lost disks. */
     uint32_t to[KV_REPLICAS_MAX];   /* Nodes that get one. */
 };
+
+/* A resharding job. */
+struct rpc_job {
+    uint32_t moves_left, slots_left; /* The current move included, until it switches. */
+    uint64_t bytes_left;             /* An estimate for those slots. */
+    uint32_t from, to;               /* The groups of the current move; 0: no move. */
+    uint64_t bytes, copied;          /* Of the current move; `bytes` is an estimate. */
+    uint32_t age_ms;                 /* Since the current move began, */
+    uint32_t still_ms;               /* and since it last made progress. */
+    uint32_t canceled;               /* 1: the job restores the former groups. */
+    /* "waiting", "copying", "switching", "purging", "aborting", "retiring" or
+     * "stuck" */
+    struct kv_bytes state;
+    struct kv_bytes why; /* stuck: the cause and the remedy. */
+};
+/* `job` is NULL if there is none. */
 void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                     const struct rpc_move *moves, uint32_t moves_count);
+                     const struct rpc_move *moves, uint32_t moves_count,
+                     const struct rpc_job *job);
 
 /* leaders: one node id (0 unknown) per group of the map, in its order; or NULL. */
 void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
@@ -336,6 +356,7 @@ struct rpc_reply {
     uint64_t epoch;            /* status, map, upgrade, replace */
     uint32_t cluster_level;    /* status, upgrade, replace: `level` */
     uint32_t level_max;        /* status: what all nodes speak; 0: not known */
+    uint32_t min_client;       /* status */
     uint32_t differing;        /* status */
     uint32_t moving;           /* status */
     struct rpc_list joining;   /* status: nodes that are still to come, */
@@ -346,6 +367,7 @@ struct rpc_reply {
     struct rpc_list silent_s;  /* and for how long. */
     uint32_t heal_ms;          /* status */
     struct rpc_list moves;     /* moves (rpc_reply_move_get()) */
+    struct rpc_list jobs;      /* moves: at most one (rpc_reply_job_get()) */
     uint64_t bytes;            /* What changes the map, */
     struct kv_bytes told;      /* and this. acquire: `deadlock` */
     uint32_t w;                /* set_w */
@@ -392,6 +414,7 @@ void rpc_reply_item_get(const struct rpc_reply *r, uint32_t i, struct rpc_item *
 void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
                          struct rpc_group_status *out);
 void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out);
+void rpc_reply_job_get(const struct rpc_reply *r, uint32_t i, struct rpc_job *out);
 void rpc_reply_auth_get(const struct rpc_reply *r, struct rpc_auth *out);
 /* One operation's result in a reply to kv.txn. */
 struct rpc_reply_op {

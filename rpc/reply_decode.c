@@ -28,6 +28,7 @@ enum field_kind {
     FIELD_RESULTS,     /* txn: maps, one per operation */
     FIELD_HOLDERS,     /* lock.info: maps */
     FIELD_MOVES,       /* cluster.moves: maps */
+    FIELD_JOBS,        /* cluster.moves: maps */
     FIELD_AUTHORITIES, /* cluster.door: maps */
     FIELD_TOKEN,       /* an int of lock.acquire, else bytes */
     FIELD_TRACE,
@@ -104,7 +105,10 @@ enum field_kind {
     X(waited_ms, FIELD_U32, waited_ms)             \
     X(told, FIELD_BYTES, told)                     \
     X(audit, FIELD_BYTES, at.audit)                \
-    X(note, FIELD_VALUE, value)
+    X(note, FIELD_VALUE, value)                    \
+    X(group_version, FIELD_U64, at.version)        \
+    X(min_client, FIELD_U32, min_client)           \
+    X(jobs, FIELD_JOBS, jobs)
 
 enum field {
 #define FIELD_ENUM(name, kind, member) F_##name,
@@ -157,6 +161,7 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_CLUSTER_WAITS:
     case RPC_CLUSTER_MOMENT:
     case RPC_MOMENT_HOLD:
+    case RPC_MOVE_STEP:
     case RPC_CLUSTER_FACTS:
         return FBIT(at) | FBIT(found) | FBIT(value) | FBIT(rev);
     case RPC_KV_PUT:
@@ -343,6 +348,27 @@ static bool decode_move(const msgpack_object *o, struct rpc_move *out)
     return decode_members(o, members, KV_ARRAY_COUNT(members));
 }
 
+static bool decode_job(const msgpack_object *o, struct rpc_job *out)
+{
+    const struct member members[] = {
+        {"moves_left", .u32 = &out->moves_left},
+        {"slots_left", .u32 = &out->slots_left},
+        {"bytes_left", .u64 = &out->bytes_left},
+        {"from", .u32 = &out->from},
+        {"to", .u32 = &out->to},
+        {"bytes", .u64 = &out->bytes},
+        {"copied", .u64 = &out->copied},
+        {"age_ms", .u32 = &out->age_ms},
+        {"still_ms", .u32 = &out->still_ms},
+        {"canceled", .u32 = &out->canceled},
+        {"state", .bytes = &out->state},
+        {"why", .bytes = &out->why},
+    };
+
+    *out = (struct rpc_job){0};
+    return decode_members(o, members, KV_ARRAY_COUNT(members));
+}
+
 static bool decode_authority(const msgpack_object *o, struct rpc_authority *out)
 {
     struct kv_bytes hash = {0};
@@ -436,6 +462,7 @@ static bool decode_one(const msgpack_object *o, enum field_kind kind)
         struct rpc_reply_op op;
         struct rpc_lock_holder holder;
         struct rpc_move move;
+        struct rpc_job job;
         struct rpc_authority authority;
         uint32_t leader;
     } sink;
@@ -455,6 +482,8 @@ static bool decode_one(const msgpack_object *o, enum field_kind kind)
         return decode_authority(o, &sink.authority);
     case FIELD_MOVES:
         return decode_move(o, &sink.move);
+    case FIELD_JOBS:
+        return decode_job(o, &sink.job);
     default:
         return unpack_u32(o, UINT32_MAX, &sink.leader);
     }
@@ -520,6 +549,13 @@ void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
 void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out)
 {
     bool ok = decode_move(list_object(&r->moves, i), out);
+
+    KV_ASSERT(ok);
+}
+
+void rpc_reply_job_get(const struct rpc_reply *r, uint32_t i, struct rpc_job *out)
+{
+    bool ok = decode_job(list_object(&r->jobs, i), out);
 
     KV_ASSERT(ok);
 }
@@ -634,6 +670,7 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
     case FIELD_RESULTS:
     case FIELD_HOLDERS:
     case FIELD_MOVES:
+    case FIELD_JOBS:
     case FIELD_AUTHORITIES:
         return decode_list(o, (enum field_kind)row->kind, at);
     }

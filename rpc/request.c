@@ -294,6 +294,8 @@ static uint64_t *number_of(struct rpc_options *options, uint32_t option)
         return &options->fill;
     case RPC_OPT_long_ttl_ms:
         return &options->long_ttl_ms;
+    case RPC_OPT_layout:
+        return &options->layout;
     default:
         return &options->restore;
     }
@@ -337,6 +339,7 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_fill:
     case RPC_OPT_restore:
     case RPC_OPT_long_ttl_ms:
+    case RPC_OPT_layout:
         return option_u64(p, option, o, number_of(options, option));
     case RPC_OPT_max_age_ms:
     case RPC_OPT_wait_ms:

@@ -58,7 +58,8 @@
     X(trace)              \
     X(one_slot)           \
     X(long_ttl)           \
-    X(long_ttl_ms)
+    X(long_ttl_ms)        \
+    X(layout)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -128,6 +129,7 @@ struct rpc_options {
     bool one_slot;        /* false: a transaction of several slots is refused. */
     bool long_ttl;        /* false: TTLs in the result are not capped at UINT32_MAX. */
     uint64_t long_ttl_ms; /* 0: the TTL of a put, if ttl_ms cannot hold it. */
+    uint64_t layout;      /* 0: of the cluster map from which the client planned. */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */

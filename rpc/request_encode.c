@@ -110,6 +110,8 @@ static uint64_t number_of(const struct rpc_options *o, enum rpc_option option)
         return o->ttl_ms;
     case RPC_OPT_long_ttl_ms:
         return o->long_ttl_ms;
+    case RPC_OPT_layout:
+        return o->layout;
     case RPC_OPT_wait_ms:
         return o->wait_ms;
     case RPC_OPT_deadline_ms:
@@ -143,6 +145,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_early_ms:
     case RPC_OPT_ttl_ms:
     case RPC_OPT_long_ttl_ms:
+    case RPC_OPT_layout:
     case RPC_OPT_wait_ms:
     case RPC_OPT_deadline_ms:
     case RPC_OPT_limit:

@@ -134,6 +134,12 @@ static void on_history_reset(struct node *n, struct group *g)
     watches_on_reset(n, g);
 }
 
+static void on_handoff_applied(struct node *n, struct group *g)
+{
+    watches_on_handoff(n, g);
+    redis_on_handoff(n, g);
+}
+
 static const struct node_hooks hooks = {
     .dispatch = node_request,
     .hello_resume = node_answer,
@@ -141,6 +147,8 @@ static const struct node_hooks hooks = {
     .permissions_changed = watches_reauthorize,
     .batch_applied = on_batch_applied,
     .history_reset = on_history_reset,
+    .handoff_applied = on_handoff_applied,
+    .layout_changed = watches_on_layout,
     .watches_count = watches_of_group,
     .wants_prev_values = watches_want_prev,
     .peer_wants_prev_values = watches_prev_wanted,

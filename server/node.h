@@ -131,6 +131,7 @@ struct moves;
 struct status_broadcast;
 struct node_lifecycle;
 struct replica_gc;
+struct reshard;
 struct hash_check;
 struct crosses;
 struct deadlock;
@@ -156,6 +157,14 @@ struct group_backlog {
     bool is_limited; /* bytes_max applies. */
 };
 
+/* Moves of slots that this node has driven. */
+struct move_stats {
+    uint64_t attempts;
+    uint64_t bytes;    /* Acknowledged by destinations. */
+    uint64_t pauses;   /* Of the source's writes, */
+    uint64_t pause_us; /* and their total length. */
+};
+
 /* The only way from a lower layer into a higher one (docs/architecture.md), apart from
  * struct conn_protocol and the completion callbacks of requests and disk jobs. node.c
  * sets every member. Hooks run synchronously, and borrow their byte strings. */
@@ -175,6 +184,10 @@ struct node_hooks {
     void (*batch_applied)(struct node *n, struct group *g);
     /* The group's history has a gap, for example after a snapshot was installed. */
     void (*history_reset)(struct node *n, struct group *g);
+    /* The group has applied RELEASE or ACQUIRE (group_move_state()->last). */
+    void (*handoff_applied)(struct node *n, struct group *g);
+    /* The node has adopted a map with another layout or other groups. */
+    void (*layout_changed)(struct node *n);
     /* Returns the number of watches that cover the group. */
     uint32_t (*watches_count)(const struct node *n, group_id group);
     /* Returns true if a watch on this node needs the previous values of keys. */
@@ -238,6 +251,8 @@ struct node {
     struct status_broadcast *status_broadcast; /* cluster/status_broadcast.c */
     struct node_lifecycle *node_lifecycle;     /* cluster/node_lifecycle.c */
     struct replica_gc *replica_gc;             /* cluster/replica_gc.c */
+    struct reshard *reshard;                   /* cluster/reshard.c */
+    struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */

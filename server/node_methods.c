@@ -158,7 +158,7 @@ static void request_moves(struct node *n, struct request *req)
         return;
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
-    rpc_reply_moves(&b, 0, &at, moves, count);
+    rpc_reply_moves(&b, 0, &at, moves, count, NULL);
     reply_encoded(req, &b);
     buf_close(&b);
 }

@@ -63,6 +63,12 @@ KV_MUST_CHECK int state_range(struct state *st, uint8_t kind, struct kv_bytes be
                               struct arena *arena, struct row **out_rows,
                               uint32_t *out_count, bool *out_more);
 
+/* As state_range(), but only the rows' kinds and keys are valid. */
+KV_MUST_CHECK int state_keys(struct state *st, uint8_t kind, struct kv_bytes begin,
+                             struct kv_bytes end, uint32_t rows_max,
+                             struct arena *arena, struct row **out_rows,
+                             uint32_t *out_count, bool *out_more);
+
 /* Counts live rows as state_range() would find them, up to keys_max, without reading
  * their values. *out_next: the first that was not counted, in `arena`; empty: none. */
 KV_MUST_CHECK int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
@@ -92,6 +98,11 @@ void state_observe(struct state *st, const struct state_observer *observer);
 /* From now on the observer sees each row that is replaced, at the price of a read; or
  * (false, as at the beginning) only those that are at hand. */
 void state_observe_before(struct state *st, bool on);
+
+/* Calls `changed` with the key of every row, of any kind, that is put or deleted from
+ * now on. NULL ends that. The callback must not touch the state. */
+typedef void state_tracker(void *ctx, uint8_t kind, struct kv_bytes key);
+void state_track(struct state *st, state_tracker *changed, void *ctx);
 
 /* ---- where it stands ---- */
 

@@ -137,7 +137,8 @@ uint64_t row_hash(const struct row *r);
 
 enum {
     STORE_NODES_MAX = 64,
-    STORE_NOTE_BYTES_MAX = 256 * 1024, /* Of one note: the map of 1,023 groups. */
+    /* Of one note: the map of 1,023 groups, with the slot table of a job. */
+    STORE_NOTE_BYTES_MAX = 384 * 1024,
 };
 
 struct store_identity {

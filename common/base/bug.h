@@ -199,7 +199,50 @@
     X(K155, "a range delete invalidates no fill token", "")                           \
     X(K150, "keys are numbered by the clock", "")                                     \
     X(K151, "the adds of one transaction have one number", "")                        \
-    X(K152, "a repeated kv.add names another key", "")
+    X(K152, "a repeated kv.add names another key", "")                                \
+    X(K59, "RELEASE counts at any index", "")                                         \
+    X(K60, "RELEASE comes before the last batch is acknowledged", "")                 \
+    X(K61, "ACQUIRE is sent for a RELEASE that is only proposed", "")                 \
+    X(K62, "a new attempt begins after RELEASE", "")                                  \
+    X(K63, "the destination aborts without the source", "")                           \
+    X(K64, "an IMPORT of an old attempt counts", "")                                  \
+    X(K65, "the rows of an earlier attempt are not purged", "")                       \
+    X(K66, "a move does not track deletes", "")                                       \
+    X(K67, "receipts stay in the source", "")                                         \
+    X(K68, "apply does not check who owns a slot", "")                                \
+    X(K69, "RELEASE does not wait for prepared parts", "")                            \
+    X(K70, "a retried transaction does not match its other form", "")                 \
+    X(K71, "a group is retired with a decision", "")                                  \
+    X(K72, "a part waits for a retired coordinator", "")                              \
+    X(K73, "a decision waits for a retired participant", "")                          \
+    X(K74, "session reads skip the token test", "")                                   \
+    X(K75, "ACQUIRE leaves no gap in the revisions", "")                              \
+    X(K76, "a session read is served at another version", "")                         \
+    X(K77, "a fan-out ignores versions", "")                                          \
+    X(K78, "a group that a position lacks is watched from now", "")                   \
+    X(K79, "watch positions skip the token test", "")                                 \
+    X(K80, "the destination's events do not wait for the source's", "")               \
+    X(K88, "a fence trusts a view from before the handoff", "")                       \
+    X(K89, "a fence trusts marks from before the handoff", "")                        \
+    X(K90, "a fence trusts any token above its barrier", "")                          \
+    X(K175, "expiry times are copied untranslated", "")                               \
+    X(K176, "ACQUIRE sets no stamp floor", "")                                        \
+    X(K177, "the destination expires imported keys", "")                              \
+    X(K178, "imported filters have row keys without the slot", "")                    \
+    X(K179, "the receipts of Redis sessions stay in the source", "")                  \
+    X(K180, "the receipts of range deletes stay in the source", "")                   \
+    X(K181, "acquired locks get no lease", "")                                        \
+    X(K182, "PURGE emits watch events", "")                                           \
+    X(K183, "PURGE deletes transaction decisions", "")                                \
+    X(K184, "SCAN ignores the layout", "")                                            \
+    X(K185, "a backup barrier ignores the layout", "")                                \
+    X(K186, "ACQUIRE invalidates session tokens", "")                                 \
+    X(K187, "an unsettled group serves clients", "")                                  \
+    X(K188, "a rescue reuses the revisions of a lost ACQUIRE", "")                    \
+    X(K189, "IMPORT deletes the receipt of a Redis session", "")                      \
+    X(K190, "the stamp floor expires receipts", "")                                   \
+    X(K191, "a replaced semaphore holder passes after a handoff", "")                 \
+    X(K192, "an old client's watch omits a new group", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

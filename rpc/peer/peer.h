@@ -241,8 +241,9 @@ enum {
     PEER_STATUS_FOLLOWS =
         1,                 /* The group is as the map of the frame's epoch wants it. */
     PEER_STATUS_JOINT = 2, /* Its former voters still count. */
-    PEER_STATUS_COPYING = 4, /* A replica that is to vote learns. */
-    PEER_STATUS_WAITING = 8, /* It lets other groups be copied first. */
+    PEER_STATUS_COPYING = 4,  /* A replica that is to vote learns. */
+    PEER_STATUS_WAITING = 8,  /* It lets other groups be copied first. */
+    PEER_STATUS_DRAINED = 16, /* It has neither slots nor transaction decisions. */
 };
 
 /* A group that the sender leads. */
@@ -256,6 +257,38 @@ struct peer_status_group {
     uint32_t still_ms; /* and since when it has not got on. */
     uint32_t voters_count;
     raft_id voters[RAFT_REPLICAS_MAX];
+    uint64_t version, rev; /* Of the leader's applied state; from LEVEL_RESHARD on. */
+};
+
+/* What the source's leader is doing in a move of slots. */
+enum peer_move_stage {
+    PEER_MOVE_WAITING,
+    PEER_MOVE_COPYING,
+    PEER_MOVE_SWITCHING,
+    PEER_MOVE_PURGING,
+    PEER_MOVE_ABORTING,
+    PEER_MOVE_STAGES_COUNT,
+};
+
+/* What it waited for last. */
+enum peer_move_wait {
+    PEER_MOVE_WAIT_NONE,
+    PEER_MOVE_WAIT_MAP,   /* Node `culprit` has not stored the cluster map. */
+    PEER_MOVE_WAIT_VOTER, /* The voter on node `culprit` (0: a lost disk) lags. */
+    PEER_MOVE_WAIT_GROUP, /* Group `culprit` does not reply. */
+    PEER_MOVE_WAIT_SPACE, /* The leader of group `culprit` has a full disk. */
+    PEER_MOVE_WAIT_PAUSE, /* Writes or transactions did not drain during the pause. */
+    PEER_MOVE_WAITS_COUNT,
+};
+
+struct peer_status_move {
+    uint64_t id;    /* 0: the sender drives no move. */
+    uint32_t stage; /* enum peer_move_stage */
+    uint32_t wait;  /* enum peer_move_wait */
+    uint32_t culprit;
+    uint64_t copied;   /* Bytes, in this attempt. */
+    uint32_t age_ms;   /* Since this leader took up the move, */
+    uint32_t still_ms; /* and since it last made progress. */
 };
 
 struct peer_status {
@@ -264,6 +297,9 @@ struct peer_status {
     bool is_full;    /* Its disk is. */
     uint32_t groups_count;
     struct peer_status_group *groups;
+    bool has_reshard;      /* The rest is sent, from LEVEL_RESHARD on. */
+    uint64_t stored_epoch; /* As cluster_map_stored_epoch(). */
+    struct peer_status_move move;
 };
 
 void peer_status_encode(struct buf *b, const struct peer_status *news);

@@ -16,6 +16,7 @@
 #include "common/base/bug.h"
 #include "common/base/check.h"
 #include "rpc/msg.h"
+#include "server/apply/apply_move.h"
 #include "server/apply/command.h"
 #include "server/apply/lock.h"
 #include "server/apply/txn_locks.h"
@@ -70,6 +71,7 @@ struct apply {
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
     /* No key of a slot has changed since the later one of these; not replicated. */
     uint64_t loaded_rev, changed[APPLY_CHANGED_CELLS];
+    struct apply_move move;
 };
 
 /* Views that live until the next entry is applied. */
@@ -112,6 +114,8 @@ struct apply_result {
     bool is_change;      /* Keys changed: the newest batch of the history; or, */
     bool is_change_lost; /* without memory for it, the history begins anew. */
     bool is_slots;       /* The slots of the group are known from here on. */
+    bool is_handoff;     /* RELEASE or ACQUIRE took effect: see apply.move.last. */
+    uint64_t version;    /* Of the group, after this entry. */
     bool is_users;       /* A user has changed: */
     struct apply_user user;
     bool is_founded;           /* Revisions begin anew, from higher up. */

@@ -5,6 +5,7 @@
 #include "rpc/user.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
+#include "server/apply/move_step.h"
 #include "server/apply/txn_message.h"
 
 enum {
@@ -149,6 +150,8 @@ static size_t body_bytes(const struct command *c)
         return 8 + COMMAND_SLOTS_BYTES;
     case COMMAND_RESCUE:
         return 8;
+    case COMMAND_MOVES:
+        return c->step.len;
     case COMMAND_AUDIT_SEAL:
         return AUDIT_SEAL_BYTES;
     case COMMAND_USER_SET:
@@ -293,6 +296,8 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         return fields_put_bytes(p, c->slots);
     case COMMAND_RESCUE:
         return fields_put_u64(p, c->rev_least);
+    case COMMAND_MOVES:
+        return fields_put_bytes(p, c->step);
     case COMMAND_USER_SET:
         return write_user(p, c);
     case COMMAND_AUDIT_SEAL:
@@ -475,6 +480,21 @@ static void read_map(struct fields *r, struct command *c)
     r->bad = r->bad || c->epoch <= c->epoch_replaced;
 }
 
+static void read_slots(struct fields *r, struct command *c)
+{
+    struct move_step step;
+
+    if (c->kind == COMMAND_OWN_SLOTS) {
+        c->rev_offset = fields_u64(r);
+        c->slots = fields_bytes(r, COMMAND_SLOTS_BYTES, COMMAND_SLOTS_BYTES,
+                                COMMAND_SLOTS_BYTES);
+        return;
+    }
+    c->step = fields_bytes(r, r->left, 0, RAFT_RECORD_PAYLOAD_MAX);
+    r->bad = r->bad || !move_step_decode(c->step, &step) ||
+             move_step_kind(step.verb) != c->kind;
+}
+
 static void read_seal(struct fields *r, struct command *c)
 {
     struct kv_bytes seal = fields_bytes(r, AUDIT_SEAL_BYTES, 0, AUDIT_SEAL_BYTES);
@@ -573,9 +593,8 @@ static int read_body(struct fields *r, struct command *c)
         read_map(r, c);
         return 0;
     case COMMAND_OWN_SLOTS:
-        c->rev_offset = fields_u64(r);
-        c->slots = fields_bytes(r, COMMAND_SLOTS_BYTES, COMMAND_SLOTS_BYTES,
-                                COMMAND_SLOTS_BYTES);
+    case COMMAND_MOVES:
+        read_slots(r, c);
         return 0;
     case COMMAND_RESCUE:
         c->rev_least = fields_u64(r);
@@ -614,13 +633,18 @@ static void read_fence(struct fields *r, struct command_fence *f)
     r->bad = r->bad || f->token == 0;
 }
 
+static bool oldest_fits(uint64_t oldest, uint64_t token)
+{
+    return oldest <= token || (token != 0 && oldest == COMMAND_FENCE_NOT_HELD);
+}
+
 bool command_outer_fence_next(struct kv_bytes *io_rest, struct command_fence *out)
 {
     struct fields r = fields_of(*io_rest);
     struct command_fence fence = {.oldest = fields_u64(&r)};
 
     read_fence(&r, &fence);
-    if (r.bad || fence.oldest > fence.token) {
+    if (r.bad || !oldest_fits(fence.oldest, fence.token)) {
         return false;
     }
     *io_rest = kv_bytes(r.at, r.left);
@@ -703,7 +727,8 @@ static int read_command(struct fields *r, bool is_prefixed, struct command *c)
         return rc;
     }
     if (r->bad || r->left > 0 || c->slot >= KV_SLOTS ||
-        c->fence.oldest > (c->fence.lock.len > 0 ? c->fence.token : c->token) ||
+        !oldest_fits(c->fence.oldest,
+                     c->fence.lock.len > 0 ? c->fence.token : c->token) ||
         (c->has_if_rev && !command_is(c->kind, COMMAND_IF_REV))) {
         return KV_ECORRUPT;
     }

@@ -54,6 +54,7 @@
  *   USER_SET   u64 revision of the row that it replaces (0: none), u8 author bytes, u8
  *              name bytes, u32 row bytes (0: it is deleted), author, name, row
  *   AUDIT_SEAL a seal of rpc/admin/audit.h
+ *   MOVE_*     a step of server/apply/move_step.h
  *
  * A replica that meets a version, kind or prefix that it does not know must not go on:
  * it would apply something else than the others.
@@ -145,6 +146,14 @@ enum {
     X(COMMAND_MAP_SET, 32, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                       \
     /* Data groups: which slots they own, once. */                                    \
     X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                     \
+    /* Data groups: slots move to or from another group (move_rule.h). */             \
+    X(COMMAND_MOVE_BEGIN, 34, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_IMPORT, 35, LEVEL_RESHARD, COMMAND_KEYS_NONE, 0)                   \
+    X(COMMAND_MOVE_RELEASE, 36, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)      \
+    X(COMMAND_MOVE_ACQUIRE, 37, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)      \
+    X(COMMAND_MOVE_ABORT, 38, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_PURGE, 39, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_ADOPT, 40, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
     /* Data groups whose majority was lost: revisions go on from higher up. */        \
     X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
     /* Group meta. Urgent: a full disk must not keep rights alive. */                 \
@@ -178,6 +187,10 @@ struct command_idem {
     uint64_t stamp_ms;   /* As above. */
     uint32_t ttl_ms;     /* >= 1: how long the receipt lives behind its use. */
 };
+
+/* As the oldest token of a fence: the leader has found that the token is not held. Only
+ * a group that has taken part in a handoff gets such an entry. */
+#define COMMAND_FENCE_NOT_HELD UINT64_MAX
 
 struct command_fence {
     struct kv_bytes lock; /* 1..KV_LOCK_NAME_BYTES_MAX bytes; empty: no such prefix. */
@@ -231,7 +244,11 @@ struct command {
     uint64_t rev_replaced;       /* USER_SET, with `owner`, `key` and `value`. */
     struct audit_seal seal;      /* AUDIT_SEAL. */
     struct kv_bytes slots;       /* OWN_SLOTS: COMMAND_SLOTS_BYTES bytes. */
-    bool has_if_rev;             /* PUT, DEL, GETSET: the prefix is there. */
+    struct kv_bytes step;        /* MOVE_*: a valid body (server/apply/move_step.h). */
+    /* TXN_WIDE, TXN_DECIDE: the request's hash in the other of these two forms, which a
+     * receipt from before a handoff may have; 0: none. */
+    uint64_t other_hash;
+    bool has_if_rev; /* PUT, DEL, GETSET: the prefix is there. */
     uint64_t if_rev;
     struct command_session session;
     struct command_idem idem;
@@ -265,6 +282,14 @@ static inline bool command_may_propose(enum command_kind kind, uint32_t level)
 {
     return command_traits(kind)->since <= level;
 }
+
+/* For `case COMMAND_MOVES:` in a switch. */
+/* clang-format off */
+#define COMMAND_MOVES                                                            \
+    COMMAND_MOVE_BEGIN: case COMMAND_MOVE_IMPORT: case COMMAND_MOVE_RELEASE:     \
+    case COMMAND_MOVE_ACQUIRE: case COMMAND_MOVE_ABORT: case COMMAND_MOVE_PURGE: \
+    case COMMAND_MOVE_ADOPT
+/* clang-format on */
 
 /* Is `slot` set in a bitmap of COMMAND_SLOTS_BYTES bytes? */
 static inline bool command_slot_get(const uint8_t *slots, uint16_t slot)

@@ -6,8 +6,9 @@
  * node can thus report moves (moves.h), and the leader of `meta` can estimate the cost
  * of a change.
  *
- * A status may be late or missing. It is used for scheduling and for messages; safety
- * never depends on it.
+ * A status may be late or missing. It is used for scheduling and for messages. Resharding
+ * also relies on facts in it that stay true once they are: a stored epoch, a revision
+ * at a version, and that a group is drained at a version.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_STATUS_BROADCAST_H
@@ -43,5 +44,17 @@ uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
  * and its heal_missed(). Both are 0 if the status is too old. */
 bool status_broadcast_is_full(const struct node *n, uint32_t node);
 uint32_t status_broadcast_missed(const struct node *n, uint32_t node);
+
+/* Sends this node's status to all peers at the end of the event loop iteration. */
+void status_broadcast_now(struct node *n);
+/* Returns a node, possibly this one, that is not known to have stored the map of this
+ * epoch or a later one; or 0. Nodes that have yet to join do not count. */
+uint32_t status_broadcast_lacks_map(const struct node *n, uint64_t epoch);
+/* Gets the last report on the current move of slots. Returns false if its source has
+ * sent none for STATUS_BROADCAST_FRESH_MS. */
+bool status_broadcast_of_move(const struct node *n, struct peer_status_move *out);
+/* Returns the highest revision of the group that this node knows to have been applied
+ * at a version no newer than that in its map; or 0. */
+uint64_t status_broadcast_known_rev(const struct node *n, group_id group);
 
 #endif

@@ -171,6 +171,26 @@ int group_halted(const struct group *g);
  * that. */
 bool group_state_is_whole(const struct group *g);
 
+/* ---- moves of slots (server/apply/move_rule.h) ---- */
+
+/* Its replicated part in moves, as applied here. */
+struct apply_move;
+const struct apply_move *group_move_state(const struct group *g);
+/* The move of the latest handoff that it has applied; 0: none. */
+uint64_t group_version(const struct group *g);
+bool group_owns(const struct group *g, uint16_t slot);
+/* As apply_handoff_before(). */
+struct move_handoff;
+KV_MUST_CHECK int group_handoff_before(struct group *g, uint64_t move,
+                                       struct move_handoff *out);
+/* True if it has neither slots nor transaction decisions. */
+bool group_is_drained(const struct group *g);
+/* Returns false unless this replica drives the current move. */
+struct peer_status_move;
+bool group_move_progress(const struct group *g, struct peer_status_move *out);
+/* The cluster map or the status of a node has changed. The caller touches the group. */
+void group_on_reshard(struct group *g);
+
 /* Counters for /metrics. */
 raft_term group_term(const struct group *g);
 

@@ -149,6 +149,7 @@ static void at_fill(struct rpc_at *at, const struct request *req,
                     const struct apply_result *r)
 {
     at->repeated = r->is_repeated;
+    at->version = req->is_part ? r->version : 0;
     at->has_swapped =
         (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
         req->rpc.method != RPC_USER_SET && /* Their answer is that of a cas. */
@@ -391,6 +392,9 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
         history_reset(&g->history, group_rev(g));
         g->node->hooks->history_reset(g->node, g);
         group_write_bootstrapped(g);
+    }
+    if (out->result.is_handoff) {
+        group_move_handed_off(g);
     }
     g->cross.may_go_on |= out->result.is_unlocked;
     group_lock_applied(g, &entry, &out->result, &out->req);

@@ -24,6 +24,9 @@
  *   group_txn_wait.c     requests that wait for the keys of a transaction
  *   group_txn.c          its share in transactions over groups
  *   group_barrier.c      the leader pauses writes for a backup
+ *   group_move.c         moves of slots: steps from the source, holds, purging
+ *   move_driver.c        the source's leader drives a move
+ *   move_copy.c          the rows that it copies
  *   group_store.c        checkpoints, compaction, the tail's front, log reads
  *   group_snapshot.c     snapshots out and in
  *   group_repair.c       damaged entries and rows
@@ -190,6 +193,20 @@ struct group_barrier {
     struct request_list writes; /* In the order in which they came. */
 };
 
+/* A leader's part in moves of slots; see group_move.c. */
+struct group_move {
+    struct move_driver *driver;   /* NULL unless it leads the source of the move. */
+    struct request_list steps;    /* move.step requests, until they are answered. */
+    struct request_list prepares; /* Held back while transactions drain. */
+    raft_index handoff_index; /* Of the last RELEASE or ACQUIRE that was appended. */
+    raft_index import_index;  /* Of the last IMPORT that was appended. */
+    struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
+    uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
+    uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
+    bool is_draining;         /* No PREPARE is proposed. */
+    bool is_paused;           /* Only the move's own entries are proposed. */
+};
+
 /* A range's bounds as keys. */
 struct range_bounds {
     struct kv_bytes begin, end;
@@ -324,6 +341,7 @@ struct group {
     struct group_runs runs;
     struct group_cross cross;
     struct group_barrier barrier;
+    struct group_move move;
     struct fills fills;
     struct group_blooms blooms;
     struct apply apply;
@@ -524,6 +542,31 @@ void group_barrier_stop(struct group *g);
 void group_barrier_flush(struct group *g);
 /* Before group_write_expire(). */
 void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+
+/* ---- group_move.c ---- */
+
+/* True while the leader must propose nothing but the move's own entries: during the
+ * pause, and while a handoff may be in the log without being applied. Whatever a leader
+ * proposes is thus evaluated at the version that it is applied at. */
+static inline bool group_move_holds(const struct group *g)
+{
+    return g->node->map.last_group != 0 &&
+           (g->move.is_paused || group_applied(g) < g->move.handoff_index ||
+            state_meta_get(g->st)->applied.pos.term < g->term);
+}
+/* At the leader, before any request is queued. Returns true if it has taken the request:
+ * a move.step, or one that this group cannot serve now and gives back to the router. */
+bool group_move_take(struct group *g, struct request *req);
+/* An entry was appended to the log. */
+void group_move_appended(struct group *g, const struct command *c, raft_index index);
+/* RELEASE or ACQUIRE was applied. */
+void group_move_handed_off(struct group *g);
+void group_move_flush(struct group *g);
+/* Ends the leader's part: drops the driver, and gives back what was held. */
+void group_move_stop(struct group *g);
+void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* As group_propose(), but also while group_move_holds(). In group_write.c. */
+KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 
 /* ---- group_bloom.c ---- */
 

@@ -86,3 +86,9 @@ void redis_on_gap(struct node *n)
         }
     }
 }
+
+void redis_on_handoff(struct node *n, struct group *g)
+{
+    (void)g;
+    redis_on_gap(n);
+}

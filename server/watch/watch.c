@@ -568,3 +568,13 @@ uint32_t watches_of_group(const struct node *n, group_id group)
 {
     return n->watches->groups[group].count;
 }
+
+void watches_on_handoff(struct node *n, struct group *g)
+{
+    watches_on_reset(n, g);
+}
+
+void watches_on_layout(struct node *n)
+{
+    (void)n;
+}

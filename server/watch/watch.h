@@ -47,6 +47,10 @@ void watch_end_submit(struct node *n, struct request *req);
 void watches_on_batch(struct node *n, struct group *g);
 /* The group's history begins anew: watches that would miss a change end. */
 void watches_on_reset(struct node *n, struct group *g);
+/* The group has applied RELEASE or ACQUIRE. */
+void watches_on_handoff(struct node *n, struct group *g);
+/* The node has adopted a map with another layout or other groups. */
+void watches_on_layout(struct node *n);
 /* Another node says that a watch there wants values before: it may go on here. */
 void watches_prev_wanted(struct node *n);
 /* Does one here want them? */
