@@ -128,6 +128,10 @@ static void backup_fill(struct kv_call *call, const struct kv_request *from)
     o->hashes = from->with_hashes;
     o->has |= takes & ((o->restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0) |
                        (o->hashes ? RPC_OPT_BIT(RPC_OPT_hashes) : 0));
+    if (from->op == KV_OP_MOMENT && from->lock_token != 0) {
+        o->layout = from->lock_token;
+        o->has |= RPC_OPT_BIT(RPC_OPT_layout);
+    }
 }
 
 static void long_ttl_fill(struct rpc_request *q, const struct kv_request *from)

@@ -284,6 +284,7 @@ struct kv_route {
     bool is_stale;            /* Wants a fetch. */
     uint64_t fetch_at;        /* Not before. */
     uint32_t fetch_failures;
+    bool has_wrong_slot; /* A reply came from another group than `map` names. */
     struct kv_conn *conns[KV_NODES_MAX]; /* Of map->nodes[i]; NULL: no room. */
     uint32_t leaders[KV_GROUPS_MAX];     /* Node of map->groups[i]; 0 unknown. */
     uint64_t terms[KV_GROUPS_MAX];       /* In which it led, as was told; 0: unknown. */

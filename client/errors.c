@@ -26,6 +26,9 @@ SAME(RPC_STALE + 1, KV_LEVEL_STALE);
 SAME(RPC_AUTH_OFF, KV_DOOR_OPEN);
 SAME(RPC_AUTH_OPTIONAL, KV_DOOR_MOVING);
 SAME(RPC_AUTH_REQUIRED, KV_DOOR_LOCKED);
+SAME(MAP_GROUP_ACTIVE, KV_GROUP_ACTIVE);
+SAME(MAP_GROUP_JOINING, KV_GROUP_JOINING);
+SAME(MAP_GROUP_LEAVING, KV_GROUP_LEAVING);
 SAME(KV_SLOTS, KV_SLOTS_COUNT);
 
 enum {
@@ -125,7 +128,7 @@ static const char *next_step(enum kv_op op, int error, enum kv_outcome outcome)
     }
 }
 
-/* A kvd below feature level 11 refuses the requests of that level without a remedy.
+/* An older kvd refuses the requests of feature levels 11 and 12 without a remedy.
  * Returns the remedy if `cause` is such a refusal, and "" otherwise. The texts are
  * those of released versions, so they cannot change. */
 static const char *upgrade_step(int error, const char *cause)
@@ -142,6 +145,12 @@ static const char *upgrade_step(int error, const char *cause)
             return "; this needs feature level 11: install a newer kvd on all nodes, "
                    "then run: kvctl cluster upgrade";
         }
+    }
+    if (error == KV_EBADREQUEST &&
+        (strstr(cause, "unknown method \"cluster.set_groups\"") != NULL ||
+         strstr(cause, "unknown method \"cluster.cancel_groups\"") != NULL)) {
+        return "; this needs feature level 12: install a newer kvd on all nodes, "
+               "then run: kvctl cluster upgrade";
     }
     return "";
 }

@@ -178,11 +178,14 @@ enum kv_op {
     KV_OP_ADD,
     KV_OP_WAITS, /* Result: value (the wait-for graph of locks; see docs/locks.md). */
     KV_OP_TOUCH,
-    /* Takes a backup barrier, which blocks writes for at most `delta` ms. Result:
-     * found, value (a session token). */
+    /* Takes a backup barrier, which blocks writes for at most `delta` ms. It fails
+     * unless `lock_token` is the map's layout; see kv_map(). Result: found, value (a
+     * session token). */
     KV_OP_MOMENT,
     KV_OP_LOCK_LIST,
     KV_OP_LOCK_REVOKE,
+    KV_OP_SET_GROUPS,
+    KV_OP_CANCEL_GROUPS,
 };
 
 /* Flags for kv_request.change. */
@@ -770,7 +773,30 @@ static inline struct kv_request kv_set_heal(uint32_t ms)
     return request;
 }
 
-/* Lists the replica moves that the answering node knows of. Result: moves. */
+/* Starts a resharding job that adds and removes Raft groups until the cluster has
+ * exactly the groups `ids`, written as in "1-8,10". `last` is the highest id that any
+ * group has had, according to the map from which `ids` was computed (see struct
+ * kv_sharding); new groups take the ids after it. Slots move in the background. Safe to
+ * repeat with the same arguments. Needs feature level 12. Result: level, epoch, bytes
+ * (an estimate), told, value (a warning, or nil). */
+static inline struct kv_request kv_set_groups(struct kv_view ids, uint32_t last)
+{
+    struct kv_request request = kv_request_make(KV_OP_SET_GROUPS, kv_nil());
+
+    request.value = ids;
+    request.delta = last;
+    return request;
+}
+
+/* Cancels the resharding job. Slots that have moved are moved back in the background.
+ * Result: level, epoch, told. */
+static inline struct kv_request kv_cancel_groups(void)
+{
+    return kv_request_make(KV_OP_CANCEL_GROUPS, kv_nil());
+}
+
+/* Lists the replica moves that the answering node knows of. Result: moves,
+ * kv_result_job(). */
 static inline struct kv_request kv_moves(void)
 {
     return kv_request_make(KV_OP_MOVES, kv_nil());
@@ -831,13 +857,16 @@ static inline struct kv_request kv_facts(void)
 }
 
 /* Reads the cluster's status as the answering node sees it. Result: cluster, with each
- * group's leader, term and log indexes. */
+ * group's leader, term and log indexes; number (the feature level that a backup or
+ * rescue tool must support, or 0). */
 static inline struct kv_request kv_status(void)
 {
     return kv_request_make(KV_OP_STATUS, kv_nil());
 }
 
-/* Reads the cluster map. Result: cluster, with nodes, replicas and slot owners. */
+/* Reads the cluster map. Result: cluster, with nodes, replicas and slot owners; rev
+ * (the layout, 0 until slots have moved); more (a resharding job is in progress);
+ * kv_result_sharding(). */
 static inline struct kv_request kv_map(void)
 {
     return kv_request_make(KV_OP_MAP, kv_nil());
@@ -908,7 +937,7 @@ struct kv_group {
     size_t nodes_count;
 };
 
-/* The cluster. `nodes` and `groups` are sorted by id. */
+/* The cluster. `nodes` and `groups` are sorted by id, and their ids may have gaps. */
 struct kv_cluster {
     uint64_t id;                 /* 0 until the cluster has bootstrapped. */
     uint64_t epoch;              /* The map's version; every change raises it. */
@@ -1071,6 +1100,55 @@ struct kv_result {
 static inline uint64_t kv_result_ttl_ms(const struct kv_result *result)
 {
     return (uint64_t)result->ttl_ms_high << 32 | result->ttl_ms;
+}
+
+enum kv_group_state {
+    KV_GROUP_ACTIVE,
+    KV_GROUP_JOINING, /* The resharding job added the group. */
+    KV_GROUP_LEAVING, /* The resharding job moves its slots away and then removes it. */
+};
+
+/* What the cluster map records about resharding. */
+struct kv_sharding {
+    uint64_t layout;     /* Grows whenever slots change their group. */
+    uint32_t last_group; /* The highest id that a group ever had; ids are not reused. */
+    uint32_t moves_left; /* The moves that the job still needs, */
+    uint32_t slots_left; /* and the slots in them. */
+    bool has_job;
+    bool is_canceled;     /* The job restores the former groups. */
+    uint8_t states[1024]; /* An enum kv_group_state for each group id in the map. */
+    /* The owner of each slot at the end of the job, or without a job its owner now. */
+    uint16_t targets[KV_SLOTS_COUNT];
+};
+
+/* For kv_map(). Returns NULL if the cluster has never resharded; its groups are then 1
+ * to N. The struct is part of the result. */
+static inline const struct kv_sharding *kv_result_sharding(const struct kv_result *r)
+{
+    return r->op == KV_OP_MAP ? (const struct kv_sharding *)r->value.data : NULL;
+}
+
+/* The progress of a resharding job. Sizes are estimates. */
+struct kv_job {
+    uint32_t moves_left; /* Includes the current move until its handoff. */
+    uint32_t slots_left;
+    uint64_t bytes_left;
+    uint32_t from, to; /* The groups of the current move, or 0 between moves. */
+    uint64_t bytes;    /* The size of the current move. */
+    uint64_t copied;   /* The bytes of it that were copied. */
+    uint32_t age_ms;   /* Time since the current move started. */
+    uint32_t still_ms; /* Time since it last made progress. */
+    bool is_canceled;  /* The job restores the former groups. */
+    /* "waiting", "copying", "switching", "purging", "aborting", "retiring" or
+     * "stuck". */
+    char state[31];
+    char why[512]; /* If stuck, the cause and the remedy. */
+};
+
+/* For kv_moves(). Returns NULL if there is no job. The struct is part of the result. */
+static inline const struct kv_job *kv_result_job(const struct kv_result *r)
+{
+    return r->op == KV_OP_MOVES ? (const struct kv_job *)r->value.data : NULL;
 }
 
 /* ---- clients ---- */

@@ -147,6 +147,7 @@ static int build_status(struct kv_client *c, const struct rpc_reply *reply,
     cluster->groups = groups;
     cluster->groups_count = reply->groups.count;
     out->cluster = cluster;
+    out->number = reply->min_client;
     return build_ids(c, &reply->joining, &cluster->joining, &cluster->joining_count) |
            build_ids(c, &reply->leaving, &cluster->leaving, &cluster->leaving_count) |
            build_ids(c, &reply->away, &cluster->away, &cluster->away_count) |
@@ -157,6 +158,42 @@ static int build_status(struct kv_client *c, const struct rpc_reply *reply,
                             &cluster->silent_count) |
                       build_ids(c, &reply->silent_s, &cluster->silent_s,
                                 &cluster->silent_count));
+}
+
+/* Copies `from` into a zeroed array, truncated so that a NUL remains. */
+static void text_copy(struct kv_bytes from, char *to, size_t size)
+{
+    if (from.len > 0) {
+        memcpy(to, from.data, KV_MIN(from.len, size - 1));
+    }
+}
+
+/* struct kv_result cannot grow, so `value` carries the job. kv_result_copy() copies it
+ * as bytes: it must contain no pointers. The same holds for struct kv_sharding. */
+static int build_job(struct kv_client *c, const struct rpc_reply *reply,
+                     struct kv_result *out)
+{
+    struct kv_job *job = arena_alloc(&c->results, sizeof *job);
+    struct rpc_job from;
+
+    if (job == NULL) {
+        return KV_ENOMEM;
+    }
+    rpc_reply_job_get(reply, 0, &from);
+    *job = (struct kv_job){.moves_left = from.moves_left,
+                           .slots_left = from.slots_left,
+                           .bytes_left = from.bytes_left,
+                           .from = from.from,
+                           .to = from.to,
+                           .bytes = from.bytes,
+                           .copied = from.copied,
+                           .age_ms = from.age_ms,
+                           .still_ms = from.still_ms,
+                           .is_canceled = from.canceled != 0};
+    text_copy(from.state, job->state, sizeof job->state);
+    text_copy(from.why, job->why, sizeof job->why);
+    out->value = kv_mem(job, sizeof *job);
+    return 0;
 }
 
 static int build_moves(struct kv_client *c, const struct rpc_reply *reply,
@@ -186,7 +223,8 @@ static int build_moves(struct kv_client *c, const struct rpc_reply *reply,
     }
     out->moves = moves;
     out->moves_count = reply->moves.count;
-    return 0;
+    out->value = kv_nil();
+    return reply->jobs.count > 0 ? build_job(c, reply, out) : 0;
 }
 
 static int build_auth(struct kv_client *c, const struct rpc_reply *reply,
@@ -289,6 +327,31 @@ static int build_groups(struct kv_client *c, const struct map *map,
     return 0;
 }
 
+static int build_sharding(struct kv_client *c, const struct map *map,
+                          struct kv_result *out)
+{
+    struct kv_sharding *s = arena_zalloc(&c->results, sizeof *s);
+    bool has_job = map->job != MAP_JOB_NONE;
+    const struct map_work *work = has_job ? map_work_left(map, &c->results) : NULL;
+
+    _Static_assert(sizeof s->states == KV_GROUPS_MAX, "one state for each id");
+    if (s == NULL || (has_job && work == NULL)) {
+        return KV_ENOMEM;
+    }
+    s->layout = map->layout;
+    s->last_group = map->last_group;
+    s->moves_left = has_job ? work->moves : 0;
+    s->slots_left = has_job ? work->slots : 0;
+    s->has_job = has_job;
+    s->is_canceled = map->job == MAP_JOB_CANCELED;
+    for (uint32_t i = 0; i < map->groups_count; i++) {
+        s->states[map->groups[i].id] = map->groups[i].state;
+    }
+    memcpy(s->targets, has_job ? work->target : map->slots, sizeof s->targets);
+    out->value = kv_mem(s, sizeof *s);
+    return 0;
+}
+
 static int build_map(struct kv_client *c, const struct rpc_reply *reply,
                      struct kv_result *out)
 {
@@ -312,7 +375,10 @@ static int build_map(struct kv_client *c, const struct rpc_reply *reply,
         rc = build_groups(c, map, reply, cluster);
     }
     out->cluster = cluster;
-    return rc;
+    out->rev = map->layout;
+    out->more = map->job != MAP_JOB_NONE;
+    out->value = kv_nil();
+    return rc == 0 && map->last_group != 0 ? build_sharding(c, map, out) : rc;
 }
 
 static int build_holders(struct kv_client *c, const struct rpc_reply *reply,

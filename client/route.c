@@ -179,6 +179,7 @@ static void map_install(struct kv_client *c, const struct rpc_reply *reply)
     }
     kv_client_log(c, KV_LOG_DEBUG, "map of epoch %llu: %u nodes, %u groups",
                   (unsigned long long)map->epoch, map->nodes_count, map->groups_count);
+    r->has_wrong_slot = r->has_wrong_slot && map->epoch == r->map->epoch;
     kv_route_unhold(r->held);
     r->held = held;
     r->map = map;
@@ -205,7 +206,15 @@ static void on_map(struct kv_client *c, const struct kv_call *call,
     if (reply != NULL) {
         map_install(c, reply);
     }
-    r->fetch_failures = reply != NULL && !r->is_stale ? 0 : r->fetch_failures + 1;
+    /* A node that has missed a handoff returns the same wrong map each time. That
+     * counts as a failure, so that the fetches back off and go to another node. */
+    if (reply != NULL && r->has_wrong_slot) {
+        r->has_wrong_slot = false;
+        r->fetch_failures++;
+        kv_route_turn(c, call->last);
+    } else {
+        r->fetch_failures = reply != NULL && !r->is_stale ? 0 : r->fetch_failures + 1;
+    }
     doublings = KV_MIN(r->fetch_failures, 8);
     top = KV_MIN((uint64_t)FETCH_FIRST_MS << doublings, FETCH_MAX_MS);
     r->fetch_at = kv_client_now(c) + prng_between(&c->prng, FETCH_FIRST_MS / 2, top);
@@ -480,6 +489,7 @@ void kv_route_learn(struct kv_client *c, const struct kv_call *call,
     if (call->group != reply->at.group &&
         map_group_for_key(r->map, call->request.key) != reply->at.group) {
         r->is_stale = true; /* The slot has moved. */
+        r->has_wrong_slot |= call->request.method != RPC_KV_WATCH;
         return;
     }
     group = group_place(r, reply->at.group);

@@ -59,6 +59,8 @@ static const struct start_row {
     [KV_OP_FILTER_LOAD] = {RPC_BF_LOAD, true, true},
     [KV_OP_LOCK_LIST] = {RPC_LOCK_LIST, false, false},
     [KV_OP_LOCK_REVOKE] = {RPC_LOCK_REVOKE, true, false},
+    [KV_OP_SET_GROUPS] = {RPC_CLUSTER_SET_GROUPS, false, true},
+    [KV_OP_CANCEL_GROUPS] = {RPC_CLUSTER_CANCEL_GROUPS, false, false},
 };
 
 /* Notes a text and returns its error. */

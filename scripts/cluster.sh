@@ -3,7 +3,8 @@
 #
 #   cluster.sh up         start what is stopped, wait until every group has a leader;
 #                         with more NODES than there are, add them; after that, or with
-#                         REPLICAS, also wait until all replicas are in place
+#                         REPLICAS, also wait until all replicas are in place; with
+#                         other NGROUPS than there are, add or remove groups and wait
 #   cluster.sh down       stop all nodes, keep their data
 #   cluster.sh wipe       stop all nodes and delete their data
 #   cluster.sh start I    start one node, do not wait
@@ -12,8 +13,9 @@
 #   cluster.sh wait       wait until every group has a leader
 #   cluster.sh table      print the nodes
 #
-# A cluster lives in $CLUSTER_DIR: `params` (its size and ports), `endpoints` (for
-# kvctl), and nI/{data,log,pid} per node, with nI/join where it was added later. A process
+# A cluster lives in $CLUSTER_DIR: `params` (its nodes, the --groups that it was
+# bootstrapped with, and its ports), `endpoints` (for kvctl),
+# and nI/{data,log,pid} per node, with nI/join where it was added later. A process
 # is ended only by its pid, and only when that pid runs our kvd with that node's data.
 # `replicas` says "default" or, once REPLICAS was given, "set", followed by the --replicas
 # that the first nodes formed the cluster with, if any. Clusters of older releases lack it.
@@ -61,6 +63,12 @@ number() {
 lead_check() {
   [ -z "$LEAD" ] || { [[ $LEAD =~ ^[1-9][0-9]?$ ]] && [ "$LEAD" -le "$1" ]; } ||
     die "LEAD=$LEAD: expected a node number from 1 to $1" 2
+}
+
+# groups_check NGROUPS
+groups_check() {
+  number NGROUPS "$1"
+  ((10#$1 >= 1 && 10#$1 <= 1023)) || die "NGROUPS=$1: expected 1 to 1023" 2
 }
 
 # replicas_check NODES
@@ -503,8 +511,26 @@ grow() {
   done
 }
 
+# ---- groups ----
+
+# Applies NGROUPS to a running cluster, and sets groups_now. The nodes keep their --groups,
+# which is part of the cluster's identity. A job that is under way is awaited only with NGROUPS.
+groups_ask() {
+  local ring
+  if ! ring=$(ctl ring -o json 2> /dev/null); then
+    [ -z "$asked_groups" ] && return
+    ring=$(ctl --timeout 30s ring -o json) || exit 1
+  fi
+  groups_now=$(grep -o '"id":' <<< "$ring" | wc -l)
+  [ -n "$asked_groups" ] || return 0
+  if [ "$asked_groups" -ne "$groups_now" ] || [[ $ring == *'"job":'* ]]; then
+    ctl --timeout 30s group set-count "$asked_groups" --wait 24h || exit 1
+    groups_now=$asked_groups
+  fi
+}
+
 up() {
-  local i to_start='' wanted='' running=() is_new='' placed=''
+  local i to_start='' wanted='' running=() is_new='' placed='' groups_now
   case ${asked_secure,,} in
     '') ;;
     1 | yes | true | on) asked_secure=1 ;;
@@ -522,9 +548,7 @@ up() {
     elif [ -n "$asked_nodes" ] && [ "$asked_nodes" != "$nodes" ]; then
       die "$CLUSTER_DIR/ is a cluster of $nodes nodes, not $asked_nodes. Either keep it (make up$here), or delete it and its data (make wipe$here) and then: make up NODES=$asked_nodes$here" 2
     fi
-    if [ -n "$asked_groups" ] && [ "$asked_groups" != "$groups" ]; then
-      die "$CLUSTER_DIR/ is a cluster of $groups groups, not $asked_groups. Either keep it (make up$here), or delete it and its data (make wipe$here) and then: make up NGROUPS=$asked_groups$here" 2
-    fi
+    [ -z "$asked_groups" ] || groups_check "$asked_groups"
     if [ -n "$asked_base" ] && [ "$asked_base" != "$base" ]; then
       die "$CLUSTER_DIR/ uses PORT_BASE=$base, not $asked_base. Either keep it (make up$here), or start another beside it: make up CLUSTER_DIR=${CLUSTER_DIR}2 PORT_BASE=$asked_base" 2
     fi
@@ -545,9 +569,7 @@ up() {
     fi
     lead_check "$nodes"
     replicas_check "$nodes"
-    if [ "$groups" -lt 1 ] || [ "$groups" -gt 1023 ]; then
-      die "NGROUPS=$groups: expected 1 to 1023" 2
-    fi
+    groups_check "$groups"
     if [ "$base" -lt 1024 ] || [ "$base" -gt $((65535 - 10 * nodes - 2)) ]; then
       die "PORT_BASE=$base: expected 1024 to $((65535 - 10 * nodes - 2))" 2
     fi
@@ -602,6 +624,8 @@ up() {
     replicas_ask
     placed=1
   fi
+  groups_now=$groups
+  [ -n "$is_new" ] || groups_ask
   if [ -n "$placed" ]; then
     i=$(replicas_now)
     echo "the replication factor is $i"
@@ -621,7 +645,7 @@ up() {
   fi
   cat << TEXT
 
-$(table | grep -c ' running$') nodes are up, each of $groups groups has a leader. Next:
+$(table | grep -c ' running$') nodes are up, each of $groups_now groups has a leader. Next:
   $ctl put greeting hello
   $ctl get greeting
   $ctl status$secured

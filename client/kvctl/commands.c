@@ -276,7 +276,7 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
     {cluster, "status", "", "show the state of all nodes and Raft groups",
      "Exit status 1 if the cluster needs attention, for example because a node does\n"
-     "not respond, a group has no leader or a replica move is stuck.\n",
+     "not respond, a group has no leader, or a move of replicas or slots is stuck.\n",
      "  kvctl status\n"
      "  kvctl status -o json\n",
      0, 0, 0, ctl_status},
@@ -302,7 +302,8 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(COUNT) | CTL_BIT(FOLLOW), 0, 1, ctl_ping},
     {cluster, "ring", "[KEY]", "show the hash ring, or the group and replicas of a key",
      "Without KEY, shows each Raft group's share of the consistent hash ring. With\n"
-     "KEY, shows its hash slot, group and replicas. See docs/sharding.md.\n",
+     "KEY, shows its hash slot, group and replicas. During a resharding job, TARGET\n"
+     "is the number of slots that a group will own. See docs/sharding.md.\n",
      "  kvctl ring\n"
      "  kvctl ring greeting\n",
      0, 0, 1, ctl_ring},
@@ -324,7 +325,8 @@ const struct ctl_command ctl_commands[] = {
      "  upgrade            Raise the feature level to the highest that all nodes\n"
      "                     support, after installing a new kvd. This is\n"
      "                     irreversible: an older kvd cannot read the data\n"
-     "                     afterwards.\n"
+     "                     afterwards. From level 12 on, backup and rescue need this\n"
+     "                     kvctl or a newer one.\n"
      "\n"
      "See docs/membership.md and docs/upgrading.md.\n",
      "  kvctl cluster set-w 3\n"
@@ -352,11 +354,31 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |
          CTL_BIT(READER) | CTL_BIT(WITH) | CTL_BIT(DISK_IS_GONE),
      1, 1 + CTL_LEAVERS_MAX, ctl_node},
-    {cluster, "moves", "[cancel JOB]", "show or cancel replica moves between nodes",
-     "Lists the replica moves in progress. Exit status 1 if a move is stuck.\n",
+    {cluster, "group", "add [COUNT] | remove ID... | set-count N",
+     "add or remove Raft groups while the cluster is serving",
+     "  add [COUNT]   Add COUNT groups (default: 1). Adding them in one command\n"
+     "                moves fewer keys than adding them one by one.\n"
+     "  remove ID...  Move the groups' keys to the other groups, then delete the\n"
+     "                groups. IDs are never reused.\n"
+     "  set-count N   Add groups, or remove those with the highest IDs, so that N\n"
+     "                remain. Unlike add, this is safe to repeat.\n"
+     "\n"
+     "Each starts a resharding job, which moves only the hash slots that the ring\n"
+     "reassigns. The job continues after kvctl exits; \"kvctl moves\" shows it. It\n"
+     "needs feature level 12, and progresses only while all nodes are up. With\n"
+     "--wait, exit status 1 if the job is canceled. See docs/sharding.md.\n",
+     "  kvctl group add --dry-run\n"
+     "  kvctl group add 8 --wait 10m\n"
+     "  kvctl group remove 3 9\n"
+     "  kvctl group set-count 12 --wait 10m\n",
+     CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_group},
+    {cluster, "moves", "[cancel JOB]", "show or cancel replica moves and resharding",
+     "Lists the replica moves in progress, and the resharding job as JOB s. Exit\n"
+     "status 1 if a move is stuck.\n",
      "  kvctl moves\n"
      "  kvctl moves --wait 10m  # wait until all moves are complete\n"
-     "  kvctl moves cancel r4   # leave the replicas of group 4 in place\n",
+     "  kvctl moves cancel r4   # leave the replicas of group 4 in place\n"
+     "  kvctl moves cancel s    # stop resharding and move the slots back\n",
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), 0, 2, ctl_moves},
     {cluster, "rescue", "plan REPORT...",
      "recover from permanent quorum loss (may lose writes)",

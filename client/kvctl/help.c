@@ -54,6 +54,8 @@ static const struct help_topic {
     {" job jobs queues worker ", {"queue", "follow"}},
     {" discovery services ", {"service"}},
     {" member members membership nodes scale ", {"node", "moves"}},
+    {" groups shard shards sharding reshard resharding slots ",
+     {"group", "ring", "moves"}},
     {" replication replicas quorum upgrade ", {"cluster"}},
     {" consistency linearizable stale ", {"get"}},
     {" health monitoring metrics ", {"check", "status", "top"}},

@@ -13,7 +13,7 @@ deps-build:
 deps-bench: ## install etcd, Redis and nghttp2 for the comparisons
 	@BUILD='$(BUILD)' scripts/deps.sh test bench etcd
 
-up: ## start or grow a local cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 PORT_BASE=7400; REPLICAS=N (default 3; 5 with five or more nodes); SECURE=1 enables TLS and authentication; LEAD=N puts all leaders on node N
+up: ## start or grow a local cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 (reshards an existing cluster) PORT_BASE=7400; REPLICAS=N (default 3; 5 with five or more nodes); SECURE=1 enables TLS and authentication; LEAD=N puts all leaders on node N
 	@scripts/deps.sh up
 	+@$(SUB) $(PARALLEL) server client
 	@$(CLUSTER) up

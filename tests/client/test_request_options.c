@@ -96,6 +96,8 @@ static void each_operation_has_its_method_and_needs(void **state)
         {KV_OP_FILTER_LOAD, "bf.load", true, true},
         {KV_OP_LOCK_LIST, "lock.list", false, false},
         {KV_OP_LOCK_REVOKE, "lock.revoke", true, false},
+        {KV_OP_SET_GROUPS, "cluster.set_groups", false, true},
+        {KV_OP_CANCEL_GROUPS, "cluster.cancel_groups", false, false},
     };
 
     (void)state;
@@ -115,7 +117,7 @@ static void each_operation_has_its_method_and_needs(void **state)
         }
         assert_string_equal(rpc_method_name(sent_request(q).method), rows[i].method);
     }
-    expect_refused(request_of(KV_OP_LOCK_REVOKE + 1, "k", "v"), KV_EINVAL,
+    expect_refused(request_of(KV_OP_CANCEL_GROUPS + 1, "k", "v"), KV_EINVAL,
                    "INVALID: the request has an unknown operation");
 }
 

@@ -41,7 +41,7 @@ static const struct rpc_move moves[] = {
 
 static void send_moves(uint32_t msgid, const struct rpc_at *at)
 {
-    rpc_reply_moves(&fx.out, msgid, at, moves, 2);
+    rpc_reply_moves(&fx.out, msgid, at, moves, 2, NULL);
 }
 
 static void check_moves(const struct kv_result *r)

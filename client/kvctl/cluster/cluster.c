@@ -112,6 +112,79 @@ static bool is_in(const uint32_t *nodes, size_t count, uint32_t node)
     return i < count;
 }
 
+/* ---- the resharding job ---- */
+
+static const char *group_state_name(const struct kv_sharding *sharding, uint32_t id)
+{
+    return sharding->states[id] == KV_GROUP_JOINING   ? "joining"
+           : sharding->states[id] == KV_GROUP_LEAVING ? "leaving"
+                                                      : "active";
+}
+
+/* Returns "; groups joining: 9 10", or "" if no group is in this state. */
+static const char *state_groups_text(struct ctl *ctl, const struct status *s,
+                                     enum kv_group_state state)
+{
+    const char *text = "";
+
+    for (size_t i = 0; i < s->map->groups_count; i++) {
+        uint32_t id = s->map->groups[i].id;
+
+        if (s->sharding->states[id] == state) {
+            text = text[0] == '\0' ? ctl_text(ctl, "; groups %s: %u",
+                                              group_state_name(s->sharding, id), id)
+                                   : ctl_text(ctl, "%s %u", text, id);
+        }
+    }
+    return text;
+}
+
+static void job_print(struct ctl *ctl, const struct status *s)
+{
+    if (view_has_job(s->sharding)) {
+        printf("\nresharding%s: %s%s%s. See: kvctl moves\n",
+               s->sharding->is_canceled ? " (canceled)" : "",
+               view_job_left(ctl, s->sharding),
+               state_groups_text(ctl, s, KV_GROUP_JOINING),
+               state_groups_text(ctl, s, KV_GROUP_LEAVING));
+    }
+}
+
+static json_t *state_groups_json(const struct status *s, enum kv_group_state state)
+{
+    json_t *list = json_array();
+
+    for (size_t i = 0; i < s->map->groups_count; i++) {
+        if (s->sharding->states[s->map->groups[i].id] == state) {
+            (void)json_array_append_new(list, json_integer(s->map->groups[i].id));
+        }
+    }
+    return list;
+}
+
+/* Adds "layout" and "last_group" once the cluster has resharded, and "job" during a
+ * job. */
+static void sharding_json_add(const struct status *s, json_t *out)
+{
+    json_t *job;
+
+    if (s->sharding == NULL) {
+        return;
+    }
+    ctl_json_set(out, "layout", json_integer((json_int_t)s->sharding->layout));
+    ctl_json_set(out, "last_group", json_integer(s->sharding->last_group));
+    if (!s->sharding->has_job) {
+        return;
+    }
+    job = json_object();
+    ctl_json_set(job, "moves_left", json_integer(s->sharding->moves_left));
+    ctl_json_set(job, "slots_left", json_integer(s->sharding->slots_left));
+    ctl_json_set(job, "canceled", json_boolean(s->sharding->is_canceled));
+    ctl_json_set(job, "joining", state_groups_json(s, KV_GROUP_JOINING));
+    ctl_json_set(job, "leaving", state_groups_json(s, KV_GROUP_LEAVING));
+    ctl_json_set(out, "job", job);
+}
+
 /* ---- status ---- */
 
 /* Replicas that the map wants on the node, that of `meta` too, and how many of them it
@@ -311,6 +384,7 @@ static void status_json(struct ctl *ctl, const struct status *s,
     ctl_json_set(out, "readers", ctl_json_ids(newest->readers, newest->readers_count));
     ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
+    sharding_json_add(s, out);
     auth_json_add(ctl, out);
     if (tolerance->is_known) {
         ctl_json_set(out, "spare", check_json_tolerance(tolerance));
@@ -337,6 +411,9 @@ static int status_verdict(struct ctl *ctl, const struct status *s)
             return ctl_fail(CTL_NO, "move r%u is %s", s->moves[i].group,
                             view_stuck_text(ctl, &s->moves[i]));
         }
+    }
+    if (view_job_is_stuck(s->job)) {
+        return ctl_fail(CTL_NO, "resharding is %s", view_job_stuck_text(ctl, s->job));
     }
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         if (!s->views[i].is_up && !s->views[i].is_relayed &&
@@ -408,6 +485,7 @@ int ctl_status(struct ctl *ctl)
     } else {
         auth_head_print(ctl);
         status_tables(ctl, &s);
+        job_print(ctl, &s);
         auth_lines_print(ctl, &s);
         if (tolerance.is_known) {
             printf("\n%s\n", health_verdict(&tolerance, verdict));
@@ -437,9 +515,10 @@ static const char *role_of(const struct kv_group *g, uint32_t node)
     return g->leader == 0 ? "replica" : g->leader == node ? "leader" : "follower";
 }
 
-static void ring_key_json(struct ctl *ctl, const struct kv_cluster *map,
+static void ring_key_json(struct ctl *ctl, const struct status *s,
                           const struct kv_group *g, uint32_t slot)
 {
+    const struct kv_cluster *map = s->map;
     json_t *out = json_object();
     json_t *replicas = json_array();
 
@@ -454,15 +533,19 @@ static void ring_key_json(struct ctl *ctl, const struct kv_cluster *map,
     ctl_json_bytes(out, "key", kv_str(ctl->words[0]));
     ctl_json_set(out, "slot", json_integer(slot));
     ctl_json_set(out, "group", json_integer(g->id));
+    if (view_has_job(s->sharding)) {
+        ctl_json_set(out, "target", json_integer(s->sharding->targets[slot]));
+    }
     ctl_json_set(out, "leader", json_integer(g->leader));
     ctl_json_set(out, "replicas", replicas);
     ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
     ctl_json_print(out);
 }
 
-static int ring_key(struct ctl *ctl, const struct kv_cluster *map)
+static int ring_key(struct ctl *ctl, const struct status *s)
 {
     static const char *const heads[] = {"NODE", "ADDRESS", "ROLE"};
+    const struct kv_cluster *map = s->map;
     uint32_t slot = kv_slot(kv_str(ctl->words[0]));
     const struct kv_group *g = NULL;
     struct ctl_table t;
@@ -477,11 +560,14 @@ static int ring_key(struct ctl *ctl, const struct kv_cluster *map)
             CTL_NO, "slot %u is not assigned to a group yet. Try: kvctl status", slot);
     }
     if (ctl->format == CTL_JSON) {
-        ring_key_json(ctl, map, g, slot);
+        ring_key_json(ctl, s, g, slot);
         return CTL_OK;
     }
-    printf("key %s: slot %u, group %u\n", ctl_escape(ctl, kv_str(ctl->words[0])), slot,
-           g->id);
+    printf("key %s: slot %u, group %u%s\n", ctl_escape(ctl, kv_str(ctl->words[0])),
+           slot, g->id,
+           view_has_job(s->sharding) && s->sharding->targets[slot] != g->id
+               ? ctl_text(ctl, ", moving to group %u", s->sharding->targets[slot])
+               : "");
     ctl_table_begin(&t, ctl, (uint32_t)g->nodes_count, heads, 3);
     for (size_t i = 0; i < g->nodes_count; i++) {
         ctl_table_row(&t, (const char *[]){number(ctl, g->nodes[i]),
@@ -497,8 +583,20 @@ static double share_of(const struct kv_group *g)
     return (double)g->slots_count / (double)KV_SLOTS_COUNT;
 }
 
-static void ring_all_json(const struct kv_cluster *map)
+/* Returns the number of slots that the group owns at the end of the job. */
+static uint32_t target_of(const struct kv_sharding *sharding, uint32_t id)
 {
+    uint32_t count = 0;
+
+    for (uint32_t slot = 0; slot < KV_SLOTS_COUNT; slot++) {
+        count += sharding->targets[slot] == id;
+    }
+    return count;
+}
+
+static void ring_all_json(const struct status *s)
+{
+    const struct kv_cluster *map = s->map;
     json_t *out = json_object();
     json_t *groups = json_array();
 
@@ -515,42 +613,54 @@ static void ring_all_json(const struct kv_cluster *map)
         ctl_json_set(one, "share", json_real(share_of(g)));
         ctl_json_set(one, "leader", json_integer(g->leader));
         ctl_json_set(one, "replicas", ctl_json_ids(g->nodes, g->nodes_count));
+        if (view_has_job(s->sharding)) {
+            ctl_json_set(one, "target", json_integer(target_of(s->sharding, g->id)));
+            ctl_json_set(one, "state",
+                         json_string(group_state_name(s->sharding, g->id)));
+        }
         (void)json_array_append_new(groups, one);
     }
     ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
     ctl_json_set(out, "slots", json_integer(KV_SLOTS_COUNT));
     ctl_json_set(out, "groups", groups);
+    sharding_json_add(s, out);
     ctl_json_print(out);
 }
 
-static void ring_all(struct ctl *ctl, const struct kv_cluster *map)
+/* The last two columns appear only during a resharding job. */
+static void ring_all(struct ctl *ctl, const struct status *s)
 {
-    static const char *const heads[] = {"GROUP", "SLOTS", "SHARE", "LEADER",
-                                        "REPLICAS"};
+    static const char *const heads[] = {"GROUP",    "SLOTS",  "SHARE", "LEADER",
+                                        "REPLICAS", "TARGET", "STATE"};
+    bool has_job = view_has_job(s->sharding);
     struct ctl_table t;
 
     if (ctl->format == CTL_JSON) {
-        ring_all_json(map);
+        ring_all_json(s);
         return;
     }
-    ctl_table_begin(&t, ctl, (uint32_t)map->groups_count, heads, 5);
-    for (size_t i = 0; i < map->groups_count; i++) {
-        const struct kv_group *g = &map->groups[i];
+    ctl_table_begin(&t, ctl, (uint32_t)s->map->groups_count, heads, has_job ? 7 : 5);
+    for (size_t i = 0; i < s->map->groups_count; i++) {
+        const struct kv_group *g = &s->map->groups[i];
 
         if (g->id != 0) { /* `meta` owns no slots. */
-            ctl_table_row(
-                &t, (const char *[]){number(ctl, g->id), number(ctl, g->slots_count),
-                                     ctl_text(ctl, "%.1f %%", 100 * share_of(g)),
-                                     node_name(ctl, g->leader),
-                                     nodes_text(ctl, &(struct status){.map = map}, g)});
+            ctl_table_row(&t,
+                          (const char *[]){
+                              number(ctl, g->id), number(ctl, g->slots_count),
+                              ctl_text(ctl, "%.1f %%", 100 * share_of(g)),
+                              node_name(ctl, g->leader), nodes_text(ctl, s, g),
+                              has_job ? number(ctl, target_of(s->sharding, g->id)) : "",
+                              has_job ? group_state_name(s->sharding, g->id) : ""});
         }
     }
     ctl_table_print(&t);
+    job_print(ctl, s);
 }
 
 int ctl_ring(struct ctl *ctl)
 {
     const struct kv_result *r;
+    struct status s;
     int status;
 
     if (ctl->words_count == 1 && ctl->words[0][0] == '\0') {
@@ -560,10 +670,11 @@ int ctl_ring(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
+    s = (struct status){.map = r->cluster, .sharding = kv_result_sharding(r)};
     if (ctl->words_count == 1) {
-        status = ring_key(ctl, r->cluster);
+        status = ring_key(ctl, &s);
     } else {
-        ring_all(ctl, r->cluster);
+        ring_all(ctl, &s);
     }
     kv_result_free(r);
     return status;

@@ -1,4 +1,6 @@
 /* client/kvctl/cluster/membership.c - the commands that reconfigure the cluster. */
+#include "client/kvctl/cluster/membership.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -11,10 +13,13 @@
 #include "common/tls/make.h"
 #include "common/util/address.h"
 #include "rpc/admin/health.h"
+#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {
-    POLL_MS = 200, /* Poll interval of --wait. */
+    POLL_MS = 200,      /* Poll interval of --wait. */
+    PROGRESS_MS = 2000, /* The least time between two lines of progress. */
+    LEVEL_ASK_MS = 1000,
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -29,17 +34,22 @@ static int node_take(const char *word, uint32_t *out)
     return CTL_OK;
 }
 
+json_t *membership_json(const struct kv_result *r)
+{
+    json_t *out = json_object();
+
+    ctl_json_set(out, "level", json_integer(r->level));
+    ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
+    ctl_json_set(out, "replicas", json_integer(r->replicas));
+    ctl_json_set(out, "bytes", json_integer((json_int_t)r->bytes));
+    ctl_json_set(out, "at", ctl_json_at(&r->at));
+    return out;
+}
+
 static void change_print(struct ctl *ctl, const struct kv_result *r)
 {
     if (ctl->format == CTL_JSON) {
-        json_t *out = json_object();
-
-        ctl_json_set(out, "level", json_integer(r->level));
-        ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
-        ctl_json_set(out, "replicas", json_integer(r->replicas));
-        ctl_json_set(out, "bytes", json_integer((json_int_t)r->bytes));
-        ctl_json_set(out, "at", ctl_json_at(&r->at));
-        ctl_json_print(out);
+        ctl_json_print(membership_json(r));
     } else {
         printf("%s\n", ctl_escape(ctl, r->told));
     }
@@ -47,9 +57,7 @@ static void change_print(struct ctl *ctl, const struct kv_result *r)
 
 /* ---- waiting ---- */
 
-/* Parses --wait; *out_ms is 0 without it. Returns CTL_OK, or CTL_USAGE after a
- * message. */
-static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
+int membership_wait_take(const struct ctl *ctl, uint32_t *out_ms)
 {
     const char *wait = ctl->values[CTL_OPT_WAIT];
 
@@ -61,37 +69,47 @@ static int wait_take(const struct ctl *ctl, uint32_t *out_ms)
     return CTL_OK;
 }
 
-/* Waits until the cluster has reached the configuration of the map with this epoch. */
-static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
-                        uint32_t awaited)
+int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t awaited)
 {
     uint64_t now_ms = uv_hrtime() / NS_PER_MS;
     uint64_t until_ms = now_ms + wait_ms;
-    const char *left = "";
+    uint64_t show_at = 0;
+    const char *left = "", *shown = "";
 
     ctl->retry_until = until_ms;
     for (;;) {
+        bool is_job = false;
         int status;
 
         ctl->deadline_at = now_ms + ctl->timeout_ms; /* Per poll. */
-        status = view_pending(ctl, epoch, awaited, &left);
-        if (status != CTL_OK) {
+        status = view_pending(ctl, epoch, awaited, &left, &is_job);
+        if (status != CTL_OK || left[0] == '\0') {
             return status;
-        }
-        if (left[0] == '\0') {
-            if (ctl->format != CTL_JSON) {
-                printf("done\n");
-            }
-            return CTL_OK;
         }
         if (now_ms >= until_ms) {
             return ctl_fail(CTL_UNKNOWN,
                             "%s; the change is still in progress. See: kvctl moves",
                             left);
         }
+        if (is_job && now_ms >= show_at && strcmp(left, shown) != 0) {
+            ctl_say("%s", left);
+            shown = left;
+            show_at = now_ms + PROGRESS_MS;
+        }
         uv_sleep(POLL_MS);
         now_ms = uv_hrtime() / NS_PER_MS;
     }
+}
+
+static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
+                        uint32_t awaited)
+{
+    int status = membership_wait(ctl, wait_ms, epoch, awaited);
+
+    if (status == CTL_OK && ctl->format != CTL_JSON) {
+        printf("done\n");
+    }
+    return status;
 }
 
 /* Requests a change. On CTL_OK the change was accepted, or would be in a dry run, and
@@ -99,7 +117,7 @@ static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
 static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_wait_ms,
                       const struct kv_result **out)
 {
-    int status = wait_take(ctl, out_wait_ms);
+    int status = membership_wait_take(ctl, out_wait_ms);
 
     request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
     *out_wait_ms = request.dry_run ? 0 : *out_wait_ms;
@@ -109,6 +127,7 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
 /* Requests a change, prints the response, and waits if --wait is given. */
 static int change(struct ctl *ctl, struct kv_request request)
 {
+    uint32_t awaited = request.op == KV_OP_CANCEL_GROUPS ? VIEW_AWAIT_JOB : 0;
     const struct kv_result *r;
     uint32_t wait_ms;
     uint64_t epoch;
@@ -121,13 +140,13 @@ static int change(struct ctl *ctl, struct kv_request request)
     change_print(ctl, r);
     kv_result_free(r);
     (void)fflush(stdout);
-    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch, 0) : CTL_OK;
+    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch, awaited) : CTL_OK;
 }
 
 int ctl_moves_wait(struct ctl *ctl)
 {
     uint32_t wait_ms;
-    int status = wait_take(ctl, &wait_ms);
+    int status = membership_wait_take(ctl, &wait_ms);
 
     return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, VIEW_AWAIT_ALL);
 }
@@ -137,24 +156,54 @@ int ctl_move_cancel(struct ctl *ctl)
     const char *job = ctl->words[1];
     uint64_t group;
 
+    if (strcmp(job, "s") == 0) {
+        return change(ctl, kv_cancel_groups());
+    }
     if (job[0] != 'r' || !ctl_number_parse(job + 1, KV_GROUPS_MAX - 1, &group)) {
         return ctl_fail(CTL_USAGE,
-                        "\"%s\" is not a job name such as r4; see: kvctl moves", job);
+                        "\"%s\" is not a job name such as r4 or s; see: kvctl moves",
+                        job);
     }
     return change(ctl, kv_move_cancel((uint32_t)group));
 }
 
 /* ---- cluster upgrade, set-replicas, set-heal ---- */
 
+/* Warns if the upgrade would reach the level that an older kvctl cannot back up. An
+ * error is ignored here, because the upgrade request then reports it. */
+static void upgrade_warn(struct ctl *ctl)
+{
+    struct kv_request request = kv_status();
+    const struct kv_result *r;
+
+    request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 + 1, (uint32_t)LEVEL_ASK_MS);
+    r = kv_wait(ctl->client, request);
+    if (r->error == 0 && r->cluster->level < LEVEL_RESHARD &&
+        (r->cluster->level_max >= LEVEL_RESHARD ||
+         (r->cluster->level_max == 0 && ctl_has(ctl, CTL_OPT_WITHOUT)))) {
+        ctl_say("warning: from feature level %d on, backup and rescue need this kvctl "
+                "or a newer one; update kvctl wherever they run",
+                LEVEL_RESHARD);
+    }
+    kv_result_free(r);
+}
+
 static int upgrade(struct ctl *ctl)
 {
     struct kv_request request = kv_upgrade(0);
+    uint32_t wait_ms;
     int status = CTL_OK;
 
     if (ctl_has(ctl, CTL_OPT_WITHOUT)) {
         status = node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
     }
-    return status != CTL_OK ? status : change(ctl, request);
+    status = status != CTL_OK ? status : membership_wait_take(ctl, &wait_ms);
+    status = status != CTL_OK ? status : ctl_open(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    upgrade_warn(ctl);
+    return change(ctl, request);
 }
 
 static int set_replicas(struct ctl *ctl)

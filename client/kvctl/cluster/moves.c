@@ -1,4 +1,4 @@
-/* client/kvctl/cluster/moves.c - `moves`: lists the replica moves in progress. */
+/* client/kvctl/cluster/moves.c - `moves`: lists replica moves and resharding. */
 #include "client/kvctl/cluster/moves.h"
 
 #include <stdio.h>
@@ -71,6 +71,76 @@ static void row_add(struct ctl_table *t, const struct kv_move *m)
                          view_is_stuck(m) ? view_stuck_text(ctl, m) : state});
 }
 
+bool view_job_is_stuck(const struct kv_job *job)
+{
+    return job != NULL && strcmp(job->state, "stuck") == 0;
+}
+
+const char *view_job_stuck_text(struct ctl *ctl, const struct kv_job *job)
+{
+    char span[TEXT_AMOUNT_BYTES];
+
+    return ctl_text(ctl, "STUCK for %s: %s%s", text_span(job->still_ms, span),
+                    ctl_escape(ctl, kv_str(job->why)),
+                    job->is_canceled || strstr(job->why, "moves cancel s") != NULL
+                        ? ""
+                        : ", or: kvctl moves cancel s");
+}
+
+static const char *group_text(struct ctl *ctl, uint32_t group)
+{
+    return group == 0 ? "-" : ctl_text(ctl, "g%u", group);
+}
+
+/* DONE describes the current move, and LEFT the whole job at that move's rate. */
+static void job_row_add(struct ctl_table *t, const struct kv_job *job)
+{
+    struct ctl *ctl = t->ctl;
+    char a[TEXT_AMOUNT_BYTES], b[TEXT_AMOUNT_BYTES];
+    const char *done = "-", *left = "-";
+    bool is_copying = strcmp(job->state, "copying") == 0;
+
+    if (is_copying) {
+        done = ctl_text(ctl, "%s of %s", text_size(job->copied, a),
+                        text_size(KV_MAX(job->bytes, job->copied), b));
+    }
+    if (is_copying && job->copied > 0 && job->copied < job->bytes_left &&
+        job->age_ms > 0) {
+        double ms =
+            (double)(job->bytes_left - job->copied) * job->age_ms / (double)job->copied;
+
+        left = text_span(ms < UINT32_MAX ? (uint64_t)ms : UINT32_MAX, a);
+    }
+    ctl_table_row(t, (const char *[]){
+                         "s",
+                         ctl_text(ctl, "slots%s, %u move%s to go",
+                                  job->is_canceled ? " (canceled)" : "",
+                                  job->moves_left, job->moves_left == 1 ? "" : "s"),
+                         group_text(ctl, job->from), group_text(ctl, job->to), done,
+                         ctl_text(ctl, "%s", left),
+                         view_job_is_stuck(job) ? view_job_stuck_text(ctl, job)
+                                                : ctl_escape(ctl, kv_str(job->state))});
+}
+
+static json_t *job_json(const struct kv_job *job)
+{
+    json_t *out = json_object();
+
+    ctl_json_set(out, "moves_left", json_integer(job->moves_left));
+    ctl_json_set(out, "slots_left", json_integer(job->slots_left));
+    ctl_json_set(out, "bytes_left", json_integer((json_int_t)job->bytes_left));
+    ctl_json_set(out, "from", json_integer(job->from));
+    ctl_json_set(out, "to", json_integer(job->to));
+    ctl_json_set(out, "bytes", json_integer((json_int_t)job->bytes));
+    ctl_json_set(out, "copied", json_integer((json_int_t)job->copied));
+    ctl_json_set(out, "age_ms", json_integer(job->age_ms));
+    ctl_json_set(out, "still_ms", json_integer(job->still_ms));
+    ctl_json_set(out, "canceled", json_boolean(job->is_canceled));
+    ctl_json_bytes(out, "state", kv_str(job->state));
+    ctl_json_bytes(out, "why", kv_str(job->why));
+    return out;
+}
+
 static void moves_json(const struct kv_result *r)
 {
     json_t *out = json_object();
@@ -92,6 +162,9 @@ static void moves_json(const struct kv_result *r)
         (void)json_array_append_new(list, one);
     }
     ctl_json_set(out, "moves", list);
+    if (kv_result_job(r) != NULL) {
+        ctl_json_set(out, "job", job_json(kv_result_job(r)));
+    }
     ctl_json_print(out);
 }
 
@@ -100,20 +173,27 @@ static int moves_show(struct ctl *ctl)
     static const char *const heads[] = {"JOB",  "WHAT", "FROM", "TO",
                                         "DONE", "LEFT", "STATE"};
     const struct kv_result *r;
+    const struct kv_job *job;
     struct ctl_table t;
     int status = ctl_call(ctl, kv_moves(), &r);
 
     if (status != CTL_OK) {
         return status;
     }
-    ctl_table_begin(&t, ctl, (uint32_t)r->moves_count, heads, KV_ARRAY_COUNT(heads));
+    ctl_table_begin(&t, ctl, (uint32_t)r->moves_count + 1, heads,
+                    KV_ARRAY_COUNT(heads));
+    job = kv_result_job(r);
+    if (job != NULL) {
+        job_row_add(&t, job);
+        status = view_job_is_stuck(job) ? CTL_NO : status;
+    }
     for (size_t i = 0; i < r->moves_count; i++) {
         row_add(&t, &r->moves[i]);
         status = view_is_stuck(&r->moves[i]) ? CTL_NO : status;
     }
     if (ctl->format == CTL_JSON) {
         moves_json(r);
-    } else if (r->moves_count == 0) {
+    } else if (r->moves_count == 0 && job == NULL) {
         printf("no replica moves in progress\n");
     } else {
         ctl_table_print(&t);

@@ -361,6 +361,13 @@ static int by_id(const void *a, const void *b)
     return (x->id > y->id) - (x->id < y->id);
 }
 
+/* A node with an older map may still report a group that was removed. */
+static bool is_retired(const struct status *s, uint32_t id)
+{
+    return s->sharding != NULL && id != 0 && id <= s->sharding->last_group &&
+           view_group(s->map->groups, s->map->groups_count, id) == NULL;
+}
+
 /* Fills s->groups with the best view of each group. */
 static int merge(struct ctl *ctl, struct status *s)
 {
@@ -376,7 +383,11 @@ static int merge(struct ctl *ctl, struct status *s)
     }
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         for (size_t k = 0; k < s->views[i].groups_count; k++) {
-            merge_group(s, is_leaders, &s->views[i].groups[k], s->views[i].node->id);
+            const struct kv_group *g = &s->views[i].groups[k];
+
+            if (!is_retired(s, g->id)) {
+                merge_group(s, is_leaders, g, s->views[i].node->id);
+            }
         }
     }
     qsort(s->groups, s->groups_count, sizeof *s->groups, by_id);
@@ -412,7 +423,7 @@ static int view_collect(struct ctl *ctl, struct status *s, bool wants_auth,
     if (status != CTL_OK) {
         return status;
     }
-    *s = (struct status){.map = (*out)->cluster};
+    *s = (struct status){.map = (*out)->cluster, .sharding = kv_result_sharding(*out)};
     s->views = arena_zalloc(&ctl->arena, (s->map->nodes_count + 1) * sizeof *s->views);
     status = s->views == NULL ? ctl_fail(CTL_DATA, "out of memory")
                               : ask_nodes(ctl, s, wants_auth);
@@ -446,7 +457,8 @@ const struct kv_result *view_moves(struct status *s)
     struct kv_client *client;
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        asked = s->views[i].is_up && s->views[i].moving > 0 &&
+        asked = s->views[i].is_up &&
+                        (s->views[i].moving > 0 || view_has_job(s->sharding)) &&
                         (asked == NULL || s->views[i].epoch > asked->epoch)
                     ? &s->views[i]
                     : asked;
@@ -465,6 +477,7 @@ const struct kv_result *view_moves(struct status *s)
     kv_free(client);
     s->moves = r->moves;
     s->moves_count = r->moves_count;
+    s->job = kv_result_job(r);
     return r;
 }
 
@@ -524,8 +537,18 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
     return "";
 }
 
-int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out)
+const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding)
 {
+    return sharding->moves_left == 0
+               ? "all slots have moved, finishing"
+               : ctl_text(ctl, "%u move%s (%u slots) to go", sharding->moves_left,
+                          sharding->moves_left == 1 ? "" : "s", sharding->slots_left);
+}
+
+int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out,
+                 bool *out_is_job)
+{
+    bool awaits_job = awaited == VIEW_AWAIT_ALL || awaited == VIEW_AWAIT_JOB;
     const struct kv_result *r;
     const struct node_view *newest;
     struct status s;
@@ -534,7 +557,13 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
     if (status != CTL_OK) {
         return status;
     }
-    *out = pending_epoch(ctl, &s, epoch);
+    if (awaits_job && s.sharding != NULL) {
+        /* The next command may reach any node, so all must know that the job ended. */
+        epoch = KV_MAX(epoch, s.map->epoch);
+    }
+    *out_is_job = awaits_job && view_has_job(s.sharding);
+    *out = *out_is_job ? ctl_text(ctl, "resharding: %s", view_job_left(ctl, s.sharding))
+                       : pending_epoch(ctl, &s, epoch);
     newest = view_newest(&s);
     for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
         if (awaited == VIEW_AWAIT_ALL || awaited == newest->joining[i]) {

@@ -52,14 +52,16 @@ struct node_view {
 
 struct status {
     const struct kv_cluster *map;
-    struct node_view *views; /* One per node of the map. */
-    struct kv_group *groups; /* The most recent view of each group. */
+    const struct kv_sharding *sharding; /* NULL if the cluster has never resharded. */
+    struct node_view *views;            /* One per node of the map. */
+    struct kv_group *groups;            /* The most recent view of each group. */
     size_t groups_count;
     size_t groups_max;
     /* A node responded through an endpoint, but not at its own address. */
     bool is_indirect;
     const struct kv_move *moves; /* Set by view_moves(). */
     size_t moves_count;
+    const struct kv_job *job; /* Set by view_moves(); NULL without a resharding job. */
 };
 
 /* Reads the cluster map and queries all nodes. *out owns the map; the caller must free
@@ -71,7 +73,7 @@ int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth_again(struct ctl *ctl, struct status *s);
 
-/* Sets s->moves if a node has reported replica moves and lists them in time. Returns
+/* Sets s->moves and s->job if there are any and a node lists them in time. Returns
  * the result that owns them, which the caller must free, or NULL. */
 const struct kv_result *view_moves(struct status *s);
 
@@ -84,12 +86,23 @@ const char *view_address(struct ctl *ctl, const struct kv_node *node);
 /* Returns the view with the newest map. Its counts are 0 if no node responded. */
 const struct node_view *view_newest(const struct status *s);
 
+static inline bool view_has_job(const struct kv_sharding *sharding)
+{
+    return sharding != NULL && sharding->has_job;
+}
+
+/* Returns "6 moves (1270 slots) to go" for a resharding job. */
+const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding);
+
 #define VIEW_AWAIT_ALL UINT32_MAX
+#define VIEW_AWAIT_JOB (UINT32_MAX - 1)
 
 /* Sets *out to the first thing that keeps the cluster from matching the map of `epoch`
  * or a later map, such as "group 3 is being copied to node 4", or to "" if it matches.
- * `awaited` is a node that must have joined, 0 for none, or VIEW_AWAIT_ALL for all
- * added nodes. */
-int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out);
+ * `awaited` is a node that must have joined, 0 for none, VIEW_AWAIT_JOB for the end of
+ * the resharding job, or VIEW_AWAIT_ALL for that and all added nodes. *out_is_job tells
+ * whether *out describes the job. */
+int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out,
+                 bool *out_is_job);
 
 #endif
