@@ -19,6 +19,11 @@
  * from then on passes. The price: a holder of another lock of that slot, with a
  * forgotten mark and an older token, is refused although it still holds, and has to
  * take its lock again.
+ *
+ * Marks and floors stay in their group when slots move. A mark from before the group's
+ * latest handoff still refuses lower tokens, but it may be too low for the keys that
+ * the group has now. The next access that passes writes it again, with the token that
+ * the leader has validated since the handoff (server/group/group_fence.c).
  */
 #include "common/base/err.h"
 #include "common/base/step_size.h"
@@ -64,13 +69,14 @@ static struct kv_bytes key_of_floor(struct fence_key *k, uint16_t slot)
 
 /* ---- rows ---- */
 
-/* Reads a token; 0 if there is no row. */
-static int token_read(struct apply *a, struct kv_bytes key, uint64_t *out)
+/* Reads a token, and the revision that wrote it; both are 0 if there is no row. */
+static int token_read(struct apply *a, struct kv_bytes key, uint64_t *out,
+                      uint64_t *out_rev)
 {
     struct row row;
     int rc = state_get(a->st, ROW_FENCE, key, &a->scratch, &row);
 
-    *out = 0;
+    *out = *out_rev = 0;
     if (rc != 0) {
         return rc == KV_ENOTFOUND ? 0 : rc;
     }
@@ -78,6 +84,7 @@ static int token_read(struct apply *a, struct kv_bytes key, uint64_t *out)
         return KV_EFORMAT;
     }
     *out = kv_get_u64le(row.value.data);
+    *out_rev = row.rev;
     return 0;
 }
 
@@ -175,14 +182,14 @@ static int mark_drop(struct apply *a, const struct row *mark, uint64_t rev)
 {
     struct fence_key key;
     struct kv_bytes floor_key = key_of_floor(&key, mark->slot);
-    uint64_t floor;
+    uint64_t floor, floor_rev;
     bool existed;
     int rc;
 
     if (mark->value.len != 8) {
         return KV_EFORMAT;
     }
-    rc = token_read(a, floor_key, &floor);
+    rc = token_read(a, floor_key, &floor, &floor_rev);
     if (rc == 0 && kv_get_u64le(mark->value.data) > floor) {
         rc = token_write(a, floor_key, mark->slot, kv_get_u64le(mark->value.data), rev);
     }
@@ -247,18 +254,21 @@ static int look_at_marks(struct apply *a, const struct command_fence *fence,
 {
     uint64_t oldest = fence->oldest != 0 ? fence->oldest : fence->token;
     struct fence_key key;
-    uint64_t mark;
-    uint64_t floor = 0;
-    int rc = token_read(a, key_of_mark(&key, fence->lock), &mark);
+    uint64_t mark, mark_rev, floor_rev;
+    int rc = token_read(a, key_of_mark(&key, fence->lock), &mark, &mark_rev);
+    bool is_trusted = mark != 0 && (mark_rev >= a->move.version_rev || KV_BUG(*a, K89));
+    uint64_t floor = mark;
 
     if (rc == 0 && mark == 0) {
-        rc = token_read(a, key_of_floor(&key, slot_of(fence->lock)), &floor);
+        rc = token_read(a, key_of_floor(&key, slot_of(fence->lock)), &floor, &floor_rev);
     }
-    if (rc == 0) {
+    if (rc == 0 && fence->oldest == COMMAND_FENCE_NOT_HELD) {
+        *out = FENCE_STALE;
+    } else if (rc == 0) {
         out_mark->exists = mark != 0;
         out_mark->token = KV_MAX(oldest, floor);
         *out = fence->token < KV_MAX(mark, floor) ? FENCE_STALE
-               : mark != 0 && oldest <= mark      ? FENCE_PASSES
+               : is_trusted && oldest <= mark ? FENCE_PASSES
                                                   : FENCE_MARK;
     }
     return rc;
