@@ -12,6 +12,10 @@
  * full time then: the leader before it may have acknowledged a keepalive in its last
  * moment. A claim that it has proposed to end gets no acknowledgement any more until
  * that is applied. Time in which the loop did not run counts against no lease.
+ *
+ * A handoff of slots is like a change of leader for the locks in them. The source drops
+ * their leases, and the destination gives each claim its full time. The source can only
+ * acknowledge keepalives that were sent before the handoff, so no lease is cut short.
  */
 #include "server/group/group_internal.h"
 
@@ -120,6 +124,17 @@ static struct request *lease_take_request(struct lease *l)
     return req;
 }
 
+/* Gives the lease's waiting request, if it has one, back to the router. */
+static void lease_reroute(struct group *g, struct lease *l)
+{
+    struct request *req = lease_take_request(l);
+
+    if (req != NULL) {
+        req->may_be_held = req->is_write; /* Or has its place in the queue. */
+        group_reroute(g, req, false);
+    }
+}
+
 /* The claim is gone. */
 static void lease_end(struct group *g, const struct apply_result *r)
 {
@@ -174,7 +189,8 @@ static void follower_begin(struct group *g, struct request *req)
     struct lease_ask ask = {.name = req->rpc.key,
                             .owner = kv_bytes_str("-"),
                             .id = LEASE_FOLLOWER,
-                            .deadline_ms = wait_end_ms(g, req)};
+                            .deadline_ms = wait_end_ms(g, req),
+                            .slot = req->slot};
     struct lease *l;
 
     if (!is_active(g)) {
@@ -284,6 +300,29 @@ void group_lock_refused(struct request *req, int code)
     }
 }
 
+/* Drops the leases of locks that have left, and scans for those that have arrived. */
+static void handoff_applied(struct group *g)
+{
+    struct leases *t = &g->locks.leases;
+
+    /* By cell, because a removal reorders the heap. */
+    for (uint32_t i = 0; i < t->cells_count; i++) {
+        for (struct lease *l = t->cells[i], *next; l != NULL; l = next) {
+            next = l->next;
+            if (!apply_owns(&g->apply, l->slot)) {
+                lease_reroute(g, l);
+                leases_remove(t, l);
+            }
+        }
+    }
+    group_lock_unhold(g);
+    if (is_active(g) && g->apply.move.last.is_inbound && !KV_BUG(g->node->config, K181)) {
+        g->locks.is_scanning = true;
+        g->locks.scan_len = 0;
+    }
+    group_wake(g);
+}
+
 void group_lock_applied(struct group *g, const struct raft_entry *entry,
                         struct apply_result *r, struct request **io_req)
 {
@@ -297,6 +336,9 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
         g->locks.is_scanning = true;
         g->locks.seen_ms = g->now_ms;
         group_wake(g);
+    }
+    if (r->is_handoff) {
+        handoff_applied(g);
     }
     if (!r->is_lock || r->code != 0) {
         return;
@@ -351,31 +393,27 @@ static void scan_row(struct group *g, const struct row *row, struct arena *arena
 static void scan_some(struct group *g)
 {
     struct arena arena;
-    struct row *rows = NULL;
-    uint32_t count = 0;
-    bool more = false;
+    struct apply_range range = {.kind = ROW_LOCK,
+                                .begin = kv_bytes(g->locks.scan_from, g->locks.scan_len),
+                                .rows_max = step_size(LOCK_SCAN_ROWS),
+                                .bytes_max = LOCK_SCAN_BYTES};
     int rc;
 
     g->locks.is_scanning = false;
     arena_init(&arena, 16384, 0);
-    rc = state_range(g->st, ROW_LOCK, kv_bytes(g->locks.scan_from, g->locks.scan_len),
-                     kv_bytes(NULL, 0), step_size(LOCK_SCAN_ROWS), LOCK_SCAN_BYTES,
-                     &arena, &rows, &count, &more);
+    rc = apply_range(&g->apply, &range, &arena);
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     } else if (rc != 0) {
         g->locks.is_scanning = true;
     }
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        scan_row(g, &rows[i], &arena);
+    for (uint32_t i = 0; rc == 0 && i < range.count; i++) {
+        scan_row(g, &range.rows[i], &arena);
     }
-    if (rc == 0 && more && !g->locks.is_scanning) {
-        const struct kv_bytes last = rows[count - 1].key;
-
-        KV_ASSERT(last.len <= KV_LOCK_NAME_BYTES_MAX);
-        memcpy(g->locks.scan_from, last.data, last.len);
-        g->locks.scan_from[last.len] = 0; /* The smallest key behind it. */
-        g->locks.scan_len = last.len + 1;
+    if (rc == 0 && range.more && !g->locks.is_scanning) {
+        /* No name is long enough to tell a longer bound from its prefix. */
+        g->locks.scan_len = KV_MIN(range.next.len, sizeof g->locks.scan_from);
+        memmove(g->locks.scan_from, range.next.data, g->locks.scan_len);
         g->locks.is_scanning = true;
     }
     arena_close(&arena);
@@ -393,12 +431,7 @@ void group_lock_unhold(struct group *g)
 void group_lock_stop(struct group *g)
 {
     for (uint32_t i = 0; i < g->locks.leases.count; i++) {
-        struct request *req = lease_take_request(g->locks.leases.heap[i]);
-
-        if (req != NULL) {
-            req->may_be_held = req->is_write; /* Or has its place in the queue. */
-            group_reroute(g, req, false);
-        }
+        lease_reroute(g, g->locks.leases.heap[i]);
     }
     group_reroute_list(g, &g->locks.held, false);
     leases_clear(&g->locks.leases);
@@ -478,7 +511,12 @@ static void lease_due(struct group *g, struct lease *l)
         leases_set(&g->locks.leases, l, g->locks.quiet_ms);
         return;
     }
-    if (propose_end(g, l) != 0) {
+    if (req == NULL && map_group_is_unsettled(&g->node->map, g->id)) {
+        /* The group serves no keepalives until its move is settled. */
+        leases_set(&g->locks.leases, l, g->now_ms + l->ttl_ms);
+        return;
+    }
+    if (propose_end(g, l) != 0) { /* For example during the pause of a move. */
         leases_set(&g->locks.leases, l, g->now_ms + LOCK_RETRY_MS);
         return;
     }
