@@ -13,9 +13,9 @@
  * second started after the first completed. Ids are never reused, so all such claims
  * existed simultaneously between the two rounds.
  *
- * This also holds when locks move between groups, because a claim keeps its id and later
- * ids are higher. A round may then lack a lock or list it twice. Each holder is counted
- * in only one of the copies, so either case can delay a detection but cannot cause one.
+ * This also holds when locks move between groups, because a claim keeps its id and
+ * later ids are higher. A round may then lack a lock or list it twice. Each holder is
+ * counted in only one copy, so either case can delay a detection but cannot cause one.
  *
  * Threads:  any; pure. */
 #ifndef KV_SERVER_WAIT_GRAPH_H

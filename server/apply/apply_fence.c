@@ -260,7 +260,8 @@ static int look_at_marks(struct apply *a, const struct command_fence *fence,
     uint64_t floor = mark;
 
     if (rc == 0 && mark == 0) {
-        rc = token_read(a, key_of_floor(&key, slot_of(fence->lock)), &floor, &floor_rev);
+        rc =
+            token_read(a, key_of_floor(&key, slot_of(fence->lock)), &floor, &floor_rev);
     }
     if (rc == 0 && fence->oldest == COMMAND_FENCE_NOT_HELD) {
         *out = FENCE_STALE;
@@ -268,7 +269,7 @@ static int look_at_marks(struct apply *a, const struct command_fence *fence,
         out_mark->exists = mark != 0;
         out_mark->token = KV_MAX(oldest, floor);
         *out = fence->token < KV_MAX(mark, floor) ? FENCE_STALE
-               : is_trusted && oldest <= mark ? FENCE_PASSES
+               : is_trusted && oldest <= mark     ? FENCE_PASSES
                                                   : FENCE_MARK;
     }
     return rc;

@@ -20,12 +20,30 @@
  *
  * A write below nested locks has further fences in its option `under`. Each is
  * validated and applied like the first one.
+ *
+ * Marks do not move with keys, and a lock's own group keeps none. A group that has
+ * taken part in a handoff may therefore lack the marks for its keys, and its leader
+ * follows stricter rules:
+ *
+ *   1. A token below the mark is refused. A token equal to the mark passes if the mark
+ *      was written after the group's latest handoff.
+ *   2. Any other token needs a view that was taken after that handoff. Such a view
+ *      reflects every token that was accepted or refused for the keys before it.
+ *   3. The view's oldest holder becomes the mark. If the token is below it, a
+ *      FENCE_MARK raises the mark first, and the mark then refuses the request.
+ *   4. If the view does not list the token as a holder, the fence is marked with
+ *      COMMAND_FENCE_NOT_HELD. This refuses a semaphore's replaced holder.
+ *
+ * A refused write still goes through the log, where a retry finds its receipt. The
+ * validation is repeated if the group's version changes before the request is proposed
+ * or answered.
  */
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/group/group_fence_outer.h"
 #include "server/group/group_internal.h"
 #include "server/request/lock_view.h"
+#include "server/request/lock_revoke.h"
 #include "server/request/router.h"
 
 enum {
@@ -38,7 +56,9 @@ static struct command_fence fence_of(const struct request *req)
 {
     return (struct command_fence){.lock = req->rpc.options.fence_lock,
                                   .token = req->rpc.options.fence_token,
-                                  .oldest = req->rpc.options.fence_oldest,
+                                  .oldest = req->fence.not_held_oldest != 0
+                                                ? COMMAND_FENCE_NOT_HELD
+                                                : req->rpc.options.fence_oldest,
                                   .outer = req->outer_fences};
 }
 
@@ -78,17 +98,25 @@ static void view_from_replica(struct node *n, const struct command_fence *fence)
     struct lock lock;
 
     if (home == NULL || !group_can_show(home) || group_rev(home) < fence->token ||
-        !apply_owns(&home->apply, slot_of(fence->lock))) {
+        !apply_owns(&home->apply, slot_of(fence->lock)) ||
+        map_group_is_unsettled(&n->map, home->id)) {
         return;
     }
     view.rev = view.newest = view.oldest = group_rev(home);
     arena_init(&arena, FENCE_ARENA_BYTES, 0);
     if (apply_lock_read(home->st, fence->lock, &arena, &lock) == 0) {
+        uint64_t *tokens;
+
         if (lock.holders_count > 0) {
             view.oldest = lock.claims[0].id;
             view.newest = lock.last_token;
         }
         lock_view_note(n, fence->lock, &view);
+        tokens = lock_view_add_holders(n, fence->lock, view.rev, home->id,
+                                       lock.holders_count);
+        for (uint32_t i = 0; tokens != NULL && i < lock.holders_count; i++) {
+            tokens[i] = lock.claims[i].id;
+        }
     }
     arena_close(&arena);
 }
@@ -120,6 +148,49 @@ static bool mark_decides(struct group *g, const struct command_fence *fence)
     return apply_fence_look(&g->apply, &alone, &verdict) == 0 && verdict != FENCE_MARK;
 }
 
+/* Rules 3 and 4. Returns false unless a recent view covers the token. */
+static bool recent_view_decides(struct node *n, struct command_fence *io)
+{
+    enum lock_token_state state = lock_view_check_token(n, io->lock, io->token);
+    uint64_t oldest = lock_view_find(n, io->lock).oldest;
+
+    if (state == LOCK_TOKEN_UNKNOWN) {
+        return false;
+    }
+    if (state == LOCK_TOKEN_HELD || (KV_BUG(n->config, K191) && io->token > oldest)) {
+        io->oldest = oldest == io->token ? 0 : oldest;
+    } else {
+        io->oldest = COMMAND_FENCE_NOT_HELD;
+    }
+    return true;
+}
+
+/* As fence_validate(), in a group that has taken part in a handoff. */
+static bool validate_after_handoff(struct group *g, struct command_fence *io)
+{
+    struct group_locks *s = &g->locks;
+    struct node *n = g->node;
+
+    if (s->views_version != g->apply.move.rule.version || s->views_term != g->term) {
+        s->views_version = g->apply.move.rule.version;
+        s->views_term = g->term;
+        lock_views_outdate(n);
+    }
+    if (apply_owns(&g->apply, slot_of(io->lock)) || mark_decides(g, io) ||
+        recent_view_decides(n, io)) {
+        return true;
+    }
+    if (KV_BUG(n->config, K90)) {
+        uint64_t barrier = lock_views_barrier(n, home_of(n, io->lock));
+
+        if (barrier != 0 && io->token > barrier) {
+            return true;
+        }
+    }
+    view_from_replica(n, io);
+    return recent_view_decides(n, io);
+}
+
 /* May the fence go into an entry without a question to its lock's group? Lowers
  * io->oldest as view_lets_in() does. */
 static bool fence_validate(struct group *g, struct command_fence *io)
@@ -127,16 +198,63 @@ static bool fence_validate(struct group *g, struct command_fence *io)
     struct node *n = g->node;
     group_id home = home_of(n, io->lock);
 
-    if (home == g->id || home >= KV_GROUPS_MAX || view_lets_in(n, io) ||
-        mark_decides(g, io)) {
+    if (g->apply.move.rule.version != 0) {
+        return validate_after_handoff(g, io);
+    }
+    /* During a job, this replica may be behind or ahead of the map. */
+    if ((n->map.last_group == 0 ? home == g->id
+                                : apply_owns(&g->apply, slot_of(io->lock))) ||
+        home >= KV_GROUPS_MAX || view_lets_in(n, io) || mark_decides(g, io)) {
         return true;
     }
     view_from_replica(n, io);
     return view_lets_in(n, io);
 }
 
+static void mark_raised(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct request *req = owner;
+
+    if (reply->error == 0 || reply->error == KV_EFENCED) {
+        req->tries++;
+        router_submit(n, req);
+    } else {
+        reply_error(req, KV_EBUSY,
+                    "group %u could not record the state of the lock; nothing was "
+                    "changed, try again",
+                    req->group);
+    }
+}
+
+/* Rule 3 for a write whose fence was just validated: an empty read with the same token
+ * raises the mark. Returns true if it has taken the request, which is submitted again
+ * after that read. */
+static bool mark_raise_first(struct group *g, struct request *req,
+                             const struct command_fence *fence)
+{
+    if (!req->is_write || fence->oldest != COMMAND_FENCE_NOT_HELD ||
+        fence->token >= lock_view_find(g->node, fence->lock).oldest ||
+        mark_decides(g, fence)) {
+        return false;
+    }
+    lock_revoke_send_fence(g->node, g->id, fence->lock, fence->token, req->deadline_ms,
+                           mark_raised, req);
+    return true;
+}
+
+/* Returns true if `io` is validated. Otherwise it has taken the request. */
+static bool validate_or_take(struct group *g, struct request *req,
+                             struct command_fence *io)
+{
+    if (!fence_validate(g, io)) {
+        lock_view_query(g->node, req);
+        return false;
+    }
+    return !mark_raise_first(g, req, io);
+}
+
 /* Validates outer fences in place. The request remembers how far it got, since two
- * locks may evict each other's views. Returns false at one that needs a question. */
+ * locks may evict each other's views. Returns false if it has taken the request. */
 static bool outer_validate(struct group *g, struct request *req)
 {
     struct command_fence outer;
@@ -145,7 +263,7 @@ static bool outer_validate(struct group *g, struct request *req)
         uint8_t *at = (uint8_t *)(uintptr_t)req->outer_fences.data +
                       req->outer_fences_valid_bytes;
 
-        if (!fence_validate(g, &outer)) {
+        if (!validate_or_take(g, req, &outer)) {
             return false;
         }
         kv_put_u64le(at, outer.oldest);
@@ -156,19 +274,40 @@ static bool outer_validate(struct group *g, struct request *req)
 
 bool group_fence_is_unverified(struct group *g, struct request *req)
 {
-    struct command_fence fence = fence_of(req);
+    struct command_fence fence;
     struct node *n = g->node;
 
-    if (fence.lock.len == 0 || KV_BUG(n->config, K45)) {
+    if (req->rpc.options.fence_lock.len == 0) {
         return false;
     }
+    if (group_fence_is_outdated(g, req)) {
+        req->outer_fences_valid_bytes = 0;
+    }
+    req->fence =
+        (struct request_fence){.group = g->id, .version = g->apply.move.rule.version};
+    if (KV_BUG(n->config, K45)) {
+        return false;
+    }
+    fence = fence_of(req);
     KV_ASSERT(req->rpc.options.under.len == 0 || req->outer_fences.len > 0);
-    if (outer_validate(g, req) && fence_validate(g, &fence)) {
-        req->rpc.options.fence_oldest = fence.oldest;
-        return false;
+    if (!outer_validate(g, req) || !validate_or_take(g, req, &fence)) {
+        return true;
     }
-    lock_view_query(n, req);
-    return true;
+    if (fence.oldest == COMMAND_FENCE_NOT_HELD) { /* Not valid in a forwarded option. */
+        req->fence.not_held_oldest = lock_view_find(n, fence.lock).oldest;
+    } else {
+        req->rpc.options.fence_oldest = fence.oldest;
+    }
+    return false;
+}
+
+bool group_fence_is_outdated(const struct group *g, const struct request *req)
+{
+    uint64_t version = g->apply.move.rule.version;
+
+    return req->rpc.options.fence_lock.len > 0 &&
+           (req->fence.version != version ||
+            (version != 0 && req->fence.group != g->id));
 }
 
 void group_fence_heard(struct node *n, struct request *req,
@@ -203,6 +342,19 @@ void group_fence_heard(struct node *n, struct request *req,
 
 /* ---- marks ---- */
 
+/* The fence that a read records. If its token is not held, the read still raises the
+ * mark to the oldest holder before it is refused; lock.revoke relies on that. */
+static struct command_fence mark_of(const struct request *req)
+{
+    struct command_fence fence = fence_of(req);
+
+    if (req->fence.not_held_oldest != 0) {
+        fence.token = req->fence.not_held_oldest;
+        fence.oldest = 0;
+    }
+    return fence;
+}
+
 void group_fence_command(const struct request *req, struct command *out)
 {
     if (req->rpc.options.fence_lock.len == 0) {
@@ -214,14 +366,14 @@ void group_fence_command(const struct request *req, struct command *out)
     }
     out->kind = COMMAND_FENCE_MARK;
     out->key = req->rpc.options.fence_lock;
-    out->token = req->rpc.options.fence_token;
-    out->fence.oldest = req->rpc.options.fence_oldest;
+    out->token = mark_of(req).token;
+    out->fence.oldest = mark_of(req).oldest;
     out->slot = slot_of(out->key);
 }
 
 bool group_fence_wants_mark(struct group *g, const struct request *req)
 {
-    struct command_fence fence = fence_of(req);
+    struct command_fence fence = mark_of(req);
     enum fence_verdict verdict;
 
     return fence.lock.len > 0 && apply_fence_look(&g->apply, &fence, &verdict) == 0 &&
@@ -236,6 +388,10 @@ bool group_fence_pass(struct group *g, struct request *req)
 
     if (fence.lock.len == 0) {
         return true;
+    }
+    if (group_fence_is_outdated(g, req)) {
+        group_reroute(g, req, false);
+        return false;
     }
     rc = apply_fence_look(&g->apply, &fence, &verdict);
     if (rc != 0) {
@@ -257,6 +413,10 @@ void group_fence_marked(struct group *g, struct request *req, int code)
     int rc = 0;
 
     KV_ASSERT((code == 0 || code == KV_EFENCED) && !req->is_write);
+    if (group_fence_is_outdated(g, req)) {
+        group_reroute(g, req, false); /* A handoff was applied in the same batch. */
+        return;
+    }
     if (code == 0) { /* What was applied in one go with it may have a newer token. */
         rc = apply_fence_look(&g->apply, &fence, &verdict);
     }

@@ -224,6 +224,9 @@ struct group_locks {
     uint8_t scan_from[KV_LOCK_NAME_BYTES_MAX + 1];
     uint64_t seen_ms;  /* When the loop came by last. */
     uint64_t quiet_ms; /* No lease ends before: the loop was late. */
+    /* When group_fence.c last called lock_views_outdate() for this group. */
+    raft_term views_term;
+    uint64_t views_version;
 };
 
 /* state's checkpoint <= applied <= commit; checkpoint <= durable <= last.
@@ -554,8 +557,8 @@ static inline bool group_move_holds(const struct group *g)
            (g->move.is_paused || group_applied(g) < g->move.handoff_index ||
             state_meta_get(g->st)->applied.pos.term < g->term);
 }
-/* At the leader, before any request is queued. Returns true if it has taken the request:
- * a move.step, or one that this group cannot serve now and gives back to the router. */
+/* At the leader, before any request is queued. Returns true if it has taken the
+ * request: a move.step, or one that this group cannot serve now and reroutes. */
 bool group_move_take(struct group *g, struct request *req);
 /* An entry was appended to the log. */
 void group_move_appended(struct group *g, const struct command *c, raft_index index);
@@ -685,6 +688,9 @@ void group_fence_command(const struct request *req, struct command *out);
  * node knows of the lock covers it. It comes back to group_submit(), or is refused.
  * False: it may go on, and its fence shuts no holder out. */
 bool group_fence_is_unverified(struct group *g, struct request *req);
+/* True if the request has a fence that was validated before the latest handoff.
+ * It must not be proposed or answered until it has passed group_submit() again. */
+bool group_fence_is_outdated(const struct group *g, const struct request *req);
 /* A read whose token is higher than all that was seen: to be proposed. */
 bool group_fence_wants_mark(struct group *g, const struct request *req);
 /* May it be answered? False: it was, or goes another way. */

@@ -316,7 +316,8 @@ static void handoff_applied(struct group *g)
         }
     }
     group_lock_unhold(g);
-    if (is_active(g) && g->apply.move.last.is_inbound && !KV_BUG(g->node->config, K181)) {
+    if (is_active(g) && g->apply.move.last.is_inbound &&
+        !KV_BUG(g->node->config, K181)) {
         g->locks.is_scanning = true;
         g->locks.scan_len = 0;
     }
@@ -394,7 +395,8 @@ static void scan_some(struct group *g)
 {
     struct arena arena;
     struct apply_range range = {.kind = ROW_LOCK,
-                                .begin = kv_bytes(g->locks.scan_from, g->locks.scan_len),
+                                .begin =
+                                    kv_bytes(g->locks.scan_from, g->locks.scan_len),
                                 .rows_max = step_size(LOCK_SCAN_ROWS),
                                 .bytes_max = LOCK_SCAN_BYTES};
     int rc;

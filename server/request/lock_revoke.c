@@ -14,17 +14,29 @@ struct revocation {
     struct rpc_error error;     /* Of the first read that failed. */
 };
 
-static void fence_done(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    struct revocation *r = owner;
+/* The fenced read of one group. */
+struct revocation_part {
+    struct revocation *revocation;
+    group_id group;
+};
 
-    (void)n;
-    /* FENCED means that the fence is higher already, or must not rise. */
-    if (reply->error != 0 && reply->error != KV_EFENCED && r->error.code == 0) {
-        (void)rpc_error_set(&r->error, reply->error, "%.*s",
-                            (int)reply->error_detail.len,
-                            (const char *)reply->error_detail.data);
-    }
+void lock_revoke_send_fence(struct node *n, group_id group, struct kv_bytes lock,
+                            uint64_t token, uint64_t deadline_ms, request_done *done,
+                            void *owner)
+{
+    static const uint8_t nowhere[] = {0};
+    struct rpc_request read;
+
+    rpc_request_init(&read, RPC_KV_RANGE, 0);
+    read.begin = read.end = kv_bytes(nowhere, sizeof nowhere);
+    read.options.fence_lock = lock;
+    read.options.fence_token = token;
+    read.options.has = RPC_OPT_BIT(RPC_OPT_fence);
+    subrequest_group(n, group, &read, deadline_ms, done, owner);
+}
+
+static void pending_release(struct revocation *r)
+{
     if (--r->pending > 0) {
         return;
     }
@@ -37,12 +49,27 @@ static void fence_done(struct node *n, void *owner, const struct rpc_reply *repl
     }
 }
 
+static void fence_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    const struct revocation_part *part = owner;
+    struct revocation *r = part->revocation;
+
+    /* FENCED means that the fence is high enough, or must not rise. */
+    if (reply->error != 0 && reply->error != KV_EFENCED && r->error.code == 0 &&
+        !map_group_is_retired(&n->map, part->group)) {
+        (void)rpc_error_set(&r->error, reply->error, "%.*s",
+                            (int)reply->error_detail.len,
+                            (const char *)reply->error_detail.data);
+    }
+    pending_release(r);
+}
+
 static void release_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    static const uint8_t nowhere[] = {0};
     struct revocation *r = owner;
     struct request *req = r->req;
-    struct rpc_request read;
+    uint64_t token = KV_MIN(req->rpc.token, UINT64_MAX - 1) + 1;
+    struct revocation_part *parts;
 
     if (reply->error != 0) {
         reply_error(req, reply->error, "%.*s", (int)reply->error_detail.len,
@@ -54,21 +81,22 @@ static void release_done(struct node *n, void *owner, const struct rpc_reply *re
                                    .node = reply->at.node,
                                    .rev = reply->at.rev,
                                    .term = reply->at.term};
-    rpc_request_init(&read, RPC_KV_RANGE, 0);
-    read.begin = read.end = kv_bytes(nowhere, sizeof nowhere);
-    read.options.fence_lock = req->rpc.key;
-    read.options.fence_token = KV_MIN(req->rpc.token, UINT64_MAX - 1) + 1;
-    read.options.has = RPC_OPT_BIT(RPC_OPT_fence);
+    parts = arena_alloc(&req->arena, n->map.groups_count * sizeof *parts);
+    if (parts == NULL) {
+        (void)rpc_error_set(&r->error, KV_EBUSY, "out of memory; try again");
+    }
     r->pending = 1; /* Held until all reads are sent: a group may answer at once. */
-    for (uint32_t i = 0; i < n->map.groups_count; i++) {
+    for (uint32_t i = 0; parts != NULL && i < n->map.groups_count; i++) {
         group_id group = n->map.groups[i].id;
 
         if (group != MAP_GROUP_META && group != r->result.at.group) {
             r->pending++;
-            subrequest_group(n, group, &read, req->deadline_ms, fence_done, r);
+            parts[i] = (struct revocation_part){r, group};
+            lock_revoke_send_fence(n, group, req->rpc.key, token, req->deadline_ms,
+                                   fence_done, &parts[i]);
         }
     }
-    fence_done(n, r, &(struct rpc_reply){0});
+    pending_release(r);
 }
 
 void lock_revoke_submit(struct node *n, struct request *req)

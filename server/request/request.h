@@ -77,6 +77,14 @@ struct request_run {
     struct kv_bytes audit;     /* As eval_result.audit. */
 };
 
+/* The leader's validation of a request's fences (server/group/group_fence.c). */
+struct request_fence {
+    group_id group;   /* The validation holds only in this group, */
+    uint64_t version; /* and only at this version of the group. */
+    /* If the token is known not to be held: the lock's oldest token. Otherwise 0. */
+    uint64_t not_held_oldest;
+};
+
 /* Where its time on this node went so far (server/stages.h). */
 struct request_stages {
     uint64_t since_us; /* It has been in `now`. */
@@ -116,6 +124,7 @@ struct request {
      * these bytes are fences whose tokens the leader has validated. */
     struct kv_bytes outer_fences;
     size_t outer_fences_valid_bytes;
+    struct request_fence fence;
     struct request_run run;
     uint16_t slot;
     group_id group;
