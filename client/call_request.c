@@ -188,6 +188,10 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         q->options.has |= q->options.one_slot ? RPC_OPT_BIT(RPC_OPT_one_slot) : 0;
     } else if (q->method == RPC_KV_WATCH) {
         watch_fill(call, from, spec->watch, spec->watch_group);
+        if (spec->watch_layout != NULL) {
+            q->options.layout = *spec->watch_layout;
+            q->options.has |= RPC_OPT_BIT(RPC_OPT_layout);
+        }
     } else if (q->method == RPC_KV_UNWATCH) {
         q->watch = spec->watch_id;
     } else if (q->method == RPC_KV_CAS || q->method == RPC_USER_SET) {

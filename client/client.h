@@ -110,7 +110,7 @@ struct kv_call {
     bool is_repeatable;    /* A write that may be sent again: session or idem. */
     bool is_unknown;       /* A sending of it ended without saying what it did. */
     bool is_outdated;      /* Another node leads than the one that it was sent to. */
-    bool is_restamped;     /* Its stamp was refused; a second one is the last. */
+    uint8_t restamps;      /* How often its stamp was refused and replaced. */
     bool is_turned_away;   /* The error at hand is a node's answer. */
     bool is_copy;          /* A hedge or a probe: one sending, at one node. */
     uint16_t slot;         /* Of a repeatable write with a number. */
@@ -156,6 +156,7 @@ struct kv_call_spec {
     const struct kv_watch_options *watch; /* kv.watch: key, end and expected are its
                                            * key, end and position. */
     uint32_t watch_group;                 /* kv.watch; 0: all groups. */
+    const uint64_t *watch_layout;         /* kv.watch: option `layout`; NULL: none. */
     uint64_t watch_id;                    /* kv.unwatch */
     bool only_reads;                      /* kv.txn: see kv_txn_only_reads(). */
 };

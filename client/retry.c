@@ -25,8 +25,11 @@ bool kv_retry_may(const struct kv_call *call, int error)
         return false;
     }
     switch (error) {
+    case KV_ENOLEADER: /* A per-group watch retries with a newer map and position. */
+        return call->request.method != RPC_KV_WATCH ||
+               call->request.options.group == 0 ||
+               (call->request.options.has & RPC_OPT_BIT(RPC_OPT_layout)) == 0;
     case KV_ENOTLEADER:
-    case KV_ENOLEADER:
     case KV_EBUSY:
     case KV_ECONNECT:
     case KV_ECLOSED: /* A write gets here only if unsent or safe to repeat. */

@@ -191,19 +191,29 @@ static uint64_t time_parse(struct kv_bytes detail)
                : 0;
 }
 
+/* A stamp is replaced once. If the slot then moves to a group with a different clock,
+ * it is replaced once more. */
+static bool may_restamp(const struct kv_call *call, uint64_t time_ms)
+{
+    uint64_t apart_ms =
+        KV_MAX(time_ms, call->stamp_ms) - KV_MIN(time_ms, call->stamp_ms);
+
+    return call->restamps == 0 || (call->restamps == 1 && apart_ms > call->deadline_ms);
+}
+
 bool kv_session_restamp(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
     uint64_t time_ms = time_parse(reply->error_detail);
 
-    if (!call->is_repeatable || call->is_unknown || call->is_restamped ||
+    if (!call->is_repeatable || call->is_unknown || !may_restamp(call, time_ms) ||
         c->options.retries == 0 || time_ms == 0 ||
         (reply->error != KV_ESESSION && reply->error != KV_EBUSY)) {
         return false;
     }
     c->session.has_time = false;
     kv_session_time(c, time_ms);
-    call->is_restamped = true;
+    call->restamps++;
     call->stamp_ms = time_ms; /* Another group's time may differ by hours. */
     return true;
 }

@@ -344,6 +344,25 @@ static void only_the_groups_time_replaces_a_stamp(void **state)
     assert_int_equal(rig_call(rig, incr_request()).sendings, 2);
 }
 
+static void a_stamp_is_replaced_again_only_once_for_another_clock(void **state)
+{
+    static const char *const texts[] = {"7000000 is the group's time",
+                                        "90000000 is the group's time",
+                                        "5 is the group's time"};
+    struct rig *rig = *state;
+    struct probe p;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+        fake_server_script(rig->server, (struct fake_step){.action = FAKE_ERROR,
+                                                           .code = KV_ESESSION,
+                                                           .text = texts[i]});
+    }
+    p = rig_call(rig, incr_request());
+    assert_int_equal(p.outcome, KV_NOT_DONE);
+    assert_int_equal(p.sendings, 3);
+    assert_int_equal(options_at(rig->server, 2).stamp, 90000000);
+}
+
 /* The first sending may have been done: another stamp would make it a new write. */
 static void a_stamp_is_never_replaced_after_an_unknown_outcome(void **state)
 {
@@ -558,6 +577,7 @@ int main(int argc, char **argv)
         WITH_RIG(without_sessions_or_retries_nothing_is_numbered),
         WITH_RIG(a_stamp_that_is_refused_is_replaced_by_the_groups_time),
         WITH_RIG(only_the_groups_time_replaces_a_stamp),
+        WITH_RIG(a_stamp_is_replaced_again_only_once_for_another_clock),
         WITH_RIG(each_slot_has_an_ack_of_its_own),
         WITH_RIG(a_stamp_is_never_replaced_after_an_unknown_outcome),
         WITH_RIG(ack_is_the_oldest_of_the_slot_and_128_are_under_way),
