@@ -420,6 +420,22 @@ static void cluster_make(struct runner *runner, char *text)
     kv_mem_free(map);
 }
 
+/* Handles `groups JOB LAST ID...`. */
+static void groups_make(struct runner *runner, char *text)
+{
+    static const uint32_t leaders[16] = {1, 1, 1, 1, 1, 1, 1, 1};
+    char *last = cut(text), *ids = cut(last);
+    struct map *map = fake_server_map(runner->servers, 1, 1, 6);
+
+    fake_map_reshard(map,
+                     strcmp(text, "running") == 0    ? MAP_JOB_RUNNING
+                     : strcmp(text, "canceled") == 0 ? MAP_JOB_CANCELED
+                                                     : MAP_JOB_NONE,
+                     (uint32_t)strtoul(last, NULL, 10), ids);
+    fake_server_set_map(runner->on, map, leaders);
+    kv_mem_free(map);
+}
+
 /* Deletes the files that commands wrote into the box's directory. */
 static void files_remove(void)
 {
@@ -636,6 +652,8 @@ static void prepare(struct runner *runner, char *line)
         fake_server_limit(server, (uint32_t)strtoul(rest, NULL, 10));
     } else if (strcmp(line, "cluster") == 0) {
         cluster_make(runner, rest);
+    } else if (strcmp(line, "groups") == 0) {
+        groups_make(runner, rest);
     } else if (strcmp(line, "stop") == 0) {
         struct fake_server **one = &runner->servers[strtoul(rest, NULL, 10) - 1];
 

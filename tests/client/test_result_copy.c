@@ -46,6 +46,7 @@ static void send_moves(uint32_t msgid, const struct rpc_at *at)
 
 static void check_moves(const struct kv_result *r)
 {
+    assert_null(kv_result_job(r));
     assert_int_equal(r->moves_count, 2);
     for (size_t i = 0; i < 2; i++) {
         const struct kv_move *m = &r->moves[i];
@@ -61,6 +62,30 @@ static void check_moves(const struct kv_result *r)
     assert_view(r->moves[0].state, "stuck");
     assert_view(r->moves[0].why, "full");
     assert_view(r->moves[1].state, "voting");
+}
+
+static void send_job(uint32_t msgid, const struct rpc_at *at)
+{
+    static char why[600];
+
+    memset(why, 'w', sizeof why);
+    rpc_reply_moves(&fx.out, msgid, at, NULL, 0,
+                    &(struct rpc_job){1, 2, 3, 4, 5, 6, 7, 8, 9, 1,
+                                      kv_bytes_str("stuck"),
+                                      kv_bytes(why, sizeof why)});
+}
+
+static void check_job(const struct kv_result *r)
+{
+    const struct kv_job *job = kv_result_job(r);
+
+    assert_non_null(job);
+    assert_null(kv_result_sharding(r));
+    assert_true(job->moves_left == 1 && job->slots_left == 2 && job->bytes_left == 3);
+    assert_true(job->from == 4 && job->to == 5 && job->bytes == 6 && job->copied == 7);
+    assert_true(job->age_ms == 8 && job->still_ms == 9 && job->is_canceled);
+    assert_string_equal(job->state, "stuck");
+    assert_int_equal(strlen(job->why), sizeof job->why - 1);
 }
 
 static const struct rpc_auth auth = {
@@ -96,7 +121,7 @@ static void check_auth(const struct kv_result *r)
 
 static void send_status(uint32_t msgid, const struct rpc_at *at)
 {
-    static const struct rpc_cluster cluster = {2, 3, 4, 5, 2, {6, 7}, {60, 70}};
+    static const struct rpc_cluster cluster = {2, 3, 0, 4, 5, 2, {6, 7}, {60, 70}};
     static const struct rpc_group_status group = {
         .id = 1, .voters_count = 1, .voters = {9}};
     static const uint8_t states[] = {MAP_JOINING, MAP_LEAVING, MAP_LEAVING, MAP_AWAY,
@@ -148,6 +173,7 @@ static void each_answer_outlives_its_client_whole(void **state)
         void (*say)(uint32_t msgid, const struct rpc_at *at);
         void (*check)(const struct kv_result *r);
     } rows[] = {{kv_moves(), send_moves, check_moves},
+                {kv_moves(), send_job, check_job},
                 {kv_door(), send_auth, check_auth},
                 {kv_status(), send_status, check_status},
                 {kv_replace(2), send_change, check_change}};

@@ -156,6 +156,65 @@ static void fetches_the_map_again_when_another_group_answers(void **state)
     assert_int_equal(maps_asked(c), 2);
 }
 
+/* During a job the ring over the map's groups differs from the slot table. */
+static void routes_by_the_slot_table_of_a_job_with_sparse_ids(void **state)
+{
+    struct cluster *c = *state;
+    const uint32_t leaders[] = {1, 2, 3, 1};
+    char key[16];
+
+    fake_map_reshard(c->map, MAP_JOB_RUNNING, 900, "2 7- 40 900+");
+    for (uint32_t n = 0; n < NODES; n++) {
+        fake_server_set_map(c->servers[n], c->map, leaders);
+    }
+    (void)rig_call(&c->rig, get_request());
+    wait_for_map(c, 5);
+    for (int i = 0; i < 40; i++) {
+        uint16_t group;
+
+        (void)snprintf(key, sizeof key, "key%d", i);
+        group = map_group_for_key(c->map, kv_bytes_str(key));
+        assert_true(comes_to_be_read_at(c, key, group == 2 ? 1 : group == 7 ? 2 : 3));
+    }
+    assert_false(c->rig.client->route.is_stale);
+    assert_int_equal(maps_asked(c), 1);
+}
+
+static void answer_as_group_9(struct buf *b, const struct rpc_request *q)
+{
+    rpc_reply_put(b, q->msgid,
+                  &(struct rpc_at){.group = 9, .node = 3, .rev = 1, .term = 99}, 1);
+}
+
+static void backs_off_while_the_map_contradicts_the_replies(void **state)
+{
+    struct cluster *c = *state;
+    struct kv_route *route = &c->rig.client->route;
+    uint64_t begin = uv_hrtime() / 1000000;
+
+    (void)rig_call(&c->rig, get_request());
+    wait_for_map(c, 5);
+    for (uint32_t n = 0; n < NODES; n++) {
+        fake_server_script(c->servers[n], (struct fake_step){.method = RPC_KV_PUT,
+                                                             .action = FAKE_SAYS,
+                                                             .says = answer_as_group_9,
+                                                             .times = FAKE_FOREVER});
+    }
+    while (route->fetch_failures < 2) {
+        assert_true(uv_hrtime() / 1000000 - begin < PROBE_WAIT_MS);
+        route->fetch_at = 0;
+        assert_int_equal(rig_call(&c->rig, put_request()).error, 0);
+        assert_memory_equal(route->leaders, c->leaders, sizeof c->leaders);
+    }
+    cluster_tell(c, 6, 0);
+    while (kv_map_epoch(c->rig.client) < 6) {
+        assert_true(uv_hrtime() / 1000000 - begin < PROBE_WAIT_MS);
+        route->fetch_at = 0;
+        assert_int_equal(rig_call(&c->rig, put_request()).error, 0);
+    }
+    assert_int_equal(route->fetch_failures, 0);
+}
+
 static void ignores_a_map_that_is_older(void **state)
 {
     struct cluster *c = *state;
@@ -720,6 +779,8 @@ int main(int argc, char **argv)
         WITH_CLUSTER(fetches_the_map_again_when_a_connection_breaks),
         WITH_CLUSTER(fetches_the_map_again_when_it_hears_of_a_newer_one),
         WITH_CLUSTER(fetches_the_map_again_when_another_group_answers),
+        WITH_CLUSTER(routes_by_the_slot_table_of_a_job_with_sparse_ids),
+        WITH_CLUSTER(backs_off_while_the_map_contradicts_the_replies),
         WITH_CLUSTER(ignores_a_map_that_is_older),
         WITH_CLUSTER(works_without_a_map),
         WITH_CLUSTER(follows_the_hint_of_not_leader),

@@ -145,4 +145,9 @@ void fake_server_record(struct fake_server *s, struct buf *into);
 struct map *fake_server_map(struct fake_server *const *servers, uint32_t servers_count,
                             uint32_t groups_count, uint64_t epoch);
 
+/* Gives the map the groups `ids`, written as in "1 3- 5+": + marks a joining group,
+ * which owns no slots yet, and - a leaving one. `last` is the highest id ever used. */
+void fake_map_reshard(struct map *map, enum map_job job, uint32_t last,
+                      const char *ids);
+
 #endif

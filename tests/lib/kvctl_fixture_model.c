@@ -395,8 +395,9 @@ static void answer_status(struct buf *b, const struct rpc_request *q,
     model.map->cluster = model.cluster;
     model.map->epoch = model.epoch - model.behind;
     rpc_reply_status(b, q->msgid, at, model.map,
-                     &(struct rpc_cluster){.level = (uint32_t)model.level}, groups,
-                     KV_ARRAY_COUNT(groups));
+                     &(struct rpc_cluster){.level = (uint32_t)model.level,
+                                           .min_client = (uint32_t)model.min_client},
+                     groups, KV_ARRAY_COUNT(groups));
     model.map->cluster = cluster;
 }
 
@@ -471,6 +472,30 @@ static void answer_keys(struct buf *b, const struct rpc_request *q, struct rpc_a
     }
 }
 
+static void answer_map(struct buf *b, const struct rpc_request *q,
+                       const struct rpc_at *at)
+{
+    struct map *m = model.map;
+
+    m->epoch = model.epoch;
+    m->layout = m->groups[0].version = model.layout;
+    m->job = model.job != 0 ? MAP_JOB_RUNNING : MAP_JOB_NONE;
+    m->last_group =
+        model.layout != 0 || model.job != 0 ? m->groups[m->groups_count - 1].id : 0;
+    rpc_reply_map(b, q->msgid, at, m, NULL);
+}
+
+static void answer_moves(struct buf *b, const struct rpc_request *q,
+                         const struct rpc_at *at)
+{
+    const struct rpc_job job = {
+        .moves_left = 1,
+        .state = kv_bytes_str(model.job == 2 ? "stuck" : "copying"),
+        .why = kv_bytes_str(model.job == 2 ? "node 3 is down" : "")};
+
+    rpc_reply_moves(b, q->msgid, at, NULL, 0, model.job != 0 ? &job : NULL);
+}
+
 static void model_answer(struct buf *b, const struct rpc_request *q)
 {
     struct rpc_at at = {.group = 2, .node = 1, .rev = model.rev2, .term = 3};
@@ -478,8 +503,10 @@ static void model_answer(struct buf *b, const struct rpc_request *q)
 
     switch (q->method) {
     case RPC_CLUSTER_MAP:
-        model.map->epoch = model.epoch;
-        rpc_reply_map(b, q->msgid, &at, model.map, NULL);
+        answer_map(b, q, &at);
+        break;
+    case RPC_CLUSTER_MOVES:
+        answer_moves(b, q, &at);
         break;
     case RPC_CLUSTER_STATUS:
         answer_status(b, q, &at);
@@ -496,6 +523,10 @@ static void model_answer(struct buf *b, const struct rpc_request *q)
         answer_closed(b, q, &at);
         break;
     case RPC_CLUSTER_MOMENT:
+        if (q->options.layout != model.layout) {
+            answer_error(b, q, "COMPACTED the layout has changed");
+            break;
+        }
         found.value = model_token(model.cluster, model.grown != 0);
         rpc_reply_get(b, q->msgid, &at, model.moving != 0 ? NULL : &found);
         break;
@@ -592,6 +623,7 @@ static void emit_options(struct buf *out, const struct rpc_options *o)
             o->if_rev);
     EMIT_IF(o->fence_token != 0, out, " fence=%" PRIu64, o->fence_token);
     EMIT_IF(o->restore != 0, out, " restore=%" PRIx64, o->restore);
+    EMIT_IF(o->layout != 0, out, " layout=%" PRIu64, o->layout);
     emit(out, " in %u", o->deadline_ms);
 }
 

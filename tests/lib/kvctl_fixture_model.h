@@ -43,6 +43,9 @@ struct model_hook {
     X(moving)            \
     X(foreign)           \
     X(grown)             \
+    X(min_client)        \
+    X(layout)            \
+    X(job)               \
     X(lag)               \
     X(rev1)              \
     X(rev2)              \
