@@ -525,6 +525,10 @@ static void read_txn(struct fields *r, struct command *c)
     if (c->kind == COMMAND_KV_TXN || c->kind == COMMAND_TXN_WIDE) {
         c->txn = rest;
         r->bad = r->bad || !txn_is_valid(rest);
+        if (c->kind == COMMAND_TXN_WIDE &&
+            (c->session.session != 0 || c->idem.key.len > 0)) {
+            c->other_hash = part_hash_as_decide(rest);
+        }
     } else if (c->kind == COMMAND_TXN_FORGET) {
         c->value = rest;
         r->bad = r->bad || rest.len == 0 || rest.len % PART_ID_BYTES != 0;
@@ -533,6 +537,7 @@ static void read_txn(struct fields *r, struct command *c)
         c->part = rest;
         c->txn = p.txn;
         c->body = c->kind == COMMAND_TXN_DECIDE ? part_hash_bytes(rest) : rest;
+        c->other_hash = c->kind == COMMAND_TXN_DECIDE ? p.rev : 0;
     } else {
         r->bad = true;
     }

@@ -2,6 +2,8 @@
 #include "server/apply/txn_message.h"
 
 #include "common/base/err.h"
+#include "common/base/hash.h"
+#include "server/apply/command.h"
 
 enum {
     PART_FLAGS = PART_ALONE | PART_FAILS | PART_FENCED,
@@ -131,6 +133,19 @@ struct part part_of(struct kv_bytes bytes)
 struct kv_bytes part_hash_bytes(struct kv_bytes bytes)
 {
     return kv_bytes(bytes.data + PART_ID_BYTES, 8);
+}
+
+uint64_t part_hash_as_wide(struct kv_bytes whole)
+{
+    return kv_hash64_seed(whole.data, whole.len, COMMAND_TXN_WIDE);
+}
+
+uint64_t part_hash_as_decide(struct kv_bytes whole)
+{
+    uint8_t field[8];
+
+    kv_put_u64le(field, kv_hash64(whole.data, whole.len));
+    return kv_hash64_seed(field, sizeof field, COMMAND_TXN_DECIDE);
 }
 
 uint8_t *part_member_put(uint8_t *p, const struct part_member *m)

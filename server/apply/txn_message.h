@@ -11,7 +11,7 @@
  *   id       u16 first group, u64 its term, u64 number         all but txn.read
  *   hash     u64 hash of the whole transaction                 DECIDE
  *   age      u64; lower is older                               PREPARE, DECIDE
- *   rev      u64                                               END, read
+ *   rev      u64; in DECIDE, part_hash_as_wide() or 0          END, read, DECIDE
  *   flags    u8                                                PREPARE, DECIDE
  *   list     u8 1: then, 2: else, 0: none                      END, read, decision
  *   sums     twice u8 code, u32 bytes, u32 items               DECIDE
@@ -86,6 +86,7 @@ enum vote_word {
     VOTE_VOID,    /* PREPARE, DECIDE, ask: the attempt will never commit. */
     VOTE_GONE,    /* END: no such part is prepared. */
     VOTE_CHANGED, /* read: a key may have changed since `rev`. */
+    VOTE_MOVED,   /* PREPARE, DECIDE, read: the group does not own one of the slots. */
     VOTE_WORDS_COUNT,
 };
 
@@ -110,6 +111,12 @@ KV_MUST_CHECK bool part_decode(struct kv_bytes bytes, struct part *out);
 struct part part_of(struct kv_bytes bytes);
 /* Returns the encoded `hash` field of an encoded part. */
 struct kv_bytes part_hash_bytes(struct kv_bytes bytes);
+
+/* A move of slots can turn the retry of a TXN_WIDE into a TXN_DECIDE, or the reverse.
+ * These return the hash that apply_receipt_begin() stores for the transaction `whole`
+ * in each form. A DECIDE lacks the other groups' items, so it carries the first one. */
+uint64_t part_hash_as_wide(struct kv_bytes whole);
+uint64_t part_hash_as_decide(struct kv_bytes whole);
 
 uint8_t *part_member_put(uint8_t *p, const struct part_member *m);
 /* Removes the first member from *io. Returns false if there is none. */

@@ -7,7 +7,9 @@
  *
  * txn.ask is a linearizable read, so a deposed leader never answers it. Such a leader
  * could report an attempt as void that its successor is about to commit. The full rule
- * is txn_rule_is_void(). */
+ * is txn_rule_is_void(). A retired group is not asked. It had neither slots nor
+ * decisions left, so each of its attempts is void or has an END in the participant's
+ * log, before any abort that is proposed now. */
 #include "common/base/step_size.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
@@ -42,6 +44,56 @@ static void unreadable(struct group *g, struct request *req, int rc)
                 "take over, try again",
                 g->id, g->node->config.id);
     group_state_damaged(g);
+}
+
+/* ---- moved slots ---- */
+
+/* True if the cluster reshards and the group lacks a slot that req->txn names. */
+static bool lacks_slot(const struct group *g, const struct request *req)
+{
+    struct txn_reader r;
+    uint16_t slot;
+
+    if (g->node->map.last_group == 0 || req->txn.len == 0) {
+        return false;
+    }
+    txn_reader_init(&r, req->txn);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++) {
+            (void)txn_next_item(&r, list, &slot);
+            if (!apply_owns(&g->apply, slot)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Disposes of a request that names a slot which the group does not own. */
+static void turn_away(struct group *g, struct request *req)
+{
+    if (req->is_part && g->node->map.last_group != 0) {
+        group_cross_reply(g, req, VOTE_MOVED);
+        return;
+    }
+    if (req->is_wide) {
+        coordinator_classify(g->node, req);
+    }
+    group_reroute(g, req, true);
+}
+
+/* Validates a kv.txn, whose slots may have moved since it arrived. */
+static bool whole_request(struct group *g, struct request *req)
+{
+    if (g->node->map.last_group == 0 || !req->is_wide) {
+        return true;
+    }
+    coordinator_classify(g->node, req);
+    if (!req->is_cross && lacks_slot(g, req)) {
+        group_reroute(g, req, true);
+        return false;
+    }
+    return true;
 }
 
 /* ---- txn.ask ---- */
@@ -120,7 +172,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
 
     for (uint32_t i = 0; rc == 0 && i < claims.count; i++) {
         if (!apply_owns(&g->apply, claims.items[i].slot)) {
-            group_reroute(g, req, true);
+            turn_away(g, req);
             return;
         }
     }
@@ -191,6 +243,9 @@ bool group_cross_request(struct group *g, struct request *req)
     const struct node *n = g->node;
     struct part p;
 
+    if (req->rpc.method == RPC_KV_TXN) {
+        return whole_request(g, req);
+    }
     if (n->map.level < LEVEL_CROSS) {
         reply_error(req, KV_ENOLEADER,
                     "this node has not learned the cluster's feature level yet");
@@ -203,6 +258,10 @@ bool group_cross_request(struct group *g, struct request *req)
     }
     req->txn = p.txn;
     req->slot = p.txn.len > 0 ? txn_first_slot(p.txn) : 0;
+    if (lacks_slot(g, req)) {
+        group_cross_reply(g, req, VOTE_MOVED);
+        return false;
+    }
     if (KV_BUG(n->config, K101) && req->rpc.method == RPC_TXN_PREPARE &&
         !group_has_locks(g) && group_applied(g) == g->last.index) {
         vote_early(g, req, &p);
@@ -221,6 +280,11 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
     struct part p = part_of(req->rpc.value);
     struct prepared *held = txn_locks_find(&g->apply.locks, &p.id);
 
+    /* Apply reports a locked key with the same code. That request is rerouted. */
+    if (code == KV_ENOTFOUND && lacks_slot(g, req)) {
+        group_cross_reply(g, req, VOTE_MOVED);
+        return true;
+    }
     if (req->rpc.method == RPC_TXN_END) {
         (void)KV_FAILPOINT(txn_ended);
     } else if (req->rpc.method == RPC_TXN_DECIDE) {
@@ -236,9 +300,9 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
             "changed, try again",
             g->id);
         return true;
-        /* Time spent waiting for locks counts, since the attempt may have been aborted
-     * meanwhile. */
     } else if (held != NULL) {
+        /* Time spent waiting for locks counts, since the attempt may have been aborted
+         * meanwhile. */
         held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_LOCK_WAIT_MS;
         (void)KV_FAILPOINT(txn_voted);
     }
@@ -326,6 +390,10 @@ static void parts_recover(struct group *g)
             continue;
         }
         p->ask_ms = g->now_ms + COORDINATOR_LOCK_WAIT_MS;
+        if (map_group_is_retired(&g->node->map, p->part.id.group) &&
+            !KV_BUG(g->node->config, K72)) {
+            p->is_void = true;
+        }
         if (p->is_void) { /* The abort is proposed again if it is rejected or lost. */
             (void)(group_propose(
                        g, &(struct command){.kind = COMMAND_TXN_END,

@@ -154,7 +154,7 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
     s->holds = reply->succeeded;
     if (x->phase == CROSS_PREPARE) {
         s->has_vote = s->vote.word == VOTE_DONE || s->vote.word == VOTE_FENCED;
-        s->is_sent = s->vote.word != VOTE_LOCKED;
+        s->is_sent = s->vote.word != VOTE_LOCKED && s->vote.word != VOTE_MOVED;
         s->member.rev = reply->rev;
     } else if (x->phase == CROSS_DECIDE) {
         x->succeeded = reply->succeeded;
@@ -279,7 +279,12 @@ static void refuse(struct cross *x)
     const struct share *s = x->failed;
     struct request *req = request_take(x);
 
-    if (s == NULL) {
+    if (s == NULL && x->first != NULL && x->first->vote.word == VOTE_MOVED) {
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: the deadline passed while a slot of the transaction was "
+                    "moving between groups; nothing was changed; see kvctl moves",
+                    x->first->member.group);
+    } else if (s == NULL) {
         reply_error(
             req, KV_ETIMEOUT,
             "group %u: the deadline passed while other transactions held the keys; "
@@ -352,7 +357,8 @@ static void try_begin(struct cross *x)
         refuse(x);
         return;
     }
-    if (g == NULL || !group_is_leader(g)) {
+    if (g == NULL || !group_is_leader(g) || cross_is_outdated(x)) {
+        coordinator_classify(n, x->req);
         router_submit(n, request_take(x));
         cross_free(x);
         return;
@@ -433,6 +439,9 @@ static void decision_send(struct cross *x)
                      .age = x->age,
                      .txn = x->shares[0].txn};
 
+    if (x->node->map.last_group != 0 && !KV_BUG(x->node->config, K70)) {
+        p.rev = part_hash_as_wide(whole);
+    }
     for (uint32_t i = 1; i < x->shares_count; i++) {
         const struct share *s = &x->shares[i];
 
@@ -517,6 +526,22 @@ static void on_ends(struct cross *x)
     cross_free(x);
 }
 
+/* A group gives up slots only while it has no prepared part, so a retired participant
+ * has applied its END. The reply with its results is lost. */
+static void shares_end_retired(struct cross *x)
+{
+    const struct node *n = x->node;
+
+    for (uint32_t i = 1; n->map.last_group != 0 && i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+
+        if (!s->has_ended && map_group_is_retired(&n->map, s->member.group) &&
+            !KV_BUG(n->config, K73)) {
+            s->has_ended = x->is_lost = true;
+        }
+    }
+}
+
 static struct share *share_find_unended(struct cross *x)
 {
     for (uint32_t i = 0; i < x->shares_count; i++) {
@@ -530,10 +555,12 @@ static struct share *share_find_unended(struct cross *x)
 /* Sends txn.end to the participants that have not acknowledged it. */
 static void ends_send(struct cross *x)
 {
-    const struct share *unended = share_find_unended(x);
+    const struct share *unended;
     struct node *n = x->node;
     struct group *g = node_group(n, x->id.group);
 
+    shares_end_retired(x);
+    unended = share_find_unended(x);
     if (unended == NULL) {
         on_ends(x);
         return;
@@ -616,10 +643,21 @@ static void on_decision(struct cross *x)
     ends_send(x);
 }
 
+static struct share *share_find_moved(struct cross *x)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (x->shares[i].vote.word == VOTE_MOVED) {
+            return &x->shares[i];
+        }
+    }
+    return NULL;
+}
+
 static void step(struct cross *x)
 {
-    if (x->failed != NULL && x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT) {
-        try_again(x, NULL);
+    if (x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT &&
+        (x->failed != NULL || share_find_moved(x) != NULL)) {
+        try_again(x, share_find_moved(x));
         return;
     }
     switch (x->phase) {

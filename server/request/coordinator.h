@@ -19,6 +19,12 @@
  * A read-only transaction is atomic if no group changed or locked its keys between the
  * two rounds. After three failed attempts it takes locks.
  *
+ * Slots may move between groups (move_rule.h), but never out of a group with a prepared
+ * part. A group that lacks a slot votes VOTE_MOVED, and the attempt is aborted. The
+ * coordinator retries until the map routes a key differently, and then submits the
+ * request again. It may then need only one group. The receipt moves with the slot of
+ * the first key.
+ *
  * Threads: loop thread.
  *
  * Source: minitransactions of Sinfonia, SOSP 2007; wait-die, TODS 1978. */
@@ -39,6 +45,9 @@ enum {
 /* Validates and encodes a new kv.txn or kv.add, and sets its routing fields. Returns
  * false if it has completed `req` with an error. */
 bool coordinator_request(struct node *n, struct request *req);
+/* Sets is_cross of a request with is_wide from the current map. A transaction that
+ * compares a lock also gets is_write if it spans groups. */
+void coordinator_classify(const struct node *n, struct request *req);
 /* Executes and completes a request with is_cross, at the leader of its group. */
 void coordinator_submit(struct node *n, struct request *req);
 /* Completes a transaction that reads or replaces too much data with KV_ETOOLARGE. */

@@ -23,6 +23,11 @@ struct share {
     struct rpc_at at;
 };
 
+/* Where a compare or an operation was routed when the transaction was split. */
+struct cross_route {
+    uint16_t slot, group;
+};
+
 enum cross_phase {
     CROSS_BEGIN,
     CROSS_COMPARE, /* Read-only: the first round. */
@@ -61,6 +66,8 @@ struct cross {
     char text[KV_ERROR_TEXT_MAX + 1]; /* The error text of `failed`. */
     struct share *failed;             /* The share whose error is reported, or NULL. */
 
+    struct cross_route *routes; /* One per item, in the request's arena. */
+    uint32_t routes_count;
     uint32_t shares_count;
     struct share shares[]; /* [0] is the coordinator's group. */
 };
@@ -69,6 +76,8 @@ struct cross {
 
 /* Splits a request's items by group. Returns NULL if memory runs out. */
 struct cross *cross_split(struct node *n, struct request *req);
+/* Returns true if the map routes an item of x->req to another group than `x` does. */
+bool cross_is_outdated(const struct cross *x);
 /* Copies a share's results for the branch that x->succeeded selects. */
 void cross_results_take(struct share *s, const struct rpc_reply *reply);
 /* Completes x->req with the combined results. */

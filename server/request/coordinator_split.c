@@ -68,11 +68,17 @@ static uint32_t groups_of(const struct node *n, struct kv_bytes body,
     return count;
 }
 
+static bool spans_groups(const struct node *n, struct kv_bytes body)
+{
+    uint16_t groups[PART_MEMBERS_MAX];
+
+    return groups_of(n, body, groups, 2) > 1;
+}
+
 /* Validates a multi-slot transaction. Returns false if it has completed `req`. */
 static bool wide_request(const struct node *n, struct request *req,
                          const struct txn_shape *s)
 {
-    uint16_t groups[PART_MEMBERS_MAX];
     char quoted[TEXT_QUOTE_BYTES];
 
     if (req->rpc.options.one_slot) {
@@ -95,7 +101,7 @@ static bool wide_request(const struct node *n, struct request *req,
             req->txn.len, PART_TXN_BYTES_MAX);
     } else {
         req->is_wide = true;
-        req->is_cross = groups_of(n, req->txn, groups, 2) > 1;
+        req->is_cross = spans_groups(n, req->txn);
         return true;
     }
     return false;
@@ -140,6 +146,19 @@ bool coordinator_request(struct node *n, struct request *req)
     return true;
 }
 
+void coordinator_classify(const struct node *n, struct request *req)
+{
+    struct rpc_txn_compare compare;
+    struct txn_reader r;
+
+    req->is_cross = spans_groups(n, req->txn);
+    for (uint32_t left = txn_reader_at(&r, req->txn, RPC_TXN_COMPARES);
+         left > 0 && req->is_cross && !req->is_write; left--) {
+        txn_next_compare(&r, &compare);
+        req->is_write = compare.what == RPC_TXN_LOCK; /* See only_reads(). */
+    }
+}
+
 void coordinator_refuse_too_large(struct request *req)
 {
     reply_error(req, KV_ETOOLARGE,
@@ -150,9 +169,10 @@ void coordinator_refuse_too_large(struct request *req)
 
 /* ---- shares ---- */
 
-/* Encodes a share's body at `p`, which must be large enough. Returns the body's end. */
+/* Encodes a share's body at `p`, which must be large enough, and stores the routes of
+ * its items. Returns the body's end. */
 static uint8_t *share_write(struct share *s, const struct node *n,
-                            struct kv_bytes whole, uint8_t *p)
+                            struct kv_bytes whole, struct cross_route *route, uint8_t *p)
 {
     uint8_t *counts = p;
     struct txn_reader r;
@@ -161,11 +181,12 @@ static uint8_t *share_write(struct share *s, const struct node *n,
     p += TXN_HEAD_BYTES;
     txn_reader_init(&r, whole);
     for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
-        for (uint32_t i = 0; i < r.counts[list]; i++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++, route++) {
             uint16_t slot;
             struct kv_bytes item = txn_next_item(&r, list, &slot);
 
             if (n->map.slots[slot] == s->member.group) {
+                *route = (struct cross_route){slot, s->member.group};
                 p = fields_put_bytes(p, item);
                 counts[list]++;
                 s->member.lists |= (uint8_t)(1u << list);
@@ -181,11 +202,14 @@ struct cross *cross_split(struct node *n, struct request *req)
     uint16_t groups[PART_MEMBERS_MAX];
     uint32_t count = groups_of(n, req->txn, groups, PART_MEMBERS_MAX);
     uint32_t results = KV_MAX(req->txn.data[RPC_TXN_THEN], req->txn.data[RPC_TXN_ELSE]);
+    uint32_t items = (uint32_t)req->txn.data[RPC_TXN_COMPARES] +
+                     req->txn.data[RPC_TXN_THEN] + req->txn.data[RPC_TXN_ELSE];
+    struct cross_route *routes = arena_alloc(&req->arena, items * sizeof *routes);
     uint8_t *p =
         arena_alloc(&req->arena, req->txn.len + (size_t)count * TXN_HEAD_BYTES);
     struct rpc_txn_result *space =
         arena_alloc(&req->arena, (results + 1) * sizeof *space);
-    struct cross *x = p == NULL || space == NULL
+    struct cross *x = routes == NULL || p == NULL || space == NULL
                           ? NULL
                           : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
 
@@ -194,12 +218,26 @@ struct cross *cross_split(struct node *n, struct request *req)
     }
     x->req = req;
     x->results = space;
+    x->routes = routes;
+    x->routes_count = items;
     x->shares_count = count;
     for (uint32_t i = 0; i < count; i++) {
         x->shares[i].member.group = groups[i];
-        p = share_write(&x->shares[i], n, req->txn, p);
+        p = share_write(&x->shares[i], n, req->txn, routes, p);
     }
     return x;
+}
+
+bool cross_is_outdated(const struct cross *x)
+{
+    const struct map *map = &x->node->map;
+
+    for (uint32_t i = 0; map->last_group != 0 && i < x->routes_count; i++) {
+        if (map->slots[x->routes[i].slot] != x->routes[i].group) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- results ---- */
@@ -246,11 +284,13 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
     struct txn_reader r;
     uint32_t count =
         txn_reader_at(&r, x->req->txn, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE);
+    const struct cross_route *routes =
+        x->routes + r.counts[RPC_TXN_COMPARES] + (x->succeeded ? 0 : r.counts[RPC_TXN_THEN]);
     uint32_t taken = 0;
 
     for (uint32_t i = 0; i < count; i++) {
         txn_next_op(&r, &op);
-        if (x->node->map.slots[slot_of(op.key)] != s->member.group) {
+        if (routes[i].group != s->member.group) {
             continue;
         }
         if (taken == reply->results.count) {
@@ -268,7 +308,6 @@ void cross_answer(struct cross *x)
     struct rpc_at *ats = arena_alloc(&req->arena, x->shares_count * sizeof *ats);
     struct rpc_txn_more more = {ats, x->shares_count, x->tries, x->waited_ms, {0}};
     struct reply_result reply = {
-        .at = x->shares[0].at,
         .succeeded = x->succeeded,
         .rev = x->rev,
         .results = x->results,
@@ -288,7 +327,9 @@ void cross_answer(struct cross *x)
     }
     for (uint32_t i = 0; i < x->shares_count; i++) {
         ats[i] = x->shares[i].at;
+        ats[i].version = 0; /* Only nodes use it. */
     }
+    reply.at = ats[0];
     reply.at.repeated = x->is_repeated;
     reply.at.replicas = x->replicas;
     reply_result(req, &reply);
