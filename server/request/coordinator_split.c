@@ -172,7 +172,8 @@ void coordinator_refuse_too_large(struct request *req)
 /* Encodes a share's body at `p`, which must be large enough, and stores the routes of
  * its items. Returns the body's end. */
 static uint8_t *share_write(struct share *s, const struct node *n,
-                            struct kv_bytes whole, struct cross_route *route, uint8_t *p)
+                            struct kv_bytes whole, struct cross_route *route,
+                            uint8_t *p)
 {
     uint8_t *counts = p;
     struct txn_reader r;
@@ -284,8 +285,8 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
     struct txn_reader r;
     uint32_t count =
         txn_reader_at(&r, x->req->txn, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE);
-    const struct cross_route *routes =
-        x->routes + r.counts[RPC_TXN_COMPARES] + (x->succeeded ? 0 : r.counts[RPC_TXN_THEN]);
+    const struct cross_route *routes = x->routes + r.counts[RPC_TXN_COMPARES] +
+                                       (x->succeeded ? 0 : r.counts[RPC_TXN_THEN]);
     uint32_t taken = 0;
 
     for (uint32_t i = 0; i < count; i++) {

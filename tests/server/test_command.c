@@ -4,10 +4,13 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/hash.h"
 #include "common/base/prng.h"
+#include "server/apply/apply_receipt.h"
 #include "server/apply/command.h"
 #include "server/apply/txn_message.h"
 #include "server/apply/effect.h"
+#include "server/apply/move_step.h"
 #include "tests/lib/machine.h"
 
 static uint8_t slots[COMMAND_SLOTS_BYTES];
@@ -110,6 +113,8 @@ static void assert_same(const struct command *a, const struct command *b)
     assert_true(kv_bytes_equal(a->owner, b->owner));
     assert_true(kv_bytes_equal(a->effects, b->effects));
     assert_true(kv_bytes_equal(a->slots, b->slots));
+    assert_true(kv_bytes_equal(a->step, b->step));
+    assert_true(a->other_hash == b->other_hash);
     assert_true(a->session.session == b->session.session &&
                 a->session.seq == b->session.seq && a->session.ack == b->session.ack &&
                 a->session.stamp_ms == b->session.stamp_ms);
@@ -427,6 +432,28 @@ static const struct {
 #undef KIND
 };
 
+/* A valid step for a MOVE_* kind; otherwise empty. */
+static struct kv_bytes step_of_kind(enum command_kind kind, struct arena *arena)
+{
+    struct move_step step = {.move = 5, .peer = 2, .attempt = 1, .number = 1};
+    struct kv_bytes out = {0};
+    struct buf b;
+
+    if (kind < COMMAND_MOVE_BEGIN || kind > COMMAND_MOVE_ADOPT) {
+        return out;
+    }
+    step.verb = (enum move_verb)(kind - COMMAND_MOVE_BEGIN);
+    if (step.verb != MOVE_IMPORT && step.verb != MOVE_ABORT &&
+        step.verb != MOVE_PURGE) {
+        step.data = kv_bytes(slots, sizeof slots);
+    }
+    buf_init(&b, MOVE_STEP_BYTES_MAX);
+    move_step_encode(&b, &step);
+    assert_int_equal(arena_copy(arena, buf_bytes(&b), &out), 0);
+    buf_close(&b);
+    return out;
+}
+
 /* A command of any kind for the key "k", whose value is 1 at `rev`. Each kind takes the
  * fields that it has. */
 static struct command command_of_kind(enum command_kind kind, uint64_t rev,
@@ -461,7 +488,70 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     if (kind == COMMAND_TXN_FORGET) {
         c.value = kv_bytes(c.part.data, PART_ID_BYTES);
     }
+    c.step = step_of_kind(kind, arena);
     return c;
+}
+
+static struct command round_trip(struct command c, uint8_t *room)
+{
+    struct command back;
+
+    command_encode(&c, room);
+    assert_int_equal(command_decode(kv_bytes(room, command_bytes(&c)), &back), 0);
+    return back;
+}
+
+static uint64_t receipt_hash(struct machine *m, const struct command *c)
+{
+    struct apply_result result = {0};
+    struct apply_receipt receipt;
+
+    assert_int_equal(apply_receipt_begin(&m->apply, c, 0, NULL, &receipt, &result), 0);
+    return receipt.hash;
+}
+
+static void each_form_of_a_transaction_has_the_hash_of_the_other(void **state)
+{
+    struct machine *m = machine_new();
+    struct command wide = command_of_kind(COMMAND_TXN_WIDE, 0, &m->keep), decide;
+    struct part part = {.hash = kv_hash64(wide.txn.data, wide.txn.len),
+                        .rev = part_hash_as_wide(wide.txn),
+                        .txn = wide.txn};
+    uint8_t room[3][256];
+
+    (void)state;
+    assert_int_equal(round_trip(wide, room[0]).other_hash, 0); /* It has no receipt. */
+    wide.session.session = 1;
+    decide = wide;
+    decide.kind = COMMAND_TXN_DECIDE;
+    decide.part = part_encode(&part, room[2]);
+    wide = round_trip(wide, room[0]);
+    decide = round_trip(decide, room[1]);
+    assert_int_equal(wide.other_hash, receipt_hash(m, &decide));
+    assert_int_equal(decide.other_hash, receipt_hash(m, &wide));
+    machine_free(m);
+}
+
+static void a_step_must_be_whole_and_match_its_kind(void **state)
+{
+    struct machine *m = machine_new();
+    uint8_t out[4096] = {0};
+
+    (void)state;
+    for (enum move_verb verb = MOVE_BEGIN; verb <= MOVE_ADOPT; verb++) {
+        struct command back, c = {.kind = move_step_kind(verb)};
+        size_t len;
+
+        c.step = step_of_kind(c.kind, &m->keep);
+        back = round_trip(c, out);
+        assert_same(&c, &back);
+        len = command_bytes(&c);
+        assert_int_equal(command_decode(kv_bytes(out, len - 1), &back), KV_ECORRUPT);
+        assert_int_equal(command_decode(kv_bytes(out, len + 1), &back), KV_ECORRUPT);
+        out[1] = verb == MOVE_BEGIN ? COMMAND_MOVE_RELEASE : COMMAND_MOVE_BEGIN;
+        assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_ECORRUPT);
+    }
+    machine_free(m);
 }
 
 static uint64_t rev_of(struct machine *m, const char *key)
@@ -543,6 +633,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_session_and_an_idempotency_key_exclude_each_other),
         cmocka_unit_test(a_map_must_move_the_epoch_up),
         cmocka_unit_test(random_bytes_never_reach_outside),
+        cmocka_unit_test(each_form_of_a_transaction_has_the_hash_of_the_other),
+        cmocka_unit_test(a_step_must_be_whole_and_match_its_kind),
         cmocka_unit_test(every_kind_is_encoded_decoded_and_applied),
         cmocka_unit_test(a_kind_may_be_proposed_from_its_level_on),
     };
