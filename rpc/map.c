@@ -128,6 +128,9 @@ static const char *map_check(const struct map *m)
     if (m->copies > KV_REPLICAS_MAX || (m->copies == 0) != (m->level < LEVEL_NODES)) {
         return "copies out of range";
     }
+    if (m->last_group != 0 && m->level > LEVEL_FIRST && m->level < LEVEL_RESHARD) {
+        return "resharding needs a higher level"; /* Clients' maps have no level. */
+    }
     if (m->copies_min > (m->level >= LEVEL_AUTO_REPLICAS ? m->copies : 0)) {
         return "copies_min out of range";
     }
@@ -147,7 +150,7 @@ static const char *map_check(const struct map *m)
             return why;
         }
     }
-    return NULL;
+    return map_sharding_check(m);
 }
 
 int map_validate(const struct map *m, const char **out_why)
@@ -168,6 +171,9 @@ int map_derive_slots(struct map *m, struct arena *scratch)
     if (ids == NULL) {
         return KV_ENOMEM;
     }
+    if (m->job != MAP_JOB_NONE) {
+        return 0;
+    }
     for (uint32_t i = 0; i < m->groups_count; i++) {
         if (m->groups[i].id != MAP_GROUP_META) {
             ids[count++] = m->groups[i].id;
@@ -180,11 +186,12 @@ int map_derive_slots(struct map *m, struct arena *scratch)
 
 uint32_t map_format_of(uint32_t level)
 {
-    return level >= LEVEL_AUTO_REPLICAS ? MAP_FORMAT_AUTO_REPLICAS
-           : level >= LEVEL_NOTES       ? MAP_FORMAT_NOTES
-           : level >= LEVEL_NODES       ? MAP_FORMAT_NODES
-           : level >= LEVEL_MEMBERS     ? MAP_FORMAT_MEMBERS
-                                        : MAP_FORMAT;
+    return level >= LEVEL_RESHARD         ? MAP_FORMAT_RESHARD
+           : level >= LEVEL_AUTO_REPLICAS ? MAP_FORMAT_AUTO_REPLICAS
+           : level >= LEVEL_NOTES         ? MAP_FORMAT_NOTES
+           : level >= LEVEL_NODES         ? MAP_FORMAT_NODES
+           : level >= LEVEL_MEMBERS       ? MAP_FORMAT_MEMBERS
+                                          : MAP_FORMAT;
 }
 
 /* Clients are not sent to a node that has not come yet, unless a group names it. */
@@ -300,12 +307,13 @@ void map_encode(struct buf *b, const struct map *m)
 {
     uint32_t format = map_format_of(m->level);
 
-    pack_map(b, MAP_FIELDS_COUNT + (format >= MAP_FORMAT_AUTO_REPLICAS
-                                        ? 8 + MAP_NOTES_COUNT
-                                    : format >= MAP_FORMAT_NOTES   ? 7 + MAP_NOTES_COUNT
-                                    : format >= MAP_FORMAT_NODES   ? 6
-                                    : format >= MAP_FORMAT_MEMBERS ? 2
-                                                                   : 0));
+    pack_map(b, MAP_FIELDS_COUNT +
+                    (format >= MAP_FORMAT_AUTO_REPLICAS
+                         ? 8 + MAP_NOTES_COUNT + (format >= MAP_FORMAT_RESHARD)
+                     : format >= MAP_FORMAT_NOTES   ? 7 + MAP_NOTES_COUNT
+                     : format >= MAP_FORMAT_NODES   ? 6
+                     : format >= MAP_FORMAT_MEMBERS ? 2
+                                                    : 0));
     encode_fields(b, m, format);
     if (format >= MAP_FORMAT_MEMBERS) {
         pack_str(b, "level");
@@ -334,6 +342,10 @@ void map_encode(struct buf *b, const struct map *m)
     if (format >= MAP_FORMAT_AUTO_REPLICAS) {
         pack_str(b, "copies_min");
         pack_uint(b, m->copies_min);
+    }
+    if (format >= MAP_FORMAT_RESHARD) {
+        pack_str(b, "sharding");
+        map_sharding_encode(b, m);
     }
 }
 

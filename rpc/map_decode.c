@@ -192,41 +192,44 @@ static bool decode_cluster(const msgpack_object *o, struct map *m)
     return unpack_bytes(o, &text) && text_parse_hex64(text, &m->cluster);
 }
 
-/* 0, when there is no "v" or one that is no number. */
-static uint32_t format_of(const msgpack_object *o)
+/* Returns NULL if `o` has no such key. */
+static const msgpack_object *value_of(const msgpack_object *o, const char *key)
 {
-    uint32_t format = 0;
-
     for (uint32_t i = 0; o->type == MSGPACK_OBJECT_MAP && i < o->via.map.size; i++) {
         struct kv_bytes name;
 
         if (unpack_bytes(&o->via.map.ptr[i].key, &name) &&
-            kv_bytes_equal(kv_bytes_str("v"), name) &&
-            !unpack_u32(&o->via.map.ptr[i].val, UINT32_MAX, &format)) {
-            return 0;
+            kv_bytes_equal(kv_bytes_str(key), name)) {
+            return &o->via.map.ptr[i].val;
         }
     }
-    return format;
+    return NULL;
+}
+
+/* 0, when there is no "v" or one that is no number. */
+static uint32_t format_of(const msgpack_object *o)
+{
+    const msgpack_object *v = value_of(o, "v");
+    uint32_t format = 0;
+
+    return v != NULL && unpack_u32(v, UINT32_MAX, &format) ? format : 0;
 }
 
 static int decode_map(const msgpack_object *o, bool extra, struct map *m)
 {
     static const char *const names[] = {
-        "v",      "cluster", "epoch",  "vnodes",  "nodes",     "groups",
-        "level",  "next",    "copies", "w",       "heal",      "last_node",
-        "closed", "backup",  "drill",  "restore", "copies_min"};
+        "v",      "cluster", "epoch",  "vnodes",  "nodes",      "groups",
+        "level",  "next",    "copies", "w",       "heal",       "last_node",
+        "closed", "backup",  "drill",  "restore", "copies_min", "sharding"};
     uint32_t *const numbers[] = {&m->level, &m->next,    &m->copies,
                                  &m->w,     &m->heal_ms, &m->last_node};
     uint32_t format = format_of(o);
-    uint32_t count = format == MAP_FORMAT           ? 6
-                     : format == MAP_FORMAT_MEMBERS ? 8
-                     : format == MAP_FORMAT_NODES   ? 12
-                     : format == MAP_FORMAT_NOTES   ? 16
-                                                    : 17;
+    static const uint8_t counts[] = {0, 6, 8, 12, 16, 17, 18}; /* By format. */
+    uint32_t count = counts[KV_MIN(format, (uint32_t)MAP_FORMAT_RESHARD)];
     uint32_t seen = 0;
     bool ok = format != 0;
 
-    if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_AUTO_REPLICAS)) {
+    if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_RESHARD)) {
         return KV_EFORMAT;
     }
     for (uint32_t i = 0; ok && i < o->via.map.size; i++) {
@@ -238,6 +241,7 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
         }
         switch (field) {
         case 0:
+        case 17: /* It is decoded after the groups. */
             break;
         case 1:
             ok = decode_cluster(value, m);
@@ -278,6 +282,7 @@ static int decode_bytes(struct kv_bytes bytes, bool extra, struct arena *scratch
 {
     struct scan_limits limits = scan_limits_response;
     struct rpc_decoder decoder;
+    const msgpack_object *sharding;
     msgpack_object o;
     int rc;
 
@@ -293,6 +298,10 @@ static int decode_bytes(struct kv_bytes bytes, bool extra, struct arena *scratch
     rc = unpack_message(&decoder, bytes, &o);
     if (rc == 0) {
         rc = decode_map(&o, extra, out);
+    }
+    sharding = rc == 0 ? value_of(&o, "sharding") : NULL;
+    if (sharding != NULL && !map_sharding_decode(sharding, out)) {
+        rc = KV_EPROTO;
     }
     rpc_decoder_close(&decoder);
     if (rc != 0) {

@@ -51,6 +51,8 @@ struct state {
     struct arena scratch;        /* Rows from the store, for the length of one call. */
     struct state_observer observer; /* changing NULL: nobody looks. */
     bool observes_before;           /* It sees what is replaced. */
+    state_tracker *tracker;         /* NULL: none. */
+    void *tracker_ctx;
     struct store_look looks[STATE_LOOKS];
     uint32_t look_next; /* The one to be replaced. */
 };
@@ -318,12 +320,21 @@ void state_observe_before(struct state *st, bool on)
     st->observes_before = on;
 }
 
+void state_track(struct state *st, state_tracker *changed, void *ctx)
+{
+    st->tracker = changed;
+    st->tracker_ctx = ctx;
+}
+
 static void observe(struct state *st, const struct old_row *old,
                     const struct row *after)
 {
     if (is_observed(st, after->kind)) {
         st->observer.changing(st->observer.ctx, old->row.kind != 0 ? &old->row : NULL,
                               after);
+    }
+    if (st->tracker != NULL) {
+        st->tracker(st->tracker_ctx, after->kind, after->key);
     }
 }
 
@@ -534,12 +545,11 @@ static int merge_begin(struct merge *m, struct kv_bytes begin)
     return merge_fetch(m, begin, step_size(STATE_BATCH_FIRST));
 }
 
-int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,
-                struct kv_bytes end, uint32_t rows_max, size_t bytes_max,
-                struct arena *arena, struct row **out_rows, uint32_t *out_count,
-                bool *out_more)
+static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
+                      size_t bytes_max, struct arena *arena, struct row **out_rows,
+                      uint32_t *out_count, bool *out_more)
 {
-    struct merge m = {.st = st, .kind = kind, .end = end};
+    struct state *st = m.st;
     struct range_out o = {.arena = arena, .rows_max = rows_max};
     bool more = false;
     int rc;
@@ -552,7 +562,10 @@ int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,
         const struct row *r;
         size_t mean = o.count == 0 ? 0 : o.bytes / o.count;
 
-        rc = merge_refill(&m, bytes_max > o.bytes ? bytes_max - o.bytes : 0, mean);
+        rc =
+            m.keys_only
+                ? merge_refill(&m, rows_max - o.count, 0)
+                : merge_refill(&m, bytes_max > o.bytes ? bytes_max - o.bytes : 0, mean);
         r = rc == 0 ? merge_next(&m) : NULL;
         if (r == NULL) {
             break;
@@ -564,7 +577,8 @@ int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,
             more = true;
             break;
         }
-        rc = range_add(&o, r);
+        rc = range_add(&o,
+                       m.keys_only ? &(struct row){.kind = m.kind, .key = r->key} : r);
     }
     arena_reset(&st->scratch);
     if (rc == 0) {
@@ -573,6 +587,24 @@ int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,
         *out_more = more;
     }
     return rc;
+}
+
+int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,
+                struct kv_bytes end, uint32_t rows_max, size_t bytes_max,
+                struct arena *arena, struct row **out_rows, uint32_t *out_count,
+                bool *out_more)
+{
+    return range_read((struct merge){.st = st, .kind = kind, .end = end}, begin,
+                      rows_max, bytes_max, arena, out_rows, out_count, out_more);
+}
+
+int state_keys(struct state *st, uint8_t kind, struct kv_bytes begin,
+               struct kv_bytes end, uint32_t rows_max, struct arena *arena,
+               struct row **out_rows, uint32_t *out_count, bool *out_more)
+{
+    return range_read(
+        (struct merge){.st = st, .kind = kind, .end = end, .keys_only = true}, begin,
+        rows_max, SIZE_MAX, arena, out_rows, out_count, out_more);
 }
 
 int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,

@@ -278,6 +278,7 @@ enum peer_move_wait {
     PEER_MOVE_WAIT_GROUP, /* Group `culprit` does not reply. */
     PEER_MOVE_WAIT_SPACE, /* The leader of group `culprit` has a full disk. */
     PEER_MOVE_WAIT_PAUSE, /* Writes or transactions did not drain during the pause. */
+    PEER_MOVE_WAIT_PURGE, /* Group `culprit` is purging the rows of an earlier copy. */
     PEER_MOVE_WAITS_COUNT,
 };
 

@@ -9,17 +9,33 @@
 enum {
     STATUS_ITEMS = 4,
     GROUP_ITEMS = 8,
+    RESHARD_ITEMS = 2, /* More of each, from LEVEL_RESHARD on. */
+    MOVE_ITEMS = 7,
 };
 
-_Static_assert((1 + GROUP_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX + 1 +
-                       STATUS_ITEMS <=
+_Static_assert((1 + GROUP_ITEMS + RESHARD_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX +
+                       1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS <=
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
+static void move_encode(struct buf *b, const struct peer_status_move *move)
+{
+    pack_array(b, MOVE_ITEMS);
+    pack_uint(b, move->id);
+    pack_uint(b, move->stage);
+    pack_uint(b, move->wait);
+    pack_uint(b, move->culprit);
+    pack_uint(b, move->copied);
+    pack_uint(b, move->age_ms);
+    pack_uint(b, move->still_ms);
+}
+
 void peer_status_encode(struct buf *b, const struct peer_status *status)
 {
+    uint32_t more = status->has_reshard ? RESHARD_ITEMS : 0;
+
     KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
-    pack_array(b, STATUS_ITEMS);
+    pack_array(b, STATUS_ITEMS + more);
     pack_uint(b, status->epoch);
     pack_uint(b, status->missed);
     pack_bool(b, status->is_full);
@@ -27,7 +43,7 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
     for (uint32_t i = 0; i < status->groups_count; i++) {
         const struct peer_status_group *g = &status->groups[i];
 
-        pack_array(b, GROUP_ITEMS);
+        pack_array(b, GROUP_ITEMS + more);
         pack_uint(b, g->group);
         pack_uint(b, g->flags);
         pack_uint(b, g->w);
@@ -39,6 +55,14 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
         for (uint32_t k = 0; k < g->voters_count; k++) {
             pack_uint(b, g->voters[k]);
         }
+        if (status->has_reshard) {
+            pack_uint(b, g->version);
+            pack_uint(b, g->rev);
+        }
+    }
+    if (status->has_reshard) {
+        pack_uint(b, status->stored_epoch);
+        move_encode(b, &status->move);
     }
 }
 
@@ -47,10 +71,25 @@ static bool is_list(const msgpack_object *o, uint32_t most)
     return o->type == MSGPACK_OBJECT_ARRAY && o->via.array.size <= most;
 }
 
-static bool group_decode(const msgpack_object *o, struct peer_status_group *g)
+static bool move_decode(const msgpack_object *o, struct peer_status_move *move)
 {
     const msgpack_object *items = o->via.array.ptr;
-    bool ok = unpack_is_array(o, GROUP_ITEMS) &&
+
+    return unpack_is_array(o, MOVE_ITEMS) &&
+           unpack_uint(&items[0], UINT64_MAX, &move->id) &&
+           unpack_u32(&items[1], PEER_MOVE_STAGES_COUNT - 1, &move->stage) &&
+           unpack_u32(&items[2], PEER_MOVE_WAITS_COUNT - 1, &move->wait) &&
+           unpack_u32(&items[3], UINT32_MAX, &move->culprit) &&
+           unpack_uint(&items[4], UINT64_MAX, &move->copied) &&
+           unpack_u32(&items[5], UINT32_MAX, &move->age_ms) &&
+           unpack_u32(&items[6], UINT32_MAX, &move->still_ms);
+}
+
+static bool group_decode(const msgpack_object *o, bool has_reshard,
+                         struct peer_status_group *g)
+{
+    const msgpack_object *items = o->via.array.ptr;
+    bool ok = unpack_is_array(o, GROUP_ITEMS + (has_reshard ? RESHARD_ITEMS : 0)) &&
               unpack_u32(&items[0], KV_GROUPS_MAX - 1, &g->group) &&
               unpack_u32(&items[1], UINT32_MAX, &g->flags) &&
               unpack_u32(&items[2], RAFT_REPLICAS_MAX, &g->w) &&
@@ -58,7 +97,9 @@ static bool group_decode(const msgpack_object *o, struct peer_status_group *g)
               unpack_uint(&items[4], g->bytes, &g->copied) &&
               unpack_u32(&items[5], UINT32_MAX, &g->age_ms) &&
               unpack_u32(&items[6], UINT32_MAX, &g->still_ms) &&
-              is_list(&items[7], RAFT_REPLICAS_MAX);
+              is_list(&items[7], RAFT_REPLICAS_MAX) &&
+              (!has_reshard || (unpack_uint(&items[8], UINT64_MAX, &g->version) &&
+                                unpack_uint(&items[9], UINT64_MAX, &g->rev)));
 
     g->voters_count = ok ? items[7].via.array.size : 0;
     for (uint32_t i = 0; ok && i < g->voters_count; i++) {
@@ -71,12 +112,17 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
                        struct peer_status *out)
 {
     msgpack_object_array list;
-    int rc = peer_unpack_list(d, body, STATUS_ITEMS, &list);
+    int rc = peer_unpack_list(d, body, STATUS_ITEMS + RESHARD_ITEMS, &list);
 
     if (rc != 0) {
         return rc;
     }
-    if (list.size != STATUS_ITEMS ||
+    *out =
+        (struct peer_status){.has_reshard = list.size == STATUS_ITEMS + RESHARD_ITEMS};
+    if ((out->has_reshard
+             ? !unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
+                   !move_decode(&list.ptr[5], &out->move)
+             : list.size != STATUS_ITEMS) ||
         !unpack_uint(&list.ptr[0], UINT64_MAX, &out->epoch) ||
         !unpack_u32(&list.ptr[1], UINT32_MAX, &out->missed) ||
         !unpack_bool(&list.ptr[2], &out->is_full) ||
@@ -89,7 +135,8 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < out->groups_count; i++) {
-        if (!group_decode(&list.ptr[3].via.array.ptr[i], &out->groups[i])) {
+        if (!group_decode(&list.ptr[3].via.array.ptr[i], out->has_reshard,
+                          &out->groups[i])) {
             return KV_EPROTO;
         }
     }
