@@ -78,7 +78,11 @@ int apply_reload(struct apply *a)
     a->marks_count = 0;
     memset(a->slots, 0, sizeof a->slots);
     arena_reset(&a->scratch);
+    a->move = (struct apply_move){0};
     rc = load_slots(a);
+    if (rc == 0) {
+        rc = apply_move_load(a);
+    }
     if (rc == 0) {
         rc = apply_fence_load(a);
     }
@@ -228,8 +232,8 @@ static int do_map_set(struct apply *a, const struct command *c,
     return rc;
 }
 
-static int put_slots(struct apply *a, uint64_t offset, const uint8_t *slots,
-                     uint64_t rev)
+int apply_slots_put(struct apply *a, uint64_t offset, const uint8_t *slots,
+                    uint64_t rev)
 {
     uint8_t value[8 + COMMAND_SLOTS_BYTES];
     struct row row = {.kind = ROW_OWNED, .rev = rev};
@@ -255,7 +259,7 @@ static int do_own_slots(struct apply *a, const struct command *c,
         out->code = KV_EEXIST; /* An earlier leader was quicker. */
         return 0;
     }
-    rc = put_slots(a, c->rev_offset, c->slots.data, out->rev);
+    rc = apply_slots_put(a, c->rev_offset, c->slots.data, out->rev);
     if (rc == 0) {
         a->has_slots = true;
         memcpy(a->slots, c->slots.data, COMMAND_SLOTS_BYTES);
@@ -276,7 +280,8 @@ static int do_rescue(struct apply *a, const struct command *c, struct apply_resu
     if (!a->has_slots || KV_BUG(*a, K87)) {
         return 0; /* It never gave one: OWN_SLOTS is still to come. */
     }
-    rc = put_slots(a, rev - index, a->slots, rev);
+    rc = apply_slots_put(a, rev - index, a->slots, rev);
+    rc = rc != 0 ? rc : apply_move_rescued(a, rev);
     if (rc == 0) {
         out->rev = rev;
         out->entry_rev = rev;
@@ -377,6 +382,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return do_own_slots(a, c, out);
     case COMMAND_RESCUE:
         return do_rescue(a, c, out);
+    case COMMAND_MOVES:
+        return apply_move(a, c, out);
     case COMMAND_USER_SET:
         return apply_user_set(a, c, out);
     case COMMAND_AUDIT_SEAL:
@@ -414,7 +421,9 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
     struct apply_receipt receipt;
     int rc;
 
-    if (!apply_owns(a, c->slot)) {
+    /* From the first BEGIN on, a range delete needs no slot for its receipt. */
+    if (!apply_owns(a, c->slot) &&
+        !(c->kind == COMMAND_KV_DELRANGE && a->move.has_begun) && !KV_BUG(*a, K68)) {
         out->code = KV_ENOTFOUND;
         return 0;
     }
@@ -465,6 +474,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
     struct raft_config config;
     const struct raft_config *new_config = NULL;
     struct command command;
+    bool has_history;
     int rc = 0;
 
     KV_ASSERT(entry->pos.index == state_meta_get(a->st)->applied.pos.index + 1);
@@ -472,6 +482,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
     a->looked_bytes = 0;
     a->time_ms = entry->time_ms;
     a->entry_rev = result.entry_rev;
+    a->entry_term = entry->pos.term;
     switch (entry->type) {
     case RAFT_ENTRY_NOOP:
         break;
@@ -481,7 +492,11 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
         break;
     case RAFT_ENTRY_COMMAND:
         rc = command_decode(entry->payload, &command);
-        if (rc == 0 && a->history != NULL) {
+        /* The entries of a move change only hidden rows. */
+        has_history = rc == 0 && a->history != NULL &&
+                      (command.step.len == 0 ||
+                       (KV_BUG(*a, K182) && command.kind == COMMAND_MOVE_PURGE));
+        if (has_history) {
             history_begin(a->history, result.rev, cause_of(command.kind));
             /* A txn may put and delete the same key: was there one before it? */
             state_observe_before(a->st, command.txn.len + command.part.len > 0 ||
@@ -491,7 +506,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
             rc = command_is(command.kind, COMMAND_SLOT)
                      ? do_in_slot(a, &command, entry->pos.term, keep, &result)
                      : do_kind(a, &command, keep, &result);
-            if (a->history != NULL) {
+            if (has_history) {
                 history_settle(a, rc, &result);
             }
         }
@@ -504,6 +519,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
         return rc;
     }
     state_applied(a->st, &base, new_config, entry->pos.index);
+    result.version = a->move.rule.version;
     *out = result;
     return 0;
 }

@@ -48,6 +48,7 @@ struct apply {
     bool has_ttls;        /* There may be keys with a time to live; */
     uint64_t due_ms; /* none of them ends before this; UINT64_MAX: there is none. */
     uint64_t time_ms, entry_rev; /* Of the entry that is being applied. */
+    raft_term entry_term;        /* The same. */
     struct txn_locks locks;      /* The parts that are prepared here. */
     uint32_t decisions_count;    /* Of which a part may not have heard. */
     bool is_expiry_held;         /* The last EXPIRE found only keys that are locked. */

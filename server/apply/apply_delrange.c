@@ -35,40 +35,31 @@ static void note_next(struct kv_bytes key, bool behind, struct arena *keep,
 int apply_delrange(struct apply *a, const struct command *c, struct arena *keep,
                    struct apply_result *out)
 {
-    struct row *rows = NULL;
-    uint32_t count = 0;
-    bool more = false;
+    struct apply_range r = {ROW_KV, c->begin, c->end, c->rows_max,
+                            .bytes_max = APPLY_DELRANGE_BYTES_MAX};
     bool existed;
-    int rc = is_empty(c) ? 0
-                         : state_range(a->st, ROW_KV, c->begin, c->end, c->rows_max,
-                                       APPLY_DELRANGE_BYTES_MAX, &a->scratch, &rows,
-                                       &count, &more);
+    int rc = is_empty(c) ? 0 : apply_range(a, &r, &a->scratch);
 
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        rc = apply_key_del(a, rows[i].key, &existed);
+    for (uint32_t i = 0; rc == 0 && i < r.count; i++) {
+        rc = apply_key_del(a, r.rows[i].key, &existed);
     }
-    if (rc == 0 && more) {
-        note_next(rows[count - 1].key, true, keep, out);
+    if (rc == 0 && r.more) {
+        note_next(r.next, false, keep, out);
     }
-    out->number = count;
+    out->number = r.count;
     return rc;
 }
 
 int apply_delrange_next(struct apply *a, const struct command *c, bool may_look,
                         struct arena *keep, struct apply_result *out)
 {
-    struct row *rows;
-    uint32_t count = 0;
-    bool more;
-    int rc = is_empty(c) || !may_look
-                 ? 0
-                 : state_range(a->st, ROW_KV, c->begin, c->end, 1, 1, &a->scratch,
-                               &rows, &count, &more);
+    struct apply_range r = {ROW_KV, c->begin, c->end, 1, .bytes_max = 1};
+    int rc = is_empty(c) || !may_look ? 0 : apply_range(a, &r, &a->scratch);
 
     if (!may_look) {
         note_next(c->begin, c->begin.len == 0, keep, out); /* Never an empty key. */
-    } else if (rc == 0 && count > 0) {
-        note_next(rows[0].key, false, keep, out);
+    } else if (rc == 0 && (r.count > 0 || r.more)) {
+        note_next(r.count > 0 ? r.rows[0].key : r.next, false, keep, out);
     }
     return rc;
 }

@@ -19,8 +19,8 @@
 struct apply;
 
 enum {
-    MOVE_CURSOR_BYTES_MAX = 481, /* The longest key of a row, and a zero byte. */
-    MOVE_SKIP_MAX = 16384,       /* Hidden rows that one apply_range() passes. */
+    MOVE_CURSOR_BYTES_MAX = MOVE_KEY_BYTES_MAX + 1,
+    MOVE_SKIP_MAX = 16384, /* Hidden rows that one apply_range() passes. */
 };
 
 /* The record of a handoff. */
@@ -42,6 +42,20 @@ struct move_cursor {
     uint16_t key_len;
     uint8_t key[MOVE_CURSOR_BYTES_MAX]; /* The first key that is not yet examined. */
 };
+
+static inline struct kv_bytes move_cursor_key(const struct move_cursor *c)
+{
+    return kv_bytes(c->key, c->key_len);
+}
+
+/* Moves the cursor to the smallest key after `key`. */
+static inline void move_cursor_pass(struct move_cursor *c, struct kv_bytes key)
+{
+    KV_ASSERT(key.len < sizeof c->key);
+    memcpy(c->key, key.data, key.len);
+    c->key[key.len] = 0;
+    c->key_len = (uint16_t)(key.len + 1);
+}
 
 struct apply_move {
     bool has_begun; /* The row "move" exists. Without it, the rest is zero. */

@@ -10,6 +10,23 @@
 
 struct txn_eval;
 
+/* ---- server/apply/apply.c ---- */
+
+/* Stores the group's slots and its revision offset, and counts the group as founded at
+ * `rev`. Errors as apply_entry() for rows. */
+KV_MUST_CHECK int apply_slots_put(struct apply *a, uint64_t offset,
+                                  const uint8_t *slots, uint64_t rev);
+
+/* ---- server/apply/apply_move.c; all return as apply_entry() ---- */
+
+/* Fills a->move from its rows, after the slots are loaded. */
+KV_MUST_CHECK int apply_move_load(struct apply *a);
+/* Carries out a MOVE_*. One that the rules do not allow changes nothing. */
+KV_MUST_CHECK int apply_move(struct apply *a, const struct command *c,
+                             struct apply_result *out);
+/* Stores a->founded after a RESCUE. */
+KV_MUST_CHECK int apply_move_rescued(struct apply *a, uint64_t rev);
+
 /* ---- server/apply/apply_txn.c ---- */
 
 /* Carries out a KV_TXN: all of its operations, or none. Returns and fills *out as

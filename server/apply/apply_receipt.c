@@ -11,8 +11,6 @@ enum {
     RECEIPT_HEAD_BYTES = 1 + 8 + 8 + 2,
     RECEIPT_RESULT_BYTES = 8 + 8 + 1 + 1 + 8 + 8,
     RECEIPT_SESSION = 's',
-    RECEIPT_DELRANGES =
-        'r', /* Those of a session: their seqs have a floor of their own. */
     RECEIPT_IDEM = 'i',
 
     RECEIPT_CODE_DONE = 0,
@@ -69,12 +67,14 @@ static int key_of(struct apply *a, const struct command *c, struct kv_bytes *out
     bool is_session = c->session.session != 0;
     size_t len = RECEIPT_KEY_HEAD_BYTES + (is_session ? 8 : c->idem.key.len);
     uint8_t *key = arena_alloc(&a->scratch, len);
+    uint16_t slot =
+        c->kind == COMMAND_KV_DELRANGE && a->move.has_begun ? MOVE_SLOT_GROUP : c->slot;
 
     if (key == NULL) {
         return KV_ENOMEM;
     }
-    key[0] = (uint8_t)(c->slot >> 8);
-    key[1] = (uint8_t)c->slot;
+    key[0] = (uint8_t)(slot >> 8);
+    key[1] = (uint8_t)slot;
     key[2] = !is_session                      ? RECEIPT_IDEM
              : c->kind == COMMAND_KV_DELRANGE ? RECEIPT_DELRANGES
                                               : RECEIPT_SESSION;
@@ -85,6 +85,35 @@ static int key_of(struct apply *a, const struct command *c, struct kv_bytes *out
     }
     *out = kv_bytes(key, len);
     return 0;
+}
+
+static bool is_of_delranges(struct kv_bytes key, uint16_t slot)
+{
+    return key.len > RECEIPT_KEY_HEAD_BYTES && key.data[0] == slot >> 8 &&
+           key.data[1] == (uint8_t)slot &&
+           (key.data[2] == RECEIPT_DELRANGES || key.data[2] == RECEIPT_IDEM);
+}
+
+bool apply_receipt_is_fallback(const struct apply *a, struct kv_bytes key)
+{
+    return a->move.has_begun && is_of_delranges(key, a->move.delrange_slot);
+}
+
+/* As state_get(). A range delete may also have its receipt from before the first move. */
+static int row_find(struct apply *a, struct kv_bytes key, struct row *out)
+{
+    uint8_t fallback[MOVE_KEY_BYTES_MAX];
+    int rc = state_get(a->st, ROW_RECEIPT, key, &a->scratch, out);
+
+    if (rc != KV_ENOTFOUND || !is_of_delranges(key, MOVE_SLOT_GROUP)) {
+        return rc;
+    }
+    memcpy(fallback, key.data, key.len);
+    fallback[0] = (uint8_t)(a->move.delrange_slot >> 8);
+    fallback[1] = (uint8_t)a->move.delrange_slot;
+    rc = state_get(a->st, ROW_RECEIPT, kv_bytes(fallback, key.len), &a->scratch, out);
+    out->key = key;
+    return rc;
 }
 
 /* ---- what is known ---- */
@@ -164,7 +193,8 @@ static int find_result(struct apply *a, const struct command *c,
             continue;
         }
         rec->is_answered = true;
-        if (kv_get_u64le(result + 8) != rec->hash) {
+        if (kv_get_u64le(result + 8) != rec->hash &&
+            (c->other_hash == 0 || kv_get_u64le(result + 8) != c->other_hash)) {
             io->code = KV_EEXIST;
             return 0;
         }
@@ -192,11 +222,12 @@ static int refusal(const struct apply *a, const struct command *c, uint64_t time
     uint64_t stamp = is_session ? c->session.stamp_ms : c->idem.stamp_ms;
     uint64_t keep_ms = is_session ? a->retention_ms : c->idem.ttl_ms;
     uint64_t old_floor = rec->old.len > 0 ? kv_get_u64le(rec->old.data + 9) : 0;
+    uint64_t stamp_time_ms = move_rule_stamp_time(time_ms, a->move.stamp_floor_ms);
 
-    if (stamp > time_ms && stamp - time_ms > KV_STAMP_AHEAD_MS_MAX) {
+    if (stamp > stamp_time_ms && stamp - stamp_time_ms > KV_STAMP_AHEAD_MS_MAX) {
         return KV_EAGAIN;
     }
-    if (stamp + keep_ms < time_ms && !KV_BUG(*a, K25)) {
+    if (stamp + keep_ms < stamp_time_ms && !KV_BUG(*a, K25)) {
         return KV_ESESSION; /* Its result may be forgotten. */
     }
     if (is_session && c->session.seq < old_floor && !KV_BUG(*a, K26)) {
@@ -219,14 +250,14 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
     if (!out->is_used) {
         return 0;
     }
-    io->time_ms = time_ms;
+    io->time_ms = move_rule_stamp_time(time_ms, a->move.stamp_floor_ms);
     out->hash =
         kv_hash64_seed(c->body.data, c->body.len, (uint64_t)c->kind) +
         (c->has_if_rev ? 1 + c->if_rev : 0) +
         (command_is(c->kind, COMMAND_TTL) ? c->ttl_ms << 32 | c->ttl_ms >> 32 : 0);
     rc = key_of(a, c, &out->key);
     if (rc == 0) {
-        rc = state_get(a->st, ROW_RECEIPT, out->key, &a->scratch, &row);
+        rc = row_find(a, out->key, &row);
     }
     if (rc == 0 &&
         !(KV_BUG(*a, B52) &&
@@ -236,7 +267,8 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
         }
         /* An idempotency key whose time is over counts as forgotten, even if the
          * sweeper has not come yet. A copy of its request is refused for its stamp. */
-        if (c->session.session != 0 || kv_get_u64le(row.value.data + 1) >= time_ms) {
+        if (c->session.session != 0 || kv_get_u64le(row.value.data + 1) >=
+                                           (KV_BUG(*a, K190) ? io->time_ms : time_ms)) {
             /* A view into the delta would not outlive the write. */
             rc = arena_copy(&a->scratch, row.value, &out->old);
         }
@@ -330,6 +362,116 @@ void apply_receipt_note(struct apply *a, const struct row *row)
         apply_receipt_until(row->value, &until_ms)) {
         a->idem_until_ms = KV_MAX(a->idem_until_ms, until_ms);
     }
+}
+
+/* ---- importing ---- */
+
+static bool has_seq(struct kv_bytes value, uint64_t seq)
+{
+    for (uint32_t i = 0; i < count_of(value); i++) {
+        if (kv_get_u64le(result_at(value, i)) == seq) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Writes the union of two rows of range deletes to `out`, without the expiry, and
+ * returns its length. The other group's results have deleted no keys here. If they do
+ * not all fit, the floor rises. */
+static size_t results_merge(const struct apply *a, struct kv_bytes own,
+                            struct kv_bytes other, uint8_t *out)
+{
+    uint64_t floor = KV_MAX(own.len > 0 ? kv_get_u64le(own.data + 9) : 0,
+                            kv_get_u64le(other.data + 9));
+    uint32_t count;
+
+    do {
+        uint64_t lowest = UINT64_MAX;
+
+        count = 0;
+        for (uint32_t i = 0; i < count_of(own) + count_of(other); i++) {
+            bool is_own = i < count_of(own);
+            const uint8_t *result =
+                is_own ? result_at(own, i) : result_at(other, i - count_of(own));
+            uint64_t seq = kv_get_u64le(result);
+
+            if (seq < floor || (!is_own && has_seq(own, seq))) {
+                continue;
+            }
+            lowest = KV_MIN(lowest, seq);
+            if (count++ < a->results_max) {
+                uint8_t *p = out + RECEIPT_HEAD_BYTES +
+                             (size_t)(count - 1) * RECEIPT_RESULT_BYTES;
+
+                memcpy(p, result, RECEIPT_RESULT_BYTES);
+                kv_put_u64le(p + 26, is_own ? kv_get_u64le(result + 26) : 0);
+            }
+        }
+        floor = count > a->results_max ? lowest + 1 : floor;
+    } while (count > a->results_max && floor != 0);
+    count = KV_MIN(count, a->results_max);
+    out[0] = RECEIPT_VERSION;
+    kv_put_u64le(out + 9, floor);
+    kv_put_u16le(out + 17, (uint16_t)count);
+    return RECEIPT_HEAD_BYTES + (size_t)count * RECEIPT_RESULT_BYTES;
+}
+
+/* Merges a group-wide receipt with this group's own, if there is one. */
+static int group_wide_merge(struct apply *a, struct row *io_row, uint64_t *io_until_ms)
+{
+    uint64_t own_until_ms = 0;
+    struct row own = {0};
+    uint8_t *merged;
+    int rc = row_find(a, io_row->key, &own);
+
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        return rc;
+    }
+    if (rc != 0 || !apply_receipt_until(own.value, &own_until_ms) ||
+        own.value.data[0] != io_row->value.data[0] ||
+        (io_row->key.data[2] == RECEIPT_IDEM && own_until_ms < a->time_ms)) {
+        own.value.len = 0;
+    }
+    *io_until_ms = KV_MAX(*io_until_ms, own_until_ms);
+    if (!value_fits(io_row->value)) { /* A Redis session: the later batch wins. */
+        if (own.value.len > 0 &&
+            kv_get_u64le(own.value.data + 9) >= kv_get_u64le(io_row->value.data + 9)) {
+            io_row->value = own.value;
+        }
+        return 0;
+    }
+    merged = arena_alloc(&a->scratch,
+                         RECEIPT_HEAD_BYTES +
+                             (size_t)RECEIPT_RESULT_BYTES *
+                                 (count_of(own.value) + count_of(io_row->value)));
+    if (merged == NULL) {
+        return KV_ENOMEM;
+    }
+    io_row->value =
+        kv_bytes(merged, results_merge(a, own.value, io_row->value, merged));
+    return 0;
+}
+
+int apply_receipt_import(struct apply *a, const struct row *row, uint64_t source_ms)
+{
+    uint64_t until_ms = move_rule_receipt_until(kv_get_u64le(row->value.data + 1),
+                                                source_ms, a->time_ms);
+    struct row stored = *row;
+    uint8_t *value;
+    int rc = move_row_slot(ROW_RECEIPT, row->key) == MOVE_SLOT_GROUP
+                 ? group_wide_merge(a, &stored, &until_ms)
+                 : 0;
+
+    value = rc == 0 ? arena_alloc(&a->scratch, stored.value.len) : NULL;
+    if (value == NULL) {
+        return rc != 0 ? rc : KV_ENOMEM;
+    }
+    memcpy(value, stored.value.data, stored.value.len);
+    kv_put_u64le(value + 1, until_ms);
+    stored.value.data = value;
+    apply_receipt_note(a, &stored);
+    return state_put(a->st, &stored);
 }
 
 /* ---- forgetting ---- */

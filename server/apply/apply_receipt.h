@@ -11,7 +11,10 @@
  *   value  u8 version (1), u64 until ms, u64 floor, u16 count, then per result:
  *          u64 seq, u64 hash of the request, u8 code, u8 flags, u64 rev, i64 number
  *
- * all behind the key little-endian. `until` is the replicated time up to which the row
+ * From a group's first move on, the receipts of range deletes have MOVE_SLOT_GROUP as
+ * their slot, and every destination merges them with its own.
+ *
+ * All behind the key is little-endian. `until` is the replicated time up to which the row
  * is kept: that of the last write, or its stamp if that is later, plus the retention.
  * A write whose result is not there is refused once its stamp plus the retention has
  * passed, since the result may have been forgotten. So no write that was forgotten can
@@ -43,6 +46,9 @@ enum {
     /* Rows of server/redis/eval/eval_receipt.c: only `until` is where it is here. */
     RECEIPT_VERSION_RUN = 2,
     RECEIPT_ONCE = 'o', /* The kind of its rows for KVD ONCE. */
+    RECEIPT_LANE = 'l', /* And for a Redis session's latest batch. */
+    /* A session's range deletes: their seqs have a floor of their own. */
+    RECEIPT_DELRANGES = 'r',
 };
 
 /* What the row of a command says; made by apply_receipt_begin(). */
@@ -77,6 +83,14 @@ KV_MUST_CHECK int apply_receipt_end(struct apply *a, const struct command *c,
 /* Deletes the rows of RECEIPT_SWEEP's stretch that need not be kept at `time_ms`. */
 KV_MUST_CHECK int apply_receipt_sweep(struct apply *a, const struct command *c,
                                       uint64_t time_ms);
+
+/* Stores a receipt from the source of a move, whose time was `source_ms`. A group-wide
+ * one is merged with this group's. Errors as apply_receipt_begin(). */
+KV_MUST_CHECK int apply_receipt_import(struct apply *a, const struct row *row,
+                                       uint64_t source_ms);
+/* True if the row may be that of a range delete from before the group's first move. Such
+ * a row counts as group-wide until it expires. */
+bool apply_receipt_is_fallback(const struct apply *a, struct kv_bytes key);
 
 /* Records in `a` that this ROW_RECEIPT row exists: has_receipts and idem_until_ms. */
 void apply_receipt_note(struct apply *a, const struct row *row);

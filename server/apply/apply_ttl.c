@@ -185,8 +185,32 @@ int apply_ttl_load(struct apply *a, struct arena *arena)
     return 0;
 }
 
+/* The source still decides when an imported key expires: a transaction may hold it
+ * there. A released key is deleted without an event. */
+static int expire_hidden(struct apply *a, struct row *row, uint16_t ordinal)
+{
+    struct ttl later = apply_ttl_of(a, MOVE_POSTPONE_MS, a->entry_rev, ordinal);
+    bool was_open = a->history != NULL && a->history->is_open;
+    bool existed;
+    int rc;
+
+    if (a->move.rule.hidden == MOVE_HIDDEN_IMPORTED && !KV_BUG(*a, K177)) {
+        rc = lease_clear(a, row->key);
+        return rc != 0 ? rc : rows_add(a, row, &later);
+    }
+    if (was_open) {
+        a->history->is_open = false;
+    }
+    rc = apply_key_del(a, row->key, &existed);
+    if (was_open) {
+        a->history->is_open = true;
+    }
+    return rc;
+}
+
 /* Deletes a key whose time has passed, if it is still the one that was meant. */
-static int expire_one(struct apply *a, const struct row *due, size_t *io_bytes)
+static int expire_one(struct apply *a, const struct row *due, uint16_t ordinal,
+                      size_t *io_bytes)
 {
     struct row row;
     bool existed;
@@ -194,7 +218,11 @@ static int expire_one(struct apply *a, const struct row *due, size_t *io_bytes)
 
     if (rc == 0 && (row.rev == due->rev || KV_BUG(*a, K39))) {
         *io_bytes += row.key.len + row.value.len;
-        return apply_key_del(a, due->value, &existed);
+        row.key = due->value;
+        return a->move.rule.hidden == MOVE_HIDDEN_NONE ||
+                       apply_owns(a, slot_of(row.key))
+                   ? apply_key_del(a, row.key, &existed)
+                   : expire_hidden(a, &row, ordinal);
     }
     /* Not reached: whatever changes a key takes its rows along. */
     return rc == 0 || rc == KV_ENOTFOUND ? state_del(a->st, ROW_DUE, due->key, &existed)
@@ -235,7 +263,7 @@ int apply_ttl_expire(struct apply *a, const struct command *c)
         if (rows[i].key.len != TTL_DUE_BYTES) {
             rc = KV_EFORMAT;
         } else if (!is_locked(a, &rows[i])) {
-            rc = expire_one(a, &rows[i], &bytes);
+            rc = expire_one(a, &rows[i], (uint16_t)ended, &bytes);
             ended++;
         }
     }

@@ -268,8 +268,7 @@ enum move_goal {
     MOVE_GOAL_COPY,  /* BEGIN in both groups, IMPORT, RELEASE. */
     MOVE_GOAL_ABORT, /* ABORT in the source. */
     MOVE_GOAL_UNDO,  /* ABORT in the destination, then clear the move. */
-    /* ABORT in the destination, then in the source, then clear the move. If the
-     * destination refuses, it has acquired the slots, and RELEASE is forced. */
+    /* ABORT in the destination, then in the source. The move then counts as settled and canceled, because it must not be cleared before all voters hold ABORT. If the destination refuses, it has acquired the slots, and RELEASE is forced. */
     MOVE_GOAL_SETTLE,
     MOVE_GOAL_FORCE, /* A forced RELEASE. */
     /* ACQUIRE, switch the map, PURGE, clear the move. If the move is unsettled and the

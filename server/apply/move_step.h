@@ -8,7 +8,7 @@
  * BEGIN, RELEASE, ACQUIRE and ADOPT continue with a bitmap of slots, and IMPORT with
  * any number of rows:
  *
- *   u8 kind, u8 flags (1: deleted, 2: group-wide), u64 revision, u64 expiry ms,
+ *   u8 kind, u8 deleted, u64 revision, u64 expiry ms,
  *   u16 key bytes, u32 value bytes, key, value
  *
  * Threads: any. */
@@ -23,10 +23,11 @@
 enum {
     MOVE_STEP_HEAD_BYTES = 1 + 1 + 2 + 6 * 8,
     MOVE_ROW_HEAD_BYTES = 1 + 1 + 8 + 8 + 2 + 4,
+    MOVE_KEY_BYTES_MAX = 480, /* Of any row. */
     MOVE_BATCH_ROWS_MAX = 1000,
     MOVE_BATCH_BYTES = 256 * 1024, /* Exceeded only by a batch of one row. */
-    MOVE_STEP_BYTES_MAX =
-        MOVE_STEP_HEAD_BYTES + MOVE_ROW_HEAD_BYTES + 512 + KV_VALUE_BYTES_MAX,
+    MOVE_STEP_BYTES_MAX = MOVE_STEP_HEAD_BYTES + MOVE_ROW_HEAD_BYTES +
+                          MOVE_KEY_BYTES_MAX + KV_VALUE_BYTES_MAX,
     MOVE_PURGE_ROWS_MAX = 1024,
 
     MOVE_SLOT_GROUP = 0xffff, /* In a receipt's key: it belongs to no slot. */
@@ -37,8 +38,6 @@ enum {
 struct move_row {
     uint8_t kind; /* ROW_KV, ROW_RECEIPT, ROW_LOCK or ROW_BLOOM. */
     bool is_deleted;
-    /* A receipt that the destination merges with its own, under MOVE_SLOT_GROUP. */
-    bool is_group_wide;
     uint64_t rev;
     uint64_t until_ms; /* ROW_KV: when it expires, by the source's clock; 0: never. */
     struct kv_bytes key, value;
