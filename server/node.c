@@ -15,6 +15,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/rescue.h"
+#include "server/cluster/reshard.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
 #include "server/admin/readiness.h"
@@ -204,6 +205,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : status_broadcast_new(&n->status_broadcast);
     rc = rc != 0 ? rc : node_lifecycle_new(&n->node_lifecycle);
     rc = rc != 0 ? rc : replica_gc_new(&n->replica_gc);
+    rc = rc != 0 ? rc : reshard_new(&n->reshard);
     rc = rc != 0 ? rc : hash_check_new(&n->hash_check);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
     rc = rc != 0 ? rc : rollback_detect_new(n, &n->rollback_detect);
@@ -315,6 +317,7 @@ void node_free(struct node *n)
     status_broadcast_free(n->status_broadcast);
     node_lifecycle_free(n->node_lifecycle);
     replica_gc_free(n->replica_gc);
+    reshard_free(n->reshard);
     hash_check_free(n->hash_check);
     peers_free(n->peers);
     conns_free(n->conns);
@@ -457,6 +460,7 @@ void node_tick(struct node *n)
     reconcile_tick(n);
     node_lifecycle_tick(n);
     replica_gc_tick(n);
+    reshard_tick(n);
     rescue_tick(n);
     upkeep_tick(n);
     if (n->phase == NODE_STOPPING) {
@@ -492,6 +496,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, reconcile_deadline_ms(n));
     first = KV_MIN(first, node_lifecycle_deadline_ms(n));
     first = KV_MIN(first, replica_gc_deadline_ms(n));
+    first = KV_MIN(first, reshard_deadline_ms(n));
     first = KV_MIN(first, rescue_deadline_ms(n));
     first = KV_MIN(first, upkeep_deadline_ms(n->upkeep));
     first = KV_MIN(first, times_deadline_ms(n));

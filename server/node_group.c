@@ -171,6 +171,8 @@ static void config_initial(const struct node *n, group_id id, raft_id self,
 {
     if (id == NODE_META_GROUP) {
         config_of_meta(n, out);
+    } else if (node_map_group(n, id) == NULL) {
+        *out = (struct raft_config){0}; /* It is retired. */
     } else {
         config_of_map_group(n, node_map_group(n, id), out);
     }
@@ -250,6 +252,24 @@ static bool may_be_needed(const struct node *n, const struct map_group *g)
            n->store->ops->state_load(n->store, g->id, &state) == 0;
 }
 
+/* Opens what is left of retired groups, so that replica_gc.h deletes it. */
+static int retired_open(struct node *n)
+{
+    struct log_state log;
+    struct state_meta state;
+    int rc = 0;
+
+    for (group_id id = 1; rc == 0 && id <= n->map.last_group; id++) {
+        if (map_group_is_retired(&n->map, id) && n->groups[id] == NULL &&
+            n->store->ops->log_load(n->store, id, &log) == 0 &&
+            log.last.pos.index > 0 &&
+            n->store->ops->state_load(n->store, id, &state) == 0) {
+            rc = node_group_open(n, id);
+        }
+    }
+    return rc;
+}
+
 int node_groups_open(struct node *n, bool is_start)
 {
     int rc = 0;
@@ -271,7 +291,7 @@ int node_groups_open(struct node *n, bool is_start)
             group_announce_map(n->groups[g->id]);
         }
     }
-    return rc;
+    return rc == 0 && is_start ? retired_open(n) : rc;
 }
 
 bool node_group_leave(struct node *n, group_id id)

@@ -6,7 +6,7 @@ TEST_SRC := $(wildcard tests/*/test_*.c tests/*/*/test_*.c)
 TEST_BIN := $(patsubst %.c,$(O)/%,$(TEST_SRC))
 $(call obj,$(TEST_SRC) $(TESTLIB_SRC) $(FIXTURE_SRC)): | need-cmocka need-lmdb need-jansson
 # Most tests take longer to optimize than to run. These spend their time in their own code.
-TEST_OPTIMIZED := %/test_random.c %/test_cross_model.c %/test_journal.c %/test_linear_search.c \
+TEST_OPTIMIZED := %/test_random.c %/test_coordinator_model.c %/test_journal.c %/test_linear_search.c \
   %/test_quorum_rule.c tests/sim/%
 $(call obj,$(filter-out $(TEST_OPTIMIZED),$(TEST_SRC) $(FIXTURE_SRC))): private TEST_CFLAGS := -O0 -g1 \
   -Wno-maybe-uninitialized -Wno-unknown-warning-option

@@ -126,7 +126,9 @@ static bool balance_step(struct node *n, group_id group)
     uint32_t to;
     int rc;
 
-    if (n->now_ms < b->again_ms[group] || !node_leads(n, group)) {
+    /* A new leader of a move's source would start its copy over. */
+    if (n->now_ms < b->again_ms[group] || !node_leads(n, group) ||
+        group == n->map.move.from) {
         return false;
     }
     to = balance_target(n, group);

@@ -260,6 +260,12 @@ static enum answer change_by_method(const struct asked *a)
         return change_ask_closed(a);
     case RPC_CLUSTER_CANCEL:
         return cancel(a);
+    case RPC_CLUSTER_SET_GROUPS:
+        return change_ask_groups(a);
+    case RPC_CLUSTER_CANCEL_GROUPS:
+        return change_ask_cancel_groups(a);
+    case RPC_MOVE_REPORT:
+        return change_ask_move_report(a);
     default:
         return set_replicas(a);
     }
@@ -310,6 +316,28 @@ bool change_is_possible(const struct node *n)
     const struct group *g = n->groups[NODE_META_GROUP];
 
     return n->map_known && group_map_epoch(g) == n->map.epoch;
+}
+
+void change_propose(struct node *n, struct map *m)
+{
+    struct command c = {.kind = COMMAND_MAP_SET, .epoch_replaced = n->map.epoch};
+    struct buf map;
+    int rc;
+
+    change_finish(m, &n->map);
+    c.epoch = m->epoch;
+    buf_init(&map, COMMAND_MAP_BYTES_MAX);
+    map_encode(&map, m);
+    c.map = buf_bytes(&map);
+    rc = map.error != 0 ? map.error : map_validate(m, NULL);
+    if (rc == 0) {
+        node_group_touch(n, NODE_META_GROUP);
+        rc = group_propose(n->groups[NODE_META_GROUP], &c);
+    }
+    node_log(n, LOG_INFO, "map epoch=%llu nodes=%u proposed=%s",
+             (unsigned long long)m->epoch, m->nodes_count,
+             rc == 0 ? "yes" : kv_err_name(rc));
+    buf_close(&map);
 }
 
 bool change_request(struct node *n, struct request *req)

@@ -32,6 +32,10 @@ KV_MUST_CHECK bool change_fail_without_quorum(struct node *n, struct request *re
  * a newer one received from a peer. Only then may the leader derive the next map. */
 bool change_is_possible(const struct node *n);
 
+/* On the leader of `meta`: finishes an edited copy of the node's map and proposes it.
+ * Only a later map shows whether it was committed. */
+void change_propose(struct node *n, struct map *m);
+
 /* ---- pure edits of a map (change_map.c) ----
  *
  * Call change_finish() after the last edit. Functions that return a count return the

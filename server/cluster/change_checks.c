@@ -97,7 +97,7 @@ static bool bit_get(const uint64_t *bits, group_id id)
 
 /* Formats a set as "meta and groups 1 to 8", "group 3" or "groups 1 2 5". Returns its
  * size. */
-static uint32_t groups_name(const uint64_t *groups, char *out)
+uint32_t change_groups_name(const uint64_t *groups, char *out)
 {
     char list[CHANGE_LIST_BYTES] = "";
     bool has_meta = bit_get(groups, NODE_META_GROUP);
@@ -174,7 +174,7 @@ static void refuse_no_quorum(const struct asked *a, const uint64_t *groups,
 {
     const struct node *n = a->n;
     char names[CHANGE_NAMES_BYTES], down[CHANGE_LIST_BYTES] = "", late[32] = "";
-    uint32_t count = groups_name(groups, names), down_count = 0;
+    uint32_t count = change_groups_name(groups, names), down_count = 0;
     /* KV_ENOLEADER makes the client try another node, which may reach more voters. */
     int code = without == 0 ? KV_ENOLEADER : KV_EBADREQUEST;
     struct desired_config desired;
@@ -249,7 +249,7 @@ uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_vo
             w = w == 0 ? g.w : w;
         }
     }
-    (void)groups_name(groups, out_names);
+    (void)change_groups_name(groups, out_names);
     return w;
 }
 

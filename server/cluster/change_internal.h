@@ -49,7 +49,17 @@ enum answer change_ask_remove(const struct asked *a);
 enum answer change_ask_note(const struct asked *a);
 enum answer change_ask_closed(const struct asked *a);
 
+/* ---- change_groups.c ---- */
+
+enum answer change_ask_groups(const struct asked *a);
+enum answer change_ask_cancel_groups(const struct asked *a);
+enum answer change_ask_move_report(const struct asked *a);
+
 /* ---- change_checks.c ---- */
+
+/* Names a bit set of groups in CHANGE_NAMES_BYTES, as in "groups 1 to 8". Returns their
+ * number. */
+uint32_t change_groups_name(const uint64_t *groups, char *out);
 
 /* change_refuse() completes the request with KV_EBADREQUEST and returns REFUSED.
  * change_describe() sets the message for the operator and returns `answer`. */

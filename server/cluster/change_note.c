@@ -70,6 +70,11 @@ enum answer change_ask_closed(const struct asked *a)
         return change_describe(a, NOTHING, "the cluster is already %s",
                                closed != 0 ? "closed" : "open");
     }
+    if (closed != 0 && a->m->job != MAP_JOB_NONE) {
+        return change_refuse(
+            a,
+            "a resharding job is in progress; restore when it has ended (see: kvctl moves)");
+    }
     a->m->closed = closed;
     return change_describe(a, CHANGED, "%s", closed != 0 ? "closed" : "open");
 }

@@ -17,6 +17,7 @@
 #include "server/cluster/placement.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/replica_gc.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/node_parts.h"
 #include "server/request/router.h"
 
@@ -32,9 +33,12 @@ struct cluster_map {
     uint64_t applied_epoch;
     uint64_t propose_ms; /* Earliest time of the next proposal. */
     uint64_t begin_ms;   /* When this node opened the meta group. */
+    bool is_new_layout;  /* The upper layers have yet to be told. */
     bool is_note_due;
-    uint64_t note_ms; /* Earliest time of the next write. */
-    struct buf note;  /* Being written, unless empty. */
+    uint64_t note_ms;    /* Earliest time of the next write. */
+    struct buf note;     /* Being written, unless empty. */
+    uint64_t note_epoch; /* Of that map. */
+    uint64_t stored_epoch;
     struct disk_job job;
 };
 
@@ -101,7 +105,7 @@ void cluster_map_free(struct cluster_map *m)
     }
 }
 
-/* ---- the note, stored outside `meta` and during a restore ---- */
+/* ---- the note, stored outside `meta`, during a restore, and with resharding ---- */
 
 static void note_failed(struct node *n)
 {
@@ -117,7 +121,17 @@ static void note_done(struct node *n, struct disk_job *job)
     } else if (job->result != 0) {
         node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
+    } else {
+        n->cluster_map->stored_epoch = n->cluster_map->note_epoch;
+        if (n->map.last_group != 0) {
+            status_broadcast_now(n);
+        }
     }
+}
+
+uint64_t cluster_map_stored_epoch(const struct node *n)
+{
+    return n->cluster_map->stored_epoch;
 }
 
 static uint64_t note_deadline_ms(const struct cluster_map *m)
@@ -130,6 +144,7 @@ static void note_write(struct node *n)
     struct cluster_map *m = n->cluster_map;
 
     m->is_note_due = false;
+    m->note_epoch = n->map.epoch;
     buf_reset(&m->note);
     map_encode(&m->note, &n->map);
     if (m->note.error != 0) {
@@ -195,8 +210,12 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
             }
         }
         /* A node that restarts during a restore must know of it before `meta` has a
-         * leader. */
-        is_noted = fresh->closed != 0 || n->map.closed != 0;
+         * leader, and a rescue must know of every move that has begun. */
+        is_noted = fresh->closed != 0 || n->map.closed != 0 || fresh->last_group != 0;
+        n->cluster_map->is_new_layout |=
+            n->map_known && (fresh->layout != n->map.layout ||
+                             fresh->groups_count != n->map.groups_count ||
+                             map_last_group(fresh) != map_last_group(&n->map));
         n->map = *fresh;
         nodes_adopt(n, &n->map);
         for (uint32_t i = 0; i < n->map.nodes_count; i++) {
@@ -280,6 +299,20 @@ static bool is_replaced(struct node *n)
     return true;
 }
 
+static void groups_tell(struct node *n)
+{
+    for (group_id id = 0; n->map.last_group != 0 && id < n->groups_end; id++) {
+        if (n->groups[id] != NULL) {
+            group_on_reshard(n->groups[id]);
+            node_group_touch(n, id);
+        }
+    }
+    if (n->cluster_map->is_new_layout) {
+        n->cluster_map->is_new_layout = false;
+        n->hooks->layout_changed(n);
+    }
+}
+
 bool cluster_map_flush(struct node *n)
 {
     struct cluster_map *m = n->cluster_map;
@@ -309,6 +342,7 @@ bool cluster_map_flush(struct node *n)
         reconcile_map_changed(n);
         replica_gc_map_changed(n);
         peers_map_changed(n);
+        groups_tell(n);
     }
     n->waiting_for[0] = '\0';
     router_wake_all(n);
@@ -353,6 +387,7 @@ static int note_load(struct node *n)
     if (rc == 0) {
         rc = map_adopt(n, noted);
         n->cluster_map->is_note_due = false;
+        n->cluster_map->stored_epoch = n->map_known ? n->map.epoch : 0;
     } else if (rc == KV_EDAMAGED) {
         node_log(
             n, LOG_WARN,

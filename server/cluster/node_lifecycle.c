@@ -3,7 +3,6 @@
 #include "server/cluster/node_lifecycle.h"
 
 #include "common/base/err.h"
-#include "server/apply/command.h"
 #include "server/cluster/change.h"
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
@@ -143,27 +142,6 @@ static bool next_make(const struct node *n, struct map *m)
     return missed != 0 || factor_raise(n, m, 0);
 }
 
-static void next_propose(struct node *n, const struct map *m)
-{
-    struct command c = {
-        .kind = COMMAND_MAP_SET, .epoch_replaced = n->map.epoch, .epoch = m->epoch};
-    struct buf map;
-    int rc;
-
-    buf_init(&map, COMMAND_MAP_BYTES_MAX);
-    map_encode(&map, m);
-    c.map = buf_bytes(&map);
-    rc = map.error != 0 ? map.error : map_validate(m, NULL);
-    if (rc == 0) {
-        node_group_touch(n, NODE_META_GROUP);
-        rc = group_propose(n->groups[NODE_META_GROUP], &c);
-    }
-    node_log(n, LOG_INFO, "map epoch=%llu nodes=%u proposed=%s",
-             (unsigned long long)m->epoch, m->nodes_count,
-             rc == 0 ? "yes" : kv_err_name(rc));
-    buf_close(&map);
-}
-
 void node_lifecycle_tick(struct node *n)
 {
     struct node_lifecycle *r = n->node_lifecycle;
@@ -179,8 +157,7 @@ void node_lifecycle_tick(struct node *n)
     }
     *m = n->map;
     if (next_make(n, m) || has_address_change(n)) {
-        change_finish(m, &n->map);
-        next_propose(n, m);
+        change_propose(n, m);
         r->poll_ms = n->now_ms + NODE_LIFECYCLE_RETRY_MS;
     }
     kv_mem_free(m);

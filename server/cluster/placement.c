@@ -313,22 +313,30 @@ static bool placement_even_out(struct placement *p)
     return false;
 }
 
-uint32_t placement_change(struct map *m, uint64_t down)
+/* Counts the replicas that the map has. Returns the number of nodes that may hold some. */
+static uint32_t placement_resume(struct placement *p, struct map *m)
 {
-    struct placement p;
-    uint32_t here = 0, moved = 0;
+    uint32_t here = 0;
 
-    placement_begin(&p, m);
-    p.down = down;
+    placement_begin(p, m);
     for (uint32_t i = 0; i < m->nodes_count; i++) {
-        here += (p.away >> i & 1) == 0;
+        here += (p->away >> i & 1) == 0;
     }
     KV_ASSERT(here > 0);
     for (uint32_t i = 0; i < m->groups_count; i++) {
         for (uint32_t r = 0; r < m->groups[i].replicas_count; r++) {
-            p.held[placement_node_at(&p, m->groups[i].replicas[r].node)]++;
+            p->held[placement_node_at(p, m->groups[i].replicas[r].node)]++;
         }
     }
+    return here;
+}
+
+uint32_t placement_change(struct map *m, uint64_t down)
+{
+    struct placement p;
+    uint32_t here = placement_resume(&p, m), moved = 0;
+
+    p.down = down;
     for (uint32_t i = 0; i < m->groups_count; i++) {
         struct map_group *g = &m->groups[i];
 
@@ -350,6 +358,19 @@ uint32_t placement_change(struct map *m, uint64_t down)
     }
     placement_spread_leaders(&p);
     return moved;
+}
+
+void placement_complete(struct map *m)
+{
+    struct placement p;
+    uint32_t here = placement_resume(&p, m);
+
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        if (m->groups[i].replicas_count == 0) {
+            (void)placement_fill(&p, &m->groups[i], KV_MIN(m->copies, here));
+        }
+    }
+    placement_spread_leaders(&p);
 }
 
 uint32_t placement_preferred(const struct map_group *g)

@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
+#include "server/cluster/cluster_map.h"
 #include "server/cluster/reconcile.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -86,6 +87,13 @@ static void drop_next(struct node *n)
     }
 }
 
+/* A node that restarted with an older map would open the replica again. */
+static bool is_retired(const struct node *n, group_id id)
+{
+    return map_group_is_retired(&n->map, id) &&
+           cluster_map_stored_epoch(n) == n->map.epoch;
+}
+
 void replica_gc_tick(struct node *n)
 {
     struct replica_gc *u = n->replica_gc;
@@ -97,7 +105,8 @@ void replica_gc_tick(struct node *n)
     u->poll_ms = n->now_ms + REPLICA_GC_POLL_MS;
     for (group_id id = 0; u->any && id < n->groups_end; id++) {
         if (node_group_is_unwanted(n, id) &&
-            (reconcile_is_confirmed(n, id) || KV_BUG(n->config, K92))) {
+            (reconcile_is_confirmed(n, id) || is_retired(n, id) ||
+             KV_BUG(n->config, K92))) {
             replica_close(n, id);
         }
     }

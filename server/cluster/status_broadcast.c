@@ -3,6 +3,7 @@
 #include "server/cluster/status_broadcast.h"
 
 #include "rpc/feature_level.h"
+#include "server/cluster/cluster_map.h"
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/moves.h"
@@ -15,12 +16,17 @@ struct status_node {
     uint32_t missed;
     bool is_full;
     uint64_t heard_ms;
+    uint64_t incarnation; /* Of the data directory that has the next one. */
+    uint64_t stored_epoch;
 };
 
 struct status_broadcast {
     struct peer_status_group groups[KV_GROUPS_MAX];
     uint64_t heard_ms[KV_GROUPS_MAX];       /* 0: never. */
     struct status_node nodes[KV_NODES_MAX]; /* By position (nodes.h). */
+    uint64_t known_revs[KV_GROUPS_MAX];
+    struct peer_status_move move;
+    uint64_t move_ms; /* When that was received. */
 };
 
 int status_broadcast_new(struct status_broadcast **out)
@@ -43,7 +49,12 @@ static void of_replica(const struct node *n, group_id group,
 
     *out = (struct peer_status_group){
         .group = group,
-        .flags = c->voters_old_count > 0 ? PEER_STATUS_JOINT : 0,
+        .flags = (c->voters_old_count > 0 ? PEER_STATUS_JOINT : 0u) |
+                 (n->map.job != MAP_JOB_NONE && group_is_drained(n->groups[group])
+                      ? PEER_STATUS_DRAINED
+                      : 0u),
+        .version = group_version(n->groups[group]),
+        .rev = group_rev(n->groups[group]),
         .w = c->w,
         .bytes = group_state_meta(n->groups[group])->rows_bytes,
         .voters_count = c->voters_count};
@@ -103,6 +114,81 @@ uint32_t status_broadcast_missed(const struct node *n, uint32_t node)
     return node == n->config.id ? heal_missed(n) : of_node(n, node).missed;
 }
 
+/* ---- resharding ---- */
+
+/* Only the source of the current move waits for the status of nodes. */
+static void source_tell(struct node *n)
+{
+    struct group *source = n->map.move.id != 0 ? node_group(n, n->map.move.from) : NULL;
+
+    if (source != NULL) {
+        group_on_reshard(source);
+        node_group_touch(n, n->map.move.from);
+    }
+}
+
+void status_broadcast_now(struct node *n)
+{
+    peers_tell_state(n);
+    source_tell(n);
+}
+
+uint32_t status_broadcast_lacks_map(const struct node *n, uint64_t epoch)
+{
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        const struct map_node *node = &n->map.nodes[i];
+        uint32_t at = node_position(n, node->id);
+        const struct status_node *s =
+            at != UINT32_MAX ? &n->status_broadcast->nodes[at] : NULL;
+
+        if (node->id == n->config.id
+                ? cluster_map_stored_epoch(n) < epoch
+                : node->state != MAP_JOINING && (s == NULL || s->id != node->id ||
+                                                 s->incarnation != node->incarnation ||
+                                                 s->stored_epoch < epoch)) {
+            return node->id;
+        }
+    }
+    return 0;
+}
+
+static bool own_move(const struct node *n, struct peer_status_move *out)
+{
+    const struct group *source =
+        n->map.move.id != 0 ? node_group(n, n->map.move.from) : NULL;
+
+    return source != NULL && group_move_progress(source, out);
+}
+
+bool status_broadcast_of_move(const struct node *n, struct peer_status_move *out)
+{
+    const struct status_broadcast *s = n->status_broadcast;
+
+    if (own_move(n, out)) {
+        return out->id == n->map.move.id;
+    }
+    *out = s->move;
+    return s->move.id != 0 && s->move.id == n->map.move.id &&
+           n->now_ms < s->move_ms + STATUS_BROADCAST_FRESH_MS;
+}
+
+static bool version_is_mapped(const struct node *n, group_id group, uint64_t version)
+{
+    const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
+
+    return g != NULL && version <= g->version;
+}
+
+uint64_t status_broadcast_known_rev(const struct node *n, group_id group)
+{
+    const struct group *here = node_group(n, group);
+    uint64_t rev = n->status_broadcast->known_revs[group];
+
+    return here != NULL && version_is_mapped(n, group, group_version(here))
+               ? KV_MAX(rev, group_rev(here))
+               : rev;
+}
+
 /* ---- frames ---- */
 
 void status_broadcast_frame(struct node *n, struct peer *p)
@@ -116,6 +202,9 @@ void status_broadcast_frame(struct node *n, struct peer *p)
         return;
     }
     status.missed = heal_missed(n);
+    status.has_reshard = n->map.level >= LEVEL_RESHARD;
+    status.stored_epoch = cluster_map_stored_epoch(n);
+    (void)own_move(n, &status.move);
     status.groups =
         arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *status.groups);
     for (group_id id = 0; status.groups != NULL && id < n->groups_end; id++) {
@@ -141,12 +230,27 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
         return rc;
     }
     n->status_broadcast->nodes[node_position(n, from)] =
-        (struct status_node){from, status.missed, status.is_full, n->now_ms};
+        (struct status_node){from,
+                             status.missed,
+                             status.is_full,
+                             n->now_ms,
+                             peers_find(n->peers, from)->incarnation,
+                             status.stored_epoch};
+    if (status.move.id != 0 && status.move.id >= n->status_broadcast->move.id) {
+        n->status_broadcast->move = status.move;
+        n->status_broadcast->move_ms = n->now_ms;
+    }
+    source_tell(n);
     for (uint32_t i = 0; i < status.groups_count; i++) {
         const struct peer_status_group *g = &status.groups[i];
 
         n->status_broadcast->groups[g->group] = *g;
         n->status_broadcast->heard_ms[g->group] = n->now_ms;
+        if (version_is_mapped(n, g->group, g->version)) {
+            uint64_t *known = &n->status_broadcast->known_revs[g->group];
+
+            *known = KV_MAX(*known, g->rev);
+        }
         if ((g->flags & PEER_STATUS_FOLLOWS) != 0) {
             reconcile_reported(n, g->group, status.epoch);
         }

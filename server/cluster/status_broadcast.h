@@ -45,7 +45,7 @@ uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
 bool status_broadcast_is_full(const struct node *n, uint32_t node);
 uint32_t status_broadcast_missed(const struct node *n, uint32_t node);
 
-/* Sends this node's status to all peers at the end of the event loop iteration. */
+/* Sends this node's status to all peers without delay. */
 void status_broadcast_now(struct node *n);
 /* Returns a node, possibly this one, that is not known to have stored the map of this
  * epoch or a later one; or 0. Nodes that have yet to join do not count. */

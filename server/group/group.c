@@ -268,6 +268,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
 /* Ends or reroutes every request; the group takes none any more. */
 static void drop_requests(struct group *g, const char *why)
 {
+    group_move_stop(g);
     group_barrier_stop(g);
     group_lock_stop(g);
     fill_stop(g);
@@ -311,7 +312,8 @@ void group_leave(struct group *g)
 /* Requests wait for what the core does next. */
 static bool has_waiting(const struct group *g)
 {
-    return g->queued.head != NULL || g->set_w.head != NULL || g->held.head != NULL;
+    return g->queued.head != NULL || g->set_w.head != NULL || g->held.head != NULL ||
+           g->move.steps.head != NULL || g->move.driver != NULL;
 }
 
 void group_on_message(struct group *g, const struct raft_msg *msg)
@@ -417,6 +419,7 @@ void group_expire(struct group *g, uint64_t now_ms)
     }
     g->now_ms = KV_MAX(g->now_ms, now_ms);
     group_barrier_expire(g, now_ms, &next_ms);
+    group_move_expire(g, now_ms, &next_ms);
     group_write_expire(g, now_ms, &next_ms);
     group_read_expire(g, now_ms, &next_ms);
     group_local_expire(g, now_ms, &next_ms);
@@ -429,6 +432,11 @@ void group_expire(struct group *g, uint64_t now_ms)
     /* Not sooner than in a while, so that a scan is shared by many deadlines. */
     g->expire_ms =
         next_ms == UINT64_MAX ? UINT64_MAX : KV_MAX(next_ms, now_ms + GROUP_EXPIRE_MS);
+}
+
+static uint64_t move_deadline_ms(const struct group *g)
+{
+    return g->move.poll_ms != 0 ? g->move.poll_ms : UINT64_MAX;
 }
 
 void group_tick(struct group *g)
@@ -447,7 +455,7 @@ void group_tick(struct group *g)
         now_ms >= group_snapshot_deadline_ms(g) ||
         now_ms >= group_receipt_deadline_ms(g) || now_ms >= group_ttl_deadline_ms(g) ||
         now_ms >= group_lock_deadline_ms(g) || now_ms >= group_bloom_deadline_ms(g) ||
-        now_ms >= group_cross_deadline_ms(g)) {
+        now_ms >= group_cross_deadline_ms(g) || now_ms >= move_deadline_ms(g)) {
         group_wake(g);
     }
 }
@@ -465,6 +473,7 @@ void group_flush(struct group *g)
         group_park_flush(g);
         group_barrier_flush(g);
         group_cross_flush(g);
+        group_move_flush(g);
         group_config_flush(g);
         group_held_flush(g);
         group_receipt_flush(g);
@@ -522,6 +531,7 @@ uint64_t group_deadline_ms(const struct group *g)
     at = KV_MIN(at, group_lock_deadline_ms(g));
     at = KV_MIN(at, group_bloom_deadline_ms(g));
     at = KV_MIN(at, group_cross_deadline_ms(g));
+    at = KV_MIN(at, move_deadline_ms(g));
     return KV_MIN(at, group_repair_deadline_ms(g));
 }
 
@@ -602,7 +612,7 @@ uint32_t group_requests_count(const struct group *g)
            g->reads_waiting + g->reads_local.count + g->reads_cold.count +
            g->locks.held.count + g->set_w.count + g->held.count +
            g->fills.waiting_count + g->cross.parked.count + g->barrier.asker.count +
-           g->barrier.writes.count;
+           g->barrier.writes.count + g->move.steps.count + g->move.prepares.count;
 }
 
 int group_halted(const struct group *g)

@@ -75,15 +75,16 @@ static void core_check(const struct group *g)
 void group_check(const struct group *g, bool is_quiet)
 {
     const struct request_list *lists[] = {
-        &g->queued,        &g->set_w,          &g->held,       &g->reads_queued,
-        &g->reads_cold,    &g->reads_local,    &g->locks.held, &g->cross.parked,
-        &g->barrier.asker, &g->barrier.writes,
+        &g->queued,        &g->set_w,          &g->held,          &g->reads_queued,
+        &g->reads_cold,    &g->reads_local,    &g->locks.held,    &g->cross.parked,
+        &g->barrier.asker, &g->barrier.writes, &g->move.prepares,
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
         list_check(g, lists[i]);
         KV_ASSERT_IMPLIES(is_quiet, lists[i]->count == 0);
     }
+    list_check(g, &g->move.steps);    /* A job needs no clients. */
     request_list_check(&g->rerouted); /* The router tracks their deadlines. */
     KV_ASSERT_IMPLIES(is_quiet, g->rerouted.count == 0);
     if (g->halted == 0 && g->install_phase == GROUP_INSTALL_NONE) {

@@ -55,6 +55,7 @@ static bool note_entry(struct group *g, const struct raft_entry *e)
         e->type == RAFT_ENTRY_COMMAND && command_decode(e->payload, &c) == 0;
 
     pending_put(&g->pending, e, is_known ? &c : NULL, group_applied(g));
+    group_move_appended(g, is_known ? &c : NULL, e->pos.index);
     if (!is_known) {
         return e->type != RAFT_ENTRY_COMMAND;
     }

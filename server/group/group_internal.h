@@ -560,7 +560,9 @@ static inline bool group_move_holds(const struct group *g)
 /* At the leader, before any request is queued. Returns true if it has taken the
  * request: a move.step, or one that this group cannot serve now and reroutes. */
 bool group_move_take(struct group *g, struct request *req);
-/* An entry was appended to the log. */
+/* For a queued write. Returns true if it has left the queue. */
+bool group_move_defers(struct group *g, struct request *req);
+/* An entry was appended to the log; `c` is NULL unless it is a command. */
 void group_move_appended(struct group *g, const struct command *c, raft_index index);
 /* RELEASE or ACQUIRE was applied. */
 void group_move_handed_off(struct group *g);

@@ -121,34 +121,26 @@ static bool touch_request(struct group *g, struct request *req)
     return false;
 }
 
-static bool map_change_request(struct group *g, struct request *req)
-{
-    return change_request(g->node, req);
-}
-
 /* Method-specific checks that the leader makes before the checks common to all
  * requests. A validator returns false after it has completed the request. */
 static bool (*const validators[RPC_METHODS_COUNT])(struct group *, struct request *) = {
-    [RPC_CLUSTER_UPGRADE] = map_change_request,
-    [RPC_CLUSTER_REPLACE] = map_change_request,
-    [RPC_CLUSTER_REPLACE_WITH] = map_change_request,
-    [RPC_CLUSTER_ADD] = map_change_request,
-    [RPC_CLUSTER_REMOVE] = map_change_request,
-    [RPC_CLUSTER_SET_REPLICAS] = map_change_request,
-    [RPC_CLUSTER_SET_HEAL] = map_change_request,
-    [RPC_CLUSTER_CANCEL] = map_change_request,
-    [RPC_CLUSTER_NOTE] = map_change_request,
-    [RPC_CLUSTER_CLOSE] = map_change_request,
-    [RPC_CLUSTER_OPEN] = map_change_request,
     [RPC_KV_TOUCH] = touch_request,
-    [RPC_TXN_PREPARE] = group_cross_request,
-    [RPC_TXN_DECIDE] = group_cross_request,
-    [RPC_TXN_END] = group_cross_request,
-    [RPC_TXN_ASK] = group_cross_request,
-    [RPC_TXN_READ] = group_cross_request,
     [RPC_USER_SET] = group_user_request,
     [RPC_AUDIT_SEAL] = group_seal_request,
 };
+
+static bool validate_or_reply(struct group *g, struct request *req)
+{
+    enum rpc_method method = req->rpc.method;
+
+    if (rpc_method_changes_map(method)) {
+        return change_request(g->node, req);
+    }
+    if (rpc_method_kind(method) == RPC_KIND_PART) {
+        return group_cross_request(g, req);
+    }
+    return validators[method] == NULL || validators[method](g, req);
+}
 
 void group_submit(struct group *g, struct request *req)
 {
@@ -168,7 +160,7 @@ void group_submit(struct group *g, struct request *req)
         router_submit(g->node, req);
         return;
     }
-    if (validators[req->rpc.method] != NULL && !validators[req->rpc.method](g, req)) {
+    if (group_move_take(g, req) || !validate_or_reply(g, req)) {
         return;
     }
     if (req->is_cross && !group_held_refuses(g, req)) {
@@ -412,6 +404,15 @@ struct batch {
     bool waits;    /* The next one is a run that cannot be evaluated now. */
 };
 
+/* Returns true if the write must not be proposed now, and has left the queue. */
+static bool batch_defers(struct group *g, struct request *req)
+{
+    if (g->node->map.last_group != 0 && group_move_defers(g, req)) {
+        return true;
+    }
+    return group_is_held(g) && group_barrier_defer(g, req);
+}
+
 /* Encodes up to `max` of them, oldest first. */
 static void batch_encode(struct group *g, struct batch *b, uint32_t max)
 {
@@ -428,7 +429,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         int rc = 0;
 
         next = req->next;
-        if (group_is_held(g) && group_barrier_defer(g, req)) {
+        if (batch_defers(g, req)) {
             continue;
         }
         if (is_run &&
@@ -563,6 +564,12 @@ static void propose_queued(struct group *g)
 
 int group_propose(struct group *g, const struct command *c)
 {
+    return group_is_leader(g) && group_move_holds(g) ? KV_EBUSY
+                                                     : group_propose_now(g, c);
+}
+
+int group_propose_now(struct group *g, const struct command *c)
+{
     struct raft_proposal item;
     struct raft_event ev = {.kind = RAFT_EV_PROPOSE};
 
@@ -640,7 +647,9 @@ void group_write_flush(struct group *g)
     if (g->queued.head != NULL && disk_no_space(g->node->disk)) {
         refuse_queued(g);
     }
-    propose_queued(g);
+    if (!group_move_holds(g)) {
+        propose_queued(g);
+    }
 }
 
 /* ---- deadlines and the end ---- */

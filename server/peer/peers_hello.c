@@ -197,6 +197,8 @@ static bool is_beyond_meta(const struct node *n, uint32_t node)
 void peers_map_changed(struct node *n)
 {
     struct peers *ps = n->peers;
+    /* A follower of `meta` would apply it only after the next heartbeat. */
+    bool is_urgent = n->map.move.id != 0 && node_leads(n, NODE_META_GROUP);
 
     for (uint32_t i = 0; i < ps->count && n->phase != NODE_HALTED; i++) {
         struct peer *p = &ps->peers[i];
@@ -204,7 +206,7 @@ void peers_map_changed(struct node *n)
         if (p->up_since_ms != 0 &&
             bootstrap_met(n, p->node, p->incarnation) == BOOTSTRAP_REPLACED) {
             link_drop(n, p->link);
-        } else if (p->up_since_ms != 0 && is_beyond_meta(n, p->node)) {
+        } else if (p->up_since_ms != 0 && (is_beyond_meta(n, p->node) || is_urgent)) {
             map_offer(n, p->link, p->node, &p->hello);
         }
         p->trouble = REFUSAL_NONE;

@@ -154,6 +154,7 @@ static void encode_result(struct buf *b, struct request *req,
     case RPC_CLUSTER_WAITS:
     case RPC_CLUSTER_MOMENT:
     case RPC_MOMENT_HOLD:
+    case RPC_MOVE_STEP:
         rpc_reply_get(b, msgid, &r->at, r->found ? &item : NULL);
         return;
     case RPC_KV_PUT:

@@ -403,7 +403,8 @@ static bool group_find(struct node *n, struct request *req)
 
     if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP &&
         req->rpc.method != RPC_CLUSTER_SET_W &&
-        ((req->rpc.method != RPC_LOCK_WAITS && req->rpc.method != RPC_MOMENT_HOLD) ||
+        ((req->rpc.method != RPC_LOCK_WAITS && req->rpc.method != RPC_MOMENT_HOLD &&
+          req->rpc.method != RPC_MOVE_STEP) ||
          req->group == NODE_META_GROUP)) {
         req->group = n->map_known ? NODE_META_GROUP : ROUTER_NO_GROUP;
         return true;
@@ -492,8 +493,8 @@ static void list_try(struct node *n, uint32_t list, bool woken)
             }
             if (list == ROUTER_NO_GROUP) {
                 router_submit(n, req);
-            } else {
-                route(n, req);
+            } else if (n->map.last_group == 0 || group_find(n, req)) {
+                route(n, req); /* Its slot may have moved. */
             }
         }
         req = next;
@@ -553,11 +554,12 @@ static void forward_again(struct node *n, struct request *req, uint32_t hint)
 
 /* May it be sent again although it may have been done? An owner that asks again,
  * as the same owner, finds its token or its place; a numbered run its receipt;
- * a part of a transaction its vote or its end. */
+ * a part of a transaction its vote or its end; a step of a move its effect. */
 static bool may_repeat(const struct request *req)
 {
     return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ||
            req->rpc.method == RPC_TXN_PREPARE || req->rpc.method == RPC_TXN_END ||
+           req->rpc.method == RPC_MOVE_STEP || req->rpc.method == RPC_MOVE_REPORT ||
            (req->origin == REQ_FROM_REDIS && req->rpc.options.session != 0);
 }
 
