@@ -125,6 +125,7 @@ static bool touch_request(struct group *g, struct request *req)
  * requests. A validator returns false after it has completed the request. */
 static bool (*const validators[RPC_METHODS_COUNT])(struct group *, struct request *) = {
     [RPC_KV_TOUCH] = touch_request,
+    [RPC_KV_TXN] = group_cross_request,
     [RPC_USER_SET] = group_user_request,
     [RPC_AUDIT_SEAL] = group_seal_request,
 };
