@@ -1,6 +1,6 @@
 /* server/group/group_lock_list.c - one group's part of lock.list.
  *
- * Only the name ranges that the user has the lock permission for are read. A hidden
+ * Only the name ranges that the user has the lock permission for are read. Any other
  * lock therefore costs no work, and its name never appears in the cursor `next`. */
 #include "server/group/group_internal.h"
 
@@ -13,19 +13,24 @@ struct lock_page {
     uint32_t limit;
     size_t bytes; /* Read so far. */
     bool more;
+    struct kv_bytes next; /* The resume key, if `more` is set without rows. */
 };
 
 /* Appends the locks in [begin, end). The page must not be full. */
 static int page_append(struct group *g, struct request *req, struct kv_bytes begin,
                        struct kv_bytes end, struct lock_page *page)
 {
-    struct row *rows = NULL;
-    uint32_t count = 0;
-    int rc = state_range(g->st, ROW_LOCK, begin, end, page->limit - page->count,
-                         KV_RANGE_BYTES_MAX - page->bytes, &req->arena, &rows, &count,
-                         &page->more);
+    struct apply_range range = {.kind = ROW_LOCK,
+                                .begin = begin,
+                                .end = end,
+                                .rows_max = page->limit - page->count,
+                                .bytes_max = KV_RANGE_BYTES_MAX - page->bytes};
+    int rc = apply_range(&g->apply, &range, &req->arena);
+    const struct row *rows = range.rows;
 
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
+    page->more = range.more;
+    page->next = range.next;
+    for (uint32_t i = 0; rc == 0 && i < range.count; i++) {
         page->rows[page->count++] =
             (struct row){.key = rows[i].key, .rev = rows[i].rev};
         page->bytes += rows[i].key.len + rows[i].value.len;
@@ -87,8 +92,8 @@ int group_lock_list(struct group *g, struct request *req, struct reply_result *o
     out->rows = page.rows;
     out->rows_count = page.count;
     out->more = page.more;
-    if (rc == 0 && page.more) {
-        KV_ASSERT(page.count > 0);
+    out->next = page.next;
+    if (rc == 0 && page.more && page.count > 0) {
         rc = range_next(&req->arena, page.rows[page.count - 1].key, &out->next);
     }
     return rc;

@@ -136,6 +136,9 @@ static struct rpc_at at_now(const struct group *g, const struct request *req)
 {
     struct rpc_at at = group_at(g, apply_rev(&g->apply, group_applied(g)));
 
+    if (req->is_part) {
+        at.version = g->apply.move.rule.version;
+    }
     if (req->is_local) {
         at.level = req->rpc.options.level;
         at.age_ms = at.level == RPC_LINEARIZABLE ? 0 : group_age_ms(g);
@@ -257,19 +260,23 @@ static int range_rows(struct group *g, struct request *req, struct reply_result 
     const struct rpc_options *o = &req->rpc.options;
     uint32_t limit = o->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : o->limit;
     struct range_bounds bounds;
-    struct row *rows = NULL;
+    struct apply_range range = {.kind = ROW_KV,
+                                .rows_max = KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX),
+                                .bytes_max = KV_RANGE_BYTES_MAX};
     int rc;
 
     if (!group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {
         return 0;
     }
-    rc = state_range(g->st, ROW_KV, bounds.begin, bounds.end,
-                     KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX), KV_RANGE_BYTES_MAX,
-                     &req->arena, &rows, &reply->rows_count, &reply->more);
-    reply->rows = rows;
-    if (rc == 0 && reply->more) {
-        KV_ASSERT(reply->rows_count > 0);
-        rc = range_next(&req->arena, rows[reply->rows_count - 1].key, &reply->next);
+    range.begin = bounds.begin;
+    range.end = bounds.end;
+    rc = apply_range(&g->apply, &range, &req->arena);
+    reply->rows = range.rows;
+    reply->rows_count = range.count;
+    reply->more = range.more;
+    reply->next = range.next;
+    if (rc == 0 && range.more && range.count > 0) {
+        rc = range_next(&req->arena, range.rows[range.count - 1].key, &reply->next);
     }
     return rc == 0 ? range_ttls(g, req, reply) : rc;
 }
@@ -278,17 +285,21 @@ static int range_rows(struct group *g, struct request *req, struct reply_result 
 static int range_count(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct range_bounds bounds;
-    uint32_t count = 0;
+    struct apply_range range = {.kind = ROW_KV,
+                                .rows_max = g->options.limits.count_max,
+                                .bytes_max = SIZE_MAX,
+                                .counts_only = true};
     int rc = 0;
 
     if (group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {
-        rc =
-            state_count(g->st, ROW_KV, bounds.begin, bounds.end,
-                        g->options.limits.count_max, &req->arena, &count, &reply->next);
+        range.begin = bounds.begin;
+        range.end = bounds.end;
+        rc = apply_range(&g->apply, &range, &req->arena);
     }
-    reply->number = count;
-    reply->more = reply->next.len > 0;
-    served(g, (size_t)count * COUNT_KEY_COST);
+    reply->number = range.count;
+    reply->more = range.more;
+    reply->next = range.next;
+    served(g, (size_t)range.count * COUNT_KEY_COST);
     return rc;
 }
 
@@ -344,7 +355,9 @@ void group_read_answer(struct group *g, struct request *req)
     if (req->rpc.method == RPC_KV_GET) {
         serve_get(g, req);
     } else if (rpc_method_kind(req->rpc.method) == RPC_KIND_RANGE) {
-        serve_range(g, req);
+        if (!range_resubmit(g->node, req)) {
+            serve_range(g, req);
+        }
     } else if (req->rpc.method == RPC_USER_FETCH) {
         group_users_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->rpc.method == RPC_LOCK_WAITS) {

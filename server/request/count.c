@@ -25,7 +25,7 @@ static bool step_prepare(void *state, void *part, struct rpc_request *q)
     const struct count_part *p = part;
 
     q->begin = p->next_len > 0 ? kv_bytes(p->next, p->next_len) : q->begin;
-    return c->fanout.error.code == 0;
+    return c->fanout.error.code == 0 && !c->fanout.is_outdated;
 }
 
 static bool step_gather(void *state, void *part, const struct rpc_reply *reply)
@@ -44,11 +44,16 @@ static bool step_gather(void *state, void *part, const struct rpc_reply *reply)
 
 static void answer(void *state)
 {
-    const struct count *c = state;
-    const struct fanout *f = &c->fanout;
+    struct count *c = state;
+    struct fanout *f = &c->fanout;
     struct rpc_count_result result = {.keys = c->keys, .ats_count = f->parts_count};
     struct buf b;
 
+    if (fanout_replan(f, &f->req->arena)) {
+        c->keys = 0;
+        fanout_round(f);
+        return;
+    }
     if (f->error.code != 0) {
         reply_error(f->req, f->error.code, "%s", f->error.text);
         return;

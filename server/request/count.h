@@ -2,7 +2,8 @@
  *
  * Each group counts a bounded number of keys per step and returns only numbers. A step
  * is atomic and has the request's consistency level. Keys that are written or deleted
- * between two steps may or may not be counted.
+ * between two steps may or may not be counted. The count starts over if slots change
+ * their group meanwhile (fanout.h).
  *
  * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_COUNT_H

@@ -27,15 +27,15 @@ static bool is_unknown(int code)
     return kv_err_outcome(code) == KV_OUTCOME_UNKNOWN;
 }
 
-/* The lowest place where a group goes on. If a part was refused, the begin of the
- * range; if that is empty, a zero byte, before which no key lies. */
+/* The lowest place where a group goes on. If a part was refused or slots have moved,
+ * the begin of the range; if that is empty, a zero byte, before which no key lies. */
 static struct kv_bytes next_of(const struct delrange *d)
 {
     static const uint8_t first[1] = {0};
     const struct delrange_part *parts = d->fanout.parts;
     struct kv_bytes next = kv_bytes(NULL, 0);
 
-    if (d->fanout.error.code != 0) {
+    if (d->fanout.error.code != 0 || d->fanout.is_outdated) {
         next = d->fanout.req->rpc.begin;
         return next.len > 0 ? next : kv_bytes(first, 1);
     }
@@ -101,10 +101,27 @@ static void answer_done(struct delrange *d)
     buf_close(&b);
 }
 
+static bool has_reply(const struct delrange *d)
+{
+    const struct delrange_part *parts = d->fanout.parts;
+
+    for (uint32_t i = 0; i < d->fanout.parts_count; i++) {
+        if (parts[i].base.at.group != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void answer(void *state)
 {
     struct delrange *d = state;
 
+    /* If only retired groups were asked, no step was taken. */
+    if (!has_reply(d) && fanout_replan(&d->fanout, &d->fanout.req->arena)) {
+        fanout_round(&d->fanout);
+        return;
+    }
     if (is_unknown(d->fanout.error.code)) {
         reply_error(d->fanout.req, KV_EUNKNOWN,
                     "%llu keys were deleted, and possibly more: %s",
@@ -118,6 +135,20 @@ static void answer(void *state)
 }
 
 /* ---- parts ---- */
+
+/* Runs in the event in which the plan was made, and so sees the map of the plan. */
+static bool part_prepare(void *state, void *part, struct rpc_request *q)
+{
+    const struct map *map = &((const struct fanout *)state)->node->map;
+    const struct fanout_part *p = part;
+    bool has_slots = map->last_group == 0;
+
+    (void)q;
+    for (uint32_t slot = 0; !has_slots && slot < KV_SLOTS; slot++) {
+        has_slots = map->slots[slot] == p->group;
+    }
+    return has_slots;
+}
 
 static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
 {
@@ -149,6 +180,7 @@ static const struct fanout_ops delrange_ops = {
                RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
                RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
                RPC_OPT_BIT(RPC_OPT_under) | RPC_OPT_BIT(RPC_OPT_limit),
+    .prepare = part_prepare,
     .gather = part_gather,
     .finish = answer,
 };

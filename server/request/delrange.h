@@ -9,8 +9,12 @@
  *   one unknown                        UNKNOWN
  *   some refused, others deleted       result: `more`, `next` is where it began
  *   some refused, nothing deleted      the first refusal: certainly nothing was done
+ *   slots changed their group          result: `more`, `next` is where it began
  *
  * The third is no error: every error but UNKNOWN says that nothing was done.
+ *
+ * A group without slots in the map gets no part. If it has acquired slots since, their
+ * source has either done its step before RELEASE or replies at another version.
  *
  * Threads:  loop thread.
  */

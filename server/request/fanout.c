@@ -3,7 +3,12 @@
 
 #include "common/base/err.h"
 #include "server/request/reply.h"
+#include "server/request/router.h"
 #include "server/request/subrequest.h"
+
+enum {
+    FANOUT_PAUSE_MS = 5, /* Before the second plan; it doubles up to four times. */
+};
 
 static struct fanout_part *part_at(const struct fanout *f, uint32_t index)
 {
@@ -19,29 +24,72 @@ bool fanout_refuse_without_map(const struct node *n, struct request *req)
     return !n->map_known;
 }
 
+/* Makes a zeroed part for each data group. Returns false if memory runs out. */
+static bool plan(struct fanout *f, struct arena *arena)
+{
+    const struct map *map = &f->node->map;
+    size_t bytes = map->groups_count * f->ops->part_bytes;
+
+    if (f->parts == NULL || map->groups_count > f->parts_cap) {
+        void *parts = arena_alloc(arena, bytes);
+
+        if (parts == NULL) {
+            return false;
+        }
+        f->parts = parts;
+        f->parts_cap = map->groups_count;
+    }
+    memset(f->parts, 0, bytes);
+    f->parts_count = 0;
+    f->layout = map->layout;
+    f->is_outdated = false;
+    for (uint32_t i = 0; i < map->groups_count; i++) {
+        const struct map_group *mg = &map->groups[i];
+
+        if (mg->id != MAP_GROUP_META) {
+            *part_at(f, f->parts_count++) = (struct fanout_part){
+                .fanout = f, .group = mg->id, .version = mg->version};
+        }
+    }
+    return true;
+}
+
 void *fanout_new(const struct fanout_ops *ops, struct request *req, struct arena *arena)
 {
-    const struct map *map = &req->node->map;
     struct fanout *f = arena_zalloc(arena, ops->state_bytes);
-    void *parts =
-        f == NULL ? NULL : arena_zalloc(arena, map->groups_count * ops->part_bytes);
 
-    if (parts == NULL) {
+    if (f == NULL) {
         return NULL;
     }
-    *f = (struct fanout){.ops = ops,
-                         .node = req->node,
-                         .req = req,
-                         .deadline_ms = req->deadline_ms,
-                         .parts = parts};
-    for (uint32_t i = 0; i < map->groups_count; i++) {
-        if (map->groups[i].id != MAP_GROUP_META) {
-            *part_at(f, f->parts_count++) =
-                (struct fanout_part){.fanout = f, .group = map->groups[i].id};
-        }
+    *f = (struct fanout){
+        .ops = ops, .node = req->node, .req = req, .deadline_ms = req->deadline_ms};
+    if (!plan(f, arena)) {
+        return NULL;
     }
     request_move(req, REQ_WAITING);
     return f;
+}
+
+bool fanout_replan(struct fanout *f, struct arena *arena)
+{
+    const struct node *n = f->node;
+    uint64_t pause_ms = (uint64_t)FANOUT_PAUSE_MS << KV_MIN(f->retry.count, 4u);
+
+    KV_ASSERT(f->pending == 0);
+    if (!f->is_outdated || f->error.code != 0) {
+        return false;
+    }
+    f->retry.count++;
+    f->retry.start_ms = n->now_ms + (n->map.layout == f->layout ? pause_ms : 0);
+    if (f->retry.start_ms + ROUTER_SWEEP_MS >= f->deadline_ms) {
+        (void)rpc_error_set(&f->error, KV_ETIMEOUT,
+                            "slots were still moving between groups at the deadline; "
+                            "try again, or see: kvctl moves");
+    } else if (!plan(f, arena)) {
+        (void)rpc_error_set(&f->error, KV_EBUSY,
+                            "no memory for the parts of the request; try again");
+    }
+    return f->error.code == 0;
 }
 
 static void pending_release(struct fanout *f)
@@ -66,13 +114,18 @@ static void part_send(struct fanout *f, struct fanout_part *p)
         q.end = f->req->rpc.end;
         q.options = f->req->rpc.options;
         q.options.has &= f->ops->options;
+        if (f->retry.count > 0) { /* A replica may lag for any length of time. */
+            q.options.level = RPC_LINEARIZABLE;
+            q.options.has &=
+                ~(RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms));
+        }
         if (f->ops->prepare != NULL && !f->ops->prepare(f, p, &q)) {
             break;
         }
         p->is_due = false;
         p->is_in_flight = true;
         f->pending++;
-        subrequest_group(f->node, p->group, &q, f->deadline_ms, part_done, p);
+        subrequest_group_later(f->node, p->group, &q, f->retry.start_ms, f->deadline_ms, part_done, p);
     }
     p->is_sending = false;
 }
@@ -83,11 +136,14 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     struct fanout *f = p->fanout;
     struct kv_bytes text = reply->error_detail;
 
-    (void)n;
     KV_ASSERT(p->is_in_flight);
     p->is_in_flight = false;
     if (reply->error == 0) {
         p->at = reply->at;
+        f->is_outdated |= p->at.version != p->version && !KV_BUG(n->config, K77);
+    } else if (kv_err_outcome(reply->error) != KV_OUTCOME_UNKNOWN &&
+               map_group_is_retired(&n->map, p->group)) {
+        f->is_outdated = true;
     } else if (f->error.code == 0) {
         (void)rpc_error_set(&f->error, reply->error, "%.*s", (int)text.len,
                             text.len > 0 ? (const char *)text.data : "");
@@ -116,6 +172,7 @@ struct rpc_at *fanout_ats(const struct fanout *f, struct arena *arena)
 
     for (uint32_t i = 0; ats != NULL && i < f->parts_count; i++) {
         ats[i] = part_at(f, i)->at;
+        ats[i].version = 0;
     }
     return ats;
 }

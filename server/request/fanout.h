@@ -5,6 +5,24 @@
  * group may reply before subrequest_group() returns; the fan-out hides that case from
  * its callers, and calls finish() exactly once per round.
  *
+ * A fan-out is planned from one cluster map. Groups at the versions of one map own each
+ * slot exactly once, so replies at those versions cover every slot exactly once,
+ * whenever each was served. A reply at another version, or a part whose group was
+ * retired, sets `is_outdated`. gather() still gets that reply.
+ *
+ * A caller that needs every slot must check this in finish():
+ *
+ *   if (fanout_replan(f, arena)) {
+ *       discard the gathered results, and reload any pointer to f->parts;
+ *       fanout_round(f);
+ *   } else if (f->error.code != 0) {
+ *       fail;
+ *   }
+ *
+ * A caller that cannot repeat its parts reads `is_outdated` instead. The groups'
+ * replies must carry rpc_at.version: those to write parts and those that
+ * group_read_answer() builds do, but group_at() alone does not set it.
+ *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_REQUEST_FANOUT_H
@@ -17,8 +35,15 @@
 struct fanout_part {
     struct fanout *fanout;
     group_id group;
+    uint64_t version; /* Of the group, in the map of the plan. */
     struct rpc_at at; /* Of its last successful reply; zero before. */
     bool is_due, is_sending, is_in_flight;
+};
+
+/* What a fan-out keeps from one plan to the next. */
+struct fanout_retry {
+    uint32_t count;    /* Outdated plans. After the first, reads are linearizable. */
+    uint64_t start_ms; /* Subrequests wait until then. */
 };
 
 /* First member of the caller's state. */
@@ -27,9 +52,12 @@ struct fanout {
     struct node *node;
     struct request *req;    /* Set it to NULL after completing it within a round. */
     uint64_t deadline_ms;   /* Of subrequests; initially the request's. */
-    struct rpc_error error; /* Of the first subrequest that failed; code 0: none. */
+    struct rpc_error error; /* The first, except of retired groups; code 0: none. */
     void *parts;            /* Array of the caller's per-group state. */
-    uint32_t parts_count;
+    uint32_t parts_count, parts_cap;
+    uint64_t layout;  /* Of the map of the plan. */
+    bool is_outdated; /* The replies may omit or repeat slots. */
+    struct fanout_retry retry;
     uint32_t pending; /* Subrequests in flight, plus one during fanout_round(). */
 };
 
@@ -57,7 +85,14 @@ void *fanout_new(const struct fanout_ops *ops, struct request *req,
 /* Starts a round. finish() may have run when this returns. */
 void fanout_round(struct fanout *f);
 
-/* Returns the `at` of every part as an array in `arena`, or NULL if memory runs out. */
+/* For finish(). If the plan is outdated and no subrequest has failed, replaces the parts
+ * with zeroed ones for the current map and returns true. Their next round starts after
+ * a short pause, unless the layout has changed. Returns false and sets `error` if the
+ * deadline is too near or `arena` has no memory. */
+KV_MUST_CHECK bool fanout_replan(struct fanout *f, struct arena *arena);
+
+/* Returns the `at` of every part, without the version, as an array in `arena`; or NULL
+ * if memory runs out. */
 struct rpc_at *fanout_ats(const struct fanout *f, struct arena *arena);
 
 /* For node_check(): returns the fan-out whose first subrequest in flight is `req`, or

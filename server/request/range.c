@@ -14,7 +14,7 @@ struct range_part {
     struct fanout_part base;
     uint32_t asks;          /* How often it was asked: each time for twice as much, */
     bool is_long;           /* until that is as much as an answer can need. */
-    bool is_done;           /* The group has no keys behind `items`. */
+    bool is_done;           /* No keys follow `items`, at least below `stop`. */
     struct rpc_item *items; /* Of one answer, so of one moment. */
     uint32_t items_count, at;
 };
@@ -32,6 +32,8 @@ struct range {
     struct rpc_item *items; /* Merged. */
     uint32_t items_count;
     size_t items_bytes;
+    struct kv_bytes stop; /* The lowest resume key of an empty page; empty: none. */
+    bool is_at_stop;      /* All items below it are merged. */
 };
 
 struct ranges {
@@ -163,6 +165,15 @@ static bool part_is_short(const struct range_part *p)
     return !p->is_done && p->at == p->items_count;
 }
 
+/* Is there a next item that no unread key of an empty page can precede? */
+static bool range_has_next(const struct range *g)
+{
+    const struct range_part *p = &g->parts[g->heap[0]];
+
+    return g->heap_count > 0 &&
+           (g->stop.len == 0 || kv_bytes_compare(p->items[p->at].key, g->stop) < 0);
+}
+
 /* Takes items in order until enough, or until a part has run out that has more. False
  * when such a part has to be asked for more. */
 static bool range_merge(struct range *g)
@@ -179,7 +190,7 @@ static bool range_merge(struct range *g)
         return false;
     }
     heap_build(g);
-    while (g->heap_count > 0 && !range_is_full(g)) {
+    while (range_has_next(g) && !range_is_full(g)) {
         struct range_part *p = &g->parts[g->heap[0]];
         struct rpc_item *item = &p->items[p->at++];
 
@@ -198,6 +209,7 @@ static bool range_merge(struct range *g)
         is_short = is_short || part_is_short(&g->parts[i]);
         is_long = is_long || (part_is_short(&g->parts[i]) && g->parts[i].is_long);
     }
+    g->is_at_stop = g->stop.len > 0 && !is_short && !range_is_full(g);
     return range_is_full(g) || !is_short || is_long;
 }
 
@@ -216,6 +228,7 @@ static void range_answer(struct range *g)
         range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
         return;
     }
+    result.more = g->stop.len > 0;
     for (i = 0; i < g->fanout.parts_count; i++) {
         const struct range_part *p = &g->parts[i];
 
@@ -227,7 +240,9 @@ static void range_answer(struct range *g)
     }
     result.ats = ats;
     result.ats_count = g->fanout.parts_count;
-    if (result.more && g->items_count > 0) {
+    if (g->is_at_stop) {
+        result.next = g->stop;
+    } else if (result.more && g->items_count > 0) {
         struct kv_bytes last = g->items[g->items_count - 1].key;
 
         memcpy(next, last.data, last.len);
@@ -272,12 +287,24 @@ static bool part_prepare(void *state, void *part, struct rpc_request *q)
     return true;
 }
 
+static void range_start(struct node *n, struct request *req, struct fanout_retry retry);
+
 /* Answers when nothing is missing; else asks all parts that have run out. */
 static void round_finish(void *state)
 {
     struct range *g = state;
 
-    if (g->fanout.req != NULL && range_merge(g)) {
+    if (g->fanout.req != NULL && fanout_replan(&g->fanout, &g->arena)) {
+        struct request *req = g->fanout.req;
+        struct fanout_retry retry = g->fanout.retry;
+
+        range_free(g); /* Otherwise the items of all plans would add up. */
+        range_start(req->node, req, retry);
+        return;
+    }
+    if (g->fanout.error.code != 0) {
+        range_fail(g, g->fanout.error.code, kv_bytes_str(g->fanout.error.text));
+    } else if (g->fanout.req != NULL && range_merge(g)) {
         range_answer(g);
     }
     if (g->fanout.req != NULL) {
@@ -331,6 +358,12 @@ static int part_take(struct range *g, struct range_part *p,
     p->items_count = i;
     p->at = 0;
     p->is_done = i == reply->items.count && !reply->more;
+    if (reply->items.count == 0 && reply->more && reply->next.len > 0) {
+        p->is_done = true;
+        if (g->stop.len == 0 || kv_bytes_compare(reply->next, g->stop) < 0) {
+            return arena_copy(a, reply->next, &g->stop);
+        }
+    }
     return 0;
 }
 
@@ -339,6 +372,9 @@ static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
     struct range *g = state;
     struct node *n = g->fanout.node;
 
+    if (g->fanout.is_outdated && g->fanout.error.code == 0) {
+        return false;
+    }
     if (reply->error != 0) {
         range_fail(g, reply->error, reply->error_detail);
     } else if (g->fanout.req != NULL && !g->has_items && range_memory_is_used(n)) {
@@ -398,25 +434,44 @@ static struct range *range_make(struct node *n, struct request *req)
     return g;
 }
 
+static void range_start(struct node *n, struct request *req, struct fanout_retry retry)
+{
+    struct range *g = range_memory_is_used(n) ? NULL : range_make(n, req);
+
+    if (g == NULL) {
+        admission_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
+        return;
+    }
+    g->fanout.retry = retry;
+    fanout_round(&g->fanout);
+}
+
 void range_submit(struct node *n, struct request *req)
 {
-    struct range *g;
-
     if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
         return;
     }
-    if (n->map.groups_count == 1 && n->map.groups[0].id != MAP_GROUP_META) {
+    if (n->map.groups_count == 1 && n->map.groups[0].id != MAP_GROUP_META &&
+ n->map.last_group == 0 && req->origin == REQ_FROM_CONN) {
         req->is_part = true;
         req->group = n->map.groups[0].id;
         router_submit(n, req);
         return;
     }
-    g = range_memory_is_used(n) ? NULL : range_make(n, req);
-    if (g == NULL) {
-        admission_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
-        return;
+    range_start(n, req, (struct fanout_retry){0});
+}
+
+bool range_resubmit(struct node *n, struct request *req)
+{
+    if (n->map.last_group == 0 || !req->is_part || req->origin != REQ_FROM_CONN ||
+ rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
+        return false;
     }
-    fanout_round(&g->fanout);
+    req->is_part = false;
+    req->stages.passed_to = 0;
+    req->stages.is_traced_there = false;
+    range_start(n, req, (struct fanout_retry){0});
+    return true;
 }
 
 /* ---- accounts ---- */

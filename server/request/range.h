@@ -7,7 +7,10 @@
  * more in the merged order, it is asked anew for twice as much, and so on.
  *
  * Each part is of one moment and linearizable by itself; there is no snapshot across
- * groups.
+ * groups. The range starts over if slots change their group meanwhile (fanout.h).
+ *
+ * A group with many hidden rows may return no items but a resume key. The merged page
+ * ends at that key, and so may be empty although `more` is set.
  *
  * Threads:  loop thread.
  */
@@ -29,6 +32,13 @@ void ranges_free(struct ranges *rs);
 
 /* Takes a decoded kv.range or lock.list of a client. */
 void range_submit(struct node *n, struct request *req);
+
+/* In a cluster with one group that has never resharded, the client's request itself
+ * goes to that group. Call this before such a request gets the group's reply. If a
+ * resharding job has started since, it submits the request again and returns true. No
+ * move begins until every node knows of the job, so the reply is complete otherwise.
+ * Returns false for any other request. `req` must be in no list. */
+KV_MUST_CHECK bool range_resubmit(struct node *n, struct request *req);
 
 /* Ranges under way. */
 uint32_t ranges_count(const struct ranges *rs);

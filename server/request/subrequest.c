@@ -55,8 +55,8 @@ static struct request *subrequest_begin(struct node *n, const struct rpc_request
 
 /* If `group` is NULL, the key determines the group. */
 static void subrequest_send(struct node *n, const group_id *group,
-                            const struct rpc_request *q, uint64_t deadline_ms,
-                            request_done *done, void *owner)
+                            const struct rpc_request *q, uint64_t start_ms,
+                            uint64_t deadline_ms, request_done *done, void *owner)
 {
     struct request *req = subrequest_begin(n, q, done, owner);
     struct rpc_error error;
@@ -74,6 +74,7 @@ static void subrequest_send(struct node *n, const group_id *group,
     } else {
         req->slot = slot_of(q->key);
     }
+    req->retry_ms = start_ms;
     req->deadline_ms = deadline_ms;
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "no memory to decode the request");
@@ -87,13 +88,20 @@ static void subrequest_send(struct node *n, const group_id *group,
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                       uint64_t deadline_ms, request_done *done, void *owner)
 {
-    subrequest_send(n, &group, q, deadline_ms, done, owner);
+    subrequest_send(n, &group, q, 0, deadline_ms, done, owner);
+}
+
+void subrequest_group_later(struct node *n, group_id group, const struct rpc_request *q,
+                            uint64_t start_ms, uint64_t deadline_ms, request_done *done,
+                            void *owner)
+{
+    subrequest_send(n, &group, q, start_ms, deadline_ms, done, owner);
 }
 
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
                     request_done *done, void *owner)
 {
-    subrequest_send(n, NULL, q, deadline_ms, done, owner);
+    subrequest_send(n, NULL, q, 0, deadline_ms, done, owner);
 }
 
 void subrequest_as_user(struct node *n, struct principal *principal,

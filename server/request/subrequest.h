@@ -19,6 +19,11 @@
  * valid until the node decodes the next message. */
 void subrequest_group(struct node *n, group_id group, const struct rpc_request *q,
                       uint64_t deadline_ms, request_done *done, void *owner);
+/* As subrequest_group(), but a request for the leader waits in the router until
+ * `start_ms`. A new leader or layout ends the wait early. */
+void subrequest_group_later(struct node *n, group_id group, const struct rpc_request *q,
+                            uint64_t start_ms, uint64_t deadline_ms, request_done *done,
+                            void *owner);
 /* As subrequest_group(), to the group that owns the request's key or lock. */
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
                     request_done *done, void *owner);
