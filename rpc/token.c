@@ -194,6 +194,19 @@ uint64_t token_rev(struct kv_bytes token, uint32_t group)
     return 0;
 }
 
+bool token_every(struct kv_bytes token,
+                 bool (*accepts)(const void *ctx, struct token_at at), const void *ctx)
+{
+    struct token_walk w = walk_begin(token);
+
+    for (walk_on(&w); w.rev != 0; walk_on(&w)) {
+        if (!accepts(ctx, (struct token_at){(uint32_t)w.group_end - 1, w.rev})) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool token_is_kin(struct kv_bytes a, struct kv_bytes b)
 {
     return a.len == 0 || b.len == 0 ||

@@ -55,6 +55,11 @@ bool token_is_valid(struct kv_bytes token, uint64_t cluster);
 /* The revision that it names for a group, 0: none. Needs a valid token. */
 uint64_t token_rev(struct kv_bytes token, uint32_t group);
 
+/* Calls `accepts` for each position, in ascending order of groups, until it returns
+ * false. Returns true if it never does. Needs a valid token. */
+bool token_every(struct kv_bytes token,
+                 bool (*accepts)(const void *ctx, struct token_at at), const void *ctx);
+
 /* The higher position of each group. Needs two valid tokens of one cluster.
  * out  a.len + b.len bytes. Returns the bytes used. */
 size_t token_merge(struct kv_bytes a, struct kv_bytes b, uint8_t *out);

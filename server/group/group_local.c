@@ -8,9 +8,14 @@
  *
  * No leader is asked. A replica that lost its state or installs another one takes no
  * such read, and gives back what waits for it.
+ *
+ * Resharding adds three cases that go to the leader: a read of a slot that the replica
+ * lacks, any read of an unsettled group, and a session read that the replica cannot
+ * prove to be recent enough (server/request/token_check.h).
  */
 #include "rpc/token.h"
 #include "server/group/group_internal.h"
+#include "server/request/token_check.h"
 
 enum {
     GROUP_BEHIND_MS = 50, /* Longer behind the leader: it may answer by itself. */
@@ -48,7 +53,39 @@ static bool is_too_old(const struct group *g, const struct request *req)
            group_age_ms(g) > o->max_age_ms;
 }
 
-/* The index that has to be applied before the read is answered. */
+/* Do moves of slots allow this replica to answer? Must hold when it answers. */
+static bool layout_allows(const struct group *g, const struct request *req)
+{
+    const struct map *map = &g->node->map;
+    uint64_t version = g->apply.move.rule.version;
+    const struct map_group *mg;
+
+    if (map->last_group == 0 && version == 0) {
+        return true;
+    }
+    mg = map_group_find(map, (uint16_t)g->id);
+    if (mg == NULL || map_group_is_unsettled(map, g->id)) {
+        return false;
+    }
+    if (version == mg->version) {
+        return true;
+    }
+    if (req->rpc.options.level == RPC_SESSION && !KV_BUG(g->node->config, K76)) {
+        return false;
+    }
+    /* A read that was given back may need other slots besides its first. */
+    return req->tries == 0 && (req->is_part || apply_owns(&g->apply, req->slot));
+}
+
+/* Once it is true, it stays true for the read. */
+static bool token_allows(const struct group *g, const struct request *req)
+{
+    return req->rpc.options.level != RPC_SESSION || KV_BUG(g->node->config, K74) ||
+           token_check_passes(g->node, req->rpc.options.token, g->id);
+}
+
+/* The index that has to be applied before the read is answered. ACQUIRE raises the
+ * offset, so the result is only good for a comparison with the applied index. */
 static raft_index index_wanted(const struct group *g, const struct request *req)
 {
     enum rpc_level level = req->rpc.options.level;
@@ -89,7 +126,8 @@ static void local_add(struct group *g, struct request *req)
 bool group_submit_local(struct group *g, struct request *req)
 {
     KV_ASSERT(g->magic == GROUP_MAGIC && !req->is_write);
-    if (!group_can_show(g) || is_too_old(g, req)) {
+    if (!group_can_show(g) || is_too_old(g, req) || !layout_allows(g, req) ||
+ !token_allows(g, req)) {
         return false;
     }
     local_add(g, req);
@@ -99,7 +137,7 @@ bool group_submit_local(struct group *g, struct request *req)
 bool group_submit_at(struct group *g, struct request *req, uint64_t rev)
 {
     KV_ASSERT(g->magic == GROUP_MAGIC && !req->is_write && rev > 0);
-    if (!group_can_show(g)) {
+    if (!group_can_show(g) || !layout_allows(g, req)) {
         return false;
     }
     req->wanted_rev = rev;
@@ -124,7 +162,7 @@ void group_local_serve(struct group *g)
         if (group_share_is_used(g)) {
             return;
         }
-        if (is_too_old(g, req)) {
+        if (is_too_old(g, req) || !layout_allows(g, req)) {
             request_list_remove(&g->reads_local, req);
             group_reroute(g, req, false);
         } else if (index_wanted(g, req) <= group_applied(g)) {

@@ -3,7 +3,8 @@
  *
  * Key, applied index, pending entry and configuration are of one moment. A replica says
  * nothing if it has a damaged entry, lost its state, installs another one or is an
- * older copy: the newest write may be in what it cannot read.
+ * older copy: the newest write may be in what it cannot read. Nor does it answer for a
+ * slot that it lacks, or while its group is unsettled.
  */
 #include "rpc/peer/peer.h"
 #include "rpc/slot.h"
@@ -15,7 +16,7 @@ static bool can_answer(const struct group *g)
 
     if (g->halted != 0 || g->id == NODE_META_GROUP || g->lost.is_lost ||
         g->damage.index != 0 || g->install_phase != GROUP_INSTALL_NONE ||
-        !g->apply.has_slots) {
+        !g->apply.has_slots || map_group_is_unsettled(&g->node->map, g->id)) {
         return false;
     }
     raft_status_get(g->raft, &status);

@@ -56,6 +56,7 @@ struct quorums {
     struct quorum_parked *parked;
     uint32_t parked_count;
     uint64_t next_ms;  /* Nothing is due before; UINT64_MAX: nothing at all. */
+    uint64_t layout; /* Of the map by which all reads are routed. */
     size_t held_bytes; /* Room for the values of answers. */
 };
 
@@ -146,7 +147,7 @@ static void answer_take(struct quorums *qs, struct quorum *q,
     }
     t->is_asked = false;
     t->has_answered = false;
-    if (!a->ok) {
+    if (!a->ok || map_group_is_unsettled(&q->req->node->map, a->group)) {
         return;
     }
     if (a->value.len > t->value_cap) {
@@ -535,11 +536,31 @@ static void parked_answer(struct node *n)
 
 /* ---- turns and time ---- */
 
+/* Restarts the reads whose slot has another owner. They join the list at its head. */
+static void moved_restart(struct node *n)
+{
+    struct quorum *q = n->quorums->first;
+
+    n->quorums->layout = n->map.layout;
+    while (q != NULL) {
+        struct quorum *next = q->next;
+
+        if (n->map.slots[q->req->slot] != q->req->group) {
+            quorum_submit(n, quorum_end(n->quorums, q));
+        }
+        q = next;
+    }
+}
+
 void quorum_flush(struct node *n)
 {
     struct quorums *qs = n->quorums;
-    struct quorum *q = qs->waiting > 0 ? qs->first : NULL;
+    struct quorum *q;
 
+    if (qs->layout != n->map.layout) {
+        moved_restart(n);
+    }
+    q = qs->waiting > 0 ? qs->first : NULL;
     while (q != NULL) {
         struct quorum *next = q->next;
         struct quorum_target *own = target_of(q, node_own_replica(n, q->req->group));
