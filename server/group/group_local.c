@@ -127,7 +127,7 @@ bool group_submit_local(struct group *g, struct request *req)
 {
     KV_ASSERT(g->magic == GROUP_MAGIC && !req->is_write);
     if (!group_can_show(g) || is_too_old(g, req) || !layout_allows(g, req) ||
- !token_allows(g, req)) {
+        !token_allows(g, req)) {
         return false;
     }
     local_add(g, req);

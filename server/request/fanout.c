@@ -125,7 +125,8 @@ static void part_send(struct fanout *f, struct fanout_part *p)
         p->is_due = false;
         p->is_in_flight = true;
         f->pending++;
-        subrequest_group_later(f->node, p->group, &q, f->retry.start_ms, f->deadline_ms, part_done, p);
+        subrequest_group_later(f->node, p->group, &q, f->retry.start_ms, f->deadline_ms,
+                               part_done, p);
     }
     p->is_sending = false;
 }

@@ -85,10 +85,10 @@ void *fanout_new(const struct fanout_ops *ops, struct request *req,
 /* Starts a round. finish() may have run when this returns. */
 void fanout_round(struct fanout *f);
 
-/* For finish(). If the plan is outdated and no subrequest has failed, replaces the parts
- * with zeroed ones for the current map and returns true. Their next round starts after
- * a short pause, unless the layout has changed. Returns false and sets `error` if the
- * deadline is too near or `arena` has no memory. */
+/* For finish(). If the plan is outdated and no subrequest has failed, replaces the
+ * parts with zeroed ones for the current map and returns true. Their next round starts
+ * after a short pause, unless the layout has changed. Returns false and sets `error` if
+ * the deadline is too near or `arena` has no memory. */
 KV_MUST_CHECK bool fanout_replan(struct fanout *f, struct arena *arena);
 
 /* Returns the `at` of every part, without the version, as an array in `arena`; or NULL

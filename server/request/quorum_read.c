@@ -56,7 +56,7 @@ struct quorums {
     struct quorum_parked *parked;
     uint32_t parked_count;
     uint64_t next_ms;  /* Nothing is due before; UINT64_MAX: nothing at all. */
-    uint64_t layout; /* Of the map by which all reads are routed. */
+    uint64_t layout;   /* Of the map by which all reads are routed. */
     size_t held_bytes; /* Room for the values of answers. */
 };
 

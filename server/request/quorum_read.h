@@ -9,9 +9,9 @@
  * What the answers mean is decided in quorum_rule.c. No leader takes part. The
  * coordinator needs no replica of the group.
  *
- * A read starts over when the map gives its slot to another group. Until then the source
- * cannot return an outdated value: a replica that has applied RELEASE does not answer,
- * and one that only holds it reports it as pending for every key.
+ * A read starts over when the map gives its slot to another group. Until then the
+ * source cannot return an outdated value: a replica that has applied RELEASE does not
+ * answer, and one that only holds it reports it as pending for every key.
  *
  * Threads:  loop thread.
  */

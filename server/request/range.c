@@ -452,7 +452,7 @@ void range_submit(struct node *n, struct request *req)
         return;
     }
     if (n->map.groups_count == 1 && n->map.groups[0].id != MAP_GROUP_META &&
- n->map.last_group == 0 && req->origin == REQ_FROM_CONN) {
+        n->map.last_group == 0 && req->origin == REQ_FROM_CONN) {
         req->is_part = true;
         req->group = n->map.groups[0].id;
         router_submit(n, req);
@@ -464,7 +464,7 @@ void range_submit(struct node *n, struct request *req)
 bool range_resubmit(struct node *n, struct request *req)
 {
     if (n->map.last_group == 0 || !req->is_part || req->origin != REQ_FROM_CONN ||
- rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
+        rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
         return false;
     }
     req->is_part = false;

@@ -14,6 +14,7 @@
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
 #include "server/peer/peers.h"
+#include "server/request/range.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
 #include "server/request/admission.h"
@@ -395,7 +396,7 @@ static void route(struct node *n, struct request *req)
 }
 
 /* The group that a request is for: of its key, or named; ROUTER_NO_GROUP without a map.
- * False: the request named one that is not there, and was answered. */
+ * False: the request named one that is not there, and was taken care of. */
 static bool group_find(struct node *n, struct request *req)
 {
     bool is_named = req->is_part || req->rpc.method == RPC_CLUSTER_SET_W;
@@ -423,6 +424,9 @@ static bool group_find(struct node *n, struct request *req)
     if (n->map_known && req->group < KV_GROUPS_MAX &&
         map_group_find(&n->map, (uint16_t)req->group) != NULL) {
         return true;
+    }
+    if (range_resubmit(n, req)) {
+        return false;
     }
     if (req->is_part) {
         reply_error(req, KV_ENOLEADER, "group %u is not known to this node",
@@ -606,7 +610,7 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
          * that forgot him would know none until the next STATE. */
         req->may_be_held = true;
         forward_later(n, req);
-    } else {
+    } else if (!range_resubmit(n, req)) {
         reply_tail(req, tail);
     }
 }

@@ -7,8 +7,8 @@
  * replica from returning the old value.
  *
  * Let known(G) be a revision that group G had at a version no newer than that in this
- * node's map. An ACQUIRE that the map does not show follows that revision in G's log and
- * skips MOVE_REV_GAP revisions. So if a token's position in G is below known(G) +
+ * node's map. An ACQUIRE that the map does not show follows that revision in G's log
+ * and skips MOVE_REV_GAP revisions. So if a token's position in G is below known(G) +
  * MOVE_REV_GAP, the client has seen nothing that G did after such an ACQUIRE. A retired
  * group has no handoff that the map lacks, and meta has none at all.
  *

@@ -1,21 +1,13 @@
 /* tests/server/test_token_check.c - the token test, and reads at every consistency
  * level on whole nodes while slots move. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdio.h>
-#include <string.h>
-
-#include <cmocka.h>
-
 #include "common/base/arena.h"
-#include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"
-#include "server/apply/apply_move.h"
+#include "server/group/group_internal.h"
 #include "server/request/token_check.h"
-#include "tests/lib/node_net.h"
+#include "tests/lib/node_reshard_fixture.h"
 
 enum {
     KEYS = 40,
@@ -27,6 +19,7 @@ static struct net *net;
 static struct rpc_decoder decoder;
 static struct rpc_reply reply;
 static struct net_client *clients[NODES + 1];
+static uint32_t short_pages; /* Ended by hidden rows: KEYS is below the limit. */
 
 static struct map *map_at(uint32_t node)
 {
@@ -90,19 +83,10 @@ static int teardown(void **state)
     for (uint32_t node = 1; node <= NODES; node++) {
         node_check(net->nodes[node].node, false);
     }
+    step_size_set(0);
     rpc_decoder_close(&decoder);
     net_free(net);
     return 0;
-}
-
-static void job_start(const char *ids)
-{
-    struct rpc_request q;
-
-    rpc_request_init(&q, RPC_CLUSTER_SET_GROUPS, 0);
-    q.value = kv_bytes_str(ids);
-    q.count = map_last_group(map_at(1));
-    call_ok(1, &q);
 }
 
 static struct rpc_request read_of(enum rpc_method method, enum rpc_level level)
@@ -165,16 +149,25 @@ static void assert_lists_all(uint32_t node, enum rpc_method method,
                              enum rpc_level level)
 {
     struct rpc_request q = read_of(method, level);
+    uint8_t next[KV_BOUND_BYTES_MAX];
+    uint32_t seen = 0;
 
-    call_ok(node, &q);
-    assert_false(reply.more);
-    assert_int_equal(method == RPC_KV_COUNT ? reply.count : reply.items.count, KEYS);
-    for (uint32_t i = 0; i < reply.items.count; i++) {
-        struct rpc_item item;
+    do {
+        call_ok(node, &q);
+        for (uint32_t i = 0; i < reply.items.count; i++) {
+            struct rpc_item item;
 
-        rpc_reply_item_get(&reply, i, &item);
-        assert_true(kv_bytes_equal(item.key, kv_bytes_str(key_of(i))));
-    }
+            rpc_reply_item_get(&reply, i, &item);
+            assert_true(kv_bytes_equal(item.key, kv_bytes_str(key_of(seen++))));
+        }
+        if (reply.more) {
+            assert_true(kv_bytes_compare(reply.next, q.begin) > 0);
+            q.begin =
+                kv_bytes(memcpy(next, reply.next.data, reply.next.len), reply.next.len);
+            short_pages++;
+        }
+    } while (reply.more);
+    assert_int_equal(method == RPC_KV_COUNT ? reply.count : seen, KEYS);
 }
 
 /* Reads without a pause during each move, and now and then in between. */
@@ -185,7 +178,7 @@ static void read_through_job(const char *ids, enum rpc_method method)
     uint64_t end_us = net->now_us + (uint64_t)PATIENCE_MS * 1000;
     uint64_t layout = map_at(1)->layout;
 
-    job_start(ids);
+    reshard_start(net, ids);
     for (uint32_t i = 0; map_at(1)->job != MAP_JOB_NONE || map_at(1)->layout == layout;
          i++) {
         uint32_t node = 1 + i % NODES;
@@ -199,7 +192,7 @@ static void read_through_job(const char *ids, enum rpc_method method)
             assert_lists_all(node, method,
                              levels[method == RPC_LOCK_LIST ? 0 : i / NODES % 3]);
         }
-        net_run_us(net, map_at(1)->move.id != 0 ? 500 : 40000);
+        net_run_us(net, map_at(1)->move.id != 0 ? 500 : 250000);
     }
 }
 
@@ -207,16 +200,22 @@ static void ranges_return_every_key_once(void **state)
 {
     (void)state;
     start(1);
-    read_through_job("1-3", RPC_KV_RANGE);
-    read_through_job("3", RPC_KV_RANGE);
+    read_through_job("1-2", RPC_KV_RANGE);
+    step_size_set(8); /* A group stops after as many hidden rows. */
+    short_pages = 0;
+    read_through_job("2", RPC_KV_RANGE);
+    assert_true(short_pages > 0 || step_size(KEYS) == KEYS);
 }
 
 static void counts_and_lock_lists_cover_every_slot_once(void **state)
 {
     (void)state;
-    start(2);
-    read_through_job("1-3", RPC_KV_COUNT);
-    read_through_job("2-3", RPC_LOCK_LIST);
+    start(1);
+    step_size_set(8);
+    read_through_job("1-2", RPC_KV_COUNT);
+    short_pages = 0;
+    read_through_job("2", RPC_LOCK_LIST);
+    assert_true(short_pages > 0 || step_size(KEYS) == KEYS);
 }
 
 static void gets_find_their_key_at_every_level(void **state)
@@ -232,7 +231,8 @@ static bool has_released(struct net *unused, void *ctx)
 {
     (void)unused;
     for (uint32_t node = 1; node <= NODES; node++) {
-        if (group_version(group_on(node, 1)) != 0) {
+        if (group_on(node, 1)->move.handoff_index != 0 &&
+            group_is_leader(group_on(node, 1))) {
             *(uint32_t *)ctx = node;
             return true;
         }
@@ -246,14 +246,14 @@ static bool has_switched(struct net *unused, void *ctx)
     return map_at(*(uint32_t *)ctx)->layout != 0;
 }
 
-/* Runs until group 1's leader has applied RELEASE, and returns that node. */
+/* Runs until group 1's leader has appended RELEASE, and returns that node. */
 static uint32_t run_to_release(void)
 {
     uint32_t leader = 0;
 
     start(1);
-    job_start("1-2");
-    assert_true(net_run_until(net, has_released, &leader, PATIENCE_MS));
+    reshard_start(net, "1-2");
+    reshard_run_until(net, has_released, &leader);
     return leader;
 }
 
