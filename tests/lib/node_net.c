@@ -854,7 +854,8 @@ bool net_is_ready(struct net *net, void *ctx)
         if (!n->map_known) {
             return false;
         }
-        for (g = 1; g <= n->map.groups_count; g++) {
+        for (uint32_t i = 0; i < n->map.groups_count; i++) {
+            g = n->map.groups[i].id;
             if (leader_cache_find(n, g) == 0 ||
                 net_leader(net, g) != leader_cache_find(n, g)) {
                 return false;
