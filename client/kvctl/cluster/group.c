@@ -90,38 +90,6 @@ static const char *plan_text(struct ctl *ctl, const struct plan *p)
 
 /* ---- executing ---- */
 
-/* Sends the plan. On CTL_OK the caller frees *out. `again` is the command to suggest if
- * the outcome stays unknown. */
-static int plan_send(struct ctl *ctl, const struct plan *p, const char *again,
-                     const struct kv_result **out)
-{
-    struct kv_request request = kv_set_groups(kv_str(plan_text(ctl, p)), p->last);
-    const struct kv_result *r = NULL;
-    uint32_t sendings = 0;
-    int status;
-
-    request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
-    do {
-        kv_result_free(r);
-        request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1u);
-        r = kv_wait(ctl->client, request);
-    } while (++sendings < SENDINGS_MAX && r->outcome == KV_UNKNOWN &&
-             ctl_left_ms(ctl) > 0);
-    if (r->error == 0) {
-        *out = r;
-        return CTL_OK;
-    }
-    /* A refused repetition says nothing about the sending before it. */
-    status = !request.dry_run && (r->outcome == KV_UNKNOWN || sendings > 1)
-                 ? ctl_fail(CTL_UNKNOWN,
-                            "it is unknown whether the resharding job has started "
-                            "(%s); this command is safe in either case: %s",
-                            kv_errname(r->error), again)
-                 : ctl_result_fail(ctl, r);
-    kv_result_free(r);
-    return status;
-}
-
 static void result_print(struct ctl *ctl, const struct plan *p,
                          const struct kv_result *r)
 {
@@ -146,6 +114,42 @@ static void result_print(struct ctl *ctl, const struct plan *p,
     if (r->value.len > 0) {
         ctl_say("warning: %s", ctl_escape(ctl, r->value));
     }
+}
+
+/* Sends the plan and prints the reply. `again` is the command to suggest if the
+ * outcome stays unknown. */
+static int plan_send(struct ctl *ctl, const struct plan *p, const char *again,
+                     uint64_t *out_epoch)
+{
+    struct kv_request request = kv_set_groups(kv_str(plan_text(ctl, p)), p->last);
+    const struct kv_result *r = NULL;
+    uint32_t sendings = 0;
+    int status;
+
+    request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
+    do {
+        uint32_t left_ms = ctl_left_ms(ctl);
+
+        kv_result_free(r);
+        request.deadline_ms = KV_MAX(left_ms, 1u);
+        r = kv_wait(ctl->client, request);
+    } while (++sendings < SENDINGS_MAX && r->outcome == KV_UNKNOWN &&
+             ctl_left_ms(ctl) > 0);
+    if (r->error == 0) {
+        *out_epoch = r->epoch;
+        result_print(ctl, p, r);
+        kv_result_free(r);
+        return CTL_OK;
+    }
+    /* A refused repetition says nothing about the sending before it. */
+    status = !request.dry_run && (r->outcome == KV_UNKNOWN || sendings > 1)
+                 ? ctl_fail(CTL_UNKNOWN,
+                            "it is unknown whether the resharding job has started "
+                            "(%s); this command is safe in either case: %s",
+                            kv_errname(r->error), again)
+                 : ctl_result_fail(ctl, r);
+    kv_result_free(r);
+    return status;
 }
 
 /* Waits for the end of the job, and checks that it was not canceled. */
@@ -173,18 +177,14 @@ static int plan_wait(struct ctl *ctl, const struct plan *p, uint32_t wait_ms,
 
 static int plan_run(struct ctl *ctl, const struct plan *p, const char *again)
 {
-    const struct kv_result *r;
     uint32_t wait_ms;
-    uint64_t epoch;
+    uint64_t epoch = 0;
     int status = membership_wait_take(ctl, &wait_ms);
 
-    status = status != CTL_OK ? status : plan_send(ctl, p, again, &r);
+    status = status != CTL_OK ? status : plan_send(ctl, p, again, &epoch);
     if (status != CTL_OK) {
         return status;
     }
-    epoch = r->epoch;
-    result_print(ctl, p, r);
-    kv_result_free(r);
     return wait_ms > 0 && !ctl_has(ctl, CTL_OPT_DRY_RUN)
                ? plan_wait(ctl, p, wait_ms, epoch)
                : CTL_OK;
