@@ -7,6 +7,7 @@
 
 #include "common/base/arena.h"
 #include "server/group/group.h"
+#include "tests/sim/shards.h"
 
 /* ---- keys and values ---- */
 
@@ -93,6 +94,7 @@ void ask_begin(struct sim *s, struct sim_client *c, struct rpc_request *q,
     c->is_range = method == RPC_KV_RANGE;
     c->in_history = false;
     c->ttl_ms = 0;
+    c->slot = SIM_SLOT_UNKNOWN;
     c->level = RPC_LINEARIZABLE;
     c->has_token = false;
     c->op = (struct linear_op){.process = c->number,
@@ -102,8 +104,8 @@ void ask_begin(struct sim *s, struct sim_client *c, struct rpc_request *q,
     c->asked_step = s->judge.checked;
     rpc_request_init(q, method, ++c->msgid);
     s->cover.method[method]++;
-    for (uint32_t i = 0; i <= s->swarm.groups; i++) {
-        c->least[i] = judge_commit_max(&s->judge, i);
+    for (uint32_t i = 0; i <= s->last_group; i++) {
+        c->least[i] = shards_rev(s, i, judge_commit_max(&s->judge, i));
         c->least_term[i] = judge_leader_term(&s->judge, i);
     }
 }
@@ -117,6 +119,7 @@ void ask_send(struct sim *s, struct sim_client *c, const struct rpc_request *q,
               struct buf *b)
 {
     ask_tell(s, c);
+    shards_asked(c, q);
     rpc_request_encode(b, q);
     KV_ASSERT(b->error == 0);
 }
@@ -152,7 +155,7 @@ static void check_revision(struct sim *s, const struct sim_client *c,
                            const struct rpc_reply *r)
 {
     /* A quorum read sees all of its key, whatever else the replica has applied. */
-    if (r->at.group <= s->swarm.groups && c->level != RPC_QUORUM &&
+    if (r->at.group <= s->last_group && c->level != RPC_QUORUM &&
         (c->method == RPC_KV_GET || c->method == RPC_KV_PUT ||
          c->method == RPC_KV_INCR)) {
         judge_reply(&s->judge, r->at.group, r->at.rev, c->least[r->at.group]);
@@ -194,7 +197,7 @@ void ask_take(struct sim *s, struct sim_client *c, const struct rpc_reply *r)
     }
     check_revision(s, c, r);
     if (c->method == RPC_KV_GET && c->level == RPC_LINEARIZABLE &&
-        r->at.group <= s->swarm.groups) {
+        r->at.group <= s->last_group && !shards_is_retired(s, r->at.group)) {
         const struct node *n = s->nodes[r->at.node].node;
         const struct group *g = n == NULL ? NULL : node_group(n, r->at.group);
 

@@ -10,6 +10,7 @@
 #include "tests/sim/flood.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/rescue.h"
+#include "tests/sim/shards.h"
 #include "tests/sim/workload.h"
 
 enum {
@@ -256,6 +257,7 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
                  kv_err_name(r.error));
     }
     if (r.error == 0) {
+        shards_answered(s, c, &r);
         levels_check(s, c, &r);
     } else if (r.error == KV_EBADREQUEST && c->wants == 0 && c->level == RPC_SESSION &&
                s->counts.ruined == 0) {

@@ -41,6 +41,7 @@ static const struct exception {
     {"method", "cluster.open", "nobody restores; server/test_change_note.c"},
     {"method", "kv.touch", "no model of it; server/test_apply_ttl.c, e2e/410"},
     {"method", "lock.waits", "only nodes send it, to resolve a deadlock"},
+    {"method", "move.report", "only nodes send it; see groups_handoffs"},
     {"method", "moment.hold", "only nodes send it, for each cluster.moment"},
     {"method", "cluster.waits", "read-only; server/test_waiting.c"},
     {"method", "lock.list", "read-only; server/test_lock_admin.c"},

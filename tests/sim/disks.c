@@ -252,7 +252,7 @@ void disks_member(struct sim *s, uint32_t node)
     }
     if (faults_draw_between(s, 1, 5) == 1) {
         rpc_request_init(&q, RPC_CLUSTER_CANCEL, 0);
-        q.group = faults_draw_between(s, 1, s->swarm.groups);
+        q.group = faults_draw_between(s, 1, s->last_group);
         (void)ask_for(s, &q);
         return;
     }

@@ -1,5 +1,6 @@
 /* tests/sim/faults.c - when something goes wrong, and the clocks. */
 #include "tests/sim/disks.h"
+#include "tests/sim/groups.h"
 #include "tests/sim/options.h"
 
 uint64_t faults_draw(struct sim *s)
@@ -52,7 +53,7 @@ static void plan(struct sim *s, size_t nemesis)
 static uint32_t target(struct sim *s)
 {
     uint32_t node = faults_draw_between(s, 1, s->swarm.nodes);
-    uint32_t group = faults_draw_between(s, 0, s->swarm.groups);
+    uint32_t group = faults_draw_between(s, 0, s->last_group);
     uint32_t leader = 0;
 
     if (faults_draw_between(s, 1, 3) == 1) {
@@ -71,7 +72,7 @@ static void begin(struct sim *s, size_t nemesis)
 
     prng_init(&own, prng_next(&s->chances[CHANCE_NEMESES + nemesis]));
     s->faults = KV_MAX(s->faults, number);
-    if (!options_skips(s->options, number)) {
+    if (!options_skips(s->options, number) && s->now_us >= s->groups.calm_until_us) {
         s->dice = &own;
         nemeses[nemesis].begin(s, target(s));
         s->dice = &s->prng;
@@ -83,6 +84,7 @@ void faults_start(struct sim *s)
     for (size_t i = 0; i < KV_ARRAY_COUNT(nemeses); i++) {
         plan(s, i);
     }
+    groups_start(s);
 }
 
 void faults_event(struct sim *s, struct sim_event *ev)
@@ -103,6 +105,10 @@ void faults_event(struct sim *s, struct sim_event *ev)
     }
     if (ev->arg == FAULTS_END_FULL) {
         faults_full_end(s, ev->node);
+        return;
+    }
+    if (ev->arg == FAULTS_GROUPS) {
+        groups_event(s);
         return;
     }
     begin(s, ev->arg);
@@ -165,7 +171,7 @@ void faults_clocks_begin(struct sim *s)
 /* A group takes its time from a wall clock only at first. */
 static bool all_groups_have_a_time(struct sim *s)
 {
-    for (uint32_t g = 0; g <= s->swarm.groups; g++) {
+    for (uint32_t g = 0; g <= s->last_group; g++) {
         if (judge_commit_max(&s->judge, g) == 0) {
             return false;
         }
@@ -206,9 +212,9 @@ void faults_memory(struct sim *s, uint32_t node)
     if (n->node == NULL || n->is_lost) {
         return;
     }
-    for (group_id i = 0; i <= s->swarm.groups; i++) {
-        (void)store->ops->log_load(store, i,
-                                   &log); /* Room for it: the store is ours. */
+    for (group_id i = 0; i <= s->last_group; i++) {
+        /* Room for it: the store is ours. */
+        (void)store->ops->log_load(store, i, &log);
     }
     n->memory_in = faults_draw_between(s, 1, 60);
     n->has_memory_fault = true;

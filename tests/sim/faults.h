@@ -97,27 +97,29 @@ enum sim_chance {
     X(limit_election)
 
 /* What belongs to them, and what happens all the time. ppm: of a million. */
-#define SIM_STRENGTH_MAP(X)                                             \
-    SIM_LIMIT_MAP(X)                                                    \
-    X(loss_ppm) /* Of deliveries between nodes. */                      \
-    X(dup_ppm)                                                          \
-    X(reorder_ppm)                                                      \
-    X(replay_ppm)    /* Once more, up to replay_ms later. */            \
-    X(stray_ppm)     /* A frame for another node or cluster, too. */    \
-    X(capacity)      /* Deliveries under way between two nodes. */      \
-    X(rate_ppm)      /* Clocks differ by up to this much. */            \
-    X(rescue_ms)     /* Faults again, before disks are lost. */         \
-    X(capacity_busy) /* 1: more are refused; 0: they are lost. */       \
-    X(crash_ms)      /* Until it is started again. */                   \
-    X(replay_ms)                                                        \
-    X(cut_ms)                                                           \
-    X(clog_ms)                                                          \
-    X(pause_ms)                                                         \
-    X(step_ms) /* Wall clocks jump by up to this much. */               \
-    X(full_ms)                                                          \
-    X(slow_ms)                                                          \
-    X(ambush_ms) /* Between two faults that aim at a try (ambush.h); */ \
-    X(single_ms) /* the same, of crashes, with no other fault. */
+#define SIM_STRENGTH_MAP(X)                                                     \
+    SIM_LIMIT_MAP(X)                                                            \
+    X(loss_ppm) /* Of deliveries between nodes. */                              \
+    X(dup_ppm)                                                                  \
+    X(reorder_ppm)                                                              \
+    X(replay_ppm)    /* Once more, up to replay_ms later. */                    \
+    X(stray_ppm)     /* A frame for another node or cluster, too. */            \
+    X(capacity)      /* Deliveries under way between two nodes. */              \
+    X(rate_ppm)      /* Clocks differ by up to this much. */                    \
+    X(rescue_ms)     /* Faults again, before disks are lost. */                 \
+    X(capacity_busy) /* 1: more are refused; 0: they are lost. */               \
+    X(crash_ms)      /* Until it is started again. */                           \
+    X(replay_ms)                                                                \
+    X(cut_ms)                                                                   \
+    X(clog_ms)                                                                  \
+    X(pause_ms)                                                                 \
+    X(step_ms) /* Wall clocks jump by up to this much. */                       \
+    X(full_ms)                                                                  \
+    X(slow_ms)                                                                  \
+    X(groups_every_ms) /* Between two actions of the operator (groups.h), */    \
+    X(groups_ms)       /* and at most between two faults that aim at a move. */ \
+    X(ambush_ms)       /* Between two faults that aim at a try (ambush.h); */   \
+    X(single_ms)       /* the same, of crashes, with no other fault. */
 
 struct sim_strengths {
 #define SIM_NEMESIS_FIELD(name, begin) uint32_t name;
@@ -214,6 +216,7 @@ struct sim_strengths {
 enum {
     FAULTS_END_CUT = 1000,
     FAULTS_END_FULL,
+    FAULTS_GROUPS,
 };
 
 /* ---- swarm.c: what a seed may do ---- */

@@ -72,7 +72,7 @@ void faults_all_down(struct sim *s, uint32_t node)
 /* As when the work of leading is what kills: the next one dies of it, too. */
 void faults_hunt(struct sim *s, uint32_t node)
 {
-    s->hunted_group = faults_draw_between(s, 0, s->swarm.groups);
+    s->hunted_group = faults_draw_between(s, 0, s->last_group);
     s->hunt_until_us = faults_until_us(s, HUNT_MS);
     s->counts.hunts++;
     sim_note(s, node, "each new leader will crash");

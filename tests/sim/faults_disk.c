@@ -10,6 +10,7 @@
 #include "raft/quorum.h"
 #include "server/group/group.h"
 #include "tests/sim/disks.h"
+#include "tests/sim/shards.h"
 #include "tests/sim/store_lmdb.h"
 
 /* ---- the atlas ---- */
@@ -77,10 +78,11 @@ static bool hosts(const struct sim *s, const struct raft_config *c, uint32_t nod
 /* May all replicas of a node be harmed? Not while a group's voters are unknown. */
 static bool may_harm_node(const struct sim *s, uint32_t node)
 {
-    for (group_id i = 0; i <= s->swarm.groups; i++) {
+    for (group_id i = 0; i <= s->last_group; i++) {
         const struct raft_config *c = config_of(s, i);
 
-        if (c == NULL || (hosts(s, c, node) && !may_harm(s, node, i))) {
+        if (!shards_is_retired(s, i) &&
+            (c == NULL || (hosts(s, c, node) && !may_harm(s, node, i)))) {
             return false;
         }
     }
@@ -111,7 +113,7 @@ static bool pick_group(struct sim *s, uint32_t node, group_id *out)
 {
     const struct raft_config *c;
 
-    *out = faults_draw_between(s, 0, s->swarm.groups);
+    *out = faults_draw_between(s, 0, s->last_group);
     c = config_of(s, *out);
     return c != NULL && is_formed(s) && hosts(s, c, node) && may_harm(s, node, *out);
 }
@@ -159,7 +161,7 @@ void faults_rot_row(struct sim *s, uint32_t node)
 /* Files are made again or sent again: they may rot anywhere. */
 void faults_rot_file(struct sim *s, uint32_t node)
 {
-    for (group_id i = 0; i <= s->swarm.groups; i++) {
+    for (group_id i = 0; i <= s->last_group; i++) {
         bool made = mem_store_flip_file(s->nodes[node].disk, i, false, faults_draw(s));
         bool received =
             mem_store_flip_file(s->nodes[node].disk, i, true, faults_draw(s));
@@ -176,7 +178,7 @@ void faults_rot_file(struct sim *s, uint32_t node)
  * needs it, or must stop and say so, with its node and all other groups going on. */
 void faults_ruin(struct sim *s, uint32_t node)
 {
-    group_id group = faults_draw_between(s, 1, s->swarm.groups);
+    group_id group = faults_draw_between(s, 1, s->last_group);
     const struct raft_config *c = config_of(s, group);
     raft_index index;
     char line[64];
@@ -228,7 +230,7 @@ void faults_lose_node(struct sim *s, uint32_t node)
         s->counts.rot_hard++;
         sim_note(s, node, "bit rot: term and vote");
         faults_node_died(s, node);
-        mem_store_flip_hard(n->disk, faults_draw_between(s, 0, s->swarm.groups));
+        mem_store_flip_hard(n->disk, faults_draw_between(s, 0, s->last_group));
     }
 }
 

@@ -11,8 +11,10 @@
 
 #include "common/base/arena.h"
 #include "rpc/feature_level.h"
+#include "rpc/slot.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/shards.h"
 
 enum {
     FILL_KEYS = 12,
@@ -209,13 +211,16 @@ static void take_delete(struct sim *s, struct sim_client *c, const struct rpc_re
     const struct filler *f = c->own;
     struct fill_source *source = source_of(s, f->key);
     char name[ASK_NAME_BYTES];
-    uint32_t group = kinds_group_of(s, name_of(f->key, "", name));
+    struct kv_bytes key = name_of(f->key, "", name);
 
     for (uint32_t i = 0; i < r->ats.count; i++) {
         struct rpc_at at;
 
         rpc_reply_at_get(r, i, &at);
-        if (at.group != group) {
+        /* A range delete that meets a handoff may have to start over. */
+        if (s->shards == NULL
+                ? at.group != kinds_group_of(s, key)
+                : r->more || !shards_owned(s, at.group, at.rev, slot_of(key))) {
             continue;
         }
         write_note(s, f->key, (struct fill_write){at.rev, at.rev});

@@ -5,10 +5,12 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "rpc/slot.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"
+#include "tests/sim/shards.h"
 
 enum {
     /* A node's clock may be fast by 50,000 ppm, and counts whole milliseconds. */
@@ -31,7 +33,7 @@ struct held_lock {
     uint32_t count, cap;
     uint32_t live;             /* All before this one have ended. */
     uint64_t newest;           /* The highest token seen in the state. */
-    raft_index applied;        /* What the group had applied when it was seen last, */
+    uint64_t applied;          /* Its slot's revision when it was seen last, */
     uint64_t queue[QUEUE_MAX]; /* and the claims that waited then, by arrival, */
     uint64_t owner[QUEUE_MAX]; /* whose they were. */
     uint32_t queue_count;
@@ -40,8 +42,8 @@ struct held_lock {
 
 struct holders {
     struct held_lock locks[HOLDERS_LOCKS];
-    uint32_t group[HOLDERS_LOCKS]; /* 0: not known yet. */
-    struct rings *rings;           /* NULL: no client takes pairs. */
+    uint64_t shown[HOLDERS_LOCKS][KV_SLOTS]; /* Highest token that had access. */
+    struct rings *rings;                     /* NULL: no client takes pairs. */
 };
 
 void holders_open(struct sim *s)
@@ -182,12 +184,19 @@ bool holders_had_ended(const struct sim *s, uint32_t lock, uint64_t token,
     return h != NULL && h->ended_us != 0 && h->ended_us <= at_us;
 }
 
-void holders_show(struct sim *s, uint32_t lock, uint32_t group, uint64_t token)
+void holders_show(struct sim *s, uint32_t lock, uint32_t group, uint32_t slot,
+                  uint64_t token)
 {
     uint64_t *shown = s->holders->locks[lock].shown;
 
     KV_ASSERT(group < SIM_GROUPS_MAX);
     shown[group] = KV_MAX(shown[group], token);
+    s->holders->shown[lock][slot] = KV_MAX(s->holders->shown[lock][slot], token);
+}
+
+uint64_t holders_shown_in(const struct sim *s, uint32_t lock, uint32_t slot)
+{
+    return s->holders->shown[lock][slot];
 }
 
 void holders_shown(const struct sim *s, uint32_t lock, uint64_t out[SIM_GROUPS_MAX])
@@ -244,7 +253,7 @@ static void see_granted(struct sim *s, uint32_t lock, const struct lock *now,
     }
 }
 
-static void see_ended(struct sim *s, uint32_t lock, raft_index applied,
+static void see_ended(struct sim *s, uint32_t lock, uint64_t applied,
                       const struct lock *now)
 {
     struct held_lock *l = &s->holders->locks[lock];
@@ -276,8 +285,7 @@ static void see_queue(struct held_lock *l, const struct lock *now)
     }
 }
 
-void holders_see(struct sim *s, uint32_t lock, raft_index applied,
-                 struct kv_bytes value)
+void holders_see(struct sim *s, uint32_t lock, uint64_t applied, struct kv_bytes value)
 {
     struct held_lock *l = &s->holders->locks[lock];
     struct lock now;
@@ -322,13 +330,10 @@ static uint32_t group_of(struct sim *s, uint32_t lock)
 {
     char name[HOLDERS_NAME_BYTES];
 
-    if (s->holders->group[lock] == 0) {
-        s->holders->group[lock] = kinds_group_of(s, holders_name(lock, name));
-    }
-    return s->holders->group[lock];
+    return shards_owner(s, holders_name(lock, name));
 }
 
-void holders_look(struct sim *s, uint32_t node, uint32_t group, raft_index applied)
+void holders_look(struct sim *s, uint32_t node, uint32_t group, uint64_t applied)
 {
     struct group *g = node_group(s->nodes[node].node, group);
 
@@ -336,13 +341,13 @@ void holders_look(struct sim *s, uint32_t node, uint32_t group, raft_index appli
         rings_check(s, s->holders->rings, node, group, applied);
         return;
     }
-    /* The group meta has none, and an unknown group is 0 as well. */
+    /* The group meta has none. */
     for (uint32_t i = 0; i < HOLDERS_LOCKS && group != 0; i++) {
         char name[HOLDERS_NAME_BYTES];
         struct kv_bytes value;
 
-        if (applied > s->holders->locks[i].applied && group_of(s, i) == group &&
-            group_state_is_whole(g) &&
+        if (applied > s->holders->locks[i].applied &&
+            group_owns(g, slot_of(holders_name(i, name))) && group_state_is_whole(g) &&
             holders_read_row(s, node, g, holders_name(i, name), &value)) {
             holders_see(s, i, applied, value);
         }

@@ -47,16 +47,17 @@ bool holders_is_promised(const struct sim *s, uint32_t lock, uint64_t token);
 bool holders_had_ended(const struct sim *s, uint32_t lock, uint64_t token,
                        uint64_t at_us);
 
-/* Accesses with a token: by group, the highest one that was let in so far. */
-void holders_show(struct sim *s, uint32_t lock, uint32_t group, uint64_t token);
+/* Accesses with a token: by group and by slot, the highest one let in so far. */
+void holders_show(struct sim *s, uint32_t lock, uint32_t group, uint32_t slot,
+                  uint64_t token);
+uint64_t holders_shown_in(const struct sim *s, uint32_t lock, uint32_t slot);
 void holders_shown(const struct sim *s, uint32_t lock, uint64_t out[SIM_GROUPS_MAX]);
 
-/* A replica has taken a step: looks at the locks of its group, where it has applied
- * more than any before. */
-void holders_look(struct sim *s, uint32_t node, uint32_t group, raft_index applied);
+/* A replica has taken a step: looks at the locks in its slots, if its revision
+ * `applied` is the highest that they were seen at. */
+void holders_look(struct sim *s, uint32_t node, uint32_t group, uint64_t applied);
 /* The same for one lock whose row is `value` (empty: there is none). */
-void holders_see(struct sim *s, uint32_t lock, raft_index applied,
-                 struct kv_bytes value);
+void holders_see(struct sim *s, uint32_t lock, uint64_t applied, struct kv_bytes value);
 
 /* The row of a lock in a replica's state. False: it cannot tell. */
 bool holders_read_row(struct sim *s, uint32_t node, struct group *g,

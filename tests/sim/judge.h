@@ -45,9 +45,11 @@ enum {
     X(19, JUDGE_WATCHES, "a watch delivers each change once")               \
     X(20, JUDGE_LOCK, "lock exclusion, leases and fencing")                 \
     X(21, JUDGE_TIME, "keys expire on time")                                \
+    X(22, JUDGE_COPY, "the destination has the source's rows")              \
     X(23, JUDGE_NUMBERS, "revisions and tokens are never reused")           \
     X(24, JUDGE_REMOVED, "a replica id belongs to one disk")                \
     X(25, JUDGE_MEMBERS, "membership changes preserve the quorum")          \
+    X(26, JUDGE_COVER, "a fan-out covers every slot once")                  \
     X(27, JUDGE_LEVEL, "nothing exceeds the feature level")                 \
     X(28, JUDGE_PERMISSIONS, "authorization matches the permissions")       \
     X(29, JUDGE_TABLES, "nodes have the committed user tables")             \
@@ -59,7 +61,9 @@ enum {
     X(36, JUDGE_OUTCOME, "a transaction has one outcome, in all its parts") \
     X(37, JUDGE_EDGES, "only the older transaction waits")                  \
     X(38, JUDGE_LOCKED, "a single crash locks no key for long")             \
-    X(39, JUDGE_SERIAL, "transactions are strictly serializable")
+    X(39, JUDGE_SERIAL, "transactions are strictly serializable")           \
+    X(40, JUDGE_OWNERS, "a slot has one owner")                             \
+    X(41, JUDGE_HIDDEN, "no hidden row reaches a client")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

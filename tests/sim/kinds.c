@@ -4,9 +4,12 @@
 #include <stdio.h>
 
 #include "rpc/map.h"
+#include "rpc/slot.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/cross.h"
+#include "tests/sim/disks.h"
+#include "tests/sim/shards.h"
 
 enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
@@ -120,19 +123,9 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 
 /* ---- at peace ---- */
 
-static const struct map *some_map(const struct sim *s)
-{
-    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        if (s->nodes[i].node != NULL && s->nodes[i].node->map_known) {
-            return &s->nodes[i].node->map;
-        }
-    }
-    return NULL;
-}
-
 uint32_t kinds_group_of(const struct sim *s, struct kv_bytes key)
 {
-    const struct map *map = some_map(s);
+    const struct map *map = disks_newest_map(s);
 
     return map == NULL ? 0 : map_group_for_key(map, key);
 }
@@ -157,7 +150,7 @@ static int look(struct sim_node *n, struct group *g, struct kv_bytes key,
 bool kinds_peek(struct sim *s, const struct peace *p, struct kv_bytes key,
                 struct kv_bytes *out)
 {
-    uint32_t group = kinds_group_of(s, key);
+    uint32_t group = shards_owner(s, key);
 
     if (group == 0 || !peace_lives(s, p, group)) {
         return false;
@@ -166,9 +159,10 @@ bool kinds_peek(struct sim *s, const struct peace *p, struct kv_bytes key,
         struct node *n = s->nodes[i].node;
         struct group *g = n == NULL || !p->core[i] ? NULL : node_group(n, group);
         struct row row;
-        int rc = g == NULL || !peace_can_tell(s, i, group)
-                     ? KV_EDAMAGED
-                     : look(&s->nodes[i], g, key, &row);
+        int rc =
+            g == NULL || !peace_can_tell(s, i, group) || !group_owns(g, slot_of(key))
+                ? KV_EDAMAGED
+                : look(&s->nodes[i], g, key, &row);
 
         if (rc == 0 || rc == KV_ENOTFOUND) {
             *out = rc == 0 ? row.value : kv_bytes(NULL, 0);

@@ -83,7 +83,7 @@ uint32_t kinds_draw(struct sim *s);
 /* The kind of this client: one of the seed's, drawn from the client's own chance. */
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c);
 
-/* The group that owns this key; 0: no node knows the map. */
+/* The key's group by the newest map of a running node; 0: there is none. */
 uint32_t kinds_group_of(const struct sim *s, struct kv_bytes key);
 
 /* What the state holds under this key, at peace. False: no replica has to know. Not

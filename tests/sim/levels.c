@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "common/base/arena.h"
+#include "tests/sim/shards.h"
 
 enum {
     /* A node's clock may be wrong by 50,000 ppm, and counts whole milliseconds. */
@@ -17,7 +18,7 @@ void levels_note(struct sim *s)
 {
     struct sim_past *p = &s->past;
 
-    for (uint32_t g = 1; g <= s->swarm.groups; g++) {
+    for (uint32_t g = 1; g <= s->last_group; g++) {
         raft_index commit = judge_commit_max(&s->judge, g);
 
         if (commit == p->newest[g]) {
@@ -138,7 +139,7 @@ static void check_stale(struct sim *s, const struct sim_client *c,
 {
     uint64_t back_us = (at->age_ms + AGE_MS) * 1000 * AGE_PERCENT / 100;
     uint64_t then_us = c->op.call_us > back_us ? c->op.call_us - back_us : 0;
-    raft_index least = committed_at(s, at->group, then_us);
+    uint64_t least = shards_rev(s, at->group, committed_at(s, at->group, then_us));
 
     s->counts.stale_reads++;
     if (at->level == RPC_LINEARIZABLE) {
@@ -197,8 +198,8 @@ static void remember(struct sim *s, struct sim_client *c, const struct rpc_reply
     if (!is_of_range(c->method)) {
         c->seen_key[c->op.key] = KV_MAX(c->seen_key[c->op.key], r->rev);
     }
-    for (uint32_t g = 0; g <= s->swarm.groups; g++) {
-        if (token_rev(r->token, g) < c->seen[g]) {
+    for (uint32_t g = 0; g <= s->last_group; g++) {
+        if (token_rev(r->token, g) < c->seen[g] && !shards_is_retired(s, g)) {
             sim_fail(s, "node %u: client %u's token forgot group %u", c->node,
                      c->number, g);
         }
@@ -218,7 +219,7 @@ void levels_check(struct sim *s, struct sim_client *c, const struct rpc_reply *r
         struct rpc_at at;
 
         rpc_reply_at_get(r, i, &at);
-        if (at.group > s->swarm.groups) {
+        if (at.group > s->last_group) {
             sim_fail(s, "node %u: an answer of group %u", c->node, at.group);
             return;
         }

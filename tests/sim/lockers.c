@@ -12,10 +12,12 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "rpc/slot.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/rings.h"
+#include "tests/sim/shards.h"
 
 enum {
     LOCKER_TTL_MS_MAX = 4000,
@@ -62,6 +64,9 @@ struct locker {
     uint32_t least;
     /* The highest token of the lock that had access, by group, when it was asked. */
     uint64_t shown[SIM_GROUPS_MAX];
+    uint64_t shown_in_slot;
+    uint32_t slot;  /* Of the key of `at`. */
+    bool keeps_old; /* This round does not replace old_token. */
     /* A token that it had before. */
     uint32_t old_lock;
     uint64_t old_token;
@@ -77,7 +82,7 @@ static uint64_t lease_end_us(const struct locker *l)
 /* Goes on as another owner. */
 static void forget(struct locker *l)
 {
-    if (l->token != 0) {
+    if (l->token != 0 && !l->keeps_old) {
         l->old_lock = l->lock;
         l->old_token = l->token;
     }
@@ -98,6 +103,8 @@ static void round_begin(struct sim *s, struct sim_client *c, struct locker *l)
                                        dice < 5 ? 500 : LOCKER_TTL_MS_MAX);
     l->wait_ms = dice % 2 == 0 ? 0 : (uint32_t)prng_between(&c->prng, 1, 3000);
     l->rounds = 0;
+    /* A token should stay in use until its key has moved. */
+    l->keeps_old = s->shards != NULL && l->old_token != 0 && !ask_chance(c, 4);
     l->asleep_until_us = 0;
     snprintf(l->owner, sizeof l->owner, "c%u-%u", c->number, ++l->owners);
     l->stage = LOCKER_ASKS;
@@ -126,12 +133,13 @@ static void choose_wish(struct sim *s, struct sim_client *c, struct locker *l)
     l->is_typo = false;
     switch (l->stage) {
     case LOCKER_FREE:
-        if (l->old_token != 0 && dice < 12) {
+        if (l->old_token != 0 && dice < (s->shards == NULL ? 12 : 30)) {
             l->is_old = true;
-            l->wish = dice < 3                                 ? LOCKER_KEEPALIVE
-                      : dice < 5 || l->old_lock == HOLDERS_SEM ? LOCKER_RELEASE
-                      : dice < 9                               ? LOCKER_READ
-                                                               : LOCKER_WRITE;
+            l->wish = dice < 3 ? LOCKER_KEEPALIVE
+                      : dice < 5 || (l->old_lock == HOLDERS_SEM && s->shards == NULL)
+                          ? LOCKER_RELEASE
+                      : dice < 9 ? LOCKER_READ
+                                 : LOCKER_WRITE;
             return;
         }
         round_begin(s, c, l);
@@ -221,8 +229,9 @@ static bool is_certainly_over(struct sim *s, const struct locker *l)
 {
     char key[CHAIN_NAME_BYTES];
     uint32_t group = kinds_group_of(s, chain_name(&l->at, key));
+    uint64_t shown = s->shards == NULL ? l->shown[group] : l->shown_in_slot;
 
-    return l->at.is_far ? l->old_token < l->shown[group]
+    return l->at.is_far ? l->old_token < shown
                         : holders_had_ended(s, l->old_lock, l->old_token, s->now_us);
 }
 
@@ -241,6 +250,8 @@ static void ask_list(struct sim *s, struct sim_client *c, struct locker *l,
         l->list.count = 0;
         l->stage = l->is_old ? l->stage : LOCKER_HOLDS; /* What it had read is gone. */
     }
+    l->slot = slot_of(chain_name(&l->at, key));
+    l->shown_in_slot = holders_shown_in(s, lock, l->slot);
     if (l->is_old && !is_certainly_over(s, l)) {
         l->wish = LOCKER_READ; /* It would overwrite what is there. */
     }
@@ -346,17 +357,33 @@ static void let_in(struct sim *s, struct locker *l, const struct rpc_reply *r)
                    "ever given it",
                    lock, token + MADE_UP, r->at.group);
     }
-    if (r->at.group <= s->swarm.groups && token < l->shown[r->at.group]) {
+    if (r->at.group <= s->last_group && token < l->shown[r->at.group]) {
         judge_fail(&s->judge, JUDGE_LOCK,
                    "lock %u: token %" PRIu64
                    " had access to group %u after token %" PRIu64,
                    lock, token, r->at.group, l->shown[r->at.group]);
     }
+    if (token < l->shown_in_slot) {
+        judge_fail(&s->judge, JUDGE_LOCK,
+                   "lock %u: token %" PRIu64
+                   " had access to slot %u after token %" PRIu64,
+                   lock, token, l->slot, l->shown_in_slot);
+    }
+    /* The source may have refused it, and the destination cannot know. */
+    if (holders_had_ended(s, lock, token,
+                          shards_acquired_us(s, r->at.group, r->at.rev, l->slot))) {
+        judge_fail(&s->judge, JUDGE_LOCK,
+                   "lock %u: token %" PRIu64
+                   " had access to group %u, and had ended before the key moved there",
+                   lock, token, r->at.group);
+    }
     if (!l->at.is_far && holders_had_ended(s, lock, token, l->sent_us)) {
         judge_fail(&s->judge, JUDGE_LOCK,
                    "lock %u: token %" PRIu64 " had access after its end", lock, token);
     }
-    holders_show(s, lock, r->at.group, token);
+    if (lock != HOLDERS_SEM) { /* Its holders do not fence each other. */
+        holders_show(s, lock, r->at.group, l->slot, token);
+    }
 }
 
 static void list_answered(struct sim *s, struct locker *l, const struct rpc_reply *r)

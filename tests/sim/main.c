@@ -74,6 +74,16 @@ static void print_speed(const struct jobs_total *t, double real_s)
         sim_s, real_s, sim_s / (real_s + 1e-9), cpu_s, sim_s / (cpu_s + 1e-9));
 }
 
+static void print_moves(const struct sim_counts *c)
+{
+    if (c->groups_seeds > 0) {
+        printf("%" PRIu64 " seeds with a handoff: %" PRIu64 " handoffs, %" PRIu64
+               " aborts, %" PRIu64 " new attempts, %" PRIu64 " groups retired\n",
+               c->groups_seeds_moved, c->groups_handoffs, c->groups_aborts,
+               c->groups_new_attempts, c->groups_retired);
+    }
+}
+
 int main(int argc, char **argv)
 {
     struct sim_command c;
@@ -103,6 +113,7 @@ int main(int argc, char **argv)
     if (c.coverage != NULL) {
         ok = write_coverage(c.coverage, &total) && ok;
     }
+    print_moves(&total.counts);
     printf("%" PRIu64 " seeds, %" PRIu64 " failed, %" PRIu64 " run twice\n",
            total.seeds, total.failed, total.compared);
     return ok ? 0 : 1;

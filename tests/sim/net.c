@@ -143,7 +143,7 @@ static void push_stray(struct sim *s, const struct sim_link *l, struct kv_bytes 
                              .boot_nonce = kv_get_u64le(frames.data + 32),
                              .incarnation = kv_get_u64le(frames.data + 40)};
     struct peer_raft heartbeat = {
-        .group = (uint32_t)prng_below(p, s->swarm.groups + 1u),
+        .group = (uint32_t)prng_below(p, s->last_group + 1u),
         .msg = {.type = RAFT_MSG_HEARTBEAT,
                 .from = l->owner,
                 .to = l->peer_node,

@@ -16,6 +16,7 @@
 #include "tests/sim/bank.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/ledger.h"
+#include "tests/sim/vanish.h"
 
 enum {
     ONCE_WRITES = 24, /* Remembered: parked ones, and answered ones. */
@@ -169,6 +170,18 @@ static void fill_shared(struct sim *s, struct sim_client *c, struct once_write *
     c->op.key = key;
 }
 
+/* Deletes one shared key as a range, whose receipt belongs to no slot. */
+static void fill_delrange(struct sim *s, struct sim_client *c, struct once_write *w)
+{
+    uint32_t key = (uint32_t)prng_below(&c->prng, s->swarm.keys);
+
+    ask_begin(s, c, &w->q, RPC_KV_DELRANGE, LINEAR_WRITE);
+    w->q.begin = ask_key_name(key, w->name);
+    w->q.end = kv_bytes(w->name, w->q.begin.len + 1);
+    c->op.key = key;
+    s->counts.once_delranges++;
+}
+
 /* Now, as far as the client knows; at times what a client says that has slept. */
 static uint64_t stamp_ms(struct sim *s, struct sim_client *c, struct once *o,
                          struct once_write *w, uint32_t keep_ms)
@@ -235,6 +248,8 @@ static void fill(struct sim *s, struct sim_client *c, struct once *o,
         fill_own(s, c, o, w);
     } else if (dice < 55) {
         fill_txn(s, c, o, w);
+    } else if (dice >= 92 && s->shards != NULL) {
+        fill_delrange(s, c, w);
     } else {
         fill_shared(s, c, w);
     }
@@ -379,8 +394,9 @@ static bool once_choose(struct sim *s, struct sim_client *c, struct buf *b)
         ask_look(s, c, o, b);
         break;
     case ONCE_OTHER:
-        /* A transaction has no key; a del would be the same. */
-        if (o->write->q.method == RPC_KV_TXN || o->write->q.method == RPC_KV_DEL) {
+        /* A transaction and a range have no key; a del would be the same. */
+        if (o->write->q.method == RPC_KV_TXN || o->write->q.method == RPC_KV_DELRANGE ||
+            o->write->q.method == RPC_KV_DEL) {
             o->wish = ONCE_COPY;
         }
         ask_write(s, c, o, b);
@@ -431,6 +447,10 @@ static void write_done(struct sim *s, struct sim_client *c, struct once *o,
         judge_fail(&s->judge, JUDGE_ONCE, "client %u: a stamp far ahead was taken",
                    c->number);
     }
+    if (r->more) { /* A range delete met a handoff, or the key was written again. */
+        write_over(s, o, w, LINEAR_UNKNOWN);
+        return;
+    }
     s->counts.once_done_later += w->sendings > 1;
     s->counts.once_done_again += r->repeated;
     w->rev = r->rev;
@@ -473,7 +493,9 @@ static void write_refused(struct sim *s, struct sim_client *c, struct once *o,
         write_over(s, o, w, LINEAR_FAIL); /* Says so for all sendings. */
         return;
     }
-    w->may_be = w->may_be || ask_outcome(error) == LINEAR_UNKNOWN;
+    /* Groups with different clocks may disagree about the stamp of a range delete. */
+    w->may_be = w->may_be || ask_outcome(error) == LINEAR_UNKNOWN ||
+                w->q.method == RPC_KV_DELRANGE;
     if (error == KV_ESESSION || w->sendings >= ONCE_SENDINGS_MAX || ask_chance(c, 40)) {
         write_gave_up(s, o, w);
     }
@@ -488,6 +510,15 @@ static void copy_answered(struct sim *s, struct sim_client *c, struct once *o,
                 r->number == w->number && r->swapped == w->swapped &&
                 r->deleted == w->deleted && r->succeeded == w->succeeded;
 
+    if (w->q.method == RPC_KV_DELRANGE) {
+        return; /* The key's history shows whether it was deleted again. */
+    }
+    if (r->error == KV_ESESSION && w->q.options.idem.len > 0 &&
+        s->now_us < vanish_end_us(s, w->op.call_us, w->q.options.idem_ttl_ms)) {
+        judge_fail(&s->judge, JUDGE_ONCE,
+                   "client %u: the idempotency key %s is forgotten before its %u ms",
+                   c->number, w->idem, w->q.options.idem_ttl_ms);
+    }
     s->counts.once_copies++;
     s->counts.once_copies_same += same;
     s->counts.once_copies_old += r->error == KV_ESESSION;

@@ -66,7 +66,7 @@ static void change(struct sim *s, struct raft_config *c)
 
 void operator_change(struct sim *s, uint32_t node)
 {
-    uint32_t group = faults_draw_between(s, 0, s->swarm.groups);
+    uint32_t group = faults_draw_between(s, 0, s->last_group);
     struct raft_config c;
     struct node *n;
     int rc;
@@ -99,7 +99,7 @@ void operator_change(struct sim *s, uint32_t node)
  * network is in trouble: then it hears late that it was deposed. */
 void operator_transfer(struct sim *s, uint32_t node)
 {
-    uint32_t group = faults_draw_between(s, 0, s->swarm.groups);
+    uint32_t group = faults_draw_between(s, 0, s->last_group);
     uint32_t to = faults_draw_between(s, 0, s->swarm.nodes);
     struct node *n;
 

@@ -127,6 +127,14 @@ static bool faults_named(const char *list, options_faults *out)
     return true;
 }
 
+bool options_is_without(const struct sim_options *o, const char *name)
+{
+    options_faults bits;
+
+    KV_ASSERT(faults_named(name, &bits));
+    return (o->without & bits) != 0;
+}
+
 /* The same with kinds of clients. */
 static bool kinds_named(const char *list, uint32_t *out)
 {
@@ -259,6 +267,7 @@ static void usage(FILE *out)
         "  --keep              keep the data directories of --store lmdb\n"
         "Options that override what the seed draws:\n"
         "  --nodes --groups --replicas --clients --keys --ops (per second)  N\n"
+        "  --reshard           give every seed the fault groups\n"
         "  --kinds A,B         client workloads, from:",
         out);
     for (uint32_t i = 0; kinds_name(i) != NULL; i++) {
@@ -304,6 +313,7 @@ enum option_code {
     OPT_QUIET,
     OPT_STORE,
     OPT_KEEP,
+    OPT_RESHARD,
     OPT_BUG,
 };
 
@@ -361,6 +371,8 @@ static bool option(int code, const char *arg, struct sim_command *c)
         return f->lmdb || strcmp(arg, "memory") == 0;
     case OPT_KEEP:
         return f->keep = true;
+    case OPT_RESHARD:
+        return c->run.reshards = true;
     case OPT_BUG:
         f->bug = bug_find(arg);
         return f->bug != 0;
@@ -392,6 +404,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"shrink", no_argument, NULL, OPT_SHRINK},
         {"store", required_argument, NULL, OPT_STORE},
         {"keep", no_argument, NULL, OPT_KEEP},
+        {"reshard", no_argument, NULL, OPT_RESHARD},
         {"quiet", no_argument, NULL, OPT_QUIET},
 #ifdef KV_MUTANTS
         {"bug", required_argument, NULL, OPT_BUG}, /* B05: common/base/bug.h */
@@ -496,6 +509,7 @@ void options_print(const struct sim_options *o, FILE *out)
                     kinds_name(i));
         }
     }
+    fputs(o->reshards ? " --reshard" : "", out);
     fputs(o->fixed.lmdb ? " --store lmdb" : "", out);
     if (o->fixed.bug != 0) {
         fprintf(out, " --bug %s", bug_name(o->fixed.bug));

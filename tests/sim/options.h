@@ -25,6 +25,7 @@ struct sim_options {
     struct sim_swarm fixed; /* What is not 0 stands in for what the seed draws. */
     options_faults without; /* Those that are off. */
     uint8_t skip[OPTIONS_SKIP_MAX / 8]; /* Bits: faults by number, from 1. */
+    bool reshards;                      /* Every seed has the fault `groups`. */
     bool trace, heartbeats;
     bool silent;         /* No report of a failure. */
     const char *program; /* For the command that repeats it; NULL: build/kvsim. */
@@ -50,6 +51,8 @@ const char *options_fault_name(uint32_t number);
 /* Its bit in `without`. */
 options_faults options_fault_bit(uint32_t number);
 bool options_fault_is_on(const struct sim_swarm *w, uint32_t number);
+/* Do the options switch off the fault with this name? */
+bool options_is_without(const struct sim_options *o, const char *name);
 /* Switches off what the options leave out. */
 void options_apply(const struct sim_options *o, struct sim_swarm *w);
 

@@ -10,8 +10,10 @@
 #include "raft/quorum.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/shards.h"
 #include "tests/sim/tables.h"
 #include "tests/sim/tries.h"
+#include "tests/sim/workload.h"
 
 /* Its replica, if the map wants one there. Another one may be open until it hears that
  * its group does without it. */
@@ -103,8 +105,8 @@ static uint32_t any_go_between(struct sim *s, uint32_t first)
 {
     uint32_t between = 0;
 
-    for (uint32_t i = 0; i <= s->swarm.groups && between == 0; i++) {
-        between = go_between(s, (first + i) % (s->swarm.groups + 1));
+    for (uint32_t i = 0; i <= s->last_group && between == 0; i++) {
+        between = go_between(s, (first + i) % (s->last_group + 1));
     }
     return between;
 }
@@ -123,7 +125,7 @@ bool peace_is_hard(struct sim *s)
 static uint32_t choose_left_out(struct sim *s)
 {
     uint32_t id = faults_draw_between(s, 1, s->swarm.nodes);
-    uint32_t first = faults_draw_between(s, 0, s->swarm.groups);
+    uint32_t first = faults_draw_between(s, 0, s->last_group);
     uint32_t leader = operator_leader(s, first);
     uint32_t between = any_go_between(s, first);
 
@@ -231,7 +233,7 @@ bool peace_lives(const struct sim *s, const struct peace *p, uint32_t group)
     raft_index committed = config_committed(s, p, group);
     bool any = false;
 
-    if (s->is_ruined[group]) {
+    if (s->is_ruined[group] || shards_is_retired(s, group)) {
         return false;
     }
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
@@ -358,8 +360,8 @@ static bool must_be_healed(const struct sim *s, const struct peace *p, uint32_t 
     for (uint32_t i = 0; i < map->nodes_count; i++) {
         must = must && (map->nodes[i].id == node || p->core[map->nodes[i].id]);
     }
-    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
-        must = must && peace_lives(s, p, group);
+    for (uint32_t group = 1; group <= s->last_group; group++) {
+        must = must && (shards_is_retired(s, group) || peace_lives(s, p, group));
     }
     return must;
 }
@@ -411,7 +413,10 @@ bool peace_reached(struct sim *s, struct peace *p)
         (peace_lives(s, p, 0) && (!nodes_are_healed(s, p) || !tables_agree(s, p)))) {
         return false;
     }
-    for (uint32_t group = 0; group <= s->swarm.groups; group++) {
+    if (!shards_are_settled(s, p)) {
+        return false;
+    }
+    for (uint32_t group = 0; group <= s->last_group; group++) {
         if (peace_lives(s, p, group) &&
             (!replicas_agree(s, p, group) || !members_are_right(s, p, group))) {
             return false;
@@ -421,11 +426,12 @@ bool peace_reached(struct sim *s, struct peace *p)
         snprintf(p->why, sizeof p->why, "lock %u is still held or waited for", lock);
         all = false;
     }
-    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
+    for (uint32_t group = 1; group <= s->last_group; group++) {
         /* With authentication, a node forwards nothing until a leader of meta
          * replies. */
         if (!p->probed[group] && peace_lives(s, p, group) &&
-            (s->tables == NULL || peace_lives(s, p, 0))) {
+            (s->tables == NULL || peace_lives(s, p, 0)) &&
+            workload_can_probe(s, group)) {
             snprintf(p->why, sizeof p->why, "group %u accepts no new write", group);
             client_probe(s, p, group);
             all = false;

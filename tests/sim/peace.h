@@ -15,6 +15,7 @@
 
 enum {
     PEACE_LIMIT_MS = 30000,
+    PEACE_JOB_MS = 300000, /* The most that a resharding job adds to the limit. */
     PEACE_STEP_MS = 100,   /* Between two looks. */
     PEACE_WORSE_MS = 5000, /* How long the faults may go on for a worse moment. */
 };

@@ -12,6 +12,7 @@
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/ledger.h"
+#include "tests/sim/scanner.h"
 #include "tests/sim/vanish.h"
 
 enum {
@@ -48,6 +49,7 @@ enum redis_verb {
     REDIS_FILTER_ADD,
     REDIS_FILTER_HAS,
     REDIS_FILTER_DEL,
+    REDIS_SCANNER, /* A command of scanner.h. */
     /* On the connection. */
     REDIS_ECHO,
     REDIS_WATCH,
@@ -71,6 +73,7 @@ static const struct {
     [REDIS_FILTER_DEL] = {":", true},    [REDIS_ECHO] = {"$", false},
     [REDIS_WATCH] = {"+", false},        [REDIS_MULTI] = {"+", false},
     [REDIS_QUEUE] = {"+", false},        [REDIS_CHANNEL] = {"*", false},
+    [REDIS_SCANNER] = {"+*", false},
 };
 
 struct redis_command {
@@ -94,6 +97,7 @@ struct redis_client {
     uint64_t watched;
     bool is_too_early; /* The feature level was reported as too low. */
     struct ledger ledger;
+    struct scanner scanner;
     uint32_t timed_page;         /* 1 + the page that has a TTL. */
     uint32_t filter;             /* Suffix of the filter's name. */
     uint64_t items[REDIS_ITEMS]; /* Items added to it; 0: unused. */
@@ -348,6 +352,12 @@ static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)
     }
     r->out = b;
     r->count = r->answered = 0;
+    if (s->shards != NULL && ask_chance(c, 2)) {
+        (void)command_new(s, c, REDIS_SCANNER, LINEAR_READ, ASK_OTHER_KEYS);
+        scanner_ask(s, c, &r->scanner, b);
+        ask_tell(s, c);
+        steps--;
+    }
     for (; steps > 0; steps--) {
         uint64_t dice = prng_below(&c->prng, 100);
 
@@ -545,6 +555,7 @@ static void answer_take(struct sim *s, struct sim_client *c, struct kv_bytes ans
     struct redis_client *r = c->own;
     enum redis_verb verb = r->commands[r->answered].verb;
     enum linear_outcome outcome = LINEAR_OK;
+    struct kv_bytes whole = answer;
     struct resp_item item;
 
     KV_ASSERT(resp_next(&answer, &item));
@@ -560,6 +571,10 @@ static void answer_take(struct sim *s, struct sim_client *c, struct kv_bytes ans
     } else if (verb == REDIS_EXEC && !resp_next(&answer, &item)) {
         s->counts.redis_overtaken++;
         outcome = LINEAR_FAIL;
+    }
+    if (verb == REDIS_SCANNER) {
+        scanner_take(s, c, &r->scanner,
+                     outcome == LINEAR_OK ? whole : kv_bytes(NULL, 0));
     }
     command_end(s, c, outcome, &item);
 }

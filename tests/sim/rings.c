@@ -4,8 +4,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "rpc/slot.h"
 #include "server/group/group_internal.h"
 #include "tests/sim/holders.h"
+#include "tests/sim/shards.h"
 
 enum {
     CLAIMS_MAX = 4 * SIM_CLIENTS_MAX, /* Per lock; further claims are ignored. */
@@ -19,8 +21,8 @@ struct seen_claim {
 };
 
 struct seen_lock {
-    uint32_t group; /* 0: not known yet. */
-    raft_index applied;
+    uint32_t group; /* Where it was seen last; 0: nowhere yet. */
+    uint64_t applied;
     uint32_t holders, count;
     struct seen_claim claims[CLAIMS_MAX];
 };
@@ -230,7 +232,7 @@ static bool lock_see(struct sim *s, struct seen_lock *l, struct kv_bytes value)
 }
 
 void rings_check(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
-                 raft_index applied)
+                 uint64_t applied)
 {
     struct group *g = node_group(s->nodes[node].node, group);
     bool has_changed = false;
@@ -240,9 +242,10 @@ void rings_check(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
         char name[RINGS_NAME_BYTES];
         struct kv_bytes value;
 
-        l->group = l->group != 0 ? l->group : kinds_group_of(s, rings_name(i, name));
-        if (l->group == group && applied > l->applied && group_state_is_whole(g) &&
+        if (applied > l->applied && group_owns(g, slot_of(rings_name(i, name))) &&
+            group_state_is_whole(g) &&
             holders_read_row(s, node, g, rings_name(i, name), &value)) {
+            l->group = group;
             l->applied = applied;
             has_changed = lock_see(s, l, value) || has_changed;
         }
@@ -262,8 +265,11 @@ bool rings_are_gone(struct sim *s, const struct rings *r, const struct peace *p)
 
     for (uint32_t i = 0; i < RINGS_LOCKS; i++) {
         const struct seen_lock *l = &r->locks[i];
+        char name[RINGS_NAME_BYTES];
 
-        all = all && (l->count == l->holders || !peace_lives(s, p, l->group));
+        all = all &&
+              (l->count == l->holders || shards_owner(s, rings_name(i, name)) == 0 ||
+               !peace_lives(s, p, l->group));
     }
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         all = all && (s->nodes[i].node == NULL || s->nodes[i].node->deadlock == NULL);

@@ -36,7 +36,7 @@ uint32_t rings_permits(uint32_t lock);
 
 /* Like holders_look(). */
 void rings_check(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
-                 raft_index applied);
+                 uint64_t applied);
 /* Checks a client that was reported as a deadlock victim. */
 void rings_victim(struct sim *s, const struct rings *r, const struct rings_claim *who);
 /* Returns whether no client waits and deadlock detection is idle. */

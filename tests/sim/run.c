@@ -11,12 +11,14 @@
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/groups.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/options.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/rescue.h"
+#include "tests/sim/shards.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 
@@ -230,9 +232,10 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
     }
     for (uint32_t i = 1; !sim_failed(s) && i <= s->swarm.nodes; i++) {
         /* At a leader of meta that cannot commit, some user.fetch always waits;
-         * a part asks for ever what a dead group has decided. */
+         * a part asks for ever what a dead group has decided; a job that lacks a
+         * node repeats its step. */
         bool may_rest = (s->tables == NULL || peace_lives(s, p, NODE_META_GROUP)) &&
-                        tries_can_all_end(s, p);
+                        tries_can_all_end(s, p) && !shards_have_job(s);
 
         if (may_rest) {
             run_to_pause_of_auth(s, &s->nodes[i]);
@@ -243,6 +246,15 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
     }
 }
 
+/* A resharding job may need more time, as long as its steps are applied. */
+static uint64_t peace_limit_ms(const struct sim *s)
+{
+    uint64_t moved_us = s->shards == NULL ? 0 : s->shards->progress_us;
+
+    return PEACE_LIMIT_MS + KV_MIN((moved_us - KV_MIN(moved_us, s->end_us)) / 1000,
+                                   (uint64_t)PEACE_JOB_MS);
+}
+
 /* After the faults: within a bound everything must be as one wishes. */
 static void run_to_peace(struct sim *s)
 {
@@ -251,7 +263,8 @@ static void run_to_peace(struct sim *s)
 
     peace_begin(s, &p);
     s->counts.peace_partial += p.partial;
-    for (uint64_t ms = 0; ms <= PEACE_LIMIT_MS && !sim_failed(s); ms += PEACE_STEP_MS) {
+    for (uint64_t ms = 0; ms <= peace_limit_ms(s) && !sim_failed(s);
+         ms += PEACE_STEP_MS) {
         while (step(s, begin_us + ms * 1000)) {
         }
         s->now_us = KV_MAX(s->now_us, begin_us + ms * 1000);
@@ -264,7 +277,7 @@ static void run_to_peace(struct sim *s)
         }
     }
     judge_fail(&s->judge, JUDGE_LIVENESS, "no recovery %d s after the last fault: %s",
-               PEACE_LIMIT_MS / 1000, p.why);
+               (int)(peace_limit_ms(s) / 1000), p.why);
 }
 
 static void world_free(struct sim *s)
@@ -281,6 +294,7 @@ static void world_free(struct sim *s)
     }
     client_free_all(s);
     truth_close(s);
+    shards_close(s);
     holders_free(s);
     chain_free(s);
     cross_close(s);
@@ -402,6 +416,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     options_apply(o, &s->swarm);
     arena_init(&s->peek, 4096, 0);
     watch_init(s);
+    groups_open(s);
     auth_sim_init(s);
     cross_open(s);
     tries_open(s);

@@ -34,6 +34,8 @@ enum {
     SIM_NODES_MAX = 7,
     SIM_CLIENTS_MAX = 64,
     SIM_GROUPS_MAX = 65,
+    SIM_SLOT_ALL = KV_SLOTS, /* In place of a request's slot. */
+    SIM_SLOT_UNKNOWN,
     SIM_PORTS = 1000, /* + 10 * node id: for clients; the next one is for nodes. */
 };
 
@@ -82,6 +84,7 @@ struct sim_swarm {
     X(once_copies_same)      \
     X(once_copies_old)       \
     X(once_other)            \
+    X(once_delranges)        \
     X(once_looks)            \
     X(delranges)             \
     X(delrange_keys)         \
@@ -109,6 +112,8 @@ struct sim_swarm {
     X(watch_cut_off)         \
     X(watch_compacted)       \
     X(watch_no_replica)      \
+    X(watch_parts)           \
+    X(watch_handoffs)        \
     X(watch_unclear)         \
     X(locks_taken)           \
     X(locks_taken_later)     \
@@ -182,6 +187,21 @@ struct sim_swarm {
     X(cross_edges)           \
     X(cross_ambushes)        \
     X(cross_crashes)         \
+    X(groups_seeds)          \
+    X(groups_seeds_moved)    \
+    X(groups_accepted)       \
+    X(groups_refused)        \
+    X(groups_cancels)        \
+    X(groups_jobs_done)      \
+    X(groups_handoffs)       \
+    X(groups_aborts)         \
+    X(groups_new_attempts)   \
+    X(groups_retired)        \
+    X(groups_imports)        \
+    X(groups_rows)           \
+    X(groups_ambushes)       \
+    X(groups_fan_outs)       \
+    X(groups_scans)          \
     X(frames)                \
     X(nodes_left)            \
     X(replicas_closed)       \
@@ -240,6 +260,7 @@ struct store_lmdb;
 struct tables;
 struct crossers;
 struct tries;
+struct shards;
 
 struct sim_node {
     struct env env; /* First: the node's env pointer is this. */
@@ -363,9 +384,10 @@ struct sim_client {
     bool is_range;   /* Reads the keys [range_from, range_to) of a family; to
                       * UINT32_MAX: all. */
     uint32_t range_from, range_to;
+    uint32_t slot;   /* Of all its keys, or SIM_SLOT_*. */
     uint32_t ttl_ms; /* Of the put under way; 0: none (vanish.c). */
     struct linear_op op;
-    raft_index least[SIM_GROUPS_MAX];     /* What was committed when it was asked, */
+    uint64_t least[SIM_GROUPS_MAX];       /* Revisions committed when it was asked, */
     raft_term least_term[SIM_GROUPS_MAX]; /* and the newest term that had a leader. */
     uint64_t asked_step;                  /* Steps judged before it was asked. */
     enum rpc_level level;                 /* levels.c: asked for, */
@@ -393,14 +415,28 @@ struct sim_truth_rev {
     bool has_prevs; /* Values before are known, too. */
 };
 struct sim_truth {
-    struct sim_truth_rev *revs; /* [cap] */
+    struct sim_truth_rev *revs; /* [cap] By log index. */
     size_t cap;
-    uint64_t newest; /* That is known. */
+    raft_index newest; /* That is known. */
 };
 /* Up to where a process was looked at. */
 struct sim_truth_seen {
     uint64_t life;
     uint64_t rev;
+};
+
+/* The state of the fault `groups` (groups.h). */
+struct sim_groups {
+    struct prng prng;
+    uint64_t due_us;              /* When the operator acts next. */
+    uint64_t calm_until_us;       /* No fault of SIM_NEMESIS_MAP begins before then. */
+    uint64_t ambush_us;           /* The earliest time of the next aimed fault, */
+    uint32_t ambush_at;           /* and the step that it waits for. */
+    uint32_t skew_ms;             /* Wall clocks are off by up to this much. */
+    bool is_canceling;            /* The operator's next action is to cancel the job. */
+    char ids[3 * SIM_GROUPS_MAX]; /* The arguments of the latest cluster.set_groups. */
+    uint32_t last;
+    uint32_t scan_keys; /* Bits: the keys of scanner.h that exist. */
 };
 
 struct sim {
@@ -418,6 +454,9 @@ struct sim {
     const struct sim_options *options;
     uint64_t faults; /* The highest number of one that began or was left out. */
     struct sim_swarm swarm;
+    uint32_t last_group; /* The highest id that a group ever had. */
+    struct sim_groups groups;
+    struct shards *shards; /* NULL: the seed has no fault `groups`. */
     struct sim_counts counts;
     struct sim_event *heap;
     size_t heap_count, heap_cap;

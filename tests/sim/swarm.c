@@ -5,6 +5,7 @@
  */
 #include "tests/sim/cross.h"
 #include "tests/sim/flood.h"
+#include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"
 
@@ -188,6 +189,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_watch) != 0 && draw(s, 1, 4) == 1) {
         w->f.limit_history = draw(s, 200, 4000); /* Too little for deaf watchers. */
     }
+    groups_swarm(s);
     take_fixed(w, fixed);
     /* A copy may have damage that was mended since: no faults that make any. */
     if (!w->lmdb && w->f.lose_node_every_ms == 0 && w->f.rot_entry_every_ms == 0 &&
@@ -217,6 +219,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     /* An even number of replicas is fine for Raft, but nobody runs it. */
     w->replicas -= w->replicas % 2 == 0;
     cross_swarm(s, fixed);
+    groups_swarm_end(s);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
     s->counts.dup_above_40_percent += w->f.dup_ppm > 400000;

@@ -9,6 +9,7 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ambush.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/shards.h"
 
 enum {
     TRIES_BUCKETS = 1024,
@@ -331,7 +332,7 @@ static void waiter_check(struct sim *s, const struct group *g,
 
 void tries_turn(struct sim *s, uint32_t node)
 {
-    for (uint32_t i = 1; s->tries != NULL && i <= s->swarm.groups; i++) {
+    for (uint32_t i = 1; s->tries != NULL && i <= s->last_group; i++) {
         const struct group *g = node_group(s->nodes[node].node, i);
 
         for (const struct request *req = g == NULL ? NULL : g->cross.parked.head;
@@ -373,7 +374,7 @@ void tries_event(struct sim *s)
     t->led_us += t->is_led ? s->now_us - t->looked_us : 0;
     t->looked_us = s->now_us;
     t->is_led = !s->healed; /* The liveness phase may exclude several nodes. */
-    for (uint32_t group = 1; group <= s->swarm.groups && t->is_led; group++) {
+    for (uint32_t group = 1; group <= s->last_group && t->is_led; group++) {
         t->is_led = is_led(s, group);
     }
 }
@@ -385,8 +386,8 @@ bool tries_can_all_end(const struct sim *s, const struct peace *p)
     bool has_any = s->tries != NULL || (s->swarm.kinds & 1u << KINDS_backup) != 0;
     bool can = true;
 
-    for (uint32_t group = 1; has_any && group <= s->swarm.groups; group++) {
-        can = can && peace_lives(s, p, group);
+    for (uint32_t group = 1; has_any && group <= s->last_group; group++) {
+        can = can && (shards_is_retired(s, group) || peace_lives(s, p, group));
     }
     return can;
 }
@@ -411,7 +412,8 @@ static uint32_t parts_count(const struct sim *s, const struct peace *p,
     uint32_t count = 0;
 
     for (const struct prepared *h = g->apply.locks.first; h != NULL; h = h->next) {
-        count += peace_lives(s, p, h->part.id.group);
+        count += shards_is_retired(s, h->part.id.group) ||
+                 peace_lives(s, p, h->part.id.group);
     }
     return count;
 }
@@ -420,7 +422,7 @@ bool tries_are_over(struct sim *s, struct peace *p)
 {
     bool can_all = tries_can_all_end(s, p);
 
-    for (uint32_t group = 1; s->tries != NULL && group <= s->swarm.groups; group++) {
+    for (uint32_t group = 1; s->tries != NULL && group <= s->last_group; group++) {
         uint32_t node = operator_leader(s, group);
         struct group *g;
         uint32_t count;

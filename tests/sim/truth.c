@@ -5,25 +5,27 @@
 
 #include "common/base/arena.h"
 #include "common/base/hash.h"
+#include "rpc/slot.h"
 #include "server/group/group.h"
 #include "server/apply/history.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/shards.h"
 
 /* ---- taking in ---- */
 
-static struct sim_truth_rev *rev_of(struct sim *s, uint32_t group, uint64_t rev)
+static struct sim_truth_rev *rev_of(struct sim *s, uint32_t group, raft_index index)
 {
     struct sim_truth *t = &s->truth[group];
 
-    if (rev >= t->cap) {
-        size_t cap = KV_MAX((size_t)rev + 1, KV_MAX(t->cap * 2, (size_t)1024));
+    if (index >= t->cap) {
+        size_t cap = KV_MAX((size_t)index + 1, KV_MAX(t->cap * 2, (size_t)1024));
 
         t->revs = kv_mem_realloc(t->revs, cap * sizeof *t->revs);
         KV_ASSERT(t->revs != NULL);
         memset(t->revs + t->cap, 0, (cap - t->cap) * sizeof *t->revs);
         t->cap = cap;
     }
-    return &t->revs[rev];
+    return &t->revs[index];
 }
 
 /* Values before count only where both have them. */
@@ -42,17 +44,17 @@ static bool are_same(struct kv_bytes a, struct kv_bytes b, bool with_prevs)
     return b.len == 0;
 }
 
-static void rev_note(struct sim *s, uint32_t node, uint32_t group, uint64_t rev,
+static void rev_note(struct sim *s, uint32_t node, uint32_t group, raft_index index,
                      struct kv_bytes changes, bool has_prevs)
 {
-    struct sim_truth_rev *r = rev_of(s, group, rev);
+    struct sim_truth_rev *r = rev_of(s, group, index);
 
     if (r->is_known &&
         !are_same(kv_bytes(r->changes, r->len), changes, r->has_prevs && has_prevs)) {
         judge_fail(&s->judge, JUDGE_WATCHES,
                    "group %u: node %u reports for revision %" PRIu64
                    " other changes than node %u did",
-                   group, node, rev, r->node);
+                   group, node, shards_rev(s, group, index), r->node);
     }
     if (r->is_known && (r->has_prevs || !has_prevs)) {
         return;
@@ -62,7 +64,7 @@ static void rev_note(struct sim *s, uint32_t node, uint32_t group, uint64_t rev,
     r->has_prevs = has_prevs;
     r->node = node;
     r->len = (uint32_t)changes.len;
-    s->truth[group].newest = KV_MAX(s->truth[group].newest, rev);
+    s->truth[group].newest = KV_MAX(s->truth[group].newest, index);
     if (changes.len > 0) {
         r->changes = kv_mem_zalloc(changes.len);
         KV_ASSERT(r->changes != NULL);
@@ -76,6 +78,7 @@ static void group_look(struct sim *s, uint32_t id, struct group *g)
     struct sim_truth_seen *seen = &s->truth_seen[id][group];
     const struct history *h = group_history(g);
     uint64_t newest, from;
+    raft_index index;
     struct history_place place;
     struct history_batch batch;
 
@@ -92,15 +95,16 @@ static void group_look(struct sim *s, uint32_t id, struct group *g)
         return;
     }
     place = history_find(h, from);
+    index = shards_index(s, group, from);
     while (history_next(&place, &batch) && batch.rev <= newest) {
-        while (++from < batch.rev) {
-            rev_note(s, id, group, from, kv_bytes(NULL, 0), true);
+        while (++index < shards_index(s, group, batch.rev)) {
+            rev_note(s, id, group, index, kv_bytes(NULL, 0), true);
         }
-        rev_note(s, id, group, batch.rev, batch.changes,
+        rev_note(s, id, group, index, batch.changes,
                  batch.rev > history_floor(h, true));
     }
-    while (++from <= newest) {
-        rev_note(s, id, group, from, kv_bytes(NULL, 0), true);
+    while (++index <= shards_index(s, group, newest)) {
+        rev_note(s, id, group, index, kv_bytes(NULL, 0), true);
     }
 }
 
@@ -125,18 +129,24 @@ void truth_look(struct sim *s, uint32_t node)
 
 static bool has_prevs(const struct sim *s, uint32_t group, uint64_t rev)
 {
-    return s->truth[group].revs[rev].has_prevs;
+    return s->truth[group].revs[shards_index(s, group, rev)].has_prevs;
 }
 
 bool truth_find(const struct sim *s, uint32_t group, uint64_t rev, struct kv_bytes *out)
 {
     const struct sim_truth *t = &s->truth[group];
+    raft_index index = shards_index(s, group, rev);
 
-    if (rev >= t->cap || !t->revs[rev].is_known) {
+    if (index >= t->cap || !t->revs[index].is_known) {
         return false;
     }
-    *out = kv_bytes(t->revs[rev].changes, t->revs[rev].len);
+    *out = kv_bytes(t->revs[index].changes, t->revs[index].len);
     return true;
+}
+
+uint64_t truth_rev_after(const struct sim *s, uint32_t group, uint64_t rev)
+{
+    return shards_rev(s, group, shards_index(s, group, rev) + 1);
 }
 
 void truth_close(struct sim *s)
@@ -170,23 +180,57 @@ static struct truth_key key_after(const struct history_change *c, uint64_t rev)
                               .rev = rev};
 }
 
-bool truth_keys(const struct sim *s, uint32_t group, uint64_t at, struct truth_key *out)
+/* Returns the group's last revision up to `at` that is not known, or 0. */
+static uint64_t last_unknown(const struct sim *s, uint32_t group, uint64_t at)
+{
+    raft_index index = shards_index(s, group, at);
+    struct kv_bytes changes;
+
+    if (s->shards != NULL) {
+        index = KV_MIN(index, s->shards->groups[group].applied);
+    }
+    while (index > 0 && truth_find(s, group, shards_rev(s, group, index), &changes)) {
+        index--;
+    }
+    return shards_rev(s, group, index);
+}
+
+/* Adds the changes that group `from` made after `floor` to the keys that `group` owned
+ * at revision `at`. */
+static void keys_add(const struct sim *s, uint32_t from, uint64_t floor, uint32_t group,
+                     uint64_t at, struct truth_key *out)
 {
     struct kv_bytes changes;
     struct history_change c;
-    uint64_t rev = at;
 
-    memset(out, 0, TRUTH_KEYS * sizeof *out);
-    for (; rev > 0 && truth_find(s, group, rev, &changes); rev--) {
+    for (uint64_t rev = truth_rev_after(s, from, floor);
+         rev <= at && truth_find(s, from, rev, &changes);
+         rev = truth_rev_after(s, from, rev)) {
         while (history_take(&changes, &c)) {
             struct truth_key *k = truth_key_of(out, c.key);
 
-            if (k->rev <= rev) {
+            if (k->rev <= rev &&
+                (s->shards == NULL || shards_owned(s, group, at, slot_of(c.key)))) {
                 *k = key_after(&c, rev);
             }
         }
     }
-    return rev == 0;
+}
+
+bool truth_keys(const struct sim *s, uint32_t group, uint64_t at, struct truth_key *out)
+{
+    bool has_moved = shards_handoffs_count(s) > 0;
+    uint32_t first = has_moved ? 1 : group, last = has_moved ? s->last_group : group;
+    uint64_t floor = 0;
+
+    memset(out, 0, TRUTH_KEYS * sizeof *out);
+    for (uint32_t g = first; g <= last; g++) {
+        floor = KV_MAX(floor, last_unknown(s, g, at));
+    }
+    for (uint32_t g = first; g <= last; g++) {
+        keys_add(s, g, floor, group, at, out);
+    }
+    return floor == 0;
 }
 
 /* ---- at peace ---- */
@@ -208,13 +252,31 @@ static void follow(struct sim *s, struct truth_key *table, uint32_t group, uint6
     *l = key_after(c, rev);
 }
 
-static void group_compare(struct sim *s, const struct peace *p, struct truth_key *table,
-                          uint32_t group)
+/* Returns the group in first..last with the lowest next revision, or 0 at the end. */
+static uint32_t group_next(const struct sim *s, const raft_index *done, uint32_t first,
+                           uint32_t last)
 {
-    const struct sim_truth *t = &s->truth[group];
+    uint32_t next = 0;
+
+    for (uint32_t g = first; g <= last; g++) {
+        if (done[g] < s->truth[g].newest &&
+            (next == 0 ||
+             shards_rev(s, g, done[g] + 1) < shards_rev(s, next, done[next] + 1))) {
+            next = g;
+        }
+    }
+    return next;
+}
+
+/* Follows the changes of these groups in the order of their revisions. */
+static void groups_compare(struct sim *s, const struct peace *p,
+                           struct truth_key *table, uint32_t first, uint32_t last)
+{
+    raft_index done[SIM_GROUPS_MAX] = {0};
 
     memset(table, 0, TRUTH_KEYS * sizeof *table);
-    for (uint64_t rev = 1; rev <= t->newest; rev++) {
+    for (uint32_t group; (group = group_next(s, done, first, last)) != 0;) {
+        uint64_t rev = shards_rev(s, group, ++done[group]);
         struct history_change c;
         struct kv_bytes changes;
 
@@ -233,7 +295,7 @@ static void group_compare(struct sim *s, const struct peace *p, struct truth_key
             !kv_bytes_equal(value,
                             table[i].is_there ? table[i].value : kv_bytes(NULL, 0))) {
             judge_fail(&s->judge, JUDGE_WATCHES,
-                       "group %u: %.*s is not what revision %" PRIu64 " made it", group,
+                       "%.*s is not what revision %" PRIu64 " made it",
                        (int)table[i].key.len, (const char *)table[i].key.data,
                        table[i].rev);
         }
@@ -245,9 +307,12 @@ void truth_check(struct sim *s, const struct peace *p)
     struct truth_key *table = kv_mem_zalloc(TRUTH_KEYS * sizeof *table);
 
     KV_ASSERT(table != NULL);
-    for (uint32_t g = 1; g <= s->swarm.groups && !sim_failed(s); g++) {
+    if (s->shards != NULL) {
+        groups_compare(s, p, table, 1, s->last_group);
+    }
+    for (uint32_t g = 1; s->shards == NULL && g <= s->last_group; g++) {
         if (peace_lives(s, p, g)) {
-            group_compare(s, p, table, g);
+            groups_compare(s, p, table, g, g);
         }
     }
     kv_mem_free(table);

@@ -37,10 +37,14 @@ void truth_look(struct sim *s, uint32_t node);
 bool truth_find(const struct sim *s, uint32_t group, uint64_t rev,
                 struct kv_bytes *out);
 
+/* The revision of the group's next entry. A handoff may leave a gap before it. */
+uint64_t truth_rev_after(const struct sim *s, uint32_t group, uint64_t rev);
+
 /* A key's cell in a table, or the free one that it would get. */
 struct truth_key *truth_key_of(struct truth_key *table, struct kv_bytes key);
 
-/* Fills a table with a group's keys at a revision; views until the next truth_look().
+/* Fills a table with the keys that a group owned at a revision, wherever they were
+ * written; views until the next truth_look().
  * False: it lacks those that last changed before a revision that is not known. */
 bool truth_keys(const struct sim *s, uint32_t group, uint64_t at,
                 struct truth_key *out);

@@ -4,6 +4,7 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/holders.h"
+#include "tests/sim/shards.h"
 
 /* ---- the judge's eyes ---- */
 
@@ -236,7 +237,7 @@ void watch_stepped(struct env *e, const struct env_step *step)
     if (n->dying || n->node == NULL) {
         return; /* Nothing that it does is seen. */
     }
-    if (s->is_rescued) {
+    if (s->is_rescued || shards_is_retired(s, group_id_get(step->group))) {
         return;
     }
     raft_status_get(group_raft(step->group), &v.st);
@@ -271,7 +272,7 @@ void watch_stepped(struct env *e, const struct env_step *step)
     }
     judge_step(&s->judge, &v, step->event, step->update, step->rc);
     if (s->holders != NULL) {
-        holders_look(s, n->id, v.group, v.applied.pos.index);
+        holders_look(s, n->id, v.group, group_rev(step->group));
     }
 }
 
@@ -281,7 +282,7 @@ void watch_closed(struct sim *s, uint32_t id, uint32_t group)
 {
     struct sim_node *n = &s->nodes[id];
 
-    if (s->is_rescued) {
+    if (s->is_rescued || shards_is_retired(s, group)) {
         return;
     }
     disks_closed(s, id, group);
@@ -297,7 +298,8 @@ void watch_start(struct sim *s, uint32_t id)
     for (uint32_t group = 0; group < SIM_GROUPS_MAX && !s->is_rescued; group++) {
         const struct judge_last *last = s->judge.groups[group].last;
 
-        if (last != NULL && replica != 0 && last[replica].life != 0) {
+        if (last != NULL && replica != 0 && last[replica].life != 0 &&
+            !shards_is_retired(s, group)) {
             judge_start(&s->judge, replica, group, group_life(&s->nodes[id], group));
             s->cover.commit_by_restart += last[replica].commit > 0;
         }
@@ -309,6 +311,17 @@ void watch_crash(struct sim *s, uint32_t id)
     if (s->nodes[id].replica != 0 && !s->is_rescued) {
         judge_crash(&s->judge, s->nodes[id].replica);
     }
+}
+
+/* What the deltas may have beyond their limit, by one entry each. */
+static uint64_t entry_bytes(const struct sim *s, uint32_t group)
+{
+    if (s->shards == NULL) {
+        return 8192;
+    }
+    /* A job's map has the slot table, and an IMPORT many rows. */
+    return 8192 + 2 * (group == NODE_META_GROUP ? (uint64_t)STORE_NOTE_BYTES_MAX
+                                                : (uint64_t)MOVE_BATCH_BYTES);
 }
 
 /* 16. Now and then, because it asks every group. */
@@ -333,7 +346,7 @@ void watch_turn(struct sim *s, uint32_t id)
                          {"bytes of log in memory", stats.tail_bytes,
                           n->config.memory_bytes_max},
                          {"bytes of changes in memory", stats.delta_bytes,
-                          3 * n->config.delta_bytes_max + 8192}, /* And one entry. */
+                          3 * n->config.delta_bytes_max + entry_bytes(s, gi)},
                          {"requests that wait", group_requests_count(g), 65536},
                      },
                      3);

@@ -4,7 +4,9 @@
 #include <stdio.h>
 
 #include "rpc/map.h"
+#include "rpc/slot.h"
 #include "tests/sim/ask.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/vanish.h"
 
@@ -157,21 +159,33 @@ static bool plain_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
+static bool is_stable(const struct map *map, uint32_t group, uint32_t slot)
+{
+    return map->slots[slot] == group &&
+           (map->move.id == 0 || !map_move_has_slot(&map->move, slot));
+}
+
+bool workload_can_probe(const struct sim *s, uint32_t group)
+{
+    const struct map *map = disks_newest_map(s);
+    uint32_t slot = 0;
+
+    while (map != NULL && slot < KV_SLOTS && !is_stable(map, group, slot)) {
+        slot++;
+    }
+    return map != NULL && slot < KV_SLOTS;
+}
+
 void workload_probe(struct sim *s, struct sim_client *c, uint32_t group, struct buf *b)
 {
-    const struct map *map = NULL;
+    const struct map *map = disks_newest_map(s);
     char name[ASK_NAME_BYTES], value[ASK_NAME_BYTES];
     struct rpc_request q;
 
-    for (uint32_t i = 1; i <= s->swarm.nodes && map == NULL; i++) {
-        if (s->nodes[i].node != NULL && s->nodes[i].node->map_known) {
-            map = &s->nodes[i].node->map;
-        }
-    }
-    KV_ASSERT(map != NULL);
+    KV_ASSERT(workload_can_probe(s, group));
     for (uint32_t i = 0;; i++) {
         snprintf(name, sizeof name, "probe-%u-%u", group, i);
-        if (map_group_for_key(map, kv_bytes_str(name)) == group) {
+        if (is_stable(map, group, slot_of(kv_bytes_str(name)))) {
             break;
         }
     }

@@ -13,4 +13,7 @@
 /* Encodes a put of a key of this group that no other request uses; a plain request. */
 void workload_probe(struct sim *s, struct sim_client *c, uint32_t group, struct buf *b);
 
+/* Does the group own a slot that the current move does not take? */
+bool workload_can_probe(const struct sim *s, uint32_t group);
+
 #endif

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/shards.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 
@@ -249,6 +250,16 @@ static void env_halt(struct env *e, int code, const char *why)
     snprintf(n->halt_why, sizeof n->halt_why, "%s: %s", kv_err_name(code), why);
 }
 
+static void env_applied(struct env *e, struct group *g, const struct raft_entry *entry,
+                        const struct apply_result *result)
+{
+    MEMORY_OURS();
+    if (of_env(e)->sim->shards != NULL) {
+        shards_applied(of_env(e)->sim, of_env(e)->id, g, entry, result);
+    }
+    tries_applied(e, g, entry, result);
+}
+
 const struct env_ops world_env_ops = {
     .now_ms = env_now_ms,
     .now_us = env_now_us,
@@ -267,7 +278,7 @@ const struct env_ops world_env_ops = {
     .log = env_log,
     .halt = env_halt,
     .stepped = watch_stepped,
-    .applied = tries_applied,
+    .applied = env_applied,
 };
 
 /* ---- life ---- */
