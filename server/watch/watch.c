@@ -163,7 +163,7 @@ void watches_prev_wanted(struct node *n)
     bool is_new = n->watches->prev_ms <= n->now_ms;
 
     n->watches->prev_ms = n->now_ms + WATCH_KEEP_MS;
-    if (is_new) {
+    if (is_new || n->map.last_group != 0) { /* A group may have been added. */
         watches_prev_look(n->watches);
     }
 }
@@ -223,6 +223,7 @@ struct watched {
     bool is_key;
     bool has_slot; /* All its keys have this one. */
     uint16_t slot;
+    enum watch_scope scope;
     uint32_t group;                  /* 0: of all groups; else what this one owns. */
     uint8_t bound[KV_KEY_BYTES_MAX]; /* Of a prefix: its end. */
 };
@@ -268,6 +269,11 @@ static void watched_of(const struct rpc_request *q, struct watched *out)
                                           : share_slot(out->begin, out->end));
     out->slot = out->has_slot ? slot_of(out->begin) : 0;
     out->group = q->options.group;
+    if (out->group != 0) {
+        out->scope = watch_has_layout(q) ? WATCH_PART : WATCH_GROUP;
+    } else {
+        out->scope = out->has_slot ? WATCH_SLOT : WATCH_ALL;
+    }
 }
 
 /* Does the watch have a part in the group? */
@@ -299,7 +305,7 @@ static bool group_serves(struct node *n, struct request *req, group_id id, bool 
             leader = mg->replicas[0].node;
         }
         router_send_to(n, req, leader);
-    } else {
+    } else if (!watch_handoff_redirect(n, req)) {
         reply_error(
             req, KV_EBADREQUEST,
             "node %u has no replica of group %u, and a watch over several groups needs "
@@ -313,7 +319,7 @@ static bool group_serves(struct node *n, struct request *req, group_id id, bool 
 /* Where it begins in a group. False: that is not kept any more, and was answered. */
 static bool part_begin(struct node *n, struct request *req, struct watch_part *part)
 {
-    uint64_t from = token_rev(req->rpc.options.pos, part->group);
+    uint64_t from = part->after;
     struct group *g = node_group(n, part->group);
     uint64_t floor = history_floor(group_history(g), req->rpc.options.prev);
     uint8_t token[TOKEN_ONE_BYTES_MAX];
@@ -370,6 +376,9 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->wants_ttl = req->rpc.options.ttl;
     w->wants_long_ttl = req->rpc.options.long_ttl;
     w->only = req->rpc.options.only;
+    w->scope = what->scope;
+    w->slot = what->slot;
+    w->layout = ws->node->map.layout;
     return w;
 }
 
@@ -381,10 +390,16 @@ static bool watch_begin_parts(struct node *n, struct request *req,
 
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
         if (is_of(n, what, n->map.groups[i].id)) {
-            w->parts[count].group = n->map.groups[i].id;
-            if (!part_begin(n, req, &w->parts[count++])) {
-                return false;
-            }
+            w->parts[count++].group = n->map.groups[i].id;
+        }
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        struct watch_part *part = &w->parts[i];
+
+        part->after = token_rev(req->rpc.options.pos, part->group);
+        if ((n->map.last_group != 0 && !watch_handoff_begin(n, req, w, part)) ||
+            !part_begin(n, req, part)) {
+            return false;
         }
     }
     return true;
@@ -463,6 +478,9 @@ void watch_submit(struct node *n, struct request *req)
         return;
     }
     watched_of(&req->rpc, &what);
+    if (!watch_handoff_admit(n, req, what.scope)) {
+        return;
+    }
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
         group_id id = n->map.groups[i].id;
 
@@ -567,14 +585,4 @@ void watches_check(const struct watches *ws, bool is_quiet)
 uint32_t watches_of_group(const struct node *n, group_id group)
 {
     return n->watches->groups[group].count;
-}
-
-void watches_on_handoff(struct node *n, struct group *g)
-{
-    watches_on_reset(n, g);
-}
-
-void watches_on_layout(struct node *n)
-{
-    (void)n;
 }

@@ -94,7 +94,7 @@ void watches_on_batch(struct node *n, struct group *g)
     }
 }
 
-static void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor)
+void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor)
 {
     w->end_code = code;
     w->end_floor = floor;
@@ -124,6 +124,7 @@ void watches_on_reset(struct node *n, struct group *g)
         part->after = part->is_pending ? part->after : KV_MAX(part->after, part->told);
         part->at = (struct history_place){0}; /* It lay in what was dropped. */
         if (part->after >= floor) {
+            watch_handoff_on_reset(ws, w, part);
             continue; /* A snapshot that is older than what the damaged state had. */
         }
         part->is_pending = true;
@@ -228,7 +229,8 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     next = part->at;
     rpc_event_begin(&out, b, w->id);
     part->is_pending = false;
-    while (history_next(&next, &batch)) {
+    while (history_next(&next, &batch) &&
+           (part->limit == 0 || batch.rev <= part->limit)) {
         if (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
                               b->len - out.mark + batch.bytes + batch.prev_bytes >
                                   step_size(WATCH_NOTE_BYTES))) {
@@ -244,6 +246,8 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     }
     if (!part->is_pending) {
         part->at = (struct history_place){0};
+        part->after = KV_MAX(part->after, part->limit);
+        part->is_pending = part->limit != 0;
     }
     rpc_event_end(&out, watch_token(ws, w));
     if (b->error != 0) {
@@ -281,6 +285,9 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
         w->end_code == KV_EDENIED
             ? "DENIED the user has lost the permission to watch these keys; resume "
               "from pos after it is granted again"
+        : w->is_rerouted
+            ? "NO_LEADER resharding has changed the groups of this watch; resume from "
+              "pos"
             : text);
     rpc_event_begin(&out, b, w->id);
     rpc_event_add(&out, &event);
@@ -294,19 +301,12 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
     return true;
 }
 
-/* Tells a watch what it has not heard, as far as there is room. */
-static void watch_write(struct watches *ws, struct watch *w)
+/* Sends the pending events of all parts up to their limits. False: there is no room. */
+static bool parts_write(struct watches *ws, struct watch *w, struct buf *b)
 {
     struct node *n = ws->node;
-    struct buf *b = conn_notify_begin(n, w->conn);
-    uint32_t i;
 
-    if (b == NULL ||
-        n->map.closed != 0) { /* It hears of a restore when that is whole. */
-        watch_move(ws, w, WATCH_BLOCKED);
-        return;
-    }
-    for (i = 0; i < w->parts_count && w->end_code == 0; i++) {
+    for (uint32_t i = 0; i < w->parts_count && w->end_code == 0; i++) {
         struct watch_part *part = &w->parts[i];
         uint64_t floor = group_history(node_group(n, part->group))->floor;
 
@@ -317,13 +317,34 @@ static void watch_write(struct watches *ws, struct watch *w)
             watch_over(ws, w, KV_EOVERFLOW, floor);
             break;
         }
-        while (part->is_pending) {
+        while (part->is_pending && !watch_part_is_at_limit(part)) {
             if (conn_notify_begin(n, w->conn) == NULL || !part_write(ws, w, part, b)) {
-                watch_move(ws, w, WATCH_BLOCKED);
-                return;
+                return false;
             }
         }
     }
+    return true;
+}
+
+static void watch_progress(struct watches *ws, struct watch *w);
+
+/* Tells a watch what it has not heard, as far as there is room. */
+static void watch_write(struct watches *ws, struct watch *w)
+{
+    struct node *n = ws->node;
+    struct buf *b = conn_notify_begin(n, w->conn);
+
+    if (b == NULL ||
+        n->map.closed != 0) { /* It hears of a restore when that is whole. */
+        watch_move(ws, w, WATCH_BLOCKED);
+        return;
+    }
+    do {
+        if (!parts_write(ws, w, b)) {
+            watch_move(ws, w, WATCH_BLOCKED);
+            return;
+        }
+    } while (w->is_resharding && watch_handoff_advance(ws, w));
     if (w->end_code != 0) {
         if (!write_end(ws, w, b)) {
             watch_move(ws, w, WATCH_BLOCKED);
@@ -331,6 +352,10 @@ static void watch_write(struct watches *ws, struct watch *w)
         return;
     }
     watch_move(ws, w, WATCH_IDLE);
+    if (w->owes_progress) {
+        w->owes_progress = false;
+        watch_progress(ws, w);
+    }
 }
 
 /* ---- progress ---- */
@@ -376,7 +401,8 @@ static bool is_cut_off(const struct node *n, const struct watch *w, uint64_t *ou
         const struct group *g = node_group(n, w->parts[i].group);
 
         if (!group_can_show(g) || group_age_ms(g) > WATCH_CUT_OFF_MS ||
-            node_replica_on(n, w->parts[i].group, n->config.id) == 0) {
+            node_replica_on(n, w->parts[i].group, n->config.id) == 0 ||
+            map_group_is_unsettled(&n->map, w->parts[i].group)) {
             *out_rev = group_rev(g);
             return true;
         }

@@ -1,7 +1,8 @@
 /* server/watch/watch_parts.h - what the files of the watches share. Private to them.
  *
- *   watch.c       life, requests, lists
- *   watch_feed.c  events and marks of progress into clients' buffers
+ *   watch.c          life, requests, lists
+ *   watch_feed.c     events and marks of progress into clients' buffers
+ *   watch_handoff.c  moves of slots between groups
  *
  * Threads:  loop thread.
  */
@@ -28,6 +29,19 @@ struct watch_part {
     uint64_t after;          /* Told up to this revision. */
     uint64_t told;           /* Position that the client was given last. */
     struct history_place at; /* Pending: behind `after`; valid while floor < after. */
+    /* Not 0: the part must not pass this revision, which the group has applied, and
+     * stays pending. At the limit the watch ends, unless `source` is set: then it waits
+     * until its part in that group has reached `released_rev`. */
+    uint64_t limit;
+    group_id source;
+    uint64_t released_rev;
+};
+
+enum watch_scope {
+    WATCH_ALL,   /* Every group. */
+    WATCH_SLOT,  /* One key, or keys with one {tag}. */
+    WATCH_GROUP, /* Option `group` alone. */
+    WATCH_PART,  /* Options `group` and `layout`. */
 };
 
 enum watch_list_id {
@@ -49,6 +63,13 @@ struct watch {
     uint8_t only;       /* RPC_ONLY_*; 0: all. */
     int end_code;       /* 0; else it is over, and the client has to be told. */
     uint64_t end_floor; /* end_code: what the history begins behind. */
+    enum watch_scope scope;
+    uint16_t slot;          /* WATCH_SLOT */
+    bool is_resharding;     /* watch_handoff_advance() may have work. */
+    bool has_retired_group; /* It ends once its pending events are sent. */
+    bool is_rerouted;       /* It ends because of resharding. */
+    bool owes_progress; /* The client's other parts may wait for its next position. */
+    uint64_t layout;    /* Of the map when it opened. */
     size_t bytes;
     uint32_t parts_count;
     struct watch_part parts[]; /* Ascending groups. */
@@ -79,11 +100,22 @@ struct watches {
     size_t looked_bytes;  /* Of histories, in this turn. */
     bool is_sweeping;     /* They are being told, */
     uint32_t sweep;       /* from here on. */
+    uint32_t hints;       /* Rotates the nodes that redirects name. */
     struct watches_stats stats;
     struct watch_group groups[KV_GROUPS_MAX];
     struct token_at ats[KV_GROUPS_MAX];
     uint8_t token[KV_TOKEN_BYTES_MAX];
 };
+
+static inline bool watch_part_is_at_limit(const struct watch_part *part)
+{
+    return part->limit != 0 && part->after >= part->limit;
+}
+
+static inline bool watch_has_layout(const struct rpc_request *q)
+{
+    return (q->options.has & RPC_OPT_BIT(RPC_OPT_layout)) != 0;
+}
 
 /* ---- watch.c ---- */
 
@@ -100,5 +132,29 @@ void watches_prev_look(struct watches *ws);
 /* All positions as a token, in ws->token; once it is on its way, they were told. */
 struct kv_bytes watch_token(struct watches *ws, const struct watch *w);
 void watch_told(struct watches *ws, struct watch *w);
+
+/* ---- watch_feed.c ---- */
+
+/* Ends the watch at the next flush, without sending its pending events. */
+void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor);
+
+/* ---- watch_handoff.c ---- */
+
+/* Checks a request against the map. Returns false after completing it with an error. */
+bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope scope);
+/* For a watch over all groups on a node that lacks one. Returns true after redirecting
+ * a client that cannot watch the groups separately. */
+bool watch_handoff_redirect(struct node *n, struct request *req);
+/* Adjusts the group, `after` (0: now) and the limit of a new part to the handoffs since
+ * the request's position. All parts must have their groups. Returns false after
+ * completing the request with an error. */
+bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
+                         struct watch_part *part);
+/* Called when all events up to the limits are sent: ends the watch, or lifts the limits
+ * that it may pass. Returns true if there may be more events to send. */
+bool watch_handoff_advance(struct watches *ws, struct watch *w);
+/* Ends a watch whose position survives a snapshot that may have skipped a handoff. */
+void watch_handoff_on_reset(struct watches *ws, struct watch *w,
+                            struct watch_part *part);
 
 #endif
