@@ -22,6 +22,7 @@ enum {
     WATCH_SILENT_MS = 2000,    /* Then a connection with watches is asked for a sign. */
     WATCH_PING_MS = 3000,      /* And given up after that. */
     WATCH_QUIET = 2,           /* Failures in a row that the user is not told of. */
+    WATCH_QUIET_MOVING = 8,    /* The same for a part that may wait for a handoff. */
 };
 
 static void on_timer(uv_timer_t *timer);
@@ -165,6 +166,25 @@ static void on_sign(struct kv_client *c, const struct kv_call *call,
     }
 }
 
+/* The value of option `layout`, or NULL. Only a cluster that has resharded is certain
+ * to know the option. A watch over all groups sends it to say that it can be split. */
+static const uint64_t *layout_of(const struct kv_watch *w)
+{
+    const struct map *map = w->client->route.map;
+
+    if (w->joint != NULL) {
+        return w->joint->last_group != 0 ? &w->joint->layout : NULL;
+    }
+    return w->options.what != KV_WATCH_KEY && map != NULL && map->last_group != 0
+               ? &map->layout
+               : NULL;
+}
+
+static bool is_part_with_layout(const struct kv_watch *w)
+{
+    return w->joint != NULL && layout_of(w) != NULL;
+}
+
 static void watch_ask(struct kv_watch *w)
 {
     struct kv_client *c = w->client;
@@ -173,10 +193,15 @@ static void watch_ask(struct kv_watch *w)
     char names[CLIENT_CAUSE_MAX];
     struct kv_call *call;
 
+    if (w->map_from != NULL) {
+        kv_watch_joint_ask(w);
+        return;
+    }
     spec.watch_group = w->group;
+    spec.watch_layout = layout_of(w);
     spec.request.key = w->options.key;
     spec.request.value = w->options.end;
-    spec.request.expected = pos_of(w);
+    spec.request.expected = pos_of(is_part_with_layout(w) ? w->joint : w);
     spec.request.deadline_ms = WATCH_ASK_MS;
     spec.conn = w->prefer != NULL ? w->prefer : conn_other(w);
     w->prefer = NULL;
@@ -254,6 +279,10 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
     uint32_t at = conn_place(c, call->last);
     bool is_final = error == KV_EDENIED || error == KV_ERR_OTHER_CLUSTER;
 
+    if (w->joint != NULL &&
+        (error == KV_ENOLEADER || error == KV_ECOMPACTED || error == KV_EBADREQUEST)) {
+        w->map_from = call->last; /* Resharding may be the reason. */
+    }
     if (error == KV_ECOMPACTED || (w->refused_count > 0 && !is_final)) {
         /* A node without a replica does not keep it either. With other errors nodes
          * were busy or silent, and the call ended at one that had said no before. */
@@ -269,6 +298,8 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
                w->options.what != KV_WATCH_KEY) {
         kv_watch_joint_ask(w); /* Perhaps no node has replicas of all its groups. */
         return;
+    } else if (error == KV_EBADREQUEST && w->joint != NULL && !w->was_rejected) {
+        w->was_rejected = true;
     } else if (is_final || error == KV_EBADREQUEST || error == KV_ETOOLARGE ||
                error == KV_EPROTO) {
         (void)snprintf(text, sizeof text, "%s: %s", kv_errname(error),
@@ -279,7 +310,7 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
         w->prefer = error == KV_ENOTLEADER ? call->hint : NULL;
         w->avoid = call->last;
     }
-    if (w->failures < WATCH_QUIET) {
+    if (w->failures < (is_part_with_layout(w) ? WATCH_QUIET_MOVING : WATCH_QUIET)) {
         kv_watch_wait(w);
         return;
     }
@@ -313,6 +344,7 @@ static void on_asked(struct kv_client *c, const struct kv_call *call,
     w->refused_count = 0;
     *(w->joint != NULL ? &w->joint->has_told : &w->has_told) = false;
     w->avoid = NULL;
+    w->was_rejected = false;
     w->failures = 0;
     if (kv_watch_pos(w, reply->pos) != 0) {
         kv_watch_wait(w);
@@ -352,7 +384,8 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
     size_t skip = sizeof denied - 1;
     char text[CLIENT_TEXT_MAX];
 
-    if (pos.len > 0 && kv_watch_pos(w, pos) != 0) {
+    if (pos.len > 0 && (kv_watch_pos(w, pos) != 0 ||
+                        (w->joint != NULL && kv_watch_joint_merge(w) != 0))) {
         kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: out of memory for the watch position");
         return;
     }
@@ -363,6 +396,7 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
         return;
     }
     w->avoid = w->conn;
+    w->map_from = w->joint != NULL ? w->conn : NULL;
     w->failures = 1;
     kv_watch_wait(w);
 }

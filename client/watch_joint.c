@@ -5,7 +5,10 @@
  * there is one from the beginning, parts that have no position yet first ask where they
  * would begin, and only when the last one knows do all begin, from there.
  *
- * The groups are those of the map when it began.
+ * In a cluster that has resharded, each part sends the layout of the map and the joint
+ * position, and a handoff ends the parts of both its groups. A part that was ended or
+ * refused fetches the map. If the groups or the layout have changed, all parts are
+ * replaced and resume from the joint position (server/watch/watch_handoff.c).
  */
 #include "client/watch_parts.h"
 
@@ -37,18 +40,19 @@ static void joint_fail(struct kv_watch *w, const struct kv_watch_batch *batch)
     kv_watch_free(w);
 }
 
-/* Takes the position of a part into the joint one. 0 or KV_ENOMEM. */
-static int pos_join(struct kv_watch *w, struct kv_view pos)
+int kv_watch_joint_merge(struct kv_watch *part)
 {
-    uint8_t *merged = kv_mem_zalloc(w->pos.len + pos.len + 1);
+    struct kv_watch *w = part->joint;
+    struct kv_bytes pos = buf_bytes(&part->pos);
+    uint8_t *merged =
+        token_is_valid(pos, 0) ? kv_mem_zalloc(w->pos.len + pos.len + 1) : NULL;
     size_t len;
     int rc;
 
     if (merged == NULL) {
         return KV_ENOMEM;
     }
-    len = token_merge(kv_bytes(w->pos.data, w->pos.len), kv_bytes(pos.data, pos.len),
-                      merged);
+    len = token_merge(kv_bytes(w->pos.data, w->pos.len), pos, merged);
     rc = kv_watch_pos(w, kv_bytes(merged, len));
     kv_mem_free(merged);
     return rc;
@@ -72,7 +76,7 @@ void kv_watch_joint_tell(struct kv_watch *part, const struct kv_watch_batch *bat
 {
     struct kv_watch *w = part->joint;
     struct kv_watch_batch all = *batch;
-    struct kv_bytes pos = kv_bytes(batch->pos.data, batch->pos.len);
+    int rc = 0;
 
     KV_ASSERT(w->magic == WATCH_MAGIC && w->state == WATCH_JOINT);
     if (batch->error != 0) {
@@ -84,7 +88,14 @@ void kv_watch_joint_tell(struct kv_watch *part, const struct kv_watch_batch *bat
         user_tell(w, &all);
         return;
     }
-    if (!token_is_valid(pos, 0) || pos_join(w, batch->pos) != 0) {
+    /* First positions count only together, because they must be of one layout. */
+    if (w->placeless == 0) {
+        rc = kv_watch_joint_merge(part);
+    }
+    for (uint32_t i = 0; w->placeless == 1 && i < w->parts_count && rc == 0; i++) {
+        rc = kv_watch_joint_merge(w->parts[i]);
+    }
+    if (rc != 0) {
         kv_watch_fail(part, KV_ENOMEM,
                       "NO_MEMORY: out of memory for the watch position");
         return;
@@ -148,24 +159,30 @@ static int parts_make(struct kv_watch *w, const struct map *map)
     return rc;
 }
 
-/* The map is here: from now on it is a joint one. */
+/* Replaces the parts of a joint watch with one for each group of the map. */
 static void joint_start(struct kv_watch *w, const struct map *map)
 {
     struct kv_bytes pos = kv_bytes(w->pos.data, w->pos.len);
-    int rc = token_is_valid(pos, 0) ? parts_make(w, map) : KV_EBADREQUEST;
+    struct kv_watch_batch failure;
 
-    if (rc != 0) {
-        for (uint32_t i = 0; i < w->parts_count; i++) {
-            kv_watch_stop(w->parts[i]);
-        }
-        kv_watch_fail(w, rc,
-                      rc == KV_ENOMEM
-                          ? "NO_MEMORY: out of memory for the per-group watches"
-                          : "BAD_REQUEST: the watch position is invalid");
+    for (uint32_t i = 0; i < w->parts_count; i++) {
+        kv_watch_stop(w->parts[i]);
+    }
+    kv_mem_free(w->parts);
+    w->parts = NULL;
+    w->parts_count = w->placeless = 0;
+    w->epoch = map->epoch;
+    w->layout = map->layout;
+    w->last_group = map->last_group;
+    memset(&failure, 0, sizeof failure);
+    failure.error = token_is_valid(pos, 0) ? parts_make(w, map) : KV_EBADREQUEST;
+    if (failure.error != 0) {
+        failure.text = failure.error == KV_ENOMEM
+                           ? "NO_MEMORY: out of memory for the per-group watches"
+                           : "BAD_REQUEST: the watch position is invalid";
+        joint_fail(w, &failure);
         return;
     }
-    kv_watch_unlink(w);
-    w->state = WATCH_JOINT;
     if (w->placeless == 0) {
         joint_begin(w);
         return;
@@ -179,11 +196,37 @@ static void joint_start(struct kv_watch *w, const struct map *map)
 
 /* ---- the groups ---- */
 
+static bool is_outdated(const struct kv_watch *w, const struct map *map)
+{
+    bool differs = map->layout != w->layout || map->last_group != w->last_group;
+
+    for (uint32_t i = 0; i < w->parts_count; i++) {
+        differs = differs || map_group_is_retired(map, w->parts[i]->group);
+    }
+    return differs && map->epoch > w->epoch;
+}
+
+/* A part has fetched the map; NULL: that failed. */
+static void part_on_map(struct kv_watch *part, const struct map *map)
+{
+    uint32_t failures = part->failures;
+
+    if (map != NULL && is_outdated(part->joint, map)) {
+        part->state = WATCH_PARKED;
+        joint_start(part->joint, map);
+        return;
+    }
+    part->failures = 0; /* Its backoff came before the fetch. */
+    kv_watch_wait(part);
+    part->failures = failures;
+}
+
 static void on_map(struct kv_client *c, const struct kv_call *call,
                    const struct rpc_reply *reply)
 {
     struct kv_watch *w = call->ctx;
     struct kv_held_map *held = NULL;
+    bool has_map;
 
     KV_ASSERT(w->magic == WATCH_MAGIC && w->state == WATCH_ASKING);
     if (w->is_stopped) {
@@ -194,10 +237,14 @@ static void on_map(struct kv_client *c, const struct kv_call *call,
         kv_watch_fail(w, KV_ECLOSED, "CLOSED: the client was closed");
         return;
     }
-    if (reply == NULL || kv_route_hold(c->io, reply->result, &held) != 0 ||
-        held->map.groups_count <= 1) {
+    has_map = reply != NULL && kv_route_hold(c->io, reply->result, &held) == 0;
+    if (w->joint != NULL) {
+        part_on_map(w, has_map ? &held->map : NULL);
+    } else if (!has_map || (held->map.groups_count <= 1 && held->map.last_group == 0)) {
         kv_watch_wait(w);
     } else {
+        kv_watch_unlink(w);
+        w->state = WATCH_JOINT;
         joint_start(w, &held->map);
     }
     kv_route_unhold(held);
@@ -209,6 +256,8 @@ void kv_watch_joint_ask(struct kv_watch *w)
     struct kv_call *call;
 
     spec.request.deadline_ms = JOINT_ASK_MS;
+    spec.conn = w->map_from;
+    w->map_from = NULL;
     w->state = WATCH_ASKING;
     if (kv_call_begin(w->client, &spec, &call) != 0) {
         kv_watch_wait(w);

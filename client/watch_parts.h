@@ -45,6 +45,12 @@ struct kv_watch {
     struct kv_watch **parts;        /* JOINT: [parts_count]; owned. */
     uint32_t parts_count;
     uint32_t placeless; /* JOINT: parts that do not know yet where they begin. */
+    /* JOINT: of the map from which the parts were made. */
+    uint64_t epoch, layout;
+    uint32_t last_group; /* 0: never resharded, and nodes may not know `layout`. */
+    /* A part: the node to ask for its map before the next try; NULL: none. */
+    struct kv_conn *map_from;
+    bool was_rejected; /* A part: its last try ended with BAD_REQUEST. */
     struct buf pos;
     struct kv_watch_options options; /* key, end and pos point behind the struct. */
     uint8_t bytes[];
@@ -79,8 +85,11 @@ uint32_t kv_watch_keepers(struct kv_watch *w, struct kv_conn **out_next, char *n
 
 /* ---- watch_joint.c ---- */
 
-/* Asks for the groups, and goes on as a joint watch. */
+/* Fetches the map and goes on as a joint watch. For a part, all parts are replaced if
+ * the groups or the layout have changed. */
 void kv_watch_joint_ask(struct kv_watch *w);
+/* Merges the position of a part into that of its joint watch. 0 or KV_ENOMEM. */
+KV_MUST_CHECK int kv_watch_joint_merge(struct kv_watch *part);
 /* What a part has to tell: its group's changes, with the position of all. */
 void kv_watch_joint_tell(struct kv_watch *part, const struct kv_watch_batch *batch);
 /* Ends all parts and frees it. */

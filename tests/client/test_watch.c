@@ -661,6 +661,118 @@ static void a_callback_may_stop_its_watch(void **state)
     }
 }
 
+/* Gives every server a map in which a job has added group 5 on nodes 1 and 2, or has
+ * retired it. */
+static void map_reshard(struct cluster *c, uint64_t layout, bool has_group)
+{
+    static const uint32_t leaders[GROUPS + 2] = {1, 2, 3, 1, 2, 1};
+    struct arena scratch;
+
+    c->map->groups[GROUPS + 1] = c->map->groups[3];
+    c->map->groups[GROUPS + 1].id = GROUPS + 1;
+    c->map->groups_count = GROUPS + 1 + has_group;
+    c->map->groups[1].version = c->map->layout = layout;
+    c->map->epoch += 10;
+    c->map->last_group = GROUPS + 1;
+    c->map->has_added = true;
+    arena_init(&scratch, 4096, SIZE_MAX);
+    assert_int_equal(map_derive_slots(c->map, &scratch), 0);
+    arena_close(&scratch);
+    for (uint32_t i = 0; i < NODES; i++) {
+        fake_server_set_map(c->servers[i], c->map, leaders);
+    }
+}
+
+static void end_watches(struct cluster *c, const char *why)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        fake_server_end_watches(c->servers[i], why);
+    }
+}
+
+/* The groups for which a watch was requested with this layout, as bits. UINT64_MAX
+ * stands for no layout. */
+static uint32_t groups_asked(struct cluster *c, uint64_t layout)
+{
+    struct rpc_options o;
+    uint32_t groups = 0;
+
+    for (uint32_t i = 0; i < NODES; i++) {
+        for (uint32_t k = 0; fake_server_options_at(c->servers[i], RPC_KV_WATCH, k, &o);
+             k++) {
+            bool has = (o.has & RPC_OPT_BIT(RPC_OPT_layout)) != 0;
+
+            if (o.group != 0 && (has ? o.layout : UINT64_MAX) == layout) {
+                groups |= 1U << o.group;
+            }
+        }
+    }
+    return groups;
+}
+
+/* Changes every key, and waits for the events and for a request for each group. */
+static void assert_follows(struct cluster *c, uint64_t layout, uint32_t groups)
+{
+    char key[8], value[16];
+
+    while (groups_asked(c, layout) != groups) {
+        watch_until(c, &c->batches, c->batches + 1);
+    }
+    (void)snprintf(value, sizeof value, "%u", ++c->written);
+    for (uint32_t k = 0; k < KEYS; k++) {
+        (void)snprintf(key, sizeof key, "k%u", k);
+        for (uint32_t i = 0; i < NODES; i++) {
+            fake_server_put(c->servers[i], key, value);
+        }
+    }
+    for (uint32_t k = 0; k < KEYS; k++) {
+        watch_until(c, &c->seen[k], c->written);
+    }
+}
+
+static void parts_follow_the_groups_and_the_layout(void **state)
+{
+    struct cluster *c = *state;
+
+    begin(c);
+    assert_follows(c, UINT64_MAX, 0x1e); /* A released node refuses option layout. */
+    map_reshard(c, 7, true);
+    end_watches(c, "NO_LEADER resharding");
+    assert_follows(c, 7, 0x3e);
+    assert_int_not_equal(token_rev(kv_bytes(c->pos, c->pos_len), GROUPS + 1), 0);
+    map_reshard(c, 17, false);
+    end_watches(c, "NO_LEADER resharding");
+    assert_follows(c, 17, 0x1e);
+    assert_int_equal(c->waiting, 0);
+}
+
+/* The nodes refuse parts of the old map once each. */
+static void refuse_once(struct cluster *c, int code)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        fake_server_forget_script(c->servers[i]);
+        fake_server_script(c->servers[i], (struct fake_step){.method = RPC_KV_WATCH,
+                                                             .action = FAKE_ERROR,
+                                                             .code = code,
+                                                             .text = "resharding"});
+    }
+    drop(c);
+}
+
+static void a_refused_part_fetches_the_map(void **state)
+{
+    struct cluster *c = *state;
+
+    begin(c);
+    assert_follows(c, UINT64_MAX, 0x1e);
+    map_reshard(c, 7, false);
+    refuse_once(c, KV_EBADREQUEST);
+    assert_follows(c, 7, 0x1e);
+    map_reshard(c, 17, false);
+    refuse_once(c, KV_ENOLEADER);
+    assert_follows(c, 17, 0x1e);
+}
+
 #define WITH_CLUSTER(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 #define WITH_GROUPS(test)  cmocka_unit_test_setup_teardown(test, setup_spread, teardown)
 
@@ -674,6 +786,8 @@ int main(int argc, char **argv)
         WITH_CLUSTER(bounds_may_be_longer_than_keys),
         WITH_CLUSTER(resumes_after_any_two_failures),
         WITH_GROUPS(groups_resume_after_any_two_failures),
+        WITH_GROUPS(parts_follow_the_groups_and_the_layout),
+        WITH_GROUPS(a_refused_part_fetches_the_map),
         WITH_CLUSTER(delivers_every_field_of_each_event),
         WITH_CLUSTER(a_stopped_watch_is_forgotten_by_its_server),
         WITH_CLUSTER(pings_a_silent_node),
