@@ -384,6 +384,10 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
     size_t skip = sizeof denied - 1;
     char text[CLIENT_TEXT_MAX];
 
+    /* A part that waits for another one at a handoff ends as soon as it opens. */
+    w->idle_ends = is_part_with_layout(w) && kv_bytes_equal(pos, buf_bytes(&w->pos))
+                       ? w->idle_ends + 1
+                       : 0;
     if (pos.len > 0 && (kv_watch_pos(w, pos) != 0 ||
                         (w->joint != NULL && kv_watch_joint_merge(w) != 0))) {
         kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: out of memory for the watch position");
@@ -397,7 +401,7 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
     }
     w->avoid = w->conn;
     w->map_from = w->joint != NULL ? w->conn : NULL;
-    w->failures = 1;
+    w->failures = KV_MAX(w->idle_ends, 1U);
     kv_watch_wait(w);
 }
 

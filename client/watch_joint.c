@@ -62,6 +62,7 @@ static void joint_begin(struct kv_watch *w)
 {
     struct kv_watch_batch batch;
 
+    w->is_checked = w->last_group != 0;
     for (uint32_t i = 0; i < w->parts_count; i++) {
         w->parts[i]->failures = 0;
         kv_watch_wait(w->parts[i]);
@@ -122,6 +123,14 @@ void kv_watch_joint_stop(struct kv_watch *w)
     kv_watch_free(w);
 }
 
+/* True if no part may deliver events until this group has answered. After resharding,
+ * any group may refuse the caller's position, and must see it unchanged. */
+static bool is_asked_first(const struct kv_watch *w, uint32_t group)
+{
+    return token_rev(buf_bytes(&w->pos), group) == 0 ||
+           (w->last_group != 0 && !w->is_checked);
+}
+
 /* A part for a group: it begins where the position says, if it names the group. */
 static int part_add(struct kv_watch *w, uint32_t group)
 {
@@ -139,7 +148,7 @@ static int part_add(struct kv_watch *w, uint32_t group)
     part->group = group;
     w->parts[w->parts_count++] = part;
     part->state = WATCH_PARKED;
-    w->placeless += token_rev(pos, group) == 0;
+    w->placeless += is_asked_first(w, group);
     return 0;
 }
 
@@ -188,7 +197,7 @@ static void joint_start(struct kv_watch *w, const struct map *map)
         return;
     }
     for (uint32_t i = 0; i < w->parts_count; i++) {
-        if (token_rev(pos, w->parts[i]->group) == 0) {
+        if (is_asked_first(w, w->parts[i]->group)) {
             kv_watch_wait(w->parts[i]);
         }
     }

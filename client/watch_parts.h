@@ -48,6 +48,8 @@ struct kv_watch {
     /* JOINT: of the map from which the parts were made. */
     uint64_t epoch, layout;
     uint32_t last_group; /* 0: never resharded, and nodes may not know `layout`. */
+    bool is_checked;     /* JOINT: every group has accepted its position and layout. */
+    uint32_t idle_ends;  /* A part: how often in a row it ended at the same position. */
     /* A part: the node to ask for its map before the next try; NULL: none. */
     struct kv_conn *map_from;
     bool was_rejected; /* A part: its last try ended with BAD_REQUEST. */

@@ -402,7 +402,7 @@ static bool watch_begin_parts(struct node *n, struct request *req,
             return false;
         }
     }
-    return true;
+    return n->map.last_group == 0 || watch_handoff_check_order(n, req, w);
 }
 
 /* Puts it into everything. 0 or KV_EBUSY. */

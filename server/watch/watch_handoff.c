@@ -113,14 +113,17 @@ bool watch_handoff_advance(struct watches *ws, struct watch *w)
 
     for (uint32_t i = 0; i < w->parts_count && w->end_code == 0; i++) {
         struct watch_part *part = &w->parts[i];
+        struct watch_part *source;
 
         if (!watch_part_is_at_limit(part)) {
             continue;
         }
-        if (part->source == 0) {
+        source = watch_part_of(w, part->source);
+        if (source == NULL) {
             end_now(ws, w);
-        } else if (watch_position(ws->node, watch_part_of(w, part->source)) >=
-                   part->released_rev) {
+        } else if (watch_position(ws->node, source) >= part->released_rev) {
+            /* A snapshot must not take the source's position back before RELEASE. */
+            source->after = KV_MAX(source->after, part->released_rev);
             part->after = KV_MAX(part->after, part->limit + 1);
             has_advanced = true;
             if (limit_at_next_acquire(ws->node, w, part, part->after) != 0) {
@@ -298,9 +301,7 @@ static bool begin_in_group(struct node *n, struct request *req, struct watch *w,
         }
         w->owes_progress = w->scope == WATCH_PART;
     }
-    /* A part without a position opens anyway, so that the client learns one. */
-    return w->scope != WATCH_PART || from == 0 || !watch_part_is_at_limit(part) ||
-           refuse_busy(req, part->group);
+    return true;
 }
 
 bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
@@ -319,6 +320,34 @@ bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
                                   : begin_in_group(n, req, w, part);
 }
 
+bool watch_handoff_check_order(struct node *n, struct request *req, struct watch *w)
+{
+    struct kv_bytes pos = req->rpc.options.pos;
+
+    if (pos.len == 0 || w->scope == WATCH_SLOT || w->scope == WATCH_GROUP) {
+        return true;
+    }
+    for (uint32_t i = 0; i < w->parts_count; i++) {
+        const struct watch_part *part = &w->parts[i];
+        struct move_handoff h = {.move = UINT64_MAX};
+        int rc;
+
+        while ((rc = acquire_before(node_group(n, part->group), 0, &h)) == 0) {
+            const struct watch_part *source = watch_part_of(w, h.peer);
+            uint64_t rev = source != NULL ? source->after : token_rev(pos, h.peer);
+
+            if (h.acquired_rev <= part->after && rev < h.released_rev &&
+                !map_group_is_retired(&n->map, h.peer)) {
+                return refuse_moved(req, h.peer);
+            }
+        }
+        if (rc != KV_ENOTFOUND) {
+            return refuse_unread(req, part->group, rc);
+        }
+    }
+    return true;
+}
+
 /* ---- events ---- */
 
 static void part_on_handoff(struct watches *ws, struct watch *w,
@@ -335,9 +364,9 @@ static void part_on_handoff(struct watches *ws, struct watch *w,
     } else if (w->scope != WATCH_ALL) {
         limit_at(w, part, h->released_rev);
     }
-    if (!part->is_pending) {
-        part->after = KV_MAX(part->after, part->limit != 0 ? part->limit : own_rev(h));
-        part->is_pending = part->limit != 0;
+    if (!part->is_pending && part->limit != 0) {
+        part->after = KV_MAX(part->after, part->limit);
+        part->is_pending = true;
     }
     if (w->list == WATCH_IDLE) { /* Another part may have waited for this RELEASE. */
         watch_move(ws, w, WATCH_READY);

@@ -150,6 +150,10 @@ bool watch_handoff_redirect(struct node *n, struct request *req);
  * completing the request with an error. */
 bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
                          struct watch_part *part);
+/* Refuses a position that is past an ACQUIRE but before its RELEASE, as a session token
+ * can be: the source's older changes would be the last ones sent. All parts must have
+ * their positions. Returns false after completing the request with an error. */
+bool watch_handoff_check_order(struct node *n, struct request *req, struct watch *w);
 /* Called when all events up to the limits are sent: ends the watch, or lifts the limits
  * that it may pass. Returns true if there may be more events to send. */
 bool watch_handoff_advance(struct watches *ws, struct watch *w);

@@ -773,6 +773,29 @@ static void a_refused_part_fetches_the_map(void **state)
     assert_follows(c, 17, 0x1e);
 }
 
+static void no_event_arrives_until_every_group_accepts_the_position(void **state)
+{
+    struct cluster *c = *state;
+    const struct token_at ats[GROUPS] = {{1, 1}, {2, 1}, {3, 1}, {4, 1}};
+    uint8_t pos[POS_MAX];
+
+    map_reshard(c, 7, false);
+    c->options.pos = kv_mem(pos, token_build(c->map->cluster, ats, GROUPS, pos));
+    for (uint32_t i = 0; i < NODES; i++) {
+        char key[8];
+
+        for (uint32_t k = 0; k < KEYS; k++) {
+            (void)snprintf(key, sizeof key, "k%u", k);
+            fake_server_put(c->servers[i], key, "1");
+        }
+        fake_server_compact(c->servers[i], i > 0 ? UINT64_MAX : 0);
+    }
+    watch_until(c, &c->ended, 1); /* Node 1 lacks groups 1 and 4. */
+    assert_int_equal(c->error, KV_ERR_COMPACTED);
+    assert_int_equal(c->begun, 0);
+    assert_memory_equal(c->seen, (uint32_t[KEYS]){0}, sizeof c->seen);
+}
+
 #define WITH_CLUSTER(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 #define WITH_GROUPS(test)  cmocka_unit_test_setup_teardown(test, setup_spread, teardown)
 
@@ -787,6 +810,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(resumes_after_any_two_failures),
         WITH_GROUPS(groups_resume_after_any_two_failures),
         WITH_GROUPS(parts_follow_the_groups_and_the_layout),
+        WITH_GROUPS(no_event_arrives_until_every_group_accepts_the_position),
         WITH_GROUPS(a_refused_part_fetches_the_map),
         WITH_CLUSTER(delivers_every_field_of_each_event),
         WITH_CLUSTER(a_stopped_watch_is_forgotten_by_its_server),

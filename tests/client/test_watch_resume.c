@@ -635,6 +635,11 @@ static void failure_of_one_part_stops_all(void **state)
     fx_clear_trace();
     fx_reply_error(1, KV_EBADREQUEST, "never");
     send_watch(1, 12, pos_of(5, 0));
+    fx_advance(40);
+    EXPECT("w: OK @1:5,2:7\n1< cluster.map\n"); /* Resharding could be the reason. */
+    fx_reply_map(1, 2, "1 2");
+    EXPECT(PART(2) " @2:7\n");
+    fx_reply_error(1, KV_EBADREQUEST, "never");
     EXPECT("w: BAD_REQUEST \"BAD_REQUEST: never\" @1:5,2:7\n1< kv.unwatch watch=12\n");
     joint_open();
     fx_free_client();

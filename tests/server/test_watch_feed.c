@@ -346,7 +346,8 @@ static void a_stale_replica_ends_its_watches(void **state)
     for (int why = 0; why < 3; why++) {
         char want[256];
 
-        *g = (struct group){.id = FAR, .history = g->history, .rev = g->rev, .age_ms = 10000};
+        *g = (struct group){
+            .id = FAR, .history = g->history, .rev = g->rev, .age_ms = 10000};
         WATCH(1, "", .prefix = true);
         trace_clear();
         after(WATCH_PROGRESS_MS);

@@ -7,11 +7,11 @@
 
 #include "rpc/feature_level.h"
 
-#define ENDED                                                                         \
+#define ENDED \
     "end =NO_LEADER resharding has changed the groups of this watch; resume from pos@0"
 #define BUSY(id) "NO_LEADER group " #id " is handing over slots; try again\n"
-#define MOVED(id)                                                                     \
-    "COMPACTED keys have moved to or from group " #id " since the watch position; "   \
+#define MOVED(id)                                                                   \
+    "COMPACTED keys have moved to or from group " #id " since the watch position; " \
     "try another node, or read the keys and start a new watch\n"
 #define LAYOUT(n) .has = RPC_OPT_BIT(RPC_OPT_layout), .layout = (n)
 #define ALL       .prefix = true
@@ -183,6 +183,20 @@ static void a_resumed_watch_replays_handoffs_in_order(void **state)
                    "1/1: put a=@20001 | 1:20001 3:10002 70:7000\n");
 }
 
+static void a_position_past_acquire_must_be_past_release(void **state)
+{
+    (void)state;
+    move_key(1, 1, 3);
+    move_key(2, 3, 1);
+    put(1, "a");
+    WATCH(1, "", ALL, .pos = pos(20001, 0));
+    WATCH(1, "", ALL, .pos = pos(20001, 10001));
+    WATCH(1, "", ALL, .group = 1, LAYOUT(2), .pos = pos(20001, 0));
+    assert_trace(MOVED(3) MOVED(3) MOVED(3));
+    WATCH(1, "", ALL, .pos = pos(20001, 10002));
+    assert_trace("watch 1 r0@0 age=0 | 1:20001 3:10002 70:7000\n");
+}
+
 static void a_new_group_ends_the_watches_that_lack_it(void **state)
 {
     (void)state;
@@ -236,9 +250,9 @@ static void an_old_client_is_sent_to_a_node_with_all_groups(void **state)
     WATCH(1, "", ALL, LAYOUT(0));
     self->map.groups[0].replicas[0].node = 2;
     WATCH(1, "", ALL);
-#define LACKS                                                                         \
-    "BAD_REQUEST node 2 has no replica of group 3, and a watch over several groups "  \
-    "needs a replica of each; watch each group separately (option group), single "    \
+#define LACKS                                                                        \
+    "BAD_REQUEST node 2 has no replica of group 3, and a watch over several groups " \
+    "needs a replica of each; watch each group separately (option group), single "   \
     "keys, or the keys of one {tag}\n"
     assert_trace(LACKS LACKS);
 }
@@ -277,11 +291,11 @@ static void a_part_crosses_acquire_once_the_position_has_release(void **state)
     assert_flushed("watch 2 r3@300 age=0 | 3:300\n1/2: put t=@301 | 3:9999\n"
                    "1/2: " ENDED " | 3:9999\n");
     WATCH(1, "", ALL, .group = 3, LAYOUT(1), .pos = pos(101, 9999));
-    assert_trace(BUSY(3));
+    assert_flushed("watch 3 r3@9999 age=0 | 3:9999\n1/3: " ENDED " | 3:9999\n");
     WATCH(1, "", ALL, .group = 1, LAYOUT(1), .pos = pos(101, 9999));
-    assert_flushed("watch 3 r1@101 age=0 | 1:101\n1/3: progress @102 | 1:102\n");
+    assert_flushed("watch 4 r1@101 age=0 | 1:101\n1/4: progress @102 | 1:102\n");
     WATCH(1, "", ALL, .group = 3, LAYOUT(1), .pos = pos(102, 9999));
-    assert_flushed("watch 4 r3@9999 age=0 | 3:9999\n1/4: put a=@10001 | 3:10001\n");
+    assert_flushed("watch 5 r3@9999 age=0 | 3:9999\n1/5: put a=@10001 | 3:10001\n");
 }
 
 /* ---- nodes that lag ---- */
@@ -325,6 +339,7 @@ int main(int argc, char **argv)
         T(a_key_watch_is_refused_if_the_source_cannot_serve_it),
         T(the_destination_waits_for_the_source),
         T(a_resumed_watch_replays_handoffs_in_order),
+        T(a_position_past_acquire_must_be_past_release),
         T(a_new_group_ends_the_watches_that_lack_it),
         T(a_retired_group_sends_its_events_and_loses_its_watches),
         T(an_old_client_is_sent_to_a_node_with_all_groups),

@@ -338,8 +338,8 @@ static inline void entry_end(group_id id)
     watches_on_batch(self, &world.groups[id]);
 }
 
-static inline void row_change(struct history *h, const char *key, struct kv_bytes before,
-                       struct kv_bytes value)
+static inline void row_change(struct history *h, const char *key,
+                              struct kv_bytes before, struct kv_bytes value)
 {
     struct row old = {.kind = ROW_KV, .key = kv_bytes_str(key), .value = before};
     struct row now = {.kind = ROW_KV, .key = old.key, .value = value};
@@ -368,7 +368,8 @@ static inline void snapshot(group_id id, uint64_t rev)
     assert_trace("");
 }
 
-static inline void stats_are(uint32_t open, uint32_t behind, uint64_t events, uint64_t over)
+static inline void stats_are(uint32_t open, uint32_t behind, uint64_t events,
+                             uint64_t over)
 {
     struct watches_stats s;
 
