@@ -93,6 +93,38 @@ static void holders_of_a_semaphore_pass_beside_each_other(void **state)
     machine_free(m);
 }
 
+static void a_token_that_is_not_held_is_refused_and_leaves_no_mark(void **state)
+{
+    struct machine *m = ready();
+
+    (void)state;
+    disown(m, "s");
+    assert_int_equal(put_beside(m, 6, COMMAND_FENCE_NOT_HELD), KV_EFENCED);
+    assert_int_equal(m->apply.marks_count, 0);
+    assert_int_equal(put_beside(m, 5, 0), 0);
+    assert_int_equal(put_beside(m, 6, COMMAND_FENCE_NOT_HELD), KV_EFENCED);
+    assert_int_equal(put_beside(m, 5, 0), 0);
+    machine_free(m);
+}
+
+static void a_mark_from_before_the_handoff_is_rewritten_but_not_lowered(void **state)
+{
+    struct machine *m = ready();
+
+    (void)state;
+    disown(m, "s");
+    assert_int_equal(put_beside(m, 6, 0), 0);
+    assert_int_equal(look(m, "s", 6), FENCE_PASSES);
+    m->apply.move.version_rev = m->apply.entry_rev + 1;
+    assert_int_equal(put_beside(m, 5, 0), KV_EFENCED);
+    assert_int_equal(look(m, "s", 6), FENCE_MARK);
+    assert_int_equal(put_beside(m, 7, 4), 0);
+    assert_int_equal(look(m, "s", 6), FENCE_PASSES);
+    assert_int_equal(look(m, "s", 5), FENCE_STALE);
+    assert_int_equal(m->apply.marks_count, 1);
+    machine_free(m);
+}
+
 /* What a forgotten mark refused stays refused when a holder with an older one beside
  * it makes a new mark. */
 static void a_floor_holds_under_a_new_mark(void **state)
@@ -257,6 +289,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_mark_only_goes_up),
         cmocka_unit_test(holders_of_a_semaphore_pass_beside_each_other),
+        cmocka_unit_test(a_token_that_is_not_held_is_refused_and_leaves_no_mark),
+        cmocka_unit_test(a_mark_from_before_the_handoff_is_rewritten_but_not_lowered),
         cmocka_unit_test(a_floor_holds_under_a_new_mark),
         cmocka_unit_test(a_fenced_write_changes_nothing),
         cmocka_unit_test(a_read_notes_its_token_by_an_entry),

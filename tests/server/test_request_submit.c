@@ -384,6 +384,67 @@ static void a_lock_is_never_taken_for_the_one_that_displaced_it(void **state)
         "#1 hears rev=40 newest=40 oldest=40\n#2 hears rev=50 newest=50 oldest=50\n");
 }
 
+static enum lock_token_state token_of_a(uint64_t token)
+{
+    return lock_view_check_token(self, kv_bytes_str("a"), token);
+}
+
+/* Notes a view of "a" with the holders 31 and 32, as a replica of group 5 does. */
+static void replica_shows(uint64_t rev)
+{
+    uint64_t *tokens;
+
+    lock_view_note(self, kv_bytes_str("a"), &(struct lock_view){rev, 38, 31});
+    tokens = lock_view_add_holders(self, kv_bytes_str("a"), rev, 5, 2);
+    assert_non_null(tokens);
+    tokens[0] = 31;
+    tokens[1] = 32;
+}
+
+static void only_a_view_at_or_above_the_barrier_is_recent(void **state)
+{
+    (void)state;
+    fenced("a", 5000);
+    lock_views_flush(self);
+    lock_views_outdate(self);
+    info(0, 40, 2); /* Requested too early. */
+    assert_int_equal(token_of_a(31), LOCK_TOKEN_UNKNOWN);
+    fenced("b", 5000);
+    lock_views_flush(self);
+    info(1, 50, 0);
+    replica_shows(49);
+    assert_int_equal(token_of_a(31), LOCK_TOKEN_UNKNOWN);
+    replica_shows(50);
+    assert_int_equal(token_of_a(32), LOCK_TOKEN_HELD);
+    assert_int_equal(token_of_a(33), LOCK_TOKEN_NOT_HELD);
+    assert_int_equal(token_of_a(39), LOCK_TOKEN_UNKNOWN);
+    lock_views_outdate(self);
+    assert_int_equal(token_of_a(32), LOCK_TOKEN_UNKNOWN);
+    trace_clear();
+}
+
+static void a_lagging_replica_cannot_undo_a_refusal(void **state)
+{
+    (void)state;
+    lock_views_outdate(self);
+    for (uint32_t i = 0; i < 2; i++) {
+        fenced("a", 5000);
+        lock_views_flush(self);
+        info(i, 40 + i, 2 - i);
+    }
+    assert_int_equal(token_of_a(32), LOCK_TOKEN_NOT_HELD);
+    for (uint32_t i = 0; lock_view_find(self, kv_bytes_str("a")).rev != 0; i++) {
+        char name[16];
+
+        assert_true(i < 100000);
+        (void)snprintf(name, sizeof name, "%u", i);
+        lock_view_note(self, kv_bytes_str(name), &(struct lock_view){4, 3, 2});
+    }
+    replica_shows(40);
+    assert_int_equal(token_of_a(32), LOCK_TOKEN_UNKNOWN);
+    trace_clear();
+}
+
 static void no_request_is_left_without_memory_or_at_the_end(void **state)
 {
     struct index_reads *no_reads;
@@ -533,6 +594,8 @@ int main(int argc, char **argv)
         STUB_TEST(only_plain_reads_with_time_to_spare_stay),
         STUB_TEST(a_lookup_times_out_before_its_earliest_request),
         STUB_TEST(a_lock_is_never_taken_for_the_one_that_displaced_it),
+        STUB_TEST(only_a_view_at_or_above_the_barrier_is_recent),
+        STUB_TEST(a_lagging_replica_cannot_undo_a_refusal),
         STUB_TEST(no_request_is_left_without_memory_or_at_the_end),
         STUB_TEST(a_bloom_filter_call_becomes_a_redis_command),
         STUB_TEST(commands_of_another_node_stay_as_they_are),
