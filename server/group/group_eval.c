@@ -23,6 +23,10 @@
  *   5. A key that has expired by the entry's time counts as missing, whether or not
  *      it has been deleted yet.
  *
+ * A move of slots adds no rule. No entry is proposed while a handoff is unapplied, and
+ * the only imported rows that a batch can read are the receipts of sessions, for which
+ * rule 2 holds.
+ *
  * Apply writes effects without checking transaction locks, so the leader must check
  * them. A batch that conflicts with a prepared part, or with a PREPARE that is not
  * applied yet, is discarded and evaluated again later (group_txn_wait.c). */
@@ -60,6 +64,23 @@ static int key_check_locks(const struct view *s, uint8_t kind, struct kv_bytes k
     return group_park_check_claim(s->g, s->req, &one);
 }
 
+/* Returns true if an unapplied IMPORT may replace this receipt of a session. */
+static bool is_import_pending(const struct view *s, uint8_t kind, struct kv_bytes key)
+{
+    return kind == ROW_RECEIPT &&
+           group_applied(s->g) < KV_MIN(s->g->move.import_index, s->before) &&
+           move_row_slot(kind, key) == MOVE_SLOT_GROUP;
+}
+
+static bool is_hidden_filter(const struct group *g, struct kv_bytes key,
+                             struct kv_bytes value)
+{
+    uint16_t slot;
+
+    return g->apply.move.has_begun && eval_bloom_slot(key, value, &slot) &&
+           !apply_owns(&g->apply, slot);
+}
+
 static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                     struct eval_row *out)
 {
@@ -81,6 +102,9 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
         pending_has_other(&g->pending, key, group_applied(g), g->last.index)) {
         return KV_EAGAIN;
     }
+    if (s->writes && is_import_pending(s, kind, key)) {
+        return KV_EAGAIN;
+    }
     if (s->writes && !KV_BUG(g->node->config, K122)) {
         ahead = name_table_find(&g->runs.ahead.rows, kind, key);
     }
@@ -91,6 +115,8 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
     rc = state_get(g->st, kind, key, arena, &row);
     if (rc == 0 && kind == ROW_KV) {
         rc = apply_ttl_find(&g->apply, key, arena, &ttl);
+    } else if (rc == 0 && kind == ROW_BLOOM && is_hidden_filter(g, key, row.value)) {
+        rc = KV_ENOTFOUND;
     }
     if (rc == 0) {
         *out = (struct eval_row){row.value, row.rev, ttl.until_ms};
@@ -101,6 +127,8 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
 static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
     const struct view *s = ctx;
+    struct apply_range range = {
+        .kind = io->kind, .rows_max = io->rows_max, .bytes_max = KV_RANGE_BYTES_MAX};
     struct range_bounds bounds;
     struct claim room;
     struct claims one = claims_of_range(io->begin, io->end, false, &room);
@@ -120,8 +148,16 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     if (!group_range_bounds(io->begin, io->end, &bounds)) {
         return 0;
     }
-    return state_range(s->g->st, io->kind, bounds.begin, bounds.end, io->rows_max,
-                       KV_RANGE_BYTES_MAX, arena, &io->rows, &io->count, &io->more);
+    range.begin = bounds.begin;
+    range.end = bounds.end;
+    rc = apply_range(&s->g->apply, &range, arena);
+    if (rc == 0) {
+        io->rows = range.rows;
+        io->count = range.count;
+        io->more = range.more;
+        io->next = range.next;
+    }
+    return rc;
 }
 
 static uint32_t view_listeners(void *ctx, struct kv_bytes channel, uint64_t *io_work)
@@ -162,6 +198,7 @@ static struct eval_world world_of(struct view *s)
         .ctx = s,
         .may_write = s->writes,
         .disable_scripts = n->config.disable_scripts,
+        .has_moves = g->apply.move.has_begun,
         /* Only times in the log decide expiry: a write uses the time of its own entry,
          * and a read that of the last applied entry. */
         .gone_ms = s->writes ? now_ms : log_ms,
@@ -169,6 +206,7 @@ static struct eval_world world_of(struct view *s)
         .rev = apply_rev(&g->apply, s->before + 1),
         .seed =
             kv_hash64_seed(&g->runs.count, sizeof g->runs.count, n->boot_nonce + g->id),
+        .stamp_floor_ms = g->apply.move.stamp_floor_ms,
         .retention_ms = g->apply.retention_ms,
 #ifdef KV_MUTANTS
         .bug = n->config.bug,
@@ -215,7 +253,7 @@ static void refuse(struct group *g, struct request *req, int rc)
             req, rc,
             "%llu is the group's time in ms: the request is too old or duplicates a "
             "completed one; this attempt changed nothing",
-            (unsigned long long)group_time_ms(g));
+            (unsigned long long)move_rule_stamp_time(group_time_ms(g), g->apply.move.stamp_floor_ms));
     } else if (rc == KV_EPROTO) {
         reply_error(req, KV_EBADREQUEST,
                     "the request does not contain valid Redis commands");
@@ -345,6 +383,26 @@ static int keep(struct group *g, struct request *req, const struct eval_result *
     return rc;
 }
 
+/* A batch that is addressed to the group runs in the slot that it names, or else in any
+ * slot of the group. */
+static uint16_t entry_slot(const struct group *g, const struct request *req)
+{
+    return req->is_part && !apply_owns(&g->apply, req->slot) ? group_any_slot(g)
+                                                             : req->slot;
+}
+
+/* A group without slots cannot log a batch, and replies that it executed no command. */
+static void reply_without_slots(const struct group *g, struct request *req)
+{
+    struct reply_result reply = {
+        .at = group_at(g, apply_rev(&g->apply, group_applied(g)))};
+
+    reply.at.version = g->apply.move.rule.version;
+    req->run.count = 0;
+    req->run.answers = kv_bytes_str("");
+    reply_result(req, &reply);
+}
+
 int group_eval_command(struct group *g, struct request *req, raft_index before,
                        struct command *out)
 {
@@ -364,7 +422,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         return KV_EAGAIN;
     }
     *out = (struct command){.kind = req->run.frees ? COMMAND_RUN_FREES : COMMAND_RUN,
-                            .slot = req->is_part ? group_any_slot(g) : req->slot};
+                            .slot = entry_slot(g, req)};
     /* A request that never left this node cannot be a duplicate, and needs no
      * receipt. */
     if (req->origin == REQ_FROM_PEER || req->may_be_held) {
@@ -383,7 +441,9 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         g->runs.wait_for = before;
     } else if (rc != 0) {
         request_list_remove(&g->queued, req);
-        if (rc == KV_ENOTFOUND) {
+        if (rc == KV_ENOTFOUND && req->is_part && g->apply.has_slots) {
+            reply_without_slots(g, req);
+        } else if (rc == KV_ENOTFOUND) {
             group_reroute(g, req, true);
         } else {
             refuse(g, req, rc);

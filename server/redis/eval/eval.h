@@ -70,7 +70,8 @@ struct eval_range {
     uint32_t rows_max;
     struct row *rows; /* [out] */
     uint32_t count;   /* [out] */
-    bool more;        /* [out] */
+    bool more;        /* [out] May be set although `count` is 0, */
+    struct kv_bytes next; /* [out] and then the range continues here. */
 };
 
 /* The environment of an evaluation. A callback's error aborts the evaluation. */
@@ -87,6 +88,7 @@ struct eval_world {
 
     bool may_write;
     bool disable_scripts;
+    bool has_moves;   /* The group has taken part in a move of slots. */
     bool is_fenced;   /* The fencing token is outdated; nothing is executed. */
     uint64_t gone_ms; /* Keys have expired up to this time, which is from the log. */
     uint64_t now_ms;  /* The group's time; >= gone_ms. */
@@ -98,9 +100,10 @@ struct eval_world {
     struct kv_bytes user, permissions;
 
     /* Deduplication of retries. A session has at most one batch in flight, so one
-     * receipt per session and group suffices. */
+     * receipt per session and group suffices (eval_receipt.c). */
     uint64_t lane; /* The session id, or 0 if the batch is never retried. */
     uint64_t seq, stamp_ms;
+    uint64_t stamp_floor_ms; /* See move_rule_stamp_time(). */
     uint32_t retention_ms;
 #ifdef KV_MUTANTS
     uint32_t bug; /* As node_config.bug. */
@@ -159,7 +162,7 @@ void eval_free(struct eval *r);
 
 /* Returns 0, KV_EPROTO for a malformed body, KV_ENOMEM, or a callback's error. Returns
  * KV_ESESSION if the session has sent a later batch, or if stamp_ms is so far from
- * now_ms that the receipt may have expired. Always sets out->work. */
+ * the stamp time that the receipt may have expired. Always sets out->work. */
 KV_MUST_CHECK int eval_evaluate(struct eval *r, const struct eval_world *w,
                                 struct kv_bytes body, struct eval_result *out);
 /* Invalidates the result and frees large buffers. */
@@ -210,8 +213,13 @@ KV_MUST_CHECK bool eval_script_check(struct eval *r, const struct eval_world *w,
 /* Writes a script's SHA1: 40 hex digits and a NUL. */
 void eval_script_name(struct kv_bytes text, char out[41]);
 
-/* The key prefix of the ROW_BLOOM owner rows, whose value is a filter's key. */
-#define EVAL_BLOOM_OWNER "o"
+/* The key prefixes of the ROW_BLOOM owner rows, whose value is a filter's key: for
+ * filters that were created in the group, and for those that a move has imported. */
+#define EVAL_BLOOM_OWNER    "o"
+#define EVAL_BLOOM_IMPORTED "O"
+/* Gets the slot of an owner row's filter. Returns false for any other ROW_BLOOM row, and
+ * for a filter that was created in the group and whose rows are being deleted. */
+bool eval_bloom_slot(struct kv_bytes owner_key, struct kv_bytes value, uint16_t *out);
 /* Returns true if `value` is the header of the filter with this owner row. */
 bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value);
 

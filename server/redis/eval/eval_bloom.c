@@ -14,12 +14,19 @@
  * The id, u64be revision and u16 count, is unique in the group. The key expires or is
  * overwritten like any other key, and its rows are deleted later (group_bloom.c).
  *
+ * Ids of different groups can be equal, so a move of slots imports the rows under the
+ * keys 'O' u16be slot, id and 'R' u16be slot, id, layer, number. A filter uses these
+ * keys if it has an 'O' row. An id is unique within its slot, because a slot's
+ * revisions only grow. The `get` callback hides the owner row of a filter whose slot
+ * the group does not own, and the other rows are reached only through the owner row.
+ *
  * Source: Putze, Sanders, Singler: Cache-, Hash- and Space-Efficient Bloom Filters;
  * Almeida et al.: Scalable Bloom Filters. */
 #include <math.h>
 
 #include "common/base/hash.h"
 #include "common/base/step_size.h"
+#include "rpc/slot.h"
 #include "server/apply/fields.h"
 #include "server/redis/eval/eval_internal.h"
 
@@ -32,7 +39,10 @@ enum {
     BLOOM_ID_BYTES = 10,
     BLOOM_HEAD_BYTES = OBJECT_HEAD_BYTES + BLOOM_ID_BYTES + 8 + 4,
     BLOOM_LAYER_BYTES = 8 + 8 + 4 + 1,
-    BLOOM_KEY_BYTES = 1 + BLOOM_ID_BYTES + 1 + 4,
+    BLOOM_OWNER_BYTES = 1 + BLOOM_ID_BYTES,
+    BLOOM_IMPORTED_BYTES = 1 + 2 + BLOOM_ID_BYTES,
+    BLOOM_PLACE_BYTES = 1 + 4, /* Layer and number. */
+    BLOOM_KEY_BYTES = BLOOM_IMPORTED_BYTES + BLOOM_PLACE_BYTES,
     BLOOM_SWEEP_ROWS = 256,
     BLOOM_DUMP_ROWS = 64,
     BLOOM_PART_BYTES = 4 + BLOOM_ROW_BYTES,
@@ -53,6 +63,7 @@ struct layer {
 
 struct filter {
     uint8_t id[BLOOM_ID_BYTES];
+    struct kv_bytes owner_key; /* Set by owner_find() and filter_make(). */
     double rate;
     uint32_t expansion;
     uint32_t count;
@@ -105,28 +116,91 @@ static void filter_store(struct eval *r, struct eval_key *k, const struct filter
     }
 }
 
+/* ---- row keys ---- */
+
+static bool is_imported(struct kv_bytes owner_key)
+{
+    return owner_key.len == BLOOM_IMPORTED_BYTES &&
+           owner_key.data[0] == EVAL_BLOOM_IMPORTED[0];
+}
+
+static bool is_owner_key(struct kv_bytes key)
+{
+    return is_imported(key) ||
+           (key.len == BLOOM_OWNER_BYTES && key.data[0] == EVAL_BLOOM_OWNER[0]);
+}
+
+/* Returns the key of a row of bits, as a view into `space`. */
+static struct kv_bytes bits_key(struct kv_bytes owner_key, uint32_t layer,
+                                uint32_t number, uint8_t space[BLOOM_KEY_BYTES])
+{
+    uint8_t *p = fields_put_bytes(space, owner_key);
+
+    space[0] = is_imported(owner_key) ? 'R' : 'r';
+    kv_put_u32be(fields_put_u8(p, (uint8_t)layer), number);
+    return kv_bytes(space, owner_key.len + BLOOM_PLACE_BYTES);
+}
+
 static struct eval_key *owner_row(struct eval *r, const uint8_t *id)
 {
-    uint8_t key[1 + BLOOM_ID_BYTES] = EVAL_BLOOM_OWNER;
+    uint8_t key[BLOOM_OWNER_BYTES] = EVAL_BLOOM_OWNER;
 
     memcpy(key + 1, id, BLOOM_ID_BYTES);
     return eval_row(r, ROW_BLOOM, kv_bytes(key, sizeof key));
+}
+
+/* Returns the owner row of the filter with the key `name`, which need not exist. */
+static struct eval_key *owner_find(struct eval *r, struct kv_bytes name,
+                                   struct filter *io)
+{
+    struct eval_key *owner = NULL;
+
+    if (r->world->has_moves) {
+        uint16_t slot = slot_of(name);
+        uint8_t key[BLOOM_IMPORTED_BYTES] = {(uint8_t)EVAL_BLOOM_IMPORTED[0],
+                                             (uint8_t)(slot >> 8), (uint8_t)slot};
+
+        memcpy(key + 3, io->id, BLOOM_ID_BYTES);
+        owner = eval_row(r, ROW_BLOOM, kv_bytes(key, sizeof key));
+    }
+    if (owner == NULL || !owner->exists) {
+        owner = owner_row(r, io->id);
+    }
+    if (owner != NULL) {
+        io->owner_key = owner->named.name;
+    }
+    return owner;
+}
+
+bool eval_bloom_slot(struct kv_bytes owner_key, struct kv_bytes value, uint16_t *out)
+{
+    if (is_imported(owner_key)) {
+        *out = (uint16_t)((owner_key.data[1] << 8 | owner_key.data[2]) % KV_SLOTS);
+    } else if (is_owner_key(owner_key) && value.len > 0) {
+        *out = slot_of(value);
+    } else {
+        return false;
+    }
+    return true;
 }
 
 bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
 {
     struct filter f;
 
-    return filter_decode(value, &f) && owner_key.len == 1 + BLOOM_ID_BYTES &&
-           memcmp(owner_key.data + 1, f.id, BLOOM_ID_BYTES) == 0;
+    return filter_decode(value, &f) && is_owner_key(owner_key) &&
+           memcmp(owner_key.data + owner_key.len - BLOOM_ID_BYTES, f.id,
+                  BLOOM_ID_BYTES) == 0;
 }
+
+/* ---- filters ---- */
 
 /* Returns the owner row if the key is a filter that has its rows, otherwise NULL. */
 static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
                                     struct filter *out)
 {
     struct eval_key *owner = k->object == NULL && filter_decode(k->row.value, out)
-                                 ? owner_row(r, out->id)
+                                 ? owner_find(r, k->named.name, out)
                                  : NULL;
 
     return owner != NULL && kv_bytes_equal(owner->row.value, k->named.name) ? owner
@@ -178,6 +252,7 @@ static bool filter_make(struct eval *r, struct eval_key *k, struct filter *f)
     kv_put_u16le(f->id + 8, r->filters++);
     owner = owner_row(r, f->id);
     if (owner != NULL) {
+        f->owner_key = owner->named.name;
         eval_key_put(r, owner, k->named.name);
         filter_store(r, k, f);
     }
@@ -204,16 +279,14 @@ static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
     const struct layer *l = &f->layers[layer];
     uint64_t state = kv_hash64_seed(item.data, item.len, layer);
     uint32_t section = BLOOM_ROW_BITS / l->k;
-    uint8_t key[BLOOM_KEY_BYTES] = {'r'};
+    uint32_t number = draw(&state, l->rows);
+    uint8_t key[BLOOM_KEY_BYTES];
     struct eval_key *row;
     uint8_t *space = NULL;
     bool has = true;
 
-    memcpy(key + 1, f->id, BLOOM_ID_BYTES);
-    key[1 + BLOOM_ID_BYTES] = (uint8_t)layer;
-    kv_put_u32be(key + 2 + BLOOM_ID_BYTES, draw(&state, l->rows));
     row = eval_spend(r, 5 * EVAL_WORK_MEMBER + item.len / 8)
-              ? eval_row(r, ROW_BLOOM, kv_bytes(key, sizeof key))
+              ? eval_row(r, ROW_BLOOM, bits_key(f->owner_key, layer, number, key))
               : NULL;
     if (row != NULL && sets) {
         space = eval_key_resize(r, row, BLOOM_ROW_BYTES);
@@ -392,13 +465,11 @@ void eval_cmd_bf_info(struct eval *r, struct resp_args a)
  * deleted last. */
 void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
 {
-    uint8_t begin[1 + BLOOM_ID_BYTES] = {'r'}, end[2 + BLOOM_ID_BYTES];
+    uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES];
     struct eval_range range = {.kind = ROW_BLOOM,
-                               .begin = kv_bytes(begin, sizeof begin),
-                               .end = kv_bytes(end, sizeof end),
                                .rows_max = step_size(BLOOM_SWEEP_ROWS)};
     struct eval_key *owner =
-        a.v[1].len == sizeof begin ? owner_row(r, a.v[1].data + 1) : NULL;
+        is_owner_key(a.v[1]) ? eval_row(r, ROW_BLOOM, a.v[1]) : NULL;
     const struct eval_key *head = NULL;
 
     resp_simple(r->out, "OK");
@@ -409,9 +480,8 @@ void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
         (head != NULL && eval_bloom_is_head(a.v[1], head->row.value))) {
         return;
     }
-    memcpy(begin + 1, a.v[1].data + 1, BLOOM_ID_BYTES);
-    memcpy(end, begin, sizeof begin);
-    end[sizeof begin] = 0xff;
+    range.begin = bits_key(a.v[1], 0, 0, begin);
+    range.end = bits_key(a.v[1], UINT8_MAX, 0, end);
     r->error = r->world->range(r->world->ctx, &range, &r->arena);
     for (uint32_t i = 0; r->error == 0 && i < range.count; i++) {
         struct eval_key *row = eval_row(r, ROW_BLOOM, range.rows[i].key);
@@ -432,11 +502,7 @@ void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
 static struct kv_bytes part_key(const struct filter *f, uint32_t part,
                                 uint8_t out[BLOOM_KEY_BYTES])
 {
-    out[0] = 'r';
-    memcpy(out + 1, f->id, BLOOM_ID_BYTES);
-    out[1 + BLOOM_ID_BYTES] = (uint8_t)(part >> 16);
-    kv_put_u32be(out + 2 + BLOOM_ID_BYTES, part & 0xffff);
-    return kv_bytes(out, BLOOM_KEY_BYTES);
+    return bits_key(f->owner_key, part >> 16, part & 0xffff, out);
 }
 
 /* bf.dump KEY FROM+HEADER: returns some rows from part FROM on, or nil if they are
@@ -455,8 +521,10 @@ void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
         resp_nil(r->out);
         return;
     }
-    owner = owner_row(r, f.id);
-    if (owner == NULL || owner->row.value.len == 0) {
+    owner = owner_find(r, a.v[1], &f);
+    /* After a move, the id may be that of an unrelated filter in another slot. */
+    if (owner == NULL || owner->row.value.len == 0 ||
+        (r->world->has_moves && slot_of(owner->row.value) != slot_of(a.v[1]))) {
         resp_nil(r->out);
         return;
     }
@@ -472,9 +540,10 @@ void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
     for (uint32_t i = 0; i < range.count; i++) {
         const struct row *row = &range.rows[i];
 
-        if (row->key.len == BLOOM_KEY_BYTES && row->value.len == BLOOM_ROW_BYTES) {
-            kv_put_u32be(p, (uint32_t)row->key.data[1 + BLOOM_ID_BYTES] << 16 |
-                                kv_get_u32be(row->key.data + 2 + BLOOM_ID_BYTES));
+        if (row->key.len == range.begin.len && row->value.len == BLOOM_ROW_BYTES) {
+            const uint8_t *place = row->key.data + f.owner_key.len;
+
+            kv_put_u32be(p, (uint32_t)place[0] << 16 | kv_get_u32be(place + 1));
             p = fields_put_bytes(p + 4, row->value);
         }
     }

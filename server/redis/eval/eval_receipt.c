@@ -6,11 +6,17 @@
  *   key    0xff 0xff 'l', u64be session  a session's latest batch in this group
  *          u16be slot, 'o', name         KVD ONCE
  *   value  u8 version (2), u64 expiry ms, u64 seq or hash of the command,
- *          u32 reply count, the replies (omitted if too large) */
+ *          u32 reply count, the replies (omitted if too large)
+ *
+ * A move of slots copies all session receipts, and the higher sequence number wins. A
+ * retry may reach another group than its first attempt, but a session starts a batch
+ * only after the previous one has completed or timed out. No group therefore has a
+ * higher number than that of the batch whose reply is awaited. */
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/fields.h"
+#include "server/apply/move_rule.h"
 #include "server/redis/eval/eval_internal.h"
 
 enum {
@@ -78,6 +84,7 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 {
     const struct eval_world *w = r->world;
     const struct eval_key *k = w->lane == 0 ? NULL : session_row(r);
+    uint64_t time_ms = move_rule_stamp_time(w->now_ms, w->stamp_floor_ms);
     struct receipt rec;
     bool is_there;
 
@@ -91,8 +98,8 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
         return true;
     }
     if ((is_there && rec.number > w->seq) ||
-        w->stamp_ms > w->now_ms + KV_STAMP_AHEAD_MS_MAX ||
-        w->stamp_ms + w->retention_ms < w->now_ms) {
+        w->stamp_ms > time_ms + KV_STAMP_AHEAD_MS_MAX ||
+        w->stamp_ms + w->retention_ms < time_ms) {
         r->error = KV_ESESSION;
     }
     return r->error != 0;

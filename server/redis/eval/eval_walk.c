@@ -147,6 +147,13 @@ static struct kv_bytes key_after(struct eval *r, struct kv_bytes key)
     return kv_bytes(next, key.len + 1);
 }
 
+/* Returns where a range continues after the first `count` rows of its page. */
+static struct kv_bytes range_next(struct eval *r, const struct eval_range *range,
+                                  uint32_t count)
+{
+    return count > 0 ? key_after(r, range->rows[count - 1].key) : range->next;
+}
+
 /* ---- for the front end ---- */
 
 /* kvd.keys BEGIN END COUNT PATTERN TYPE returns the matching names, the number of keys
@@ -181,7 +188,7 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
     }
     resp_int(r->out, examined);
     resp_bulk(r->out, range.more || examined < range.count
-                          ? key_after(r, range.rows[examined - 1].key)
+                          ? range_next(r, &range, examined)
                           : kv_bytes(NULL, 0));
     resp_list_before(r->out, mark, RESP_ARRAY, found + 2);
 }
@@ -220,7 +227,7 @@ static bool database_read(struct eval *r, struct kv_bytes match)
             r->work += range.rows[i].value.len / 4;
         }
         range.begin =
-            range.more ? key_after(r, range.rows[range.count - 1].key) : range.begin;
+            range.more ? range_next(r, &range, range.count) : range.begin;
     }
     return !eval_has_failed(r);
 }
