@@ -111,7 +111,8 @@ static int scan_batch(struct group *g)
         g->apply.move.has_begun && (begins || b->cursor[0] == EVAL_BLOOM_IMPORTED[0]);
     struct row *rows = NULL;
     uint32_t count = 0;
-    int rc = in_imported ? owners_read(g, EVAL_BLOOM_IMPORTED, &rows, &count, &more) : 0;
+    int rc =
+        in_imported ? owners_read(g, EVAL_BLOOM_IMPORTED, &rows, &count, &more) : 0;
 
     if (rc == 0 && count == 0) {
         in_imported = false;

@@ -253,7 +253,8 @@ static void refuse(struct group *g, struct request *req, int rc)
             req, rc,
             "%llu is the group's time in ms: the request is too old or duplicates a "
             "completed one; this attempt changed nothing",
-            (unsigned long long)move_rule_stamp_time(group_time_ms(g), g->apply.move.stamp_floor_ms));
+            (unsigned long long)move_rule_stamp_time(group_time_ms(g),
+                                                     g->apply.move.stamp_floor_ms));
     } else if (rc == KV_EPROTO) {
         reply_error(req, KV_EBADREQUEST,
                     "the request does not contain valid Redis commands");

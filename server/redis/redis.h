@@ -43,6 +43,8 @@ void redis_publish_all(struct node *n, struct kv_bytes published);
 void redis_on_batch(struct node *n, const struct history *h);
 /* Changes were skipped: disconnects the keyspace subscribers so that they notice. */
 void redis_on_gap(struct node *n);
+/* The group's history was reset: calls redis_on_gap() if it may have had changes. */
+void redis_on_reset(struct node *n, struct group *g);
 /* The group has applied RELEASE or ACQUIRE. */
 void redis_on_handoff(struct node *n, struct group *g);
 /* Processes a CHANNELS frame. Returns 0, KV_EPROTO or KV_ENOMEM. */

@@ -88,8 +88,9 @@ struct redis_part {
     uint32_t own;   /* How many of the first commands reply through this part. */
     uint32_t tries;
     uint32_t max_age_ms; /* For a stale read; 0 if linearizable. */
-    group_id group;      /* Of a write in flight. */
+    group_id group;      /* The pool of `dedup_id`; another group may reply. */
     uint32_t dedup_id;   /* Of a write in flight. */
+    uint64_t skew_ms;    /* For a retry with a corrected timestamp; otherwise 0. */
     uint64_t begin_us;
     uint64_t token; /* The token of KVD FENCE, or 0. */
     struct buf lock, body, answer;

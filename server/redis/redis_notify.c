@@ -1,10 +1,14 @@
 /* server/redis/redis_notify.c - keyspace notifications.
  *
  * Notifications are not sent between nodes: each node notifies its own subscribers of
- * the changes that its replicas apply. */
+ * the changes that its replicas apply. They are taken from the watch history, which
+ * never contains the hidden rows of a move. */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>
+
+#include "server/apply/apply_move.h"
+#include "server/group/group.h"
 
 static const char *event_of(const struct history_change *change)
 {
@@ -87,8 +91,25 @@ void redis_on_gap(struct node *n)
     }
 }
 
+void redis_on_reset(struct node *n, struct group *g)
+{
+    const struct map_group *mg = map_group_find(&n->map, (uint16_t)group_id_get(g));
+
+    /* A group that a job adds has no visible keys before its first handoff. */
+    if (mg == NULL || mg->state != MAP_GROUP_JOINING || group_version(g) != 0) {
+        redis_on_gap(n);
+    }
+}
+
 void redis_on_handoff(struct node *n, struct group *g)
 {
-    (void)g;
-    redis_on_gap(n);
+    const struct move_handoff *last = &group_move_state(g)->last;
+    const struct group *peer = node_group(n, last->peer);
+
+    /* Events would be reordered if the local source has yet to apply an entry before
+     * RELEASE, and would stop silently if the destination has no local replica. */
+    if (last->is_inbound ? peer != NULL && group_rev(peer) + 1 < last->released_rev
+                         : peer == NULL) {
+        redis_on_gap(n);
+    }
 }

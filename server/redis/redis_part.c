@@ -358,12 +358,18 @@ static bool number_after(struct kv_bytes text, const char *word, int64_t *out)
            resp_parse_int(kv_bytes(text.data + begin, end - begin), out);
 }
 
+static group_id slot_owner(const struct node *n, const struct redis_part *p)
+{
+    return n->map.slots[p->head.slot] % KV_GROUPS_MAX;
+}
+
 /* Returns true if the batch had no effect and should be sent again. Corrects its
  * timestamp or slot if necessary. */
 static bool part_prepare_retry(struct node *n, struct redis_part *p,
                                const struct rpc_reply *reply)
 {
     struct redis_session *s = p->session;
+    group_id group = slot_owner(n, p);
     int64_t number;
 
     if (!p->is_write &&
@@ -372,11 +378,17 @@ static bool part_prepare_retry(struct node *n, struct redis_part *p,
              : reply->error == KV_EBUSY && p != s->head)) {
         return true;
     }
+    if (p->is_write && group != p->group) {
+        p->tries = 0; /* The slot has moved to a group with another clock. */
+    }
     if (p->tries++ >= PART_TRIES_MAX) {
         return false;
     }
     if (reply->error == KV_ESESSION && number_after(reply->error_detail, "", &number)) {
-        s->frontend->dedup[p->group].skew_ms = (uint64_t)number - n->now_ms;
+        /* The part keeps its own copy: until this node learns of a handoff, two groups
+         * reply to the batches of one pool. */
+        p->skew_ms = (uint64_t)number - n->now_ms;
+        s->frontend->dedup[group].skew_ms = p->skew_ms;
         return true;
     }
     if ((p->head.flags & EVAL_LOOSE) != 0 && reply->error == 0 &&
@@ -405,7 +417,9 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
         struct buf *idle = &s->frontend->dedup[p->group].idle;
+        group_id group = reply->error == 0 ? reply->at.group % KV_GROUPS_MAX : p->group;
 
+        s->written[group / 64] |= (uint64_t)1 << (group % 64);
         buf_append(idle, &p->dedup_id, sizeof p->dedup_id);
         buf_rewind(idle, idle->len);
     }
@@ -444,10 +458,12 @@ static void part_number(struct redis *frontend, struct redis_part *p,
                         struct rpc_options *o)
 {
     struct node *n = frontend->node;
-    group_id group = n->map.slots[p->head.slot] % KV_GROUPS_MAX;
+    group_id group = slot_owner(n, p);
     struct redis_dedup_pool *dedup = &frontend->dedup[group];
+    uint64_t skew_ms = p->skew_ms != 0 ? p->skew_ms : dedup->skew_ms;
 
     p->group = group;
+    p->skew_ms = 0;
     if (dedup->idle.len > 0) {
         buf_rewind(&dedup->idle, dedup->idle.len - sizeof p->dedup_id);
         memcpy(&p->dedup_id, dedup->idle.data + dedup->idle.len, sizeof p->dedup_id);
@@ -460,10 +476,9 @@ static void part_number(struct redis *frontend, struct redis_part *p,
     }
     o->session = (frontend->seed >> 1) + 1 + ((uint64_t)group << 32 | p->dedup_id);
     o->seq = ++frontend->seq;
-    o->stamp = dedup->skew_ms != 0 ? n->now_ms + dedup->skew_ms : frontend->latest_ms;
+    o->stamp = skew_ms != 0 ? n->now_ms + skew_ms : frontend->latest_ms;
     o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
               RPC_OPT_BIT(RPC_OPT_stamp);
-    p->session->written[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
 static void part_send(struct redis_part *p)

@@ -5,7 +5,11 @@
  *
  * A SCAN cursor must be a number, so it cannot hold a key. The node therefore stores
  * each scan's position, and the cursor identifies that entry. An unknown cursor
- * restarts the scan, which SCAN's guarantees allow. */
+ * restarts the scan, which SCAN's guarantees allow.
+ *
+ * Groups at the versions of one map own each slot exactly once. A walk therefore
+ * accepts only replies at the versions of the map with which it started. It repeats a
+ * step that was served at another version, and restarts when the layout changes. */
 #include "server/redis/redis_internal.h"
 
 #include "server/apply/fields.h"
@@ -19,6 +23,7 @@ enum {
     CURSOR_RANDOM_BITS = 52 - CURSOR_INDEX_BITS, /* JavaScript numbers have 53 bits. */
     WALK_STEP_KEYS = 1000,
     WALK_SCAN_KEYS_MAX = 10000,
+    WALK_PAUSE_MS = 10,          /* Before a step is repeated. */
     KEY_COUNT_PAUSE_MS = 1000,   /* The minimum pause between key counts. */
     KEY_COUNT_PAUSE_FACTOR = 20, /* Times the duration of the last count. */
 };
@@ -40,7 +45,8 @@ struct bound {
 
 struct redis_cursor {
     uint64_t cursor;
-    uint32_t group_at;
+    uint64_t layout;
+    group_id group;
     struct bound from;
 };
 
@@ -53,10 +59,13 @@ struct redis_walk {
     bool only_led;          /* Skips groups that this node does not lead. */
     struct bound low, high; /* Enclose all matches; an empty `high` is unbounded. */
     struct buf filter;      /* KEYS: pattern and type, as bulk strings. */
-    uint64_t wanted;        /* KEYS: keys left to examine; WAIT: replicas. */
+    uint64_t wanted;        /* KEYS: keys to examine; WAIT: replicas. */
+    uint64_t examined;      /* KEYS */
     uint64_t begin_ms, end_ms;
 
-    uint32_t group_at; /* An index into the map's groups. */
+    uint64_t layout;
+    uint64_t outdated_ms; /* Since when this step is being repeated; 0: it is not. */
+    group_id group;       /* Groups with lower ids are done. */
     struct bound from, to;
     uint32_t db; /* Of the current span. */
 
@@ -96,10 +105,21 @@ static void bound_lower(struct bound *end, struct kv_bytes to)
 
 /* ---- spans ---- */
 
+/* Returns true if the keys of a database need their own span in this group. */
+static bool has_span(const struct redis_walk *w, uint32_t db, group_id group)
+{
+    const struct map *m = &w->frontend->node->map;
+
+    /* A database may move to the group while a step is in flight. The reply to a read
+     * is then discarded, but a delete must not include the database's keys. */
+    return m->slots[w->frontend->slots[db]] == group ||
+           (w->kind == WALK_DELETE && (w->databases >> db & 1) == 0 &&
+            m->level >= LEVEL_RESHARD);
+}
+
 /* Sets `db` and `to` for the span that begins at `from`. */
 static void span_at(struct redis_walk *w, group_id group)
 {
-    const struct node *n = w->frontend->node;
     char space[EVAL_PREFIX_BYTES];
     struct bound after;
 
@@ -109,7 +129,7 @@ static void span_at(struct redis_walk *w, group_id group)
         struct kv_bytes prefix = db == WALK_OWN ? kv_bytes_str(REDIS_OWN_PREFIX)
                                                 : eval_prefix((uint8_t)db, space);
 
-        if (n->map.slots[w->frontend->slots[db]] != group) {
+        if (!has_span(w, db, group)) {
             continue;
         }
         bound_set(&after, prefix);
@@ -142,7 +162,7 @@ static bool span_is_permitted(struct redis_walk *w)
 
 static void group_advance(struct redis_walk *w)
 {
-    w->group_at++;
+    w->group++;
     w->from = w->low;
 }
 
@@ -160,6 +180,17 @@ static uint32_t w_of(const struct map_group *g)
     return quorum_w_of(g->replicas_count, g->w);
 }
 
+/* Only during a resharding job can a group be without slots. */
+static bool has_slots(const struct map *m, group_id group)
+{
+    uint32_t slot = 0;
+
+    while (m->job != MAP_JOB_NONE && slot < KV_SLOTS && m->slots[slot] != group) {
+        slot++;
+    }
+    return slot < KV_SLOTS;
+}
+
 static bool is_wanted(struct redis_walk *w, const struct map_group *g)
 {
     if (g->id == NODE_META_GROUP ||
@@ -167,7 +198,7 @@ static bool is_wanted(struct redis_walk *w, const struct map_group *g)
         return false;
     }
     if (w->kind != WALK_WAIT) {
-        return true;
+        return has_slots(&w->frontend->node->map, g->id);
     }
     if ((w->session->written[g->id / 64] >> (g->id % 64) & 1) == 0) {
         w->counts[0] = KV_MIN(w->counts[0], (uint64_t)g->replicas_count);
@@ -184,19 +215,24 @@ static const struct map_group *span_next(struct redis_walk *w)
 {
     const struct map *m = &w->frontend->node->map;
 
-    while (w->group_at < m->groups_count) {
-        const struct map_group *g = &m->groups[w->group_at];
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        const struct map_group *g = &m->groups[i];
 
-        if (!is_wanted(w, g)) {
+        if (g->id > w->group) {
+            w->group = g->id;
+            w->from = w->low;
+        }
+        if (g->id == w->group && !is_wanted(w, g)) {
             group_advance(w);
-            continue;
         }
-        span_at(w, g->id);
-        if (w->kind == WALK_WAIT ||
-            ((w->databases >> w->db & 1) != 0 && span_is_permitted(w))) {
-            return g;
+        while (g->id == w->group) {
+            span_at(w, g->id);
+            if (w->kind == WALK_WAIT ||
+                ((w->databases >> w->db & 1) != 0 && span_is_permitted(w))) {
+                return g;
+            }
+            span_advance(w);
         }
-        span_advance(w);
     }
     w->is_complete = true;
     return NULL;
@@ -260,6 +296,7 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
 static void step_keys(struct redis_walk *w, struct buf *body)
 {
     struct resp_out out = {.buf = body};
+    uint64_t count = KV_MIN(w->wanted - w->examined, (uint64_t)WALK_STEP_KEYS);
     char space[RESP_NUMBER_BYTES];
 
     eval_head_encode(body, &(struct eval_head){.db = (uint8_t)w->db});
@@ -267,8 +304,7 @@ static void step_keys(struct redis_walk *w, struct buf *body)
     resp_str(out, "kvd.keys");
     resp_bulk(out, bytes_of(&w->from));
     resp_bulk(out, bytes_of(&w->to));
-    resp_bulk(out, resp_print_int((int64_t)KV_MIN(w->wanted, (uint64_t)WALK_STEP_KEYS),
-                                  space));
+    resp_bulk(out, resp_print_int((int64_t)count, space));
     buf_append_bytes(body, buf_bytes(&w->filter));
 }
 
@@ -286,7 +322,7 @@ static void step(struct redis_walk *w)
     struct buf body;
 
     if (g == NULL ||
-        (w->kind == WALK_KEYS && (w->wanted == 0 || w->found.error != 0))) {
+        (w->kind == WALK_KEYS && (w->examined >= w->wanted || w->found.error != 0))) {
         walk_end(w, NULL);
         return;
     }
@@ -311,7 +347,9 @@ static void step(struct redis_walk *w)
                                         .error_detail = kv_bytes_str(
                                             "the node is stopping or out of memory")});
     } else {
-        subrequest_group(n, g->id, &q, deadline_ms, step_done, w);
+        subrequest_group_later(n, g->id, &q,
+                               w->outdated_ms != 0 ? n->now_ms + WALK_PAUSE_MS : 0,
+                               deadline_ms, step_done, w);
     }
     buf_close(&body);
 }
@@ -329,32 +367,94 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
             w->counts[0]++;
         }
     }
-    w->wanted -= KV_MIN(w->wanted, (uint64_t)item.number);
+    w->examined += (uint64_t)item.number;
     return resp_next(&answer, &item) ? item.text : kv_bytes(NULL, 0);
+}
+
+/* A group that has given up its last slot needs no waiting: all its voters, and those
+ * of the destinations, stored the writes before the handoff. */
+static void wait_done(struct redis_walk *w, const struct rpc_reply *reply)
+{
+    const struct map_group *g =
+        map_group_find(&w->frontend->node->map, (uint16_t)w->group);
+
+    if (g != NULL) {
+        bool is_drained = reply->error == 0 && reply->count == 0 &&
+                          g->state == MAP_GROUP_LEAVING && reply->at.version > 0 &&
+                          reply->at.version >= g->version;
+        uint32_t replicas =
+            is_drained ? g->replicas_count : KV_MAX(reply->replicas, w_of(g));
+
+        w->counts[0] = KV_MIN(w->counts[0], (uint64_t)replicas);
+    }
+    group_advance(w);
+    step(w);
+}
+
+static void walk_restart(struct redis_walk *w)
+{
+    if (w->session == NULL) { /* The next INFO starts another count. */
+        walk_end(w, NULL);
+        return;
+    }
+    w->layout = w->frontend->node->map.layout;
+    w->outdated_ms = 0;
+    w->group = 0;
+    w->from = w->low;
+    w->examined = 0;
+    redis_gathered(w->frontend, &w->found);
+    if (w->kind != WALK_DELETE) {
+        memset(w->counts, 0, sizeof w->counts);
+    }
+    step(w);
+}
+
+/* Repeats the step until the group and the map agree, or the deadline passes. */
+static void step_repeat(struct redis_walk *w)
+{
+    const struct node *n = w->frontend->node;
+
+    w->outdated_ms = w->outdated_ms != 0 ? w->outdated_ms : n->now_ms;
+    if (n->now_ms - w->outdated_ms < n->config.redis_deadline_ms) {
+        step(w);
+        return;
+    }
+    walk_end(w, &(struct rpc_reply){
+                    .error = KV_ETIMEOUT,
+                    .error_detail = kv_bytes_str(
+                        "slots were still moving between groups at the deadline; try "
+                        "again, or see: kvctl moves")});
 }
 
 static void step_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct redis_walk *w = owner;
+    const struct map_group *g = map_group_find(&n->map, (uint16_t)w->group);
     struct kv_bytes next = reply->more ? reply->next : kv_bytes(NULL, 0);
 
     if (w->kind == WALK_WAIT) {
-        uint32_t least = w_of(&n->map.groups[w->group_at]);
-
-        w->counts[0] = KV_MIN(w->counts[0], (uint64_t)KV_MAX(reply->replicas, least));
-        group_advance(w);
-        step(w);
+        wait_done(w, reply);
         return;
     }
-    if (reply->error != 0) {
+    w->counts[0] += reply->deleted_count; /* Also if the step is repeated. */
+    if ((g == NULL || n->map.layout != w->layout) &&
+        (reply->error == 0 || kv_err_outcome(reply->error) == KV_OUTCOME_NOT_DONE)) {
+        walk_restart(w);
+        return;
+    }
+    if (reply->error != 0 || g == NULL) {
         walk_end(w, reply);
         return;
     }
+    if (reply->at.version != g->version) {
+        step_repeat(w);
+        return;
+    }
+    w->outdated_ms = 0;
     if (w->kind == WALK_KEYS) {
         next = keys_take(w, reply->value);
-    } else {
-        w->counts[w->kind == WALK_COUNT ? w->db : 0] +=
-            reply->count + reply->deleted_count;
+    } else if (w->kind == WALK_COUNT) {
+        w->counts[w->db] += reply->count;
     }
     if (next.len > 0) {
         bound_set(&w->from, next);
@@ -384,6 +484,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                              .kind = kind,
                              .databases = databases,
                              .needs = kind == WALK_DELETE ? USER_DELETE : USER_READ,
+                             .layout = c->n->map.layout,
                              .begin_ms = c->n->now_ms};
     buf_init(&w->filter, REDIS_SPARE_BYTES_MAX);
     buf_init(&w->found, REDIS_ANSWER_BYTES_MAX - REDIS_SPARE_BYTES_MAX);
@@ -519,7 +620,8 @@ static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
         .cursor = (1 + (env->ops->random(env) >> (64 - CURSOR_RANDOM_BITS)))
                       << CURSOR_INDEX_BITS |
                   (uint64_t)(at - frontend->cursors),
-        .group_at = w->group_at,
+        .layout = w->layout,
+        .group = w->group,
         .from = w->from};
     return (*at)->cursor;
 }
@@ -560,8 +662,9 @@ void redis_cmd_scan(struct redis_call *c)
     if (w == NULL) {
         return;
     }
-    if (at != NULL) { /* The pattern may have changed since the last call. */
-        w->group_at = (*at)->group_at;
+    if (at != NULL && ((*at)->layout == w->layout || KV_BUG(c->n->config, K184))) {
+        w->group = (*at)->group;
+        /* The pattern may have changed since the last call. */
         if (w->high.len > 0 &&
             kv_bytes_compare(bytes_of(&(*at)->from), bytes_of(&w->high)) >= 0) {
             group_advance(w);

@@ -68,9 +68,9 @@ struct eval_range {
     uint8_t kind;
     struct kv_bytes begin, end;
     uint32_t rows_max;
-    struct row *rows; /* [out] */
-    uint32_t count;   /* [out] */
-    bool more;        /* [out] May be set although `count` is 0, */
+    struct row *rows;     /* [out] */
+    uint32_t count;       /* [out] */
+    bool more;            /* [out] May be set although `count` is 0, */
     struct kv_bytes next; /* [out] and then the range continues here. */
 };
 
@@ -217,8 +217,8 @@ void eval_script_name(struct kv_bytes text, char out[41]);
  * filters that were created in the group, and for those that a move has imported. */
 #define EVAL_BLOOM_OWNER    "o"
 #define EVAL_BLOOM_IMPORTED "O"
-/* Gets the slot of an owner row's filter. Returns false for any other ROW_BLOOM row, and
- * for a filter that was created in the group and whose rows are being deleted. */
+/* Gets the slot of an owner row's filter. Returns false for any other ROW_BLOOM row,
+ * and for a filter that was created in the group and whose rows are being deleted. */
 bool eval_bloom_slot(struct kv_bytes owner_key, struct kv_bytes value, uint16_t *out);
 /* Returns true if `value` is the header of the filter with this owner row. */
 bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value);

@@ -226,8 +226,7 @@ static bool database_read(struct eval *r, struct kv_bytes match)
             (void)eval_row(r, ROW_KV, key);
             r->work += range.rows[i].value.len / 4;
         }
-        range.begin =
-            range.more ? range_next(r, &range, range.count) : range.begin;
+        range.begin = range.more ? range_next(r, &range, range.count) : range.begin;
     }
     return !eval_has_failed(r);
 }
