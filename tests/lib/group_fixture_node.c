@@ -1,5 +1,8 @@
 /* tests/lib/group_fixture_node.c - replaces the node functions that a group calls, so
  * that the linker takes none of their files. */
+#include "server/cluster/reshard.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/request/range.h"
 #include "server/auth/auth.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/change.h"
@@ -238,10 +241,53 @@ static void traced_history_reset(struct node *n, struct group *g)
 
 const struct node_hooks fake_hooks = {
     .batch_applied = fake_ignore,
+    .handoff_applied = fake_ignore,
     .history_reset = traced_history_reset,
     .subscribers_count = fake_subscribers,
     .publish = fake_publish,
 };
+
+/* ---- resharding, which the tests of whole nodes cover ---- */
+
+void router_wake(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+void coordinator_classify(const struct node *n, struct request *req)
+{
+    (void)n;
+    (void)req;
+}
+
+bool range_resubmit(struct node *n, struct request *req)
+{
+    (void)n;
+    (void)req;
+    return false;
+}
+
+uint64_t status_broadcast_known_rev(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return 0;
+}
+
+uint32_t status_broadcast_lacks_map(const struct node *n, uint64_t epoch)
+{
+    (void)epoch;
+    return n->config.id;
+}
+
+void reshard_report_encode(struct buf *b, const struct reshard_report *report)
+{
+    (void)b;
+    fail_msg("move %llu was reported", (unsigned long long)report->move);
+}
+
+/* ---- routing and peers ---- */
 
 void router_submit(struct node *n, struct request *req)
 {

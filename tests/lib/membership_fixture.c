@@ -1,6 +1,8 @@
 /* tests/lib/membership_fixture.c - stubs of the node, its peers and its groups. */
 #include "tests/lib/membership_fixture.h"
 
+#include "server/cluster/cluster_map.h"
+
 struct membership_fixture fixture;
 struct node *const self = &fixture.node;
 char trace_text[32 * 1024];
@@ -223,6 +225,12 @@ struct peer_head peers_head(const struct node *n, uint32_t to, enum peer_kind ki
         .kind = (uint8_t)kind, .cluster = 7, .from = n->config.id, .to = to};
 }
 
+struct peer *peers_find(struct peers *ps, uint32_t node)
+{
+    (void)node;
+    return &ps->peers[0];
+}
+
 void peers_tell_state(struct node *n)
 {
     (void)n;
@@ -279,6 +287,40 @@ const struct state_meta *group_state_meta(const struct group *g)
 uint64_t group_map_epoch(const struct group *g)
 {
     return g->map_epoch;
+}
+
+uint64_t group_rev(const struct group *g)
+{
+    return g->meta.applied.pos.index;
+}
+
+uint64_t group_version(const struct group *g)
+{
+    (void)g;
+    return 0;
+}
+
+bool group_is_drained(const struct group *g)
+{
+    (void)g;
+    return false;
+}
+
+bool group_move_progress(const struct group *g, struct peer_status_move *out)
+{
+    (void)g;
+    (void)out;
+    return false;
+}
+
+void group_on_reshard(struct group *g)
+{
+    trace_add("reshard %u\n", g->id);
+}
+
+uint64_t cluster_map_stored_epoch(const struct node *n)
+{
+    return n->map.epoch;
 }
 
 bool group_can_show(const struct group *g)

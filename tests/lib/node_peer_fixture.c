@@ -539,10 +539,12 @@ int peer_setup(void **state)
     m->next = m->last_node = 30;
     m->copies = m->groups_count = 3;
     m->vnodes = 8;
-    m->groups[0] =
-        (struct map_group){1, 0, 3, 3, 0, {{1, 1}, {2, 2}, {3, 3}}, {1, 2, 3}};
-    m->groups[1] = (struct map_group){2, 0, 2, 2, 0, {{1, 1}, {3, 3}}, {1, 3}};
-    m->groups[2] = (struct map_group){FAR, 0, 1, 1, 0, {{2, 2}}, {2}};
+    m->groups[0] = (struct map_group){
+        1, 0, 3, 3, 0, {{1, 1}, {2, 2}, {3, 3}}, .bootstrap_nodes = {1, 2, 3}};
+    m->groups[1] =
+        (struct map_group){2, 0, 2, 2, 0, {{1, 1}, {3, 3}}, .bootstrap_nodes = {1, 3}};
+    m->groups[2] =
+        (struct map_group){FAR, 0, 1, 1, 0, {{2, 2}}, .bootstrap_nodes = {2}};
     arena_init(&fx.arena, 4096, 0);
     buf_init(&fx.body, KV_PEER_BODY_BYTES_MAX);
     return rpc_decoder_init(&fx.decoder) | mem_store_new(0xd2, &fx.store);

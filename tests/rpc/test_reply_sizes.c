@@ -354,7 +354,7 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
     } else if (method == RPC_CLUSTER_STATUS) {
         rpc_reply_status(b, 1, &r->at, &f->map, &levels, s->groups, s->groups_count);
     } else if (method == RPC_CLUSTER_MOVES) {
-        rpc_reply_moves(b, 1, &r->at, s->moves, s->moves_count);
+        rpc_reply_moves(b, 1, &r->at, s->moves, s->moves_count, NULL);
     } else if (method == RPC_CLUSTER_MAP) {
         rpc_reply_map(b, 1, &r->at, &f->map, s->leaders);
     } else {
@@ -442,6 +442,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_CLUSTER_WAITS:
     case RPC_CLUSTER_MOMENT:
     case RPC_MOMENT_HOLD:
+    case RPC_MOVE_STEP:
     case RPC_CLUSTER_FACTS:
         at.ttl_ms = r->ttl_ms;
         rpc_reply_get(b, 1, &at, r->found ? &item : NULL);
