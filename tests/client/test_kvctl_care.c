@@ -110,8 +110,11 @@ static void backup_add(struct backup_writer *w, char *word)
 
 static void backup_make(const char *path, char *rest)
 {
-    const struct backup_head head = {LEVEL_NOTES, 0xbac1, number_of(word_next(&rest)),
-                                     MODEL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
+    const struct backup_head head = {.level = LEVEL_NOTES,
+                                     .id = 0xbac1,
+                                     .cluster = number_of(word_next(&rest)),
+                                     .began_ms =
+                                         MODEL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
     const struct backup_end end = {MODEL_DATE_MS - BACKUP_AGE_MS, 2345,
                                    number_of(word_next(&rest)), "4 of 5"};
     struct backup_writer w;
