@@ -170,6 +170,12 @@ static void assert_lists_all(uint32_t node, enum rpc_method method,
     assert_int_equal(method == RPC_KV_COUNT ? reply.count : seen, KEYS);
 }
 
+static bool is_moving(struct net *unused, void *ctx)
+{
+    (void)unused, (void)ctx;
+    return map_at(1)->move.id != 0;
+}
+
 /* Reads without a pause during each move, and now and then in between. */
 static void read_through_job(const char *ids, enum rpc_method method)
 {
@@ -192,7 +198,8 @@ static void read_through_job(const char *ids, enum rpc_method method)
             assert_lists_all(node, method,
                              levels[method == RPC_LOCK_LIST ? 0 : i / NODES % 3]);
         }
-        net_run_us(net, map_at(1)->move.id != 0 ? 500 : 250000);
+        net_run_us(net, 500);
+        (void)net_run_until(net, is_moving, NULL, 250);
     }
 }
 
@@ -253,16 +260,17 @@ static uint32_t run_to_release(void)
 
     start(1);
     reshard_start(net, "1-2");
+    assert_true(net_run_until(net, is_moving, NULL, PATIENCE_MS));
     reshard_run_until(net, has_released, &leader);
     return leader;
 }
 
-static uint32_t key_find(uint32_t node, bool is_moving)
+static uint32_t key_find(uint32_t node, bool moves)
 {
     uint32_t key = 0;
 
     while (map_move_has_slot(&map_at(node)->move, slot_of(kv_bytes_str(key_of(key)))) !=
-           is_moving) {
+           moves) {
         key++;
     }
     assert_true(key < KEYS);
@@ -321,6 +329,26 @@ static void a_quorum_read_follows_its_slot(void **state)
     assert_true(kv_bytes_equal(reply.value, kv_bytes_str("old")));
 }
 
+static void a_range_waits_while_slots_have_no_owner(void **state)
+{
+    struct rpc_request q = read_of(RPC_KV_RANGE, RPC_LINEARIZABLE);
+    uint32_t leader = run_to_release();
+    group_id source = 1;
+
+    (void)state;
+    reshard_run_until(net, reshard_has_handed_off, &source);
+    for (uint32_t node = 1; node <= NODES; node++) {
+        net_hang(net, node, true); /* ACQUIRE cannot commit. */
+    }
+    q.options.deadline_ms = 100;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    assert_int_equal(call(leader, &q), KV_ETIMEOUT);
+    for (uint32_t node = 1; node <= NODES; node++) {
+        net_hang(net, node, false);
+    }
+    assert_lists_all(leader, RPC_KV_RANGE, RPC_LINEARIZABLE);
+}
+
 static void an_unsettled_group_serves_no_local_or_quorum_read(void **state)
 {
     static const enum rpc_level levels[] = {RPC_SESSION, RPC_STALE, RPC_QUORUM};
@@ -352,6 +380,7 @@ int main(int argc, char **argv)
         TEST(gets_find_their_key_at_every_level),
         TEST(a_node_that_missed_a_handoff_serves_no_newer_session),
         TEST(a_quorum_read_follows_its_slot),
+        TEST(a_range_waits_while_slots_have_no_owner),
         TEST(an_unsettled_group_serves_no_local_or_quorum_read),
     };
 
