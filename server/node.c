@@ -131,7 +131,7 @@ static void on_batch_applied(struct node *n, struct group *g)
 
 static void on_history_reset(struct node *n, struct group *g)
 {
-    redis_on_gap(n);
+    redis_on_reset(n, g);
     watches_on_reset(n, g);
 }
 

@@ -55,7 +55,10 @@ void reshard_cancel(struct net *net)
     struct rpc_request q;
 
     rpc_request_init(&q, RPC_CLUSTER_CANCEL_GROUPS, 0);
-    assert_int_equal(net_call_once(net, first_running(net), &q, &answer), 0);
+    do { /* A step of the job may change the map first. */
+        (void)net_call_once(net, first_running(net), &q, &answer);
+    } while (answer.error == KV_EBUSY);
+    assert_int_equal(answer.error, 0);
 }
 
 static bool has_ended(struct net *net, void *ctx)
