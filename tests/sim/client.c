@@ -15,6 +15,7 @@
 
 enum {
     CLIENT_DEADLINE = 1, /* `arg` of EV_CLIENT_WAKE. */
+    CLIENT_EXTRA,
 };
 
 static void wake_at(struct sim *s, struct sim_client *c, uint64_t at_us)
@@ -39,7 +40,18 @@ static void wake_later(struct sim *s, struct sim_client *c)
         at_us = KV_MAX(c->wake_us, s->now_us + 1);
         c->wake_us = 0;
     }
-    wake_at(s, c, at_us);
+    if (!c->is_extra) {
+        wake_at(s, c, at_us);
+    }
+    c->is_extra = false;
+}
+
+void client_prompt(struct sim *s, uint32_t number, uint64_t at_us)
+{
+    heap_push(s, (struct sim_event){.at_us = at_us,
+                                    .kind = EV_CLIENT_WAKE,
+                                    .node = number,
+                                    .arg = CLIENT_EXTRA});
 }
 
 void client_init_all(struct sim *s)
@@ -195,7 +207,10 @@ static void client_begin(struct sim *s, struct sim_client *c)
     uint64_t at;
 
     if (c->conn == 0 && !world_is_up(s, node)) {
-        wake_at(s, c, s->now_us + think_us(s, c)); /* Refused; nothing was asked. */
+        if (!c->is_extra) { /* Refused; nothing was asked. */
+            wake_at(s, c, s->now_us + think_us(s, c));
+        }
+        c->is_extra = false;
         return;
     }
     c->asking = s->rescue != NULL ? &kind_rescue : c->kind;
@@ -329,10 +344,13 @@ void client_event(struct sim *s, struct sim_event *ev)
          * Not beside transactions over groups: those seeds are dear enough. */
         if (!c->busy && (ev->arg != CLIENT_DEADLINE || s->crossers == NULL) &&
             (!s->healed || s->now_us < s->end_us)) {
+            c->is_extra = ev->arg == CLIENT_EXTRA;
             client_begin(s, c);
         } else if (c->busy && s->now_us >= c->deadline_us) {
             client_drop_conn(s, c, true);
             client_silence(s, c);
+        } else if (ev->arg == 0) {
+            c->is_extra = false; /* Its usual wake-up is used up. */
         }
         break;
     case EV_CLIENT_DATA:

@@ -159,6 +159,9 @@ bool cross_is_beat(struct sim *s, struct sim_client *c)
 {
     uint64_t since_us = s->now_us % s->crossers->beat_us;
 
+    if (c->is_extra) {
+        return true;
+    }
     c->wake_us = s->now_us - since_us + s->crossers->beat_us + draw(c, CROSS_BEAT_US);
     return since_us < CROSS_BEAT_US;
 }

@@ -19,6 +19,7 @@ enum {
     GROUPS_CALM_MS = 5000,
     GROUPS_DOOM_CALLS = 30, /* Environment calls; about those of the next step. */
     GROUPS_OUTAGE_MS = 800, /* Mean of a pause or a clogged link. */
+    GROUPS_BURSTS_MAX = 150,
     GROUPS_HOURS_MS = 5 * 3600 * 1000,
 };
 
@@ -94,6 +95,7 @@ void groups_open(struct sim *s)
     s->groups.skew_ms = one_in(s, 3) ? 0 : one_in(s, 2) ? 10000 : GROUPS_HOURS_MS;
     s->groups.ambush_at = draw(s, MOVE_BEGIN, MOVE_ACQUIRE);
     s->groups.calm_until_us = one_in(s, 3) ? 0 : s->now_us + 1000 * GROUPS_CALM_MS;
+    s->groups.bursts = one_in(s, 4) ? 0 : GROUPS_BURSTS_MAX;
     if (one_in(s, 3)) {
         clocks_skew(s);
     }
@@ -239,6 +241,24 @@ void groups_event(struct sim *s)
 
 /* ---- faults around the steps of a move ---- */
 
+/* Half of the clients send a request within about the time of one step. */
+static void burst(struct sim *s)
+{
+    uint32_t step_us =
+        2 * (s->swarm.delay_us_min + s->swarm.delay_us_mean + s->swarm.disk_us_mean);
+
+    if (s->groups.bursts == 0 || s->healed || s->now_us < s->groups.burst_us) {
+        return;
+    }
+    s->groups.bursts--;
+    s->groups.burst_us = s->now_us + step_us;
+    for (uint32_t i = 0; i < s->swarm.clients; i++) {
+        if (one_in(s, 2)) {
+            client_prompt(s, i, s->now_us + draw(s, 1, step_us));
+        }
+    }
+}
+
 void groups_ambush(struct sim *s, uint32_t at)
 {
     const struct map_move *move = &s->shards->map.move;
@@ -246,6 +266,9 @@ void groups_ambush(struct sim *s, uint32_t at)
     uint32_t leader, dice;
     uint64_t until_us;
 
+    if (at <= MOVE_ACQUIRE) {
+        burst(s);
+    }
     if (s->swarm.f.groups_ms == 0 || s->healed || s->now_us < s->groups.ambush_us) {
         return;
     }

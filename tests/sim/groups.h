@@ -2,8 +2,8 @@
  *
  * The operator adds and removes groups, repeats requests and cancels jobs. A job needs
  * all nodes, so other faults rest for some seconds after many of these requests. The
- * steps of a move last milliseconds, so faults are also aimed at them. In two of three
- * seeds the groups' clocks are seconds or hours apart.
+ * steps of a move last milliseconds, so faults and bursts of requests are aimed at
+ * them. In two of three seeds the groups' clocks are seconds or hours apart.
  *
  * The fault draws from its own generator, so seeds without it are unaffected.
  *

@@ -376,7 +376,9 @@ struct sim_client {
     uint64_t opens_us;                /* When the node hears of it. */
     uint32_t msgid;
     bool busy;
-    bool *probe; /* Set when the write under way is done; NULL: it is no probe. */
+    bool
+        is_extra; /* The request is one of client_prompt(); its usual wake-up is due. */
+    bool *probe;  /* Set when the write under way is done; NULL: it is no probe. */
     /* The request under way (workload.c). */
     enum rpc_method method;
     int wants;       /* Error that it must get; 0: any outcome. */
@@ -432,6 +434,8 @@ struct sim_groups {
     uint64_t calm_until_us;       /* No fault of SIM_NEMESIS_MAP begins before then. */
     uint64_t ambush_us;           /* The earliest time of the next aimed fault, */
     uint32_t ambush_at;           /* and the step that it waits for. */
+    uint32_t bursts;              /* How many more steps get a burst of requests, */
+    uint64_t burst_us;            /* and when the latest burst ends. */
     uint32_t skew_ms;             /* Wall clocks are off by up to this much. */
     bool is_canceling;            /* The operator's next action is to cancel the job. */
     char ids[3 * SIM_GROUPS_MAX]; /* The arguments of the latest cluster.set_groups. */
@@ -546,6 +550,8 @@ uint64_t net_delay_us(struct sim *s);
 void client_init_all(struct sim *s);
 /* They had stopped asking, and begin again. */
 void client_wake_all(struct sim *s);
+/* An idle client sends a request at this time, in addition to its usual ones. */
+void client_prompt(struct sim *s, uint32_t number, uint64_t at_us);
 void client_event(struct sim *s, struct sim_event *ev);
 void client_from_node(struct sim *s, uint32_t node, uint64_t conn,
                       struct kv_bytes bytes);

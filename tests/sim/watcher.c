@@ -257,7 +257,10 @@ static bool watcher_choose(struct sim *s, struct sim_client *c, struct buf *b)
         return ask_unwatch(s, c, w, b);
     }
     if (w->open && dice < 20) {
-        c->deaf_until_us = s->now_us + 1000 * prng_below(&c->prng, WATCHER_DEAF_MS_MAX);
+        /* Where slots move, a watch must be active at many handoffs. */
+        uint32_t most_ms = WATCHER_DEAF_MS_MAX / (s->shards == NULL ? 1u : 8u);
+
+        c->deaf_until_us = s->now_us + 1000 * prng_below(&c->prng, most_ms);
         return false;
     }
     c->asking = &kind_plain; /* Some client has to change something. */
