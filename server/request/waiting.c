@@ -98,9 +98,15 @@ static void list_take(struct waiting *w, struct kv_bytes list)
 static void answer(void *state)
 {
     struct waiting *w = state;
-    const struct fanout *f = &w->fanout;
+    struct fanout *f = &w->fanout;
     struct buf list = w->list; /* Completing the request frees `w`. */
 
+    if (fanout_replan(f, &f->req->arena)) {
+        buf_reset(&w->list);
+        w->is_cut = false;
+        fanout_round(f);
+        return;
+    }
     if (w->is_cut) {
         rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
     }
