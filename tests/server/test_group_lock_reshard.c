@@ -52,7 +52,14 @@ static struct name name_in(struct fixture *f, const char *prefix, uint16_t befor
 
 static void job_start(struct fixture *f, const char *ids)
 {
-    reshard_start(f->net, ids);
+    struct rpc_request q = request_of(RPC_CLUSTER_SET_GROUPS, "");
+
+    q.value = kv_bytes_str(ids);
+    q.count = map_last_group(reshard_map(f->net));
+    for (uint32_t i = 0; call(f, &q) != 0; i++) {
+        assert_true(i < 100); /* Until meta knows the write quorums of all groups. */
+        net_run_ms(f->net, 100);
+    }
     net_run_ms(f->net, 10);
     assert_int_not_equal(f->net->nodes[1].node->map.job, MAP_JOB_NONE);
 }
@@ -292,7 +299,8 @@ static void a_former_holder_stays_refused_whatever_moves(void **state)
         cases[i].holder = hold_long(f, name, "bob");
         assert_int_equal(fenced_put(f, cases[i].key.text, name, cases[i].holder), 0);
     }
-    reshard_to(f->net, "1-5");
+    job_start(f, "1-5");
+    reshard_finish(f->net);
     for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
         enum access how = (enum access)(i % ACCESSES_COUNT);
         const char *key = cases[i].key.text, *lock = cases[i].lock.text;
