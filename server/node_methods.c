@@ -1,6 +1,7 @@
 /* server/node_methods.c - what a node answers by itself: hello, status, map,
  * sessions. */
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "rpc/msg.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/cluster/hash_check.h"
@@ -8,6 +9,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/reshard_status.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/peer/peers.h"
 #include "server/auth/auth.h"
@@ -121,6 +123,7 @@ static void request_status(struct node *n, struct request *req)
         reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
     }
+    cluster.min_client = n->map.level >= LEVEL_RESHARD ? LEVEL_RESHARD : 0;
     for (i = 0; i < n->map.groups_count; i++) {
         node_group_status(n, n->map.groups[i].id, &groups[count++]);
     }
@@ -143,7 +146,8 @@ static void request_moves(struct node *n, struct request *req)
     struct rpc_at at = node_at(n);
     struct rpc_move *moves =
         arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof *moves);
-    bool ok = moves != NULL;
+    struct reshard_status reshard;
+    bool ok = moves != NULL && reshard_status_get(n, &reshard) == 0;
     uint32_t count = 0;
     group_id group = 0;
     struct move move;
@@ -158,7 +162,7 @@ static void request_moves(struct node *n, struct request *req)
         return;
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
-    rpc_reply_moves(&b, 0, &at, moves, count, NULL);
+    rpc_reply_moves(&b, 0, &at, moves, count, reshard.has_job ? &reshard.job : NULL);
     reply_encoded(req, &b);
     buf_close(&b);
 }

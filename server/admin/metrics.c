@@ -256,7 +256,7 @@ static void write_cluster(struct node *n, struct buf *b)
     }
     family(b, "moves", "gauge", "Groups with a replica move in progress, by state.");
     for (uint32_t i = 0; i < MOVE_STATES_COUNT; i++) {
-        line(b, "kvd_moves{state=\"%s\"} %u", moves_state_word((enum move_state)i),
+        line(b, "kvd_moves{state=\"%s\"} %u", moves_state_word((enum moves_state)i),
              states[i]);
     }
     counter(b, "move_bytes_total", moves_bytes_copied(n),

@@ -221,8 +221,7 @@ uint64_t moves_bytes_copied(const struct node *n)
 
 /* ---- at any node ---- */
 
-/* Describes a known problem of a desired voter's node, or returns NULL. */
-static const char *trouble_of(const struct node *n, uint32_t node)
+const char *moves_node_trouble(const struct node *n, uint32_t node)
 {
     const struct map_node *m = map_node_find(&n->map, node);
 
@@ -245,7 +244,7 @@ static bool cause_of(const struct node *n, const struct desired_config *desired,
     count += nodes_without(&n->map, desired->voters, desired->voters_count, NULL, 0,
                            &nodes[count]);
     for (uint32_t i = 0; i < count; i++) {
-        const char *trouble = trouble_of(n, nodes[i]);
+        const char *trouble = moves_node_trouble(n, nodes[i]);
 
         if (trouble != NULL) {
             (void)snprintf(out->why, sizeof out->why, "node %u %s", nodes[i], trouble);
@@ -255,7 +254,7 @@ static bool cause_of(const struct node *n, const struct desired_config *desired,
     return false;
 }
 
-static enum move_state state_of(const struct node *n, const struct peer_status_group *g,
+static enum moves_state state_of(const struct node *n, const struct peer_status_group *g,
                                 bool is_led, const struct desired_config *desired,
                                 struct move *out)
 {
@@ -324,7 +323,7 @@ uint32_t moves_replicas_missing(const struct node *n)
     return missing;
 }
 
-const char *moves_state_word(enum move_state state)
+const char *moves_state_word(enum moves_state state)
 {
     static const char *const words[MOVE_STATES_COUNT] = {
 #define MOVE_STATE_WORD(name, word) [name] = (word),

@@ -31,7 +31,7 @@ enum {
     X(MOVE_VOTING, "voting")   \
     X(MOVE_STUCK, "stuck")
 
-enum move_state {
+enum moves_state {
 #define MOVE_STATE_ENUM(name, word) name,
     MOVE_STATE_MAP(MOVE_STATE_ENUM)
 #undef MOVE_STATE_ENUM
@@ -39,7 +39,7 @@ enum move_state {
 };
 
 struct move {
-    enum move_state state;
+    enum moves_state state;
     struct rpc_move told; /* `why` points into this struct. */
     char why[MOVES_WHY_BYTES];
 };
@@ -69,6 +69,9 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out);
 /* Counts the desired replicas of data groups that are not yet voters on their assigned
  * nodes. */
 uint32_t moves_replicas_missing(const struct node *n);
-const char *moves_state_word(enum move_state state);
+/* Describes a known problem of a node and its remedy, to follow "node N ". Returns NULL
+ * if there is none. */
+const char *moves_node_trouble(const struct node *n, uint32_t node);
+const char *moves_state_word(enum moves_state state);
 
 #endif

@@ -56,6 +56,8 @@ uint32_t reconcile_moving(const struct node *n);
 /* Schedule a check: of all groups after a new map, or of a group that this node has
  * begun to lead. */
 void reconcile_map_changed(struct node *n);
+/* Returns the time since this node adopted its map, or loaded it at startup. */
+uint64_t reconcile_map_age_ms(const struct node *n);
 void reconcile_leading(struct node *n, group_id group);
 void reconcile_tick(struct node *n);
 /* Returns true if the group's leader has confirmed that it matches this node's map. */

@@ -117,7 +117,7 @@ RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
 RETURNS(uint64_t, moves_bytes_copied(const struct node *n), 204)
 RETURNS(uint32_t, moves_replicas_missing(const struct node *n), 205)
 #define PARTS_WORD(name, word) state == (name) ? (word) :
-RETURNS(const char *, moves_state_word(enum move_state state),
+RETURNS(const char *, moves_state_word(enum moves_state state),
         MOVE_STATE_MAP(PARTS_WORD) "")
 RETURNS(const struct diag_report *,
         diag_collect_newest(struct node *n, enum diag_collect_consumer who,
