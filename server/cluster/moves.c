@@ -254,9 +254,9 @@ static bool cause_of(const struct node *n, const struct desired_config *desired,
     return false;
 }
 
-static enum moves_state state_of(const struct node *n, const struct peer_status_group *g,
-                                bool is_led, const struct desired_config *desired,
-                                struct move *out)
+static enum moves_state state_of(const struct node *n,
+                                 const struct peer_status_group *g, bool is_led,
+                                 const struct desired_config *desired, struct move *out)
 {
     if (!is_led) {
         out->told.still_ms = (uint32_t)KV_MIN(status_broadcast_age_ms(n, g->group),

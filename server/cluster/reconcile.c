@@ -145,7 +145,7 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
 struct reconcile {
     uint64_t pending[NODE_GROUP_WORDS]; /* Groups that may differ from the map. */
     uint64_t poll_ms;                   /* Time of the next poll. */
-    uint64_t changed_ms; /* When this node adopted its map. */
+    uint64_t changed_ms;                /* When this node adopted its map. */
     /* The commit index at the last poll in `term`; a replica that has reached it has
      * caught up. 0 if the leader did not know its commit index yet. */
     raft_index commit[KV_GROUPS_MAX];

@@ -75,7 +75,8 @@ static void cause_of_wait(const struct node *n, enum peer_move_wait wait,
         if (culprit == 0) {
             CAUSE_SET(c, "a voter's disk was lost; wait until its replica is rebuilt");
         } else {
-            cause_node(n, culprit, "has a replica that lags; check its disk and log", c);
+            cause_node(n, culprit, "has a replica that lags; check its disk and log",
+                       c);
         }
         break;
     case PEER_MOVE_WAIT_GROUP:
@@ -95,7 +96,8 @@ static void cause_of_wait(const struct node *n, enum peer_move_wait wait,
                   culprit);
         break;
     case PEER_MOVE_WAIT_PURGE:
-        c->limit_ms = MOVES_SLOW_MS; /* A large purge takes time, and is not reported. */
+        c->limit_ms =
+            MOVES_SLOW_MS; /* A large purge takes time, and is not reported. */
         CAUSE_SET(c, "group %u is still deleting an earlier copy; check its disks",
                   culprit);
         break;

@@ -128,7 +128,8 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
         a.error = net_call(net, c, q, &d, &r);
         if (a.error == 0) {
             KV_ASSERT(r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS ||
-                      q->method == RPC_CLUSTER_ADD);
+                      q->method == RPC_CLUSTER_ADD ||
+                      q->method == RPC_CLUSTER_SET_GROUPS);
             answer_fill(&a, &r);
         }
         rpc_decoder_close(&d);
@@ -218,6 +219,9 @@ int net_error_of(enum rpc_method method)
     if (net_is_for_nodes(method) || method == RPC_CLUSTER_CLOSE ||
         method == RPC_CLUSTER_OPEN) {
         return KV_EBADREQUEST; /* The last two for their id, 0. */
+    }
+    if (method == RPC_CLUSTER_SET_GROUPS) {
+        return KV_EBADREQUEST; /* The highest group id is not 0. */
     }
     return rpc_method_lock(method) == RPC_LOCK_KEEPALIVE
                ? KV_EFENCED /* Nobody holds it. */
