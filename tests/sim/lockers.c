@@ -20,6 +20,7 @@
 #include "tests/sim/shards.h"
 
 enum {
+    LOCKER_PROBE_KEYS = 12,
     LOCKER_TTL_MS_MAX = 4000,
     LOCKER_TYPO_MAX = 6,   /* Above the true token: its group may well be that far. */
     LOCKER_ROUNDS_MAX = 8, /* That one asks as the same owner. */
@@ -36,6 +37,7 @@ enum locker_wish {
     LOCKER_INFO,
     LOCKER_READ,
     LOCKER_WRITE,
+    LOCKER_PROBE, /* A fenced read of a key that nobody writes. */
 };
 
 enum locker_stage {
@@ -133,10 +135,10 @@ static void choose_wish(struct sim *s, struct sim_client *c, struct locker *l)
     l->is_typo = false;
     switch (l->stage) {
     case LOCKER_FREE:
-        if (l->old_token != 0 && dice < (s->shards == NULL ? 12 : 30)) {
+        if (l->old_token != 0 && dice < 12) {
             l->is_old = true;
             l->wish = dice < 3 ? LOCKER_KEEPALIVE
-                      : dice < 5 || (l->old_lock == HOLDERS_SEM && s->shards == NULL)
+                      : dice < 5 || l->old_lock == HOLDERS_SEM
                           ? LOCKER_RELEASE
                       : dice < 9 ? LOCKER_READ
                                  : LOCKER_WRITE;
@@ -279,10 +281,40 @@ static void ask_list(struct sim *s, struct sim_client *c, struct locker *l,
     ask_send(s, c, &q, b);
 }
 
+/* Leaves marks in many groups, and presents old tokens for keys that have moved. */
+static void ask_probe(struct sim *s, struct sim_client *c, struct locker *l, struct buf *b)
+{
+    char lock_name[HOLDERS_NAME_BYTES], key[CHAIN_NAME_BYTES];
+    struct rpc_request q;
+    uint32_t lock;
+
+    l->wish = LOCKER_PROBE;
+    l->is_made_up = l->is_typo = false;
+    l->is_old = l->token == 0 || (l->old_token != 0 && ask_chance(c, 3));
+    lock = l->is_old ? l->old_lock : l->lock;
+    snprintf(key, sizeof key, "over-%" PRIu64, prng_below(&c->prng, LOCKER_PROBE_KEYS));
+    l->slot = slot_of(kv_bytes_str(key));
+    l->shown_in_slot = holders_shown_in(s, lock, l->slot);
+    holders_shown(s, lock, l->shown);
+    l->sent_us = s->now_us;
+    ask_begin(s, c, &q, RPC_KV_GET, LINEAR_ADD);
+    c->op.key = ASK_OTHER_KEYS + lock;
+    q.key = kv_bytes_str(key);
+    q.options.fence_lock = holders_name(lock, lock_name);
+    c->op.value = q.options.fence_token = l->is_old ? l->old_token : l->token;
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_fence);
+    ask_send(s, c, &q, b);
+}
+
 static bool locker_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct locker *l = c->own;
 
+    if (s->shards != NULL && (l->token != 0 || l->old_token != 0) &&
+        s->now_us >= l->asleep_until_us && !l->at_edge && ask_chance(c, 3)) {
+        ask_probe(s, c, l, b);
+        return true;
+    }
     if (s->now_us >= l->asleep_until_us) {
         choose_wish(s, c, l);
     }
@@ -377,7 +409,7 @@ static void let_in(struct sim *s, struct locker *l, const struct rpc_reply *r)
                    " had access to group %u, and had ended before the key moved there",
                    lock, token, r->at.group);
     }
-    if (!l->at.is_far && holders_had_ended(s, lock, token, l->sent_us)) {
+    if (l->wish != LOCKER_PROBE && !l->at.is_far && holders_had_ended(s, lock, token, l->sent_us)) {
         judge_fail(&s->judge, JUDGE_LOCK,
                    "lock %u: token %" PRIu64 " had access after its end", lock, token);
     }
@@ -449,6 +481,9 @@ static void success(struct sim *s, struct locker *l, const struct rpc_reply *r)
     case LOCKER_READ:
     case LOCKER_WRITE:
         list_answered(s, l, r);
+        break;
+    case LOCKER_PROBE:
+        let_in(s, l, r);
         break;
     }
 }

@@ -37,7 +37,7 @@ void scanner_ask(struct sim *s, struct sim_client *c, struct scanner *k, struct 
         words[0] = kv_bytes_str("SCAN");
         words[1] = kv_bytes_str(k->cursor);
         words[2] = kv_bytes_str("COUNT");
-        words[3] = resp_print_int((int64_t)prng_between(&c->prng, 2, 40), count);
+        words[3] = resp_print_int((int64_t)prng_between(&c->prng, 1, 8), count);
         used = 4;
     }
     resp_command(b, (struct resp_args){words, used});

@@ -26,6 +26,7 @@
 
 enum {
     WATCHER_DEAF_MS_MAX = 8000,
+    WATCHER_AWAY_MS_MAX = 1500,
     WATCHER_QUEUED_BYTES = 1536 * 1024, /* More than a connection that is told. */
 };
 
@@ -535,6 +536,9 @@ static void watcher_ended(struct sim *s, struct sim_client *c,
 
     w->open = false;
     w->moves_on = ask_chance(c, w->in_parts ? 8 : 2);
+    if (s->shards != NULL && ask_chance(c, 3)) { /* It resumes some handoffs later. */
+        c->deaf_until_us = s->now_us + 1000 * prng_below(&c->prng, WATCHER_AWAY_MS_MAX);
+    }
     s->counts.watch_overflow += error == KV_EOVERFLOW;
     s->counts.watch_replaced += error == KV_ECOMPACTED;
     s->counts.watch_cut_off += error == KV_ENOLEADER;
