@@ -137,11 +137,10 @@ static void choose_wish(struct sim *s, struct sim_client *c, struct locker *l)
     case LOCKER_FREE:
         if (l->old_token != 0 && dice < 12) {
             l->is_old = true;
-            l->wish = dice < 3 ? LOCKER_KEEPALIVE
-                      : dice < 5 || l->old_lock == HOLDERS_SEM
-                          ? LOCKER_RELEASE
-                      : dice < 9 ? LOCKER_READ
-                                 : LOCKER_WRITE;
+            l->wish = dice < 3                                 ? LOCKER_KEEPALIVE
+                      : dice < 5 || l->old_lock == HOLDERS_SEM ? LOCKER_RELEASE
+                      : dice < 9                               ? LOCKER_READ
+                                                               : LOCKER_WRITE;
             return;
         }
         round_begin(s, c, l);
@@ -282,7 +281,8 @@ static void ask_list(struct sim *s, struct sim_client *c, struct locker *l,
 }
 
 /* Leaves marks in many groups, and presents old tokens for keys that have moved. */
-static void ask_probe(struct sim *s, struct sim_client *c, struct locker *l, struct buf *b)
+static void ask_probe(struct sim *s, struct sim_client *c, struct locker *l,
+                      struct buf *b)
 {
     char lock_name[HOLDERS_NAME_BYTES], key[CHAIN_NAME_BYTES];
     struct rpc_request q;
@@ -409,7 +409,8 @@ static void let_in(struct sim *s, struct locker *l, const struct rpc_reply *r)
                    " had access to group %u, and had ended before the key moved there",
                    lock, token, r->at.group);
     }
-    if (l->wish != LOCKER_PROBE && !l->at.is_far && holders_had_ended(s, lock, token, l->sent_us)) {
+    if (l->wish != LOCKER_PROBE && !l->at.is_far &&
+        holders_had_ended(s, lock, token, l->sent_us)) {
         judge_fail(&s->judge, JUDGE_LOCK,
                    "lock %u: token %" PRIu64 " had access after its end", lock, token);
     }

@@ -1,7 +1,7 @@
 /* tests/sim/peace.c - a core of nodes, what it must be able to do, whether it did. */
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
-#include "server/group/group.h"
+#include "server/group/group_internal.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 
@@ -296,6 +296,12 @@ static bool waits_for_writes(const struct sim *s, const struct group *g)
            (s->swarm.f.limit_append == 1 || s->swarm.f.limit_append_bytes != 0);
 }
 
+/* A step of a move waits for all voters. shards_are_settled() judges the job. */
+static uint32_t requests_count(const struct sim *s, const struct group *g)
+{
+    return group_requests_count(g) - (shards_have_job(s) ? g->move.steps.count : 0);
+}
+
 static bool replicas_agree(const struct sim *s, struct peace *p, uint32_t group)
 {
     const struct state_meta *first = NULL;
@@ -311,11 +317,10 @@ static bool replicas_agree(const struct sim *s, struct peace *p, uint32_t group)
         }
         leader = group_leader_node(g);
         /* One that is to leave leads on until others have taken its place. */
-        if (!world_is_up(s, leader) || p->is_out[leader] ||
-            group_requests_count(g) > 0) {
+        if (!world_is_up(s, leader) || p->is_out[leader] || requests_count(s, g) > 0) {
             snprintf(p->why, sizeof p->why,
                      "group %u on node %u: leader %u, %u requests wait", group, i,
-                     leader, group_requests_count(g));
+                     leader, requests_count(s, g));
             return false;
         }
         meta = group_state_meta(g);
