@@ -65,6 +65,15 @@ groups:
       summary: "node {{ $labels.node }} is unreachable from all other nodes"
       action: "start the node; if its disk is lost: kvctl node replace {{ $labels.node }}"
 
+  # A partitioned node sees no progress, so the alert fires only if all nodes agree.
+  - alert: KvdReshardingStuck
+    expr: min by (cluster) (kvd_reshard_stuck * on (job, instance) group_left (cluster) kvd_node_info) == 1
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "the resharding job of cluster {{ $labels.cluster }} makes no progress"
+      action: "kvctl moves"
+
   # Does not fire while more than 30% is free, so that a bulk import is not extrapolated.
   - alert: KvdDiskFillsUp
     expr: |

@@ -201,6 +201,25 @@ tests:
         summary: "group 2 has frequent leader elections"
         action: "kvctl check; look for packet loss and stalled nodes"
 
+- name: a resharding job is stuck; in another cluster only a partitioned node reports that
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x30'}
+  - {series: 'kvd_node_info{cluster="d",node="1",instance="m1"}', values: '1x30'}
+  - {series: 'kvd_node_info{cluster="d",node="2",instance="m2"}', values: '1x30'}
+  - {series: 'kvd_reshard_stuck{instance="n1"}', values: '1x30'}
+  - {series: 'kvd_reshard_stuck{instance="m1"}', values: '1x30'}
+  - {series: 'kvd_reshard_stuck{instance="m2"}', values: '0x30'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: KvdReshardingStuck, exp_alerts: []}
+  - eval_time: 20m
+    alertname: KvdReshardingStuck
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c}
+      exp_annotations:
+        summary: "the resharding job of cluster c makes no progress"
+        action: "kvctl moves"
+
 - name: backups have stopped; in another cluster only one node has missed the latest backup
   interval: 1m
   input_series:

@@ -201,6 +201,24 @@ SHAPE(move_shape, diag_move, false,
       PLAIN(diag_move, from, IDS),
       PLAIN(diag_move, to, IDS));
 
+SHAPE(target_shape, diag_target, true,
+      PLAIN(diag_target, group, NUMBER),
+      PLAIN(diag_target, slots, NUMBER),
+      PLAIN(diag_target, state, NUMBER));
+
+SHAPE(job_shape, diag_job, false,
+      PLAIN(diag_job, state, TEXT),
+      PLAIN(diag_job, why, TEXT),
+      PLAIN(diag_job, moves_left, NUMBER),
+      PLAIN(diag_job, slots_left, NUMBER),
+      PLAIN(diag_job, bytes_left, NUMBER),
+      PLAIN(diag_job, from, NUMBER),
+      PLAIN(diag_job, to, NUMBER),
+      PLAIN(diag_job, bytes, NUMBER),
+      PLAIN(diag_job, copied, NUMBER),
+      PLAIN(diag_job, age_ms, NUMBER),
+      PLAIN(diag_job, is_canceled, FLAG));
+
 SHAPE(note_shape, diag_note, false,
       PLAIN(diag_note, name, TEXT),
       PLAIN(diag_note, at_ms, NUMBER));
@@ -217,7 +235,9 @@ SHAPE(report_shape, diag_report, false,
       LIST(diag_report, nodes, node_shape, KV_NODES_MAX),
       LIST(diag_report, groups, group_shape, KV_GROUPS_MAX),
       LIST(diag_report, moves, move_shape, KV_GROUPS_MAX),
-      LIST(diag_report, notes, note_shape, DIAG_NOTES_MAX));
+      LIST(diag_report, notes, note_shape, DIAG_NOTES_MAX),
+      LIST(diag_report, jobs, job_shape, 1),
+      LIST(diag_report, targets, target_shape, KV_GROUPS_MAX));
 /* clang-format on */
 
 /* ---- writing ---- */

@@ -192,6 +192,21 @@ struct diag_move {
     struct diag_ids from, to;
 };
 
+/* What a resharding job does to a group. */
+struct diag_target {
+    uint64_t group;
+    uint64_t slots; /* Its share after the job. */
+    uint64_t state; /* enum map_group_state */
+};
+
+/* A resharding job. The fields are those of struct rpc_job. */
+struct diag_job {
+    const char *state, *why;
+    uint64_t moves_left, slots_left, bytes_left;
+    uint64_t from, to, bytes, copied, age_ms;
+    bool is_canceled;
+};
+
 struct diag_note {
     const char *name; /* "backup", "drill", "restore" */
     uint64_t at_ms;
@@ -212,6 +227,10 @@ struct diag_report {
     uint32_t moves_count;
     const struct diag_note *notes;
     uint32_t notes_count;
+    const struct diag_job *jobs; /* At most one. */
+    uint32_t jobs_count;
+    const struct diag_target *targets; /* Sorted by group; empty without a job. */
+    uint32_t targets_count;
 };
 
 /* Appends the report. The caller checks b->error. */
@@ -227,7 +246,14 @@ KV_MUST_CHECK int diag_decode(struct kv_bytes bytes, struct arena *arena,
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id);
 const struct diag_replica *diag_replica_find(const struct diag *f, uint64_t group);
 const struct diag_peer *diag_peer_find(const struct diag *f, uint64_t id);
+const struct diag_target *diag_target_find(const struct diag_report *r, uint64_t group);
 bool diag_ids_have(struct diag_ids ids, uint64_t id);
+
+bool diag_job_is_stuck(const struct diag_report *r);
+/* Returns true if a job that is not stuck is adding or removing the group, and the
+ * group owns no slots. Its replicas are being created or deleted, so it is normal that
+ * some are missing or know no leader. */
+bool diag_group_is_transient(const struct diag_report *r, const struct diag_group *g);
 
 /* Returns the time recorded under `name`, or 0 if there is none. */
 uint64_t diag_note_at_ms(const struct diag_report *r, const char *name);

@@ -1,6 +1,8 @@
 /* rpc/admin/diagnostics_find.c - lookups and quantiles over a diagnostics report. */
 #include "rpc/admin/diagnostics.h"
 
+#include "rpc/map.h"
+
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
@@ -38,6 +40,29 @@ const struct diag_peer *diag_peer_find(const struct diag *f, uint64_t id)
         }
     }
     return NULL;
+}
+
+const struct diag_target *diag_target_find(const struct diag_report *r, uint64_t group)
+{
+    for (uint32_t i = 0; i < r->targets_count; i++) {
+        if (r->targets[i].group == group) {
+            return &r->targets[i];
+        }
+    }
+    return NULL;
+}
+
+bool diag_job_is_stuck(const struct diag_report *r)
+{
+    return r->jobs_count > 0 && r->jobs->state != NULL &&
+           strcmp(r->jobs->state, "stuck") == 0;
+}
+
+bool diag_group_is_transient(const struct diag_report *r, const struct diag_group *g)
+{
+    const struct diag_target *t = g->slots == 0 ? diag_target_find(r, g->id) : NULL;
+
+    return t != NULL && t->state != MAP_GROUP_ACTIVE && !diag_job_is_stuck(r);
 }
 
 bool diag_ids_have(struct diag_ids ids, uint64_t id)

@@ -293,6 +293,9 @@ struct fault_tolerance fault_tolerance_find(const struct diag_report *r,
         const struct diag_replica *view = fault_tolerance_view(r, g->id);
         struct voter_set s;
 
+        if (diag_group_is_transient(r, g)) {
+            continue;
+        }
         view = view != NULL ? view : &unseen;
         if (is_too_old(r, view)) {
             return (struct fault_tolerance){0};

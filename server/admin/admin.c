@@ -12,6 +12,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/reshard_status.h"
 #include "server/admin/expiry.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/metrics.h"
@@ -62,8 +63,7 @@ static uint32_t groups_leaderless(const struct node *n, uint32_t *out_first)
     uint32_t count = 0, i;
 
     for (i = 0; i < n->groups_cap; i++) {
-        if (n->groups[i] != NULL && group_leader_node(n->groups[i]) == 0 &&
-            !node_group_is_unwanted(n, i)) {
+        if (readiness_lacks_leader(n, i)) {
             *out_first = count == 0 ? i : *out_first;
             count++;
         }
@@ -153,6 +153,7 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     bool verbose = query != NULL && strstr(query, "verbose") != NULL;
     bool tells = verbose || (!ready && (query == NULL || strcmp(query, "brief") != 0));
     group_id group = 0;
+    struct reshard_status reshard;
     struct move move;
     uint32_t i;
 
@@ -178,6 +179,9 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
             print_text(out, "[-]move of group %u is stuck: %s\n", move.told.group,
                        move.why);
         }
+    }
+    if (verbose && reshard_status_get(n, &reshard) == 0 && reshard.is_stuck) {
+        print_text(out, "[-]resharding is stuck: %s\n", reshard.why);
     }
     print_text(out, "%s\n",
                ready ? (verbose ? "readyz check passed" : "ok")

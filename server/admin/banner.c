@@ -21,7 +21,7 @@ void banner_state_get(const struct node *n, struct banner_state *out)
         }
         s.hosted += id != NODE_META_GROUP;
         s.led += id != NODE_META_GROUP && group_is_leader(g);
-        s.leaderless += group_leader_node(g) == 0 && !node_group_is_unwanted(n, id);
+        s.leaderless += readiness_lacks_leader(n, id);
     }
     s.nodes = n->map_known ? n->map.nodes_count : 0;
     s.behind = readiness_behind(n);

@@ -8,6 +8,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/reshard_status.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
@@ -354,6 +355,42 @@ static void moves_fill(struct builder *m, struct diag_report *r)
     r->moves = moves;
 }
 
+static void job_fill(struct builder *m, struct diag_report *r)
+{
+    const struct map *map = &m->node->map;
+    struct reshard_status status;
+    struct diag_target *targets;
+    struct diag_job *job;
+
+    m->has_failed |= reshard_status_get(m->node, &status) != 0;
+    if (!status.has_job) {
+        return;
+    }
+    r->jobs = job = builder_alloc(m, 1, sizeof *job);
+    r->targets = targets = builder_alloc(m, map->groups_count, sizeof *targets);
+    if (job == NULL || targets == NULL) {
+        return;
+    }
+    *job = (struct diag_job){.state = text_of(m, status.job.state),
+                             .why = text_of(m, status.job.why),
+                             .moves_left = status.job.moves_left,
+                             .slots_left = status.job.slots_left,
+                             .bytes_left = status.job.bytes_left,
+                             .from = status.job.from,
+                             .to = status.job.to,
+                             .bytes = status.job.bytes,
+                             .copied = status.job.copied,
+                             .age_ms = status.job.age_ms,
+                             .is_canceled = status.job.canceled != 0};
+    r->jobs_count = 1;
+    for (uint32_t i = 0; i < map->groups_count; i++) {
+        const struct map_group *g = &map->groups[i];
+
+        targets[r->targets_count++] =
+            (struct diag_target){g->id, status.target_slots[g->id], g->state};
+    }
+}
+
 /* Returns the earliest creation time of the local groups, or 0 if it is unknown. */
 static uint64_t created_at_ms(const struct node *n)
 {
@@ -410,6 +447,7 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
     if (with_map) {
         groups_fill(&m, out);
         moves_fill(&m, out);
+        job_fill(&m, out);
         notes_fill(&m, out);
     }
     return m.has_failed ? KV_ENOMEM : 0;

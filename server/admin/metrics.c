@@ -20,6 +20,7 @@
 #include "server/request/conn.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/reshard_status.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"
@@ -218,7 +219,7 @@ static void write_groups(struct node *n, struct buf *b)
         return;
     }
     for (i = 0; i < n->groups_cap; i++) {
-        if (n->groups[i] != NULL) {
+        if (n->groups[i] != NULL && !map_group_is_retired(&n->map, i)) {
             struct group_sample *f = &samples[count++];
 
             f->g = n->groups[i];
@@ -259,13 +260,31 @@ static void write_cluster(struct node *n, struct buf *b)
         line(b, "kvd_moves{state=\"%s\"} %u", moves_state_word((enum moves_state)i),
              states[i]);
     }
-    counter(b, "move_bytes_total", moves_bytes_copied(n),
-            "Bytes that this node's leaders copied to new replicas.");
+    counter(b, "move_bytes_total", moves_bytes_copied(n) + n->move_stats.bytes,
+            "Bytes that this node's leaders copied to new replicas or to other groups.");
     gauge(b, "replicas_missing", moves_replicas_missing(n),
           "Replicas in the cluster map that are not voters yet.");
     gauge(b, "level", n->map.level, "Feature level of the cluster.");
     gauge(b, "groups_differing", hash_check_disputed(n),
           "Groups whose replicas hold different data.");
+}
+
+static void write_reshard(const struct node *n, struct buf *b)
+{
+    struct reshard_status reshard;
+
+    if (reshard_status_get(n, &reshard) != 0) {
+        b->error = KV_ENOMEM;
+    }
+    gauge(b, "slots_to_move", reshard.job.slots_left,
+          "Slots that the resharding job has yet to move.");
+    gauge(b, "reshard_stuck", reshard.is_stuck, "1 if the resharding job is stuck.");
+    counter(b, "move_attempts_total", n->move_stats.attempts,
+            "Attempts of this node's leaders to move slots to another group.");
+    family(b, "move_pause_seconds", "summary",
+           "Time for which this node's leaders paused writes to hand off slots.");
+    line(b, "kvd_move_pause_seconds_sum %.6f", seconds(n->move_stats.pause_us));
+    line(b, "kvd_move_pause_seconds_count %" PRIu64, n->move_stats.pauses);
 }
 
 static void write_disk(struct node *n, struct buf *b)
@@ -623,6 +642,7 @@ void metrics_write(struct node *n, struct buf *b)
     write_latency(n->request_stats, b);
     write_groups(n, b);
     write_cluster(n, b);
+    write_reshard(n, b);
     write_disk(n, b);
     write_network(n, b);
     write_tls(n, b);

@@ -145,6 +145,41 @@ static json_t *move_json(const struct diag_move *m)
     return o;
 }
 
+/* ---- resharding ---- */
+
+static json_t *target_json(const struct diag_target *t)
+{
+    const char *state = t->state == MAP_GROUP_JOINING   ? "joining"
+                        : t->state == MAP_GROUP_LEAVING ? "leaving"
+                                                        : "active";
+
+    return json_pack("{so so ss}", "group", tojson_uint(t->group), "slots",
+                     tojson_uint(t->slots), "state", state);
+}
+
+static json_t *job_json(const struct diag_report *r)
+{
+    const struct diag_job *job = r->jobs;
+    json_t *o = json_object(), *targets = json_array();
+
+    for (uint32_t i = 0; i < r->targets_count; i++) {
+        tojson_append(&targets, target_json(&r->targets[i]));
+    }
+    tojson_set(&o, "state", tojson_text(job->state));
+    tojson_set(&o, "why", tojson_text(job->why));
+    tojson_set(&o, "canceled", json_boolean(job->is_canceled));
+    tojson_set(&o, "moves_left", tojson_uint(job->moves_left));
+    tojson_set(&o, "slots_left", tojson_uint(job->slots_left));
+    tojson_set(&o, "bytes_left", tojson_uint(job->bytes_left));
+    tojson_set(&o, "from", tojson_uint(job->from));
+    tojson_set(&o, "to", tojson_uint(job->to));
+    tojson_set(&o, "bytes", tojson_uint(job->bytes));
+    tojson_set(&o, "copied", tojson_uint(job->copied));
+    tojson_set(&o, "age_ms", tojson_uint(job->age_ms));
+    tojson_set(&o, "targets", targets);
+    return o;
+}
+
 /* ---- the document ---- */
 
 static json_t *fault_tolerance_json(const struct health *a)
@@ -215,6 +250,9 @@ void overview_write(const struct diag_report *r, const struct health *health,
     tojson_set(&o, "nodes", nodes);
     tojson_set(&o, "groups", groups);
     tojson_set(&o, "moves", moves);
+    if (r->jobs_count > 0) {
+        tojson_set(&o, "job", job_json(r));
+    }
     tojson_set(&o, "notes", notes);
     tojson_write(o, b);
 }

@@ -15,6 +15,18 @@ uint32_t readiness_behind(const struct node *n)
     return count;
 }
 
+bool readiness_lacks_leader(const struct node *n, group_id id)
+{
+    const struct map_group *g;
+
+    if (n->groups[id] == NULL || group_leader_node(n->groups[id]) != 0 ||
+        node_group_is_unwanted(n, id)) {
+        return false;
+    }
+    g = map_group_find(&n->map, (uint16_t)id);
+    return g == NULL || g->state != MAP_GROUP_JOINING || g->version != 0;
+}
+
 bool readiness_tick(struct node *n)
 {
     if (n->has_caught_up || !n->map_known || readiness_behind(n) > 0) {

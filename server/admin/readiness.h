@@ -15,6 +15,10 @@
 /* Returns the number of replicas that still have to catch up. */
 uint32_t readiness_behind(const struct node *n);
 
+/* Returns true if this node needs its replica of the group, and that replica knows no
+ * leader. A group that resharding has just added is not needed until it owns slots. */
+bool readiness_lacks_leader(const struct node *n, group_id id);
+
 /* Records that the node has caught up. Returns true in the one call that does so. */
 bool readiness_tick(struct node *n);
 

@@ -16,6 +16,7 @@
 enum {
     REFUSED_KEY_BYTES = 128, /* A denied key is truncated to this length. */
     WHAT_BYTES = 128,
+    GROUP_IDS_BYTES = 100, /* A longer set of group ids is truncated. */
 };
 
 /* A line that will be logged when the request completes. */
@@ -207,6 +208,13 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
         (void)snprintf(out, WHAT_BYTES, "group %u%s", q->group, dry);
     } else if (q->method == RPC_CLUSTER_SET_REPLICAS) {
         (void)snprintf(out, WHAT_BYTES, "replicas %u w %u%s", q->count, q->w, dry);
+    } else if (q->method == RPC_CLUSTER_SET_GROUPS) {
+        (void)snprintf(out, WHAT_BYTES, "groups %.*s%s%s",
+                       (int)KV_MIN(more.len, (size_t)GROUP_IDS_BYTES),
+                       more.len > 0 ? (const char *)more.data : "",
+                       more.len > GROUP_IDS_BYTES ? "..." : "", dry);
+    } else if (q->method == RPC_CLUSTER_CANCEL_GROUPS) {
+        (void)snprintf(out, WHAT_BYTES, "resharding job%s", dry);
     } else if (q->method == RPC_CLUSTER_NOTE) {
         (void)snprintf(out, WHAT_BYTES, "%.*s %llu%s",
                        (int)KV_MIN(q->value.len, (size_t)16),

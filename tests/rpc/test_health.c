@@ -461,6 +461,28 @@ static void work_is_in_flight(void **state)
     SAYS("move r4 is stuck: node 4 is full");
 }
 
+static void a_new_group_needs_no_leader_unless_the_job_is_stuck(void **state)
+{
+    static struct diag_target target = {8, 2048, MAP_GROUP_JOINING};
+    static struct diag_job job = {.state = "waiting", .why = "node 4 is full"};
+
+    (void)state;
+    world.r.jobs = &job;
+    world.r.targets = &target;
+    world.r.jobs_count = world.r.targets_count = 1;
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_diag(id)->replicas_count--; /* No node has created group 8 yet. */
+    }
+    FINDS("note resharding");
+    assert_string_equal(found_without(1), "warn resharding");
+    world.groups[8].slots = 1;
+    FINDS("bad no-leader, bad no-spare, note resharding");
+    world.groups[8].slots = 0;
+    job.state = "stuck";
+    FINDS("bad no-leader, bad no-spare, warn reshard-stuck");
+    assert_string_equal(health.findings[2].what, "resharding is stuck: node 4 is full");
+}
+
 static void many_of_one_kind_are_counted(void **state)
 {
     (void)state;
@@ -529,6 +551,7 @@ static const struct CMUnitTest tests[] = {
     CASE(data_are_damaged),
     CASE(the_scrubber_does_not_finish),
     CASE(work_is_in_flight),
+    CASE(a_new_group_needs_no_leader_unless_the_job_is_stuck),
     CASE(many_of_one_kind_are_counted),
     CASE(a_node_may_stop_only_in_a_healthy_cluster),
 };

@@ -16,6 +16,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/nodes.h"
+#include "server/cluster/reshard_status.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/auth/auth.h"
@@ -52,6 +53,7 @@ static struct {
     int auth[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
     struct move moves[3];
     uint32_t moves_count;
+    struct reshard_status reshard;
     const struct diag_report *gathered;
     uint64_t gathered_age_ms, disk_bytes, disk_free_bytes;
     enum diag_collect_consumer looker;
@@ -116,6 +118,8 @@ RETURNS(uint32_t, balance_leading(const struct node *n), 202)
 RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
 RETURNS(uint64_t, moves_bytes_copied(const struct node *n), 204)
 RETURNS(uint32_t, moves_replicas_missing(const struct node *n), 205)
+RETURNS(int, reshard_status_get(const struct node *n, struct reshard_status *out),
+        (*out = parts.reshard, 0))
 #define PARTS_WORD(name, word) state == (name) ? (word) :
 RETURNS(const char *, moves_state_word(enum moves_state state),
         MOVE_STATE_MAP(PARTS_WORD) "")

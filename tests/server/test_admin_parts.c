@@ -169,6 +169,20 @@ static void certificate_expiry_is_checked_to_the_day(void **state)
     }
 }
 
+static void resharding_leaves_the_node_ready(void **state)
+{
+    (void)state;
+    parts.groups[3].leader = 0;
+    n->map.groups_count = 1;
+    n->map.groups[0] = (struct map_group){.id = 3, .state = MAP_GROUP_JOINING};
+    fails_with(200, "");
+    parts.reshard = (struct reshard_status){.is_stuck = true, .why = "no way"};
+    assert_string_equal(get("/readyz", "verbose", 200),
+                        ALL_OK "[-]resharding is stuck: no way\nreadyz check passed\n");
+    n->map.groups[0].version = 9; /* It has acquired slots. */
+    (void)get("/readyz", NULL, 503);
+}
+
 static void missing_auth_and_stuck_moves_are_reported_on_request(void **state)
 {
     (void)state;
@@ -373,6 +387,22 @@ static void each_metric_comes_from_its_module(void **state)
                 "stage_duration_seconds_sum 0.007004 stage_duration_seconds_count 114");
     assert_string_equal(lines("kvd_tls"), "");
     assert_string_equal(lines("kvd_users"), "");
+}
+
+static void resharding_metrics_omit_retired_groups(void **state)
+{
+    (void)state;
+    parts.reshard = (struct reshard_status){.is_stuck = true, .job.slots_left = 77};
+    n->move_stats = (struct move_stats){
+        .attempts = 5, .bytes = 1000, .pauses = 4, .pause_us = 1500000};
+    n->map.last_group = 3;
+    n->map.groups_count = 1;
+    n->map.groups[0].id = 1;
+    (void)get("/metrics", NULL, 200);
+    samples_are("", "slots_to_move 77 reshard_stuck 1 move_attempts_total 5 "
+                    "move_bytes_total 1204 move_pause_seconds_sum 1.500000 "
+                    "move_pause_seconds_count 4");
+    assert_string_equal(lines("kvd_group_is_leader"), "{group=\"0\"} 1\n");
 }
 
 static void auth_adds_metrics(void **state)
@@ -674,11 +704,13 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(each_check_fails_by_itself),
         T(certificate_expiry_is_checked_to_the_day),
+        T(resharding_leaves_the_node_ready),
         T(missing_auth_and_stuck_moves_are_reported_on_request),
         T(the_status_has_each_field),
         T(slots_and_the_cluster_are_shown_by_a_node_that_is_in_it),
         T(other_answers_are_these),
         T(each_metric_comes_from_its_module),
+        T(resharding_metrics_omit_retired_groups),
         T(auth_adds_metrics),
         T(requests_count_by_outcome_and_in_the_bucket_of_their_time),
         T(cluster_metrics_come_from_the_report),

@@ -216,6 +216,21 @@ static void a_change_is_noted_once_over_restarts(void **state)
     assert_string_equal(checked(net, AUDIT_ADMIN).finding, "");
 }
 
+static void resharding_requests_are_logged_with_their_groups(void **state)
+{
+    struct net *net = *state;
+    struct net_client *root = connect_tls(net, 1, "root");
+    struct rpc_request q;
+
+    net_request_of(&q, RPC_CLUSTER_SET_GROUPS);
+    q.value = kv_bytes_str("1-8,10");
+    assert_int_equal(call(net, root, &q).error, KV_EBADREQUEST);
+    net_request_of(&q, RPC_CLUSTER_CANCEL_GROUPS);
+    assert_int_equal(call(net, root, &q).error, 0);
+    assert_admin(1, "'cluster.set_groups','what':'groups 1-8,10','ok':false");
+    assert_admin(1, "'cluster.cancel_groups','what':'resharding job','ok':true");
+}
+
 static void requests_of_administrators_have_files_of_their_own(void **state)
 {
     struct net *net = *state;
@@ -736,6 +751,7 @@ static void only_what_is_new_is_sealed_and_the_last_ones_are_kept(void **state)
 
 REDIS_TESTS_MAIN(AUTH_TEST(each_node_says_what_has_changed_of_a_user),
                  AUTH_TEST(a_change_is_noted_once_over_restarts),
+                 AUTH_TEST(resharding_requests_are_logged_with_their_groups),
                  AUTH_TEST(requests_of_administrators_have_files_of_their_own),
                  AUTH_TEST(the_same_line_comes_once_a_minute),
                  AUTH_TEST(refusals_are_bounded_and_crowd_no_login_out),

@@ -2,6 +2,9 @@
 #include "server/cluster/reshard_status.h"
 
 #include "rpc/feature_level.h"
+#include "server/admin/diagnostics.h"
+#include "server/admin/ignored.h"
+#include "server/admin/overview.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/reshard.h"
@@ -49,6 +52,28 @@ static void call(struct net *net, enum rpc_method method, struct rpc_decoder *d,
     assert_int_equal(out->error, 0);
 }
 
+/* Passes node 1's diagnostics through their encoding to the status page's JSON. */
+static void assert_overview_has(struct net *net, const char *part)
+{
+    struct diag_report own, decoded;
+    struct buf encoded, json;
+    struct health health;
+    struct arena arena;
+
+    arena_init(&arena, 4096, 0);
+    buf_init(&encoded, 1 << 20);
+    buf_init(&json, 1 << 20);
+    assert_int_equal(diag_own_report(net->nodes[1].node, true, &arena, &own), 0);
+    diag_encode(&encoded, &own);
+    assert_int_equal(diag_decode(buf_bytes(&encoded), &arena, &decoded), 0);
+    assert_int_equal(health_check(&decoded, &arena, &health), 0);
+    overview_write(&decoded, &health, &json);
+    assert_non_null(memmem(json.data, json.len, part, strlen(part)));
+    buf_close(&json);
+    buf_close(&encoded);
+    arena_close(&arena);
+}
+
 static void cluster_moves_reports_the_job_until_it_ends(void **state)
 {
     struct net *net = net_ready(3, 2);
@@ -85,6 +110,7 @@ static void a_node_that_is_down_is_named(void **state)
     reshard_start(net, "1-3");
     net_kill(net, 3);
     assert_gets_stuck(net, "node 3 is down; start it");
+    assert_overview_has(net, "resharding is stuck: node 3 is down; start it");
     net_run_ms(net, 2000);
     assert_true(state_is(job_at(net, 2), "stuck"));
     assert_int_equal(net_start(net, 3), 0);
@@ -121,11 +147,14 @@ static void run_until_retiring(struct net *net)
 static void waiting_for_retirement_is_not_stuck(void **state)
 {
     struct net *net = net_ready(3, 2);
+    struct ignored_setting ignored[DIAG_IGNORED_MAX];
     uint32_t leader;
 
     (void)state;
     reshard_start(net, "2");
     run_until_retiring(net);
+    assert_overview_has(net, "{\"group\":1,\"slots\":0,\"state\":\"leaving\"}");
+    assert_overview_has(net, "{\"group\":2,\"slots\":16384,\"state\":\"active\"}");
     /* A new leader of `meta` starts the wait again. */
     net_run_ms(net, RESHARD_RETIRE_MS / 2);
     leader = net_leader(net, NODE_META_GROUP);
@@ -136,6 +165,8 @@ static void waiting_for_retirement_is_not_stuck(void **state)
         assert_true(state_is(job_at(net, id), "retiring"));
     }
     reshard_finish(net);
+    net->nodes[1].node->config.groups_given = true;
+    assert_int_equal(ignored_find(net->nodes[1].node, ignored), 0);
     net_free(net);
 }
 
