@@ -205,7 +205,8 @@ static void of_leaders(struct checker *j)
         const struct diag_group *g = &j->r->groups[i];
 
         led += j->leaders[i] != 0;
-        if (j->leaders[i] == 0 && !diag_group_is_transient(j->r, g) && (j->views[i] != NULL || !is_hidden(j, g))) {
+        if (j->leaders[i] == 0 && !diag_group_is_transient(j->r, g) &&
+            (j->views[i] != NULL || !is_hidden(j, g))) {
             health_list_add(&without, g->id);
         }
     }
@@ -312,7 +313,8 @@ static void of_work(struct checker *j)
                    "resharding is stuck: %s", text_or_empty(j->r->jobs->why));
     } else if (j->r->jobs_count > 0) {
         health_add(j, (struct topic){transient_severity(j), "resharding", 0},
-                   "kvctl moves", "resharding is in progress: %" PRIu64 " slots to move",
+                   "kvctl moves",
+                   "resharding is in progress: %" PRIu64 " slots to move",
                    j->r->jobs->slots_left);
     }
     if (j->r->is_restoring) {

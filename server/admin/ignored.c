@@ -61,7 +61,8 @@ static bool check_groups(const struct node *n, struct ignored_setting *out)
     SET(out->what, "--groups %u is ignored: the cluster has %u groups",
         n->config.groups, n->map.groups_count);
     SET(out->command, "set --groups %u", n->map.groups_count);
-    return n->config.groups_given && n->map.last_group == 0 && n->config.groups != n->map.groups_count;
+    return n->config.groups_given && n->map.last_group == 0 &&
+           n->config.groups != n->map.groups_count;
 }
 
 static bool check_replicas(const struct node *n, struct ignored_setting *out)

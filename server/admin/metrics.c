@@ -260,8 +260,9 @@ static void write_cluster(struct node *n, struct buf *b)
         line(b, "kvd_moves{state=\"%s\"} %u", moves_state_word((enum moves_state)i),
              states[i]);
     }
-    counter(b, "move_bytes_total", moves_bytes_copied(n) + n->move_stats.bytes,
-            "Bytes that this node's leaders copied to new replicas or to other groups.");
+    counter(
+        b, "move_bytes_total", moves_bytes_copied(n) + n->move_stats.bytes,
+        "Bytes that this node's leaders copied to new replicas or to other groups.");
     gauge(b, "replicas_missing", moves_replicas_missing(n),
           "Replicas in the cluster map that are not voters yet.");
     gauge(b, "level", n->map.level, "Feature level of the cluster.");

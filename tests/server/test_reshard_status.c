@@ -9,6 +9,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/cluster/reshard.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/node_reshard_fixture.h"
 
 static struct reshard_status status;
@@ -183,6 +184,19 @@ static void retirement_without_a_leader_of_meta_is_stuck(void **state)
     net_free(net);
 }
 
+static void a_leaving_group_that_does_not_drain_is_named(void **state)
+{
+    struct net *net = net_ready(1, 2);
+
+    (void)state;
+    reshard_start(net, "2");
+    run_until_retiring(net);
+    node_group(net->nodes[1].node, 1)->apply.decisions_count++;
+    assert_gets_stuck(net, "leaving group 1 holds transaction decisions that other "
+                           "groups have not received; run kvctl check");
+    net_free(net);
+}
+
 static bool assert_quiet_until_the_end(struct net *net, void *ctx)
 {
     (void)ctx;
@@ -215,6 +229,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_source_without_a_leader_is_named),
         cmocka_unit_test(waiting_for_retirement_is_not_stuck),
         cmocka_unit_test(retirement_without_a_leader_of_meta_is_stuck),
+        cmocka_unit_test(a_leaving_group_that_does_not_drain_is_named),
         cmocka_unit_test(a_job_is_no_replica_move),
     };
 
