@@ -36,8 +36,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "join a running cluster with the value that kvctl node add prints; replaces --id "
      "and --initial-cluster"},
     {"groups", CONFIG_U32, AT(node.groups), 1, KV_GROUPS_MAX - 1, "N",
-     "number of Raft groups that the keys are sharded over; fixed at bootstrap and "
-     "must be the same on every node; default 8"},
+     "number of Raft groups at bootstrap; must be the same on every node; add or "
+     "remove groups later with kvctl group; default 8"},
     {"replicas", CONFIG_U32, AT(node.replicas), 1, KV_REPLICAS_MAX, "N",
      "replicas of each group at bootstrap (the replication factor); default 3, or the "
      "number of nodes if that is smaller, or 5 in a new cluster of five or more nodes"},
