@@ -1,7 +1,8 @@
 #!/bin/bash
 # tests/e2e/readme.sh - runs the commands of ./README.md verbatim, in their order.
 #
-#   readme.sh list|run PATTERN     all commands but those that match PATTERN
+#   readme.sh list|run PATTERN [PAGE]    all commands but those that match PATTERN;
+#                                        PAGE replaces README.md
 #
 # The commands are the lines of its ```sh blocks. Each must exit with status 0, or with N
 # if its comment ends in "exit status N". If the comment is "-> text", the output must be
@@ -12,7 +13,7 @@
 #      prints is run, and then the command again, as README.md tells users to do.
 set -u
 : "${PORT_BASE:?}"
-mapfile -t lines < <(awk '/^```sh/ { inside = 1; next } /^```/ { inside = 0 } inside && NF' README.md |
+mapfile -t lines < <(awk '/^```sh/ { inside = 1; next } /^```/ { inside = 0 } inside && NF' "${3:-README.md}" |
   grep -vE "$2")
 if [ "$1" = list ]; then
   printf '%s\n' "${lines[@]}"
