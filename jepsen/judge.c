@@ -13,12 +13,14 @@
 #include "jepsen/checker/linear.h"
 #include "jepsen/checker/once.h"
 #include "jepsen/checker/replay.h"
+#include "jepsen/checker/scan.h"
 #include "jepsen/checker/session.h"
 #include "jepsen/checker/set.h"
 #include "jepsen/checker/spans.h"
 #include "jepsen/checker/unique.h"
 #include "jepsen/checker/versions.h"
 #include "jepsen/checker/watch.h"
+#include "jepsen/handoffs.h"
 #include "common/base/arena.h"
 
 enum {
@@ -259,6 +261,9 @@ static void check_run(struct run *r, enum workload_check check)
     case WORKLOAD_CHECK_SPANS:
         spans_check(&r->history, v);
         break;
+    case WORKLOAD_CHECK_SCAN:
+        scan_check(&r->history, v);
+        break;
     case WORKLOAD_CHECK_END:
         break;
     }
@@ -283,6 +288,7 @@ void judge_run(struct run *r)
     judge_rate(r);
     judge_stats(r);
     judge_nemesis(r);
+    handoffs_judge(r);
     judge_availability(r);
     judge_nodes(r);
     judge_logs(r);

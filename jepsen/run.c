@@ -174,9 +174,9 @@ static struct run_fault *fault_note(struct run_loop *l)
 }
 
 /* A fault with a task lasts until that is done, and only then it is proven. */
-static void task_note(struct run_loop *l)
+static void task_note(struct run_loop *l, uint32_t number)
 {
-    struct run_fault *f = fault_find(l->r, l->outcome.finished);
+    struct run_fault *f = fault_find(l->r, number);
 
     if (f != NULL) {
         f->effective = true;
@@ -207,7 +207,8 @@ static void job_done(uv_work_t *job, int status)
 
     (void)status; /* It is never cancelled. */
     l->job_runs = false;
-    task_note(l);
+    task_note(l, l->outcome.finished);
+    task_note(l, l->outcome.finished_job);
     if (l->phase == RUN_HEAL) {
         nemesis_row(l, "healed", l->outcome.value);
         r->healed = l->outcome.effective;

@@ -6,6 +6,8 @@
 #   jepsen.sh wide [PATTERN]    faults times workloads, CELL_SECONDS (40) each, as TAP
 #   jepsen.sh panics [PATTERN]  nodes of a test build end at failpoints, CELL_SECONDS (60)
 #                               each, as TAP; KVD (BIN/debug/kvd) is that build
+#   jepsen.sh reshard [PATTERN] every workload under the nemesis groups, CELL_SECONDS (24)
+#                               each and CELL_JOBS (2) at a time; one line per cell
 #   jepsen.sh points [STORE]    the failpoints at which a node ended, over all runs
 #   jepsen.sh long HOURS        random workloads under a swarm until the time is over (1)
 #   jepsen.sh table [STORE]     the newest run of each cell of a store, as a table
@@ -54,6 +56,7 @@ groups-power bank-groups power 3
 member append member:one 3
 member-remove set member:remove-leaders,kill:one 4 --replicas 3
 heal append heal:leaders,partition:one 4 --replicas 3
+reshard scan groups:cancel,kill:one,partition:one 3 --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
 upgrade register upgrade,pause:one 3
 secure-certs append certs,partition:one 3 --secure
 secure-users watch users,kill:one 3 --secure
@@ -151,6 +154,53 @@ END
   done
 }
 
+# lock-set-unfenced is left out, because its runs are expected to be invalid.
+reshard_matrix() {
+  local workload nodes more
+  for workload in register set counter append ids txn bank once session watch watch-ring \
+    lock-set redis-register redis-counter queue txn-groups bank-groups scan; do
+    for nodes in 3 5; do
+      case $workload-$nodes in
+        once-* | queue-*) more='--deadline 5000' ;;
+        watch-ring-5 | scan-5) more='--replicas 3' ;;
+        *) more= ;;
+      esac
+      echo "reshard-$workload-$nodes $workload groups $nodes $more"
+      echo "reshard-$workload-$nodes-faults $workload groups,kill,partition $nodes $more --interval 4"
+    done
+  done
+  cat << 'END'
+reshard-pause register groups,pause 3 --interval 4
+reshard-quorum register groups,partition:leaders 5 --read-level quorum --interval 4
+reshard-member-3 append groups,member 3
+reshard-member-5 set groups,member 5 --replicas 3
+END
+  [ ! -x "${KVD:-$BIN/debug/kvd}" ] ||
+    echo "reshard-panic bank-groups groups,panic 3 --interval 4 --kvd ${KVD:-$BIN/debug/kvd}"
+}
+
+# reshard_cell NAME WORKLOAD NEMESIS NODES [OPTION...]
+reshard_cell() {
+  local rc began=$SECONDS
+  run "$1" "$2" "$3" "$4" "$SEED" --time "${CELL_SECONDS:-24}" --clean 2 --interval 1 \
+    --quiet 1 --rate 300 --rate-min 10 "${@:5}" < /dev/null
+  rc=$?
+  printf '%-32s %-7s %3d s %4s handoffs  %s\n' "$1" \
+    "$(case $rc in 0) echo valid ;; 1) echo INVALID ;; 2) echo UNKNOWN ;; *) echo ERROR ;; esac)" \
+    $((SECONDS - began)) "$(sed -n 's/.*handoffs[ =]\([0-9]\+\).*/\1/p' "$out")" \
+    "$([ $rc -eq 0 ] || grep -o "[^ ]*/$1/[^ /]*" "$out" | head -n 1)"
+  [ $rc -eq 0 ]
+}
+
+# Each run has its own network namespaces or loopback addresses, so ports do not collide.
+reshard() {
+  local list
+  list=$(reshard_matrix | awk -v pattern="$1" '$1 ~ pattern { $1 = $1; print }')
+  [ -n "$list" ] || { echo "jepsen: no cell matches $1" >&2; exit 2; }
+  echo "$(wc -l <<< "$list") cells, seed $SEED"
+  SEED=$SEED xargs -L 1 -P "${CELL_JOBS:-2}" scripts/jepsen.sh reshard-cell <<< "$list" || return 1
+}
+
 # Small deltas and windows, so that checkpoints, compaction and snapshots are common.
 panic_matrix() {
   cat << 'END'
@@ -225,7 +275,7 @@ long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
   local -a workloads=(register set counter append ids txn bank once session lock-set watch
-    redis-register redis-counter txn-groups bank-groups)
+    redis-register redis-counter txn-groups bank-groups scan)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do
     n=$((n + 1))
@@ -331,13 +381,15 @@ case ${1:-} in
   names) matrix | awk -v pattern="${2:-}" '$1 ~ pattern { print $1 }' ;;
   wide) cells wide_matrix "${2:-}" --time "${CELL_SECONDS:-40}" --clean 5 --interval 4 ;;
   panics) panics "${2:-}" ;;
+  reshard) reshard "${2:-}" ;;
+  reshard-cell) shift && reshard_cell "$@" ;;
   points) points "${2:-}" ;;
   cuts) shift && cuts "$@" ;;
   long) long "${2:-1}" ;;
   table) table "${2:-}" ;;
   recovery) recovery "${2:-}" ;;
   *)
-    echo "usage: jepsen.sh cells|names|wide|panics [PATTERN] | long HOURS | cuts [SHAPE...] |" \
+    echo "usage: jepsen.sh cells|names|wide|panics|reshard [PATTERN] | long HOURS | cuts [SHAPE...] |" \
       "table|recovery|points [STORE]" >&2
     exit 2
     ;;

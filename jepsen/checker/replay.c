@@ -20,7 +20,6 @@ enum item_kind {
 
 /* Something at a position. */
 struct item {
-    uint32_t group;
     uint32_t key;
     uint64_t rev; /* Position; of a read where it was true. */
     uint64_t row; /* Completion; of a found write the first read that saw it. */
@@ -58,9 +57,9 @@ struct replay {
     struct verdict *v;
     struct item *items;
     size_t count;
-    struct pairs by_rev;   /* (group and key, rev) -> row of the write's completion. */
+    struct pairs by_rev;   /* (key, rev) -> row of the write's completion. */
     struct pairs all_rev;  /* (group, rev) -> row, writes of all keys. */
-    struct pairs cells_by; /* (group and key, 0) -> cell. */
+    struct pairs cells_by; /* (key, 0) -> cell. */
     struct cell *cells;
     struct pairs pools_by; /* (key, value) -> pool. */
     struct pool *pools;
@@ -68,11 +67,6 @@ struct replay {
     uint64_t cas_count;
     uint64_t reads, writes, found;
 };
-
-static uint64_t place(uint32_t group, uint32_t key)
-{
-    return (uint64_t)group << 32 | key;
-}
 
 static void blame(struct replay *r, const char *kind, uint64_t row, uint64_t other,
                   const char *format, ...) KV_PRINTF(5, 6);
@@ -285,13 +279,12 @@ static int collect_write(struct replay *r, const struct history_op *op)
     }
     r->writes++;
     r->items[r->count++] = (struct item){
-        .group = op->group,
         .key = op->key,
         .rev = op->rev,
         .row = op->index,
         .kind = op->f == HISTORY_CAS ? ITEM_CAS : ITEM_WRITE,
     };
-    return pairs_put(&r->by_rev, place(op->group, op->key), op->rev, op->index);
+    return pairs_put(&r->by_rev, op->key, op->rev, op->index);
 }
 
 static int collect_unknown(struct replay *r, const struct history_op *call)
@@ -403,7 +396,7 @@ static int collect_read(struct replay *r, const struct history_op *op)
     uint64_t *at;
 
     r->reads++;
-    r->items[r->count++] = (struct item){.group = op->group,
+    r->items[r->count++] = (struct item){
                                          .key = op->key,
                                          .rev = op->at_rev,
                                          .row = op->index,
@@ -418,7 +411,7 @@ static int collect_read(struct replay *r, const struct history_op *op)
     if (op->rev == 0 || op->value.kind == HISTORY_NIL) {
         return 0;
     }
-    at = pairs_at(&r->by_rev, place(op->group, op->key), op->rev, op->index);
+    at = pairs_at(&r->by_rev, op->key, op->rev, op->index);
     if (at == NULL) {
         return KV_ENOMEM;
     }
@@ -426,7 +419,7 @@ static int collect_read(struct replay *r, const struct history_op *op)
         return 0;
     }
     r->found++;
-    r->items[r->count++] = (struct item){.group = op->group,
+    r->items[r->count++] = (struct item){
                                          .key = op->key,
                                          .rev = op->rev,
                                          .row = op->index,
@@ -458,7 +451,7 @@ static int collect(struct replay *r)
         if (op->type == HISTORY_OK && op->f == HISTORY_READ) {
             rc = collect_read(r, op);
         } else if (op->type == HISTORY_FAIL && op->f == HISTORY_CAS) {
-            r->items[r->count++] = (struct item){.group = op->group,
+            r->items[r->count++] = (struct item){
                                                  .key = op->key,
                                                  .rev = op->at_rev,
                                                  .row = op->index,
@@ -470,14 +463,15 @@ static int collect(struct replay *r)
 
 /* ---- replaying ---- */
 
-/* By group, then position; what writes comes before what looks there. */
+/* By key, then position; writes come before reads at the same position. The group is
+ * irrelevant, because a key's revisions keep growing when it moves to another one. */
 static int item_order(const void *a, const void *b)
 {
     const struct item *x = a;
     const struct item *y = b;
 
-    if (x->group != y->group) {
-        return x->group < y->group ? -1 : 1;
+    if (x->key != y->key) {
+        return x->key < y->key ? -1 : 1;
     }
     if (x->rev != y->rev) {
         return x->rev < y->rev ? -1 : 1;
@@ -552,7 +546,7 @@ static int replay_items(struct replay *r)
         const struct item *item = &r->items[i];
         const struct history_op *op = &r->h->ops[item->row];
         uint64_t *at =
-            pairs_at(&r->cells_by, place(item->group, item->key), 0, r->cells_by.count);
+            pairs_at(&r->cells_by, item->key, 0, r->cells_by.count);
         struct cell *cell;
         int64_t value;
 

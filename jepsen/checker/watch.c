@@ -5,10 +5,15 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "jepsen/checker/pairs.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
+
+enum {
+    HANDOFF_GAP = 65536, /* A handoff raises a slot's revisions by at least this. */
+};
 
 /* A write that is known to have taken effect, and where. */
 struct commit {
@@ -28,6 +33,8 @@ struct chain {
     uint64_t *begin;    /* [WATCH_GROUPS_MAX] Told is what comes behind. */
     uint64_t *pos;      /* [WATCH_GROUPS_MAX] Up to here. */
     int64_t *last;      /* [WATCH_KEYS_MAX] Value that it told last of a key. */
+    uint64_t *tag_revs; /* [WATCH_KEYS_MAX] By tag: the newest revision delivered. */
+    uint64_t first_max; /* The highest revision in its first position. */
     struct pairs told;  /* (key, revision) -> the row. */
 };
 
@@ -38,7 +45,9 @@ struct watch {
     struct pairs revs;   /* (id, 0) -> its revision, as a watch told it. */
     struct commit *commits;
     size_t commits_count;
-    uint32_t *groups;     /* [WATCH_KEYS_MAX] Of tags; 0: not known. */
+    struct pairs groups; /* (tag, revision / HANDOFF_GAP) -> its group there. */
+    uint32_t *first_groups; /* [WATCH_KEYS_MAX] By tag: of its first write, or 0. */
+    bool is_resharded;
     uint64_t *maybe_dels; /* [WATCH_KEYS_MAX] First row of a delete that may have been
                            * done; UINT64_MAX: none. */
     struct chain *chains; /* [WATCH_WATCHERS_MAX] */
@@ -150,14 +159,16 @@ static int write_add(struct watch *w, const struct history_op *op)
                end->group < WATCH_GROUPS_MAX) {
         const int64_t *q = history_ints(w->h, &end->value);
 
-        if (w->groups[op->key] != 0 && w->groups[op->key] != end->group) {
-            verdict_doubt(w->v, "the keys of tag %" PRIu32 " moved to another group",
-                          op->key);
+        if (w->first_groups[op->key] == 0) {
+            w->first_groups[op->key] = end->group;
         }
-        w->groups[op->key] = end->group;
+        w->is_resharded |= w->first_groups[op->key] != end->group;
         w->acked++;
         /* What changed nothing has no event, and its position is another's. */
         if ((q[1] | q[2]) != 0) {
+            if (pairs_put(&w->groups, op->key, end->rev / HANDOFF_GAP, end->group) != 0) {
+                return KV_ENOMEM;
+            }
             w->commits[w->commits_count++] = (struct commit){.group = end->group,
                                                              .rev = end->rev,
                                                              .row = op->index,
@@ -178,8 +189,27 @@ static int writes_collect(struct watch *w)
         if (op->type == HISTORY_INVOKE && is_write(op)) {
             rc = write_add(w, op);
         }
+        w->is_resharded |= op->f == HISTORY_FAULT && op->text != NULL &&
+                           strstr(op->text, "start-groups") == op->text;
     }
     return rc;
+}
+
+/* The group that held the tag at this revision, or 0 if that is unknown. No handoff
+ * lies between two revisions of a tag that are less than HANDOFF_GAP apart. */
+static uint32_t group_at(const struct watch *w, uint64_t tag, uint64_t rev)
+{
+    uint64_t group = w->is_resharded ? pairs_find(&w->groups, tag, rev / HANDOFF_GAP)
+                                     : w->first_groups[tag];
+
+    return group == PAIRS_NONE ? 0 : (uint32_t)group;
+}
+
+static uint32_t event_group(const struct watch *w, const int64_t *e)
+{
+    return e[0] >= 0 && e[0] < WATCH_KEYS_MAX
+               ? group_at(w, (uint64_t)e[0] / WATCH_TAG_KEYS, (uint64_t)e[3])
+               : 0;
 }
 
 /* The revisions of writes without an answer, as watches tell them. */
@@ -205,11 +235,11 @@ static int told_collect(struct watch *w, const struct history_op *op)
             if (w->revs.count == before ||
                 (completion(w, write) != NULL &&
                  completion(w, write)->type != HISTORY_INFO) ||
-                w->groups[write->key] == 0) {
+                group_at(w, write->key, (uint64_t)e[3]) == 0) {
                 continue; /* Not the first time, or known better. */
             }
             w->commits[w->commits_count++] =
-                (struct commit){.group = w->groups[write->key],
+                (struct commit){.group = group_at(w, write->key, (uint64_t)e[3]),
                                 .rev = (uint64_t)e[3],
                                 .row = row,
                                 .puts = (uint64_t)history_ints(w->h, &write->value)[1],
@@ -254,7 +284,7 @@ static size_t commit_from(const struct watch *w, uint32_t group, uint64_t rev)
 /* May the delete have happened there? */
 static bool was_deleted(const struct watch *w, uint32_t key, uint64_t rev, uint64_t row)
 {
-    uint32_t group = w->groups[key / WATCH_TAG_KEYS];
+    uint32_t group = group_at(w, key / WATCH_TAG_KEYS, rev);
     size_t at = commit_from(w, group, rev);
     const struct commit *c = &w->commits[at];
 
@@ -312,9 +342,10 @@ static void judge_change(struct watch *w, const int64_t *e, const uint64_t rows[
 static int judge_place(struct watch *w, struct chain *c, const int64_t *e,
                        uint64_t newest, const uint64_t rows[2])
 {
-    uint32_t group = w->groups[e[0] / WATCH_TAG_KEYS];
+    uint32_t group = event_group(w, e);
     uint64_t rev = (uint64_t)e[3];
     uint64_t before = pairs_find(&c->told, (uint64_t)e[0], rev);
+    uint64_t *tag_rev = &c->tag_revs[e[0] / WATCH_TAG_KEYS];
 
     if (before != PAIRS_NONE) {
         blame(w, "repeated", (uint64_t[2]){before, rows[1]},
@@ -327,7 +358,13 @@ static int judge_place(struct watch *w, struct chain *c, const int64_t *e,
               "after everything up to revision %" PRIu64 " of group %" PRIu32 " "
               "was delivered",
               rows[1], rev, e[0], KV_MAX(newest, c->pos[group]), group);
+    } else if (w->is_resharded && rev < *tag_rev) {
+        blame(w, "out-of-order", rows,
+              "row %" PRIu64 " reports revision %" PRIu64 " of key %" PRId64 " "
+              "after revision %" PRIu64 " of the same tag",
+              rows[1], rev, e[0], *tag_rev);
     }
+    *tag_rev = KV_MAX(*tag_rev, rev);
     return pairs_put(&c->told, (uint64_t)e[0], rev, rows[1]);
 }
 
@@ -367,7 +404,7 @@ static int judge_events(struct watch *w, struct chain *c, const struct watch_not
                   rows[1], e[0]);
             continue;
         }
-        group = w->groups[e[0] / WATCH_TAG_KEYS];
+        group = event_group(w, e);
         judge_change(w, e, rows);
         judge_prev(w, c, e, rows);
         rc = judge_place(w, c, e, newest[group], rows);
@@ -382,6 +419,8 @@ static void judge_positions(struct watch *w, struct chain *c,
                             const struct watch_note *note, uint64_t *newest,
                             const uint64_t rows[2])
 {
+    bool is_first = c->first_max == 0;
+
     for (uint32_t i = 0; i < note->ats_count; i++) {
         const int64_t *at = note->ats + (size_t)i * WATCH_POS_INTS;
         uint64_t rev = (uint64_t)at[1];
@@ -393,7 +432,8 @@ static void judge_positions(struct watch *w, struct chain *c,
                           rows[1], at[0]);
             continue;
         }
-        if (rev < c->pos[at[0]]) {
+        c->first_max = is_first ? KV_MAX(c->first_max, rev) : c->first_max;
+        if (rev < c->pos[at[0]] && !(rev == 0 && w->is_resharded)) {
             blame(w, "position-back", rows,
                   "row %" PRIu64 " moves the position back to %" PRIu64 " in group "
                   "%" PRId64 ", from %" PRIu64,
@@ -406,8 +446,7 @@ static void judge_positions(struct watch *w, struct chain *c,
     }
     for (uint32_t i = 0; i < note->events_count; i++) {
         const int64_t *e = note->events + (size_t)i * WATCH_EVENT_INTS;
-        uint32_t group =
-            e[0] >= 0 && e[0] < WATCH_KEYS_MAX ? w->groups[e[0] / WATCH_TAG_KEYS] : 0;
+        uint32_t group = event_group(w, e);
 
         if (group != 0 && newest[group] > c->pos[group]) {
             blame(w, "position-short", rows,
@@ -421,35 +460,67 @@ static void judge_positions(struct watch *w, struct chain *c,
 
 /* ---- watches ---- */
 
-/* What lies between where it began and its position was told. */
+/* A group that the first position does not name has received its slots later, if the
+ * revision is above that whole position. */
+static bool is_after_begin(const struct watch *w, const struct chain *c,
+                           const struct commit *commit)
+{
+    return (c->begin[commit->group] != 0 && commit->rev > c->begin[commit->group]) ||
+           (w->is_resharded && c->first_max != 0 && commit->rev > c->first_max);
+}
+
+static void judge_delivered(struct watch *w, const struct chain *c,
+                            const struct commit *commit)
+{
+    uint64_t keys = (c->scope.only == WATCH_DELS ? 0 : commit->puts) |
+                    (c->scope.only == WATCH_PUTS ? 0 : commit->dels);
+    uint32_t first = w->h->ops[commit->row].key * WATCH_TAG_KEYS;
+    uint32_t g = commit->group;
+
+    for (uint32_t key = first; key < first + WATCH_TAG_KEYS; key++) {
+        if ((keys >> (key - first) & 1) == 0 || key < c->scope.begin ||
+            key >= c->scope.end ||
+            pairs_find(&c->told, key, commit->rev) != PAIRS_NONE) {
+            continue;
+        }
+        blame(w, "missed", (uint64_t[2]){commit->row, c->end_row},
+              "row %" PRIu64 " changed key %" PRIu32 " at revision "
+              "%" PRIu64 " of group %" PRIu32 ", but the watch started at "
+              "row %" PRIu64 " advanced from revision %" PRIu64 " to "
+              "%" PRIu64 " (row %" PRIu64 ") without reporting it",
+              commit->row, key, commit->rev, g, c->begin_row, c->begin[g], c->pos[g],
+              c->end_row);
+    }
+}
+
+/* For each tag, the watch must have delivered everything from the first write after its
+ * begin to the last write that its position covers, in whichever groups they are. */
 static void chain_end(struct watch *w, struct chain *c)
 {
-    for (uint32_t g = 1; c->has_begun && g < WATCH_GROUPS_MAX; g++) {
-        size_t at = c->begin[g] == c->pos[g] ? w->commits_count
-                                             : commit_from(w, g, c->begin[g] + 1);
+    uint64_t from[WATCH_KEYS_MAX / WATCH_TAG_KEYS];
+    uint64_t to[WATCH_KEYS_MAX / WATCH_TAG_KEYS];
+    const struct commit *end = w->commits + w->commits_count;
 
-        for (; at < w->commits_count && w->commits[at].group == g &&
-               w->commits[at].rev <= c->pos[g];
-             at++) {
-            const struct commit *commit = &w->commits[at];
-            uint64_t keys = (c->scope.only == WATCH_DELS ? 0 : commit->puts) |
-                            (c->scope.only == WATCH_PUTS ? 0 : commit->dels);
-            uint32_t first = w->h->ops[commit->row].key * WATCH_TAG_KEYS;
+    if (!c->has_begun) {
+        return;
+    }
+    memset(to, 0, sizeof to);
+    memset(from, 0xff, sizeof from);
+    for (const struct commit *commit = w->commits; commit < end; commit++) {
+        uint32_t tag = w->h->ops[commit->row].key;
 
-            for (uint32_t key = first; key < first + WATCH_TAG_KEYS; key++) {
-                if ((keys >> (key - first) & 1) == 0 || key < c->scope.begin ||
-                    key >= c->scope.end ||
-                    pairs_find(&c->told, key, commit->rev) != PAIRS_NONE) {
-                    continue;
-                }
-                blame(w, "missed", (uint64_t[2]){commit->row, c->end_row},
-                      "row %" PRIu64 " changed key %" PRIu32 " at revision "
-                      "%" PRIu64 " of group %" PRIu32 ", but the watch started at "
-                      "row %" PRIu64 " advanced from revision %" PRIu64 " to "
-                      "%" PRIu64 " (row %" PRIu64 ") without reporting it",
-                      commit->row, key, commit->rev, g, c->begin_row, c->begin[g],
-                      c->pos[g], c->end_row);
-            }
+        if (is_after_begin(w, c, commit)) {
+            from[tag] = KV_MIN(from[tag], commit->rev);
+        }
+        if (commit->rev <= c->pos[commit->group]) {
+            to[tag] = KV_MAX(to[tag], commit->rev);
+        }
+    }
+    for (const struct commit *commit = w->commits; commit < end; commit++) {
+        uint32_t tag = w->h->ops[commit->row].key;
+
+        if (commit->rev >= from[tag] && commit->rev <= to[tag]) {
+            judge_delivered(w, c, commit);
         }
     }
     pairs_close(&c->told);
@@ -466,6 +537,8 @@ static void chain_begin(struct watch *w, struct chain *c,
     for (uint32_t i = 0; i < WATCH_KEYS_MAX; i++) {
         c->last[i] = WATCH_NOT_ASKED;
     }
+    memset(c->tag_revs, 0, WATCH_KEYS_MAX * sizeof *c->tag_revs);
+    c->first_max = 0;
     c->scope = *scope;
     c->has_begun = true;
     c->begin_row = row;
@@ -479,8 +552,9 @@ static int chain_memory(struct chain *c)
         c->begin = kv_mem_zalloc(WATCH_GROUPS_MAX * sizeof *c->begin);
         c->pos = kv_mem_zalloc(WATCH_GROUPS_MAX * sizeof *c->pos);
         c->last = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *c->last);
+        c->tag_revs = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *c->tag_revs);
     }
-    return c->begin == NULL || c->pos == NULL || c->last == NULL ? KV_ENOMEM : 0;
+    return c->begin == NULL || c->pos == NULL || c->last == NULL || c->tag_revs == NULL ? KV_ENOMEM : 0;
 }
 
 /* One completed operation of a watcher. */
@@ -556,10 +630,11 @@ static int watch_open(struct watch *w)
     pairs_init(&w->writes);
     pairs_init(&w->revs);
     w->commits = kv_mem_zalloc(2 * rows * sizeof *w->commits);
-    w->groups = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *w->groups);
+    pairs_init(&w->groups);
+    w->first_groups = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *w->first_groups);
     w->maybe_dels = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *w->maybe_dels);
     w->chains = kv_mem_zalloc(WATCH_WATCHERS_MAX * sizeof *w->chains);
-    if (w->commits == NULL || w->groups == NULL || w->maybe_dels == NULL ||
+    if (w->commits == NULL || w->first_groups == NULL || w->maybe_dels == NULL ||
         w->chains == NULL) {
         return KV_ENOMEM;
     }
@@ -574,11 +649,13 @@ static void watch_close(struct watch *w)
         kv_mem_free(w->chains[i].begin);
         kv_mem_free(w->chains[i].pos);
         kv_mem_free(w->chains[i].last);
+        kv_mem_free(w->chains[i].tag_revs);
     }
     pairs_close(&w->writes);
     pairs_close(&w->revs);
     kv_mem_free(w->commits);
-    kv_mem_free(w->groups);
+    pairs_close(&w->groups);
+    kv_mem_free(w->first_groups);
     kv_mem_free(w->maybe_dels);
     kv_mem_free(w->chains);
 }

@@ -68,9 +68,13 @@ enum watch_end {
  *   missed          a write that was acknowledged, or that some watch told, lies
  *                   between a watch's begin and its position, and was not told
  *
+ * Resharding moves a tag to another group, where its revisions keep growing. A watch
+ * must deliver the tag's changes in that order, without a gap between the groups. Its
+ * position may then omit a group, which the rows show as revision 0.
+ *
  * Facts: events, notes, marks (positions without an event), watches, resumes, gaps
  * (positions that a node did not keep), writes. Unknown where no events or no resumes
- * were seen, and where keys changed their group. *out is initialised here. */
+ * were seen. *out is initialised here. */
 void watch_check(const struct history *h, struct verdict *out);
 
 /* ---- looking into values ---- */

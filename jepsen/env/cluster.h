@@ -180,7 +180,11 @@ uint32_t cluster_leaders(struct cluster *c, uint32_t group);
  * answer. */
 uint64_t cluster_applied(struct cluster *c, uint32_t node);
 
-/* Groups that hold keys; 0 while no node answers. Their ids are 1...count. */
+/* Groups that hold keys; 0 while no node answers. */
 uint32_t cluster_groups(struct cluster *c);
+
+/* The id of the at-th of these groups, counted from 1; resharding leaves gaps in the
+ * ids. Returns `at` itself if it is 0 (`meta`) or no node lists that many groups. */
+uint32_t cluster_group_id(struct cluster *c, uint32_t at);
 
 #endif

@@ -187,3 +187,21 @@ uint32_t cluster_groups(struct cluster *c)
     }
     return count;
 }
+
+uint32_t cluster_group_id(struct cluster *c, uint32_t at)
+{
+    static const char key[] = "{\"id\":";
+    uint32_t id = 0;
+
+    for (uint32_t i = 1; at != 0 && i <= c->nodes && id == 0; i++) {
+        char *all;
+        const char *text = groups_text(c, i, &all);
+
+        for (uint32_t k = 0; k < at && text != NULL; k++) {
+            text = strstr(text + 1, key);
+        }
+        id = text != NULL ? (uint32_t)number_of(text, key) : 0;
+        kv_mem_free(all);
+    }
+    return id != 0 ? id : at;
+}

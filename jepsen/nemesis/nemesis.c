@@ -18,7 +18,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_slow_cpu,  &nemesis_slow_disk, &nemesis_full_disk, &nemesis_clock,
     &nemesis_corrupt,   &nemesis_rollback,  &nemesis_wipe,      &nemesis_clone,
     &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
-    &nemesis_certs,     &nemesis_users,
+    &nemesis_certs,     &nemesis_users, &nemesis_groups,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -38,7 +38,9 @@ uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f)
     }
     groups = cluster_groups(n->c);
     if (groups != 0) {
-        mask = cluster_leaders(n->c, 1 + (uint32_t)prng_below(&f->prng, groups));
+        uint32_t at = 1 + (uint32_t)prng_below(&f->prng, groups);
+
+        mask = cluster_leaders(n->c, cluster_group_id(n->c, at));
     }
     return mask;
 }
@@ -255,23 +257,32 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
     }
 }
 
+static bool is_active(const struct task *t)
+{
+    return t->stage != NULL && !t->broken;
+}
+
 bool nemesis_has_task(const struct nemesis *n)
 {
-    return n->task.stage != NULL && !n->task.broken;
+    return is_active(&n->task) || is_active(&n->job);
 }
 
 void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
 {
+    bool is_job = is_active(&n->job) && (n->is_job_next || !is_active(&n->task));
+    struct task *t = is_job ? &n->job : &n->task;
+
     *out = (struct nemesis_outcome){.effective = false};
-    if (!nemesis_has_task(n)) {
+    if (!is_active(t)) {
         return;
     }
-    task_step(n, out);
-    if (n->task.stage == NULL && n->task.number != 0) {
+    n->is_job_next = !is_job;
+    task_step(n, t, out);
+    if (t->stage == NULL && t->number != 0) {
         out->effective = true;
-        out->finished = n->task.number;
+        *(is_job ? &out->finished_job : &out->finished) = t->number;
         n->sum.effective++;
-        proven_note(n, n->task.action);
+        proven_note(n, t->action);
     }
 }
 
@@ -280,6 +291,7 @@ static bool task_finish(struct nemesis *n, uint32_t timeout_ms,
                         struct nemesis_outcome *out)
 {
     uint64_t until_ms = task_now_ms() + timeout_ms;
+    const struct task *t;
     struct nemesis_outcome turn;
 
     while (nemesis_has_task(n) && task_now_ms() < until_ms) {
@@ -290,11 +302,12 @@ static bool task_finish(struct nemesis *n, uint32_t timeout_ms,
             until_ms = task_now_ms() + timeout_ms;
         }
         out->finished = turn.finished != 0 ? turn.finished : out->finished;
+        out->finished_job = KV_MAX(out->finished_job, turn.finished_job);
     }
-    return n->task.stage == NULL ||
+    t = n->task.stage != NULL ? &n->task : &n->job;
+    return t->stage == NULL ||
            nemesis_blame(out, "%s of node %u never reached the stage \"%s\": %s",
-                         n->task.action->kind.name, n->task.node, n->task.stage->name,
-                         n->task.why);
+                         t->action->kind.name, t->node, t->stage->name, t->why);
 }
 
 /* The task under way, then those that kinds have for the end. */

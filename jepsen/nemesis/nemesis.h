@@ -6,8 +6,8 @@
  * that begins a fault ends with a probe: an outcome without effect says so, and a run
  * in which a nemesis had none is 'unknown'.
  *
- * member, heal and upgrade are *tasks*: an operator's work of many stages, which goes
- * on between the steps of other faults. While there is one, the runner calls
+ * member, heal, upgrade and groups are *tasks*: an operator's work of many stages,
+ * which goes on between the steps of other faults. While there is one, the runner calls
  * nemesis_work() often. A task counts as effective when its last stage is done.
  *
  * The plan depends on text, seed and number of nodes only; `leaders` are looked up
@@ -66,6 +66,7 @@ struct nemesis_outcome {
     bool wrong; /* What was seen is the cluster's failure, not the nemesis': invalid. */
     bool pending;      /* A task was begun; whether it is effective is told later: */
     uint32_t finished; /* Number of the fault whose task is done now; 0: none. */
+    uint32_t finished_job; /* The same for the nemesis groups. */
 };
 
 /* Sums over a run. */

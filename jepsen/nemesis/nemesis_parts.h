@@ -59,6 +59,9 @@ struct nemesis {
     bool shaping;            /* A fault has shaped links; only one may at a time. */
     bool points_hit[NEMESIS_POINTS_MAX]; /* By place in kvd's list. */
     struct task task;                    /* One at a time. */
+    struct task job;     /* groups: runs alongside `task`. */
+    bool is_job_next;    /* The two take turns. */
+    uint64_t retired_ms; /* groups: about when the latest retirement ends; 0: none. */
     bool level_low;   /* The cluster began with kvd 0.1.0, and was not upgraded yet. */
     uint32_t rolls;   /* Of all nodes to the other kvd; odd: they run the new one. */
     uint64_t late_ms; /* See nemesis_options. */
@@ -82,6 +85,7 @@ extern const struct nemesis_action nemesis_rollback;
 extern const struct nemesis_action nemesis_wipe;
 extern const struct nemesis_action nemesis_clone;
 extern const struct nemesis_action nemesis_member;
+extern const struct nemesis_action nemesis_groups;
 extern const struct nemesis_action nemesis_away;
 extern const struct nemesis_action nemesis_upgrade;
 extern const struct nemesis_action nemesis_certs;

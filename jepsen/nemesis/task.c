@@ -28,9 +28,8 @@ static struct cluster_role role_of(struct nemesis *n, uint32_t node)
 
 /* ---- for the nemesis ---- */
 
-void task_step(struct nemesis *n, struct nemesis_outcome *out)
+void task_step(struct nemesis *n, struct task *t, struct nemesis_outcome *out)
 {
-    struct task *t = &n->task;
     const struct task_stage *stage = t->stage;
 
     if (!stage->step(n, t)) {
@@ -80,7 +79,7 @@ static uint32_t leaders_draw(struct nemesis *n, struct prng *p)
     uint32_t mask = 0;
 
     for (uint32_t i = 0; mask == 0 && i < groups; i++) {
-        mask = cluster_leaders(n->c, (first + i) % groups);
+        mask = cluster_leaders(n->c, cluster_group_id(n->c, (first + i) % groups));
     }
     return mask;
 }

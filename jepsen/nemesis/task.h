@@ -43,12 +43,19 @@ struct task {
     uint32_t leaves;             /* The node's count of clean exits before removal. */
     uint32_t first;              /* upgrade: the nodes that are rolled first. */
     bool swapped; /* upgrade: the node has the other binary but is not ready. */
+    uint64_t layout;         /* groups: the newest layout seen. */
+    uint32_t groups;         /* groups: how many the map had then. */
+    uint32_t moves;          /* groups: the most moves that the job had left. */
+    uint32_t cancel_percent; /* groups: the share of them left when it is canceled. */
+    bool adds;               /* groups: the job adds groups; otherwise it removes some. */
+    bool retires;            /* groups: the job ends by retiring groups. */
+    bool is_requested;       /* groups: a request for the job has been sent. */
 };
 
 /* ---- for the nemesis ---- */
 
 /* Tries the next stage. If it completes, out->value records that. */
-void task_step(struct nemesis *n, struct nemesis_outcome *out);
+void task_step(struct nemesis *n, struct task *t, struct nemesis_outcome *out);
 
 /* Returns the nodes that may be down after a start: those held down or removed. */
 uint32_t task_excused(struct nemesis *n);

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "jepsen/handoffs.h"
 #include "jepsen/report/page.h"
 #include "common/base/err.h"
 
@@ -116,7 +117,7 @@ const char *report_colour(const char *kind)
         {"bit", "#99f2e2"},    {"trunc", "#99f2e2"}, {"roll", "#99f2e2"},
         {"damage", "#99f2e2"}, {"copy", "#99f2e2"},  {"wipe", "#99f2e2"},
         {"member", "#99f2e2"}, {"clone", "#99f2e2"}, {"disk", "#d9b3e6"},
-        {"full", "#c9a0e9"},   {"cpu", "#e9c8a0"},   {"slow", "#e9c8a0"},
+        {"full", "#c9a0e9"},   {"cpu", "#e9c8a0"},   {"slow", "#e9c8a0"}, {"groups", "#b5e9a0"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(colours); i++) {
@@ -225,6 +226,32 @@ static void faults_write(FILE *f, const struct run *r)
     fputs("</table>\n", f);
 }
 
+static void handoffs_write(FILE *f, const struct run *r)
+{
+    struct handoff all[REPORT_FAULT_ROWS_MAX];
+    size_t count = handoffs_read(r, all, KV_ARRAY_COUNT(all));
+
+    if (count == 0) {
+        return;
+    }
+    fputs("<h2>Handoffs</h2>\n<table id=\"handoffs\"><tr><th>move</th><th>from</th>"
+          "<th>to</th><th>slots</th><th>bytes</th><th>write pause</th>"
+          "<th>unavailable</th></tr>\n",
+          f);
+    for (const struct handoff *h = all; h < all + count; h++) {
+        const uint64_t cells[] = {h->move, h->from, h->to, h->slots, h->bytes};
+
+        fputs("<tr>", f);
+        for (size_t i = 0; i < KV_ARRAY_COUNT(cells); i++) {
+            fprintf(f, "<td class=\"n\">%" PRIu64 "</td>", cells[i]);
+        }
+        milliseconds(f, (double)h->pause_us / 1000);
+        milliseconds(f, (double)h->unavailable_us / 1000);
+        fputs("</tr>\n", f);
+    }
+    fputs("</table>\n", f);
+}
+
 /* The rows of an anomaly as a table. */
 static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly *a)
 {
@@ -324,6 +351,7 @@ int report_write(struct run *r)
         verdicts_write(f, r);
         plot_write(f, r);
         faults_write(f, r);
+        handoffs_write(f, r);
         anomalies_write(f, r);
         fprintf(f, "<script>\n%s</script>\n</body></html>\n", page_script);
         rc = ferror(f) != 0;

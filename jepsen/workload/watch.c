@@ -222,11 +222,17 @@ static bool position_take(struct workload_watcher *wr, struct work *w,
     return true;
 }
 
-/* Is everything told that a writer knows of? */
+/* True if the position covers every acknowledged write in the groups that hold the
+ * watched keys now. It does not advance in a group that those keys have left. */
 static bool is_level(const struct workload_state *s, const struct workload_watcher *wr)
 {
-    for (uint32_t g = 0; g < KV_GROUPS_MAX; g++) {
-        if (wr->now.revs[g] != 0 && wr->now.revs[g] < s->acked[g]) {
+    struct watch_scope scope;
+
+    (void)scope_of(s, (uint32_t)(wr - s->watchers), &scope);
+    for (uint32_t key = scope.begin; key < scope.end; key++) {
+        uint32_t g = s->groups[key / WATCH_TAG_KEYS];
+
+        if (wr->now.revs[g] < s->acked[g]) {
             return false;
         }
     }
@@ -378,6 +384,7 @@ static enum work_step watch_result(struct workload_state *s, struct work *w,
     w->ints[2] = (int64_t)gone;
     if (r->at.group < KV_GROUPS_MAX && (puts | gone) != 0) {
         s->acked[r->at.group] = KV_MAX(s->acked[r->at.group], r->rev);
+        s->groups[w->key] = r->at.group;
     }
     return WORK_OK;
 }

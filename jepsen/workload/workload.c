@@ -28,6 +28,7 @@ static const struct workload *const workloads[] = {
     &workload_queue,
     &workload_txn_groups,
     &workload_bank_groups,
+    &workload_scan,
 };
 
 const struct workload *workload_at(uint32_t at)

@@ -56,6 +56,7 @@ enum workload_check {
     WORKLOAD_CHECK_WATCH,    /* Each change is told once, in order, and whole. */
     WORKLOAD_CHECK_VERSIONS, /* Cycles among revisions read and written. */
     WORKLOAD_CHECK_SPANS,    /* Enough transactions had keys of several groups. */
+    WORKLOAD_CHECK_SCAN,     /* Each scan finds every key once. */
 };
 
 /* A key of a transaction, as its first request found it. */
@@ -198,7 +199,9 @@ struct workload_state {
     struct workload_setup setup;
     struct workload_lane lanes[WORKLOAD_LANES_MAX];
     uint32_t keys_count; /* Keys ever used are 0..keys_count-1. */
-    uint64_t begun;      /* watch: operations. */
+    uint64_t begun;      /* watch: operations. scan: writes. */
+    uint64_t written; /* scan: a mask of the keys that exist. */
+    uint32_t groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
     struct workload_watcher watchers[WORKLOAD_WATCHERS];
     uint64_t acked[KV_GROUPS_MAX]; /* watch: the last revision of a group that a writer
                                     * knows of. */
@@ -265,6 +268,7 @@ extern const struct workload workload_redis_counter;
 extern const struct workload workload_append;
 extern const struct workload workload_ids;
 extern const struct workload workload_queue;
+extern const struct workload workload_scan;
 extern const struct workload workload_txn; /* Both in txn.c. */
 extern const struct workload workload_txn_groups;
 extern const struct workload workload_bank; /* Both in bank.c. */

@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "jepsen/handoffs.h"
 #include "jepsen/judge.h"
 
 static struct run run;
@@ -238,11 +239,32 @@ static void a_log_that_is_missing_is_unknown(void **state)
     assert_int_equal(valid_of("logs"), VERDICT_UNKNOWN);
 }
 
+static void resharding_without_a_handoff_is_unknown(void **state)
+{
+    const struct verdict *v;
+    FILE *f;
+
+    (void)state;
+    options.nemesis = "kill,groups";
+    assert_int_equal(valid_of("handoffs"), VERDICT_UNKNOWN);
+
+    f = fopen(log_path, "a");
+    assert_non_null(f);
+    fputs("INFO  node=1 group=2 move=7 to=5 handoff=done slots=9 bytes=0\n", f);
+    fclose(f);
+    handoffs_judge(&run);
+    v = &run.verdicts[run.verdicts_count - 1];
+    assert_int_equal(v->valid, VERDICT_VALID);
+    assert_string_equal(v->facts[1].name, "to_newer_group");
+    assert_int_equal(v->facts[1].value, 1);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        CASE(resharding_without_a_handoff_is_unknown),
         CASE(a_run_with_all_it_needs_is_valid),
         CASE(too_few_operations_before_the_first_fault_are_unknown),
         CASE(an_operation_that_never_succeeded_is_unknown),

@@ -20,6 +20,7 @@ KIND_TEST(lost_disks_are_replaced, CLUSTER_AUTO, 3, "member:one", "member:leader
           "member:one")
 KIND_TEST(nodes_leave_and_join_and_replicas_change, CLUSTER_AUTO, 4, "member:remove",
           "member:replicas", "member:remove-leaders")
+KIND_TEST(groups_are_added_and_jobs_canceled, CLUSTER_AUTO, 3, "groups:add", "groups:cancel")
 KIND_TEST(a_node_that_stays_down_is_healed, CLUSTER_AUTO, 4, "heal:leaders")
 KIND_TEST(empty_and_foreign_folders_are_refused, CLUSTER_AUTO, 3, "wipe:one",
           "clone:copy", "clone:shared")
@@ -137,6 +138,7 @@ static void a_swarm_ends_with_a_ready_cluster(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(groups_are_added_and_jobs_canceled),
         cmocka_unit_test(processes_are_killed_and_started),
         cmocka_unit_test(processes_are_paused_and_slowed),
         cmocka_unit_test(restarts_storm),

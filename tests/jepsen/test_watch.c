@@ -442,9 +442,50 @@ static void agrees_with_a_naive_judge(void **state)
     assert_true(good > 500 && bad > 1500);
 }
 
+enum {
+    NEW_GROUP = 9,
+    NEW_REV = 70000,
+};
+
+/* Write 1 is in GROUP; after a handoff, writes 2 and 3 are in NEW_GROUP. */
+static void told_across(const int64_t *ints, uint32_t count, const char *kind)
+{
+    struct history h;
+
+    history_init(&h);
+    write_row(&h, HISTORY_OK, 0, (int64_t[]){1, 1, 0}, 10);
+    for (int64_t id = 2; id <= 3; id++) {
+        write_row(&h, HISTORY_OK, 0, (int64_t[]){id, 1, 0}, NEW_REV + (uint64_t)id);
+        h.ops[h.count - 1].group = NEW_GROUP;
+    }
+    watch_row(&h, 0, all_keys, ints, count);
+    watch_row(&h, 0, (int64_t[]){0, 4, WATCH_ALL, 0, 1}, (int64_t[]){0}, 1);
+    expect(&h, kind);
+    history_close(&h);
+}
+
+#define ACROSS(kind, ...)                                             \
+    do {                                                              \
+        const int64_t ints[] = {WATCH_TIME_OVER, BEGIN, __VA_ARGS__}; \
+        told_across(ints, (uint32_t)KV_ARRAY_COUNT(ints), (kind));    \
+    } while (0)
+#define OLD_PUT     1, 1, PUT(0, 1, 10, -2), AT(10)
+#define NEW_PUT(id) 1, 1, PUT(0, id, NEW_REV + (id), -2), NEW_GROUP, NEW_REV + (id)
+
+static void a_watch_follows_its_keys_to_another_group(void **state)
+{
+    (void)state;
+    ACROSS("", OLD_PUT, NEW_PUT(2), NEW_PUT(3));
+    ACROSS("", OLD_PUT, NEW_PUT(2), 0, 1, AT(0));
+    ACROSS("missed", NEW_PUT(2), NEW_PUT(3));
+    ACROSS("missed", OLD_PUT, NEW_PUT(3));
+    ACROSS("out-of-order", NEW_PUT(2), OLD_PUT);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_watch_follows_its_keys_to_another_group),
         cmocka_unit_test(a_watch_tells_each_change_of_its_keys_once),
         cmocka_unit_test(revisions_ascend_and_come_whole),
         cmocka_unit_test(only_what_was_written_is_told),
