@@ -397,10 +397,7 @@ static int collect_read(struct replay *r, const struct history_op *op)
 
     r->reads++;
     r->items[r->count++] = (struct item){
-                                         .key = op->key,
-                                         .rev = op->at_rev,
-                                         .row = op->index,
-                                         .kind = ITEM_READ};
+        .key = op->key, .rev = op->at_rev, .row = op->index, .kind = ITEM_READ};
     if (op->rev > op->at_rev) {
         blame(r, "future-read", op->index, HISTORY_NO_MATE,
               "row %" PRIu64 " read at revision %" PRIu64 " a value that was "
@@ -419,8 +416,7 @@ static int collect_read(struct replay *r, const struct history_op *op)
         return 0;
     }
     r->found++;
-    r->items[r->count++] = (struct item){
-                                         .key = op->key,
+    r->items[r->count++] = (struct item){.key = op->key,
                                          .rev = op->rev,
                                          .row = op->index,
                                          .kind = ITEM_WRITE,
@@ -451,8 +447,7 @@ static int collect(struct replay *r)
         if (op->type == HISTORY_OK && op->f == HISTORY_READ) {
             rc = collect_read(r, op);
         } else if (op->type == HISTORY_FAIL && op->f == HISTORY_CAS) {
-            r->items[r->count++] = (struct item){
-                                                 .key = op->key,
+            r->items[r->count++] = (struct item){.key = op->key,
                                                  .rev = op->at_rev,
                                                  .row = op->index,
                                                  .kind = ITEM_MISMATCH};
@@ -545,8 +540,7 @@ static int replay_items(struct replay *r)
     for (size_t i = 0; i < r->count; i++) {
         const struct item *item = &r->items[i];
         const struct history_op *op = &r->h->ops[item->row];
-        uint64_t *at =
-            pairs_at(&r->cells_by, item->key, 0, r->cells_by.count);
+        uint64_t *at = pairs_at(&r->cells_by, item->key, 0, r->cells_by.count);
         struct cell *cell;
         int64_t value;
 

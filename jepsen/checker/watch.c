@@ -45,7 +45,7 @@ struct watch {
     struct pairs revs;   /* (id, 0) -> its revision, as a watch told it. */
     struct commit *commits;
     size_t commits_count;
-    struct pairs groups; /* (tag, revision / HANDOFF_GAP) -> its group there. */
+    struct pairs groups;    /* (tag, revision / HANDOFF_GAP) -> its group there. */
     uint32_t *first_groups; /* [WATCH_KEYS_MAX] By tag: of its first write, or 0. */
     bool is_resharded;
     uint64_t *maybe_dels; /* [WATCH_KEYS_MAX] First row of a delete that may have been
@@ -166,7 +166,8 @@ static int write_add(struct watch *w, const struct history_op *op)
         w->acked++;
         /* What changed nothing has no event, and its position is another's. */
         if ((q[1] | q[2]) != 0) {
-            if (pairs_put(&w->groups, op->key, end->rev / HANDOFF_GAP, end->group) != 0) {
+            if (pairs_put(&w->groups, op->key, end->rev / HANDOFF_GAP, end->group) !=
+                0) {
                 return KV_ENOMEM;
             }
             w->commits[w->commits_count++] = (struct commit){.group = end->group,
@@ -554,7 +555,9 @@ static int chain_memory(struct chain *c)
         c->last = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *c->last);
         c->tag_revs = kv_mem_zalloc(WATCH_KEYS_MAX * sizeof *c->tag_revs);
     }
-    return c->begin == NULL || c->pos == NULL || c->last == NULL || c->tag_revs == NULL ? KV_ENOMEM : 0;
+    return c->begin == NULL || c->pos == NULL || c->last == NULL || c->tag_revs == NULL
+               ? KV_ENOMEM
+               : 0;
 }
 
 /* One completed operation of a watcher. */

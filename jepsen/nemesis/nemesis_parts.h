@@ -59,8 +59,8 @@ struct nemesis {
     bool shaping;            /* A fault has shaped links; only one may at a time. */
     bool points_hit[NEMESIS_POINTS_MAX]; /* By place in kvd's list. */
     struct task task;                    /* One at a time. */
-    struct task job;     /* groups: runs alongside `task`. */
-    bool is_job_next;    /* The two take turns. */
+    struct task job;                     /* groups: runs alongside `task`. */
+    bool is_job_next;                    /* The two take turns. */
     uint64_t retired_ms; /* groups: about when the latest retirement ends; 0: none. */
     bool level_low;   /* The cluster began with kvd 0.1.0, and was not upgraded yet. */
     uint32_t rolls;   /* Of all nodes to the other kvd; odd: they run the new one. */

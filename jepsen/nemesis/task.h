@@ -42,14 +42,14 @@ struct task {
     uint32_t secret;             /* The node's join secret. */
     uint32_t leaves;             /* The node's count of clean exits before removal. */
     uint32_t first;              /* upgrade: the nodes that are rolled first. */
-    bool swapped; /* upgrade: the node has the other binary but is not ready. */
-    uint64_t layout;         /* groups: the newest layout seen. */
-    uint32_t groups;         /* groups: how many the map had then. */
-    uint32_t moves;          /* groups: the most moves that the job had left. */
+    bool swapped;    /* upgrade: the node has the other binary but is not ready. */
+    uint64_t layout; /* groups: the newest layout seen. */
+    uint32_t groups; /* groups: how many the map had then. */
+    uint32_t moves;  /* groups: the most moves that the job had left. */
     uint32_t cancel_percent; /* groups: the share of them left when it is canceled. */
-    bool adds;               /* groups: the job adds groups; otherwise it removes some. */
-    bool retires;            /* groups: the job ends by retiring groups. */
-    bool is_requested;       /* groups: a request for the job has been sent. */
+    bool adds;         /* groups: the job adds groups; otherwise it removes some. */
+    bool retires;      /* groups: the job ends by retiring groups. */
+    bool is_requested; /* groups: a request for the job has been sent. */
 };
 
 /* ---- for the nemesis ---- */

@@ -117,7 +117,8 @@ const char *report_colour(const char *kind)
         {"bit", "#99f2e2"},    {"trunc", "#99f2e2"}, {"roll", "#99f2e2"},
         {"damage", "#99f2e2"}, {"copy", "#99f2e2"},  {"wipe", "#99f2e2"},
         {"member", "#99f2e2"}, {"clone", "#99f2e2"}, {"disk", "#d9b3e6"},
-        {"full", "#c9a0e9"},   {"cpu", "#e9c8a0"},   {"slow", "#e9c8a0"}, {"groups", "#b5e9a0"},
+        {"full", "#c9a0e9"},   {"cpu", "#e9c8a0"},   {"slow", "#e9c8a0"},
+        {"groups", "#b5e9a0"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(colours); i++) {

@@ -200,8 +200,9 @@ struct workload_state {
     struct workload_lane lanes[WORKLOAD_LANES_MAX];
     uint32_t keys_count; /* Keys ever used are 0..keys_count-1. */
     uint64_t begun;      /* watch: operations. scan: writes. */
-    uint64_t written; /* scan: a mask of the keys that exist. */
-    uint32_t groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
+    uint64_t written;    /* scan: a mask of the keys that exist. */
+    uint32_t
+        groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
     struct workload_watcher watchers[WORKLOAD_WATCHERS];
     uint64_t acked[KV_GROUPS_MAX]; /* watch: the last revision of a group that a writer
                                     * knows of. */

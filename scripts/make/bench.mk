@@ -55,6 +55,10 @@ bench-stalls: all ## measure write latency during checkpoints, snapshots and res
 bench-replace: all ## measure the time to replace a lost disk, idle and under load (KEYS=100000)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/replace.sh
 
+.PHONY: bench-reshard
+bench-reshard: all ## measure adding and removing groups (MB=1000 PARTS="idle loaded empty cycle")
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/reshard.sh $(PARTS)
+
 bench-backup: all ## compare put throughput before and during a backup
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/backup.sh
 

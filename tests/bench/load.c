@@ -1,14 +1,19 @@
 /* tests/bench/load.c - kvload: writers that remember what was acknowledged.
  *
  *     kvload write  --endpoints H:P,... --acked FILE [--writers 16] [--seconds 10]
- *                   [--bytes 64] [--deadline-ms 5000]
+ *                   [--bytes 64] [--deadline-ms 5000] [--keys spread]
  *     kvload verify --endpoints H:P,... --acked FILE
+ *     kvload locate --endpoints H:P,... --acked FILE
  *
  * `write` runs writers at once, each with its own client and always one write
  * under way, spread evenly over the groups; every key is new. At its end, which
  * SIGTERM brings forward, it reports, per group, the longest time between two
  * successes: what users feel when a leader dies. `verify` reads every acknowledged
  * key back and fails when one is missing or different.
+ *
+ * With `--keys spread`, the keys have no {tag}, so they cover all slots, and the times
+ * per group mean nothing. `locate` reads the file's keys without comparing their
+ * values, and prints each with the group that answered.
  *
  * Threads:  one.
  */
@@ -40,6 +45,8 @@ struct load_options {
     uint32_t seconds;
     uint32_t value_bytes;
     uint32_t deadline_ms;
+    bool is_spread;
+    bool locates;
 };
 
 struct load_group {
@@ -155,8 +162,9 @@ static void writer_next(struct writer *w)
     /* With writers >= groups each writer stays with one group, so that a group without
      * a leader does not hold up the others. */
     w->group = &l->groups[(w->number + w->count * o->writers) % l->groups_count];
-    len = snprintf(w->key, sizeof w->key, "{t%u}r%08xw%u-%u", w->group->tag, l->run,
-                   w->number, w->count);
+    len = snprintf(w->key, sizeof w->key,
+                   o->is_spread ? "t%ur%08xw%u-%u" : "{t%u}r%08xw%u-%u", w->group->tag,
+                   l->run, w->number, w->count);
     w->count++;
     memset(w->value, 'x', o->value_bytes);
     memcpy(w->value, w->key, KV_MIN((size_t)len, o->value_bytes));
@@ -322,6 +330,7 @@ struct verify {
     struct kv_client *client;
     struct reader readers[VERIFY_FLIGHT];
     uint32_t busy;
+    bool locates;
     uint64_t checked, missing, different, errors;
 };
 
@@ -342,6 +351,8 @@ static void reader_on_done(struct kv_client *client, const struct kv_result *res
     } else if (!result->found) {
         v->missing++;
         what = "acknowledged, but missing";
+    } else if (v->locates) {
+        printf("%s %u\n", r->key, result->at.group);
     } else if (result->value.len != strlen(r->value) ||
                memcmp(result->value.data, r->value, result->value.len) != 0) {
         v->different++;
@@ -394,6 +405,7 @@ static int load_verify(const struct load_options *o)
         fclose(v.acked);
         return 3;
     }
+    v.locates = o->locates;
     v.busy = VERIFY_FLIGHT;
     for (uint32_t i = 0; i < VERIFY_FLIGHT; i++) {
         v.readers[i].verify = &v;
@@ -412,8 +424,9 @@ static int load_verify(const struct load_options *o)
 
 static int usage(void)
 {
-    fputs("usage: kvload write|verify --endpoints H:P,... --acked FILE [--writers N]\n"
-          "       [--seconds N] [--bytes N] [--deadline-ms N]\n",
+    fputs("usage: kvload write|verify|locate --endpoints H:P,... --acked FILE\n"
+          "       [--writers N] [--seconds N] [--bytes N] [--deadline-ms N]\n"
+          "       [--keys spread]\n",
           stderr);
     return 2;
 }
@@ -440,6 +453,10 @@ static bool option_set(struct load_options *o, const char *name, const char *tex
     if (strcmp(name, "--acked") == 0) {
         o->acked = text;
         return true;
+    }
+    if (strcmp(name, "--keys") == 0) {
+        o->is_spread = strcmp(text, "spread") == 0;
+        return o->is_spread;
     }
     if (strcmp(name, "--writers") == 0) {
         return number_of(text, WRITERS_MAX, &o->writers);
@@ -479,7 +496,8 @@ int main(int argc, char **argv)
         rc = usage();
     } else if (strcmp(argv[1], "write") == 0) {
         rc = load_write(l);
-    } else if (strcmp(argv[1], "verify") == 0) {
+    } else if (strcmp(argv[1], "verify") == 0 || strcmp(argv[1], "locate") == 0) {
+        l->options.locates = strcmp(argv[1], "locate") == 0;
         rc = load_verify(&l->options);
     } else {
         rc = usage();

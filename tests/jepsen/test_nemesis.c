@@ -20,7 +20,8 @@ KIND_TEST(lost_disks_are_replaced, CLUSTER_AUTO, 3, "member:one", "member:leader
           "member:one")
 KIND_TEST(nodes_leave_and_join_and_replicas_change, CLUSTER_AUTO, 4, "member:remove",
           "member:replicas", "member:remove-leaders")
-KIND_TEST(groups_are_added_and_jobs_canceled, CLUSTER_AUTO, 3, "groups:add", "groups:cancel")
+KIND_TEST(groups_are_added_and_jobs_canceled, CLUSTER_AUTO, 3, "groups:add",
+          "groups:cancel")
 KIND_TEST(a_node_that_stays_down_is_healed, CLUSTER_AUTO, 4, "heal:leaders")
 KIND_TEST(empty_and_foreign_folders_are_refused, CLUSTER_AUTO, 3, "wipe:one",
           "clone:copy", "clone:shared")

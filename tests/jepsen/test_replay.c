@@ -257,10 +257,10 @@ static void real_time_holds_in_each_group_that_a_reply_names(void **state)
          BALANCES_READ(AT(5)) MOVED(":group 2 :at-rev 9 :marks [[:at 1 5]]"));
 }
 
-#define WRITTEN                                 \
+#define WRITTEN                              \
     ROW(0, invoke, ":f :write :value [0 1]") \
     ROW(0, ok, ":f :write :value [0 1] :group 2 :rev 5 :at-rev 5")
-#define READ_MOVED(rest)                         \
+#define READ_MOVED(rest)                      \
     ROW(0, invoke, ":f :read :value [0 nil]") \
     ROW(0, ok, ":f :read :group 1 :at-rev 70000 " rest)
 
@@ -268,9 +268,11 @@ static void a_register_keeps_its_value_in_another_group(void **state)
 {
     (void)state;
     assert_string_equal(edn_verdict(replay_check, HISTORY_REGISTER,
-                                    WRITTEN READ_MOVED(":value [0 1] :rev 5")), "valid");
+                                    WRITTEN READ_MOVED(":value [0 1] :rev 5")),
+                        "valid");
     assert_string_equal(edn_verdict(replay_check, HISTORY_REGISTER,
-                                    WRITTEN READ_MOVED(":value [0 nil]")), "stale-read");
+                                    WRITTEN READ_MOVED(":value [0 nil]")),
+                        "stale-read");
 }
 
 int main(int argc, char **argv)
