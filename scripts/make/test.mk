@@ -62,10 +62,14 @@ T_SRC := $(if $(findstring /,$(T)),$(filter tests/$(T)/% tests/$(dir $(T))%,$(T_
 IS_SCENARIO := tests/scenarios/% %/test_scenario.c %/test_scenarios.c
 UNIT_SRC := $(filter-out $(IS_SCENARIO),$(T_SRC))
 # ThreadSanitizer looks for races; other tests have one thread.
+UNIT_ONE_THREAD := %/test_linear_search.c %/test_append.c \
+  $(patsubst %,tests/client/test_%.c,breaker budget jitter latency url $(addprefix kvctl_, \
+  backup_file backup_merge backup_out child demo_frame demo_keys demo_ledger hist import \
+  installed job_rule keys local_directory partition_proxy rescue_decide top))
 ifeq ($(MODE)$(T),tsan)
   UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) \
     $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
-    $(filter-out %/test_linear_search.c %/test_append.c \
+    $(filter-out $(UNIT_ONE_THREAD) \
       $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
 endif
 # `make test` runs UNITS=quick. UNITS=slow adds what that lacks: the tests that start real
