@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "raft/record.h"
@@ -15,6 +16,7 @@
 #include "server/cluster/rescue_report.h"
 #include "server/apply/command.h"
 #include "server/apply/initial_rev.h"
+#include "server/apply/move_step.h"
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/rollback_detect.h"
@@ -23,9 +25,12 @@
 
 enum {
     PROPOSE_MS = 100, /* Between attempts to propose the map. */
-    ENTRIES = 2,      /* The configuration and COMMAND_RESCUE. */
-    RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + RAFT_CONFIG_BYTES_MAX,
+    ENTRIES = 2,      /* The configuration, and RESCUE or MOVE_ADOPT. */
+    PAYLOAD_BYTES = 16 + MOVE_STEP_HEAD_BYTES + COMMAND_SLOTS_BYTES,
+    RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + PAYLOAD_BYTES,
 };
+
+_Static_assert((int)PAYLOAD_BYTES >= (int)RAFT_CONFIG_BYTES_MAX, "a configuration fits");
 
 static const char plan_head[] = "kvd-rescue 1\n";
 
@@ -86,18 +91,22 @@ static int map_read(struct kv_bytes hex, struct map *out)
     return rc;
 }
 
-static void group_read(struct kv_bytes *line, bool is_new, struct rescue_order_group *g,
+/* `kind` is the first letter of "log", "new" or "drop". */
+static void group_read(struct kv_bytes *line, uint8_t kind, struct rescue_order_group *g,
                        bool *io_bad)
 {
-    *g = (struct rescue_order_group){.is_new = is_new};
+    *g = (struct rescue_order_group){.is_new = kind == 'n', .is_drop = kind == 'd'};
     g->id = (group_id)number_take(line, KV_GROUPS_MAX - 1, io_bad);
     g->node = (uint32_t)number_take(line, UINT32_MAX, io_bad);
-    if (is_new) {
+    if (g->is_new) {
         return;
     }
     g->end.index = number_take(line, UINT64_MAX, io_bad);
     g->end.term = number_take(line, UINT64_MAX, io_bad);
     g->hash = id_take(line, io_bad);
+    if (g->is_drop) {
+        return;
+    }
     g->term = number_take(line, UINT64_MAX, io_bad);
     while (line->len > 0 && g->voters_count < RAFT_REPLICAS_MAX) {
         raft_id id = (raft_id)number_take(line, UINT32_MAX, io_bad);
@@ -128,10 +137,14 @@ static int line_read(struct kv_bytes line, struct rescue_order *p)
 
         left->node = (uint32_t)number_take(&line, UINT32_MAX, &bad);
         left->incarnation = id_take(&line, &bad);
+    } else if (kv_bytes_equal(word, kv_bytes_str("resharded"))) {
+        p->rev_least = number_take(&line, INT64_MAX, &bad);
+        p->last_group = (uint32_t)number_take(&line, KV_GROUPS_MAX - 1, &bad);
     } else if ((kv_bytes_equal(word, kv_bytes_str("log")) ||
+                kv_bytes_equal(word, kv_bytes_str("drop")) ||
                 kv_bytes_equal(word, kv_bytes_str("new"))) &&
                p->groups_count < RESCUE_GROUPS_MAX) {
-        group_read(&line, word.data[0] == 'n', &p->groups[p->groups_count++], &bad);
+        group_read(&line, word.data[0], &p->groups[p->groups_count++], &bad);
     } else {
         bad = true;
     }
@@ -269,8 +282,20 @@ static int group_place(const struct rescue_order *plan,
         g->bootstrap_nodes[0] = node->meta;
         g->bootstrap_nodes_count = 1;
         g->w = 0;
+        g->handoff = (struct raft_pos){0};
     }
     return 0;
+}
+
+/* Only a group that restarts empty may lose the rows of a replica. */
+static bool restarts_empty(const struct rescue_order *plan, group_id id)
+{
+    bool is_new = false;
+
+    for (uint32_t i = 0; i < plan->groups_count; i++) {
+        is_new = is_new || (plan->groups[i].id == id && plan->groups[i].is_new);
+    }
+    return is_new;
 }
 
 int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
@@ -297,7 +322,18 @@ int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
         out->groups[i].since = out->epoch;
     }
     for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
-        rc = group_place(plan, &plan->groups[i], out);
+        const struct rescue_order_group *g = &plan->groups[i];
+
+        if (g->is_drop) {
+            rc = restarts_empty(plan, g->id) ? 0 : KV_EINVAL;
+        } else {
+            rc = group_place(plan, g, out);
+        }
+    }
+    out->last_group = KV_MAX(out->last_group, plan->last_group);
+    out->move.is_unsettled = out->move.id != 0;
+    if (out->last_group != 0 && plan->rev_least == 0) {
+        rc = KV_EINVAL;
     }
     return rc != 0 ? rc : map_validate(out, NULL);
 }
@@ -357,15 +393,91 @@ static void entry_add(struct rescue_write *w, struct raft_base *io_end, raft_ter
     *io_end = (struct raft_base){e.pos, e.hash, e.time_ms};
 }
 
+static void command_add(struct rescue_write *w, struct raft_base *io_end,
+                        const struct command *c)
+{
+    uint8_t payload[PAYLOAD_BYTES];
+
+    KV_ASSERT(command_bytes(c) <= sizeof payload);
+    command_encode(c, payload);
+    entry_add(w, io_end, w->write.term, RAFT_ENTRY_COMMAND,
+              kv_bytes(payload, command_bytes(c)));
+}
+
+/* Adds the entry that gives a group its slots and version from the map. The groups of a
+ * switched move get neither its slots nor its version, so that the forced RELEASE and
+ * ACQUIRE take effect, and the source can copy the rows that it has kept. */
+static int adopt_add(struct rescue_write *w, struct raft_base *io_end,
+                     const struct map *m, uint64_t rev_least)
+{
+    const struct map_group *g = map_group_find(m, (uint16_t)w->write.group);
+    bool is_switched =
+        m->move.phase == MAP_MOVE_SWITCHED && map_group_is_unsettled(m, g->id);
+    uint8_t slots[COMMAND_SLOTS_BYTES] = {0};
+    struct buf body;
+    int rc;
+
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        if (m->slots[slot] == g->id &&
+            !(is_switched && map_move_has_slot(&m->move, slot))) {
+            command_slot_set(slots, (uint16_t)slot);
+        }
+    }
+    buf_init(&body, PAYLOAD_BYTES);
+    move_step_encode(&body, &(struct move_step){.verb = MOVE_ADOPT,
+                                                .move = is_switched ? 0 : g->version,
+                                                .number = rev_least,
+                                                .data = kv_bytes(slots, sizeof slots)});
+    rc = body.error;
+    if (rc == 0) {
+        command_add(w, io_end,
+                    &(struct command){.kind = COMMAND_MOVE_ADOPT, .step = buf_bytes(&body)});
+    }
+    buf_close(&body);
+    return rc;
+}
+
+/* The inputs for continuing this node's logs. */
+struct rescue_run {
+    struct store *store;
+    const struct rescue_order *plan;
+    const struct map *next;
+    uint32_t node;
+    uint64_t wall_ms;
+};
+
+/* Adds the entry after which a data group's revisions are above all earlier ones. */
+static int revisions_raise(const struct rescue_run *run,
+                           const struct rescue_order_group *g, struct raft_base *io_end,
+                           struct rescue_write *w)
+{
+    uint64_t least = KV_MAX(initial_rev_at(run->wall_ms),
+                            KV_BUG(*run->plan, K188) ? 0 : run->plan->rev_least);
+    struct rescue_report_tail tail = {.has_slots = !g->is_new};
+    bool is_resharded = run->next->last_group != 0;
+    int rc = is_resharded && !g->is_new
+                 ? rescue_report_tail_read(run->store, g->id, &tail)
+                 : 0;
+
+    if (rc == 0 && tail.has_slots) {
+        command_add(w, io_end,
+                    &(struct command){.kind = COMMAND_RESCUE, .rev_least = least});
+    } else if (rc == 0 && is_resharded) { /* Otherwise it proposes OWN_SLOTS. */
+        rc = adopt_add(w, io_end, run->next, least);
+    }
+    return rc;
+}
+
 /* Builds the entries as if this replica had been elected in the new term by the
  * surviving voters. A group that restarts empty takes its time from `wall_ms`, because
  * its revisions derive from that time. */
-static void log_continue(const struct rescue_order_group *g,
-                         const struct rescue_report_log *log, raft_id self,
-                         uint64_t wall_ms, struct rescue_write *out)
+static int log_continue(const struct rescue_run *run, const struct rescue_order_group *g,
+                        const struct rescue_report_log *log, struct rescue_write *out)
 {
-    struct command rescue = {.kind = COMMAND_RESCUE,
-                             .rev_least = initial_rev_at(wall_ms)};
+    raft_id self = g->id == NODE_META_GROUP
+                       ? map_node_find(run->next, run->node)->meta
+                       : map_replica_on_node(map_group_find(run->next, (uint16_t)g->id),
+                                             run->node);
     struct raft_config config = {.voters_count = g->voters_count};
     raft_term term = g->is_new ? log->term + 1 : g->term;
     struct raft_base end = log->end;
@@ -375,7 +487,7 @@ static void log_continue(const struct rescue_order_group *g,
     memcpy(config.voters, g->voters, sizeof config.voters);
     if (g->is_new) {
         config.voters[config.voters_count++] = self;
-        end.time_ms = KV_MAX(end.time_ms, wall_ms); /* Group time never decreases. */
+        end.time_ms = KV_MAX(end.time_ms, run->wall_ms); /* It never decreases. */
     }
     KV_ASSERT(raft_config_valid(&config));
     empty.config = config;
@@ -390,12 +502,7 @@ static void log_continue(const struct rescue_order_group *g,
                                     .urgent = true};
     entry_add(out, &end, term, RAFT_ENTRY_CONFIG,
               kv_bytes(payload, raft_config_encode(&config, payload)));
-    if (g->id != NODE_META_GROUP && !g->is_new) { /* Those issued no revisions. */
-        KV_ASSERT(command_bytes(&rescue) <= sizeof payload);
-        command_encode(&rescue, payload);
-        entry_add(out, &end, term, RAFT_ENTRY_COMMAND,
-                  kv_bytes(payload, command_bytes(&rescue)));
-    }
+    return g->id == NODE_META_GROUP ? 0 : revisions_raise(run, g, &end, out);
 }
 
 KV_PRINTF(2, 3)
@@ -409,6 +516,21 @@ static int refuse(char *text, const char *format, ...)
     return KV_EINVAL;
 }
 
+static int refuse_changed(char *text, group_id id)
+{
+    return refuse(text,
+                  "group %u has changed since its report; stop all nodes, then create "
+                  "new reports and a new plan",
+                  id);
+}
+
+static bool ends_as_reported(const struct rescue_report_log *log,
+                             const struct rescue_order_group *g)
+{
+    return log->end.pos.index == g->end.index && log->end.pos.term == g->end.term &&
+           log->end.hash == g->hash;
+}
+
 /* Returns 0 if this plan has already continued the log, KV_EAGAIN if the log is still
  * as reported, KV_EINVAL if it is neither, or an error of the store. */
 static int log_check(struct store *s, const struct rescue_order_group *g,
@@ -417,8 +539,7 @@ static int log_check(struct store *s, const struct rescue_order_group *g,
     struct raft_meta next;
     int rc = rescue_report_log_read(s, g->id, out);
 
-    if (rc == 0 && out->end.pos.index == g->end.index &&
-        out->end.pos.term == g->end.term && out->end.hash == g->hash) {
+    if (rc == 0 && ends_as_reported(out, g)) {
         return g->is_new || out->term < g->term ? KV_EAGAIN : KV_EINVAL;
     }
     if (g->is_new) {
@@ -439,39 +560,116 @@ struct rescue_job {
 };
 
 /* Validates the logs that this node must continue and prepares the writes. */
-static int job_make(struct store *s, const struct rescue_order *plan,
-                    const struct map *next, uint32_t node, uint64_t wall_ms,
-                    struct rescue_job *out, char *text)
+static int job_make(const struct rescue_run *run, struct rescue_job *out, char *text)
 {
-    size_t most = plan->groups_count + 1;
-    int rc;
+    const struct rescue_order *plan = run->plan;
+    int rc = 0;
 
-    out->parts = kv_mem_zalloc(most * sizeof *out->parts);
-    out->writes = kv_mem_zalloc(most * sizeof *out->writes);
-    rc = out->parts == NULL || out->writes == NULL ? KV_ENOMEM : 0;
+    out->count = 0;
     for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
         const struct rescue_order_group *g = &plan->groups[i];
-        const struct map_group *mg = map_group_find(next, (uint16_t)g->id);
         struct rescue_report_log log;
 
-        if (g->node != node) {
+        if (g->node != run->node || g->is_drop) {
             continue;
         }
-        rc = log_check(s, g, &log);
+        rc = log_check(run->store, g, &log);
         if (rc == KV_EINVAL) {
-            rc = refuse(
-                text,
-                "group %u has changed since its report; stop all nodes, then create "
-                "new reports and a new plan",
-                g->id);
+            rc = refuse_changed(text, g->id);
         } else if (rc == KV_EAGAIN) {
-            rc = 0;
-            log_continue(g, &log,
-                         g->id == NODE_META_GROUP ? map_node_find(next, node)->meta
-                                                  : map_replica_on_node(mg, node),
-                         wall_ms, &out->parts[out->count]);
+            rc = log_continue(run, g, &log, &out->parts[out->count]);
             out->writes[out->count] = out->parts[out->count].write;
             out->count++;
+        }
+    }
+    return rc;
+}
+
+/* ---- outdated replicas ---- */
+
+/* Deletes a replica's rows, so that it waits for a snapshot. Without a checkpoint it
+ * would replay its log instead, so it first gets one at the log's first entry. */
+static int replica_drop(struct store *s, group_id id, const struct raft_config *config)
+{
+    struct state_meta state = {.config = *config, .config_index = 1};
+    struct raft_meta first;
+    int rc = s->ops->state_drop(s, id);
+
+    if (rc != KV_ENOTFOUND) {
+        return rc;
+    }
+    rc = s->ops->log_meta(s, id, 1, &first);
+    if (rc == 0) {
+        state.applied = (struct raft_base){first.pos, first.hash, first.time_ms};
+        rc = s->ops->checkpoint(s, id, &state, NULL, 0);
+    }
+    return rc != 0 ? rc : s->ops->state_drop(s, id);
+}
+
+/* Returns 0 if the plan's map is stored, KV_EAGAIN if it is not, or an error. */
+static int note_check(const struct rescue_run *run)
+{
+    struct map *now = kv_mem_zalloc(sizeof *now);
+    int rc = now == NULL ? KV_ENOMEM : rescue_report_map_read(run->store, true, now);
+
+    rc = rc == 0 && now->epoch < run->next->epoch ? KV_EAGAIN : rc;
+    kv_mem_free(now);
+    return rc;
+}
+
+/* Validates this node's "drop" lines, and carries them out unless `is_dry`. A log that
+ * has changed since the plan's map was stored belongs to the restarted group. */
+static int drops_apply(const struct rescue_run *run, bool is_dry, uint32_t *out_count,
+                       char *text)
+{
+    int rc = 0;
+
+    *out_count = 0;
+    for (uint32_t i = 0; rc == 0 && i < run->plan->groups_count; i++) {
+        const struct rescue_order_group *g = &run->plan->groups[i];
+        struct rescue_report_log log;
+
+        if (g->node != run->node || !g->is_drop) {
+            continue;
+        }
+        rc = rescue_report_log_read(run->store, g->id, &log);
+        if (rc != 0 || log.is_dropped) {
+            continue;
+        }
+        if (ends_as_reported(&log, g)) {
+            rc = is_dry ? 0 : replica_drop(run->store, g->id, &log.config);
+            (*out_count)++;
+        } else {
+            rc = note_check(run);
+            rc = rc == KV_EAGAIN ? refuse_changed(text, g->id) : rc;
+        }
+    }
+    return rc;
+}
+
+/* Compacts the old entries of each group that restarts empty behind them. A new replica
+ * would otherwise replay them, and get rows and slots that the leader does not have. */
+static int logs_compact(const struct rescue_run *run)
+{
+    struct store *s = run->store;
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && i < run->plan->groups_count; i++) {
+        const struct rescue_order_group *g = &run->plan->groups[i];
+        struct state_meta state;
+        struct log_state log;
+
+        if (g->node != run->node || !g->is_new) {
+            continue;
+        }
+        rc = s->ops->log_load(s, g->id, &log);
+        rc = rc != 0 ? rc : s->ops->state_load(s, g->id, &state);
+        if (rc == 0 && log.base.pos.index < state.applied.pos.index) {
+            rc = s->ops->log_write(s,
+                                   &(struct log_write){.group = g->id,
+                                                       .compact_to = &state.applied,
+                                                       .urgent = true},
+                                   1);
         }
     }
     return rc;
@@ -510,6 +708,39 @@ static int dir_check(struct store *s, const struct rescue_order *plan,
     return rc;
 }
 
+/* Validates everything before the first write. */
+static int job_run(const struct rescue_run *run, struct rescue_job *job, char *text)
+{
+    size_t most = 1;
+    struct store *s = run->store;
+    uint32_t drops = 0;
+    int rc;
+
+    for (uint32_t i = 0; i < run->plan->groups_count; i++) {
+        most += run->plan->groups[i].node == run->node;
+    }
+    job->parts = kv_mem_zalloc(most * sizeof *job->parts);
+    job->writes = kv_mem_zalloc(most * sizeof *job->writes);
+    rc = job->parts == NULL || job->writes == NULL ? KV_ENOMEM : job_make(run, job, text);
+    rc = rc != 0 ? rc : drops_apply(run, true, &drops, text);
+    /* Store the map first, so that a node started after a crash here rejects the lost
+     * disks. */
+    rc = rc != 0 ? rc : note_write(s, run->next);
+    if (rc == 0 && drops > 0) { /* A group may restart behind a log that is dropped. */
+        rc = drops_apply(run, false, &drops, text);
+        rc = rc != 0 ? rc : job_make(run, job, text);
+    }
+    rc = rc != 0 || job->count == 0 ? rc : s->ops->log_write(s, job->writes, job->count);
+    for (uint32_t i = 0; rc == 0 && i < job->count; i++) {
+        struct rescue_write *w = &job->parts[i];
+
+        if (w->is_emptied) {
+            rc = s->ops->checkpoint(s, w->write.group, &w->empty, NULL, 0);
+        }
+    }
+    return rc != 0 || run->next->last_group == 0 ? rc : logs_compact(run);
+}
+
 int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall_ms,
                  char *text)
 {
@@ -523,16 +754,8 @@ int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall
     if (rc == 0 && rescue_map(plan, &id, next) != 0) {
         rc = refuse(text, "the plan is inconsistent; create a new plan");
     }
-    rc = rc != 0 ? rc : job_make(s, plan, next, id.node, wall_ms, &job, text);
-    /* Store the map first, so that a node started after a crash here rejects the lost
-     * disks. */
-    rc = rc != 0 ? rc : note_write(s, next);
-    rc = rc != 0 || job.count == 0 ? rc : s->ops->log_write(s, job.writes, job.count);
-    for (uint32_t i = 0; rc == 0 && i < job.count; i++) {
-        if (job.parts[i].is_emptied) {
-            rc = s->ops->checkpoint(s, job.parts[i].write.group, &job.parts[i].empty,
-                                    NULL, 0);
-        }
+    if (rc == 0) {
+        rc = job_run(&(struct rescue_run){s, plan, next, id.node, wall_ms}, &job, text);
     }
     if (rc == 0) {
         (void)snprintf(

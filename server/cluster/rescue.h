@@ -9,6 +9,12 @@
  * configuration of the surviving voters and a COMMAND_RESCUE entry are appended to it.
  * Nothing is deleted; the other replicas follow the new leader as usual.
  *
+ * A cluster that has resharded needs more (client/kvctl/cluster/rescue.h says why). Its
+ * groups continue above the plan's revision. An empty group takes its slots and version
+ * from a MOVE_ADOPT entry. The map's current move is marked unsettled, so that its two
+ * groups serve no client until the source has completed or aborted it. Only here is
+ * anything deleted: the rows of outdated replicas of a group that restarts empty.
+ *
  * The plan is text with one item per line. Ids, hashes and bytes are in hex:
  *
  *   kvd-rescue 1
@@ -19,6 +25,9 @@
  *   log GROUP NODE INDEX TERM HASH NEWTERM VOTER...  continue this node's log; repeated
  *                                                    if others could elect without it
  *   new GROUP NODE                                   no log survives; start empty
+ *   resharded REV LAST                               the least revision and the highest
+ *                                                    group id; only after resharding
+ *   drop GROUP NODE INDEX TERM HASH                  delete this outdated replica's rows
  *   check HASH                                       of all bytes before this line
  *
  * Threads:  loop thread for rescue_tick() and rescue_deadline_ms(); otherwise any. */
@@ -34,7 +43,7 @@ enum {
      * survivor has seen. */
     RESCUE_STEP = 1 << 20,
     RESCUE_TEXT_BYTES = 256,
-    RESCUE_GROUPS_MAX = KV_GROUPS_MAX * KV_REPLICAS_MAX, /* "log" and "new" lines. */
+    RESCUE_GROUPS_MAX = KV_GROUPS_MAX * KV_REPLICAS_MAX, /* "log", "new" and "drop". */
 };
 
 /* The incarnation of a lost data directory; no real directory has it. */
@@ -49,12 +58,18 @@ struct rescue_order_group {
     raft_term term; /* Higher than all reported terms. */
     uint32_t voters_count;
     raft_id voters[RAFT_REPLICAS_MAX]; /* Ascending. */
+    bool is_drop; /* A "drop" line, which has neither `term` nor voters. */
 };
 
 /* A parsed plan. It takes about 1 MiB, so allocate it on the heap. */
 struct rescue_order {
     uint64_t cluster;
     struct map map;
+    uint64_t rev_least; /* 0: the cluster has never resharded. */
+    uint32_t last_group;
+#ifdef KV_MUTANTS
+    uint32_t bug;
+#endif
     uint32_t lost_count;
     uint32_t left_count;
     uint32_t groups_count;

@@ -8,6 +8,7 @@
 #include "rpc/feature_level.h"
 #include "server/apply/apply.h"
 #include "server/apply/command.h"
+#include "server/apply/initial_rev.h"
 #include "server/cluster/rescue.h"
 #include "server/tojson.h"
 
@@ -69,6 +70,79 @@ int rescue_report_log_read(struct store *s, group_id group,
     arena_close(&arena);
     out->is_damaged = rc == KV_EDAMAGED && out->end.pos.index < log.commit_hint;
     return rc == KV_EDAMAGED ? 0 : rc;
+}
+
+/* Advances io->rev, which is the entry's revision unless the entry is a jump. */
+static void command_follow(const struct raft_entry *entry, struct rescue_report_tail *io)
+{
+    struct move_step step;
+    struct command c;
+
+    if (entry->type != RAFT_ENTRY_COMMAND || command_decode(entry->payload, &c) != 0) {
+        return;
+    }
+    if (c.kind == COMMAND_OWN_SLOTS && !io->has_slots) {
+        io->rev = entry->pos.index + c.rev_offset;
+        io->has_slots = true;
+    } else if (c.kind == COMMAND_RESCUE && io->has_slots) {
+        io->rev = KV_MAX(c.rev_least, io->rev + ((uint64_t)1 << INITIAL_REV_SHIFT));
+    } else if (c.kind == COMMAND_MOVE_ACQUIRE && move_step_decode(c.step, &step)) {
+        io->rev = move_rule_acquire_rev(step.number, io->rev);
+    } else if (c.kind == COMMAND_MOVE_ADOPT && !io->has_slots &&
+               move_step_decode(c.step, &step)) {
+        io->rev += step.number;
+        io->has_slots = true;
+    }
+}
+
+static void term_note(struct raft_pos pos, struct rescue_report_tail *io)
+{
+    if (io->terms_count > 0 && io->terms[io->terms_count - 1].term == pos.term) {
+        return;
+    }
+    if (io->terms_count == REPORT_TERMS_MAX) {
+        io->terms_count--;
+        memmove(io->terms, io->terms + 1, io->terms_count * sizeof *io->terms);
+    }
+    io->terms[io->terms_count++] = pos;
+}
+
+int rescue_report_tail_read(struct store *s, group_id group,
+                            struct rescue_report_tail *out)
+{
+    struct state_meta state = {0};
+    struct raft_entry entry;
+    struct log_state log;
+    struct arena arena;
+    struct row row;
+    int rc = s->ops->log_load(s, group, &log);
+
+    rc = rc != 0 ? rc : s->ops->state_load(s, group, &state);
+    if (rc != 0 && rc != KV_EDAMAGED) {
+        return rc;
+    }
+    *out = (struct rescue_report_tail){.rev = state.applied.pos.index};
+    arena_init(&arena, 64 * 1024, 0);
+    rc = rc != 0 ? rc
+                 : s->ops->state_get(s, group, ROW_OWNED, kv_bytes_str("slots"), &arena,
+                                     &row);
+    out->has_slots = rc == KV_EDAMAGED || rc == 0;
+    if (rc == 0 && row.value.len >= 8) {
+        out->rev += kv_get_u64le(row.value.data);
+    }
+    rc = rc == KV_EDAMAGED || rc == KV_ENOTFOUND ? 0 : rc;
+    for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.last.pos.index;
+         i++) {
+        out->rev++;
+        rc = entry_read(s, group, i, &arena, &entry);
+        if (rc == 0) {
+            term_note(entry.pos, out);
+            command_follow(&entry, out);
+        }
+        rc = rc == KV_EDAMAGED || rc == KV_ECOMPACTED ? 0 : rc;
+    }
+    arena_close(&arena);
+    return rc;
 }
 
 /* Replaces *io with the encoded map if that is newer. */
@@ -141,6 +215,42 @@ static json_t *group_json(group_id id, json_t *replicas)
     return json_pack("{so so}", "id", tojson_uint(id), "replicas", replicas);
 }
 
+static json_t *pos_json(struct raft_pos pos)
+{
+    return json_pack("[oo]", tojson_uint(pos.index), tojson_uint(pos.term));
+}
+
+static json_t *data_group_json(const struct map *m, const struct map_group *g)
+{
+    json_t *replicas = json_array(), *o;
+    uint32_t slots = 0;
+
+    for (uint32_t r = 0; r < g->replicas_count; r++) {
+        tojson_append(&replicas,
+                      replica_json(g->replicas[r].replica, g->replicas[r].node));
+    }
+    o = group_json(g->id, replicas);
+    if (m->level >= LEVEL_RESHARD) {
+        for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+            slots += m->slots[slot] == g->id;
+        }
+        tojson_set(&o, "slots", tojson_uint(slots));
+        tojson_set(&o, "handoff", pos_json(g->handoff));
+    }
+    return o;
+}
+
+static void sharding_add(json_t **io_report, const struct map *m)
+{
+    tojson_set(io_report, "min_client", tojson_uint(LEVEL_RESHARD));
+    tojson_set(io_report, "last_group", tojson_uint(map_last_group(m)));
+    tojson_set(io_report, "resharded", json_boolean(m->last_group != 0));
+    if (m->move.id != 0) {
+        tojson_set(io_report, "move",
+                   json_pack("[oo]", tojson_uint(m->move.from), tojson_uint(m->move.to)));
+    }
+}
+
 /* Omits nodes that never joined: they have no data that a rescue could use. */
 static void map_add(json_t **io_report, const struct map *m,
                     const struct store_identity *id)
@@ -161,18 +271,14 @@ static void map_add(json_t **io_report, const struct map *m,
     }
     tojson_append(&groups, group_json(0, meta));
     for (uint32_t i = 0; i < m->groups_count; i++) {
-        const struct map_group *g = &m->groups[i];
-        json_t *replicas = json_array();
-
-        for (uint32_t r = 0; r < g->replicas_count; r++) {
-            tojson_append(&replicas,
-                          replica_json(g->replicas[r].replica, g->replicas[r].node));
-        }
-        tojson_append(&groups, group_json(g->id, replicas));
+        tojson_append(&groups, data_group_json(m, &m->groups[i]));
     }
     tojson_set(io_report, "epoch", tojson_uint(m->epoch));
     tojson_set(io_report, "nodes", nodes);
     tojson_set(io_report, "groups", groups);
+    if (m->level >= LEVEL_RESHARD) {
+        sharding_add(io_report, m);
+    }
 }
 
 static json_t *log_json(group_id id, const struct rescue_report_log *log)
@@ -196,7 +302,25 @@ static json_t *log_json(group_id id, const struct rescue_report_log *log)
 }
 
 /* Returns 0 or an error of the store. */
-static int logs_add(json_t **io_report, struct store *s)
+static int tail_add(json_t **io_log, struct store *s, group_id id)
+{
+    struct rescue_report_tail tail;
+    int rc = rescue_report_tail_read(s, id, &tail);
+
+    if (rc == 0) {
+        json_t *terms = json_array();
+
+        for (uint32_t i = 0; i < tail.terms_count; i++) {
+            tojson_append(&terms, pos_json(tail.terms[i]));
+        }
+        tojson_set(io_log, "rev", tojson_uint(tail.rev));
+        tojson_set(io_log, "terms", terms);
+    }
+    return rc;
+}
+
+/* Returns 0 or an error of the store. */
+static int logs_add(json_t **io_report, struct store *s, uint32_t level)
 {
     json_t *logs = json_array();
     int rc = 0;
@@ -206,7 +330,10 @@ static int logs_add(json_t **io_report, struct store *s)
 
         rc = rescue_report_log_read(s, id, &log);
         if (rc == 0 && log.end.pos.index > 0) {
-            tojson_append(&logs, log_json(id, &log));
+            json_t *o = log_json(id, &log);
+
+            rc = level >= LEVEL_RESHARD ? tail_add(&o, s, id) : 0;
+            tojson_append(&logs, o);
         }
     }
     tojson_set(io_report, "logs", logs);
@@ -241,12 +368,13 @@ int rescue_report_print(struct store *s, struct buf *out)
 
     rc = rc != 0 ? rc : rescue_report_map_read(s, true, map);
     if (rc == 0) {
-        o = json_pack("{ss si}", "kvd", "report", "v", 1);
+        o = json_pack("{ss si}", "kvd", "report", "v",
+ map->level >= LEVEL_RESHARD ? 2 : 1);
         tojson_set(&o, "cluster", tojson_hex64(id.cluster));
         tojson_set(&o, "node", tojson_uint(id.node));
         tojson_set(&o, "incarnation", tojson_hex64(id.incarnation));
         map_add(&o, map, &id);
-        rc = logs_add(&o, s);
+        rc = logs_add(&o, s, map->level);
     }
     if (rc == 0) {
         tojson_set(&o, "map", map_hex(map));

@@ -10,6 +10,15 @@
  *                      "time_ms", "w", "w_old", "voters", "voters_old", "damaged",
  *                      "dropped"}...]}
  *
+ * From feature level 12 on "v" is 2, which a kvctl that cannot rescue a resharded
+ * cluster rejects. Such a report has these keys in addition:
+ *
+ *    "min_client":     the feature level that kvctl must know
+ *    "last_group":     map_last_group(), and "resharded": whether any job has begun
+ *    "move":           the map's current move, if any: [source, destination]
+ *    in "groups":      "slots", their number, and "handoff":[index, term]
+ *    in "logs":        "rev" and "terms":[[index, term]...] of struct rescue_report_tail
+ *
  * Cluster ids, incarnations and hashes have 16 hex digits.
  *
  * Threads:  the thread that opened the store, while nothing else uses it. */
@@ -21,6 +30,7 @@
 
 enum {
     REPORT_BYTES_MAX = 4 * 1024 * 1024,
+    REPORT_TERMS_MAX = 16,
 };
 
 /* The readable part of a group's log. */
@@ -35,6 +45,21 @@ struct rescue_report_log {
 /* Returns 0 or an error of the store. */
 KV_MUST_CHECK int rescue_report_log_read(struct store *s, group_id group,
                                          struct rescue_report_log *out);
+
+/* What a group would have after applying its whole log. */
+struct rescue_report_tail {
+    bool has_slots; /* OWN_SLOTS or MOVE_ADOPT is in the state or the log. */
+    /* The revision of the last entry, assuming that every ACQUIRE takes effect. Jumps in
+     * a damaged entry or in a lost state are missing. */
+    uint64_t rev;
+    /* The first unapplied entry of each of the latest terms, ascending. */
+    struct raft_pos terms[REPORT_TERMS_MAX];
+    uint32_t terms_count;
+};
+
+/* Returns 0 or an error of the store. */
+KV_MUST_CHECK int rescue_report_tail_read(struct store *s, group_id group,
+                                          struct rescue_report_tail *out);
 
 /* Reads the newest map in the state and log of `meta` or, if `with_note`, in the map
  * note (rescue.h). Returns 0, KV_ENOTFOUND, or an error of the store or of

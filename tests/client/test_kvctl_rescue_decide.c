@@ -350,6 +350,99 @@ static void reports_must_fit_together(void **state)
     assert_refused(w, 2, "n1 and n2 are from different clusters");
 }
 
+/* ---- after resharding ---- */
+
+/* The group's last cleared handoff is entry 40 of term 4. */
+static struct world *resharded_world(uint32_t nodes, uint32_t members)
+{
+    static const struct rescue_shard shard = {GROUP, 100, {40, 4}};
+    struct world *w = world(nodes, members);
+
+    for (uint32_t i = 0; i < nodes; i++) {
+        w->reports[i].shards = &shard;
+        w->reports[i].shards_count = 1;
+        w->reports[i].last_group = 3;
+        w->reports[i].is_resharded = true;
+    }
+    return w;
+}
+
+static void a_log_without_the_last_handoff_counts_as_lost(void **state)
+{
+    static const struct {
+        struct rescue_pos end, terms[2];
+        bool has_handoff;
+    } logs[] = {
+        {{40, 4}, {{0}}, true},
+        {{39, 4}, {{0}}, false},
+        {{50, 3}, {{0}}, false},
+        {{50, 5}, {{30, 4}, {41, 5}}, true},
+        {{50, 5}, {{30, 4}, {40, 5}}, false}, /* From a leader that never committed. */
+        {{50, 5}, {{30, 3}, {45, 5}}, false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof logs / sizeof *logs; i++) {
+        struct world *w = resharded_world(3, 3);
+        struct rescue_log *log = &w->logs[0][GROUP];
+
+        log->end_index = logs[i].end.index;
+        log->end_term = logs[i].end.term;
+        memcpy(log->terms, logs[i].terms, sizeof logs[i].terms);
+        log->terms_count = logs[i].terms[0].index > 0 ? 2 : 0;
+        assert_true(decide(w, 1));
+        assert_int_equal(row(w)->way, logs[i].has_handoff ? RESCUE_CONTINUE : RESCUE_RECREATE);
+        assert_int_equal(row(w)->node, 1);
+        assert_int_equal(rescue_drops(&w->plan, log), !logs[i].has_handoff);
+    }
+}
+
+static void an_outdated_log_follows_a_current_one_and_keeps_its_rows(void **state)
+{
+    struct world *w = resharded_world(3, 3);
+
+    (void)state;
+    w->logs[1][GROUP].end_index = 39;
+    w->logs[1][GROUP].term = 9;
+    assert_true(decide(w, 2));
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
+    assert_voters(row(w), "11");
+    assert_int_equal(row(w)->term, 10);
+    assert_false(row(w)->is_whole || rescue_drops(&w->plan, &w->logs[1][GROUP]));
+}
+
+static void revisions_and_group_ids_continue_above_all_reports(void **state)
+{
+    struct world *w = resharded_world(5, 1);
+
+    (void)state;
+    w->logs[0][GROUP].rev = 70;
+    w->logs[1][1] = (struct rescue_log){.group = 2, .end_index = 1, .rev = 900};
+    w->reports[1].logs_count = 2; /* Of a retired group. */
+    assert_true(decide(w, 2));
+    assert_true(w->plan.rev_least == 900 + (1 << 21) && w->plan.last_group == 3);
+    w->reports[0].is_resharded = false;
+    assert_true(decide(w, 2));
+    assert_true(w->plan.rev_least == 0 && w->plan.last_group == 0);
+    w->logs[1][1].group = 4; /* Only the lost nodes stored the map that added it. */
+    assert_true(decide(w, 2));
+    assert_true(w->plan.rev_least == 900 + (1 << 21) && w->plan.last_group == 4);
+}
+
+static void voters_of_a_new_group_count_without_a_log(void **state)
+{
+    static const struct rescue_shard shard = {.group = GROUP};
+    struct world *w = resharded_world(7, 3);
+
+    (void)state;
+    w->reports[1].logs_count = 1;
+    assert_true(decide(w, 2));
+    assert_int_equal(row(w)->way, RESCUE_CONTINUE);
+    w->reports[0].shards = &shard;
+    assert_true(decide(w, 2));
+    assert_int_equal(row(w)->way, RESCUE_KEEP);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -365,6 +458,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(group_starts_after_the_longest_removed_log),
         cmocka_unit_test(group_without_a_log_starts_empty),
         cmocka_unit_test(a_damaged_log_only_follows),
+        cmocka_unit_test(a_log_without_the_last_handoff_counts_as_lost),
+        cmocka_unit_test(an_outdated_log_follows_a_current_one_and_keeps_its_rows),
+        cmocka_unit_test(revisions_and_group_ids_continue_above_all_reports),
+        cmocka_unit_test(voters_of_a_new_group_count_without_a_log),
         cmocka_unit_test(reports_must_fit_together),
     };
 

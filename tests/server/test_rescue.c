@@ -144,6 +144,10 @@ static void a_line_that_no_plan_has_is_refused(void **state)
         "log 1 1 99999999999999999999 2 00000000000000ff 4 1\n",
         "new 1024 1\n",
         "new 1\n",
+        "drop 1 1 40 2\n",
+        "drop 1 1 40 2 00000000000000ff 4 1\n",
+        "resharded 5\n",
+        "resharded 5 1024\n",
         "else 1\n",
         "map 00\n",
     };
@@ -338,7 +342,9 @@ static void a_node_that_never_came_is_forgotten_and_a_full_group_makes_room(
     assert_int_equal(m->groups[0].replicas[KV_REPLICAS_MAX - 1].node, 8);
     assert_int_equal(m->groups[0].since, m->epoch);
     assert_int_equal(m->groups[1].since, m->epoch);
-    p->groups[0].id = 3;
+    p->groups[0].is_drop = true; /* The group does not restart empty. */
+    assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
+    p->groups[0] = (struct rescue_order_group){.id = 3, .node = 8};
     assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);
     p->groups[0] = (struct rescue_order_group){.id = 0, .node = 8, .is_new = true};
     assert_int_equal(rescue_map(p, &id, m), KV_EINVAL);

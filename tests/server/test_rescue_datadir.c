@@ -71,7 +71,7 @@ static struct rescue_order_group *goes_on(group_id group, uint32_t node)
 
     assert_int_equal(rescue_report_log_read(store, group, &log), 0);
     *g = (struct rescue_order_group){group,        node, false, log.end.pos,
-                                     log.end.hash, 6,    2,     {2, 3}};
+                                     log.end.hash, 6,    2,     {2, 3}, false};
     return g;
 }
 

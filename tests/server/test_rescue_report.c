@@ -9,7 +9,9 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "raft/record.h"
 #include "rpc/feature_level.h"
+#include "server/apply/move_step.h"
 #include "server/cluster/rescue_report.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/rescue.h"
@@ -74,6 +76,38 @@ static int log_meta(struct store *s, group_id group, raft_index index,
     return index == 43 ? last.entry_rc : 0;
 }
 
+/* The entries 41 to 43 of group LAST; 43 has the next term. */
+static struct command commands[3];
+
+static int log_read(struct store *s, group_id group, raft_index begin, raft_index end,
+                    size_t bytes_max, struct arena *arena, struct kv_bytes **out_records,
+                    uint32_t *out_count)
+{
+    static uint8_t payload[4096], bytes[8192];
+    static struct kv_bytes record;
+    struct raft_entry e = {.pos = {begin, 7 + (begin == 43)}, .type = RAFT_ENTRY_NOOP};
+
+    if (group != LAST) {
+        return real->log_read(s, group, begin, end, bytes_max, arena, out_records, out_count);
+    }
+    if (commands[begin - 41].kind != 0) {
+        command_encode(&commands[begin - 41], payload);
+        e.type = RAFT_ENTRY_COMMAND;
+        e.payload = kv_bytes(payload, command_bytes(&commands[begin - 41]));
+    }
+    raft_record_encode(&e, bytes);
+    record = kv_bytes(bytes, raft_record_bytes(e.payload.len));
+    *out_records = &record;
+    *out_count = 1;
+    return 0;
+}
+
+static int row_get(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
+                     struct arena *arena, struct row *out)
+{
+    return group == LAST ? KV_ENOTFOUND : real->state_get(s, group, kind, key, arena, out);
+}
+
 static int setup(void **state)
 {
     (void)state;
@@ -87,7 +121,10 @@ static int setup(void **state)
     ops.log_load = log_load;
     ops.state_load = state_load;
     ops.log_meta = log_meta;
+    ops.log_read = log_read;
+    ops.state_get = row_get;
     store->ops = &ops;
+    memset(commands, 0, sizeof commands);
     memset(&last, 0, sizeof last);
     last.voters = 3;
     return 0;
@@ -117,6 +154,16 @@ static int print(size_t bytes_max)
     return rc;
 }
 
+static uint32_t slots_count(uint32_t group)
+{
+    uint32_t count = 0;
+
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        count += map.slots[slot] == group;
+    }
+    return count;
+}
+
 static void it_names_the_dir_and_its_map(void **state)
 {
     struct store_identity id;
@@ -128,7 +175,7 @@ static void it_names_the_dir_and_its_map(void **state)
     assert_int_equal(real->identity_load(store, &id), 0);
     fprintf(
         to,
-        "{'kvd':'report','v':1,'cluster':'%016llx','node':2,'incarnation':'%016llx',"
+        "{'kvd':'report','v':2,'cluster':'%016llx','node':2,'incarnation':'%016llx',"
         "'epoch':%u,'nodes':[",
         (unsigned long long)id.cluster, (unsigned long long)id.incarnation,
         (unsigned)map.epoch);
@@ -140,15 +187,15 @@ static void it_names_the_dir_and_its_map(void **state)
     for (uint32_t i = 0; i < 2; i++) {
         const struct map_replica *r = map.groups[i].replicas;
 
-        fprintf(to, ",{'id':%u,'replicas':[[%u,%u],[%u,%u],[%u,%u]]}", i + 1,
+        fprintf(to, ",{'id':%u,'replicas':[[%u,%u],[%u,%u],[%u,%u]],'slots':%u,'handoff':[0,0]}", i + 1,
                 r[0].replica, r[0].node, r[1].replica, r[1].node, r[2].replica,
-                r[2].node);
+                r[2].node, slots_count(i + 1));
     }
-    fputs("],'logs':[{'group':0,'term':", to);
+    fputs("],'min_client':12,'last_group':2,'resharded':false,'logs':[{'group':0,'term':", to);
     fclose(to);
     assert_int_equal(print(sizeof text - 1), 0);
     assert_memory_equal(text, want, strlen(want));
-    assert_non_null(strstr(text, "'dropped':false},{'group':2,"));
+    assert_non_null(strstr(text, "'dropped':false,'rev':"));
 
     to = fmemopen(want, sizeof want, "w");
     buf_init(&encoded, sizeof text);
@@ -221,9 +268,12 @@ static void reports_the_map_of_each_feature_level(void **state)
         map_note(level, epoch + level);
         snprintf(want, sizeof want,
                  "'epoch':%u,'nodes':[%s],'groups':[{'id':0,'replicas':[%s]},"
-                 "{'id':5,'replicas':[[22,2],[23,3]]}],",
-                 (unsigned)map.epoch, nodes, meta);
+                 "{'id':5,'replicas':[[22,2],[23,3]]%s",
+                 (unsigned)map.epoch, nodes, meta,
+                 level < LEVEL_RESHARD ? "}]," : ",'slots':16384,'handoff':[0,0]}],'min_client':12,"
+                 "'last_group':5,'resharded':false,");
         assert_int_equal(print(sizeof text - 1), 0);
+        assert_non_null(strstr(text, level < LEVEL_RESHARD ? "'v':1," : "'v':2,"));
         *strstr(text, "'logs'") = '\0';
         assert_string_equal(strstr(text, "'epoch'"), want);
     }
@@ -247,6 +297,7 @@ static void reports_the_readable_part_of_a_log(void **state)
     };
 
     (void)state;
+    map_note(LEVEL_NUMBERS, map.epoch + 1);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         char want[256];
 
@@ -262,6 +313,42 @@ static void reports_the_readable_part_of_a_log(void **state)
         assert_int_equal(print(sizeof text - 1), 0);
         assert_non_null(strstr(text, want));
     }
+}
+
+static struct command step_command(enum move_verb verb, uint64_t number, struct buf *b)
+{
+    static const uint8_t slots[COMMAND_SLOTS_BYTES] = {1};
+
+    buf_init(b, 4096);
+    move_step_encode(b, &(struct move_step){.verb = verb, .move = 9,
+                                            .peer = verb == MOVE_ACQUIRE,
+                                            .number = number,
+                                            .data = kv_bytes(slots, sizeof slots)});
+    return (struct command){.kind = move_step_kind(verb), .step = buf_bytes(b)};
+}
+
+static void counts_the_jumps_of_unapplied_entries(void **state)
+{
+    static const uint8_t slots[COMMAND_SLOTS_BYTES];
+    struct buf acquire, adopt;
+
+    (void)state;
+    commands[0] = (struct command){.kind = COMMAND_OWN_SLOTS, .rev_offset = 1000,
+                                   .slots = kv_bytes(slots, sizeof slots)};
+    assert_int_equal(print(sizeof text - 1), 0);
+    assert_non_null(strstr(text, "'rev':1043,'terms':[[41,7],[43,8]]}],'map'"));
+    commands[1] = step_command(MOVE_ACQUIRE, 5000000, &acquire);
+    assert_int_equal(print(sizeof text - 1), 0);
+    assert_non_null(strstr(text, "'rev':5065537,"));
+    commands[2] = (struct command){.kind = COMMAND_RESCUE, .rev_least = 9000000};
+    assert_int_equal(print(sizeof text - 1), 0);
+    assert_non_null(strstr(text, "'rev':9000000,"));
+    memset(commands, 0, sizeof commands);
+    commands[0] = step_command(MOVE_ADOPT, 7000, &adopt);
+    assert_int_equal(print(sizeof text - 1), 0);
+    assert_non_null(strstr(text, "'rev':7043,"));
+    buf_close(&acquire);
+    buf_close(&adopt);
 }
 
 static void what_cannot_be_read_at_all_is_an_error(void **state)
@@ -295,6 +382,7 @@ int main(int argc, char **argv)
         T(it_names_the_dir_and_its_map),
         T(reports_the_map_of_each_feature_level),
         T(reports_the_readable_part_of_a_log),
+        T(counts_the_jumps_of_unapplied_entries),
         T(what_cannot_be_read_at_all_is_an_error),
     };
 

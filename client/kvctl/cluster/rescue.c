@@ -12,6 +12,7 @@
 #include "common/util/buf.h"
 #include "common/util/parse.h"
 #include "common/util/text.h"
+#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {
@@ -54,6 +55,25 @@ static bool voters_read(const json_t *ids, struct rescue_voters *out)
 
         ok = number_read(json_array_get(ids, i), UINT32_MAX, &id);
         out->ids[out->count++] = (uint32_t)id;
+    }
+    return ok;
+}
+
+static bool pos_read(const json_t *pair, struct rescue_pos *out)
+{
+    return number_read(json_array_get(pair, 0), INT64_MAX, &out->index) &&
+           number_read(json_array_get(pair, 1), INT64_MAX, &out->term);
+}
+
+/* Reads what a log has in addition in a report of version 2. */
+static bool tail_read(const json_t *o, struct rescue_log *out)
+{
+    const json_t *terms = json_object_get(o, "terms");
+    bool ok = number_read(json_object_get(o, "rev"), INT64_MAX / 2, &out->rev) &&
+              json_is_array(terms) && json_array_size(terms) <= RESCUE_TERMS_MAX;
+
+    for (size_t i = 0; ok && i < json_array_size(terms); i++) {
+        ok = pos_read(json_array_get(terms, i), &out->terms[out->terms_count++]);
     }
     return ok;
 }
@@ -101,8 +121,42 @@ static bool group_read(const json_t *o, struct rescue_replica *out, uint32_t *io
     return ok;
 }
 
+/* Reads what the map has in addition in a report of version 2. */
+static bool sharding_read(struct ctl *ctl, const json_t *o, struct rescue_report *out)
+{
+    const json_t *groups = json_object_get(o, "groups");
+    const json_t *move = json_object_get(o, "move");
+    struct rescue_shard *shards =
+        arena_zalloc(&ctl->arena, (json_array_size(groups) + 1) * sizeof *shards);
+    uint64_t last = 0, from = 0, to = 0;
+    bool ok = shards != NULL &&
+              number_read(json_object_get(o, "last_group"), KV_GROUPS_MAX - 1, &last) &&
+              (move == NULL ||
+               (number_read(json_array_get(move, 0), last, &from) &&
+                number_read(json_array_get(move, 1), last, &to)));
+
+    for (size_t i = 1; ok && i < json_array_size(groups); i++) { /* After `meta`. */
+        const json_t *g = json_array_get(groups, i);
+        struct rescue_shard *shard = &shards[out->shards_count++];
+        uint64_t id = 0, slots = 0;
+
+        ok = number_read(json_object_get(g, "id"), last, &id) &&
+             number_read(json_object_get(g, "slots"), KV_SLOTS, &slots) &&
+             pos_read(json_object_get(g, "handoff"), &shard->handoff);
+        shard->group = (uint32_t)id;
+        shard->slots_count = (uint32_t)slots;
+    }
+    out->shards = shards;
+    out->last_group = (uint32_t)last;
+    out->is_resharded = json_is_true(json_object_get(o, "resharded"));
+    out->move_from = (uint32_t)from;
+    out->move_to = (uint32_t)to;
+    return ok;
+}
+
 /* Reads the nodes, groups and logs of a report. */
-static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *out)
+static bool lists_read(struct ctl *ctl, const json_t *o, uint64_t version,
+                       struct rescue_report *out)
 {
     const json_t *nodes = json_object_get(o, "nodes");
     const json_t *groups = json_object_get(o, "groups");
@@ -125,12 +179,14 @@ static bool lists_read(struct ctl *ctl, const json_t *o, struct rescue_report *o
         ok = group_read(json_array_get(groups, i), r, &out->replicas_count);
     }
     for (size_t i = 0; ok && i < json_array_size(logs); i++) {
-        ok = log_read(json_array_get(logs, i), &l[out->logs_count++]);
+        ok = log_read(json_array_get(logs, i), &l[out->logs_count++]) &&
+             (version == 1 || tail_read(json_array_get(logs, i), &l[i]));
     }
     out->nodes = n;
     out->replicas = r;
     out->logs = l;
-    return ok && out->nodes_count > 0 && out->replicas_count > 0;
+    return ok && out->nodes_count > 0 && out->replicas_count > 0 &&
+ (version == 1 || sharding_read(ctl, o, out));
 }
 
 /* Reads a JSON file in any encoding that parse_decode() accepts. Returns NULL and sets
@@ -174,6 +230,7 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
     json_t *o = report_load(name, &error);
     const char *kind = json_string_value(json_object_get(o, "kvd"));
     const char *map = json_string_value(json_object_get(o, "map"));
+    json_int_t min_client = json_integer_value(json_object_get(o, "min_client"));
     uint64_t version = 0;
     bool ok;
 
@@ -181,13 +238,20 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
     if (o == NULL) {
         return ctl_fail(CTL_USAGE, "%s: %s", name, error.text);
     }
+    if (min_client > LEVEL_NEWEST) {
+        json_decref(o);
+        return ctl_fail(CTL_REFUSED,
+                        "%s needs a kvctl that supports feature level %lld, but this one "
+                        "supports only %d; use a newer kvctl",
+                        name, (long long)min_client, LEVEL_NEWEST);
+    }
     ok = kind != NULL && strcmp(kind, "report") == 0 && map != NULL &&
-         number_read(json_object_get(o, "v"), 1, &version) && version == 1 &&
+         number_read(json_object_get(o, "v"), 2, &version) && version >= 1 &&
          id_read(json_object_get(o, "cluster"), &out->cluster) &&
          node_read(json_object_get(o, "node"), json_object_get(o, "incarnation"),
                    &out->self) &&
          number_read(json_object_get(o, "epoch"), INT64_MAX, &out->epoch) &&
-         lists_read(ctl, o, out);
+         lists_read(ctl, o, version, out);
     out->map = ok ? ctl_text(ctl, "%s", map) : "";
     json_decref(o);
     return ok ? CTL_OK
@@ -241,6 +305,23 @@ static void plan_printf(struct buf *b, const char *format, ...)
     buf_append(b, text, (size_t)len);
 }
 
+static void sharding_write(struct buf *b, const struct rescue_plan *p,
+                           const struct rescue_report *reports, uint32_t count)
+{
+    plan_printf(b, "resharded %" PRIu64 " %u\n", p->rev_least, p->last_group);
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t k = 0; k < reports[i].logs_count; k++) {
+            const struct rescue_log *log = &reports[i].logs[k];
+
+            if (rescue_drops(p, log)) {
+                plan_printf(b, "drop %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 "\n",
+                            log->group, reports[i].self.id, log->end_index,
+                            log->end_term, log->hash);
+            }
+        }
+    }
+}
+
 /* server/cluster/rescue.h describes the format. */
 static void plan_write(struct buf *b, const struct rescue_plan *p,
                        const struct rescue_report *reports, uint32_t reports_count,
@@ -271,10 +352,22 @@ static void plan_write(struct buf *b, const struct rescue_plan *p,
             plan_printf(b, "\n");
         }
     }
+    if (p->rev_least != 0) {
+        sharding_write(b, p, reports, reports_count);
+    }
     plan_printf(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
 }
 
 /* ---- the explanation on stderr ---- */
+
+/* True if the group restarts empty although it has no keys to lose. */
+static bool restarts_without_slots(const struct rescue_plan *p,
+                                   const struct rescue_group *g)
+{
+    const struct rescue_shard *shard = rescue_shard_find(p->newest, g->id);
+
+    return g->way == RESCUE_RECREATE && shard != NULL && shard->slots_count == 0;
+}
 
 /* Prints the IDs of the groups whose decision matches `like`. Returns their count and
  * sets *out_ms to the time of their newest entry. */
@@ -288,7 +381,7 @@ static uint32_t groups_list(const struct rescue_plan *p,
         const struct rescue_group *g = &p->groups[i];
 
         if (g->way != like->way || g->is_whole != like->is_whole ||
-            (!g->is_whole && g->node != like->node) ||
+            (!g->is_whole && g->node != like->node) || restarts_without_slots(p, g) ||
             (i + 1 < p->groups_count && g[1].id == g->id)) { /* Not the best log. */
             continue;
         }
@@ -326,6 +419,60 @@ static void groups_explain(const struct rescue_plan *p, uint32_t node)
     }
 }
 
+/* Says what happens to the keys of the move that was in progress. */
+static void move_explain(const struct rescue_group *from, const struct rescue_group *to)
+{
+    fprintf(stderr,
+            "groups %u %u: slots were moving from %u to %u. Both groups serve no clients "
+            "until they have completed or aborted this move, which they do by "
+            "themselves; the resharding job then continues. ",
+            from->id, to->id, from->id, to->id);
+    if (from->is_whole && to->is_whole) {
+        fprintf(stderr, "No acknowledged write to these slots is lost\n");
+    } else if (from->way == RESCUE_RECREATE && to->way == RESCUE_RECREATE) {
+        fprintf(stderr, "All keys in these slots are lost\n");
+    } else if (from->way == RESCUE_RECREATE) {
+        fprintf(stderr, "The keys in these slots survive only if group %u has taken them "
+                "over\n", to->id);
+    } else if (to->way == RESCUE_RECREATE) {
+        fprintf(stderr,
+                "The keys in these slots survive only if group %u has not begun to delete "
+                "them, and without the writes that group %u acknowledged\n",
+                from->id, to->id);
+    } else {
+        fprintf(stderr, "Writes to these slots that only the lost nodes stored, in either "
+                        "group, are lost\n");
+    }
+}
+
+static void sharding_explain(const struct rescue_plan *p,
+                             const struct rescue_report *reports, uint32_t count)
+{
+    const struct rescue_group *from = rescue_group_find(p, p->newest->move_from);
+    const struct rescue_group *to = rescue_group_find(p, p->newest->move_to);
+
+    for (uint32_t i = 0; i < p->groups_count; i++) {
+        if (restarts_without_slots(p, &p->groups[i])) {
+            fprintf(stderr, "group %u: owns no slots, and starts empty on node %u\n",
+                    p->groups[i].id, p->groups[i].node);
+        }
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t k = 0; k < reports[i].logs_count; k++) {
+            if (rescue_drops(p, &reports[i].logs[k])) {
+                fprintf(stderr,
+                        "group %u: the replica on node %u predates a move of slots, so "
+                        "the rescue deletes its keys. To keep them, first copy that "
+                        "node's data directory\n",
+                        reports[i].logs[k].group, reports[i].self.id);
+            }
+        }
+    }
+    if (p->newest->move_from != 0 && from != NULL && to != NULL) {
+        move_explain(from, to);
+    }
+}
+
 static void plan_explain(const struct rescue_plan *p,
                          const struct rescue_report *reports, uint32_t count)
 {
@@ -343,6 +490,7 @@ static void plan_explain(const struct rescue_plan *p,
             fprintf(stderr, ": no acknowledged write is lost\n");
         }
     }
+    sharding_explain(p, reports, count);
     fprintf(stderr, "next, on node%s", count > 1 ? "s" : "");
     for (uint32_t i = 0; i < count; i++) {
         fprintf(stderr, " %u", reports[i].self.id);

@@ -11,6 +11,16 @@
  * might elect a leader without that log. Their logs then continue too, in lower terms,
  * so that every majority has all acknowledged entries.
  *
+ * After resharding, two more rules apply:
+ *
+ * - A log that lacks its group's last cleared handoff counts as lost, because it would
+ *   own other slots than the map says. Every voter has stored that handoff, so only a
+ *   learner, a former voter or an old copy lacks it. If no other log survives, the group
+ *   restarts empty, and the rows of such replicas are dropped.
+ * - A lost ACQUIRE may have raised a group's revisions to those of any other group. All
+ *   rescued groups therefore continue RESCUE_REV_STEP above the highest revision in any
+ *   report. Otherwise the tokens of former lock holders could exceed new ones.
+ *
  * Pure and thread-safe. The caller owns all arrays and strings. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_RESCUE_H
 #define KV_CLIENT_KVCTL_CLUSTER_RESCUE_H
@@ -24,6 +34,12 @@
 enum {
     RESCUE_VOTERS_MAX = 16,
     RESCUE_WHY_BYTES = 512,
+    RESCUE_TERMS_MAX = 16,
+    RESCUE_REV_STEP = 1 << 21,
+};
+
+struct rescue_pos {
+    uint64_t index, term;
 };
 
 struct rescue_voters {
@@ -43,6 +59,17 @@ struct rescue_log {
     bool is_damaged;
     bool is_dropped; /* The replica has moved to another node. */
     struct rescue_voters voters, voters_old;
+    /* From feature level 12 on; see struct rescue_report_tail. */
+    uint64_t rev;
+    struct rescue_pos terms[RESCUE_TERMS_MAX];
+    uint32_t terms_count;
+};
+
+/* What a map of feature level 12 or higher says of a data group. */
+struct rescue_shard {
+    uint32_t group;
+    uint32_t slots_count;
+    struct rescue_pos handoff; /* The last cleared one; index 0: none. */
 };
 
 struct rescue_node {
@@ -66,6 +93,12 @@ struct rescue_report {
     const char *map; /* The encoded map, in hex. */
     const struct rescue_log *logs;
     uint32_t logs_count;
+    /* All zero below feature level 12. */
+    const struct rescue_shard *shards;
+    uint32_t shards_count;
+    uint32_t last_group; /* The highest id that a group has or had. */
+    bool is_resharded;
+    uint32_t move_from, move_to; /* The groups of the current move; 0: none. */
 };
 
 enum rescue_action {
@@ -89,7 +122,21 @@ struct rescue_plan {
     const struct rescue_report *newest; /* The report with the newest map. */
     struct rescue_group *groups; /* In: capacity for one row per replica of that map. */
     uint32_t groups_count;
+    uint64_t rev_least; /* Of rescued groups; 0 if the cluster has never resharded. */
+    /* Covers groups that have a log although the newest map lacks them, so that they
+     * count as retired. 0 if the cluster has never resharded. */
+    uint32_t last_group;
 };
+
+/* Returns NULL below feature level 12, and for groups that the map lacks. */
+const struct rescue_shard *rescue_shard_find(const struct rescue_report *map,
+                                             uint32_t group);
+
+/* Returns the last row of a group, which has its best log, or NULL. */
+const struct rescue_group *rescue_group_find(const struct rescue_plan *p, uint32_t id);
+
+/* True if the plan drops this log's replica. */
+bool rescue_drops(const struct rescue_plan *p, const struct rescue_log *log);
 
 /* Fills in the plan. Returns false if a rescue is unsafe or unnecessary, and writes the
  * reason and remedy to `why`, which has RESCUE_WHY_BYTES. */

@@ -146,6 +146,31 @@ static const struct rescue_log *log_of(const struct rescue_report *r, uint32_t g
     return NULL;
 }
 
+const struct rescue_shard *rescue_shard_find(const struct rescue_report *map,
+                                             uint32_t group)
+{
+    for (uint32_t i = 0; i < map->shards_count; i++) {
+        if (map->shards[i].group == group) {
+            return &map->shards[i];
+        }
+    }
+    return NULL;
+}
+
+/* True if the log lacks the last cleared handoff of its group. */
+static bool is_outdated(const struct rescue_report *map, const struct rescue_log *log)
+{
+    const struct rescue_shard *shard = rescue_shard_find(map, log->group);
+    struct rescue_pos handoff = shard != NULL ? shard->handoff : (struct rescue_pos){0};
+    uint64_t term = handoff.term; /* Of the log's entry there; applied entries match. */
+
+    for (uint32_t i = 0; i < log->terms_count; i++) {
+        term = log->terms[i].index <= handoff.index ? log->terms[i].term : term;
+    }
+    return log->end_index < handoff.index || log->end_term < handoff.term ||
+           term != handoff.term;
+}
+
 /* Returns the node's log of the group, provided that it is on the disk that the newest
  * map has for the node. All replicas of a node share one replica ID, that of its `meta`
  * replica. The map gives the desired placement, not the actual one, so the log counts
@@ -158,7 +183,7 @@ static const struct rescue_log *log_that_counts(const struct decision *d,
 
     *out_replica = replica_on(d->newest, 0, r->self.id);
     return *out_replica != 0 && *out_replica == replica_on(r, 0, r->self.id) &&
-                   log != NULL && !log->is_dropped
+                   log != NULL && !log->is_dropped && !is_outdated(d->newest, log)
                ? log
                : NULL;
 }
@@ -221,7 +246,7 @@ static bool ends_before(const struct rescue_log *a, const struct rescue_log *b)
 }
 
 /* A dropped replica keeps its log and rejects a log that contradicts it. Returns the
- * node with the most advanced dropped log, or 0. */
+ * node with the most advanced log that is dropped or about to be, or 0. */
 static uint32_t node_that_dropped(const struct decision *d, uint32_t group)
 {
     const struct rescue_log *furthest = NULL;
@@ -230,7 +255,7 @@ static uint32_t node_that_dropped(const struct decision *d, uint32_t group)
     for (uint32_t i = 0; i < d->count; i++) {
         const struct rescue_log *log = log_of(&d->reports[i], group);
 
-        if (log != NULL && log->is_dropped &&
+        if (log != NULL && (log->is_dropped || is_outdated(d->newest, log)) &&
             (furthest == NULL || ends_before(furthest, log))) {
             furthest = log;
             node = d->reports[i].self.id;
@@ -308,6 +333,41 @@ static uint32_t candidates_find(const struct decision *d, uint32_t group,
     return count;
 }
 
+/* Adds the voters of a group that is so new that they have no log yet. They could elect
+ * a leader among themselves if the group continued without them. */
+static void empty_voters_add(const struct decision *d, const struct rescue_log *best,
+                             struct rescue_voters *io)
+{
+    const struct rescue_shard *shard = rescue_shard_find(d->newest, best->group);
+
+    if (shard == NULL || shard->slots_count > 0 || shard->handoff.index > 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_report *r = &d->reports[i];
+        uint32_t replica = replica_on(d->newest, best->group, r->self.id);
+
+        if (log_of(r, best->group) == NULL && has(&best->voters, replica)) {
+            voter_add(io, replica);
+        }
+    }
+}
+
+/* Returns the highest term that an outdated log of the group has seen, or 0. */
+static uint64_t outdated_term(const struct decision *d, uint32_t group)
+{
+    uint64_t term = 0;
+
+    for (uint32_t i = 0; i < d->count; i++) {
+        const struct rescue_log *log = log_of(&d->reports[i], group);
+
+        if (log != NULL && is_outdated(d->newest, log)) {
+            term = KV_MAX(term, log->term);
+        }
+    }
+    return term;
+}
+
 /* Appends one row for the group, or one for each log that continues. */
 static void group_decide(const struct decision *d, uint32_t id, struct rescue_plan *io)
 {
@@ -323,6 +383,8 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
         io->groups[io->groups_count++] = g;
         return;
     }
+    g.term = outdated_term(d, id);
+    empty_voters_add(d, best, &g.voters);
     for (uint32_t i = 0; i < count; i++) {
         g.term = all[i].log->term > g.term ? all[i].log->term : g.term;
         if (i == count - 1 || has(&best->voters, all[i].replica) ||
@@ -355,6 +417,42 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
     }
 }
 
+static void sharding_decide(const struct decision *d, struct rescue_plan *io)
+{
+    uint32_t last_group = d->newest->last_group;
+    uint64_t rev = 0;
+    bool is_resharded;
+
+    for (uint32_t i = 0; i < d->count; i++) {
+        for (uint32_t k = 0; k < d->reports[i].logs_count; k++) {
+            rev = KV_MAX(rev, d->reports[i].logs[k].rev);
+            last_group = KV_MAX(last_group, d->reports[i].logs[k].group);
+        }
+    }
+    is_resharded = d->newest->is_resharded ||
+                   (d->newest->last_group != 0 && last_group > d->newest->last_group);
+    io->rev_least = is_resharded ? rev + RESCUE_REV_STEP : 0;
+    io->last_group = is_resharded ? last_group : 0;
+}
+
+const struct rescue_group *rescue_group_find(const struct rescue_plan *p, uint32_t id)
+{
+    for (uint32_t i = p->groups_count; i-- > 0;) {
+        if (p->groups[i].id == id) {
+            return &p->groups[i];
+        }
+    }
+    return NULL;
+}
+
+bool rescue_drops(const struct rescue_plan *p, const struct rescue_log *log)
+{
+    const struct rescue_group *g = rescue_group_find(p, log->group);
+
+    return g != NULL && g->way == RESCUE_RECREATE && !log->is_dropped &&
+           is_outdated(p->newest, log);
+}
+
 bool rescue_decide(const struct rescue_report *reports, uint32_t count,
                    const uint32_t *lost, uint32_t lost_count, struct rescue_plan *io,
                    char *why)
@@ -367,6 +465,7 @@ bool rescue_decide(const struct rescue_report *reports, uint32_t count,
     }
     io->newest = d.newest;
     io->groups_count = 0;
+    sharding_decide(&d, io);
     for (uint32_t i = 0; i < d.newest->replicas_count; i++) {
         uint32_t id = d.newest->replicas[i].group;
         const struct rescue_group *g = &io->groups[io->groups_count];
