@@ -30,7 +30,8 @@ enum {
     RECORD_BYTES = RAFT_RECORD_HEAD_BYTES + PAYLOAD_BYTES,
 };
 
-_Static_assert((int)PAYLOAD_BYTES >= (int)RAFT_CONFIG_BYTES_MAX, "a configuration fits");
+_Static_assert((int)PAYLOAD_BYTES >= (int)RAFT_CONFIG_BYTES_MAX,
+               "a configuration fits");
 
 static const char plan_head[] = "kvd-rescue 1\n";
 
@@ -92,8 +93,8 @@ static int map_read(struct kv_bytes hex, struct map *out)
 }
 
 /* `kind` is the first letter of "log", "new" or "drop". */
-static void group_read(struct kv_bytes *line, uint8_t kind, struct rescue_order_group *g,
-                       bool *io_bad)
+static void group_read(struct kv_bytes *line, uint8_t kind,
+                       struct rescue_order_group *g, bool *io_bad)
 {
     *g = (struct rescue_order_group){.is_new = kind == 'n', .is_drop = kind == 'd'};
     g->id = (group_id)number_take(line, KV_GROUPS_MAX - 1, io_bad);
@@ -430,8 +431,9 @@ static int adopt_add(struct rescue_write *w, struct raft_base *io_end,
                                                 .data = kv_bytes(slots, sizeof slots)});
     rc = body.error;
     if (rc == 0) {
-        command_add(w, io_end,
-                    &(struct command){.kind = COMMAND_MOVE_ADOPT, .step = buf_bytes(&body)});
+        command_add(
+            w, io_end,
+            &(struct command){.kind = COMMAND_MOVE_ADOPT, .step = buf_bytes(&body)});
     }
     buf_close(&body);
     return rc;
@@ -471,7 +473,8 @@ static int revisions_raise(const struct rescue_run *run,
 /* Builds the entries as if this replica had been elected in the new term by the
  * surviving voters. A group that restarts empty takes its time from `wall_ms`, because
  * its revisions derive from that time. */
-static int log_continue(const struct rescue_run *run, const struct rescue_order_group *g,
+static int log_continue(const struct rescue_run *run,
+                        const struct rescue_order_group *g,
                         const struct rescue_report_log *log, struct rescue_write *out)
 {
     raft_id self = g->id == NODE_META_GROUP
@@ -721,7 +724,8 @@ static int job_run(const struct rescue_run *run, struct rescue_job *job, char *t
     }
     job->parts = kv_mem_zalloc(most * sizeof *job->parts);
     job->writes = kv_mem_zalloc(most * sizeof *job->writes);
-    rc = job->parts == NULL || job->writes == NULL ? KV_ENOMEM : job_make(run, job, text);
+    rc = job->parts == NULL || job->writes == NULL ? KV_ENOMEM
+                                                   : job_make(run, job, text);
     rc = rc != 0 ? rc : drops_apply(run, true, &drops, text);
     /* Store the map first, so that a node started after a crash here rejects the lost
      * disks. */
@@ -730,7 +734,8 @@ static int job_run(const struct rescue_run *run, struct rescue_job *job, char *t
         rc = drops_apply(run, false, &drops, text);
         rc = rc != 0 ? rc : job_make(run, job, text);
     }
-    rc = rc != 0 || job->count == 0 ? rc : s->ops->log_write(s, job->writes, job->count);
+    rc =
+        rc != 0 || job->count == 0 ? rc : s->ops->log_write(s, job->writes, job->count);
     for (uint32_t i = 0; rc == 0 && i < job->count; i++) {
         struct rescue_write *w = &job->parts[i];
 

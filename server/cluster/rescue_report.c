@@ -73,7 +73,8 @@ int rescue_report_log_read(struct store *s, group_id group,
 }
 
 /* Advances io->rev, which is the entry's revision unless the entry is a jump. */
-static void command_follow(const struct raft_entry *entry, struct rescue_report_tail *io)
+static void command_follow(const struct raft_entry *entry,
+                           struct rescue_report_tail *io)
 {
     struct move_step step;
     struct command c;
@@ -246,8 +247,9 @@ static void sharding_add(json_t **io_report, const struct map *m)
     tojson_set(io_report, "last_group", tojson_uint(map_last_group(m)));
     tojson_set(io_report, "resharded", json_boolean(m->last_group != 0));
     if (m->move.id != 0) {
-        tojson_set(io_report, "move",
-                   json_pack("[oo]", tojson_uint(m->move.from), tojson_uint(m->move.to)));
+        tojson_set(
+            io_report, "move",
+            json_pack("[oo]", tojson_uint(m->move.from), tojson_uint(m->move.to)));
     }
 }
 
@@ -369,7 +371,7 @@ int rescue_report_print(struct store *s, struct buf *out)
     rc = rc != 0 ? rc : rescue_report_map_read(s, true, map);
     if (rc == 0) {
         o = json_pack("{ss si}", "kvd", "report", "v",
- map->level >= LEVEL_RESHARD ? 2 : 1);
+                      map->level >= LEVEL_RESHARD ? 2 : 1);
         tojson_set(&o, "cluster", tojson_hex64(id.cluster));
         tojson_set(&o, "node", tojson_uint(id.node));
         tojson_set(&o, "incarnation", tojson_hex64(id.incarnation));

@@ -12,9 +12,11 @@
 
 static void reply_round(struct group *g, struct request *req, bool yes, uint64_t ticket)
 {
-    reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
-                                             .found = yes,
-                                             .rev = ticket});
+    struct reply_result r = {
+        .at = group_at(g, group_rev(g)), .found = yes, .rev = ticket};
+
+    r.at.version = group_version(g);
+    reply_result(req, &r);
 }
 
 static bool hold_is_valid(const struct group *g)
@@ -47,7 +49,7 @@ static void hold_begin(struct group *g, struct request *req)
     struct env *env = g->node->env;
 
     if (m->ticket != 0 || g->now_ms < m->rest_ms || g->now_ms >= req->deadline_ms ||
-        !group_is_leader(g)) {
+        !group_is_leader(g) || g->move.is_draining || g->move.is_paused) {
         reply_round(g, req, false, 0);
         return;
     }

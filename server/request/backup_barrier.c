@@ -40,10 +40,17 @@ static bool group_gather(void *state, void *part, const struct rpc_reply *reply)
 {
     struct barrier *m = state;
     struct barrier_group *g = part;
+    bool is_confirmed = reply->error == 0 && reply->found;
+    bool has_moved =
+        reply->at.version != g->base.version && !KV_BUG(m->fanout.node->config, K185);
 
-    if (reply->error != 0 || !reply->found) {
-        m->failed = m->failed != 0 ? m->failed : g->base.group;
-    } else if (m->round == MOMENT_HOLD) {
+    if ((!is_confirmed || has_moved) && m->failed == 0) {
+        m->failed = g->base.group;
+    }
+    if (!is_confirmed) {
+        return false;
+    }
+    if (m->round == MOMENT_HOLD) {
         g->ticket = reply->rev;
     } else if (m->round == MOMENT_READ || KV_BUG(m->fanout.node->config, K173)) {
         m->revs[g->base.group] = reply->at.rev;
@@ -74,7 +81,7 @@ static void round_finish(void *state)
         reply_error(f->req, f->error.code, "%s", f->error.text);
         return;
     }
-    if (m->round == MOMENT_END) {
+    if (m->round == MOMENT_END || (m->round == MOMENT_LOOK && m->failed != 0)) {
         answer(n, m);
         return;
     }
@@ -109,6 +116,16 @@ static bool validate_or_reply(const struct node *n, struct request *req)
         reply_error(req, KV_EBADREQUEST,
                     "cluster.moment: the write pause must be 1 to %d ms",
                     KV_MOMENT_HOLD_MS_MAX);
+    } else if (req->rpc.options.layout < n->map.layout && !KV_BUG(n->config, K185)) {
+        reply_error(
+            req, KV_ECOMPACTED,
+            "cluster.moment: slots have moved between groups since layout %llu; "
+            "start the backup again, with a kvctl that supports feature level %d",
+            (unsigned long long)req->rpc.options.layout, LEVEL_RESHARD);
+    } else if (req->rpc.options.layout > n->map.layout) {
+        reply_error(req, KV_EBUSY,
+                    "cluster.moment: node %u does not know layout %llu yet; try again",
+                    n->config.id, (unsigned long long)req->rpc.options.layout);
     } else {
         return true;
     }

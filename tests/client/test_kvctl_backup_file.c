@@ -17,7 +17,7 @@
         text, sizeof(text) - 1 \
     }
 
-static const struct backup_head head = {LEVEL_NEWEST, 7, UINT64_MAX, 1797735641007};
+static const struct backup_head head = {LEVEL_NEWEST, 7, UINT64_MAX, 1797735641007, 0};
 static const struct backup_end end = {1797735641207, 410, 14, "2 of 3"};
 static const struct backup_line lines[] = {
     {.kind = BACKUP_KEY, .key = V("z"), .value = V("void"), .rev = 1},
@@ -204,6 +204,18 @@ static void an_editor_does_no_harm(void **state)
     buf_close(&other);
 }
 
+static void reads_a_newer_level_if_min_client_allows_it(void **state)
+{
+    struct backup_head newer = head;
+
+    (void)state;
+    newer.level++;
+    newer.min_client = LEVEL_NEWEST;
+    text_make(&newer, lines, KV_ARRAY_COUNT(lines));
+    assert_true(is_whole(text.data, text.len, lines));
+    assert_true(r.head.level == newer.level && r.head.min_client == LEVEL_NEWEST);
+}
+
 static void identifies_other_file_formats(void **state)
 {
     struct backup_head newer = head;
@@ -214,6 +226,10 @@ static void identifies_other_file_formats(void **state)
     assert_refused((struct kv_view)V("{\"key\":\"a\",\"value\":\"b\"}\n"), "import");
     assert_refused((struct kv_view)V("{\n  \"kvd\": \"backup\""), "not a backup");
     newer.level++;
+    text_make(&newer, lines, 0);
+    assert_refused(kv_mem(text.data, text.len), "newer kvctl");
+    newer = head;
+    newer.min_client = LEVEL_NEWEST + 1;
     text_make(&newer, lines, 0);
     assert_refused(kv_mem(text.data, text.len), "newer kvctl");
 }
@@ -239,6 +255,7 @@ int main(int argc, char **argv)
         TEST(any_other_bit_is_noticed),
         TEST(a_line_that_is_lost_or_doubled_is_noticed),
         TEST(an_editor_does_no_harm),
+        TEST(reads_a_newer_level_if_min_client_allows_it),
         TEST(identifies_other_file_formats),
         TEST(a_line_without_end_is_not_kept),
     };

@@ -391,7 +391,8 @@ static void a_log_without_the_last_handoff_counts_as_lost(void **state)
         memcpy(log->terms, logs[i].terms, sizeof logs[i].terms);
         log->terms_count = logs[i].terms[0].index > 0 ? 2 : 0;
         assert_true(decide(w, 1));
-        assert_int_equal(row(w)->way, logs[i].has_handoff ? RESCUE_CONTINUE : RESCUE_RECREATE);
+        assert_int_equal(row(w)->way,
+                         logs[i].has_handoff ? RESCUE_CONTINUE : RESCUE_RECREATE);
         assert_int_equal(row(w)->node, 1);
         assert_int_equal(rescue_drops(&w->plan, log), !logs[i].has_handoff);
     }

@@ -15,7 +15,7 @@ enum {
     KEYS = 8,
     FINISH_STEPS = 6, /* To save time, only one rescue in so many ends the job. */
     WAIT_MS = 60000,
-    AHEAD_MS = 1500, /* The lost nodes continue without the survivor for this long. */
+    AHEAD_MS = 1500,  /* The lost nodes continue without the survivor for this long. */
     SLOW_WALL_MS = 0, /* At the rescue: the clock does not raise the revisions. */
 };
 
@@ -24,7 +24,8 @@ struct scene {
     struct net *net;
     uint32_t from, to;   /* The groups of the job's only move. */
     uint64_t revs[KEYS]; /* The highest revision that each key has had. */
-    uint32_t handoff_lost; /* Reports claim that no log of this group has its handoff. */
+    uint32_t
+        handoff_lost; /* Reports claim that no log of this group has its handoff. */
 };
 
 static const char *const keys[KEYS] = {"a", "b", "c", "d", "e", "f", "g", "h"};
@@ -157,7 +158,8 @@ static void report_write(struct scene *s, uint32_t node)
     json_t *o;
 
     buf_init(&b, REPORT_BYTES_MAX);
-    assert_int_equal(rescue_report_print(mem_store_base(s->net->nodes[node].store), &b), 0);
+    assert_int_equal(rescue_report_print(mem_store_base(s->net->nodes[node].store), &b),
+                     0);
     o = json_loadb((const char *)b.data, b.len, 0, NULL);
     if (s->handoff_lost != 0) {
         json_t *g = json_array_get(json_object_get(o, "groups"), s->handoff_lost);
@@ -210,7 +212,8 @@ static void rescue(struct scene *s, uint32_t left)
     (void)unlink("n1.json");
     (void)unlink("n2.json");
     plan_load(plan);
-    assert_int_equal(strstr(s->box->err, "slots were moving") != NULL, plan->map.move.id != 0);
+    assert_int_equal(strstr(s->box->err, "slots were moving") != NULL,
+                     plan->map.move.id != 0);
     for (uint32_t i = 0; i < 2 * left; i++) {
         struct store *store = mem_store_base(s->net->nodes[1 + i / 2].store);
 
@@ -315,12 +318,14 @@ static bool rescue_after(struct box *box, bool adds, enum loss loss, uint32_t st
     net_run_ms(s.net, AHEAD_MS);
     keys_put(&s, 2, false);
     if (loss == LOSS_DESTINATION && map_of(s.net)->layout != 0) {
-        memset(must_survive, 0, sizeof must_survive); /* The source may have purged them. */
+        memset(must_survive, 0,
+               sizeof must_survive); /* The source may have purged them. */
     }
     all_stop(&s);
     store = mem_store_base(s.net->nodes[1].store);
     if (loss != LOSS_NONE) {
-        assert_int_equal(store->ops->state_drop(store, loss == LOSS_SOURCE ? s.from : s.to), 0);
+        assert_int_equal(
+            store->ops->state_drop(store, loss == LOSS_SOURCE ? s.from : s.to), 0);
     }
     if (loss == LOSS_SOURCE) {
         memset(s.revs, 0, sizeof s.revs); /* No report shows the source's revisions. */
@@ -395,7 +400,8 @@ static void outdated_replicas_are_dropped(void **state)
 
             assert_int_equal(group_config(g)->voters_count, 3);
             assert_int_equal(group_rev(g), rev_of(&s, 2));
-            assert_int_equal(group_state_meta(g)->changes_hash,
+            assert_int_equal(
+                group_state_meta(g)->changes_hash,
                 group_state_meta(node_group(s.net->nodes[1].node, 2))->changes_hash);
         }
         net_free(s.net);

@@ -14,7 +14,7 @@
 #include "server/request/subrequest.h"
 #include "server/request/backup_barrier.h"
 #include "server/request/router.h"
-#include "tests/lib/node_net.h"
+#include "tests/lib/node_reshard_fixture.h"
 
 enum {
     GROUPS = 3,
@@ -456,6 +456,55 @@ static void what_cannot_be_is_refused(void **state)
                      KV_EBADREQUEST);
 }
 
+/* ---- resharding ---- */
+
+static void a_hold_waits_for_the_pause_of_a_move(void **state)
+{
+    struct fixture *f = *state;
+    struct word w;
+
+    for (int i = 0; i < 2; i++) {
+        struct group *g = group_of(f, 1);
+
+        g->move.is_draining = i == 0;
+        g->move.is_paused = i == 1;
+        round_ask(f, 1, MOMENT_HOLD, 0, &w);
+        assert_true(w.is_said && !w.yes);
+    }
+}
+
+static struct rpc_reply moment_at(struct fixture *f, uint64_t layout)
+{
+    struct rpc_request q;
+
+    net_request_of(&q, RPC_CLUSTER_MOMENT);
+    q.count = HOLD_MS;
+    q.options.layout = layout;
+    q.options.has |= layout != 0 ? RPC_OPT_BIT(RPC_OPT_layout) : 0;
+    return answer(f, begin(f, 1, &q), q.method);
+}
+
+static void a_barrier_needs_the_layout_of_the_map_and_the_groups(void **state)
+{
+    struct fixture *f = *state;
+    struct map *map = &f->net->nodes[1].node->map;
+    struct rpc_reply r;
+
+    reshard_to(f->net, "1,3");
+    assert_int_equal(moment_at(f, 0).error, KV_ECOMPACTED);
+    assert_int_equal(moment_at(f, map->layout - 1).error, KV_ECOMPACTED);
+    assert_int_equal(moment_at(f, map->layout + 1).error, KV_EBUSY);
+    r = moment_at(f, map->layout);
+    assert_true(r.error == 0 && r.found && r.at.version == 0);
+    assert_true(token_rev(r.value, 1) > 0 && token_rev(r.value, 2) == 0);
+    assert_int_equal(token_rev(r.value, 3), group_rev(group_of(f, 3)));
+
+    net_run_ms(f->net, HOLD_MS);
+    map->groups[1].version--; /* As if group 3 had a handoff that the map lacks. */
+    r = moment_at(f, map->layout);
+    assert_true(r.error == 0 && !r.found && r.at.group == 3);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -476,6 +525,8 @@ int main(void)
         TEST(a_group_that_does_not_answer_is_named_and_holds_nobody),
         TEST(a_node_may_exit_during_a_barrier),
         TEST(what_cannot_be_is_refused),
+        TEST(a_hold_waits_for_the_pause_of_a_move),
+        TEST(a_barrier_needs_the_layout_of_the_map_and_the_groups),
     };
 
     return cmocka_run_group_tests_name("server/backup_barrier", tests, NULL, NULL);

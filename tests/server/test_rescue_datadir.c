@@ -70,8 +70,8 @@ static struct rescue_order_group *goes_on(group_id group, uint32_t node)
     struct rescue_report_log log;
 
     assert_int_equal(rescue_report_log_read(store, group, &log), 0);
-    *g = (struct rescue_order_group){group,        node, false, log.end.pos,
-                                     log.end.hash, 6,    2,     {2, 3}, false};
+    *g = (struct rescue_order_group){group, node, false,  log.end.pos, log.end.hash,
+                                     6,     2,    {2, 3}, false};
     return g;
 }
 

@@ -80,15 +80,16 @@ static int log_meta(struct store *s, group_id group, raft_index index,
 static struct command commands[3];
 
 static int log_read(struct store *s, group_id group, raft_index begin, raft_index end,
-                    size_t bytes_max, struct arena *arena, struct kv_bytes **out_records,
-                    uint32_t *out_count)
+                    size_t bytes_max, struct arena *arena,
+                    struct kv_bytes **out_records, uint32_t *out_count)
 {
     static uint8_t payload[4096], bytes[8192];
     static struct kv_bytes record;
     struct raft_entry e = {.pos = {begin, 7 + (begin == 43)}, .type = RAFT_ENTRY_NOOP};
 
     if (group != LAST) {
-        return real->log_read(s, group, begin, end, bytes_max, arena, out_records, out_count);
+        return real->log_read(s, group, begin, end, bytes_max, arena, out_records,
+                              out_count);
     }
     if (commands[begin - 41].kind != 0) {
         command_encode(&commands[begin - 41], payload);
@@ -103,9 +104,10 @@ static int log_read(struct store *s, group_id group, raft_index begin, raft_inde
 }
 
 static int row_get(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
-                     struct arena *arena, struct row *out)
+                   struct arena *arena, struct row *out)
 {
-    return group == LAST ? KV_ENOTFOUND : real->state_get(s, group, kind, key, arena, out);
+    return group == LAST ? KV_ENOTFOUND
+                         : real->state_get(s, group, kind, key, arena, out);
 }
 
 static int setup(void **state)
@@ -187,11 +189,15 @@ static void it_names_the_dir_and_its_map(void **state)
     for (uint32_t i = 0; i < 2; i++) {
         const struct map_replica *r = map.groups[i].replicas;
 
-        fprintf(to, ",{'id':%u,'replicas':[[%u,%u],[%u,%u],[%u,%u]],'slots':%u,'handoff':[0,0]}", i + 1,
-                r[0].replica, r[0].node, r[1].replica, r[1].node, r[2].replica,
-                r[2].node, slots_count(i + 1));
+        fprintf(
+            to,
+            ",{'id':%u,'replicas':[[%u,%u],[%u,%u],[%u,%u]],'slots':%u,'handoff':[0,0]}",
+            i + 1, r[0].replica, r[0].node, r[1].replica, r[1].node, r[2].replica,
+            r[2].node, slots_count(i + 1));
     }
-    fputs("],'min_client':12,'last_group':2,'resharded':false,'logs':[{'group':0,'term':", to);
+    fputs(
+        "],'min_client':12,'last_group':2,'resharded':false,'logs':[{'group':0,'term':",
+        to);
     fclose(to);
     assert_int_equal(print(sizeof text - 1), 0);
     assert_memory_equal(text, want, strlen(want));
@@ -270,8 +276,10 @@ static void reports_the_map_of_each_feature_level(void **state)
                  "'epoch':%u,'nodes':[%s],'groups':[{'id':0,'replicas':[%s]},"
                  "{'id':5,'replicas':[[22,2],[23,3]]%s",
                  (unsigned)map.epoch, nodes, meta,
-                 level < LEVEL_RESHARD ? "}]," : ",'slots':16384,'handoff':[0,0]}],'min_client':12,"
-                 "'last_group':5,'resharded':false,");
+                 level < LEVEL_RESHARD
+                     ? "}],"
+                     : ",'slots':16384,'handoff':[0,0]}],'min_client':12,"
+                       "'last_group':5,'resharded':false,");
         assert_int_equal(print(sizeof text - 1), 0);
         assert_non_null(strstr(text, level < LEVEL_RESHARD ? "'v':1," : "'v':2,"));
         *strstr(text, "'logs'") = '\0';
@@ -320,7 +328,8 @@ static struct command step_command(enum move_verb verb, uint64_t number, struct 
     static const uint8_t slots[COMMAND_SLOTS_BYTES] = {1};
 
     buf_init(b, 4096);
-    move_step_encode(b, &(struct move_step){.verb = verb, .move = 9,
+    move_step_encode(b, &(struct move_step){.verb = verb,
+                                            .move = 9,
                                             .peer = verb == MOVE_ACQUIRE,
                                             .number = number,
                                             .data = kv_bytes(slots, sizeof slots)});
@@ -333,7 +342,8 @@ static void counts_the_jumps_of_unapplied_entries(void **state)
     struct buf acquire, adopt;
 
     (void)state;
-    commands[0] = (struct command){.kind = COMMAND_OWN_SLOTS, .rev_offset = 1000,
+    commands[0] = (struct command){.kind = COMMAND_OWN_SLOTS,
+                                   .rev_offset = 1000,
                                    .slots = kv_bytes(slots, sizeof slots)};
     assert_int_equal(print(sizeof text - 1), 0);
     assert_non_null(strstr(text, "'rev':1043,'terms':[[41,7],[43,8]]}],'map'"));

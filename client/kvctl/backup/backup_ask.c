@@ -1,5 +1,6 @@
 /* client/kvctl/backup/backup_ask.c - a backup's requests, retries and throttling. Every
  * wait keeps the watch and the output running. */
+#include <stdio.h>
 #include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
@@ -174,6 +175,11 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
         status = ctl_loop_call(b->ctl, request, out);
         if (status != CTL_OK || (*out)->error == 0 || (*out)->error == expected) {
             return status;
+        }
+        if (request.op == KV_OP_MOMENT && (*out)->error == KV_ERR_COMPACTED) {
+            (void)snprintf(b->watch_why, sizeof b->watch_why, BACKUP_MOVED);
+            kv_result_free(*out);
+            return BACKUP_RESTART;
         }
         status =
             b->has_started && is_transient((*out)->error) && backup_now_us() < until_us

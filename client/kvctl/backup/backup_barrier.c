@@ -10,6 +10,8 @@
 #include "rpc/feature_level.h"
 
 enum {
+    BARRIER_RETRY =
+        -2, /* Instead of a status; unlike BACKUP_RESTART, keeps the scan. */
     BARRIER_READS = 20,
     BARRIER_READ_GOOD_US = 2000,
     BARRIER_READS_US = 1000 * 1000,
@@ -68,7 +70,7 @@ static int level_ask(struct backup *b, uint32_t *out)
 
 /* ---- from LEVEL_CROSS on ---- */
 
-/* Returns BACKUP_RESTART if *out_group did not hold its writes in time. */
+/* Returns BARRIER_RETRY if *out_group did not hold its writes in time. */
 static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
                     uint32_t *out_group)
 {
@@ -80,6 +82,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
 
     request.delta = hold_ms;
     request.deadline_ms = hold_ms;
+    request.lock_token = b->layout;
     b->end.moment_ms = ctl_clock_ms();
     status = backup_ask(b, request, KV_ERR_DENIED, &r);
     if (status != CTL_OK) {
@@ -91,7 +94,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
         status = backup_denied(b, "the admin permission for the backup barrier");
     } else if (!r->found) {
         *out_group = r->ats_count > 0 ? r->ats[0].group : 0;
-        status = BACKUP_RESTART;
+        status = BARRIER_RETRY;
     } else if (token.len == 0 || !token_is_valid(token, b->head.cluster)) {
         status = ctl_fail(CTL_REFUSED, "the endpoints belong to different clusters");
     } else {
@@ -106,7 +109,7 @@ static int revs_hold(struct backup *b, uint64_t *revs)
     uint32_t hold_ms = BARRIER_HOLD_MS_MIN, group = 0;
     int status = hold_try(b, hold_ms, revs, &group);
 
-    for (int tries = 1; status == BACKUP_RESTART; tries++) {
+    for (int tries = 1; status == BARRIER_RETRY; tries++) {
         /* A group refuses a new hold for as long as the last one lasted. The jitter
          * below keeps two backups from retrying in lockstep. */
         uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * 1000) +

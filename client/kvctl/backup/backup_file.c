@@ -12,7 +12,6 @@
 
 #include "common/base/arena.h"
 #include "common/base/hash.h"
-#include "rpc/feature_level.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "common/util/parse.h"
@@ -182,8 +181,12 @@ void backup_write_head(struct backup_writer *w, struct buf *out,
     backup_time_text(head->began_ms, began);
     put_format(out,
                FIRST_BYTES ",\"v\":%d,\"level\":%u,\"id\":\"%016" PRIx64
-                           "\",\"cluster\":\"%016" PRIx64 "\",\"began\":\"%s\"}",
+                           "\",\"cluster\":\"%016" PRIx64 "\",\"began\":\"%s\"",
                BACKUP_VERSION, head->level, head->id, head->cluster, began);
+    if (head->min_client != 0) {
+        put_format(out, ",\"min_client\":%u", head->min_client);
+    }
+    put(out, "}");
     line_close(w, mark);
 }
 
@@ -447,18 +450,21 @@ static bool head_read(struct backup_reader *r)
 {
     uint64_t version;
     uint64_t level;
+    uint64_t min_client = 0;
 
-    if (!number_get(r, "v", &version) || !number_get(r, "level", &level)) {
+    if (!number_get(r, "v", &version) || !number_get(r, "level", &level) ||
+        (has(r, "min_client") && !number_get(r, "min_client", &min_client))) {
         return damaged(r);
     }
-    if (version != BACKUP_VERSION || level > LEVEL_NEWEST) {
+    r->head.level = (uint32_t)KV_MIN(level, (uint64_t)UINT32_MAX);
+    r->head.min_client = (uint32_t)KV_MIN(min_client, (uint64_t)UINT32_MAX);
+    if (version != BACKUP_VERSION || backup_level_needed(&r->head) > LEVEL_NEWEST) {
         return fail(r,
                     "written by a newer kvd (format version %" PRIu64
                     ", feature level %" PRIu64
                     "; this kvctl supports %d and %d); use a newer kvctl",
                     version, level, BACKUP_VERSION, LEVEL_NEWEST);
     }
-    r->head.level = (uint32_t)level;
     r->has_head = true;
     return (hex_get(r, "id", &r->head.id) && r->head.id > 0 &&
             hex_get(r, "cluster", &r->head.cluster) &&

@@ -10,6 +10,9 @@
  *   {"again":"COMPACTED"}                         voids all earlier lines but the first
  *   {"end":true,"moment":"..Z","took_us":410,"rev":14,"w":"2 of 3","check":"16 hex"}
  *
+ * From feature level 12 on, the header ends with "min_client": the feature level that a
+ * reader must know. Without it, that is "level".
+ *
  * The last line for a key wins. Bytes that are not text are stored in base64, in the
  * field NAME_b64.
  *
@@ -51,7 +54,14 @@ struct backup_head {
     uint64_t id;    /* Identifies this backup; never 0. */
     uint64_t cluster;
     uint64_t began_ms;
+    uint32_t min_client; /* From cluster.status; 0 if the cluster states none. */
 };
+
+/* The feature level that kvctl must know to write or read this backup. */
+static inline uint32_t backup_level_needed(const struct backup_head *head)
+{
+    return head->min_client != 0 ? head->min_client : head->level;
+}
 
 struct backup_end {
     uint64_t moment_ms;

@@ -168,25 +168,6 @@ static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
     }
 }
 
-static int map_take(struct backup *b)
-{
-    const struct kv_result *r;
-    int status = backup_ask(b, kv_map(), 0, &r);
-
-    if (status != CTL_OK) {
-        return status;
-    }
-    for (uint32_t i = 0; i < KV_SLOTS_COUNT && status == CTL_OK; i++) {
-        b->slots[i] = r->cluster->slots == NULL ? UINT16_MAX : r->cluster->slots[i];
-        if (b->slots[i] >= KV_GROUPS_MAX) {
-            status = ctl_fail(CTL_REFUSED,
-                              "the cluster is not bootstrapped yet. See: kvctl status");
-        }
-    }
-    kv_result_free(r);
-    return status;
-}
-
 /* Without `writes`, only checks the permission. */
 static int users_take(struct backup *b, bool writes)
 {
@@ -238,9 +219,10 @@ int backup_prepare(struct backup *b)
     }
     b->head.cluster = r->cluster->id;
     b->head.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
+    b->head.min_client = (uint32_t)r->number;
     w_describe(r->cluster, b->end.w);
     kv_result_free(r);
-    if (b->head.level > LEVEL_NEWEST) {
+    if (backup_level_needed(&b->head) > LEVEL_NEWEST) {
         return ctl_fail(
             CTL_REFUSED,
             "the cluster is at feature level %u, but this kvctl supports only %d and "
@@ -274,7 +256,7 @@ static int try_once(struct backup *b)
     backup_merge_init(&b->merge, TAKE_HELD_BYTES, on_keep, b);
     b->filters = json_object();
     b->is_starved = b->filters == NULL;
-    status = map_take(b);
+    status = backup_map_take(b);
     status = status == CTL_OK ? watch_begin(b) : status;
     status = status == CTL_OK ? scan(b) : status;
     status = status == CTL_OK ? backup_barrier_take(b) : status;
@@ -314,8 +296,19 @@ int backup_take(struct backup *b)
     b->has_started = true;
     backup_write_head(&b->writer, &b->out.text, &b->head);
     status = try_once(b);
-    for (int tries = 1; status == BACKUP_RESTART && tries < TAKE_TRIES; tries++) {
-        status = restart(b);
+    for (int failures = 0; status == BACKUP_RESTART;) {
+        bool has_moved = false;
+
+        status = backup_map_has_changed(b, &has_moved);
+        failures += !has_moved; /* A job has a limited number of handoffs. */
+        if (status == CTL_OK && failures == TAKE_TRIES) {
+            status = BACKUP_RESTART;
+            break;
+        }
+        if (has_moved) {
+            (void)snprintf(b->watch_why, sizeof b->watch_why, BACKUP_MOVED);
+        }
+        status = status == CTL_OK ? restart(b) : status;
         status = status == CTL_OK ? try_once(b) : status;
     }
     if (status == BACKUP_RESTART) {

@@ -16,6 +16,8 @@ enum {
     BACKUP_WHY_BYTES = 512,
 };
 
+#define BACKUP_MOVED "slots have moved between groups" /* A reason to restart. */
+
 struct backup {
     struct ctl *ctl;
     struct backup_out out;
@@ -27,6 +29,7 @@ struct backup {
     uint64_t pause_us; /* Throttling delay not yet served. */
     /* State of one attempt: */
     uint16_t slots[KV_SLOTS_COUNT];
+    uint64_t layout; /* Of `slots`. */
     struct backup_merge merge;
     struct kv_watch *watch;           /* NULL once the watch has stopped. */
     int watch_error;                  /* The error that stopped it. */
@@ -62,11 +65,18 @@ int backup_pause(struct backup *b, uint64_t *io_us);
 int backup_pace(struct backup *b, uint64_t began_us);
 /* Sends a request, retrying transient failures once the backup has started. On CTL_OK
  * the caller frees *out, whose error is 0 or `expected`. request.deadline_ms is added
- * to --timeout. */
+ * to --timeout. A barrier for an outdated layout returns BACKUP_RESTART. */
 int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out);
 /* Waits until the watch has advanced the merge out of `phase`. */
 int backup_watch_wait(struct backup *b, enum backup_phase phase);
+
+/* ---- backup_map.c ---- */
+
+/* Waits while a resharding job makes progress, then fills in b->slots and b->layout. */
+int backup_map_take(struct backup *b);
+/* Sets *out if slots have moved since backup_map_take(). */
+int backup_map_has_changed(struct backup *b, bool *out);
 
 /* ---- backup_barrier.c ---- */
 

@@ -131,9 +131,8 @@ static bool sharding_read(struct ctl *ctl, const json_t *o, struct rescue_report
     uint64_t last = 0, from = 0, to = 0;
     bool ok = shards != NULL &&
               number_read(json_object_get(o, "last_group"), KV_GROUPS_MAX - 1, &last) &&
-              (move == NULL ||
-               (number_read(json_array_get(move, 0), last, &from) &&
-                number_read(json_array_get(move, 1), last, &to)));
+              (move == NULL || (number_read(json_array_get(move, 0), last, &from) &&
+                                number_read(json_array_get(move, 1), last, &to)));
 
     for (size_t i = 1; ok && i < json_array_size(groups); i++) { /* After `meta`. */
         const json_t *g = json_array_get(groups, i);
@@ -186,7 +185,7 @@ static bool lists_read(struct ctl *ctl, const json_t *o, uint64_t version,
     out->replicas = r;
     out->logs = l;
     return ok && out->nodes_count > 0 && out->replicas_count > 0 &&
- (version == 1 || sharding_read(ctl, o, out));
+           (version == 1 || sharding_read(ctl, o, out));
 }
 
 /* Reads a JSON file in any encoding that parse_decode() accepts. Returns NULL and sets
@@ -240,10 +239,11 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
     }
     if (min_client > LEVEL_NEWEST) {
         json_decref(o);
-        return ctl_fail(CTL_REFUSED,
-                        "%s needs a kvctl that supports feature level %lld, but this one "
-                        "supports only %d; use a newer kvctl",
-                        name, (long long)min_client, LEVEL_NEWEST);
+        return ctl_fail(
+            CTL_REFUSED,
+            "%s needs a kvctl that supports feature level %lld, but this one "
+            "supports only %d; use a newer kvctl",
+            name, (long long)min_client, LEVEL_NEWEST);
     }
     ok = kind != NULL && strcmp(kind, "report") == 0 && map != NULL &&
          number_read(json_object_get(o, "v"), 2, &version) && version >= 1 &&
@@ -422,26 +422,31 @@ static void groups_explain(const struct rescue_plan *p, uint32_t node)
 /* Says what happens to the keys of the move that was in progress. */
 static void move_explain(const struct rescue_group *from, const struct rescue_group *to)
 {
-    fprintf(stderr,
-            "groups %u %u: slots were moving from %u to %u. Both groups serve no clients "
-            "until they have completed or aborted this move, which they do by "
-            "themselves; the resharding job then continues. ",
-            from->id, to->id, from->id, to->id);
+    fprintf(
+        stderr,
+        "groups %u %u: slots were moving from %u to %u. Both groups serve no clients "
+        "until they have completed or aborted this move, which they do by "
+        "themselves; the resharding job then continues. ",
+        from->id, to->id, from->id, to->id);
     if (from->is_whole && to->is_whole) {
         fprintf(stderr, "No acknowledged write to these slots is lost\n");
     } else if (from->way == RESCUE_RECREATE && to->way == RESCUE_RECREATE) {
         fprintf(stderr, "All keys in these slots are lost\n");
     } else if (from->way == RESCUE_RECREATE) {
-        fprintf(stderr, "The keys in these slots survive only if group %u has taken them "
-                "over\n", to->id);
-    } else if (to->way == RESCUE_RECREATE) {
         fprintf(stderr,
-                "The keys in these slots survive only if group %u has not begun to delete "
-                "them, and without the writes that group %u acknowledged\n",
-                from->id, to->id);
+                "The keys in these slots survive only if group %u has taken them "
+                "over\n",
+                to->id);
+    } else if (to->way == RESCUE_RECREATE) {
+        fprintf(
+            stderr,
+            "The keys in these slots survive only if group %u has not begun to delete "
+            "them, and without the writes that group %u acknowledged\n",
+            from->id, to->id);
     } else {
-        fprintf(stderr, "Writes to these slots that only the lost nodes stored, in either "
-                        "group, are lost\n");
+        fprintf(stderr,
+                "Writes to these slots that only the lost nodes stored, in either "
+                "group, are lost\n");
     }
 }
 
