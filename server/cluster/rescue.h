@@ -25,9 +25,9 @@
  *   log GROUP NODE INDEX TERM HASH NEWTERM VOTER...  continue this node's log; repeated
  *                                                    if others could elect without it
  *   new GROUP NODE                                   no log survives; start empty
- *   resharded REV LAST                               the least revision and the highest
- *                                                    group id; only after resharding
- *   drop GROUP NODE INDEX TERM HASH                  delete this outdated replica's rows
+ *   resharded REV LAST                               least revision, highest group id;
+ *                                                    only after resharding
+ *   drop GROUP NODE INDEX TERM HASH                  delete an outdated replica's rows
  *   check HASH                                       of all bytes before this line
  *
  * Threads:  loop thread for rescue_tick() and rescue_deadline_ms(); otherwise any. */

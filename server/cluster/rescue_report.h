@@ -17,7 +17,7 @@
  *    "last_group":     map_last_group(), and "resharded": whether any job has begun
  *    "move":           the map's current move, if any: [source, destination]
  *    in "groups":      "slots", their number, and "handoff":[index, term]
- *    in "logs":        "rev" and "terms":[[index, term]...] of struct rescue_report_tail
+ *    in "logs":        "rev", "terms":[[index, term]...] (struct rescue_report_tail)
  *
  * Cluster ids, incarnations and hashes have 16 hex digits.
  *
@@ -49,8 +49,8 @@ KV_MUST_CHECK int rescue_report_log_read(struct store *s, group_id group,
 /* What a group would have after applying its whole log. */
 struct rescue_report_tail {
     bool has_slots; /* OWN_SLOTS or MOVE_ADOPT is in the state or the log. */
-    /* The revision of the last entry, assuming that every ACQUIRE takes effect. Jumps in
-     * a damaged entry or in a lost state are missing. */
+    /* The revision of the last entry, assuming that every ACQUIRE takes effect. Jumps
+     * in a damaged entry or in a lost state are missing. */
     uint64_t rev;
     /* The first unapplied entry of each of the latest terms, ascending. */
     struct raft_pos terms[REPORT_TERMS_MAX];

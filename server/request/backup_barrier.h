@@ -23,8 +23,8 @@
  * separate rounds, because a group that resumed right after its READ could send a
  * txn.end to a group that has not been read yet.
  *
- * A client assigns changes to groups by one slot table, and names it in option `layout`;
- * an absent option means 0. The request fails with COMPACTED if this node's map has a
+ * A client assigns changes to groups by one slot table, and names it in option
+ * `layout` (absent: 0). The request fails with COMPACTED if this node's map has a
  * later layout, and a group at another version than the map's does not confirm. The
  * revisions thus belong to states in which every slot has the owner that the client
  * assumes. A hold and the pause of a move exclude each other: the later one is retried.

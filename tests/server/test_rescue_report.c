@@ -189,11 +189,11 @@ static void it_names_the_dir_and_its_map(void **state)
     for (uint32_t i = 0; i < 2; i++) {
         const struct map_replica *r = map.groups[i].replicas;
 
-        fprintf(
-            to,
-            ",{'id':%u,'replicas':[[%u,%u],[%u,%u],[%u,%u]],'slots':%u,'handoff':[0,0]}",
-            i + 1, r[0].replica, r[0].node, r[1].replica, r[1].node, r[2].replica,
-            r[2].node, slots_count(i + 1));
+        fprintf(to,
+                ",{'id':%u,'replicas':[[%u,%u],[%u,%u],[%u,%u]],"
+                "'slots':%u,'handoff':[0,0]}",
+                i + 1, r[0].replica, r[0].node, r[1].replica, r[1].node, r[2].replica,
+                r[2].node, slots_count(i + 1));
     }
     fputs(
         "],'min_client':12,'last_group':2,'resharded':false,'logs':[{'group':0,'term':",

@@ -15,8 +15,8 @@
  *
  * - A log that lacks its group's last cleared handoff counts as lost, because it would
  *   own other slots than the map says. Every voter has stored that handoff, so only a
- *   learner, a former voter or an old copy lacks it. If no other log survives, the group
- *   restarts empty, and the rows of such replicas are dropped.
+ *   learner, a former voter or an old copy lacks it. If no other log survives, the
+ *   group restarts empty, and the rows of such replicas are dropped.
  * - A lost ACQUIRE may have raised a group's revisions to those of any other group. All
  *   rescued groups therefore continue RESCUE_REV_STEP above the highest revision in any
  *   report. Otherwise the tokens of former lock holders could exceed new ones.
