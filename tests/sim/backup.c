@@ -6,7 +6,10 @@
  * the backup's revisions, which must include all earlier commits.
  *
  * When one client requests a backup barrier, the other starts a cross-group transfer.
- * The accounts in a backup with a barrier must sum to 0. */
+ * The accounts in a backup with a barrier must sum to 0.
+ *
+ * Unlike kvctl, they do not wait for a resharding job, so that only the barrier's check
+ * of the layout stops a backup that spans a handoff. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -14,11 +17,13 @@
 #include "common/base/arena.h"
 #include "common/base/bug.h"
 #include "rpc/event.h"
+#include "rpc/slot.h"
 #include "server/apply/history.h"
 #include "server/apply/number.h"
 #include "server/redis/eval/object.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/shards.h"
 #include "tests/sim/truth.h"
 
 enum {
@@ -54,7 +59,19 @@ struct saver {
     bool must_restart;    /* Must restart on another connection. */
     bool is_done;         /* Finished; kvctl's follow-up request is pending. */
     struct sim *sim;
+    /* With the fault `groups`: the slot table when the backup began. */
+    uint64_t layout;
+    uint16_t slots[KV_SLOTS];
 };
+
+/* The group to which the backup assigns a key; 0 if it is not known. */
+static uint32_t group_of(struct saver *v, struct kv_bytes key)
+{
+    uint32_t group =
+        v->sim->shards != NULL ? v->slots[slot_of(key)] : kinds_group_of(v->sim, key);
+
+    return group < SIM_GROUPS_MAX ? group : 0;
+}
 
 /* ---- records ---- */
 
@@ -94,6 +111,11 @@ static void saver_begin(struct sim *s, struct sim_client *c)
     v->uses_barrier = !ask_chance(c, 3);
     v->barrier_us = 0;
     v->must_restart = false;
+    if (s->shards != NULL) {
+        v->uses_barrier = true;
+        v->layout = s->shards->map.layout;
+        memcpy(v->slots, s->shards->map.slots, sizeof v->slots);
+    }
 }
 
 /* ---- checks ---- */
@@ -119,6 +141,12 @@ static void differs(struct sim *s, const struct sim_client *c, uint32_t group,
                got->is_there ? "there" : "missing", got->rev);
 }
 
+static bool is_owned(struct sim *s, uint32_t group, uint64_t rev, struct kv_bytes key)
+{
+    return s->shards != NULL ? shards_owned(s, group, rev, slot_of(key))
+                             : kinds_group_of(s, key) == group;
+}
+
 static void group_check(struct sim *s, const struct sim_client *c, uint32_t group,
                         struct truth_key *truth)
 {
@@ -137,7 +165,8 @@ static void group_check(struct sim *s, const struct sim_client *c, uint32_t grou
 
         if (want->key.len > 0 && !is_same(truth_key_of(v->keys, want->key), want)) {
             differs(s, c, group, truth_key_of(v->keys, want->key), want);
-        } else if (is_all && got->is_there && kinds_group_of(s, got->key) == group &&
+        } else if (is_all && got->is_there &&
+                   is_owned(s, group, v->merge.goal[group], got->key) &&
                    !truth_key_of(truth, got->key)->is_there) {
             differs(s, c, group, got, truth_key_of(truth, got->key));
         }
@@ -182,8 +211,10 @@ static void backup_check(struct sim *s, struct sim_client *c)
     }
     truth = kv_mem_zalloc(TRUTH_KEYS * sizeof *truth);
     KV_ASSERT(truth != NULL);
-    for (uint32_t g = 1; g <= s->swarm.groups && !sim_failed(s); g++) {
-        group_check(s, c, g, truth);
+    for (uint32_t g = 1; g <= s->last_group && !sim_failed(s); g++) {
+        if (s->shards == NULL || v->merge.goal[g] != 0) {
+            group_check(s, c, g, truth);
+        }
     }
     kv_mem_free(truth);
     if (v->uses_barrier && s->counts.ruined == 0 && !sim_failed(s)) {
@@ -218,6 +249,10 @@ static bool ask_watch(struct sim *s, struct sim_client *c, uint32_t group,
     q.options.has |= RPC_OPT_BIT(RPC_OPT_prefix) |
                      (group != SAVER_ALL ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
                      (q.options.pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0);
+    if (s->shards != NULL && s->shards->map.last_group != 0) {
+        q.options.layout = s->shards->map.layout;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_layout);
+    }
     v->asked = group;
     v->watches[group] = (struct saver_watch){.conn = c->conn};
     ask_send(s, c, &q, b);
@@ -310,6 +345,8 @@ static bool ask_barrier(struct sim *s, struct sim_client *c, struct buf *b)
     ask_begin(s, c, &q, RPC_CLUSTER_MOMENT, LINEAR_READ);
     c->op.key = ASK_OTHER_KEYS;
     q.count = (uint32_t)span_draw(c, 5, 9);
+    q.options.layout = v->layout;
+    q.options.has |= v->layout != 0 ? RPC_OPT_BIT(RPC_OPT_layout) : 0;
     ask_send(s, c, &q, b);
     return true;
 }
@@ -373,7 +410,10 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
         saver_begin(s, c);
         return false;
     }
-    for (uint32_t g = v->by_group; g <= (v->by_group ? s->swarm.groups : 0); g++) {
+    for (uint32_t g = v->by_group; g <= (v->by_group ? s->last_group : 0); g++) {
+        if (shards_is_retired(s, g)) {
+            continue;
+        }
         if (v->watches[g].conn != c->conn && (waits || ask_chance(c, 2))) {
             return ask_watch(s, c, g, b);
         }
@@ -403,9 +443,9 @@ static void pos_take(struct sim *s, struct sim_client *c, struct kv_bytes pos)
         return;
     }
     v->cluster = token_cluster(pos);
-    for (uint32_t g = 1; g <= s->swarm.groups; g++) {
+    for (uint32_t g = 1; g <= s->last_group; g++) {
         v->told[g] = KV_MAX(v->told[g], token_rev(pos, g));
-        is_placed = is_placed && v->told[g] > 0;
+        is_placed = is_placed && (v->told[g] > 0 || shards_is_retired(s, g));
     }
     if (is_placed) {
         backup_merge_position(&v->merge, pos_of(v, room));
@@ -423,7 +463,7 @@ static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
         sim_fail(s, "node %u sent an invalid notification", c->node);
         return;
     }
-    for (uint32_t g = 0; g <= s->swarm.groups; g++) {
+    for (uint32_t g = 0; g <= s->last_group; g++) {
         if (v->watches[g].conn == c->conn && v->watches[g].id == events.watch) {
             w = &v->watches[g];
         }
@@ -435,13 +475,13 @@ static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
         if (e.type == RPC_EVENT_END) {
             w->id = 0;
         } else if (e.type != RPC_EVENT_PROGRESS) {
-            v->must_restart |= kinds_group_of(s, e.key) == 0; /* All nodes are down. */
+            v->must_restart |= group_of(v, e.key) == 0; /* No map was known. */
             s->counts.backup_held += v->merge.phase == BACKUP_PAGE;
             backup_merge_change(
                 &v->merge, &(struct backup_change){.key = e.key,
                                                    .value = e.value,
                                                    .rev = e.rev,
-                                                   .group = kinds_group_of(s, e.key),
+                                                   .group = group_of(v, e.key),
                                                    .is_gone = e.type != RPC_EVENT_PUT});
         }
     }
@@ -480,9 +520,13 @@ static void revisions_answer(struct sim *s, struct sim_client *c,
         rpc_reply_at_get(r, i, &at);
         ats[count++] = (struct token_at){at.group, at.rev};
     }
-    for (uint32_t g = 1; v->uses_barrier && g <= s->swarm.groups; g++) {
-        ats[count++] = (struct token_at){g, token_rev(r->value, g)};
+    for (uint32_t g = 1; v->uses_barrier && g <= s->last_group; g++) {
+        if (s->shards == NULL || token_rev(r->value, g) != 0) {
+            ats[count++] = (struct token_at){g, token_rev(r->value, g)};
+        }
     }
+    /* kvctl uses a range only at feature levels without resharding. */
+    v->must_restart |= !v->uses_barrier && shards_handoffs_count(s) > 0;
     memcpy(v->least, c->least, sizeof v->least);
     v->must_restart |= !backup_merge_barrier(&v->merge, ats, count);
     backup_check(s, c);
@@ -512,6 +556,7 @@ static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_r
         revisions_answer(s, c, r);
     } else if (c->method == RPC_CLUSTER_MOMENT) {
         s->counts.backup_restless += r->error == 0;
+        v->must_restart |= r->error == KV_ECOMPACTED;
         v->uses_barrier =
             r->error != KV_EBADREQUEST; /* The feature level is too low. */
     } else if (c->method != RPC_KV_RANGE) {

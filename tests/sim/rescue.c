@@ -10,13 +10,17 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"
+#include "tests/sim/shards.h"
 
 enum {
     RESCUE_CUT_MS = 1000, /* The survivors are partitioned for about this long. */
     RESCUE_NAME_BYTES = 40,
+    RESCUE_KEYS = 12,      /* With the fault `groups`. */
+    RESCUE_MOVE_MS = 3000, /* The longest wait for a move to interrupt. */
 };
 
-/* What a group has acknowledged to clients. */
+/* What was acknowledged to clients for one key. Keys are numbered from 1. Without the
+ * fault `groups` there is one in each group, and it has the group's number. */
 struct told {
     uint64_t rev; /* The highest revision or token. */
     int64_t count;
@@ -25,7 +29,7 @@ struct told {
 struct rescue {
     struct told told[SIM_GROUPS_MAX];
     struct told before[SIM_CLIENTS_MAX]; /* When the request in flight was sent. */
-    uint32_t group[SIM_CLIENTS_MAX];     /* The group of that request. */
+    uint32_t key[SIM_CLIENTS_MAX];       /* The key of that request. */
     bool has_counted[SIM_GROUPS_MAX];    /* Since the rescue. */
     bool has_locked[SIM_GROUPS_MAX];
     bool left[SIM_NODES_MAX + 1]; /* By node: its disk survives. */
@@ -34,13 +38,33 @@ struct rescue {
 
 /* ---- clients ---- */
 
-/* Returns the first group without both an increment and a lock since the rescue, or
- * 0. */
-static uint32_t group_to_hear(const struct sim *s)
+static uint32_t keys_count(const struct sim *s)
 {
-    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
-        if (!s->rescue->has_counted[group] || !s->rescue->has_locked[group]) {
-            return group;
+    return s->shards != NULL ? KV_MIN(SIM_GROUPS_MAX - 1, RESCUE_KEYS)
+                             : s->swarm.groups;
+}
+
+/* Returns false if no node knows the groups. */
+static bool name_of(struct sim *s, uint32_t key, char out[RESCUE_NAME_BYTES])
+{
+    for (uint32_t i = s->shards != NULL ? key : 0;; i++) {
+        uint32_t found;
+
+        snprintf(out, RESCUE_NAME_BYTES, "rescue-%u", i);
+        found = s->shards != NULL ? key : kinds_group_of(s, kv_bytes_str(out));
+        if (found == key || found == 0) {
+            return found != 0;
+        }
+    }
+}
+
+/* Returns the first key without both an increment and a lock since the rescue, or
+ * 0. */
+static uint32_t key_to_hear(const struct sim *s)
+{
+    for (uint32_t key = 1; key <= keys_count(s); key++) {
+        if (!s->rescue->has_counted[key] || !s->rescue->has_locked[key]) {
+            return key;
         }
     }
     return 0;
@@ -49,24 +73,19 @@ static uint32_t group_to_hear(const struct sim *s)
 static bool rescue_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct rescue *r = s->rescue;
-    uint32_t group = s->is_rescued && ask_chance(c, 2) ? group_to_hear(s) : 0;
+    uint32_t key = s->is_rescued && ask_chance(c, 2) ? key_to_hear(s) : 0;
     char name[RESCUE_NAME_BYTES], owner[RESCUE_NAME_BYTES];
     bool locks = ask_chance(c, 3);
-    uint32_t found = 0;
     struct rpc_request q;
 
-    group = group != 0 ? group : (uint32_t)prng_between(&c->prng, 1, s->swarm.groups);
-    for (uint32_t i = 0; found != group; i++) {
-        snprintf(name, sizeof name, "rescue-%u", i);
-        found = kinds_group_of(s, kv_bytes_str(name));
-        if (found == 0) {
-            return false;
-        }
+    key = key != 0 ? key : (uint32_t)prng_between(&c->prng, 1, keys_count(s));
+    if (!name_of(s, key, name)) {
+        return false;
     }
     ask_begin(s, c, &q, locks ? RPC_LOCK_ACQUIRE : RPC_KV_INCR, LINEAR_ADD);
-    c->op.key = ASK_OTHER_KEYS + group;
-    r->group[c->number] = group;
-    r->before[c->number] = r->told[group];
+    c->op.key = ASK_OTHER_KEYS + key;
+    r->key[c->number] = key;
+    r->before[c->number] = r->told[key];
     q.key = kv_bytes_str(name);
     if (locks) { /* A new owner gets a new token. */
         snprintf(owner, sizeof owner, "c%u-%u", c->number, c->msgid);
@@ -80,41 +99,42 @@ static bool rescue_choose(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
-/* Invariant 23. Before the rescue, a revision is the index of its entry. */
-static void number_given(struct sim *s, const struct sim_client *c, const char *what,
-                         uint64_t number)
+/* Invariant 23. */
+static void number_given(struct sim *s, const struct sim_client *c, uint32_t group,
+                         const char *what, uint64_t number)
 {
     struct rescue *r = s->rescue;
-    uint32_t group = r->group[c->number];
-    uint64_t before = KV_MAX(r->before[c->number].rev, c->least[group]);
+    uint32_t key = r->key[c->number];
+    uint64_t before =
+        KV_MAX(r->before[c->number].rev, c->least[group % SIM_GROUPS_MAX]);
 
     if (number <= before) {
         judge_fail(&s->judge, JUDGE_NUMBERS,
                    "group %u gives the %s %" PRIu64 ", and was at %" PRIu64 " before",
                    group, what, number, before);
     }
-    r->told[group].rev = KV_MAX(r->told[group].rev, number);
+    r->told[key].rev = KV_MAX(r->told[key].rev, number);
 }
 
 static void rescue_answer(struct sim *s, struct sim_client *c,
                           const struct rpc_reply *reply)
 {
     struct rescue *r = s->rescue;
-    uint32_t group = r->group[c->number];
+    uint32_t key = r->key[c->number];
 
     if (reply->error == 0 && c->method == RPC_KV_INCR) {
-        number_given(s, c, "revision", reply->rev);
+        number_given(s, c, reply->at.group, "revision", reply->rev);
         if (reply->number <= r->before[c->number].count) {
             judge_fail(&s->judge, JUDGE_COMPLETENESS,
-                       "group %u counts %" PRId64 " and had acknowledged %" PRId64
+                       "key %u counts %" PRId64 " and had acknowledged %" PRId64
                        ", though nothing was to be missing",
-                       group, reply->number, r->before[c->number].count);
+                       key, reply->number, r->before[c->number].count);
         }
-        r->told[group].count = KV_MAX(r->told[group].count, reply->number);
-        r->has_counted[group] = s->is_rescued;
+        r->told[key].count = KV_MAX(r->told[key].count, reply->number);
+        r->has_counted[key] = s->is_rescued;
     } else if (reply->error == 0 && reply->acquired) {
-        number_given(s, c, "token", reply->lock_token);
-        r->has_locked[group] = s->is_rescued;
+        number_given(s, c, reply->at.group, "token", reply->lock_token);
+        r->has_locked[key] = s->is_rescued;
     }
     ask_finish(s, c, reply->error == 0 ? LINEAR_OK : ask_outcome(reply->error),
                reply->error);
@@ -146,11 +166,11 @@ static bool clients_are_idle(struct sim *s)
 
 static bool groups_write(struct sim *s)
 {
-    uint32_t group = group_to_hear(s);
+    uint32_t key = key_to_hear(s);
 
-    snprintf(s->rescue->why, sizeof s->rescue->why, "group %u accepts no write or lock",
-             group);
-    return group == 0;
+    snprintf(s->rescue->why, sizeof s->rescue->why, "key %u accepts no write or lock",
+             key);
+    return key == 0;
 }
 
 /* The operator starts each lost node on an empty disk, and admits that disk. */
@@ -207,7 +227,11 @@ static bool group_is_whole(const struct sim *s, uint32_t group)
 
 static bool groups_are_whole(struct sim *s)
 {
-    for (uint32_t group = 0; group <= s->swarm.groups; group++) {
+    const struct map *map = disks_newest_map(s);
+
+    for (uint32_t i = 0; i <= map->groups_count; i++) {
+        uint32_t group = i == 0 ? NODE_META_GROUP : map->groups[i - 1].id;
+
         if (!group_is_whole(s, group)) {
             snprintf(s->rescue->why, sizeof s->rescue->why,
                      "group %u lacks a leader or a member, or its replicas differ",
@@ -218,7 +242,49 @@ static bool groups_are_whole(struct sim *s)
     return true;
 }
 
+static bool job_has_ended(struct sim *s)
+{
+    const struct map *map = disks_newest_map(s);
+
+    snprintf(s->rescue->why, sizeof s->rescue->why,
+             "the resharding job has not ended; move %" PRIu64
+             " from %u to %u is in phase %u",
+             map->move.id, map->move.from, map->move.to, map->move.phase);
+    return map->job == MAP_JOB_NONE;
+}
+
+/* Invariant 40, except for the slots of a move that waits for lost nodes. */
+static void owners_check(struct sim *s)
+{
+    const struct map *map = disks_newest_map(s);
+
+    for (uint32_t i = 0; i < map->groups_count && !sim_failed(s); i++) {
+        uint32_t id = map->groups[i].id;
+        const struct group *g = node_group(s->nodes[operator_leader(s, id)].node, id);
+
+        for (uint32_t slot = 0; slot < KV_SLOTS && !sim_failed(s); slot++) {
+            if ((map->move.id == 0 || !map_move_has_slot(&map->move, slot)) &&
+                group_owns(g, (uint16_t)slot) != (map->slots[slot] == id)) {
+                judge_fail(&s->judge, JUDGE_OWNERS,
+                           "after a rescue, group %u and the map disagree on slot %u",
+                           id, slot);
+            }
+        }
+    }
+}
+
 /* ---- the scenario ---- */
+
+/* Runs to a random point of a move, if one begins soon. */
+static void move_await(struct sim *s)
+{
+    for (uint32_t ms = 0; ms < RESCUE_MOVE_MS && !sim_failed(s); ms++) {
+        if (s->shards->map.move.id != 0 && faults_draw_between(s, 0, 15) == 0) {
+            return;
+        }
+        sim_run_for(s, 1);
+    }
+}
 
 static void clients_go_on(struct sim *s)
 {
@@ -253,6 +319,9 @@ static void disaster(struct sim *s)
     faults_start(s);
     clients_go_on(s);
     sim_run_for(s, s->swarm.f.rescue_ms);
+    if (s->shards != NULL) {
+        move_await(s);
+    }
     left_choose(s);
     for (uint32_t a = 1; a <= s->swarm.nodes; a++) {
         for (uint32_t b = 1; b <= s->swarm.nodes; b++) {
@@ -274,11 +343,17 @@ static void disaster(struct sim *s)
 static void go_on(struct sim *s, const bool *is_whole)
 {
     struct rescue *r = s->rescue;
+    bool are_all_whole = true;
 
     s->counts.rescues++;
     s->is_rescued = true;
-    for (uint32_t group = 1; group <= s->swarm.groups; group++) {
-        r->told[group].count = is_whole[group] ? r->told[group].count : 0;
+    for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++) {
+        are_all_whole = are_all_whole && is_whole[group];
+    }
+    for (uint32_t key = 1; key <= keys_count(s); key++) {
+        if (!(s->shards != NULL ? are_all_whole : is_whole[key])) {
+            r->told[key].count = 0;
+        }
     }
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         s->nodes[i].is_gone = !r->left[i];
@@ -289,16 +364,19 @@ static void go_on(struct sim *s, const bool *is_whole)
     await(s, groups_write);
     if (!s->swarm.lmdb) { /* The LMDB simulation cannot replace a disk. */
         await(s, disks_are_replaced);
+        await(s, job_has_ended);
     }
     clients_stop(s);
     await(s, groups_are_whole);
+    owners_check(s);
 }
 
 void rescue_run(struct sim *s)
 {
     struct rescue r = {0};
-    bool is_whole[SIM_GROUPS_MAX] = {false};
+    bool is_whole[SIM_GROUPS_MAX];
 
+    memset(is_whole, true, sizeof is_whole); /* For groups that the plan lacks. */
     s->rescue = &r;
     disaster(s);
     if (!sim_failed(s) && rescue_simulate(s, r.left, is_whole)) {

@@ -11,6 +11,12 @@
  *    4  a group that the plan reports as complete has lost no acknowledged write
  *   13  each group accepts writes, gets the map's members, and its replicas agree
  *
+ * With the fault `groups`, the survivors are partitioned during a move if there is one.
+ * Clients then use a fixed set of keys, whichever groups own them, and in addition:
+ *
+ *   40  each slot has the owner that the map names, and no other
+ *   13  the resharding job ends once the lost disks are replaced
+ *
  * Threads: one. */
 #ifndef KV_TESTS_SIM_RESCUE_H
 #define KV_TESTS_SIM_RESCUE_H

@@ -18,6 +18,7 @@ struct dir_diag {
     struct rescue_node nodes[SIM_NODES_MAX];
     struct rescue_replica replicas[PLAN_REPLICAS_MAX];
     struct rescue_log logs[SIM_GROUPS_MAX];
+    struct rescue_shard shards[SIM_GROUPS_MAX];
 };
 
 struct planner {
@@ -38,13 +39,28 @@ static struct rescue_voters voters_of(const raft_id *ids, uint32_t count)
     return v;
 }
 
+static void tail_copy(const struct rescue_report_tail *tail, struct rescue_log *out)
+{
+    out->rev = tail->rev;
+    out->terms_count = tail->terms_count;
+    for (uint32_t i = 0; i < tail->terms_count; i++) {
+        out->terms[i] = (struct rescue_pos){tail->terms[i].index, tail->terms[i].term};
+    }
+}
+
 static int logs_read(struct sim *s, struct store *store, struct dir_diag *f,
                      struct rescue_report *r)
 {
-    for (group_id id = 0; id <= s->swarm.groups; id++) {
+    group_id last = s->shards != NULL ? SIM_GROUPS_MAX - 1 : s->swarm.groups;
+
+    for (group_id id = 0; id <= last; id++) {
+        struct rescue_report_tail tail = {0};
         struct rescue_report_log log;
         int rc = rescue_report_log_read(store, id, &log);
 
+        if (rc == 0 && f->map.level >= LEVEL_RESHARD) {
+            rc = rescue_report_tail_read(store, id, &tail);
+        }
         if (rc != 0) {
             return rc;
         }
@@ -63,6 +79,7 @@ static int logs_read(struct sim *s, struct store *store, struct dir_diag *f,
                 .voters = voters_of(log.config.voters, log.config.voters_count),
                 .voters_old =
                     voters_of(log.config.voters_old, log.config.voters_old_count)};
+            tail_copy(&tail, &f->logs[r->logs_count - 1]);
         }
     }
     return 0;
@@ -94,6 +111,25 @@ static void map_list(const struct store_identity *id, struct dir_diag *f,
     }
 }
 
+static void sharding_list(struct dir_diag *f, struct rescue_report *r)
+{
+    const struct map *m = &f->map;
+
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        const struct map_group *g = &m->groups[i];
+
+        f->shards[i] =
+            (struct rescue_shard){g->id, 0, {g->handoff.index, g->handoff.term}};
+        for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+            f->shards[i].slots_count += m->slots[slot] == g->id;
+        }
+    }
+    r->shards = f->shards;
+    r->shards_count = m->groups_count;
+    r->last_group = map_last_group(m);
+    r->is_resharded = m->last_group != 0;
+}
+
 /* Returns false if the data directory has no map, and so nothing to report. */
 static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
                         struct rescue_report *out)
@@ -114,6 +150,9 @@ static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
                                       .replicas = f->replicas,
                                       .logs = f->logs};
         map_list(&id, f, out);
+        if (f->map.level >= LEVEL_RESHARD) {
+            sharding_list(f, out);
+        }
         rc = logs_read(s, store, f, out);
     }
     if (rc != 0 && rc != KV_ENOTFOUND) {
@@ -181,6 +220,24 @@ static void group_add(struct rescue_order *p, const struct rescue_group *g)
     }
 }
 
+static void drops_add(struct planner *d, const struct rescue_plan *decided)
+{
+    for (uint32_t i = 0; i < d->count; i++) {
+        for (uint32_t k = 0; k < d->reports[i].logs_count; k++) {
+            const struct rescue_log *log = &d->reports[i].logs[k];
+
+            if (rescue_drops(decided, log)) {
+                d->plan.groups[d->plan.groups_count++] =
+                    (struct rescue_order_group){.id = log->group,
+                                                .node = d->reports[i].self.id,
+                                                .end = {log->end_index, log->end_term},
+                                                .hash = log->hash,
+                                                .is_drop = true};
+            }
+        }
+    }
+}
+
 /* Returns whether a survivor has a dropped replica whose log is ahead of the chosen
  * log. That node could not host the group again (README.md, Limitations). */
 static bool is_contradicted(const struct planner *d, const struct rescue_group *g)
@@ -218,6 +275,15 @@ static bool plan_make(struct sim *s, struct planner *d, const bool *left,
     }
     p->cluster = decided.newest->cluster;
     p->map = d->diag[decided.newest->self.id].map;
+    p->rev_least = decided.rev_least;
+    p->last_group = decided.last_group;
+#ifdef KV_MUTANTS
+    p->bug = s->swarm.bug;
+#endif
+    drops_add(d, &decided);
+    if (p->map.move.id != 0) {
+        sim_note(s, 0, "the rescue interrupts a move");
+    }
     for (uint32_t i = 0; i < d->count; i++) {
         p->left[p->left_count++] =
             (struct store_peer){d->reports[i].self.id, d->reports[i].self.incarnation};
