@@ -161,10 +161,10 @@ for v in "${releases[@]}"; do
   ok "a position before the handoffs of the retired group is COMPACTED" compacted
 done
 ok "the keys of kvd 0.2.0 have their values and revisions" same_keys new
-ok "kvctl 0.2.0 refuses a backup" fails 4 "level" of 0.2.0 backup "$work/refused.jsonl"
+ok "kvctl 0.2.0 refuses a backup" fails 4 "Use a newer kvctl" of 0.2.0 backup "$work/refused.jsonl"
 cluster down > /dev/null
 "$BIN/kvd" --data-dir "$CLUSTER_DIR/n1/data" --report > "$work/n1.json"
-ok "and a rescue" fails 2 "n1.json" of 0.2.0 rescue plan --lost 2,3 "$work/n1.json"
+ok "and a rescue" fails 2 "is no report of a node" of 0.2.0 rescue plan --lost 2,3 "$work/n1.json"
 ok "the nodes leave no stray files" nodes_end
 
 # ---- five nodes, none of which has all groups ----
