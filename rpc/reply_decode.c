@@ -148,6 +148,13 @@ static uint64_t field_required_of_lock(enum rpc_method method)
     }
 }
 
+static uint64_t field_required_of_run(enum rpc_method method)
+{
+    bool is_redis = method == RPC_REDIS_READ || method == RPC_REDIS_WRITE;
+
+    return is_redis ? FBIT(count) | FBIT(value) : 0;
+}
+
 /* Fields without which a reply of this method is none. */
 static uint64_t field_required(enum rpc_method method)
 {
@@ -214,9 +221,7 @@ static uint64_t field_required(enum rpc_method method)
     case RPC_LOCKS:
         return FBIT(at) | field_required_of_lock(rpc_method_lock(method));
     case RPC_RUNS:
-        return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE
-                   ? FBIT(at) | FBIT(count) | FBIT(value)
-                   : FBIT(at);
+        return FBIT(at) | field_required_of_run(method);
     case RPC_UNKNOWN:
     case RPC_METHODS_COUNT:
         break;

@@ -310,6 +310,11 @@ static uint32_t *span_of(struct rpc_options *options, uint32_t option)
                                         : &options->early_ms;
 }
 
+static struct kv_bytes *token_of(struct rpc_options *options, uint32_t option)
+{
+    return option == RPC_OPT_token ? &options->token : &options->pos;
+}
+
 static int option_value(const struct request_parse *p, uint32_t option,
                         const msgpack_object *o)
 {
@@ -347,9 +352,8 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_early_ms:
         return option_u32(p, option, o, 0, span_of(options, option));
     case RPC_OPT_token:
-        return option_token(p, option, o, &options->token);
     case RPC_OPT_pos:
-        return option_token(p, option, o, &options->pos);
+        return option_token(p, option, o, token_of(options, option));
     case RPC_OPT_group:
         return option_u32(p, option, o, 1, &options->group);
     case RPC_OPT_under:

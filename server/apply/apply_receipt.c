@@ -99,7 +99,8 @@ bool apply_receipt_is_fallback(const struct apply *a, struct kv_bytes key)
     return a->move.has_begun && is_of_delranges(key, a->move.delrange_slot);
 }
 
-/* As state_get(). A range delete may also have its receipt from before the first move. */
+/* As state_get(). A range delete may also have its receipt from before the first
+ * move. */
 static int row_find(struct apply *a, struct kv_bytes key, struct row *out)
 {
     uint8_t fallback[MOVE_KEY_BYTES_MAX];

@@ -14,12 +14,12 @@
  * From a group's first move on, the receipts of range deletes have MOVE_SLOT_GROUP as
  * their slot, and every destination merges them with its own.
  *
- * All behind the key is little-endian. `until` is the replicated time up to which the row
- * is kept: that of the last write, or its stamp if that is later, plus the retention.
- * A write whose result is not there is refused once its stamp plus the retention has
- * passed, since the result may have been forgotten. So no write that was forgotten can
- * be done twice. `floor` is the highest ack: what is below it has ended at the client,
- * is not kept, and is refused.
+ * All behind the key is little-endian. `until` is the replicated time up to which the
+ * row is kept: that of the last write, or its stamp if that is later, plus the
+ * retention. A write whose result is not there is refused once its stamp plus the
+ * retention has passed, since the result may have been forgotten. So no write that was
+ * forgotten can be done twice. `floor` is the highest ack: what is below it has ended
+ * at the client, is not kept, and is refused.
  *
  * Every outcome is kept, also those that changed nothing: a cas that did not swap must
  * not swap when a copy of it comes late. Values are not kept, they may have 1 MiB: a
@@ -88,8 +88,8 @@ KV_MUST_CHECK int apply_receipt_sweep(struct apply *a, const struct command *c,
  * one is merged with this group's. Errors as apply_receipt_begin(). */
 KV_MUST_CHECK int apply_receipt_import(struct apply *a, const struct row *row,
                                        uint64_t source_ms);
-/* True if the row may be that of a range delete from before the group's first move. Such
- * a row counts as group-wide until it expires. */
+/* True if the row may be that of a range delete from before the group's first move.
+ * Such a row counts as group-wide until it expires. */
 bool apply_receipt_is_fallback(const struct apply *a, struct kv_bytes key);
 
 /* Records in `a` that this ROW_RECEIPT row exists: has_receipts and idem_until_ms. */

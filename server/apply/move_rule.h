@@ -5,7 +5,7 @@
  *
  *   source       BEGIN ───────────────────────► RELEASE ──────────────────► PURGE...
  *   destination        BEGIN ──► IMPORT...              ──► ACQUIRE
- *   meta                                                            ──► switch ──► clear
+ *   meta                                                          ──► switch ──► clear
  *
  * RELEASE decides the handoff. It counts only if it directly follows the entry whose
  * state the destination has copied, so a write that slips through makes it fail. The
@@ -42,7 +42,7 @@ enum move_verb {
     MOVE_ACQUIRE,
     MOVE_ABORT,
     MOVE_PURGE,
-    MOVE_ADOPT, /* A group that restarts empty after a rescue takes slots and version. */
+    MOVE_ADOPT, /* After a rescue, an empty group takes slots and a version. */
 };
 
 /* The body of an entry. Fields that a verb does not use are zero. */
@@ -268,7 +268,9 @@ enum move_goal {
     MOVE_GOAL_COPY,  /* BEGIN in both groups, IMPORT, RELEASE. */
     MOVE_GOAL_ABORT, /* ABORT in the source. */
     MOVE_GOAL_UNDO,  /* ABORT in the destination, then clear the move. */
-    /* ABORT in the destination, then in the source. The move then counts as settled and canceled, because it must not be cleared before all voters hold ABORT. If the destination refuses, it has acquired the slots, and RELEASE is forced. */
+    /* ABORT in the destination, then in the source. The move then counts as settled and
+     * canceled, because it must not be cleared before all voters hold ABORT. If the
+     * destination refuses, it has acquired the slots, and RELEASE is forced. */
     MOVE_GOAL_SETTLE,
     MOVE_GOAL_FORCE, /* A forced RELEASE. */
     /* ACQUIRE, switch the map, PURGE, clear the move. If the move is unsettled and the

@@ -72,8 +72,8 @@ enum answer change_ask_closed(const struct asked *a)
     }
     if (closed != 0 && a->m->job != MAP_JOB_NONE) {
         return change_refuse(
-            a,
-            "a resharding job is in progress; restore when it has ended (see: kvctl moves)");
+            a, "a resharding job is in progress; restore when it has ended "
+               "(see: kvctl moves)");
     }
     a->m->closed = closed;
     return change_describe(a, CHANGED, "%s", closed != 0 ? "closed" : "open");

@@ -313,7 +313,8 @@ static bool placement_even_out(struct placement *p)
     return false;
 }
 
-/* Counts the replicas that the map has. Returns the number of nodes that may hold some. */
+/* Counts the replicas that the map has. Returns the number of nodes that may hold
+ * some. */
 static uint32_t placement_resume(struct placement *p, struct map *m)
 {
     uint32_t here = 0;

@@ -6,9 +6,9 @@
  * node can thus report moves (moves.h), and the leader of `meta` can estimate the cost
  * of a change.
  *
- * A status may be late or missing. It is used for scheduling and for messages. Resharding
- * also relies on facts in it that stay true once they are: a stored epoch, a revision
- * at a version, and that a group is drained at a version.
+ * A status may be late or missing. It is used for scheduling and for messages.
+ * Resharding also relies on facts in it that stay true once they are: a stored epoch, a
+ * revision at a version, and that a group is drained at a version.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_STATUS_BROADCAST_H

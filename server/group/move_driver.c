@@ -14,9 +14,9 @@
  * in which the slots are unavailable: it needs only quorums.
  *
  * The pause first holds back new PREPAREs until no part is prepared, and then all
- * proposals. Reads and keepalives continue. It ends after PAUSE_MS_MIN, or twice as long
- * as the time before, whether or not the copy is complete. It also throttles writers:
- * it begins early if they dirty rows faster than the rows are copied. */
+ * proposals. Reads and keepalives continue. It ends after PAUSE_MS_MIN, or twice as
+ * long as the time before, whether or not the copy is complete. It also throttles
+ * writers: it begins early if they dirty rows faster than the rows are copied. */
 #include "server/group/move_driver.h"
 
 #include "common/base/step_size.h"

@@ -27,8 +27,8 @@ enum {
 
 /* Proposes a step in this group. Errors as group_propose(). */
 KV_MUST_CHECK int group_move_propose(struct group *g, const struct move_step *step);
-/* True if all voters have the entry on disk. Otherwise *out_node is the node of one that
- * may not, or 0 if that replica's disk was replaced. */
+/* True if all voters have the entry on disk. Otherwise *out_node is the node of one
+ * that may not, or 0 if that replica's disk was replaced. */
 bool group_move_voters_hold(const struct group *g, raft_index index,
                             uint32_t *out_node);
 /* group_move_flush() is due at this time or earlier. */

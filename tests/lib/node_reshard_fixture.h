@@ -36,8 +36,8 @@ void reshard_finish(struct net *net);
 /* reshard_start() and reshard_finish(). */
 void reshard_to(struct net *net, const char *ids);
 
-/* For net_run_until(). `ctx` points to a group id, whose leader has applied an IMPORT of
- * the current move, or its handoff (RELEASE or ACQUIRE). */
+/* For net_run_until(). `ctx` points to a group id, whose leader has applied an IMPORT
+ * of the current move, or its handoff (RELEASE or ACQUIRE). */
 bool reshard_has_imported(struct net *net, void *ctx);
 bool reshard_has_handed_off(struct net *net, void *ctx);
 /* Runs in steps of 100 us until `done`, so that it stops within a move. */

@@ -1,4 +1,4 @@
-/* tests/server/test_apply_move.c - the entries MOVE_*, in a source and a destination. */
+/* tests/server/test_apply_move.c - the entries MOVE_*, in source and destination. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* tests/server/test_move_driver.c - moves of slots between the groups of whole nodes. */
+/* tests/server/test_move_driver.c - moves of slots between groups, on whole nodes. */
 #include "common/base/step_size.h"
 #include "rpc/peer/peer.h"
 #include "server/cluster/status_broadcast.h"
