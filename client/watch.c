@@ -300,6 +300,7 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
         return;
     } else if (error == KV_EBADREQUEST && w->joint != NULL && !w->was_rejected) {
         w->was_rejected = true;
+        w->failures = 0; /* One more try, with a fresh map, needs no backoff. */
     } else if (is_final || error == KV_EBADREQUEST || error == KV_ETOOLARGE ||
                error == KV_EPROTO) {
         (void)snprintf(text, sizeof text, "%s: %s", kv_errname(error),

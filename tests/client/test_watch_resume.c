@@ -636,7 +636,7 @@ static void failure_of_one_part_stops_all(void **state)
     fx_reply_error(1, KV_EBADREQUEST, "never");
     send_watch(1, 12, pos_of(5, 0));
     fx_advance(40);
-    EXPECT("w: OK @1:5,2:7\n1< cluster.map\n"); /* Resharding could be the reason. */
+    EXPECT("1< cluster.map\nw: OK @1:5,2:7\n"); /* Resharding could be the reason. */
     fx_reply_map(1, 2, "1 2");
     EXPECT(PART(2) " @2:7\n");
     fx_reply_error(1, KV_EBADREQUEST, "never");
