@@ -277,6 +277,13 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
     return ok && seen == (1u << count) - 1 ? 0 : KV_EPROTO;
 }
 
+/* The decoder needs each of its seven keys. Only a reply may have further ones. */
+static bool decode_sharding(const msgpack_object *o, bool extra, struct map *m)
+{
+    return (extra || o->type != MSGPACK_OBJECT_MAP || o->via.map.size == 7) &&
+           map_sharding_decode(o, m);
+}
+
 static int decode_bytes(struct kv_bytes bytes, bool extra, struct arena *scratch,
                         struct map *out)
 {
@@ -300,7 +307,7 @@ static int decode_bytes(struct kv_bytes bytes, bool extra, struct arena *scratch
         rc = decode_map(&o, extra, out);
     }
     sharding = rc == 0 ? value_of(&o, "sharding") : NULL;
-    if (sharding != NULL && !map_sharding_decode(sharding, out)) {
+    if (sharding != NULL && !decode_sharding(sharding, extra, out)) {
         rc = KV_EPROTO;
     }
     rpc_decoder_close(&decoder);

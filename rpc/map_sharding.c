@@ -12,6 +12,7 @@
 
 enum {
     TABLE_BYTES = 2 * KV_SLOTS,
+    TABLE_CHUNK_SLOTS = KV_SLOTS / 64,
     GROUP_ITEMS = 4,
     MOVE_ITEMS = 6,
 };
@@ -77,7 +78,10 @@ static const char *job_check(const struct map *m)
         return "a move needs two known groups, and an id up to the epoch";
     }
     for (uint32_t s = 0; s < KV_SLOTS; s++) {
-        if (m->slots[s] == MAP_GROUP_META || map_group_find(m, m->slots[s]) == NULL) {
+        bool is_checked = s > 0 && m->slots[s] == m->slots[s - 1];
+
+        if (m->slots[s] == MAP_GROUP_META ||
+            (!is_checked && map_group_find(m, m->slots[s]) == NULL)) {
             return "a slot needs a known group";
         }
         if (move->id != 0 && map_move_has_slot(move, s) && m->slots[s] != owner) {
@@ -119,12 +123,14 @@ const char *map_sharding_check(const struct map *m)
 static void table_encode(struct buf *b, const struct map *m)
 {
     msgpack_packer pk = pack_into(b);
-    uint8_t id[2];
+    uint8_t ids[2 * TABLE_CHUNK_SLOTS];
 
     (void)msgpack_pack_bin(&pk, TABLE_BYTES);
-    for (uint32_t s = 0; s < KV_SLOTS; s++) {
-        kv_put_u16le(id, m->slots[s]);
-        buf_append(b, id, sizeof id);
+    for (size_t first = 0; first < KV_SLOTS; first += TABLE_CHUNK_SLOTS) {
+        for (size_t i = 0; i < TABLE_CHUNK_SLOTS; i++) {
+            kv_put_u16le(ids + 2 * i, m->slots[first + i]);
+        }
+        buf_append(b, ids, sizeof ids);
     }
 }
 
