@@ -81,6 +81,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_within(c.body, data, size);
     check_within(c.txn, data, size);
     check_within(c.part, data, size);
+    check_within(c.step, data, size);
     check_part(c.part, again);
     check_claims(&c, data, size);
     KV_ASSERT(command_bytes(&c) == size);

@@ -29,6 +29,7 @@ static void assert_same(const struct rpc_request *a, const struct rpc_request *b
     KV_ASSERT(a->options.level == b->options.level);
     KV_ASSERT(a->options.forward == b->options.forward);
     KV_ASSERT(a->options.deadline_ms == b->options.deadline_ms);
+    KV_ASSERT(a->options.layout == b->options.layout);
     KV_ASSERT(a->options.limit == b->options.limit);
     KV_ASSERT(a->options.session == b->options.session);
     KV_ASSERT(a->options.fence_token == b->options.fence_token);

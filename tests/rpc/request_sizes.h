@@ -228,8 +228,9 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
     case RPC_OPT_early_ms:
         return NUMBER("early_ms", 0, KV_TTL_MS_MAX);
     case RPC_OPT_restore:
-    case RPC_OPT_layout:
         return ANY_INT("restore");
+    case RPC_OPT_layout:
+        return ANY_INT("layout");
     case RPC_OPT_under:
         return (struct field){"under", AS_UNDER, 0, RPC_UNDER_MAX, 0};
     case RPC_OPT_after:

@@ -156,6 +156,9 @@ static void request_seeds(void **state)
                     RPC_OPT_BIT(RPC_OPT_pos) | RPC_OPT_BIT(RPC_OPT_group);
     q.options.group = 3;
     request_seed("watch_range", &q, &b);
+    q.options.layout = 9;
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_layout);
+    request_seed("watch_layout", &q, &b);
     rpc_request_init(&q, RPC_KV_PUT, 1);
     q.key = BYTES("k");
     q.options.w = 2;
@@ -419,10 +422,51 @@ static void resp_seeds(void **state)
          BYTES("\0\0:3\r\n$0\r\n\r\n:0\r\n:1\r\n$2\r\nc*\r\n:2\r\n"));
 }
 
+static void map_seed(const char *name, const struct map *m, struct buf *b)
+{
+    assert_int_equal(map_validate(m, NULL), 0);
+    map_encode(b, m);
+    seed_buf("map", name, -1, b);
+}
+
+static void reshard_seeds(void **state)
+{
+    static struct map m;
+    const struct rpc_at at = {.group = 1, .version = 2};
+    const struct rpc_job job = {.from = 2, .to = 1, .state = BYTES("copying")};
+    struct peer_status_group group = {.group = 1, .version = 2, .rev = 3};
+    const struct peer_status status = {.groups_count = 1,
+                                       .groups = &group,
+                                       .has_reshard = true,
+                                       .move = {2, 1, 1, 3, 4, 5, 6}};
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 64 * 1024);
+    fill_map(&m);
+    fill_members(&m);
+    m.level = LEVEL_RESHARD;
+    m.copies = m.last_node = m.last_group = 2;
+    m.layout = m.groups[1].version = 1;
+    map_seed("resharded", &m, &b);
+    m.job = MAP_JOB_RUNNING;
+    m.groups[2].state = MAP_GROUP_LEAVING;
+    m.move = (struct map_move){.id = 2, .from = 2, .to = 1, .slots = {2}};
+    for (uint32_t s = 0; s < KV_SLOTS; s++) {
+        m.slots[s] = s == 1 ? 2 : 1;
+    }
+    map_seed("job", &m, &b);
+    rpc_reply_moves(&b, 1, &at, NULL, 0, &job);
+    response_seed("moves_job", RPC_CLUSTER_MOVES, &b);
+    peer_status_encode(&b, &status);
+    peer_seed("status_move", PEER_STATUS, &b);
+    buf_close(&b);
+}
+
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(scan_seeds),     cmocka_unit_test(request_seeds),
     cmocka_unit_test(response_seeds), cmocka_unit_test(peer_seeds),
-    cmocka_unit_test(resp_seeds),
+    cmocka_unit_test(resp_seeds),     cmocka_unit_test(reshard_seeds),
 };
 
 TEST_MAIN("rpc/fuzz_seeds", tests)

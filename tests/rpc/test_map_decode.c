@@ -41,7 +41,7 @@ static int decode(struct fixture *f)
 }
 
 enum {
-    KEYS_MAX = 17,
+    KEYS_MAX = 18,
 };
 
 /* The keys that each "v" has: the first ones. */
@@ -52,7 +52,8 @@ static const struct format {
     {MAP_FORMAT_MEMBERS, LEVEL_MEMBERS, 8},
     {MAP_FORMAT_NODES, LEVEL_NODES, 12},
     {MAP_FORMAT_NOTES, LEVEL_NOTES, 16},
-    {MAP_FORMAT_AUTO_REPLICAS, LEVEL_AUTO_REPLICAS, KEYS_MAX},
+    {MAP_FORMAT_AUTO_REPLICAS, LEVEL_AUTO_REPLICAS, 17},
+    {MAP_FORMAT_RESHARD, LEVEL_RESHARD, KEYS_MAX},
 };
 
 static uint32_t all_of(const struct format *format)
@@ -65,9 +66,9 @@ static void pack_empty(struct fixture *f, uint32_t version, uint32_t level,
                        uint32_t keys)
 {
     static const char *const names[KEYS_MAX] = {
-        "v",      "cluster", "epoch",  "vnodes",  "nodes",     "groups",
-        "level",  "next",    "copies", "w",       "heal",      "last_node",
-        "closed", "backup",  "drill",  "restore", "copies_min"};
+        "v",      "cluster", "epoch",  "vnodes",  "nodes",      "groups",
+        "level",  "next",    "copies", "w",       "heal",       "last_node",
+        "closed", "backup",  "drill",  "restore", "copies_min", "sharding"};
 
     buf_reset(&f->b);
     pack_map(&f->b, (uint32_t)__builtin_popcount(keys));
@@ -80,6 +81,8 @@ static void pack_empty(struct fixture *f, uint32_t version, uint32_t level,
             pack_str(&f->b, "00000000000000ff");
         } else if (i == 4 || i == 5) {
             pack_array(&f->b, 0);
+        } else if (i == 17) {
+            pack_nil(&f->b);
         } else {
             pack_uint(&f->b, i == 0 ? version : i == 6 ? level : 7);
         }

@@ -319,13 +319,13 @@ struct body {
     uint8_t bytes[KV_RESPONSE_BYTES_MAX + 1];
 };
 
-static int news_of(struct body *b, uint32_t more)
+static int news_of(struct body *b, uint32_t more, bool has_reshard)
 {
     struct buf *out = &b->f->b;
     struct peer_status news;
     int rc;
 
-    pack_array(out, 4);
+    pack_array(out, has_reshard ? 6 : 4);
     pack_uint(out, UINT64_MAX);
     pack_uint(out, UINT32_MAX);
     pack_bool(out, true);
@@ -333,7 +333,7 @@ static int news_of(struct body *b, uint32_t more)
     for (uint32_t i = 0; i < KV_GROUPS_MAX; i++) {
         uint32_t voters = RAFT_REPLICAS_MAX + (i + 1 == KV_GROUPS_MAX ? more : 0);
 
-        pack_array(out, 8);
+        pack_array(out, has_reshard ? 10 : 8);
         pack_uint(out, i);
         pack_uint(out, UINT32_MAX);
         pack_uint(out, RAFT_REPLICAS_MAX);
@@ -345,6 +345,21 @@ static int news_of(struct body *b, uint32_t more)
         for (uint32_t k = 0; k < voters; k++) {
             pack_uint(out, UINT32_MAX - k);
         }
+        if (has_reshard) {
+            pack_uint(out, UINT64_MAX - 1);
+            pack_uint(out, UINT64_MAX - 2);
+        }
+    }
+    if (has_reshard) {
+        pack_uint(out, UINT64_MAX - 3);
+        pack_array(out, 7);
+        pack_uint(out, UINT64_MAX - 4);
+        pack_uint(out, PEER_MOVE_STAGES_COUNT - 1);
+        pack_uint(out, PEER_MOVE_WAITS_COUNT - 1);
+        pack_uint(out, UINT32_MAX);
+        pack_uint(out, UINT64_MAX - 5);
+        pack_uint(out, UINT32_MAX - 1);
+        pack_uint(out, UINT32_MAX - 2);
     }
     rc = peer_status_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &news);
     if (rc == 0) {
@@ -461,7 +476,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         }
         return rc;
     case PEER_STATUS:
-        return news_of(b, more);
+        return news_of(b, more, false);
     case PEER_MAP:
         peer_map_encode(out, map);
         rc = peer_map_decode(d, buf_bytes(out), &map);
@@ -489,6 +504,11 @@ static void each_kind_of_body_has_its_limits(void **state)
         assert_true(b->again.len <= KV_PEER_BODY_BYTES_MAX);
         assert_int_not_equal(body_of(b, (enum peer_kind)kind, 1), 0);
     }
+    buf_reset(&b->f->b);
+    buf_reset(&b->again);
+    assert_int_equal(news_of(b, 0, true), 0);
+    test_assert_bytes(buf_bytes(&b->again), buf_bytes(&b->f->b));
+    assert_true(b->again.len <= KV_PEER_BODY_BYTES_MAX);
     buf_close(&b->again);
     free(b);
 }
@@ -722,6 +742,59 @@ static void a_body_with_one_wrong_type_is_refused(void **state)
     free(b);
 }
 
+static int status_again(struct fixture *f, const struct peer_status *sent,
+                        struct peer_status *out)
+{
+    buf_reset(&f->b);
+    peer_status_encode(&f->b, sent);
+    return peer_status_decode(&f->decoder, buf_bytes(&f->b), &f->arena, out);
+}
+
+static void status_has_the_fields_of_resharding_only_if_asked(void **state)
+{
+    struct peer_status_group group = {.group = 2, .version = 7, .rev = 8};
+    struct peer_status got, sent = {.epoch = 1,
+                                    .groups_count = 1,
+                                    .groups = &group,
+                                    .has_reshard = true,
+                                    .stored_epoch = 9,
+                                    .move = {10, 1, 2, 11, 12, 13, 14}};
+    struct fixture *f = *state;
+    char field[SPOIL_FIELD_BYTES];
+    struct buf whole;
+
+    assert_int_equal(status_again(f, &sent, &got), 0);
+    assert_string_equal(test_print(&f->b),
+                        "[1, 0, false, [[2, 0, 0, 0, 0, 0, 0, [], 7, "
+                        "8]], 9, [10, 1, 2, 11, 12, 13, 14]]");
+    buf_init(&whole, 4096);
+    peer_status_encode(&whole, &got);
+    test_assert_bytes(buf_bytes(&whole), buf_bytes(&f->b));
+    for (uint32_t n = 0; spoil(buf_bytes(&whole), n, &f->b, field); n++) {
+        assert_int_equal(decode_as(f, PEER_STATUS), KV_EPROTO);
+    }
+    /* Five items; and four, whose group still has the two more. */
+    for (uint8_t items = 4; items <= 5; items++) {
+        buf_reset(&f->b);
+        buf_append(&f->b, whole.data, whole.len - 8 - (items == 4));
+        f->b.data[0] = (uint8_t)(0x90 | items);
+        assert_int_equal(decode_as(f, PEER_STATUS), KV_EPROTO);
+    }
+    buf_close(&whole);
+
+    sent.move.stage = PEER_MOVE_STAGES_COUNT;
+    assert_int_equal(status_again(f, &sent, &got), KV_EPROTO);
+    sent.move = (struct peer_status_move){.id = 10, .wait = PEER_MOVE_WAITS_COUNT};
+    assert_int_equal(status_again(f, &sent, &got), KV_EPROTO);
+
+    sent.has_reshard = false;
+    assert_int_equal(status_again(f, &sent, &got), 0);
+    assert_string_equal(test_print(&f->b),
+                        "[1, 0, false, [[2, 0, 0, 0, 0, 0, 0, []]]]");
+    assert_true(!got.has_reshard && got.stored_epoch == 0 && got.move.id == 0);
+    assert_true(got.groups[0].version == 0 && got.groups[0].rev == 0);
+}
+
 static const struct CMUnitTest tests[] = {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     TEST(a_frame_comes_back_as_it_was),
@@ -742,6 +815,7 @@ static const struct CMUnitTest tests[] = {
     TEST(fetches_come_back_as_they_were),
     TEST(quorum_asks_and_answers_come_back_as_they_were),
     TEST(states_come_back_as_they_were),
+    TEST(status_has_the_fields_of_resharding_only_if_asked),
     TEST(bodies_of_wrong_shape_are_refused),
 };
 

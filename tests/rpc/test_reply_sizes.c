@@ -13,6 +13,7 @@
 
 enum {
     VOTERS = KV_REPLICAS_MAX * 2,
+    FIRST_RELEASE_NODES_MAX = 64 * 1024, /* KV_RESPONSE_NODES_MAX of kvd 0.1.0. */
 };
 
 /* A reply as its encoder takes it: the lists are arrays. */
@@ -27,6 +28,8 @@ struct said {
     struct rpc_move moves[KV_GROUPS_MAX];
     struct rpc_cluster cluster; /* Lists the unreachable nodes. */
     struct rpc_auth auth;
+    struct rpc_job job;
+    bool has_job;
     uint32_t moves_count;
     uint32_t each_count; /* Of a filter: items that were asked for, less one, */
     uint32_t fact;       /* and the last of its five numbers. */
@@ -283,6 +286,17 @@ static void numbered(struct said *s)
     }
 }
 
+/* Adds the fields that only a cluster that has resharded sends. */
+static void resharded(struct said *s)
+{
+    s->r.at.version = 41;
+    s->r.min_client = 42;
+    s->ats_count = 1; /* A reply of several groups has no version. */
+    s->has_job = true;
+    s->job = (struct rpc_job){
+        1, 2, 3, 4, 5, 6, 7, 8, 9, 10, kv_bytes_str("s"), kv_bytes_str("y")};
+}
+
 /* Only session.open names a session, and never 0. */
 static void session_settle(struct said *s, int method)
 {
@@ -347,6 +361,7 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
 
     levels.level = r->cluster_level;
     levels.level_max = r->level_max;
+    levels.min_client = r->min_client;
     levels.differing = r->differing;
     levels.moving = r->moving;
     if (method == RPC_HELLO) {
@@ -354,7 +369,8 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
     } else if (method == RPC_CLUSTER_STATUS) {
         rpc_reply_status(b, 1, &r->at, &f->map, &levels, s->groups, s->groups_count);
     } else if (method == RPC_CLUSTER_MOVES) {
-        rpc_reply_moves(b, 1, &r->at, s->moves, s->moves_count, NULL);
+        rpc_reply_moves(b, 1, &r->at, s->moves, s->moves_count,
+                        s->has_job ? &s->job : NULL);
     } else if (method == RPC_CLUSTER_MAP) {
         rpc_reply_map(b, 1, &r->at, &f->map, s->leaders);
     } else {
@@ -433,6 +449,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     s->ats[0].token = r->token; /* The first element repeats the token. */
     s->ats[0].replicas = r->replicas;
     s->ats[0].repeated = r->repeated;
+    s->ats[0].version = r->at.version;
     switch (method) {
     case RPC_KV_GET:
     case RPC_USER_LIST:
@@ -563,6 +580,10 @@ static void lists_read(struct said *s, const struct said *sent)
     s->moves_count = r->moves.count;
     for (uint32_t i = 0; i < s->moves_count; i++) {
         rpc_reply_move_get(r, i, &s->moves[i]);
+    }
+    s->has_job = r->jobs.count > 0;
+    if (s->has_job) {
+        rpc_reply_job_get(r, 0, &s->job);
     }
     s->cluster.silent_count = r->silent.count;
     for (uint32_t i = 0; i < r->silent.count; i++) {
@@ -722,6 +743,81 @@ static void every_reply_comes_back_as_it_was(void **state)
     }
 }
 
+static void expect_in_reply(struct fixture *f, enum rpc_method method, const char *text)
+{
+    expect_the_same_back(f, method);
+    if (strstr(result_of(&f->b[0]), text) == NULL) {
+        fail_msg("%s lacks %s", result_of(&f->b[0]), text);
+    }
+}
+
+static void fields_of_resharding_are_as_documented(void **state)
+{
+    static const enum rpc_method parts[] = {RPC_KV_GET,   RPC_KV_RANGE,
+                                            RPC_KV_COUNT, RPC_KV_DELRANGE,
+                                            RPC_KV_TXN,   RPC_REDIS_READ};
+    struct fixture *f = *state;
+
+    map_sample(&f->map);
+    f->map.last_group = 43;
+    f->map.layout = 44;
+    f->map.groups[0].version = 40;
+    f->map.groups[0].handoff = (struct raft_pos){45, 46};
+    numbered(&f->sent);
+    resharded(&f->sent);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(parts); i++) {
+        expect_in_reply(f, parts[i], "group_version:41");
+    }
+    expect_in_reply(f, RPC_CLUSTER_STATUS, "min_client:42");
+    expect_in_reply(f, RPC_CLUSTER_MOVES,
+                    "jobs:[{moves_left:1, slots_left:2, bytes_left:3, from:4, to:5, "
+                    "bytes:6, copied:7, age_ms:8, still_ms:9, canceled:10, state:'s', "
+                    "why:'y'}]");
+    expect_in_reply(f, RPC_CLUSTER_MAP,
+                    "sharding:{last_group:43, layout:44, added:false, job:0, "
+                    "groups:[[0, 40, 45, 46]], slots:nil, move:nil}");
+}
+
+/* Every list is full and every number is at its maximum. The map is not valid. */
+static void greatest_map(struct map *m)
+{
+    memset(m, 0xff, sizeof *m);
+    m->nodes_count = KV_NODES_MAX;
+    m->groups_count = KV_GROUPS_MAX;
+    m->has_added = m->move.is_unsettled = true;
+    for (uint32_t i = 0; i < KV_NODES_MAX; i++) {
+        m->nodes[i].host[KV_HOST_BYTES_MAX] = m->nodes[i].zone[KV_ZONE_BYTES_MAX] = 0;
+        m->nodes[i].state = MAP_HERE;
+        m->nodes[i].is_reader = true;
+    }
+    for (uint32_t i = 0; i < KV_GROUPS_MAX; i++) {
+        m->groups[i].replicas_count = KV_REPLICAS_MAX;
+        m->groups[i].bootstrap_nodes_count = KV_REPLICAS_MAX;
+    }
+}
+
+static void largest_replies_during_a_job_fit_every_release(void **state)
+{
+    static const enum rpc_method methods[] = {RPC_CLUSTER_STATUS, RPC_CLUSTER_MAP,
+                                              RPC_CLUSTER_MOVES, RPC_KV_RANGE};
+    struct scan_limits limits = scan_limits_response;
+    struct fixture *f = *state;
+    struct said *s = &f->sent;
+
+    limits.nodes_max = FIRST_RELEASE_NODES_MAX;
+    greatest_map(&f->map);
+    greatest(f, s);
+    resharded(s);
+    s->r.at.version = UINT64_MAX;
+    s->r.min_client = UINT32_MAX;
+    memset(&s->job, 0xff, sizeof s->job);
+    s->job.state = s->job.why = kv_bytes(f->fill, KV_ERROR_TEXT_MAX);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
+        expect_the_same_back(f, methods[i]);
+        assert_int_equal(scan_whole(&limits, f->b[0].data, f->b[0].len), 0);
+    }
+}
+
 /* Returns true for fields that clients ignore, whatever their type. */
 static bool is_passed_over(enum rpc_method method, const char *field)
 {
@@ -747,6 +843,8 @@ static void a_reply_with_one_wrong_type_is_refused(void **state)
 
         memset(&f->sent, 0, sizeof f->sent);
         numbered(&f->sent);
+        resharded(&f->sent);
+        f->sent.ats_count = m == RPC_KV_COUNT ? 1 : 2; /* One form has a version. */
         session_settle(&f->sent, m);
         encode(&f->b[0], (enum rpc_method)m, f, &f->sent);
         for (uint32_t n = 0; spoil(buf_bytes(&f->b[0]), n, &f->b[1], field); n++) {
@@ -766,6 +864,10 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test_setup_teardown(every_reply_comes_back_as_it_was, set_up,
                                     tear_down),
     cmocka_unit_test_setup_teardown(every_reply_is_as_documented, set_up, tear_down),
+    cmocka_unit_test_setup_teardown(fields_of_resharding_are_as_documented, set_up,
+                                    tear_down),
+    cmocka_unit_test_setup_teardown(largest_replies_during_a_job_fit_every_release,
+                                    set_up, tear_down),
     cmocka_unit_test_setup_teardown(a_reply_with_one_wrong_type_is_refused, set_up,
                                     tear_down),
 };

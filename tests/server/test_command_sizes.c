@@ -13,6 +13,7 @@
 #include "common/base/err.h"
 #include "server/apply/command.h"
 #include "server/apply/effect.h"
+#include "server/apply/move_step.h"
 #include "server/apply/txn_message.h"
 #include "rpc/user.h"
 #include "tests/lib/machine.h"
@@ -83,6 +84,36 @@ static struct kv_bytes part_of_kind(struct fixture *f, const struct command *c)
     return part_encode(&p, arena_alloc(&f->m->keep, part_bytes(&p)));
 }
 
+static bool is_move(enum command_kind kind)
+{
+    return kind >= COMMAND_MOVE_BEGIN && kind <= COMMAND_MOVE_ADOPT;
+}
+
+static struct kv_bytes step_of_kind(struct fixture *f, enum command_kind kind)
+{
+    static const uint8_t slots[COMMAND_SLOTS_BYTES] = {1};
+    const struct move_row row = {
+        .kind = ROW_KV, .rev = 3, .key = kv_bytes_str("k"), .value = kv_bytes_str("v")};
+    const struct move_step step = {.verb = (enum move_verb)(kind - COMMAND_MOVE_BEGIN),
+                                   .move = 5,
+                                   .peer = 2,
+                                   .attempt = 1,
+                                   .number = 1};
+    struct kv_bytes out;
+    struct buf b;
+
+    buf_init(&b, MOVE_STEP_BYTES_MAX);
+    move_step_encode(&b, &step);
+    if (step.verb == MOVE_IMPORT) {
+        move_row_encode(&b, &row);
+    } else if (step.verb != MOVE_ABORT && step.verb != MOVE_PURGE) {
+        buf_append(&b, slots, sizeof slots);
+    }
+    assert_int_equal(arena_copy(&f->m->keep, buf_bytes(&b), &out), 0);
+    buf_close(&b);
+    return out;
+}
+
 /* Each kind takes the fields that it has; prefixes are there once they have bytes. */
 static struct command command_of_kind(struct fixture *f, enum command_kind kind)
 {
@@ -109,6 +140,9 @@ static struct command command_of_kind(struct fixture *f, enum command_kind kind)
     c.part = part_of_kind(f, &c);
     if (kind == COMMAND_TXN_FORGET) {
         c.value = kv_bytes(c.part.data, PART_ID_BYTES);
+    }
+    if (is_move(kind)) {
+        c.step = step_of_kind(f, kind);
     }
     return c;
 }
@@ -294,7 +328,7 @@ static void each_effect_of_a_run_has_its_limits(void **state)
 }
 
 /* They are the seeds of fuzz_command; KV_WRITE_SEEDS=1 writes them. */
-static void entries_of_transactions_are_whole_or_refused(void **state)
+static void entries_of_transactions_and_moves_are_whole_or_refused(void **state)
 {
     struct fixture *f = calloc(1, sizeof *f);
 
@@ -307,13 +341,16 @@ static void entries_of_transactions_are_whole_or_refused(void **state)
         char path[100];
         FILE *file;
 
-        if (strncmp(kinds[k].name, "COMMAND_TXN_", 12) != 0) {
+        if (strncmp(kinds[k].name, "COMMAND_TXN_", 12) != 0 && !is_move(c.kind)) {
             continue;
         }
         command_encode(&c, f->payload);
         for (size_t len = 0; len <= bytes + 1; len++) {
+            bool is_empty_batch = c.kind == COMMAND_MOVE_IMPORT &&
+                                  len == bytes - c.step.len + MOVE_STEP_HEAD_BYTES;
+
             assert_int_equal(command_decode(kv_bytes(f->payload, len), &back) == 0,
-                             len == bytes);
+                             len == bytes || is_empty_batch);
         }
         (void)snprintf(path, sizeof path, "tests/fuzz/corpus/command/%s",
                        kinds[k].name + strlen("COMMAND_"));
@@ -337,7 +374,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_field_of_each_kind_has_its_limits),
         cmocka_unit_test(each_number_has_its_limits),
         cmocka_unit_test(each_effect_of_a_run_has_its_limits),
-        cmocka_unit_test(entries_of_transactions_are_whole_or_refused),
+        cmocka_unit_test(entries_of_transactions_and_moves_are_whole_or_refused),
     };
 
     if (argc > 1) {

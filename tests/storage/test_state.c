@@ -5,6 +5,7 @@
 
 #include <cmocka.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "common/base/err.h"
 #include "storage/row.h"
@@ -457,6 +458,79 @@ static void a_row_that_was_looked_at_is_shown_when_it_changes(void **state)
     assert_string_equal((char *)room, "first");
 }
 
+static void keys_are(struct fixture *f, const char *begin, const char *end,
+                     uint32_t rows_max, const char *want, bool want_more)
+{
+    struct row *rows;
+    uint32_t count;
+    bool more;
+
+    assert_int_equal(state_keys(f->state, ROW_KV, kv_bytes_str(begin),
+                                kv_bytes_str(end), rows_max, &f->arena, &rows, &count,
+                                &more),
+                     0);
+    assert_int_equal(count, strlen(want));
+    assert_int_equal(more, want_more);
+    for (uint32_t i = 0; i < count; i++) {
+        assert_true(kv_bytes_equal(rows[i].key, kv_bytes(want + i, 1)));
+        assert_int_equal(rows[i].kind, ROW_KV);
+        assert_int_equal(rows[i].value.len, 0);
+    }
+}
+
+static void lists_keys_of_store_and_delta_without_values(void **state)
+{
+    struct fixture *f = *state;
+    char key[2] = "";
+    bool existed;
+
+    for (key[0] = 'a'; key[0] <= 'z'; key[0]++) {
+        if (key[0] != 'c') {
+            put(f, key, "stored");
+        }
+    }
+    checkpoint(f);
+    put(f, "c", "new");
+    put(f, "d", "replaced");
+    assert_int_equal(state_del(f->state, ROW_KV, kv_bytes_str("b"), &existed), 0);
+    keys_are(f, "", "", 100, "acdefghijklmnopqrstuvwxyz", false);
+    keys_are(f, "", "", 25, "acdefghijklmnopqrstuvwxyz", false);
+    keys_are(f, "", "", 24, "acdefghijklmnopqrstuvwxy", true);
+    keys_are(f, "b", "", 1, "c", true);
+    keys_are(f, "c", "f", 3, "cde", false);
+    keys_are(f, "b", "c", 3, "", false);
+}
+
+static void track(void *ctx, uint8_t kind, struct kv_bytes key)
+{
+    char *seen = ctx;
+
+    (void)snprintf(seen + strlen(seen), 8, "%s%.*s ", kind == ROW_KV ? "" : "#",
+                   (int)key.len, (const char *)key.data);
+}
+
+static void tracks_puts_and_deletes_of_every_kind(void **state)
+{
+    const struct row lock = {.kind = ROW_LOCK, .key = kv_bytes_str("l"), .rev = 1};
+    struct fixture *f = *state;
+    char seen[64] = "";
+    bool existed;
+
+    put(f, "a", "stored");
+    checkpoint(f);
+    state_track(f->state, track, seen);
+    value_is(f, "a", "stored");
+    put(f, "b", "new");
+    assert_int_equal(state_put(f->state, &lock), 0);
+    assert_int_equal(state_del(f->state, ROW_KV, kv_bytes_str("a"), &existed), 0);
+    assert_int_equal(state_del(f->state, ROW_KV, kv_bytes_str("x"), &existed), 0);
+    checkpoint(f);
+    put(f, "b", "again");
+    state_track(f->state, NULL, NULL);
+    put(f, "c", "untracked");
+    assert_string_equal(seen, "b #l a b ");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -481,6 +555,10 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(a_look_ends_with_a_checkpoint, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_row_that_was_looked_at_is_shown_when_it_changes, setup, teardown),
+        cmocka_unit_test_setup_teardown(lists_keys_of_store_and_delta_without_values,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(tracks_puts_and_deletes_of_every_kind, setup,
+                                        teardown),
         cmocka_unit_test(equals_a_naive_store_after_random_steps),
     };
 
