@@ -111,12 +111,28 @@ bool reshard_has_handed_off(struct net *net, void *ctx)
     return s != NULL && s->version == move;
 }
 
+static bool has_new_event(struct net *net, void *ctx)
+{
+    return net->events != *(const uint64_t *)ctx;
+}
+
+/* net_run_us() checks every node, which is slow. Steps without an event change no node,
+ * so they are skipped. */
 void reshard_run_until(struct net *net, bool (*done)(struct net *net, void *ctx),
                        void *ctx)
 {
-    for (uint32_t steps = 0; !done(net, ctx); steps++) {
-        assert_true(steps < 10 * RESHARD_JOB_MS_MAX);
-        net_run_us(net, 100);
+    const uint64_t step_us = 100, begin_us = net->now_us;
+
+    while (!done(net, ctx)) {
+        uint64_t events = net->events, step_end_us = net->now_us + step_us;
+
+        assert_true(net->now_us - begin_us < UINT64_C(1000) * RESHARD_JOB_MS_MAX);
+        if (net_run_until(net, has_new_event, &events, 1)) {
+            while (step_end_us < net->now_us) {
+                step_end_us += step_us;
+            }
+            net_run_us(net, step_end_us - net->now_us);
+        }
     }
 }
 

@@ -50,7 +50,9 @@ static void assert_clean(struct net *net)
 
             assert_int_equal(g == NULL, map_group_is_retired(m, group));
             for (uint16_t s = 0; g != NULL && s < KV_SLOTS; s++) {
-                assert_int_equal(group_owns(g, s), m->slots[s] == group);
+                if (group_owns(g, s) != (m->slots[s] == group)) {
+                    fail_msg("node %u, group %u: slot %u is wrong", id, group, s);
+                }
             }
             assert_true(g == NULL || (group_move_state(g)->rule.move == 0 &&
                                       group_move_state(g)->rule.hidden == 0));
