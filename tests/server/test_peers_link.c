@@ -153,11 +153,12 @@ static void a_hello_is_answered_if_there_is_something_to_say(void **state)
     assert_null(peers_hello_get(self, 3));
     assert_int_equal(peers_level(self, 3), 0);
     link = accept_link();
-    hello(link, .from = 3, .flags = FLAG(FORMED) | FLAG(OWN_ID), .level_max = 11);
+    hello(link, .from = 3, .flags = FLAG(FORMED) | FLAG(OWN_ID),
+          .level_max = LEVEL_NEWEST);
     assert_trace("info: peer=3 node=2 link=up host=h3 port=301\n"
                  "link 1 to 3: HELLO epoch=20 stored formed\n");
     assert_true(peers_was_met(self, 3) && !peers_is_confirmed(self, 3));
-    assert_int_equal(peers_level(self, 3), 11);
+    assert_int_equal(peers_level(self, 3), LEVEL_NEWEST);
     assert_int_equal(map_node_find(&self->map, 3)->http_port, 307);
     advance(2 * PEERS_LOOK_MS);
     assert_trace("0 ms, notes folder\n"
