@@ -467,6 +467,7 @@ static bool acquire(struct move_driver *d, uint8_t ask, bool is_forced, enum sta
     struct move_step step = step_of(d, MOVE_ACQUIRE);
 
     step.is_forced = is_forced;
+    step.attempt = KV_BUG(*a, K62) ? a->move.last.attempt : step.attempt;
     step.number = a->move.last.released_rev;
     step.time_ms = a->move.last.stamp_ms;
     step.created_ms = a->created_ms;
@@ -479,11 +480,12 @@ static bool release(struct move_driver *d)
     struct move_step step = step_of(d, MOVE_RELEASE);
 
     step.number = d->g->last.index;
-    if (!voters_hold(d, step.number)) {
+    if (!voters_hold(d, step.number) && !KV_BUG(d->g->node->config, K59)) {
         return false;
     }
     if (KV_BUG(d->g->node->config, K61)) {
         (void)acquire(d, MOVE_ASK_QUORUM, false, STAGE_COPY);
+        call_send(d);
     }
     return propose(d, step, STAGE_COPY);
 }
