@@ -1,13 +1,17 @@
 /* tests/sim/ambush.c - injects faults into prepared parts; replays messages. */
 #include "tests/sim/ambush.h"
 
+#include "server/group/group_internal.h"
 #include "server/request/subrequest.h"
+#include "tests/sim/kinds.h"
+#include "tests/sim/shards.h"
 
 enum {
     AMBUSH_DOOM_CALLS = 60, /* Environment calls; about the rest of an attempt. */
     AMBUSH_PAUSE_MS = 1500,
     AMBUSH_STALL_MS = 500,
     AMBUSH_ECHO_DEADLINE_MS = 500,
+    AMBUSH_JOB_MS = 100, /* Well below the delay of a FORGET. */
 };
 
 static void crash(struct sim *s, uint32_t first, uint32_t node)
@@ -27,12 +31,34 @@ static void stall(struct sim *s)
     }
 }
 
+static bool is_leaving(const struct sim *s, uint32_t group)
+{
+    const struct map_group *g = map_group_find(&s->shards->map, (uint16_t)group);
+
+    return g != NULL && g->state == MAP_GROUP_LEAVING;
+}
+
+static void late_save(const struct sim *s, struct ambush *a, uint32_t group,
+                      struct kv_bytes part)
+{
+    struct ambush_late *late = &a->late[part_of(part).id.group];
+
+    if (s->shards != NULL && !is_leaving(s, group) &&
+        part.len <= sizeof late->prepare &&
+        !shards_is_retired(s, part_of(part).id.group)) {
+        late->group = group;
+        late->len = part.len;
+        memcpy(late->prepare, part.data, part.len);
+    }
+}
+
 void ambush_prepared(struct sim *s, struct ambush *a, uint32_t node, uint32_t group,
                      struct kv_bytes part)
 {
     const struct sim_strengths *f = &s->swarm.f;
     uint32_t first = operator_leader(s, part_of(part).id.group), dice;
 
+    late_save(s, a, group, part);
     if (f->single_ms + f->ambush_ms == 0 || s->healed || s->now_us < a->next_us ||
         first == 0) {
         return;
@@ -86,13 +112,99 @@ static void echo_done(struct node *n, void *owner, const struct rpc_reply *reply
     }
 }
 
+static void late_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+static void late_send(struct sim *s, struct ambush_late *late)
+{
+    uint32_t group = late->group, node = operator_leader(s, group);
+    struct rpc_request q;
+    struct node *n;
+
+    if (node == 0) {
+        return;
+    }
+    late->group = 0;
+    rpc_request_init(&q, RPC_TXN_PREPARE, 0);
+    q.value = kv_bytes(late->prepare, late->len);
+    sim_note(s, node, "a PREPARE of a retired group arrives");
+    n = s->nodes[node].node;
+    node_tick(n);
+    subrequest_group(n, group, &q, n->now_ms + AMBUSH_ECHO_DEADLINE_MS, late_done,
+                     NULL);
+    node_group_touch(n, group);
+    world_turn_end(s, node);
+}
+
+/* Makes all leaders scan their decisions, as they do after a failed proposal. */
+static void decisions_rescan(struct sim *s)
+{
+    for (uint32_t node = 1; node <= s->swarm.nodes; node++) {
+        for (uint32_t id = 1; id <= s->last_group && world_is_up(s, node); id++) {
+            struct node *n = s->nodes[node].node;
+            struct group *g = node_group(n, id);
+
+            if (g != NULL && group_leads(g)) {
+                node_tick(n);
+                group_cross_in_doubt(g);
+                node_group_touch(n, id);
+                world_turn_end(s, node);
+            }
+        }
+    }
+}
+
+/* A group is retired 10 s after it is drained, and a decision lasts about a second. In
+ * one seed of four the leaving groups keep theirs, and in another all other groups. */
+static void forgets_lose(struct sim *s, struct ambush *a)
+{
+    bool has_leaving = false;
+
+    for (uint32_t id = 1; id <= s->last_group && !s->healed; id++) {
+        has_leaving |= is_leaving(s, id);
+    }
+    for (uint32_t id = 1; id <= s->last_group && has_leaving; id++) {
+        uint32_t node = operator_leader(s, id);
+
+        if (node != 0 && s->seed % 4 == (is_leaving(s, id) ? 1 : 2)) {
+            node_group(s->nodes[node].node, id)->cross.forget_count = 0;
+            a->has_lost_forgets = true;
+        }
+    }
+    if (a->has_lost_forgets && !has_leaving) {
+        a->has_lost_forgets = false;
+        decisions_rescan(s);
+    }
+}
+
+static void job_examine(struct sim *s, struct ambush *a)
+{
+    a->job_us = s->now_us + 1000 * (uint64_t)AMBUSH_JOB_MS;
+    if ((s->swarm.kinds & 1u << KINDS_backup) == 0) { /* A barrier waits for FORGET. */
+        forgets_lose(s, a);
+    }
+    for (uint32_t id = 1; id <= s->last_group && !s->healed; id++) {
+        if (a->late[id].group != 0 && shards_is_retired(s, id)) {
+            late_send(s, &a->late[id]);
+        }
+    }
+}
+
 void ambush_event(struct sim *s, struct ambush *a)
 {
-    bool is_end = a->echo == AMBUSH_END_IS_DUE;
+    bool is_end;
     struct rpc_request q;
     struct node *n;
     uint32_t node;
 
+    if (s->shards != NULL && s->rescue == NULL && s->now_us >= a->job_us) {
+        job_examine(s, a);
+    }
+    is_end = a->echo == AMBUSH_END_IS_DUE;
     if (!is_end && a->echo != AMBUSH_PREPARE_IS_DUE) {
         return;
     }

@@ -5,6 +5,8 @@
  *   single   the coordinator or the part's leader crashes
  *   ambush   such a crash, a pause of the coordinator, a stall of all disks, or a
  *            replay of PREPARE and END after the part has ended
+ *   groups   a replay of PREPARE after its coordinator's group is retired, and the loss
+ *            of FORGET proposals while a group leaves, so that decisions remain
  *
  * Threads: one. */
 #ifndef KV_TESTS_SIM_AMBUSH_H
@@ -15,6 +17,13 @@
 
 enum {
     AMBUSH_PART_BYTES = 2048,
+};
+
+/* The latest PREPARE that a group has coordinated. */
+struct ambush_late {
+    uint32_t group; /* The participant; 0: there is none. */
+    size_t len;
+    uint8_t prepare[AMBUSH_PART_BYTES];
 };
 
 /* Zero-initialize. */
@@ -30,6 +39,9 @@ struct ambush {
     uint32_t group;
     size_t prepare_len;
     uint8_t prepare[AMBUSH_PART_BYTES], end[PART_HEAD_BYTES];
+    struct ambush_late late[SIM_GROUPS_MAX]; /* By the coordinator's group. */
+    uint64_t job_us;                         /* When the job is examined next. */
+    bool has_lost_forgets;
 };
 
 /* Called by the first replica to apply a PREPARE that locks or an END that unlocks. */

@@ -200,9 +200,24 @@ static void client_send(struct sim *s, struct sim_client *c, uint64_t at,
                                     .arg = CLIENT_DEADLINE});
 }
 
+/* Sends a client that reads or watches to a node that has missed a handoff, if any. */
+static uint32_t node_choose(struct sim *s, struct sim_client *c)
+{
+    bool may_hop = s->shards != NULL && !s->healed && s->rescue == NULL &&
+                   (c->kind == &kind_plain || c->kind == &kind_watch);
+
+    for (uint32_t node = 1; may_hop && node <= s->swarm.nodes; node++) {
+        if (node != c->node && shards_missed(s, node) != NULL && ask_chance(c, 4)) {
+            client_drop_conn(s, c, true);
+            return node;
+        }
+    }
+    return 1 + (uint32_t)prng_below(&c->prng, s->swarm.nodes);
+}
+
 static void client_begin(struct sim *s, struct sim_client *c)
 {
-    uint32_t node = 1 + (uint32_t)prng_below(&c->prng, s->swarm.nodes);
+    uint32_t node = node_choose(s, c);
     struct buf b;
     uint64_t at;
 

@@ -77,6 +77,20 @@ static void give_token(struct sim *s, struct sim_client *c, struct rpc_request *
     q->options.has |= RPC_OPT_BIT(RPC_OPT_token);
 }
 
+/* Begins a new session with the token of a client that has read only the destination.
+ * Nothing but that revision tells the node that the source has released slots. */
+static void token_of_destination(struct sim_client *c, const struct shards_handoff *h)
+{
+    uint8_t token[KV_TOKEN_BYTES_MAX];
+
+    memset(c->seen, 0, sizeof c->seen);
+    memset(c->seen_key, 0, sizeof c->seen_key);
+    c->seen[h->to] = h->acquired_rev;
+    c->token_len = token_pack(token_cluster(kv_bytes(c->token, c->token_len)), c->seen,
+                              SIM_GROUPS_MAX, token);
+    memcpy(c->token, token, c->token_len);
+}
+
 /* Such a request names no key of its own. */
 static bool is_of_range(enum rpc_method method)
 {
@@ -88,8 +102,13 @@ static void choose_read(struct sim *s, struct sim_client *c, struct rpc_request 
     uint64_t dice = prng_below(&c->prng, 100);
     /* In some runs nearly all read without a leader. */
     uint64_t quorum_to = s->seed % 3 == 0 ? 92 : 55;
+    const struct shards_handoff *missed = shards_missed(s, c->node);
 
-    if (q->method == RPC_KV_GET && dice >= 30 && dice < quorum_to) {
+    if (missed != NULL && c->token_len > 0 && dice % 4 != 0) {
+        c->level = RPC_SESSION;
+        token_of_destination(c, missed);
+        give_token(s, c, q);
+    } else if (q->method == RPC_KV_GET && dice >= 30 && dice < quorum_to) {
         c->level = RPC_QUORUM;
         s->counts.quorum_reads++;
         if (prng_below(&c->prng, 6) == 0) {

@@ -27,12 +27,13 @@ enum {
     RUNS_MAX = 32,
     LINE_BYTES = 1024,
     CAUSE_BYTES = 100,
+    WORDS_MAX = 32,
     HANG_S = 20, /* Of CPU time: a seed that takes longer hangs. */
 };
 
 struct options {
     const char *table, *core;
-    const char *only; /* One bug; NULL: all. */
+    const char *only; /* Bugs, separated by commas; NULL: all. */
     uint32_t runs, seeds, time_s;
     uint64_t first;
     bool tap; /* Print that instead of a table. */
@@ -41,12 +42,15 @@ struct options {
 /* One row of the table; the fields point into its line. */
 struct mutant {
     char line[LINE_BYTES];
-    char *name, *bench, *where;
+    char *name, *bench;
+    const char *flags; /* Options of kvsim, which follow the detector's name. */
 };
 
 /* What became of one bug. */
 struct verdict {
     uint32_t killed;
+    bool is_unsound; /* A seed failed without the bug. */
+    double cpu_s;
     uint64_t seeds[RUNS_MAX]; /* Needed, of the runs that killed it; ascending. */
     char cause[RUNS_MAX][CAUSE_BYTES];
 };
@@ -65,11 +69,32 @@ static struct shared {
     enum judge_number violated;
 } * shared;
 
-static void run_kvsim(const struct options *o, uint32_t bug, uint64_t first,
-                      uint64_t end)
+/* The row's options override --time. */
+static struct sim_options how_of(const struct options *o, const struct mutant *m)
 {
-    const struct sim_options how = {
-        .time_ms = o->time_s * 1000, .fixed = {.bug = bug}, .silent = true};
+    char line[LINE_BYTES + 32], *words[WORDS_MAX + 1] = {0}, *rest;
+    struct sim_command c;
+    int count = 0;
+
+    snprintf(line, sizeof line, "kvsim --time %" PRIu32 " %s", o->time_s, m->flags);
+    for (char *w = strtok_r(line, " ", &rest); w != NULL && count < WORDS_MAX;
+         w = strtok_r(NULL, " ", &rest)) {
+        words[count++] = w;
+    }
+    optind = 0;
+    if (options_parse(count, words, &c) != 0) {
+        fprintf(stderr, "kvmutants: correct the options of %s in %s\n", m->name,
+                o->table);
+        exit(2);
+    }
+    c.run.fixed.bug = bug_find(m->name);
+    c.run.silent = true;
+    c.run.program = NULL;
+    return c.run;
+}
+
+static void run_kvsim(const struct sim_options *how, uint64_t first, uint64_t end)
+{
     struct sim_result result;
 
     for (uint64_t seed = first; seed < end; seed++) {
@@ -78,7 +103,7 @@ static void run_kvsim(const struct options *o, uint32_t bug, uint64_t first,
         KV_ASSERT(s != NULL);
         shared->seed = seed;
         jobs_cpu_limit(HANG_S);
-        if (!sim_run(s, seed, &how, &result)) {
+        if (!sim_run(s, seed, how, &result)) {
             shared->violated = result.violated;
             _exit(1);
         }
@@ -159,6 +184,7 @@ static void cause_find(FILE *printed, int status, char *cause)
 static uint64_t run_range(const struct options *o, const struct mutant *m,
                           uint64_t first, uint64_t end, char *cause)
 {
+    const struct sim_options how = how_of(o, m);
     FILE *printed = tmpfile();
     int status = 0;
     pid_t child;
@@ -179,7 +205,7 @@ static uint64_t run_range(const struct options *o, const struct mutant *m,
         } else if (strcmp(m->bench, "paper") == 0) {
             run_paper(o, m->name);
         } else {
-            run_kvsim(o, bug_find(m->name), first, end);
+            run_kvsim(&how, first, end);
         }
     }
     KV_ASSERT(waitpid(child, &status, 0) == child);
@@ -192,22 +218,25 @@ static uint64_t run_range(const struct options *o, const struct mutant *m,
     return shared->seed;
 }
 
-/* The same, but a seed that fails without the bug, too, says nothing. Returns how many
- * seeds were needed; 0: it survives. */
+/* The same, but a seed that also fails without the bug is reported and skipped. Returns
+ * how many seeds were needed; 0: it survives. */
 static uint64_t run_once(const struct options *o, const struct mutant *m,
-                         uint64_t first, char *cause)
+                         uint64_t first, char *cause, bool *io_is_unsound)
 {
     uint64_t end = first + seeds_of(o, m->bench);
     struct mutant none = *m;
-    char ignored[CAUSE_BYTES];
+    char other[CAUSE_BYTES];
     uint64_t at = first, seed;
 
     none.name = (char *)(uintptr_t) "none";
     while (at < end) {
         seed = run_range(o, m, at, end, cause);
-        if (seed == 0 || run_range(o, &none, seed, seed + 1, ignored) == 0) {
+        if (seed == 0 || run_range(o, &none, seed, seed + 1, other) == 0) {
             return seed == 0 ? 0 : seed - first + 1;
         }
+        printf("# without a bug, seed %" PRIu64 " of %s %s fails: %s\n", seed, m->bench,
+               m->flags, other);
+        *io_is_unsound = true;
         at = seed + 1;
     }
     return 0;
@@ -256,22 +285,33 @@ static void verdict_print(const struct options *o, const struct mutant *m,
 
     if (o->tap) {
         printf("%sok %" PRIu32 " - %s %s: killed in %" PRIu32 " of %" PRIu32
-               " runs: %s\n",
-               killed ? "" : "not ", row, m->name, what, v->killed, o->runs, cause);
+               " runs, median %" PRIu64 " seeds, %.1f s: %s\n",
+               killed && !v->is_unsound ? "" : "not ", row, m->name, what, v->killed,
+               o->runs, v->seeds[v->killed / 2], v->cpu_s, cause);
     } else if (killed) {
-        printf("| %s | %s | %" PRIu64 " | %" PRIu64 " |\n", m->name, cause,
-               v->seeds[v->killed / 2], v->seeds[v->killed - 1]);
+        printf("| %s | %s | %" PRIu64 " | %" PRIu64 " | %.1f |\n", m->name, cause,
+               v->seeds[v->killed / 2], v->seeds[v->killed - 1], v->cpu_s);
     } else {
-        printf("| %s | **survives** %" PRIu32 " of %" PRIu32 " runs; %s | | |\n",
-               m->name, o->runs - v->killed, o->runs, cause);
+        printf("| %s | **survives** %" PRIu32 " of %" PRIu32 " runs; %s | | | %.1f |\n",
+               m->name, o->runs - v->killed, o->runs, cause, v->cpu_s);
     }
 }
 
-/* Runs one bug and prints its row; false when it survives. */
+static double children_cpu_s(void)
+{
+    struct rusage u;
+
+    KV_ASSERT(getrusage(RUSAGE_CHILDREN, &u) == 0);
+    return (double)(u.ru_utime.tv_sec + u.ru_stime.tv_sec) +
+           (double)(u.ru_utime.tv_usec + u.ru_stime.tv_usec) / 1e6;
+}
+
+/* Runs one bug and prints its row; false if it survives or a seed fails without it. */
 static bool try_bug(const struct options *o, const struct mutant *m, uint32_t row)
 {
     struct verdict v = {0};
     uint32_t bug = bug_find(m->name);
+    double before_s = children_cpu_s();
     char cause[CAUSE_BYTES];
 
     if (bug == 0) {
@@ -280,20 +320,21 @@ static bool try_bug(const struct options *o, const struct mutant *m, uint32_t ro
     }
     for (uint32_t run = 0; run < o->runs; run++) {
         uint64_t first = o->first + (uint64_t)run * seeds_of(o, m->bench);
-        uint64_t seeds = run_once(o, m, first, cause);
+        uint64_t seeds = run_once(o, m, first, cause, &v.is_unsound);
 
         if (seeds != 0) {
             verdict_add(&v, seeds, cause);
         }
     }
+    v.cpu_s = children_cpu_s() - before_s;
     verdict_print(o, m, &v, row);
-    return v.killed == o->runs;
+    return v.killed == o->runs && !v.is_unsound;
 }
 
 /* The same seeds without a bug: a simulator that fails anyway kills everything. */
 static bool try_none(const struct options *o, const char *bench)
 {
-    struct mutant m = {.name = (char *)(uintptr_t) "none"};
+    struct mutant m = {.name = (char *)(uintptr_t) "none", .flags = "--without groups"};
     uint64_t count = seeds_of(o, bench), end = o->first + o->runs * count;
     uint64_t at = o->first;
     bool ok = true;
@@ -319,7 +360,7 @@ static bool try_none(const struct options *o, const char *bench)
 /* Splits a row at tabs. False: a comment or an empty line. */
 static bool mutant_read(struct mutant *m, FILE *in, bool *out_end)
 {
-    char *tab;
+    char *tab, *space;
 
     *out_end = fgets(m->line, sizeof m->line, in) == NULL;
     if (*out_end || m->line[0] == '#' || m->line[0] == '\n') {
@@ -333,10 +374,11 @@ static bool mutant_read(struct mutant *m, FILE *in, bool *out_end)
     }
     *tab = '\0';
     m->bench = tab + 1;
-    tab = strchr(m->bench, '\t');
-    m->where = tab == NULL ? m->bench + strlen(m->bench) : tab + 1;
-    if (tab != NULL) {
-        *tab = '\0';
+    m->bench[strcspn(m->bench, "\t")] = '\0';
+    space = strchr(m->bench, ' ');
+    m->flags = space == NULL ? "" : space + 1;
+    if (space != NULL) {
+        *space = '\0';
     }
     return true;
 }
@@ -345,6 +387,19 @@ static bool is_run(const struct mutant *m)
 {
     return strcmp(m->bench, "kvsim") == 0 || strcmp(m->bench, "core") == 0 ||
            strcmp(m->bench, "paper") == 0;
+}
+
+static bool is_listed(const char *list, const char *name)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ",");
+
+        if (len == strlen(name) && memcmp(list, name, len) == 0) {
+            return true;
+        }
+        list += len + (list[len] == ',');
+    }
+    return false;
 }
 
 static int run_table(const struct options *o)
@@ -359,14 +414,15 @@ static int run_table(const struct options *o)
         return 2;
     }
     if (!o->tap) {
-        puts("| bug | killed by | seeds, median | maximum |\n|---|---|---|---|");
+        puts(
+            "| bug | killed by | seeds, median | maximum | CPU, s |\n|---|---|---|---|---|");
     }
     while (!end) {
         bool is_row = mutant_read(&m, in, &end);
 
         open += is_row && strcmp(m.bench, "open") == 0;
         if (!is_row || !(is_run(&m) || (o->only != NULL && bug_find(m.name) != 0)) ||
-            (o->only != NULL && strcmp(o->only, m.name) != 0)) {
+            (o->only != NULL && !is_listed(o->only, m.name))) {
             continue;
         }
         tried++;
@@ -455,7 +511,7 @@ int main(int argc, char **argv)
     if (argc - optind != 2) {
         fputs(
             "usage: kvmutants [--runs 5] [--seeds 1000] [--time 20s] [--first 1] "
-            "[--bug B05] [--tap] "
+            "[--bug B05,K01] [--tap] "
             "tests/sim/mutants.tsv PATH/tests/raft/test_random\n"
             "Exit status: 0 all killed, 1 one survived or no bug was needed, 2 usage\n",
             stderr);

@@ -157,6 +157,7 @@ static bool step(struct sim *s, uint64_t until_us)
     dispatch(s, &ev);
     levels_note(s);
     tries_event(s);
+    shards_import_replay(s);
     kv_mem_free(ev.data);
     if (s->counts.events % RUN_CHECK_EVENTS == 0) {
         accounts_look(s);

@@ -6,8 +6,14 @@
 
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
+#include "server/group/move_driver.h"
+#include "server/request/subrequest.h"
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
+
+enum {
+    SHARDS_REPLAY_DEADLINE_MS = 500,
+};
 
 void shards_open(struct sim *s)
 {
@@ -121,6 +127,19 @@ uint64_t shards_acquired_us(const struct sim *s, uint32_t group, uint64_t rev,
         }
     }
     return 0;
+}
+
+const struct shards_handoff *shards_missed(const struct sim *s, uint32_t node)
+{
+    uint32_t count = s->is_rescued ? 0 : shards_handoffs_count(s);
+    const struct node *n = s->nodes[node].node;
+    const struct shards_handoff *h;
+
+    if (count == 0 || n == NULL) {
+        return NULL;
+    }
+    h = &s->shards->handoffs[count - 1];
+    return n->map.layout < h->move && h->move <= s->shards->map.layout ? h : NULL;
 }
 
 /* ---- invariants 23 and 40 ---- */
@@ -275,6 +294,54 @@ static void map_seen(struct sim *s, struct kv_bytes encoded)
 
 /* ---- entries ---- */
 
+static void import_save(struct shards *all, const struct move_step *step)
+{
+    const uint8_t ask = MOVE_ASK_QUORUM;
+    struct buf b;
+
+    buf_init(&b, sizeof all->import);
+    buf_append(&b, &ask, 1);
+    move_step_encode(&b, step);
+    all->import_move = b.error == 0 ? step->move : 0;
+    if (b.error == 0) {
+        memcpy(all->import, b.data, b.len);
+        all->import_len = b.len;
+    }
+    buf_close(&b);
+}
+
+static void import_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+void shards_import_replay(struct sim *s)
+{
+    uint32_t group = s->shards == NULL ? 0 : s->shards->import_group, node;
+    struct rpc_request q;
+    struct node *n;
+
+    if (group == 0) {
+        return;
+    }
+    s->shards->import_group = 0;
+    node = operator_leader(s, group);
+    if (node == 0 || s->healed) {
+        return;
+    }
+    rpc_request_init(&q, RPC_MOVE_STEP, 0);
+    q.value = kv_bytes(s->shards->import, s->shards->import_len);
+    sim_note(s, node, "an IMPORT of an old attempt arrives");
+    n = s->nodes[node].node;
+    node_tick(n);
+    subrequest_group(n, group, &q, n->now_ms + SHARDS_REPLAY_DEADLINE_MS, import_done,
+                     NULL);
+    node_group_touch(n, group);
+    world_turn_end(s, node);
+}
+
 static void step_seen(struct sim *s, struct group *g, const struct move_step *step)
 {
     struct shards_group *seen = &s->shards->groups[g->id];
@@ -290,6 +357,13 @@ static void step_seen(struct sim *s, struct group *g, const struct move_step *st
     s->counts.groups_aborts += step->verb == MOVE_ABORT && now->ended > before->ended &&
                                g->id == s->shards->map.move.from;
     s->counts.groups_imports += now->batch > before->batch;
+    if (now->batch == 1 && before->batch == 0) {
+        import_save(s->shards, step);
+    } else if (now->is_inbound && now->move == s->shards->import_move &&
+               now->hidden == MOVE_HIDDEN_NONE &&
+               before->hidden == MOVE_HIDDEN_PURGING) {
+        s->shards->import_group = g->id;
+    }
     s->cover.method[RPC_MOVE_STEP]++;
     s->shards->progress_us = s->now_us;
     seen->rule = *now;
@@ -342,6 +416,13 @@ void shards_applied(struct sim *s, uint32_t node, struct group *g,
         const struct shards_handoff *h =
             &s->shards->handoffs[s->shards->handoffs_count - 1];
 
+        /* A node that has missed the handoff relies on the gap to reject tokens. */
+        if (h->acquired_rev != 0 &&
+            rev < shards_rev(s, g->id, index - 1) + MOVE_REV_GAP) {
+            judge_fail(&s->judge, JUDGE_NUMBERS,
+                       "group %u acquires at revision %" PRIu64 " without a gap", g->id,
+                       rev);
+        }
         (h->acquired_rev == 0 ? shards_rows_save : shards_rows_compare)(s, node, g, h);
     }
     if (is_step) {

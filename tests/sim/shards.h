@@ -16,6 +16,10 @@
 #include "server/apply/move_step.h"
 #include "tests/sim/peace.h"
 
+enum {
+    SHARDS_IMPORT_BYTES = 16384,
+};
+
 /* The entries of a group from `index` up to its next era. They have the same slots and
  * the same difference between revision and index. */
 struct shards_era {
@@ -51,6 +55,11 @@ struct shards {
     struct map map;            /* The newest that `meta` has applied. */
     uint64_t progress_us;      /* When a step of a move was last applied. */
     struct shards_rows *rows;  /* Of the handoff that awaits ACQUIRE. */
+    /* A request with the first IMPORT of the latest attempt, to be sent again. */
+    uint8_t import[SHARDS_IMPORT_BYTES];
+    size_t import_len;
+    uint64_t import_move;
+    uint32_t import_group; /* Nonzero: a newer attempt there awaits its first IMPORT. */
 };
 
 static inline bool shards_has(const uint8_t *slots, uint32_t slot)
@@ -102,6 +111,11 @@ static inline bool shards_have_job(const struct sim *s)
 {
     return s->shards != NULL && s->shards->map.job != MAP_JOB_NONE;
 }
+
+/* Called after each event. Sends an IMPORT of an old attempt, if one is due. */
+void shards_import_replay(struct sim *s);
+/* Returns the latest handoff if it is complete and the node's map lacks it, or NULL. */
+const struct shards_handoff *shards_missed(const struct sim *s, uint32_t node);
 
 /* ---- shards_reply.c: invariants 26 and 41 ---- */
 

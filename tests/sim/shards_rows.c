@@ -265,6 +265,13 @@ void shards_rows_compare(struct sim *s, uint32_t node, struct group *g,
     struct shards_rows *to = rows_read(s, node, g);
     const struct comparison k = {s, h, s->shards->rows, to};
 
+    if (k.from != NULL &&
+        KV_MAX(g->apply.time_ms, g->apply.move.stamp_floor_ms) < k.from->time_ms) {
+        judge_fail(&s->judge, JUDGE_COPY,
+                   "move %" PRIu64
+                   ": group %u accepts stamps whose receipts group %u may have deleted",
+                   h->move, h->to, h->from);
+    }
     if (k.from != NULL && k.to != NULL) {
         named_compare(&k, TABLE_KV);
         named_compare(&k, TABLE_TTL);
