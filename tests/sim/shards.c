@@ -397,7 +397,7 @@ void shards_applied(struct sim *s, uint32_t node, struct group *g,
     }
     seen->applied = index;
     seen->decisions = g->apply.decisions_count;
-    if (result->is_map) {
+    if (result->is_map && g->id == NODE_META_GROUP) { /* Others log older copies. */
         map_seen(s, result->map);
     }
     if (g->id == NODE_META_GROUP || !g->apply.has_slots) {
