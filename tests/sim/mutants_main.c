@@ -414,8 +414,8 @@ static int run_table(const struct options *o)
         return 2;
     }
     if (!o->tap) {
-        puts(
-            "| bug | killed by | seeds, median | maximum | CPU, s |\n|---|---|---|---|---|");
+        puts("| bug | killed by | seeds, median | maximum | CPU, s |\n"
+             "|---|---|---|---|---|");
     }
     while (!end) {
         bool is_row = mutant_read(&m, in, &end);

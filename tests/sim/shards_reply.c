@@ -4,6 +4,7 @@
 #include "rpc/slot.h"
 #include "server/apply/history.h"
 #include "server/group/group.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/shards.h"
 
 static bool is_fan_out(enum rpc_method method)
@@ -91,6 +92,11 @@ static void session_check(struct sim *s, const struct sim_client *c,
 void shards_answered(struct sim *s, const struct sim_client *c,
                      const struct rpc_reply *r)
 {
+    if (s->is_rescued && disks_newest_map(s) != NULL &&
+        map_group_is_unsettled(disks_newest_map(s), r->at.group)) {
+        judge_fail(&s->judge, JUDGE_OWNERS,
+                   "group %u serves a client before its move is settled", r->at.group);
+    }
     if (s->shards == NULL || s->is_rescued || c->slot == SIM_SLOT_UNKNOWN) {
         return;
     }
