@@ -314,6 +314,7 @@ struct heard {
     uint32_t count, at;
     bool is_unclear; /* A revision is not known. */
     uint32_t part;   /* The only group of the position that counts; 0: all do. */
+    bool is_end;     /* The watch ends with this position. */
 };
 
 static void missed(struct sim *s, const struct sim_client *c, uint32_t group,
@@ -458,7 +459,9 @@ static void judge_pos(struct sim *s, struct sim_client *c, struct heard *h,
         judge_group(s, c, h, g, to);
     }
     w->has_begun = w->has_begun || !w->in_parts || is_placed(w);
-    judge_groups(s, c);
+    if (!h->is_end || w->in_parts) { /* Resuming adds the groups that it lacks. */
+        judge_groups(s, c);
+    }
     s->counts.watch_unclear += h->is_unclear;
     if (h->at < h->count && !h->is_unclear && !sim_failed(s)) {
         struct rpc_event e;
@@ -575,6 +578,7 @@ static void watcher_notice(struct sim *s, struct sim_client *c, struct kv_bytes 
         s->counts.watch_events += h.count;
     }
     s->counts.watch_marks += first.type == RPC_EVENT_PROGRESS;
+    h.is_end = first.type == RPC_EVENT_END;
     judge_pos(s, c, &h, events.pos);
     if (first.type == RPC_EVENT_END) {
         w->parts[h.part].conn = 0;
