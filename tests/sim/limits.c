@@ -89,7 +89,7 @@ void limits_apply(const struct sim *s, struct node_config *c)
     SET(l->results_max, limit_results);
     SET(c->history_bytes_max, limit_history);
 #undef SET
-    if (f->limit_chunk_bytes != 0 && f->groups != 0) {
+    if (f->limit_chunk_bytes != 0 && f->groups_every_ms != 0) {
         /* During a job, a snapshot can contain a map with its 32 KiB table of slots. */
         l->raft.snapshot_chunk_bytes += 256;
     }
