@@ -272,6 +272,7 @@ static enum linear_verdict search_run(struct search *s, uint64_t steps_max,
                                       const struct linear_op **out_op)
 {
     struct entry *e = s->head->next;
+    const struct linear_op *furthest = NULL; /* The latest return that blocked it. */
     uint64_t steps = 0;
 
     while (!only_unknown(s)) {
@@ -301,8 +302,12 @@ static enum linear_verdict search_run(struct search *s, uint64_t steps_max,
             continue;
         }
         /* A return whose call is not placed, or the end: take the last one back. */
+        if (e != NULL && e->op->outcome == LINEAR_OK &&
+            (furthest == NULL || e->op->return_us > furthest->return_us)) {
+            furthest = e->op;
+        }
         if (s->stack_count == 0) {
-            *out_op = e == NULL ? s->entries[1].op : e->op;
+            *out_op = furthest == NULL ? s->entries[1].op : furthest;
             return LINEAR_INVALID;
         }
         struct placed last = s->stack[--s->stack_count];
