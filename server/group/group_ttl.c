@@ -17,7 +17,7 @@
 enum {
     TTL_KEYS_MAX = 256, /* Of one entry, */
     TTL_STEP_MS = 10,   /* and between two. */
-    TTL_RETRY_MS = 200, /* The core took nothing, or keys were damaged or locked. */
+    TTL_RETRY_MS = 200, /* Keys were damaged or locked. */
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
@@ -29,7 +29,7 @@ static bool needs_time(const struct group *g)
 static bool is_due_here(const struct group *g)
 {
     return group_is_leader(g) && needs_time(g) && g->ttl.wait_for == 0 &&
-           group_applied(g) >= g->commit && !group_is_held(g);
+           group_applied(g) >= g->commit && !group_is_held(g) && !group_move_holds(g);
 }
 
 uint64_t group_ttl_deadline_ms(const struct group *g)
@@ -76,7 +76,7 @@ static void propose_expire(struct group *g)
     if (group_propose(g, &c) == 0) {
         g->ttl.wait_for = g->last.index;
     } else {
-        g->ttl.look_ms = g->now_ms + TTL_RETRY_MS;
+        g->ttl.look_ms = g->now_ms + TTL_STEP_MS;
     }
 }
 

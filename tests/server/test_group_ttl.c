@@ -147,10 +147,27 @@ static void a_damaged_plan_ends_with_the_leader(void **state)
     fake_get_is(fake_leader(w), "a", NULL);
 }
 
+static void a_key_that_is_due_in_a_move_pause_expires_right_after_it(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *leader = fake_leader(w);
+
+    put_ok(leader, "a", 100);
+    leader->node->map.last_group = FAKE_GROUP;
+    leader->group->move.is_paused = true;
+    fake_pass_ms(w, 110);
+    fake_get_is(leader, "a", "v");
+    leader->group->move.is_paused = false;
+    group_wake(leader->group);
+    fake_settle(w);
+    fake_get_is(leader, "a", NULL);
+}
+
 GROUP_TESTS_MAIN("server/group_ttl", GROUP_TEST(a_key_ends_in_its_time),
                  GROUP_TEST(a_shorter_time_wakes_the_leader),
                  GROUP_TEST(the_next_leader_goes_on_with_the_same_times),
                  GROUP_TEST(all_restart_and_what_was_due_ends),
                  GROUP_TEST(many_that_end_together_end_in_steps),
                  GROUP_TEST(who_asks_hears_what_is_left),
+                 GROUP_TEST(a_key_that_is_due_in_a_move_pause_expires_right_after_it),
                  GROUP_TEST(a_damaged_plan_ends_with_the_leader))
