@@ -356,6 +356,23 @@ static void a_retry_finds_its_receipt_and_a_forgotten_one_is_refused(void **stat
     assert_int_equal(r.time_ms, SOURCE_MS);
 }
 
+static void the_stamp_floor_does_not_end_an_idempotency_key(void **state)
+{
+    struct pair *p = *state;
+    struct command c = machine_command(COMMAND_KV_INCR, "{there}n");
+    struct apply_result r;
+
+    c.delta = 5;
+    c.idem = (struct command_idem){kv_bytes_str("job"), HOUR_MS, HOUR_MS};
+    assert_int_equal(machine_run(p->to, &c).number, 5);
+    begin_there(p, ATTEMPT);
+    (void)acquire(p, OFFSET);
+    c.idem.stamp_ms = SOURCE_MS;
+    r = machine_run(p->to, &c);
+    assert_true(r.is_repeated);
+    assert_int_equal(r.number, 5);
+}
+
 static void a_repeated_range_delete_deletes_nothing_in_either_group(void **state)
 {
     struct pair *p = *state;
@@ -462,6 +479,7 @@ int main(void)
         TEST(a_key_keeps_its_remaining_lifetime),
         TEST(hidden_keys_expire_only_in_the_source_and_without_events),
         TEST(a_retry_finds_its_receipt_and_a_forgotten_one_is_refused),
+        TEST(the_stamp_floor_does_not_end_an_idempotency_key),
         TEST(a_repeated_range_delete_deletes_nothing_in_either_group),
         TEST(a_redis_session_keeps_its_later_batch),
         TEST(a_range_stops_after_many_hidden_rows_and_resumes),
