@@ -109,12 +109,11 @@ sanitizer_builds() {
 }
 
 deterministic() {
-  stage mutants mutants-quick
+  stage mutants mutants-quick EVERY=4
   stage format fmt-check
   stage tidy-release tidy
   LINT_SINCE=$since stage lint lint
   ! changed tests/tidy .clang-tidy .shellcheckrc || stage selftest selftest
-  stage sim-more sim SIM_FIRST=201 SIM_SEEDS=300 SIM_LMDB_SEEDS=20
   stage sim-long sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-100}" \
     SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=50
 }
@@ -147,7 +146,9 @@ tier_long() {
   stage lint lint
   stage selftest selftest
   stage mutants-unit mutants-unit
-  stage sim-more sim SIM_FIRST=501 SIM_SEEDS=1000
+  stage mutants mutants-quick
+  stage sim-more sim SIM_FIRST=201 SIM_SEEDS=1300
+  SIM_ARGS=--reshard stage sim-reshard sim MODE=release SIM_SEEDS=5000 SIM_LMDB_SEEDS=10
   stage sim-long sim MODE=release SIM_FIRST=20001 SIM_SEEDS=1000 SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
   KV_PORTION=1 stage unit-asan MODE=asan unit
   KV_PORTION=3 stage unit-tsan MODE=tsan unit

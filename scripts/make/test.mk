@@ -136,8 +136,11 @@ MUTANTS_NEED := $(MUTANTS) $(O)/kvsim $(O)/tests/raft/test_random $(O)/tests/raf
 ifeq ($(MODE),mutants)
 mutants: $(MUTANTS_NEED) ## check that the simulators detect each planted bug (tests/sim/MUTANTS.md)
 	@$(MUTANTS) --runs $(MUTANT_RUNS) --seeds $(MUTANT_SEEDS) $(if $(T),--bug $(T)) $(MUTANTS_FOR)
+# With EVERY=4, only every fourth bug that a simulator detects.
+MUTANTS_SAMPLE = $(if $(EVERY),--bug $(shell awk '$$2 ~ /^(kvsim|core|paper)$$/ && n++ % $(EVERY) == 0 \
+  { print $$1 }' tests/sim/mutants.tsv | paste -sd ,))
 mutants-quick: $(MUTANTS_NEED) ## detect each planted bug once, and check that failures reproduce and shrink
-	@$(RUNG) -n mutants -t 3600 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_FOR)' \
+	@$(RUNG) -n mutants -t 3600 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_SAMPLE) $(MUTANTS_FOR)' \
 	  'tests/sim/failure.sh $(O)/kvsim B10 B43 K24'
 else
 mutants mutants-quick:
