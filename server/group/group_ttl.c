@@ -15,9 +15,9 @@
 #include "common/base/step_size.h"
 
 enum {
-    TTL_KEYS_MAX = 256, /* Of one entry, */
-    TTL_STEP_MS = 10,   /* and between two. */
-    TTL_RETRY_MS = 200, /* Keys were damaged or locked. */
+    TTL_KEYS_MAX = 256,             /* Of one entry, */
+    TTL_STEP_MS = 10,               /* and between two. */
+    TTL_RETRY_MS = 200,             /* Keys were damaged or locked. */
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
