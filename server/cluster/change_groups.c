@@ -140,7 +140,7 @@ static enum answer w_check(const struct asked *a, uint8_t *out_w)
         if (i > 0 && w != *out_w) {
             return change_refuse(a,
                                  "groups %u and %u have different write quorums; make "
-                                 "them equal with: kvctl cluster set-w",
+                                 "them equal, as with: kvctl cluster set-w majority",
                                  a->m->groups[0].id, id);
         }
         *out_w = w;

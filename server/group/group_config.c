@@ -8,6 +8,7 @@
  * is: else a leader that was deposed and does not know it could answer "done".
  */
 #include "server/cluster/reconcile.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/group/group_internal.h"
 
 const struct raft_config *group_config(const struct group *g)
@@ -106,6 +107,7 @@ static void set_w_done(struct group *g)
     group_log(g, LOG_INFO, "w=%u voters=%u", r.w, group_config(g)->voters_count);
     g->set_w_asked = (struct raft_pos){0};
     request_list_remove(&g->set_w, req);
+    status_broadcast_now(g->node); /* The caller may start a resharding job next. */
     reply_result(req, &r);
 }
 

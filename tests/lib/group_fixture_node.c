@@ -275,6 +275,11 @@ uint64_t status_broadcast_known_rev(const struct node *n, group_id group)
     return 0;
 }
 
+void status_broadcast_now(struct node *n)
+{
+    (void)n;
+}
+
 uint32_t status_broadcast_lacks_map(const struct node *n, uint64_t epoch)
 {
     (void)epoch;

@@ -96,15 +96,15 @@ static void refuses_reused_ids_and_outdated_plans(void **state)
     net_free(net);
 }
 
-static int call(struct net *net, enum rpc_method method, uint32_t number)
+static int call(struct net *net, enum rpc_method method, group_id group, uint32_t w)
 {
     struct net_answer answer;
     struct rpc_request q;
 
     rpc_request_init(&q, method, 0);
     q.token = 5;
-    q.group = 1;
-    q.w = number;
+    q.group = group;
+    q.w = w;
     return net_call_once(net, 1, &q, &answer);
 }
 
@@ -113,16 +113,28 @@ static void refuses_while_the_cluster_is_not_ready(void **state)
     struct net *net = net_idle(3, 2);
 
     (void)state;
-    assert_int_equal(call(net, RPC_CLUSTER_CLOSE, 0), 0);
+    assert_int_equal(call(net, RPC_CLUSTER_CLOSE, 0, 0), 0);
     net_run_ms(net, 200);
     assert_refused(net, "1-3", "a restore is in progress");
-    assert_int_equal(call(net, RPC_CLUSTER_OPEN, 0), 0);
-    assert_int_equal(call(net, RPC_CLUSTER_SET_W, 3), 0);
-    net_run_ms(net, 1500);
-    assert_refused(net, "1-3", "different write quorums");
+    assert_int_equal(call(net, RPC_CLUSTER_OPEN, 0, 0), 0);
     net_kill(net, 3);
     net_run_ms(net, 1500);
     assert_refused(net, "1-3", "node 3 is down");
+    net_free(net);
+}
+
+/* With three groups, at least one is led by another node than `meta`. */
+static void sees_a_new_write_quorum_at_once(void **state)
+{
+    struct net *net = net_idle(3, 3);
+
+    (void)state;
+    for (group_id id = 1; id <= 3; id++) {
+        assert_int_equal(call(net, RPC_CLUSTER_SET_W, id, 3), 0);
+        assert_refused(net, "1-4", "different write quorums");
+        assert_int_equal(call(net, RPC_CLUSTER_SET_W, id, 0), 0);
+        assert_no_change(net, "1-4", true, 0, "adds group 4");
+    }
     net_free(net);
 }
 
@@ -135,7 +147,7 @@ static void a_job_excludes_other_jobs_and_restores(void **state)
     net_run_ms(net, 2000); /* It now waits to retire group 2. */
     assert_no_change(net, "1", false, 0, "already in progress");
     assert_refused(net, "1,3", "another resharding job");
-    assert_int_equal(call(net, RPC_CLUSTER_CLOSE, 0), KV_EBADREQUEST);
+    assert_int_equal(call(net, RPC_CLUSTER_CLOSE, 0, 0), KV_EBADREQUEST);
     net_free(net);
 }
 
@@ -159,6 +171,7 @@ int main(void)
         cmocka_unit_test(rejects_malformed_lists),
         cmocka_unit_test(refuses_reused_ids_and_outdated_plans),
         cmocka_unit_test(refuses_while_the_cluster_is_not_ready),
+        cmocka_unit_test(sees_a_new_write_quorum_at_once),
         cmocka_unit_test(a_job_excludes_other_jobs_and_restores),
         cmocka_unit_test(needs_the_feature_level),
     };
