@@ -227,26 +227,30 @@ static int remove_groups(struct ctl *ctl)
     const char *again = "kvctl group remove";
     uint64_t ids[CTL_WORDS_MAX];
     int count = ctl->words_count - 1;
-    struct plan p;
+    struct plan before, p;
     int status;
 
     for (int i = 0; i < count; i++) {
         if (!ctl_number_parse(ctl->words[i + 1], ID_MAX, &ids[i]) || ids[i] == 0) {
-            return ctl_fail(
-                CTL_USAGE,
-                "\"%s\" is not the ID of a group that owns keys; see: kvctl ring",
-                ctl->words[i + 1]);
+            return ctl_fail(CTL_USAGE,
+                            "\"%s\" is not the ID of a group that owns keys; give "
+                            "numbers from kvctl ring, separated by spaces",
+                            ctl->words[i + 1]);
         }
     }
-    status = plan_read(ctl, &p);
+    status = plan_read(ctl, &before);
     if (status != CTL_OK) {
         return status;
     }
+    p = before;
     for (int i = 0; i < count; i++) {
         uint32_t id = (uint32_t)ids[i];
 
         if (id > p.last) {
             return ctl_fail(CTL_USAGE, "there is no group %u; see: kvctl ring", id);
+        }
+        if (!before.has[id]) {
+            ctl_say("group %u has already been removed, or is leaving", id);
         }
         p.count -= p.has[id];
         p.has[id] = false;

@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/cluster/moves.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/out.h"
@@ -19,6 +20,7 @@
 enum {
     POLL_MS = 200,      /* Poll interval of --wait. */
     PROGRESS_MS = 2000, /* The least time between two lines of progress. */
+    STUCK_MS = 15000,   /* Between checks of a job that shows no progress. */
     LEVEL_ASK_MS = 1000,
     NS_PER_MS = 1000 * 1000,
 };
@@ -69,11 +71,25 @@ int membership_wait_take(const struct ctl *ctl, uint32_t *out_ms)
     return CTL_OK;
 }
 
+/* Prints the cause if the resharding job is stuck. */
+static void stuck_say(struct ctl *ctl)
+{
+    struct kv_request request = kv_moves();
+    const struct kv_result *r;
+
+    request.deadline_ms = LEVEL_ASK_MS;
+    r = kv_wait(ctl->client, request);
+    if (r->error == 0 && view_job_is_stuck(kv_result_job(r))) {
+        ctl_say("resharding is %s", view_job_stuck_text(ctl, kv_result_job(r)));
+    }
+    kv_result_free(r);
+}
+
 int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t awaited)
 {
     uint64_t now_ms = uv_hrtime() / NS_PER_MS;
     uint64_t until_ms = now_ms + wait_ms;
-    uint64_t show_at = 0;
+    uint64_t show_at = 0, check_at = now_ms + STUCK_MS;
     const char *left = "", *shown = "";
 
     ctl->retry_until = until_ms;
@@ -86,6 +102,10 @@ int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t 
         if (status != CTL_OK || left[0] == '\0') {
             return status;
         }
+        if (is_job && now_ms >= KV_MIN(check_at, until_ms)) {
+            stuck_say(ctl);
+            check_at = now_ms + STUCK_MS;
+        }
         if (now_ms >= until_ms) {
             return ctl_fail(CTL_UNKNOWN,
                             "%s; the change is still in progress. See: kvctl moves",
@@ -95,6 +115,7 @@ int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t 
             ctl_say("%s", left);
             shown = left;
             show_at = now_ms + PROGRESS_MS;
+            check_at = now_ms + STUCK_MS;
         }
         uv_sleep(POLL_MS);
         now_ms = uv_hrtime() / NS_PER_MS;

@@ -79,12 +79,13 @@ bool view_job_is_stuck(const struct kv_job *job)
 const char *view_job_stuck_text(struct ctl *ctl, const struct kv_job *job)
 {
     char span[TEXT_AMOUNT_BYTES];
+    /* A canceled job needs all nodes too. */
+    bool offers_cancel = !job->is_canceled && strstr(job->why, " down") == NULL &&
+                         strstr(job->why, "moves cancel s") == NULL;
 
     return ctl_text(ctl, "STUCK for %s: %s%s", text_span(job->still_ms, span),
                     ctl_escape(ctl, kv_str(job->why)),
-                    job->is_canceled || strstr(job->why, "moves cancel s") != NULL
-                        ? ""
-                        : ", or: kvctl moves cancel s");
+                    offers_cancel ? ", or: kvctl moves cancel s" : "");
 }
 
 static const char *group_text(struct ctl *ctl, uint32_t group)

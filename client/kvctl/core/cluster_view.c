@@ -540,7 +540,7 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
 const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding)
 {
     return sharding->moves_left == 0
-               ? "all slots have moved, finishing"
+               ? "no slots left to move, finishing"
                : ctl_text(ctl, "%u move%s (%u slots) to go", sharding->moves_left,
                           sharding->moves_left == 1 ? "" : "s", sharding->slots_left);
 }
