@@ -364,9 +364,17 @@ static void go_on(struct sim *s, const bool *is_whole)
     await(s, groups_write);
     if (!s->swarm.lmdb) { /* The LMDB simulation cannot replace a disk. */
         await(s, disks_are_replaced);
-        await(s, job_has_ended);
+        /* The job may wait for replicas that cannot catch up under load. */
+        for (uint32_t ms = 0;
+             ms < PEACE_LIMIT_MS && !sim_failed(s) && !job_has_ended(s);
+             ms += PEACE_STEP_MS) {
+            sim_run_for(s, PEACE_STEP_MS);
+        }
     }
     clients_stop(s);
+    if (!s->swarm.lmdb) {
+        await(s, job_has_ended);
+    }
     await(s, groups_are_whole);
     owners_check(s);
 }
