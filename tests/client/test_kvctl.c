@@ -337,7 +337,7 @@ static void a_signal_ends_an_import_that_waits_for_room(void **state)
     box->signals_again = true;
     box->signal_at = RPC_KV_PUT;
     box->signal_after = 63; /* Their keys take some bytes, too. */
-    assert_int_equal(run(box, "import - --flight 1024 --timeout 1m"), -SIGTERM);
+    assert_int_equal(run(box, "import - --flight 1024 --timeout 10m"), -SIGTERM);
     assert_string_equal(box->err, "kvctl: 0 lines imported; resume with: --skip 0\n");
     assert_int_equal(fake_server_requests(box->server, RPC_KV_PUT), 63);
     (void)unlink("lines");
