@@ -478,7 +478,7 @@ static int merge_refill(struct merge *m, size_t bytes_left, size_t bytes_mean)
     last = m->batch[m->batch_count - 1].key;
     memcpy(next, last.data, last.len);
     next[last.len] = 0; /* The smallest key behind `last`. */
-    count = bytes_left / (bytes_mean + 1) + 2;
+    count = bytes_left / (KV_MIN(bytes_mean, (size_t)UINT32_MAX) + 1) + 2;
     return merge_fetch(m, kv_bytes(next, last.len + 1),
                        step_size((uint32_t)KV_MIN(count, (size_t)STATE_BATCH_MAX)));
 }
