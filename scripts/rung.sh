@@ -41,7 +41,7 @@ count() {
 # Runs one command; leaves its counts in DIR/SLUG.count.
 one() {
   local cmd=$1 slug log rc start spent
-  slug=$(printf '%s' "$cmd" | sed -e "s|^$RUNG_OUT/||" -e 's|[^A-Za-z0-9_.-]|_|g')
+  slug=$(printf '%s' "$cmd" | sed -e "s|^$RUNG_OUT/||" -e 's|[^A-Za-z0-9_.-]|_|g' | cut -c 1-200)
   log=$RUNG_DIR/$slug.log
   start=$(date +%s.%N)
   # shellcheck disable=SC2086
