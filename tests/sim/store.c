@@ -152,6 +152,18 @@ int store_call(struct sim_node *n, int (*work)(struct store *s, void *ctx), void
     return rc;
 }
 
+/* The store allocates a group at its first use. For a group that is added later, that
+ * would happen within the node, where allocations can fail. */
+static void groups_allocate(struct sim_node *n)
+{
+    struct store *store = store_of(n);
+    struct log_state log;
+
+    for (group_id id = 0; n->sim->shards != NULL && id < SIM_GROUPS_MAX; id++) {
+        (void)store->ops->log_load(store, id, &log);
+    }
+}
+
 int store_start(struct sim_node *n, char *text, size_t text_bytes)
 {
 #ifdef KV_MUTANTS
@@ -160,6 +172,7 @@ int store_start(struct sim_node *n, char *text, size_t text_bytes)
     if (n->disk != NULL) {
         mem_store_cool(n->disk, n->sim->swarm.f.limit_cold);
         mem_store_steps(n->disk, STORE_SNAPSHOT_STEPS);
+        groups_allocate(n);
         return mem_store_reopen(n->disk);
     }
     if (!store_lmdb_is_open(n->lmdb)) {
