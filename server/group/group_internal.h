@@ -203,6 +203,7 @@ struct group_move {
     struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
     uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
     uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
+    uint64_t transfer_ms;     /* No earlier handover for a rolled-back voter. */
     bool is_draining;         /* No PREPARE is proposed. */
     bool is_paused;           /* Only the move's own entries are proposed. */
 };

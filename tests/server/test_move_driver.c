@@ -1,7 +1,9 @@
 /* tests/server/test_move_driver.c - moves of slots between groups, on whole nodes. */
 #include "common/base/step_size.h"
+#include "raft/state.h"
 #include "rpc/peer/peer.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/node_reshard_fixture.h"
 
 enum {
@@ -176,6 +178,21 @@ static void waits_for_a_node_that_is_down_and_names_it(void **state)
     net_free(net);
 }
 
+static void continues_after_a_voter_was_rolled_back(void **state)
+{
+    struct net *net = net_with_keys(2);
+
+    (void)state;
+    for (group_id id = 1; id <= 2; id++) {
+        struct group *leader = node_group(net->nodes[net_leader(net, id)].node, id);
+
+        leader->raft->peers[0].amnesiac = true;
+    }
+    reshard_to(net, "1");
+    keys_assert(net, "one");
+    net_free(net);
+}
+
 static void cancel_restores_the_former_groups(void **state)
 {
     static uint16_t before[KV_SLOTS];
@@ -223,6 +240,7 @@ int main(void)
         cmocka_unit_test(writes_and_deletes_during_the_copy_arrive),
         cmocka_unit_test(survives_the_crash_of_each_leader_at_each_step),
         cmocka_unit_test(waits_for_a_node_that_is_down_and_names_it),
+        cmocka_unit_test(continues_after_a_voter_was_rolled_back),
         cmocka_unit_test(cancel_restores_the_former_groups),
         cmocka_unit_test(a_node_that_restarts_deletes_retired_replicas),
     };
