@@ -44,8 +44,10 @@ uint8_t move_row_kind_after(uint8_t kind)
 
 static uint16_t slot_at(struct kv_bytes key, size_t at)
 {
-    return key.len < 3 ? MOVE_SLOT_NONE
-                       : (uint16_t)(key.data[at] << 8 | key.data[at + 1]);
+    if (key.len < 3) {
+        return MOVE_SLOT_NONE;
+    }
+    return (uint16_t)(key.data[at] << 8 | key.data[at + 1]);
 }
 
 uint16_t move_row_slot(uint8_t kind, struct kv_bytes key)

@@ -27,7 +27,7 @@ static const char *rows_sent(struct move_copy *c)
     return text;
 }
 
-/* Writes a row and deletes it while {go} moves, and checks what follows the deletion. */
+/* Writes and deletes a row while {go} moves, and checks what follows the deletion. */
 static void assert_deletion_sends(struct group *g, uint8_t kind, struct kv_bytes key,
                                   const char *expected)
 {
