@@ -1,5 +1,6 @@
 /* tests/server/test_fanout_moves.c - fan-outs whose scripted group leaders reply at
  * other versions, are retired, or return empty pages. */
+#include "common/base/step_size.h"
 #include "server/request/range.h"
 #include "server/request/request.h"
 #include "tests/lib/node_peer_fixture.h"
@@ -268,6 +269,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(the_only_group_is_asked_again_if_a_job_has_started),
     };
 
+    step_size_set(UINT32_MAX); /* The scripted replies assume the usual page sizes. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
