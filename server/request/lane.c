@@ -14,13 +14,17 @@ bool lane_is_of_lease(enum rpc_method method)
 
 enum lane lane_of_message(struct kv_bytes message)
 {
-    enum rpc_method method =
-        message.len > LANE_URGENT_BYTES_MAX ? RPC_UNKNOWN : rpc_head_method(message);
+    enum rpc_method method = rpc_head_method(message);
     enum rpc_kind kind = rpc_method_kind(method);
 
+    /* The requests in the queues may be waiting for this handoff. One step is in flight
+     * in the whole cluster, so its size does not matter. */
+    if (method == RPC_MOVE_STEP) {
+        return LANE_URGENT;
+    }
     /* A list of lock waits fans out to every group and is not time-critical. */
-    if (method == RPC_UNKNOWN || method == RPC_CLUSTER_WAITS ||
-        method == RPC_LOCK_WAITS) {
+    if (message.len > LANE_URGENT_BYTES_MAX || method == RPC_UNKNOWN ||
+        method == RPC_CLUSTER_WAITS || method == RPC_LOCK_WAITS) {
         return LANE_ORDINARY;
     }
     /* The requests in the queues may be waiting for keys that a txn.end unlocks. */

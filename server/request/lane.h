@@ -22,7 +22,7 @@ enum lane {
 };
 
 enum {
-    LANE_URGENT_BYTES_MAX = 1024, /* A longer message is never urgent. */
+    LANE_URGENT_BYTES_MAX = 1024, /* Only a move.step can be longer and urgent. */
     LANE_RESERVE_MIN = 64,        /* The minimum reserve for urgent requests. */
     LANE_RANGE_ITEMS_MAX = 100,   /* A range with a higher limit is bulk. */
     LANE_WAIT_MS_MIN = 10,

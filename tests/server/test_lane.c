@@ -39,6 +39,7 @@ static void leases_nodes_and_operators_are_urgent(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
         assert_int_equal(lane_of(others[i], 100), LANE_ORDINARY);
     }
+    assert_int_equal(lane_of("move.step", LANE_URGENT_BYTES_MAX + 1), LANE_URGENT);
 }
 
 static void walks_over_many_keys_are_bulk(void **state)
