@@ -88,7 +88,6 @@ struct move_driver {
     size_t batch_bytes;
     bool was_scanning, was_complete; /* Of the last batch. */
     uint32_t dirty_least, stalls;
-    uint64_t served; /* The group's reads and proposals, at the last reply. */
 
     uint64_t pause_ms; /* The time limit of the next pause. */
     uint64_t pause_end_ms, rest_end_ms;
@@ -442,10 +441,7 @@ static bool copied(struct move_driver *d)
 {
     struct group *g = d->g;
     uint32_t dirty = d->copy.dirty.count;
-    uint64_t served = g->stats.proposals + g->stats.reads;
-    bool has_clients = served != d->served;
 
-    d->served = served;
     if (!d->is_accepted) {
         return start_over(d, "the destination refused a step");
     }
@@ -454,7 +450,7 @@ static bool copied(struct move_driver *d)
     if (d->was_scanning) {
         progress(d);
         /* It rests as long as the batch took, to leave the disks to clients. */
-        if (has_clients && !g->move.is_draining && !d->was_complete && d->batch > 0) {
+        if (!g->move.is_draining && !d->was_complete && d->batch > 0) {
             d->next_ms = d->replied_ms + KV_MIN(d->replied_ms - d->sent_ms, CALL_MS);
         }
     } else {
