@@ -439,6 +439,26 @@ static uint64_t move_deadline_ms(const struct group *g)
     return g->move.poll_ms != 0 ? g->move.poll_ms : UINT64_MAX;
 }
 
+/* The acknowledgments of a follower whose log was rolled back count again only in the
+ * next term. Moves, WAIT and replica changes need them, so the leader transfers its
+ * leadership once that follower has caught up. */
+static void term_renew(struct group *g)
+{
+    struct raft_status s;
+
+    if (!group_is_leader(g) || g->now_ms < g->renew_ms) {
+        return;
+    }
+    raft_status_get(g->raft, &s);
+    for (uint32_t i = 0; i < s.peers_count; i++) {
+        if (s.peers[i].amnesiac && s.peers[i].match >= s.commit &&
+            group_transfer(g, 0) == 0) {
+            g->renew_ms = g->now_ms + GROUP_RENEW_MS;
+            return;
+        }
+    }
+}
+
 void group_tick(struct group *g)
 {
     uint64_t now_ms = g->node->now_ms;
@@ -447,6 +467,7 @@ void group_tick(struct group *g)
     if (now_ms >= g->raft_deadline_ms) {
         g->propose_blocked = false;
         (void)group_feed_kind(g, RAFT_EV_TICK);
+        term_renew(g);
         if (has_waiting(g) || group_wants_slots(g)) {
             group_wake(g);
         }

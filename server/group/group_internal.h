@@ -75,6 +75,7 @@ enum {
     GROUP_FETCH_MS = 500,  /* Between two tries to get a damaged entry. */
     GROUP_FETCH_TRIES = 4, /* While a leader is known: then it is compacted there. */
     GROUP_EXPIRE_MS = 5,   /* Deadlines are looked at no more often than that. */
+    GROUP_RENEW_MS = 2000, /* Between transfers for a rolled-back follower. */
     GROUP_SET_W_MAX = 16,  /* Changes of W that wait for each other. */
     GROUP_REROUTE_MS = 10, /* Pause before a request tries its way again. */
 };
@@ -203,7 +204,6 @@ struct group_move {
     struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
     uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
     uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
-    uint64_t transfer_ms;     /* No earlier handover for a rolled-back voter. */
     bool is_draining;         /* No PREPARE is proposed. */
     bool is_paused;           /* Only the move's own entries are proposed. */
 };
@@ -257,6 +257,7 @@ struct group {
     uint64_t now_ms;    /* Of the last event; never goes back. */
     struct clock clock; /* The time that entries carry. */
     bool handing_over;  /* Leader that takes no proposals: a transfer is going on. */
+    uint64_t renew_ms;  /* No earlier transfer for a rolled-back follower. */
 
     /* Checkpoints; their job is below, as those that follow. */
     bool checkpoint_running;

@@ -12,7 +12,6 @@
 
 enum {
     STEPS_MAX = 16, /* There is one source, but its requests may time out. */
-    TRANSFER_REST_MS = 2000,
 };
 
 /* ---- looking in ---- */
@@ -297,28 +296,6 @@ static void clean_up(struct group *g)
     }
 }
 
-/* A move waits for all voters, but the acknowledgments of one whose log was rolled back
- * count again only in the next term. The leader therefore hands over, once that voter
- * has caught up. */
-static void term_renew(struct group *g)
-{
-    const struct map_move *order = &g->node->map.move;
-    struct raft_status s;
-
-    if (order->id == 0 || (order->from != g->id && order->to != g->id) ||
-        g->now_ms < g->move.transfer_ms) {
-        return;
-    }
-    raft_status_get(g->raft, &s);
-    for (uint32_t i = 0; i < s.peers_count; i++) {
-        if (s.peers[i].amnesiac && s.peers[i].match >= s.commit &&
-            group_transfer(g, 0) == 0) {
-            g->move.transfer_ms = g->now_ms + TRANSFER_REST_MS;
-            return;
-        }
-    }
-}
-
 /* ---- events ---- */
 
 void group_on_reshard(struct group *g)
@@ -356,7 +333,6 @@ void group_move_flush(struct group *g)
     }
     move_driver_flush(g);
     clean_up(g);
-    term_renew(g);
 }
 
 void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)

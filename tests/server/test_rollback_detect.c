@@ -8,6 +8,7 @@
 
 #include "common/base/err.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/group/group.h"
 #include "tests/lib/node_net.h"
 
 enum {
@@ -255,6 +256,58 @@ static void the_suspicion_clears_in_an_idle_cluster(void **state)
     net_free(net);
 }
 
+/* Counts the groups whose leader ignores a follower's acknowledgments. */
+static uint32_t groups_with_uncounted(struct net *net)
+{
+    uint32_t count = 0;
+
+    for (group_id id = 0; id <= 4; id++) {
+        uint32_t leader = net_leader(net, id);
+        struct raft_status s = {0};
+
+        if (leader != 0) {
+            group_raft_status(node_group(net->nodes[leader].node, id), &s);
+        }
+        count += s.peers[0].amnesiac || s.peers[1].amnesiac;
+    }
+    return count;
+}
+
+static bool some_are_uncounted(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return groups_with_uncounted(net) > 0;
+}
+
+static bool all_are_counted(struct net *net, void *ctx)
+{
+    return no_rollback_suspected(net, ctx) && groups_with_uncounted(net) == 0;
+}
+
+/* Otherwise WAIT, leader balancing and replica changes would ignore it until some
+ * failure caused an election. */
+static void a_rolled_back_voter_counts_again_once_it_has_caught_up(void **state)
+{
+    struct net *net = net_ready(3, 4);
+    struct mem_image *image;
+
+    (void)state;
+    net_kill(net, 3);
+    image = mem_store_image(net->nodes[3].store);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    assert_int_equal(net_start(net, 3), 0);
+    put_all(net, 1, "new");
+    net_run_ms(net, 500);
+    net_kill(net, 3);
+    mem_store_put_back(net->nodes[3].store, image, true);
+    mem_image_free(image);
+    assert_int_equal(net_start(net, 3), 0);
+    assert_true(net_run_until(net, some_are_uncounted, NULL, 10000));
+    assert_true(net_run_until(net, all_are_counted, NULL, 20000));
+    expect_all(net, 3, "new");
+    net_free(net);
+}
+
 /* Node 2 must record that node 3 has restarted. */
 static void a_full_disk_is_not_asked_again_at_once(void **state)
 {
@@ -284,6 +337,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_suspicion_clears_once_the_data_is_durable),
         cmocka_unit_test(an_older_copy_waits_for_nodes_with_newer_data),
         cmocka_unit_test(a_snapshot_of_the_machine_is_an_older_copy),
+        cmocka_unit_test(a_rolled_back_voter_counts_again_once_it_has_caught_up),
         cmocka_unit_test(a_full_disk_is_not_asked_again_at_once),
         cmocka_unit_test(the_suspicion_survives_a_restart),
         cmocka_unit_test(an_operator_can_clear_the_suspicion),
