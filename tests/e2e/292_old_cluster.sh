@@ -1,14 +1,17 @@
 #!/bin/bash
 # tests/e2e/292_old_cluster.sh - three nodes start on the data directories of a kvd 0.1.0 cluster.
 . "$(dirname "$0")/lib.sh"
-plan 15
+plan 24
 
-tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner
-for i in 1 2 3; do
-  mkdir -p "$CLUSTER_DIR/n$i"
-  mv "$work/n$i" "$CLUSTER_DIR/n$i/data"
-done
-echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
+unpack() {
+  tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner
+  for i in 1 2 3; do
+    mkdir -p "$CLUSTER_DIR/n$i"
+    mv "$work/n$i" "$CLUSTER_DIR/n$i/data"
+  done
+  echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
+}
+unpack
 
 # Cluster time resumes at the last log entry, so the receipts of writes have not expired.
 requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$work/requests.jsonl"; }
@@ -33,4 +36,20 @@ ok "the nodes stop" cluster down
 ok "and start again" up 3
 is "with what was written" hello ctl get greeting
 is "also by the transaction" $'1\n2' ctl txn 'then' get foo 'then' get bar
+
+# The same directories again. This time all slots move before the requests are replayed.
+cluster wipe > /dev/null
+unpack
+ok "the nodes start on a fresh copy" up 3
+ok "the feature level is raised" within 30 ctl cluster upgrade
+ok "the write quorums are made equal" ctl --timeout 30s cluster set-w majority
+ok "a group is added" within 30 ctl group set-count 4 --wait 2m
+ok "the old groups are to be removed" ctl --timeout 30s group remove 1 2 3
+moved() { ctl ring -o json | grep '"slots_left":0'; }
+ok "all slots move to the new group" within 60 moved
+# W was changed above, and a retried range delete does not count the keys of a removed group.
+sed -i '/^\["W is what/d; /^\["a range delete/s/"deleted": 2/"repeated": true/' "$work/requests.jsonl"
+ok "values, revisions, locks, fences and receipts have moved" requests
+ok "keys with a short TTL expire there" within 60 gone
+ok "every key is in the copy of node 3" within 20 same_at 3
 done_testing
