@@ -347,7 +347,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     size_t kept;
     int rc;
 
-    if (!next_entry(g, index, &entry)) {
+    if (!next_entry(g, index, &entry) || group_cold_delays(g, &entry)) {
         return false;
     }
     out->req = match(g, &entry);

@@ -11,6 +11,7 @@
 #include "server/group/group_internal.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
+#include "server/group/move_copy.h"
 #include "server/warm.h"
 #include "server/request/admission.h"
 
@@ -145,6 +146,67 @@ void group_command_fetch(struct group *g, const struct command *c)
                 g->apply.has_ttls || history_keeps_prev(&g->history))) {
         (void)key_fetch(g, c->key);
     }
+}
+
+/* Importing a key reads its TTL row. */
+static uint64_t import_fetch(struct group *g, struct kv_bytes rows)
+{
+    uint64_t number = 0;
+    struct move_row row;
+    int rc = 0;
+
+    while (rc == 0 && g->apply.has_ttls && move_row_next(&rows, &row)) {
+        struct store_span span = {.group = g->id,
+                                  .kind = ROW_TTL,
+                                  .is_one = true,
+                                  .begin = row.key,
+                                  .rows_max = 1,
+                                  .bytes_max = SIZE_MAX};
+
+        rc = row.kind == ROW_KV ? want(g, &span, &number) : 0;
+    }
+    return number;
+}
+
+/* Prefetches for an entry that reads hundreds of rows. Returns the number to wait for,
+ * or 0. If the queue is full, apply waits for the disk itself. */
+static uint64_t scan_fetch(struct group *g, const struct command *c)
+{
+    struct store_span span = {.group = g->id};
+    struct move_step step;
+    uint64_t number = 0;
+
+    if (c->kind == COMMAND_KV_DELRANGE &&
+        (c->end.len == 0 || kv_bytes_compare(c->begin, c->end) < 0)) {
+        span.kind = ROW_KV;
+        span.begin = c->begin;
+        span.end = c->end;
+        span.rows_max = c->rows_max + COLD_RANGE_SLACK;
+        span.bytes_max = (size_t)2 * APPLY_DELRANGE_BYTES_MAX;
+        (void)want(g, &span, &number);
+    } else if (c->kind == COMMAND_MOVE_PURGE && move_step_decode(c->step, &step) &&
+               g->apply.move.rule.hidden == MOVE_HIDDEN_PURGING) {
+        (void)move_cursor_prefetch(g, &g->apply.move.purge, (uint32_t)step.number,
+                                   &number);
+    } else if (c->kind == COMMAND_MOVE_IMPORT && move_step_decode(c->step, &step)) {
+        number = import_fetch(g, step.data);
+    }
+    return number;
+}
+
+bool group_cold_delays(struct group *g, const struct raft_entry *entry)
+{
+    struct command c;
+
+    if (g->apply_warm.index != entry->pos.index) {
+        if (!warm_is_needed(g->node) || entry->type != RAFT_ENTRY_COMMAND ||
+            command_decode(entry->payload, &c) != 0) {
+            return false;
+        }
+        g->apply_warm.index = entry->pos.index;
+        g->apply_warm.number = scan_fetch(g, &c);
+    }
+    return !warm_is_done(g->node, g->apply_warm.number);
 }
 
 /* ---- reads ---- */

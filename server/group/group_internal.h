@@ -308,7 +308,11 @@ struct group {
     struct request_list reads_queued;
     struct request_list reads_local; /* Answered here, once enough is applied. */
     struct request_list reads_cold;  /* Answered once their rows are in memory. */
-    uint64_t tag_begin;              /* Batches in use: [tag_begin, tag_end). */
+    struct {
+        raft_index index;
+        uint64_t number; /* For warm_is_done(). */
+    } apply_warm;        /* The prefetch for an entry; see group_cold_delays(). */
+    uint64_t tag_begin;  /* Batches in use: [tag_begin, tag_end). */
     uint64_t tag_end;
     uint32_t reads_waiting; /* Requests in batches. */
     bool local_first;       /* Which reads are served first. */
@@ -603,6 +607,9 @@ void group_command_fetch(struct group *g, const struct command *c);
 /* Takes a read that could be answered but for rows that are not in memory: it comes
  * back to group_read_answer() later, or is refused. False: all is there. */
 bool group_cold_take(struct group *g, struct request *req);
+/* Returns true while the next entry to apply waits for rows that it scans to be read
+ * from disk. The group is woken when they are in memory. */
+bool group_cold_delays(struct group *g, const struct raft_entry *entry);
 void group_cold_serve(struct group *g);
 void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
