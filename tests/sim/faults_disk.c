@@ -250,8 +250,10 @@ void faults_write_error(struct sim *s, uint32_t node)
 
 void faults_misread(struct sim *s, uint32_t node)
 {
-    /* It looks like damage of whatever is read then: that of any group. */
-    if (s->nodes[node].node == NULL || !is_formed(s) || !may_harm_node(s, node)) {
+    /* It looks like damage of whatever is read then: that of any group, including one
+     * that resharding adds later, whose only replica may be on this node. */
+    if (s->nodes[node].node == NULL || !is_formed(s) || !may_harm_node(s, node) ||
+        (s->swarm.f.groups_every_ms != 0 && s->nodes[node].node->map.copies == 1)) {
         return;
     }
     mem_store_misread(s->nodes[node].disk, faults_draw_between(s, 1, 30));
