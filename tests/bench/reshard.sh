@@ -11,11 +11,12 @@
 #            acknowledged write is then read back
 #
 # Three nodes run with default settings. Each figure is printed beside its target; those for
-# the time of 8 to 9 groups assume 1 GB. A missed target is only marked. The exit status is 1
-# if a request failed, a write was lost, or a key moved between two groups that stay.
+# the time of 8 to 9 groups grow in proportion to MB. A missed target is only marked. The
+# exit status is 1 if a request failed, a write was lost, or a key moved between two groups
+# that stay.
 #
 # Env: MB (1000; 1,000 keys each), VALUE_BYTES (1024), CLIENTS (64), SECONDS_EACH (10, of the
-#      load without a job), SAMPLE (200000 keys are located), WAIT (1h, for one job),
+#      load without a job), SAMPLE (200000 keys are located), WAIT (1h, for one job or count),
 #      TMPDIR (/tmp; the three nodes keep their data there).
 . "$(dirname "$0")/lib.sh"
 
@@ -141,14 +142,15 @@ part_idle() {
   fill
   locate > "$work/before"
   job add
-  figure "idle: 8 to 9 groups, $mb MB" "$took" s '<=' 30
+  figure "idle: 8 to 9 groups, $mb MB" "$took" s '<=' "$(calc "30 * $mb / 1000")"
   locate > "$work/after"
   read -r count moved between < <(awk 'NR == FNR { was[$1] = $2; stays[$2]; next }
     $2 != was[$1] { moved++; between += $2 in stays }
     END { print FNR, moved + 0, between + 0 }' "$work/before" "$work/after")
   figure "idle: keys moved, of $count (ideal: 11.1 %)" "$(calc "100 * $moved / $count")" %
   none "idle: keys moved between groups that stay" "$between"
-  none "idle: keys lost" $((keys - $(ctl -o simple --timeout 10m count --prefix bench/)))
+  quietly ctl -o simple --timeout "${WAIT:-1h}" count --prefix bench/
+  none "idle: keys lost" $((keys - $(< "$work/quietly.out")))
   memory_report idle
 }
 
@@ -175,7 +177,7 @@ part_loaded() {
   before=$rate
   under_puts job add
   during=$rate
-  figure "loaded: 8 to 9 groups, $mb MB, $clients writers" "$took" s '<=' 120
+  figure "loaded: 8 to 9 groups, $mb MB, $clients writers" "$took" s '<=' "$(calc "120 * $mb / 1000")"
   under_puts sleep "$seconds"
   figure "loaded: puts/s $before before, $during during, $rate after" \
     "$(calc "200 * $during / ($before + $rate)")" % '>=' 80
