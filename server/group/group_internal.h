@@ -203,9 +203,13 @@ struct group_move {
     raft_index import_index;  /* Of the last IMPORT that was appended. */
     struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
     uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
-    uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
-    bool is_draining;         /* No PREPARE is proposed. */
-    bool is_paused;           /* Only the move's own entries are proposed. */
+    raft_index purge_index;   /* Of the last PURGE that was appended, until reported. */
+    uint32_t behind[RAFT_REPLICAS_MAX]; /* Nodes that have not applied `own`, */
+    uint32_t behind_count;
+    uint64_t behind_ms; /* and until when the next PURGE waits for them. */
+    uint64_t poll_ms;   /* When group_move_flush() is due; 0: not by time. */
+    bool is_draining;   /* No PREPARE is proposed. */
+    bool is_paused;     /* Only the move's own entries are proposed. */
 };
 
 /* A range's bounds as keys. */

@@ -112,7 +112,8 @@ bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body);
 
 /* All nodes hear at once what else a STATE says. */
 void peers_tell_state(struct node *n);
-/* This node leads a group now, or no longer: tell all at the turn's end. */
+/* This node leads a group now, or no longer, or its leader waits for the applied index:
+ * tell all at the turn's end. */
 void peers_state_changed(struct node *n, group_id group);
 
 /* ---- looking in ---- */

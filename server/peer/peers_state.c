@@ -80,6 +80,9 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
             return KV_EPROTO;
         }
         leader_cache_heard(n, p->node, s->group, s->leader, s->term);
+        if (s->leader == n->config.id && node_group(n, s->group) != NULL) {
+            group_on_peer_applied(node_group(n, s->group), p->node, s->applied);
+        }
     }
     return 0;
 }

@@ -238,6 +238,40 @@ static void every_replica_prefetches_what_a_purge_or_range_delete_scans(void **s
     assert_int_not_equal(fewest_prefetches(keys_delete), 0);
 }
 
+static bool has_purge_in_flight(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return group_move_state(node_group(net->nodes[net_leader(net, 2)].node, 2))
+               ->rule.hidden == MOVE_HIDDEN_PURGING;
+}
+
+/* A follower that is far behind would be unavailable for as long after an election. */
+static void a_purge_waits_for_a_follower_that_applies_slowly(void **state)
+{
+    struct net *net = net_with_keys(2);
+    struct group *leader, *follower;
+    raft_index before;
+
+    (void)state;
+    step_size_set(1); /* One row per PURGE. */
+    reshard_start(net, "1");
+    reshard_run_until(net, has_purge_in_flight, NULL);
+    leader = node_group(net->nodes[net_leader(net, 2)].node, 2);
+    follower = node_group(net->nodes[net_leader(net, 2) % 3 + 1].node, 2);
+    before = leader->last.index;
+    follower->apply_warm.index = before + 1; /* Its prefetch does not complete. */
+    follower->apply_warm.number = UINT64_MAX;
+    net_run_ms(net, 500);
+    assert_int_equal(leader->last.index, before + 1);
+    follower->apply_warm.number = 0;
+    group_on_warm(follower);
+    net_run_ms(net, 300);
+    assert_int_equal(group_move_state(follower)->rule.hidden, MOVE_HIDDEN_NONE);
+    reshard_finish(net);
+    net_free(net);
+    step_size_set(0);
+}
+
 static void cancel_restores_the_former_groups(void **state)
 {
     static uint16_t before[KV_SLOTS];
@@ -287,6 +321,7 @@ int main(void)
         cmocka_unit_test(waits_for_a_node_that_is_down_and_names_it),
         cmocka_unit_test(continues_after_a_voter_was_rolled_back),
         cmocka_unit_test(every_replica_prefetches_what_a_purge_or_range_delete_scans),
+        cmocka_unit_test(a_purge_waits_for_a_follower_that_applies_slowly),
         cmocka_unit_test(cancel_restores_the_former_groups),
         cmocka_unit_test(a_node_that_restarts_deletes_retired_replicas),
     };
