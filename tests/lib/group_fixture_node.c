@@ -471,3 +471,16 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
         fake_copy_text(out->last_key, sizeof out->last_key, item.key);
     }
 }
+
+bool peers_is_responsive(const struct node *n, uint32_t node)
+{
+    (void)n;
+    (void)node;
+    return false;
+}
+
+void peers_state_changed(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
