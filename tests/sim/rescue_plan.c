@@ -277,6 +277,8 @@ static bool plan_make(struct sim *s, struct planner *d, const bool *left,
     p->map = d->diag[decided.newest->self.id].map;
     p->rev_least = decided.rev_least;
     p->last_group = decided.last_group;
+    /* The plan may adopt a map that no node had applied. */
+    s->last_group = KV_MAX(s->last_group, p->map.last_group);
 #ifdef KV_MUTANTS
     p->bug = s->swarm.bug;
 #endif
