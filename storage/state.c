@@ -419,6 +419,7 @@ struct merge {
     uint32_t batch_at;
     bool batch_last; /* The store has nothing behind this batch. */
     bool keys_only;
+    uint32_t tombstones; /* That merge_next() has returned. */
 };
 
 /* The result under way, in the caller's arena. */
@@ -465,12 +466,13 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
     return rc;
 }
 
-/* Makes sure that the next row of the store is at hand, or that there is none. */
-static int merge_refill(struct merge *m, size_t bytes_left, size_t bytes_mean)
+/* Makes sure that the next row of the store is at hand, or that there is none. The
+ * caller expects to need `count` more rows. Batches grow with the tombstones passed,
+ * because each may hide a row of the store. */
+static int merge_refill(struct merge *m, size_t count)
 {
     uint8_t next[ROW_BEGIN_BYTES_MAX];
     struct kv_bytes last;
-    size_t count;
 
     if (m->batch_at < m->batch_count || m->batch_last) {
         return 0;
@@ -478,7 +480,7 @@ static int merge_refill(struct merge *m, size_t bytes_left, size_t bytes_mean)
     last = m->batch[m->batch_count - 1].key;
     memcpy(next, last.data, last.len);
     next[last.len] = 0; /* The smallest key behind `last`. */
-    count = bytes_left / (KV_MIN(bytes_mean, (size_t)UINT32_MAX) + 1) + 2;
+    count += m->tombstones;
     return merge_fetch(m, kv_bytes(next, last.len + 1),
                        step_size((uint32_t)KV_MIN(count, (size_t)STATE_BATCH_MAX)));
 }
@@ -510,6 +512,7 @@ static const struct row *merge_next(struct merge *m)
     if (a != NULL && kv_bytes_equal(a->key, best->key)) {
         delta_cursor_next(&m->active);
     }
+    m->tombstones += best->deleted;
     return best;
 }
 
@@ -536,13 +539,24 @@ static int range_add(struct range_out *o, const struct row *r)
     return 0;
 }
 
-static int merge_begin(struct merge *m, struct kv_bytes begin)
+/* The rows that the result has room for, and one more to learn whether it is complete. */
+static size_t range_wanted(const struct range_out *o, size_t bytes_max)
+{
+    size_t mean = o->count == 0 ? 0 : o->bytes / o->count;
+    size_t by_bytes = (bytes_max - KV_MIN(bytes_max, o->bytes)) / (mean + 1);
+
+    return KV_MIN(KV_MIN(by_bytes, (size_t)STATE_BATCH_MAX) + 2,
+                  (size_t)(o->rows_max - o->count) + 1);
+}
+
+static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max)
 {
     m->active = delta_seek(active_of(m->st), m->kind, begin);
     if (m->st->is_frozen) {
         m->frozen = delta_seek(frozen_of(m->st), m->kind, begin);
     }
-    return merge_fetch(m, begin, step_size(STATE_BATCH_FIRST));
+    return merge_fetch(m, begin,
+                       step_size(KV_MIN(rows_max, STATE_BATCH_FIRST - 1u) + 1));
 }
 
 static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
@@ -557,15 +571,11 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
     KV_ASSERT(rows_max > 0);
     /* No key is longer, so what lies behind its first 481 bytes decides nothing. */
     begin.len = KV_MIN(begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
-    rc = merge_begin(&m, begin);
+    rc = merge_begin(&m, begin, rows_max);
     while (rc == 0) {
         const struct row *r;
-        size_t mean = o.count == 0 ? 0 : o.bytes / o.count;
 
-        rc =
-            m.keys_only
-                ? merge_refill(&m, rows_max - o.count, 0)
-                : merge_refill(&m, bytes_max > o.bytes ? bytes_max - o.bytes : 0, mean);
+        rc = merge_refill(&m, range_wanted(&o, bytes_max));
         r = rc == 0 ? merge_next(&m) : NULL;
         if (r == NULL) {
             break;
@@ -617,11 +627,11 @@ int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
     int rc;
 
     begin.len = KV_MIN(begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
-    rc = merge_begin(&m, begin);
+    rc = merge_begin(&m, begin, keys_max);
     while (rc == 0) {
         const struct row *r;
 
-        rc = merge_refill(&m, STATE_BATCH_MAX, 0);
+        rc = merge_refill(&m, STATE_BATCH_MAX);
         r = rc == 0 ? merge_next(&m) : NULL;
         if (r == NULL) {
             break;

@@ -155,7 +155,9 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
         uint32_t count;
         const char *asked;
     } rows[] = {
+        {1, 9999, 1, "2 "},
         {7, 9999, 7, "8 "},
+        {10, 9999, 10, "8 3 "},
         {999, 0, 1, "8 "},
         {999, 70, 7, "8 "},
         {999, 71, 8, "8 2 "},
