@@ -32,3 +32,18 @@ uint16_t slot_of(struct kv_bytes key)
 
     return (uint16_t)(kv_crc16(tag.data, tag.len) & (KV_SLOTS - 1));
 }
+
+bool slot_holds_range(struct kv_bytes begin, struct kv_bytes end)
+{
+    struct kv_bytes tag = slot_tag(begin);
+    size_t brace;
+
+    if (tag.len == begin.len) {
+        return false;
+    }
+    brace = (size_t)(tag.data - begin.data) + tag.len;
+    /* The range of the prefix "{tag}" ends at "{tag~". */
+    return end.len > brace && memcmp(begin.data, end.data, brace) == 0 &&
+           (end.data[brace] == '}' ||
+            (end.data[brace] == '}' + 1 && end.len == brace + 1));
+}

@@ -22,4 +22,8 @@ struct kv_bytes slot_tag(struct kv_bytes key);
 /* Returns the slot, 0..KV_SLOTS-1. Any key will do, the empty one too. */
 uint16_t slot_of(struct kv_bytes key);
 
+/* Returns true if all keys in [begin, end) have the slot of `begin`: the range lies
+ * within the keys that begin with one prefix{tag}. An empty `end` is unbounded. */
+bool slot_holds_range(struct kv_bytes begin, struct kv_bytes end);
+
 #endif

@@ -2,6 +2,7 @@
 #include "server/request/fanout.h"
 
 #include "common/base/err.h"
+#include "rpc/slot.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
@@ -24,20 +25,25 @@ bool fanout_refuse_without_map(const struct node *n, struct request *req)
     return !n->map_known;
 }
 
-/* Makes a zeroed part for each data group. Returns false if memory runs out. */
+/* Makes a zeroed part for each data group that can have keys of the request. Returns
+ * false if memory runs out. */
 static bool plan(struct fanout *f, struct arena *arena)
 {
     const struct map *map = &f->node->map;
-    size_t bytes = map->groups_count * f->ops->part_bytes;
+    const struct rpc_request *q = &f->req->rpc;
+    group_id owner =
+        slot_holds_range(q->begin, q->end) ? map->slots[slot_of(q->begin)] : 0;
+    uint32_t count = owner != 0 ? 1 : map->groups_count;
+    size_t bytes = count * f->ops->part_bytes;
 
-    if (f->parts == NULL || map->groups_count > f->parts_cap) {
+    if (f->parts == NULL || count > f->parts_cap) {
         void *parts = arena_alloc(arena, bytes);
 
         if (parts == NULL) {
             return false;
         }
         f->parts = parts;
-        f->parts_cap = map->groups_count;
+        f->parts_cap = count;
     }
     memset(f->parts, 0, bytes);
     f->parts_count = 0;
@@ -46,7 +52,7 @@ static bool plan(struct fanout *f, struct arena *arena)
     for (uint32_t i = 0; i < map->groups_count; i++) {
         const struct map_group *mg = &map->groups[i];
 
-        if (mg->id != MAP_GROUP_META) {
+        if (mg->id != MAP_GROUP_META && (owner == 0 || mg->id == owner)) {
             *part_at(f, f->parts_count++) = (struct fanout_part){
                 .fanout = f, .group = mg->id, .version = mg->version};
         }

@@ -1,5 +1,5 @@
 /* server/request/fanout.h - scatter-gather: one client request becomes a subrequest to
- * each data group.
+ * each data group, or only to the owner of a range that lies within one {tag}.
  *
  * A round sends all subrequests at once and ends when the last one has completed. A
  * group may reply before subrequest_group() returns; the fan-out hides that case from

@@ -266,6 +266,19 @@ static size_t part_bytes_max(const struct range *g, const struct range_part *p)
     return KV_MIN(share << KV_MIN(p->asks - 1, 20u), (size_t)KV_RANGE_BYTES_MAX);
 }
 
+/* How many of the first `limit` keys a group is asked for. Its share of hashed keys is
+ * about Poisson-distributed, so this is the mean of a large group plus three standard
+ * deviations, and two more for small means. */
+static uint32_t part_items_first(const struct range *g)
+{
+    uint32_t mean_16ths = 18 * g->limit / g->fanout.parts_count, deviation_4ths = 0;
+
+    while (deviation_4ths * deviation_4ths < mean_16ths) {
+        deviation_4ths++;
+    }
+    return (mean_16ths + 12 * deviation_4ths) / 16 + 2;
+}
+
 /* Asks for a part: for little more than its share first, then for more. Always from the
  * begin: an answer that joins two moments of a group would have its token lie about the
  * first one. */
@@ -278,8 +291,7 @@ static bool part_prepare(void *state, void *part, struct rpc_request *q)
     if (!part_is_short(p)) {
         return false;
     }
-    share = step_size(2 * g->limit / g->fanout.parts_count + RANGE_PART_ITEMS_MIN)
-            << KV_MIN(p->asks, 16u);
+    share = step_size(part_items_first(g)) << KV_MIN(p->asks, 16u);
     p->asks++;
     p->is_long = share >= g->limit && part_bytes_max(g, p) == KV_RANGE_BYTES_MAX;
     q->options.limit = KV_MIN(share, g->limit);

@@ -1,10 +1,10 @@
 /* server/request/range.h - a range over all groups: parts in parallel, merged in key
  * order.
  *
- * Keys are spread over the groups by hash, so every range asks every group. Each part
- * is a request of its own (FROM_INTERNAL) that the router sends where the group's
- * leader is. A part asks for little more than its share; if a group turns out to have
- * more in the merged order, it is asked anew for twice as much, and so on.
+ * Keys are spread over the groups by hash, so a range asks every group, unless it lies
+ * within one {tag}. Each part is a request of its own (FROM_INTERNAL) that the router
+ * sends to the group's leader. A part asks for little more than its share; if a group
+ * has more in the merged order, it is asked again for twice as much, and so on.
  *
  * Each part is of one moment and linearizable by itself; there is no snapshot across
  * groups. The range starts over if slots change their group meanwhile (fanout.h).
@@ -18,10 +18,6 @@
 #define KV_SERVER_REQUEST_RANGE_H
 
 #include "server/node.h"
-
-enum {
-    RANGE_PART_ITEMS_MIN = 16, /* Asked of a group at least. */
-};
 
 /* memory_bytes_max  over the items that all ranges hold while they are merged; a new
  *                   range gets BUSY above it. 0 or KV_ENOMEM. */

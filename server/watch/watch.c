@@ -244,16 +244,6 @@ static struct kv_bytes prefix_end(struct kv_bytes prefix, uint8_t *out)
     return kv_bytes(out, len);
 }
 
-/* All keys between both have the slot of a {tag} that both begin with. */
-static bool share_slot(struct kv_bytes begin, struct kv_bytes end)
-{
-    struct kv_bytes tag = slot_tag(begin);
-    size_t len = (size_t)(tag.data - begin.data) + tag.len + 1;
-
-    return tag.len < begin.len && len <= begin.len && end.len >= len &&
-           memcmp(begin.data, end.data, len) == 0;
-}
-
 static void watched_of(const struct rpc_request *q, struct watched *out)
 {
     *out =
@@ -264,9 +254,7 @@ static void watched_of(const struct rpc_request *q, struct watched *out)
     } else if (q->options.prefix) {
         out->end = prefix_end(q->key, out->bound);
     }
-    out->has_slot =
-        out->is_key || (q->options.prefix ? slot_tag(out->begin).len < out->begin.len
-                                          : share_slot(out->begin, out->end));
+    out->has_slot = out->is_key || slot_holds_range(out->begin, out->end);
     out->slot = out->has_slot ? slot_of(out->begin) : 0;
     out->group = q->options.group;
     if (out->group != 0) {

@@ -255,6 +255,34 @@ static void going_on_at_next_finds_every_key_once(void **state)
     net_free(net);
 }
 
+static void a_range_within_one_tag_asks_only_its_owner(void **state)
+{
+    static const struct {
+        const char *begin, *end;
+        uint32_t items, groups;
+    } rows[] = {
+        {"q/{t}1", "q/{t}3", 2, 1}, {"q/{t}", "q/{t~", 3, 1}, {"q/{t}", "q/{t~x", 4, 4},
+        {"q/{t}", "q/{u}", 4, 4},   {"q/{t}", "", 4, 4},      {"q/{t", "q/{t~", 3, 4},
+    };
+    static const char *const tagged[] = {"q/{t}1", "q/{t}2", "q/{t}3", "q/{t~"};
+    struct net *net = net_ready(3, 4);
+    struct asker a = {.net = net, .c = net_connect(net, 1)};
+
+    (void)state;
+    assert_int_equal(rpc_decoder_init(&a.d), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(tagged); i++) {
+        assert_int_equal(net_put(net, 1, tagged[i], "v"), 0);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        ask(&a, rows[i].begin, rows[i].end, 0);
+        assert_int_equal(a.r.error, 0);
+        assert_int_equal(a.r.items.count, rows[i].items);
+        assert_int_equal(a.r.ats.count, rows[i].groups);
+    }
+    rpc_decoder_close(&a.d);
+    net_free(net);
+}
+
 static void large_values_end_a_reply_early(void **state)
 {
     struct net *net = ready(3, 4);
@@ -537,6 +565,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(one_group_needs_no_merging),
         cmocka_unit_test(going_on_at_next_finds_every_key_once),
         cmocka_unit_test(steps_of_any_size_find_the_same),
+        cmocka_unit_test(a_range_within_one_tag_asks_only_its_owner),
         cmocka_unit_test(large_values_end_a_reply_early),
         cmocka_unit_test(many_groups_need_little_memory),
         cmocka_unit_test(items_say_what_is_left_of_them),
