@@ -25,6 +25,7 @@ static void progress_move(struct raft_progress *p, enum raft_progress_state to)
     p->state = to;
     p->state_lost = false;
     p->probe_sent = false;
+    p->check_due = false;
     p->flight.begin = 0;
     p->flight.count = 0;
     p->flight.bytes = 0;

@@ -2,7 +2,7 @@
  *
  *            accepted                    entries compacted away
  *   PROBE ───────────────► REPLICATE ──────────────────────────► SNAPSHOT
- *     ▲ ▲   rejected, stalled, │                                   ▲   │
+ *     ▲ ▲       rejected       │                                   ▲   │
  *     │ └──────────────────────┘                                   │   │
  *     │                          entries compacted away            │   │
  *     ├────────────────────────────────────────────────────────────┘   │
@@ -12,6 +12,10 @@
  * PROBE sends one message and waits for its answer: nobody knows where the logs
  * agree. REPLICATE sends ahead of the answers, bounded by the flight. SNAPSHOT
  * sends chunks of a snapshot, bounded by chunks not yet answered.
+ *
+ * A missing answer does not show that data was lost: it may be queued on a slow link.
+ * The leader then sends a check, a message without data that follows the data on the
+ * link. Data is sent again only if the peer rejects the check.
  *
  * Threads:  the object's owner.
  * Source:   §5.3 (nextIndex, matchIndex); diss. §10.2.1 (pipelining).
@@ -56,6 +60,7 @@ struct raft_progress {
     uint64_t active_ms;     /* When it last answered in this term; 0: never. */
     uint64_t moved_ms; /* When match, the probe or the snapshot's offset last moved. */
     bool probe_sent;   /* PROBE: the one message is under way. */
+    bool check_due;    /* The next message is a check. */
     bool has_state;    /* So it said in its last answer to a heartbeat. */
     bool amnesiac;     /* Its log went back behind what it acked: never counted. */
     bool is_gone;      /* No write waits for it. */

@@ -99,7 +99,7 @@ int raft_recv_append_reply(struct raft *r, const struct raft_msg *m)
     return 0;
 }
 
-/* Was something in flight to it lost? */
+/* May something in flight to it be lost? */
 static bool stalled(const struct raft *r, const struct raft_progress *p)
 {
     return p->flight.count > 0 && r->now_ms - p->moved_ms >= 2 * r->o.heartbeat_ms;
@@ -132,14 +132,18 @@ int raft_recv_heartbeat_reply(struct raft *r, const struct raft_msg *m)
     }
     switch (p->state) {
     case RAFT_PROGRESS_PROBE:
-        /* Once more, if the last one may be lost. */
-        p->probe_sent = p->probe_sent && !waited;
+        if (p->probe_sent && waited) { /* The probe may be lost. */
+            p->probe_sent = false;
+            p->check_due = !promises_nothing(m); /* It would not answer a check. */
+        }
         break;
     case RAFT_PROGRESS_REPLICATE:
         /* Less than it acked: it started anew and has to be asked what it holds. */
-        if (stalled(r, p) || (m->match < p->match &&
-                              (m->round > p->match_round || promises_nothing(m)))) {
+        if (promises_nothing(m) ? m->match < p->match || stalled(r, p)
+                                : m->match < p->match && m->round > p->match_round) {
             raft_progress_probe(p, p->match + 1);
+        } else if (stalled(r, p)) {
+            p->check_due = true;
         }
         break;
     default:

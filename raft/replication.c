@@ -267,12 +267,12 @@ static int batch_of(const struct raft *r, const struct raft_progress *p,
 static bool send_append(struct raft *r, struct raft_progress *p)
 {
     struct raft_meta prev;
-    uint32_t count;
-    uint32_t bytes;
+    uint32_t count = 0;
+    uint32_t bytes = 0;
     struct raft_msg *m;
     int rc = raft_log_meta(&r->log, p->next - 1, &prev);
 
-    if (rc == 0) {
+    if (rc == 0 && !p->check_due) {
         rc = batch_of(r, p, &count, &bytes);
     }
     if (rc == KV_ECOMPACTED && KV_BUG(r->o, B36)) {
@@ -298,6 +298,7 @@ static bool send_append(struct raft *r, struct raft_progress *p)
     m->round = r->round;
     m->entries_count = count;
     p->commit_sent = r->commit;
+    p->check_due = false;
     if (p->state == RAFT_PROGRESS_REPLICATE && count > 0) {
         raft_progress_sent(p, p->next + count - 1, bytes, r->now_ms);
     }
@@ -308,6 +309,10 @@ static void flush_peer(struct raft *r, struct raft_progress *p)
 {
     if (p->state == RAFT_PROGRESS_PROBE && !p->probe_sent) {
         p->probe_sent = send_append(r, p);
+        p->moved_ms = r->now_ms;
+    }
+    if (p->state == RAFT_PROGRESS_REPLICATE && p->check_due) {
+        (void)send_append(r, p);
         p->moved_ms = r->now_ms;
     }
     while (p->state == RAFT_PROGRESS_REPLICATE && p->next <= r->log.last.index &&

@@ -42,7 +42,8 @@ void raft_snapshot_state_lost(struct raft *r, struct raft_progress *p, raft_inde
 
 static bool send_chunk(struct raft *r, struct raft_progress *p)
 {
-    uint64_t left = r->outgoing.bytes - p->offset_sent;
+    uint64_t offset = p->offset_sent - (p->check_due ? 1 : 0);
+    uint64_t left = r->outgoing.bytes - offset;
     struct raft_msg *m = raft_update_message(r, RAFT_MSG_SNAPSHOT, p->id);
 
     if (m == NULL) {
@@ -51,10 +52,11 @@ static bool send_chunk(struct raft *r, struct raft_progress *p)
     KV_ASSERT(left > 0);
     m->snapshot = r->outgoing;
     m->chunk.snapshot_id = r->outgoing.id;
-    m->chunk.offset = p->offset_sent;
-    m->chunk.len = (uint32_t)KV_MIN(left, r->o.snapshot_chunk_bytes);
+    m->chunk.offset = offset;
+    m->chunk.len = p->check_due ? 1 : (uint32_t)KV_MIN(left, r->o.snapshot_chunk_bytes);
     m->chunk.done = m->chunk.len == left;
-    p->offset_sent += m->chunk.len;
+    p->offset_sent = offset + m->chunk.len;
+    p->check_due = false;
     return true;
 }
 
@@ -76,22 +78,24 @@ void raft_snapshot_send(struct raft *r, struct raft_progress *p)
         p->offset_rewound = UINT64_MAX;
         p->moved_ms = r->now_ms;
     }
-    while (p->offset_sent < r->outgoing.bytes &&
-           p->offset_sent < p->offset_acked + flight_bytes && send_chunk(r, p)) {
+    p->check_due = p->check_due && p->offset_sent > p->offset_acked;
+    while ((p->check_due || (p->offset_sent < r->outgoing.bytes &&
+                             p->offset_sent < p->offset_acked + flight_bytes)) &&
+           send_chunk(r, p)) {
     }
 }
 
-/* Goes back to what is known to be stored. When that is everything, the last chunk
- * once more asks whether it is installed; the peer may also have lost all of it, so
- * what it answers counts from there. */
-static void send_again(struct raft *r, struct raft_progress *p)
+/* Sends the last byte again, as a check (progress.h): the peer reports a gap if it lacks
+ * earlier ones. When all bytes are stored, the check asks whether they are installed;
+ * the peer may also have lost all of it, so what it answers counts from there. */
+static void check_begin(struct raft *r, struct raft_progress *p)
 {
     uint64_t bytes = r->outgoing.bytes;
 
     if (p->offset_acked == bytes) {
-        p->offset_acked = bytes - KV_MIN(bytes, r->o.snapshot_chunk_bytes);
+        p->offset_acked--;
     }
-    p->offset_sent = p->offset_acked;
+    p->check_due = true;
     p->offset_rewound = UINT64_MAX;
     p->moved_ms = r->now_ms;
 }
@@ -104,7 +108,7 @@ void raft_snapshot_tick(struct raft *r)
         if (p->state == RAFT_PROGRESS_SNAPSHOT && r->outgoing_ready &&
             p->snapshot_id == r->outgoing.id &&
             r->now_ms - p->moved_ms >= r->o.election_timeout_ms) {
-            send_again(r, p);
+            check_begin(r, p);
         }
     }
 }

@@ -222,9 +222,9 @@ static void peer_is(const struct raft_progress *p, size_t row, const char *want)
 {
     char got[64];
 
-    (void)snprintf(got, sizeof got, "%s %d %d%s%s", raft_progress_text(p->state),
+    (void)snprintf(got, sizeof got, "%s %d %d%s%s%s", raft_progress_text(p->state),
                    (int)p->match, (int)p->next, p->probe_sent ? " sent" : "",
-                   p->amnesiac ? " forgot" : "");
+                   p->amnesiac ? " forgot" : "", p->check_due ? " check" : "");
     if (strcmp(got, want) != 0) {
         fail_msg("row %zu: %s", row, got);
     }
@@ -296,10 +296,11 @@ static void heartbeat_reply_updates_progress(void **state)
         const char *want;
     } rows[] = {
         {PROBE, 10, 7, 49, 0, "probe 10 15 sent"},
-        {PROBE, 10, 7, 50, 0, "probe 10 15"},
-        {PROBE, 12, 7, 50, 0, "probe 12 15"},
+        {PROBE, 10, 7, 50, 0, "probe 10 15 check"},
+        {PROBE, 12, 7, 50, 0, "probe 12 15 check"},
+        {PROBE, 0, 0, 50, 0, "probe 10 15"},
         {REPLICATE, 10, 7, 99, 1, "replicate 10 15"},
-        {REPLICATE, 10, 7, 100, 1, "probe 10 11"},
+        {REPLICATE, 10, 7, 100, 1, "replicate 10 15 check"},
         {REPLICATE, 10, 7, 100, 0, "replicate 10 15"},
         {REPLICATE, 11, 7, 100, 1, "replicate 11 15"},
         {REPLICATE, 9, 5, 0, 0, "replicate 10 15"},

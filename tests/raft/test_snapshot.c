@@ -20,8 +20,10 @@ static void reconnect(struct raft_cluster *c)
 {
     memset(c->blocked, 0, sizeof c->blocked);
     pass_ms(c, 120);
-    deliver(c, 1, 0);
-    deliver(c, 0, 1);
+    for (int i = 0; i < 2; i++) { /* A heartbeat, and then a check. */
+        deliver(c, 1, 0);
+        deliver(c, 0, 1);
+    }
 }
 
 static void wanted_until_one_is_ready(void **state)
@@ -327,24 +329,24 @@ static void replies_and_timeouts_move_the_offsets(void **state)
         uint64_t stored;
     } rows[] = {
         {2199, WAIT, 0, "", 0},
-        {2200, WAIT, 0, FIRST_TWO, 0},
+        {2200, WAIT, 0, "9 #21 19+1", 0},
         {2250, GAP, 0, FIRST_TWO, 0},
         {2260, GAP, 0, "", 0},
         {2270, GAP, 20, "", 0}, /* Nothing was sent after it. */
         {2399, WAIT, 0, "", 0},
-        {2400, WAIT, 0, FIRST_TWO, 0},
+        {2400, WAIT, 0, "9 #21 19+1", 0},
         {2400, GAP, 0, FIRST_TWO, 0}, /* The same gap in what was sent again. */
         {2450, STORED, 10, "9 #21 20+10", 10},
         {2500, STORED, 10, "", 10},
         {2500, STORED, 5, "", 10},
         {2599, WAIT, 0, "", 10},
-        {2600, WAIT, 0, "9 #21 10+10, 9 #21 20+10", 10},
+        {2600, WAIT, 0, "9 #21 29+1", 10},
         {2749, WAIT, 0, "", 10},
         {2749, GAP, 20, "9 #21 20+10", 10},
         {2749, GAP, 0, FIRST_TWO, 0},
         {2749, STORED, 30, "9 #21 30+5 done", 30}, /* A resumed transfer. */
         {2750, STORED, 35, "", 35},
-        {2900, WAIT, 0, "9 #21 25+10 done", 25},
+        {2900, WAIT, 0, "9 #21 34+1 done", 34},
         {2900, STORED, 35, "", 35},
         {2900, GAP, 20, "9 #21 20+10, 9 #21 30+5 done", 20},
     };
