@@ -22,7 +22,17 @@ void raft_election_timer_reset(struct raft *r)
 /* While the leader is known dead, waiting a whole timeout would be a waste. */
 static void timer_set_soon(struct raft *r, uint64_t from_ms)
 {
-    r->election_at_ms = from_ms + prng_between(&r->prng, 0, r->o.heartbeat_ms / 2);
+    r->election_at_ms =
+        from_ms +
+        prng_between(&r->prng, 0, KV_MAX(r->o.heartbeat_ms / 2, 2 * r->trip_ms));
+}
+
+void raft_election_timing(struct raft *r, const struct raft_timing *t)
+{
+    KV_ASSERT(t->election_timeout_ms > r->o.heartbeat_ms && t->window_scale >= 1);
+    r->o.election_timeout_ms = t->election_timeout_ms;
+    r->trip_ms = t->trip_ms;
+    r->window_scale = t->window_scale;
 }
 
 /* ---- votes ---- */
@@ -194,7 +204,7 @@ static void pre_campaign(struct raft *r)
     tally_start(r);
     raft_election_timer_reset(r);
     if (r->hint) {
-        timer_set_soon(r, r->now_ms + r->o.heartbeat_ms);
+        timer_set_soon(r, r->now_ms + r->o.heartbeat_ms + r->trip_ms);
     }
     if (tally_wins(r) || KV_BUG(r->o, B26)) {
         raft_election_campaign(r, false);

@@ -77,4 +77,7 @@ bool raft_election_up_to_date(const struct raft *r, struct raft_pos last);
 /* Draws a new election timeout. */
 void raft_election_timer_reset(struct raft *r);
 
+/* RAFT_EV_TIMING. Timers that are running keep their deadlines. */
+void raft_election_timing(struct raft *r, const struct raft_timing *t);
+
 #endif

@@ -194,6 +194,9 @@ static int step_event(struct raft *r, const struct raft_event *ev)
     case RAFT_EV_ROLLBACK_SUSPECTED:
         raft_election_rollback_suspected(r);
         return 0;
+    case RAFT_EV_TIMING:
+        raft_election_timing(r, &ev->u.timing);
+        return 0;
     case RAFT_EV_IMPAIRED:
         return raft_election_impaired(r, &ev->u.impaired);
     default:

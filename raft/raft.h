@@ -64,6 +64,15 @@ enum raft_event_kind {
     RAFT_EV_STATE_LOST,
     /* The disk turned out to be an older copy: as raft_restore.doubtful. */
     RAFT_EV_ROLLBACK_SUSPECTED,
+    /* The measured round-trip time has changed: u.timing. */
+    RAFT_EV_TIMING,
+};
+
+/* What depends on the network. Only liveness and speed depend on these values. */
+struct raft_timing {
+    uint32_t election_timeout_ms; /* Replaces the option; above heartbeat_ms. */
+    uint32_t trip_ms;             /* The longest round trip to a voter; initially 0. */
+    uint32_t window_scale;        /* Multiplies snapshot_flight_max; initially 1. */
 };
 
 /* What is durable after a disk job: pass back what the update named. */
@@ -99,6 +108,7 @@ struct raft_event {
         } read;
         raft_id peer; /* TRANSFER, PEER_DOWN, PEER_GONE. */
         struct raft_persisted persisted;
+        struct raft_timing timing;
         raft_index index;      /* APPLIED, STATE_LOST. */
         struct raft_base base; /* COMPACTED. */
         /* SNAPSHOT_READY, _INSTALLED. Borrowed. */

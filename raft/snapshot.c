@@ -62,8 +62,8 @@ static bool send_chunk(struct raft *r, struct raft_progress *p)
 
 void raft_snapshot_send(struct raft *r, struct raft_progress *p)
 {
-    uint64_t flight_bytes =
-        (uint64_t)r->o.snapshot_flight_max * r->o.snapshot_chunk_bytes;
+    uint64_t flight_bytes = (uint64_t)KV_MAX(r->window_scale, 1u) *
+                            r->o.snapshot_flight_max * r->o.snapshot_chunk_bytes;
     bool under_way = r->outgoing_ready && p->snapshot_id == r->outgoing.id;
 
     KV_ASSERT(p->state == RAFT_PROGRESS_SNAPSHOT);

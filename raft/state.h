@@ -136,8 +136,9 @@ struct raft {
     raft_index state_least; /* state_lost: an older snapshot is of no use. */
     bool hint;              /* Our leader's process is said to be dead. */
     struct prng prng;
-    uint64_t election_at_ms; /* Campaign then, unless a leader is heard. */
-    uint64_t heard_ms;       /* When the leader was heard last. */
+    uint64_t election_at_ms;        /* Campaign then, unless a leader is heard. */
+    uint64_t heard_ms;              /* When the leader was heard last. */
+    uint32_t trip_ms, window_scale; /* Of the last RAFT_EV_TIMING; 0 before it. */
 
     /* A disk that may be older than what was promised (rollback.c). */
     struct raft_rollback rollback;

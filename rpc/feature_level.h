@@ -25,13 +25,14 @@
     X(LEVEL_CROSS, 9, "cross-group transactions: the entries TXN_*, methods txn.*")   \
     X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")     \
     X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")     \
-    X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")
+    X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")         \
+    X(LEVEL_WAN, 13, "the frame PING, control links; option limit_bytes")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_RESHARD,
+    LEVEL_NEWEST = LEVEL_WAN,
 };
 
 #endif

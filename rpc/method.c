@@ -21,7 +21,8 @@ enum {
      BIT(wait_ms) | BIT(trace) | BIT(restore))
 #define OPTIONS_GET \
     (OPTIONS_READ | BIT(fill) | BIT(fill_ms) | BIT(early_ms) | BIT(long_ttl))
-#define OPTIONS_RANGE (OPTIONS_READ | BIT(limit) | BIT(ttl) | BIT(long_ttl))
+#define OPTIONS_RANGE \
+    (OPTIONS_READ | BIT(limit) | BIT(limit_bytes) | BIT(ttl) | BIT(long_ttl))
 #define OPTIONS_LOCKS (OPTIONS_READ | BIT(limit) | BIT(by))
 #define OPTIONS_WRITE                                                         \
     (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \

@@ -329,6 +329,8 @@ static int option_value(const struct request_parse *p, uint32_t option,
         return option_u32(p, option, o, 1, &options->w);
     case RPC_OPT_limit:
         return option_u32(p, option, o, 1, &options->limit);
+    case RPC_OPT_limit_bytes:
+        return option_u32(p, option, o, 1, &options->limit_bytes);
     case RPC_OPT_deadline_ms:
         return option_u32(p, option, o, 1, &options->deadline_ms);
     case RPC_OPT_ttl_ms:

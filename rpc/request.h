@@ -59,7 +59,8 @@
     X(one_slot)           \
     X(long_ttl)           \
     X(long_ttl_ms)        \
-    X(layout)
+    X(layout)             \
+    X(limit_bytes)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -130,6 +131,7 @@ struct rpc_options {
     bool long_ttl;        /* false: TTLs in the result are not capped at UINT32_MAX. */
     uint64_t long_ttl_ms; /* 0: the TTL of a put, if ttl_ms cannot hold it. */
     uint64_t layout;      /* 0: of the cluster map from which the client planned. */
+    uint32_t limit_bytes; /* 0: a page of a range ends once it has so many bytes. */
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */

@@ -112,6 +112,8 @@ static uint64_t number_of(const struct rpc_options *o, enum rpc_option option)
         return o->long_ttl_ms;
     case RPC_OPT_layout:
         return o->layout;
+    case RPC_OPT_limit_bytes:
+        return o->limit_bytes;
     case RPC_OPT_wait_ms:
         return o->wait_ms;
     case RPC_OPT_deadline_ms:
@@ -146,6 +148,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_ttl_ms:
     case RPC_OPT_long_ttl_ms:
     case RPC_OPT_layout:
+    case RPC_OPT_limit_bytes:
     case RPC_OPT_wait_ms:
     case RPC_OPT_deadline_ms:
     case RPC_OPT_limit:

@@ -51,8 +51,9 @@ struct node_config {
     char zone[32];
     char advertise[KV_HOST_BYTES_MAX + 1]; /* --advertise; "" if it is not given. */
     bool never_bootstraps;                 /* --initial-cluster-state existing */
-    bool groups_given;                     /* --groups */
-    uint32_t groups; /* Data groups to form the cluster with; default 8. */
+    bool election_timeout_given; /* Otherwise it grows with the round-trip time. */
+    bool groups_given;           /* --groups */
+    uint32_t groups;             /* Data groups to form the cluster with; default 8. */
     /* --replicas. Without it 3, or nodes_count if that is smaller: the value is hashed
      * into the initial id, so it must be the same in every release. */
     uint32_t replicas;
@@ -282,11 +283,12 @@ struct node {
     uint64_t expire_next_ms;            /* When their deadlines are looked at. */
     uint64_t start_ms;                  /* Of this process, for its age. */
     uint64_t stop_next_ms;              /* STOPPING: when to hand over again. */
-    uint64_t rescue_ms;   /* When to propose a rescue's map again (cluster/rescue.c). */
-    size_t served_bytes;  /* Values given to readers in this turn. */
-    group_id served_last; /* By this group the last of them. */
-    group_id unserved;    /* The first group whose readers got nothing; 0: none. */
-    group_id flush_first; /* The group that this turn begins with. */
+    uint64_t rescue_ms; /* When to propose a rescue's map again (cluster/rescue.c). */
+    struct raft_timing timing; /* From the measured round trips (peers_ping.c). */
+    size_t served_bytes;       /* Values given to readers in this turn. */
+    group_id served_last;      /* By this group the last of them. */
+    group_id unserved;         /* The first group whose readers got nothing; 0: none. */
+    group_id flush_first;      /* The group that this turn begins with. */
     bool decoder_open;
     bool in_turn_end; /* node_turn_end() is on the stack. */
 

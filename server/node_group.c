@@ -220,6 +220,9 @@ int node_group_open(struct node *n, group_id id)
     n->groups[id] = g;
     n->groups_end = KV_MAX(n->groups_end, id + 1);
     node_group_touch(n, id);
+    if (n->timing.trip_ms != 0 || n->timing.window_scale > 1) {
+        group_on_timing(g);
+    }
     return 0;
 }
 

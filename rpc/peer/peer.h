@@ -34,6 +34,7 @@
  *                      age_ms, still_ms, [voter...]]...]], from LEVEL_NODES on
  *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c; from
  *                      LEVEL_REDIS on
+ *   PING               [stamp, is_reply]; to nodes that support LEVEL_WAN
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -74,6 +75,7 @@ enum peer_kind {
     PEER_HASHES,
     PEER_STATUS,
     PEER_CHANNELS,
+    PEER_PING,
     PEER_KINDS_END,
 };
 
@@ -115,6 +117,14 @@ KV_MUST_CHECK int peer_frame_decode(const uint8_t *data, size_t len,
  * Decoders check everything, take arrays from the arena and leave bytes in the frame.
  * They return 0, KV_EPROTO, KV_ETOOLARGE (more messages or entries than a frame may
  * have) or KV_ENOMEM. */
+
+struct peer_ping {
+    uint64_t stamp; /* Chosen by the sender, and returned unchanged in the reply. */
+    bool is_reply;
+};
+void peer_ping_encode(struct buf *b, const struct peer_ping *ping);
+KV_MUST_CHECK int peer_ping_decode(struct rpc_decoder *d, struct kv_bytes body,
+                                   struct peer_ping *out);
 
 struct peer_hello {
     char host[KV_HOST_BYTES_MAX + 1];

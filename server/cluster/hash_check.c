@@ -225,9 +225,9 @@ void hash_check_frame(struct node *n, struct peer *p)
         }
     }
     if (count > 0) {
-        mark = peer_frame_begin(&p->out, &head);
-        peer_hashes_encode(&p->out, hashes, count);
-        n->peers->stats.frames_out += peer_frame_end(&p->out, mark) == 0;
+        mark = peer_frame_begin(&p->out.frames, &head);
+        peer_hashes_encode(&p->out.frames, hashes, count);
+        n->peers->stats.frames_out += peer_frame_end(&p->out.frames, mark) == 0;
     }
     arena_reset(&n->peers->arena_out);
 }

@@ -215,9 +215,9 @@ void status_broadcast_frame(struct node *n, struct peer *p)
             n->status_broadcast->heard_ms[id] = n->now_ms;
         }
     }
-    mark = peer_frame_begin(&p->out, &head);
-    peer_status_encode(&p->out, &status);
-    n->peers->stats.frames_out += peer_frame_end(&p->out, mark) == 0;
+    mark = peer_frame_begin(&p->out.frames, &head);
+    peer_status_encode(&p->out.frames, &status);
+    n->peers->stats.frames_out += peer_frame_end(&p->out.frames, mark) == 0;
     arena_reset(&n->peers->arena_out);
 }
 

@@ -74,7 +74,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "are allowed"},
     {"election-timeout-ms", CONFIG_MS, AT(node.election_timeout_ms), 20, 60000, "MS",
      "a follower starts an election after one to two times this long without a "
-     "message from its leader; default 200 ms"},
+     "message from its leader; default 200 ms, or four times the round-trip time to "
+     "the farthest voting node if that is longer"},
     {"heartbeat-ms", CONFIG_MS, AT(node.heartbeat_ms), 5, 30000, "MS",
      "interval between a leader's heartbeats; at most half of --election-timeout-ms; "
      "default 50 ms"},
@@ -256,6 +257,7 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
     case CONFIG_U64:
     case CONFIG_SIZE:
         c->replicas_given |= key->offset == AT(node.replicas);
+        c->node.election_timeout_given |= key->offset == AT(node.election_timeout_ms);
         c->node.groups_given |= key->offset == AT(node.groups);
         return number_set(c, key, bare, error, error_bytes);
     case CONFIG_PATH:

@@ -55,7 +55,7 @@ void group_limits_init(struct group_limits *l)
         .apply_flush_max = 2048,
         .read_ahead_count = 256,
         .read_ahead_bytes = (size_t)1024 * 1024,
-        .chunks_max = 32,
+        .chunks_max = 64,
         .retention_ms = KV_RETENTION_MS,
         .results_max = RECEIPT_RESULTS_MAX,
     };
@@ -375,6 +375,12 @@ void group_on_peer_down(struct group *g, uint32_t node)
     if (ev.u.peer != 0) {
         (void)group_feed(g, &ev);
     }
+}
+
+void group_on_timing(struct group *g)
+{
+    (void)group_feed(
+        g, &(struct raft_event){.kind = RAFT_EV_TIMING, .u.timing = g->node->timing});
 }
 
 void group_suspect_rollback(struct group *g)

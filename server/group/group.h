@@ -95,6 +95,8 @@ void group_on_warm(struct group *g);
 void group_on_peer_down(struct group *g, uint32_t node);
 /* That node's replica has applied the log up to this index. */
 void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied);
+/* The node's `timing` has changed. */
+void group_on_timing(struct group *g);
 /* An operator vouches that nothing runs as this replica any more
  * (RAFT_EV_PEER_GONE). */
 void group_on_peer_gone(struct group *g, raft_id replica);

@@ -14,6 +14,7 @@
 #include "server/group/move_copy.h"
 #include "server/warm.h"
 #include "server/request/admission.h"
+#include "server/request/range.h"
 
 enum {
     COLD_RANGE_SLACK = 264, /* Rows that state_range() may read behind its last one. */
@@ -64,7 +65,7 @@ static int range_want(struct group *g, const struct request *req, uint64_t *io_n
         .begin = req->rpc.begin,
         .end = req->rpc.end,
         .rows_max = KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX) + COLD_RANGE_SLACK,
-        .bytes_max = 2 * KV_RANGE_BYTES_MAX};
+        .bytes_max = 2 * range_bytes_max(o)};
     int rc;
 
     if (req->rpc.method == RPC_KV_COUNT) {

@@ -303,7 +303,8 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
     } else if (held != NULL) {
         /* Time spent waiting for locks counts, since the attempt may have been aborted
          * meanwhile. */
-        held->ask_ms = group_parked_since_ms(g, req) + COORDINATOR_LOCK_WAIT_MS;
+        held->ask_ms =
+            group_parked_since_ms(g, req) + coordinator_lock_wait_ms(g->node);
         (void)KV_FAILPOINT(txn_voted);
     }
     return false;
@@ -332,7 +333,7 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
         p->is_asking = false;
         p->is_unheard = !has_reply;
         p->is_void = has_reply ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
-        p->ask_ms = n->now_ms + (p->is_void ? 0 : COORDINATOR_LOCK_WAIT_MS);
+        p->ask_ms = n->now_ms + (p->is_void ? 0 : coordinator_lock_wait_ms(n));
         node_group_touch(n, q->group);
         group_wake(g);
     }
@@ -389,7 +390,7 @@ static void parts_recover(struct group *g)
         if (p->is_asking || p->ask_ms > g->now_ms) {
             continue;
         }
-        p->ask_ms = g->now_ms + COORDINATOR_LOCK_WAIT_MS;
+        p->ask_ms = g->now_ms + coordinator_lock_wait_ms(g->node);
         if (map_group_is_retired(&g->node->map, p->part.id.group) &&
             !KV_BUG(g->node->config, K72)) {
             p->is_void = true;

@@ -24,7 +24,6 @@ enum {
     PARK_RESERVE_MS = 5,
     PARK_POLL_MS = 25,     /* Polling interval, since reservations lapse with time. */
     PARK_FOLLOWER_MS = 50, /* Then a read moves to the leader, to reserve its keys. */
-    PARK_OVERDUE_MS = 2 * COORDINATOR_LOCK_WAIT_MS,
 };
 
 /* The wait state of a request, allocated in its arena. */
@@ -111,7 +110,8 @@ static bool is_reserved(const struct group *g, const struct parked *p)
             claims_meet(&w->parked->claims, &p->claims) != NULL) {
             const struct prepared *holder = holder_of(g, w);
 
-            if (holder == NULL || held_ms(g, holder) < PARK_OVERDUE_MS) {
+            if (holder == NULL ||
+                held_ms(g, holder) < 2 * (uint64_t)coordinator_lock_wait_ms(g->node)) {
                 return true;
             }
         }
@@ -432,7 +432,7 @@ void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         if (req->deadline_ms <= now_ms) {
             request_list_remove(&g->cross.parked, req);
             reply_timeout(g, req);
-        } else if (holds_locks(req) && waited_ms >= COORDINATOR_LOCK_WAIT_MS) {
+        } else if (holds_locks(req) && waited_ms >= coordinator_lock_wait_ms(g->node)) {
             request_list_remove(&g->cross.parked, req);
             reply_locked(g, req);
         } else if (!group_is_leader(g) &&

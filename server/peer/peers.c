@@ -13,10 +13,24 @@
 
 enum {
     PEERS_OUT_BYTES_MAX = 64 * 1024 * 1024, /* Of one turn to one node. */
+    PEERS_NEARER_US = 500, /* A smaller difference of round trips is noise. */
     PEERS_ARENA_BYTES_MAX = 32 * 1024 * 1024,
 };
 
 /* ---- life ---- */
+
+static void output_init(struct peer_output *out)
+{
+    *out = (struct peer_output){0};
+    buf_init(&out->msgs, KV_PEER_BODY_BYTES_MAX);
+    buf_init(&out->frames, PEERS_OUT_BYTES_MAX);
+}
+
+static void output_close(struct peer_output *out)
+{
+    buf_close(&out->msgs);
+    buf_close(&out->frames);
+}
 
 static void peer_init(const struct node *n, struct peer *p, uint32_t node)
 {
@@ -24,8 +38,8 @@ static void peer_init(const struct node *n, struct peer *p, uint32_t node)
                        .dials = node != 0 && n->config.id > node,
                        .heard_ms = n->now_ms,
                        .backoff_ms = PEERS_BACKOFF_MS_MIN};
-    buf_init(&p->msgs, KV_PEER_BODY_BYTES_MAX);
-    buf_init(&p->out, PEERS_OUT_BYTES_MAX);
+    output_init(&p->out);
+    output_init(&p->control_out);
 }
 
 int peers_new(struct node *n, struct peers **out)
@@ -52,6 +66,8 @@ int peers_new(struct node *n, struct peers **out)
             peer_init(n, &ps->peers[ps->count++], n->nodes[i].id);
         }
     }
+    n->timing = (struct raft_timing){
+        .election_timeout_ms = n->config.election_timeout_ms, .window_scale = 1};
     ps->has_contacts = n->config.contacts_count > 0;
     *out = ps;
     return 0;
@@ -71,8 +87,8 @@ void peers_free(struct peers *ps)
     }
     idmap_close(&ps->links);
     for (i = 0; i < ps->count; i++) {
-        buf_close(&ps->peers[i].msgs);
-        buf_close(&ps->peers[i].out);
+        output_close(&ps->peers[i].out);
+        output_close(&ps->peers[i].control_out);
     }
     rpc_decoder_close(&ps->decoder);
     arena_close(&ps->arena);
@@ -122,8 +138,8 @@ void peers_node_gone(struct node *n, uint32_t node)
         }
     }
     peers_cut(n, p);
-    buf_close(&p->msgs);
-    buf_close(&p->out);
+    output_close(&p->out);
+    output_close(&p->control_out);
     peer_init(n, p, 0); /* Free. */
     p->has_own_id = true;
 }
@@ -206,6 +222,7 @@ void peers_tick(struct node *n)
             ps->peers[i].heard_ms = heard_ms(&ps->peers[i]);
         }
         links_look(n);
+        pings_look(n);
         alone_look(n);
     }
     if (n->now_ms >= ps->state_ms) {
@@ -243,21 +260,38 @@ uint64_t peers_deadline_ms(const struct peers *ps)
 
 /* ---- the end of a turn ---- */
 
+static void output_reset(struct peer_output *out)
+{
+    out->msgs_count = 0;
+    out->entries_count = 0;
+    /* A burst's memory is not kept for ever. */
+    if (out->msgs.cap > KV_SNAPSHOT_CHUNK_BYTES_MAX) {
+        buf_close(&out->msgs);
+    }
+    if (out->frames.cap > KV_SNAPSHOT_CHUNK_BYTES_MAX) {
+        buf_close(&out->frames);
+    }
+    buf_reset(&out->msgs);
+    buf_reset(&out->frames);
+}
+
 static void peer_reset_out(struct peer *p)
 {
-    p->msgs_count = 0;
-    p->entries_count = 0;
     p->out_forward_first = 0;
     p->state_due = false;
-    /* A burst's memory is not kept for ever. */
-    if (p->msgs.cap > KV_SNAPSHOT_CHUNK_BYTES_MAX) {
-        buf_close(&p->msgs);
-    }
-    if (p->out.cap > KV_SNAPSHOT_CHUNK_BYTES_MAX) {
-        buf_close(&p->out);
-    }
-    buf_reset(&p->msgs);
-    buf_reset(&p->out);
+    output_reset(&p->out);
+    output_reset(&p->control_out);
+}
+
+static int output_send(struct node *n, const struct link *l,
+                       const struct peer_output *out)
+{
+    int rc = out->frames.len == 0
+                 ? 0
+                 : n->env->ops->link_send(n->env, l->id, buf_bytes(&out->frames));
+
+    n->peers->stats.bytes_out += rc == 0 ? out->frames.len : 0;
+    return rc;
 }
 
 static void peer_flush(struct node *n, struct peer *p)
@@ -270,7 +304,11 @@ static void peer_flush(struct node *n, struct peer *p)
         peer_reset_out(p);
         return;
     }
-    raft_frame_close(n, p);
+    if (p->control != NULL && p->control->state == LINK_CONTROL) {
+        raft_frame_close(n, p, &p->control_out);
+        (void)output_send(n, p->control, &p->control_out);
+    }
+    raft_frame_close(n, p, &p->out);
     if (p->state_due || ps->any_changed) {
         state_frame(n, p, p->state_due);
     }
@@ -278,13 +316,7 @@ static void peer_flush(struct node *n, struct peer *p)
         hash_check_frame(n, p);
         status_broadcast_frame(n, p);
     }
-    if (p->out.len == 0) {
-        return;
-    }
-    rc = n->env->ops->link_send(n->env, p->link->id, buf_bytes(&p->out));
-    if (rc == 0) {
-        ps->stats.bytes_out += p->out.len;
-    }
+    rc = output_send(n, p->link, &p->out);
     peer_reset_out(p);
     if (rc != 0 && unsent != 0) {
         router_forward_unsent(n, p->node, unsent);
@@ -296,6 +328,10 @@ void peers_cut(struct node *n, struct peer *p)
     uint64_t unsent = p->out_forward_first;
 
     peer_reset_out(p);
+    p->trips = (struct peer_trips){0};
+    if (p->control != NULL) {
+        link_drop(n, p->control);
+    }
     if (unsent != 0) {
         router_forward_unsent(n, p->node, unsent);
     }
@@ -350,16 +386,24 @@ raft_id peers_first_replica(const struct node *n, group_id group)
 {
     uint32_t count = n->nodes_end;
     uint32_t own = node_position(n, n->config.id);
+    uint64_t nearest_us = 0;
+    raft_id nearest = 0;
 
+    /* Ties go to the next node in the list, so that nodes on a LAN share the work. */
     for (uint32_t i = 1; i < count; i++) {
         uint32_t node = n->nodes[(own + i) % count].id;
         raft_id replica = node_replica_on(n, group, node);
 
         if (replica != 0 && peers_is_responsive(n, node)) {
-            return replica;
+            uint64_t trip_us = ping_trip_us(peer_get(n, node));
+
+            if (nearest == 0 || trip_us + PEERS_NEARER_US < nearest_us) {
+                nearest = replica;
+                nearest_us = trip_us;
+            }
         }
     }
-    return 0;
+    return nearest;
 }
 
 uint64_t peers_silent_ms(const struct node *n, uint32_t node)
@@ -474,6 +518,14 @@ void peers_stats_get(const struct node *n, struct peers_stats *out)
     }
 }
 
+/* All that was queued has gone out. */
+static void output_check(const struct peer_output *out)
+{
+    KV_ASSERT(KV_MAX(out->msgs.cap, out->frames.cap) <= KV_SNAPSHOT_CHUNK_BYTES_MAX);
+    KV_ASSERT(out->msgs_count == 0 && out->msgs.len == 0);
+    KV_ASSERT(out->entries_count == 0 && out->frames.len == 0);
+}
+
 void peers_check(const struct peers *ps)
 {
     const struct link *l;
@@ -493,9 +545,9 @@ void peers_check(const struct peers *ps)
         KV_ASSERT_IMPLIES(p->link != NULL,
                           p->link->peer == p &&
                               idmap_find(&ps->links, p->link->id) == p->link);
-        KV_ASSERT(KV_MAX(p->msgs.cap, p->out.cap) <= KV_SNAPSHOT_CHUNK_BYTES_MAX);
-        /* All that was queued has gone out. */
-        KV_ASSERT(ps->peers[i].msgs_count == 0 && ps->peers[i].msgs.len == 0);
-        KV_ASSERT(ps->peers[i].entries_count == 0 && ps->peers[i].out.len == 0);
+        KV_ASSERT_IMPLIES(p->control != NULL,
+                          p->up_since_ms != 0 && p->control->peer == p);
+        output_check(&p->out);
+        output_check(&p->control_out);
     }
 }

@@ -123,8 +123,8 @@ bool peers_is_up(const struct node *n, uint32_t node);
 /* And something came through it lately: worth sending a request to. */
 bool peers_is_responsive(const struct node *n, uint32_t node);
 /* The node that a leader asks first, for its reads, whether it still leads. It is the
- * same node for all groups if it can be, so that the questions share a frame. Returns
- * that node's replica, 0: no node answers. */
+ * nearest node, and the same for all groups if it can be, so that the questions share a
+ * frame. Returns that node's replica, 0: no node answers. */
 raft_id peers_first_replica(const struct node *n, group_id group);
 /* For how long nothing has come from it, since this process knows it; 0 for this
  * node. */

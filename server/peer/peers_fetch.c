@@ -19,9 +19,9 @@ void peers_fetch_entry(struct node *n, struct group *g, raft_index index, uint64
             continue;
         }
         fetch.id = ++ps->fetch_id;
-        mark = peer_frame_begin(&p->out, &head);
-        peer_fetch_encode(&p->out, &fetch);
-        if (peer_frame_end(&p->out, mark) == 0) {
+        mark = peer_frame_begin(&p->out.frames, &head);
+        peer_fetch_encode(&p->out.frames, &fetch);
+        if (peer_frame_end(&p->out.frames, mark) == 0) {
             ps->stats.frames_out++;
         }
     }
@@ -62,9 +62,9 @@ int fetch_take(struct node *n, struct peer *p, struct kv_bytes body)
         node_group_touch(n, fetch.group); /* Its flush releases the records read. */
     }
     fetch.found = fetch_find(n, &fetch, &fetch.record);
-    mark = peer_frame_begin(&p->out, &head);
-    peer_fetch_reply_encode(&p->out, &fetch);
-    if (peer_frame_end(&p->out, mark) == 0) {
+    mark = peer_frame_begin(&p->out.frames, &head);
+    peer_fetch_reply_encode(&p->out.frames, &fetch);
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
         n->peers->stats.frames_out++;
     }
     return 0;

@@ -26,17 +26,17 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     if (p == NULL || p->link == NULL || p->link->state != LINK_UP) {
         return KV_ECLOSED;
     }
-    if (n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+    if (n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len >
         lane_bound(f->lane, FORWARD_QUEUE_BYTES_MAX)) {
         return KV_EBUSY;
     }
     if (f->is_part) {
         head.flags = (uint16_t)(PEERS_FLAG_PART | f->group);
     }
-    mark = peer_frame_begin(&p->out, &head);
+    mark = peer_frame_begin(&p->out.frames, &head);
     (void)KV_FAILPOINT(forward);
-    peer_forward_encode(&p->out, &body);
-    if (peer_frame_end(&p->out, mark) != 0) {
+    peer_forward_encode(&p->out.frames, &body);
+    if (peer_frame_end(&p->out.frames, mark) != 0) {
         return KV_EBUSY;
     }
     n->peers->stats.frames_out++;
@@ -141,7 +141,7 @@ bool peers_forward_has_room(const struct node *n, const struct request_asker *to
     const struct peer *p = peers_find(n->peers, to->node);
 
     return p != NULL && p->link != NULL && p->link->state == LINK_UP &&
-           n->env->ops->link_queued(n->env, p->link->id) + p->out.len <
+           n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len <
                answer_bound(to);
 }
 
@@ -158,7 +158,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
         return;
     }
     if (!is_write && tail.len > FORWARD_SMALL_BYTES &&
-        n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len >
             (to->is_urgent ? answer_bound(to) : FORWARD_VALUES_BYTES_MAX)) {
         struct rpc_error error;
 
@@ -169,10 +169,10 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
     }
-    mark = peer_frame_begin(&p->out, &head);
+    mark = peer_frame_begin(&p->out.frames, &head);
     (void)KV_FAILPOINT(forward_reply);
-    peer_forward_reply_encode(&p->out, &body);
-    if (peer_frame_end(&p->out, mark) == 0) {
+    peer_forward_reply_encode(&p->out.frames, &body);
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
         n->peers->stats.frames_out++;
     } else if (tail.len > FORWARD_SMALL_BYTES) {
         forward_refuse(
@@ -188,13 +188,13 @@ bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body)
     size_t mark;
 
     if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
-        n->env->ops->link_queued(n->env, p->link->id) + p->out.len >
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len >
             FORWARD_VALUES_BYTES_MAX) {
         return false;
     }
-    mark = peer_frame_begin(&p->out, &head);
-    buf_append_bytes(&p->out, body);
-    if (peer_frame_end(&p->out, mark) != 0) {
+    mark = peer_frame_begin(&p->out.frames, &head);
+    buf_append_bytes(&p->out.frames, body);
+    if (peer_frame_end(&p->out.frames, mark) != 0) {
         return false;
     }
     n->peers->stats.frames_out++;

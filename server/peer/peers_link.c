@@ -79,6 +79,23 @@ void link_dial(struct node *n, struct peer *p, bool probe)
     }
 }
 
+void link_dial_control(struct node *n, struct peer *p)
+{
+    const struct node_address *a = &p->link->address;
+
+    if (n->peers->links.count < n->peers->links.max) {
+        uint64_t id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
+
+        p->control = link_new(n, id, LINK_DIALING);
+        if (p->control == NULL) {
+            n->env->ops->link_close(n->env, id);
+            return;
+        }
+        p->control->dialed = true;
+        p->control->peer = p;
+    }
+}
+
 static bool misses_a_node(const struct node *n)
 {
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
@@ -137,6 +154,9 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     bool is_current = p != NULL && p->link == l;
     bool is_probe = l->state == LINK_PROBE;
 
+    if (p != NULL && p->control == l) {
+        p->control = NULL;
+    }
     link_free(n->peers, l);
     if (is_current) {
         p->link = NULL;
@@ -212,7 +232,12 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
     l->state = LINK_HELLO;
     l->begin_ms = n->now_ms;
     l->heard_ms = n->now_ms;
-    if (hello_prove(n, l, from)) {
+    if (!hello_prove(n, l, from)) {
+        return;
+    }
+    if (l->peer != NULL && l->peer->control == l) {
+        ping_control_open(n, l);
+    } else {
         hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
     }
 }
@@ -255,6 +280,7 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
         return n->hooks->peer_channels(n, p->node, f->body);
     case PEER_HELLO:
     case PEER_MAP:
+    case PEER_PING:
     case PEER_KINDS_END:
         break;
     }
@@ -271,6 +297,29 @@ void link_broken(struct node *n, struct link *l, int code, const char *why)
     link_drop(n, l);
 }
 
+/* A PING on any link, or any frame on a control link. False: the link is gone. */
+static bool control_frame(struct node *n, struct link *l, const struct peer_frame *f)
+{
+    int rc = KV_EPROTO;
+
+    if (f->head.kind == PEER_PING) {
+        rc = ping_take(n, l, f);
+    } else if (f->head.kind == PEER_RAFT && hello_matches(n, l, &f->head)) {
+        l->state = LINK_CONTROL;
+        rc = raft_take(n, l->peer, f->body);
+        arena_reset(&n->peers->arena);
+    }
+    if (rc == 0 || rc == KV_ENOMEM) {
+        return n->phase != NODE_HALTED;
+    }
+    if (rc == KV_ECLOSED) {
+        link_drop(n, l);
+    } else {
+        link_broken(n, l, rc, "invalid PING, or invalid frame on a control link");
+    }
+    return false;
+}
+
 /* One whole frame. False: the link is gone. */
 static bool link_frame(struct node *n, struct link *l, const struct peer_frame *f)
 {
@@ -282,12 +331,15 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
         return true;
     }
     if (l->proven.kind == TLS_NODE && f->head.from != l->proven.node) {
-        if (l->state == LINK_UP) {
+        if (l->state == LINK_UP || l->state == LINK_CONTROL) {
             link_broken(n, l, KV_EPROTO, "the sender does not match its certificate");
             return false;
         }
         hello_disprove(n, l);
         return true;
+    }
+    if (f->head.kind == PEER_PING || (l->peer != NULL && l->peer->control == l)) {
+        return control_frame(n, l, f);
     }
     if (f->head.kind == PEER_HELLO) {
         return hello_take(n, l, f);
@@ -394,7 +446,7 @@ void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t 
 static uint64_t dial_ms_max(const struct node *n)
 {
     return KV_MAX((uint64_t)PEERS_DIAL_MS_MIN,
-                  2 * (uint64_t)n->config.election_timeout_ms);
+                  2 * (uint64_t)n->timing.election_timeout_ms);
 }
 
 static bool link_is_overdue(const struct node *n, const struct link *l)
@@ -408,6 +460,7 @@ static bool link_is_overdue(const struct node *n, const struct link *l)
     case LINK_REFUSED:
         return n->now_ms >= l->begin_ms + PEERS_REFUSED_MS;
     case LINK_UP:
+    case LINK_CONTROL:
         return n->now_ms >= l->heard_ms + PEERS_SILENT_MS_MAX;
     }
     return false;

@@ -25,6 +25,7 @@ enum {
     PEERS_BLANK_MS = 5000,      /* An empty folder that was heard within this waits. */
     PEERS_STATE_MS = 1000,      /* Between STATE frames. */
     PEERS_LOOK_MS = 100,        /* Between looks at silent links. */
+    PEERS_TRIPS = 4,            /* Round trips of which the shortest counts. */
     PEERS_BACKOFF_MS_MIN = 20,
     PEERS_BACKOFF_MS_MAX = 250,
     PEERS_ALONE_MS = 2000, /* Without any link: then higher ids are dialled, too. */
@@ -90,6 +91,7 @@ enum link_state {
     LINK_UP,      /* HELLO was right. */
     LINK_REFUSED, /* It was told why; closed soon. */
     LINK_PROBE,   /* Only to see whether somebody listens there. */
+    LINK_CONTROL, /* A control link that is in use (peers_ping.c). */
 };
 
 struct peer;
@@ -108,6 +110,13 @@ struct link {
     uint64_t begin_ms;      /* Of its state. */
     uint64_t heard_ms;      /* Last byte. */
     struct buf in;          /* A frame that did not arrive whole. */
+};
+
+/* Output for one link in this turn. */
+struct peer_output {
+    struct buf msgs; /* Raft messages without their array's head. */
+    uint32_t msgs_count, entries_count;
+    struct buf frames;
 };
 
 struct peer {
@@ -139,10 +148,16 @@ struct peer {
     uint64_t secret;   /* That it said; 0: none. */
     struct peer_hello blank_hello;
 
+    /* These end with `link`; see peers_ping.c. */
+    struct link *control; /* DIALING, HELLO or CONTROL; NULL: none. */
+    struct peer_trips {
+        uint64_t sent_us; /* Of the unanswered PING; 0: none. */
+        uint64_t next_ms; /* When the next one is due. */
+        uint32_t us[PEERS_TRIPS], count;
+    } trips;
+
     /* Out, this turn. */
-    struct buf msgs; /* Raft messages without their array's head. */
-    uint32_t msgs_count, entries_count;
-    struct buf out;             /* Whole frames. */
+    struct peer_output out, control_out;
     uint64_t out_forward_first; /* Lowest id of a forward in `out`; 0 none. */
     bool state_due;             /* It needs a whole STATE. */
 
@@ -188,6 +203,8 @@ void peers_cut(struct node *n, struct peer *p);
 /* ---- peers_link.c ---- */
 
 void link_dial(struct node *n, struct peer *p, bool probe);
+/* Dials the address of the peer's link a second time, for p->control. */
+void link_dial_control(struct node *n, struct peer *p);
 /* Dials the next address of --join that has no id, to ask for the map, if this node has
  * none or cannot reach one of its nodes. */
 void link_contact(struct node *n);
@@ -219,8 +236,19 @@ void map_ask(struct node *n);
 /* Another node's cluster map. False: the link is gone. */
 bool map_take(struct node *n, struct link *l, const struct peer_frame *f);
 
-/* Appends the raft messages of this turn to p->out as one frame (peers_raft.c). */
-void raft_frame_close(struct node *n, struct peer *p);
+/* ---- peers_ping.c ---- */
+
+/* Sends the PINGs that are due, dials control links, and updates n->timing. */
+void pings_look(struct node *n);
+/* Handles a PING on any link. Returns 0, or an error if the link must be closed. */
+KV_MUST_CHECK int ping_take(struct node *n, struct link *l, const struct peer_frame *f);
+/* A control link has connected. */
+void ping_control_open(struct node *n, struct link *l);
+/* The shortest recent round trip; UINT32_MAX if none was measured. */
+uint32_t ping_trip_us(const struct peer *p);
+
+/* Appends the Raft messages in `out` to its frames (peers_raft.c). */
+void raft_frame_close(struct node *n, const struct peer *p, struct peer_output *out);
 /* Appends a STATE frame: all groups led here, or those that changed (peers_state.c). */
 void state_frame(struct node *n, struct peer *p, bool whole);
 

@@ -21,9 +21,9 @@ void peers_quorum_ask(struct node *n, uint32_t node, const struct peer_quorum_as
     if (p == NULL) {
         return;
     }
-    mark = peer_frame_begin(&p->out, &head);
-    peer_quorum_ask_encode(&p->out, ask);
-    if (peer_frame_end(&p->out, mark) == 0) {
+    mark = peer_frame_begin(&p->out.frames, &head);
+    peer_quorum_ask_encode(&p->out.frames, ask);
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
         n->peers->stats.frames_out++;
     }
 }
@@ -39,9 +39,9 @@ void peers_quorum_answer(struct node *n, uint32_t node, uint64_t nonce,
     if (p == NULL || p->nonce != nonce) {
         return;
     }
-    mark = peer_frame_begin(&p->out, &head);
-    peer_quorum_answer_encode(&p->out, answer);
-    if (peer_frame_end(&p->out, mark) == 0) {
+    mark = peer_frame_begin(&p->out.frames, &head);
+    peer_quorum_answer_encode(&p->out.frames, answer);
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
         n->peers->stats.frames_out++;
     }
 }

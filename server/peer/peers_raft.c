@@ -13,27 +13,27 @@ enum {
 
 /* ---- out ---- */
 
-void raft_frame_close(struct node *n, struct peer *p)
+void raft_frame_close(struct node *n, const struct peer *p, struct peer_output *out)
 {
     struct peer_head head = peers_head(n, p->node, PEER_RAFT);
     size_t mark;
 
-    if (p->msgs_count == 0) {
+    if (out->msgs_count == 0) {
         return;
     }
-    mark = peer_frame_begin(&p->out, &head);
-    peer_raft_begin(&p->out, p->msgs_count);
-    buf_append_bytes(&p->out, buf_bytes(&p->msgs));
-    if (p->msgs.error != 0 || peer_frame_end(&p->out, mark) != 0) {
-        buf_rewind(&p->out, mark);
-        n->peers->stats.messages_dropped += p->msgs_count;
+    mark = peer_frame_begin(&out->frames, &head);
+    peer_raft_begin(&out->frames, out->msgs_count);
+    buf_append_bytes(&out->frames, buf_bytes(&out->msgs));
+    if (out->msgs.error != 0 || peer_frame_end(&out->frames, mark) != 0) {
+        buf_rewind(&out->frames, mark);
+        n->peers->stats.messages_dropped += out->msgs_count;
     } else {
         n->peers->stats.frames_out++;
-        n->peers->stats.messages_out += p->msgs_count;
+        n->peers->stats.messages_out += out->msgs_count;
     }
-    buf_reset(&p->msgs);
-    p->msgs_count = 0;
-    p->entries_count = 0;
+    buf_reset(&out->msgs);
+    out->msgs_count = 0;
+    out->entries_count = 0;
 }
 
 /* Is the link's queue too long for this message? Then entries and chunks of snapshots
@@ -47,26 +47,37 @@ static bool is_too_much(const struct node *n, const struct peer *p,
         (msg->type != RAFT_MSG_APPEND || msg->entries_count == 0)) {
         return false;
     }
-    queued = n->env->ops->link_queued(n->env, p->link->id) + p->out.len + p->msgs.len;
+    queued = n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len +
+             p->out.msgs.len;
     return queued > (msg->type == RAFT_MSG_SNAPSHOT
-                         ? (uint64_t)PEERS_BULK_QUEUE_BYTES_MAX
+                         ? (uint64_t)PEERS_BULK_QUEUE_BYTES_MAX * n->timing.window_scale
                          : (uint64_t)PEERS_APPEND_QUEUE_BYTES_MAX);
+}
+
+/* Heartbeats and votes must not wait behind entries, and Raft allows them to overtake. */
+static bool is_control(const struct peer *p, const struct raft_msg *msg)
+{
+    return p->control != NULL && p->control->state == LINK_CONTROL &&
+           (msg->type == RAFT_MSG_HEARTBEAT || msg->type == RAFT_MSG_HEARTBEAT_REPLY ||
+            msg->type == RAFT_MSG_PRE_VOTE || msg->type == RAFT_MSG_PRE_VOTE_REPLY ||
+            msg->type == RAFT_MSG_VOTE || msg->type == RAFT_MSG_VOTE_REPLY);
 }
 
 /* Appends a message whose entries or chunk take `bytes`. */
 static void msg_append(struct node *n, struct peer *p, const struct peer_raft *m,
                        size_t bytes)
 {
+    struct peer_output *out = is_control(p, &m->msg) ? &p->control_out : &p->out;
     size_t need = RAFT_HEAD_BYTES + RAFT_MSG_BYTES + bytes;
 
-    if (p->msgs_count >= KV_PEER_MSGS_MAX ||
-        p->entries_count + m->msg.entries_count > KV_PEER_ENTRIES_MAX ||
-        p->msgs.len + need > KV_PEER_BODY_BYTES_MAX) {
-        raft_frame_close(n, p);
+    if (out->msgs_count >= KV_PEER_MSGS_MAX ||
+        out->entries_count + m->msg.entries_count > KV_PEER_ENTRIES_MAX ||
+        out->msgs.len + need > KV_PEER_BODY_BYTES_MAX) {
+        raft_frame_close(n, p, out);
     }
-    peer_raft_encode(&p->msgs, m);
-    p->msgs_count++;
-    p->entries_count += m->msg.entries_count;
+    peer_raft_encode(&out->msgs, m);
+    out->msgs_count++;
+    out->entries_count += m->msg.entries_count;
 }
 
 static void append_send(struct node *n, struct peer *p, struct group *g,

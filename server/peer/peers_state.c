@@ -44,9 +44,9 @@ void state_frame(struct node *n, struct peer *p, bool whole)
         head.flags |= PEERS_FLAG_USERS;
         states[count++] = (struct peer_state){.applied = auth.users_rev};
     }
-    mark = peer_frame_begin(&p->out, &head);
-    peer_state_encode(&p->out, states, count);
-    if (peer_frame_end(&p->out, mark) == 0) {
+    mark = peer_frame_begin(&p->out.frames, &head);
+    peer_state_encode(&p->out.frames, states, count);
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
         ps->stats.frames_out++;
     }
     arena_reset(&ps->arena_out);

@@ -17,9 +17,9 @@
 
 enum {
     CROSS_LOCKLESS_TRIES_MAX = 3,
-    CROSS_PAUSE_MS = 10,                 /* Before a retry after an error. */
-    CROSS_PREPARE_TIMEOUT_MS_MAX = 1600, /* The timeout doubles up to this. */
-    CROSS_END_DEADLINE_MS = 1000,        /* If no client is waiting. */
+    CROSS_PAUSE_MS = 10,                  /* Before a retry after an error. */
+    CROSS_PREPARE_TIMEOUT_SCALE_MAX = 16, /* The timeout doubles up to this multiple. */
+    CROSS_END_DEADLINE_MS = 1000,         /* If no client is waiting. */
     CROSS_AGE_SHIFT = 20,
 };
 
@@ -251,8 +251,8 @@ static void share_drop(struct share *s)
         s->is_sent = false;
         rpc_request_init(&q, RPC_TXN_END, 0);
         q.value = part_encode(&p, bytes);
-        subrequest_group(n, s->member.group, &q, n->now_ms + COORDINATOR_LOCK_WAIT_MS,
-                         reply_ignore, NULL);
+        subrequest_group(n, s->member.group, &q,
+                         n->now_ms + coordinator_lock_wait_ms(n), reply_ignore, NULL);
     }
 }
 
@@ -466,7 +466,8 @@ static void on_votes(struct cross *x)
 
     if (refused != NULL) {
         x->prepare_timeout_ms =
-            KV_MIN(2 * x->prepare_timeout_ms, (uint32_t)CROSS_PREPARE_TIMEOUT_MS_MAX);
+            KV_MIN(2 * x->prepare_timeout_ms,
+                   CROSS_PREPARE_TIMEOUT_SCALE_MAX * coordinator_lock_wait_ms(x->node));
     }
     for (uint32_t i = 1; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
@@ -702,7 +703,7 @@ void coordinator_submit(struct node *n, struct request *req)
     x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
              random_bits >> (64 - CROSS_AGE_SHIFT);
     x->begin_ms = n->now_ms;
-    x->prepare_timeout_ms = COORDINATOR_LOCK_WAIT_MS;
+    x->prepare_timeout_ms = coordinator_lock_wait_ms(n);
     cross_add(n, x);
 }
 

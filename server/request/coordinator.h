@@ -32,13 +32,20 @@
 #define KV_SERVER_REQUEST_COORDINATOR_H
 
 #include "server/apply/txn_message.h"
+#include "server/node.h"
 #include "server/request/request.h"
 
 enum {
-    /* How long a transaction that holds locks waits for other locks, and how long a
-     * prepared part waits before it requests the outcome. */
-    COORDINATOR_LOCK_WAIT_MS = 100,
+    COORDINATOR_LOCK_WAIT_MS = 100, /* On a LAN. */
 };
+
+/* How long a transaction that holds locks waits for other locks, and how long a prepared
+ * part waits before it requests the outcome. A part is locked for about four round
+ * trips. */
+static inline uint32_t coordinator_lock_wait_ms(const struct node *n)
+{
+    return COORDINATOR_LOCK_WAIT_MS + 4 * n->timing.trip_ms;
+}
 
 /* ---- requests ---- */
 

@@ -10,10 +10,16 @@
 #include "server/stages.h"
 
 enum {
-    /* A question that is not answered by then is given up: its reads go to the leader.
-     * Only reads that have twice as much time left ask. */
     INDEX_READ_ASK_MS = 100,
 };
+
+/* A question that is not answered by then is given up: its reads go to the leader.
+ * Only reads that have twice as much time left ask. It takes a round trip to the leader,
+ * and one or two of the leader's. */
+static uint64_t ask_timeout_ms(const struct node *n)
+{
+    return INDEX_READ_ASK_MS + 3 * (uint64_t)n->timing.trip_ms;
+}
 
 /* A question to a group's leader. */
 struct index_ask {
@@ -111,7 +117,7 @@ static struct index_ask *ask_open(struct node *n, group_id group)
         ask = kv_mem_zalloc(sizeof *ask);
         if (ask != NULL) {
             *ask = (struct index_ask){.group = group,
-                                      .deadline_ms = n->now_ms + INDEX_READ_ASK_MS,
+                                      .deadline_ms = n->now_ms + ask_timeout_ms(n),
                                       .next = rs->first};
             rs->first = ask;
             rs->open[group] = ask;
@@ -128,7 +134,7 @@ static bool is_for_followers(const struct node *n, const struct request *req)
     return rpc_method_reads_keys(req->rpc.method) && !is_question(&req->rpc) &&
            req->tries == 0 && req->origin != REQ_FROM_PEER &&
            o->level == RPC_LINEARIZABLE && o->fence_lock.len == 0 && o->forward &&
-           req->deadline_ms > n->now_ms + 2 * INDEX_READ_ASK_MS;
+           req->deadline_ms > n->now_ms + 2 * ask_timeout_ms(n);
 }
 
 bool index_read_submit(struct node *n, struct request *req)

@@ -4,6 +4,7 @@
 
 #include "common/base/err.h"
 #include "common/base/step_size.h"
+#include "rpc/feature_level.h"
 #include "server/request/fanout.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -25,6 +26,7 @@ struct range {
     struct arena arena;   /* Everything here, the range itself included. */
     size_t bytes;         /* Counted in ranges. */
     uint32_t limit;
+    size_t limit_bytes;
     bool has_items;           /* Of some part. */
     struct range_part *parts; /* fanout.parts */
     uint32_t *heap;           /* Parts that have items, by their next key. */
@@ -156,7 +158,7 @@ static void heap_build(struct range *g)
 
 static bool range_is_full(const struct range *g)
 {
-    return g->items_count >= g->limit || g->items_bytes >= KV_RANGE_BYTES_MAX;
+    return g->items_count >= g->limit || g->items_bytes >= g->limit_bytes;
 }
 
 /* Is its next key not known? Then nothing more can be merged. */
@@ -261,9 +263,10 @@ static void range_answer(struct range *g)
 /* Bytes that are taken of a part's answer. */
 static size_t part_bytes_max(const struct range *g, const struct range_part *p)
 {
-    size_t share = step_size(2 * KV_RANGE_BYTES_MAX / g->fanout.parts_count);
+    size_t share =
+        step_size((uint32_t)(2 * g->limit_bytes / g->fanout.parts_count + 1));
 
-    return KV_MIN(share << KV_MIN(p->asks - 1, 20u), (size_t)KV_RANGE_BYTES_MAX);
+    return KV_MIN(share << KV_MIN(p->asks - 1, 20u), g->limit_bytes);
 }
 
 /* How many of the first `limit` keys a group is asked for. Its share of hashed keys is
@@ -293,9 +296,13 @@ static bool part_prepare(void *state, void *part, struct rpc_request *q)
     }
     share = step_size(part_items_first(g)) << KV_MIN(p->asks, 16u);
     p->asks++;
-    p->is_long = share >= g->limit && part_bytes_max(g, p) == KV_RANGE_BYTES_MAX;
+    p->is_long = share >= g->limit && part_bytes_max(g, p) == g->limit_bytes;
     q->options.limit = KV_MIN(share, g->limit);
     q->options.has |= RPC_OPT_BIT(RPC_OPT_limit);
+    if (q->method == RPC_KV_RANGE && g->fanout.node->map.level >= LEVEL_WAN) {
+        q->options.limit_bytes = (uint32_t)part_bytes_max(g, p);
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_limit_bytes);
+    }
     return true;
 }
 
@@ -433,6 +440,7 @@ static struct range *range_make(struct node *n, struct request *req)
     }
     g->limit = limit == 0 ? KV_RANGE_ITEMS_DEFAULT
                           : KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX);
+    g->limit_bytes = range_bytes_max(&req->rpc.options);
     g->parts = g->fanout.parts;
     g->heap = arena_zalloc(&arena, g->fanout.parts_count * sizeof(*g->heap));
     g->items = arena_zalloc(&arena, g->limit * sizeof(*g->items));

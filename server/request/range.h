@@ -41,6 +41,14 @@ uint32_t ranges_count(const struct ranges *rs);
 /* Part of node_check(). */
 void ranges_check(const struct node *n, bool is_quiet);
 
+/* A page ends with the item that reaches so many bytes of keys and values. */
+static inline size_t range_bytes_max(const struct rpc_options *o)
+{
+    return o->limit_bytes != 0
+               ? KV_MIN((size_t)o->limit_bytes, (size_t)KV_RANGE_BYTES_MAX)
+               : KV_RANGE_BYTES_MAX;
+}
+
 /* Where a range goes on behind its last key: it and a NUL, in `a`. 0, KV_ENOMEM. */
 static inline int range_next(struct arena *a, struct kv_bytes last,
                              struct kv_bytes *out)

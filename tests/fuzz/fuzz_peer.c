@@ -110,6 +110,9 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
     case PEER_MAP:
         (void)!peer_map_decode(d, frame->body, &map);
         break;
+    case PEER_PING:
+        (void)!peer_ping_decode(d, frame->body, &(struct peer_ping){0});
+        break;
     case PEER_CHANNELS: /* The server reads it: fuzz_link.c. */
     case PEER_KINDS_END:
         break;

@@ -195,10 +195,18 @@ static uint64_t env_link_dial(struct env *e, const char *host, uint16_t port)
     return id;
 }
 
-static void travel(struct net *net, const struct net_link *l, struct kv_bytes frames,
+static uint64_t arrival_us(struct net *net, struct net_link *l, size_t bytes)
+{
+    l->sent_us = KV_MAX(l->sent_us, net->now_us) +
+                 (net->bytes_per_s == 0 ? 0 : bytes * 1000000 / net->bytes_per_s);
+    return l->sent_us + net->delay_us +
+           KV_MAX(net->nodes[l->owner].far_us, net->nodes[l->peer].far_us);
+}
+
+static void travel(struct net *net, struct net_link *l, struct kv_bytes frames,
                    bool is_held)
 {
-    struct net_event ev = {.at_us = net->now_us + net->delay_us,
+    struct net_event ev = {.at_us = arrival_us(net, l, frames.len),
                            .kind = NET_LINK_DATA,
                            .node = l->peer,
                            .id = l->other,

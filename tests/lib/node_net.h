@@ -52,7 +52,8 @@ struct net_link {
     uint32_t life;
     uint64_t other; /* Id of the other end; 0: none yet. */
     bool open;
-    struct buf raw; /* peer 0: what the node sent to the test. */
+    uint64_t sent_us; /* When its last bytes have left, with net.bytes_per_s. */
+    struct buf raw;   /* peer 0: what the node sent to the test. */
 };
 
 struct net_client {
@@ -77,6 +78,7 @@ struct net_node {
     bool fresh;          /* No node ever ran on this disk. */
     uint32_t boots;      /* Names its steady clock; another number: it was rebooted. */
     int64_t wall_off_ms; /* What its wall clock is wrong by. */
+    uint32_t far_us;     /* Frames from and to it take so much longer. Only raise it. */
     struct node *node;
     struct mem_store *store;
     struct node_config config;
@@ -92,6 +94,7 @@ struct net {
     uint64_t now_us, seq;
     uint32_t nodes_count;
     uint32_t delay_us, disk_us;
+    uint64_t bytes_per_s; /* Of each direction of each link; 0: no limit. */
     struct prng prng;
     struct net_node nodes[NET_NODES_MAX + 1]; /* By id. */
     struct net_link *links;                   /* Id - 1. */

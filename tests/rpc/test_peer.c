@@ -372,6 +372,7 @@ static int news_of(struct body *b, uint32_t more, bool has_reshard)
  * the numbers are the greatest. Returns what its decoder does. */
 static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
 {
+    struct peer_ping ping = {UINT64_MAX, true};
     struct rpc_decoder *d = &b->f->decoder;
     struct buf *out = &b->f->b;
     const uint32_t group = KV_GROUPS_MAX - 1;
@@ -482,6 +483,11 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         rc = peer_map_decode(d, buf_bytes(out), &map);
         peer_map_encode(&b->again, map);
         return rc;
+    case PEER_PING:
+        peer_ping_encode(out, &ping);
+        rc = peer_ping_decode(d, buf_bytes(out), &ping);
+        peer_ping_encode(&b->again, &ping);
+        return more == 0 ? rc : KV_ETOOLARGE;
     case PEER_KINDS_END:
         break;
     }
@@ -704,6 +710,8 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
         return peer_status_decode(d, body, &f->arena, &news);
     case PEER_MAP:
         return peer_map_decode(d, body, &map);
+    case PEER_PING:
+        return peer_ping_decode(d, body, &(struct peer_ping){0});
     case PEER_RAFT: /* test_peer_raft.c */
     case PEER_CHANNELS:
     case PEER_KINDS_END:

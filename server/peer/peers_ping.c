@@ -1,0 +1,190 @@
+/* server/peer/peers_ping.c - round-trip times, and the control link.
+ *
+ * Each node sends a PING to every peer a few times per second, with at most one in
+ * flight. The shortest of the last round trips counts, so a stalled process or a burst
+ * of data does not change the estimate. Timeouts and windows follow it (n->timing).
+ *
+ * The control link is a second connection for heartbeats, votes and PINGs, which thus
+ * never wait behind entries. Without it they use the main link. The node that dialed
+ * the main link dials it, and its first frame is a PING instead of a HELLO. That PING
+ * must come from the process at the other end of the main link. It is sent only after a
+ * round trip on the main link, so no vote can overtake a HELLO that reports a rollback. */
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "server/cluster/bootstrap.h"
+#include "server/group/group.h"
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+
+enum {
+    PING_EVERY_MS = 250,
+    PING_LOST_MS = 2000, /* Then another is sent, so longer round trips are not seen. */
+    ELECTION_TRIPS = 4,  /* An election needs two round trips, and two fsyncs. */
+    WINDOW_TRIP_MS = 20, /* The unscaled windows are meant for this round trip. */
+    WINDOW_SCALE_MAX = 8,
+    TRIP_STEP_MS = 5, /* Rounding keeps noise from changing n->timing. */
+};
+
+/* A PING does not wait for the end of the turn, which would add to the round trip. */
+static void ping_send(struct node *n, const struct link *l, struct peer_ping ping)
+{
+    struct peer_head head = peers_head(n, l->peer->node, PEER_PING);
+    struct buf b;
+    size_t mark;
+
+    buf_init(&b, (size_t)2 * PEER_HEAD_BYTES);
+    mark = peer_frame_begin(&b, &head);
+    peer_ping_encode(&b, &ping);
+    if (peer_frame_end(&b, mark) == 0 &&
+        n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
+        n->peers->stats.frames_out++;
+        n->peers->stats.bytes_out += b.len;
+    }
+    buf_close(&b);
+}
+
+static void trip_begin(struct node *n, struct peer *p, const struct link *l)
+{
+    p->trips.sent_us = KV_MAX(node_clock_us(n), (uint64_t)1);
+    p->trips.next_ms = n->now_ms + PING_LOST_MS;
+    ping_send(n, l, (struct peer_ping){.stamp = p->trips.sent_us});
+}
+
+static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
+{
+    struct peer_trips *t = &p->trips;
+
+    if (stamp != 0 && stamp == t->sent_us) {
+        uint64_t us = KV_MAX(node_clock_us(n), stamp) - stamp;
+
+        t->us[t->count++ % PEERS_TRIPS] =
+            (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * 1000);
+        t->next_ms = t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        t->sent_us = 0;
+    }
+}
+
+uint32_t ping_trip_us(const struct peer *p)
+{
+    uint32_t least = UINT32_MAX;
+
+    for (uint32_t i = 0; i < KV_MIN(p->trips.count, (uint32_t)PEERS_TRIPS); i++) {
+        least = KV_MIN(least, p->trips.us[i]);
+    }
+    return least;
+}
+
+/* ---- the control link ---- */
+
+void ping_control_open(struct node *n, struct link *l)
+{
+    ping_send(n, l, (struct peer_ping){0});
+}
+
+/* Makes an accepted link the sender's control link. */
+static bool control_accept(struct node *n, struct link *l, const struct peer_head *h)
+{
+    struct peer *p = peers_find(n->peers, h->from);
+
+    if (l->dialed || l->awaits_map || p == NULL || p->up_since_ms == 0 ||
+        !hello_matches(n, p->link, h)) {
+        return false;
+    }
+    if (p->control != NULL) {
+        link_drop(n, p->control);
+    }
+    n->peers->strangers--;
+    l->peer = p;
+    p->control = l;
+    return true;
+}
+
+int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
+{
+    struct peer_ping ping;
+    int rc = peer_ping_decode(&n->peers->decoder, f->body, &ping);
+
+    if (rc != 0) {
+        return rc;
+    }
+    /* Only the first PING of a control link has the stamp 0. */
+    if (l->peer == NULL && ping.stamp == 0 && !control_accept(n, l, &f->head)) {
+        return KV_ECLOSED; /* The main link was lost meanwhile. */
+    }
+    if (l->peer == NULL || (l->state != LINK_UP && l->peer->control != l)) {
+        return 0; /* It overtook the HELLO, and counts as lost. */
+    }
+    if (!hello_matches(n, l, &f->head)) {
+        return KV_EPROTO;
+    }
+    if (l->peer->control == l) {
+        l->state = LINK_CONTROL;
+    }
+    if (ping.is_reply) {
+        trip_end(n, l->peer, ping.stamp);
+    } else {
+        ping_send(n, l, (struct peer_ping){.stamp = ping.stamp, .is_reply = true});
+    }
+    return 0;
+}
+
+/* ---- timing ---- */
+
+static struct raft_timing timing_of(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    uint32_t voter_ms = 0, any_ms = 0;
+
+    for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        const struct map_node *m =
+            n->map_known ? map_node_find(&n->map, p->node) : NULL;
+        uint32_t ms = p->trips.count == 0
+                          ? 0
+                          : ping_trip_us(p) / 1000 / TRIP_STEP_MS * TRIP_STEP_MS;
+
+        any_ms = KV_MAX(any_ms, ms);
+        voter_ms = m != NULL && m->is_reader ? voter_ms : KV_MAX(voter_ms, ms);
+    }
+    return (struct raft_timing){
+        .election_timeout_ms =
+            KV_MAX(n->config.election_timeout_ms,
+                   n->config.election_timeout_given ? 0 : ELECTION_TRIPS * voter_ms),
+        .trip_ms = voter_ms,
+        .window_scale =
+            KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX)};
+}
+
+static void timing_update(struct node *n)
+{
+    struct raft_timing t = timing_of(n);
+
+    if (t.trip_ms == n->timing.trip_ms && t.window_scale == n->timing.window_scale) {
+        return;
+    }
+    n->timing = t;
+    for (group_id id = 0; id < n->groups_end && n->phase != NODE_HALTED; id++) {
+        if (n->groups[id] != NULL) {
+            node_group_touch(n, id);
+            group_on_timing(n->groups[id]);
+        }
+    }
+}
+
+void pings_look(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        if (p->up_since_ms == 0 || n->now_ms < p->trips.next_ms ||
+            KV_MIN(p->hello.level_max, n->config.level_max) < LEVEL_WAN) {
+            continue;
+        }
+        if (p->control == NULL && p->link->dialed && p->trips.count > 0) {
+            link_dial_control(n, p);
+        }
+        trip_begin(n, p,
+                   p->control != NULL && p->control->state == LINK_CONTROL ? p->control
+                                                                           : p->link);
+    }
+    timing_update(n);
+}
