@@ -50,6 +50,8 @@ static int option_u32(const struct request_parse *p, uint32_t option,
         most = KV_QUORUM_MAX;
     } else if (option == RPC_OPT_limit) {
         most = KV_RANGE_ITEMS_MAX;
+    } else if (option == RPC_OPT_limit_bytes) {
+        most = KV_RANGE_BYTES_MAX;
     } else if ((option == RPC_OPT_ttl_ms || option == RPC_OPT_early_ms) &&
                rpc_method_kind(p->q->method) != RPC_KIND_LOCK) {
         most = KV_TTL_MS_MAX;
@@ -310,6 +312,13 @@ static uint32_t *span_of(struct rpc_options *options, uint32_t option)
                                         : &options->early_ms;
 }
 
+static uint32_t *limit_of(struct rpc_options *options, uint32_t option)
+{
+    return option == RPC_OPT_limit         ? &options->limit
+           : option == RPC_OPT_limit_bytes ? &options->limit_bytes
+                                           : &options->deadline_ms;
+}
+
 static struct kv_bytes *token_of(struct rpc_options *options, uint32_t option)
 {
     return option == RPC_OPT_token ? &options->token : &options->pos;
@@ -328,11 +337,9 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_w:
         return option_u32(p, option, o, 1, &options->w);
     case RPC_OPT_limit:
-        return option_u32(p, option, o, 1, &options->limit);
     case RPC_OPT_limit_bytes:
-        return option_u32(p, option, o, 1, &options->limit_bytes);
     case RPC_OPT_deadline_ms:
-        return option_u32(p, option, o, 1, &options->deadline_ms);
+        return option_u32(p, option, o, 1, limit_of(options, option));
     case RPC_OPT_ttl_ms:
         return option_u32(p, option, o, 1, &options->ttl_ms);
     case RPC_OPT_idem_ttl_ms:

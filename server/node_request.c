@@ -179,21 +179,22 @@ static const char *feature_of_level_numbers(const struct rpc_request *q)
  * might not understand it. A forwarded request was checked by the node that took it. */
 static bool request_refuse_level(const struct node *n, struct request *req)
 {
+    bool limits_bytes = (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_limit_bytes)) != 0;
+    uint32_t level = limits_bytes ? LEVEL_WAN : LEVEL_NUMBERS;
     const char *feature;
 
-    if (req->origin == REQ_FROM_PEER ||
-        (n->map_known && n->map.level >= LEVEL_NUMBERS)) {
+    if (req->origin == REQ_FROM_PEER || (n->map_known && n->map.level >= level)) {
         return false;
     }
-    feature = feature_of_level_numbers(&req->rpc);
+    feature = limits_bytes ? "option limit_bytes" : feature_of_level_numbers(&req->rpc);
     if (feature == NULL) {
         return false;
     }
     if (n->map_known) {
         reply_error(req, KV_EBADREQUEST,
-                    "%s needs feature level %d, the cluster has %u; run: kvctl cluster "
+                    "%s needs feature level %u, the cluster has %u; run: kvctl cluster "
                     "upgrade",
-                    feature, LEVEL_NUMBERS, n->map.level);
+                    feature, level, n->map.level);
     } else {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
                     n->waiting_for);

@@ -175,6 +175,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return NUMBER("w", 1, KV_QUORUM_MAX);
     case RPC_OPT_limit:
         return NUMBER("limit", 1, KV_RANGE_ITEMS_MAX);
+    case RPC_OPT_limit_bytes:
+        return NUMBER("limit_bytes", 1, KV_RANGE_BYTES_MAX);
     case RPC_OPT_group:
         return NUMBER("group", 1, KV_GROUPS_MAX - 1);
     case RPC_OPT_deadline_ms:

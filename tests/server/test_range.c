@@ -12,6 +12,7 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "common/base/prng.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/node_parts.h"
 #include "server/request/range.h"
@@ -320,6 +321,86 @@ static void large_values_end_a_reply_early(void **state)
     step_size_set(0);
 }
 
+static void ask_bytes(struct asker *a, const char *begin, uint32_t limit_bytes)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    q.begin = kv_bytes_str(begin);
+    q.options.limit_bytes = limit_bytes;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_limit_bytes);
+    assert_int_equal(net_call(a->net, a->c, &q, &a->d, &a->r), 0);
+}
+
+static void a_page_ends_with_the_item_that_reaches_limit_bytes(void **state)
+{
+    static const uint32_t limits[] = {1, 1000, 20000, KV_RANGE_BYTES_MAX};
+
+    (void)state;
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct net *net = ready(3, groups);
+        struct asker a = {.net = net, .c = net_connect(net, 1)};
+
+        assert_int_equal(rpc_decoder_init(&a.d), 0);
+        for (size_t i = 0; i < KV_ARRAY_COUNT(limits); i++) {
+            uint32_t count = 0;
+
+            ask_bytes(&a, "", limits[i]);
+            assert_int_equal(a.r.error, 0);
+            for (size_t bytes = 0; count < KEYS && bytes < limits[i]; count++) {
+                struct rpc_item item;
+
+                assert_true(count < a.r.items.count);
+                rpc_reply_item_get(&a.r, count, &item);
+                assert_true(kv_bytes_equal(item.key, kv_bytes_str(keys[count])));
+                bytes += item.key.len + item.value.len;
+            }
+            assert_int_equal(a.r.items.count, count);
+            assert_int_equal(a.r.more, count < KEYS);
+        }
+        rpc_decoder_close(&a.d);
+        net_free(net);
+    }
+}
+
+/* Counts the sends between nodes that contain the option, and loses none. */
+static bool limit_bytes_count(struct net *net, uint32_t from, uint32_t to,
+                              struct kv_bytes frames)
+{
+    (void)from;
+    (void)to;
+    *(uint32_t *)net->lose_ctx +=
+        memmem(frames.data, frames.len, "limit_bytes", strlen("limit_bytes")) != NULL;
+    return false;
+}
+
+/* A node without a replica of some group forwards the range, or a part of it. */
+static void limit_bytes_reaches_no_other_node_below_its_level(void **state)
+{
+    (void)state;
+    for (uint32_t groups = 1; groups <= 8; groups += 7) {
+        struct net *net = ready(4, groups);
+        struct asker a = {.net = net};
+        uint32_t sent = 0;
+
+        assert_int_equal(rpc_decoder_init(&a.d), 0);
+        net->lose = limit_bytes_count;
+        net->lose_ctx = &sent;
+        for (uint32_t level = LEVEL_WAN - 1; level <= LEVEL_WAN; level++) {
+            for (uint32_t id = 1; id <= 4; id++) {
+                net->nodes[id].node->map.level = level;
+                a.c = net_connect(net, id);
+                expect(&a, "", "", 10);
+                ask_bytes(&a, "", 100);
+                assert_int_equal(a.r.error, level < LEVEL_WAN ? KV_EBADREQUEST : 0);
+            }
+            assert_int_equal(sent > 0, level == LEVEL_WAN);
+        }
+        rpc_decoder_close(&a.d);
+        net_free(net);
+    }
+}
+
 /* What many groups have to say at once is far more than one range may hold. */
 static void many_groups_need_little_memory(void **state)
 {
@@ -567,6 +648,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(steps_of_any_size_find_the_same),
         cmocka_unit_test(a_range_within_one_tag_asks_only_its_owner),
         cmocka_unit_test(large_values_end_a_reply_early),
+        cmocka_unit_test(a_page_ends_with_the_item_that_reaches_limit_bytes),
+        cmocka_unit_test(limit_bytes_reaches_no_other_node_below_its_level),
         cmocka_unit_test(many_groups_need_little_memory),
         cmocka_unit_test(items_say_what_is_left_of_them),
         cmocka_unit_test(a_page_shows_all_that_its_token_has_seen),
