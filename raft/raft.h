@@ -206,6 +206,15 @@ struct raft_log_reader {
 
 /* ---- life ---- */
 
+/* Flow control for links that many groups share. A leader may always have one message
+ * with data in flight to a peer, so no group starves and each is woken by its own
+ * acknowledgement. It sends further data only while the link has room. */
+struct raft_links {
+    void *ctx;
+    /* Bytes that may still be queued for replica `to`. NULL: there is always room. */
+    uint64_t (*room)(void *ctx, raft_id to);
+};
+
 struct raft_options {
     raft_id id;                   /* This replica; >= 1. */
     uint64_t seed;                /* For election timeouts. */
@@ -224,6 +233,7 @@ struct raft_options {
     uint32_t flight_bytes_max;
     uint32_t snapshot_chunk_bytes; /* Bytes per snapshot chunk. */
     uint32_t snapshot_flight_max;  /* Chunks not yet answered. */
+    struct raft_links links;
 #ifdef KV_MUTANTS
     uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
 #endif

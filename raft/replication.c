@@ -305,6 +305,18 @@ static bool send_append(struct raft *r, struct raft_progress *p)
     return true;
 }
 
+uint64_t raft_replication_window(const struct raft *r, raft_id to, uint64_t in_flight,
+                                 uint64_t limit)
+{
+    const struct raft_links *links = &r->o.links;
+
+    if (links->room == NULL || in_flight >= limit) {
+        return limit;
+    }
+    return KV_MAX(in_flight + KV_MIN(links->room(links->ctx, to), limit - in_flight),
+                  (uint64_t)1);
+}
+
 static void flush_peer(struct raft *r, struct raft_progress *p)
 {
     if (p->state == RAFT_PROGRESS_PROBE && !p->probe_sent) {
@@ -315,8 +327,13 @@ static void flush_peer(struct raft *r, struct raft_progress *p)
         (void)send_append(r, p);
         p->moved_ms = r->now_ms;
     }
-    while (p->state == RAFT_PROGRESS_REPLICATE && p->next <= r->log.last.index &&
-           !raft_progress_full(p, r->flight_bytes_max) && send_append(r, p)) {
+    if (p->state == RAFT_PROGRESS_REPLICATE && p->next <= r->log.last.index) {
+        uint64_t window =
+            raft_replication_window(r, p->id, p->flight.bytes, r->flight_bytes_max);
+
+        while (p->next <= r->log.last.index && !raft_progress_full(p, window) &&
+               send_append(r, p)) {
+        }
     }
     /* Nothing to send, but it should know what it may apply: then its reads need not
      * wait for a heartbeat. */

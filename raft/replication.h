@@ -59,4 +59,9 @@ void raft_replication_round(struct raft *r, bool voters_only, raft_id only);
 /* The next moment at which time alone changes something for a leader. */
 uint64_t raft_replication_deadline(const struct raft *r);
 
+/* How many bytes may be in flight to `to`, given that `in_flight` are: at most `limit`,
+ * and at least 1, which allows one message (struct raft_links). */
+uint64_t raft_replication_window(const struct raft *r, raft_id to, uint64_t in_flight,
+                                 uint64_t limit);
+
 #endif

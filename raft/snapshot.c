@@ -79,6 +79,9 @@ void raft_snapshot_send(struct raft *r, struct raft_progress *p)
         p->moved_ms = r->now_ms;
     }
     p->check_due = p->check_due && p->offset_sent > p->offset_acked;
+    flight_bytes = raft_replication_window(
+        r, p->id, p->offset_sent - KV_MIN(p->offset_acked, p->offset_sent),
+        flight_bytes);
     while ((p->check_due || (p->offset_sent < r->outgoing.bytes &&
                              p->offset_sent < p->offset_acked + flight_bytes)) &&
            send_chunk(r, p)) {

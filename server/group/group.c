@@ -5,6 +5,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "common/base/step_size.h"
 #include "server/group/group_internal.h"
+#include "server/peer/peers.h"
 
 enum {
     GROUP_BATCH_BLOCK_BYTES = 4096,
@@ -107,6 +108,13 @@ static int restore_of(struct group *g, const struct log_state *log,
     return 0;
 }
 
+static uint64_t link_room(void *ctx, raft_id to)
+{
+    const struct group *g = ctx;
+
+    return peers_raft_room(g->node, g->id, to);
+}
+
 static int open_raft(struct group *g, const struct raft_restore *found)
 {
     struct raft_options o = g->options.limits.raft;
@@ -117,6 +125,7 @@ static int open_raft(struct group *g, const struct raft_restore *found)
     o.seed = env->ops->random(env);
     o.election_timeout_ms = g->options.election_timeout_ms;
     o.heartbeat_ms = g->options.heartbeat_ms;
+    o.links = (struct raft_links){g, link_room};
 #ifdef KV_MUTANTS
     o.bug = g->node->config.bug;
 #endif

@@ -22,9 +22,9 @@
 #define PEERS_SECRET_MAX UINT32_MAX /* What `node add` gives out. */
 
 enum {
-    /* Unsent bytes of a link above which bulk is dropped: snapshot chunks, then
-     * appends with entries. Heartbeats and votes always go. */
-    PEERS_BULK_QUEUE_BYTES_MAX = 2 * 1024 * 1024,
+    /* Unsent bytes of a link above which each group has only one message with entries
+     * or a snapshot chunk in flight, and above which such messages are dropped. */
+    PEERS_WINDOW_BYTES = 2 * 1024 * 1024,
     PEERS_APPEND_QUEUE_BYTES_MAX = 16 * 1024 * 1024,
     PEERS_FOREIGN_MAX = 8, /* Nodes of other clusters that are remembered. */
 };
@@ -71,6 +71,8 @@ void peers_identity_stored(struct node *n);
 /* Sends a raft message to the node of msg->to; entries are fetched with
  * group_records(). Cannot fail: what cannot be sent is lost, as on any network. */
 void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg);
+/* Bytes that the link to a group's replica can still queue (struct raft_links). */
+uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to);
 /* Asks the nodes of a group's other replicas for a damaged entry; hash 0: not known,
  * any entry at that index will be looked at. */
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index,

@@ -36,22 +36,31 @@ void raft_frame_close(struct node *n, const struct peer *p, struct peer_output *
     out->entries_count = 0;
 }
 
-/* Is the link's queue too long for this message? Then entries and chunks of snapshots
- * are dropped; the core sends them again. Heartbeats and votes always go. */
+static uint64_t queued_bytes(const struct node *n, const struct peer *p)
+{
+    return n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len +
+           p->out.msgs.len;
+}
+
+uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
+{
+    const struct peer *p = peers_find(n->peers, node_of_replica(n, group, to));
+
+    if (p == NULL || p->up_since_ms == 0) {
+        return 0;
+    }
+    return PEERS_WINDOW_BYTES -
+           KV_MIN(queued_bytes(n, p), (uint64_t)PEERS_WINDOW_BYTES);
+}
+
+/* The limit of a link's queue, which only the first messages of many groups can reach.
+ * Entries and snapshot chunks are then dropped, and the core sends them again. */
 static bool is_too_much(const struct node *n, const struct peer *p,
                         const struct raft_msg *msg)
 {
-    uint64_t queued;
-
-    if (msg->type != RAFT_MSG_SNAPSHOT &&
-        (msg->type != RAFT_MSG_APPEND || msg->entries_count == 0)) {
-        return false;
-    }
-    queued = n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len +
-             p->out.msgs.len;
-    return queued > (msg->type == RAFT_MSG_SNAPSHOT
-                         ? (uint64_t)PEERS_BULK_QUEUE_BYTES_MAX * n->timing.window_scale
-                         : (uint64_t)PEERS_APPEND_QUEUE_BYTES_MAX);
+    return (msg->type == RAFT_MSG_SNAPSHOT ||
+            (msg->type == RAFT_MSG_APPEND && msg->entries_count > 0)) &&
+           queued_bytes(n, p) > PEERS_APPEND_QUEUE_BYTES_MAX;
 }
 
 /* Heartbeats and votes must not wait behind entries, and Raft allows them to overtake. */

@@ -306,6 +306,14 @@ void router_submit(struct node *n, struct request *req)
     request_list_push(&f->rerouted, req);
 }
 
+uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
+{
+    (void)n;
+    (void)group;
+    (void)to;
+    return UINT64_MAX;
+}
+
 void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg)
 {
     struct fake_world *w = fake_of(n)->world;

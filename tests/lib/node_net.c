@@ -266,8 +266,10 @@ void net_release(struct net *net)
 
 static uint64_t env_link_queued(struct env *e, uint64_t id)
 {
-    (void)id;
-    return of_env(e)->net->link_queued;
+    struct net *net = of_env(e)->net;
+    uint64_t left_us = KV_MAX(link_at(net, id)->sent_us, net->now_us) - net->now_us;
+
+    return net->link_queued + left_us * net->bytes_per_s / 1000000;
 }
 
 static void end_close(struct net *net, uint64_t id, bool refused)

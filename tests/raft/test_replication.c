@@ -183,6 +183,42 @@ static void batches_are_bounded(void **state)
     raft_cluster_free(c);
 }
 
+static uint64_t room_get(void *ctx, raft_id to)
+{
+    (void)to;
+    return *(const uint64_t *)ctx;
+}
+
+static void a_full_link_allows_one_message_in_flight(void **state)
+{
+    struct raft_cluster *c = raft_cluster_new(1);
+    struct raft_config config = voters_upto(2);
+    uint64_t room = 0;
+
+    (void)state;
+    for (raft_id id = 1; id <= 2; id++) {
+        struct raft_cluster_node *n = raft_cluster_make(c, id, &config);
+
+        n->options.append_entries_max = 1;
+        n->options.links = (struct raft_links){&room, room_get};
+        raft_cluster_start(c, id);
+    }
+    elect(c, 1);
+    for (int i = 0; i < 6; i++) {
+        assert_int_equal(raft_cluster_propose_bytes(c, 1, 100), 0);
+    }
+    assert_int_equal(c->queue_count, 1);
+    raft_cluster_settle(c); /* Each acknowledgement releases the next message. */
+    assert_int_equal(status_of(c, 1).commit, 7);
+    for (int i = 0; i < 5; i++) {
+        assert_int_equal(raft_cluster_propose_bytes(c, 1, 100), 0);
+    }
+    room = 250;
+    assert_int_equal(raft_cluster_propose_bytes(c, 1, 100), 0);
+    assert_int_equal(c->queue_count, 1 + 3);
+    raft_cluster_free(c);
+}
+
 /* Followers learn the commit index without waiting for a heartbeat. */
 static void commit_is_told_at_once(void **state)
 {
@@ -288,6 +324,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_idle_group_only_beats),
         cmocka_unit_test(a_late_beat_is_not_made_up_for),
         cmocka_unit_test(batches_are_bounded),
+        cmocka_unit_test(a_full_link_allows_one_message_in_flight),
         cmocka_unit_test(commit_is_told_at_once),
         cmocka_unit_test(goes_on_when_the_messages_do_not_fit),
         cmocka_unit_test(alone_commits_what_is_durable),

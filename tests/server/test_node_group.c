@@ -131,6 +131,11 @@ bool group_is_idle(const struct group *g)
     return !g->is_busy;
 }
 
+void group_on_timing(struct group *g)
+{
+    (void)g;
+}
+
 bool group_is_dirty(const struct group *g)
 {
     return !g->is_clean;

@@ -360,13 +360,13 @@ static void trace_hashes(void)
     uint32_t count = 0;
     size_t need;
 
-    buf_init(&to.out, 4096);
+    buf_init(&to.out.frames, 4096);
     fixture.links.stats.frames_out = 0;
     hash_check_frame(self, &to);
-    assert_int_equal(fixture.links.stats.frames_out, to.out.len > 0);
+    assert_int_equal(fixture.links.stats.frames_out, to.out.frames.len > 0);
     assert_int_equal(fixture.links.arena_out.used_bytes, 0);
-    if (to.out.len > 0) {
-        assert_int_equal(peer_frame_decode(to.out.data, to.out.len, &f, &need), 0);
+    if (to.out.frames.len > 0) {
+        assert_int_equal(peer_frame_decode(to.out.frames.data, to.out.frames.len, &f, &need), 0);
         assert_int_equal(peer_hashes_decode(&fixture.links.decoder, f.body,
                                             &fixture.links.arena, &hashes, &count),
                          0);
@@ -374,7 +374,7 @@ static void trace_hashes(void)
         trace_add("r%u %llu %llx\n", hashes->group, LLU(hashes->index),
                   LLU(hashes->hash));
     }
-    buf_close(&to.out);
+    buf_close(&to.out.frames);
 }
 
 static void a_hash_is_broadcast_for_ten_seconds(void **state)

@@ -150,8 +150,8 @@ static void a_link_keeps_the_memory_of_a_chunk_and_no_more(void **state)
 
         send_entries(first, 1 + i % 2);
         run_loop();
-        assert_int_equal(p->msgs.cap, kept);
-        assert_int_equal(p->out.cap, kept);
+        assert_int_equal(p->out.msgs.cap, kept);
+        assert_int_equal(p->out.frames.cap, kept);
     }
 }
 
@@ -168,6 +168,18 @@ static void entries_wait_when_a_link_is_full(void **state)
     assert_trace("link 1 to 3: RAFT 3, first of r70 with 1 entries\n"
                  "messages_out +3\n"
                  "messages_dropped +1\n");
+}
+
+static void a_link_has_room_for_its_window_less_what_is_queued(void **state)
+{
+    (void)state;
+    start_linked();
+    assert_int_equal(peers_raft_room(self, 1, 3), PEERS_WINDOW_BYTES);
+    fx.queued = PEERS_WINDOW_BYTES - 7;
+    assert_int_equal(peers_raft_room(self, 1, 3), 7);
+    assert_int_equal(peers_raft_room(self, 1, 9), 0);
+    fx.queued += 8;
+    assert_int_equal(peers_raft_room(self, 1, 3), 0);
 }
 
 static void raft_comes(uint32_t group, raft_id from, raft_id to)
@@ -390,6 +402,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_message_has_entries_for_half_a_frame_at_most),
         PEER_TEST(a_link_keeps_the_memory_of_a_chunk_and_no_more),
         PEER_TEST(entries_wait_when_a_link_is_full),
+        PEER_TEST(a_link_has_room_for_its_window_less_what_is_queued),
         PEER_TEST(a_node_speaks_for_its_own_replicas_only),
         PEER_TEST(an_entry_is_given_if_it_is_that_very_one),
         PEER_TEST(each_lane_has_its_room_on_a_link),

@@ -32,6 +32,7 @@ static void large_values_on_a_slow_link_are_sent_once_without_an_election(void *
     struct net *net = net_ready(3, 1);
     struct net_client *clients[WRITERS];
     uint8_t *value = kv_mem_zalloc(BYTES);
+    struct peers_stats stats;
     uint32_t elections;
     uint64_t before;
 
@@ -49,6 +50,9 @@ static void large_values_on_a_slow_link_are_sent_once_without_an_election(void *
         clients[i] = net_connect(net, net_leader(net, 1));
         (void)net_ask(net, clients[i], &q);
     }
+    net_run_ms(net, 20);
+    peers_stats_get(net->nodes[net_leader(net, 1)].node, &stats);
+    assert_in_range(stats.queued_bytes, 2 * BYTES, 2 * (PEERS_WINDOW_BYTES + BYTES));
     for (uint32_t i = 0; i < WRITERS; i++) {
         struct rpc_decoder d;
         struct rpc_reply reply;

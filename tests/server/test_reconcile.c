@@ -740,7 +740,7 @@ static void a_node_broadcasts_the_groups_that_it_leads(void **state)
     size_t need;
 
     (void)state;
-    buf_init(&to.out, 4096);
+    buf_init(&to.out.frames, 4096);
     (void)leads(NODE_META_GROUP, "1234", "");
     (void)holds(1, "123");
     leads(FAR, "123", "")->meta.rows_bytes = 60;
@@ -749,12 +749,12 @@ static void a_node_broadcasts_the_groups_that_it_leads(void **state)
     fixture.is_full = true;
     self->map.level = LEVEL_MEMBERS;
     status_broadcast_frame(self, &to);
-    assert_int_equal(to.out.len, 0);
+    assert_int_equal(to.out.frames.len, 0);
     self->map.level = LEVEL_NODES;
     status_broadcast_frame(self, &to);
     assert_int_equal(fixture.links.stats.frames_out, 1);
     assert_int_equal(fixture.links.arena_out.used_bytes, 0);
-    assert_int_equal(peer_frame_decode(to.out.data, to.out.len, &f, &need), 0);
+    assert_int_equal(peer_frame_decode(to.out.frames.data, to.out.frames.len, &f, &need), 0);
     assert_int_equal(f.head.kind, PEER_STATUS);
     assert_int_equal(peer_status_decode(&fixture.links.decoder, f.body,
                                         &fixture.links.arena, &status),
@@ -770,7 +770,7 @@ static void a_node_broadcasts_the_groups_that_it_leads(void **state)
            "group 0 flags=0 w=0 bytes=0 copied=0 age=0 still=0 voters=[11 12 13 14]\n"
            "group 70 flags=0 w=0 bytes=60 copied=0 age=0 still=0 voters=[11 12 13]\n"
            "group 70 flags=0 w=0 bytes=60 copied=0 age=0 still=0 voters=[11 12 13]\n");
-    buf_close(&to.out);
+    buf_close(&to.out.frames);
 }
 
 static void trace_desired(group_id id, const char *voters)
