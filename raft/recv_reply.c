@@ -142,6 +142,8 @@ int raft_recv_heartbeat_reply(struct raft *r, const struct raft_msg *m)
         if (promises_nothing(m) ? m->match < p->match || stalled(r, p)
                                 : m->match < p->match && m->round > p->match_round) {
             raft_progress_probe(p, p->match + 1);
+        } else if (KV_BUG(r->o, K193) && stalled(r, p)) {
+            raft_progress_probe(p, p->match + 1);
         } else if (stalled(r, p)) {
             p->check_due = true;
         }

@@ -242,7 +242,13 @@
     X(K189, "IMPORT deletes the receipt of a Redis session", "")                      \
     X(K190, "the stamp floor expires receipts", "")                                   \
     X(K191, "a replaced semaphore holder passes after a handoff", "")                 \
-    X(K192, "an old client's watch omits a new group", "")
+    X(K192, "an old client's watch omits a new group", "")                            \
+    X(K193, "entries are sent again after 100 ms without an answer", "")              \
+    X(K194, "heartbeats wait behind entries", "")                                     \
+    X(K195, "the election timeout ignores the round trip", "")                        \
+    X(K196, "a read is confirmed by the next follower, not the nearest", "")          \
+    X(K197, "the timeout of a follower read ignores the round trip", "")              \
+    X(K198, "the timeouts of a transaction ignore the round trip", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

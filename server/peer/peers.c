@@ -395,7 +395,8 @@ raft_id peers_first_replica(const struct node *n, group_id group)
         raft_id replica = node_replica_on(n, group, node);
 
         if (replica != 0 && peers_is_responsive(n, node)) {
-            uint64_t trip_us = ping_trip_us(peer_get(n, node));
+            uint64_t trip_us =
+                KV_BUG(n->config, K196) ? 0 : ping_trip_us(peer_get(n, node));
 
             if (nearest == 0 || trip_us + PEERS_NEARER_US < nearest_us) {
                 nearest = replica;

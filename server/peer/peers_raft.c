@@ -76,7 +76,8 @@ static bool is_control(const struct peer *p, const struct raft_msg *msg)
 static void msg_append(struct node *n, struct peer *p, const struct peer_raft *m,
                        size_t bytes)
 {
-    struct peer_output *out = is_control(p, &m->msg) ? &p->control_out : &p->out;
+    struct peer_output *out =
+        is_control(p, &m->msg) && !KV_BUG(n->config, K194) ? &p->control_out : &p->out;
     size_t need = RAFT_HEAD_BYTES + RAFT_MSG_BYTES + bytes;
 
     if (out->msgs_count >= KV_PEER_MSGS_MAX ||

@@ -44,7 +44,8 @@ enum {
  * trips. */
 static inline uint32_t coordinator_lock_wait_ms(const struct node *n)
 {
-    return COORDINATOR_LOCK_WAIT_MS + 4 * n->timing.trip_ms;
+    return COORDINATOR_LOCK_WAIT_MS +
+           (KV_BUG(n->config, K198) ? 0 : 4 * n->timing.trip_ms);
 }
 
 /* ---- requests ---- */
