@@ -103,6 +103,15 @@ struct tls_context *kv_auth_context(struct kv_client *c)
     return trust->context;
 }
 
+uint64_t kv_auth_files(struct kv_client *c)
+{
+    if (c->auth.trust == NULL) {
+        return 0;
+    }
+    (void)kv_auth_context(c);
+    return c->auth.trust->files;
+}
+
 static int trust_take(struct kv_client *c, const struct url *url, const char *dir)
 {
     const struct kv_client *beside = c->options.beside;
@@ -177,6 +186,23 @@ int kv_auth_init(struct kv_client *c, const struct url *url)
     memcpy(c->auth.secret, secret, strlen(secret) + 1);
     c->auth.wants_pem = url->has_ca_hash;
     return is_tls ? trust_take(c, url, dir) : 0;
+}
+
+void kv_auth_copy(struct kv_client *c, const struct kv_client *from)
+{
+    buf_init(&c->auth.pem, PEM_BYTES_MAX);
+    memcpy(c->auth.user, from->auth.user, sizeof c->auth.user);
+    memcpy(c->auth.secret, from->auth.secret, sizeof c->auth.secret);
+    c->auth.trust = from->auth.trust;
+    if (c->auth.trust != NULL) {
+        c->auth.trust->clients_count++;
+    }
+}
+
+bool kv_auth_is_same(const struct kv_client *a, const struct kv_client *b)
+{
+    return a->auth.trust == b->auth.trust && strcmp(a->auth.user, b->auth.user) == 0 &&
+           strcmp(a->auth.secret, b->auth.secret) == 0;
 }
 
 void kv_auth_close(struct kv_client *c)
@@ -310,7 +336,7 @@ const char *kv_authority_pem(struct kv_client *c)
     struct buf *pem = &c->auth.pem;
 
     for (uint32_t i = 0; i < c->conns_count; i++) {
-        if (c->conns[i]->state == CONN_OPEN && c->conns[i]->tls != NULL) {
+        if (c->conns[i]->state == CONN_OPEN && c->auth.trust != NULL) {
             kv_conn_tls_note_authority(c->conns[i]);
             break;
         }

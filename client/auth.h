@@ -17,6 +17,14 @@
 KV_MUST_CHECK int kv_auth_init(struct kv_client *c, const struct url *url);
 void kv_auth_close(struct kv_client *c);
 
+/* Gives the zeroed client `c` the certificates and credentials of `from`. */
+void kv_auth_copy(struct kv_client *c, const struct kv_client *from);
+/* Returns true if both clients use one TLS context, or none, and equal credentials. */
+bool kv_auth_is_same(const struct kv_client *a, const struct kv_client *b);
+/* Reloads the certificates as kv_auth_context() does. Returns a hash that changes with
+ * their files, or 0 without TLS. */
+uint64_t kv_auth_files(struct kv_client *c);
+
 /* Returns the TLS context for a new connection. It is reloaded first if the certificate
  * files have changed and are valid. */
 struct tls_context *kv_auth_context(struct kv_client *c);

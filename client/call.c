@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "client/auth.h"
+#include "client/share.h"
 
 enum {
     CALL_MAGIC = 0x6b766361,
@@ -239,11 +240,15 @@ void kv_call_detach(struct kv_call *call)
     }
     call_link_remove(&call->link);
     if (call->phase == CALL_SENT) {
+        struct kv_conn *socket = call->socket;
         uint32_t slot = call->msgid % CONN_INFLIGHT_MAX;
 
-        KV_ASSERT(conn->slots[slot] == call);
-        conn->slots[slot] = NULL;
-        conn->slots_free[conn->slots_free_count++] = (uint16_t)slot;
+        KV_ASSERT(socket->slots[slot] == call);
+        socket->slots[slot] = NULL;
+        socket->slots_free[socket->slots_free_count++] = (uint16_t)slot;
+        if (socket->share != NULL) {
+            kv_share_settle(socket->share);
+        }
     }
     KV_ASSERT(conn->calls_count > 0 && conn->calls_bytes >= call->bytes_count);
     conn->calls_count--;

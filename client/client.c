@@ -3,10 +3,12 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "client/auth.h"
 #include "client/fill.h"
+#include "client/share.h"
 #include "rpc/slot.h"
 
 enum {
@@ -237,11 +239,44 @@ int kv_new(const struct kv_options *options, struct kv_client **out_client)
         return rc;
     }
     kv_io_join(io, c);
+    if (c->options.beside != NULL) {
+        kv_share_pair(c, c->options.beside);
+    }
     c->options.beside = NULL; /* It may end before this one. */
     c->timer.data = c;
     c->handles++;
     *out_client = c;
     return 0;
+}
+
+struct kv_conn *kv_client_new_internal(const struct kv_conn *like)
+{
+    const struct kv_client *from = like->client;
+    struct kv_client *c = kv_mem_zalloc(sizeof *c);
+    struct kv_conn *conn;
+
+    if (c == NULL) {
+        return NULL;
+    }
+    conn = kv_client_conn(c, like->host, (uint32_t)strtoul(like->port, NULL, 10));
+    if (conn == NULL) {
+        kv_mem_free(c);
+        return NULL;
+    }
+    conn->is_endpoint = like->is_endpoint;
+    c->magic = CLIENT_MAGIC;
+    c->pid = from->pid;
+    c->loop = from->loop;
+    c->options.routing = from->options.routing;
+    c->options.connect_ms = from->options.connect_ms;
+    c->prng = from->prng;
+    arena_init(&c->results, 16 * 1024, RESULTS_BYTES_MAX);
+    kv_auth_copy(c, from);
+    kv_io_join(from->io, c);
+    (void)uv_timer_init(c->loop, &c->timer);
+    c->timer.data = c;
+    c->handles++;
+    return conn;
 }
 
 int kv_open(const char *endpoints, struct kv_client **out_client)
@@ -270,8 +305,7 @@ void kv_client_unhold(struct kv_client *c)
     }
 }
 
-/* Nothing is under way any more: closes all handles, the last one frees the client. */
-static void client_end(struct kv_client *c)
+void kv_client_end(struct kv_client *c)
 {
     KV_ASSERT(c->state != CLIENT_ENDING && c->heap_count == 0);
     kv_fill_end_all(c);
@@ -292,7 +326,7 @@ void kv_client_settle(struct kv_client *c)
         c->is_freeing = true; /* Callbacks may call kv_free(). */
         kv_call_end_all(c, true);
         kv_watch_end_all(c);
-        client_end(c);
+        kv_client_end(c);
     }
 }
 
@@ -340,7 +374,7 @@ void kv_free(struct kv_client *c)
     c->state = CLIENT_CLOSING;
     kv_call_end_all(c, false);
     kv_watch_end_all(c);
-    client_end(c);
+    kv_client_end(c);
     if (own_loop != NULL) {
         own_loop_finish(own_loop);
     }

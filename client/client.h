@@ -101,6 +101,7 @@ struct kv_call {
     enum call_phase phase;
     struct kv_client *client;
     struct kv_conn *conn;  /* Where it is queued or sent; NULL while waiting. */
+    struct kv_conn *socket; /* SENT: has its slot; `conn`, or that of a share. */
     struct kv_conn *avoid; /* Failed it last: another one if there is any. */
     struct kv_conn *hint;  /* Named by NOT_LEADER; NULL. */
     struct kv_conn *last;  /* Was asked last; NULL before. */
@@ -169,7 +170,8 @@ struct kv_call_spec {
  * PACED: it waits behind other TLS connections; see kv_io_connect().
  * GREETING: the TLS handshake, then `hello`, is under way. A process that was stopped,
  * or is no kvd, accepts connections too; no request is sent before the other side has
- * answered once. CLOSING: the socket's handle closes. */
+ * answered once. CLOSING: the socket's handle closes.
+ * A member of a share (share.c) has no socket, and is IDLE, GREETING or OPEN. */
 enum conn_state {
     CONN_IDLE,
     CONN_PACED,
@@ -212,7 +214,13 @@ struct kv_conn {
     bool is_failing;     /* The timer will break it with `error`. */
     bool gai_busy;       /* uv_getaddrinfo has not called back. */
     bool has_timer;      /* `timer` was initialized. */
+    bool is_separate;    /* It has left a share, and joins none again. */
     uint64_t heard_at;   /* Last byte received, ms. */
+
+    struct kv_share *via;    /* The share that it is a member of, or NULL. */
+    struct kv_share *share;  /* The share whose socket it is, or NULL. */
+    struct call_link member; /* In via->members. */
+    struct call_link writer; /* In via->writers; next NULL: not. */
 
     struct call_link queued;
     struct call_link sent;
@@ -271,6 +279,8 @@ struct kv_io {
     struct rpc_decoder decoder;
     struct kv_held_map *map; /* The last that was fetched, or NULL. */
     struct stream_set streams;
+    struct call_link shares; /* Shared connections, oldest first. */
+    uint64_t share_sets_count;
     struct kv_client *last; /* The last to leave it: holds the closing handles. */
     uint32_t handles;
 };
@@ -356,6 +366,8 @@ struct kv_client {
     struct kv_io *io;
     bool is_writer; /* In io->writers: calls wait to be written. */
     struct kv_client *next_writer;
+    uint64_t share_set; /* Equal in clients that may share connections; 0: none. */
+    bool is_separate;   /* kv_separate_connections() was called. */
 
     uv_timer_t timer;      /* For the earliest wake_at. */
     uint64_t timer_at;     /* Armed for, at the latest wake_at of all; 0: not. */
@@ -394,6 +406,14 @@ uint64_t kv_client_now(const struct kv_client *c);
 
 /* Microseconds on the same. */
 uint64_t kv_client_now_us(void);
+
+/* Creates an internal client that connects and logs in as the client of `like` does.
+ * Returns its only conn, which is idle and has the address of `like`, or NULL if memory
+ * runs out. Release the client with kv_client_end(). */
+struct kv_conn *kv_client_new_internal(const struct kv_conn *like);
+
+/* Closes the handles of a client without calls. The last one frees the client. */
+void kv_client_end(struct kv_client *c);
 
 /* Goes on closing when nothing is left to wait for. */
 void kv_client_settle(struct kv_client *c);

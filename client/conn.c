@@ -7,6 +7,7 @@
 #include "client/conn_internal.h"
 
 #include "client/auth.h"
+#include "client/share.h"
 #include "common/base/step_size.h"
 #include "common/tls/secret.h"
 
@@ -87,6 +88,7 @@ void kv_conn_free(struct kv_conn *conn)
     KV_ASSERT(conn->calls_bytes == 0 && conn->slots_free_count == CONN_INFLIGHT_MAX);
     buf_close(&conn->out);
     buf_close(&conn->in);
+    kv_mem_free(conn->share);
     kv_mem_free(conn);
 }
 
@@ -105,7 +107,8 @@ static void on_tcp_closed(struct stream *stream)
     conn->state = CONN_IDLE;
     conn->is_writing = false;
     kv_conn_tls_end(conn);
-    if (ring_first(&conn->queued) != NULL) {
+    if (ring_first(&conn->queued) != NULL ||
+        (conn->share != NULL && conn->share->members_count > 0)) {
         conn_connect(conn);
     }
     kv_client_unhold(c);
@@ -114,14 +117,18 @@ static void on_tcp_closed(struct stream *stream)
 /* Closes the socket's handle; its close callback makes the connection idle. */
 static void tcp_close(struct kv_conn *conn)
 {
-    conn->state = CONN_CLOSING;
     conn->is_left = false;
     conn->lacks_under = false;
+    if (conn->via != NULL) {
+        kv_share_leave(conn);
+        return;
+    }
+    conn->state = CONN_CLOSING;
     kv_watch_conn_lost(conn);
     stream_close(&conn->stream);
 }
 
-/* The socket's handle is live and not closing. */
+/* The socket's handle is live and not closing, or the conn is a member of a share. */
 static bool has_tcp(const struct kv_conn *conn)
 {
     return conn->state == CONN_CONNECTING || conn->state == CONN_GREETING ||
@@ -165,6 +172,8 @@ static void on_timer(uv_timer_t *timer)
 
     if (conn->is_failing) {
         kv_conn_break(conn, conn->error, conn->cause);
+    } else if (conn->via != NULL) {
+        kv_conn_open_member(conn);
     } else if (conn->state == CONN_CONNECTING || conn->state == CONN_RESOLVING ||
                conn->state == CONN_GREETING) {
         (void)snprintf(cause, sizeof cause, "no %s within %u ms",
@@ -182,6 +191,11 @@ static void timer_start(struct kv_conn *conn, uint64_t after_ms)
 {
     uv_update_time(conn->client->loop);
     (void)uv_timer_start(&conn->timer, on_timer, after_ms, 0);
+}
+
+void kv_conn_open_soon(struct kv_conn *conn)
+{
+    timer_start(conn, 0);
 }
 
 /* Breaks the connection in the next turn of the loop. */
@@ -255,12 +269,18 @@ void kv_conn_break(struct kv_conn *conn, int error, const char *cause)
     kv_client_log(c, KV_LOG_WARN, "%s: %s", conn->name, conn->cause);
     kv_health_changed(conn);
     ring_move(&conn->queued, &queued);
-    ring_move(&conn->sent, &sent);
+    call_link_init(&sent);
+    if (was_open) { /* Otherwise they were sent on a share, which may still answer. */
+        ring_move(&conn->sent, &sent);
+    }
     kv_route_suspect(c, conn);
     /* Those that were never handed to the system are certainly not done. */
     calls_fail(&sent, error, KV_OUTCOME_UNKNOWN, conn->cause);
     calls_fail(&queued, was_open ? KV_ECLOSED : unsent_error(conn, error),
                KV_OUTCOME_NOT_DONE, conn->cause);
+    if (conn->share != NULL) {
+        kv_share_broken(conn->share, error);
+    }
 }
 
 /* An address that only the map has may lead to anybody: what happens there is no
@@ -410,7 +430,10 @@ static void conn_connect(struct kv_conn *conn)
         timer_start(conn, conn->retry_at - now);
         return;
     }
-    kv_io_connect(conn);
+    (void)uv_timer_stop(&conn->timer);
+    if (!kv_share_join(conn)) {
+        kv_io_connect(conn);
+    }
 }
 
 void kv_conn_start(struct kv_conn *conn)
@@ -459,7 +482,7 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     struct rpc_request *q = &call->request;
     size_t mark = buf_mark(out);
     uint32_t slot;
-    bool omits_under = conn->lacks_under && call->op != KV_OP_LOCK &&
+    bool omits_under = call->conn->lacks_under && call->op != KV_OP_LOCK &&
                        (q->options.has & RPC_OPT_BIT(RPC_OPT_under)) != 0;
 
     KV_ASSERT(conn->slots_free_count > 0);
@@ -480,7 +503,11 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     }
     conn->slots_free_count--;
     conn->slots[slot] = call;
+    call->socket = conn;
     call->msgid = q->msgid;
+    if (conn->share != NULL) {
+        conn->share->unanswered++;
+    }
     return 0;
 }
 
@@ -526,6 +553,11 @@ void kv_conn_write_sealed(struct kv_conn *conn)
     }
 }
 
+static struct kv_call *next_call(struct kv_conn *conn)
+{
+    return conn->share != NULL ? kv_share_next(conn->share) : ring_first(&conn->queued);
+}
+
 /* Up to a batch of what is queued. */
 bool kv_conn_encode(struct kv_conn *conn)
 {
@@ -534,12 +566,12 @@ bool kv_conn_encode(struct kv_conn *conn)
     int rc;
 
     if (conn->state != CONN_OPEN || conn->is_writing || conn->is_failing ||
-        ring_first(&conn->queued) == NULL) {
+        conn->via != NULL || next_call(conn) == NULL) {
         return false;
     }
     buf_reset(out);
     while (out->len < step_size(CONN_BATCH_BYTES)) {
-        call = ring_first(&conn->queued);
+        call = next_call(conn);
         if (call == NULL) {
             break;
         }
@@ -551,7 +583,7 @@ bool kv_conn_encode(struct kv_conn *conn)
             break;
         }
         call_link_remove(&call->link);
-        call_link_append(&conn->sent, &call->link);
+        call_link_append(&call->conn->sent, &call->link);
         kv_call_sent(call);
     }
     return out->len > 0 && (conn->tls == NULL || conn_seal(conn, buf_bytes(out)));
@@ -624,6 +656,8 @@ void kv_conn_take(struct kv_conn *conn, struct kv_call *call)
     call_link_append(&conn->queued, &call->link);
     if (conn->state == CONN_IDLE && !conn->is_failing) {
         conn_connect(conn);
+    } else if (conn->state == CONN_OPEN && conn->via != NULL) {
+        kv_share_write_soon(conn);
     } else if (conn->state == CONN_OPEN) {
         tls_prefetch(conn->tls);
         kv_io_write_soon(conn->client);

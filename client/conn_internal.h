@@ -1,4 +1,4 @@
-/* client/conn_internal.h - functions shared by conn.c and conn_read.c.
+/* client/conn_internal.h - functions shared by conn.c, conn_read.c and share.c.
  *
  * Threads: the loop's thread only. */
 #ifndef KV_CLIENT_CONN_INTERNAL_H
@@ -20,6 +20,11 @@ void kv_conn_break_tls(struct kv_conn *conn, int error);
 void kv_conn_greet(struct kv_conn *conn);
 /* Writes the pending TLS records, including an encrypted hello. */
 void kv_conn_write_sealed(struct kv_conn *conn);
+
+/* Calls kv_conn_open_member() from the conn's timer, where callbacks may run. */
+void kv_conn_open_soon(struct kv_conn *conn);
+/* Opens a member of an open share, as if it had received the share's hello response. */
+void kv_conn_open_member(struct kv_conn *conn);
 
 /* Starts reading from a connected socket. Returns 0 or a libuv error. */
 KV_MUST_CHECK int kv_conn_listen(struct kv_conn *conn);

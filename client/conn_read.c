@@ -8,6 +8,7 @@
 #include "client/conn_internal.h"
 
 #include "client/auth.h"
+#include "client/share.h"
 
 #include <stdio.h>
 
@@ -32,20 +33,13 @@ static bool is_loopback(const struct sockaddr_storage *addr)
                                       : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
 }
 
-/* Handles the response to hello. Even an error response proves that the peer is a
- * running kvd. Returns false if the connection was closed. */
-static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
+/* Opens a connection whose login has succeeded. Returns false if it was closed
+ * instead. */
+static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
 {
     struct kv_client *c = conn->client;
     char why[CLIENT_CAUSE_MAX];
-    int rc = kv_auth_greeted(conn, reply, why);
 
-    if (rc != 0) {
-        kv_conn_break(conn, rc, why);
-        return false;
-    }
-    KV_ASSERT(conn->addr_next > 0);
-    conn->is_local = is_loopback(&conn->addrs[conn->addr_next - 1]);
     if (!kv_route_meet(c, conn, reply, why)) {
         kv_conn_break(conn, KV_ECONNECT, why);
         return false;
@@ -60,8 +54,87 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
     conn->addr_next = 0; /* A reconnect starts with the first address. */
     kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);
     kv_health_changed(conn);
+    return true;
+}
+
+/* Handles the response to hello. Even an error response proves that the peer is a
+ * running kvd. Returns false if the connection was closed. */
+static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
+{
+    char why[CLIENT_CAUSE_MAX];
+    int rc = kv_auth_greeted(conn, reply, why);
+
+    if (rc != 0) {
+        kv_conn_break(conn, rc, why);
+        return false;
+    }
+    KV_ASSERT(conn->addr_next > 0);
+    conn->is_local = is_loopback(&conn->addrs[conn->addr_next - 1]);
+    if (!conn_open(conn, reply)) {
+        return false;
+    }
+    if (conn->share != NULL) {
+        kv_share_opened(conn->share);
+    }
     kv_conn_flush(conn);
     return true;
+}
+
+void kv_conn_open_member(struct kv_conn *conn)
+{
+    const struct kv_conn *socket = conn->via->socket;
+    const struct kv_client *owner = socket->client;
+    struct kv_auth *auth = &conn->client->auth;
+    struct rpc_reply hello = {.cluster = owner->cluster, .node = socket->node};
+
+    KV_ASSERT(conn->state == CONN_GREETING && socket->state == CONN_OPEN);
+    conn->heard_at = kv_client_now(owner);
+    conn->is_suspect = false;
+    conn->is_local = socket->is_local;
+    if (owner->session.has_time) {
+        hello.time_ms = conn->heard_at + owner->session.ahead_ms;
+    }
+    memcpy(auth->known_as, owner->auth.known_as, sizeof auth->known_as);
+    if (auth->wants_pem && auth->pem.len == 0) {
+        kv_conn_tls_note_authority(conn);
+    }
+    if (conn_open(conn, &hello)) {
+        kv_share_write_soon(conn);
+        kv_conn_settle(conn);
+    }
+}
+
+/* Completes the call that a response belongs to. Returns false if the connection or the
+ * client was closed. */
+static bool conn_respond(struct kv_conn *conn, uint32_t msgid, struct kv_bytes message)
+{
+    struct kv_call *call = conn->slots[msgid % CONN_INFLIGHT_MAX];
+    struct kv_conn *sender;
+    struct rpc_reply reply;
+    int rc;
+
+    call = call != NULL && call->msgid == msgid ? call : NULL;
+    if (conn->share != NULL) {
+        kv_share_answered(conn->share, call, message.len);
+    }
+    if (call == NULL) {
+        return true; /* A late, duplicate or unsolicited response. */
+    }
+    rc = rpc_reply_decode(&conn->client->io->decoder, message, call->request.method,
+                          &reply);
+    if (rc != 0) {
+        kv_conn_break(conn, KV_EPROTO,
+                      rc == KV_ENOMEM ? "out of memory for a response"
+                                      : "the server's response is malformed");
+        return false;
+    }
+    sender = call->conn;
+    kv_call_detach(call);
+    kv_call_reply(call, &reply);
+    if (sender != conn) {
+        kv_conn_settle(sender);
+    }
+    return conn->state == CONN_OPEN;
 }
 
 /* Dispatches one complete message. Returns false if the connection or the client was
@@ -70,7 +143,6 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
 {
     struct kv_client *c = conn->client;
     struct rpc_reply reply;
-    struct kv_call *call;
     enum rpc_type type;
     uint32_t msgid;
     int rc = rpc_peek(message, &type, &msgid);
@@ -84,6 +156,8 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
         rc = kv_route_leaders(c, message);
         if (rc == KV_ENOTFOUND) {
             rc = kv_watch_deliver(conn, message);
+        } else if (rc == 0 && conn->share != NULL) {
+            rc = kv_share_leaders(conn->share, message);
         }
         if (rc != 0) {
             kv_conn_break(conn, rc, "a notification is malformed or too large");
@@ -99,20 +173,7 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
         }
         return conn_greeted(conn, &reply);
     }
-    call = conn->slots[msgid % CONN_INFLIGHT_MAX];
-    if (call == NULL || call->msgid != msgid) {
-        return true; /* A late, duplicate or unsolicited response. */
-    }
-    rc = rpc_reply_decode(&c->io->decoder, message, call->request.method, &reply);
-    if (rc != 0) {
-        kv_conn_break(conn, KV_EPROTO,
-                      rc == KV_ENOMEM ? "out of memory for a response"
-                                      : "the server's response is malformed");
-        return false;
-    }
-    kv_call_detach(call);
-    kv_call_reply(call, &reply);
-    return conn->state == CONN_OPEN;
+    return conn_respond(conn, msgid, message);
 }
 
 /* ---- bytes ---- */

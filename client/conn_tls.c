@@ -6,6 +6,7 @@
  * that all records are sent in order. */
 #include "client/auth.h"
 
+#include "client/share.h"
 #include "common/tls/secret.h"
 
 enum {
@@ -43,10 +44,11 @@ void kv_conn_tls_end(struct kv_conn *conn)
 void kv_conn_tls_note_authority(struct kv_conn *conn)
 {
     struct buf *pem = &conn->client->auth.pem;
+    const struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
     bool is_known;
 
     buf_reset(pem);
-    is_known = tls_peer_authority_pem(conn->tls, pem);
+    is_known = socket->tls != NULL && tls_peer_authority_pem(socket->tls, pem);
     buf_append(pem, "", 1);
     if (!is_known || pem->error != 0) {
         buf_reset(pem);

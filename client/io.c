@@ -28,6 +28,7 @@ struct kv_io *kv_io_new(void)
         return NULL;
     }
     call_link_init(&io->paced);
+    call_link_init(&io->shares);
     buf_init(&io->opened, CONN_READ_BYTES);
     buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
     if (stream_set_init(&io->streams, &kv_conn_stream_ops) != 0) {

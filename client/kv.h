@@ -33,7 +33,7 @@
  * borrows the memory it points to, which must stay valid until kv_start() or kv_wait()
  * returns.
  *
- * Limits: A key has 1 to 480 bytes and a value up to 1 MiB. A client opens one
+ * Limits: A key has 1 to 480 bytes and a value up to 1 MiB. A client uses one
  * connection per node, with up to 1,024 requests in flight on each. */
 #ifndef KV_H
 #define KV_H
@@ -1214,8 +1214,9 @@ struct kv_options {
     /* Another client on your loop to share I/O with, or NULL. Such clients batch their
      * reads and writes (with io_uring on Linux) and share buffers and the cluster map,
      * which saves time and memory in a program with many clients. Their TLS connections
-     * start a few at a time, and `connect_ms` counts from each start. The clients may
-     * be freed in any order. */
+     * start a few at a time, and `connect_ms` counts from each start. They also share
+     * connections; see kv_separate_connections(). The clients may be freed in any
+     * order. */
     struct kv_client *beside;
     /* Defaults for gets and ranges that have KV_LEVEL_DEFAULT; see struct kv_request. A
      * read that does not support the level is linearizable: a range at KV_LEVEL_QUORUM,
@@ -1276,6 +1277,18 @@ KV_API int kv_open(const char *endpoints, struct kv_client **out_client);
  * Retrying does not help: locks, revisions and watch positions are invalid in the other
  * cluster, so discard them and create a new client. */
 KV_API void kv_report_other_cluster(struct kv_client *client);
+
+/* By default, a client shares its connections with the client in options.beside, and
+ * with all that share with that one, so that their requests leave in one write. Both
+ * must have the same certificates, user, secret, `routing` and `connect_ms`, and
+ * `retries` other than 0. Each keeps its own session, deadlines, retries and
+ * statistics. A client switches to its own connection to a node for a watch, a call
+ * with wait_ms, a request or response above 16 KiB, or if the shared one is full.
+ *
+ * After this function has been called, `client` opens only connections of its own, and
+ * clients that are later created beside it share none with it. Connections that are
+ * already open stay as they are, so call it before the first request. */
+KV_API void kv_separate_connections(struct kv_client *client);
 
 /* Receives the result of a call. The result and everything it points to are valid until
  * the callback returns; kv_result_copy() makes a lasting copy. The callback may start

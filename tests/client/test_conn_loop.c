@@ -277,6 +277,7 @@ static void many_clients_are_read_in_batches_once_per_iteration(void **state)
     struct kv_client *clients[CROWD];
     struct probe probes[CROWD] = {0};
 
+    kv_separate_connections(rig->client);
     options.beside = rig->client;
     options.connect_ms = options.deadline_ms = 60000;
     for (size_t i = 0; i < CROWD; i++) {

@@ -119,6 +119,7 @@ static void many_clients_connect_in_order_and_may_end_while_they_wait(void **sta
 
     for (int i = 0; i < CLIENTS; i++) {
         assert_int_equal(kv_new(&options, &clients[i]), 0);
+        kv_separate_connections(clients[i]);
         options.beside = clients[0];
     }
     for (int i = 0; i < CLIENTS; i++) {
