@@ -100,25 +100,25 @@ struct kv_call {
     uint32_t magic;        /* CALL_MAGIC while it lives. */
     enum call_phase phase;
     struct kv_client *client;
-    struct kv_conn *conn;  /* Where it is queued or sent; NULL while waiting. */
+    struct kv_conn *conn;   /* Where it is queued or sent; NULL while waiting. */
     struct kv_conn *socket; /* SENT: has its slot; `conn`, or that of a share. */
-    struct kv_conn *avoid; /* Failed it last: another one if there is any. */
-    struct kv_conn *hint;  /* Named by NOT_LEADER; NULL. */
-    struct kv_conn *last;  /* Was asked last; NULL before. */
-    enum kv_op op;         /* What the user asked; 0 for internal calls. */
-    uint32_t moves;        /* How often it left a node that did not answer. */
-    bool is_write;         /* Its outcome can be unknown. */
-    bool is_repeatable;    /* A write that may be sent again: session or idem. */
-    bool is_unknown;       /* A sending of it ended without saying what it did. */
-    bool is_outdated;      /* Another node leads than the one that it was sent to. */
-    uint8_t restamps;      /* How often its stamp was refused and replaced. */
-    bool is_turned_away;   /* The error at hand is a node's answer. */
-    bool is_copy;          /* A hedge or a probe: one sending, at one node. */
-    uint16_t slot;         /* Of a repeatable write with a number. */
-    uint64_t ordinal;      /* Among the numbered ones of the slot. */
-    uint64_t newest;       /* Of the oldest one: the last ordinal that was given. */
-    uint64_t seq;          /* Its number in the session; 0: not let through yet. */
-    uint64_t stamp_ms;     /* Cluster's time of its first sending; 0: none yet. */
+    struct kv_conn *avoid;  /* Failed it last: another one if there is any. */
+    struct kv_conn *hint;   /* Named by NOT_LEADER; NULL. */
+    struct kv_conn *last;   /* Was asked last; NULL before. */
+    enum kv_op op;          /* What the user asked; 0 for internal calls. */
+    uint32_t moves;         /* How often it left a node that did not answer. */
+    bool is_write;          /* Its outcome can be unknown. */
+    bool is_repeatable;     /* A write that may be sent again: session or idem. */
+    bool is_unknown;        /* A sending of it ended without saying what it did. */
+    bool is_outdated;       /* Another node leads than the one that it was sent to. */
+    uint8_t restamps;       /* How often its stamp was refused and replaced. */
+    bool is_turned_away;    /* The error at hand is a node's answer. */
+    bool is_copy;           /* A hedge or a probe: one sending, at one node. */
+    uint16_t slot;          /* Of a repeatable write with a number. */
+    uint64_t ordinal;       /* Among the numbered ones of the slot. */
+    uint64_t newest;        /* Of the oldest one: the last ordinal that was given. */
+    uint64_t seq;           /* Its number in the session; 0: not let through yet. */
+    uint64_t stamp_ms;      /* Cluster's time of its first sending; 0: none yet. */
     struct call_link session_link; /* In a bucket of the session; next NULL: in none. */
     kv_callback callback;          /* The user's. */
     kv_call_hook hook;             /* Or, of an internal call, this. */

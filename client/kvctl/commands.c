@@ -543,7 +543,7 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(MIX) | CTL_BIT(CLIENTS) | CTL_BIT(FLIGHT) | CTL_BIT(RATE) |
          CTL_BIT(DURATION) | CTL_BIT(COUNT) | CTL_BIT(WARMUP) | CTL_BIT(KEYS) |
          CTL_BIT(SPREAD) | CTL_BIT(BYTES) | CTL_BIT(FILL) | CTL_BIT(ROUTING) |
-         CTL_BIT(SEED) | CTL_BIT(SESSION),
+         CTL_BIT(SEED) | CTL_BIT(SESSION) | CTL_BIT(CONNECTIONS),
      0, 0, ctl_bench},
     {tools, "demo", "",
      "run a local cluster under load and inject faults interactively",

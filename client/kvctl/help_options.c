@@ -154,6 +154,9 @@ static const struct help_option rows[] = {
      "create a role, which has permissions but cannot log in"},
     {CTL_OPT_PASSWORD, NULL, "",
      "set a password instead of generating a secret; prompts for it, or reads stdin"},
+    {CTL_OPT_CONNECTIONS, " bench ", "MODE",
+     "separate, like one process per client, or shared, like the clients of one "
+     "process (default: separate)"},
     {CTL_OPT_CONNECTIONS, NULL, "N",
      "maximum connections for the user at each node; 0 is unlimited (default: 0)"},
     {CTL_OPT_NOW, " user ", "", "with secret, revoke the old secrets immediately"},
@@ -184,8 +187,7 @@ static const struct help_option rows[] = {
     {CTL_OPT_MIX, NULL, "WEIGHTS",
      "weights of get, put, del, incr, cas and range; for example get=9,put=1 "
      "(default: put=1)"},
-    {CTL_OPT_CLIENTS, NULL, "N",
-     "clients, each with its own connections (default: 64)"},
+    {CTL_OPT_CLIENTS, NULL, "N", "number of clients (default: 64)"},
     {CTL_OPT_RATE, NULL, "N",
      "total requests per second, in an open loop (default: closed loop)"},
     {CTL_OPT_DURATION, NULL, "TIME",

@@ -62,7 +62,7 @@ static void the_report_has_all_options_and_counts(void **state)
         box, "bench --clients 2 --count 100 --warmup 0 --keys 10 -o json",
         "{\"mix\":{\"put\":1},\"clients\":2,\"flight\":1,\"rate\":null,\"keys\":10,"
         "\"spread\":\"uniform\",\"bytes\":256,\"warmup_s\":0.0,\"session\":\"off\","
-        "\"routing\":\"leader\",\"seed\":1}");
+        "\"routing\":\"leader\",\"connections\":\"separate\",\"seed\":1}");
     json_t *put = json_object_get(json_object_get(json, "ops"), "put");
     double seconds = number_of(json, "elapsed_s");
 
@@ -83,12 +83,26 @@ static void the_report_has_all_options_and_counts(void **state)
         box,
         "bench --clients 3 --flight 2 --rate 5000 --count 20 --warmup 10ms --keys 7 "
         "--mix get=3,cas=2,range --spread hot:50 --bytes 1k --session on --routing "
-        "endpoints --seed 9 --timeout 3s -o json",
+        "endpoints --connections shared --seed 9 --timeout 3s -o json",
         "{\"mix\":{\"get\":3,\"cas\":2,\"range\":1},\"clients\":3,\"flight\":2,"
         "\"rate\":5000.0,\"keys\":7,\"spread\":\"hot:50\",\"bytes\":1024,"
-        "\"warmup_s\":0.01,\"session\":\"on\",\"routing\":\"endpoints\",\"seed\":9}");
+        "\"warmup_s\":0.01,\"session\":\"on\",\"routing\":\"endpoints\","
+        "\"connections\":\"shared\",\"seed\":9}");
     assert_int_equal(json_object_size(json_object_get(json, "ops")), 3);
     json_decref(json);
+}
+
+static void clients_share_connections_only_on_request(void **state)
+{
+    struct box *box = *state;
+
+    assert_int_equal(run(box, "bench --clients 4 --count 20 --warmup 0"), 0);
+    assert_int_equal(fake_server_connections(box->server), 4);
+    assert_int_equal(
+        run(box, "bench --clients 4 --count 20 --warmup 0 --connections shared"), 0);
+    assert_int_equal(fake_server_connections(box->server), 4 + 1);
+    assert_non_null(strstr(box->out, "\nconnections: shared\n"));
+    assert_int_equal(run(box, "bench --connections 4"), CTL_USAGE);
 }
 
 static void counts_each_outcome_separately(void **state)
@@ -149,6 +163,7 @@ static void a_run_that_ends_in_its_warm_up_has_rates_of_0(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_BOX(the_report_has_all_options_and_counts),
+    WITH_BOX(clients_share_connections_only_on_request),
     WITH_BOX(counts_each_outcome_separately),
     WITH_BOX(a_run_that_ends_in_its_warm_up_has_rates_of_0),
 };

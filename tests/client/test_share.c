@@ -12,11 +12,11 @@ enum {
 static struct kv_client *clients[CLIENTS_MAX];
 static struct probe probes[PROBES_MAX];
 
-#define RUN_UNTIL(rig, condition)                                     \
-    for (uint64_t end_ = uv_hrtime() / 1000000 + PROBE_WAIT_MS;       \
+#define RUN_UNTIL(rig, condition)                                    \
+    for (uint64_t end_ = uv_hrtime() / 1000000 + PROBE_WAIT_MS;      \
          (void)uv_run(&(rig)->loop, UV_RUN_NOWAIT), !(condition);) { \
-        assert_true(uv_hrtime() / 1000000 < end_);                    \
-        uv_sleep(1);                                                  \
+        assert_true(uv_hrtime() / 1000000 < end_);                   \
+        uv_sleep(1);                                                 \
     }
 
 /* Creates clients[0] to clients[count - 1], each beside the previous one. */
@@ -68,9 +68,9 @@ static void all_put(struct rig *rig, size_t count)
 static void script(struct rig *rig, enum rpc_method method, enum fake_action action,
                    uint32_t times)
 {
-    fake_server_script(rig->server, (struct fake_step){.method = method,
-                                                       .action = action,
-                                                       .times = times});
+    fake_server_script(
+        rig->server,
+        (struct fake_step){.method = method, .action = action, .times = times});
 }
 
 /* ---- who shares ---- */

@@ -109,6 +109,7 @@ static int shape_parse(struct ctl *ctl, struct load_options *o)
 {
     const char *routing = ctl->values[CTL_OPT_ROUTING];
     const char *session = ctl->values[CTL_OPT_SESSION];
+    const char *connections = ctl->values[CTL_OPT_CONNECTIONS];
     struct keys keys;
 
     if (ctl_has(ctl, CTL_OPT_MIX) && !mix_parse(ctl->values[CTL_OPT_MIX], o->weights)) {
@@ -131,6 +132,13 @@ static int shape_parse(struct ctl *ctl, struct load_options *o)
             return ctl_fail(CTL_USAGE, "\"%s\" is not one of: on, off", session);
         }
         o->sessions = session[1] == 'n' ? KV_SESSIONS_ON : KV_SESSIONS_OFF;
+    }
+    if (ctl_has(ctl, CTL_OPT_CONNECTIONS)) {
+        o->is_shared = strcmp(connections, "shared") == 0;
+        if (!o->is_shared && strcmp(connections, "separate") != 0) {
+            return ctl_fail(CTL_USAGE, "\"%s\" is not one of: separate, shared",
+                            connections);
+        }
     }
     if (!ctl_has(ctl, CTL_OPT_ROUTING) || strcmp(routing, "leader") == 0) {
         o->routing = KV_ROUTE_LEADER;
@@ -270,6 +278,7 @@ static json_t *options_json(const struct load_options *o)
                  json_string(o->sessions == KV_SESSIONS_ON ? "on" : "off"));
     ctl_json_set(out, "routing",
                  json_string(o->routing == KV_ROUTE_LEADER ? "leader" : "endpoints"));
+    ctl_json_set(out, "connections", json_string(o->is_shared ? "shared" : "separate"));
     ctl_json_set(out, "seed", json_integer((json_int_t)o->seed));
     return out;
 }
@@ -345,6 +354,9 @@ static void text_report(struct ctl *ctl, const struct load_options *o,
         ctl_table_row(&t, cells);
     }
     ctl_table_print(&t);
+    if (ctl_has(ctl, CTL_OPT_CONNECTIONS)) { /* Scripts parse the default output. */
+        printf("connections: %s\n", ctl->values[CTL_OPT_CONNECTIONS]);
+    }
     for (uint32_t i = 0; i < LOAD_ERRORS_MAX && r->errors[i].error != 0; i++) {
         printf("%llu times %s\n", (unsigned long long)r->errors[i].count,
                kv_errname(r->errors[i].error));

@@ -396,6 +396,9 @@ static int clients_open(struct load *l)
         if (rc != 0) {
             return rc;
         }
+        if (!l->o->is_shared) {
+            kv_separate_connections(l->clients[i].kv);
+        }
     }
     KV_ASSERT(l->o->clients > 0);
     for (uint64_t i = 0; i < slots_count(l->o); i++) {

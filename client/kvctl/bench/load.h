@@ -50,9 +50,10 @@ struct load_options {
     const char *keys;                 /* Distribution: keys_init(). */
     uint64_t keys_count;
     uint32_t value_bytes;
-    uint32_t clients; /* Each with connections of its own, */
-    uint32_t flight;  /* and so many calls under way. */
-    double rate;      /* Calls a second over all clients; 0: closed loop. */
+    uint32_t clients;
+    bool is_shared;  /* The clients share their connections. */
+    uint32_t flight; /* Calls in flight per client. */
+    double rate;     /* Calls a second over all clients; 0: closed loop. */
     uint64_t warmup_ns, duration_ns;
     uint64_t count; /* Ends after so many calls behind the warm-up; 0: no bound. */
     bool fill;      /* First writes every key once, uncounted. */
