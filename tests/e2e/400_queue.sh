@@ -5,7 +5,7 @@
 # depends on the machine's speed. One case lets a lease expire.
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
-plan 77
+plan 78
 
 ok "three nodes start" up 3
 PATH=$BIN:$PATH
@@ -15,6 +15,8 @@ mkdir "$OUTSIDE"
 run() { timeout 120 "$@"; }
 values() { kvctl range --prefix "$1" | cut -f 2 | paste -sd ,; }
 counts() { kvctl queue list "$1" | sed 's/  oldest.*//'; }
+# keys_left NAME: counts a queue's keys, except for an announcement that is about to expire.
+keys_left() { kvctl range --prefix "{$1}" --keys-only | grep -cv w/idle; }
 shows() { [ "$(counts "$1")" = "$2" ]; }
 holds() { [ "$(kvctl get "$1")" = "$2" ]; }
 # says PATTERN: what the last `exits` has printed.
@@ -76,7 +78,7 @@ exits "a rejected --at-end transaction fails the attempt" 0 run kvctl queue work
   kvctl txn --at-end then put half 1 then incr order/0 1
 ok "and says so" says "attempt 2: its txn --at-end was rejected; marked as dead"
 exits "no part of it is done" 1 kvctl get half
-is "dead jobs can be dropped" $'1\n0' sh -c 'kvctl queue drop mail --all; kvctl count --prefix {mail}'
+is "dead jobs can be dropped" "1 0" echo "$(kvctl queue drop mail --all) $(keys_left mail)"
 exits "--at-end is for jobs" 2 kvctl txn --at-end then put a 1
 
 for i in $(seq 40); do printf 'then add {far}q/ %s ' "$i"; done | xargs kvctl txn > /dev/null
@@ -92,7 +94,7 @@ is "a job that is gone during its backoff is not counted" "ready 1  at work 0  l
 kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; until [ -e "$OUTSIDE/go" ]; do sleep 0.05; done' 2> "$work/idle.err" &
 worker=$!
 watches() { curl -s "127.0.0.1:$(http_port 1)/metrics" "127.0.0.1:$(http_port 2)/metrics" "127.0.0.1:$(http_port 3)/metrics" |
-  awk '/^kvd_watches / { n += $2 } END { exit n < 2 }'; }
+  awk '/^kvd_watches / { n += $2 } END { exit n < 1 }'; }
 ok "an idle worker watches" within 30 watches
 kvctl queue push idle wake > /dev/null
 ok "and is woken" within 20 grep wake "$OUTSIDE/began"
@@ -101,7 +103,7 @@ kill -TERM $worker
 within 30 grep 'exiting after job' "$work/idle.err"
 touch "$OUTSIDE/go"
 wait $worker 2> /dev/null
-is "a signal lets it finish" "143 0" echo "$? $(kvctl count --prefix '{idle}')"
+is "a signal lets it finish" "143 0" echo "$? $(keys_left idle)"
 kvctl queue push idle long > /dev/null
 kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; sleep 100' 2> "$work/idle.err" &
 worker=$!
@@ -145,7 +147,7 @@ END
 chmod +x "$work/job.sh"
 once() { # COUNT: this many jobs are done, each exactly once in kvd and at least once externally.
   [ "$(kvctl range --prefix done/ | cut -f 2 | sort | uniq -c | xargs)" = "$1 1" ] &&
-    [ "$(sort -u "$OUTSIDE/runs" | wc -l)" = "$1" ] && [ "$(kvctl count --prefix '{kill}')" = 0 ] &&
+    [ "$(sort -u "$OUTSIDE/runs" | wc -l)" = "$1" ] && [ "$(keys_left kill)" = 0 ] &&
     [ "$(kvctl range --prefix '{post}q/' | grep -cv pushed)" = "$1" ]
 }
 
@@ -275,4 +277,9 @@ exits "nor work" 6 as shop queue work orders -- true
 is "a denied watch is reported at most once" "" sed -n '/watch: /{x;/./p;}' "$work/exits.out"
 is "a group resumes with the new job" new as clerk follow orders --group billing --drain -- cat
 is "the new job sorts after all restored jobs" o1o2o3r1r2r3new as clerk queue work orders --drain -- cat
+ctl user add narrow 'read,write,delete,watch:{slim}q/' 'read,write,delete,watch:{slim}w/' \
+  'read,write,delete:{slim}t/' 'delete:{slim}s/' > "$work/narrow"
+ctl queue push slim x > /dev/null
+is "a worker that may watch only q/ and w/ waits for a delayed job" 2 \
+  as narrow queue work slim --count 2 --backoff 300ms -- sh -c '[ $KVCTL_TRY = 2 ] && echo $KVCTL_TRY'
 done_testing

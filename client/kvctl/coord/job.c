@@ -133,13 +133,19 @@ int job_open(struct ctl *ctl, const char *name, int words, struct jobs **out)
     return CTL_OK;
 }
 
-int job_close(struct jobs *j, int status)
+void job_watches_stop(struct jobs *j)
 {
     for (size_t i = 0; i < JOB_WATCHES; i++) {
         if (j->watches[i].watch != NULL) {
             kv_watch_stop(j->watches[i].watch);
+            j->watches[i].watch = NULL;
         }
     }
+}
+
+int job_close(struct jobs *j, int status)
+{
+    job_watches_stop(j);
     arena_close(&j->scratch);
     j->ctl->ended_by = j->signal;
     return status;
@@ -226,6 +232,9 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
         status = status == CTL_OK ? call_once(j, request) : status;
     }
     if (status == CTL_OK) {
+        uint64_t took_ms = job_now_ms() - j->asked_at;
+
+        j->fastest_ms = j->has_answer ? KV_MIN(j->fastest_ms, took_ms) : took_ms;
         j->has_answer = true;
         *out = j->result;
     }

@@ -55,6 +55,7 @@ struct jobs {
 
     const struct kv_result *result; /* The result of the current request. */
     uint64_t asked_at;              /* When the last request was last sent. */
+    uint64_t fastest_ms;            /* The shortest successful request so far. */
     bool is_unsure;                 /* An earlier attempt may have been applied. */
     bool is_refused;                /* The request itself is invalid or denied. */
     bool fails_fast;                /* Do not retry after errors. */
@@ -121,6 +122,8 @@ void job_print(const struct ctl *ctl, const struct job *job);
  * arrives, or `ms` elapse. Returns immediately if such an event has occurred since the
  * last call. A timeout resets j->from, unless `ms` is 0. */
 int job_wait(struct jobs *j, char kind, uint64_t ms);
+/* Stops the watches of job_wait(); its next call starts them again. */
+void job_watches_stop(struct jobs *j);
 
 /* ---- job_run.c ---- */
 

@@ -4,6 +4,7 @@
  *   {NAME}s/ID+1   when `queue push` added the job, in ms since 1970
  *   {NAME}t/ID     "ATTEMPTS NONCE"; only the attempt with this nonce may complete it
  *   {NAME}w/ID     "work" (the lease) or "later" (the backoff), with a TTL
+ *   {NAME}w/idle   a worker's announcement, with a short TTL; see queue_line.h
  *   {NAME}d/ID     a dead job, which has failed all its attempts
  *   {NAME}l/GROUP  the nonce of the consumer group's active follower, with a TTL
  *   {NAME}o/GROUP  the group's offset: the ID of the last completed job

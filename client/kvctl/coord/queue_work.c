@@ -5,11 +5,13 @@
  *     └─ w/ID gone ──┴────────────────────┘
  *
  * Each transition by a worker is one transaction. Taking a job already counts the
- * attempt, because the job may kill its worker. */
+ * attempt, because the job may kill its worker. queue_line.h decides which idle worker
+ * takes a job. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
 
+#include "client/kvctl/coord/queue_line.h"
 #include "client/kvctl/core/out.h"
 
 enum {
@@ -26,6 +28,7 @@ struct work {
     uint32_t jitter;   /* Random; changes with each attempt. */
     bool is_contended; /* Another worker won the last job. */
     struct job_page page, waits;
+    struct queue_line line;
 };
 
 /* The current job's keys, other than those in struct job_lease. */
@@ -140,10 +143,13 @@ static int work_take(struct work *w, const struct work_keys *k, const struct job
         {.what = KV_WHAT_REV, .key = kv_str(l->proof_key), .rev = tries_rev},
         {.what = KV_WHAT_EXISTS, .key = kv_str(l->key), .exists = false},
     };
-    const struct kv_txn_op ops[] = {op_of(KV_OP_PUT, l->proof_key, kv_str(l->proof)),
-                                    job_renewal(w->j)};
-    const struct kv_txn txn = {
-        .compares = compares, .compares_count = 3, .then = ops, .then_count = 2};
+    struct kv_txn_op ops[3] = {op_of(KV_OP_PUT, l->proof_key, kv_str(l->proof)),
+                               job_renewal(w->j)};
+    const struct kv_txn txn = {.compares = compares,
+                               .compares_count = 3,
+                               .then = ops,
+                               .then_count =
+                                   queue_line_leave(&w->line, &ops[2]) ? 3 : 2};
 
     return job_take(w->j, &txn, out_taken);
 }
@@ -177,8 +183,29 @@ static int work_try(struct work *w, const struct job *job)
     return status == CTL_OK && is_taken ? work_run(w, &k, job, tries) : status;
 }
 
-/* Removes running and delayed jobs from w->page, as well as those beyond the end of
- * w->waits, whose state is unknown. `next` is where to continue if no job remains. */
+/* Tries the job that the line has assigned to this worker. */
+static int work_try_own(struct work *w)
+{
+    const struct kv_result *r = NULL;
+    char key[JOB_KEY_BYTES];
+    struct job job;
+    int status;
+
+    memcpy(job.id, w->line.own_job, sizeof job.id);
+    w->line.own_job[0] = '\0';
+    status = job_call(w->j, kv_get(job_key(w->j->name, 'q', job.id, key)), &r);
+    if (status == CTL_OK && r->found) {
+        job.value = r->value;
+        job.rev = r->rev;
+        status = work_try(w, &job);
+    }
+    kv_result_free(r);
+    return status;
+}
+
+/* Removes from w->page the jobs that are running, delayed or assigned to other workers,
+ * as well as those beyond the end of w->waits, whose state is unknown. `next` is where
+ * to continue if no job remains. */
 static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
 {
     const struct job_page *waits = &w->waits;
@@ -194,7 +221,8 @@ static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
             memcpy(next, job.id, JOB_ID_BYTES);
             break;
         }
-        if (at == waits->count || strcmp(waits->jobs[at].id, job.id) != 0) {
+        if ((at == waits->count || strcmp(waits->jobs[at].id, job.id) != 0) &&
+            !queue_line_is_assigned(&w->line, job.id)) {
             w->page.jobs[ready++] = job;
         }
         job_id_after(job.id, next);
@@ -243,7 +271,12 @@ static int work_loop(struct work *w)
     int status = CTL_OK;
 
     while (status == CTL_OK && j->signal == 0 && j->runs_left > 0) {
-        status = job_wait(j, 'w', 0); /* Busy workers must notice expired leases too. */
+        if (w->line.own_job[0] != '\0') {
+            status = work_try_own(w);
+            continue;
+        }
+        /* Busy workers must notice expired leases too. */
+        status = queue_line_wait(&w->line, 0);
         status = status == CTL_OK ? work_find(w) : status;
         if (status != CTL_OK || j->signal != 0) {
             break;
@@ -261,7 +294,7 @@ static int work_loop(struct work *w)
                 break;
             }
         }
-        status = job_wait(j, 'w', JOB_POLL_MS);
+        status = queue_line_wait(&w->line, JOB_POLL_MS);
     }
     return status;
 }
@@ -289,7 +322,9 @@ int queue_work(struct ctl *ctl)
         return status;
     }
     w->j->lease.value = "work";
+    w->line.jobs = w->j;
     status = work_loop(w);
+    queue_line_stop(&w->line);
     job_page_close(&w->page);
     job_page_close(&w->waits);
     return job_close(w->j, status);
