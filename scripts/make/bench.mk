@@ -13,14 +13,17 @@ bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover time and thro
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
 RIVAL_SRC := $(wildcard tests/bench/rival*.c)
 $(call obj,$(RIVAL_SRC)): | need-nghttp2
-$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c) $(LIBIO) $(LIBRPC) $(LIBUTIL) $(LIBBASE)
-	$(call link,$(LIBS_nghttp2) $(LIBS_uring))
+$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c client/kvctl/bench/keys.c) $(LIBCLIENT) $(LIBIO) $(LIBRPC) $(LIBUTIL) $(LIBBASE)
+	$(call link,$(LIBS_nghttp2) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) -lm)
+
+$(O)/kvdelay: $(call obj,tests/bench/delay.c) $(LIBBASE)
+	$(call link,)
 
 .PHONY: bench bench-tls bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
 bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB commit and loopback rates (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
-bench-versus: deps-bench all $(O)/kvrival ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5)
+bench-versus: deps-bench all $(O)/kvrival $(O)/kvdelay ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5 ROWS=all WRITE=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
 bench-redis: deps-bench all $(O)/kvrival ## compare kvd's Redis protocol with its native protocol and with Redis (ROUNDS=41 SECONDS_EACH=0.25)

@@ -1,14 +1,17 @@
 /* tests/bench/rival.c - kvrival: puts or gets per second of etcd, redis-server or kvd.
  *
  *     kvrival etcd|redis|kvd -e H:P,... [-m put|get|fill|gap] [-c 64] [-f 1] [-t 10]
- *             [-w 1] [-v 256] [-k 100000]
+ *             [-w 1] [-v 256] [-k 100000] [-s] [-W WORKLOAD [-p bench/]] [-r 1]
  *
  *     -e  endpoints; clients are dealt out to them in turn
  *     -m  fill: puts every key once, with 1,024 requests under way, and ends
  *         gap: writers that outlive a server, as failover.sh needs them (rival_gap.c)
  *     -c  clients, a connection each        -f  requests under way on each
  *     -t  seconds, after -w of warm-up      -v  bytes of a value
- *     -k  keys, drawn evenly
+ *     -k  keys, drawn evenly                -r  random seed
+ *     -s  the clients share one connection per endpoint (etcd, or with -W)
+ *     -W  runs a workload of rival_work.c instead of -m, on etcd or through libkv
+ *     -p  the prefix of that workload's keys
  *
  * Prints one line: done per_s p50_ms p99_ms p99.9_ms max_ms failed.
  */
@@ -31,6 +34,7 @@
 #include "common/base/arena.h"
 #include "common/base/check.h"
 #include "common/io/batch.h"
+#include "tests/bench/rival_work.h"
 
 enum {
     IN_BYTES = 64 * 1024,
@@ -208,14 +212,19 @@ int rival_dial(const char *endpoint)
     return fd;
 }
 
-const char *rival_endpoint(const char *list, uint32_t n)
+uint32_t rival_endpoints_count(const char *list)
 {
     uint32_t count = 1;
 
     for (const char *at = list; (at = strchr(at, ',')) != NULL; at++) {
         count++;
     }
-    for (n %= count; n > 0; n--) {
+    return count;
+}
+
+const char *rival_endpoint(const char *list, uint32_t n)
+{
+    for (n %= rival_endpoints_count(list); n > 0; n--) {
         list = strchr(list, ',') + 1;
     }
     return list;
@@ -226,7 +235,7 @@ const char *rival_endpoint(const char *list, uint32_t n)
 static void run(struct rival *r, const char *endpoints)
 {
     struct epoll_event events[256];
-    uint32_t flying = 1;
+    uint32_t flying = 1, requests = r->clients * r->flight;
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     struct rival_client *clients = kv_mem_zalloc(r->clients * sizeof *clients);
     uint8_t *in = kv_mem_zalloc((size_t)BATCH_OPS_MAX * IN_BYTES);
@@ -237,7 +246,11 @@ static void run(struct rival *r, const char *endpoints)
     if (clients == NULL || in == NULL || epoll < 0) {
         rival_die("out of memory");
     }
+    if (r->shared) {
+        r->clients = KV_MIN(r->clients, rival_endpoints_count(endpoints));
+    }
     for (uint32_t i = 0; i < r->clients; i++) {
+        uint32_t flight = (requests + i) / r->clients;
         struct rival_client *c = &clients[i];
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = c};
 
@@ -248,7 +261,7 @@ static void run(struct rival *r, const char *endpoints)
         }
         epoll_ctl(epoll, EPOLL_CTL_ADD, c->fd, &event);
         r->wire->open(c);
-        for (; c->flying < r->flight && goes_on(r, rival_now_ns()); c->flying++) {
+        for (; c->flying < flight && goes_on(r, rival_now_ns()); c->flying++) {
             r->wire->request(c, rival_now_ns());
         }
         client_write(c);
@@ -278,6 +291,16 @@ static void run(struct rival *r, const char *endpoints)
     batch_close(&batch);
 }
 
+void rival_print(const struct rival *r, uint64_t spent_ns)
+{
+    printf("%" PRIu64 " %.1f %.3f %.3f %.3f %.3f %" PRIu64, r->done,
+           (double)r->done * 1e9 / (double)spent_ns,
+           (double)hist_quantile(&r->hist, 0.5) / 1e6,
+           (double)hist_quantile(&r->hist, 0.99) / 1e6,
+           (double)hist_quantile(&r->hist, 0.999) / 1e6, (double)r->hist.max / 1e6,
+           r->failed);
+}
+
 static uint32_t number(const char *text, uint32_t most)
 {
     unsigned long value = strtoul(text, NULL, 10);
@@ -301,12 +324,12 @@ static uint64_t milliseconds(const char *text)
 }
 
 static const char *options_read(struct rival *r, int argc, char **argv, bool *out_gap,
-                                uint64_t *out_warmup_s, uint64_t *out_ms)
+                                uint64_t *out_warmup_ms, uint64_t *out_ms)
 {
     const char *endpoints = NULL;
     int option;
 
-    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:")) != -1) {
+    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:")) != -1) {
         switch (option) {
         case 'e':
             endpoints = optarg;
@@ -326,13 +349,25 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
             *out_ms = milliseconds(optarg);
             break;
         case 'w':
-            *out_warmup_s = number(optarg, 86400);
+            *out_warmup_ms = milliseconds(optarg);
             break;
         case 'v':
             r->value_bytes = number(optarg, RIVAL_VALUE_MAX);
             break;
         case 'k':
             r->keys = KV_MAX(number(optarg, 1000000000), 1u);
+            break;
+        case 's':
+            r->shared = true;
+            break;
+        case 'W':
+            r->workload = optarg;
+            break;
+        case 'p':
+            r->prefix = optarg;
+            break;
+        case 'r':
+            prng_init(&r->prng, number(optarg, UINT32_MAX));
             break;
         default:
             rival_die("for usage, see the comment at the top of tests/bench/rival.c");
@@ -357,18 +392,22 @@ static const struct rival_wire *wire_find(const char *name)
 int main(int argc, char **argv)
 {
     uint8_t *value;
-    static struct rival r = {
-        .put = true, .clients = 64, .flight = 1, .value_bytes = 256, .keys = 100000};
-    uint64_t warmup_s = 1, ms = 10000, begin, spent;
+    static struct rival r = {.put = true,
+                             .clients = 64,
+                             .flight = 1,
+                             .value_bytes = 256,
+                             .keys = 100000,
+                             .prefix = "bench/"};
+    uint64_t warmup_ms = 1000, ms = 10000, begin, spent;
     const char *endpoints;
     bool gap = false;
 
     r.wire = wire_find(argc < 2 ? "" : argv[1]);
-    endpoints = options_read(&r, argc - 1, argv + 1, &gap, &warmup_s, &ms);
+    prng_init(&r.prng, 1);
+    endpoints = options_read(&r, argc - 1, argv + 1, &gap, &warmup_ms, &ms);
     if (endpoints == NULL) {
         rival_die("missing endpoints; pass -e 127.0.0.1:PORT,...");
     }
-    prng_init(&r.prng, 1);
     value = kv_mem_zalloc(r.value_bytes + 1);
     if (value == NULL) {
         rival_die("out of memory");
@@ -377,24 +416,26 @@ int main(int argc, char **argv)
         value[i] = (uint8_t)prng_below(&r.prng, 256);
     }
     r.value = value;
+    if (r.workload != NULL) {
+        return rival_work_run(&r, endpoints, warmup_ms, ms);
+    }
+    if (r.shared && r.wire != &rival_etcd) {
+        rival_die("-s needs etcd or -W");
+    }
     if (gap) {
         return rival_gap(&r, endpoints, ms / 1000);
     }
     if (r.filled) {
         r.clients = 64;
         r.flight = FILL_FLIGHT;
-        warmup_s = 0;
+        warmup_ms = 0;
     }
     begin = rival_now_ns();
-    r.count_ns = begin + warmup_s * 1000000000;
+    r.count_ns = begin + warmup_ms * 1000000;
     r.end_ns = r.count_ns + ms * 1000000;
     run(&r, endpoints);
     spent = r.filled ? rival_now_ns() - begin : r.end_ns - r.count_ns;
-    printf("%" PRIu64 " %.0f %.3f %.3f %.3f %.3f %" PRIu64 "\n", r.done,
-           (double)r.done * 1e9 / (double)spent,
-           (double)hist_quantile(&r.hist, 0.5) / 1e6,
-           (double)hist_quantile(&r.hist, 0.99) / 1e6,
-           (double)hist_quantile(&r.hist, 0.999) / 1e6, (double)r.hist.max / 1e6,
-           r.failed);
+    rival_print(&r, spent);
+    printf("\n");
     return r.done > 0 && r.failed == 0 ? 0 : 1;
 }

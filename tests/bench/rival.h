@@ -20,7 +20,8 @@
 enum {
     RIVAL_CLIENTS_MAX = 1024,
     RIVAL_FLIGHT_MAX = 64,
-    RIVAL_VALUE_MAX = 64 * 1024,
+    RIVAL_VALUE_MAX = 1024 * 1024,
+    RIVAL_GRPC_HEAD = 5,  /* A compression flag and the length of the message. */
     RIVAL_KEY_BYTES = 24, /* Room for a key's text and a 0. */
 };
 
@@ -51,8 +52,11 @@ struct rival_wire {
 
 struct rival {
     const struct rival_wire *wire;
-    bool put;    /* Or get. */
-    bool filled; /* Keys are counted up, each once: --fill. */
+    bool put;             /* Or get. */
+    bool filled;          /* Keys are counted up, each once: --fill. */
+    bool shared;          /* The clients share one connection per endpoint. */
+    const char *workload; /* Of rival_work.c, or NULL. */
+    const char *prefix;   /* Of the workload's keys. */
     uint32_t clients, flight, value_bytes;
     uint64_t keys, next_key;
     struct prng prng;
@@ -64,6 +68,34 @@ struct rival {
     uint64_t done, failed;
     struct hist hist;
 };
+
+/* A gRPC call on a connection of rival_etcd. The caller owns it, sets the fields up to
+ * `ctx`, and may reuse it from on_close on. */
+struct rival_call {
+    uint8_t *body; /* RIVAL_GRPC_HEAD free bytes, then the protobuf message. */
+    size_t body_len;
+    bool stays_open; /* The request stream does not end after the message. */
+    /* Receives each response message. With NULL, their bytes are only counted. */
+    void (*on_message)(struct rival_call *call, const uint8_t *data, size_t len);
+    void (*on_close)(struct rival_client *c, struct rival_call *call, bool good);
+    void *ctx;
+    size_t body_at; /* Bytes sent. */
+    size_t got;     /* Bytes received. */
+    bool status_ok; /* grpc-status 0 has arrived. */
+    uint8_t *in;    /* Incomplete response messages. */
+    size_t in_len, in_cap;
+};
+
+/* Queues a call. `path` is static. */
+void rival_grpc_start(struct rival_client *c, const char *path,
+                      struct rival_call *call);
+
+/* Moves the queued calls into the connection's output. Not allowed in a callback. */
+void rival_grpc_flush(struct rival_client *c);
+
+/* Write a protobuf field of bytes or a varint field, and return its end. */
+uint8_t *rival_proto_bytes(uint8_t *at, uint8_t field, const void *data, size_t len);
+uint8_t *rival_proto_number(uint8_t *at, uint8_t field, uint64_t number);
 
 extern const struct rival_wire rival_etcd, rival_redis, rival_kvd;
 
@@ -82,6 +114,10 @@ void rival_done(struct rival_client *c, uint64_t begun_ns, bool good);
 /* The n-th endpoint of a list, counted round; and a connection to it, -1 for none. */
 const char *rival_endpoint(const char *list, uint32_t n);
 int rival_dial(const char *endpoint);
+uint32_t rival_endpoints_count(const char *list);
+
+/* Prints the result line, without its newline, for a measurement of `spent_ns`. */
+void rival_print(const struct rival *r, uint64_t spent_ns);
 
 /* Writers that outlive a server: prints the longest time without a success. */
 int rival_gap(struct rival *r, const char *endpoints, uint64_t seconds);

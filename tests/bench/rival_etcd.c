@@ -3,7 +3,8 @@
  * nghttp2 does the frames and the header compression. A request is one stream: headers,
  * then one gRPC message (a byte 0, the length, a protobuf message). It is answered by
  * headers, a message, and trailers with grpc-status. Gets are linearizable, as is
- * etcd's default; the answer must hold the key.
+ * etcd's default; the answer must hold the key. rival_work_etcd.c makes other calls
+ * with rival_grpc_start().
  */
 #include <nghttp2/nghttp2.h>
 #include <string.h>
@@ -13,9 +14,8 @@
 #include "tests/bench/rival.h"
 
 enum {
-    GRPC_HEAD = 5,
     WINDOW = 1 << 24, /* Of a stream and of the connection: never in the way. */
-    BODY_MAX = GRPC_HEAD + RIVAL_VALUE_MAX + 64,
+    BODY_EXTRA = RIVAL_GRPC_HEAD + 64, /* Of a request, beyond its value. */
 };
 
 /* One request under way. */
@@ -23,9 +23,7 @@ struct etcd_stream {
     struct etcd_stream *next;  /* In the list of free ones. */
     struct etcd_stream *older; /* In the list of all. */
     uint64_t begun_ns;
-    size_t body_len, body_at; /* Of what is still to be sent. */
-    size_t got;               /* Bytes of the answer's message. */
-    bool status_ok;           /* grpc-status: 0 has come. */
+    struct rival_call call;
     uint8_t body[];
 };
 
@@ -48,7 +46,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame,
                      const uint8_t *name, size_t name_len, const uint8_t *value,
                      size_t value_len, uint8_t flags, void *ctx)
 {
-    struct etcd_stream *s =
+    struct rival_call *s =
         nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
 
     (void)flags, (void)ctx;
@@ -58,14 +56,42 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame,
     return 0;
 }
 
+/* Buffers response bytes, and delivers the messages that they complete. */
+static void messages_take(struct rival_call *s, const uint8_t *data, size_t len)
+{
+    if (s->in_cap - s->in_len < len) {
+        s->in_cap = 2 * s->in_cap + len;
+        s->in = kv_mem_realloc(s->in, s->in_cap);
+        if (s->in == NULL) {
+            rival_die("out of memory");
+        }
+    }
+    memcpy(s->in + s->in_len, data, len);
+    s->in_len += len;
+    while (s->in_len >= RIVAL_GRPC_HEAD) {
+        size_t whole = RIVAL_GRPC_HEAD + (size_t)kv_get_u32be(s->in + 1);
+
+        if (s->in_len < whole) {
+            return;
+        }
+        s->on_message(s, s->in + RIVAL_GRPC_HEAD, whole - RIVAL_GRPC_HEAD);
+        s->in_len -= whole;
+        memmove(s->in, s->in + whole, s->in_len);
+    }
+}
+
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id,
                    const uint8_t *data, size_t len, void *ctx)
 {
-    struct etcd_stream *s = nghttp2_session_get_stream_user_data(session, id);
+    struct rival_call *s = nghttp2_session_get_stream_user_data(session, id);
 
-    (void)flags, (void)data, (void)ctx;
-    if (s != NULL) {
-        s->got += len;
+    (void)flags, (void)ctx;
+    if (s == NULL) {
+        return 0;
+    }
+    s->got += len;
+    if (s->on_message != NULL && len > 0) {
+        messages_take(s, data, len);
     }
     return 0;
 }
@@ -73,21 +99,24 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id,
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
                            void *ctx)
 {
-    struct rival_client *c = ctx;
-    struct etcd *w = c->wire;
-    struct etcd_stream *s = nghttp2_session_get_stream_user_data(session, id);
-    /* A get that found its key brings the value along. */
-    size_t least = c->rival->put ? GRPC_HEAD : GRPC_HEAD + c->rival->value_bytes;
-    bool good;
+    struct rival_call *s = nghttp2_session_get_stream_user_data(session, id);
 
-    if (s == NULL) {
-        return 0;
+    if (s != NULL) {
+        s->on_close(ctx, s, error == 0 && s->status_ok);
     }
-    good = error == 0 && s->status_ok && s->got >= least;
+    return 0;
+}
+
+static void request_on_close(struct rival_client *c, struct rival_call *call, bool good)
+{
+    struct etcd *w = c->wire;
+    struct etcd_stream *s = call->ctx;
+    /* A get that found its key brings the value along. */
+    size_t least = RIVAL_GRPC_HEAD + (c->rival->put ? 0 : c->rival->value_bytes);
+
     s->next = w->free;
     w->free = s;
-    rival_done(c, s->begun_ns, good);
-    return 0;
+    rival_done(c, s->begun_ns, good && call->got >= least);
 }
 
 /* ---- the request ---- */
@@ -95,28 +124,40 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
 static ssize_t on_body(nghttp2_session *session, int32_t id, uint8_t *buf, size_t room,
                        uint32_t *flags, nghttp2_data_source *source, void *ctx)
 {
-    struct etcd_stream *s = source->ptr;
+    struct rival_call *s = source->ptr;
     size_t part = KV_MIN(room, s->body_len - s->body_at);
 
     (void)session, (void)id, (void)ctx;
+    if (part == 0) {
+        return NGHTTP2_ERR_DEFERRED; /* The stream stays open. */
+    }
     memcpy(buf, s->body + s->body_at, part);
     s->body_at += part;
-    if (s->body_at == s->body_len) {
+    if (s->body_at == s->body_len && !s->stays_open) {
         *flags |= NGHTTP2_DATA_FLAG_EOF;
     }
     return (ssize_t)part;
 }
 
-/* A protobuf field of bytes. */
-static uint8_t *field_put(uint8_t *at, uint8_t number, const void *data, size_t len)
+static uint8_t *varint_put(uint8_t *at, uint64_t number)
 {
-    *at++ = (uint8_t)(number << 3 | 2);
-    for (size_t rest = len;; rest >>= 7) {
-        *at++ = (uint8_t)((rest & 0x7f) | (rest > 0x7f ? 0x80 : 0));
-        if (rest <= 0x7f) {
-            break;
-        }
+    for (; number > 0x7f; number >>= 7) {
+        *at++ = (uint8_t)(number | 0x80);
     }
+    *at++ = (uint8_t)number;
+    return at;
+}
+
+uint8_t *rival_proto_number(uint8_t *at, uint8_t field, uint64_t number)
+{
+    *at++ = (uint8_t)(field << 3);
+    return varint_put(at, number);
+}
+
+uint8_t *rival_proto_bytes(uint8_t *at, uint8_t field, const void *data, size_t len)
+{
+    *at++ = (uint8_t)(field << 3 | 2);
+    at = varint_put(at, len);
     memcpy(at, data, len);
     return at + len;
 }
@@ -125,34 +166,45 @@ static void body_make(struct rival *r, struct etcd_stream *s)
 {
     char key[RIVAL_KEY_BYTES];
     size_t len = rival_key(r, key);
-    uint8_t *at = field_put(s->body + GRPC_HEAD, 1, key, len);
+    uint8_t *at = rival_proto_bytes(s->body + RIVAL_GRPC_HEAD, 1, key, len);
 
     if (r->put) {
-        at = field_put(at, 2, r->value, r->value_bytes);
+        at = rival_proto_bytes(at, 2, r->value, r->value_bytes);
     }
-    s->body_len = (size_t)(at - s->body);
-    s->body[0] = 0; /* Not compressed. */
-    kv_put_u32be(s->body + 1, (uint32_t)(s->body_len - GRPC_HEAD));
+    s->call.body_len = (size_t)(at - s->body);
 }
 
-#define HEADER(name, value)                                                            \
-    {                                                                                  \
-        (uint8_t *)(uintptr_t)(name), (uint8_t *)(uintptr_t)(value), sizeof(name) - 1, \
-            sizeof(value) - 1,                                                         \
-            NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE               \
-    }
-#define HEADERS(path)                                                                \
-    {                                                                                \
-        HEADER(":method", "POST"), HEADER(":scheme", "http"), HEADER(":path", path), \
-            HEADER(":authority", "localhost"),                                       \
-            HEADER("content-type", "application/grpc"), HEADER("te", "trailers"),    \
+#define HEADER(name, value)                                                        \
+    {                                                                              \
+        (uint8_t *)(uintptr_t)(name), (uint8_t *)(uintptr_t)(value), strlen(name), \
+            strlen(value),                                                         \
+            NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE           \
     }
 
-static const nghttp2_nv put_headers[] = HEADERS("/etcdserverpb.KV/Put");
-static const nghttp2_nv get_headers[] = HEADERS("/etcdserverpb.KV/Range");
+void rival_grpc_start(struct rival_client *c, const char *path, struct rival_call *call)
+{
+    const nghttp2_nv headers[] = {
+        HEADER(":method", "POST"),
+        HEADER(":scheme", "http"),
+        HEADER(":path", path),
+        HEADER(":authority", "localhost"),
+        HEADER("content-type", "application/grpc"),
+        HEADER("te", "trailers"),
+    };
+    nghttp2_data_provider body = {.source.ptr = call, .read_callback = on_body};
+    struct etcd *w = c->wire;
 
-/* Moves what nghttp2 wants to send into the connection's output. */
-static void session_send(struct rival_client *c)
+    call->body[0] = 0; /* Not compressed. */
+    kv_put_u32be(call->body + 1, (uint32_t)(call->body_len - RIVAL_GRPC_HEAD));
+    call->body_at = 0;
+    call->got = 0;
+    call->in_len = 0;
+    call->status_ok = false;
+    check(nghttp2_submit_request(w->session, NULL, headers, KV_ARRAY_COUNT(headers),
+                                 &body, call));
+}
+
+void rival_grpc_flush(struct rival_client *c)
 {
     struct etcd *w = c->wire;
     const uint8_t *data;
@@ -168,29 +220,25 @@ static void etcd_request(struct rival_client *c, uint64_t begun_ns)
 {
     struct etcd *w = c->wire;
     struct etcd_stream *s = w->free;
-    nghttp2_data_provider body = {.read_callback = on_body};
 
     if (s == NULL) {
-        s = kv_mem_zalloc(sizeof *s + BODY_MAX);
+        s = kv_mem_zalloc(sizeof *s + BODY_EXTRA + c->rival->value_bytes);
         if (s == NULL) {
             rival_die("out of memory");
         }
+        s->call = (struct rival_call){
+            .body = s->body, .on_close = request_on_close, .ctx = s};
         s->older = w->newest;
         w->newest = s;
     } else {
         w->free = s->next;
     }
     s->begun_ns = begun_ns;
-    s->body_at = 0;
-    s->got = 0;
-    s->status_ok = false;
     body_make(c->rival, s);
-    body.source.ptr = s;
-    check(nghttp2_submit_request(w->session, NULL,
-                                 c->rival->put ? put_headers : get_headers,
-                                 KV_ARRAY_COUNT(put_headers), &body, s));
+    rival_grpc_start(
+        c, c->rival->put ? "/etcdserverpb.KV/Put" : "/etcdserverpb.KV/Range", &s->call);
     if (!c->rival->in_take) {
-        session_send(c);
+        rival_grpc_flush(c);
     }
 }
 
@@ -226,7 +274,7 @@ static void etcd_take(struct rival_client *c, const uint8_t *data, size_t len)
     n = nghttp2_session_mem_recv(w->session, data, len);
     c->rival->in_take = false;
     check((int)n);
-    session_send(c);
+    rival_grpc_flush(c);
 }
 
 static void etcd_close(struct rival_client *c)

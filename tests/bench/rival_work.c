@@ -1,0 +1,359 @@
+/* tests/bench/rival_work.c - kvrival -W: the workloads and the checks of results.
+ *
+ *     fill      puts every key once            get, put  uniform keys
+ *     scan      50 keys from a uniform key
+ *     ycsb-a    50 % gets, 50 % puts           ycsb-b    95 % gets, 5 % puts
+ *     ycsb-e    95 % scans of 1 to 100 keys, 5 % inserts
+ *     ycsb-f    50 % gets, 50 % a get and then an unconditional put of the same key
+ *     lock      all clients acquire one lock, get a key, and release the lock
+ *     watch     all clients watch one key; one of them puts it whenever all have
+ *               received the previous put
+ *
+ * The YCSB mixes draw zipfian keys. The unit that is counted is a transaction: one of
+ * the above, for `lock` one that changes the holder, and for `watch` one event. As in
+ * kvctl bench, those count that begin after the warm-up, and the measurement ends with
+ * the last response. The result line has an eighth field, the number of transactions
+ * including the warm-up.
+ *
+ * Reads must return exactly the expected keys with values of the full size, a lock must
+ * have one holder at a time, and each watch must deliver each put once and in order.
+ *
+ * Threads: one. */
+#include "tests/bench/rival_work.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "client/kvctl/bench/keys.h"
+#include "common/base/arena.h"
+#include "common/base/check.h"
+
+enum {
+    NS_PER_MS = 1000 * 1000,
+    KEY_DIGITS = 10,
+    SCAN_ROWS = 50,
+    YCSB_SCAN_ROWS_MAX = 100,
+    DEADLINE_MS = 5000,  /* libkv's default. */
+    PATIENCE_MS = 30000, /* Without any response. */
+    LEASE_SPARE_S = 60,
+};
+
+enum kind {
+    KIND_MIX,
+    KIND_FILL,
+    KIND_LOCK,
+    KIND_WATCH,
+};
+
+struct workload {
+    const char *name;
+    enum kind kind;
+    uint32_t writes_percent;
+    uint32_t rows_min, rows_max; /* Reads are scans, and writes inserts, if not 0. */
+    bool is_zipfian;
+    bool reads_before_write;
+};
+
+static const struct workload workloads[] = {
+    {.name = "fill", .kind = KIND_FILL},
+    {.name = "get"},
+    {.name = "put", .writes_percent = 100},
+    {.name = "scan", .rows_min = SCAN_ROWS, .rows_max = SCAN_ROWS},
+    {.name = "ycsb-a", .writes_percent = 50, .is_zipfian = true},
+    {.name = "ycsb-b", .writes_percent = 5, .is_zipfian = true},
+    {.name = "ycsb-e",
+     .writes_percent = 5,
+     .rows_min = 1,
+     .rows_max = YCSB_SCAN_ROWS_MAX,
+     .is_zipfian = true},
+    {.name = "ycsb-f",
+     .writes_percent = 50,
+     .is_zipfian = true,
+     .reads_before_write = true},
+    {.name = "lock", .kind = KIND_LOCK},
+    {.name = "watch", .kind = KIND_WATCH},
+};
+
+struct rival_work {
+    struct rival_setup setup;
+    const struct rival_store *store;
+    const struct workload *load;
+    struct keys keys;
+    struct rival_worker *workers;
+    uint32_t ready, active; /* Workers that are connected; that have not finished. */
+    uint64_t warmup_ms, ms;
+    uint64_t last_ns; /* Of the latest response. */
+    uint64_t total;   /* Successful transactions, including the warm-up. */
+    struct rival_worker *holder, *last_holder;
+    uint64_t puts;    /* Of the watched key. Its value begins with this number. */
+    uint32_t awaited; /* The events and the response that the latest put still owes. */
+};
+
+static size_t key_format(const struct rival *r, uint64_t number, char *out)
+{
+    return (size_t)snprintf(out, RIVAL_KEY_BYTES, "%s%0*" PRIu64, r->prefix, KEY_DIGITS,
+                            number);
+}
+
+static void op_send(struct rival_worker *w, enum rival_op op, uint64_t number,
+                    uint32_t rows)
+{
+    w->op = op;
+    w->number = number;
+    w->rows_left = w->rows_asked = rows;
+    (void)key_format(w->work->setup.rival, number, w->key);
+    w->work->store->send(&w->work->setup, w);
+}
+
+static void mix_begin(struct rival_worker *w)
+{
+    const struct workload *load = w->work->load;
+    struct rival *r = w->work->setup.rival;
+    uint64_t number = keys_next(&w->work->keys);
+    bool writes = prng_below(&r->prng, 100) < load->writes_percent;
+
+    w->writes_back = writes && load->reads_before_write;
+    if (load->rows_max > 0 && writes) {
+        op_send(w, RIVAL_PUT, r->keys + prng_below(&r->prng, KEYS_MAX), 0);
+    } else if (load->rows_max > 0) {
+        uint32_t rows =
+            (uint32_t)prng_between(&r->prng, load->rows_min, load->rows_max);
+
+        op_send(w, RIVAL_SCAN, KV_MIN(number, r->keys - rows), rows);
+    } else if (writes && !w->writes_back) {
+        op_send(w, RIVAL_PUT, number, 0);
+    } else {
+        op_send(w, RIVAL_GET, number, 1);
+    }
+}
+
+/* Begins the worker's next transaction, or stops the worker at the end of the run. */
+static void transaction_begin(struct rival_worker *w)
+{
+    struct rival_work *work = w->work;
+    struct rival *r = work->setup.rival;
+    enum kind kind = work->load->kind;
+
+    w->begun_ns = rival_now_ns();
+    w->counts = true;
+    if (kind == KIND_FILL ? r->next_key == r->keys : w->begun_ns >= r->end_ns) {
+        if (--work->active == 0) {
+            uv_stop(work->setup.loop);
+        }
+    } else if (kind == KIND_FILL) {
+        op_send(w, RIVAL_PUT, r->next_key++, 0);
+    } else if (kind == KIND_LOCK) {
+        op_send(w, RIVAL_LOCK, 0, 0);
+    } else if (kind == KIND_WATCH) {
+        work->puts++;
+        work->awaited = r->clients + 1;
+        memcpy(r->value, &work->puts, sizeof work->puts);
+        op_send(w, RIVAL_PUT, 0, 0);
+    } else {
+        mix_begin(w);
+    }
+}
+
+static void failure_count(struct rival *r, const char *error)
+{
+    if (r->failed++ == 0) {
+        fprintf(stderr, "kvrival: the first failure: %s\n", error);
+    }
+}
+
+static void success_count(struct rival_work *work, uint64_t begun_ns)
+{
+    struct rival *r = work->setup.rival;
+
+    if (work->last_ns - begun_ns > (uint64_t)work->setup.deadline_ms * NS_PER_MS) {
+        failure_count(r, "the response arrived after the deadline");
+        return;
+    }
+    work->total++;
+    if (begun_ns >= r->count_ns) {
+        r->done++;
+        hist_record(&r->hist, work->last_ns - begun_ns);
+    }
+}
+
+void rival_work_ready(struct rival_worker *w)
+{
+    struct rival_work *work = w->work;
+    struct rival *r = work->setup.rival;
+    uint32_t count = work->load->kind == KIND_WATCH ? 1 : r->clients;
+
+    work->last_ns = rival_now_ns();
+    if (++work->ready < r->clients) {
+        return;
+    }
+    r->count_ns = work->last_ns + work->warmup_ms * NS_PER_MS;
+    r->end_ns = r->count_ns + work->ms * NS_PER_MS;
+    work->active = count;
+    for (uint32_t i = 0; i < count; i++) {
+        transaction_begin(&work->workers[i]);
+    }
+}
+
+void rival_work_row(struct rival_worker *w, const void *key, size_t key_len,
+                    size_t value_len)
+{
+    const struct rival *r = w->work->setup.rival;
+    char expected[RIVAL_KEY_BYTES];
+
+    if (w->rows_left == 0 || key_len != key_format(r, w->number, expected) ||
+        memcmp(key, expected, key_len) != 0 || value_len != r->value_bytes) {
+        rival_die("a read returned an unexpected key, or a value of the wrong size");
+    }
+    w->rows_left--;
+    w->number++;
+}
+
+static void watch_advance(struct rival_work *work)
+{
+    if (--work->awaited == 0) {
+        transaction_begin(&work->workers[0]);
+    }
+}
+
+void rival_work_event(struct rival_worker *w, const void *value, size_t len)
+{
+    struct rival_work *work = w->work;
+    const struct rival *r = work->setup.rival;
+
+    work->last_ns = rival_now_ns();
+    if (++w->events_seen != work->puts || len != r->value_bytes ||
+        memcmp(value, r->value, len) != 0) {
+        rival_die("a watch lost, repeated or changed an event");
+    }
+    success_count(work, work->workers[0].begun_ns);
+    watch_advance(work);
+}
+
+/* Sends the next operation of the transaction. Returns false if there is none. The get
+ * keeps a lock held for a round trip, in which a second holder would be noticed. */
+static bool transaction_continue(struct rival_worker *w)
+{
+    struct rival_work *work = w->work;
+
+    if (w->rows_left > 0 && w->rows_left == w->rows_asked) {
+        rival_die("a read found no key; run -W fill first");
+    }
+    if (w->rows_left > 0) { /* A store may return a scan in pages. */
+        op_send(w, RIVAL_SCAN, w->number, w->rows_left);
+    } else if (w->op == RIVAL_LOCK) {
+        if (work->holder != NULL) {
+            rival_die("two clients hold the lock");
+        }
+        w->counts = w != work->last_holder;
+        work->holder = work->last_holder = w;
+        op_send(w, RIVAL_GET, 0, 1);
+    } else if (w == work->holder) {
+        work->holder = NULL;
+        op_send(w, RIVAL_UNLOCK, 0, 0);
+    } else if (w->op == RIVAL_GET && w->writes_back) {
+        op_send(w, RIVAL_PUT, w->number - 1, 0);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void rival_work_done(struct rival_worker *w, const char *error)
+{
+    struct rival_work *work = w->work;
+
+    work->last_ns = rival_now_ns();
+    if (error != NULL && work->load->kind != KIND_MIX) {
+        rival_die(error);
+    }
+    if (work->load->kind == KIND_WATCH) {
+        watch_advance(work);
+        return;
+    }
+    if (error != NULL) {
+        failure_count(work->setup.rival, error);
+    } else if (transaction_continue(w)) {
+        return;
+    } else if (w->counts) {
+        success_count(work, w->begun_ns);
+    }
+    transaction_begin(w);
+}
+
+static void on_patience(uv_timer_t *timer)
+{
+    const struct rival_work *work = timer->data;
+
+    if (rival_now_ns() - work->last_ns > (uint64_t)PATIENCE_MS * NS_PER_MS) {
+        rival_die("a response or an event is missing after 30 s");
+    }
+}
+
+static const struct workload *workload_find(const struct rival *r)
+{
+    size_t len = strlen(r->prefix);
+
+    if (r->wire == &rival_redis) {
+        rival_die("-W needs etcd or kvd");
+    }
+    if (len == 0 || len + KEY_DIGITS >= RIVAL_KEY_BYTES) {
+        rival_die("a prefix has 1 to 13 bytes");
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(workloads); i++) {
+        if (strcmp(workloads[i].name, r->workload) != 0) {
+            continue;
+        }
+        if (r->keys < workloads[i].rows_max || r->value_bytes < sizeof(uint64_t)) {
+            rival_die(
+                "-W needs values of at least 8 bytes, and enough keys for a scan");
+        }
+        return &workloads[i];
+    }
+    rival_die("unknown workload; see the top of tests/bench/rival_work.c");
+}
+
+int rival_work_run(struct rival *r, const char *endpoints, uint64_t warmup_ms,
+                   uint64_t ms)
+{
+    static struct rival_work work;
+    static uv_timer_t patience;
+    const struct workload *load = workload_find(r);
+
+    work = (struct rival_work){
+        .setup = {.rival = r,
+                  .loop = uv_default_loop(),
+                  .endpoints = endpoints,
+                  .watches = load->kind == KIND_WATCH},
+        .store = r->wire == &rival_etcd ? &rival_store_etcd : &rival_store_libkv,
+        .load = load,
+        .workers = kv_mem_zalloc(r->clients * sizeof *work.workers),
+        .warmup_ms = load->kind == KIND_FILL ? 0 : warmup_ms,
+        .ms = ms,
+        .last_ns = rival_now_ns(),
+    };
+    if (work.workers == NULL || work.setup.loop == NULL) {
+        rival_die("out of memory");
+    }
+    work.setup.deadline_ms = load->kind == KIND_FILL ? PATIENCE_MS : DEADLINE_MS;
+    if (load->kind == KIND_LOCK) {
+        work.setup.lease_s = (uint32_t)((warmup_ms + ms) / 1000) + LEASE_SPARE_S;
+    }
+    (void)snprintf(work.setup.prefix_end, RIVAL_KEY_BYTES, "%s:", r->prefix);
+    (void)keys_init(&work.keys, load->is_zipfian ? "zipfian" : "uniform", r->keys,
+                    prng_next(&r->prng));
+    (void)signal(SIGPIPE, SIG_IGN);
+    (void)uv_timer_init(work.setup.loop, &patience);
+    patience.data = &work;
+    (void)uv_timer_start(&patience, on_patience, 1000, 1000);
+    for (uint32_t i = 0; i < r->clients; i++) {
+        work.workers[i] = (struct rival_worker){.work = &work, .id = i};
+        (void)key_format(r, 0, work.workers[i].key);
+        work.store->open(&work.setup, &work.workers[i]);
+    }
+    (void)uv_run(work.setup.loop, UV_RUN_DEFAULT);
+    rival_print(r, work.last_ns > r->count_ns ? work.last_ns - r->count_ns : 1);
+    printf(" %" PRIu64 "\n", work.total);
+    return r->done > 0 && r->failed == 0 ? 0 : 1;
+}

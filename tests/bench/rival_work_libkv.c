@@ -1,0 +1,133 @@
+/* tests/bench/rival_work_libkv.c - the operations of rival_work.h, through libkv.
+ *
+ * Each worker is a libkv client. Sessions are off, as in kvctl bench, because etcd does
+ * not deduplicate writes either. */
+#include <stdio.h>
+#include <unistd.h>
+
+#include "client/kv.h"
+#include "common/base/arena.h"
+#include "tests/bench/rival_work.h"
+
+struct libkv_worker {
+    struct kv_client *client;
+    char owner[32];
+    uint64_t token; /* Of the lock, while it is held. */
+    bool is_watching;
+};
+
+static void on_result(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct rival_worker *w = ctx;
+    struct libkv_worker *k = w->store;
+
+    (void)client;
+    if (r->error != 0) {
+        rival_work_done(w, r->text);
+        return;
+    }
+    if ((w->op == RIVAL_LOCK && !r->held) || (w->op == RIVAL_UNLOCK && !r->released)) {
+        rival_work_done(w, "the lock was not acquired or not released");
+        return;
+    }
+    if (w->op == RIVAL_LOCK) {
+        k->token = r->token;
+    } else if (w->op == RIVAL_GET && r->found) {
+        rival_work_row(w, w->key, strlen(w->key), r->value.len);
+    }
+    for (size_t i = 0; w->op == RIVAL_SCAN && i < r->items_count; i++) {
+        const struct kv_item *item = &r->items[i];
+
+        rival_work_row(w, item->key.data, item->key.len, item->value.len);
+    }
+    rival_work_done(w, NULL);
+}
+
+static void libkv_send(const struct rival_setup *setup, struct rival_worker *w)
+{
+    struct libkv_worker *k = w->store;
+    struct kv_view key = kv_str(w->key);
+    struct kv_request request = kv_get(key);
+
+    switch (w->op) {
+    case RIVAL_GET:
+        break;
+    case RIVAL_PUT:
+        request = kv_put(key, kv_mem(setup->rival->value, setup->rival->value_bytes));
+        break;
+    case RIVAL_SCAN:
+        request = kv_range(key, kv_str(setup->prefix_end));
+        request.limit = w->rows_left;
+        break;
+    case RIVAL_LOCK:
+        request = kv_lock(key, kv_str(k->owner));
+        request.wait_ms = setup->deadline_ms;
+        request.deadline_ms = 4 * setup->deadline_ms;
+        break;
+    case RIVAL_UNLOCK:
+        request = kv_lock_release(key, k->token);
+        break;
+    }
+    if (kv_start(k->client, request, on_result, w) != 0) {
+        rival_die(kv_last_error(k->client));
+    }
+}
+
+static void on_batch(struct kv_client *client, struct kv_watch *watch,
+                     const struct kv_watch_batch *batch, void *ctx)
+{
+    struct rival_worker *w = ctx;
+    struct libkv_worker *k = w->store;
+
+    (void)client, (void)watch;
+    if (batch->error != 0) {
+        rival_die(batch->text);
+    }
+    if (!k->is_watching && batch->text[0] == '\0') {
+        k->is_watching = true;
+        rival_work_ready(w);
+    }
+    for (size_t i = 0; i < batch->events_count; i++) {
+        rival_work_event(w, batch->events[i].value.data, batch->events[i].value.len);
+    }
+}
+
+static void libkv_open(const struct rival_setup *setup, struct rival_worker *w)
+{
+    struct libkv_worker *k = kv_mem_zalloc(sizeof *k);
+    struct kv_watch_options watching;
+    struct kv_options options;
+    struct kv_watch *watch;
+    int rc;
+
+    if (k == NULL) {
+        rival_die("out of memory");
+    }
+    w->store = k;
+    (void)snprintf(k->owner, sizeof k->owner, "%d-%u", (int)getpid(), (unsigned)w->id);
+    kv_options_init(&options);
+    options.endpoints = setup->endpoints;
+    options.loop = setup->loop;
+    options.sessions = KV_SESSIONS_OFF;
+    options.deadline_ms = setup->deadline_ms;
+    if (setup->rival->shared && w->id > 0) {
+        options.beside = ((struct libkv_worker *)w[-1].store)->client;
+    }
+    rc = kv_new(&options, &k->client);
+    if (rc != 0) {
+        rival_die(kv_strerror(rc));
+    }
+    if (!setup->watches) {
+        rival_work_ready(w);
+        return;
+    }
+    kv_watch_options_init(&watching);
+    watching.key = kv_str(w->key);
+    watching.callback = on_batch;
+    watching.ctx = w;
+    if (kv_watch_start(k->client, &watching, &watch) != 0) {
+        rival_die(kv_last_error(k->client));
+    }
+}
+
+const struct rival_store rival_store_libkv = {libkv_open, libkv_send};
