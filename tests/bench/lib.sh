@@ -6,7 +6,9 @@
 # Everything is ended with the script.
 . "$(dirname "${BASH_SOURCE[0]}")/../e2e/lib.sh"
 
-etcd=$(command -v etcd || echo "$tools/etcd/usr/bin/etcd")
+etcd=$(command -v "${ETCD:-etcd}" || echo "${ETCD:-$tools/etcd/usr/bin/etcd}")
+etcd_nodes=3
+peer_host=127.0.0.1 # Where nodes listen for their peers, which connect to 127.0.0.1.
 declare -A etcd_pid=()
 etcd_flags=()
 
@@ -113,7 +115,7 @@ redis_start() {
 
 etcd_needed() {
   [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make $BIN/kvrival"
-  [ -x "$etcd" ] || die "etcd is not installed; run: make deps-bench"
+  [ -x "$etcd" ] || die "$etcd is not installed; set ETCD, or run: make deps-bench"
 }
 
 # Between the ports of kvd's nodes.
@@ -121,7 +123,10 @@ etcd_client() { echo $((PORT_BASE + 10 * $1 + 5)); }
 etcd_peer() { echo $(($(etcd_client "$1") + 1)); }
 
 etcd_all() {
-  echo "127.0.0.1:$(etcd_client 1),127.0.0.1:$(etcd_client 2),127.0.0.1:$(etcd_client 3)"
+  local i
+  for i in $(seq "$etcd_nodes"); do
+    echo "127.0.0.1:$(etcd_client "$i")"
+  done | paste -sd ,
 }
 
 etcd_pids() {
@@ -131,9 +136,9 @@ etcd_pids() {
 # Prints the number of the node that leads.
 etcd_leader_node() {
   local i
-  for i in 1 2 3; do
-    curl -s --max-time 2 "http://127.0.0.1:$(etcd_client $i)/metrics" |
-      grep -q '^etcd_server_is_leader 1' && echo $i && return
+  for i in $(seq "$etcd_nodes"); do
+    curl -s --max-time 2 "http://127.0.0.1:$(etcd_client "$i")/metrics" |
+      grep -q '^etcd_server_is_leader 1' && echo "$i" && return
   done
   return 1
 }
@@ -146,18 +151,20 @@ etcd_leader() {
 # etcd_start [I...]: starts these nodes, or all, with ${etcd_flags[@]}, and waits for a leader.
 etcd_start() {
   local i all=
-  for i in 1 2 3; do
-    all="$all${all:+,}n$i=http://127.0.0.1:$(etcd_peer $i)"
+  for i in $(seq "$etcd_nodes"); do
+    all="$all${all:+,}n$i=http://127.0.0.1:$(etcd_peer "$i")"
   done
-  [ $# -gt 0 ] || set -- 1 2 3
+  # shellcheck disable=SC2046
+  [ $# -gt 0 ] || set -- $(seq "$etcd_nodes")
   for i in "$@"; do
     "$etcd" --name "n$i" --data-dir "$work/etcd$i" --initial-cluster "$all" \
       --listen-client-urls "http://127.0.0.1:$(etcd_client "$i")" \
       --advertise-client-urls "http://127.0.0.1:$(etcd_client "$i")" \
-      --listen-peer-urls "http://127.0.0.1:$(etcd_peer "$i")" \
+      --listen-peer-urls "http://$peer_host:$(etcd_peer "$i")" \
       --initial-advertise-peer-urls "http://127.0.0.1:$(etcd_peer "$i")" \
       "${etcd_flags[@]}" >> "$work/etcd$i.log" 2>&1 &
     etcd_pid[$i]=$!
+    echo $! > "$work/etcd$i.pid"
   done
   within 30 etcd_leader || { tail "$work"/etcd*.log; die "etcd elected no leader"; }
 }

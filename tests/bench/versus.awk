@@ -1,7 +1,10 @@
-# tests/bench/versus.awk - medians, ratios with spread, JSON and SVG from versus.sh's rows.
+# tests/bench/versus.awk - medians and ratios of versus.sh's results, as text and JSON.
 #
-# A row: round, system, shape, per_s, p50, p99, p99.9, max (ms), failed, processor time
-# of all its nodes per request in 1/100 us, load average. Also run by compare.sh.
+# A result has the fields: round, system, row, per_s, p50, p99, p99.9, max (ms), failed
+# requests, CPU time of all nodes per request (in 1/100 us), load average. compare.sh and
+# cross.sh write only these. versus.sh adds: elections ("-" if not counted), CPU time of
+# the busiest node per request (in 1/100 us), etcd's version, seconds per run, keys, value
+# bytes, cores, date. Ratios are of the first system to the others.
 
 BEGIN { FS = "\t" }
 
@@ -14,6 +17,11 @@ BEGIN { FS = "\t" }
   value[name, shape, "p99_ms", round] = $6
   value[name, shape, "p999_ms", round] = $7
   value[name, shape, "cpu_us", round] = $10 / 100
+  if (NF > 11) {
+    if ($12 != "-") elections[name, shape] += $12
+    value[name, shape, "busiest_cpu_us", round] = $13 / 100
+    seconds = $15; keys = $16; bytes = $17; cores = $18; when = $19
+  }
   failed[name, shape] += $9
   if (round > last_round) last_round = round
   if ($11 > load_most) load_most = $11
@@ -32,7 +40,7 @@ function spread(name, shape, what,    n, i, list) {
 function ratios(a, b, shape, what,    i) {
   for (i = 1; i <= last_round; i++) {
     delete value["ratio", shape, what, i]
-    if (((a, shape, what, i) in value) && value[b, shape, what, i] > 0)
+    if (((a, shape, what, i) in value) && ((b, shape, what, i) in value) && value[b, shape, what, i] > 0)
       value["ratio", shape, what, i] = value[a, shape, what, i] / value[b, shape, what, i]
   }
   return spread("ratio", shape, what)
@@ -56,6 +64,7 @@ function write_json(    i, j, line) {
   for (i = 1; i <= shapes; i++) {
     printf "%s\n  {\"shape\": \"%s\"", (i > 1 ? "," : ""), shape_of[i] > json
     for (j = 1; j <= systems; j++) {
+      if (!((system_of[j], shape_of[i]) in failed)) continue
       comma = ""
       printf ",\n   \"%s\": {", system_of[j] > json
       cell_json(system_of[j], shape_of[i], "per_s")
@@ -63,6 +72,8 @@ function write_json(    i, j, line) {
       cell_json(system_of[j], shape_of[i], "p99_ms")
       cell_json(system_of[j], shape_of[i], "p999_ms")
       cell_json(system_of[j], shape_of[i], "cpu_us")
+      cell_json(system_of[j], shape_of[i], "busiest_cpu_us")
+      if ((system_of[j], shape_of[i]) in elections) printf ", \"elections\": %d", elections[system_of[j], shape_of[i]] > json
       printf ", \"failed\": %d}", failed[system_of[j], shape_of[i]] > json
     }
     for (j = 2; j <= systems; j++) {
@@ -75,14 +86,14 @@ function write_json(    i, j, line) {
 }
 
 function write_table(    i, j) {
-  printf "%-10s", "shape"
+  printf "%-16s", "shape"
   for (j = 1; j <= systems; j++) printf " | %-6s per_s (min-max)         p50    p99 ms cpu us", system_of[j]
   for (j = 2; j <= systems; j++) printf " | %s/%s per_s (min-max), cpu", system_of[1], system_of[j]
   printf "\n"
   for (i = 1; i <= shapes; i++) {
-    printf "%-10s", shape_of[i]
+    printf "%-16s", shape_of[i]
     for (j = 1; j <= systems; j++) {
-      spread(system_of[j], shape_of[i], "per_s")
+      if (!spread(system_of[j], shape_of[i], "per_s")) { printf " | %-48s", "-"; continue }
       printf " | %7.0f (%7.0f-%7.0f)", middle, low, high
       spread(system_of[j], shape_of[i], "p50_ms"); printf " %7.2f", middle
       spread(system_of[j], shape_of[i], "p99_ms"); printf " %7.2f", middle
@@ -99,53 +110,7 @@ function write_table(    i, j) {
   printf "load average while it ran: %s to %s\n", load_least, load_most
 }
 
-# Whom the ratio of column j compares there: kvd's second cluster is measured against etcd, too.
-function is_second(j) { return system_of[j] == "spread" && ("etcd" in seen_system) }
-function above(j) { return is_second(j) ? "spread" : system_of[1] }
-function below(j) { return is_second(j) ? "etcd" : system_of[j] }
-
-# The table of docs/benchmarks.md.
-function write_markdown(    i, j, part) {
-  printf "| work | %s: per second | p99 ms | CPU µs |", system_of[1] > markdown
-  for (j = 2; j <= systems; j++) printf " %s: per second | p99 ms | %s / %s |", system_of[j], above(j), below(j) > markdown
-  printf "\n|---|" > markdown
-  for (j = 1; j <= systems; j++) printf "---|---|---|" > markdown
-  for (i = 1; i <= shapes; i++) {
-    split(shape_of[i], part, ":")
-    printf "\n| %ss, %s x %s |", part[1], part[2], part[3] > markdown
-    for (j = 1; j <= systems; j++) {
-      spread(system_of[j], shape_of[i], "per_s"); printf " %.0f |", middle > markdown
-      spread(system_of[j], shape_of[i], "p99_ms"); printf " %.1f |", middle > markdown
-      if (j == 1) spread(system_of[1], shape_of[i], "cpu_us")
-      else ratios(above(j), below(j), shape_of[i], "per_s")
-      printf (j == 1 ? " %.0f |" : " %.2f |"), middle > markdown
-    }
-  }
-  printf "\n" > markdown
-}
-
-# A bar per system and shape, the spread as a line on it.
-function write_svg(    i, j, x, w) {
-  w = 24
-  svg_open(svg, 90 + shapes * (systems * w + 24))
-  for (i = 1; i <= shapes; i++) {
-    for (j = 1; j <= systems; j++) {
-      if (!spread(system_of[j], shape_of[i], "per_s")) continue
-      x = 70 + (i - 1) * (systems * w + 24) + (j - 1) * w
-      printf "<rect x=\"%d\" y=\"%.1f\" width=\"%d\" height=\"%.1f\" fill=\"%s\"/>", x, svg_y(middle), w - 4, plot_base - svg_y(middle), svg_colour(j) > svg
-      printf "<path d=\"M%d %.1fV%.1f\" stroke=\"black\"/>\n", x + (w - 4) / 2, svg_y(low), svg_y(high) > svg
-    }
-    printf "<text x=\"%d\" y=\"%d\">%s</text>\n", 70 + (i - 1) * (systems * w + 24), plot_base + 16, shape_of[i] > svg
-    if (systems > 1 && ratios(system_of[1], system_of[2], shape_of[i], "per_s"))
-      printf "<text x=\"%d\" y=\"%d\" fill=\"#555\">%.1fx</text>\n", 70 + (i - 1) * (systems * w + 24), plot_base + 30, middle > svg
-  }
-  for (j = 1; j <= systems; j++) svg_legend(svg, j, system_of[j])
-  printf "<text x=\"%d\" y=\"24\">requests per second, median of %d rounds; op:clients:in flight per client</text>\n</svg>\n", 60 + 80 * systems, last_round > svg
-}
-
 END {
-  write_table()
+  if (markdown == "") write_table()
   if (json != "") write_json()
-  if (svg != "") write_svg()
-  if (markdown != "") write_markdown()
 }

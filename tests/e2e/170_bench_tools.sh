@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/170_bench_tools.sh - the benchmark tools compute correct results from fixed input.
 . "$(dirname "$0")/lib.sh"
-plan 13
+plan 18
 
 row() { # round name per_s cpu
   printf '%s\t%s\tput:1:1\t%s\t1.5\t2.5\t3\t4\t0\t%s\t0.5\n' "$@" >> "$work/rows"
@@ -13,7 +13,7 @@ row 2 etcd 200 5000
 row 3 kvd 400 2000
 row 3 etcd 400 6000
 awk -f tests/bench/plot.awk -f tests/bench/versus.awk -v when=now -v cores=2 -v seconds=1 -v keys=10 -v bytes=1 \
-  -v json="$work/v.json" -v svg="$work/v.svg" "$work/rows" > "$work/table"
+  -v json="$work/v.json" "$work/rows" > "$work/table"
 
 value() {
   "$python" -c "import json; s = json.load(open('$work/v.json'))['shapes'][0]; print(s['$1']$2)"
@@ -22,15 +22,34 @@ is "the median of three rounds is the middle one" 400.0 value kvd "['per_s']['me
 is "ratios are taken within a round" "3 1 4" \
   value kvd/etcd "['median'], s['kvd/etcd']['least'], s['kvd/etcd']['most']"
 is "processor time comes in microseconds" 20.0 value kvd "['cpu_us']['median'] * 1.0"
-ok "the picture is well-formed XML" "$python" -c \
-  "import xml.dom.minidom; xml.dom.minidom.parse('$work/v.svg')"
 ok "a failed request shows in the table" bash -c "sed 's/\t0\t/\t7\t/' '$work/rows' |
   awk -f tests/bench/plot.awk -f tests/bench/versus.awk | grep -q 'FAILED 21'"
 
-for round in 1 2 3; do row $round spread 400 1000; done
-awk -f tests/bench/plot.awk -f tests/bench/versus.awk -v markdown="$work/v.md" "$work/rows" > "$work/table"
-is "kvd's second cluster is compared with etcd" "spread / etcd|2.00" \
-  awk -F ' *[|] *' 'NR != 2 { printf "%s%s", $(NF - 1), NR == 1 ? "|" : "\n" }' "$work/v.md"
+result() { # round system row per_s failed elections
+  printf '%s\t%s\t%s\t%s\t1\t2\t3\t4\t%s\t900\t0.5\t%s\t450\t3.5.16\t1\t10\t1\t2\ttoday\n' "$@" >> "$work/v.tsv"
+}
+result 1 etcd slow-link 10 0 0
+result 1 kvd slow-link 2 7 9
+result 1 kvd nodes6-put 100 0 -
+for round in 1 2 3; do
+  result $round kvd put:16:1 $((round * round * 100)) 0 -
+  result $round etcd put:16:1 $((400 - round * 100)) 0 -
+  result $round lead put:16:1 500 0 -
+done
+ok "a report is written from stored results" env ROWS=none OUT="$work/v" tests/bench/versus.sh
+cells() { # ROW COLUMN...
+  grep -F "$1" "$work/v.md" | cut -d '|' -f "$2"
+}
+is "the defaults are compared with etcd and --lead within a round" " 2.00 (0.33 to 9.00) | 0.80 " \
+  cells "puts, 16 x 1" 5,7
+is "a losing row shows its failures and elections" " **0.20** (0.20 to 0.20) |  | 7 / 0 failed, 9 / 0 elections " \
+  cells "1 MiB" 5,6,11
+ok "the page names etcd's version and the busiest node's CPU time" \
+  grep -Pzq '(?s)etcd 3\.5\.16.*\| 6 \| +\| 4\.5 \|' "$work/v.md"
+is "the plot is XML with a bar for each comparison" 2 "$python" -c "
+import xml.dom.minidom
+print(sum(r.getAttribute('class') == 'bar' for r in xml.dom.minidom.parse('$work/v.svg').getElementsByTagName('rect')))"
+exits "an unknown row is refused" 2 env ROWS=typo OUT="$work/v" tests/bench/versus.sh
 
 stall() { # round case p99.9 gap
   printf '%s\t%s\t5000\t1\t%s\t%s\t0\t0\t0\t0\t0\n' "$@" >> "$work/stalls"
