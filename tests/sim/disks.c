@@ -382,7 +382,7 @@ void disks_check(struct sim *s, uint32_t node)
     }
 }
 
-void disks_frame(struct sim *s, uint32_t node, uint32_t kind)
+void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind)
 {
     const struct node *n = s->nodes[node].node;
     uint32_t needed = kind <= PEER_QUORUM_ANSWER ? LEVEL_FIRST
@@ -390,7 +390,14 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t kind)
                       : kind <= PEER_STATUS      ? LEVEL_NODES
                                                  : LEVEL_REDIS;
 
-    if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
+    if (n != NULL && kind == PEER_PING) {
+        if (KV_MIN(n->config.level_max, s->nodes[to].node->config.level_max) <
+            LEVEL_WAN) {
+            judge_fail(&s->judge, JUDGE_LEVEL,
+                       "node %u sends a PING to node %u, but one of them is too old",
+                       node, to);
+        }
+    } else if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
         judge_fail(
             &s->judge, JUDGE_LEVEL,
             "node %u sends a frame of kind %u before the cluster has feature level %u",

@@ -46,8 +46,8 @@ void disks_config(struct sim *s, const struct judge_view *v,
 void disks_closed(struct sim *s, uint32_t node, uint32_t group);
 
 /* Invariant 27: no node has a map that its version cannot read, or sends a frame above
- * the cluster's feature level. */
+ * the cluster's feature level. A PING depends only on the versions of the two nodes. */
 void disks_check(struct sim *s, uint32_t node);
-void disks_frame(struct sim *s, uint32_t node, uint32_t kind);
+void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind);
 
 #endif

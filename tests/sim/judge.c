@@ -110,6 +110,7 @@ void judge_start(struct judge *j, uint32_t node, uint32_t group, uint64_t life)
     p->config.voters_count = 0;
     p->last = (struct raft_pos){0, 0};
     p->last_hash = 0;
+    p->timeout_ms = 0;
 }
 
 /* ---- 1, 4: leaders ---- */

@@ -127,8 +127,9 @@ struct judge_last {
     uint64_t last_hash;
     raft_index commit, applied, config_index;
     struct raft_config config;
-    uint64_t leads_ms; /* Leaders: since when with these voters, by its own clock. */
-    uint64_t alone_ms; /* Leaders: since when without a quorum that counts; 0: not. */
+    uint64_t leads_ms;   /* Leaders: since when with these voters, by its own clock. */
+    uint32_t timeout_ms; /* The longest election timeout of a RAFT_EV_TIMING. */
+    uint64_t alone_ms;   /* Leaders: since when without a quorum that counts; 0: not. */
     raft_term term_durable; /* Seen on its disk, or told as durable. */
     raft_id vote_durable;
     raft_index match; /* Found on the disk with match_hash; 0 none. */

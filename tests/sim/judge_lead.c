@@ -48,13 +48,18 @@ void judge_stands(struct judge *j, const struct judge_view *v,
     }
 }
 
+static uint64_t alone_ms_max(const struct judge_last *p)
+{
+    return KV_MAX(p->timeout_ms, (uint32_t)LEAD_ALONE_MS);
+}
+
 /* A replica that has forgotten what it acked counts no more, at once: the leader
  * finds out when it looks next. */
-static uint64_t patience_ms(const struct raft_status *st)
+static uint64_t patience_ms(const struct raft_status *st, const struct judge_last *p)
 {
     for (uint32_t i = 0; i < st->peers_count; i++) {
         if (st->peers[i].amnesiac) {
-            return LEAD_ALONE_MS;
+            return alone_ms_max(p);
         }
     }
     return 0;
@@ -66,6 +71,9 @@ void judge_leads(struct judge *j, const struct judge_view *v, struct judge_last 
     const struct alive a = {.v = v, .now_ms = ev->now_ms};
     uint64_t heard_ms;
 
+    if (ev->kind == RAFT_EV_TIMING) {
+        p->timeout_ms = KV_MAX(p->timeout_ms, ev->u.timing.election_timeout_ms);
+    }
     if (v->st.role != RAFT_LEADER) {
         return;
     }
@@ -75,14 +83,14 @@ void judge_leads(struct judge *j, const struct judge_view *v, struct judge_last 
         p->alone_ms = 0;
     }
     heard_ms = KV_MAX(raft_quorum_majority(v->config, alive_at, &a), p->leads_ms);
-    if (heard_ms + LEAD_ALONE_MS > ev->now_ms) {
+    if (heard_ms + alone_ms_max(p) > ev->now_ms) {
         p->alone_ms = 0;
         return;
     }
     if (p->alone_ms == 0) {
         p->alone_ms = ev->now_ms;
     }
-    if (p->alone_ms + patience_ms(&v->st) <= ev->now_ms) {
+    if (p->alone_ms + patience_ms(&v->st, p) <= ev->now_ms) {
         judge_fail(j, JUDGE_LIVENESS,
                    "group %u: node %u leads term %llu and has not heard from a quorum "
                    "for %llu ms",

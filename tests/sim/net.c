@@ -198,12 +198,12 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         return KV_EBUSY;
     }
     s->counts.frames++;
-    watch_frames(s, from, frames);
     auth_sim_frames(s, l, frames);
     other = link_at(s, l->other);
     if (!other->open) {
         return 0; /* The close is on its way here. */
     }
+    watch_frames(s, from, frames);
     if (is_full(s, from, l->peer_node)) {
         s->counts.frames_over_capacity++;
         return 0;

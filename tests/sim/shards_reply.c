@@ -30,8 +30,11 @@ void shards_asked(struct sim_client *c, const struct rpc_request *q)
         size_t len = tag.len == q->begin.len
                          ? 0
                          : (size_t)(tag.data - q->begin.data) + tag.len + 1;
+        /* The end begins with it too, or is "prefix{tag~", the first key after it. */
         bool is_of_tag = len > 0 && q->end.len >= len &&
-                         memcmp(q->begin.data, q->end.data, len) == 0;
+                         memcmp(q->begin.data, q->end.data, len - 1) == 0 &&
+                         q->end.data[len - 1] >= '}' &&
+                         q->end.data[len - 1] <= (q->end.len == len ? '~' : '}');
 
         c->slot = is_of_tag ? slot_of(q->begin) : SIM_SLOT_ALL;
     }

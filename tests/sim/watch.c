@@ -357,12 +357,12 @@ void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames)
 {
     size_t at = 0;
 
-    /* Whole frames: kind at 5, length of the body at 8 (rpc/peer/peer.h). */
+    /* Whole frames (rpc/peer/peer.h): kind at 5, body length at 8, receiver at 28. */
     while (at + PEER_HEAD_BYTES <= frames.len) {
         uint8_t kind = frames.data[at + 5];
 
         s->cover.frame[kind < PEER_KINDS_END ? kind : 0]++;
-        disks_frame(s, id, kind);
+        disks_frame(s, id, kv_get_u32le(frames.data + at + 28), kind);
         at += PEER_HEAD_BYTES + kv_get_u32le(frames.data + at + 8);
     }
 }
