@@ -16,6 +16,7 @@
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
+#include "storage/history_files.h"
 
 enum {
     ENV_STEP_SMALL_BYTES = 256 * 1024, /* The file grows in these steps ... */
@@ -294,6 +295,9 @@ static int file_reserve(struct lmdb_env *e, uint64_t need, bool urgent)
     rc = file_extend(e, end);
     if (file_error(rc) == KV_ENOSPACE) {
         rc = file_extend(e, need); /* Perhaps just what is needed fits. */
+    }
+    if (file_error(rc) == KV_ENOSPACE && history_files_drop(e->options.dir_fd)) {
+        rc = file_extend(e, need);
     }
     while (file_error(rc) == KV_ENOSPACE && urgent &&
            file_available_bytes(e->fd) + e->ballast->held_bytes >=

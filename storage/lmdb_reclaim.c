@@ -10,6 +10,7 @@
  * for RECLAIM_PAUSE_MS, unless the disk is full.
  */
 #include "common/base/err.h"
+#include "storage/history_files.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
 
@@ -175,7 +176,8 @@ static bool defrag_check(const struct target *t, uint64_t now_ms, bool is_full)
 static bool defrag_fits(const struct target *t, uint64_t now_ms,
                         struct store_reclaim *out)
 {
-    if (lmdb_defrag_fits(t->env)) {
+    if (lmdb_defrag_fits(t->env) ||
+        (history_files_drop(t->env->options.dir_fd) && lmdb_defrag_fits(t->env))) {
         return true;
     }
     if (now_ms >= t->file->warn_ms && out->file == NULL) {

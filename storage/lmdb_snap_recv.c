@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
+#include "storage/history_files.h"
 #include "storage/lmdb_snapfile.h"
 
 /* ---- receiving ---- */
@@ -93,6 +94,7 @@ int lmdb_snapshot_chunk_store(struct store *s, group_id group,
         snap_delete(ls, group, now.id, "recv");
     }
     if (chunk->offset == 0 && !file_fits(ls, snap->bytes) &&
+        !(history_files_drop(ls->dir_fd) && file_fits(ls, snap->bytes)) &&
         !lmdb_snapshot_is_urgent(ls, group, snap)) {
         return KV_ENOSPACE;
     }

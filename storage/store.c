@@ -11,6 +11,7 @@
 #include "storage/audit_files.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
+#include "storage/history_files.h"
 #include "storage/datadir.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
@@ -50,6 +51,18 @@ static int store_sweep(struct store *s, bool *out_more)
     }
     if (rc == 0) {
         *out_more = log_more || state_more;
+    }
+    return rc;
+}
+
+/* After a lack of space, the next attempt has the space of the watch history. */
+static int store_snapshot_make(struct store *s, group_id group,
+                               struct raft_snapshot *out)
+{
+    int rc = lmdb_snapshot_make(s, group, out);
+
+    if (rc == KV_ENOSPACE) {
+        (void)history_files_drop(lmdb_store_of(s)->dir_fd);
     }
     return rc;
 }
@@ -161,6 +174,10 @@ static const struct store_ops lmdb_ops = {
     .audit_tail = audit_files_tail,
     .audit_append = audit_files_append,
     .audit_cut = audit_files_cut,
+    .history_list = history_files_list,
+    .history_write = history_files_write,
+    .history_read = history_files_read,
+    .history_trim = history_files_trim,
     .log_write = disklog_write,
     .log_load = disklog_load,
     .log_meta = disklog_meta,
@@ -177,7 +194,7 @@ static const struct store_ops lmdb_ops = {
     .span_warm = lmdb_span_warm,
     .all_is_warm = lmdb_all_is_warm,
     .checkpoint = lmdb_state_checkpoint,
-    .snapshot_make = lmdb_snapshot_make,
+    .snapshot_make = store_snapshot_make,
     .snapshot_read = lmdb_snapshot_read,
     .chunk_store = lmdb_snapshot_chunk_store,
     .chunk_offset = lmdb_snapshot_chunk_offset,

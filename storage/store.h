@@ -16,6 +16,8 @@
  *   span_fetch, span_warm,
  *   all_is_warm                        one thread at a time: the reading thread
  *   audit_*                            one thread at a time: the authentication thread
+ *   history_write, history_trim        one thread at a time: the checkpoint thread
+ *   history_read                       one thread at a time: the reading thread
  *   everything else                    the loop thread
  * Verbs of different threads may run at the same time.
  *
@@ -200,6 +202,14 @@ struct store_tail {
     uint64_t file_bytes; /* Out. */
 };
 
+/* A place in a history file. */
+struct store_offset {
+    uint64_t file; /* Its number, from 1. */
+    uint64_t offset;
+};
+
+typedef void store_file_fn(void *ctx, uint64_t file, uint64_t bytes);
+
 /* ---- the table ---- */
 
 struct store;
@@ -338,6 +348,17 @@ struct store_ops {
     int (*audit_append)(struct store *s, const char *name, uint64_t offset,
                         struct kv_bytes bytes);
     int (*audit_cut)(struct store *s, const char *name, uint64_t bytes);
+
+    /* Numbered files for the watch history. They are not durable: a power failure may
+     * tear them, and the store deletes all of them when another write lacks space. No
+     * failure is fatal. write creates the file at offset 0, and otherwise appends: 0,
+     * KV_ENOTFOUND, KV_ENOSPACE, KV_EIO. read: 0, KV_ENOTFOUND, KV_EDAMAGED (the file
+     * is too short), KV_EIO. trim deletes the files with lower numbers. */
+    void (*history_list)(struct store *s, store_file_fn *found, void *ctx);
+    int (*history_write)(struct store *s, struct store_offset at, struct kv_bytes bytes);
+    int (*history_read)(struct store *s, struct store_offset at, uint8_t *out,
+                        size_t len);
+    void (*history_trim)(struct store *s, uint64_t first_file);
 
     void (*stats)(struct store *s, struct store_stats *out);
     /* Closes files and frees the object. No verb may be running. */

@@ -652,6 +652,10 @@ static const struct store_ops mem_ops = {
     .audit_tail = mem_audit_tail,
     .audit_append = mem_audit_append,
     .audit_cut = mem_audit_cut,
+    .history_list = mem_history_list,
+    .history_write = mem_history_write,
+    .history_read = mem_history_read,
+    .history_trim = mem_history_trim,
     .log_write = mem_log_write,
     .log_load = mem_log_load,
     .log_meta = mem_log_meta_verb,
@@ -731,6 +735,7 @@ void mem_store_free(struct mem_store *m)
 {
     if (m != NULL) {
         mem_store_empty(m);
+        mem_history_trim(&m->base, UINT64_MAX);
         pthread_mutex_destroy(&m->lock);
         kv_mem_free(m);
     }
@@ -797,6 +802,7 @@ void mem_store_crash(struct mem_store *m, uint32_t lose_log, uint32_t lose_state
     for (uint32_t i = 0; i < lose_state; i++) {
         verb_undo(m, MEM_STATE);
     }
+    mem_store_tear_history(m, lose_state * (size_t)(m->verbs % 512));
     undo_forget_all(m);
 }
 

@@ -111,6 +111,13 @@ bool mem_store_flip_any_row(struct mem_store *m, group_id group, uint64_t chance
 bool mem_store_flip_file(struct mem_store *m, group_id group, bool received,
                          uint64_t chance);
 
+/* Flips a bit of the history files that `chance` picks. False when there is none. */
+bool mem_store_flip_history(struct mem_store *m, uint64_t chance);
+/* Removes the last bytes of the newest history file, as a power failure can. A crash
+ * that loses a write to the state does this too. */
+void mem_store_tear_history(struct mem_store *m, size_t bytes);
+uint64_t mem_store_history_bytes(const struct mem_store *m);
+
 /* No entry, row or hard state of the group is damaged. Reads all of it. */
 bool mem_store_is_whole(struct mem_store *m, group_id group);
 

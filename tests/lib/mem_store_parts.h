@@ -5,6 +5,7 @@
 
 #include <pthread.h>
 
+#include "common/util/buf.h"
 #include "tests/lib/mem_store.h"
 
 enum {
@@ -88,6 +89,12 @@ struct mem_audit_file {
     uint8_t data[];
 };
 
+struct mem_history_file {
+    struct mem_history_file *next;
+    uint64_t number;
+    struct buf bytes;
+};
+
 struct mem_undo {
     struct mem_undo *older;
     enum mem_undo_kind kind;
@@ -112,6 +119,7 @@ struct mem_store {
     struct store_identity identity;
     struct mem_note notes[MEM_NOTES_MAX];
     struct mem_audit_file *audit;
+    struct mem_history_file *history;
     uint64_t place;
     struct mem_group *groups[MEM_GROUPS_MAX];
     uint32_t groups_end;     /* Group numbers in use are below it. */
@@ -175,6 +183,13 @@ int mem_audit_append(struct store *s, const char *name, uint64_t offset,
                      struct kv_bytes bytes);
 int mem_audit_cut(struct store *s, const char *name, uint64_t bytes);
 void mem_audit_close(struct mem_store *m);
+
+/* ---- mem_history.c ---- */
+
+void mem_history_list(struct store *s, store_file_fn *found, void *ctx);
+int mem_history_write(struct store *s, struct store_offset at, struct kv_bytes bytes);
+int mem_history_read(struct store *s, struct store_offset at, uint8_t *out, size_t len);
+void mem_history_trim(struct store *s, uint64_t first_file);
 
 /* ---- mem_scrub.c ---- */
 

@@ -181,6 +181,7 @@ static const char *const may_hold[] = {
     "PLACE",
     "audit/(admin-)?[0-9]+[.]jsonl",
     "ballast",
+    "history/[0-9a-f]{15}[.]changes",
     "log/[0-9a-f]{16}[.]journal",
     "(log|state)/(data|lock)[.]mdb",
     "snap/[0-9]+-[0-9a-f]{16}[.](snap|recv)",
