@@ -48,7 +48,9 @@ enum disk_lane {
     X(DISK_DROP, DISK_LANE_STATE, "drop")                   \
     X(DISK_WARM, DISK_LANE_READ, "warm")                    \
     X(DISK_HASH, DISK_LANE_AUTH, "hash")                    \
-    X(DISK_AUDIT, DISK_LANE_AUTH, "audit")
+    X(DISK_AUDIT, DISK_LANE_AUTH, "audit")                  \
+    X(DISK_HISTORY, DISK_LANE_STATE, "history")             \
+    X(DISK_HISTORY_READ, DISK_LANE_READ, "history_read")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,

@@ -5,6 +5,7 @@
 #include "common/base/err.h"
 #include "server/disk.h"
 #include "server/audit/audit_write.h"
+#include "server/group/history_block.h"
 #include "common/tls/secret.h"
 
 static const struct {
@@ -119,6 +120,10 @@ static int job_run(struct disk_job *job)
     case DISK_AUDIT:
         audit_write(job->u.audit, s);
         return 0; /* Lost audit records are not fatal. */
+    case DISK_HISTORY:
+    case DISK_HISTORY_READ:
+        history_job_run(job);
+        return 0; /* Neither is lost watch history. */
     case DISK_KINDS_COUNT:
         break;
     }

@@ -9,6 +9,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
 #include "server/group/group.h"
+#include "server/group/history_disk.h"
 #include "server/request/conn.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/cluster_map.h"
@@ -61,6 +62,7 @@ void node_config_init(struct node_config *c)
         .memory_bytes_max = (size_t)256 * 1024 * 1024,
         .cold_bytes_min = (uint64_t)256 * 1024 * 1024, /* Opening reads so much. */
         .history_bytes_max = (size_t)8 * 1024 * 1024,
+        .history_disk_bytes = (uint64_t)256 * 1024 * 1024,
         .checkpoint_ms_max = 30000,
         .scrub_bytes_per_s = (uint64_t)8 * 1024 * 1024,
         .scrub_pause_s = 600,
@@ -125,12 +127,15 @@ static const char *config_wrong(const struct node_config *c)
 
 static void on_batch_applied(struct node *n, struct group *g)
 {
+    history_disk_add(n->history_disk, group_id_get(g), group_history_point(g),
+ group_history(g));
     watches_on_batch(n, g);
     redis_on_batch(n, group_history(g));
 }
 
 static void on_history_reset(struct node *n, struct group *g)
 {
+    history_disk_open(n->history_disk, group_id_get(g), group_history_point(g));
     redis_on_reset(n, g);
     watches_on_reset(n, g);
 }
@@ -187,6 +192,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : stages_new(&n->stages);
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
+    rc = rc != 0 ? rc : history_disk_new(n, &n->history_disk);
     rc = rc != 0 ? rc
                  : conns_new(&redis_protocol, n->config.max_connections, memory / 4,
                              &n->conns);
@@ -326,6 +332,7 @@ void node_free(struct node *n)
     auth_free(n->auth);
     watches_free(n->watches);
     leader_cache_free(n->leaders);
+    history_disk_free(n->history_disk);
     warm_free(n->warm);
     disk_free(n->disk);
     kv_mem_free(n->request_stats);
@@ -401,6 +408,7 @@ static void node_on_job(struct node *n, struct disk_job *job)
         bootstrap_on_job(n, job);
     } else if (job->kind == DISK_SWEEP || job->kind == DISK_SCRUB) {
         upkeep_on_job(n, job);
+        history_disk_tick(n->history_disk);
     } else if (job->kind == DISK_NOTE) {
         job->u.note.done(n, job);
     } else if (job->kind == DISK_WARM) {
@@ -411,6 +419,9 @@ static void node_on_job(struct node *n, struct disk_job *job)
         auth_on_job(n, job);
     } else if (job->kind == DISK_AUDIT) {
         audit_on_job(n);
+    } else if (job->kind == DISK_HISTORY || job->kind == DISK_HISTORY_READ) {
+        history_disk_on_job(n->history_disk, job);
+        watches_on_disk(n);
     }
 }
 

@@ -70,6 +70,7 @@ struct node_config {
     size_t tail_bytes_max;   /* See group.h; 0: a share of the memory, 1 MiB at most. */
     size_t history_bytes_max; /* Of a watched group's changes, for watches that resume;
                                  * default 8 MiB, an eighth of it while none watches. */
+    uint64_t history_disk_bytes;  /* Of all groups' changes on disk; 256 MiB; 0 off. */
     uint32_t checkpoint_ms_max;   /* Default 30000. */
     uint64_t scrub_bytes_per_s;   /* Default 8 MiB; 0 off. */
     uint32_t scrub_pause_s;       /* Between two rounds over everything; default 600. */
@@ -124,6 +125,7 @@ struct timers;
 struct times;
 struct upkeep;
 struct watches;
+struct history_disk;
 struct leaders;
 struct warm;
 struct rollback_detect;
@@ -257,6 +259,7 @@ struct node {
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
     struct stages *stages;        /* server/stages.c */
+    struct history_disk *history_disk; /* group/history_disk.c; NULL if disabled */
     struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */
     struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */
     struct group_backlog backlog; /* The same. */

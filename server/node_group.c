@@ -8,6 +8,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group.h"
+#include "server/group/history_disk.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/cluster/replica_gc.h"
@@ -218,6 +219,7 @@ int node_group_open(struct node *n, group_id id)
         return rc;
     }
     n->groups[id] = g;
+    history_disk_open(n->history_disk, id, group_history_point(g));
     n->groups_end = KV_MAX(n->groups_end, id + 1);
     node_group_touch(n, id);
     if (n->timing.trip_ms != 0 || n->timing.window_scale > 1) {

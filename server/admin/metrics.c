@@ -353,6 +353,8 @@ static void write_watches(struct node *n, struct buf *b)
     gauge(b, "watches", w.open, "Open watches.");
     gauge(b, "watches_behind", w.behind, "Watches with events that are not yet sent.");
     gauge(b, "watches_bytes", w.bytes, "Bytes of memory used by watches.");
+    gauge(b, "watch_history_bytes", w.history_bytes,
+          "Bytes of recent changes on disk, from which watches resume.");
     counter(b, "watch_events_total", w.events, "Events sent to watches.");
     counter(b, "watch_overflows_total", w.overflows,
             "Watches canceled because the client read too slowly.");

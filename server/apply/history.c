@@ -2,8 +2,8 @@
  *
  * A batch: u64 rev, u32 count, u32 bytes of changes, u32 bytes of keys and values, u32
  * bytes of values before; then each change: u8 cause, u8 has_prev, u16 key bytes, u32
- * value bytes, u32 prev bytes, u64 until, key, value, prev. In this process' memory
- * only.
+ * value bytes, u32 prev bytes, u64 until, key, value, prev. Little-endian. History
+ * blocks on disk have the same encoding (server/group/history_block.c).
  */
 #include "server/apply/history.h"
 
@@ -310,10 +310,60 @@ int history_commit(struct history *h)
 
 /* ---- reading ---- */
 
+bool history_batch_take(struct kv_bytes *io_batches, struct history_batch *out)
+{
+    const uint8_t *p = io_batches->data;
+    size_t used;
+
+    if (io_batches->len == 0) {
+        return false;
+    }
+    out->rev = kv_get_u64le(p);
+    out->count = kv_get_u32le(p + 8);
+    out->bytes = kv_get_u32le(p + 16);
+    out->prev_bytes = kv_get_u32le(p + 20);
+    out->changes = kv_bytes(p + HISTORY_BATCH_HEAD, kv_get_u32le(p + 12));
+    used = HISTORY_BATCH_HEAD + out->changes.len;
+    *io_batches = kv_bytes(p + used, io_batches->len - used);
+    return true;
+}
+
+static bool changes_are_valid(struct kv_bytes rest)
+{
+    struct history_change c;
+
+    while (rest.len >= HISTORY_CHANGE_HEAD) {
+        const uint8_t *p = rest.data;
+        uint64_t bytes = ((uint64_t)p[2] | (uint64_t)p[3] << 8) + kv_get_u32le(p + 4) +
+                         kv_get_u32le(p + 8);
+
+        if (p[0] > HISTORY_TOUCH || bytes > rest.len - HISTORY_CHANGE_HEAD) {
+            return false;
+        }
+        (void)history_take(&rest, &c);
+    }
+    return rest.len == 0;
+}
+
+bool history_batches_are_valid(struct kv_bytes batches, uint64_t after, uint64_t last)
+{
+    struct history_batch batch;
+
+    while (batches.len >= HISTORY_BATCH_HEAD &&
+           kv_get_u32le(batches.data + 12) <= batches.len - HISTORY_BATCH_HEAD &&
+           history_batch_take(&batches, &batch)) {
+        if (batch.rev <= after || batch.rev > last || !changes_are_valid(batch.changes)) {
+            return false;
+        }
+        after = batch.rev;
+    }
+    return batches.len == 0;
+}
+
 bool history_next(struct history_place *io, struct history_batch *out)
 {
     const struct history_chunk *c = io->chunk;
-    const uint8_t *p;
+    struct kv_bytes rest;
 
     if (c == NULL) {
         return false;
@@ -322,15 +372,10 @@ bool history_next(struct history_place *io, struct history_batch *out)
         c = c->next;
         *io = (struct history_place){c, 0};
     }
-    if (io->at == c->len) {
+    rest = kv_bytes(c->data + io->at, c->len - io->at);
+    if (!history_batch_take(&rest, out)) {
         return false;
     }
-    p = c->data + io->at;
-    out->rev = kv_get_u64le(p);
-    out->count = kv_get_u32le(p + 8);
-    out->bytes = kv_get_u32le(p + 16);
-    out->prev_bytes = kv_get_u32le(p + 20);
-    out->changes = kv_bytes(p + HISTORY_BATCH_HEAD, kv_get_u32le(p + 12));
     io->at += HISTORY_BATCH_HEAD + out->changes.len;
     return true;
 }
@@ -339,6 +384,13 @@ struct history_place history_newest(const struct history *h)
 {
     KV_ASSERT(h->last != NULL && h->last->len > 0);
     return (struct history_place){h->last, h->last->last_at};
+}
+
+struct kv_bytes history_newest_bytes(const struct history *h)
+{
+    struct history_place place = history_newest(h);
+
+    return kv_bytes(place.chunk->data + place.at, place.chunk->len - place.at);
 }
 
 struct history_place history_find(const struct history *h, uint64_t rev)

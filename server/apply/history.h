@@ -5,9 +5,9 @@
  * value, value before, and why. A key appears once in a batch, however often the
  * entry wrote it. Values before cost a read of the state for each put, so they are kept
  * only while a watch may ask for them (history_keep_prev()). The oldest batches go when
- * the bytes are used up; history_floor() says from where on nothing is missing. It
- * lives in memory only: a replica that restarts or installs a snapshot begins a new one
- * there, and answers COMPACTED for what came before.
+ * the bytes are used up; history_floor() says from where on nothing is missing. This
+ * is the part in memory, which begins anew at a restart or a snapshot. Older batches
+ * are on disk (server/group/history_disk.h).
  *
  *   floor <= rev of the first batch - 1;  revs ascend
  *
@@ -113,6 +113,12 @@ struct history_place history_find(const struct history *h, uint64_t rev);
 struct history_place history_newest(const struct history *h);
 /* Reads the batch behind the place and steps over it. False: there is none yet. */
 bool history_next(struct history_place *io, struct history_batch *out);
+/* Returns the encoding of the batch added last; there must be one. */
+struct kv_bytes history_newest_bytes(const struct history *h);
+/* Takes the first of a sequence of valid encoded batches. False: there is none. */
+bool history_batch_take(struct kv_bytes *io_batches, struct history_batch *out);
+/* Are these whole batches, with ascending revisions in (after, last]? */
+bool history_batches_are_valid(struct kv_bytes batches, uint64_t after, uint64_t last);
 /* Takes the next change off the front of batch->changes. False: no more. */
 bool history_take(struct kv_bytes *io_changes, struct history_change *out);
 

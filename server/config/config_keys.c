@@ -112,6 +112,10 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"reserve-bytes", CONFIG_U64, AT(reserve_bytes), 0, GIB, "BYTES",
      "disk space reserved for elections and deletes when the disk is full; default "
      "64M"},
+    {"watch-history-bytes", CONFIG_U64, AT(node.history_disk_bytes), 0, 8 * GIB, "BYTES",
+     "disk space for recent changes, from which watches resume; includes deleted and "
+     "overwritten values; 0 keeps changes in memory only; default 256M, or less on a "
+     "small disk"},
     {"delta-bytes", CONFIG_SIZE, AT(node.delta_bytes_max), 64 * 1024, 16 * GIB, "BYTES",
      "size of the applied changes that a group holds in memory before a checkpoint; "
      "an explicit value may exceed --memory-bytes; default 16M, or less to stay "

@@ -9,6 +9,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/group/group_internal.h"
+#include "server/group/history_disk.h"
 
 /* ---- what an update says ---- */
 
@@ -253,9 +254,26 @@ static void log_reset(struct group *g)
     g->install_write = g->writes_added;
 }
 
+/* The changes that the snapshot replaces become a gap in the history on disk. Older
+ * changes stay, unless the state was damaged or a rescue has renumbered the revisions. */
+static void history_disk_jump(struct group *g, struct history_point from,
+                              uint64_t rev_offset)
+{
+    struct history_disk *d = g->node->history_disk;
+
+    if (g->lost.is_lost || g->apply.rev_offset != rev_offset) {
+        history_disk_reset(d, g->id, group_history_point(g));
+    } else {
+        history_disk_cut(d, g->id, from);
+        history_disk_skip(d, g->id, group_history_point(g));
+    }
+}
+
 /* The rows are switched in: everything in memory about the old state ends here. */
 static void install_done(struct group *g, const struct disk_job *job)
 {
+    struct history_point from = group_history_point(g);
+    uint64_t rev_offset = g->apply.rev_offset;
     int rc = job->result;
     bool damaged;
 
@@ -287,6 +305,7 @@ static void install_done(struct group *g, const struct disk_job *job)
                   "group=%u the installed snapshot is not the requested one", g->id);
         return;
     }
+    history_disk_jump(g, from, rev_offset);
     history_reset(&g->history, group_rev(g));
     if (!KV_BUG(g->node->config, K53)) {
         g->node->hooks->history_reset(g->node, g);

@@ -1,6 +1,7 @@
 /* server/group/group_store.c - checkpoints, compaction, the tail's front, reading the
  * log. */
 #include "server/group/group_internal.h"
+#include "server/group/history_disk.h"
 #include "storage/failpoint.h"
 
 /* ---- reading the log ---- */
@@ -148,6 +149,7 @@ static void checkpoint_start(struct group *g)
         return;
     }
     (void)KV_FAILPOINT(checkpoint_freeze);
+    history_disk_cut(g->node->history_disk, g->id, group_history_point(g));
     g->checkpoint_running = true;
     g->checkpoint_ms = UINT64_MAX;
     g->quiet_ms = UINT64_MAX;

@@ -197,6 +197,14 @@ uint64_t watch_position(const struct node *n, const struct watch_part *part)
     return KV_MAX(part->after, group_rev(g) + (KV_BUG(n->config, K51) ? 1 : 0));
 }
 
+uint64_t watch_floor(struct node *n, group_id group, bool wants_prev)
+{
+    uint64_t floor = history_floor(group_history(node_group(n, group)), wants_prev);
+
+    return history_disk_floor(n->history_disk,
+                              (struct history_query){group, floor, wants_prev});
+}
+
 struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
 {
     for (uint32_t i = 0; i < w->parts_count; i++) {
@@ -309,7 +317,8 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
 {
     uint64_t from = part->after;
     struct group *g = node_group(n, part->group);
-    uint64_t floor = history_floor(group_history(g), req->rpc.options.prev);
+    struct history_query q = {part->group, 0, req->rpc.options.prev};
+    uint64_t floor = history_floor(group_history(g), q.wants_prev);
     uint8_t token[TOKEN_ONE_BYTES_MAX];
     char hex[2 * TOKEN_ONE_BYTES_MAX + 1];
     size_t len;
@@ -318,9 +327,11 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
     part->after = from != 0 ? from : KV_MAX(group_rev(g), (uint64_t)1);
     part->told = part->after;
     part->is_pending = part->after < group_rev(g);
-    if (part->after >= floor) {
+    q.after = part->after;
+    if (part->after >= floor || history_disk_find(n->history_disk, q) == 0) {
         return true;
     }
+    floor = watch_floor(n, part->group, q.wants_prev);
     len = token_make(bootstrap_cluster(n), part->group, floor, token);
     *encoding_hex(kv_bytes(token, len), hex) = '\0';
     reply_error(
@@ -527,6 +538,7 @@ void watch_end_submit(struct node *n, struct request *req)
 void watches_stats_get(const struct watches *ws, struct watches_stats *out)
 {
     *out = ws->stats;
+    out->history_bytes = history_disk_stats(ws->node->history_disk).bytes;
 }
 
 /* ---- accounts ---- */

@@ -12,6 +12,9 @@
  * an index finds the ones that a change belongs to. What is told was applied, so it was
  * committed: nothing is ever taken back, whichever replica serves.
  *
+ * A watch that needs a block from disk (server/group/history_disk.h) is READING until
+ * the next history job ends, and then READY again.
+ *
  * Order: the revisions of one group, each whole. Between groups none is promised.
  *
  * Threads:  loop thread.
@@ -47,6 +50,8 @@ void watch_end_submit(struct node *n, struct request *req);
 void watches_on_batch(struct node *n, struct group *g);
 /* The group's history begins anew: watches that would miss a change end. */
 void watches_on_reset(struct node *n, struct group *g);
+/* A job of the history on disk has ended. */
+void watches_on_disk(struct node *n);
 /* The group has applied RELEASE or ACQUIRE. */
 void watches_on_handoff(struct node *n, struct group *g);
 /* The node has adopted a map with another layout or other groups. */
@@ -76,6 +81,7 @@ struct watches_stats {
     uint64_t events;    /* Sent, without progress. */
     uint64_t overflows; /* Ended because they were too slow. */
     size_t bytes;       /* That the watches take. */
+    uint64_t history_bytes; /* On disk. */
 };
 /* Part of node_check(). */
 void watches_check(const struct watches *ws, bool is_quiet);

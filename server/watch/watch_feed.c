@@ -64,6 +64,22 @@ static void on_found(struct watch_node *node, void *ctx)
     }
 }
 
+/* Was a quarter of the retained history written since this last returned true? */
+static bool quarter_take(struct watches *ws, struct watch_group *wg,
+                         const struct history *h)
+{
+    struct history_disk_stats disk = history_disk_stats(ws->node->history_disk);
+
+    if (disk.bytes_max <= h->bytes_max) {
+        return history_quarter(h, &wg->marked_bytes);
+    }
+    if (disk.added_bytes - ws->marked_disk_bytes <= disk.bytes_max / 4) {
+        return false;
+    }
+    ws->marked_disk_bytes = disk.added_bytes;
+    return true;
+}
+
 void watches_on_batch(struct node *n, struct group *g)
 {
     struct watches *ws = n->watches;
@@ -89,7 +105,7 @@ void watches_on_batch(struct node *n, struct group *g)
         batch.changes.len = KV_BUG(n->config, K52) ? 0 : batch.changes.len;
     }
     /* Before what a client's last position needs is dropped, it gets another. */
-    if (history_quarter(h, &wg->marked_bytes)) {
+    if (quarter_take(ws, wg, h)) {
         ws->progress_ms = n->now_ms;
     }
 }
@@ -133,6 +149,22 @@ void watches_on_reset(struct node *n, struct group *g)
             watch_over(ws, w, KV_ECOMPACTED, floor);
         }
     }
+}
+
+/* The first watch that waited has started the read, so it goes last: the next read
+ * is for another watch. */
+void watches_on_disk(struct node *n)
+{
+    struct watches *ws = n->watches;
+    struct watch *first = ws->lists[WATCH_READING].head;
+
+    if (first == NULL) {
+        return;
+    }
+    while (first->next != NULL) {
+        watch_move(ws, first->next, WATCH_READY);
+    }
+    watch_move(ws, first, WATCH_READY);
 }
 
 void watches_reauthorize(struct node *n, uint64_t conn,
@@ -212,9 +244,10 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
     }
 }
 
-/* Writes batches of one group behind the part's place. False: nothing fitted. */
+/* Writes batches of one group behind the part's place, from `span` or, if that is NULL,
+ * from memory. False: nothing fitted. */
 static bool part_write(struct watches *ws, struct watch *w, struct watch_part *part,
-                       struct buf *b)
+                       struct history_span *span, struct buf *b)
 {
     struct group *g = node_group(ws->node, part->group);
     const struct history *h = group_history(g);
@@ -223,13 +256,16 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     struct history_batch batch;
     struct history_place next;
 
-    part->at = part->at.chunk != NULL && history_floor(h, false) < part->after
-                   ? part->at
-                   : history_find(h, part->after);
+    if (span != NULL) {
+        part->at = (struct history_place){0};
+    } else if (part->at.chunk == NULL || history_floor(h, false) >= part->after) {
+        part->at = history_find(h, part->after);
+    }
     next = part->at;
     rpc_event_begin(&out, b, w->id);
     part->is_pending = false;
-    while (history_next(&next, &batch) &&
+    while ((span != NULL ? history_batch_take(&span->batches, &batch)
+ : history_next(&next, &batch)) &&
            (part->limit == 0 || batch.rev <= part->limit)) {
         if (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
                               b->len - out.mark + batch.bytes + batch.prev_bytes >
@@ -244,7 +280,10 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         }
         part->at = next;
     }
-    if (!part->is_pending) {
+    if (!part->is_pending && span != NULL) {
+        part->after = part->limit != 0 ? KV_MIN(span->end_rev, part->limit) : span->end_rev;
+        part->is_pending = true;
+    } else if (!part->is_pending) {
         part->at = (struct history_place){0};
         part->after = KV_MAX(part->after, part->limit);
         part->is_pending = part->limit != 0;
@@ -277,6 +316,9 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
         : w->end_code == KV_EOVERFLOW
             ? "%s the watch fell behind: node %u retains only changes after revision "
               "%llu; resume from pos on a node that retains more"
+        : w->is_at_gap
+            ? "%s node %u lacks some changes before revision %llu; resume from pos on "
+              "another node"
             : "%s node %u installed a snapshot at revision %llu; resume from pos on "
               "another node",
         kv_err_word(w->end_code), ws->node->config.id,
@@ -301,29 +343,54 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
     return true;
 }
 
-/* Sends the pending events of all parts up to their limits. False: there is no room. */
-static bool parts_write(struct watches *ws, struct watch *w, struct buf *b)
+/* Sends a part's pending events up to its limit, or ends the watch if they are not
+ * retained. Returns the list in which the watch must wait, or WATCH_IDLE. */
+static enum watch_list_id part_drain(struct watches *ws, struct watch *w,
+                                     struct watch_part *part, struct buf *b)
 {
     struct node *n = ws->node;
+    const struct history *h = group_history(node_group(n, part->group));
 
-    for (uint32_t i = 0; i < w->parts_count && w->end_code == 0; i++) {
-        struct watch_part *part = &w->parts[i];
-        uint64_t floor = group_history(node_group(n, part->group))->floor;
+    while (part->is_pending) {
+        struct history_query q = {part->group, part->after, w->wants_prev};
+        bool is_on_disk = part->after < history_floor(h, w->wants_prev);
+        struct history_span span = {0};
+        int rc = is_on_disk ? history_disk_find(n->history_disk, q) : 0;
 
-        if (!part->is_pending) {
-            continue;
-        }
-        if (part->after < floor) {
-            watch_over(ws, w, KV_EOVERFLOW, floor);
+        if (rc == 0 && watch_part_is_at_limit(part)) {
             break;
         }
-        while (part->is_pending && !watch_part_is_at_limit(part)) {
-            if (conn_notify_begin(n, w->conn) == NULL || !part_write(ws, w, part, b)) {
-                return false;
-            }
+        if (rc == 0 && is_on_disk) {
+            rc = history_disk_read(n->history_disk, q, &span);
+        }
+        if (rc == KV_EAGAIN) {
+            return WATCH_READING;
+        }
+        if (rc != 0) {
+            w->is_at_gap = rc == KV_ECOMPACTED;
+            watch_over(ws, w, rc, watch_floor(n, part->group, w->wants_prev));
+            break;
+        }
+        if (conn_notify_begin(n, w->conn) == NULL ||
+            !part_write(ws, w, part, is_on_disk ? &span : NULL, b)) {
+            return WATCH_BLOCKED;
         }
     }
-    return true;
+    return WATCH_IDLE;
+}
+
+/* Drains one part after the other, with the same result. At most one part is then in
+ * the middle of the history on disk, which lets a watch that ends at a gap resume on a
+ * node whose gaps are elsewhere. */
+static enum watch_list_id parts_write(struct watches *ws, struct watch *w, struct buf *b)
+{
+    enum watch_list_id wait = WATCH_IDLE;
+
+    for (uint32_t i = 0; i < w->parts_count && w->end_code == 0 && wait == WATCH_IDLE;
+         i++) {
+        wait = part_drain(ws, w, &w->parts[i], b);
+    }
+    return wait;
 }
 
 static void watch_progress(struct watches *ws, struct watch *w);
@@ -340,8 +407,10 @@ static void watch_write(struct watches *ws, struct watch *w)
         return;
     }
     do {
-        if (!parts_write(ws, w, b)) {
-            watch_move(ws, w, WATCH_BLOCKED);
+        enum watch_list_id wait = parts_write(ws, w, b);
+
+        if (wait != WATCH_IDLE) {
+            watch_move(ws, w, wait);
             return;
         }
     } while (w->is_resharding && watch_handoff_advance(ws, w));

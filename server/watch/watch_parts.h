@@ -11,6 +11,7 @@
 
 #include "rpc/token.h"
 #include "server/apply/history.h"
+#include "server/group/history_disk.h"
 #include "common/util/idmap.h"
 #include "server/watch/watch.h"
 #include "server/watch/watch_index.h"
@@ -48,6 +49,7 @@ enum watch_list_id {
     WATCH_IDLE,
     WATCH_READY,
     WATCH_BLOCKED,
+    WATCH_READING,
     WATCH_LISTS_COUNT,
 };
 
@@ -63,6 +65,7 @@ struct watch {
     uint8_t only;       /* RPC_ONLY_*; 0: all. */
     int end_code;       /* 0; else it is over, and the client has to be told. */
     uint64_t end_floor; /* end_code: what the history begins behind. */
+    bool is_at_gap;     /* It ends at a gap in the history on disk. */
     enum watch_scope scope;
     uint16_t slot;          /* WATCH_SLOT */
     bool is_resharding;     /* watch_handoff_advance() may have work. */
@@ -97,6 +100,7 @@ struct watches {
     size_t bytes_max;
     uint64_t look_ms;     /* When the blocked are tried again. */
     uint64_t progress_ms; /* When positions are told next. */
+    uint64_t marked_disk_bytes; /* Written to disk when positions were told last. */
     size_t looked_bytes;  /* Of histories, in this turn. */
     bool is_sweeping;     /* They are being told, */
     uint32_t sweep;       /* from here on. */
@@ -129,6 +133,8 @@ struct watch_part *watch_part_of(struct watch *w, group_id group);
 uint64_t watch_position(const struct node *n, const struct watch_part *part);
 /* Histories begin or stop to keep values before, if it is time. */
 void watches_prev_look(struct watches *ws);
+/* Returns the oldest revision from which memory and disk have all changes. */
+uint64_t watch_floor(struct node *n, group_id group, bool wants_prev);
 /* All positions as a token, in ws->token; once it is on its way, they were told. */
 struct kv_bytes watch_token(struct watches *ws, const struct watch *w);
 void watch_told(struct watches *ws, struct watch *w);

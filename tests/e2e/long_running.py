@@ -320,9 +320,7 @@ def restart(site):
             check_outage(name)
             return
         wait_until(lambda: site.hears_put("after"), "watch prints a change or exits")
-        if not site.runs(name):  # Nodes keep the history of changes in memory only.
-            site.await_exit(name, 4)
-            assert "COMPACTED" in site.read("watch.err")
+        assert site.runs(name), site.read("watch.err")
 
     return check
 

@@ -522,6 +522,7 @@ int peer_setup(void **state)
     c->id = SELF;
     c->nodes_count = 3;
     c->scrub_bytes_per_s = 0;
+    c->history_disk_bytes = 0;
     c->memory_bytes_max = (size_t)64 * 1024 * 1024;
     (void)snprintf(c->zone, sizeof c->zone, "west");
     map_init(m, CLUSTER);

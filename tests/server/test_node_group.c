@@ -9,6 +9,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group.h"
+#include "server/group/history_disk.h"
 #include "server/peer/peers.h"
 #include "server/cluster/replica_gc.h"
 #include "server/node_parts.h"
@@ -80,6 +81,24 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
     trace("\n");
     *out = &groups[o->id];
     return groups[o->id].open_error;
+}
+
+uint64_t group_rev(const struct group *g)
+{
+    return g->log_index;
+}
+
+const struct state_meta *group_state_meta(const struct group *g)
+{
+    static const struct state_meta meta;
+
+    (void)g;
+    return &meta;
+}
+
+void history_disk_open(struct history_disk *d, group_id group, struct history_point at)
+{
+    (void)d, (void)group, (void)at;
 }
 
 static void does(const struct group *g, const char *what)

@@ -132,6 +132,13 @@ size_t group_history_bytes(const struct node *n, bool is_watched)
     return is_watched ? WIDE : NARROW;
 }
 
+/* This node keeps no history on disk. */
+void disk_submit(struct disk *d, struct disk_job *job)
+{
+    (void)d, (void)job;
+    fail();
+}
+
 raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
 {
     assert_int_equal(node, n->config.id);
