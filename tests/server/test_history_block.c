@@ -66,7 +66,7 @@ static int teardown(void **state)
 static void every_flipped_bit_is_detected(void **state)
 {
     struct fixture *f = *state;
-    struct history_block b;
+    struct history_block b = {0};
 
     for (uint64_t bit = 0; bit < 8 * f->job.data.len; bit++) {
         assert_true(mem_store_flip_history(f->store, bit));

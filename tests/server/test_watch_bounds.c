@@ -189,7 +189,7 @@ static void keys_of_one_tag_need_one_group(void **state)
     } rows[] = {
         {"t", NULL, true},      {"{t}", "*", true},        {"{t", "*", false},
         {"t", "*", false},      {"{t}", "{t}z", true},     {"x{t}a", "x{t}b", true},
-        {"{t}a", "{t~", false}, {"{t}a", "{u", false},     {"{t}a", "", false},
+        {"{t}a", "{t~", true}, {"{t}a", "{u", false},     {"{t}a", "", false},
         {"ta", "tb", false},    {"x{t}a", "y{t}b", false}, {"t", "tu", false},
     };
     group_id own;
