@@ -128,7 +128,7 @@ static const char *config_wrong(const struct node_config *c)
 static void on_batch_applied(struct node *n, struct group *g)
 {
     history_disk_add(n->history_disk, group_id_get(g), group_history_point(g),
- group_history(g));
+                     group_history(g));
     watches_on_batch(n, g);
     redis_on_batch(n, group_history(g));
 }

@@ -257,10 +257,10 @@ struct node {
     struct reshard *reshard;                   /* cluster/reshard.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
-    struct deadlock *deadlock;    /* server/deadlock.c: NULL while none is looked for */
-    struct stages *stages;        /* server/stages.c */
+    struct deadlock *deadlock; /* server/deadlock.c: NULL while none is looked for */
+    struct stages *stages;     /* server/stages.c */
     struct history_disk *history_disk; /* group/history_disk.c; NULL if disabled */
-    struct upkeep *upkeep;        /* server/upkeep.c: sweeping and scrubbing */
+    struct upkeep *upkeep;             /* server/upkeep.c: sweeping and scrubbing */
     struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */
     struct group_backlog backlog; /* The same. */
     uint32_t delete_rows_max;     /* As in struct store_stats. */

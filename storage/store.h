@@ -355,7 +355,8 @@ struct store_ops {
      * KV_ENOTFOUND, KV_ENOSPACE, KV_EIO. read: 0, KV_ENOTFOUND, KV_EDAMAGED (the file
      * is too short), KV_EIO. trim deletes the files with lower numbers. */
     void (*history_list)(struct store *s, store_file_fn *found, void *ctx);
-    int (*history_write)(struct store *s, struct store_offset at, struct kv_bytes bytes);
+    int (*history_write)(struct store *s, struct store_offset at,
+                         struct kv_bytes bytes);
     int (*history_read)(struct store *s, struct store_offset at, uint8_t *out,
                         size_t len);
     void (*history_trim)(struct store *s, uint64_t first_file);

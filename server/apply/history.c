@@ -352,7 +352,8 @@ bool history_batches_are_valid(struct kv_bytes batches, uint64_t after, uint64_t
     while (batches.len >= HISTORY_BATCH_HEAD &&
            kv_get_u32le(batches.data + 12) <= batches.len - HISTORY_BATCH_HEAD &&
            history_batch_take(&batches, &batch)) {
-        if (batch.rev <= after || batch.rev > last || !changes_are_valid(batch.changes)) {
+        if (batch.rev <= after || batch.rev > last ||
+            !changes_are_valid(batch.changes)) {
             return false;
         }
         after = batch.rev;

@@ -112,7 +112,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"reserve-bytes", CONFIG_U64, AT(reserve_bytes), 0, GIB, "BYTES",
      "disk space reserved for elections and deletes when the disk is full; default "
      "64M"},
-    {"watch-history-bytes", CONFIG_U64, AT(node.history_disk_bytes), 0, 8 * GIB, "BYTES",
+    {"watch-history-bytes", CONFIG_U64, AT(node.history_disk_bytes), 0, 8 * GIB,
+     "BYTES",
      "disk space for recent changes, from which watches resume; includes deleted and "
      "overwritten values; 0 keeps changes in memory only; default 256M, or less on a "
      "small disk"},

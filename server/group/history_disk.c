@@ -5,13 +5,13 @@
 #include "server/node.h"
 
 enum {
-    FILES_MAX = 256,         /* Each start begins a file. */
-    FILE_PART = 16,          /* A file takes this part of the bytes and of the blocks. */
+    FILES_MAX = 256, /* Each start begins a file. */
+    FILE_PART = 16,  /* A file takes this part of the bytes and of the blocks. */
     BLOCKS_MAX = 128 * 1024, /* Bounds the index and the time to build it. */
     QUOTA_PART = 4,          /* History takes at most this part of the quota, */
     ROOM_PART = 8,           /* and this part of the free space */
     ROOM_BYTES_MIN = 128 * 1024 * 1024, /* above this amount. */
-    QUEUE_PART = 4,                     /* Of the memory budget, for unwritten blocks. */
+    QUEUE_PART = 4, /* Of the memory budget, for unwritten blocks. */
     CACHE_BLOCKS_MAX = 16,
     CACHE_BYTES_MAX = 8 * 1024 * 1024, /* Or one block. */
     CACHE_IDLE_MS = 1000,
@@ -632,7 +632,8 @@ int history_disk_read(struct history_disk *d, struct history_query q,
         if (is_same_place(&j->block, b)) {
             d->cache_used_ms = d->node->now_ms;
             *out = (struct history_span){
-                kv_bytes(j->data.data + HISTORY_BLOCK_HEAD_BYTES, b->bytes), b->end.rev};
+                kv_bytes(j->data.data + HISTORY_BLOCK_HEAD_BYTES, b->bytes),
+                b->end.rev};
             return 0;
         }
     }

@@ -60,7 +60,7 @@ void history_disk_skip(struct history_disk *d, group_id group, struct history_po
 
 struct history_query {
     group_id group;
-    uint64_t after; /* The changes that follow this revision, */
+    uint64_t after;  /* The changes that follow this revision, */
     bool wants_prev; /* with their previous values. */
 };
 

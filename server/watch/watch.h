@@ -77,10 +77,10 @@ uint32_t watches_of_group(const struct node *n, group_id group);
 
 struct watches_stats {
     uint32_t open;
-    uint32_t behind;    /* Not told everything yet. */
-    uint64_t events;    /* Sent, without progress. */
-    uint64_t overflows; /* Ended because they were too slow. */
-    size_t bytes;       /* That the watches take. */
+    uint32_t behind;        /* Not told everything yet. */
+    uint64_t events;        /* Sent, without progress. */
+    uint64_t overflows;     /* Ended because they were too slow. */
+    size_t bytes;           /* That the watches take. */
     uint64_t history_bytes; /* On disk. */
 };
 /* Part of node_check(). */

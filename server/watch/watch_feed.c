@@ -265,7 +265,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     rpc_event_begin(&out, b, w->id);
     part->is_pending = false;
     while ((span != NULL ? history_batch_take(&span->batches, &batch)
- : history_next(&next, &batch)) &&
+                         : history_next(&next, &batch)) &&
            (part->limit == 0 || batch.rev <= part->limit)) {
         if (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
                               b->len - out.mark + batch.bytes + batch.prev_bytes >
@@ -281,7 +281,8 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         part->at = next;
     }
     if (!part->is_pending && span != NULL) {
-        part->after = part->limit != 0 ? KV_MIN(span->end_rev, part->limit) : span->end_rev;
+        part->after =
+            part->limit != 0 ? KV_MIN(span->end_rev, part->limit) : span->end_rev;
         part->is_pending = true;
     } else if (!part->is_pending) {
         part->at = (struct history_place){0};
@@ -382,7 +383,8 @@ static enum watch_list_id part_drain(struct watches *ws, struct watch *w,
 /* Drains one part after the other, with the same result. At most one part is then in
  * the middle of the history on disk, which lets a watch that ends at a gap resume on a
  * node whose gaps are elsewhere. */
-static enum watch_list_id parts_write(struct watches *ws, struct watch *w, struct buf *b)
+static enum watch_list_id parts_write(struct watches *ws, struct watch *w,
+                                      struct buf *b)
 {
     enum watch_list_id wait = WATCH_IDLE;
 

@@ -98,13 +98,13 @@ struct watches {
     uint32_t prev_count; /* Watches that want values before. */
     uint64_t prev_ms;    /* Until when histories keep them. */
     size_t bytes_max;
-    uint64_t look_ms;     /* When the blocked are tried again. */
-    uint64_t progress_ms; /* When positions are told next. */
+    uint64_t look_ms;           /* When the blocked are tried again. */
+    uint64_t progress_ms;       /* When positions are told next. */
     uint64_t marked_disk_bytes; /* Written to disk when positions were told last. */
-    size_t looked_bytes;  /* Of histories, in this turn. */
-    bool is_sweeping;     /* They are being told, */
-    uint32_t sweep;       /* from here on. */
-    uint32_t hints;       /* Rotates the nodes that redirects name. */
+    size_t looked_bytes;        /* Of histories, in this turn. */
+    bool is_sweeping;           /* They are being told, */
+    uint32_t sweep;             /* from here on. */
+    uint32_t hints;             /* Rotates the nodes that redirects name. */
     struct watches_stats stats;
     struct watch_group groups[KV_GROUPS_MAX];
     struct token_at ats[KV_GROUPS_MAX];

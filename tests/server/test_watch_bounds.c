@@ -187,10 +187,10 @@ static void keys_of_one_tag_need_one_group(void **state)
         const char *first, *end;
         bool is_one;
     } rows[] = {
-        {"t", NULL, true},      {"{t}", "*", true},        {"{t", "*", false},
-        {"t", "*", false},      {"{t}", "{t}z", true},     {"x{t}a", "x{t}b", true},
+        {"t", NULL, true},     {"{t}", "*", true},        {"{t", "*", false},
+        {"t", "*", false},     {"{t}", "{t}z", true},     {"x{t}a", "x{t}b", true},
         {"{t}a", "{t~", true}, {"{t}a", "{u", false},     {"{t}a", "", false},
-        {"ta", "tb", false},    {"x{t}a", "y{t}b", false}, {"t", "tu", false},
+        {"ta", "tb", false},   {"x{t}a", "y{t}b", false}, {"t", "tu", false},
     };
     group_id own;
 
