@@ -255,7 +255,7 @@ static void log_reset(struct group *g)
 }
 
 /* The changes that the snapshot replaces become a gap in the history on disk. Older
- * changes stay, unless the state was damaged or a rescue has renumbered the revisions. */
+ * changes stay, unless the state was damaged or a rescue has raised the revisions. */
 static void history_disk_jump(struct group *g, struct history_point from,
                               uint64_t rev_offset)
 {
